@@ -8,8 +8,8 @@ import {
   nameOf,
   RECEIPT_REPLY_BYTES_MAX,
   ReceiptIndex,
+  ReceiptWriter,
   type RequestId,
-  receiptOf,
   withoutAnswered,
   withoutReplies,
 } from '../../src/node/consensus/receipts.ts';
@@ -25,13 +25,15 @@ const receipt = fc.record({
   origin: u48,
   number: u48,
   reply: fc.uint8Array({ minLength: 1, maxLength: 300, size: 'max' }),
-  isAnswered: fc.boolean(),
 });
 const lists = fc.uniqueArray(receipt, { selector: nameOf });
 
 const writeRaw = (writer: ByteWriter, bytes: Uint8Array): void => writer.raw(bytes);
-const encode = (list: readonly Receipt[]): string =>
-  list.map((one) => receiptOf(one, one.reply, writeRaw)).join('');
+const receiptWriter = new ReceiptWriter();
+const encode = (list: readonly Receipt[]): string => {
+  for (const one of list) receiptWriter.add(one, one.reply, writeRaw);
+  return receiptWriter.take();
+};
 const repliesIn = (receipts: string, ids: readonly RequestId[]): (number[] | undefined)[] => {
   const index = new ReceiptIndex(receipts);
   return ids.map((id) => index.replyOf(id)).map((reply) => reply && [...reply]);
@@ -40,15 +42,13 @@ const repliesIn = (receipts: string, ids: readonly RequestId[]): (number[] | und
 describe('receipts', () => {
   it('give each request its own reply, and none once it is answered', () =>
     fc.assert(
-      fc.property(lists, (list) => {
-        const answered = new Set(list.filter(({ isAnswered }) => isAnswered).map(nameOf));
-        const kept = withoutAnswered(encode(list), (origin, number) =>
-          answered.has(nameOf({ origin, number })),
-        );
-        assert.equal(kept, encode(list.filter(({ isAnswered }) => !isAnswered)));
+      fc.property(lists, fc.func(u48), (list, lowestOf) => {
+        const isOpen = ({ origin, number }: RequestId) => number >= lowestOf(origin);
+        const kept = withoutAnswered(encode(list), lowestOf);
+        assert.equal(kept, encode(list.filter(isOpen)));
         assert.deepEqual(
           repliesIn(kept, list),
-          list.map(({ isAnswered, reply }) => (isAnswered ? undefined : [...reply])),
+          list.map((one) => (isOpen(one) ? [...one.reply] : undefined)),
         );
       }),
     ));

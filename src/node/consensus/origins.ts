@@ -15,7 +15,7 @@ import { ANSWERED } from '../../wire/request-messages.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/links.ts';
 import type { NodeContext } from '../shared/context.ts';
-import type { IsAnswered } from './receipts.ts';
+import type { LowestUnanswered } from './receipts.ts';
 import { RequestNumbers } from './request-numbers.ts';
 
 /** Receipts that are dropped this soon rarely survive a minor garbage collection. */
@@ -54,11 +54,13 @@ export class Origins implements FamilyHandler {
     this.#announced = this.numbers.lowest;
   }
 
-  readonly isAnswered: IsAnswered = (origin, number) =>
-    number < (origin === this.own ? this.numbers.lowest : (this.#remotes.get(origin)?.lowest ?? 0));
+  readonly lowestOf: LowestUnanswered = (origin) =>
+    origin === this.own ? this.numbers.lowest : (this.#remotes.get(origin)?.lowest ?? 0);
 
   /** Returns true if the origin has sent nothing for longer than it would retry a request. */
-  readonly isSilent: IsAnswered = (origin) => origin !== this.own && !this.#remotes.has(origin);
+  isSilent(origin: number): boolean {
+    return origin !== this.own && !this.#remotes.has(origin);
+  }
 
   /** Call it for each attempt of this origin that may leave a receipt. */
   sentTo(plan: Plan, number: number): void {

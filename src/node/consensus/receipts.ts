@@ -16,8 +16,8 @@ import type { Attempt } from '../../wire/request-messages.ts';
 
 export type RequestId = Pick<Attempt, 'origin' | 'number'>;
 
-/** Returns true if the request will not be retried. */
-export type IsAnswered = (origin: number, number: number) => boolean;
+/** Returns the number below which the origin will retry no request. */
+export type LowestUnanswered = (origin: number) => number;
 
 /** A longer reply is not kept. */
 export const RECEIPT_REPLY_BYTES_MAX: number = 1024 * 1024;
@@ -25,35 +25,53 @@ export const RECEIPT_REPLY_BYTES_MAX: number = 1024 * 1024;
 const numberAt = 6;
 const lengthAt = 12;
 const headerBytes = 16;
+/** A larger buffer is not kept for the next batch. */
+const bufferBytesMax = 1024 * 1024;
 
-const scratch = new ByteWriter();
+/** Encodes the receipts of a batch. */
+export class ReceiptWriter {
+  #writer: ByteWriter = new ByteWriter();
 
-/** Builds the receipt of a request. */
-export function receiptOf<Reply>(
-  { origin, number }: RequestId,
-  reply: Reply,
-  write: (writer: ByteWriter, reply: Reply) => void,
-): ByteString {
-  scratch.u48(origin);
-  scratch.u48(number);
-  const at = scratch.blobBegin();
-  write(scratch, reply);
-  if (scratch.length > headerBytes + RECEIPT_REPLY_BYTES_MAX) scratch.length = headerBytes;
-  scratch.blobEnd(at);
-  const receipt = byteString(scratch.bytes, 0, scratch.length);
-  scratch.clear();
-  return receipt;
+  add<Reply>(
+    { origin, number }: RequestId,
+    reply: Reply,
+    write: (writer: ByteWriter, reply: Reply) => void,
+  ): void {
+    const writer = this.#writer;
+    writer.u48(origin);
+    writer.u48(number);
+    const at = writer.blobBegin();
+    const replyAt = writer.length;
+    write(writer, reply);
+    if (writer.length - replyAt > RECEIPT_REPLY_BYTES_MAX) writer.length = replyAt;
+    writer.blobEnd(at);
+  }
+
+  /** Returns the receipts added since the last call. */
+  take(): ByteString {
+    const writer = this.#writer;
+    const receipts = byteString(writer.bytes, 0, writer.length);
+    if (writer.bytes.length > bufferBytesMax) this.#writer = new ByteWriter();
+    else writer.clear();
+    return receipts;
+  }
 }
 
 /** Returns the receipts of the requests that may still be retried. */
-export function withoutAnswered(receipts: ByteString, isAnswered: IsAnswered): ByteString {
+export function withoutAnswered(receipts: ByteString, lowestOf: LowestUnanswered): ByteString {
   let kept = '';
   /** The start of the current run of kept receipts. */
   let from = 0;
+  /** Adjacent receipts usually have the same origin. */
+  let previous = -1;
+  let lowest = 0;
   for (let at = 0; at < receipts.length; ) {
     const end = endOf(receipts, at);
-    if (isAnswered(integerAt(receipts, at, 6), integerAt(receipts, at + numberAt, 6))) {
-      kept += receipts.slice(from, at);
+    const origin = u48At(receipts, at);
+    if (origin !== previous) lowest = lowestOf(origin);
+    previous = origin;
+    if (u48At(receipts, at + numberAt) < lowest) {
+      if (from < at) kept += receipts.slice(from, at);
       from = end;
     }
     at = end;
@@ -75,7 +93,7 @@ export class ReceiptIndex {
 
   constructor(receipts: ByteString) {
     for (let at = 0; at < receipts.length; at = endOf(receipts, at)) {
-      const id = { origin: integerAt(receipts, at, 6), number: integerAt(receipts, at + numberAt, 6) };
+      const id = { origin: u48At(receipts, at), number: u48At(receipts, at + numberAt) };
       this.#replies.set(nameOf(id), receipts.slice(at + headerBytes, endOf(receipts, at)));
     }
   }
@@ -92,11 +110,14 @@ export function nameOf({ origin, number }: RequestId): string {
 }
 
 function endOf(receipts: ByteString, at: number): number {
-  return at + headerBytes + integerAt(receipts, at + lengthAt, 4);
+  const length = receipts.charCodeAt(at + lengthAt) * 2 ** 24 + u24At(receipts, at + lengthAt + 1);
+  return at + headerBytes + length;
 }
 
-function integerAt(text: ByteString, at: number, bytes: number): number {
-  let value = 0;
-  for (let i = at; i < at + bytes; i++) value = value * 256 + text.charCodeAt(i);
-  return value;
+function u48At(text: ByteString, at: number): number {
+  return u24At(text, at) * 2 ** 24 + u24At(text, at + 3);
+}
+
+function u24At(text: ByteString, at: number): number {
+  return (text.charCodeAt(at) << 16) | (text.charCodeAt(at + 1) << 8) | text.charCodeAt(at + 2);
 }

@@ -317,7 +317,7 @@ export class SlotConsensus implements FamilyHandler {
   admits({ fence: oldest }: Leadership, { origin, number, fence, isInDoubt }: Attempt): boolean {
     if (number === 0) return true;
     if (fence < oldest || fence > this.fence) return false;
-    return !isInDoubt || !(this.origins.isAnswered(origin, number) || this.#context.links.hasOlderPeer);
+    return !isInDoubt || (number >= this.origins.lowestOf(origin) && !this.#context.links.hasOlderPeer);
   }
 
   /** Returns true if the leadership is still current, as far as this node knows. */
@@ -692,7 +692,7 @@ export class SlotConsensus implements FamilyHandler {
     this.#context.openFlushes.tick(now, (node) => this.#context.links.isLive(node));
     if (now >= this.#pruneAt.acceptor) {
       this.#pruneAt.acceptor = now + pruneEveryMs.acceptor;
-      this.#records.pruneReceipts((receipts) => withoutAnswered(receipts, this.origins.isAnswered));
+      this.#records.pruneReceipts((receipts) => withoutAnswered(receipts, this.origins.lowestOf));
     }
     this.#records.tick();
     if (now >= this.#pruneAt.leader) this.#pruneReceipts(now);
@@ -702,6 +702,7 @@ export class SlotConsensus implements FamilyHandler {
   /** Drops a leader's receipts that no later record has dropped: in idle slots, and those of origins that are gone. */
   #pruneReceipts(now: number): void {
     const { origins } = this;
+    const allIfSilent = (origin: number): number => (origins.isSilent(origin) ? Number.POSITIVE_INFINITY : 0);
     this.#pruneAt.leader = now + pruneEveryMs.leader;
     const { groupSlots } = this.#records;
     for (const [group, prepared] of this.#preparedBallots.entries()) {
@@ -711,8 +712,8 @@ export class SlotConsensus implements FamilyHandler {
       for (let slot = group * groupSlots; slot < (group + 1) * groupSlots; slot++) {
         const leadership = this.#leaderships[slot];
         if (leadership === undefined || leadership.receipts === '') continue;
-        const open = withoutAnswered(leadership.receipts, origins.isAnswered);
-        leadership.receipts = isOld ? withoutAnswered(open, origins.isSilent) : open;
+        const open = withoutAnswered(leadership.receipts, origins.lowestOf);
+        leadership.receipts = isOld ? withoutAnswered(open, allIfSilent) : open;
         // This node may have been frozen, with a retry still unread.
         if (leadership.receipts !== open) leadership.fence = ++this.fence;
       }

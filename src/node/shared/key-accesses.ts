@@ -68,9 +68,12 @@ export class KeyAccesses {
       this.#table.set(murmur3(rowKey) | 0, this.now, frequencyInitial);
   }
 
-  /** Records a blind write, which may have created the key. The row's timestamp already shows when it happened. */
-  written(rowKey: RowKey): void {
-    if (this.countsFrequency) this.#record(rowKey, false);
+  /**
+   * Records a write of the whole key. Its row's timestamp already shows when it happened, so only the frequency changes.
+   * @param exists false if the write may have created the key
+   */
+  written(rowKey: RowKey, exists = false): void {
+    if (this.countsFrequency) this.#record(rowKey, exists);
   }
 
   #record(rowKey: RowKey, exists: boolean): void {

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { bytesOf } from '../../../src/base/bytes.ts';
 import { LatestVersions, Leadership } from '../../../src/node/consensus/leadership.ts';
-import { ReceiptIndex, receiptOf } from '../../../src/node/consensus/receipts.ts';
+import { ReceiptIndex, ReceiptWriter, type RequestId } from '../../../src/node/consensus/receipts.ts';
 import type { ConsensusRecord } from '../../../src/replica/consensus-record.ts';
 import { NO_ROWS } from '../../../src/replica/record-rows.ts';
 import { databasePrefix, databaseSlot } from '../../../src/ring/databases.ts';
@@ -20,13 +20,19 @@ const body = { kind: KIND_STRING, value: bytesOf('6'), expireAt: 0 };
 
 const request = { origin: 1, number: 1 };
 
+function receiptOf(id: RequestId, reply: number): string {
+  const receipts = new ReceiptWriter();
+  receipts.add(id, reply, (writer) => writer.u8(reply));
+  return receipts.take();
+}
+
 function recordOf(databases: readonly (0 | 7)[]): ConsensusRecord {
   const rows = databases.map((one) => ({
     rowKey: keys[one],
     row: encodeRow(keys[one], body, at(20)),
     base: undefined,
   }));
-  const receipts = receiptOf(request, 6, (writer, reply) => writer.u8(reply));
+  const receipts = receiptOf(request, 6);
   return { ballot: ballotOf(2), number: 3, flushes: [], rows, receipts, loan: 0 };
 }
 
@@ -72,8 +78,7 @@ describe('the first record of a new leader', () => {
 it('a withdrawn record takes its rows and receipts with it', () => {
   const found = recordOf([0]);
   const leadership = leadershipAfter(found);
-  const receipts =
-    found.receipts + receiptOf({ origin: 1, number: 2 }, 7, (writer, reply) => writer.u8(reply));
+  const receipts = found.receipts + receiptOf({ origin: 1, number: 2 }, 7);
   leadership.withdraw(leadership.nextRecord({ ...recordOf([7]), receipts }));
   assert.deepEqual([leadership.pending, leadership.receipts], [found.rows, found.receipts]);
 });

@@ -62,7 +62,7 @@ import { findOutcome } from '../../consensus/protocol-6.ts';
 import {
   RECEIPT_REPLY_BYTES_MAX,
   ReceiptIndex,
-  receiptOf,
+  ReceiptWriter,
   withoutAnswered,
 } from '../../consensus/receipts.ts';
 import type { SlotConsensus } from '../../consensus/slot-consensus.ts';
@@ -98,6 +98,8 @@ function tooManyRowsError(): CodedError {
   const message = `the command would rewrite more than ${collectionRowsBytesMax} bytes of collections at once; nothing was written; change fewer elements at a time`;
   return new CodedError('invalid', 'fail', message);
 }
+
+const receiptWriter = new ReceiptWriter();
 
 function writeNothing(): void {}
 
@@ -702,14 +704,14 @@ export class LeaderPath implements CommitPath {
   /** Returns the receipts that may still be needed, and those of the batch's requests that wrote. */
   #receiptsAfter(executed: readonly Executed[]): ByteString {
     let { receipts } = this.#leadership!;
-    if (receipts !== '') receipts = withoutAnswered(receipts, this.#consensus.origins.isAnswered);
+    if (receipts !== '') receipts = withoutAnswered(receipts, this.#consensus.origins.lowestOf);
     if (receipts !== '') receipts = withoutAnsweredInSlot(receipts, executed);
     for (const { attempt, reply, view } of executed) {
       if (attempt === undefined || !view?.hasWritten) continue;
       const isKept = bytesOfReply(reply) <= RECEIPT_REPLY_BYTES_MAX;
-      receipts += receiptOf(attempt, reply, isKept ? writeAttemptReply : writeNothing);
+      receiptWriter.add(attempt, reply, isKept ? writeAttemptReply : writeNothing);
     }
-    return receipts;
+    return receipts + receiptWriter.take();
   }
 
   /** Proposes the next record (steps 5 and 6). */
@@ -846,7 +848,7 @@ function withoutAnsweredInSlot(receipts: ByteString, executed: readonly Executed
   const lowest: Map<number, number> = new Map();
   for (const { attempt } of executed)
     if (attempt !== undefined && attempt.number !== 0) lowest.set(attempt.origin, attempt.lowest);
-  return withoutAnswered(receipts, (origin, number) => number < (lowest.get(origin) ?? 0));
+  return withoutAnswered(receipts, (origin) => lowest.get(origin) ?? 0);
 }
 
 /**

@@ -634,9 +634,10 @@ export class TransactionView implements KeysView {
     for (const state of this.touched) {
       const { uncommitted, opened } = state;
       state.uncommitted = state.opened = undefined;
-      if (state.row !== undefined && !isTombstone(state.row)) accesses.touch(state.rowKey);
-      else if (uncommitted !== undefined) accesses.written(state.rowKey);
+      const exists = state.row !== undefined && !isTombstone(state.row);
+      if (uncommitted === undefined && exists) accesses.touch(state.rowKey);
       if (uncommitted !== undefined) {
+        accesses.written(state.rowKey, exists);
         this.hasWritten = true;
         state.written = uncommitted;
       }
