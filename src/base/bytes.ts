@@ -44,9 +44,26 @@ const codecBytesMin = 256;
 /** Binary data nearly always has a byte above 127 among so many. */
 const sampledBytes = 16;
 
+/** Converts byte strings of more than 64 bytes. The arguments are those of `byteString` and `writeText`. */
+export interface Latin1Codec {
+  decode(bytes: Uint8Array, start: number, end: number): ByteString;
+  encode(bytes: Uint8Array, at: number, text: ByteString): void;
+}
+
+let latin1: Latin1Codec = { decode: decodeLong, encode: encodeLong };
+
+/** Installs the platform's codec. The web's `TextDecoder` has none: its "latin1" is Windows-1252. */
+export function accelerateLatin1(platform: Latin1Codec): void {
+  latin1 = platform;
+}
+
 /** Returns `bytes[start..end)` as a byte string. */
 export function byteString(bytes: Uint8Array, start = 0, end: number = bytes.length): ByteString {
-  if (end - start <= pieceLength) return start < end ? pieceOf(bytes, start, end) : '';
+  if (end - start > pieceLength) return latin1.decode(bytes, start, end);
+  return start < end ? pieceOf(bytes, start, end) : '';
+}
+
+function decodeLong(bytes: Uint8Array, start: number, end: number): ByteString {
   const ascii = end - start < codecBytesMin ? undefined : asciiOf(bytes, start, end);
   if (ascii !== undefined) return ascii;
   const texts: ByteString[] = [];
@@ -65,6 +82,12 @@ function asciiOf(bytes: Uint8Array, start: number, end: number): ByteString | un
 
 /** Copies a byte string into `bytes`, which must have room for it at offset `at`. */
 export function writeText(bytes: Uint8Array, at: number, text: ByteString): void {
+  const { length } = text;
+  if (length > pieceLength) latin1.encode(bytes, at, text);
+  else for (let i = 0; i < length; i++) bytes[at + i] = text.charCodeAt(i);
+}
+
+function encodeLong(bytes: Uint8Array, at: number, text: ByteString): void {
   const { length } = text;
   if (length >= codecBytesMin && tryWriteAscii(bytes, at, text)) return;
   for (let i = 0; i < length; i++) bytes[at + i] = text.charCodeAt(i);

@@ -15,6 +15,7 @@ import { NodeDriver } from '../../adapters/driver.ts';
 import { LuaScripts } from '../../adapters/lua/scripts.ts';
 import { ThreadScripts } from '../../adapters/lua/thread-scripts.ts';
 import { installNativeCrc32 } from '../../adapters/native-crc32.ts';
+import { installNativeLatin1 } from '../../adapters/native-latin1.ts';
 import { FaultInjectingTransport, type LinkFault } from '../../adapters/net/link-faults.ts';
 import type { PeerTls } from '../../adapters/net/peer-tls.ts';
 import { SINGLE_NODE_TRANSPORT } from '../../adapters/net/single-node-transport.ts';
@@ -140,6 +141,7 @@ async function assemble(
   const clock = new SystemClock();
   const random = new SecureRandom();
   installNativeCrc32();
+  installNativeLatin1();
   const hasDirectory = hasOwnDirectory(config, options);
   if (hasDirectory) cleanup.push(await lock(config));
   const security = await securePeers({ config, log, hasDirectory, isEmbedded: options.isEmbedded === true });
