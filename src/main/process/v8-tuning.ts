@@ -21,15 +21,17 @@ export function collectByGrowth(): void {
 const eagerShare = { begin: 0.8, end: 0.7 } as const;
 const pressureCheckMs = 100;
 
-/** Returns the resident memory that the process would reach by the usual growth of its heap and buffers. */
-function expectedPeakBytes(): number {
+/** Returns true if the usual growth of the heap and buffers would take the resident memory above `bytes`. */
+function wouldExceed(bytes: number): boolean {
   const heap = getHeapStatistics();
   const growth = ((heap.used_heap_size + heap.external_memory) * growthPercent) / 100;
+  // The peak so far is much cheaper to get than the current size, for which Linux needs a file.
+  if (process.resourceUsage().maxRSS * 1024 + growth <= bytes) return false;
   try {
-    return process.memoryUsage.rss() + growth;
+    return process.memoryUsage.rss() + growth > bytes;
   } catch {
-    // On Linux it opens a file, which fails if the process has no descriptor left.
-    return process.resourceUsage().maxRSS * 1024 + growth;
+    // The process has no descriptor left.
+    return true;
   }
 }
 
@@ -41,7 +43,7 @@ export function collectEagerlyNear(budgetBytes: number): void {
   if (!process.versions.v8.startsWith(versionKnown)) return;
   let isEager = false;
   setInterval(() => {
-    const isNear = expectedPeakBytes() > budgetBytes * (isEager ? eagerShare.end : eagerShare.begin);
+    const isNear = wouldExceed(budgetBytes * (isEager ? eagerShare.end : eagerShare.begin));
     if (isNear === isEager) return;
     isEager = isNear;
     setFlagsFromString(isEager ? '--optimize-for-size' : '--no-optimize-for-size');
