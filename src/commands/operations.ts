@@ -501,7 +501,10 @@ function execTransaction(scripts: ScriptsContext, script: TransactionFunction): 
 
 /** Returns the distinct keys of WATCH, of the commands and of their receipts. */
 function keysOfAll(watched: readonly WatchedKey[], steps: readonly Step[]): readonly ByteString[] {
-  if (steps.length === 1 && watched.length === 0 && steps[0]!.receipt === undefined) return steps[0]!.keys;
+  const first = steps[0]?.keys;
+  const hasFirstKeys = ({ keys, receipt }: Step): boolean =>
+    receipt === undefined && (keys === first || (keys.length === 1 && keys[0] === first![0]));
+  if (first !== undefined && watched.length === 0 && steps.every(hasFirstKeys)) return first;
   const all: Set<ByteString> = new Set();
   for (const { key } of watched) all.add(key);
   for (const { keys } of steps) for (const key of keys) all.add(key);

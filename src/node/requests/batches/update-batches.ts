@@ -300,7 +300,7 @@ export class UpdateBatches implements BatchOwner<SlotQueue> {
   #dequeue(queue: SlotQueue): QueuedTransaction[] {
     const { waiting } = queue;
     const now = this.context.now();
-    if (waiting.length === 1 && waiting[0]!.deadline > now) {
+    if (isUniform(waiting, now)) {
       queue.waiting = [];
       return waiting;
     }
@@ -336,6 +336,20 @@ export class UpdateBatches implements BatchOwner<SlotQueue> {
     for (const transaction of overdue) this.#expire(transaction);
     return dequeued;
   }
+}
+
+/** Returns true for the usual queues, which form one batch: a single transaction, or first attempts for one key. */
+function isUniform(waiting: readonly QueuedTransaction[], now: number): boolean {
+  if (waiting.length === 1) return waiting[0]!.deadline > now;
+  const key = waiting[0]?.keys[0];
+  if (key === undefined) return false;
+  const policy = waiting[0]!.policyOf(key);
+  for (const transaction of waiting) {
+    const { keys, deadline, attempt } = transaction;
+    if (keys.length !== 1 || keys[0] !== key || deadline <= now || attempt?.isInDoubt) return false;
+    if (!isSameQuorum(transaction.policyOf(key), policy)) return false;
+  }
+  return true;
 }
 
 function firstRowKeyOf({ waiting }: SlotQueue): RowKey | undefined {
