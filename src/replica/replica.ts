@@ -26,6 +26,7 @@ import type { Row, Timestamp } from '../rows/row.ts';
 import {
   compareRowTimestamp,
   compareRowTimestamps,
+  compareTimestamps,
   isExpired,
   isRowIntact,
   isTombstone,
@@ -36,11 +37,12 @@ import {
   timestampTime,
   tombstoneOf,
 } from '../rows/row.ts';
-import { isSiblingsRow, withoutFlushed } from '../rows/siblings.ts';
+import { isDerivedTimestamp, isSiblingsRow, withoutFlushed } from '../rows/siblings.ts';
 import { DataSize } from './data-size.ts';
 import { FlushMarks } from './flush-marks.ts';
 import { Horizons } from './horizons.ts';
 import { MetadataStore } from './metadata-store.ts';
+import { RecentLookups } from './recent-lookups.ts';
 import type { MergeSource, ReadWaiter, ReplicaOptions } from './replica-options.ts';
 import { SlotAdmission } from './slot-admission.ts';
 import { SlotMarks } from './slot-marks.ts';
@@ -101,6 +103,7 @@ export class Replica {
   rowsRejectedFull = 0;
   #isDeferring = false;
   readonly #marks: SlotMarks = new SlotMarks();
+  readonly #lookups: RecentLookups = new RecentLookups();
   readonly #admission: SlotAdmission = new SlotAdmission();
   /** The tombstone fence and horizon of each partition. */
   readonly horizons: Horizons;
@@ -361,13 +364,14 @@ export class Replica {
       return;
     }
     const mayOverwrite = base !== undefined && withoutFlushed(rowKey, row, this.flushes.of(rowKey)) === row;
-    if (mayOverwrite && this.holdsTimestamp(rowKey, base)) {
+    const known = this.#batchOf(rowKey) === undefined ? this.#lookups.get(rowKey) : undefined;
+    if (mayOverwrite && this.#holdsBase(rowKey, base, known)) {
       this.#stageIfAdmitted(rowKey, row, row, waiter, source);
       return;
     }
     let old: Row | undefined;
     try {
-      old = this.#lookup(rowKey);
+      old = known === null ? undefined : this.#lookup(rowKey);
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
       if (error.code !== 'corrupt') {
@@ -393,6 +397,12 @@ export class Replica {
     } else if (old !== undefined && compareRowTimestamps(old, merged) === 0)
       this.#stage(rowKey, merged, waiter);
     else this.#stageIfAdmitted(rowKey, row, merged, waiter, source);
+  }
+
+  /** @param known see `RecentLookups.get` */
+  #holdsBase(rowKey: RowKey, base: Timestamp, known: Timestamp | null | undefined): boolean {
+    if (known === undefined) return this.holdsTimestamp(rowKey, base);
+    return known !== null && compareTimestamps(known, base) === 0;
   }
 
   #notifyTypeWatcher(rowKey: RowKey, current: Row | undefined, row: Row, merged: Row): void {
@@ -442,6 +452,7 @@ export class Replica {
     if (this.isFlushed(rowKey, row) || !this.#marks.raise(rowKeySlot(rowKey), row)) return false;
     this.size.beforeWrite(rowKey, row);
     storage.put!(rowKey, row);
+    this.#lookups.clear();
     watcher?.rowChanged(rowKey, row);
     return true;
   }
@@ -469,6 +480,23 @@ export class Replica {
   current(rowKey: RowKey): Row | undefined {
     const row = this.#lookup(rowKey);
     return row === undefined || this.isFlushed(rowKey, row) ? undefined : row;
+  }
+
+  /** Like `current`, for a row that an update may change next. Its merge then needs no second lookup. */
+  currentForUpdate(rowKey: RowKey): Row | undefined {
+    const row = this.#lookup(rowKey);
+    if (row !== undefined && this.isFlushed(rowKey, row)) return undefined;
+    const mayBeMerged = row === undefined || isSiblingsRow(row);
+    if (mayBeMerged && this.#batchOf(rowKey) === undefined)
+      this.#lookups.add(rowKey, row === undefined ? null : rowTimestamp(row));
+    return row;
+  }
+
+  /** Like `holdsTimestamp`, with the effect of `currentForUpdate`. */
+  holdsTimestampForUpdate(rowKey: RowKey, timestamp: Timestamp): boolean {
+    const isHeld = this.holdsTimestamp(rowKey, timestamp);
+    if (isHeld && isDerivedTimestamp(timestamp)) this.#lookups.add(rowKey, timestamp);
+    return isHeld;
   }
 
   /**
@@ -661,10 +689,13 @@ export class Replica {
     }
   }
 
-  /**
-   * Call it on every tick.
-   * @param mayWait another change is likely before the next tick, so the batch may skip this one
-   */
+  /** @param mayWait see `submitDeferred` */
+  tick(mayWait: boolean): void {
+    this.#lookups.tick();
+    this.submitDeferred(mayWait);
+  }
+
+  /** @param mayWait another change is likely before the next tick, so the batch may skip this one */
   submitDeferred(mayWait = false): void {
     const writeBatch = this.#writeBatch;
     if (!writeBatch.isDeferred) return;
@@ -696,6 +727,7 @@ export class Replica {
     if (this.flushes.raise(timestamp, database)) {
       this.#isFlushDurable = false;
       this.#flushBatch = undefined;
+      this.#lookups.clear();
     }
     if (this.#isFlushDurable) {
       waiter?.stored(undefined);
@@ -803,6 +835,8 @@ export class Replica {
 
   #committed(writeBatch: WriteBatch, error: CodedError | undefined): void {
     this.#inFlightBatch = undefined;
+    // `toStorageWrites` has appended the rows.
+    this.#lookups.invalidate(writeBatch.blindWrites);
     this.isLastBatchLost = error !== undefined;
     // Tell the watchers that the batch's changes did not happen.
     if (error !== undefined) {

@@ -50,9 +50,9 @@ export function mayUsePreconditions({ targets, remotesLive, otherMask }: Plan, r
 /** Returns false also if the row cannot be read. */
 export function isPreconditionMet(replica: Replica, { rowKey, timestamp, isExact }: Precondition): boolean {
   if (isExact && replica.hasUnpersistedChange(rowKey)) return false;
-  if (replica.holdsTimestamp(rowKey, timestamp)) return true;
+  if (replica.holdsTimestampForUpdate(rowKey, timestamp)) return true;
   try {
-    const row = replica.current(rowKey);
+    const row = replica.currentForUpdate(rowKey);
     const held = row === undefined ? replica.flushes.of(rowKey) : rowTimestamp(row);
     return isExact ? compareTimestamps(held, timestamp) === 0 : isSubsumed(held, timestamp);
   } catch (error) {

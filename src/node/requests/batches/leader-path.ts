@@ -60,6 +60,7 @@ import {
 } from '../../consensus/preconditions.ts';
 import { findOutcome } from '../../consensus/protocol-6.ts';
 import {
+  type LowestUnanswered,
   RECEIPT_REPLY_BYTES_MAX,
   ReceiptIndex,
   ReceiptWriter,
@@ -410,7 +411,7 @@ export class LeaderPath implements CommitPath {
     const { replica } = this.#context;
     if (!mayVote(this.#context, rowKeySlot(rowKey))) return undefined;
     try {
-      const row = replica.current(rowKey);
+      const row = replica.currentForUpdate(rowKey);
       return { row, timestamp: row === undefined ? replica.flushes.of(rowKey) : rowTimestamp(row) };
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
@@ -704,8 +705,8 @@ export class LeaderPath implements CommitPath {
   /** Returns the receipts that may still be needed, and those of the batch's requests that wrote. */
   #receiptsAfter(executed: readonly Executed[]): ByteString {
     let { receipts } = this.#leadership!;
-    if (receipts !== '') receipts = withoutAnswered(receipts, this.#consensus.origins.lowestOf);
-    if (receipts !== '') receipts = withoutAnsweredInSlot(receipts, executed);
+    const { lowestOf } = this.#consensus.origins;
+    if (receipts !== '') receipts = withoutAnswered(receipts, lowestInSlotOf(executed, lowestOf));
     for (const { attempt, reply, view } of executed) {
       if (attempt === undefined || !view?.hasWritten) continue;
       const isKept = bytesOfReply(reply) <= RECEIPT_REPLY_BYTES_MAX;
@@ -843,12 +844,21 @@ export class LeaderPath implements CommitPath {
   }
 }
 
-/** Drops the receipts below each origin's lowest unanswered number in the slot, which its attempts report. */
-function withoutAnsweredInSlot(receipts: ByteString, executed: readonly Executed[]): ByteString {
-  const lowest: Map<number, number> = new Map();
-  for (const { attempt } of executed)
-    if (attempt !== undefined && attempt.number !== 0) lowest.set(attempt.origin, attempt.lowest);
-  return withoutAnswered(receipts, (origin) => lowest.get(origin) ?? 0);
+/** Raises `lowestOf` to each origin's lowest unanswered number in the slot, as its last attempt in the batch reports it. */
+function lowestInSlotOf(executed: readonly Executed[], lowestOf: LowestUnanswered): LowestUnanswered {
+  // A batch has few origins, and a Map would cost more than their search.
+  let latest: Attempt[] = [];
+  for (let at = executed.length - 1; at >= 0; at--) {
+    const { attempt } = executed[at]!;
+    if (attempt !== undefined && attempt.number !== 0 && attemptOf(latest, attempt.origin) === undefined)
+      latest = appended(latest, attempt);
+  }
+  return (origin) => Math.max(lowestOf(origin), attemptOf(latest, origin)?.lowest ?? 0);
+}
+
+function attemptOf(attempts: readonly Attempt[], origin: number): Attempt | undefined {
+  for (const attempt of attempts) if (attempt.origin === origin) return attempt;
+  return undefined;
 }
 
 /**
