@@ -6,7 +6,8 @@
  * replies, once each. Work caused by that belongs to the next iteration.
  *
  * The driver measures event-loop lag, which is how a process notices that it is overloaded or was paused. It
- * ticks an idle node less often, because wake-ups are nearly all of an idle node's cost.
+ * ticks an idle node less often, because wake-ups are nearly all of an idle node's cost. It also ticks a loaded
+ * node less often, because a tick then sends frames and writes that the next request would have shared.
  */
 
 import { assert } from '../base/assert.ts';
@@ -19,6 +20,8 @@ export interface DrivenNode {
   tick(): void;
   /** True if no work in progress depends on ticks, so they may be less frequent. */
   readonly isQuiet: boolean;
+  /** True while many requests are in flight, so that deferred work does not depend on ticks. */
+  readonly isLoaded: boolean;
 }
 
 export interface DriverOptions {
@@ -33,6 +36,10 @@ export interface DriverOptions {
 const lateReportMs = 10;
 /** Number of consecutive idle ticks after which the longer interval applies. */
 const quietTicks = 4;
+/** A loaded node's tick interval, as a multiple of the usual one. */
+const loadedTickFactor = 2;
+/** It applies for so many ticks after one that found the node loaded, since the requests in flight fluctuate. */
+const loadedTicks = 3;
 
 export class NodeDriver implements EventLoop {
   readonly #clock: Clock;
@@ -47,7 +54,10 @@ export class NodeDriver implements EventLoop {
   #timer: ReturnType<typeof setInterval> | undefined = undefined;
   /** The current tick interval. */
   #intervalMs = 0;
+  /** True while the interval is that of an idle node. */
+  #isQuiet = false;
   #quietTicks = 0;
+  #loadedTicksLeft = 0;
   #tickAt = 0;
   #lateMs = 0;
   #lagMs = 0;
@@ -117,7 +127,7 @@ export class NodeDriver implements EventLoop {
     this.#node.endIteration();
     this.#isAboutToFlush = false;
     for (const flush of this.#flushes) flush();
-    if (this.#intervalMs === this.#tickMs || this.#node.isQuiet) return;
+    if (!this.#isQuiet || this.#node.isQuiet) return;
     // Restarting the timer drops an overdue tick, so record its delay now.
     this.#recordLateness();
     this.#tickEvery(this.#tickMs);
@@ -126,6 +136,7 @@ export class NodeDriver implements EventLoop {
   #tickEvery(intervalMs: number): void {
     clearInterval(this.#timer);
     this.#quietTicks = 0;
+    this.#isQuiet = false;
     this.#intervalMs = intervalMs;
     this.#tickAt = this.#clock.monotonic();
     this.#timer = setInterval(() => this.#tick(), intervalMs);
@@ -147,9 +158,13 @@ export class NodeDriver implements EventLoop {
     if (this.#stopped) return;
     if (this.#node?.isQuiet !== true) {
       this.#quietTicks = 0;
-      if (this.#intervalMs !== this.#tickMs) this.#tickEvery(this.#tickMs);
+      this.#loadedTicksLeft = this.#node?.isLoaded === true ? loadedTicks : this.#loadedTicksLeft - 1;
+      const intervalMs = this.#loadedTicksLeft > 0 ? loadedTickFactor * this.#tickMs : this.#tickMs;
+      if (this.#intervalMs !== intervalMs || this.#isQuiet) this.#tickEvery(intervalMs);
     } else if (++this.#quietTicks === quietTicks && this.#intervalMs !== this.#quietTickMs) {
       this.#tickEvery(this.#quietTickMs);
+      this.#isQuiet = true;
+      this.#loadedTicksLeft = 0;
     }
   }
 }

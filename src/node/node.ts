@@ -98,6 +98,8 @@ import { TrackingHandler } from './tracking/tracking-handler.ts';
 /** With more unanswered requests than this, background jobs that have no work in progress get fewer ticks. */
 const busyRequestsMin = 4;
 const busyBackgroundTickMs = 25;
+/** See `isLoaded`. */
+const loadedRequestsMin = 8;
 
 export class Node implements NodeApi, TransportHandler, LinkEvents {
   readonly id: NodeId;
@@ -682,7 +684,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     this.#events.tick(now);
     this.#evictor.onTick(now);
     const isBusy = this.#waiting > busyRequestsMin;
-    this.#replica.submitDeferred(isBusy);
+    this.#replica.tick(isBusy);
     for (const { consensus } of this.#lanes) consensus.sendWaiting();
     this.#context.throttle.tick(now, this.#ports.eventLoop.lateMs ?? 0, this.#waiting);
     if (isBusy && now - this.#backgroundTickedAt < busyBackgroundTickMs && this.#isBackgroundQuiet) return;
@@ -707,6 +709,11 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
       this.#evictor.isQuiet &&
       this.#isBackgroundQuiet
     );
+  }
+
+  /** True if requests are so many that deferred messages and rows soon leave with theirs, without a tick. */
+  get isLoaded(): boolean {
+    return this.#waiting >= loadedRequestsMin;
   }
 
   get #isBackgroundQuiet(): boolean {

@@ -12,7 +12,7 @@ describe('NodeDriver', () => {
     const driver = new NodeDriver({ clock });
     driver.onIterationEnd(() => order.push('flush 1'));
     driver.onIterationEnd(() => order.push('flush 2'));
-    driver.start({ endIteration: () => order.push('turn'), tick: () => {}, isQuiet: false });
+    driver.start({ endIteration: () => order.push('turn'), tick: () => {}, isQuiet: false, isLoaded: false });
     await delay(5);
     order.length = 0;
     for (let i = 0; i < 100; i++) driver.wake();
@@ -31,7 +31,7 @@ describe('NodeDriver', () => {
     const endIteration = () => {
       if (++iterations === 2) driver.wakeToFlush();
     };
-    driver.start({ endIteration, tick: () => {}, isQuiet: false });
+    driver.start({ endIteration, tick: () => {}, isQuiet: false, isLoaded: false });
     await until(() => iterations >= 2, 'two iterations');
     await delay(10);
     driver.stop();
@@ -51,6 +51,7 @@ describe('NodeDriver', () => {
       },
       tick: () => {},
       isQuiet: false,
+      isLoaded: false,
     });
     await until(() => turns === 4, 'four turns');
     await delay(10);
@@ -66,7 +67,7 @@ describe('NodeDriver', () => {
       ticks += 1;
       lateMaxMs = Math.max(lateMaxMs, driver.lateMs);
     };
-    driver.start({ endIteration: () => {}, tick, isQuiet: false });
+    driver.start({ endIteration: () => {}, tick, isQuiet: false, isLoaded: false });
     await until(() => ticks >= 3, 'ticks come');
     lateMaxMs = 0;
     const end = performance.now() + 60;
@@ -87,7 +88,7 @@ describe('NodeDriver', () => {
       ticks += 1;
       lateMaxMs = Math.max(lateMaxMs, driver.lateMs);
     };
-    const node = { endIteration: () => {}, tick, isQuiet: true };
+    const node = { endIteration: () => {}, tick, isQuiet: true, isLoaded: false };
     driver.start(node);
     await until(() => ticks >= 4, 'quiet ticks');
     ticks = 0;
@@ -109,13 +110,32 @@ describe('NodeDriver', () => {
     driver.stop();
   });
 
+  it('doubles the interval while the node is loaded, and for two more ticks', (context) => {
+    context.mock.timers.enable({ apis: ['setInterval'] });
+    let now = 0;
+    const tickedAt: number[] = [];
+    const driver = new NodeDriver({ clock: { wall: () => now, monotonic: () => now }, tickMs: 5 });
+    const tick = (): void => {
+      tickedAt.push(now);
+      assert.equal(driver.lateMs, 0);
+    };
+    const node = { endIteration: () => {}, tick, isQuiet: false, isLoaded: false };
+    driver.start(node);
+    while (now < 65) {
+      node.isLoaded = ++now >= 10 && now <= 20;
+      context.mock.timers.tick(1);
+    }
+    driver.stop();
+    assert.deepEqual(tickedAt, [5, 10, 20, 30, 40, 50, 55, 60, 65]);
+  });
+
   it('tells of a standstill of a quiet node that is busy afterwards', async () => {
     let [ticks, stoodMs] = [0, 0];
     const stopped = { wall: () => clock.wall(), monotonic: () => clock.monotonic() + stoodMs };
     const driver = new NodeDriver({ clock: stopped, tickMs: 2, quietTickMs: 600_000 });
     const told: number[] = [];
     driver.onLate = (milliseconds) => told.push(milliseconds);
-    const node = { endIteration: () => {}, tick: () => (ticks += 1), isQuiet: true };
+    const node = { endIteration: () => {}, tick: () => (ticks += 1), isQuiet: true, isLoaded: false };
     driver.start(node);
     await until(() => ticks >= 4, 'quiet ticks');
     stoodMs = 700_000;
@@ -129,7 +149,7 @@ describe('NodeDriver', () => {
   it('runs the turn that was asked for when it stops, and none after', async () => {
     let turns = 0;
     const driver = new NodeDriver({ clock });
-    driver.start({ endIteration: () => (turns += 1), tick: () => {}, isQuiet: false });
+    driver.start({ endIteration: () => (turns += 1), tick: () => {}, isQuiet: false, isLoaded: false });
     driver.stop();
     assert.equal(turns, 1);
     driver.wake();
