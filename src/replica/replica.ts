@@ -511,6 +511,13 @@ export class Replica {
     return compareRowTimestamp(header, timestamp) === 0 && !this.isFlushed(rowKey, header);
   }
 
+  /** Returns true if the slot's mark shows that the key's clock reading is at most that of `timestamp`. False is inconclusive. */
+  holdsNothingAbove(rowKey: RowKey, timestamp: Timestamp): boolean {
+    if (this.#failure !== undefined || compareTimestamps(this.flushes.of(rowKey), timestamp) > 0)
+      return false;
+    return this.#marks.isAtMost(rowKeySlot(rowKey), timestamp);
+  }
+
   /** Returns the rows under a key prefix that are not durable yet. */
   pendingRows(prefix: ByteString): [RowKey, Row][] {
     const rows = new Map([...(this.#inFlightBatch?.rows ?? []), ...this.#writeBatch.rows]);

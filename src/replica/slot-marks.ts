@@ -8,7 +8,7 @@
 import type { HlcReading } from '../causality/hlc.ts';
 import { SLOT_COUNT } from '../ring/slots.ts';
 import type { Row } from '../rows/row.ts';
-import { rowLogical, rowTime } from '../rows/row.ts';
+import { rowLogical, rowTime, type Timestamp, timestampLogical, timestampTime } from '../rows/row.ts';
 
 const logicalMax = 0xffff;
 
@@ -27,6 +27,12 @@ export class SlotMarks {
   /** Returns true if the slot has a mark. */
   isKnown(slot: number): boolean {
     return this.#marks[2 * slot] !== Number.POSITIVE_INFINITY;
+  }
+
+  /** Returns true if the mark does not exceed the clock reading of `timestamp`. */
+  isAtMost(slot: number, timestamp: Timestamp): boolean {
+    const order = timestampTime(timestamp) - this.#marks[2 * slot]!;
+    return order > 0 || (order === 0 && timestampLogical(timestamp) >= this.#marks[2 * slot + 1]!);
   }
 
   /** Raises the mark and returns true if the row is above it. */

@@ -94,7 +94,8 @@ export interface MessageHandler<Peer> {
   /**
    * Requests a row; the sender holds the version `timestamp`.
    *
-   * @param timestampOnly reply with the timestamp even if the row is newer
+   * @param timestampOnly reply with the timestamp even if the row is newer. Unless `strict`, `timestamp` is then the
+   *   sender's clock, and `readEqual` may stand for any timestamp that it has passed
    * @param strict a linearizable request, which a replica that may have lost data must not answer
    * @param asLeader answer even if an unapplied consensus record contains the key
    * @param isHeadEnough if the row has that timestamp, its value need not be verified

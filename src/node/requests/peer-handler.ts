@@ -227,7 +227,9 @@ export class PeerHandler implements MessageHandler<Link> {
     isPrefetched = false,
   ): void {
     if (!isRowKey(rowKey)) throw new CodedError('protocol', 'none', 'a READ with an invalid row key');
-    const extent = isPrefetched ? undefined : this.#coldExtentOf(rowKey, timestamp, isHeaderEnough);
+    const isPassed = timestampOnly && !strict && this.#context.replica.holdsNothingAbove(rowKey, timestamp);
+    const extent =
+      isPrefetched || isPassed ? undefined : this.#coldExtentOf(rowKey, timestamp, isHeaderEnough);
     if (extent !== undefined) {
       const { generation } = link;
       new Prefetch(this.#context, this.#context.now() + timeoutMs, (error) => {
@@ -279,7 +281,7 @@ export class PeerHandler implements MessageHandler<Link> {
     } else if (
       isHeaderEnough &&
       (plan.selfIsReplica || strict) &&
-      replica.holdsTimestamp(rowKey, timestamp)
+      (isPassed || replica.holdsTimestamp(rowKey, timestamp))
     ) {
       // Fast path: the timestamps usually match, and the value need not be read.
       pendingReply.local(undefined, timestamp, undefined);

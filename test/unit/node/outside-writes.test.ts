@@ -33,6 +33,19 @@ describe('a SET at a node that is no replica', () => {
     });
   }
 
+  it('makes no replica look the key up, if its clock has passed the slot', (context) => {
+    const { cluster, key } = begin();
+    cluster.mustWrite('n4', key, 'earlier');
+    const lookups = replicas.map((id) => context.mock.method(cluster.seat(id).storage, 'get').mock);
+    cluster.mustWrite('n4', key, 'later');
+    assert.deepEqual(
+      lookups.map((mock) => mock.callCount()),
+      [0, 0, 0],
+    );
+    assert.equal(cluster.mustRead('n2', key), 'later');
+    cluster.finish();
+  });
+
   it('wins over an earlier SET of the same node that is still in flight', () => {
     const { cluster, key } = begin();
     const calls = ['first', 'second', 'third'].map((text) => cluster.write('n4', key, text));

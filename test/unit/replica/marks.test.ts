@@ -6,6 +6,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { bytesOf } from '../../../src/base/bytes.ts';
+import { CodedError } from '../../../src/base/errors.ts';
 import type { HlcReading } from '../../../src/causality/hlc.ts';
 import { clockMark } from '../../../src/node/shared/identity.ts';
 import { LOG_SILENT } from '../../../src/ports/log.ts';
@@ -14,6 +15,7 @@ import { rowKeyOf } from '../../../src/rows/key.ts';
 import {
   compareRowTimestamps,
   encodeRow,
+  encodeTimestamp,
   KIND_STRING,
   type Row,
   rowLogical,
@@ -63,6 +65,23 @@ describe('slot marks', () => {
       for (const merged of order) take(replica, merged);
       assert.equal(compareRowTimestamps(stored(storage), row(5, 1, 9)), 0);
     }
+  });
+
+  test('rule out a later version without a lookup, unless they are unknown or a flush is later', () => {
+    const at = (time: number, logical: number) => encodeTimestamp({ time, logical, actor: 0, counter: 0 });
+    const storage = new ManualStorage(true);
+    const replica = replicaOn(storage, { time: 0, logical: 0 });
+    take(replica, row(5, 1));
+    const restarted = replicaOn(storage, undefined);
+    storage.getError = new CodedError('corrupt', 'none', 'a lookup');
+    const answers = () =>
+      [at(4, 9), at(5, 0), at(5, 1), at(6, 0), at(8, 0)].map((clock) =>
+        replica.holdsNothingAbove(key, clock),
+      );
+    assert.deepEqual(answers(), [false, false, true, true, true]);
+    replica.flushUpTo(at(7, 0), undefined);
+    assert.deepEqual(answers(), [false, false, false, false, true]);
+    assert.equal(restarted.holdsNothingAbove(key, at(8, 0)), false);
   });
 
   test('after a restart an older row does not replace a newer one, with the mark or without', () => {

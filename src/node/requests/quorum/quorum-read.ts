@@ -361,14 +361,16 @@ export class QuorumRead extends InFlightRequest implements ReadWaiter {
     this.#askedLast = peer;
     this.#hedgeAt = this.#askedAt + hedgeDelayMs(link.replyTime.p95Ms) + context.wideRoundTripMs;
     this.#waiting.push(peer);
+    const isStrict = hasStrictQuorumOverlap(this.policy, context.n);
     writeRead(
       markLane(writer, context),
       this.id,
       this.deadline - this.#askedAt,
       this.#timestampOnly,
       this.#rowKey,
-      this.#timestampSent,
-      hasStrictQuorumOverlap(this.policy, context.n),
+      // A writer needs only a timestamp that its clock has not passed, which the replica can often rule out without a lookup.
+      this.#timestampOnly && !isStrict ? context.identity.highest() : this.#timestampSent,
+      isStrict,
       this.#asLeader,
       // At R=N, every replica reads and verifies its whole row.
       this.policy.r < context.n,
