@@ -75,6 +75,8 @@ export interface Proposal extends ConditionalRecord {
   readonly w: number;
   /** How many requests wait for the record. */
   readonly requestCount: number;
+  /** The origin of the first of them. See `Attempt.origin`. */
+  readonly origin: number | undefined;
   /** Monotonic milliseconds. */
   readonly deadline: number;
   /** The record changes the loan number. */
@@ -196,9 +198,9 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress, Store
 
   /**
    * @param ranking updated if all followers are asked
-   * @param isThrifty ask only the fastest followers at first, if enough of them are known and live
+   * @param voters in order of preference. If enough of them are live, only those that complete a quorum are asked at first.
    */
-  start(ranking?: FollowerRanking, isThrifty = false): void {
+  start(ranking?: FollowerRanking, voters?: readonly NodeId[]): void {
     const { inFlight } = this.#context;
     inFlight.add(this);
     if (this.#plan.epoch !== this.#proposals[0]!.epoch) {
@@ -212,8 +214,7 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress, Store
       this.#endUnsent('refused', inFlight.closed ? 'unavailable' : undefined);
       return;
     }
-    if (isThrifty && ranking !== undefined && !this.#plan.isStretched)
-      this.#chooseLearners(ranking.fastest, live);
+    if (voters !== undefined && !this.#plan.isStretched) this.#chooseLearners(voters, live);
     this.#ranking = ranking;
     this.#send(this.#followers & ~this.#learners);
     if (!this.#isConditional) this.#acceptLocally();

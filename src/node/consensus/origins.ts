@@ -22,6 +22,7 @@ import { RequestNumbers } from './request-numbers.ts';
 const announceEveryMs = 25;
 
 interface RemoteOrigin {
+  readonly node: NodeId;
   lowest: number;
   /** True if it has sent an attempt or announcement since the last tick. */
   isHeard: boolean;
@@ -62,6 +63,11 @@ export class Origins implements FamilyHandler {
     return origin !== this.own && !this.#remotes.has(origin);
   }
 
+  /** Returns the node of another origin, unless it is silent. */
+  nodeOf(origin: number): NodeId | undefined {
+    return this.#remotes.get(origin)?.node;
+  }
+
   /** Call it for each attempt of this origin that may leave a receipt. */
   sentTo(plan: Plan, number: number): void {
     const sent = this.#unannounced.get(plan);
@@ -70,19 +76,19 @@ export class Origins implements FamilyHandler {
   }
 
   /** Call it for each attempt from another node. */
-  heardFrom(origin: number): RemoteOrigin {
+  heardFrom(origin: number, link: Link): RemoteOrigin {
     let remote = this.#remotes.get(origin);
     if (remote === undefined) {
-      remote = { lowest: 0, isHeard: true, heardAt: 0 };
+      remote = { node: link.member.id, lowest: 0, isHeard: true, heardAt: 0 };
       this.#remotes.set(origin, remote);
     }
     remote.isHeard = true;
     return remote;
   }
 
-  message(_link: Link, type: number, _id: number, reader: ByteReader): void {
+  message(link: Link, type: number, _id: number, reader: ByteReader): void {
     if (type !== ANSWERED) throw new CodedError('protocol', 'none', `message of unknown type ${type}`);
-    const remote = this.heardFrom(reader.u48());
+    const remote = this.heardFrom(reader.u48(), link);
     remote.lowest = Math.max(remote.lowest, reader.u48());
   }
 

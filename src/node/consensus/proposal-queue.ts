@@ -4,15 +4,17 @@
  *
  * A replica set has one bundle in flight while the next one fills, as in group commit. Bundles thus grow with the
  * load. A lone request is not delayed, and goes to all followers, which gives the lowest latency. Requests that come
- * together, in quick succession or to a busy node go to the fastest followers only, which takes the least CPU time.
+ * together, in quick succession or to a busy node go to just enough followers, which takes the least CPU time.
  */
 
 import { appended } from '../../base/short-list.ts';
 import type { Plan } from '../../coordinator/plan.ts';
+import type { NodeId } from '../../ports/transport.ts';
 import type { ConsensusLog } from '../../replica/consensus-log.ts';
 import { recordBytes } from '../../replica/consensus-record.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { AcceptPhase, type FollowerRanking, isBusy, isShared, type Proposal } from './accept-phase.ts';
+import type { Origins } from './origins.ts';
 
 /** A larger record gains nothing from sharing messages. */
 const recordBytesMax = 16 * 1024;
@@ -24,6 +26,8 @@ const bundleWaitMs = 4;
 const idleMs = 25;
 /** One in so many bundles goes to all followers, to find the fastest. */
 const raceEvery = 64;
+/** An origin votes only if its round trip exceeds that of the fastest follower by at most so many milliseconds. */
+const originLagMsMax = 1;
 
 /** The records that may share a bundle: those with the same replicas, W, and presence of rows and of preconditions. */
 interface Stream extends FollowerRanking {
@@ -41,13 +45,15 @@ interface Stream extends FollowerRanking {
 export class ProposalQueue {
   readonly #context: NodeContext;
   readonly #records: ConsensusLog;
+  readonly #origins: Origins;
   readonly #wake: () => void;
   #streams: Stream[] = [];
 
   /** @param wake schedules a callback at the end of the event-loop iteration */
-  constructor(context: NodeContext, records: ConsensusLog, wake: () => void) {
+  constructor(context: NodeContext, records: ConsensusLog, origins: Origins, wake: () => void) {
     this.#context = context;
     this.#records = records;
+    this.#origins = origins;
     this.#wake = wake;
   }
 
@@ -125,7 +131,22 @@ export class ProposalQueue {
     // A leader accepts after its voter if there are preconditions, and must not add a second fsync to the wait.
     const isSlower = stream.isConditional && this.#context.replica.waitsForDisk;
     const isThrifty = isLoaded && ++stream.sentCount % raceEvery !== 0 && !isSlower;
-    stream.latest.start(stream, isThrifty);
+    stream.latest.start(stream, isThrifty ? this.#votersFor(waiting, stream.fastest) : undefined);
+  }
+
+  /**
+   * Prefers the origin of a lone request, since its COMMIT then shares a frame with the reply. That must not delay the
+   * request, as a distant origin or its slow fsync would.
+   */
+  #votersFor(proposals: readonly Proposal[], fastest: readonly NodeId[]): readonly NodeId[] {
+    const { origin } = proposals[0]!;
+    if (origin === undefined || isShared(proposals) || this.#context.replica.waitsForDisk) return fastest;
+    const node = this.#origins.nodeOf(origin);
+    if (node === undefined || fastest.length === 0) return fastest;
+    const { links } = this.#context;
+    const originMs = links.get(node)?.clock.roundTripMinMs ?? Number.POSITIVE_INFINITY;
+    const fastestMs = links.get(fastest[0]!)?.clock.roundTripMinMs ?? 0;
+    return originMs <= fastestMs + originLagMsMax ? [node, ...fastest] : fastest;
   }
 }
 

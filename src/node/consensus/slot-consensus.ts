@@ -160,8 +160,8 @@ export class SlotConsensus implements FamilyHandler {
     this.#records = records;
     this.#random = random;
     this.#ballots = new Ballots(context.self, random.u32(), SLOT_COUNT / records.groupSlots);
-    this.#proposals = new ProposalQueue(context, records, wake);
     this.origins = new Origins(context, random);
+    this.#proposals = new ProposalQueue(context, records, this.origins, wake);
     this.fence = (1 + random.u32()) * 2 ** 14;
     this.#preparedBallots = new Array(SLOT_COUNT / records.groupSlots).fill(undefined);
     this.#leaderSeenAt = new Float64Array(SLOT_COUNT / records.groupSlots).fill(Number.NEGATIVE_INFINITY);

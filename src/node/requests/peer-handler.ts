@@ -433,7 +433,7 @@ export class PeerHandler implements MessageHandler<Link> {
       requester,
       ignoresLoan: header.ignoresLoan,
     };
-    if (attempt !== undefined) consensus.origins.heardFrom(attempt.origin);
+    if (attempt !== undefined) consensus.origins.heardFrom(attempt.origin, link);
     if (header.kind !== FORWARD_UPDATE) {
       this.#forwardPlain(header, body, options, reply);
       return;

@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { policyFor } from '../../../src/coordinator/policy.ts';
 import { slotOf } from '../../../src/ring/slots.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { nodesWith } from '../../support/bug-in-nodes.ts';
@@ -11,8 +12,8 @@ import { deliverAll, freeze, holdAll, replyOf } from '../../support/pumped-fault
 /** Five counters at 1, in different slots that n1 leads. */
 function counters(options: PumpedOptions = {}) {
   const cluster = new PumpedCluster({
-    ...options,
     durability: 'interval',
+    ...options,
     limits: { hintBytesMax: 1, repairIntervalMs: 600_000 },
   });
   const { table } = cluster.node('n1');
@@ -340,6 +341,70 @@ describe('a lone update', () => {
     assert.equal(cluster.waiting('n1', 'n3').length, 1);
     deliverAll(cluster, 'n1', 'n3');
     assert.deepEqual(storedAt('n3'), threes);
+  });
+});
+
+describe('updates from a follower that is not the fastest', () => {
+  /** Forwards updates from n3 to n1 right after another one, and returns the followers that are asked to accept them. */
+  function votersOf({ cluster, keys }: ReturnType<typeof withVoter>, count: number) {
+    // The first reply tells n3 the leader's fence counter.
+    replyOf(cluster, cluster.update('n3', keys[0]!, 'incr'));
+    holdAll(cluster);
+    const calls = keys.slice(0, count).map((key) => cluster.update('n3', key, 'incr'));
+    deliverAll(cluster, 'n3', 'n1');
+    const voters = ['n2', 'n3'].filter((id) => cluster.waiting('n1', id).length > 0);
+    return { voters, calls };
+  }
+
+  it('have it as their voter if they are alone, and one frame brings it COMMIT and the reply', () => {
+    const all = withVoter();
+    const { cluster, keys } = all;
+    const { voters, calls } = votersOf(all, 1);
+    assert.deepEqual(voters, ['n3']);
+    deliverAll(cluster, 'n1', 'n3');
+    deliverAll(cluster, 'n3', 'n1');
+    assert.deepEqual([cluster.waiting('n1', 'n2').length, cluster.waiting('n1', 'n3').length], [0, 1]);
+    deliverAll(cluster, 'n1', 'n3');
+    assert.equal(calls[0]!.reply, 4);
+    cluster.releaseAll();
+    cluster.advance(100);
+    for (const id of cluster.ids) assert.equal(textOf(cluster.stored(id, keys[0]!)), '4');
+    cluster.finish();
+  });
+
+  it('go to the fastest follower if they share a bundle', () => {
+    assert.deepEqual(votersOf(withVoter(), 2).voters, ['n2']);
+  });
+
+  it('go to the fastest follower if the origin is distant', () => {
+    const all = withVoter();
+    const { cluster } = all;
+    // Round trips are measured per connection.
+    cluster.hold('n3', 'n1');
+    cluster.cut('n1', 'n3');
+    cluster.heal('n1', 'n3');
+    for (let ms = 0; ms < 1000; ms += 8) {
+      cluster.advance(5);
+      cluster.advanceClocks(3);
+      deliverAll(cluster, 'n3', 'n1');
+    }
+    cluster.releaseAll();
+    assert.deepEqual(votersOf(all, 1).voters, ['n2']);
+  });
+
+  it('go to the fastest follower if a vote needs an fsync', () => {
+    const all = withVoter({ durability: 'always' });
+    const { cluster, keys } = all;
+    // The leader needs no precondition for a linearizable key that it has written.
+    cluster.node('n1').setPolicy('counter', policyFor('PC/EC', 3), () => {});
+    cluster.advance(500);
+    cluster.hold('n1', 'n3');
+    replyOf(cluster, cluster.update('n1', keys[0]!, 'incr'));
+    cluster.advance(5);
+    replyOf(cluster, cluster.update('n1', keys[0]!, 'incr'));
+    cluster.releaseAll();
+    cluster.pump();
+    assert.deepEqual(votersOf(all, 1).voters, ['n2']);
   });
 });
 

@@ -137,6 +137,7 @@ export class LeaderPath implements CommitPath {
   #unvalidated: KeyState[] = [];
   #readsQuorumFirst = false;
   #requestCount = 0;
+  #firstOrigin: number | undefined = undefined;
   /** The slot's flush marks when the batch began. */
   #flushes: readonly FlushMark[] = NO_FLUSHES;
   /** The receipts when the attempts were admitted. An origin may give up later, which drops its receipt. */
@@ -583,6 +584,7 @@ export class LeaderPath implements CommitPath {
     const content = { rows, receipts: this.#receiptsAfter(executed), loan: this.#loan };
     this.#hasReceiptReply = this.#borrowed !== undefined && executed.some(({ view }) => view === undefined);
     this.#requestCount = executed.length;
+    this.#firstOrigin = executed[0]?.attempt?.origin;
     const reads = this.#preconditions();
     this.#propose(this.#leadership!, content, reads, (error, progress) => {
       if (error !== undefined) this.#commitFailed(states, rows, error);
@@ -747,6 +749,7 @@ export class LeaderPath implements CommitPath {
       preconditions,
       w: this.#w,
       requestCount: this.#requestCount,
+      origin: this.#firstOrigin,
       deadline: this.#deadline,
       changesLoan,
       isRepeated,
