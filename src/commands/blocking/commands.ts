@@ -8,9 +8,11 @@
  */
 
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
+import { runToEnd } from '../../base/steps.ts';
 import type { CollectionDone } from '../../node/api/api.ts';
+import { decoded } from '../../resp/long-reply.ts';
 import { formatDouble, parseDouble } from '../../resp/number.ts';
-import { type DoubleReply, ErrorReply, NULL_ARRAY, type RespValue } from '../../resp/value.ts';
+import { type DoubleReply, EncodedReply, ErrorReply, NULL_ARRAY, type RespValue } from '../../resp/value.ts';
 import { slotOf } from '../../ring/slots.ts';
 import { KIND_LIST, KIND_SORTED_SET, KIND_STREAM } from '../../rows/names.ts';
 import { permissionError } from '../acl/authorization.ts';
@@ -84,9 +86,12 @@ export function perform(
   performWith(call, command.handler!, done, { command, args, keys, isPassedOn });
 }
 
-/** Like `perform`, for an attempt of the call itself. The entries of streams are neither rendered nor put back. */
+/** The commands that may return many elements, and reply exactly as their attempt does. */
+const passingOn: ReadonlySet<string> = new Set(['blmpop', 'bzmpop', 'xread', 'xreadgroup']);
+
+/** Like `perform`, for an attempt of the call itself. */
 function performAttempt(call: Call, args: Attempt, done: (reply: RespValue) => void): void {
-  perform(call, args, done, call.command.spec.group === 'stream');
+  perform(call, args, done, passingOn.has(call.command.fullName));
 }
 
 function isNullReply(reply: RespValue): boolean {
@@ -193,7 +198,12 @@ export function block(call: Call, { attempts, keys, timeout, render, putBack }: 
         const taken = (): void => {
           // With a request id, the client's retry receives the elements.
           const isLost = session.closed && call.requestId === undefined && !(reply instanceof ErrorReply);
-          if (isLost && putBack !== undefined) perform(call, putBack(reply), () => {});
+          if (isLost && putBack !== undefined)
+            perform(
+              call,
+              putBack(reply instanceof EncodedReply ? runToEnd(decoded(reply)) : reply),
+              () => {},
+            );
           answer(reply);
         };
         done(isNullReply(reply) ? undefined : taken);

@@ -148,6 +148,19 @@ describe('a blocking pop', () => {
     assert.equal(world.ask('lrange q 0 -1'), '*3|$1|a|$1|b|$1|c|');
   });
 
+  it('gives back a long reply too, which it passes on encoded', () => {
+    const world = new World();
+    const elements = Array.from({ length: 400 }, (_, at) => `${at}`.padEnd(1000, 'x'));
+    world.ask(`rpush q ${elements.join(' ')}`);
+    const all = world.ask('lrange q 0 -1');
+    world.node.holds = true;
+    world.begin('blmpop 0 1 q left count 399');
+    world.clients[0]!.session.end();
+    while (world.node.held.length > 0) world.node.release();
+    world.node.holds = false;
+    assert.ok(world.ask('blmpop 0 1 q left count 400') === `*2|$1|q|${all}`);
+  });
+
   it('tries again each second, should a word be lost', () => {
     const world = new World();
     const answer = world.begin('blpop q 0');
