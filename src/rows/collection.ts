@@ -13,6 +13,7 @@
 import { unreachable } from '../base/assert.ts';
 import { type ByteString, bytesOf } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
+import { mapFor, type TextMap } from '../base/sharded-map.ts';
 import type { SortedList } from '../base/sorted-list.ts';
 import {
   filterInSteps,
@@ -126,7 +127,7 @@ export interface NameReader {
 }
 
 /** Returns a predicate for a single row in which all values are visible. It needs no lookup in the index. */
-function keepsAllBut(letter: string, changed: ReadonlyMap<ByteString, unknown>): IsAlive {
+function keepsAllBut(letter: string, changed: TextMap<unknown>): IsAlive {
   if (changed.size === 1) {
     const only = letter + changed.keys().next().value;
     return ({ name }) => name !== only;
@@ -602,7 +603,7 @@ export class Collection {
     if (this.#kind === 0 && layout.mayLackParts) this.#kind = layout.kind;
     const rows: Map<RowKey, Row> = new Map();
     /** The changed names, each with its original entry. */
-    const originals = new Map<ByteString, Entry | undefined>();
+    const originals = mapFor<Entry | undefined>(this.#undoLog.length);
     /** The counters among them, each with the only row in which it is replaced. See "Counters" in docs/internals/sites.md. */
     const staying = new Map<ByteString, Part>();
     let written: Entry[] = [];
@@ -700,7 +701,7 @@ export class Collection {
   #splice(
     rowKey: RowKey,
     seen: RowVersions,
-    originals: ReadonlyMap<ByteString, unknown>,
+    originals: TextMap<unknown>,
     event: WriteEvent,
     prune: Prune,
   ): Row | undefined {

@@ -11,6 +11,7 @@
 
 import { ByteReader, type ByteString, ByteWriter, byteString } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
+import type { TextMap } from '../base/sharded-map.ts';
 import { STEP_ITEMS, type Steps } from '../base/steps.ts';
 import {
   compareEvents,
@@ -178,7 +179,7 @@ export class Parts {
    */
   *assign(
     written: readonly Entry[],
-    origins: ReadonlyMap<ByteString, Entry | undefined>,
+    origins: TextMap<Entry | undefined>,
     staying: ReadonlyMap<ByteString, Part>,
     event: WriteEvent,
   ): Steps<Map<Part, Entry[]>> {
