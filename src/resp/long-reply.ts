@@ -19,7 +19,7 @@ export function replyTooLongError(bytesMax: number): CodedError {
 }
 
 /** A chunk ends with the value that reaches this size. */
-const chunkBytes = 128 * 1024;
+const chunkBytes = 64 * 1024;
 
 /** Parser limits for replies that a node encoded: a script may return long lines and deeply nested tables. */
 export const OWN_REPLY_LIMITS: ReplyLimits = {

@@ -225,7 +225,7 @@ export class EntryIndex {
 }
 
 /** Entries sorted per step, which takes about a millisecond. */
-const stepItems = 10_000;
+const stepItems = 4096;
 
 /** Sorts the entries of a large collection incrementally. */
 export class EntrySorter {

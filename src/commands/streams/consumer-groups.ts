@@ -56,7 +56,7 @@ const claimedMax = 2n ** 59n - 1n;
 /** XAUTOCLAIM scans at most this many pending entries for each one that it may claim. */
 const attemptsPerClaim = 10;
 const fullDefault = 10;
-const deliveredPerStep = 1024;
+const deliveredPerStep = 256;
 /**
  * The minimum interval between updates of a consumer's seen time after empty reads, in milliseconds. Each
  * write wakes the clients blocked on the stream, including this consumer.
