@@ -288,7 +288,8 @@ export class Layout {
     const isRead = lastRead?.part === part && part.hasTimestamp(lastRead.timestamp);
     const known = isRead ? lastRead!.values?.get(own) : undefined;
     if (known !== undefined) return known;
-    const row = this.#rowAt(part) ?? this.#throwLost();
+    const row = this.#rowAt(part);
+    if (row === undefined || part.isLaterThan(row)) this.#throwLost();
     const found = entry instanceof AbbreviatedEntry ? this.#findIn(row, entry) : readNamed(part, row, own);
     return found ?? this.#throwLost();
   }

@@ -3,7 +3,16 @@
 import { type ByteString, byteString, isTextAt, transientBytesOf } from '../base/bytes.ts';
 import { murmur3 } from '../base/murmur3.ts';
 import type { HlcReading } from '../causality/hlc.ts';
-import { isTombstone, type Row, rowTimestamp, type Timestamp } from './row.ts';
+import {
+  isTombstone,
+  type Row,
+  rowLogical,
+  rowTime,
+  rowTimestamp,
+  type Timestamp,
+  timestampLogical,
+  timestampTime,
+} from './row.ts';
 
 export interface NamedValue {
   readonly value: Uint8Array;
@@ -73,6 +82,13 @@ export class Part {
   /** Returns true if this version of the row is the loaded one. */
   isVersion(row: Row | undefined): boolean {
     return row === undefined ? this.bytes === 0 : this.hasTimestamp(rowTimestamp(row));
+  }
+
+  /** Returns true if the loaded version was written after this one, as when a replica has not applied all of a record. */
+  isLaterThan(row: Row): boolean {
+    if (this.bytes === 0 || this.isVersion(row)) return false;
+    const { timestamp } = this;
+    return (timestampTime(timestamp) - rowTime(row) || timestampLogical(timestamp) - rowLogical(row)) > 0;
   }
 
   /** Updates timestamp, size and digest for a new version of the row. */

@@ -213,6 +213,22 @@ describe('collections in many rows', () => {
     assert.throws(() => playMany(1, rounds, forgetful));
   });
 
+  test('return no value from a part row that is older than the index', () => {
+    const rows: Rows = new Map();
+    const write = (value: string, time: number) => {
+      const [collection, head] = [open(rows), versionsOfRow(rows.get(rowKey))];
+      collection.kindNew = KIND_HASH;
+      for (let at = 0; at < nameCount; at++) collection.set(`n${at}`, bytesOf(value));
+      const event = { time, logical: 0, actor: 1, counter: time };
+      return { collection, changed: collection.rowsOfChange(rowKey, head, head, event) };
+    };
+    for (const [key, row] of write('old', 1).changed) rows.set(key, row);
+    const { collection, changed } = write('new', 2);
+    assert.throws(() => collection.get('n7'), /no longer on this node/);
+    for (const [key, row] of changed) rows.set(key, row);
+    assert.equal(byteString(collection.get('n7')!.value), 'new');
+  });
+
   test('know when the row that was written has values of others that were not seen', () => {
     const write = (
       collection: Collection,
