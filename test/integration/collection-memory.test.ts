@@ -11,8 +11,9 @@ import { TestCluster } from '../support/cluster.ts';
 
 const { DURE_MEMORY_MIB: given } = process.env;
 const budgetMiB = 512;
-// V8 derives this heap limit from a container's limit of that size.
-process.env.NODE_OPTIONS = `--max-old-space-size=${budgetMiB / 2} ${process.env.NODE_OPTIONS ?? ''}`;
+// V8 derives this heap limit from a container's limit of that size. The `dure` executable sets the other flag, but
+// `TestCluster` bypasses it.
+process.env.NODE_OPTIONS = `--max-old-space-size=${budgetMiB / 2} --max-semi-space-size=8 ${process.env.NODE_OPTIONS ?? ''}`;
 const skip = process.platform !== 'linux' && 'it reads the peak memory from /proc';
 
 async function start(test: TestContext, nodes: number) {
