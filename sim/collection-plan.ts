@@ -129,8 +129,9 @@ export function collectionRead(key: number, node: number, deed: 'read' | 'drain'
   };
 }
 
-/** Returns limits that split even small collections. With an even seed, their first parts are always staged. */
+/** Returns limits that split even small collections. With an even seed, their first parts are always staged. With two in five, records are sent in pieces. */
 export function smallParts(seed: number, partBytes: number): PartLimits {
-  const parts = { headBytes: 40, partBytes, standbyBytes: 100, partsPerIteration: 1 };
+  const pieces = [1, 2].includes(seed % 5) ? { recordPieceBytes: 1 } : {};
+  const parts = { headBytes: 40, partBytes, standbyBytes: 100, partsPerIteration: 1, ...pieces };
   return seed % 2 === 0 ? { ...parts, unstagedPartsMax: 0 } : parts;
 }

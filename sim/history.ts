@@ -10,8 +10,8 @@ import { type ByteString, byteString, bytesOf } from '../src/base/bytes.ts';
 import type { Outcome } from '../src/base/errors.ts';
 import type { Sibling, WriteEvent } from '../src/causality/version-set.ts';
 import type { StorageWrite } from '../src/ports/storage.ts';
-import { SITE_LOG, withoutNamespace } from '../src/replica/load-entries.ts';
-import { decodeEntry, isRecordEntry } from '../src/replica/record-entries.ts';
+import { inNamespace, SITE_LOG, withoutNamespace } from '../src/replica/load-entries.ts';
+import { decodeEntry, isRecordEntry, type PieceOf } from '../src/replica/record-entries.ts';
 import { isEvictionTombstone } from '../src/rows/eviction-tombstone.ts';
 import { isHeadKey, META_PREFIX, type RowKey, rowKeyElement, rowKeyUserKey } from '../src/rows/key.ts';
 import { isSeriesName } from '../src/rows/names.ts';
@@ -213,8 +213,8 @@ export class Witness {
     ];
   }
 
-  /** Records an entry that was stored on a disk. */
-  entry(now: Micros, key: string, value: Uint8Array | undefined): void {
+  /** Records an entry that was stored on a disk. @param peek reads that disk */
+  entry(now: Micros, key: string, value: Uint8Array | undefined, peek: PieceOf = () => undefined): void {
     if (value === undefined) return;
     if (key.charCodeAt(0) !== 0xff) {
       this.#recordRow(key, value);
@@ -222,7 +222,9 @@ export class Witness {
       this.#recordRow(key.slice(key.indexOf('\0') + 1), value);
     } else if (isRecordEntry(withoutNamespace(SITE_LOG, key))) {
       this.#isRecord = true;
-      for (const [, { rows }] of decodeEntry(withoutNamespace(SITE_LOG, key), value) ?? [])
+      const plain = withoutNamespace(SITE_LOG, key);
+      const pieceOf: PieceOf = (piece) => peek(plain === key ? piece : inNamespace(SITE_LOG, piece));
+      for (const [, { rows }] of decodeEntry(plain, value, pieceOf) ?? [])
         for (const { rowKey, row } of rows) this.#recordRow(rowKey, row);
       this.#isRecord = false;
     } else if (key === FLUSH_MARK_KEY || key === FLUSH_MARKS_KEY) {

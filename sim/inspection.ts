@@ -3,7 +3,7 @@
 import { type ByteString, equalBytes, readU48 } from '../src/base/bytes.ts';
 import { Identity } from '../src/node/shared/identity.ts';
 import { SITE_LOG, withoutNamespace } from '../src/replica/load-entries.ts';
-import { decodeEntry, isRecordEntry, storedRecords } from '../src/replica/record-entries.ts';
+import { decodeEntry, isRecordEntry, PIECE_PREFIX, storedRecords } from '../src/replica/record-entries.ts';
 import type { Table } from '../src/ring/table.ts';
 import { isRowKey, META_PREFIX, type RowKey, rowKeyOf, rowKeySlot, rowKeyUserKey } from '../src/rows/key.ts';
 import { mergeRows } from '../src/rows/merge.ts';
@@ -147,9 +147,13 @@ export function inspectHints({ disk }: Machine): number {
 /** Counts the consensus records on a disk whose rows may not be applied on the replicas yet. */
 export function inspectRecords({ disk }: Machine): number {
   let count = 0;
-  for (const [key, metadata] of [...disk.entries(), ...siteEntriesOf(disk)])
-    if (isRecordEntry(key))
-      count += decodeEntry(key, metadata)?.filter(([, { rows }]) => rows.length > 0).length ?? 0;
+  for (const [key, metadata] of [...disk.entries(), ...siteEntriesOf(disk)]) {
+    // A record with pieces counts through those, and so do pieces that were never deleted.
+    if (key.startsWith(PIECE_PREFIX)) count++;
+    else if (isRecordEntry(key))
+      count +=
+        decodeEntry(key, metadata, () => undefined)?.filter(([, { rows }]) => rows.length > 0).length ?? 0;
+  }
   return count;
 }
 

@@ -544,6 +544,14 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
     seedsMax: 30,
   },
   {
+    mutant: 'piece-not-joined',
+    bias: {
+      ...{ ...STRICT, keys: 1, ops: 10, calm: false },
+      collections: { families: ['set', 'list'], ops: 80, parts: smallParts(1, 60) },
+    },
+    seedsMax: 30,
+  },
+  {
     mutant: 'scores-unordered',
     bias: { ...COLLECTIONS, collections: { families: ['sorted'], ops: 40 } },
     seedsMax: 30,

@@ -12,9 +12,9 @@ export const BUNDLE_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: slotConsensus,
-        original: 'for (const one of proposed) if (!this.#checkAccept(link, id, one, wall)) return;',
-        mutated: `for (const one of proposed)
-      if (!this.#checkAccept(link, id, one === proposed[0] ? one : { ...one, preconditions: [] }, wall)) return;`,
+        original: 'for (const one of toCheck) if (!this.#checkAccept(link, id, one, wall)) return;',
+        mutated: `for (const one of toCheck)
+      if (!this.#checkAccept(link, id, one === toCheck[0] ? one : { ...one, preconditions: [] }, wall)) return;`,
       },
     ],
   },

@@ -49,8 +49,19 @@ export const CONSENSUS_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'src/replica/consensus-log.ts',
-        original: "this.#replica.merge(rowKey, row, merged, 'sync', base);",
-        mutated: "this.#replica.merge(record.rows[0].rowKey, record.rows[0].row, merged, 'sync');",
+        original: "this.#replica.merge(rowKey, row, waiter, 'sync', base);",
+        mutated: "this.#replica.merge(rows[0].rowKey, rows[0].row, waiter, 'sync');",
+      },
+    ],
+  },
+  {
+    name: 'piece-not-joined',
+    description: 'a follower votes for a large record without its first piece',
+    patches: [
+      {
+        file: 'src/replica/record-pieces.ts',
+        original: 'rest.rows.concat(transfer.rows)',
+        mutated: 'rest.rows.concat(transfer.rows.slice(1))',
       },
     ],
   },

@@ -132,6 +132,8 @@ export function makeContext(deps: ContextDependencies): MutableContext {
     replica,
     () => clock.monotonic(),
     (slot) => plans.of(slot).selfIsTarget,
+    '',
+    limits.parts?.recordPieceBytes,
   );
   const context: MutableContext = {
     self: options.id,
@@ -199,7 +201,13 @@ export function makeSiteContext(
   { storage, eventLoop }: NodePorts,
 ): MutableContext {
   const { replica, now, limits } = whole;
-  const records = new ConsensusLog(replica, now, (slot) => plans.of(slot).selfIsTarget, SITE_LOG);
+  const records = new ConsensusLog(
+    replica,
+    now,
+    (slot) => plans.of(slot).selfIsTarget,
+    SITE_LOG,
+    whole.records.pieceBytes,
+  );
   whole.logs.push(records);
   const context: MutableContext = {
     ...whole,

@@ -189,8 +189,8 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
           this.#site?.requests.rowChanged(rowKey);
           if (this.pubsub.hasNodeTopics) this.pubsub.rowChanged(rowKey);
         },
-        partChanged: (rowKey, isLost) => {
-          for (const { context } of this.#lanes) context.collections.partChanged(rowKey, isLost);
+        partChanged: (rowKey, row) => {
+          for (const { context } of this.#lanes) context.collections.partChanged(rowKey, row);
         },
       },
       rowDamaged: damaged,

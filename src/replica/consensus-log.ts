@@ -31,7 +31,7 @@ import { type Ballot, isBelow, readBallot, writeBallot } from '../paxos/ballot.t
 import type { Storage } from '../ports/storage.ts';
 import { databaseOf } from '../ring/databases.ts';
 import { SLOT_COUNT, WIDE_KEY, WIDE_SLOT } from '../ring/slots.ts';
-import { META_PREFIX, type RowKey, rowKeyOf, rowKeySlot } from '../rows/key.ts';
+import { isHeadKey, META_PREFIX, type RowKey, rowKeyOf, rowKeySlot } from '../rows/key.ts';
 import { AllStored } from './all-stored.ts';
 import {
   type ConsensusRecord,
@@ -47,7 +47,8 @@ import { PersistentMap } from './persistent-map.ts';
 import { RecordBundle, type ReplacedRecord } from './record-bundle.ts';
 import { numberedKey, numberOfKey } from './record-entries.ts';
 import { RecordJournal } from './record-journal.ts';
-import { NO_ROWS, rowIn } from './record-rows.ts';
+import type { RecordPieces } from './record-pieces.ts';
+import { NO_ROWS, needsPieces, piecesOf, type RecordRow, rowIn } from './record-rows.ts';
 import { RecordSnapshot } from './record-snapshot.ts';
 import type { Replica } from './replica.ts';
 import type { StoredWaiter } from './write-batch.ts';
@@ -80,6 +81,7 @@ const writeMsMax = 1000;
 
 /** With this many superseded keys, the acceptor takes no further records until some are resolved. */
 const supersededMax = 100_000;
+const pieceBytesDefault = 512 * 1024;
 
 export class ConsensusLog {
   readonly #replica: Replica;
@@ -93,6 +95,8 @@ export class ConsensusLog {
   readonly #superseded: Map<RowKey, RecordId> = new Map();
   /** The number of slots in a group. */
   readonly groupSlots: number;
+  /** A record with more bytes of part rows is sent, stored and applied in pieces of about this size. */
+  readonly pieceBytes: number;
   /** True if `load` found any record from before the restart. */
   hadRecordsAtStart = false;
 
@@ -106,7 +110,9 @@ export class ConsensusLog {
     now: () => number,
     isOwned: (slot: number) => boolean = () => true,
     namespace: ByteString = '',
+    pieceBytes: number = pieceBytesDefault,
   ) {
+    this.pieceBytes = pieceBytes;
     this.#namespace = namespace;
     this.#isOwned = isOwned;
     this.#replica = replica;
@@ -121,6 +127,10 @@ export class ConsensusLog {
       storageKeyOf: (group) => inNamespace(namespace, numberedKey(promisePrefix, group)),
       encode: encodePromise,
     });
+  }
+
+  get pieces(): RecordPieces {
+    return this.#journal.pieces;
   }
 
   /** Loads all promises and records from storage. No record can be stored before `done` is called. */
@@ -420,12 +430,41 @@ export class ConsensusLog {
     const merged = new AllStored(rowCount, { stored });
     const { slots, records } = bundle;
     for (let at = 0; at < records.length; at++) {
-      for (const { rowKey, row, base } of records[at]?.rows ?? NO_ROWS) {
-        // The wide leader delivers a row to the replicas of its slot.
-        if (slots[at] === WIDE_SLOT && !this.#isOwned(rowKeySlot(rowKey))) merged.stored(undefined);
-        else this.#replica.merge(rowKey, row, merged, 'sync', base);
-      }
+      const rows = records[at]?.rows ?? NO_ROWS;
+      if (needsPieces(rows, this.pieceBytes)) this.#mergeLarge(slots[at]!, rows, merged);
+      else this.#merge(slots[at]!, rows, merged);
     }
+  }
+
+  /** Notifies `waiter` once for each row. */
+  #merge(slot: number, rows: readonly RecordRow[], waiter: StoredWaiter): void {
+    for (const { rowKey, row, base } of rows) {
+      // The wide leader delivers a row to the replicas of its slot.
+      if (slot === WIDE_SLOT && !this.#isOwned(rowKeySlot(rowKey))) waiter.stored(undefined);
+      else this.#replica.merge(rowKey, row, waiter, 'sync', base);
+    }
+  }
+
+  /**
+   * Like `#merge`, with one piece of the part rows in each write batch. All head rows go first, together: their digests
+   * tell readers that parts are missing, as after any other incomplete replication.
+   */
+  #mergeLarge(slot: number, rows: readonly RecordRow[], waiter: StoredWaiter): void {
+    const heads = rows.filter(({ rowKey }) => isHeadKey(rowKey));
+    const parts = rows.filter(({ rowKey }) => !isHeadKey(rowKey));
+    const pieces = piecesOf(parts, this.pieceBytes);
+    const mergeNext = (): void => {
+      const piece = pieces.shift();
+      if (piece === undefined) return;
+      this.#merge(slot, piece, waiter);
+      const writeBatch = this.#replica.metadata.openBatch();
+      if (writeBatch instanceof CodedError) stored(writeBatch);
+      else writeBatch.waiters.push({ stored });
+    };
+    const stored = (error: CodedError | undefined): void =>
+      error === undefined ? mergeNext() : waiter.stored(error);
+    this.#merge(slot, heads, waiter);
+    mergeNext();
   }
 
   /**

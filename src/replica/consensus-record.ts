@@ -4,12 +4,10 @@
  */
 
 import { type ByteReader, type ByteString, type ByteWriter, byteString } from '../base/bytes.ts';
-import { appended } from '../base/short-list.ts';
-import { Slab } from '../base/slab.ts';
 import { type Ballot, compareBallots, readBallot, writeBallot } from '../paxos/ballot.ts';
 import { rowTime, TIMESTAMP_BYTES } from '../rows/row.ts';
 import { type FlushMark, NO_FLUSHES, readFlushMarks, writeFlushMarks } from './flush-marks.ts';
-import { NO_ROWS, type RecordRow } from './record-rows.ts';
+import { NO_ROWS, type RecordRow, readRows, rowsBytes, writeRows } from './record-rows.ts';
 
 /** Identifies a record. Numbers start at 1 in each ballot. */
 export interface RecordId {
@@ -55,9 +53,6 @@ const withReceipts = 255;
 /** Like `withReceipts`, and followed by the loan number. */
 const withLoan = 254;
 
-/** Backs the rows of decoded records, which are all dropped within seconds. */
-const slab = new Slab();
-
 /** Orders records by ballot, then number. Undefined sorts before every record. */
 export function compareRecords(a: RecordId | undefined, b: RecordId | undefined): number {
   if (a === undefined || b === undefined) return (a === undefined ? 0 : 1) - (b === undefined ? 0 : 1);
@@ -79,8 +74,7 @@ export function oldestRowTime({ rows }: ConsensusRecord): number {
 export function recordBytes({ ballot, flushes, rows, receipts, loan }: ConsensusRecord): number {
   let bytes = 24 + 3 * ballot.node.length + (1 + TIMESTAMP_BYTES) * flushes.length + receipts.length;
   if (loan !== 0) bytes += 12;
-  for (const { rowKey, row } of rows) bytes += 7 + TIMESTAMP_BYTES + rowKey.length + row.length;
-  return bytes;
+  return bytes + rowsBytes(rows);
 }
 
 export function writeRecordId(writer: ByteWriter, { ballot, number }: RecordId): void {
@@ -104,14 +98,7 @@ export function writeRecord(
   writer.u8(hasLoan ? withLoan : isCurrent ? withReceipts : 0);
   if (hasLoan) writer.u48(record.loan);
   writeFlushMarks(writer, record.flushes);
-  writer.u32(record.rows.length);
-  for (const { rowKey, row, base } of record.rows) {
-    writer.text(rowKey);
-    writer.blob(row);
-    if (!isCurrent) continue;
-    writer.u8(base === undefined ? 0 : 1);
-    if (base !== undefined) writer.raw(base);
-  }
+  writeRows(writer, record.rows, isCurrent);
   if (!isCurrent) return;
   writer.u32(record.receipts.length);
   writer.rawText(record.receipts);
@@ -128,16 +115,7 @@ export function readRecord(reader: ByteReader, isShared = true, keepsReceipts = 
   const loan = layout === withLoan ? reader.u48() : 0;
   if (!isCurrent) for (let left = layout; left > 0; left--) readRecordId(reader);
   const flushes = readFlushMarks(reader);
-  let rows: RecordRow[] = [];
-  for (let left = reader.u32(); left > 0; left--) {
-    const rowKey = reader.text();
-    const row = reader.blob();
-    const base = isCurrent && reader.u8() !== 0 ? reader.raw(TIMESTAMP_BYTES) : undefined;
-    const own = isShared
-      ? { rowKey, row: slab.copy(row), base: base && slab.copy(base) }
-      : { rowKey, row, base };
-    rows = appended(rows, own);
-  }
+  const rows = readRows(reader, isCurrent, isShared);
   const length = isCurrent ? reader.u32() : 0;
   reader.skip(length);
   const receipts = !keepsReceipts ? '' : byteString(reader.bytes, reader.offset - length, reader.offset);

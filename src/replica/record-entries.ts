@@ -6,6 +6,7 @@
  * | journal entry | sequence number | the records that one write batch accepted, and the ids of those truncated |
  * | checkpoint page | page number | the slots of the page |
  * | slot entry | slot | one large record; after a clean stop, and in release 0.2.0, every record |
+ * | piece | slot, sequence number | rows of a large record, which a journal entry or page names (`record-pieces.ts`) |
  *
  * Record ids only grow, so the order of entries does not matter: a slot's record is the highest in any entry.
  */
@@ -35,10 +36,13 @@ import {
   withoutRows,
   writeRecord,
 } from './consensus-record.ts';
+import { readRows } from './record-rows.ts';
 
 export const JOURNAL_PREFIX: ByteString = `${META_PREFIX}journal`;
 export const CHECKPOINT_PREFIX: ByteString = `${META_PREFIX}checkpoint`;
 export const SLOT_ENTRY_PREFIX: ByteString = `${META_PREFIX}record`;
+export const PIECE_PREFIX: ByteString = `${META_PREFIX}piece`;
+/** The prefixes of the entries that hold records, rather than pieces. */
 export const RECORD_PREFIXES: readonly ByteString[] = [SLOT_ENTRY_PREFIX, CHECKPOINT_PREFIX, JOURNAL_PREFIX];
 
 /**
@@ -53,10 +57,26 @@ export function numberedKey(prefix: ByteString, number: number): ByteString {
   return prefix + String.fromCharCode(number >> 8, number & 0xff);
 }
 
-export function journalKey(sequence: number): ByteString {
+function sequenceKey(prefix: ByteString, sequence: number): ByteString {
   const key = new Uint8Array(6);
   writeU48(key, 0, sequence);
-  return JOURNAL_PREFIX + byteString(key);
+  return prefix + byteString(key);
+}
+
+export function journalKey(sequence: number): ByteString {
+  return sequenceKey(JOURNAL_PREFIX, sequence);
+}
+
+export function pieceKey(slot: number, sequence: number): ByteString {
+  return sequenceKey(numberedKey(PIECE_PREFIX, slot), sequence);
+}
+
+export function slotOfPiece(key: ByteString): number {
+  return numberOfKey(PIECE_PREFIX, key.slice(0, -6));
+}
+
+export function sequenceOfPiece(key: ByteString): number {
+  return numberOfKey('', key.slice(-6));
 }
 
 /** Returns the number that follows the prefix in a key. */
@@ -67,7 +87,7 @@ export function numberOfKey(prefix: ByteString, key: ByteString): number {
 }
 
 /** The tag that follows each slot number in a journal entry or page. */
-const tags = { record: 0, truncated: 1, truncatedInSameBallot: 2 } as const;
+const tags = { record: 0, truncated: 1, truncatedInSameBallot: 2, withPieces: 3 } as const;
 /** Added to the tag of a truncated record that ends with a loan number. */
 const loanFlag = 4;
 
@@ -107,6 +127,16 @@ export class EntryWriter {
 
   record(slot: number, record: ConsensusRecord): void {
     writeSlotRecord(this.#writer, slot, record);
+  }
+
+  /** Adds a record whose last rows are in pieces. @param rest the record without those rows */
+  withPieces(slot: number, rest: ConsensusRecord, pieceKeys: readonly ByteString[]): void {
+    const writer = this.#writer;
+    writer.u16(slot);
+    writer.u8(tags.withPieces);
+    writeRecord(writer, rest);
+    writer.u32(pieceKeys.length);
+    for (const key of pieceKeys) writer.u48(sequenceOfPiece(key));
   }
 
   /** Adds records that `writeSlotRecord` wrote. */
@@ -175,8 +205,28 @@ export function isRecordEntry(key: ByteString): boolean {
   return key !== JOURNAL_MARKER.key && RECORD_PREFIXES.some((prefix) => key.startsWith(prefix));
 }
 
-/** Returns the records in an entry of any of the three kinds, or undefined if it is damaged. */
-export function decodeEntry(key: ByteString, value: Uint8Array): readonly SlotRecord[] | undefined {
+/** Returns the stored piece with a key. */
+export type PieceOf = (key: ByteString) => Uint8Array | undefined;
+
+/** Reads what `EntryWriter.withPieces` wrote after the tag. Returns undefined if a piece is missing or damaged. */
+function readWithPieces(reader: ByteReader, slot: number, pieceOf: PieceOf): ConsensusRecord | undefined {
+  const rest = readRecord(reader);
+  const lists = [rest.rows];
+  for (let left = reader.u32(); left > 0; left--) {
+    const value = pieceOf(pieceKey(slot, reader.u48()));
+    const body = value && verifiedBody(value);
+    if (body === undefined) return undefined;
+    lists.push(readRows(new ByteReader(body), true, false));
+  }
+  return { ...rest, rows: lists.flat() };
+}
+
+/** Returns the records in a journal entry, page or slot entry, or undefined if it or one of its pieces is damaged. */
+export function decodeEntry(
+  key: ByteString,
+  value: Uint8Array,
+  pieceOf: PieceOf,
+): readonly SlotRecord[] | undefined {
   if (key.startsWith(SLOT_ENTRY_PREFIX)) {
     const record = decodeSlotEntry(value);
     return record === undefined ? undefined : [[numberOfKey(SLOT_ENTRY_PREFIX, key), record]];
@@ -188,7 +238,11 @@ export function decodeEntry(key: ByteString, value: Uint8Array): readonly SlotRe
   for (const reader = new ByteReader(body); reader.remaining > 0; ) {
     const [slot, tag] = [reader.u16(), reader.u8()];
     if (tag === tags.record) records.push([slot, readRecord(reader)]);
-    else {
+    else if (tag === tags.withPieces) {
+      const record = readWithPieces(reader, slot, pieceOf);
+      if (record === undefined) return undefined;
+      records.push([slot, record]);
+    } else {
       if ((tag & ~loanFlag) === tags.truncated || ballot === undefined) ballot = readBallot(reader);
       const [number, receipts] = [reader.u32(), reader.text()];
       const loan = (tag & loanFlag) === 0 ? 0 : reader.u48();
@@ -214,8 +268,11 @@ export function storedRecords(
   entries: Iterable<readonly [ByteString, Uint8Array]>,
 ): ReadonlyMap<number, ConsensusRecord> {
   const records: Map<number, ConsensusRecord> = new Map();
-  for (const [key, value] of entries)
-    for (const [slot, record] of (isRecordEntry(key) && decodeEntry(key, value)) || [])
+  const stored = new Map(entries);
+  for (const [key, value] of stored)
+    for (const [slot, record] of (isRecordEntry(key) &&
+      decodeEntry(key, value, (piece) => stored.get(piece))) ||
+      [])
       records.set(slot, mergeStored(record, records.get(slot)));
   return records;
 }

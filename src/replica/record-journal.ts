@@ -38,9 +38,11 @@ import {
   mergeStored,
   numberedKey,
   numberOfKey,
+  PIECE_PREFIX,
   RECORD_PREFIXES,
   SLOT_ENTRY_PREFIX,
 } from './record-entries.ts';
+import { RecordPieces } from './record-pieces.ts';
 import type { StoredWaiter, WriteBatch } from './write-batch.ts';
 
 /** The time from the first change to its checkpoint grows with the pages to write, from 0.2 s to about 3 s. */
@@ -57,6 +59,8 @@ interface SlotEntry extends RecordId {
 type SlotEntryState = SlotEntry | 'unknown';
 
 export class RecordJournal {
+  readonly pieces: RecordPieces;
+
   readonly #metadata: MetadataStore;
   readonly #namespace: ByteString;
   readonly #source: LatestRecords;
@@ -79,6 +83,8 @@ export class RecordJournal {
   #dirtyPages: DirtyPages = new DirtyPages();
   /** The pages of the checkpoint in flight. */
   #checkpointPages: DirtyPages | undefined = undefined;
+  /** The pieces that it deletes. */
+  #checkpointPieces: readonly ByteString[] = [];
   /** The first tick that found a dirty page since the last checkpoint, in monotonic milliseconds. */
   #dirtySince: number | undefined = undefined;
   #isCheckpointDue = false;
@@ -94,6 +100,12 @@ export class RecordJournal {
     this.#namespace = namespace;
     this.#metadata = metadata;
     this.#source = source;
+    this.pieces = new RecordPieces({
+      metadata,
+      namespace,
+      active: (slot) => source.active(slot),
+      markDirty: (slot) => this.markDirty(slot),
+    });
   }
 
   /**
@@ -102,7 +114,14 @@ export class RecordJournal {
    */
   load(storage: Storage, found: (slot: number, record: ConsensusRecord) => void, done: LoadCallback): void {
     const records: Map<number, ConsensusRecord> = new Map();
+    const pieces: Map<ByteString, Uint8Array> = new Map();
     const load = (key: ByteString, value: Uint8Array): boolean => {
+      // A damaged piece is a loss only if a record names it.
+      if (key.startsWith(PIECE_PREFIX)) {
+        pieces.set(key, value);
+        this.pieces.found(key);
+        return true;
+      }
       if (key === JOURNAL_MARKER.key) {
         this.#hasMarker = true;
         return true;
@@ -110,7 +129,7 @@ export class RecordJournal {
       const isJournal = key.startsWith(JOURNAL_PREFIX);
       if (isJournal) this.#nextSequence = numberOfKey(JOURNAL_PREFIX, key) + 1;
       const isObsolete = !this.#hasMarker && !key.startsWith(SLOT_ENTRY_PREFIX);
-      const decoded = decodeEntry(key, value);
+      const decoded = decodeEntry(key, value, (piece) => pieces.get(piece));
       if (decoded === undefined) return false;
       if (isJournal) this.#entryKeys.push(key);
       for (const [slot, record] of decoded) {
@@ -125,9 +144,10 @@ export class RecordJournal {
       }
       return true;
     };
-    loadEntries(storage, this.#namespace, RECORD_PREFIXES, load, (areRead, damaged) => {
+    loadEntries(storage, this.#namespace, [PIECE_PREFIX, ...RECORD_PREFIXES], load, (areRead, damaged) => {
       this.#firstSequence = this.#nextSequence;
       this.#mode = storage.durable ? 'durable' : 'volatile';
+      this.pieces.isDurable = storage.durable;
       for (const [slot, record] of records) found(slot, record);
       done(areRead, damaged);
     });
@@ -144,7 +164,9 @@ export class RecordJournal {
     if (writeBatch instanceof CodedError) return writeBatch;
     const isInline = encoded !== undefined && (slots.length > 1 || encoded.length <= inlineBytesMax.journal);
     if (encoded !== undefined) writeBatch.bytes += encoded.length;
-    else for (const record of records) writeBatch.bytes += recordBytes(record!);
+    else
+      for (const record of records)
+        writeBatch.bytes += recordBytes(this.pieces.split(record!)?.rest ?? record!);
     if (this.#mode === 'volatile') return writeBatch;
     if (isInline) this.#open.encodedRecords(encoded);
     for (const slot of slots) {
@@ -156,8 +178,8 @@ export class RecordJournal {
 
   /** Adds the truncation of a record to the next journal entry, without starting a write batch for it. */
   truncate(slot: number, record: ConsensusRecord): void {
-    if (this.#mode === 'volatile') return;
     this.retire(slot, record);
+    if (this.#mode === 'volatile') return;
     if (this.#slotEntries.size > 0 && this.#slotEntries.has(slot)) this.#changed.add(slot);
     else this.#open.truncated(slot, record, '');
   }
@@ -169,6 +191,7 @@ export class RecordJournal {
 
   /** Records that memory no longer holds the rows of `record`. Storage does until the next checkpoint. */
   retire(slot: number, record: ConsensusRecord): void {
+    this.pieces.release(record);
     if (this.#mode !== 'volatile') this.#dirtyPages.add(pageOf(slot), oldestRowTime(record));
   }
 
@@ -186,6 +209,7 @@ export class RecordJournal {
     for (const slot of this.#slotEntries.keys()) this.#slotEntries.set(slot, 'unknown');
     for (const undo of this.#undo) undo[1] = 'unknown';
     this.#hasMarker = this.#isWritingMarker = false;
+    this.pieces.clear();
     this.#markAllDirty();
   }
 
@@ -204,6 +228,7 @@ export class RecordJournal {
 
   /** Starts a checkpoint when one is due. */
   tick(now: number): void {
+    this.pieces.tick(now);
     if (this.#mode !== 'durable' || this.#dirtyPages.pages.length === 0) return;
     this.#dirtySince ??= now;
     const { least, perPage } = checkpointDelayMs;
@@ -251,6 +276,8 @@ export class RecordJournal {
 
   #addCheckpoint(writer: EntryWriter, writes: StorageWrite[]): void {
     writer.clear();
+    if (this.#isStopping) this.pieces.clear();
+    this.#checkpointPieces = this.pieces.obsoleteKeys.splice(0);
     this.#checkpointPages = this.#dirtyPages;
     this.#dirtyPages = new DirtyPages();
     this.#dirtySince = undefined;
@@ -261,7 +288,7 @@ export class RecordJournal {
         if (!this.#addSlot(slot, bytesMax, writer, writes)) this.#deleteSlotEntry(slot, writes);
       writes.push({ key: numberedKey(CHECKPOINT_PREFIX, page), value: writer.end() });
     }
-    for (const key of this.#entryKeys) writes.push({ key, value: undefined });
+    for (const key of [...this.#entryKeys, ...this.#checkpointPieces]) writes.push({ key, value: undefined });
     this.#isWritingMarker = !this.#hasMarker && !this.#isStopping;
     if (this.#isStopping) writes.push({ key: JOURNAL_MARKER.key, value: undefined });
     else if (this.#isWritingMarker) writes.push(JOURNAL_MARKER);
@@ -274,6 +301,13 @@ export class RecordJournal {
     if (id === undefined) return false;
     const hasRows = active !== undefined && active.rows.length > 0;
     const { receipts } = id;
+    const split = hasRows ? this.pieces.split(active) : undefined;
+    // Only the record's receipts and carried rows add to the entry, and it is usually truncated within a second.
+    if (split !== undefined) {
+      writer.withPieces(slot, split.rest, split.pieceKeys);
+      this.#deleteSlotEntry(slot, writes);
+      return true;
+    }
     if ((hasRows ? recordBytes(active) : receipts.length) > bytesMax) {
       this.#putSlotEntry(slot, active ?? withoutRows(id), writes);
       return true;
@@ -306,6 +340,7 @@ export class RecordJournal {
       if (error !== undefined) {
         for (const [slot, state] of this.#undo) this.#slotEntries.set(slot, state);
         const failed = this.#checkpointPages;
+        if (failed !== undefined) this.pieces.obsoleteKeys.push(...this.#checkpointPieces);
         for (const page of failed?.pages ?? []) this.#dirtyPages.add(page, failed!.oldestTime(page));
       } else if (this.#checkpointPages !== undefined) {
         this.#entryKeys = [];

@@ -21,9 +21,9 @@ export interface RowWatcher {
   /** @param row undefined if it is deleted. It must not be retained */
   rowChanged(rowKey: RowKey, row: Row | undefined): void;
   /**
-   * Called as soon as a part row changes, before it is written, and again with `isLost` if the write fails.
+   * Called as soon as a part row changes, before it is written, and again without `row` if the write fails.
    */
-  partChanged?(rowKey: RowKey, isLost: boolean): void;
+  partChanged?(rowKey: RowKey, row: Row | undefined): void;
 }
 
 /** Notified when two rows that may be of different data types are merged. */

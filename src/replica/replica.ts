@@ -527,7 +527,7 @@ export class Replica {
   #stage(rowKey: RowKey, row: Row, waiter: StoredWaiter | undefined): void {
     this.#writeBatch.rows.set(rowKey, row);
     this.#writeBatch.bytes += rowKey.length + row.length;
-    if (!isHeadKey(rowKey)) this.#options.watcher?.partChanged?.(rowKey, false);
+    if (!isHeadKey(rowKey)) this.#options.watcher?.partChanged?.(rowKey, row);
     this.#await(this.#writeBatch, waiter);
     this.#schedule();
   }
@@ -850,7 +850,7 @@ export class Replica {
       this.size.recount();
       this.#notifyWatcher(writeBatch.blindWrites);
       for (const rowKey of writeBatch.rows.keys())
-        if (!isHeadKey(rowKey)) this.#options.watcher?.partChanged?.(rowKey, true);
+        if (!isHeadKey(rowKey)) this.#options.watcher?.partChanged?.(rowKey, undefined);
       this.metadata.lost(writeBatch);
     }
     if (error?.code === 'storage-failed' && this.#failure === undefined) {

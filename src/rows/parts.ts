@@ -53,6 +53,8 @@ export interface PartLimits {
   readonly partsPerIteration?: number;
   /** A new collection with more parts stores them ahead of its consensus record. Simulations lower it. */
   readonly unstagedPartsMax?: number;
+  /** See `ConsensusLog.pieceBytes`. Simulations lower it. */
+  readonly recordPieceBytes?: number;
 }
 
 export const PART_LIMITS: PartLimits = {

@@ -37,6 +37,10 @@ export const NACK = 102;
  * A bundle of records: u16 `BUNDLE`, a blob of the records (u16 slot, u8 0, record), and for each the u32 number of its
  * ballot's last committed record or 0, and its u8 count and preconditions. An acceptor that rejects one rejects all.
  *
+ * A large record is sent as several (`src/node/consensus/piece-transfer.ts`). All but the last have u16 `PIECE`, u16 slot, ballot,
+ * the transfer's u32 number, the u32 count of its earlier rows, and rows. Their STORED is no vote. The last has u16
+ * `AFTER_PIECES`, that number, the u32 count of all those rows, and then what follows `BUNDLE`, without them.
+ *
  * Protocol 6 has one record: u16 slot, preconditions, u32 number, record.
  */
 export const ACCEPT = 103;
@@ -66,6 +70,9 @@ export const WITH_PRECONDITIONS = 0x8000;
 
 /** In place of a slot, announces the records of a bundle. Protocol 7. */
 export const BUNDLE = 0x8000;
+/** Likewise for a large record: see `ACCEPT`. */
+export const PIECE = 0x8001;
+export const AFTER_PIECES = 0x8002;
 
 export function writeSlotBallot(
   writer: ByteWriter,

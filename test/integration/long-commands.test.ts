@@ -11,12 +11,15 @@ import { Worker } from 'node:worker_threads';
 import { COMMANDS } from '../../src/commands/metadata.ts';
 import { ErrorReply, MapReply, type RespValue, SetReply } from '../../src/resp/value.ts';
 import { TestCluster } from '../support/cluster.ts';
+import { leaderOf } from '../support/leader.ts';
 import { PipeliningClient } from '../support/pipelining-client.ts';
 import { show } from '../support/redis-client.ts';
 import { RedisServer } from '../support/redis-server.ts';
 
 const { DURE_LONG_ELEMENTS: given, DURE_LONG_KINDS: chosen } = process.env;
 const size = Number(given ?? 24_000);
+// The `dure` executable sets this flag, which shortens the pauses of the garbage collector. `TestCluster` bypasses it.
+process.env.NODE_OPTIONS = `--max-semi-space-size=8 ${process.env.NODE_OPTIONS ?? ''}`;
 
 /**
  * The commands of each type, in order. `K` is the collection, `T` and `U` are other keys of its slot, `HALF` and `TENTH`
@@ -26,7 +29,7 @@ const cases: Record<string, string> = {
   list: `LRANGE K 0 -1; LLEN K; LINDEX K HALF; LPOS K none; LPOS K m7 RANK -1 COUNT 0; LSET K HALF x; LINSERT K BEFORE x y;
     LPUSH K a; RPUSH K b; LPUSHX K c; RPUSHX K d; LPOP K; RPOP K; BLPOP K 1; BRPOP K 1; LMOVE K T LEFT RIGHT; RPOPLPUSH K T;
     BLMOVE K T LEFT LEFT 1; BRPOPLPUSH K T 1; SORT K ALPHA DESC; SORT_RO K ALPHA LIMIT HALF 3; ?DUMP K; COPY K T REPLACE;
-    LRANGE T 0 -1; LREM K -1000 m7; LPOP K TENTH; RPOP K TENTH; LMPOP 1 K LEFT COUNT TENTH; BLMPOP 1 1 K RIGHT COUNT TENTH;
+    LRANGE T 0 -1; LREM K 0 m7; LPOP K TENTH; RPOP K TENTH; LMPOP 1 K LEFT COUNT TENTH; BLMPOP 1 1 K RIGHT COUNT TENTH;
     LTRIM K 0 TENTH; SORT K ALPHA STORE U; LRANGE K 0 -1; LRANGE U 0 -1; DEL K T U`,
   set: `~SMEMBERS K; SCARD K; SISMEMBER K m7; SMISMEMBER K m7 none; #SRANDMEMBER K HALF; #SRANDMEMBER K -HALF; ?SSCAN K 0;
     SADD K a b; SREM K a; SADD U m1 other; SUNIONSTORE T K U; SMOVE K U m2; ~SUNION K T; ~SINTER K T; ~SDIFF T K;
@@ -179,16 +182,16 @@ describe('commands on large collections', () => {
     });
   }
 
-  it('are refused, and write nothing, if they would rewrite more than 32 MiB of parts', async () => {
+  it('are refused, and write nothing, if they would rewrite more than 64 MiB of parts', async () => {
     const node = clients.get(2)![1]!;
     const elements = Array.from({ length: 2000 }, (_, at) => (at % 2 === 0 ? 'x' : `${at}`.padEnd(1000)));
-    for (let round = 0; round < 36; round++) await node.ask(['RPUSH', 'scattered', ...elements]);
+    for (let round = 0; round < 70; round++) await node.ask(['RPUSH', 'scattered', ...elements]);
     assert.match(
       show(await node.ask(['LREM', 'scattered', '0', 'x'])),
       /would rewrite .* nothing was written/,
     );
-    assert.equal(await node.ask(['LLEN', 'scattered']), 72_000);
-    assert.equal(await node.ask(['LREM', 'scattered', '1000', 'x']), 1000);
+    assert.equal(await node.ask(['LLEN', 'scattered']), 140_000);
+    assert.equal(await node.ask(['LREM', 'scattered', '40000', 'x']), 40_000);
     assert.equal(await node.ask(['DEL', 'scattered']), 1);
   });
 
@@ -211,5 +214,18 @@ describe('commands on large collections', () => {
       );
       assert.ok(show(found!) === show(wanted!), `RESP${protocol}`);
     }
+  });
+
+  // Last, since it ends a node.
+  it('are complete at the next leader if theirs dies while it applies them', async () => {
+    const leader = Number((await leaderOf(cluster.respPort(0), 0, 'applied')).slice(1)) - 1;
+    const node = clients.get(2)![1 + ((leader + 1) % 3)]!;
+    const elements = Array.from({ length: 2000 }, (_, at) => (at % 2 === 0 ? 'x' : `${at}`.padEnd(1000)));
+    const rounds = given === undefined ? 8 : 55;
+    for (let round = 0; round < rounds; round++) await node.ask(['RPUSH', 'applied', ...elements]);
+    assert.equal(await node.ask(['LREM', 'applied', '0', 'x']), 1000 * rounds);
+    await cluster.kill(leader);
+    assert.equal(await node.ask(['LPOS', 'applied', 'x']), null);
+    assert.equal(await node.ask(['LLEN', 'applied']), 1000 * rounds);
   });
 });

@@ -11,7 +11,7 @@ import type { Collection } from '../../rows/collection.ts';
 import type { RowKey } from '../../rows/key.ts';
 import type { IsAlive } from '../../rows/layout.ts';
 import { PART_LIMITS, type PartLimits } from '../../rows/parts.ts';
-import type { Row, Timestamp } from '../../rows/row.ts';
+import { type Row, rowTimestamp, type Timestamp } from '../../rows/row.ts';
 import type { PendingRows } from '../shared/collections.ts';
 
 const cachedBytesDefault = 600_000_000;
@@ -182,6 +182,12 @@ export class CachedCollection {
 
   get heapBytes(): number {
     return this.collection.indexBytes + (this.isRemote ? this.collection.bytes : 0);
+  }
+
+  /** Notes a new local row of a part. The index already has those that this node wrote. */
+  partChanged(element: ByteString, row: Row): void {
+    const isLocal = this.fetched.size === 0 && this.damaged.size === 0;
+    if (!isLocal || !this.collection.hasPart(element, rowTimestamp(row))) this.changed.add(element);
   }
 
   /**

@@ -44,8 +44,8 @@ import { PartFetch } from './part-fetch.ts';
 import { NO_ROW, PartScan } from './part-scan.ts';
 import { StandbyCollections } from './standby-collections.ts';
 
-/** The number of parts read per event-loop iteration: a few thousand values. */
-const partsPerIterationDefault = 24;
+/** The number of parts read per event-loop iteration: about a thousand values. */
+const partsPerIterationDefault = 8;
 const headsPerIteration = 1000;
 /** If more parts than this have changed, they are applied over several iterations. */
 const changedMax = 96;
@@ -102,12 +102,12 @@ export class OpenCollections implements Collections {
     return this.#cache.get(rowKey) !== undefined;
   }
 
-  partChanged(rowKey: RowKey, isLost = false): void {
+  partChanged(rowKey: RowKey, row: Row | undefined): void {
     if (this.#cache.isEmpty) return;
     const element = rowKeyElement(rowKey);
     const head = rowKey.slice(0, -element.length);
-    if (isLost) this.#cache.delete(head);
-    else this.#cache.get(head)?.changed.add(element);
+    if (row === undefined) this.#cache.delete(head);
+    else this.#cache.get(head)?.partChanged(element, row);
   }
 
   /**

@@ -26,7 +26,7 @@ import { bitOf, isJointQuorum, leastOf } from '../../coordinator/replica-bits.ts
 import type { NodeId } from '../../ports/transport.ts';
 import type { ConsensusLog } from '../../replica/consensus-log.ts';
 import { RECEIPTS_PROTOCOL } from '../../replica/consensus-record.ts';
-import type { RecordRow } from '../../replica/record-rows.ts';
+import { needsPieces, type RecordRow } from '../../replica/record-rows.ts';
 import type { StoredWaiter } from '../../replica/write-batch.ts';
 import { WIDE_SLOT } from '../../ring/slots.ts';
 import { type Row, rowLogical, rowTime } from '../../rows/row.ts';
@@ -40,12 +40,14 @@ import {
   type ConditionalRecord,
   encodeRecords,
   writeAccept,
+  writeAcceptAfterPieces,
   writeCommit,
   writeCommittedRecords,
 } from './codec.ts';
 import { voteAfterFlushes } from './flushes.ts';
 import type { Leadership } from './leadership.ts';
 import { mayVote } from './leadership.ts';
+import type { SentPieces } from './piece-transfer.ts';
 import { writeOlderAccept } from './protocol-6.ts';
 
 /**
@@ -85,6 +87,8 @@ export interface Proposal extends ConditionalRecord {
   readonly isRepeated: boolean;
   /** Set for a wide record with rows that the leader must deliver itself. */
   readonly delivery: Delivery | undefined;
+  /** Set if the record's last rows were sent ahead of it. */
+  readonly pieces: SentPieces | undefined;
   ended(outcome: AcceptOutcome, code: ErrorCode | undefined, progress: WriteProgress): void;
 }
 
@@ -114,8 +118,12 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress, Store
   readonly #context: NodeContext;
   readonly #records: ConsensusLog;
   readonly #proposals: readonly Proposal[];
-  /** The records, encoded once for all acceptors. */
-  readonly #encoded: Uint8Array;
+  /** The records, encoded once for all acceptors. Undefined until an acceptor needs them whole. */
+  #encoded: Uint8Array | undefined;
+  /** The acceptors that hold the record's pieces. */
+  #pieceHolders = 0;
+  /** True while the slot's next batch waits for the record to be applied. */
+  #delaysNextBatch = false;
   /** False if there are no preconditions, and once a follower has met them. */
   #isConditional: boolean;
   /** The follower on which a precondition failed, and the deadline for the other follower's reply. */
@@ -151,12 +159,13 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress, Store
   /** @param proposals several only as bundled by `ProposalQueue` */
   constructor(context: NodeContext, records: ConsensusLog, proposals: readonly Proposal[]) {
     super(latestDeadlineOf(proposals));
-    const { slot, preconditions, w, isRepeated } = proposals[0]!;
+    const { slot, preconditions, w, isRepeated, pieces } = proposals[0]!;
     const plan = context.plans.of(slot);
     this.#context = context;
     this.#records = records;
     this.#proposals = proposals;
-    this.#encoded = encodeRecords(proposals);
+    this.#encoded = pieces === undefined ? encodeRecords(proposals) : undefined;
+    if (pieces !== undefined) for (const id of pieces.holders) this.#pieceHolders |= bitOf(plan, id);
     this.#isConditional = preconditions.length > 0;
     this.#isUncertain = isRepeated;
     this.#newestRow = newestRowOf(proposals);
@@ -293,13 +302,20 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress, Store
       if (writer === undefined) continue;
       this.#waiting |= peer;
       markLane(writer, this.#context);
-      if (this.#isCommitted && isLearner) writeCommittedRecords(writer, this.id, this.#encoded);
+      if (this.#isCommitted && isLearner) writeCommittedRecords(writer, this.id, this.#whole);
       else if (this.#isCommitted)
         writeCommit(writer, this.id, this.#current, proposals.length, false, this.#learners !== 0);
       else if (link.version < RECEIPTS_PROTOCOL)
         writeOlderAccept(writer, this.id, proposals[0]!, this.#isConditional);
-      else writeAccept(writer, this.id, proposals, this.#encoded, this.#isConditional);
+      else if ((this.#pieceHolders & peer) !== 0)
+        writeAcceptAfterPieces(writer, this.id, proposals[0]!, proposals[0]!.pieces!, this.#isConditional);
+      else writeAccept(writer, this.id, proposals, this.#whole, this.#isConditional);
     }
+  }
+
+  get #whole(): Uint8Array {
+    this.#encoded ??= encodeRecords(this.#proposals);
+    return this.#encoded;
   }
 
   get #needsProtocol7(): boolean {
@@ -414,6 +430,9 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress, Store
     if (this.#ranking !== undefined && this.#voters !== undefined) this.#ranking.fastest = this.#voters;
     inFlight.renumber(this);
     this.#isCommitted = true;
+    const first = this.#proposals[0]!;
+    this.#delaysNextBatch = needsPieces(first.record.rows, this.#records.pieceBytes);
+    if (this.#delaysNextBatch) first.leadership.awaitingApply = [];
     this.#waiting = this.#self;
     this.#send(this.#followers);
     if (this.#learners !== 0 || isBusy(this.#context)) replica.deferring(() => this.#applyLocally());
@@ -483,6 +502,7 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress, Store
 
   #resend(peer: number): void {
     this.#isUncertain = true;
+    this.#pieceHolders &= ~peer;
     this.#send(peer);
     this.#checkProgress();
   }
@@ -509,6 +529,7 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress, Store
   #checkProgress(): void {
     if (this.#isCommitted) {
       if (this.#waiting === 0) this.#end();
+      else if (this.#isTruncated && (this.#waiting & this.#self) === 0) this.#startNextBatch();
       return;
     }
     // With preconditions, one follower's acceptance suffices, because the leader then accepts too.
@@ -570,6 +591,16 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress, Store
     this.#context.inFlight.remove(this);
     const missing = this.#followers & ~this.#applied;
     if (missing !== 0 && (this.#applied & this.#self) !== 0) this.#storeHints(missing);
+    this.#startNextBatch();
+  }
+
+  #startNextBatch(): void {
+    if (!this.#delaysNextBatch) return;
+    this.#delaysNextBatch = false;
+    const { leadership } = this.#proposals[0]!;
+    const waiting = leadership.awaitingApply!;
+    leadership.awaitingApply = undefined;
+    for (const begin of waiting) begin();
   }
 
   /** Stores hints for the followers that have not applied the committed rows (step 7). */

@@ -3,6 +3,7 @@
 import { type ByteReader, type ByteWriter, transientWriter } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import { appended } from '../../base/short-list.ts';
+import { readBallot, writeBallot } from '../../paxos/ballot.ts';
 import type { ProposedRecord } from '../../replica/consensus-log.ts';
 import {
   type ConsensusRecord,
@@ -12,10 +13,12 @@ import {
   writeRecordId,
 } from '../../replica/consensus-record.ts';
 import { readSlotRecord, writeSlotRecord } from '../../replica/record-entries.ts';
+import type { Piece } from '../../replica/record-pieces.ts';
+import { type RecordRow, readRows, writeRows } from '../../replica/record-rows.ts';
 import { SLOT_COUNT, WIDE_SLOT } from '../../ring/slots.ts';
 import { isRowKey, type RowKey, rowKeySlot } from '../../rows/key.ts';
 import { ROW_HEADER_BYTES } from '../../rows/row.ts';
-import { ACCEPT, BUNDLE, COMMIT } from '../../wire/consensus-messages.ts';
+import { ACCEPT, AFTER_PIECES, BUNDLE, COMMIT, PIECE } from '../../wire/consensus-messages.ts';
 import { writeFamilyHeader } from '../../wire/messages.ts';
 import {
   NO_PRECONDITIONS,
@@ -32,6 +35,13 @@ export interface Accept {
   readonly proposed: readonly ConditionalRecord[];
   /** See `encodeRecords`. Undefined in protocol 6. */
   readonly encoded: Uint8Array | undefined;
+}
+
+/** How an ACCEPT names the pieces that hold the last rows of its record. */
+export interface PiecesName {
+  /** See `TransferId`. */
+  readonly number: number;
+  readonly rowCount: number;
 }
 
 export interface Commit {
@@ -65,6 +75,58 @@ export function writeAccept(
 ): void {
   writeFamilyHeader(writer, ACCEPT, id);
   writer.u16(BUNDLE);
+  writeBundle(writer, proposed, encoded, isConditional);
+}
+
+/** Like `writeAccept`, to an acceptor that has stored the record's last rows as pieces. */
+export function writeAcceptAfterPieces(
+  writer: ByteWriter,
+  id: number,
+  { slot, record, lastCommitted, preconditions }: ConditionalRecord,
+  { number, rowCount }: PiecesName,
+  isConditional: boolean,
+): void {
+  writeFamilyHeader(writer, ACCEPT, id);
+  writer.u16(AFTER_PIECES);
+  writer.u32(number);
+  writer.u32(rowCount);
+  const rest = { ...record, rows: record.rows.slice(0, -rowCount) };
+  const proposed = [{ slot, record: rest, lastCommitted, preconditions }];
+  writeBundle(writer, proposed, encodeRecords(proposed), isConditional);
+}
+
+/** Reads what follows `AFTER_PIECES`, up to the part that `readAccept` reads. */
+export function readPiecesName(reader: ByteReader): PiecesName {
+  return { number: reader.u32(), rowCount: reader.u32() };
+}
+
+export function writePiece(writer: ByteWriter, id: number, { transfer, offset, rows }: Piece): void {
+  writeFamilyHeader(writer, ACCEPT, id);
+  writer.u16(PIECE);
+  writer.u16(transfer.slot);
+  writeBallot(writer, transfer.ballot);
+  writer.u32(transfer.number);
+  writer.u32(offset);
+  writeRows(writer, rows, true);
+}
+
+/**
+ * Reads a piece, after `PIECE`. The rows are views of the frame.
+ * @throws CodedError `protocol` for a malformed piece
+ */
+export function readPiece(reader: ByteReader): Piece {
+  const transfer = { slot: readSlot(reader), ballot: readBallot(reader), number: reader.u32() };
+  const piece = { transfer, offset: reader.u32(), rows: readRows(reader, true, false) };
+  if (piece.rows.length === 0) throw new CodedError('protocol', 'none', 'a piece of a record without rows');
+  return checkedRecord(transfer.slot, piece);
+}
+
+function writeBundle(
+  writer: ByteWriter,
+  proposed: readonly ConditionalRecord[],
+  encoded: Uint8Array,
+  isConditional: boolean,
+): void {
   writer.blob(encoded);
   for (const { record, lastCommitted, preconditions } of proposed) {
     writer.u32(lastCommitted?.number ?? 0);
@@ -109,7 +171,7 @@ export function conditionalRecord(
   return { slot: checkedSlot(slot), record: checkedRecord(slot, record), lastCommitted, preconditions };
 }
 
-function checkedRecord(slot: number, record: ConsensusRecord): ConsensusRecord {
+function checkedRecord<T extends { readonly rows: readonly RecordRow[] }>(slot: number, record: T): T {
   for (const { rowKey, row } of record.rows) {
     if (
       !isRowKey(rowKey) ||

@@ -132,6 +132,13 @@ export class Leadership implements PendingRows {
   loan: number;
   /** For the wide leader, the slots that it has borrowed under this ballot. Each value is a tenure. */
   borrowed: ReadonlyMap<number, object> | undefined = undefined;
+  /** The number of its latest transfer of pieces. */
+  transferCount = 0;
+  /**
+   * Set while a committed large record is being applied: the batches that wait for that. Their records would otherwise carry
+   * its rows again.
+   */
+  awaitingApply: (() => void)[] | undefined = undefined;
   /** The tenure since the slot's latest loan. See `LatestVersions.get`. */
   #tenure: object = {};
   /** The state before the latest record, for `withdraw`. */

@@ -12,6 +12,7 @@ import type { Plan } from '../../coordinator/plan.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { ConsensusLog } from '../../replica/consensus-log.ts';
 import { recordBytes } from '../../replica/consensus-record.ts';
+import { needsPieces } from '../../replica/record-rows.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { AcceptPhase, type FollowerRanking, isBusy, isShared, type Proposal } from './accept-phase.ts';
 import type { Origins } from './origins.ts';
@@ -63,7 +64,9 @@ export class ProposalQueue {
     const plan = plans.of(slot);
     const isSteady = epoch === plan.epoch && plan.otherMask === 0 && !links.hasOlderPeer;
     const mayShare = isSteady && delivery === undefined && (record.rows.length > 0 || changesLoan);
-    if (!mayShare || isRepeated || recordBytes(record) > recordBytesMax) {
+    const isLarge =
+      recordBytes(record) > recordBytesMax || needsPieces(record.rows, this.#records.pieceBytes);
+    if (!mayShare || isRepeated || isLarge) {
       new AcceptPhase(this.#context, this.#records, [proposal]).start();
       return;
     }

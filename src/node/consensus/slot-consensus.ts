@@ -24,13 +24,15 @@ import { AllStored } from '../../replica/all-stored.ts';
 import type { ConsensusLog } from '../../replica/consensus-log.ts';
 import type { ConsensusRecord } from '../../replica/consensus-record.ts';
 import { RECEIPTS_KEPT_MS, readRecord, readRecordId, writeRecord } from '../../replica/consensus-record.ts';
-import { readFlushMarks } from '../../replica/flush-marks.ts';
+import { NO_FLUSHES, readFlushMarks } from '../../replica/flush-marks.ts';
+import type { Piece } from '../../replica/record-pieces.ts';
 import { SLOT_COUNT, WIDE_SLOT } from '../../ring/slots.ts';
 import { type RowKey, rowKeySlot } from '../../rows/key.ts';
 import { isRowIntact, TIMESTAMP_BYTES, TIMESTAMP_NONE } from '../../rows/row.ts';
 import type { Topology } from '../../topology/topology.ts';
 import {
   ACCEPT,
+  AFTER_PIECES,
   BUNDLE,
   COMMIT,
   CONFIRM,
@@ -39,6 +41,7 @@ import {
   FETCHED_ALL,
   NACK,
   OVERTAKEN,
+  PIECE,
   PREPARE,
   PROMISE,
   readOptional,
@@ -70,9 +73,12 @@ import {
   type Commit,
   type ConditionalRecord,
   checkedSlot,
+  type PiecesName,
   readAccept,
   readCommit,
   readCommittedRecords,
+  readPiece,
+  readPiecesName,
   readSlot,
 } from './codec.ts';
 import { adoptFlushMarks, sendFlushMarks, voteAfterFlushes } from './flushes.ts';
@@ -351,7 +357,10 @@ export class SlotConsensus implements FamilyHandler {
   message(link: Link, type: number, id: number, reader: ByteReader): void {
     if (type === ACCEPT) {
       const slot = reader.u16();
-      this.#handleAccept(link, id, slot === BUNDLE ? readAccept(reader) : readOlderAccept(reader, slot));
+      if (slot === PIECE) this.#handlePiece(link, id, readPiece(reader));
+      else if (slot === AFTER_PIECES)
+        this.#handleAfterPieces(link, id, readPiecesName(reader), readAccept(reader));
+      else this.#handleAccept(link, id, slot === BUNDLE ? readAccept(reader) : readOlderAccept(reader, slot));
     } else if (type === COMMIT) {
       const slot = reader.u16();
       const commit = slot === BUNDLE ? undefined : readCommit(reader, slot);
@@ -491,17 +500,37 @@ export class SlotConsensus implements FamilyHandler {
   /**
    * Handles ACCEPT (phase 2a, step 5). Replies STORED (2b) once all its records are durable, unless a higher
    * ballot was promised for one (invariant 1).
+   * @param toCheck the records without the rows that were checked as pieces
    */
-  #handleAccept(link: Link, id: number, { proposed, encoded }: Accept): void {
+  #handleAccept(link: Link, id: number, { proposed, encoded }: Accept, toCheck = proposed): void {
     const context = this.#context;
     const wall = context.wall();
     context.replica.preload(proposed, ({ preconditions }) => preconditions[0]?.rowKey);
-    for (const one of proposed) if (!this.#checkAccept(link, id, one, wall)) return;
+    for (const one of toCheck) if (!this.#checkAccept(link, id, one, wall)) return;
     const reply = new PendingAcknowledgement(context, link, id);
     const vote = voteAfterFlushes(context, proposed, reply, (slot) => this.#sendFlushed(link, id, slot));
     this.#records.accept(proposed, vote, encoded);
     const now = context.now();
     for (const { slot } of proposed) this.#leaderSeenAt[this.#records.groupOf(slot)] = now;
+  }
+
+  #handlePiece(link: Link, id: number, piece: Piece): void {
+    const context = this.#context;
+    const { slot, ballot } = piece.transfer;
+    const mayAccept = mayVote(context, slot) && !isBelow(ballot, this.#records.promised(slot));
+    const refusal = mayAccept
+      ? this.#observe({ flushes: NO_FLUSHES, rows: piece.rows }, context.wall())
+      : 'unavailable';
+    if (refusal !== undefined) this.#refuse(link, id, refusal);
+    else this.#records.pieces.add(piece, context.now(), new PendingAcknowledgement(context, link, id));
+  }
+
+  #handleAfterPieces(link: Link, id: number, { number, rowCount }: PiecesName, { proposed }: Accept): void {
+    const first = proposed[0]!;
+    const transfer = { slot: first.slot, ballot: first.record.ballot, number };
+    const record = this.#records.pieces.joined(first.record, transfer, rowCount);
+    if (record === undefined) this.#refuse(link, id, 'unavailable');
+    else this.#handleAccept(link, id, { proposed: [{ ...first, record }], encoded: undefined }, [first]);
   }
 
   /** Returns true if the record may be accepted. Otherwise replies with the reason. */
@@ -573,7 +602,10 @@ export class SlotConsensus implements FamilyHandler {
   }
 
   /** Checks a record's rows, and adopts their timestamps and its flush marks. Returns the reason to refuse it, if any. */
-  #observe({ flushes, rows }: ConsensusRecord, wall: number): ErrorCode | undefined {
+  #observe(
+    { flushes, rows }: Pick<ConsensusRecord, 'flushes' | 'rows'>,
+    wall: number,
+  ): ErrorCode | undefined {
     const context = this.#context;
     let refusal: ErrorCode | undefined = adoptFlushMarks(context, flushes) ? undefined : 'clock-offset';
     for (const { rowKey, row } of rows) {

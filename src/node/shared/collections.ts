@@ -55,9 +55,9 @@ export interface Collections extends FamilyHandler {
   isCached(rowKey: RowKey): boolean;
   /**
    * Reports that a part row has changed.
-   * @param isLost true if storage failed to store the previous change
+   * @param row undefined if storage failed to store the previous change
    */
-  partChanged(rowKey: RowKey, isLost?: boolean): void;
+  partChanged(rowKey: RowKey, row: Row | undefined): void;
   /**
    * Returns the collection of a head row if it is completely cached.
    * @throws CodedError if a part is corrupt

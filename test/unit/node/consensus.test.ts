@@ -35,7 +35,9 @@ function keyThat(isSuch: (slot: number) => boolean): string {
 /** Whether a note of a record on the disk of a node holds rows. */
 function keepsRows(cluster: PumpedCluster, id: string): boolean {
   return [...cluster.seat(id).storage.entries].some(
-    ([name, note]) => isRecordEntry(name) && decodeEntry(name, note)!.some(([, { rows }]) => rows.length > 0),
+    ([name, note]) =>
+      isRecordEntry(name) &&
+      decodeEntry(name, note, () => undefined)!.some(([, { rows }]) => rows.length > 0),
   );
 }
 

@@ -17,6 +17,7 @@ import {
   JOURNAL_MARKER,
   JOURNAL_PREFIX,
   numberOfKey,
+  PIECE_PREFIX,
   SLOT_ENTRY_PREFIX,
   storedRecords,
 } from '../../../src/replica/record-entries.ts';
@@ -71,6 +72,16 @@ class Acceptor<S extends Storage> {
       this.log.accept([{ slot: slotOf(key), record, lastCommitted: undefined }], { stored }),
       'accepted',
     );
+  }
+
+  /** Adds two pieces, and returns the record with their rows. */
+  sentInPieces(key: string, rest: ConsensusRecord): ConsensusRecord {
+    const transfer = { slot: slotOf(key), ballot, number: rest.number };
+    for (const offset of [0, 1]) {
+      const { rows } = recordOf(`{${key}}${offset}`, rest.number, 20_000);
+      this.log.pieces.add({ transfer, offset, rows }, this.now, { stored() {} });
+    }
+    return this.log.pieces.joined(rest, transfer, 2)!;
   }
 
   /** Stores and truncates a record. Requires storage that completes its writes at once. */
@@ -180,6 +191,33 @@ describe('the journal of consensus records', () => {
     assert.ok(restarted(acceptor).log.hasPendingRows(slotOf('large')));
   });
 
+  test('writes the rows of pieces once, and stores their record whole at a clean stop', () => {
+    const acceptor = started();
+    const record = acceptor.sentInPieces('k', recordOf('k', 1));
+    acceptor.accept('k', record);
+    acceptor.replica.commit();
+    acceptor.pass(1000);
+    assert.equal(acceptor.storage.writes.filter(({ value }) => (value?.length ?? 0) > 1000).length, 2);
+    assert.deepEqual(restarted(acceptor).log.record(slotOf('k')), record);
+    acceptor.log.stop();
+    acceptor.replica.commit();
+    assert.ok([...acceptor.storage.entries.keys()].every((key) => !key.startsWith(PIECE_PREFIX)));
+    assert.deepEqual(restarted(acceptor).log.record(slotOf('k')), record);
+  });
+
+  test('reports a damaged piece only if a record names it', () => {
+    for (const isAccepted of [false, true]) {
+      const acceptor = started();
+      const record = acceptor.sentInPieces('k', recordOf('k', 1));
+      if (isAccepted) acceptor.accept('k', record);
+      acceptor.replica.commit();
+      const { key } = acceptor.storage.writes.find(({ key }) => key.startsWith(PIECE_PREFIX))!;
+      acceptor.storage.entries.get(key)![30]! ^= 1;
+      const { damaged, log } = restarted(acceptor);
+      assert.deepEqual([damaged.length, log.record(slotOf('k'))], [isAccepted ? 1 : 0, undefined]);
+    }
+  });
+
   test('reports a damaged entry, and neither deletes nor overwrites it', () => {
     const acceptor = started();
     acceptor.write('k', recordOf('k', 1));
@@ -256,12 +294,13 @@ describe('the journal of consensus records', () => {
       const key = keys[below(keys.length)]!;
       const step = below(100);
       if (step < 25) {
-        const record = recordOf(
+        const whole = recordOf(
           key,
           number,
           random.pick([9, 9, 2000, 9000]),
           'r'.repeat(random.pick([0, 30, 1100, 8200])),
         );
+        const record = below(3) === 0 ? acceptor.sentInPieces(key, whole) : whole;
         acceptor.accept(key, record, (error) => error ?? void acknowledged.set(key, record));
       } else if (step < 45 && acknowledged.has(key)) {
         truncated.add(acknowledged.get(key)!);
@@ -273,7 +312,9 @@ describe('the journal of consensus records', () => {
         snapshot = undefined;
         check(storedRecords(storage.entries), true);
         for (const [name, value] of storage.entries)
-          for (const [slot, record] of isRecordEntry(name) ? decodeEntry(name, value)! : [])
+          for (const [slot, record] of isRecordEntry(name)
+            ? decodeEntry(name, value, (piece) => storage.entries.get(piece))!
+            : [])
             assert.ok(log.oldestPendingTime(slot, slot + 1) <= oldestRowTime(record));
       } else if (step < 95) acceptor.pass(150);
       else if (step < 97 && storage.pending.length > 0) snapshot = log.snapshot();

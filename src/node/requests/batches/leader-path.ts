@@ -23,7 +23,7 @@ import { reachableNodes } from '../../../coordinator/plan.ts';
 import { isLinearizablePolicy, type Policy } from '../../../coordinator/policy.ts';
 import { type ConsensusRecord, isLent, type RecordId } from '../../../replica/consensus-record.ts';
 import { type FlushMark, NO_FLUSHES } from '../../../replica/flush-marks.ts';
-import { NO_ROWS, type RecordRow, rowIn } from '../../../replica/record-rows.ts';
+import { NO_ROWS, needsPieces, overlaid, type RecordRow, rowIn } from '../../../replica/record-rows.ts';
 import { WIDE_SLOT } from '../../../ring/slots.ts';
 import type { Collection } from '../../../rows/collection.ts';
 import { type RowKey, rowKeySlot } from '../../../rows/key.ts';
@@ -52,6 +52,7 @@ import {
   type RecordContent,
   type StoredVersion,
 } from '../../consensus/leadership.ts';
+import { type SentPieces, sendPieces } from '../../consensus/piece-transfer.ts';
 import {
   mayUsePreconditions,
   NO_PRECONDITIONS,
@@ -88,17 +89,10 @@ import { BorrowedKeys } from '../wide/borrowed-keys.ts';
 import type { Loans } from '../wide/loans.ts';
 import { deliveryOf, type RowDelivery } from '../wide/row-delivery.ts';
 import type { CommitPath, Executed, PathListener } from './commit-path.ts';
+import { checkRewrittenBytes } from './rewrite-limit.ts';
 import { checkStaged, isWorthStaging, stageParts } from './staged-parts.ts';
 import { counterChangeOf } from './string-counter.ts';
 import type { KeyState, KeyWriteResult } from './transaction-view.ts';
-
-/** The rows of collections in one record. It travels in one frame, which every replica handles in one iteration. */
-const collectionRowsBytesMax = 32 * 1024 * 1024;
-
-function tooManyRowsError(): CodedError {
-  const message = `the command would rewrite more than ${collectionRowsBytesMax} bytes of collections at once; nothing was written; change fewer elements at a time`;
-  return new CodedError('invalid', 'fail', message);
-}
 
 const receiptWriter = new ReceiptWriter();
 
@@ -145,6 +139,8 @@ export class LeaderPath implements CommitPath {
   #receipts: ReceiptIndex | undefined = undefined;
   /** The loan number for the batch's record. */
   #loan = 0;
+  /** The first head row whose parts this run has staged. */
+  #firstStaged: RecordRow | undefined = undefined;
   /** Set for the wide leader. */
   #borrowed: BorrowedKeys | undefined = undefined;
   /** The reads of declared keys in other slots that this run has started. */
@@ -178,7 +174,8 @@ export class LeaderPath implements CommitPath {
 
   begin(): void {
     const leadership = this.#consensus.leadershipOf(this.#slot);
-    if (leadership !== undefined) this.#lead(leadership);
+    if (leadership?.awaitingApply !== undefined) leadership.awaitingApply.push(() => this.begin());
+    else if (leadership !== undefined) this.#lead(leadership);
     else if (this.#isDeposed) this.#listener.begun(returnedFor('leader-changed'));
     else this.#prepare();
   }
@@ -200,7 +197,7 @@ export class LeaderPath implements CommitPath {
 
   #lead(leadership: Leadership): void {
     if (this.#unvalidated.length > 0) this.#unvalidated = [];
-    this.#receipts = undefined;
+    this.#receipts = this.#firstStaged = undefined;
     this.#leadership = leadership;
     this.#queue.hasLed = true;
     leadership.adoptFlushes(this.#context.replica.flushes.ofSlot(this.#slot));
@@ -642,7 +639,6 @@ export class LeaderPath implements CommitPath {
     const context = this.#context;
     let rows: RecordRow[] = [];
     let bytes = 0;
-    let firstStaged: RecordRow | undefined;
     for (let at = 0; at < states.length; at++) {
       const state = states[at]!;
       const { rowKey, timestamp = TIMESTAMP_NONE, written } = state;
@@ -659,17 +655,17 @@ export class LeaderPath implements CommitPath {
           context.collections.evict(rowKey);
           yield* stageParts(context, changed.slice(0, -1), this.#w, () => this.#deadline);
           changed = changed.slice(-1);
-          firstStaged ??= changed[0];
+          this.#firstStaged ??= changed[0];
         }
         for (const each of changed) {
           rows = appended(rows, each);
           bytes += each.row.length;
         }
       }
-      if (bytes > collectionRowsBytesMax) throw tooManyRowsError();
+      if (bytes > 0) checkRewrittenBytes(context, bytes);
       if (at % STEP_ITEMS === STEP_ITEMS - 1) yield;
     }
-    if (firstStaged !== undefined) checkStaged(context, firstStaged);
+    if (this.#firstStaged !== undefined) checkStaged(context, this.#firstStaged);
     return rows;
   }
 
@@ -724,9 +720,42 @@ export class LeaderPath implements CommitPath {
     preconditions: readonly Precondition[],
     done: ProposeDone,
   ): void {
+    const { pieceBytes } = this.#context.records;
+    if (needsPieces(content.rows, pieceBytes) || needsPieces(leadership.pending, pieceBytes)) {
+      this.#proposeInPieces(leadership, content, preconditions, done);
+      return;
+    }
     const changesLoan = content.loan !== leadership.loan;
     const record = leadership.nextRecord(content);
     this.#sendRecord(leadership, record, content.rows, preconditions, changesLoan, done);
+  }
+
+  /** Like `#propose`, for a large record. Its rows are sent ahead, the pending ones included. */
+  #proposeInPieces(
+    leadership: Leadership,
+    content: RecordContent,
+    preconditions: readonly Precondition[],
+    done: ProposeDone,
+  ): void {
+    const { epoch } = leadership;
+    const rows = overlaid(leadership.pending, content.rows);
+    this.#listener.runSteps(this.#sendPieces(leadership, rows), (thrown, pieces, isStale) => {
+      if (thrown instanceof CodedError) done(thrown);
+      else if (thrown !== undefined) throw thrown;
+      else if ((isStale && content.rows.length > 0) || epoch !== leadership.epoch) done('retry');
+      else {
+        const changesLoan = content.loan !== leadership.loan;
+        const record = leadership.nextRecord({ ...content, rows });
+        this.#sendRecord(leadership, record, content.rows, preconditions, changesLoan, done, false, pieces);
+      }
+    });
+  }
+
+  /** @throws CodedError with the outcome `fail` */
+  *#sendPieces(leadership: Leadership, rows: readonly RecordRow[]): Steps<SentPieces> {
+    const pieces = yield* sendPieces(this.#context, leadership, rows, () => this.#deadline);
+    if (this.#firstStaged !== undefined) checkStaged(this.#context, this.#firstStaged);
+    return pieces;
   }
 
   /** @param written the rows of the record that the batch wrote */
@@ -738,6 +767,7 @@ export class LeaderPath implements CommitPath {
     changesLoan: boolean,
     done: ProposeDone,
     isRepeated = false,
+    pieces?: SentPieces,
   ): void {
     const delivery = this.#borrowed && deliveryOf(this.#context, leadership, record.rows, this.#w);
     this.#consensus.propose({
@@ -754,6 +784,7 @@ export class LeaderPath implements CommitPath {
       changesLoan,
       isRepeated,
       delivery,
+      pieces,
       ended: (outcome, code, progress) => {
         this.#consensus.proposalEnded(this.#slot, outcome);
         if (outcome === 'committed' && this.loans?.leadership === leadership) this.loans.onCommitted(record);

@@ -1,7 +1,7 @@
 /**
  * Writes the parts of a new large collection ahead of its consensus record. No reader sees them until a head row names
  * their series, so the record, which has only that row, still commits the collection atomically. A record with all
- * parts would block every replica for a second per 30 MB.
+ * parts would be limited in size (`rewrite-limit.ts`), and every replica would store them twice.
  *
  * If the record never commits, `part-cleaner.ts` deletes the parts once they are behind the horizon. The horizon cannot
  * pass the leader's fence, which `checkStaged` compares, nor a record that a replica has accepted.
