@@ -600,7 +600,7 @@ export class AcceptPhase extends InFlightRequest implements WriteProgress, Store
     const { leadership } = this.#proposals[0]!;
     const waiting = leadership.awaitingApply!;
     leadership.awaitingApply = undefined;
-    for (const begin of waiting) begin();
+    for (const resume of waiting) resume();
   }
 
   /** Stores hints for the followers that have not applied the committed rows (step 7). */

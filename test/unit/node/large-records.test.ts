@@ -19,8 +19,8 @@ function begin(recordPieceBytes: number, options: PumpedOptions = {}) {
   const cluster = new PumpedCluster({
     updates: updatesWithEdit,
     partitionCount: 4,
-    limits: { parts },
     ...options,
+    limits: { ...options.limits, parts },
   });
   const key = cluster.keyOf('n1', 'n2');
   const edit = (id: string, ...steps: string[]) => cluster.update(id, key, 'edit', [key, ...steps]);
@@ -77,6 +77,18 @@ describe('a large record', () => {
       assert.ok(pieces.frame < whole.frame / 2 && pieces.batch < whole.batch / 2, JSON.stringify(pieces));
     });
   }
+
+  it('does not let the next update time out while it is applied', () => {
+    const { cluster, edit } = begin(4000, { limits: { silenceMaxMs: 60_000 } });
+    const call = edit('n1', ...removals);
+    while (storedUnder(cluster, 'n2', PIECE_PREFIX).size < 2) assert.ok(deliverOne(cluster));
+    const next = edit('n1');
+    while (!call.isDone) assert.ok(deliverOne(cluster));
+    for (const id of ['n2', 'n3']) cluster.hold(id, 'n1');
+    cluster.advance(4000, 50);
+    cluster.releaseAll();
+    assert.equal(replyOf(cluster, next), after);
+  });
 
   it('reaches a follower that missed a piece', () => {
     const { cluster, key, edit } = begin(4000);

@@ -174,10 +174,15 @@ export class LeaderPath implements CommitPath {
 
   begin(): void {
     const leadership = this.#consensus.leadershipOf(this.#slot);
-    if (leadership?.awaitingApply !== undefined) leadership.awaitingApply.push(() => this.begin());
+    if (leadership?.awaitingApply !== undefined) this.#beginAfterApply(leadership.awaitingApply);
     else if (leadership !== undefined) this.#lead(leadership);
     else if (this.#isDeposed) this.#listener.begun(returnedFor('leader-changed'));
     else this.#prepare();
+  }
+
+  /** Waits as long work does, so that the slot's deadlines are extended meanwhile. */
+  #beginAfterApply(waiting: (() => void)[]): void {
+    this.#listener.runSteps(waitIn(waiting), () => this.begin());
   }
 
   /**
@@ -876,6 +881,10 @@ export class LeaderPath implements CommitPath {
       'fail',
     );
   }
+}
+
+function* waitIn(waiting: (() => void)[]): Steps<void> {
+  yield (resume) => void waiting.push(resume);
 }
 
 /** Raises `lowestOf` to each origin's lowest unanswered number in the slot, as its last attempt in the batch reports it. */
