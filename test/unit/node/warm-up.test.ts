@@ -53,7 +53,8 @@ function countScans(cluster: PumpedCluster, id: string): Map<string, number> {
   const range = storage.range.bind(storage);
   const scans = new Map<string, number>();
   storage.range = (query, done) => {
-    if (isRowKey(query.to) && !isHeadKey(query.to) && !query.headsOnly) {
+    const isFirstPage = query.to === `${query.from}\xff`;
+    if (isFirstPage && isRowKey(query.to) && !isHeadKey(query.to) && !query.headsOnly) {
       const key = rowKeyUserKey(query.to);
       scans.set(key, (scans.get(key) ?? 0) + 1);
     }
