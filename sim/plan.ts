@@ -149,7 +149,19 @@ export function drawPlan(seed: number, bias?: PlanBias): Plan {
   const prng = new Prng(seed ^ 0x7a5f);
   const isDrawn = prng.chance(1 / 3) && (bias === undefined || bias.isVaried === true);
   const whole = (bias?.transfers ?? isDrawn) && mayTransfer(plan) ? withTransfers(prng, plan) : plan;
-  return bias?.sites === undefined ? whole : withSites(new Prng(seed ^ 0x517f), whole, bias.sites);
+  if (bias?.sites === undefined) return whole;
+  const spread = withSites(new Prng(seed ^ 0x517f), whole, bias.sites);
+  return spread.strict ? withWholeRecords(spread) : spread;
+}
+
+/**
+ * A piece takes a round trip, which is a wide one for a linearizable key. If every change of a collection took several, the
+ * workload would exceed the leader's capacity.
+ */
+function withWholeRecords(plan: Plan): Plan {
+  if (plan.parts === undefined) return plan;
+  const { recordPieceBytes: _, ...parts } = plan.parts;
+  return { ...plan, parts };
 }
 
 function drawSingleSlotPlan(seed: number, bias: PlanBias | undefined): Plan {
