@@ -50,6 +50,8 @@ const clockOffsetMs = 500;
 const ttlMsMin = 100;
 const pollBaseMs = 10;
 const pollLimitMs = 250;
+/** An attempt gets this long even if the wait ends sooner. Otherwise the last one would time out, and hide that the lock is held. */
+const attemptMsMin = 500;
 
 /** The part of `Store` that locks use. */
 type LockStore = Pick<Store, 'deadlineMs' | 'transact'>;
@@ -209,8 +211,8 @@ export async function acquireLock(
   let mayBeOurs = false;
   for (let round = 0; ; round++) {
     const sentAt = now();
-    const leftMs = waitMs === 0 ? store.deadlineMs : until - sentAt;
-    const limits = { deadlineMs: Math.max(1, Math.min(leftMs, ttlMs)), signal: options.signal };
+    const leftMs = waitMs === 0 ? store.deadlineMs : Math.max(until - sentAt, attemptMsMin);
+    const limits = { deadlineMs: Math.min(leftMs, ttlMs), signal: options.signal };
     let lastError: DureError | undefined;
     try {
       let fence = mayBeOurs ? await recoverAcquired(store, claim, limits) : undefined;

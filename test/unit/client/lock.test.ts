@@ -80,6 +80,17 @@ test('one holds a lock, the next one gets it with a greater number', () =>
     for (const lock of others) await lock.release();
   }));
 
+test('a short wait for a held lock ends as locked, although an attempt takes longer', async () => {
+  const store = {
+    deadlineMs: 2000,
+    async transact(_: unknown, __: unknown, ___: unknown, { deadlineMs }: CallOptions) {
+      if (deadlineMs! < 100) throw new DureError('deadline-exceeded', 'fail', true, 'too slow');
+      return { failed: [0], results: [] };
+    },
+  };
+  assert.equal((await failure(acquireLock(store as never, '', 'x', { waitMs: 30 }))).code, 'locked');
+});
+
 test('a wait can be ended, and options that cannot be are refused', () =>
   withBothDoors(async ({ client, node }) => {
     await using _held = await client.lock('x');
