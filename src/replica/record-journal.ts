@@ -3,8 +3,9 @@
  *
  * A write batch gets one journal entry with the records that were accepted or truncated since the last. Within a few
  * seconds of the first change, a batch carries a checkpoint instead: it rewrites the pages that changed and deletes
- * the whole journal, atomically. A large record gets a slot entry of its own, which checkpoints leave in place. A
- * node that stops moves all records to slot entries, so that release 0.2.0 can take over its data.
+ * the whole journal, atomically. A large record gets a slot entry of its own, which checkpoints leave in place,
+ * unless its rows are already stored as pieces (`record-pieces.ts`). A node that stops moves all records to slot
+ * entries, so that release 0.2.0 can take over its data.
  *
  * Pages and slot entries are encoded when their batch is submitted. No other batch is in flight then, so every
  * record in memory is either durable or part of that batch. Nothing is written to storage that a restart would lose.
@@ -302,7 +303,7 @@ export class RecordJournal {
     const hasRows = active !== undefined && active.rows.length > 0;
     const { receipts } = id;
     const split = hasRows ? this.pieces.split(active) : undefined;
-    // Only the record's receipts and carried rows add to the entry, and it is usually truncated within a second.
+    // Only the record's receipts add much to the entry, and it is usually truncated within a second.
     if (split !== undefined) {
       writer.withPieces(slot, split.rest, split.pieceKeys);
       this.#deleteSlotEntry(slot, writes);

@@ -5,7 +5,8 @@
  * ring order. A batch takes all queued transactions, runs them in order, and commits their combined writes
  * once, provided that the rows they read were current. Fifty clients that increment one key thus share one
  * round trip. A transaction's writes travel in one frame and are stored in one write batch, so each replica
- * holds all of them or none. Only the parts of a new large collection go ahead (`staged-parts.ts`).
+ * holds all of them or none. The exceptions are the parts of a new large collection, which go ahead (`staged-parts.ts`),
+ * and those of a large record, which move in pieces (`src/node/consensus/piece-transfer.ts`).
  *
  * A slot runs one batch at a time per commit path, which gives invariant 4 of docs/internals/consensus.md.
  *
