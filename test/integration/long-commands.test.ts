@@ -218,6 +218,8 @@ describe('commands on large collections', () => {
 
   // Last, since it ends a node.
   it('are complete at the next leader if theirs dies while it applies them', async () => {
+    // The probe fails if a node resets its connection.
+    await probe.terminate();
     const leader = Number((await leaderOf(cluster.respPort(0), 0, 'applied')).slice(1)) - 1;
     const node = clients.get(2)![1 + ((leader + 1) % 3)]!;
     const elements = Array.from({ length: 2000 }, (_, at) => (at % 2 === 0 ? 'x' : `${at}`.padEnd(1000)));
