@@ -258,14 +258,19 @@ const missingProgram = /not installed|no redis-py|no npm/i;
 /** The summary repeats the errors of so many failed tests, because a CI service may keep only the end of the output. */
 const repeated = { failuresMax: 5, linesMax: 20 } as const;
 
-/** Returns the name and the beginning of the error of each failed test in a TAP report. */
+/**
+ * Returns the name and the beginning of the error of each failed test in a TAP report. An error after the end of its test
+ * fails the file with no more than "test failed", and is described in a comment, so those come first.
+ */
 function failuresIn(report: string): string[] {
-  return [...report.matchAll(/^( *)not ok \d+ - (.*)\n([\s\S]*?)\n\1 {2}\.\.\.$/gm)]
+  const late = report.match(/(?<=^ *# Error: ).* asynchronous activity .*/gm) ?? [];
+  const failed = [...report.matchAll(/^( *)not ok \d+ - (.*)\n([\s\S]*?)\n\1 {2}\.\.\.$/gm)]
     .filter(([, , , details]) => !details!.includes("failureType: 'subtestsFailed'"))
     .map(([, , name, details]) => {
       const error = details!.slice(details!.search(/^ *error:/m)).split('\n', repeated.linesMax);
       return [name, ...error.map((line) => line.slice(0, 300))].join('\n');
     });
+  return [...late, ...failed];
 }
 
 /** Adds the tests (not the suites) of a TAP report to the totals, and returns a summary. */

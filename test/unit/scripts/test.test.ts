@@ -33,6 +33,15 @@ test('the same seed draws the same, another draws another; a failure is counted'
   assert.match(other.out, /seed -7 [\s\S]*\n {2}failed: .*\n *error: [\s\S]*\n0 passed, 1 failed\n$/);
 });
 
+test('the summary names an error that occurs after its test has ended', () => {
+  const { code, out } = npmTest({}, ['test/fixtures/seed/fails-late.ts']);
+  assert.equal(code, 1);
+  assert.match(
+    out,
+    /\n {2}failed: Test "passes" .*fails-late\.ts.*"Error: too late"[\s\S]* passed, 1 failed\n$/,
+  );
+});
+
 test('a Redis of another version counts as missing: `npm test` names the skipped test, `npm test all` fails', (context) => {
   const directory = mkdtempSync(join(tmpdir(), 'dure-tools-'));
   context.after(() => rmSync(directory, { recursive: true, force: true }));
