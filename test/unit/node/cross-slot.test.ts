@@ -5,6 +5,7 @@ import { describe, it } from 'node:test';
 import { bytesOf } from '../../../src/base/bytes.ts';
 import { CodedError } from '../../../src/base/errors.ts';
 import { CROSS_SLOT_METADATA_KEY } from '../../../src/node/api/options.ts';
+import { PIECE_PREFIX } from '../../../src/replica/record-entries.ts';
 import { WIDE_SLOT } from '../../../src/ring/slots.ts';
 import { nodesWith } from '../../support/bug-in-nodes.ts';
 import { PumpedCluster, type PumpedOptions, textOf } from '../../support/pumped-cluster.ts';
@@ -92,6 +93,30 @@ const diskFull = new CodedError('storage-full', 'fail', 'the disk is full');
 const returning = { limits: { loanIdleMs: 300 } };
 
 describe('a transaction over several slots', () => {
+  it('is stored whole although a horizon passes its first timestamps while its record is sent in pieces', () => {
+    const { cluster, wide, second, near, far, at } = begin({
+      partitionCount: 64,
+      limits: {
+        ...{ horizonMarginMs: 2000, horizonIntervalMs: 500, requestTimeoutMs: 30_000, silenceMaxMs: 60_000 },
+        parts: { headBytes: 40, partBytes: 60, standbyBytes: 100, recordPieceBytes: 1 },
+      },
+    });
+    const client = at(wide);
+    client.askAndWait(`MSET ${near} 0 ${far} 0`);
+    const elements = Array.from({ length: 40 }, (_, index) => `element-${index}`).join(' ');
+    const lines = ['MULTI', `RPUSH {${near}}list ${elements}`, `DEL ${far}`, 'EXEC'];
+    const answer = lines.map((line) => client.send(line)).at(-1)!;
+    const { entries } = cluster.seat(wide).storage;
+    while (![...entries.keys()].some((key) => key.startsWith(PIECE_PREFIX))) assert.ok(deliverOne(cluster));
+    cluster.hold(second, wide);
+    cluster.advance(8000, 50);
+    cluster.releaseAll();
+    cluster.advance(1000, 50);
+    assert.equal(shown(answer), '*2|:40|:1|');
+    assert.equal(at(second).askAndWait(`EXISTS ${far}`), ':0|');
+    cluster.finish();
+  });
+
   itCatches(
     'lent-key-read-at-replicas',
     'is not seen in part by successive reads',

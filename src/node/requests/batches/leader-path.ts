@@ -75,6 +75,7 @@ import {
   observeTimestamp,
   quorumError,
   quorumMessage,
+  timestampNow,
 } from '../../shared/context.ts';
 import { leaderActorOf } from '../../shared/identity.ts';
 import { ReturnedRequest, returnedFor } from '../../shared/returned-request.ts';
@@ -90,7 +91,7 @@ import type { Loans } from '../wide/loans.ts';
 import { deliveryOf, type RowDelivery } from '../wide/row-delivery.ts';
 import type { CommitPath, Executed, PathListener } from './commit-path.ts';
 import { checkRewrittenBytes } from './rewrite-limit.ts';
-import { checkStaged, isWorthStaging, stageParts } from './staged-parts.ts';
+import { isWorthStaging, stageParts } from './staged-parts.ts';
 import { counterChangeOf } from './string-counter.ts';
 import type { KeyState, KeyWriteResult } from './transaction-view.ts';
 
@@ -139,8 +140,8 @@ export class LeaderPath implements CommitPath {
   #receipts: ReceiptIndex | undefined = undefined;
   /** The loan number for the batch's record. */
   #loan = 0;
-  /** The first head row whose parts this run has staged. */
-  #firstStaged: RecordRow | undefined = undefined;
+  /** The time in the first timestamp that this run has assigned. */
+  #firstTime: number | undefined = undefined;
   /** Set for the wide leader. */
   #borrowed: BorrowedKeys | undefined = undefined;
   /** The reads of declared keys in other slots that this run has started. */
@@ -202,7 +203,7 @@ export class LeaderPath implements CommitPath {
 
   #lead(leadership: Leadership): void {
     if (this.#unvalidated.length > 0) this.#unvalidated = [];
-    this.#receipts = this.#firstStaged = undefined;
+    this.#receipts = this.#firstTime = undefined;
     this.#leadership = leadership;
     this.#queue.hasLed = true;
     leadership.adoptFlushes(this.#context.replica.flushes.ofSlot(this.#slot));
@@ -229,6 +230,15 @@ export class LeaderPath implements CommitPath {
   /** True if a flush arrived after the batch began, so that the batch may have read deleted rows. */
   get #isFlushed(): boolean {
     return this.#context.replica.flushes.isAbove(this.#slot, this.#leadership!.flushes);
+  }
+
+  /**
+   * True if a tombstone horizon may pass this run's rows before they are in a record, which would hold it back. Their
+   * replicas would then reject them after the commit, or delete staged parts. A quarter of the margin is left for the proposal.
+   */
+  get #isTooOld(): boolean {
+    const context = this.#context;
+    return timestampNow(context) - (this.#firstTime ?? Infinity) > 0.75 * context.limits.horizonMarginMs;
   }
 
   /**
@@ -569,7 +579,7 @@ export class LeaderPath implements CommitPath {
     // Whether preconditions suffice depends on the epoch.
     const { epoch } = this.#leadership!;
     this.#listener.runSteps(this.#rowsOf(states), (thrown, rows, isStale) => {
-      if (rows !== undefined && !isStale && epoch === this.#leadership!.epoch)
+      if (rows !== undefined && !isStale && !this.#isTooOld && epoch === this.#leadership!.epoch)
         this.#proposeRows(states, executed, rows);
       else if (thrown !== undefined && !(thrown instanceof CodedError)) throw thrown;
       else {
@@ -649,6 +659,7 @@ export class LeaderPath implements CommitPath {
       const { rowKey, timestamp = TIMESTAMP_NONE, written } = state;
       observeTimestamp(context, timestamp);
       const event = nextTimestamp(context, 'rejects writes', 'written');
+      this.#firstTime ??= event.time;
       const { body = BODY_TOMBSTONE, collection, counter } = written!;
       if (counter !== undefined) rows = appended(rows, this.#rowOfCounter(state, body, counter, event));
       else if (collection === undefined)
@@ -660,7 +671,6 @@ export class LeaderPath implements CommitPath {
           context.collections.evict(rowKey);
           yield* stageParts(context, changed.slice(0, -1), this.#w, () => this.#deadline);
           changed = changed.slice(-1);
-          this.#firstStaged ??= changed[0];
         }
         for (const each of changed) {
           rows = appended(rows, each);
@@ -670,7 +680,6 @@ export class LeaderPath implements CommitPath {
       if (bytes > 0) checkRewrittenBytes(context, bytes);
       if (at % STEP_ITEMS === STEP_ITEMS - 1) yield;
     }
-    if (this.#firstStaged !== undefined) checkStaged(context, this.#firstStaged);
     return rows;
   }
 
@@ -744,23 +753,17 @@ export class LeaderPath implements CommitPath {
   ): void {
     const { epoch } = leadership;
     const rows = overlaid(leadership.pending, content.rows);
-    this.#listener.runSteps(this.#sendPieces(leadership, rows), (thrown, pieces, isStale) => {
-      if (thrown instanceof CodedError) done(thrown);
-      else if (thrown !== undefined) throw thrown;
-      else if ((isStale && content.rows.length > 0) || epoch !== leadership.epoch) done('retry');
+    const steps = sendPieces(this.#context, leadership, rows, () => this.#deadline);
+    this.#listener.runSteps(steps, (thrown, pieces, isStale) => {
+      if (thrown !== undefined) throw thrown;
+      if (((isStale || this.#isTooOld) && content.rows.length > 0) || epoch !== leadership.epoch)
+        done('retry');
       else {
         const changesLoan = content.loan !== leadership.loan;
         const record = leadership.nextRecord({ ...content, rows });
         this.#sendRecord(leadership, record, content.rows, preconditions, changesLoan, done, false, pieces);
       }
     });
-  }
-
-  /** @throws CodedError with the outcome `fail` */
-  *#sendPieces(leadership: Leadership, rows: readonly RecordRow[]): Steps<SentPieces> {
-    const pieces = yield* sendPieces(this.#context, leadership, rows, () => this.#deadline);
-    if (this.#firstStaged !== undefined) checkStaged(this.#context, this.#firstStaged);
-    return pieces;
   }
 
   /** @param written the rows of the record that the batch wrote */

@@ -4,14 +4,14 @@
  * parts would be limited in size (`rewrite-limit.ts`), and every replica would store them twice.
  *
  * If the record never commits, `part-cleaner.ts` deletes the parts once they are behind the horizon. The horizon cannot
- * pass the leader's fence, which `checkStaged` compares, nor a record that a replica has accepted.
+ * pass a record that a replica has accepted, and `leader-path.ts` proposes none whose rows are nearly that old.
  */
 
 import { CodedError } from '../../../base/errors.ts';
 import type { Steps } from '../../../base/steps.ts';
 import type { RecordRow } from '../../../replica/record-rows.ts';
 import { rowKeySlot } from '../../../rows/key.ts';
-import { BODY_TOMBSTONE, rowTime } from '../../../rows/row.ts';
+import { BODY_TOMBSTONE } from '../../../rows/row.ts';
 import type { NodeContext } from '../../shared/context.ts';
 import { backgroundConcurrency } from '../../shared/in-flight-requests.ts';
 import { QuorumWrite } from '../quorum/quorum-write.ts';
@@ -66,13 +66,4 @@ export function* stageParts(
     };
   }
   if (failure !== undefined) throw new CodedError(failure.code, 'fail', failure.message);
-}
-
-/**
- * Call it just before the head row of staged parts is proposed.
- * @throws CodedError if the parts may have been deleted as garbage
- */
-export function checkStaged({ replica }: NodeContext, { rowKey, row }: RecordRow): void {
-  if (rowTime(row) > replica.horizons.fence(rowKeySlot(rowKey))) return;
-  throw new CodedError('straggler', 'fail', 'storing the collection took too long; nothing was written');
 }
