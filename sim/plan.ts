@@ -149,19 +149,20 @@ export function drawPlan(seed: number, bias?: PlanBias): Plan {
   const prng = new Prng(seed ^ 0x7a5f);
   const isDrawn = prng.chance(1 / 3) && (bias === undefined || bias.isVaried === true);
   const whole = (bias?.transfers ?? isDrawn) && mayTransfer(plan) ? withTransfers(prng, plan) : plan;
-  if (bias?.sites === undefined) return whole;
-  const spread = withSites(new Prng(seed ^ 0x517f), whole, bias.sites);
-  return spread.strict ? withWholeRecords(spread) : spread;
+  return withAffordablePieces(
+    bias?.sites === undefined ? whole : withSites(new Prng(seed ^ 0x517f), whole, bias.sites),
+  );
 }
 
 /**
- * A piece takes a round trip, which is a wide one for a linearizable key. If every change of a collection took several, the
- * workload would exceed the leader's capacity.
+ * Puts eight rows in a piece where its round trip is slow, and the oracles expect requests to succeed. With one, the workload
+ * would exceed the leader's capacity.
  */
-function withWholeRecords(plan: Plan): Plan {
-  if (plan.parts === undefined) return plan;
-  const { recordPieceBytes: _, ...parts } = plan.parts;
-  return { ...plan, parts };
+function withAffordablePieces(plan: Plan): Plan {
+  const { parts, failover, disk, strict, sites } = plan;
+  const isSlow = (strict && sites !== undefined) || (failover === 'single' && disk.delayMeanUs > 2000);
+  if (!isSlow || parts?.recordPieceBytes === undefined) return plan;
+  return { ...plan, parts: { ...parts, recordPieceBytes: 8192 } };
 }
 
 function drawSingleSlotPlan(seed: number, bias: PlanBias | undefined): Plan {
