@@ -156,13 +156,16 @@ export function drawPlan(seed: number, bias?: PlanBias): Plan {
 
 /**
  * Puts eight rows in a piece where its round trip is slow, and the oracles expect requests to succeed. With one, the workload
- * would exceed the leader's capacity.
+ * would exceed the leader's capacity. Between sites, a plan with single faults has no pieces: they wait for a frozen
+ * acceptor, and its clients would give up.
  */
 function withAffordablePieces(plan: Plan): Plan {
-  const { parts, failover, disk, strict, sites } = plan;
-  const isSlow = (strict && sites !== undefined) || (failover === 'single' && disk.delayMeanUs > 2000);
-  if (!isSlow || parts?.recordPieceBytes === undefined) return plan;
-  return { ...plan, parts: { ...parts, recordPieceBytes: 8192 } };
+  if (plan.parts?.recordPieceBytes === undefined) return plan;
+  const { recordPieceBytes: _, ...parts } = plan.parts;
+  const [isWide, isSingle] = [plan.strict && plan.sites !== undefined, plan.failover === 'single'];
+  if (isWide && isSingle) return { ...plan, parts };
+  const isSlow = isWide || (isSingle && plan.disk.delayMeanUs > 2000);
+  return isSlow ? { ...plan, parts: { ...parts, recordPieceBytes: 8192 } } : plan;
 }
 
 function drawSingleSlotPlan(seed: number, bias: PlanBias | undefined): Plan {
