@@ -20,6 +20,8 @@ export function collectByGrowth(): void {
 /** The shares of the memory budget at which eager collection begins and ends. */
 const eagerShare = { begin: 0.8, end: 0.7 } as const;
 const pressureCheckMs = 100;
+/** New buffers of this size start a minor collection. It is four times a flag, whatever the size of the young generation. */
+const youngBuffersMiB = { usual: 128, eager: 16 } as const;
 
 /** Returns true if the usual growth of the heap and buffers would take the resident memory above `bytes`. */
 function wouldExceed(bytes: number): boolean {
@@ -47,6 +49,9 @@ export function collectEagerlyNear(budgetBytes: number): void {
     if (isNear === isEager) return;
     isEager = isNear;
     setFlagsFromString(isEager ? '--optimize-for-size' : '--no-optimize-for-size');
+    setFlagsFromString(
+      `--scavenger-max-new-space-capacity-mb=${youngBuffersMiB[isEager ? 'eager' : 'usual'] / 4}`,
+    );
     if (isEager) setFlagsFromString('--heap-growing-percent=25');
     else collectByGrowth();
   }, pressureCheckMs).unref();

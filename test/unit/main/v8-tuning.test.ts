@@ -29,6 +29,33 @@ it('a process that holds 64 MiB of buffers and replaces them 20 times stays far 
   assert.ok(most < 640, `${most} MiB at a time`);
 });
 
+it('short-lived buffers are freed sooner near the memory budget', () => {
+  const mostMiB = (budgetBytes: number): number => {
+    // The held buffer keeps a major collection from starting.
+    const program = `
+      import { setImmediate, setTimeout } from 'node:timers/promises';
+      import { collectByGrowth, collectEagerlyNear } from '${new URL('../../../src/main/process/v8-tuning.ts', import.meta.url)}';
+      collectByGrowth();
+      collectEagerlyNear(${budgetBytes});
+      await setTimeout(200);
+      globalThis.held = new ArrayBuffer(2 ** 30);
+      gc();
+      let most = 0;
+      for (let i = 0; i < 300; i++) {
+        new Uint8Array(2 ** 20);
+        most = Math.max(most, process.memoryUsage().arrayBuffers - held.byteLength);
+        await setImmediate();
+      }
+      console.log(String(most / 2 ** 20));`;
+    const args = ['--expose-gc', '--single-threaded-gc', '--input-type=module', '-e', program];
+    const { stdout, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8' });
+    assert.equal(stderr, '');
+    return Number(stdout);
+  };
+  const [near, far] = [mostMiB(1), mostMiB(2 ** 50)];
+  assert.ok(near < 32 && far > 48, `${near} MiB near the budget, and ${far} MiB far from it`);
+});
+
 it('objects are young when they are made, though a burst of their kind lived long', () => {
   const run = (call: string): string => {
     const program = `
