@@ -1,13 +1,18 @@
 /**
  * Reads many values of a large collection. Any value may be in any part, so in name order nearly each would cost a
- * row read. The values are therefore read part by part, and copied into one buffer, which adds no heap object for each.
+ * row read. The values are therefore read part by part, and copied into chunks, which adds no heap object for each.
+ * One growing buffer would take up to three times the memory.
  */
 
-import { type ByteString, ByteWriter } from '../base/bytes.ts';
+import { BYTES_EMPTY, type ByteString } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
+import { copyBytes } from '../base/slab.ts';
 import { forEachInSteps, type Steps } from '../base/steps.ts';
 import type { Layout } from './layout.ts';
 import type { Entry, NamedValue, Part } from './part.ts';
+
+/** A chunk is as large as all earlier ones together, within these limits, unless a value needs more. */
+const [chunkBytesMin, chunkBytesMax] = [1024, 256 * 1024];
 
 /** See `Collection.valuesOf`. */
 export function* readValues(
@@ -28,16 +33,25 @@ export function* readValues(
     else known.push(at);
   });
   if (byPart.size === 0) return (at) => layout.valueOf(entries[at]!);
-  const buffer = new ByteWriter();
+  const chunks = [BYTES_EMPTY];
+  let [total, used] = [0, 0];
+  const chunkAt = new Uint32Array(names.length);
   const [starts, ends] = [new Uint32Array(names.length), new Uint32Array(names.length)];
   const expiries = new Float64Array(names.length);
   for (const positions of byPart.values()) {
     for (const at of positions) {
       const { value, expireAt } = layout.valueOf(entries[at]!);
-      if (buffer.length + value.length > bytesMax) throw tooManyBytesError(bytesMax);
-      starts[at] = buffer.length;
-      buffer.raw(value);
-      ends[at] = buffer.length;
+      if (total + value.length > bytesMax) throw tooManyBytesError(bytesMax);
+      if (used + value.length > chunks.at(-1)!.length) {
+        chunks.push(new Uint8Array(Math.max(value.length, chunkBytesMin, Math.min(total, chunkBytesMax))));
+        used = 0;
+      }
+      copyBytes(value, chunks.at(-1)!, used);
+      chunkAt[at] = chunks.length - 1;
+      starts[at] = used;
+      used += value.length;
+      total += value.length;
+      ends[at] = used;
       expiries[at] = expireAt;
     }
     yield;
@@ -45,7 +59,7 @@ export function* readValues(
   return (at) => {
     const entry = entries[at]!;
     if (entry.value !== undefined) return layout.valueOf(entry);
-    return { value: buffer.bytes.subarray(starts[at], ends[at]), expireAt: expiries[at]! };
+    return { value: chunks[chunkAt[at]!]!.subarray(starts[at], ends[at]), expireAt: expiries[at]! };
   };
 }
 

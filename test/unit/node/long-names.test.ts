@@ -124,6 +124,15 @@ describe('abbreviated names', () => {
     assert.deepEqual([ask('SISMEMBER', popped), ask('SCARD')], [':0|', ':399|']);
   });
 
+  it('return values of any size from the parts of a hash', () => {
+    const { client, tag } = begin({ ...PART_LIMITS, abbreviations: ABBREVIATIONS });
+    const sizes = [20_000, 0, 1, 1023, 300_000, 0, 5000, 262_144, 1];
+    const pairs = sizes.map((size, at) => [`${at}`.padEnd(600), `${at}`.repeat(size)]);
+    for (const pair of pairs) assert.equal(client.askAndWait(['HSET', tag, ...pair]), ':1|');
+    const answer = client.askAndWait(['HVALS', tag]);
+    assert.ok(answer === `*9|${pairs.map(([, value]) => `$${value!.length}|${value}|`).join('')}`);
+  });
+
   it('let a sorted set exceed the memory, and be read and removed in ranges', () => {
     const { ask } = filled((key, number) => ['ZADD', key, `${-number}`, memberOf(number)]);
     assert.equal(ask('ZRANGE', '1', '1'), `*1|$5000|${memberOf(398)}|`);
