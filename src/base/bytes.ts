@@ -105,6 +105,18 @@ function pieceOf(bytes: Uint8Array, start: number, end: number): ByteString {
   return textOfCodes(codes);
 }
 
+/**
+ * Like `text.slice(start)`, for a string that is kept and compared often. From 13 characters on, V8's slice is a second
+ * object that points into `text`, and comparing it takes a call into the runtime. A long slice is not worth copying.
+ */
+export function flatSlice(text: ByteString, start: number): ByteString {
+  const length = text.length - start;
+  if (length < 13 || length > pieceLength) return text.slice(start);
+  const codes = codesOf(length);
+  for (let i = 0; i < length; i++) codes[i] = text.charCodeAt(start + i);
+  return textOfCodes(codes);
+}
+
 /** Converts a byte string to bytes. */
 export function bytesOf(text: ByteString): Uint8Array {
   const bytes = new Uint8Array(text.length);

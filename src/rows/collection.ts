@@ -242,7 +242,12 @@ export class Collection {
   /** @throws CodedError if the row that holds the value cannot be read */
   get(name: ByteString): NamedValue | undefined {
     const entry = this.entryOf(name);
-    return entry === undefined ? undefined : this.#layout.valueOf(entry);
+    return entry === undefined ? undefined : this.valueOfEntry(entry);
+  }
+
+  /** Like `get`, without the lookup. */
+  valueOfEntry(entry: Entry): NamedValue {
+    return this.#layout.valueOf(entry);
   }
 
   entryOf(name: ByteString): Entry | undefined {
@@ -300,7 +305,12 @@ export class Collection {
    * the prefix of an abbreviation.
    */
   namesBetween(from: number, to: number): ByteString[] {
-    return this.#layout.entries.byName.slice(from, to).map((entry) => this.nameOf(entry));
+    return this.entriesBetween(from, to).map((entry) => this.nameOf(entry));
+  }
+
+  /** Returns the entries of `namesBetween`. */
+  entriesBetween(from: number, to: number): Entry[] {
+    return this.#layout.entries.byName.slice(from, to);
   }
 
   /** Like `namesBetween`, for a range of any size. */

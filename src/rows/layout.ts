@@ -4,7 +4,7 @@
  * value is visible, or the join of its values if one is a counter.
  */
 
-import type { ByteString } from '../base/bytes.ts';
+import { type ByteString, flatSlice } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import { murmur3 } from '../base/murmur3.ts';
 import type { SortedList } from '../base/sorted-list.ts';
@@ -195,7 +195,8 @@ export class Layout {
       if (name[0] !== letter) continue;
       const concurrent = at - from === 1 ? undefined : siblings.slice(from, at).map(({ value }) => value);
       const value = (concurrent && joinedValue(concurrent, kind)) ?? newest.value;
-      entries.push(this.newEntry(name.slice(1), kind, value, part));
+      const own = this.parts === undefined ? name.slice(1) : flatSlice(name, 1);
+      entries.push(this.newEntry(own, kind, value, part));
     }
     return entries;
   }

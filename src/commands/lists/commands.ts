@@ -142,10 +142,12 @@ function* search(
   for (let step = 0; step < compared; ) {
     const end = Math.min(step + STEP_ITEMS, compared);
     const page =
-      from === 'left' ? list.namesBetween(step, end) : list.namesBetween(size - end, size - step).reverse();
-    for (const name of page) {
+      from === 'left'
+        ? list.entriesBetween(step, end)
+        : list.entriesBetween(size - end, size - step).reverse();
+    for (const entry of page) {
       const index = from === 'left' ? step : size - 1 - step;
-      if (equalBytes(list.get(name)!.value, element) && !visit(index, name)) return;
+      if (equalBytes(list.valueOfEntry(entry).value, element) && !visit(index, entry.name)) return;
       step++;
     }
     yield;

@@ -10,6 +10,7 @@ import {
   bytesOf,
   compareBytes,
   equalBytes,
+  flatSlice,
   readU32,
   readU48,
   utf8Bytes,
@@ -34,6 +35,11 @@ test('bytes → byte string → bytes', () => {
   );
   const every = Uint8Array.from({ length: 256 }, (_, i) => i);
   assert.deepEqual(bytesOf(byteString(every)), every);
+});
+
+test('a flat slice equals a slice, at every length', () => {
+  const text = byteString(Uint8Array.from({ length: 100 }, (_, i) => 200 + i));
+  for (let start = 0; start <= 101; start++) assert.equal(flatSlice(text, start), text.slice(start));
 });
 
 test('byte strings compare as their bytes do', () => {
