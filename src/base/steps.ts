@@ -14,8 +14,11 @@ export type Steps<T> = Generator<Wait | undefined, T, void>;
 /** A result, or the steps that compute it. Work that is always short returns its result directly. */
 export type Stepwise<T> = T | Steps<T>;
 
-/** The number of cheap items in one step, which then takes well under a millisecond. */
-export const STEP_ITEMS = 256;
+/**
+ * The number of items in one step. A step should allocate little: while V8 marks a large heap, it adds up to 5 ms of
+ * that work to every 64 KiB that are allocated.
+ */
+export const STEP_ITEMS = 64;
 
 const generatorPrototype: object = Object.getPrototypeOf(function* () {}).prototype;
 

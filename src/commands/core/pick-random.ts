@@ -51,11 +51,29 @@ export function pickOne(random: Prng, items: Collection): ByteString | undefined
   return items.size === 0 ? undefined : items.nameAt(random.below(items.size));
 }
 
+/** A map from and to the integers below `size`. Unlike a `Map`, it never blocks the node to rehash. */
+class DenseMap {
+  /** Each value plus 1, or 0 for none. */
+  readonly #values: Uint32Array;
+
+  constructor(size: number) {
+    this.#values = new Uint32Array(size);
+  }
+
+  get(key: number): number | undefined {
+    return this.#values[key] === 0 ? undefined : this.#values[key]! - 1;
+  }
+
+  set(key: number, value: number): void {
+    this.#values[key] = value + 1;
+  }
+}
+
 /** Picks `count` distinct names, or all if there are fewer. */
 export function* pickDistinct(random: Prng, items: Collection, count: number): Steps<ByteString[]> {
   if (count >= items.size) return yield* items.namesInSteps();
   // A partial Fisher-Yates shuffle that records only the swapped positions.
-  const moved: Map<number, number> = new Map();
+  const moved = count > items.size / 16 ? new DenseMap(items.size) : new Map<number, number>();
   const picked: ByteString[] = [];
   const { stepItems } = items;
   for (let left = items.size; picked.length < count; left--) {

@@ -91,7 +91,7 @@ function* listpackEnds(stream: Stream): Generator<void, StreamId[]> {
     }
     if (end === undefined) return ends;
     ends.push(end);
-    if (read < STEP_ELEMENTS) continue;
+    if (read < stepEntries) continue;
     read = 0;
     yield;
   }

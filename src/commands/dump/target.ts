@@ -42,7 +42,7 @@ export interface WriteOptions {
 export type WriteSteps = Generator<void, number>;
 
 /** A step ends after this many elements, or once the writer holds this many bytes. */
-export const STEP_ELEMENTS = 1024;
+export const STEP_ELEMENTS = 256;
 export const STEP_BYTES: number = 256 * 1024;
 
 export const ANY_SERVER: DumpTarget = { fieldExpiry: 'redis', backLength: 'long', isKnown: false };

@@ -304,7 +304,7 @@ function replyOrStore(call: Call, { store }: Options, values: readonly Value[]):
     const target = databasePrefix(call.session.database) + store;
     afterSteps(
       call,
-      mapInSteps([target, ...values], (value) => transientBytesOf(value ?? '')),
+      mapInSteps([target as Value].concat(values), (value) => transientBytesOf(value ?? '')),
       (args) => storeList(call, target, args),
     );
   }

@@ -17,6 +17,7 @@ import type { PendingRows } from '../shared/collections.ts';
 const cachedBytesDefault = 600_000_000;
 /** The minimum weight of a collection, in bytes, to account for its head row. */
 const weightMin = 50_000;
+const changedSliceMs = 5;
 
 function weightOf({ heapBytes }: CachedCollection): number {
   return Math.max(weightMin, heapBytes);
@@ -199,10 +200,16 @@ export class CachedCollection {
     this.changed.delete(element);
   }
 
-  /** Returns the first `count` changed parts, without iterating over the rest. */
-  firstChanged(count: number): ByteString[] {
-    const first: ByteString[] = [];
-    for (const element of this.changed) if (first.push(element) === count) break;
-    return first;
+  /**
+   * Yields the first `count` changed parts, or fewer once the caller has spent `changedSliceMs` on them.
+   * @param now returns monotonic milliseconds
+   */
+  *firstChanged(count: number, now: () => number): Generator<ByteString> {
+    const end = now() + changedSliceMs;
+    let left = count;
+    for (const element of this.changed) {
+      yield element;
+      if (--left === 0 || now() >= end) return;
+    }
   }
 }

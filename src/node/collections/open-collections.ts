@@ -214,16 +214,16 @@ export class OpenCollections implements Collections {
   /** Applies a backlog of changed parts, a few per iteration. */
   #followChanged(cached: CachedCollection, { versions }: Head, pending: PendingRows | undefined): void {
     const { rowKey, collection, changed } = cached;
-    const { replica, wall } = this.#context();
+    const { replica, now, wall } = this.#context();
     const isAlive = isAliveInPart(versions, wall(), replica.flushes.of(rowKey));
     collection.rollBack(0);
     cached.pending = pending;
     cached.waiting = [];
     const step = (): void => {
-      cached.advancedAt = this.#context().now();
+      cached.advancedAt = now();
       let failure: CodedError | undefined;
       try {
-        for (const element of cached.firstChanged(this.#partsPerIteration))
+        for (const element of cached.firstChanged(this.#partsPerIteration, now))
           cached.applyChanged(element, this.#rowOf(cached, element), isAlive);
       } catch (error) {
         if (!(error instanceof CodedError)) throw error;

@@ -37,7 +37,7 @@ const announcementValidMs = 2500;
  * milliseconds.
  */
 const idleMs = 5000;
-/** The number of changed parts that are reread per tick. */
+/** The most changed parts that are reread per tick. */
 const partsPerTick = 8;
 
 const loadingMessage = 'this node is still loading a large collection into memory';
@@ -153,14 +153,14 @@ export class StandbyCollections {
 
   /** Applies some of the changed parts, so that few remain at failover. */
   #followSome(cached: CachedCollection): void {
-    const { replica, wall } = this.#context();
+    const { replica, now, wall } = this.#context();
     const { rowKey, collection } = cached;
     // Only the next batch may roll back uncommitted changes: the batch that made them may still be running.
     if (cached.waiting !== undefined || collection.changes > 0 || this.#collections.isInUse(rowKey)) return;
     try {
       const head = newestOf(replica, rowKey, undefined);
       const isAlive = isAliveInPart(versionsOfRow(head), wall(), replica.flushes.of(rowKey));
-      for (const element of cached.firstChanged(partsPerTick))
+      for (const element of cached.firstChanged(partsPerTick, now))
         cached.applyChanged(element, newestOf(replica, rowKey + element, undefined), isAlive);
       this.#cache.grew(cached);
     } catch (error) {

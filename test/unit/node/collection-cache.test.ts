@@ -13,6 +13,20 @@ function keptOf(rowKey: string, size: number, bytes: number): CachedCollection {
   return kept;
 }
 
+it('a step takes fewer changed parts if they are slow to index, but at least one', () => {
+  const cached = keptOf('board', 1, 1);
+  for (const element of 'abcdefghij') cached.changed.add(element);
+  const taken = (msPerPart: number): string => {
+    let [now, elements] = [0, ''];
+    for (const element of cached.firstChanged(8, () => now)) {
+      elements += element;
+      now += msPerPart;
+    }
+    return elements;
+  };
+  assert.deepEqual([0, 2, 50].map(taken), ['abcdefgh', 'abc', 'a']);
+});
+
 describe('the table of collections', () => {
   it('keeps the 4,000 hashes of 10 KB that were used last, and a board beside them', () => {
     const table = new CollectionCache();

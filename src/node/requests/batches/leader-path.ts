@@ -95,6 +95,9 @@ import { isWorthStaging, stageParts } from './staged-parts.ts';
 import { counterChangeOf } from './string-counter.ts';
 import type { KeyState, KeyWriteResult } from './transaction-view.ts';
 
+/** The most keys that a batch reads from a quorum at once. */
+const parallelReadsMax = 256;
+
 const receiptWriter = new ReceiptWriter();
 
 function writeNothing(): void {}
@@ -317,7 +320,7 @@ export class LeaderPath implements CommitPath {
       this.#load(state, read);
       return true;
     }
-    if (local === undefined && isDeclared && this.#borrowedReads++ < STEP_ITEMS) return false;
+    if (local === undefined && isDeclared && this.#borrowedReads++ < parallelReadsMax) return false;
     borrowed.isSpeculative ||= local === undefined;
     this.#load(state, local ?? { row: undefined, timestamp: this.#context.replica.flushes.of(rowKey) });
     if (local === undefined || !this.#isKnownLatest(state, local))
@@ -440,7 +443,7 @@ export class LeaderPath implements CommitPath {
   #validateReadSet(done: (isLatest: boolean) => void): void {
     const unvalidated = this.#unvalidated;
     this.#unvalidated = [];
-    if (unvalidated.length <= STEP_ITEMS) this.#validate(unvalidated, done);
+    if (unvalidated.length <= parallelReadsMax) this.#validate(unvalidated, done);
     else {
       this.#listener.runSteps(this.#validateInSteps(unvalidated), (thrown, isLatest, isStale) => {
         if (thrown !== undefined) throw thrown;
@@ -453,9 +456,13 @@ export class LeaderPath implements CommitPath {
   *#validateInSteps(states: readonly KeyState[]): Steps<boolean> {
     let isLatest = true;
     // The wide leader's next run uses all results.
-    for (let at = 0; at < states.length && (isLatest || this.#borrowed !== undefined); at += STEP_ITEMS) {
+    for (
+      let at = 0;
+      at < states.length && (isLatest || this.#borrowed !== undefined);
+      at += parallelReadsMax
+    ) {
       yield (resume) =>
-        this.#validate(states.slice(at, at + STEP_ITEMS), (areLatest) => {
+        this.#validate(states.slice(at, at + parallelReadsMax), (areLatest) => {
           isLatest &&= areLatest;
           resume();
         });
