@@ -69,7 +69,7 @@ it('a name that is too long is refused', () => {
 it('LREM with a count looks no further than to the last element it removes', (test) => {
   const { client } = fakeServer(new FakeNode());
   client.ask(`rpush l a b a ${'x '.repeat(100)}a b a`);
-  const { mock } = test.mock.method(Collection.prototype, 'get');
+  const { mock } = test.mock.method(Collection.prototype, 'valueOfEntry');
   assert.equal(client.ask('lrem l 2 a'), ':2|');
   assert.equal(client.ask('lrem l -1 b'), ':1|');
   assert.equal(mock.callCount(), 5);
