@@ -2,15 +2,16 @@
  * The memtable: the newest version of each row in one unflushed WAL file. Keys and values are not copied;
  * they stay in the WAL's write buffers, which are never reused, so views of them remain valid.
  *
- * Point lookups use a hash index. For ordered access, rows are grouped by two-byte key prefix, and a group is
- * sorted only when it is scanned, so writes do not pay for ordering.
+ * Point lookups use a hash index. For ordered access, rows are grouped by two-byte key prefix. A small group
+ * is sorted only when it is scanned, so writes do not pay for ordering. A large one is sorted as it grows, since sorting it at
+ * once would block the node.
  */
 
 import { type ByteString, byteString, isTextAt } from '../base/bytes.ts';
 import type { PackedKey } from '../base/packed-key.ts';
 import { RowIndex } from '../base/row-index.ts';
 import type { Cursor, Direction } from './cursor.ts';
-import { type IsBefore, sortRows } from './ordered-keys.ts';
+import { type IsBefore, mergeRowsInto, sortRows } from './ordered-keys.ts';
 import { PackedRows } from './packed-rows.ts';
 import { prefixOf } from './prefix.ts';
 
@@ -33,12 +34,14 @@ const COUNTED = 5;
 
 /** The cached sort order of a prefix's rows with numbers below `end`. */
 interface Sorted {
-  readonly rows: readonly number[];
+  readonly rows: number[];
   readonly end: number;
 }
 
 /** The order of fewer rows than this is not cached. */
 const sortedMin = 32;
+/** One new key in so many, chosen by its hash, has its group sorted if that has as many unsorted rows. */
+const sortEvery = 256;
 
 /** The most keys for one `Memtable.preload`. A processor tracks about so many cache misses at a time. */
 export const GROUP_KEYS_MAX = 16;
@@ -76,6 +79,8 @@ export class Memtable {
     this.#rows = new PackedRows(5, original === undefined ? undefined : original.#rows);
     this.#buffers = original === undefined ? [] : [...original.#buffers];
     this.#bases = original === undefined ? [] : [...original.#bases];
+    for (const [prefix, { rows, end }] of original === undefined ? [] : original.#sorted)
+      this.#sorted.set(prefix, { rows: rows.slice(), end });
   }
 
   /** Returns a copy that later writes do not change. It shares the keys and values, and has no hash index. */
@@ -198,6 +203,7 @@ export class Memtable {
       this.#bases.push(buffer.base);
     }
     rows.fill(row, this.#buffers.length - 1, at, length + 1, key.length);
+    if (isNew && hash % sortEvery === 0) this.#sort(prefixOf(key), sortEvery);
     return isNew;
   }
 
@@ -239,23 +245,20 @@ export class Memtable {
 
   /** Returns the rows of a prefix in key order. */
   rowsOf(prefix: number): readonly number[] {
+    return this.#sort(prefix, 1);
+  }
+
+  /** Returns the prefix's sorted rows. The unsorted ones join them if there are at least `unsortedMin`. */
+  #sort(prefix: number, unsortedMin: number): readonly number[] {
     const sorted = this.#sorted.get(prefix);
     const added = this.#rows.rowsOf(prefix, sorted?.end);
-    if (added.length === 0) return sorted?.rows ?? [];
+    if (added.length < unsortedMin) return sorted?.rows ?? [];
     sortRows(added, this.#isBefore);
-    const rows = sorted === undefined ? added : mergeSorted(sorted.rows, added, this.#isBefore);
+    if (sorted !== undefined) mergeRowsInto(sorted.rows, added, this.#isBefore);
+    const rows = sorted?.rows ?? added;
     if (rows.length >= sortedMin) this.#sorted.set(prefix, { rows, end: this.size });
     return rows;
   }
-}
-
-/** Merges two sorted lists with disjoint keys. */
-function mergeSorted(a: readonly number[], b: readonly number[], isBefore: IsBefore): number[] {
-  const out: number[] = [];
-  for (let i = 0, j = 0; i < a.length || j < b.length; ) {
-    out.push(j === b.length || (i < a.length && isBefore(a[i]!, b[j]!)) ? a[i++]! : b[j++]!);
-  }
-  return out;
 }
 
 export class MemtableCursor implements Cursor {

@@ -62,3 +62,20 @@ export function sortRows(rows: number[], isBefore: IsBefore): void {
     rows[at] = row;
   }
 }
+
+/** Inserts sorted rows into a sorted list that lacks their keys. Binary search keeps the comparisons few if the list is long. */
+export function mergeRowsInto(rows: number[], added: readonly number[], isBefore: IsBefore): void {
+  let end = rows.length;
+  for (const row of added) rows.push(row);
+  for (let left = added.length; left > 0; left--) {
+    const row = added[left - 1]!;
+    let at = 0;
+    for (let high = end; at < high; ) {
+      const middle = (at + high) >>> 1;
+      if (isBefore(rows[middle]!, row)) at = middle + 1;
+      else high = middle;
+    }
+    for (; end > at; end--) rows[end - 1 + left] = rows[end - 1]!;
+    rows[at + left - 1] = row;
+  }
+}
