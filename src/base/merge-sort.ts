@@ -1,16 +1,16 @@
 /**
  * An incremental merge sort, which lets a large sort yield to other work. Added items are sorted in runs of a
- * few thousand, and `step` merges pairs of runs until one is left.
+ * few hundred, and `step` merges pairs of runs until one is left.
  */
 
-const runItems = 4096;
+export const RUN_ITEMS = 512;
 
 export class MergeSort<T> {
   readonly #compare: (one: T, other: T) => number;
   #unsorted: T[] = [];
   /** Sorted runs, shortest first. */
   #runs: T[][] = [];
-  /** The two runs being merged, the position in each, and the output so far. */
+  /** The two runs being merged, the position in each, and the output. */
   #left: T[] = [];
   #right: T[] = [];
   #leftAt = 0;
@@ -24,7 +24,7 @@ export class MergeSort<T> {
 
   add(items: readonly T[]): void {
     for (const item of items) this.#unsorted.push(item);
-    if (this.#unsorted.length >= runItems) this.#finishRun();
+    if (this.#unsorted.length >= RUN_ITEMS) this.#finishRun();
   }
 
   #finishRun(): void {
@@ -32,28 +32,29 @@ export class MergeSort<T> {
     this.#unsorted = [];
   }
 
-  /** Merges about `items` more items. Returns all items in order once the sort is complete. */
+  /** Merges up to `items` more items. Returns all items in order once the sort is complete. */
   step(items: number): T[] | undefined {
     this.#finishRun();
     for (let left = items; left > 0; left -= this.#merge(left)) {
       if (this.#merged.length > 0) continue;
       if (this.#runs.length < 2) return this.#runs[0] ?? [];
       [this.#left, this.#right] = this.#runs.splice(0, 2) as [T[], T[]];
+      this.#merged = new Array(this.#left.length + this.#right.length);
     }
     return undefined;
   }
 
   #merge(items: number): number {
     const [left, right, merged, compare] = [this.#left, this.#right, this.#merged, this.#compare];
-    const before = merged.length;
     let [leftAt, rightAt] = [this.#leftAt, this.#rightAt];
-    for (const end = before + items; merged.length < end; ) {
-      if (leftAt === left.length || rightAt === right.length) break;
-      merged.push(compare(left[leftAt]!, right[rightAt]!) <= 0 ? left[leftAt++]! : right[rightAt++]!);
+    const first = leftAt + rightAt;
+    const end = Math.min(first + items, merged.length);
+    for (let at = first; at < end; at++) {
+      const isLeft =
+        rightAt === right.length || (leftAt < left.length && compare(left[leftAt]!, right[rightAt]!) <= 0);
+      merged[at] = isLeft ? left[leftAt++]! : right[rightAt++]!;
     }
-    if (leftAt === left.length || rightAt === right.length) {
-      while (leftAt < left.length) merged.push(left[leftAt++]!);
-      while (rightAt < right.length) merged.push(right[rightAt++]!);
+    if (end === merged.length) {
       this.#runs.push(merged);
       this.#merged = [];
       this.#left = [];
@@ -62,6 +63,6 @@ export class MergeSort<T> {
     }
     this.#leftAt = leftAt;
     this.#rightAt = rightAt;
-    return merged.length - before;
+    return end - first;
   }
 }

@@ -4,7 +4,7 @@
  */
 
 import { assert } from './assert.ts';
-import { MergeSort } from './merge-sort.ts';
+import { MergeSort, RUN_ITEMS } from './merge-sort.ts';
 
 /** Yielded by work that cannot continue until `resume` is called. */
 export type Wait = (resume: () => void) => void;
@@ -68,15 +68,15 @@ export function* filterInSteps<T>(items: readonly T[], isKept: (item: T, at: num
   return kept;
 }
 
-/** Items sorted or merged in one step. */
+/** Up to so many items are sorted at once. A longer sort merges as many in one step. */
 const sortedItems = 4096;
 
 /** Returns the items in order, and may reorder `items`. The sort is stable only for a few thousand items. */
 export function* sortInSteps<T>(items: T[], compare: (one: T, other: T) => number): Steps<T[]> {
   if (items.length <= sortedItems) return items.sort(compare);
   const sort = new MergeSort(compare);
-  for (let at = 0; at < items.length; at += sortedItems) {
-    sort.add(items.slice(at, at + sortedItems));
+  for (let at = 0; at < items.length; at += RUN_ITEMS) {
+    sort.add(items.slice(at, at + RUN_ITEMS));
     yield;
   }
   for (;;) {

@@ -5,7 +5,7 @@
 
 import { ByteWriter } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
-import type { Steps } from '../base/steps.ts';
+import { STEP_ITEMS, type Steps } from '../base/steps.ts';
 import { encodeLossless, encodeReply, type Protocol, writeAggregateHeader } from './encoder.ts';
 import { REPLY_LIMITS_DEFAULT, type ReplyLimits, ReplyParser } from './reply-parser.ts';
 import { EncodedReply, MapReply, type RespValue } from './value.ts';
@@ -107,7 +107,7 @@ export function* decoded({ chunks }: EncodedReply): Steps<RespValue> {
 export function* inProtocol({ chunks }: EncodedReply, protocol: Protocol): Steps<EncodedReply> {
   const converted: Uint8Array[] = [];
   for (const chunk of chunks) {
-    converted.push(chunkInProtocol(chunk, protocol));
+    converted.push(yield* chunkInProtocol(chunk, protocol));
     yield;
   }
   return new EncodedReply(converted);
@@ -118,10 +118,10 @@ const [bulk, verbatim, array, set, push, map] = [...'$=*~>%'].map((type) => type
 /** The types that both protocols encode alike. */
 const commonTypes: ReadonlySet<number> = new Set([...'$*:+-'].map((type) => type.charCodeAt(0)));
 
-function chunkInProtocol(chunk: Uint8Array, protocol: Protocol): Uint8Array {
+function* chunkInProtocol(chunk: Uint8Array, protocol: Protocol): Steps<Uint8Array> {
   let writer: ByteWriter | undefined;
   let parser: ReplyParser | undefined;
-  let copied = 0;
+  let [copied, convertedCount] = [0, 0];
   for (let at = 0, end = 0; at < chunk.length; at = end) {
     const type = chunk[at]!;
     let count = 0;
@@ -140,6 +140,7 @@ function chunkInProtocol(chunk: Uint8Array, protocol: Protocol): Uint8Array {
       parser.push(chunk.subarray(at, end));
       encodeReply(writer, parser.next()!, protocol);
     }
+    if (++convertedCount % STEP_ITEMS === 0) yield;
   }
   if (writer === undefined) return chunk;
   writer.raw(chunk.subarray(copied));

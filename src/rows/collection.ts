@@ -676,7 +676,9 @@ export class Collection {
         yield;
       }
     }
-    const inHead = parts === undefined ? written : written.filter(({ name }) => staying.get(name) === head);
+    let inHead = written;
+    if (parts !== undefined)
+      inHead = staying.size === 0 ? [] : written.filter(({ name }) => staying.get(name) === head);
     const changed = changedIn(head);
     const isAllKept = this.#isAllVisible && this.isCollection && !this.#isWholeKeyChange;
     const keeps = isAllKept ? keepsAllBut(letterOf(this.#kind), originals) : this.#keepPredicate(changed);

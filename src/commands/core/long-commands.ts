@@ -4,7 +4,7 @@
  */
 
 import { CodedError } from '../../base/errors.ts';
-import { isSteps, STEP_ITEMS, type Steps, type Stepwise } from '../../base/steps.ts';
+import { forEachInSteps, isSteps, STEP_ITEMS, type Steps, type Stepwise } from '../../base/steps.ts';
 import { LARGE_BYTES } from '../../node/api/large-values.ts';
 import { ChunkWriter, flattened, LONG_REPLY_BYTES_MAX, replyTooLongError } from '../../resp/long-reply.ts';
 import { MapReply, type RespValue, SetReply } from '../../resp/value.ts';
@@ -63,7 +63,7 @@ export function* listReply<T>(
     if (shape === 'map' || shape === 'flat') for (const half of value as RespValue[]) writer.value(half);
     else writer.value(value);
   };
-  for (const value of values) write(value);
+  yield* forEachInSteps(values, write);
   for (let stepEnd = 0; at < items.length; at++) {
     write(render(items[at]!, at));
     if (writer.length > LONG_REPLY_BYTES_MAX) throw replyTooLongError(LONG_REPLY_BYTES_MAX);

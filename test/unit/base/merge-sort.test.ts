@@ -32,3 +32,15 @@ for (const count of [0, 1, 5000, 50_000])
     const repeated = sorted.filter((item, at) => item === sorted[at - 1]);
     assert.deepEqual([...equal].sort(), [...new Set(repeated)].sort());
   });
+
+it('items that are already in order take as many steps as others', () => {
+  const stepsFor = (items: number[]): number => {
+    const sort = new MergeSort<number>((one, other) => one - other);
+    for (let at = 0; at < items.length; at += 1000) sort.add(items.slice(at, at + 1000));
+    let steps = 1;
+    while (sort.step(100) === undefined) steps++;
+    return steps;
+  };
+  const ordered = [...Array(16_000).keys()];
+  assert.equal(stepsFor(ordered), stepsFor(ordered.map((item) => (item * 7919) % ordered.length)));
+});
