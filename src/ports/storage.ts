@@ -54,7 +54,7 @@ export interface RangeQuery {
 export const VALUE_HEAD_BYTES = 32;
 
 /** The `bytesMax` of background scans. Reading such a page takes a few milliseconds. */
-export const PAGE_BYTES: number = 2 * 1024 * 1024;
+export const PAGE_BYTES: number = 512 * 1024;
 
 /** Returns true if the page ended at one of the query's limits, so that the range may have more entries. */
 export function isPageFull(

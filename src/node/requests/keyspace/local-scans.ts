@@ -514,7 +514,9 @@ export class LocalScans {
       }
       this.onSwept(entries);
       const cleaned = this.#replica.cleanUp(entries, expiredBefore);
-      if (cleaned === 0) this.#sweepAt = now + sweepIdlePauseMs;
+      // Pages of large rows have fewer entries, and follow each other sooner.
+      const share = Math.max(entries.length / pageEntries, 1 / 4);
+      this.#sweepAt = now + share * (cleaned === 0 ? sweepIdlePauseMs : sweepPauseMs);
       const more = isPageFull(query, entries);
       this.#sweepFrom = more ? `${entries.at(-1)!.key}\x00` : slotStart(0);
       if (!more) {
