@@ -39,6 +39,20 @@ it('draws every member about as often as the others', () => {
   for (const [drawn, count] of counts) assert.ok(count > 140 && count < 260, `${drawn} ${count} times`);
 });
 
+for (const count of [2, 20])
+  it(`draws ${count} distinct members of 40, each about as often as the others`, () => {
+    const { client } = fakeServer(new FakeNode());
+    client.ask(`sadd s ${Array.from({ length: 40 }, (_, at) => `m${at}`).join(' ')}`);
+    const counts = new Map<string, number>();
+    for (let drawn = 0; drawn < 8000; drawn += count) {
+      const members = client.ask(`srandmember s ${count}`).match(/m\d+/g)!;
+      assert.equal(new Set(members).size, count);
+      for (const member of members) counts.set(member, (counts.get(member) ?? 0) + 1);
+    }
+    assert.equal(counts.size, 40);
+    for (const [member, times] of counts) assert.ok(times > 140 && times < 260, `${member} ${times} times`);
+  });
+
 it('in a transaction a reply has the form of the protocol of its client', () => {
   const { client } = fakeServer(new FakeNode());
   const exec = (): string => {
