@@ -83,16 +83,16 @@ function comparable(prefix: string, reply: RespValue): string {
   return `${reply!.constructor.name} ${prefix === '#' ? items.length : items.map(show).sort().join()}`;
 }
 
-/** Sends a GET to each node every 10 ms, from a thread that large replies do not delay. Posts the longest wait when asked. */
+/** Sends a GET to each node every 10 ms, from a thread that large replies do not delay. When asked, posts the waits since the last time. */
 const probeSource = `
   const { parentPort, workerData: ports } = require('node:worker_threads');
-  let longest = 0;
-  parentPort.on('message', () => { parentPort.postMessage(longest); longest = 0; });
+  const waits = [];
+  parentPort.on('message', () => parentPort.postMessage(waits.splice(0)));
   for (const port of ports) {
     let [sentAt, count] = [0, 0];
     const send = () => { sentAt = performance.now(); socket.write('GET probe' + (count++ % 50) + '\\r\\n'); };
     const socket = require('node:net').connect({ port, host: '127.0.0.1', noDelay: true }, send);
-    socket.on('data', () => { longest = Math.max(longest, performance.now() - sentAt); setTimeout(send, 10); });
+    socket.on('data', () => { waits.push(Math.round(performance.now() - sentAt)); setTimeout(send, 10); });
   }`;
 
 describe('commands on large collections', () => {
@@ -102,9 +102,9 @@ describe('commands on large collections', () => {
   /** By protocol: a client of Redis, and one of each node. */
   const clients = new Map<number, PipeliningClient[]>();
 
-  async function longestWaitMs(): Promise<number> {
+  async function takeWaitsMs(): Promise<number[]> {
     probe.postMessage(null);
-    return Math.round((await once(probe, 'message'))[0]);
+    return (await once(probe, 'message'))[0];
   }
 
   before(async () => {
@@ -159,6 +159,7 @@ describe('commands on large collections', () => {
             .flatMap((client) => commands.map((args) => client.ask(args))),
         );
       }
+      const allWaits: number[] = [];
       for (const [at, line] of casesOf(kind).entries()) {
         const prefix = /^[~#?]?/.exec(line)![0];
         const args = line
@@ -167,10 +168,12 @@ describe('commands on large collections', () => {
           .map((word) => words[word] ?? word);
         // In RESP2, the order of a hash's fields and values cannot be undone.
         const [reference, ...nodes] = clients.get(line.includes('HGETALL') ? 3 : 2 + (at % 2))!;
-        await longestWaitMs();
+        await takeWaitsMs();
         const startedAt = performance.now();
         const reply = await nodes[at % 3]!.ask(args);
-        const [ms, waitedMs] = [Math.round(performance.now() - startedAt), await longestWaitMs()];
+        const [ms, waits] = [Math.round(performance.now() - startedAt), await takeWaitsMs()];
+        const waitedMs = Math.max(0, ...waits);
+        allWaits.push(...waits);
         if (given !== undefined) context.diagnostic(`${line}: ${ms} ms, GET waited ${waitedMs} ms`);
         const [found, wanted] = [
           comparable(prefix, reply),
@@ -178,7 +181,11 @@ describe('commands on large collections', () => {
         ];
         assert.ok(found === wanted, `${line}: ${found.slice(0, 200)} instead of ${wanted.slice(0, 200)}`);
       }
-      if (given !== undefined) assert.doesNotMatch(cluster.dev.stdout + cluster.dev.stderr, /peer-lost/);
+      if (given === undefined) return;
+      context.diagnostic(
+        `${allWaits.filter((ms) => ms > 100).length} of ${allWaits.length} GETs waited over 100 ms`,
+      );
+      assert.doesNotMatch(cluster.dev.stdout + cluster.dev.stderr, /peer-lost/);
     });
   }
 
