@@ -5,7 +5,6 @@
  * the channel closes, so that no node outlives a killed parent.
  */
 
-import { availableParallelism } from 'node:os';
 import { SystemClock } from '../../adapters/clock.ts';
 import { DeduplicatingLog } from '../../adapters/deduplicating-log.ts';
 import { withFormerEventNames } from '../../adapters/former-event-names.ts';
@@ -19,13 +18,7 @@ import type { ConfigProblem, Sources } from '../config/sources.ts';
 import { onLinkFault, parentFaultInjector } from '../dev/fault-injection.ts';
 import type { Departure } from './departure.ts';
 import { type NodeProcess, startNode } from './node-process.ts';
-import {
-  collectByGrowth,
-  collectEagerlyNear,
-  disablePretenuring,
-  limitCollectorThreads,
-  retainOptimizedCode,
-} from './v8-tuning.ts';
+import { collectByGrowth, collectEagerlyNear, disablePretenuring, retainOptimizedCode } from './v8-tuning.ts';
 
 /** Shutdown is aborted after this many milliseconds plus the drain grace period. */
 const stopMaxMs = 8000;
@@ -59,7 +52,6 @@ export async function runStart(options: StartOptions): Promise<void> {
   PREFETCHES.poolThreads = Number(process.env.UV_THREADPOOL_SIZE) || PREFETCHES.poolThreads;
   disablePretenuring();
   retainOptimizedCode();
-  limitCollectorThreads(availableParallelism());
   if (config.storage.engine !== 'memory') {
     collectByGrowth();
     collectEagerlyNear(config.memoryBudgetBytes);

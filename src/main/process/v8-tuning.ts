@@ -73,12 +73,3 @@ export function disablePretenuring(): void {
 export function retainOptimizedCode(): void {
   if (process.versions.v8.startsWith(versionKnown)) setFlagsFromString('--no-memory-reducer-favors-memory');
 }
-
-/**
- * With up to two cores, limits garbage collection to one helper thread. By default V8 uses four, which leave the event
- * loop a fraction of a core while they mark a large heap. A smaller `--v8-pool-size` would also slow the compilers.
- */
-export function limitCollectorThreads(cores: number): void {
-  if (cores <= 2 && process.versions.v8.startsWith(versionKnown))
-    setFlagsFromString('--optimize-gc-for-battery');
-}

@@ -56,18 +56,6 @@ it('short-lived buffers are freed sooner near the memory budget', () => {
   assert.ok(near < 32 && far > 48, `${near} MiB near the budget, and ${far} MiB far from it`);
 });
 
-it('the threads of the garbage collector are limited only on up to two cores', () => {
-  const program = `
-    import { cachedDataVersionTag } from 'node:v8';
-    import { limitCollectorThreads } from '${new URL('../../../src/main/process/v8-tuning.ts', import.meta.url)}';
-    const flags = cachedDataVersionTag();
-    const isSetWith = (cores) => (limitCollectorThreads(cores), cachedDataVersionTag() !== flags);
-    console.log([3, 2].map(isSetWith).join());`;
-  const args = ['--input-type=module', '-e', program];
-  const { stdout, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8' });
-  assert.deepEqual([stdout, stderr], ['false,true\n', '']);
-});
-
 it('objects are young when they are made, though a burst of their kind lived long', () => {
   const run = (call: string): string => {
     const program = `
