@@ -24,7 +24,7 @@ const startedAt = performance.now();
 const isAll = process.argv[2] === 'all';
 const chosen = process.argv.slice(isAll ? 3 : 2);
 /** Time limit for all steps together, so that a hung run fails. It is generous, to allow for busy machines. */
-const deadlineMs = (isAll ? 80 : 40) * 60_000;
+const deadlineMs = (isAll ? 88 : 40) * 60_000;
 /** Time limit for a single test. */
 const testMaxMs = 15 * 60_000;
 const seed = process.env.DURE_TEST_SEED ?? '1';
