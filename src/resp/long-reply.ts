@@ -3,7 +3,7 @@
  * and encoding or parsing it at once would block the node.
  */
 
-import { ByteWriter } from '../base/bytes.ts';
+import { ByteWriter, bytesOf } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import { STEP_ITEMS, type Steps } from '../base/steps.ts';
 import { encodeLossless, encodeReply, type Protocol, writeAggregateHeader } from './encoder.ts';
@@ -76,6 +76,19 @@ export class ChunkWriter {
     this.#endChunk();
     return new EncodedReply(this.#chunks);
   }
+}
+
+/** Encodes a bulk string. It is a single chunk, because chunks end between values. */
+export function* encodedBulk(bytes: Uint8Array): Steps<EncodedReply> {
+  const header = bytesOf(`$${bytes.length}\r\n`);
+  const chunk = new Uint8Array(header.length + bytes.length + 2);
+  chunk.set(header);
+  for (let at = 0; at < bytes.length; at += chunkBytes) {
+    chunk.set(bytes.subarray(at, at + chunkBytes), header.length + at);
+    yield;
+  }
+  chunk.set(bytesOf('\r\n'), chunk.length - 2);
+  return new EncodedReply([chunk]);
 }
 
 function hasEncoded(value: RespValue): boolean {

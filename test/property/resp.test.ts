@@ -6,7 +6,7 @@ import fc from 'fast-check';
 import { ByteWriter, bytesOf } from '../../src/base/bytes.ts';
 import { runToEnd } from '../../src/base/steps.ts';
 import { encodeReply } from '../../src/resp/encoder.ts';
-import { ChunkWriter, decoded, flattened, inProtocol } from '../../src/resp/long-reply.ts';
+import { ChunkWriter, decoded, encodedBulk, flattened, inProtocol } from '../../src/resp/long-reply.ts';
 import { parseInteger, parseInteger64 } from '../../src/resp/number.ts';
 import { RequestParser } from '../../src/resp/parser.ts';
 import { ReplyParser } from '../../src/resp/reply-parser.ts';
@@ -151,4 +151,16 @@ test('a reply that was encoded in chunks reaches a client as the same bytes, and
       }
     }),
   );
+});
+
+test('a bulk string is encoded in steps of 64 KiB, and neither protocol copies it again', () => {
+  for (const length of [0, 65_535, 65_536, 65_537, 1_000_000]) {
+    // Line ends in the string must not be taken for those of the protocol.
+    const bytes = Uint8Array.from({ length }, (_, at) => '\r\n~1'.charCodeAt(at % 4));
+    assert.equal([...encodedBulk(bytes)].length, Math.ceil(length / 65_536));
+    const long = runToEnd(encodedBulk(bytes));
+    assert.deepEqual(runToEnd(decoded(long)), bytes);
+    for (const protocol of [2, 3] as const)
+      assert.equal(runToEnd(inProtocol(long, protocol)).chunks[0], long.chunks[0]);
+  }
 });

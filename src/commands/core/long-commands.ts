@@ -6,7 +6,13 @@
 import { CodedError } from '../../base/errors.ts';
 import { forEachInSteps, isSteps, STEP_ITEMS, type Steps, type Stepwise } from '../../base/steps.ts';
 import { LARGE_BYTES } from '../../node/api/large-values.ts';
-import { ChunkWriter, flattened, LONG_REPLY_BYTES_MAX, replyTooLongError } from '../../resp/long-reply.ts';
+import {
+  ChunkWriter,
+  encodedBulk,
+  flattened,
+  LONG_REPLY_BYTES_MAX,
+  replyTooLongError,
+} from '../../resp/long-reply.ts';
 import { MapReply, type RespValue, SetReply } from '../../resp/value.ts';
 import { replyBytes } from '../monitoring/call-size.ts';
 import type { Call } from './command.ts';
@@ -72,6 +78,13 @@ export function* listReply<T>(
     yield;
   }
   return writer.end();
+}
+
+/** Returns the reply of one bulk string. A large one is encoded here, since each later stage would copy it at once. */
+export function bulkReply(bytes: Uint8Array): Stepwise<RespValue> {
+  if (bytes.length <= LARGE_BYTES) return bytes;
+  if (bytes.length > LONG_REPLY_BYTES_MAX) throw replyTooLongError(LONG_REPLY_BYTES_MAX);
+  return encodedBulk(bytes);
 }
 
 function shaped(values: RespValue[], shape: ListShape): RespValue {

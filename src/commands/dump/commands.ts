@@ -13,7 +13,7 @@ import { clampedIntegerOf, EXPIRE_AT_MAX, isWord, refuse, syntaxError } from '..
 import { writingAny } from '../core/collections.ts';
 import type { Call, HandlerTable } from '../core/command.ts';
 import { errorReply } from '../core/error-replies.ts';
-import { replyAfterSteps } from '../core/long-commands.ts';
+import { afterSteps, bulkReply, replyAfterSteps } from '../core/long-commands.ts';
 import { readContent, silent } from '../core/node-requests.ts';
 import { replaceAll } from '../sets/commands.ts';
 import { executeBatch } from '../transactions/commands.ts';
@@ -47,8 +47,10 @@ export function dumpOf(
 }
 
 function dump(call: Call, target: DumpTarget): void {
-  const reply = (content: Uint8Array | Collection | undefined): void =>
-    replyAfterSteps(call, content === undefined ? null : dumpOf(content, target));
+  const reply = (content: Uint8Array | Collection | undefined): void => {
+    if (content === undefined) call.reply(null);
+    else afterSteps(call, dumpOf(content, target), (payload) => replyAfterSteps(call, bulkReply(payload)));
+  };
   // A member on protocol 6 does not know DURE.DUMP, so the collection is fetched from it.
   const isKnown = call.isInTransaction || call.node.olderMember === undefined;
   readContent(call, reply, call.key, isKnown ? () => executeBatch([call]) : undefined);
