@@ -5,6 +5,8 @@
  * rank. The tree is rebuilt after a block is split or merged, which usually takes hundreds of changes.
  */
 
+import type { Steps } from './steps.ts';
+
 const blockItems = 512;
 /**
  * Initial size of a new last block, so that alternating appends and removals do not split and merge it every
@@ -172,6 +174,16 @@ export class SortedList<T> {
     for (let { block, at } = this.#positionAt(first); found.length < count; block++, at = 0) {
       const items = this.#blocks[block]!;
       while (at < items.length && found.length < count) found.push(items[at++]!);
+    }
+    return found;
+  }
+
+  /** Like `slice`. The list must not change between the steps. */
+  *sliceInSteps(from = 0, to: number = this.#size): Steps<T[]> {
+    const found: T[] = [];
+    for (let at = from; at < to; at += blockItems) {
+      found.push(...this.slice(at, Math.min(at + blockItems, to)));
+      yield;
     }
     return found;
   }

@@ -6,7 +6,7 @@
 import { type ByteString, readF64, writeF64 } from '../base/bytes.ts';
 import { MergeSort } from '../base/merge-sort.ts';
 import { type ListPosition, SortedList } from '../base/sorted-list.ts';
-import { forEachInSteps, mapInSteps, STEP_ITEMS, type Steps, sortInSteps } from '../base/steps.ts';
+import { forEachInSteps, mapInSteps, type Steps, sortInSteps } from '../base/steps.ts';
 import { hashOfEntry } from './abbreviations.ts';
 import type { Entry, NamedValue } from './part.ts';
 
@@ -156,12 +156,7 @@ export class EntryIndex {
   *#indexBy(isBefore: IsBefore, sort: (entries: Entry[]) => Steps<Entry[]>): Steps<SortedList<Entry>> {
     const known = this.#secondary?.get(isBefore);
     if (known !== undefined) return known;
-    const entries: Entry[] = [];
-    while (entries.length < this.byName.size) {
-      entries.push(...this.byName.slice(entries.length, entries.length + STEP_ITEMS));
-      yield;
-    }
-    const order = new SortedList(yield* sort(entries));
+    const order = new SortedList(yield* sort(yield* this.byName.sliceInSteps()));
     this.#secondary ??= new Map();
     this.#secondary.set(isBefore, order);
     return order;

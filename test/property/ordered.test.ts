@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { Prng } from '../../src/base/prng.ts';
 import { SortedList } from '../../src/base/sorted-list.ts';
+import { runToEnd } from '../../src/base/steps.ts';
 
 const numbers = (count: number): number[] => Array.from({ length: count }, (_, i) => i);
 
@@ -41,6 +42,9 @@ describe('a long list in order', () => {
           assert.deepEqual(list.slice(place, place + 700), model.slice(place, place + 700));
       }
       assert.deepEqual([list.size, list.slice(), [...list]], [model.length, model, model]);
+      const from = phase * 7;
+      assert.deepEqual(runToEnd(list.sliceInSteps()), model);
+      assert.deepEqual(runToEnd(list.sliceInSteps(from, from + 700)), model.slice(from, from + 700));
     }
   });
 

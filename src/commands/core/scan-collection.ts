@@ -87,7 +87,7 @@ function* page(
     // A page must not end between two names with the same hash.
     while (end > from && end < size && hashAt(end) === hashAt(end - 1)) end++;
     next = end < size ? hashAt(end) : 0;
-    names = yield* collection.namesOf(byHash.slice(from, end));
+    names = yield* collection.namesOf(yield* byHash.sliceInSteps(from, end));
   } else names = collection.names();
   if (!matchesAll(pattern)) names = yield* filterInSteps(names, (name) => matchesGlob(pattern, name));
   const cursorNext = bytesOf(String(next));
