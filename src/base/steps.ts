@@ -54,6 +54,29 @@ export function* forEachInSteps<T>(items: readonly T[], visit: (item: T, at: num
   }
 }
 
+/** Up to so many items are visited at once, which saves a typical command the cost of its generators. */
+const unpausedItems = 4 * STEP_ITEMS;
+
+/** Visits the items, in steps if they are many, and then returns `result()`. */
+export function afterEach<T, U>(
+  items: readonly T[],
+  visit: (item: T, at: number) => void,
+  result: () => U,
+): Stepwise<U> {
+  if (items.length > unpausedItems) return thenInSteps(forEachInSteps(items, visit), result);
+  for (let at = 0; at < items.length; at++) visit(items[at]!, at);
+  return result();
+}
+
+/** Counts the items that pass a test, in steps if they are many. */
+export function countWhere<T>(items: readonly T[], test: (item: T) => boolean): Stepwise<number> {
+  let count = 0;
+  const visit = (item: T): void => {
+    if (test(item)) count++;
+  };
+  return afterEach(items, visit, () => count);
+}
+
 export function* mapInSteps<T, U>(items: readonly T[], map: (item: T, at: number) => U): Steps<U[]> {
   const mapped: U[] = [];
   yield* forEachInSteps(items, (item, at) => void mapped.push(map(item, at)));

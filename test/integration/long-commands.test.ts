@@ -1,7 +1,7 @@
 /**
  * Every command on collections, on large ones, beside Redis. `DURE_LONG_ELEMENTS=1000000` runs them with default
  * timeouts, fails if a node is suspected, and prints each one's time and how long a GET of another key waited, for
- * docs/reference/benchmarks.md. `DURE_LONG_KINDS=list,set` selects types.
+ * docs/reference/benchmarks.md. An idle Redis gets the same GETs, to show the pauses of the machine. `DURE_LONG_KINDS=list,set` selects types.
  */
 
 import assert from 'node:assert/strict';
@@ -23,30 +23,30 @@ process.env.NODE_OPTIONS = `--max-semi-space-size=8 ${process.env.NODE_OPTIONS ?
 
 /**
  * The commands of each type, in order. `K` is the collection, `T` and `U` are other keys of its slot, `HALF` and `TENTH`
- * are counts. A prefix says how replies are compared: `~` in any order, `#` by their length, `?` only for no error.
+ * are counts. `MANY(…)` repeats its words for a fiftieth of the size, with a number for each `#`. A prefix says how replies are compared: `~` in any order, `#` by their length, `?` only for no error.
  */
 const cases: Record<string, string> = {
   list: `LRANGE K 0 -1; LLEN K; LINDEX K HALF; LPOS K none; LPOS K m7 RANK -1 COUNT 0; LSET K HALF x; LINSERT K BEFORE x y;
-    LPUSH K a; RPUSH K b; LPUSHX K c; RPUSHX K d; LPOP K; RPOP K; BLPOP K 1; BRPOP K 1; LMOVE K T LEFT RIGHT; RPOPLPUSH K T;
+    LPUSH K MANY(a#); RPUSH K MANY(b#); LPUSHX K c; RPUSHX K d; LPOP K; RPOP K; BLPOP K 1; BRPOP K 1; LMOVE K T LEFT RIGHT; RPOPLPUSH K T;
     BLMOVE K T LEFT LEFT 1; BRPOPLPUSH K T 1; SORT K ALPHA DESC; SORT_RO K ALPHA LIMIT HALF 3; ?DUMP K; COPY K T REPLACE;
     LRANGE T 0 -1; LREM K 0 m7; LPOP K TENTH; RPOP K TENTH; LMPOP 1 K LEFT COUNT TENTH; BLMPOP 1 1 K RIGHT COUNT TENTH;
     LTRIM K 0 TENTH; SORT K ALPHA STORE U; LRANGE K 0 -1; LRANGE U 0 -1; DEL K T U`,
   set: `~SMEMBERS K; SCARD K; SISMEMBER K m7; SMISMEMBER K m7 none; #SRANDMEMBER K HALF; #SRANDMEMBER K -HALF; ?SSCAN K 0;
-    SADD K a b; SREM K a; SADD U m1 other; SUNIONSTORE T K U; SMOVE K U m2; ~SUNION K T; ~SINTER K T; ~SDIFF T K;
+    SADD K MANY(a#) a b; SREM K MANY(member-#7) a; SADD U m1 other; SUNIONSTORE T K U; SMOVE K U m2; ~SUNION K T; ~SINTER K T; ~SDIFF T K;
     SINTERCARD 2 K T; SINTERSTORE T T U; SDIFFSTORE U U K; ~SMEMBERS U; #SPOP K HALF; SCARD K; DEL K T U`,
   hash: `~HGETALL K; ~HKEYS K; ~HVALS K; HLEN K; HGET K m7; HMGET K m7 none; HEXISTS K m7; HSTRLEN K m7; ?HSCAN K 0 COUNT HALF;
-    #HRANDFIELD K HALF WITHVALUES; HSET K a 1; HMSET K b 2; HSETNX K c 3; HINCRBY K a 1; HINCRBYFLOAT K b 0.5; HDEL K c;
+    #HRANDFIELD K HALF WITHVALUES; HSET K MANY(a#,#) a 1; HMSET K MANY(b#,#) b 2; HSETNX K c 3; HINCRBY K a 1; HINCRBYFLOAT K b 0.5; HDEL K MANY(field-#7) c;
     ?HEXPIRE K 1000 FIELDS 1 a; ?HPEXPIRE K 1000000 FIELDS 1 a; ?HEXPIREAT K 9999999999 FIELDS 1 a;
     ?HPEXPIREAT K 9999999999000 FIELDS 1 a; ?HTTL K FIELDS 1 a; ?HPTTL K FIELDS 1 a; ?HEXPIRETIME K FIELDS 1 a;
     ?HPEXPIRETIME K FIELDS 1 a; ?HPERSIST K FIELDS 1 a; ?DUMP K; RENAME K T; EXISTS K; ~HGETALL T; DEL T`,
   'sorted-set': `ZRANGE K 0 -1 WITHSCORES; ZREVRANGE K 0 -1; ZRANGEBYSCORE K -inf +inf; ZREVRANGEBYSCORE K +inf -inf LIMIT 5 HALF;
     #ZRANGEBYLEX K - +; #ZREVRANGEBYLEX K + -; ZCARD K; ZCOUNT K 5 HALF; ZLEXCOUNT K - +; ZSCORE K m7; ZMSCORE K m7 none;
-    ZRANK K m7; ZREVRANK K m7; #ZRANDMEMBER K HALF WITHSCORES; ?ZSCAN K 0; ZADD K 1.5 a 2 b; ZINCRBY K 1 a; ZREM K b;
+    ZRANK K m7; ZREVRANK K m7; #ZRANDMEMBER K HALF WITHSCORES; ?ZSCAN K 0; ZADD K MANY(#1,a#) 1.5 a 2 b; ZINCRBY K 1 a; ZREM K MANY(member-#7) b;
     ZADD U 1 m1 2 other; ZUNIONSTORE T 2 K U; ZUNION 2 K U WITHSCORES; ZINTER 2 K T; ZDIFF 2 T K; ZINTERCARD 2 K T;
     ZINTERSTORE T 2 T U; ZDIFFSTORE U 2 U K; ZRANGESTORE T K 0 TENTH; ZREMRANGEBYLEX T - +; ZPOPMIN K TENTH; ZPOPMAX K TENTH;
     BZPOPMIN K 1; BZPOPMAX K 1; ZMPOP 1 K MIN COUNT TENTH; BZMPOP 1 1 K MAX COUNT TENTH; ZREMRANGEBYRANK K 0 TENTH;
     ZREMRANGEBYSCORE K 0 HALF; RENAME K elsewhere; ZRANGE elsewhere 0 -1; DEL elsewhere U`,
-  geo: `GEOADD K 1 1 a; GEODIST K m1 m2; GEOHASH K m1; #GEOPOS K m1; ~GEOSEARCH K FROMLONLAT 0 0 BYRADIUS 5000 km;
+  geo: `GEOADD K MANY(1,1.#,a#); GEODIST K m1 m2; GEOHASH K m1; #GEOPOS K m1; ~GEOSEARCH K FROMLONLAT 0 0 BYRADIUS 5000 km;
     #GEORADIUS K 0 0 5000 km ASC COUNT TENTH; #GEORADIUS_RO K 0 0 100 km; #GEORADIUSBYMEMBER K m1 100 km;
     #GEORADIUSBYMEMBER_RO K m1 100 km; GEOSEARCHSTORE T K FROMLONLAT 0 0 BYRADIUS 200 km; DEL K T`,
   stream: `XRANGE K - +; XREVRANGE K + - COUNT HALF; XLEN K; XREAD BLOCK 1 STREAMS K 0; XADD K 99999999-0 f v; XDEL K 5-0;
@@ -57,6 +57,12 @@ const cases: Record<string, string> = {
 };
 
 const casesOf = (kind: string): string[] => cases[kind]!.split(';').map((line) => line.trim());
+
+function expanded(word: string): string[] {
+  const repeated = /^MANY\((.*)\)$/.exec(word)?.[1];
+  if (repeated === undefined) return [word];
+  return Array.from({ length: size / 50 }, (_, n) => repeated.replaceAll('#', `${n}`).split(',')).flat();
+}
 
 function fillCommands(kind: string, key: string, from: number, to: number): string[][] {
   const numbers = Array.from({ length: to - from }, (_, at) => from + at);
@@ -83,7 +89,7 @@ function comparable(prefix: string, reply: RespValue): string {
   return `${reply!.constructor.name} ${prefix === '#' ? items.length : items.map(show).sort().join()}`;
 }
 
-/** Sends a GET to each node every 10 ms, from a thread that large replies do not delay. When asked, posts the waits since the last time. */
+/** Sends a GET to each port every 10 ms, from a thread that large replies do not delay. When asked, posts the waits since the last time. */
 const probeSource = `
   const { parentPort, workerData: ports } = require('node:worker_threads');
   const waits = [];
@@ -99,17 +105,20 @@ describe('commands on large collections', () => {
   let cluster: TestCluster;
   let redis: RedisServer;
   let probe: Worker;
+  let idle: RedisServer;
+  let idleProbe: Worker;
   /** By protocol: a client of Redis, and one of each node. */
   const clients = new Map<number, PipeliningClient[]>();
 
-  async function takeWaitsMs(): Promise<number[]> {
-    probe.postMessage(null);
-    return (await once(probe, 'message'))[0];
+  async function takeWaitsMs(worker = probe): Promise<number[]> {
+    worker.postMessage(null);
+    return (await once(worker, 'message'))[0];
   }
 
   before(async () => {
-    [cluster, redis] = await Promise.all([
+    [cluster, redis, idle] = await Promise.all([
       TestCluster.start({ isPatient: given === undefined }),
+      RedisServer.start(),
       RedisServer.start(),
     ]);
     const ports = [0, 1, 2].map((at) => cluster.respPort(at));
@@ -121,12 +130,13 @@ describe('commands on large collections', () => {
       for (const client of clients.get(protocol)!) await client.ask(['HELLO', `${protocol}`]);
     }
     probe = new Worker(probeSource, { eval: true, workerData: ports });
+    idleProbe = new Worker(probeSource, { eval: true, workerData: [idle.port] });
   });
 
   after(async () => {
-    await probe?.terminate();
+    await Promise.all([probe?.terminate(), idleProbe?.terminate()]);
     for (const client of [...clients.values()].flat()) client.end();
-    await Promise.all([cluster?.close(), redis?.end()]);
+    await Promise.all([cluster?.close(), redis?.end(), idle?.end()]);
   });
 
   it('have a case for every command of the table', () => {
@@ -165,16 +175,18 @@ describe('commands on large collections', () => {
         const args = line
           .slice(prefix.length)
           .split(' ')
-          .map((word) => words[word] ?? word);
+          .flatMap((word) => words[word] ?? expanded(word));
         // In RESP2, the order of a hash's fields and values cannot be undone.
         const [reference, ...nodes] = clients.get(line.includes('HGETALL') ? 3 : 2 + (at % 2))!;
-        await takeWaitsMs();
+        await Promise.all([takeWaitsMs(), takeWaitsMs(idleProbe)]);
         const startedAt = performance.now();
         const reply = await nodes[at % 3]!.ask(args);
         const [ms, waits] = [Math.round(performance.now() - startedAt), await takeWaitsMs()];
         const waitedMs = Math.max(0, ...waits);
         allWaits.push(...waits);
-        if (given !== undefined) context.diagnostic(`${line}: ${ms} ms, GET waited ${waitedMs} ms`);
+        const idleMs = Math.max(0, ...(await takeWaitsMs(idleProbe)));
+        if (given !== undefined)
+          context.diagnostic(`${line}: ${ms} ms, GET waited ${waitedMs} ms (idle Redis: ${idleMs})`);
         const [found, wanted] = [
           comparable(prefix, reply),
           prefix === '?' ? '' : comparable(prefix, await reference!.ask(args)),

@@ -6,7 +6,7 @@ import type { NodeId } from '../../src/ports/transport.ts';
 import type { PumpedCluster } from './pumped-cluster.ts';
 import type { Call } from './watched-calls.ts';
 
-function directionsOf({ ids }: PumpedCluster): readonly (readonly [NodeId, NodeId])[] {
+export function directionsOf({ ids }: PumpedCluster): readonly (readonly [NodeId, NodeId])[] {
   return ids.flatMap((from) => ids.filter((to) => to !== from).map((to) => [from, to] as const));
 }
 

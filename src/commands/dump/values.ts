@@ -232,7 +232,7 @@ export function readValue(
   if (kind === KIND_STRING) return [...elements][0]!.value;
   const collection = begin(kind);
   for (const { name, value, expireAt } of elements) {
-    if (kind === KIND_LIST) push(collection, 'right', [value]);
+    if (kind === KIND_LIST) push(collection, 'right', value);
     else if (collection.get(name) === undefined) collection.set(name, value, expireAt);
     else throw new RdbError('duplicate element');
   }

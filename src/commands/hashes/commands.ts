@@ -5,7 +5,7 @@
  */
 
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
-import type { Steps } from '../../base/steps.ts';
+import { afterEach, countWhere, type Steps, type Stepwise } from '../../base/steps.ts';
 import { LONG_REPLY_BYTES_MAX } from '../../resp/long-reply.ts';
 import { fitsInteger64, parseInteger64 } from '../../resp/number.ts';
 import { MapReply, OK, PackedMapReply, type RespValue } from '../../resp/value.ts';
@@ -46,13 +46,15 @@ function arityError(name: string): never {
   return refuse(errorReply(`ERR wrong number of arguments for '${name}' command`));
 }
 
-/** Sets the field-value pairs that start at argument `from`, and returns the number of new fields. */
-function setPairs({ args, command }: Call, hash: Collection, from: number): number {
-  if ((args.length - from) % 2 !== 0) arityError(command.fullName);
+/** Sets the field-value pairs that follow the key. @param reply by default, the number of new fields */
+function setPairs({ args, command }: Call, hash: Collection, reply?: RespValue): Stepwise<RespValue> {
+  if (args.length % 2 !== 0) arityError(command.fullName);
   expectWritable(hash, KIND_HASH);
   const before = hash.size;
-  for (let at = from; at < args.length; at += 2) hash.set(byteString(args[at]!), args[at + 1]!);
-  return hash.size - before;
+  const setField = (field: Uint8Array, at: number): void => {
+    if (at >= 2 && at % 2 === 0) hash.set(byteString(field), args[at + 1]!);
+  };
+  return afterEach(args, setField, () => reply ?? hash.size - before);
 }
 
 function hsetnx(call: Call, hash: Collection): RespValue {
@@ -136,14 +138,11 @@ function* hrandfield(call: Call, hash: Collection): Steps<RespValue> {
 }
 
 export const HASHES_HANDLERS: HandlerTable = {
-  hset: writingAny((call, hash) => setPairs(call, hash!, 2)),
-  hmset: writingAny((call, hash) => {
-    setPairs(call, hash!, 2);
-    return OK;
-  }),
+  hset: writingAny((call, hash) => setPairs(call, hash!)),
+  hmset: writingAny((call, hash) => setPairs(call, hash!, OK)),
   hsetnx: writing(KIND_HASH, (call, hash) => hsetnx(call, hash!)),
   hdel: writing(KIND_HASH, ({ args }, hash) =>
-    args.slice(2).reduce((count, field) => count + (hash!.delete(byteString(field)) ? 1 : 0), 0),
+    countWhere(args.slice(2), (field) => hash!.delete(byteString(field))),
   ),
   hincrby: writingAny((call, hash) => hincrby(call, hash!)),
   hincrbyfloat: writingAny((call, hash) => hincrbyfloat(call, hash!)),

@@ -104,7 +104,7 @@ function* elementsOf(collection: Collection): Steps<ByteString[] | undefined> {
     case KIND_SET:
       return yield* collection.namesInSteps();
     case KIND_SORTED_SET:
-      return yield* collection.namesOf(collection.byScore.slice());
+      return yield* collection.namesOf(yield* collection.byScore.sliceInSteps());
     default:
       return undefined;
   }
@@ -342,7 +342,7 @@ export const STORE_LIST: TransactionFunction = {
     const target = view.collection(byteString(args[0]!));
     const existed = target.kind !== 0;
     replaceAll(target, KIND_LIST);
-    yield* forEachInSteps(args.slice(1), (element) => void push(target, 'right', [element]));
+    yield* forEachInSteps(args.slice(1), (element) => void push(target, 'right', element));
     return existed ? 1 : 0;
   },
 };

@@ -6,7 +6,7 @@
  */
 
 import { type ByteString, equalBytes } from '../../base/bytes.ts';
-import { STEP_ITEMS, type Steps, thenInSteps } from '../../base/steps.ts';
+import { afterEach, STEP_ITEMS, type Steps, thenInSteps } from '../../base/steps.ts';
 import { NULL_ARRAY, OK, type RespValue } from '../../resp/value.ts';
 import type { Collection } from '../../rows/collection.ts';
 import { KIND_LIST } from '../../rows/names.ts';
@@ -33,11 +33,10 @@ export function sideOf(word: Uint8Array): Side {
   return isWord(word, 'RIGHT') ? 'right' : syntaxError();
 }
 
-export function push(list: Collection, side: Side, elements: readonly Uint8Array[]): number {
-  for (const element of elements) {
-    const outermost = list.nameAt(side === 'left' ? 0 : -1);
-    list.set(positionAtEnd(outermost, side, list.mark()), element);
-  }
+/** Returns the new length. */
+export function push(list: Collection, side: Side, element: Uint8Array): number {
+  const outermost = list.nameAt(side === 'left' ? 0 : -1);
+  list.set(positionAtEnd(outermost, side, list.mark()), element);
   return list.size;
 }
 
@@ -66,9 +65,11 @@ function* pop(list: Collection, side: Side, count: number): Steps<RespValue> {
  * @param onlyIfExists do not create a missing list
  */
 function pushHandler(side: Side, onlyIfExists = false): Handler {
-  return writing(KIND_LIST, ({ args }, list) =>
-    onlyIfExists && list!.kind === 0 ? 0 : push(list!, side, args.slice(2)),
-  );
+  return writing(KIND_LIST, ({ args }, list) => {
+    if (onlyIfExists && list!.kind === 0) return 0;
+    const pushOne = (element: Uint8Array): number => push(list!, side, element);
+    return afterEach(args.slice(2), pushOne, () => list!.size);
+  });
 }
 
 function popHandler(side: Side): Handler {
@@ -168,7 +169,7 @@ function* linsert({ args }: Call, list: Collection): Steps<RespValue> {
   if (at < 0) return -1;
   const next = isAfter ? at + 1 : at;
   const [before, after] = [next === 0 ? undefined : list.nameAt(next - 1), list.nameAt(next)];
-  if (before === undefined || after === undefined) return push(list, isAfter ? 'right' : 'left', [element]);
+  if (before === undefined || after === undefined) return push(list, isAfter ? 'right' : 'left', element);
   list.set(positionBetween(before, after, list.mark()), element);
   return list.size;
 }
@@ -220,7 +221,7 @@ function move(source: Collection, destination: Collection, from: Side, to: Side)
   const name = source.nameAt(from === 'left' ? 0 : -1)!;
   const { value } = source.get(name)!;
   // Push before deleting, so that a rotated list never becomes empty and keeps its expiry time.
-  push(destination, to, [value]);
+  push(destination, to, value);
   source.delete(name);
   return value;
 }

@@ -2,6 +2,7 @@
 
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
 import {
+  countWhere,
   filterInSteps,
   forEachInSteps,
   type Steps,
@@ -169,10 +170,10 @@ function isMember(set: Values, member: Uint8Array): number {
 
 export const SETS_HANDLERS: HandlerTable = {
   sadd: writing(KIND_SET, ({ args }, set) =>
-    args.slice(2).reduce((count, member) => count + (add(set!, byteString(member)) ? 1 : 0), 0),
+    countWhere(args.slice(2), (member) => add(set!, byteString(member))),
   ),
   srem: writing(KIND_SET, ({ args }, set) =>
-    args.slice(2).reduce((count, member) => count + (set!.delete(byteString(member)) ? 1 : 0), 0),
+    countWhere(args.slice(2), (member) => set!.delete(byteString(member))),
   ),
   smove: writingAny((call, source, target) => smove(call, source!, target!)),
   spop: writingAny((call, set) => spop(call, set!)),

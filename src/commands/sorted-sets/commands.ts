@@ -4,7 +4,17 @@
  */
 
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
-import { forEachInSteps, isSteps, mapInSteps, type Steps, stepsOf, thenInSteps } from '../../base/steps.ts';
+import {
+  afterEach,
+  countWhere,
+  forEachInSteps,
+  isSteps,
+  mapInSteps,
+  type Steps,
+  type Stepwise,
+  stepsOf,
+  thenInSteps,
+} from '../../base/steps.ts';
 import { formatDouble, parseDouble } from '../../resp/number.ts';
 import { DoubleReply, NULL_ARRAY, type RespValue } from '../../resp/value.ts';
 import type { Collection } from '../../rows/collection.ts';
@@ -84,31 +94,33 @@ function additionOf(args: readonly Uint8Array[], isIncrement: boolean): AddReque
 }
 
 /** Adds members or updates their scores, as the options allow. */
-export function addMembers(set: Collection, { flags, members }: AddRequest): RespValue {
+export function addMembers(set: Collection, { flags, members }: AddRequest): Stepwise<RespValue> {
   let added = 0;
   let updated = 0;
   let last: number | undefined;
-  for (const { member, score } of members) {
+  const add = ({ member, score }: ScoredMember): void => {
     const current = scoreOf(set, member);
-    if (flags.has(current === undefined ? 'XX' : 'NX')) continue;
+    if (flags.has(current === undefined ? 'XX' : 'NX')) return;
     const next = flags.has('INCR') ? (current ?? 0) + score : score;
     if (Number.isNaN(next)) refuse(errorNotNumber);
     if (current !== undefined) {
-      if ((flags.has('LT') && next >= current) || (flags.has('GT') && next <= current)) continue;
+      if ((flags.has('LT') && next >= current) || (flags.has('GT') && next <= current)) return;
     }
     last = next;
     if (next === current) {
       // A reaffirmed score counts as assigned, and would replace the increments of other sites.
       if (!flags.has('INCR') || set.site === undefined) set.reaffirm(member);
-      continue;
+      return;
     }
     if (current === undefined) added++;
     else updated++;
     if (flags.has('INCR')) set.setSum(member, valueOfScore(next).value);
     else setScore(set, member, next);
-  }
-  if (flags.has('INCR')) return doubleOrNull(last);
-  return flags.has('CH') ? added + updated : added;
+  };
+  return afterEach(members, add, () => {
+    if (flags.has('INCR')) return doubleOrNull(last);
+    return flags.has('CH') ? added + updated : added;
+  });
 }
 
 function addHandler(isIncrement: boolean): Handler {
@@ -265,7 +277,7 @@ export const SORTED_SETS_HANDLERS: HandlerTable = {
   zadd: addHandler(false),
   zincrby: addHandler(true),
   zrem: writing(KIND_SORTED_SET, ({ args }, set) =>
-    args.slice(2).reduce((count, member) => count + (set!.delete(byteString(member)) ? 1 : 0), 0),
+    countWhere(args.slice(2), (member) => set!.delete(byteString(member))),
   ),
   zscore: readingValues(KIND_SORTED_SET, (call, set) => scoreReply(set, call.text(2))),
   zmscore: readingValues(KIND_SORTED_SET, ({ args }, set) =>
