@@ -1,60 +1,81 @@
-/** Commands that name many elements must not block their node. */
+/** Commands with more arguments than fit on the stack, or that ask for one large value again and again, are answered or refused. */
 
 import assert from 'node:assert/strict';
-import { describe, it } from 'node:test';
-import { STEP_ITEMS } from '../../../src/base/steps.ts';
-import { Collection } from '../../../src/rows/collection.ts';
-import { PumpedCluster } from '../../support/pumped-cluster.ts';
-import { PumpedClient, shown } from '../../support/pumped-commands.ts';
-import { directionsOf } from '../../support/pumped-faults.ts';
-import { OPERATIONS } from '../../support/scripts.ts';
+import { it } from 'node:test';
+import { byteString } from '../../../src/base/bytes.ts';
+import { changeIn, emptySet } from '../../../src/causality/version-set.ts';
+import { encodeReplies } from '../../../src/commands/transactions/codec.ts';
+import { combineOutcomes } from '../../../src/node/requests/batches/commit-path.ts';
+import { TrackedKeys } from '../../../src/node/tracking/tracked-keys.ts';
+import { fakeServer } from '../../support/fake-facts.ts';
+import { FakeNode } from '../../support/fake-node.ts';
 
-const count = 1000;
-const repeated = (words: (n: number) => string): string =>
-  Array.from({ length: count }, (_, n) => words(n)).join(' ');
-const names = repeated((n) => `m${n}`);
-const pairs = repeated((n) => `m${n} v${n}`);
-const scored = repeated((n) => `${n} m${n}`);
+const many = Array.from({ length: 200_000 }, (_, at) => `{k}${at}`);
 
-/** The command, one that prepares the key, and one that returns its size. */
-const cases: [string, string, string][] = [
-  [`SADD k ${names}`, 'DEL k', 'SCARD k'],
-  [`SREM k ${names}`, `SADD k ${names}`, 'SCARD k'],
-  [`HSET k ${pairs}`, 'DEL k', 'HLEN k'],
-  [`HDEL k ${names}`, `HSET k ${pairs}`, 'HLEN k'],
-  [`ZADD k ${scored}`, 'DEL k', 'ZCARD k'],
-  [`ZREM k ${names}`, `ZADD k ${scored}`, 'ZCARD k'],
-  [`GEOADD k ${repeated((n) => `1 1 m${n}`)}`, 'DEL k', 'ZCARD k'],
-  [`LPUSH k ${names}`, 'DEL k', 'LLEN k'],
-  [`RPUSH k ${names}`, 'DEL k', 'LLEN k'],
-];
+function asker() {
+  const { client } = fakeServer(new FakeNode());
+  return (words: readonly string[]): string => client.askArgs(words);
+}
 
-describe('a command that names many elements', () => {
-  for (const [command, prepare, size] of cases) {
-    it(`${command.split(' ')[0]} runs in steps, and is atomic`, ({ mock }) => {
-      const cluster = new PumpedCluster({ updates: OPERATIONS, limits: { stepsPerSlice: 1 } });
-      const [writer, reader] = ['n1', 'n2'].map((id) => new PumpedClient(cluster, id));
-      writer!.askAndWait(prepare);
-      const sizeBefore = reader!.askAndWait(size);
-      const spies = [mock.method(Collection.prototype, 'set'), mock.method(Collection.prototype, 'delete')];
-      const changes = (): number => spies.reduce((sum, spy) => sum + spy.mock.callCount(), 0);
-      const answer = writer!.send(command);
-      const reads = [];
-      for (let round = 0, before = 0; round < 1000 && answer.pending; round++, before = changes()) {
-        if (before > 0 && before < count) reads.push(reader!.send(size));
-        cluster.endTurns();
-        for (const [from, to] of directionsOf(cluster))
-          if (cluster.waiting(from, to).length > 0) cluster.deliver(from, to);
-        assert.ok(changes() - before <= 2 * STEP_ITEMS, `${changes() - before} changes at once`);
-      }
-      cluster.pump();
-      assert.equal(changes(), count);
-      assert.equal(shown(answer), `:${count}|`);
-      const sizeAfter = reader!.askAndWait(size);
-      assert.deepEqual([sizeBefore, sizeAfter].sort(), [':0|', `:${count}|`]);
-      assert.ok(reads.length > 0);
-      for (const read of reads) assert.ok([sizeBefore, sizeAfter].includes(shown(read)), shown(read));
-      cluster.finish();
-    });
+it('a command on collections names 20,000 keys at most', () => {
+  const ask = asker();
+  ask(['SADD', '{k}7', 'a']);
+  assert.equal(ask(['SUNION', ...many.slice(0, 20_000)]), '*1|$1|a|');
+  for (const start of [['SUNION'], ['SINTERSTORE', '{k}all'], ['ZUNION', String(many.length)]])
+    assert.match(ask([...start, ...many]), /^-ERR a command on collections may name at most 20000 keys/);
+});
+
+it('what goes through a key each time that it is named takes it 16 times', () => {
+  const ask = asker();
+  ask(['ZADD', 'z', '1', 'a']);
+  const times = (count: number, word: string): string[] => new Array(count).fill(word);
+  assert.equal(ask(['ZUNION', '16', ...times(16, 'z'), 'WITHSCORES']), '*2|$1|a|$2|16|');
+  for (const words of [
+    ['ZUNION', '17', ...times(17, 'z')],
+    ['XREAD', 'STREAMS', ...times(17, 's'), ...times(17, '0')],
+  ])
+    assert.match(ask(words), /^-ERR this command may name a key at most 16 times/);
+  assert.match(ask(['BLPOP', ...many.map((key) => key.slice(3)), '0']), /may name at most 20000 keys/);
+});
+
+it('BITOP takes 200,000 keys', () => {
+  const ask = asker();
+  ask(['SET', '{k}7', 'abc']);
+  assert.equal(ask(['BITOP', 'OR', 'all', ...many]), ':3|');
+});
+
+it('MGET of more than fits in memory is refused', () => {
+  const ask = asker();
+  ask(['SET', 'large', 'x'.repeat(1_000_000)]);
+  assert.match(ask(['MGET', ...many.map(() => 'large')]), /^-ERR the values are more than 536870912 bytes/);
+});
+
+it('replies that are too long for a frame are not made', () => {
+  const replies = new Array(1_000_000).fill(new Uint8Array(1_000_000));
+  assert.throws(() => encodeReplies(replies, 4_000_000), /would be more than 4000000 bytes/);
+  assert.throws(() => encodeReplies(replies.slice(0, 4), 4_000_000), /would be more than 4000000 bytes/);
+  assert.equal(byteString(encodeReplies([1, 2], 12)), '*2\r\n:1\r\n:2\r\n');
+});
+
+it('one write has 200,000 values in a row, and as many rows', () => {
+  const event = { time: 1, logical: 0, actor: 1, counter: 1 };
+  const none = emptySet<number>();
+  const written = many.map((name) => ({ event, name, value: 1 }));
+  assert.equal(changeIn(none, none, event, () => true, written).siblings.length, many.length);
+  const ended = many.map((_, at) => ({
+    error: undefined,
+    progress: { acknowledgements: at === 7 ? 2 : 3, settled: true },
+  }));
+  assert.equal(combineOutcomes(ended).progress?.acknowledgements, 2);
+});
+
+it('200,000 keys that clients keep expire at once', () => {
+  const tracked = new TrackedKeys();
+  const holder = { client: undefined };
+  tracked.expired(1000);
+  for (const key of many) {
+    tracked.add(key, holder);
+    tracked.expires(key, 2000);
   }
+  assert.equal(tracked.expired(3000).length, many.length);
 });
