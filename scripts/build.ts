@@ -1,7 +1,8 @@
 /**
  * `npm run build`: the package as others install it, in `dist/`: JavaScript and types of `src/`, `client/` and
  * `embed/`, and the JavaScript and style sheet of `page/`, since Node.js strips no types below `node_modules`.
- * `bundle.ts` then bundles the command. `npm start` and `npm test` run the sources; `npm run bench -- --built` runs `dist/`.
+ * `bundle.ts` then bundles the command. `npm start` runs the sources; `npm run bench -- --built` runs `dist/`.
+ * For `bundle-for-tests.ts`, `--untyped FOLDER` builds in that folder instead, and neither checks nor emits types.
  *
  * It runs by itself where a package is made: `prepack` for `npm pack` and for what pnpm and Yarn install from git;
  * `prepare` for what npm installs from git or from a folder. npm runs `prepare` after `npm ci` in a checkout too, but
@@ -12,9 +13,11 @@ import { spawnSync } from 'node:child_process';
 import { existsSync, globSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { stripTypeScriptTypes } from 'node:module';
 import { join } from 'node:path';
+import { parseArgs } from 'node:util';
 
 const root = join(import.meta.dirname, '..');
-const dist = join(root, 'dist');
+const { untyped } = parseArgs({ options: { untyped: { type: 'string' } } }).values;
+const dist = untyped ?? join(root, 'dist');
 const compiler = join(root, 'node_modules', '.bin', 'tsc');
 const bundler = join(root, 'node_modules', '.bin', 'rolldown');
 /** A relative import in what tsc did not give JavaScript's endings: files of types, and the page. */
@@ -33,7 +36,8 @@ function buildPage(): void {
 
 /** Returns true if the tool succeeded. Its output goes to stderr, because `npm pack --json` prints to stdout. */
 function run(tool: string, args: readonly string[]): boolean {
-  const { status, error } = spawnSync(tool, args, { cwd: root, stdio: ['ignore', 2, 2] });
+  const env = { ...process.env, BUNDLE_DIST: dist };
+  const { status, error } = spawnSync(tool, args, { cwd: root, env, stdio: ['ignore', 2, 2] });
   if (error !== undefined) process.stderr.write(`build: ${error.message}\n`);
   return status === 0;
 }
@@ -41,7 +45,9 @@ function run(tool: string, args: readonly string[]): boolean {
 /** @returns whether it was built. */
 function build(): boolean {
   rmSync(dist, { recursive: true, force: true });
-  if (!run(compiler, ['-p', 'tsconfig.build.json']) || !run(bundler, ['--config', 'scripts/bundle.ts'])) {
+  const noTypes = ['--noCheck', '--declaration', 'false', '--isolatedDeclarations', 'false'];
+  const flags = ['-p', 'tsconfig.build.json', '--outDir', dist, ...(untyped === undefined ? [] : noTypes)];
+  if (!run(compiler, flags) || !run(bundler, ['--config', 'scripts/bundle.ts'])) {
     rmSync(dist, { recursive: true, force: true });
     return false;
   }

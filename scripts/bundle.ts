@@ -11,6 +11,8 @@ import type { Plugin, RolldownOptions } from 'rolldown';
 import { lowerClasses } from './lower-classes.ts';
 
 const root = join(import.meta.dirname, '..');
+/** Set by `build.ts`. */
+const dist = process.env.BUNDLE_DIST ?? join(root, 'dist');
 
 /** Folders and files with heavy dependencies, or for one command only. They are loaded on demand. */
 const onDemand = /^src\/(?:main\/|http\/|adapters\/(?:pino-log|net\/certificate-authority))/;
@@ -44,7 +46,7 @@ function bundleOf(path: string): RolldownOptions {
     plugins: [keepModuleUrls(entry), lowerCoreClasses],
     optimization: { inlineConst: { mode: 'all', pass: 2 } },
     output: {
-      dir: join(root, 'dist', dirname(path)),
+      dir: join(dist, dirname(path)),
       chunkFileNames: '[name].bundle.js',
       codeSplitting: { groups: [{ name: 'core', test: (id) => !onDemand.test(pathIn(root, id)) }] },
     },

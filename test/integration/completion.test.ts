@@ -6,12 +6,13 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, test } from 'node:test';
+import { DURE } from '../support/process.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'dure-completion-'));
 after(() => rmSync(directory, { recursive: true }));
 
 function dure(...words: readonly string[]): string {
-  return execFileSync(process.execPath, ['src/main/bin.mjs', ...words], { encoding: 'utf8' });
+  return execFileSync(DURE[0]!, [...DURE.slice(1), ...words], { encoding: 'utf8' });
 }
 
 /** How a shell is asked to complete the last of some words, and tells the answers, one a line. */

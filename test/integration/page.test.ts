@@ -13,7 +13,7 @@ import type { TopologyResponse } from '../../src/http/api/topology-json.ts';
 import type { StatusResponse } from '../../src/http/status.ts';
 import { BROWSER_MS, openBrowser, openPage, skipWithoutBrowser } from '../support/browser.ts';
 import { TestCluster } from '../support/cluster.ts';
-import { isAlive } from '../support/process.ts';
+import { DURE, isAlive } from '../support/process.ts';
 import { RedisClient } from '../support/redis-client.ts';
 import { until } from '../support/wait.ts';
 
@@ -237,7 +237,7 @@ describe('the page of a node', { skip: skipWithoutBrowser }, () => {
     await plan.getByText('n4: holds 75 % of the keys now, 0 % afterwards').waitFor();
     const [npx, dure, ...words] = (await plan.locator('code').textContent())!.split(' ');
     assert.deepEqual([npx, dure], ['npx', 'dure']);
-    const told = execFileSync(process.execPath, ['src/main/bin.mjs', ...words, '--plan'], {
+    const told = execFileSync(DURE[0]!, [...DURE.slice(1), ...words, '--plan'], {
       encoding: 'utf8',
     });
     assert.match(told, /n4 holds 0 % of the keys, not 75 %[\s\S]*Nothing was changed/);

@@ -14,13 +14,12 @@ import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { closeSync, mkdirSync, openSync, readFileSync, rmSync, writeFileSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { fileURLToPath } from 'node:url';
 import { Link } from '../support/link.ts';
 import { freePortBase } from '../support/ports.ts';
+import { DURE } from '../support/process.ts';
 import { getJson } from './http.ts';
 import { nodeName } from './plan.ts';
 
-const cli = fileURLToPath(new URL('../../src/main/cli.ts', import.meta.url));
 const startMaxMs = 60_000;
 
 export interface ClusterOptions {
@@ -192,7 +191,7 @@ export class NemesisCluster {
   #spawn(node: NemesisNode): void {
     if (this.#closed) return;
     const log = openSync(node.logFile, 'a');
-    const child = spawn(process.execPath, [cli, 'start', '--config', node.configFile], {
+    const child = spawn(DURE[0]!, [...DURE.slice(1), 'start', '--config', node.configFile], {
       stdio: ['ignore', log, log, 'ipc'],
     });
     closeSync(log);

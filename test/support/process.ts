@@ -5,10 +5,10 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { until } from './wait.ts';
 
-/** The command line of `dure` from this checkout. */
+/** The command line of `dure`: the bundle that `DURE_TEST_CLI` names (scripts/bundle-for-tests.ts), or else the sources. */
 export const DURE: readonly string[] = [
   process.execPath,
-  fileURLToPath(new URL('../../src/main/cli.ts', import.meta.url)),
+  process.env.DURE_TEST_CLI || fileURLToPath(new URL('../../src/main/cli.ts', import.meta.url)),
 ];
 
 /** From SIGTERM to SIGKILL, for one that is late, milliseconds. */
