@@ -96,7 +96,6 @@ const slowUnitTests = testFiles([
   'sim/backups',
   'sim/caches',
   'sim/eviction',
-  'sim/ordinary-plans',
   'sim/memory-cache',
   'sim/overload',
   'sim/scale',

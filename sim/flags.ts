@@ -19,8 +19,8 @@ export const USAGE = `npm run sim -- [options]
   --transfers                 transactions over several slots in every plan; combines with --churn
   --sites                     several sites in every plan; combines with --churn
   --eviction                  a cache beside protected keys in every plan; combines with --churn
-  --seed 17 --bug NAME        run a mutant (sim/mutants/) on a plan of its targeted search
-  --bugs                      run the targeted search of every mutant that has one
+  --seed 17 --bug NAME        run a mutant (sim/mutants/) on a plan of its search
+  --bugs [--bug NAME]         search for every mutant, or for one, and record the seed that catches it
   --seeds 500 --ci            a sweep and a determinism check, as in npm test
 
 Exit code: 0 passed; 1 a check failed; 2 invalid command line.`;

@@ -1,6 +1,5 @@
 /**
  * The simulator's command line. `npm run sim -- --help` lists the options (`flags.ts`).
- * test/sim/targeted-search.test.ts runs the targeted searches for mutants.
  *
  * The exit code is 1 if anything failed. In `sim/`, only this file and `sweep.ts` read the real clock, and
  * only to show progress.
@@ -13,6 +12,13 @@ import { setImmediate as nextIteration } from 'node:timers/promises';
 import { crc32 as platformCrc32 } from 'node:zlib';
 import { accelerateCrc32 } from '../src/base/crc32.ts';
 import { type Flags, readFlags, USAGE, UsageError } from './flags.ts';
+import {
+  MUTANT_SEARCHES,
+  mutantRunner,
+  mutantSearchOf,
+  recordSeed,
+  runMutantSearch,
+} from './mutant-search.ts';
 import { mutantNamed } from './mutants/load.ts';
 import {
   churnBias,
@@ -27,7 +33,6 @@ import {
 import { type RunResult, runPlan } from './run.ts';
 import { shrinkPlan } from './shrink.ts';
 import { type SeedOutcome, SweepStats, sweepInWorkers } from './sweep.ts';
-import { mutantRunner, runTargetedSearch, TARGETED_SEARCHES, targetedSearchOf } from './targeted-search.ts';
 
 const flags = parseFlagsOrExit();
 
@@ -61,7 +66,7 @@ const repeatsInCi = 12;
 async function main(): Promise<number> {
   accelerateCrc32((bytes, seed) => platformCrc32(bytes, seed));
   const from = Number(flags.from);
-  if (flags.bugs) return (await runTargetedSearches()) === 0 ? 0 : 1;
+  if (flags.bugs) return (await runMutantSearches()) === 0 ? 0 : 1;
   if (flags.plan !== undefined)
     return runSingle(readPlan(readFileSync(flags.plan, 'utf8')), `--plan ${flags.plan}`);
   if (flags['hash-only']) return hashes(seedRange(from, Number(flags.seeds ?? 1)));
@@ -78,7 +83,7 @@ function seedRange(from: number, count: number, stride = 1): number[] {
 }
 
 function planOf(seed: number): Plan {
-  if (flags.bug !== undefined) return drawPlan(seed, targetedSearchOf(flags.bug).bias);
+  if (flags.bug !== undefined) return drawPlan(seed, mutantSearchOf(flags.bug).bias);
   if (flags.sites) return drawPlan(seed, sitesBias(seed, flags.churn));
   if (flags.transfers) return drawPlan(seed, transfersBias(seed, flags.churn));
   if (flags.eviction) return drawPlan(seed, evictionBias(seed, flags.churn));
@@ -204,21 +209,21 @@ function hashesOfChild(from: number, count: number): string[] {
   return child.stdout.trim().split('\n');
 }
 
-/** Runs every targeted search. Returns the number that missed their mutant or had a false positive. */
-async function runTargetedSearches(): Promise<number> {
+/** Runs the search for `--bug`, or every search, and records the seeds. Returns the number of searches that failed. */
+async function runMutantSearches(): Promise<number> {
   let failed = 0;
-  for (const one of TARGETED_SEARCHES) {
-    const { caughtBy, finding, falseAlarms } = await runTargetedSearch(one);
-    if (caughtBy === undefined || falseAlarms.length > 0) failed++;
-    const how =
-      caughtBy === undefined ? `within ${one.seedsMax} seeds` : `by seed ${caughtBy} of ${one.seedsMax}`;
-    print(
-      `${caughtBy === undefined ? 'MISSED' : 'caught'} ${one.mutant} (${mutantNamed(one.mutant).description}) ${how}`,
-    );
-    if (caughtBy !== undefined) print(`    ${finding}`);
-    if (falseAlarms.length === 0) continue;
-    print(`    FALSE POSITIVE: these seeds also fail on the original code: ${falseAlarms.join(' ')}`);
-    print(`    replay: the plans of ${one.mutant} in sim/targeted-search.ts`);
+  for (const search of flags.bug === undefined ? MUTANT_SEARCHES : [mutantSearchOf(flags.bug)]) {
+    const { mutant, seedsMax } = search;
+    const title = `${mutant} (${mutantNamed(mutant).description})`;
+    const caught = await runMutantSearch(search);
+    if (caught === undefined || caught.isFalsePositive) failed++;
+    if (caught === undefined) print(`MISSED ${title} within ${seedsMax} seeds`);
+    else if (caught.isFalsePositive)
+      print(`FALSE POSITIVE ${title}: seed ${caught.seed} also fails on the original code`);
+    else {
+      print(`caught ${title} by seed ${caught.seed} of ${seedsMax}\n    ${caught.finding}`);
+      recordSeed(mutant, caught.seed);
+    }
   }
   return failed;
 }

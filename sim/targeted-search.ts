@@ -1,18 +1,8 @@
-/**
- * Targeted searches for the mutants (`mutants/`) that the oracles must detect. A suite that misses a known
- * bug proves nothing about unknown ones.
- *
- * Each search has a bias towards plans that expose its mutant, and a budget of seeds. The plan that detects it
- * must pass on the original code; otherwise the finding is a false positive.
- */
+/** For each mutant (`mutants/`) that ordinary plans expose too rarely: a bias towards plans that do, and a budget of seeds. */
 
 import { smallParts } from './collection-plan.ts';
 import type { FailoverBias } from './failover-plan.ts';
-import { UNDECIDED } from './linearizability/checker.ts';
-import { loadMutant, mutantNamed } from './mutants/load.ts';
-import type { Finding } from './oracles/oracle.ts';
-import { drawPlan, type PlanBias } from './plan.ts';
-import { runPlan } from './run.ts';
+import type { PlanBias } from './plan.ts';
 
 export interface TargetedSearch {
   /** The mutant's name. */
@@ -671,55 +661,3 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
   { mutant: 'evicted-without-tombstone', bias: EVICTION_WHILE_CUT_OFF, seedsMax: 60 },
   { mutant: 'evicted-with-new-timestamp', bias: EVICTION_WHILE_CUT_OFF, seedsMax: 60 },
 ];
-
-export interface TargetedSearchResult {
-  /** The seed that detected the mutant, and its finding. */
-  readonly caughtBy: number | undefined;
-  readonly finding: string;
-  /** The seeds, among those run, that fail on the original code. */
-  readonly falseAlarms: readonly number[];
-}
-
-/** Returns a `runPlan` that runs the mutant. */
-export async function mutantRunner(bug: string): Promise<typeof runPlan> {
-  const mutated = await loadMutant<{ runPlan: typeof runPlan }>(bug, 'sim/run.ts');
-  return mutated.runPlan;
-}
-
-/** Returns true if the linearizability search reached its limit, which is not a violation. */
-function isUndecided({ text }: Finding): boolean {
-  return text.includes(UNDECIDED);
-}
-
-/**
- * Runs seeds from 1 on the mutant until one fails, and then that seed on the original code. A bug of the original
- * is in the mutant too, so the other seeds need no second run.
- */
-export async function runTargetedSearch({
-  mutant,
-  bias,
-  seedsMax,
-}: TargetedSearch): Promise<TargetedSearchResult> {
-  const runMutant = await mutantRunner(mutant);
-  const falseAlarms: number[] = [];
-  for (let seed = 1; seed <= seedsMax; seed++) {
-    const plan = drawPlan(seed, bias);
-    const found = runMutant(plan).findings.find((finding) => !isUndecided(finding));
-    if (found === undefined) continue;
-    const original = runPlan(plan).findings;
-    // A plan that is undecided on the original code says nothing about the mutant.
-    if (original.some(isUndecided)) continue;
-    if (original.length > 0) falseAlarms.push(seed);
-    return { caughtBy: seed, finding: `${found.oracle}: ${found.text.split('\n')[0]}`, falseAlarms };
-  }
-  return { caughtBy: undefined, finding: '', falseAlarms };
-}
-
-/** @throws Error if the mutant is unknown or has no targeted search */
-export function targetedSearchOf(bug: string): TargetedSearch {
-  const found = TARGETED_SEARCHES.find((one) => one.mutant === mutantNamed(bug).name);
-  if (found !== undefined) return found;
-  throw new Error(
-    `no targeted search for ${bug}, which other tests detect; searches exist for: ${TARGETED_SEARCHES.map((one) => one.mutant).join(', ')}`,
-  );
-}

@@ -4,9 +4,9 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { Caches } from '../../sim/caches.ts';
 import { hasLargeClockJumps } from '../../sim/faults.ts';
+import { mutantRunner } from '../../sim/mutant-search.ts';
 import { drawPlan, type PlanBias } from '../../sim/plan.ts';
 import { runPlan } from '../../sim/run.ts';
-import { mutantRunner } from '../../sim/targeted-search.ts';
 
 /** One replica a key, of four nodes: while it is away, others answer for it, who may know nothing. */
 const oneCopy: PlanBias = { n: 1, r: 1, w: 1, strict: false, nodes: [4], keys: 6, ops: 150 };

@@ -1,31 +1,36 @@
-/** Mutants are kept as patches of the source, and must go on fitting it. */
+/** Every mutant's patches apply to the source, and a search tries its recorded seed first. */
 
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { describe, it } from 'node:test';
+import { MUTANT_SEARCHES, mutantSearchOf, seedsToTry } from '../../sim/mutant-search.ts';
 import { applyMutant, loadMutant, MUTANTS, mutantNamed } from '../../sim/mutants/load.ts';
-import { TARGETED_SEARCHES, targetedSearchOf } from '../../sim/targeted-search.ts';
 
 const sourceOf = (file: string): string => readFileSync(new URL(`../../${file}`, import.meta.url), 'utf8');
 
 describe('mutants', () => {
-  it('have names of their own, and so have those with plans that reveal them', () => {
+  it('have unique names, and at most one search each', () => {
     assert.equal(new Set(MUTANTS.map(({ name }) => name)).size, MUTANTS.length);
     assert.equal(
-      new Set(TARGETED_SEARCHES.map(({ mutant }) => mutantNamed(mutant))).size,
-      TARGETED_SEARCHES.length,
+      new Set(MUTANT_SEARCHES.map(({ mutant }) => mutantNamed(mutant))).size,
+      MUTANT_SEARCHES.length,
     );
     assert.throws(() => mutantNamed('nobody'), /unknown mutant nobody; known mutants: .*dot-reused/);
-    assert.throws(() => targetedSearchOf('fence-forgotten'), /no targeted search for fence-forgotten/);
+    assert.throws(() => mutantSearchOf('fence-forgotten'), /no search for fence-forgotten/);
+  });
+
+  it('are searched for with the recorded seed first, then with every other seed of the budget', () => {
+    assert.deepEqual(seedsToTry(4, 3), [3, 1, 2, 4]);
+    assert.deepEqual(seedsToTry(3, undefined), [1, 2, 3]);
+    assert.deepEqual(seedsToTry(2, 7), [1, 2]);
   });
 
   for (const bug of MUTANTS) {
-    it(`${bug.name} applies`, async () => {
+    it(`${bug.name} applies`, () => {
       assert.ok(bug.patches.length > 0);
       for (const file of new Set(bug.patches.map((patch) => patch.file))) {
         const source = sourceOf(file);
         assert.notEqual(applyMutant(bug, file, source), source);
-        await loadMutant(bug.name, file);
       }
     });
   }

@@ -4,11 +4,11 @@ import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { describe, it } from 'node:test';
 import { causesDataLoss, FAULT_KINDS, isAllowed } from '../../sim/faults.ts';
+import { mutantRunner, mutantSearchOf } from '../../sim/mutant-search.ts';
 import { isFaultFree } from '../../sim/oracles/fault-free.ts';
 import { drawPlan, isLinearizablePlan, type Plan, readPlan, writePlan } from '../../sim/plan.ts';
 import { runPlan } from '../../sim/run.ts';
 import { shrinkPlan } from '../../sim/shrink.ts';
-import { mutantRunner, targetedSearchOf } from '../../sim/targeted-search.ts';
 
 const main = new URL('../../sim/main.ts', import.meta.url).pathname;
 
@@ -152,7 +152,7 @@ describe('members that come, go and weigh otherwise while all is calm', () => {
 });
 
 describe('failures', async () => {
-  const { bias } = targetedSearchOf('repair-skipped');
+  const { bias } = mutantSearchOf('repair-skipped');
   const runBroken = await mutantRunner('repair-skipped');
   const seed = [1, 2, 3, 4, 5, 6, 7, 8, 9, 10].find(
     (one) => runBroken(drawPlan(one, bias)).findings.length > 0,
@@ -172,7 +172,7 @@ describe('failures', async () => {
   it('shrink to few changes of the members, and to machines that are there', async () => {
     const bug = 'epoch-skips-adoption';
     const run = await mutantRunner(bug);
-    const plans = [1, 2, 3, 4, 5, 6, 7, 8, 9, 10].map((one) => drawPlan(one, targetedSearchOf(bug).bias));
+    const plans = [1, 2, 3, 4, 5, 6, 7, 8, 9, 10].map((one) => drawPlan(one, mutantSearchOf(bug).bias));
     const plan = plans.find((one) => one.churn!.changes.length > 2 && run(one).findings.length > 0)!;
     const { plan: small } = shrinkPlan(plan, run, 40);
     assert.ok(small.churn !== undefined && small.churn.changes.length < plan.churn!.changes.length);

@@ -1,17 +1,20 @@
-/** Each mutant with plans of its own is found within its budget of seeds, and the plans pass without it. */
+/**
+ * Each mutant that has a search is detected within its budget of seeds, by a plan that passes on the original code.
+ * `DURE_TEST_MUTANTS=a,b` runs only those searches.
+ */
 
 import assert from 'node:assert/strict';
-import { describe, it } from 'node:test';
+import { it } from 'node:test';
+import { MUTANT_SEARCHES, mutantSearchOf, recordedSeeds, runMutantSearch } from '../../sim/mutant-search.ts';
 import { mutantNamed } from '../../sim/mutants/load.ts';
-import { runTargetedSearch, TARGETED_SEARCHES } from '../../sim/targeted-search.ts';
 
-describe('mutants are found', () => {
-  for (const one of TARGETED_SEARCHES) {
-    it(`${one.mutant}: ${mutantNamed(one.mutant).description}`, async () => {
-      const { caughtBy, finding, falseAlarms } = await runTargetedSearch(one);
-      assert.deepEqual(falseAlarms, [], 'these seeds fail without the bug');
-      assert.notEqual(caughtBy, undefined, `not found within ${one.seedsMax} seeds`);
-      assert.ok(finding.length > 0);
-    });
-  }
-});
+for (const search of process.env.DURE_TEST_MUTANTS?.split(',').map(mutantSearchOf) ?? MUTANT_SEARCHES) {
+  const { mutant, seedsMax } = search;
+  it(`the simulation detects ${mutant}: ${mutantNamed(mutant).description}`, async (context) => {
+    const caught = await runMutantSearch(search);
+    assert.ok(caught, `not detected within ${seedsMax} seeds`);
+    assert.ok(!caught.isFalsePositive, `seed ${caught.seed} also fails on the original code`);
+    if (caught.seed !== recordedSeeds()[mutant])
+      context.diagnostic(`note: the seed of ${mutant} is outdated; npm run sim -- --bugs records new ones`);
+  });
+}
