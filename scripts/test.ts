@@ -1,325 +1,103 @@
 /**
- * `npm test`: the checks that every change must pass: lint, types, layers, unit tests, integration tests with real
- * processes, and simulation runs.
+ * `npm test`: runs the checks and tests of one level, or chosen files. CONTRIBUTING.md describes the levels, and
+ * `scripts/test/catalog.ts` assigns the tests to them.
  *
- *   npm test all        everything, as in CI: adds the slow tests and the compatibility tests (test/compat/), and
- *                       installs the programs and packages that they need. A test that is skipped for a missing
- *                       program counts as failed; plain `npm test` only lists it.
- *   npm test FILE…      only these test files
- *   npm test all FILE…  the same, but skips for missing programs fail, and test/compat/ is installed if a file is in it
- *
- * All randomness in tests derives from one seed, `DURE_TEST_SEED` (test/support/seed.ts). Each step is a separate
- * process, and runs even if an earlier step failed. A step that cannot start counts as failed. The last line of output
- * is `N passed, N failed`.
+ * Every step runs even if an earlier one failed. The output of a job appears only if it fails, unless files were chosen.
+ * The last line is `N passed, N failed`. Exit codes: 0 passed, 1 failed, 2 invalid arguments.
  */
 
-import { spawn } from 'node:child_process';
-import { globSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { availableParallelism, tmpdir } from 'node:os';
-import { dirname, join, resolve, sep } from 'node:path';
-import { pathToFileURL } from 'node:url';
+import { existsSync, mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join, relative } from 'node:path';
+import { type Job, killJobs, type Outcome, runJob } from './test/job.ts';
+import { runPool } from './test/pool.ts';
+import { BUNDLE, type Part, type Step, stepsOfFiles, stepsOfLevel } from './test/steps.ts';
+import { type Level, recordDurations } from './test/suite.ts';
+import { Summary } from './test/summary.ts';
 
-const startedAt = performance.now();
-/** A positional argument, because npm would consume a flag. */
-const isAll = process.argv[2] === 'all';
-const chosen = process.argv.slice(isAll ? 3 : 2);
-/** Time limit for all steps together, so that a hung run fails. It is generous, to allow for busy machines. */
-const deadlineMs = (isAll ? 88 : 40) * 60_000;
-/** Time limit for a single test. */
-const testMaxMs = 15 * 60_000;
-const seed = process.env.DURE_TEST_SEED ?? '1';
+// The arguments are positional, because npm would consume flags.
+const usage = `npm test                the quick level
+npm test ci             what CI runs
+npm test all [2/4]      everything, or one of several parts
+npm test [all] FILE…    only these files; with "all", at full length, and a missing program is a failure`;
+
+/** No optional job starts that is expected to end later. That leaves CI time for `npm ci`, and for a job that runs long. */
+const budgetSeconds = 17.5 * 60;
+
+function exitWithUsage(problem: string): never {
+  console.error(`npm test: ${problem}\n\n${usage}`);
+  process.exit(2);
+}
+
+function readArguments([...words]: readonly string[]): { level: Level; part: Part; files: string[] } {
+  const level = words[0] === 'ci' || words[0] === 'all' ? (words.shift() as Level) : 'quick';
+  const fraction = level === 'all' && words.length === 1 ? /^(\d{1,3})\/(\d{1,3})$/.exec(words[0]!) : null;
+  if (fraction !== null) {
+    const part = { index: Number(fraction[1]), count: Number(fraction[2]) };
+    if (part.index < 1 || part.index > part.count) exitWithUsage(`there is no part ${words[0]}`);
+    return { level, part, files: [] };
+  }
+  for (const file of words) if (!existsSync(file)) exitWithUsage(`there is no file ${file}`);
+  return { level, part: { index: 1, count: 1 }, files: words.map((file) => relative('.', file)) };
+}
+
+const { level, part, files } = readArguments(process.argv.slice(2));
+const planned = files.length > 0 ? stepsOfFiles(level, files) : await stepsOfLevel(level, part);
+const steps = planned.filter(({ jobs }) => jobs.length > 0);
+
 const scratch = mkdtempSync(join(tmpdir(), 'dure-npm-test-'));
+process.once('exit', () => {
+  killJobs();
+  rmSync(scratch, { recursive: true, force: true, maxRetries: 3 });
+});
+for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.once(signal, () => process.exit(130));
 
-/** Hundreds of processes load the same files; with a shared cache each file is stripped and compiled once. */
-const env = { ...process.env, NODE_COMPILE_CACHE: join(scratch, 'compiled'), DURE_TEST_SEED: seed };
-
-interface Step {
-  readonly name: string;
-  readonly argv: readonly string[];
-  /** The TAP report of `node --test`, from which results are counted. */
-  readonly report?: string;
-  /** Overrides the time that is left until the overall deadline. */
-  readonly maxMs?: number;
-}
-
-interface Totals {
-  passed: number;
-  failed: number;
-  skipped: string[];
-  /** The name and error of each failed test. */
-  failures: string[];
-}
-
-const bin = (name: string): string => join('node_modules', '.bin', name);
-const node = process.execPath;
-
-function testStep(name: string, files: readonly string[], concurrency: number): Step {
-  const report = join(scratch, `${name.replaceAll(' ', '-')}.tap`);
-  const reporters = [
-    '--test-reporter=spec',
-    '--test-reporter-destination=stdout',
-    '--test-reporter=tap',
-    `--test-reporter-destination=${report}`,
-  ];
-  const options = [`--test-concurrency=${concurrency}`, `--test-timeout=${testMaxMs}`, ...reporters];
-  const imports = ['--import', './test/support/seed.ts', '--import', './test/support/end.ts'];
-  return { name, argv: [node, ...imports, '--test', ...options, ...files], report };
-}
-
-/**
- * Writes one entry file per folder, so that the folder's tests share a process. For most test files, loading the code
- * under test takes longer than running the tests.
- */
-function grouped(files: readonly string[]): string[] {
-  const groups = new Map<string, string>();
-  for (const file of files) {
-    const name = dirname(file).split(sep).slice(0, 3).join('-');
-    groups.set(name, `${groups.get(name) ?? ''}import ${JSON.stringify(pathToFileURL(resolve(file)))};\n`);
-  }
-  return [...groups].map(([name, text]) => {
-    const group = join(scratch, `${name}.mjs`);
-    writeFileSync(group, text);
-    return group;
-  });
-}
-
-const testFiles = (names: readonly string[]): string[] =>
-  names.map((name) => join('test', `${name}.test.ts`));
-
-/** In-process tests that take long and that few changes can break. Only `npm test all` runs them. */
-const slowUnitTests = testFiles([
-  'property/backups',
-  'property/http',
-  'property/large-collections',
-  'property/pages',
-  'property/strict-model',
-  'sim/backups',
-  'sim/caches',
-  'sim/eviction',
-  'sim/memory-cache',
-  'sim/overload',
-  'sim/scale',
-  'sim/scenarios',
-  'sim/simulation',
-  'sim/sites',
-  'sim/targeted-search',
-  'unit/commands/load',
-  'unit/deploy/helm',
-  'unit/deploy/install',
-  'unit/engine/memory',
-  'unit/engine/model',
-  'unit/node/clean-up',
-  'unit/node/large-values',
-  'unit/node/long-names',
-  'unit/node/merge-rules',
-  'unit/node/siblings-limits',
-  'unit/node/vector-pruning',
-  'unit/resp/fuzz',
-  'unit/scripts/membership-table',
-]);
-
-/**
- * The tests with real processes that plain `npm test` runs: about one for each area. Starting clusters
- * dominates the duration, so a new process test runs only in `npm test all` unless it is listed here.
- */
-const quickProcessTests = testFiles([
-  'integration/client',
-  'integration/clients',
-  'integration/http',
-  'integration/migrate',
-  'integration/monitoring',
-
-  'integration/repair',
-  'integration/scripts',
-  'integration/start',
-  'integration/status',
-  'integration/streams',
-  'integration/tls',
-  'integration/tutorial',
-  'released/surface',
-]);
-
-const isInProcess = (file: string): boolean => ['unit', 'property', 'sim'].includes(file.split(sep)[1]!);
-const isQuick = (file: string): boolean =>
-  isInProcess(file) ? !slowUnitTests.includes(file) : quickProcessTests.includes(file);
-
-/** Integration tests that saturate the machine or assert on timing. They run one at a time. */
-const alone = testFiles([
-  'compat/workers',
-  'integration/autoscale',
-  'integration/churn',
-  'integration/cluster-clients',
-  'integration/drain',
-  'integration/eviction',
-  'integration/examples',
-  'integration/handoff',
-  'integration/kill',
-  'integration/kill-five',
-  'integration/kubernetes',
-  'integration/lost-disk',
-  'integration/nemesis',
-  'integration/overload',
-  'integration/sites',
-]);
-
-/** The compatibility tests are a separate package, so that the root `npm ci` does not fetch their libraries. */
-const compat = join('test', 'compat');
-const isCompat = (file: string): boolean => resolve(file).startsWith(resolve(compat) + sep);
-const installCompat: Step = {
-  name: 'compatibility libraries',
-  argv: ['npm', 'ci', '--prefix', compat, '--prefer-offline', '--no-audit', '--no-fund'],
-  maxMs: 10 * 60_000,
+const seed = process.env.DURE_TEST_SEED ?? '1';
+const env: NodeJS.ProcessEnv = {
+  ...process.env,
+  // Hundreds of processes load the same files. With a shared cache, each file is stripped and compiled once.
+  NODE_COMPILE_CACHE: join(scratch, 'compiled'),
+  DURE_TEST_SEED: seed,
+  DURE_TEST_LEVEL: level,
 };
+const summary = new Summary(level !== 'quick');
+const elapsedSeconds = (): number => performance.now() / 1000;
 
-function stepsOf(all: readonly string[]): Step[] {
-  const unit = all.filter(isInProcess);
-  const integration = all.filter((file) => !unit.includes(file));
-  const others = integration.filter((file) => !alone.includes(file));
-  const single = integration.filter((file) => alone.includes(file));
-  return [
-    ...(isAll
-      ? [
-          { name: 'third-party programs', argv: [node, 'scripts/ensure-tools.ts'], maxMs: 10 * 60_000 },
-          installCompat,
-        ]
-      : []),
-    { name: 'lint', argv: [bin('biome'), 'check', '--error-on-warnings', '.'] },
-    { name: 'types', argv: [bin('tsc'), '--noEmit'] },
-    { name: 'types of the page', argv: [bin('tsc'), '--noEmit', '-p', 'tsconfig.page.json'] },
-    ...(isAll ? [{ name: 'types of test/compat', argv: [bin('tsc'), '--noEmit', '-p', compat] }] : []),
-    { name: 'layers', argv: [node, 'scripts/check-layers.ts'] },
-    testStep('unit tests', grouped(unit), Math.max(2, availableParallelism())),
-    // Each of these files runs whole clusters, which share the cores.
-    testStep('integration tests', others, 2),
-    ...(single.length === 0 ? [] : [testStep('integration tests, alone', single, 1)]),
-    { name: 'simulation', argv: [node, 'sim/main.ts', '--seeds', isAll ? '500' : '80', '--ci'] },
-  ];
+/** Returns how many times longer than recorded the test files of this run have taken. */
+function slowness(): number {
+  const tests = summary.outcomes.filter(({ job }) => 'files' in job.work);
+  const sum = (values: readonly number[]): number => values.reduce((a, b) => a + b, 1);
+  return sum(tests.map(({ seconds }) => seconds)) / sum(tests.map(({ job }) => job.seconds));
 }
 
-const every = globSync('test/**/*.test.ts', { exclude: ['**/node_modules'] }).sort();
-for (const file of [...slowUnitTests, ...quickProcessTests, ...alone]) {
-  if (chosen.length === 0 && !every.includes(file))
-    throw new Error(`scripts/test.ts lists ${file}, which does not exist`);
-}
-const steps: readonly Step[] =
-  chosen.length > 0
-    ? [...(isAll && chosen.some(isCompat) ? [installCompat] : []), testStep('chosen tests', chosen, 2)]
-    : stepsOf(isAll ? every : every.filter(isQuick));
-
-/** Runs a step until it exits or times out. Resolves to true if its exit code is 0. */
-function run(step: Step): Promise<boolean> {
-  return new Promise((done) => {
-    // A separate process group, so that its descendants can be killed with it.
-    const child = spawn(step.argv[0]!, step.argv.slice(1), { stdio: 'inherit', detached: true, env });
-    const left = step.maxMs ?? deadlineMs - (performance.now() - startedAt);
-    const timer = setTimeout(
-      () => {
-        console.log(`${step.name}: timed out`);
-        endGroup(child.pid);
-      },
-      Math.max(1000, left),
-    );
-    // Shows progress during long steps.
-    const minutes = setInterval(() => console.log(`  … ${step.name}, ${seconds(startedAt)} elapsed`), 60_000);
-    const forward = (): void => {
-      endGroup(child.pid);
-      rmSync(scratch, { recursive: true, force: true });
-      process.exit(130);
-    };
-    process.once('SIGINT', forward);
-    process.once('SIGTERM', forward);
-    child.once('error', (error) => {
-      console.log(`${step.name}: ${error.message}`);
-      finish(false);
-    });
-    child.once('exit', (code) => finish(code === 0));
-    const finish = (good: boolean): void => {
-      clearTimeout(timer);
-      clearInterval(minutes);
-      process.off('SIGINT', forward);
-      process.off('SIGTERM', forward);
-      done(good);
-    };
-  });
+async function runStep({ name, jobs, isOptional }: Step): Promise<void> {
+  const startedAt = elapsedSeconds();
+  const outcomes: Outcome[] = [];
+  const running = new Set<string>();
+  const progress = setInterval(() => {
+    console.log(`  … ${Math.round(elapsedSeconds())} s elapsed; running ${[...running].join(', ')}`);
+  }, 60_000);
+  const run = async (job: Job): Promise<void> => {
+    running.add(job.name);
+    const showsOutput = files.length === 1 && files.includes(job.name);
+    const outcome = await runJob(job, { scratch, env, showsOutput });
+    running.delete(job.name);
+    outcomes.push(outcome);
+    const hasFailed = summary.failedIn([outcome]) > 0;
+    if (hasFailed || files.includes(job.name)) process.stdout.write(outcome.output);
+    if (job === BUNDLE && !hasFailed) env.DURE_TEST_CLI = outcome.output.trim().split('\n').at(-1);
+    console.log(summary.line(job.name, outcome.seconds, [outcome]));
+  };
+  const fits = (job: Job): boolean => elapsedSeconds() + job.seconds * slowness() <= budgetSeconds;
+  const leftOut = await runPool(jobs, run, isOptional ? fits : undefined);
+  clearInterval(progress);
+  summary.add({ name, seconds: elapsedSeconds() - startedAt, outcomes, leftOut });
 }
 
-function endGroup(pid: number | undefined): void {
-  try {
-    if (pid !== undefined) process.kill(-pid, 'SIGKILL');
-  } catch {
-    // The group has already exited.
-  }
+for (const [at, step] of steps.entries()) {
+  console.log(`\n[${at + 1}/${steps.length}] ${step.name}`);
+  await runStep(step);
 }
-
-/** Matches the reason of a test that was skipped for a missing program, and not for a limit of this machine. */
-const missingProgram = /not installed|no redis-py|no npm/i;
-
-/** The summary repeats the errors of so many failed tests, because a CI service may keep only the end of the output. */
-const repeated = { failuresMax: 5, linesMax: 20 } as const;
-
-/**
- * Returns the name and the beginning of the error of each failed test in a TAP report. An error after the end of its test
- * fails the file with no more than "test failed", and is described in a comment, so those come first.
- */
-function failuresIn(report: string): string[] {
-  const late = report.match(/(?<=^ *# Error: ).* asynchronous activity .*/gm) ?? [];
-  const failed = [...report.matchAll(/^( *)not ok \d+ - (.*)\n([\s\S]*?)\n\1 {2}\.\.\.$/gm)]
-    .filter(([, , , details]) => !details!.includes("failureType: 'subtestsFailed'"))
-    .map(([, , name, details]) => {
-      const error = details!.slice(details!.search(/^ *error:/m)).split('\n', repeated.linesMax);
-      return [name, ...error.map((line) => line.slice(0, 300))].join('\n');
-    });
-  return [...late, ...failed];
-}
-
-/** Adds the tests (not the suites) of a TAP report to the totals, and returns a summary. */
-function count(report: string, good: boolean, totals: Totals): string {
-  let text = '';
-  try {
-    text = readFileSync(report, 'utf8');
-  } catch {
-    // The step died before writing its report.
-  }
-  const countOf = (name: string): number => Number(new RegExp(`^# ${name} (\\d+)`, 'm').exec(text)?.[1] ?? 0);
-  const passed = countOf('pass');
-  let failed = countOf('fail') + countOf('cancelled');
-  // A step that failed without a failed test (a crash, a missing file) still counts.
-  if (!good && failed === 0) failed = 1;
-  if (good && passed === 0) failed = 1;
-  for (const [, name, reason] of text.matchAll(/^\s*ok \d+ - (.*) # SKIP(.*)$/gm)) {
-    const isFailure = isAll && missingProgram.test(reason!);
-    if (isFailure) failed += 1;
-    totals.skipped.push(`${name}:${reason}${isFailure ? ' (counted as FAILED)' : ''}`);
-  }
-  totals.failures.push(...failuresIn(text));
-  totals.passed += passed;
-  totals.failed += failed;
-  return `${passed} passed, ${failed} failed`;
-}
-
-const seconds = (from: number): string => `${((performance.now() - from) / 1000).toFixed(1)} s`;
-
-const totals: Totals = { passed: 0, failed: 0, skipped: [], failures: [] };
-const lines: string[] = [];
-for (const [i, step] of steps.entries()) {
-  console.log(`\n[${i + 1}/${steps.length}] ${step.name}`);
-  const from = performance.now();
-  const good = await run(step);
-  let summary = good ? 'passed' : 'FAILED';
-  if (step.report !== undefined) {
-    const before = totals.failed;
-    summary = count(step.report, good, totals);
-    summary = `${totals.failed > before ? 'FAILED' : 'passed'} (${summary})`;
-  } else if (good) totals.passed += 1;
-  else totals.failed += 1;
-  lines.push(`  ${step.name.padEnd(26)} ${summary}, ${seconds(from)}`);
-  console.log(lines.at(-1)!.trim());
-}
-
-rmSync(scratch, { recursive: true, force: true });
-console.log(`\nTotal time ${seconds(startedAt)}, seed ${seed} (set DURE_TEST_SEED to change it)`);
-console.log(lines.join('\n'));
-for (const skipped of totals.skipped) console.log(`  skipped: ${skipped}`);
-for (const failure of totals.failures.slice(0, repeated.failuresMax)) console.log(`  failed: ${failure}`);
-console.log(`${totals.passed} passed, ${totals.failed} failed`);
-process.exitCode = totals.failed === 0 ? 0 : 1;
+if (process.env.DURE_TEST_RECORD !== undefined) recordDurations(summary.outcomes);
+console.log(`\n${summary.format(elapsedSeconds(), seed)}`);
+process.exitCode = summary.failedIn(summary.outcomes) === 0 ? 0 : 1;

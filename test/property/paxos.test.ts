@@ -7,7 +7,6 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import fc from 'fast-check';
-import { AGREEMENT_MUTANTS } from '../../sim/mutants/agreement.ts';
 import { loadMutant } from '../../sim/mutants/load.ts';
 import { CodedError } from '../../src/base/errors.ts';
 import { type AcceptorState, decodeAcceptor, encodeAcceptor } from '../../src/paxos/acceptor.ts';
@@ -53,7 +52,17 @@ describe('each way to get it wrong is seen', () => {
     assert.ok(seed < seedCount, `not seen in ${seedCount} runs`);
   }
 
-  for (const { name } of AGREEMENT_MUTANTS.filter((bug) => bug.name.startsWith('paxos-'))) {
+  for (const name of [
+    'paxos-promise-unpersisted',
+    'paxos-vote-unpersisted',
+    'paxos-accept-below-promise',
+    'paxos-majority-wrong',
+    'paxos-stranger-counted',
+    'paxos-older-counted',
+    'paxos-duplicate-counted',
+    'paxos-lower-adopted',
+    'paxos-own-value',
+  ]) {
     test(name, async () => {
       const file = 'test/support/paxos-world.ts';
       const broken = await loadMutant<typeof import('../support/paxos-world.ts')>(name, file);

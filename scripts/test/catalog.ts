@@ -1,0 +1,261 @@
+/**
+ * Which test files run at which level, and which folders the others belong to.
+ *
+ * A test is named by its path below `test/`, without `.test.ts`; a `*` matches any part of a file name.
+ * `test/unit/scripts/test-selection.test.ts` checks that every name matches a file, and that no test or folder is missing.
+ */
+
+/** These folders hold the in-process tests. `npm test` runs all of them, except `SLOW_IN_PROCESS`. */
+export const IN_PROCESS_FOLDERS: readonly string[] = ['unit', 'property', 'sim'];
+
+/** In-process tests that take long, and that few changes can break. */
+export const SLOW_IN_PROCESS: readonly string[] = [
+  'property/backups',
+  'property/http',
+  'property/large-collections',
+  'property/pages',
+  'property/strict-model',
+  'sim/backups',
+  'sim/caches',
+  'sim/eviction',
+  'sim/memory-cache',
+  'sim/overload',
+  'sim/scale',
+  'sim/scenarios',
+  'sim/simulation',
+  'sim/sites',
+  'unit/commands/load',
+  'unit/deploy/helm',
+  'unit/deploy/install',
+  'unit/engine/memory',
+  'unit/engine/model',
+  'unit/node/clean-up',
+  'unit/node/large-values',
+  'unit/node/long-names',
+  'unit/node/merge-rules',
+  'unit/node/siblings-limits',
+  'unit/node/vector-pruning',
+  'unit/resp/fuzz',
+  'unit/scripts/membership-table',
+];
+
+/** The tests with real processes that `npm test` runs: about one for each area. */
+export const QUICK_PROCESS: readonly string[] = [
+  'integration/client',
+  'integration/clients',
+  'integration/http',
+  'integration/migrate',
+  'integration/monitoring',
+  'integration/repair',
+  'integration/scripts',
+  'integration/start',
+  'integration/status',
+  'integration/streams',
+  'integration/tls',
+  'integration/tutorial',
+  'released/surface',
+];
+
+/** The tests that every CI run adds: the differential tests, a short chaos test and one upgrade. */
+export const ALWAYS_IN_CI: readonly string[] = [
+  'integration/*differential*',
+  'integration/nemesis',
+  'released/upgrade',
+];
+
+/** Tests that saturate the machine or assert on timing. Nothing runs beside them. */
+export const ALONE: readonly string[] = [
+  'compat/workers',
+  'integration/autoscale',
+  'integration/churn',
+  'integration/cluster-clients',
+  'integration/drain',
+  'integration/eviction',
+  'integration/examples',
+  'integration/handoff',
+  'integration/kill*',
+  'integration/kubernetes',
+  'integration/lost-disk',
+  'integration/nemesis',
+  'integration/overload',
+  'integration/sites',
+];
+
+export interface Area {
+  /** Folders or files, relative to the project root. */
+  readonly paths: readonly string[];
+  readonly tests: readonly string[];
+}
+
+const under = (parent: string, names: string): string[] =>
+  names.split(' ').map((name) => `${parent}/${name}`);
+
+/**
+ * CI prefers the tests of an area if one of its paths has changed recently. An area lists no test that CI always runs. A
+ * test also belongs to its own file, and to the files that it imports.
+ */
+export const AREAS: readonly Area[] = [
+  // Requests and consensus
+  {
+    paths: [
+      ...under('src', 'coordinator paxos replica wire node/node.ts'),
+      ...under('src/node', 'api consensus requests shared'),
+    ],
+    tests: [
+      ...under('integration', 'failover flush kill* presets registers transactions examples overload'),
+      ...under('integration', 'client-registers client-request-ids'),
+      ...under('sim', 'scenarios simulation overload'),
+      ...under('released', 'data simulated'),
+      'compat/workers',
+      'property/strict-model',
+    ],
+  },
+  {
+    paths: [...under('src', 'rows causality node/clocks')],
+    tests: [
+      ...under('integration', 'cart clocks siblings client-siblings'),
+      ...under('unit/node', 'merge-rules siblings-limits vector-pruning'),
+      'released/data',
+      'sim/scenarios',
+    ],
+  },
+  {
+    paths: [
+      'src/node/collections',
+      ...under('src/commands', 'bitmaps core geo hashes hyperloglog lists sets sorted-sets streams'),
+    ],
+    tests: [
+      ...under('integration', 'collection-memory long-commands jobs'),
+      ...under('unit/node', 'clean-up long-names'),
+      'property/large-collections',
+      'compat/queues',
+    ],
+  },
+  {
+    paths: under('src/commands', 'strings keys once transactions'),
+    tests: [
+      ...under('integration', 'large-values transactions flush client-request-ids'),
+      ...under('compat', 'batches libraries'),
+      'released/large-values',
+      'unit/node/large-values',
+      'property/pages',
+    ],
+  },
+  { paths: ['src/commands/blocking'], tests: ['integration/blocking', 'integration/jobs', 'compat/queues'] },
+  {
+    paths: under('src', 'commands/scripting node/scripts adapters/lua'),
+    tests: under('compat', 'script-libraries workers'),
+  },
+  {
+    paths: under('src', 'commands/pubsub node/pubsub node/events node/tracking'),
+    tests: [
+      ...under('integration', 'events client-messages client-side-caching'),
+      'compat/pubsub',
+      'sim/caches',
+    ],
+  },
+  {
+    paths: under('src', 'node/policies commands/dure'),
+    tests: under('integration', 'policy presets examples'),
+  },
+  // Storage and repair
+  {
+    paths: under('src', 'base ports engine adapters/storage'),
+    tests: [
+      ...under('integration', 'kill lost-disk storage-disk-full private-files'),
+      ...under('unit/engine', 'memory model'),
+      'released/data',
+    ],
+  },
+  {
+    paths: ['src/merkle', ...under('src/node', 'handoff recovery repair tombstones')],
+    tests: [...under('integration', 'handoff lost-disk'), 'released/halfway', 'sim/scenarios'],
+  },
+  {
+    paths: ['src/node/eviction'],
+    tests: ['integration/eviction', 'released/cache', ...under('sim', 'eviction memory-cache')],
+  },
+  // The cluster
+  {
+    paths: under('src', 'ring topology node/topology node/rebalancing'),
+    tests: [
+      ...under('integration', 'churn grow one-becomes-three zones cluster-clients'),
+      'released/halfway',
+      'sim/scenarios',
+    ],
+  },
+  {
+    paths: under('src', 'membership node/peers adapters/net'),
+    tests: [
+      ...under('integration', 'link-heal peer-tls client-partition'),
+      'sim/scale',
+      'unit/scripts/membership-table',
+    ],
+  },
+  { paths: ['src/node/sites'], tests: ['integration/sites', ...under('sim', 'sites scale')] },
+  { paths: under('src', 'autoscale main/autoscale'), tests: under('integration', 'autoscale kubernetes') },
+  // Interfaces
+  {
+    paths: under('src', 'resp server commands/connection commands/cluster'),
+    tests: [
+      ...under('integration', 'cluster-clients drain one-address switch-master overload'),
+      ...under('compat', 'libraries workers'),
+      'sim/overload',
+      'unit/resp/fuzz',
+    ],
+  },
+  {
+    paths: ['page', ...under('src', 'http node/status commands/monitoring commands/server')],
+    tests: [...under('integration', 'http-fuzz page tours'), 'compat/http-openapi', 'property/http'],
+  },
+  {
+    paths: under('src', 'users commands/acl main/pki'),
+    tests: [
+      ...under('integration', 'users recommended-rights peer-tls tls-required restore-login'),
+      'released/to-tls',
+    ],
+  },
+  { paths: ['client', 'examples'], tests: under('integration', 'client-* cart jobs transactions package') },
+  { paths: ['embed', 'examples'], tests: under('integration', 'embedding-guide shared-cache package') },
+  // Tools
+  {
+    paths: under('src', 'node/snapshots main/backup main/restore main/transfer'),
+    tests: [
+      ...under('integration', 'backup* restore* disaster-recovery transfer-chain'),
+      'released/last-backup',
+      'property/backups',
+      'sim/backups',
+    ],
+  },
+  {
+    paths: under('src', 'commands/dump main/import main/export main/transfer node/requests/inserts'),
+    tests: [
+      ...under(
+        'integration',
+        'import export follow* late-writes load rdb-file migration-guide transfer-chain',
+      ),
+      'unit/commands/load',
+    ],
+  },
+  {
+    paths: under('src/main', 'bin.mjs cli common config dev process'),
+    tests: [...under('integration', 'bin completion dev drain grow private-files'), 'released/first-release'],
+  },
+  {
+    paths: ['package.json', 'package-lock.json', 'scripts/build.ts', 'scripts/bundle.ts'],
+    tests: ['integration/package', 'unit/deploy/install'],
+  },
+  { paths: ['deploy'], tests: ['unit/deploy/helm', ...under('integration', 'helm-upgrade kubernetes')] },
+  { paths: ['sim'], tests: ['sim/*'] },
+  { paths: ['test/scenarios'], tests: ['sim/scenarios'] },
+  { paths: ['test/compat'], tests: ['compat/*'] },
+  { paths: ['test/released', 'test/fixtures/released'], tests: ['released/*'] },
+  // Tests that follow a page of the manual
+  { paths: ['docs/concepts/consistency.md'], tests: under('integration', 'examples presets') },
+  { paths: ['docs/coding/typescript-client.md'], tests: ['integration/client-guide'] },
+  { paths: ['docs/coding/embedding.md'], tests: ['integration/embedding-guide'] },
+  { paths: ['docs/operating/disaster-recovery.md'], tests: ['integration/disaster-recovery'] },
+  { paths: ['docs/operating/kubernetes.md'], tests: ['integration/helm-upgrade'] },
+  { paths: ['docs/operating/migrating-from-redis.md'], tests: ['integration/migration-guide'] },
+  { paths: ['docs/operating/users.md'], tests: under('integration', 'recommended-rights restore-login') },
+];
