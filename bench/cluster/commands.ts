@@ -33,6 +33,8 @@ const small = 'twenty bytes of text';
 /** Fields of the hashes that are read as a whole. */
 const wholeFields = Array.from({ length: 20 }, (_, at) => [`field${at}`, small]).flat();
 
+const mgetKeys = 10;
+
 /** Each type has keys of its own. */
 const commands: Readonly<Record<Operation, (value: string) => readonly (readonly string[])[]>> = {
   get: () => [['GET', `key:${key}`]],
@@ -47,12 +49,49 @@ const commands: Readonly<Record<Operation, (value: string) => readonly (readonly
   sadd: () => [['SADD', `set:${key}`, `member${member}`]],
   zadd: () => [['ZADD', `zst:${key}`, member, `member${member}`]],
   hgetall: () => [['HGETALL', `all:${key}`]],
+  mget: () => [['MGET', ...Array.from({ length: mgetKeys }, () => `key:${key}`)]],
+  multi: () => [['MULTI'], ['INCR', `num:${key}`], ['INCR', `num:${key}`], ['EXEC']],
   'fill-hash': () => [['HSET', `all:${key}`, ...wholeFields]],
 };
 
+/** The RESP type of each reply and array element of an operation, in order. */
+const replyTypes: Readonly<Record<Operation, string>> = {
+  get: '$',
+  set: '+',
+  incr: ':',
+  eval: '+',
+  hset: ':',
+  'push-pop': ':$',
+  sadd: ':',
+  zadd: ':',
+  hgetall: `*${'$'.repeat(wholeFields.length)}`,
+  mget: `*${'$'.repeat(mgetKeys)}`,
+  multi: '+++*::',
+  'fill-hash': ':',
+};
+
+/** What the replies of a successful operation look like, WAIT left out. */
+export interface ReplyShape {
+  readonly types: string;
+  /** The length of every bulk string, where it is known. */
+  readonly bulkBytes?: number;
+}
+
+export function replyShapeOf({ operation, valueBytes }: LoadJob): ReplyShape {
+  return {
+    types: replyTypes[operation],
+    ...(fillingOf(operation) === 'set' ? { bulkBytes: valueBytes } : {}),
+  };
+}
+
+/** Returns true if each key of the operation is drawn separately. Any other operation names one key. */
+export function spansSlots(operation: Operation): boolean {
+  return operation === 'mget' || operation === 'multi';
+}
+
 /** What writes the keys that an operation reads; undefined for one that needs none. */
 export function fillingOf(operation: Operation): Operation | undefined {
-  if (operation === 'get') return 'set';
+  if (operation === 'get' || operation === 'mget') return 'set';
   return operation === 'hgetall' ? 'fill-hash' : undefined;
 }
 
@@ -68,7 +107,9 @@ export function repliesOf(operation: Operation): number {
 
 /** The key of an operation that has this number. */
 export function keyName(operation: Operation, number: number): string {
-  const name = commands[operation]('')[0]!.find((word) => word.endsWith(key))!;
+  const name = commands[operation]('')
+    .flat()
+    .find((word) => word.endsWith(key))!;
   return name.replace(key, String(number).padStart(keyDigits, '0'));
 }
 

@@ -1,7 +1,8 @@
 /** Nodes of Dure for a benchmark: real processes, each started as `dure start --config FILE`, with what it says in it. */
 
-import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { createRequire } from 'node:module';
+import { join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { ask, freePort, type Started, start, until } from './processes.ts';
 
@@ -66,6 +67,22 @@ export async function startNodes(options: NodesOptions): Promise<Nodes> {
   const respPorts = members.map(({ respPort }) => respPort);
   await until(processes, () => answer(respPorts));
   return { respPorts, httpPorts: members.map(({ httpPort }) => httpPort), processes, join: joinOne };
+}
+
+/** @throws if the nodes of a checkout cannot start, with the command that it needs */
+export function requireRunnable(isBuilt: boolean, directory: string = checkout): void {
+  const source = resolve(directory);
+  if (!existsSync(join(source, 'src/main/bin.mjs')))
+    throw new Error(
+      `${source} is not a checkout of Dure: create one with "git worktree add ${source} COMMIT"`,
+    );
+  const manifest = join(source, 'package.json');
+  const folders = createRequire(manifest).resolve.paths('dure') ?? [];
+  for (const name of Object.keys(JSON.parse(readFileSync(manifest, 'utf8')).dependencies)) {
+    if (!folders.some((folder) => existsSync(join(folder, name))))
+      throw new Error(`the package ${name} is not installed: run "npm ci" in ${source}`);
+  }
+  if (isBuilt) builtProgram(source);
 }
 
 /** Returns the arguments of `node` that `src/main/bin.mjs` amounts to in an installed package. */

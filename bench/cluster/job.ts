@@ -15,7 +15,7 @@ export type Protocol = 'resp' | 'etcd';
 
 /**
  * `eval`: a script that reads a key and writes it. `push-pop`: LPUSH and RPOP together. `fill-hash` writes what `hgetall`
- * reads, 20 fields.
+ * reads, 20 fields. `mget` reads ten keys, and `multi` is a transaction of two INCRs.
  */
 export type Operation =
   | 'set'
@@ -27,6 +27,8 @@ export type Operation =
   | 'sadd'
   | 'zadd'
   | 'hgetall'
+  | 'mget'
+  | 'multi'
   | 'fill-hash';
 
 export interface LoadJob {
@@ -38,12 +40,19 @@ export interface LoadJob {
   readonly operation: Operation;
   /** Each key once, and done; otherwise random keys for the time given. */
   readonly isOnce: boolean;
+  /**
+   * The measured time lasts until the last reply. Otherwise it ends with operations in flight, which distorts a short
+   * round of long pipelines.
+   */
+  readonly isDrained?: boolean;
   /** Each change is followed by `WAIT waitReplicas`, and done when that answers. 0: no WAIT. */
   readonly waitReplicas: number;
   readonly connections: number;
   /** Operations that a connection sends at once; it sends the next ones when all have answered. */
   readonly pipeline: number;
   readonly keys: number;
+  /** The number of the first key; 0 if omitted. */
+  readonly firstKey?: number;
   readonly valueBytes: number;
   readonly warmUpMs: number;
   readonly measureMs: number;

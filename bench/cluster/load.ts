@@ -10,7 +10,7 @@
  */
 
 import { connect, type Socket } from 'node:net';
-import { repliesOf, waitOf } from './commands.ts';
+import { repliesOf, replyShapeOf, waitOf } from './commands.ts';
 import type { LoadJob, LoadMessage, LoadResult, Target } from './job.ts';
 import { Latencies } from './latency.ts';
 import { EtcdReplies, type ReplyReader, RespReplies } from './replies.ts';
@@ -18,6 +18,7 @@ import { frame, frameType, Random32, Requests, values } from './requests.ts';
 import { routesOf } from './routes.ts';
 
 const receiveBytes = 64 * 1024;
+const drainMsMax = 30_000;
 
 /** What all connections of a job share. */
 class Run {
@@ -47,7 +48,8 @@ class Run {
   readonly keyOf = (random: number): number => {
     if (!this.job.isOnce) return random % this.job.keys;
     this.#keysUsed += 1;
-    return this.#keysUsed - 1;
+    // The last operation over several keys may need more than are left.
+    return (this.#keysUsed - 1) % this.job.keys;
   };
 
   record(tookUs: number, error: string | undefined): void {
@@ -114,7 +116,9 @@ class Connection {
             () => this.#unblock(),
           )
         : undefined;
-    this.#replies = this.#etcd ?? new RespReplies(waitOf(run.job), onReply, repliesOf(run.job.operation));
+    this.#replies =
+      this.#etcd ??
+      new RespReplies(waitOf(run.job), onReply, repliesOf(run.job.operation), replyShapeOf(run.job));
     this.#socket = connect({
       host: target.host,
       port: target.port,
@@ -220,17 +224,22 @@ const pause = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms));
 async function measure(run: Run, connections: readonly Connection[]): Promise<LoadResult> {
   const { job, histogram } = run;
   for (const connection of connections) connection.start();
-  if (!job.isOnce) await pause(job.warmUpMs);
+  if (!job.isOnce && job.warmUpMs > 0) await pause(job.warmUpMs);
   const cpu = process.cpuUsage();
   const beganAt = performance.now();
   run.measuring = true;
   tell({ kind: 'measuring' });
   if (!job.isOnce) await pause(job.measureMs);
   else await run.idle();
+  run.stopped = true;
+  if (job.isDrained) {
+    const timer = setTimeout(() => run.fail(new Error(`no reply within ${drainMsMax} ms`)), drainMsMax);
+    await run.idle();
+    clearTimeout(timer);
+  }
   run.measuring = false;
   const elapsedMs = performance.now() - beganAt;
   const { user, system } = process.cpuUsage(cpu);
-  run.stopped = true;
   tell({ kind: 'measured' });
   return {
     operations: histogram.total,

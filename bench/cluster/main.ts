@@ -15,11 +15,11 @@ import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
 import { chart } from './chart.ts';
-import { fillingOf } from './commands.ts';
-import type { LoadJob, LoadResult } from './job.ts';
+import { requireRunnable } from './dure-nodes.ts';
+import type { LoadResult } from './job.ts';
 import { LoadGenerator } from './load-generator.ts';
-import { type Row, rows, type Scene, scenes, selectRows, type Workload } from './plan.ts';
-import { cpuTime, endAll, endStarted, threadTimes, versionOf } from './processes.ts';
+import { type Row, rows, type Scene, scenes, selectRows } from './plan.ts';
+import { cpuMsOfEach, cpuTime, endAll, endStarted, threadTimes, untilQuiet, versionOf } from './processes.ts';
 import { describe, describeParts, type Span, summarise } from './profile.ts';
 import { redisBenchmark } from './redis-benchmark.ts';
 import {
@@ -30,6 +30,7 @@ import {
   type Measurement,
   withEarlier,
 } from './report.ts';
+import { type ScheduleOptions, type Step, schedule } from './schedule.ts';
 import type { Starter, System, SystemName } from './system.ts';
 import { startBare } from './system-bare.ts';
 import { startBefore, startDure } from './system-dure.ts';
@@ -37,8 +38,35 @@ import { startEtcd } from './system-etcd.ts';
 import { startKvrocks } from './system-kvrocks.ts';
 import { redisVersion, startRedis } from './system-redis.ts';
 
+const defaults = {
+  rows: '1,2,3,4,5,6,7,8,9,10,11,12,13',
+  systems: 'dure,redis,kvrocks,etcd,bare',
+  rounds: '5',
+  seconds: '6',
+  'warm-up': '3',
+  'value-bytes': '1024',
+};
+
+const quickDefaults = {
+  rows: '14',
+  systems: 'dure',
+  rounds: '6',
+  seconds: '0.5',
+  'warm-up': '1',
+  'first-warm-up': '8',
+  'value-bytes': '100',
+};
+
+/** The longest wait for background work in a quick run, after a round and after an unmeasured job. */
+const quietMsMax = { round: 1000, unmeasured: 2000 };
+
 const usage = `npm run bench -- [options]
-  --rows 1,2,3         rows of the comparison in docs/reference/benchmarks.md (default: all)
+  --quick              GET, SET, INCR, HSET, MGET and MULTI, plain and pipelined, in under five minutes.
+                       A round has no unmeasured load, and includes its background work. Defaults:
+                       ${Object.entries(quickDefaults)
+                         .map(([name, value]) => `--${name} ${value}`)
+                         .join(' ')}
+  --rows 1,2,3         rows of the comparison in docs/reference/benchmarks.md (default: 1 to 13)
   --works INCR,...     only these workloads
   --systems dure,...   only these of dure, redis, kvrocks, etcd, bare; each is taken from the PATH
   --before DIR         also compare with the Dure of another checkout, in alternating rounds
@@ -49,7 +77,7 @@ const usage = `npm run bench -- [options]
   --warm-up S          run each workload this long on Node.js before the first round (default 3)
   --first-warm-up S    the same for the first workload of newly started nodes (default: --warm-up). V8
                        compiles for about a minute, and later workloads share most of that code
-  --quick              2 rounds of 2 seconds
+  --nodes N            nodes of Dure on disk (default 3, or 5 in row 12)
   --connections N      (default 64)
   --routed             each request goes to the node of Dure that coordinates its key, as with a
                        client of Redis Cluster (default: to any node)
@@ -58,6 +86,7 @@ const usage = `npm run bench -- [options]
   --generator NAME     for row 4: redis-benchmark (default where installed) or own
   --dure A=B           override a Dure setting, such as storage-hot-bytes-max=512MiB;
                        may be repeated
+  --dure-here A=B      the same, but not for the checkout of --before, which may lack the setting
   --profile            CPU profiles of the Dure nodes (slows them by some percent), top ten of each
   --keep               leave the data directories and profiles in place, and print their paths
   --json FILE          where to write the results (default bench/results/<time>.json)
@@ -73,22 +102,16 @@ const starters: Readonly<Record<Exclude<SystemName, 'before'>, Starter>> = {
   bare: startBare,
 };
 
-interface Options {
+interface Options extends ScheduleOptions {
   readonly rows: readonly Row[];
   readonly systems: readonly SystemName[];
-  readonly rounds: number;
-  readonly measureMs: number;
-  readonly warmUpMs: number;
-  readonly firstWarmUpMs: number;
-  readonly connections: number;
-  readonly isRouted: boolean;
-  readonly keys: number;
-  readonly valueBytes: number;
+  readonly nodes: number | undefined;
   readonly ownGenerator: boolean;
   readonly profile: boolean;
   readonly isBuilt: boolean;
   readonly keep: boolean;
   readonly dure: readonly string[];
+  readonly dureHere: readonly string[];
   readonly before: string | undefined;
   readonly json: string;
   readonly chart: string;
@@ -103,25 +126,27 @@ function whole(text: string, name: string): number {
 }
 
 function readOptions(installed: ReadonlySet<string>): Options {
-  const { values } = parseArgs({
+  const { values: given } = parseArgs({
     options: {
-      rows: { type: 'string', default: '1,2,3,4,5,6,7,8,9,10,11,12,13' },
+      rows: { type: 'string' },
       works: { type: 'string' },
-      systems: { type: 'string', default: 'dure,redis,kvrocks,etcd,bare' },
+      systems: { type: 'string' },
       rounds: { type: 'string' },
       seconds: { type: 'string' },
-      'warm-up': { type: 'string', default: '3' },
+      'warm-up': { type: 'string' },
       'first-warm-up': { type: 'string' },
       quick: { type: 'boolean', default: false },
+      nodes: { type: 'string' },
       connections: { type: 'string', default: '64' },
       routed: { type: 'boolean', default: false },
       keys: { type: 'string', default: '100000' },
-      'value-bytes': { type: 'string', default: '1024' },
+      'value-bytes': { type: 'string' },
       generator: { type: 'string', default: 'redis-benchmark' },
       profile: { type: 'boolean', default: false },
       built: { type: 'boolean', default: false },
       keep: { type: 'boolean', default: false },
       dure: { type: 'string', multiple: true, default: [] },
+      'dure-here': { type: 'string', multiple: true, default: [] },
       before: { type: 'string' },
       json: { type: 'string' },
       chart: { type: 'string' },
@@ -129,20 +154,26 @@ function readOptions(installed: ReadonlySet<string>): Options {
       help: { type: 'boolean', default: false },
     },
   });
+  const values = { ...(given.quick ? quickDefaults : defaults), ...given };
   if (values.help) {
     console.log(usage);
     process.exit(0);
   }
   const wanted = new Set(values.rows.split(',').map((text) => whole(text, 'rows')));
   const works = values.works?.split(',');
+  const selected = selectRows(wanted, works);
+  const unknown = works?.find((name) => !selected.some(({ workload }) => workload === name));
+  if (unknown !== undefined) throw new Error(`--works: rows ${values.rows} have no workload "${unknown}"`);
   const systems = values.systems.split(',').filter((name): name is keyof typeof starters => name in starters);
   const stamp = new Date().toISOString().slice(0, 16).replace(':', '');
   const json = values.json ?? fileURLToPath(new URL(`../results/${stamp}.json`, import.meta.url));
   return {
-    rows: selectRows(wanted, works),
+    isQuick: values.quick,
+    rows: selected,
     systems: values.before === undefined ? systems : [...systems, 'before'],
-    rounds: whole(values.rounds ?? (values.quick ? '2' : '5'), 'rounds'),
-    measureMs: Number(values.seconds ?? (values.quick ? '2' : '6')) * 1000,
+    nodes: values.nodes === undefined ? undefined : whole(values.nodes, 'nodes'),
+    rounds: whole(values.rounds, 'rounds'),
+    measureMs: Number(values.seconds) * 1000,
     warmUpMs: whole(values['warm-up'], 'warm-up') * 1000,
     firstWarmUpMs: whole(values['first-warm-up'] ?? values['warm-up'], 'first-warm-up') * 1000,
     connections: whole(values.connections, 'connections'),
@@ -154,6 +185,7 @@ function readOptions(installed: ReadonlySet<string>): Options {
     isBuilt: values.built,
     keep: values.keep,
     dure: values.dure,
+    dureHere: values['dure-here'],
     before: values.before,
     json,
     chart: values.chart ?? `${json.replace(/\.json$/, '')}.svg`,
@@ -175,6 +207,8 @@ class Bench {
   readonly #options: Options;
   readonly #load: LoadGenerator;
   readonly measurements: Measurement[] = [];
+  /** Scenes that could not be measured, and jobs with error replies or wrong replies. */
+  readonly failures: string[] = [];
   /** When Dure was measured last, by work, for its profiles. */
   #profiled = new Map<string, Span>();
 
@@ -195,10 +229,9 @@ class Bench {
     try {
       systems = await this.#start(scene, names, installed, directory);
       const running = { scene, systems, directory };
-      await this.#fill(running, workloads);
-      const { firstWarmUpMs, warmUpMs } = this.#options;
-      for (const [at, workload] of workloads.entries())
-        await this.#runRounds(running, workload, at === 0 ? firstWarmUpMs : warmUpMs);
+      const steps = schedule(systems, workloads, this.#options);
+      for (const [at, step] of steps.entries())
+        await this.#perform(running, step, `${at + 1}/${steps.length}`);
     } finally {
       await endStarted();
       if (this.#options.profile) this.#tellProfiles({ scene, systems, directory });
@@ -222,14 +255,16 @@ class Bench {
       }
       const own = join(directory, name);
       mkdirSync(own);
-      const { profile, isBuilt, dure, before } = this.#options;
-      const dureFlags = [...(scene.dure ?? []), ...dure].flatMap((setting) => {
-        const [flag, ...value] = setting.split('=');
-        return [`--${flag}`, value.join('=')];
-      });
+      const { profile, isBuilt, dure, dureHere, before, nodes = scene.nodes } = this.#options;
+      const dureFlags = [...(scene.dure ?? []), ...dure, ...(name === 'before' ? [] : dureHere)].flatMap(
+        (setting) => {
+          const [flag, ...value] = setting.split('=');
+          return [`--${flag}`, value.join('=')];
+        },
+      );
       const isRead =
         scene.durability !== 'memory' && scene.workloads.every(({ operation }) => operation === 'get');
-      const { durability, nodes } = scene;
+      const { durability } = scene;
       const options = { durability, nodes, isRead, directory: own, profile, isBuilt, dureFlags };
       const started = name === 'before' ? startBefore(options, before!) : starters[name](options);
       systems.push(await started);
@@ -238,58 +273,38 @@ class Bench {
     return systems;
   }
 
-  /** Returns a workload's job. Round 0 is the warm-up, before which Dure gets the workload's policy. */
-  async #job(system: System, workload: Workload, round: number): Promise<LoadJob> {
-    const { operation, pipeline, policy } = workload;
-    if (round === 0 && policy !== undefined) await system.setPolicy?.(policy);
-    const { valueBytes, measureMs } = this.#options;
-    const { connections = this.#options.connections, keys = this.#options.keys } = workload;
-    const { protocol, targets, waitReplicas } = system;
-    const warmUpMs = Math.min(1000, measureMs / 3);
-    const common = { protocol, targets, waitReplicas, connections, keys, valueBytes, isOnce: false };
-    // The others are asked at one place anyway.
-    const isRouted = this.#options.isRouted && (system.name === 'dure' || system.name === 'before');
-    return { ...common, isRouted, operation, pipeline, warmUpMs, measureMs, seed: round + 1 };
+  async #perform(running: Running, step: Step, progress: string): Promise<void> {
+    const { system, workload, phase, job } = step;
+    const what = typeof phase === 'number' ? `round ${phase}` : phase;
+    const title = `${progress.padStart(7)}  ${what.padEnd(8)}  ${workload.name.padEnd(9)}  ${system.label}`;
+    let result: Pick<LoadResult, 'errors' | 'firstError'>;
+    if (typeof phase === 'number') {
+      const measurement = await this.#measure(running, step, phase);
+      this.measurements.push(measurement);
+      this.#tell(title, measurement);
+      result = measurement;
+    } else {
+      console.log(title);
+      if (workload.policy !== undefined) await system.setPolicy?.(workload.policy);
+      result = await this.#load.perform(job);
+      if (this.#options.isQuick) await untilQuiet(system.processes, quietMsMax.unmeasured);
+    }
+    if (result.errors === 0) return;
+    const where = `${running.scene.name}, ${workload.name}, ${what}, ${system.label}`;
+    this.fail(`${where}: ${result.errors} errors, the first: ${result.firstError}`);
   }
 
-  /** If a workload reads keys, sets each once and reads it once at each node. */
-  async #fill({ systems }: Running, workloads: readonly Workload[]): Promise<void> {
-    const read = workloads.find(({ operation }) => fillingOf(operation) !== undefined);
-    if (read === undefined) return;
-    for (const system of systems) {
-      const reading = { ...(await this.#job(system, read, 0)), pipeline: 4, isOnce: true, isRouted: false };
-      const filling: LoadJob = { ...reading, operation: fillingOf(read.operation)! };
-      for (const job of [filling, ...system.targets.map((target) => ({ ...reading, targets: [target] }))]) {
-        const { errors, firstError } = await this.#load.perform(job);
-        if (errors > 0) console.log(`${system.label}: ${errors} errors: ${firstError}`);
-      }
-    }
+  fail(failure: string): void {
+    this.failures.push(failure);
+    console.error(`FAILED ${failure}`);
   }
 
-  /**
-   * Runs a workload's warm-up and then all its rounds. V8 compiles during the warm-up, and the compaction that the
-   * previous workload caused can finish without being charged to this one.
-   */
-  async #runRounds(running: Running, workload: Workload, warmUpMs: number): Promise<void> {
-    const { systems } = running;
-    for (const system of systems) {
-      const job = await this.#job(system, workload, 0);
-      const isCompiled = system.name === 'redis' || system.name === 'kvrocks' || system.name === 'etcd';
-      await this.#load.perform({ ...job, warmUpMs: isCompiled ? job.warmUpMs : warmUpMs, measureMs: 100 });
-    }
-    for (let round = 1; round <= this.#options.rounds; round += 1) {
-      // The first system of a round is at a disadvantage.
-      const order = round % 2 === 1 ? systems : systems.toReversed();
-      for (const system of order) await this.#measure(running, system, workload, round);
-    }
-  }
-
-  async #measure(running: Running, system: System, workload: Workload, round: number): Promise<void> {
-    const { scene, systems } = running;
-    const job = await this.#job(system, workload, round);
+  async #measure({ scene, systems }: Running, step: Step, round: number): Promise<Measurement> {
+    const { system, workload, job } = step;
     const others = systems.filter((other) => other !== system).flatMap(({ processes }) => processes);
     const sample = () => ({
       own: cpuTime(system.processes),
+      each: cpuMsOfEach(system.processes),
       others: cpuTime(others),
       threads: threadTimes(system.processes),
       us: Number(process.hrtime.bigint() / 1000n),
@@ -305,6 +320,11 @@ class Bench {
     const result: LoadResult = await (external
       ? redisBenchmark(job, onMeasuring, onMeasured)
       : this.#load.perform(job, onMeasuring, onMeasured));
+    if (this.#options.isQuick) {
+      // A flush or compaction is charged to the round that started it, and does not slow the next system's round.
+      await untilQuiet(system.processes, quietMsMax.round);
+      after = sample();
+    }
     if (system.name === 'dure') this.#profiled.set(workload.name, { fromUs: before.us, toUs: after.us });
     const wallUs = after.us - before.us;
     const spent = (from: number | undefined, to: number | undefined) =>
@@ -314,7 +334,8 @@ class Bench {
     const total = (sampled: typeof before.others) =>
       sampled === undefined ? undefined : sampled.userMs + sampled.systemMs;
     const idleUs = spent(total(before.others), total(after.others));
-    const one: Measurement = {
+    const busiestMs = Math.max(...after.each.map((ms, at) => ms - before.each[at]!));
+    return {
       scene: scene.name,
       workload: workload.name,
       system: system.name,
@@ -326,6 +347,7 @@ class Bench {
       latency: result.latency,
       ...(userUs === undefined ? {} : { cpuUserUs: userUs / result.operations }),
       ...(systemUs === undefined ? {} : { cpuSystemUs: systemUs / result.operations }),
+      ...(Number.isNaN(busiestMs) ? {} : { cpuBusiestUs: (busiestMs * 1000) / result.operations }),
       threadsUs: Object.fromEntries(
         [...after.threads].map(([kind, ms]) => [
           kind,
@@ -335,18 +357,15 @@ class Bench {
       generatorCpu: result.generatorCpuMs / result.elapsedMs,
       ...(idleUs === undefined ? {} : { idleCpu: idleUs / wallUs }),
     };
-    this.measurements.push(one);
-    this.#tell(one);
   }
 
-  #tell(one: Measurement): void {
+  #tell(title: string, one: Measurement): void {
     const cpu = (one.cpuUserUs ?? 0) + (one.cpuSystemUs ?? 0);
     console.log(
-      `round ${one.round}/${this.#options.rounds}  ${one.workload.padEnd(7)}  ${one.label.padEnd(34)}` +
+      title.padEnd(68) +
         `${Math.round(one.perSecond).toString().padStart(8)} op/s` +
         `  p50 ${(one.latency.p50Us / 1000).toFixed(2)}  p99 ${(one.latency.p99Us / 1000).toFixed(2)} ms` +
-        `  cpu ${cpu.toFixed(1)} µs/op  others ${((one.idleCpu ?? 0) * 100).toFixed(0)} % of a core` +
-        (one.errors > 0 ? `  ERRORS ${one.errors}: ${one.firstError}` : ''),
+        `  cpu ${cpu.toFixed(1)} µs/op  others ${((one.idleCpu ?? 0) * 100).toFixed(0)} % of a core`,
     );
   }
 
@@ -403,18 +422,19 @@ async function main(): Promise<void> {
   );
   if (versionOf('redis-benchmark', '--version') !== undefined) installed.add('redis-benchmark');
   const options = readOptions(installed);
+  requireRunnable(options.isBuilt);
+  if (options.before !== undefined) requireRunnable(options.isBuilt, options.before);
   const about1 = Object.entries(about).map(([name, value]) => `${name} ${String(value)}`);
   console.log(about1.join(', '));
   const load = new LoadGenerator();
   const bench = new Bench(options, load);
-  const failures: string[] = [];
+  const { failures } = bench;
   try {
     for (const scene of scenes) {
       // A scene that cannot be measured must not cost the figures of the others.
-      await bench.run(scene, installed).catch((error: Error) => {
-        failures.push(`${scene.name}: ${error.message}`);
-        console.error(`${scene.name} failed: ${error.message}`);
-      });
+      await bench
+        .run(scene, installed)
+        .catch((error: Error) => bench.fail(`${scene.name}: ${error.message}`));
     }
   } finally {
     load.end();
@@ -424,14 +444,15 @@ async function main(): Promise<void> {
   const measurements = withEarlier(bench.measurements, added);
   const summary = figures(measurements);
   const compared = comparisons(rows, measurements);
-  console.log(`\n${figuresTable(summary).join('\n')}\n\n${comparisonsTable(compared).join('\n')}`);
+  console.log(`\n${figuresTable(summary).join('\n')}`);
+  if (compared.length > 0) console.log(`\n${comparisonsTable(compared).join('\n')}`);
   mkdirSync(dirname(options.json), { recursive: true });
   const written = { at: new Date().toISOString(), machine: about, settings, failures, compared, summary };
   writeFileSync(options.json, `${JSON.stringify({ ...written, measurements }, null, 2)}\n`);
   mkdirSync(dirname(options.chart), { recursive: true });
   writeFileSync(options.chart, chart(summary, about));
-  console.log(`\nwritten to ${options.json}, drawn in ${options.chart}`);
-  if (failures.length > 0) process.exitCode = 1;
+  console.log(`\n${Math.round(process.uptime())} s; written to ${options.json}, drawn in ${options.chart}`);
+  if (failures.length > 0) throw new Error(`FAILED, so the results are not valid:\n${failures.join('\n')}`);
 }
 
 for (const signal of ['SIGINT', 'SIGTERM'] as const) {
@@ -443,4 +464,7 @@ for (const signal of ['SIGINT', 'SIGTERM'] as const) {
   });
 }
 
-await main();
+await main().catch((error: Error) => {
+  console.error(error.message);
+  process.exitCode = 1;
+});

@@ -15,9 +15,21 @@ export interface Workload {
   readonly keys?: number;
   /** Dure's policy of all keys meanwhile; none: its default. */
   readonly policy?: string;
+  /** Workloads with different ranges share no keys. Filling writes range 0, the default. */
+  readonly keyRange?: number;
+  /** Lengthens the warm-up of a workload that is the first to run much of its code. */
+  readonly warmUpFactor?: number;
 }
 
-export type SceneName = Durability | 'cached' | 'cold' | 'updates' | 'collections' | 'five' | 'lone';
+export type SceneName =
+  | Durability
+  | 'cached'
+  | 'cold'
+  | 'updates'
+  | 'collections'
+  | 'five'
+  | 'lone'
+  | 'quick';
 
 export interface Scene {
   readonly name: SceneName;
@@ -30,7 +42,7 @@ export interface Scene {
 }
 
 export interface Row {
-  /** The row of the table of goals, 1 to 13. */
+  /** The row of the table of goals, 1 to 13; 14 is the quick benchmark. */
   readonly row: number;
   readonly scene: SceneName;
   /** The workload, by name; none: all of the scene. */
@@ -89,6 +101,25 @@ const basics: readonly Workload[] = [
   { name: 'GET R=2', operation: 'get', pipeline: 1 },
 ];
 
+/**
+ * Each write has its own keys, so it finds none that another workload has created or cached. Reads come first, before
+ * any compaction is pending. `schedule.ts` runs the workloads that span slots last.
+ */
+const quick: readonly Workload[] = [
+  { name: 'GET', operation: 'get', pipeline: 1 },
+  { name: 'GET x16', operation: 'get', pipeline: 16 },
+  { name: 'SET', operation: 'set', pipeline: 1, keyRange: 1, warmUpFactor: 2 },
+  { name: 'SET x16', operation: 'set', pipeline: 16, keyRange: 2 },
+  { name: 'INCR', operation: 'incr', pipeline: 1, keyRange: 3, warmUpFactor: 6 },
+  { name: 'INCR x16', operation: 'incr', pipeline: 16, keyRange: 4 },
+  { name: 'HSET', operation: 'hset', pipeline: 1, keyRange: 5, warmUpFactor: 2 },
+  { name: 'HSET x16', operation: 'hset', pipeline: 16, keyRange: 6 },
+  { name: 'MGET', operation: 'mget', pipeline: 1 },
+  { name: 'MGET x16', operation: 'mget', pipeline: 16 },
+  { name: 'MULTI', operation: 'multi', pipeline: 1, keyRange: 7, warmUpFactor: 2 },
+  { name: 'MULTI x16', operation: 'multi', pipeline: 16, keyRange: 8 },
+];
+
 export const scenes: readonly Scene[] = [
   { name: 'interval', durability: 'interval', workloads: replicated },
   { name: 'always', durability: 'always', workloads: replicated },
@@ -119,6 +150,7 @@ export const scenes: readonly Scene[] = [
     durability: 'interval',
     workloads: basics.map((workload) => ({ ...workload, connections: 1, keys: 10_000 })),
   },
+  { name: 'quick', durability: 'interval', workloads: quick },
 ];
 
 export const rows: readonly Row[] = [
@@ -152,6 +184,7 @@ export const rows: readonly Row[] = [
   ),
   { row: 12, scene: 'five', against: 'redis', goal: 0.5 },
   { row: 13, scene: 'lone', against: 'redis', goal: 0.5 },
+  { row: 14, scene: 'quick', against: 'redis', goal: 0.5 },
 ];
 
 /** Returns one entry for each workload of the numbered rows, or for the named workloads only. */

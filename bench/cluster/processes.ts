@@ -178,6 +178,23 @@ export function cpuTime(processes: readonly Started[]): CpuTime | undefined {
   }
 }
 
+/** Returns the user and system time of each process in milliseconds, or NaN where there is no /proc. */
+export function cpuMsOfEach(processes: readonly Started[]): number[] {
+  return processes
+    .map((one) => cpuTime([one]))
+    .map((time) => (time ? time.userMs + time.systemMs : Number.NaN));
+}
+
+/** Waits for 100 ms in which no process takes over a fifth of a core, but no longer than `timeoutMs`. */
+export async function untilQuiet(processes: readonly Started[], timeoutMs: number): Promise<void> {
+  const windowMs = 100;
+  for (let waitedMs = 0; waitedMs < timeoutMs; waitedMs += windowMs) {
+    const before = cpuMsOfEach(processes);
+    await new Promise((resolve) => setTimeout(resolve, windowMs));
+    if (!cpuMsOfEach(processes).some((ms, at) => ms - before[at]! > windowMs / 5)) return;
+  }
+}
+
 /** Resident memory of a process, now and at most since it began. @throws where there is no /proc */
 export function memoryOf({ child }: Started): { readonly bytes: number; readonly bytesMost: number } {
   const status = readFileSync(`/proc/${child.pid}/status`, 'latin1');

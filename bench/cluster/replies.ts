@@ -1,11 +1,12 @@
 /**
  * Counts the answers that come back on a connection, without keeping them.
  *
- * The load generator wants to know three things of an answer: that it is complete, that it is no error, and (for WAIT)
- * the number in it. So a reader is a small state machine over the bytes of a chunk, and a value passes through it in
- * one step, by its length.
+ * The load generator checks that an answer is complete, that it is no error, that it has the expected types and lengths,
+ * and (for WAIT) the number in it. So a reader is a small state machine over the bytes of a chunk, and a value passes
+ * through it in one step, by its length.
  */
 
+import type { ReplyShape } from './commands.ts';
 import { frame, frameType } from './requests.ts';
 
 export interface ReplyReader {
@@ -33,9 +34,13 @@ export class RespReplies implements ReplyReader {
   /** Replies and elements of them that the operation under way still lacks. */
   #left: number;
   #error: string | undefined;
+  readonly #shape: ReplyShape | undefined;
+  /** Replies and elements of the operation that are complete. */
+  #position = 0;
 
   /** @param commands of an operation, WAIT left out */
-  constructor(waitReplicas: number, onReply: ReplyHandler, commands = 1) {
+  constructor(waitReplicas: number, onReply: ReplyHandler, commands = 1, shape?: ReplyShape) {
+    this.#shape = shape;
     this.#waitReplicas = waitReplicas;
     this.#onReply = onReply;
     this.#each = commands + (waitReplicas > 0 ? 1 : 0);
@@ -90,8 +95,8 @@ export class RespReplies implements ReplyReader {
           this.#error ??= `WAIT answered ${this.#number}`;
         break;
       case 0x2a: // *
-        if (this.#number === 0) this.#error ??= 'nothing';
-        this.#left += this.#number;
+        if (this.#number === 0 || this.#negative) this.#error ??= 'nothing';
+        else this.#left += this.#number;
         break;
       case 0x2b: // +
         break;
@@ -101,9 +106,25 @@ export class RespReplies implements ReplyReader {
     this.#complete();
   }
 
+  #check({ types, bulkBytes }: ReplyShape): void {
+    const waits = this.#waitReplicas > 0 ? 1 : 0;
+    if (this.#left < waits) return;
+    const isLast = this.#left === waits;
+    const isExpected =
+      this.#type === types.charCodeAt(this.#position) &&
+      isLast === (this.#position === types.length - 1) &&
+      (this.#type !== 0x24 || this.#number === (bulkBytes ?? this.#number));
+    if (!isExpected)
+      this.#error ??= `wrong reply: element ${this.#position + 1} is ${String.fromCharCode(this.#type)}${this.#number}, expected ${types}`;
+  }
+
   #complete(): void {
+    this.#left -= 1;
+    if (this.#shape !== undefined) this.#check(this.#shape);
     this.#type = 0;
-    if (--this.#left > 0) return;
+    this.#position += 1;
+    if (this.#left > 0) return;
+    this.#position = 0;
     this.#left = this.#each;
     const error = this.#error;
     this.#error = undefined;

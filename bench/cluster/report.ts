@@ -22,6 +22,8 @@ export interface Measurement {
   /** Processor time of all processes of the system, an operation. */
   readonly cpuUserUs?: number;
   readonly cpuSystemUs?: number;
+  /** The same for the process that took the most. */
+  readonly cpuBusiestUs?: number;
   /** The same by kind of thread. */
   readonly threadsUs: Readonly<Record<string, number>>;
   /** Share of a core that the load generator took; of no use where redis-benchmark was it. */
@@ -44,6 +46,7 @@ export interface Figures {
   readonly cpuSystemUs: number;
   /** Of the processor time, the main threads' part. */
   readonly cpuMainUs: number;
+  readonly cpuBusiestUs: number;
   readonly generatorCpu: number;
   readonly errors: number;
 }
@@ -61,6 +64,8 @@ export interface Comparison {
   readonly cpuRatioInterval: readonly [number, number];
   /** The ratio over all rounds together. Unlike a median, it includes bursts of background work. */
   readonly cpuTotalRatio: number;
+  /** The ratio of the busiest processes' CPU times. */
+  readonly cpuBusiestRatio: number;
   /** Dure's processor time an operation. */
   readonly cpuUs: number;
   readonly goal: string;
@@ -105,6 +110,8 @@ function groups(all: readonly Measurement[]): Measurement[][] {
 
 const cpuUs = (one: Measurement) => (one.cpuUserUs ?? Number.NaN) + (one.cpuSystemUs ?? Number.NaN);
 
+const busiestUs = (one: Measurement) => one.cpuBusiestUs ?? Number.NaN;
+
 /** Returns the CPU time per operation over rounds of equal length. */
 function totalCpuUs(rounds: readonly Measurement[]): number {
   const sum = (of: (one: Measurement) => number) => rounds.reduce((total, one) => total + of(one), 0);
@@ -128,12 +135,14 @@ export function figures(all: readonly Measurement[]): Figures[] {
       cpuUserUs: of((one) => one.cpuUserUs ?? Number.NaN),
       cpuSystemUs: of((one) => one.cpuSystemUs ?? Number.NaN),
       cpuMainUs: of((one) => one.threadsUs['main thread'] ?? Number.NaN),
+      cpuBusiestUs: of(busiestUs),
       generatorCpu: of((one) => one.generatorCpu),
       errors: rounds.reduce((sum, one) => sum + one.errors, 0),
     };
   });
 }
 
+/** A workload with errors has no comparison, because a failed operation may cost more or less than a successful one. */
 function compare(row: Row, workload: string, all: readonly Measurement[]): Comparison | undefined {
   const pick = (system: SystemName) =>
     all.filter((one) => one.scene === row.scene && one.workload === workload && one.system === system);
@@ -142,7 +151,7 @@ function compare(row: Row, workload: string, all: readonly Measurement[]): Compa
     const other = others.get(dure.round);
     return other === undefined ? [] : [{ dure, other }];
   });
-  if (pairs.length === 0) return undefined;
+  if (pairs.length === 0 || pairs.some(({ dure, other }) => dure.errors + other.errors > 0)) return undefined;
   const ratios = pairs.map(({ dure, other }) => dure.perSecond / other.perSecond);
   const p99Ratio = median(pairs.map(({ dure, other }) => dure.latency.p99Us / other.latency.p99Us));
   const ratio = median(ratios);
@@ -160,6 +169,7 @@ function compare(row: Row, workload: string, all: readonly Measurement[]): Compa
     cpuRatio: median(cpuRatios),
     cpuRatioInterval: medianInterval(cpuRatios),
     cpuTotalRatio: totalCpuUs(pairs.map(({ dure }) => dure)) / totalCpuUs(pairs.map(({ other }) => other)),
+    cpuBusiestRatio: median(pairs.map(({ dure, other }) => busiestUs(dure) / busiestUs(other))),
     cpuUs: cpu,
     goal: `>= ${row.goal}${row.p99 ? ', p99 <=' : ''}${row.p99MsMax === undefined ? '' : `, p99 <= ${row.p99MsMax} ms`}${row.cpuUsMax === undefined ? '' : `, <= ${row.cpuUsMax} µs`}`,
     met:
@@ -206,7 +216,7 @@ const fixed = (value: number, digits: number) => (Number.isNaN(value) ? '-' : va
 
 export function figuresTable(all: readonly Figures[]): string[] {
   const head =
-    'workload|system|op/s|p50 ms|p99 ms|p99.9 ms|max ms|cpu µs/op|user|sys|main thread|generator|errors'.split(
+    'workload|system|op/s|p50 ms|p99 ms|p99.9 ms|max ms|cpu µs/op|busiest node|user|sys|main thread|generator|errors'.split(
       '|',
     );
   const lines = all.map((one) => [
@@ -215,6 +225,7 @@ export function figuresTable(all: readonly Figures[]): string[] {
     count(one.perSecond),
     ...[one.p50Us, one.p99Us, one.p999Us, one.maxUs].map(ms),
     fixed(one.cpuUserUs + one.cpuSystemUs, 1),
+    fixed(one.cpuBusiestUs, 1),
     fixed(one.cpuUserUs, 1),
     fixed(one.cpuSystemUs, 1),
     fixed(one.cpuMainUs, 1),
@@ -225,7 +236,9 @@ export function figuresTable(all: readonly Figures[]): string[] {
 }
 
 export function comparisonsTable(all: readonly Comparison[]): string[] {
-  const head = 'row|Dure|against|ratio|min|max|p99 ratio|cpu ratio|95 %|total|cpu µs/op'.split('|');
+  const head = 'row|Dure|against|ratio|min|max|p99 ratio|cpu ratio|95 %|total|busiest ratio|cpu µs/op'.split(
+    '|',
+  );
   const lines = all.map((one) => [
     String(one.row),
     one.what,
@@ -233,6 +246,7 @@ export function comparisonsTable(all: readonly Comparison[]): string[] {
     ...[one.ratio, one.ratioMin, one.ratioMax, one.p99Ratio, one.cpuRatio].map((value) => fixed(value, 2)),
     one.cpuRatioInterval.map((value) => fixed(value, 2)).join('–'),
     fixed(one.cpuTotalRatio, 2),
+    fixed(one.cpuBusiestRatio, 2),
     fixed(one.cpuUs, 1),
   ]);
   return table(head, lines, 3);

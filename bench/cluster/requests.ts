@@ -6,7 +6,7 @@
  * answered, the buffer is always free by then.
  */
 
-import { keyDigits, respTemplate, type Template } from './commands.ts';
+import { keyDigits, respTemplate, spansSlots, type Template } from './commands.ts';
 import type { LoadJob, Protocol } from './job.ts';
 
 const keyBytes = 4 + keyDigits;
@@ -122,11 +122,15 @@ export class Requests {
   readonly #values: readonly Buffer[];
   readonly #random: Random32;
   readonly #pipeline: number;
+  readonly #firstKey: number;
+  readonly #spansSlots: boolean;
 
   constructor(job: LoadJob, values: readonly Buffer[], random: Random32, authority: string) {
     const protocol: Protocol = job.protocol;
     this.#template = protocol === 'etcd' ? etcdTemplate(job, authority) : respTemplate(job);
     this.#pipeline = job.pipeline;
+    this.#firstKey = job.firstKey ?? 0;
+    this.#spansSlots = spansSlots(job.operation);
     this.bytes = Buffer.concat(Array.from({ length: job.pipeline }, () => this.#template.bytes));
     this.#values = values;
     this.#random = random;
@@ -139,8 +143,11 @@ export class Requests {
     for (let index = 0; index < count; index += 1) {
       const base = index * one.length;
       const random = this.#random.next();
-      const key = keyOf(random);
-      for (const at of keyAt) this.#digits(base + at, key, keyDigits);
+      let key = keyOf(random);
+      for (const at of keyAt) {
+        if (this.#spansSlots && at !== keyAt[0]) key = keyOf(this.#random.next());
+        this.#digits(base + at, this.#firstKey + key, keyDigits);
+      }
       for (const at of memberAt) this.#digits(base + at, (random >>> 8) % 100, 2);
       if (valueAt >= 0) this.#values[random % valuesDistinct]!.copy(this.bytes, base + valueAt);
       for (const at of streamAt) this.bytes.writeUInt32BE(streamFirst + 2 * index, base + at);

@@ -12,13 +12,13 @@ export interface Route {
 }
 
 /** Nodes that get no key are left out. */
-export async function routesOf({ targets, operation, keys }: LoadJob): Promise<Route[]> {
+export async function routesOf({ targets, operation, keys, firstKey = 0 }: LoadJob): Promise<Route[]> {
   const client = new Redis({ ...targets[0]!, retryStrategy: null, protocol: 2, enableReadyCheck: false });
   const ranges = await client.cluster('SLOTS').finally(() => client.disconnect());
   const ports = new Uint16Array(SLOT_COUNT);
   for (const [first, last, primary] of ranges) ports.fill(primary![1], first, last + 1);
   const all = Array.from({ length: keys }, (_, key) => key);
-  const byPort = Map.groupBy(all, (key) => ports[slotOf(keyName(operation, key))]);
+  const byPort = Map.groupBy(all, (key) => ports[slotOf(keyName(operation, firstKey + key))]);
   return targets.flatMap((target) => {
     const own = byPort.get(target.port);
     return own === undefined ? [] : [{ target, keys: own }];

@@ -24,6 +24,7 @@ const dure: Figures = {
   cpuUserUs: 40,
   cpuSystemUs: 15.5,
   cpuMainUs: 30,
+  cpuBusiestUs: 25,
   generatorCpu: 0.2,
   errors: 0,
 };

@@ -1,10 +1,12 @@
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { type AddressInfo, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import type { LoadJob } from '../../../bench/cluster/job.ts';
+import { repliesOf, replyShapeOf } from '../../../bench/cluster/commands.ts';
+import { requireRunnable } from '../../../bench/cluster/dure-nodes.ts';
+import type { LoadJob, Operation } from '../../../bench/cluster/job.ts';
 import { LoadGenerator } from '../../../bench/cluster/load-generator.ts';
 import { type Row, rows, scenes } from '../../../bench/cluster/plan.ts';
 import { summarise } from '../../../bench/cluster/profile.ts';
@@ -59,6 +61,40 @@ test('SET + WAIT is one operation, and fails when too few replicas answered', ()
     const { reader, replies } = collect((onReply) => new RespReplies(1, onReply));
     feed(reader, bytes, size);
     assert.deepEqual(replies, [undefined, 'WAIT answered 0', 'READONLY'], `pieces of ${size}`);
+  }
+});
+
+test('a reply of the wrong type or length fails its operation, and not the next', () => {
+  const value = '$2\r\nab\r\n';
+  const queued = '+OK\r\n+QUEUED\r\n+QUEUED\r\n';
+  const array = (length: number) => `*${length}\r\n${value.repeat(length)}`;
+  const cases: readonly [Operation, string, ...string[]][] = [
+    ['get', value, '$3\r\nabc\r\n', '$-1\r\n', '+OK\r\n'],
+    ['incr', ':7\r\n', value],
+    ['mget', array(10), array(9), array(11), `*10\r\n${value.repeat(9)}$-1\r\n`],
+    [
+      'multi',
+      `${queued}*2\r\n:1\r\n:1\r\n`,
+      `${queued}*-1\r\n`,
+      `${queued}*1\r\n:1\r\n`,
+      `${queued}*2\r\n:1\r\n-ERR no\r\n`,
+    ],
+  ];
+  for (const [operation, right, ...wrongs] of cases) {
+    const shape = replyShapeOf({ ...job, operation, valueBytes: 2 });
+    for (const wrong of wrongs) {
+      for (const [replicas, wait] of ['', ':1\r\n'].entries()) {
+        const { reader, replies } = collect(
+          (on) => new RespReplies(replicas, on, repliesOf(operation), shape),
+        );
+        feed(reader, Buffer.from([right, wrong, right, ''].join(wait)), 3);
+        assert.deepEqual(
+          replies.map((error) => error === undefined),
+          [true, false, true],
+          `${operation}: ${JSON.stringify(wrong + wait)}`,
+        );
+      }
+    }
   }
 });
 
@@ -144,13 +180,51 @@ test('a job that takes each key once does so, and waits for no replicas after a 
     const { port } = server.address() as AddressInfo;
     const targets = [{ host: '127.0.0.1', port }];
     const once: LoadJob = { ...job, targets, operation: 'get', isOnce: true, connections: 3, pipeline: 4 };
-    const { operations, errors } = await load.perform({ ...once, waitReplicas: 1, keys: 50 });
+    const { operations, errors } = await load.perform({ ...once, waitReplicas: 1, keys: 50, valueBytes: 1 });
     assert.deepEqual([operations, errors], [50, 0]);
     const expected = Array.from({ length: 50 }, (_, key) => `key:${String(key).padStart(12, '0')}`);
     assert.deepEqual(asked.toSorted(), expected);
   } finally {
     load.end();
     server.close();
+  }
+});
+
+test('a drained job counts the replies that arrive after its time, wrong ones as errors', async () => {
+  let sent = 0;
+  const server = createServer((socket) => {
+    socket.on('data', () => {
+      sent += 1;
+      setTimeout(() => socket.write(':1\r\n:1\r\n+OK\r\n'), 50);
+    });
+  });
+  const load = new LoadGenerator();
+  try {
+    await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
+    const targets = [{ host: '127.0.0.1', port: (server.address() as AddressInfo).port }];
+    const drained: LoadJob = { ...job, targets, operation: 'incr', pipeline: 3, isDrained: true };
+    const { operations, errors } = await load.perform(drained);
+    assert.ok(sent > 0);
+    assert.deepEqual([operations, errors], [2 * sent, sent]);
+  } finally {
+    load.end();
+    server.close();
+  }
+});
+
+test('a checkout that is missing, not installed or not built is refused with the remedy', () => {
+  const directory = mkdtempSync(join(tmpdir(), 'dure-checkout-'));
+  try {
+    assert.throws(() => requireRunnable(false, directory), /is not a checkout of Dure/);
+    mkdirSync(join(directory, 'src/main'), { recursive: true });
+    writeFileSync(join(directory, 'src/main/bin.mjs'), '');
+    writeFileSync(join(directory, 'package.json'), '{"dependencies": {"a-dependency": "1"}}');
+    assert.throws(() => requireRunnable(false, directory), /run "npm ci"/);
+    mkdirSync(join(directory, 'node_modules/a-dependency'), { recursive: true });
+    requireRunnable(false, directory);
+    assert.throws(() => requireRunnable(true, directory), /run "npm run build"/);
+  } finally {
+    rmSync(directory, { recursive: true });
   }
 });
 
@@ -278,6 +352,7 @@ test('a ratio is the median of the ratios round by round', () => {
     latency: { meanUs: 1, p50Us: 1, p99Us, p999Us: 1, maxUs: 1 },
     cpuUserUs: 1,
     cpuSystemUs: 1,
+    cpuBusiestUs: system === 'dure' ? 1 : 2,
     threadsUs: {},
     generatorCpu: 0,
   });
@@ -300,6 +375,8 @@ test('a ratio is the median of the ratios round by round', () => {
   assert.equal(comparisons([{ ...row, cpuUsMax: 2 }], all)[0]?.met, true);
   assert.equal(comparisons([{ ...row, cpuUsMax: 1.9 }], all)[0]?.met, false);
   assert.equal(comparisons([{ ...row, against: 'etcd' }], all).length, 0);
+  assert.equal(met?.cpuBusiestRatio, 0.5);
+  assert.deepEqual(comparisons([row], all.with(3, { ...all[3]!, errors: 1 })), []);
   const withBefore = comparisons([row], [...all, measured('before', 1, 80, 4)]);
   assert.deepEqual(
     withBefore.map(({ against, ratio }) => [against, ratio]),

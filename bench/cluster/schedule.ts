@@ -1,0 +1,93 @@
+/**
+ * The jobs of a scene, in the order in which they run: filling, then each workload's warm-up and rounds.
+ *
+ * A command over several slots leaves them lent to the wide leader, which changes the path of every key in those slots,
+ * whatever its name. Even a returned slot takes no blind linearizable writes (docs/internals/cross-slot.md). So no job
+ * spans slots until every single-slot workload has finished all its rounds.
+ */
+
+import { fillingOf, spansSlots } from './commands.ts';
+import type { LoadJob } from './job.ts';
+import type { Workload } from './plan.ts';
+import type { System } from './system.ts';
+
+export interface ScheduleOptions {
+  /** Rounds are drained (`LoadJob.isDrained`), and filling does not warm each node's cache. */
+  readonly isQuick: boolean;
+  readonly rounds: number;
+  readonly measureMs: number;
+  readonly warmUpMs: number;
+  readonly firstWarmUpMs: number;
+  readonly connections: number;
+  readonly isRouted: boolean;
+  readonly keys: number;
+  readonly valueBytes: number;
+}
+
+export interface Step {
+  readonly system: System;
+  readonly workload: Workload;
+  /** The number of a measured round, from 1, or the purpose of an unmeasured job. */
+  readonly phase: number | 'fill' | 'borrow' | 'warm-up';
+  readonly job: LoadJob;
+}
+
+const isDure = ({ name }: System): boolean => name === 'dure' || name === 'before';
+
+export function schedule(
+  systems: readonly System[],
+  workloads: readonly Workload[],
+  options: ScheduleOptions,
+): Step[] {
+  const { isQuick, measureMs, valueBytes } = options;
+  const steps: Step[] = [];
+
+  const add = (system: System, workload: Workload, phase: Step['phase'], changes?: Partial<LoadJob>) => {
+    const { operation, pipeline, connections = options.connections, keys = options.keys } = workload;
+    const { protocol, targets, waitReplicas } = system;
+    const job: LoadJob = {
+      ...{ protocol, targets, waitReplicas, operation, pipeline, connections, keys, valueBytes, measureMs },
+      firstKey: keys * (workload.keyRange ?? 0),
+      isOnce: false,
+      isDrained: isQuick,
+      // The other systems have a single target.
+      isRouted: options.isRouted && isDure(system),
+      warmUpMs: isQuick ? 0 : Math.min(1000, measureMs / 3),
+      // All systems get the same keys in a round, and no workload repeats the sequence of another.
+      seed: 1 + workloads.indexOf(workload) * (options.rounds + 1) + (typeof phase === 'number' ? phase : 0),
+      ...changes,
+    };
+    steps.push({ system, workload, phase, job });
+  };
+
+  const addRounds = (workload: Workload) => {
+    const isFirst = steps.every(({ phase }) => typeof phase !== 'number');
+    const ownMs = options.warmUpMs * (workload.warmUpFactor ?? 1);
+    for (const system of systems) {
+      const hasJit = isDure(system) || system.name === 'bare';
+      const warmUpMs = isFirst ? options.firstWarmUpMs : ownMs;
+      add(system, workload, 'warm-up', { ...(hasJit ? { warmUpMs } : {}), measureMs: 100 });
+    }
+    // The first system of a round is at a disadvantage.
+    for (let round = 1; round <= options.rounds; round += 1)
+      for (const system of round % 2 === 1 ? systems : systems.toReversed()) add(system, workload, round);
+  };
+
+  const once = { isOnce: true, isRouted: false, firstKey: 0, pipeline: 4 };
+  const wide = workloads.filter(({ operation }) => spansSlots(operation));
+  const reader = workloads.find(({ operation }) => fillingOf(operation) !== undefined) ?? wide[0];
+  if (reader !== undefined) {
+    const operation = spansSlots(reader.operation) ? 'get' : reader.operation;
+    for (const system of systems) {
+      add(system, reader, 'fill', { ...once, operation: fillingOf(operation)! });
+      for (const target of isQuick ? [] : system.targets)
+        add(system, reader, 'fill', { ...once, operation, targets: [target] });
+    }
+  }
+  for (const workload of workloads) if (!wide.includes(workload)) addRounds(workload);
+  // Reading every key borrows the slots, so that no round pays for loans, whichever workloads were selected.
+  if (wide[0] !== undefined)
+    for (const system of systems) add(system, wide[0], 'borrow', { ...once, operation: 'mget', pipeline: 1 });
+  for (const workload of wide) addRounds(workload);
+  return steps;
+}
