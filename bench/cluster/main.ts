@@ -51,8 +51,8 @@ const quickDefaults = {
   rows: '14',
   systems: 'dure',
   rounds: '6',
-  seconds: '0.5',
-  'warm-up': '1',
+  seconds: '0.4',
+  'warm-up': '2',
   'first-warm-up': '8',
   'value-bytes': '100',
 };
