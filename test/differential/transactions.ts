@@ -1,8 +1,6 @@
 /**
  * Transactions against the real thing: two connections that watch, queue and write the same few keys get the replies that
  * `redis-server` gives, over one map and over clusters of real processes.
- *
- * DURE_DIFFERENTIAL_SEEDS="1 2 3" chooses the seeds.
  */
 
 import assert from 'node:assert/strict';
@@ -17,6 +15,8 @@ import { RedisClient, show } from '../support/redis-client.ts';
 import { RedisServer } from '../support/redis-server.ts';
 import { SlotCommands, scattered } from '../support/slot-commands.ts';
 import { skipWithout } from '../support/tools.ts';
+import { seedsUpTo } from './seeds.ts';
+import { withNodes } from './shared-cluster.ts';
 
 const skip = skipWithout('redis-server');
 
@@ -92,8 +92,7 @@ describe('transactions get the replies of redis-server', { skip }, () => {
     await server?.end();
   });
 
-  const seeds = (process.env.DURE_DIFFERENTIAL_SEEDS ?? '1 2 3 4 5').split(' ').map(Number);
-  for (const seed of seeds) {
+  for (const seed of seedsUpTo(5)) {
     it(`over one map, seed ${seed}`, async () => {
       const node = new FakeNode(3, 1024 ** 3);
       const { client, facts, dispatcher } = fakeServer(node);
@@ -107,19 +106,18 @@ describe('transactions get the replies of redis-server', { skip }, () => {
     (args) =>
       client.ask(scattered(args));
 
-  for (const [nodes, keys, asker] of [
-    [3, 'one slot', ask],
-    [5, 'many slots', askScattered],
-  ] as const) {
-    it(`over ${nodes} processes, each connection at another, with keys of ${keys}`, async () => {
-      const cluster = await TestCluster.start({ nodes, isPatient: true });
-      const clients = [0, 1].map((index) => new RedisClient(cluster.port + index));
-      try {
-        await compare(redis.map(asker), clients.map(asker), 1, 3000);
-      } finally {
-        for (const client of clients) client.end();
-        await cluster.close();
-      }
-    });
-  }
+  it('over 3 processes, each connection at another, with keys of one slot', () =>
+    withNodes((clients) => compare(redis.map(ask), clients.map(ask), 1, 3000)));
+
+  // With five nodes the slots have different replicas.
+  it('over 5 processes, each connection at another, with keys of many slots', async () => {
+    const cluster = await TestCluster.start({ nodes: 5, isPatient: true });
+    const clients = [0, 1].map((index) => new RedisClient(cluster.port + index));
+    try {
+      await compare(redis.map(askScattered), clients.map(askScattered), 1, 3000);
+    } finally {
+      for (const client of clients) client.end();
+      await cluster.close();
+    }
+  });
 });

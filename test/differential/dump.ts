@@ -1,8 +1,6 @@
 /**
  * DUMP and RESTORE against the real thing: values of each kind that `redis-server` dumps are the same here once they are restored, and the
  * other way round.
- *
- * DURE_DIFFERENTIAL_SEEDS="1 2 3" chooses the seeds.
  */
 
 import assert from 'node:assert/strict';
@@ -13,6 +11,7 @@ import { type Ask, askOneMap } from '../support/one-map.ts';
 import { RedisClient, show } from '../support/redis-client.ts';
 import { RedisServer } from '../support/redis-server.ts';
 import { skipWithout } from '../support/tools.ts';
+import { seedsUpTo } from './seeds.ts';
 
 /** Values that each form of Redis has its own way for: short and long, numbers of all sizes, what can be packed. */
 class RandomValues {
@@ -143,8 +142,7 @@ describe('DUMP and RESTORE between redis-server and Dure', { skip: skipWithout('
     await server?.end();
   });
 
-  const seeds = (process.env.DURE_DIFFERENTIAL_SEEDS ?? '1 2 3').split(' ').map(Number);
-  for (const seed of seeds) {
+  for (const seed of seedsUpTo(3)) {
     it(`random values, there and back, seed ${seed}`, async () => {
       const values = new RandomValues(new Prng(seed));
       const ours = askOneMap();

@@ -2,21 +2,20 @@
  * Events of keys against the real thing: random commands, scripts and transactions go to a `redis-server` and to nodes of a
  * cluster, and clients that subscribed must hear the same. Events of what expires are compared apart, since they come when
  * it is found.
- *
- * DURE_DIFFERENTIAL_SEEDS="1 2 3" chooses the seeds.
  */
 
 import assert from 'node:assert/strict';
 import { readFile } from 'node:fs/promises';
 import { after, before, describe, it } from 'node:test';
 import { Prng } from '../../src/base/prng.ts';
-import { TestCluster } from '../support/cluster.ts';
 import { Hearer } from '../support/hearer.ts';
 import { RandomCommands } from '../support/random-commands.ts';
 import { RedisClient, show } from '../support/redis-client.ts';
 import { RedisServer } from '../support/redis-server.ts';
 import { SlotCommands } from '../support/slot-commands.ts';
 import { skipWithout } from '../support/tools.ts';
+import { seedsUpTo } from './seeds.ts';
+import { sharedCluster } from './shared-cluster.ts';
 
 const skip = skipWithout('redis-server');
 
@@ -46,7 +45,6 @@ describe('events of keys are those of redis-server', { skip }, () => {
   let server: RedisServer;
   let redis: RedisClient;
   let theirs: Hearer;
-  let cluster: TestCluster;
   let clients: readonly RedisClient[] = [];
   let ours: Hearer;
 
@@ -54,14 +52,14 @@ describe('events of keys are those of redis-server', { skip }, () => {
     server = await RedisServer.start();
     redis = new RedisClient(server.port);
     theirs = await Hearer.to(server.port, '__key*__:*');
-    cluster = await TestCluster.start({ flags: ['--engine', 'memory'], isPatient: true });
+    const cluster = await sharedCluster();
     clients = [0, 1, 2].map((index) => new RedisClient(cluster.respPort(index)));
     ours = await Hearer.to(cluster.respPort(2), '__key*__:*');
   });
 
   after(async () => {
+    await clients[0]?.ask(['CONFIG', 'SET', 'notify-keyspace-events', '']);
     for (const client of [redis, ...clients, theirs, ours]) client?.end();
-    await cluster?.close();
     await server?.end();
   });
 
@@ -116,8 +114,7 @@ describe('events of keys are those of redis-server', { skip }, () => {
     }
   });
 
-  const seeds = (process.env.DURE_DIFFERENTIAL_SEEDS ?? '1 2').split(' ').map(Number);
-  for (const seed of seeds) {
+  for (const seed of seedsUpTo(2)) {
     for (const classes of ['AKE', 'K$g', 'EAm', 'nE$gm']) {
       it(`${classes}, seed ${seed}`, () => compare(classes, seed, 400));
     }

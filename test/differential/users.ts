@@ -1,8 +1,6 @@
 /**
  * Users against the real thing: commands of a list, given by several connections, and random rules, get the replies that
  * `redis-server` gives.
- *
- * DURE_DIFFERENTIAL_SEEDS="1 2 3" chooses the seeds.
  */
 
 import assert from 'node:assert/strict';
@@ -17,6 +15,7 @@ import { FakeNode } from '../support/fake-node.ts';
 import { RedisClient, show } from '../support/redis-client.ts';
 import { RedisServer } from '../support/redis-server.ts';
 import { skipWithout } from '../support/tools.ts';
+import { seedsUpTo } from './seeds.ts';
 
 const skip = skipWithout('redis-server');
 
@@ -115,8 +114,7 @@ describe('users get the replies of redis-server', { skip }, () => {
     assert.ok(commands.length > 250, `${commands.length}`);
   });
 
-  const seeds = (process.env.DURE_DIFFERENTIAL_SEEDS ?? '1 2 3').split(' ').map(Number);
-  for (const seed of seeds) {
+  for (const seed of seedsUpTo(3)) {
     it(`with random rules, seed ${seed}`, async () => {
       const prng = new Prng(seed);
       const ours = new OwnClients();

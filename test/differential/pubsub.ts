@@ -8,11 +8,13 @@ import { after, before, describe, it } from 'node:test';
 import { Prng } from '../../src/base/prng.ts';
 import { ReplyParser } from '../../src/resp/reply-parser.ts';
 import { PushReply, type RespValue } from '../../src/resp/value.ts';
-import { TestCluster } from '../support/cluster.ts';
+import type { TestCluster } from '../support/cluster.ts';
 import { show } from '../support/redis-client.ts';
 import { RedisServer } from '../support/redis-server.ts';
 import { command, RawClient } from '../support/resp-server.ts';
 import { skipWithout } from '../support/tools.ts';
+import { seedsUpTo } from './seeds.ts';
+import { sharedCluster } from './shared-cluster.ts';
 
 const skip = skipWithout('redis-server');
 const names = ['a', 'ab', 'b', 'news'];
@@ -106,18 +108,18 @@ describe('publish and subscribe as redis-server does', { skip }, () => {
   before(async () => {
     server = await RedisServer.start();
     port = server.port;
-    cluster = await TestCluster.start({ flags: ['--partitions', '64'], isPatient: true });
+    cluster = await sharedCluster();
   });
-  after(async () => {
-    await cluster?.close();
-    await server?.end();
-  });
+  after(() => server?.end());
 
-  for (const seed of (process.env.DURE_DIFFERENTIAL_SEEDS ?? '1 2').split(' ').map(Number)) {
-    it(`seed ${seed}`, async () => {
+  for (const seed of seedsUpTo(2)) {
+    it(`seed ${seed}`, async (test) => {
       const random = new Prng(seed);
       const theirs = await Promise.all([0, 1, 2].map(() => Client.to(port)));
       const ours = await Promise.all([0, 1, 2].map((at) => Client.to(cluster.respPort(at))));
+      test.after(() => {
+        for (const client of [...theirs, ...ours]) client.end();
+      });
       const said: string[] = [];
       let messages = 0;
       for (let step = 0; step < 700; step++) {
@@ -135,7 +137,6 @@ describe('publish and subscribe as redis-server does', { skip }, () => {
         }
       }
       assert.ok(messages > 50, `${messages} messages were compared`);
-      for (const client of [...theirs, ...ours]) client.end();
     });
   }
 });

@@ -1,19 +1,18 @@
 /**
  * SORT, SORT_RO and LCS against the real thing: random commands, some of them wrong, get the replies of `redis-server`, alone, in
  * transactions and from scripts.
- *
- * DURE_DIFFERENTIAL_SEEDS="1 2 3" chooses the seeds.
  */
 
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { Prng } from '../../src/base/prng.ts';
 import type { RespValue } from '../../src/resp/value.ts';
-import { TestCluster } from '../support/cluster.ts';
 import { type Ask, askOneMap } from '../support/one-map.ts';
 import { RedisClient, show } from '../support/redis-client.ts';
 import { RedisServer } from '../support/redis-server.ts';
 import { skipWithout } from '../support/tools.ts';
+import { seedsUpTo } from './seeds.ts';
+import { withNodes } from './shared-cluster.ts';
 
 const elements = ['1', '2', '10', '-3', '2.5', '007', 'x', 'ab', 'Ab', '', 'inf', '1e3'];
 
@@ -140,24 +139,17 @@ describe('SORT and LCS answer as those of redis-server', { skip: skipWithout('re
     await server?.end();
   });
 
-  const seeds = (process.env.DURE_DIFFERENTIAL_SEEDS ?? '1 2 3 4').split(' ').map(Number);
-  for (const seed of seeds)
+  for (const seed of seedsUpTo(4))
     it(`over one map, seed ${seed}`, () => compare((args) => redis.ask(args), askOneMap(), seed, 3000));
 
-  it('over three processes, with keys in all slots', async () => {
-    const cluster = await TestCluster.start({ isPatient: true });
-    const clients = [0, 1, 2].map((index) => new RedisClient(cluster.respPort(index)));
-    const prng = new Prng(1);
-    try {
+  it('over three processes, with keys in all slots', () =>
+    withNodes(async (clients) => {
+      const prng = new Prng(1);
       await compare(
         (args) => redis.ask(args),
         (args) => prng.pick(clients).ask(args),
         5,
         250,
       );
-    } finally {
-      for (const client of clients) client.end();
-      await cluster.close();
-    }
-  });
+    }));
 });

@@ -1,24 +1,21 @@
 /**
  * Hashes, sets and sorted sets against the real thing: random commands, some of them wrong, get the replies that `redis-server` gives, over
  * one map and over a cluster of three processes, in both protocols, alone and in transactions.
- *
- * DURE_DIFFERENTIAL_SEEDS="1 2 3" chooses the seeds.
  */
 
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { Prng } from '../../src/base/prng.ts';
-import { ReplyParser } from '../../src/resp/reply-parser.ts';
 import type { RespValue } from '../../src/resp/value.ts';
-import { TestCluster } from '../support/cluster.ts';
 import { CollectionCommands } from '../support/collection-commands.ts';
 import { comparable, itemsOf } from '../support/comparable.ts';
-import { encoded, fakeServer } from '../support/fake-facts.ts';
-import { FakeNode } from '../support/fake-node.ts';
+import { askOneMap } from '../support/one-map.ts';
 import { RedisClient, show } from '../support/redis-client.ts';
 import { RedisServer } from '../support/redis-server.ts';
 import { scattered } from '../support/slot-commands.ts';
 import { skipWithout } from '../support/tools.ts';
+import { seedsUpTo } from './seeds.ts';
+import { withNodes } from './shared-cluster.ts';
 
 const skip = skipWithout('redis-server');
 
@@ -63,19 +60,6 @@ async function compare(redis: Ask, dure: Ask, seed: number, count: number): Prom
   assert.ok(answered.size > 15, `${answered.size} different commands were answered`);
 }
 
-/** The dispatcher over one map. What it answers is encoded and read back, so that both come through the same parser. */
-function onOneMap(protocol: string): Ask {
-  const node = new FakeNode(3, 1024 ** 3);
-  const { client } = fakeServer(node);
-  client.ask(`HELLO ${protocol}`);
-  return (args) => {
-    node.now = Date.now();
-    const parser = new ReplyParser();
-    parser.push(encoded(client.send(args).reply!, client.session.protocol));
-    return parser.next()!;
-  };
-}
-
 describe('collections answer as those of redis-server', { skip }, () => {
   let server: RedisServer;
   let redis: RedisClient;
@@ -90,22 +74,22 @@ describe('collections answer as those of redis-server', { skip }, () => {
     await server?.end();
   });
 
-  const seeds = (process.env.DURE_DIFFERENTIAL_SEEDS ?? '1 2 3 4').split(' ').map(Number);
-  for (const seed of seeds) {
-    it(`over one map, seed ${seed}`, async () => {
-      const protocol = seed % 2 === 0 ? '3' : '2';
-      // A run may leave a transaction open.
-      await redis.ask(['RESET']);
-      await redis.ask(['HELLO', protocol]);
-      await compare((args) => redis.ask(args), onOneMap(protocol), seed, 2500);
-    });
+  for (const seed of seedsUpTo(4)) {
+    for (const protocol of ['2', '3']) {
+      it(`over one map, RESP${protocol}, seed ${seed}`, async () => {
+        const dure = askOneMap();
+        // A run may leave a transaction open.
+        await redis.ask(['RESET']);
+        await redis.ask(['HELLO', protocol]);
+        await dure(['HELLO', protocol]);
+        await compare((args) => redis.ask(args), dure, seed, 2500);
+      });
+    }
   }
 
-  it('over three processes, each command at any of them, with keys of many slots', async () => {
-    const cluster = await TestCluster.start({ isPatient: true });
-    const clients = [0, 1, 2].map((index) => new RedisClient(cluster.port + index));
-    const prng = new Prng(1);
-    try {
+  it('over three processes, each command at any of them, with keys of many slots', () =>
+    withNodes(async (clients) => {
+      const prng = new Prng(1);
       await redis.ask(['RESET']);
       for (const client of [redis, ...clients]) await client.ask(['HELLO', '3']);
       let client = clients[0]!;
@@ -117,9 +101,5 @@ describe('collections answer as those of redis-server', { skip }, () => {
         return client.ask(scattered(args));
       };
       await compare((args) => redis.ask(scattered(args)), dure, 1, 500);
-    } finally {
-      for (const client of clients) client.end();
-      await cluster.close();
-    }
-  });
+    }));
 });

@@ -1,8 +1,6 @@
 /**
  * HyperLogLogs against the real thing: the same elements give the same estimates as in `redis-server`, from none to a million, and each
  * reads the value that the other made.
- *
- * DURE_DIFFERENTIAL_SEEDS="1 2 3" chooses the seeds.
  */
 
 import assert from 'node:assert/strict';
@@ -12,6 +10,7 @@ import { type Ask, askOneMap } from '../support/one-map.ts';
 import { RedisClient, show } from '../support/redis-client.ts';
 import { RedisServer } from '../support/redis-server.ts';
 import { skipWithout } from '../support/tools.ts';
+import { seedsUpTo } from './seeds.ts';
 
 const bytesOfAll = (texts: readonly string[]): Uint8Array[] =>
   texts.map((text) => Uint8Array.from(text, (letter) => letter.charCodeAt(0)));
@@ -85,8 +84,7 @@ describe('HyperLogLogs count as those of redis-server', { skip: skipWithout('red
     await server?.end();
   });
 
-  const seeds = (process.env.DURE_DIFFERENTIAL_SEEDS ?? '1 2 3').split(' ').map(Number);
-  for (const seed of seeds) {
+  for (const seed of seedsUpTo(3)) {
     it(`seed ${seed}`, async () => {
       const prng = new Prng(seed);
       const commands = new HyperLogLogCommands(prng);

@@ -1,8 +1,6 @@
 /**
  * Collections of all kinds against the real thing, while nodes stop, die, join and leave: random commands get the replies that
  * `redis-server` gives, and after each event every node tells the same content as it. No command is under way during an event.
- *
- * DURE_DIFFERENTIAL_SEEDS="1 2 3" chooses the seeds.
  */
 
 import assert from 'node:assert/strict';
@@ -14,6 +12,7 @@ import { Prng } from '../../src/base/prng.ts';
 import { httpCall, readBodyText } from '../../src/main/common/http-call.ts';
 import type { RespValue } from '../../src/resp/value.ts';
 import { PART_LIMITS } from '../../src/rows/parts.ts';
+import { seedsUpTo } from '../differential/seeds.ts';
 import { untilLinked } from '../support/away.ts';
 import { TestCluster } from '../support/cluster.ts';
 import { CollectionCommands } from '../support/collection-commands.ts';
@@ -241,7 +240,7 @@ async function play(seed: number, test: TestContext): Promise<void> {
   await sameContent('in the end');
 }
 
-for (const seed of (process.env.DURE_DIFFERENTIAL_SEEDS ?? '1').split(' ').map(Number)) {
+for (const seed of seedsUpTo(1)) {
   it(`collections stay those of redis-server through restarts and moves, seed ${seed}`, { skip }, (test) =>
     play(seed, test),
   );

@@ -3,8 +3,6 @@
  * `redis-server` and to the dispatcher over a one-map node, or to a cluster of three processes, and the
  * replies must be equal, texts of errors included. What may differ is listed here, with the reason, and in
  * docs/reference/commands.md.
- *
- * DURE_DIFFERENTIAL_SEEDS="1 2 3" chooses the seeds.
  */
 
 import assert from 'node:assert/strict';
@@ -20,7 +18,6 @@ import {
 } from '../../src/commands/server/config-parameters.ts';
 import { ReplyParser } from '../../src/resp/reply-parser.ts';
 import { ErrorReply, MapReply, type RespValue, SetReply, VerbatimReply } from '../../src/resp/value.ts';
-import { TestCluster } from '../support/cluster.ts';
 import { encoded, FakeClient, fakeServer } from '../support/fake-facts.ts';
 import { FakeNode } from '../support/fake-node.ts';
 import { RandomCommands } from '../support/random-commands.ts';
@@ -28,6 +25,8 @@ import { RedisClient, show } from '../support/redis-client.ts';
 import { RedisServer } from '../support/redis-server.ts';
 import { skipWithout } from '../support/tools.ts';
 import { until } from '../support/wait.ts';
+import { seedsUpTo } from './seeds.ts';
+import { withNodes } from './shared-cluster.ts';
 
 const skip = skipWithout('redis-server');
 
@@ -187,7 +186,7 @@ async function compare(redis: RedisClient, dure: Ask, seed: number, count: numbe
     const args = commands.next();
     const theirs = comparable(args, await redis.ask(args));
     const ours = comparable(args, await dure(args));
-    // Else it closes a connection that is idle, as this one is while a cluster starts.
+    // Else it closes a connection that is idle, as this one is while the cluster starts.
     if (args[0]!.toLowerCase() === 'config') await redis.ask(['CONFIG', 'SET', 'timeout', '0']);
     seen.add(args[0]!.toLowerCase());
     if (!isSame(theirs, ours) && !allowed.some(({ test }) => test(args, theirs, ours))) {
@@ -384,23 +383,16 @@ describe('random commands get the replies of redis-server', { skip }, () => {
   it('INFO counts keys and those that expire, whatever section is asked for', () =>
     compareKeyspace(redis, onOneMap()));
 
-  const seeds = (process.env.DURE_DIFFERENTIAL_SEEDS ?? '1 2 3 4 5').split(' ').map(Number);
-  for (const seed of seeds) {
+  for (const seed of seedsUpTo(5)) {
     it(`over one map, seed ${seed}`, async () => {
       const seen = await compare(redis, onOneMap(), seed, 4000);
       assert.ok(seen.size > 40, 'many different commands were compared');
     });
   }
 
-  it('over three processes, each command at any of them', async () => {
-    const cluster = await TestCluster.start({ isPatient: true });
-    const clients = [0, 1, 2].map((index) => new RedisClient(cluster.port + index));
-    try {
+  it('over three processes, each command at any of them', () =>
+    withNodes(async (clients) => {
       await compare(redis, onCluster(clients, redis, 1), 1, 2500);
       await compareKeyspace(redis, onCluster(clients, redis, 2));
-    } finally {
-      for (const client of clients) client.end();
-      await cluster.close();
-    }
-  });
+    }));
 });

@@ -2,24 +2,21 @@
  * Scripts against the real thing: random ones, and a list of those that were thought of, get the replies that `redis-server`
  * gives, texts of errors included, over one map and over a cluster of three processes. What may differ is said in
  * docs/coding/scripts.md, and masked here.
- *
- * DURE_DIFFERENTIAL_SEEDS="1 2 3" chooses the seeds.
  */
 
 import assert from 'node:assert/strict';
 import { readFile } from 'node:fs/promises';
 import { after, before, describe, it } from 'node:test';
 import { Prng } from '../../src/base/prng.ts';
-import { ReplyParser } from '../../src/resp/reply-parser.ts';
 import type { RespValue } from '../../src/resp/value.ts';
-import { TestCluster } from '../support/cluster.ts';
-import { encoded, fakeServer } from '../support/fake-facts.ts';
-import { FakeNode } from '../support/fake-node.ts';
+import { askOneMap } from '../support/one-map.ts';
 import { RandomScripts } from '../support/random-scripts.ts';
 import { RedisClient, show } from '../support/redis-client.ts';
 import { RedisServer } from '../support/redis-server.ts';
 import { SlotCommands } from '../support/slot-commands.ts';
 import { skipWithout } from '../support/tools.ts';
+import { seedsUpTo } from './seeds.ts';
+import { withNodes } from './shared-cluster.ts';
 
 const skip = skipWithout('redis-server');
 
@@ -110,23 +107,11 @@ describe('scripts get the replies of redis-server', { skip }, () => {
     await server?.end();
   });
 
-  /** Encoded and read back, so that both come through the same parser. */
-  function overOneMap(): Ask {
-    const node = new FakeNode(3, 1024 ** 3);
-    const { client } = fakeServer(node);
-    return (args) => {
-      node.now = Date.now();
-      const parser = new ReplyParser();
-      parser.push(encoded(client.send(args).reply!, client.session.protocol));
-      return parser.next()!;
-    };
-  }
-
-  const seeds = (process.env.DURE_DIFFERENTIAL_SEEDS ?? '1 2 3').split(' ').map(Number);
-  for (const seed of seeds) it(`over one map, seed ${seed}`, () => compare(theirs, overOneMap(), seed, 1500));
+  const seeds = seedsUpTo(3);
+  for (const seed of seeds) it(`over one map, seed ${seed}`, () => compare(theirs, askOneMap(), seed, 1500));
 
   it('for each script of a list', async () => {
-    const ours = overOneMap();
+    const ours = askOneMap();
     await theirs(['FLUSHALL']);
     const list = await readFile(new URL('../fixtures/scripts.txt', import.meta.url), 'latin1');
     for (const script of list.split('\n').filter((line) => line !== '')) {
@@ -136,7 +121,7 @@ describe('scripts get the replies of redis-server', { skip }, () => {
   });
 
   it('with functions, for each command of a list', async () => {
-    const ours = overOneMap();
+    const ours = askOneMap();
     for (const ask of [theirs, ours])
       for (const what of ['FLUSHALL', 'FUNCTION FLUSH']) await ask(what.split(' '));
     const list = await readFile(new URL('../fixtures/functions.txt', import.meta.url), 'utf8');
@@ -149,14 +134,13 @@ describe('scripts get the replies of redis-server', { skip }, () => {
   it('with functions made of random scripts', async () => {
     for (const seed of seeds) {
       await theirs(['FUNCTION', 'FLUSH']);
-      await compareFunctions(theirs, overOneMap(), seed, 300);
+      await compareFunctions(theirs, askOneMap(), seed, 300);
     }
   });
 
-  it('over three processes', async () => {
-    const cluster = await TestCluster.start({ flags: ['--engine', 'memory'], isPatient: true });
-    const client = new RedisClient(cluster.port + 1);
-    try {
+  it('over three processes', () =>
+    withNodes(async (clients) => {
+      const client = clients[1]!;
       await compare(theirs, (args) => client.ask(args), 1, 150);
       await theirs(['FUNCTION', 'FLUSH']);
       await compareFunctions(theirs, (args) => client.ask(args), 1, 50);
@@ -187,9 +171,6 @@ describe('scripts get the replies of redis-server', { skip }, () => {
           '-ERR DUMP payload version or checksum are wrong',
         );
       }
-    } finally {
-      client.end();
-      await cluster.close();
-    }
-  });
+      await client.ask(['FUNCTION', 'FLUSH']);
+    }));
 });

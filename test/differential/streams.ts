@@ -1,0 +1,60 @@
+/**
+ * Streams against the real thing: random commands, some of them wrong, get the replies that `redis-server` gives, in both protocols. Ids are
+ * given, since each side has its own clock, and times are left out.
+ */
+
+import assert from 'node:assert/strict';
+import { after, before, describe, it } from 'node:test';
+import { Prng } from '../../src/base/prng.ts';
+import { ErrorReply } from '../../src/resp/value.ts';
+import { askOneMap } from '../support/one-map.ts';
+import { RedisClient } from '../support/redis-client.ts';
+import { RedisServer } from '../support/redis-server.ts';
+import { comparableOfStream, streamCommand } from '../support/stream-commands.ts';
+import { skipWithout } from '../support/tools.ts';
+import { seedsUpTo } from './seeds.ts';
+
+const skip = skipWithout('redis-server');
+
+describe('streams answer as those of redis-server', { skip }, () => {
+  let server: RedisServer;
+  let redis: RedisClient;
+
+  before(async () => {
+    server = await RedisServer.start();
+    redis = new RedisClient(server.port);
+  });
+
+  after(async () => {
+    redis?.end();
+    await server?.end();
+  });
+
+  for (const seed of seedsUpTo(4)) {
+    for (const protocol of ['2', '3']) {
+      it(`RESP${protocol}, seed ${seed}`, async () => {
+        const ours = askOneMap();
+        await ours(['HELLO', protocol]);
+        await redis.ask(['HELLO', protocol]);
+        await redis.ask(['FLUSHALL']);
+        const prng = new Prng(seed);
+        const story: string[] = [];
+        const answered = new Set<string>();
+        for (let turn = 1; turn <= 2000; turn++) {
+          const args = streamCommand(prng, turn);
+          const reply = await redis.ask(args);
+          const theirs = comparableOfStream(args, reply);
+          story.push(`${args.join(' ')} → ${theirs}`);
+          assert.equal(
+            comparableOfStream(args, await ours(args)),
+            theirs,
+            `seed ${seed}:\n${story.slice(-30).join('\n')}`,
+          );
+          if (!(reply instanceof ErrorReply))
+            answered.add(args.slice(0, args[0] === 'XINFO' ? 2 : 1).join(' '));
+        }
+        assert.ok(answered.size > 18, `${answered.size} different commands were answered`);
+      });
+    }
+  }
+});
