@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
 import { Redis } from 'ioredis';
 import { freePortBase } from '../support/ports.ts';
-import { DURE, run, Started } from '../support/process.ts';
+import { CLI_SOURCE, DURE, run, Started } from '../support/process.ts';
 
 describe('dure start', () => {
   const directory = mkdtempSync(join(tmpdir(), 'dure-test-'));
@@ -97,8 +97,8 @@ describe('dure start', () => {
         },
       });`,
     );
-    const [node, cli] = DURE;
-    const started = new Started([node!, '--import', hook, cli!, 'start', '--config', path]);
+    // The hook names modules that a bundle merges.
+    const started = new Started([process.execPath, '--import', hook, CLI_SOURCE, 'start', '--config', path]);
     running.push(started);
     await started.says(/node-ready/);
     const order = [...started.stderr.matchAll(/^(?:loads|makes|listens) .*$/gm)].map(([line]) => line);
