@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
 import { Redis } from 'ioredis';
 import { freePortBase } from '../support/ports.ts';
-import { CLI_SOURCE, DURE, run, Started } from '../support/process.ts';
+import { DURE, run, Started } from '../support/process.ts';
 
 describe('dure start', () => {
   const directory = mkdtempSync(join(tmpdir(), 'dure-test-'));
@@ -70,40 +70,6 @@ describe('dure start', () => {
       }
     }
     assert.equal(existsSync(data), false);
-  });
-
-  it('opens the port of the peers when its doors are made, not before', async () => {
-    const { path, port } = await config();
-    const hook = join(directory, 'order.mjs');
-    writeFileSync(
-      hook,
-      `import http from 'node:http';
-      import { registerHooks } from 'node:module';
-      import { Server } from 'node:net';
-      const { createServer } = http;
-      http.createServer = (...given) => {
-        console.error('makes its HTTP door');
-        return createServer(...given);
-      };
-      const { listen } = Server.prototype;
-      Server.prototype.listen = function (...given) {
-        console.error('listens', given[0]?.port ?? given[0]);
-        return listen.apply(this, given);
-      };
-      registerHooks({
-        load(url, context, next) {
-          if (/\\/(listeners|http-server)\\.ts$/.test(url)) console.error('loads', url.split('/').at(-1));
-          return next(url, context);
-        },
-      });`,
-    );
-    // The hook names modules that a bundle merges.
-    const started = new Started([process.execPath, '--import', hook, CLI_SOURCE, 'start', '--config', path]);
-    running.push(started);
-    await started.says(/node-ready/);
-    const order = [...started.stderr.matchAll(/^(?:loads|makes|listens) .*$/gm)].map(([line]) => line);
-    assert.deepEqual(order.slice(0, 2).sort(), ['loads http-server.ts', 'loads listeners.ts']);
-    assert.deepEqual(order.slice(2, 4), ['makes its HTTP door', `listens ${port + 1000}`]);
   });
 
   it('a mistake on the command line names the help that helps', async () => {

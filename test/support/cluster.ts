@@ -22,7 +22,13 @@ export interface ClusterOptions {
   readonly isPatient?: boolean;
 }
 
-const patience = ['--limits-request-timeout-ms', '20s', '--limits-silence-max-ms', '20s'];
+/** The flags of `isPatient`. */
+export const PATIENCE: readonly string[] = [
+  '--limits-request-timeout-ms',
+  '20s',
+  '--limits-silence-max-ms',
+  '20s',
+];
 
 /** Flags for tests that freeze nodes: one that stands still for a second is waited for, and one that is frozen is given up soon. */
 export const SHORT_PATIENCE: readonly string[] = [
@@ -44,7 +50,7 @@ export class TestCluster {
     this.directory = directory;
     this.port = port;
     this.count = options.nodes ?? 3;
-    this.#flags = [...(options.isPatient ? patience : []), ...(options.flags ?? [])];
+    this.#flags = [...(options.isPatient ? PATIENCE : []), ...(options.flags ?? [])];
     this.dev = this.#startDev();
   }
 

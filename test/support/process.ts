@@ -5,11 +5,11 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { until } from './wait.ts';
 
-/** The source of the `dure` command, for tests of how its modules load. */
-export const CLI_SOURCE: string = fileURLToPath(new URL('../../src/main/cli.ts', import.meta.url));
-
 /** The command line of `dure`: the bundle that `DURE_TEST_CLI` names (scripts/bundle-for-tests.ts), or else the sources. */
-export const DURE: readonly string[] = [process.execPath, process.env.DURE_TEST_CLI || CLI_SOURCE];
+export const DURE: readonly string[] = [
+  process.execPath,
+  process.env.DURE_TEST_CLI || fileURLToPath(new URL('../../src/main/cli.ts', import.meta.url)),
+];
 
 /** From SIGTERM to SIGKILL, for one that is late, milliseconds. */
 const graceMs = 5000;
