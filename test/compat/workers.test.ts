@@ -14,13 +14,15 @@ import { fileURLToPath } from 'node:url';
 import { untilLinked } from '../support/away.ts';
 import { TestCluster } from '../support/cluster.ts';
 import { leaderOf } from '../support/leader.ts';
+import { IS_LEVEL_ALL } from '../support/level.ts';
 import { freePortBase } from '../support/ports.ts';
 import { DURE, Started } from '../support/process.ts';
 import { hasPhpRedis, hasSidekiq, pythonWithCelery } from '../support/tools.ts';
 import { steadyTopology } from '../support/topology-look.ts';
 import { delay, until } from '../support/wait.ts';
 
-const kills = 10;
+/** Four kills cover both victims, with and without a freeze. */
+const kills = IS_LEVEL_ALL ? 10 : 4;
 const keyOfWideSlot = '06S';
 /** The jobs that each application must run while a node is dead, and again after it has returned. */
 const jobsPerStep = 5;

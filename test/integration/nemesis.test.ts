@@ -1,6 +1,4 @@
-/**
- * Two minutes of the process nemesis, with a picture: the one long test. `npm run nemesis` runs longer.
- */
+/** The chaos test with its report page: 45 s, or 105 s under `npm test all`. `npm run nemesis` runs longer. */
 
 import assert from 'node:assert/strict';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
@@ -9,17 +7,20 @@ import { join } from 'node:path';
 import { it } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import type { NemesisResult } from '../nemesis/run.ts';
+import { IS_LEVEL_ALL } from '../support/level.ts';
 import { Started } from '../support/process.ts';
 
 const main = fileURLToPath(new URL('../nemesis/main.ts', import.meta.url));
-const minutes = '1.75';
+const minutes = IS_LEVEL_ALL ? 1.75 : 0.75;
+/** The minimum counts below are those of the long run, and shrink with the duration. */
+const share = minutes / 1.75;
 
-it('the process nemesis breaks no promise in two minutes', async (test) => {
+it(`a chaos test of ${minutes * 60} s violates no guarantee`, async (test) => {
   const directory = mkdtempSync(join(tmpdir(), 'dure-nemesis-test-'));
   test.after(() => rmSync(directory, { recursive: true, force: true }));
   const html = join(directory, 'nemesis.html');
   const json = join(directory, 'nemesis.json');
-  const options = ['--minutes', minutes, '--seed', '20', '--html', html, '--json', json];
+  const options = ['--minutes', String(minutes), '--seed', '20', '--html', html, '--json', json];
   const nemesis = new Started([process.execPath, main, ...options]);
   // Should this test be ended, SIGTERM lets the nemesis end its nodes.
   test.signal.addEventListener('abort', () => nemesis.child.kill('SIGTERM'));
@@ -30,14 +31,17 @@ it('the process nemesis breaks no promise in two minutes', async (test) => {
   ) as NemesisResult;
   for (const line of stdout.split('\n')) if (line.trim() !== '') test.diagnostic(line);
   for (const line of skipped) test.diagnostic(line);
-  assert.ok(figures.requests > 20_000, `${figures.requests} requests`);
+  assert.ok(figures.requests > 20_000 * share, `${figures.requests} requests`);
   assert.ok(figures.acknowledged > figures.requests / 2, `${figures.acknowledged} acknowledged`);
-  assert.ok(figures.faults.length >= 8, `${figures.faults.length} faults`);
+  assert.ok(figures.faults.length >= Math.floor(8 * share), `${figures.faults.length} faults`);
   assert.equal(judgement.strictKeys, 20);
-  assert.ok(judgement.strictOperations > 5000, `${judgement.strictOperations} strict operations`);
-  assert.ok(updates.strict.increments > 200, `${updates.strict.increments} strict increments`);
-  assert.ok(updates.strict.holds > 40, `${updates.strict.holds} strict locks`);
-  assert.ok(sets.added > 100 && sets.removed > 30, `${sets.added} members added, ${sets.removed} removed`);
+  assert.ok(judgement.strictOperations > 5000 * share, `${judgement.strictOperations} strict operations`);
+  assert.ok(updates.strict.increments > 200 * share, `${updates.strict.increments} strict increments`);
+  assert.ok(updates.strict.holds > 40 * share, `${updates.strict.holds} strict locks`);
+  assert.ok(
+    sets.added > 100 * share && sets.removed > 30 * share,
+    `${sets.added} members added, ${sets.removed} removed`,
+  );
   const page = readFileSync(html, 'utf8');
   assert.match(page, /Every promise was kept/);
   assert.doesNotMatch(page, /(src|href)=|url\(|@import|https?:/, 'the page loads nothing');
