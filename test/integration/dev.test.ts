@@ -5,7 +5,7 @@ import { existsSync, mkdtempSync, readFileSync, rmSync, truncateSync } from 'nod
 import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { after, describe, it } from 'node:test';
+import { afterEach, describe, it } from 'node:test';
 import { Redis } from 'ioredis';
 import { parse } from 'yaml';
 import { TestCluster } from '../support/cluster.ts';
@@ -26,8 +26,8 @@ async function withClient<T>(port: number, use: (client: Redis) => Promise<T>): 
 
 describe('dure dev', () => {
   const ends: (() => unknown)[] = [];
-  after(async () => {
-    for (const end of ends.reverse()) await end();
+  afterEach(async () => {
+    for (const end of ends.splice(0).reverse()) await end();
   });
 
   async function cluster(nodes: number, flags: readonly string[] = []): Promise<TestCluster> {
@@ -102,7 +102,7 @@ describe('dure dev', () => {
   });
 
   it('refuses a data directory in use, and ports in use', async () => {
-    const one = await cluster(2);
+    const one = await cluster(1);
     const dev = (words: readonly string[]) => run([...DURE, 'dev', ...words]);
     const base = String(await freePortBase(3));
     const second = await dev(['--nodes', '2', '--port', base, '--data-dir', one.directory]);
@@ -134,34 +134,24 @@ describe('dure dev', () => {
     assert.equal(existsSync(join(directory, 'd')), false);
   });
 
-  it('goes on when a node dies, says how to start it again, and that works', async () => {
+  it('says how to restart a dead node, counts one that was started by hand, starts one on request, and ends both', async () => {
     const one = await cluster(3);
+    const restart = (id: string) =>
+      run([...DURE, 'dev', 'restart', id, '--data-dir', one.directory], { timeoutMs: 90_000 });
     await withClient(one.respPort(0), (client) => client.set('before', '1'));
     await one.kill(1);
     await one.dev.says(/n2 \(process \d+\) was killed by SIGKILL\. 2 of 3 nodes are still running/);
     const command = /To start it again:\n {2}(.+)\n/.exec(one.dev.stderr)?.[1];
     assert.equal(command, one.node(1).argv.join(' '));
-    await until(async () => {
-      const { stdout } = await run([...DURE, 'status', '--data-dir', one.directory]);
-      return /Do: +npx dure dev restart n2 --data-dir \S+; it catches up automatically/.test(stdout);
-    }, 'the status names the command');
     await withClient(one.respPort(2), (client) => client.set('during', '2'));
-    await one.restart(1);
-    await withClient(one.respPort(1), async (client) => {
-      assert.deepEqual(await client.mget('before', 'during'), ['1', '2']);
-    });
-  });
-
-  it('counts a node that was started by hand, starts one when it is asked to, and ends both', async () => {
-    const one = await cluster(3);
-    const restart = (id: string) =>
-      run([...DURE, 'dev', 'restart', id, '--data-dir', one.directory], { timeoutMs: 90_000 });
-    await one.kill(1);
-    await one.dev.says(/2 of 3 nodes are still running/);
     const byHand = new Started([...one.node(1).argv]);
     ends.push(() => byHand.end('SIGKILL'));
     await one.dev.says(new RegExp(`n2 was restarted, as process ${byHand.pid}`));
     assert.equal(one.node(1).pid, byHand.pid);
+    await byHand.says(/node-ready/);
+    await withClient(one.respPort(1), async (client) => {
+      assert.deepEqual(await client.mget('before', 'during'), ['1', '2']);
+    });
     await one.kill(0);
     await one.dev.says(/n1 .*2 of 3 nodes are still running[\s\S]*npx dure dev restart n1 --data-dir/);
     const back = await restart('n1');
@@ -186,13 +176,18 @@ describe('dure dev', () => {
     assert.match(late.stderr, /no "dure dev" is running/);
   });
 
-  it('starts on what a killed one left: a node that runs, and files that are damaged', async () => {
+  it('takes its nodes with it when it is killed, and starts on what is left: a node that runs, and damaged files', async () => {
     const one = await cluster(3);
+    const pids = one.file().nodes.map(({ pid }) => pid);
     await withClient(one.respPort(0), (client) => client.set('kept', '1'));
+    await one.dev.end('SIGKILL');
+    await until(() => pids.every((pid) => !isAlive(pid)), 'the nodes have ended', 15_000);
+    await one.startAgain();
     await one.kill(1);
     const byHand = new Started([...one.node(1).argv]);
     ends.push(() => byHand.end('SIGKILL'));
     await byHand.says(/node-ready/);
+    // The next run starts at once, and waits for the nodes that are still exiting.
     await one.dev.end('SIGKILL');
     await one.startAgain();
     assert.match(
@@ -231,19 +226,6 @@ describe('dure dev', () => {
       one.file().nodes.map(({ id, respPort }) => [id, respPort]),
       before.nodes.slice(0, 2).map(({ id, respPort }) => [id, respPort]),
     );
-  });
-
-  it('takes its nodes with it, even when it is killed', async () => {
-    const one = await cluster(3);
-    const pids = one.file().nodes.map(({ pid }) => pid);
-    await withClient(one.respPort(0), (client) => client.set('kept', '1'));
-    await one.dev.end('SIGKILL');
-    await until(() => pids.every((pid) => !isAlive(pid)), 'the nodes have ended', 15_000);
-    await one.startAgain();
-    // And at once after it: what is still ending is waited for.
-    await one.dev.end('SIGKILL');
-    await one.startAgain();
-    assert.equal(await withClient(one.respPort(0), (client) => client.get('kept')), '1');
   });
 
   it('asks for the password where one is set', async () => {

@@ -7,7 +7,7 @@ import assert from 'node:assert/strict';
 import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { after, describe, it } from 'node:test';
+import { after, before, describe, it } from 'node:test';
 import { httpCall, readBodyText } from '../../src/main/common/http-call.ts';
 import { SHORT_PATIENCE, TestCluster } from '../support/cluster.ts';
 import { LightLoad, withRedis } from '../support/light-load.ts';
@@ -63,14 +63,19 @@ describe('a cluster of processes', () => {
     for (const end of ends.reverse()) await end();
   });
 
-  /** Three nodes that hold the keys, and the HTTP port of each. */
-  async function filledThree(): Promise<{ cluster: TestCluster; port: number; http: number[] }> {
-    const cluster = await TestCluster.start({ nodes: 3, flags });
+  // Each test continues with the members that the one before it left.
+  let cluster: TestCluster;
+  let port: number;
+  let http: number[];
+  let fifth: Started;
+
+  before(async () => {
+    cluster = await TestCluster.start({ nodes: 3, flags });
     ends.push(() => cluster.close());
-    const { port } = cluster;
+    ({ port } = cluster);
+    http = [0, 1, 2].map((i) => port + 2000 + i);
     await fill(port);
-    return { cluster, port, http: [0, 1, 2].map((i) => port + 2000 + i) };
-  }
+  });
 
   /** A process of its own that joins, as an operator would start it. */
   function starter(base: number, number: number, through: number): (words?: readonly string[]) => Started {
@@ -93,8 +98,14 @@ describe('a cluster of processes', () => {
     };
   }
 
+  it('does not take in a node with the id of a member', async () => {
+    const twin = starter(await freePortBase(1), 1, http[0]!);
+    const { code, stderr } = await twin().finished();
+    assert.equal(code, 1);
+    assert.match(stderr, /knows n1 at another address/);
+  });
+
   it('takes a node in through any member, serves through it at once, and lets it go again', async () => {
-    const { cluster, port, http } = await filledThree();
     const load = new LightLoad([port, port + 1, port + 2]);
     ends.push(() => load.end());
     const start = starter(port, 4, http[2]!);
@@ -137,9 +148,8 @@ describe('a cluster of processes', () => {
   });
 
   it('goes on with a node that was killed half-way and started again, and with a whole stop in the middle', async () => {
-    const { cluster, port, http } = await filledThree();
     // Slow enough to be met in the middle.
-    const start = starter(port, 4, http[0]!);
+    const start = starter(port, 5, http[0]!);
     const slow = ['--limits-move-bytes-per-second', '65536'];
     const first = start(slow);
     await until(async () => (await topologyAt(http[0]!)).phase === 'copy', 'it is being taken in');
@@ -150,60 +160,38 @@ describe('a cluster of processes', () => {
     await second.end();
     await cluster.startAgain();
     await checkAll(port);
-    const third = start();
-    await third.says(/node-ready/);
-    await steadyTopology([...http, port + 2003], ['n1', 'n2', 'n3', 'n4']);
-    for (const at of [0, 3]) await checkAll(port + at);
-    await third.end();
+    fifth = start();
+    await fifth.says(/node-ready/);
+    await steadyTopology([...http, port + 2004], ['n1', 'n2', 'n3', 'n5']);
+    for (const at of [0, 4]) await checkAll(port + at);
   });
 
   it('goes on without a node that is removed, which ends when it is started again, or when it is up alone', async () => {
-    const { cluster, port, http } = await filledThree();
-    const start = starter(port, 4, http[0]!);
-    const fourth = start();
-    await fourth.says(/node-ready/);
-    await steadyTopology([...http, port + 2003], ['n1', 'n2', 'n3', 'n4']);
     await cluster.kill(2);
     const asked = await post(http[0]!, '/v1/nodes/n3/remove');
     assert.equal(asked.status, 200, asked.text);
-    await steadyTopology([http[0]!, http[1]!, port + 2003], ['n1', 'n2', 'n4']);
-    await checkAll(port + 3);
+    await steadyTopology([http[0]!, http[1]!, port + 2004], ['n1', 'n2', 'n5']);
+    await checkAll(port + 4);
     const { argv } = cluster.node(2);
     const { code, stderr } = await run([...argv, '--log-format', 'json'], { timeoutMs: 20_000 });
     assert.equal(code, 5, stderr);
-    const alive = await post(http[0]!, '/v1/nodes/n4/remove');
+    const alive = await post(http[0]!, '/v1/nodes/n5/remove');
     assert.equal(alive.status, 400, alive.text);
     // Its process only sleeps: nobody talks to it when it wakes up, and it finds out by itself.
-    fourth.child.kill('SIGSTOP');
-    ends.push(() => fourth.child.kill('SIGCONT'));
+    fifth.child.kill('SIGSTOP');
+    ends.push(() => fifth.child.kill('SIGCONT'));
     const isHeard = async (): Promise<boolean> =>
-      (await topologyAt(http[0]!)).members.some(({ id, live }) => id === 'n4' && live === true);
-    await until(async () => !(await isHeard()), 'n4 is taken for dead');
-    const gone = await post(http[0]!, '/v1/nodes/n4/remove');
+      (await topologyAt(http[0]!)).members.some(({ id, live }) => id === 'n5' && live === true);
+    await until(async () => !(await isHeard()), 'n5 is taken for dead');
+    const gone = await post(http[0]!, '/v1/nodes/n5/remove');
     assert.equal(gone.status, 200, gone.text);
     await steadyTopology([http[0]!, http[1]!], ['n1', 'n2']);
-    fourth.child.kill('SIGCONT');
-    const ended = await fourth.finished(30_000);
+    fifth.child.kill('SIGCONT');
+    const ended = await fifth.finished(30_000);
     assert.equal(ended.code, 5, ended.stdout.slice(-2000));
     assert.match(ended.stdout, /the cluster continues without this node.*node-removed/);
     await steadyTopology([http[0]!, http[1]!], ['n1', 'n2']);
     await checkAll(port + 1);
-  });
-
-  it('does not take in a twin, nor start a member at another address', async () => {
-    const cluster = await TestCluster.start({ nodes: 1, flags });
-    ends.push(() => cluster.close());
-    const { port } = cluster;
-    const twin = starter(await freePortBase(1), 1, port + 2000);
-    const { code, stderr } = await twin().finished();
-    assert.equal(code, 1);
-    assert.match(stderr, /knows n1 at another address/);
-    const second = starter(port, 2, port + 2000)();
-    await second.says(/node-ready/);
-    await steadyTopology([port + 2000, port + 2001], ['n1', 'n2']);
-    assert.equal(await withRedis(port + 1, (client) => client.set('a', '1')), 'OK');
-    assert.equal(await withRedis(port, (client) => client.get('a')), '1');
-    await second.end();
   });
 });
 

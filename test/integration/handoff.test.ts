@@ -118,10 +118,21 @@ describe('handoff', () => {
       if (nodes > 3) return;
       // What the node counts now it holds by itself: everybody else is gone.
       for (const index of others) await cluster.kill(index);
-      const alone = new Redis({ host: '127.0.0.1', port: cluster.respPort(last) });
+      const alone = new Redis({
+        host: '127.0.0.1',
+        port: cluster.respPort(last),
+        enableAutoPipelining: true,
+      });
       alone.on('error', () => {});
       ends.push(() => alone.disconnect());
       assert.equal(/keys=(\d+)/.exec(await alone.info('keyspace'))?.[1], `${rows}`);
+
+      // The rows are on its disk, too.
+      await cluster.kill(last, 'SIGTERM');
+      await cluster.restart(last, ['--policy', 'PA/EL']);
+      await forAll(rows, async (i) => {
+        assert.equal(await alone.get(`plum:${i}`), `${i}:${value}`);
+      });
     });
   }
 });

@@ -54,6 +54,7 @@ it('kill -9 of one of five nodes under load: nothing late, no error at the other
   );
   assert.ok(ops.length > 4000, `${ops.length} requests`);
   assert.equal(late.length, 0, `${late.length} requests past their deadline`);
+  assert.ok(gap.ms < deadlineMs, `requests paused for ${gap.ms.toFixed(0)} ms`);
   assert.deepEqual(errors, []);
   assert.ok(
     failed.filter(({ at }) => at > killedAt + deadlineMs).length < ops.length / 1000,

@@ -1,4 +1,4 @@
-/** `kill -9` of real processes under load: what was acknowledged stays, and requests go on. */
+/** `kill -9` of all processes at once, under load: every acknowledged write survives. */
 
 import assert from 'node:assert/strict';
 import { after, describe, it } from 'node:test';
@@ -22,14 +22,11 @@ function clientOf(cluster: TestCluster, index: number): Redis {
 interface Acknowledged {
   readonly key: string;
   readonly value: string;
-  /** When the acknowledgement came. */
-  readonly at: number;
 }
 
 /** Writers that write until told to stop, each its own keys, and keep what was acknowledged. */
 class Load {
   readonly acknowledged: Acknowledged[] = [];
-  failures = 0;
   #stop = false;
   readonly #writers: Promise<void>[];
 
@@ -44,11 +41,10 @@ class Load {
       const key = `${prefix}:${i}`;
       try {
         assert.equal(await client.set(key, `v${i}`), 'OK');
-        this.acknowledged.push({ key, value: `v${i}`, at: performance.now() });
+        this.acknowledged.push({ key, value: `v${i}` });
         // Some thousands of writes a second are plenty: all of them are read back.
         await delay(2);
       } catch {
-        this.failures += 1;
         await delay(5);
       }
     }
@@ -57,18 +53,6 @@ class Load {
   async stop(): Promise<void> {
     this.#stop = true;
     await Promise.all(this.#writers);
-  }
-
-  /** The longest time without an acknowledgement from `from` to `to`, milliseconds. */
-  gapMs(from: number, to: number): number {
-    const times = this.acknowledged.map(({ at }) => at).filter((at) => at >= from && at <= to);
-    let gap = 0;
-    let previous = from;
-    for (const at of [...times, to]) {
-      gap = Math.max(gap, at - previous);
-      previous = at;
-    }
-    return gap;
   }
 }
 
@@ -104,50 +88,11 @@ describe('kill -9', () => {
     return { cluster, clients };
   }
 
-  it('of one of three under load loses nothing, and the node catches up', async (test) => {
-    const { cluster, clients } = await clusterWith();
-    const load = new Load([clients[0]!, clients[1]!], 5);
-    await delay(1500);
-    await until(() => load.acknowledged.length > 100, 'a hundred writes');
-
-    const killedAt = performance.now();
-    await cluster.kill(2);
-    await delay(3000);
-    const gapMs = load.gapMs(killedAt, performance.now());
-    assert.ok(gapMs < 1000, `requests paused for ${Math.round(gapMs)} ms`);
-    assert.match(cluster.dev.stderr, /n3 .*was killed by SIGKILL[\s\S]*To start it again/);
-    test.diagnostic(`longest pause after the kill: ${Math.round(gapMs)} ms`);
-    const whileAway = load.acknowledged.filter(({ at }) => at > killedAt + 1000);
-    assert.ok(whileAway.length > 100, `${whileAway.length} writes while the node was away`);
-
-    await cluster.restart(2);
-    await delay(1000);
-    await load.stop();
-    test.diagnostic(`${load.acknowledged.length} writes acknowledged`);
-    assert.equal(load.failures, 0, 'writes that failed at the surviving nodes');
-    const returned = clientOf(cluster, 2);
-    ends.push(() => returned.disconnect());
-    await returned.connect();
-    for (const client of [clients[0]!, clients[1]!, returned]) {
-      assert.deepEqual(await missing(client, load.acknowledged), []);
-    }
-
-    // What was read through the returned node is on its own disk now: alone, at R=1, it has it.
-    await delay(500);
-    for (const index of [0, 1, 2]) await cluster.kill(index, index === 2 ? 'SIGTERM' : 'SIGKILL');
-    await cluster.restart(2, ['--policy', 'PA/EL']);
-    const alone = clientOf(cluster, 2);
-    ends.push(() => alone.disconnect());
-    await alone.connect();
-    assert.deepEqual(await missing(alone, load.acknowledged), []);
-  });
-
   for (const durability of ['interval', 'always']) {
     it(`of every process at once, with durability ${durability}, loses nothing`, async () => {
       const { cluster, clients } = await clusterWith(['--durability', durability]);
       const load = new Load(clients, 3);
-      await delay(1500);
-      await until(() => load.acknowledged.length > 100, 'a hundred writes');
+      await until(() => load.acknowledged.length > 1000, 'a thousand writes');
       // The children first and at once, then their parent.
       for (const { pid } of cluster.file().nodes) process.kill(pid, 'SIGKILL');
       cluster.dev.child.kill('SIGKILL');
