@@ -174,9 +174,13 @@ it('3 -> 5 -> 3 nodes under load: nothing lost, no errors, little moved', async 
   test.after(() => workload.end());
   const figures = new Figures(test, cluster, workload);
   workload.begin();
-  await delay(2000);
+  const progress = (count: number): Promise<void> => {
+    const before = workload.history.length;
+    return until(() => workload.history.length >= before + count, `${count} more requests`);
+  };
+  await progress(800);
   const from = workload.now();
-  await delay(12_000);
+  await progress(2000);
   figures.beforeP99 = figures.p99(from, workload.now());
 
   let fourth: NemesisNode | undefined;
@@ -195,7 +199,6 @@ it('3 -> 5 -> 3 nodes under load: nothing lost, no errors, little moved', async 
       return moves !== undefined && moves.partitions > 0 && moves.partitionsDone * 3 > moves.partitions;
     }, 'a third of its ranges are there');
     await cluster.kill(fifth);
-    await delay(500);
     await cluster.startNode(fifth);
     return forgotten;
   });
@@ -206,7 +209,7 @@ it('3 -> 5 -> 3 nodes under load: nothing lost, no errors, little moved', async 
       return gone;
     });
   }
-  await delay(1000);
+  await progress(400);
   await workload.end();
 
   const errors = workload.history.filter(({ outcome }) => outcome !== 'ok');

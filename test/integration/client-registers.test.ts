@@ -146,19 +146,18 @@ describe('strict keys through the client', () => {
       }
     };
     const working = Array.from({ length: 8 }, (_, w) => work(w));
-    // A busy machine does less in that time.
-    const workFor = async (ms: number): Promise<void> => {
+    const progress = (): Promise<void> => {
       const from = history.length;
-      await Promise.all([delay(ms), until(() => history.length >= from + 50, 'operations')]);
+      return until(() => history.length >= from + 300, '300 more operations');
     };
     try {
       for (const node of [0, 1]) {
-        await workFor(500);
+        await progress();
         await cluster.kill(node);
-        await workFor(700);
+        await progress();
         await cluster.restart(node);
       }
-      await workFor(500);
+      await progress();
     } finally {
       isOver = true;
       await Promise.all(working);

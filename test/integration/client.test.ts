@@ -58,18 +58,15 @@ describe('the client and a cluster of three', async () => {
       await until(() => load.calls > 1000 && control.calls > 1000, 'the load runs');
       await cluster.kill(1);
       const killedAt = load.calls;
-      // A busy machine needs longer for as many.
-      await Promise.all([
-        delay(3000),
-        until(() => load.calls > killedAt + 1000, 'calls while the node is dead'),
-      ]);
+      await until(() => load.calls > killedAt + 2000, 'calls while the node is dead');
       const without = load.calls - killedAt;
       await cluster.restart(1);
       await until(
         () => client.metrics().connectionsMade >= 4,
         () => JSON.stringify(client.metrics()),
       );
-      await delay(500);
+      const returnedAt = load.calls;
+      await until(() => load.calls > returnedAt + 1000, 'calls after the node has returned');
       await Promise.all([load.stop(), control.stop()]);
       const { retries, retriesRefused, latency } = client.metrics();
       console.log({ calls: load.calls, without, retries, retriesRefused, latency });
@@ -90,6 +87,7 @@ describe('the client and a cluster of three', async () => {
       await until(() => load.calls > 500, 'the load runs');
       const { pid } = cluster.node(2);
       process.kill(pid, 'SIGSTOP');
+      // Longer than the client tolerates silence.
       await delay(2500);
       const frozenAt = load.calls;
       await until(() => load.calls > frozenAt + 50, 'calls while the node is frozen');

@@ -13,7 +13,7 @@ import { CalmCluster } from '../nemesis/calm.ts';
 import type { NemesisCluster } from '../nemesis/cluster.ts';
 import { letLeave, topologyOf } from '../nemesis/members.ts';
 import { skipWithout } from '../support/tools.ts';
-import { delay } from '../support/wait.ts';
+import { delay, until } from '../support/wait.ts';
 
 const host = '127.0.0.1';
 /** Calls of a client under way at a time. */
@@ -203,7 +203,8 @@ describe('clients of Redis Cluster while nodes come and go', () => {
   let cluster: NemesisCluster;
 
   before(async () => {
-    calm = await CalmCluster.open({ name: 'clients', nodes: 3, spares: 2 });
+    // Few partitions, because comparing them takes most of the time of a change.
+    calm = await CalmCluster.open({ name: 'clients', nodes: 3, spares: 2, settings: { partitions: 128 } });
     ({ cluster } = calm);
     await fill(calm.ports[0]!);
   });
@@ -215,14 +216,21 @@ describe('clients of Redis Cluster while nodes come and go', () => {
     test.after(async () => {
       for (const { driven } of loads) await driven.close();
     });
+    const progress = (): Promise<void> => {
+      const before = loads.map(({ calls }) => calls);
+      return until(
+        () => loads.every(({ calls }, at) => calls > before[at]! + 500),
+        'both clients make calls',
+      );
+    };
     for (const load of loads) load.begin();
-    await delay(1000);
+    await progress();
     await cluster.join();
     await steady(test, cluster, 4);
-    await delay(500);
+    await progress();
     await letLeave(cluster, cluster.nodes[1]!, changeMaxMs);
     await steady(test, cluster, 3);
-    await delay(1000);
+    await progress();
     for (const load of loads) await load.end();
     for (const { driven, calls, errors, slowestMs } of loads) {
       test.diagnostic(
@@ -271,16 +279,18 @@ describe('clients of Redis Cluster while nodes come and go', () => {
       Number((await client.info('stats')).match(/commands_processed:(\d+)/)![1]);
     const ended = new Promise<number | null>((done) => child.on('exit', done));
     test.after(() => child.kill('SIGKILL'));
-    await delay(500);
+    const progress = async (): Promise<void> => {
+      let own = await served();
+      // Each poll is a command too.
+      const hasAsked = async (): Promise<boolean> => (await served()) - ++own > 200;
+      await until(hasAsked, () => `redis-benchmark sends commands: ${complained}`, 60_000);
+    };
+    await progress();
     const node = await cluster.join();
     await steady(test, cluster, 4);
     await letLeave(cluster, node, changeMaxMs);
     await steady(test, cluster, 3);
-    const before = await served();
-    await delay(1000);
-    const during = (await served()) - before;
-    test.diagnostic(`${during} commands a second afterwards`);
-    assert.ok(during > 50, 'it still asks');
+    await progress();
     assert.equal(child.exitCode, null, complained);
     child.kill('SIGTERM');
     await ended;

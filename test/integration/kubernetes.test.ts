@@ -47,7 +47,9 @@ function render(base: number, more: Values = {}, secrets: Secrets = {}, release 
     intervalMs: 500,
   };
   const values = { ports, autoscaler: { enabled: true, settings }, stop: { drainGrace: '0s' } };
-  const manifests = renderChart({ ...values, ...more }, release);
+  // Few partitions, because comparing them takes most of the time of a change.
+  const config = { partitions: 64, ...(more.config as Values | undefined) };
+  const manifests = renderChart({ ...values, ...more, config }, release);
   const find = (kind: string, name: string): unknown =>
     manifests.find((each) => each.kind === kind && each.metadata.name === name);
   const deployment = find('Deployment', `${release}-autoscaler`) as V1Deployment;

@@ -147,8 +147,9 @@ describe('lost and damaged disks', () => {
 
   /** Kills the node, does something to its disk, starts it, and waits until it is whole. */
   async function harm(what: () => void): Promise<{ tookMs: number; generation: number }> {
+    const readsBefore = load.reads;
     load.begin();
-    await delay(300);
+    await until(() => load.reads > readsBefore + 200, 'the load runs');
     await cluster.kill(node);
     what();
     const from = performance.now();

@@ -16,7 +16,7 @@ import { LightLoad, plainRedis } from '../support/light-load.ts';
 import { freePortBase } from '../support/ports.ts';
 import { DURE, Started } from '../support/process.ts';
 import { steadyTopology, topologyAt } from '../support/topology-look.ts';
-import { delay, until } from '../support/wait.ts';
+import { until } from '../support/wait.ts';
 
 /** Nodes as processes, at ports one after the other. */
 class House {
@@ -121,7 +121,7 @@ it('one node becomes three, in use from the first moment, and W follows', async 
   after(() => house.close());
   await house.start(1);
   const writers = [house.load(first)];
-  await delay(300);
+  await until(() => writers[0]!.operations > 50, 'the first node serves');
   await house.start(2);
   writers.push(house.load(second));
   await house.steady(2);
@@ -147,7 +147,7 @@ it('one node becomes three, in use from the first moment, and W follows', async 
   // Any one of three may fail, the one that began as well; and it comes back to what the cluster is now.
   await house.kill(1);
   const rest = [house.load(second), house.load(third)];
-  await delay(2500);
+  await until(() => rest.every(({ operations }) => operations > 100), 'two nodes serve');
   for (const writer of rest) {
     // Until it is known to be dead a request may wait for it in vain.
     assert.ok(writer.failures.length <= 3, `${writer.failures}`);

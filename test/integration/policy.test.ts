@@ -13,7 +13,7 @@ import type { PoliciesStatus } from '../../src/node/api/status.ts';
 import { untilLinked } from '../support/away.ts';
 import { SHORT_PATIENCE, TestCluster } from '../support/cluster.ts';
 import { DURE } from '../support/process.ts';
-import { delay, until } from '../support/wait.ts';
+import { until } from '../support/wait.ts';
 
 type Pairs = Readonly<Record<string, unknown>>;
 
@@ -177,7 +177,7 @@ describe('policies at run time', () => {
         last = i;
       }
     })();
-    await delay(300);
+    await until(() => last >= 3, 'changes that all nodes get');
     await cluster.kill(2);
     await until(() => missed.length >= 3, 'changes that n3 misses');
     const before = last;

@@ -13,9 +13,9 @@ import type { RepairSum } from '../../src/main/cli/repair.ts';
 import { LOG_SILENT } from '../../src/ports/log.ts';
 import type { Storage, StorageEntry } from '../../src/ports/storage.ts';
 import { slotStart } from '../../src/rows/key.ts';
+import { untilLinked } from '../support/away.ts';
 import { TestCluster } from '../support/cluster.ts';
 import { DURE, type Finished, run } from '../support/process.ts';
-import { until } from '../support/wait.ts';
 
 const rowsWritten = 600;
 
@@ -24,6 +24,9 @@ describe('dure repair', () => {
 
   before(async () => {
     cluster = await TestCluster.start({ nodes: 3, isPatient: true });
+    const client = new Redis(cluster.respPort(0), '127.0.0.1');
+    await Promise.all(Array.from({ length: rowsWritten }, (_, i) => client.set(`key-${i}`, `value ${i}`)));
+    await client.quit();
   });
   after(() => cluster.close());
 
@@ -31,6 +34,8 @@ describe('dure repair', () => {
     const argv = [...DURE, 'repair', '--data-dir', cluster.directory, ...words];
     return run(argv, { env: { NO_COLOR: '1' }, timeoutMs: 60_000 });
   }
+
+  const linked = (): Promise<void> => untilLinked(cluster.file().nodes.map(({ httpPort }) => httpPort));
 
   /** The disk of a node that is stopped. */
   async function disk<T>(index: number, look: (storage: Storage) => Promise<T>): Promise<T> {
@@ -54,10 +59,20 @@ describe('dure repair', () => {
       );
     });
 
+  it('says what it did in one line, and what is wrong with the words it is given', async () => {
+    await linked();
+    const all = await repair();
+    assert.equal(all.code, 0, all.stderr);
+    assert.match(
+      all.stdout,
+      /^all 3,072 pairs of replicas equal after .*: .* differed, .* exchanged, .* transferred$/m,
+    );
+    assert.equal((await repair('--partition', '1024')).code, 2);
+    assert.equal((await repair('--partition', 'x')).code, 2);
+    assert.equal((await repair('--node', '127.0.0.1:1')).code, 1);
+  });
+
   it('brings back what a disk lost', async () => {
-    const client = new Redis(cluster.respPort(0), '127.0.0.1');
-    await Promise.all(Array.from({ length: rowsWritten }, (_, i) => client.set(`key-${i}`, `value ${i}`)));
-    await client.quit();
     await cluster.kill(2, 'SIGTERM');
     const lost = await disk(2, async (storage) => {
       const rows = await rowsOf(storage);
@@ -68,14 +83,7 @@ describe('dure repair', () => {
     });
     assert.ok(lost >= rowsWritten / 2 - 1, `${lost} rows taken away`);
     await cluster.restart(2);
-    await until(
-      async () => {
-        const { code } = await repair('--partition', '0');
-        return code === 0;
-      },
-      'all nodes are there',
-      30_000,
-    );
+    await linked();
     const { code, stdout, stderr } = await repair('--json');
     assert.equal(code, 0, stderr);
     const lines = stdout
@@ -90,27 +98,12 @@ describe('dure repair', () => {
     await cluster.kill(2, 'SIGTERM');
     const held = await disk(2, rowsOf);
     assert.equal(held.length, rowsWritten);
-    await cluster.restart(2);
-  });
-
-  it('says what it did in one line, and what is wrong with the words it is given', async () => {
-    await until(async () => (await repair('--partition', '1')).code === 0, 'all nodes are there', 30_000);
-    const all = await repair();
-    assert.equal(all.code, 0, all.stderr);
-    assert.match(
-      all.stdout,
-      /^all 3,072 pairs of replicas equal after .*: .* differed, .* exchanged, .* transferred$/m,
-    );
-    assert.equal((await repair('--partition', '1024')).code, 2);
-    assert.equal((await repair('--partition', 'x')).code, 2);
-    assert.equal((await repair('--node', '127.0.0.1:1')).code, 1);
   });
 
   it('tells which pairs it could not repair while a member is away', async () => {
-    await cluster.kill(1);
+    // The previous test left n3 stopped.
     const { code, stderr } = await repair();
     assert.equal(code, 1);
-    assert.match(stderr, /n2/);
-    await cluster.restart(1);
+    assert.match(stderr, /n3/);
   });
 });

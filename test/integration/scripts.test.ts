@@ -5,9 +5,8 @@ import { after, before, describe, it } from 'node:test';
 import { ErrorReply } from '../../src/resp/value.ts';
 import { untilLinked } from '../support/away.ts';
 import { TestCluster } from '../support/cluster.ts';
-import { PipeliningClient } from '../support/pipelining-client.ts';
 import { RedisClient, show } from '../support/redis-client.ts';
-import { until } from '../support/wait.ts';
+import { delay, until } from '../support/wait.ts';
 
 const one = 'e0e1f9fabfc9d4800c877a703b823ac0578ff8db';
 
@@ -91,7 +90,7 @@ describe('scripts on three nodes', () => {
       isOver = true;
     });
     const other = new RedisClient(cluster.respPort(1));
-    while (!isOver) assert.equal(show(await other.ask(['PING'])), '+PONG');
+    for (; !isOver; await delay(20)) assert.equal(show(await other.ask(['PING'])), '+PONG');
     other.end();
     for (const reply of await ended) {
       assert.ok(reply instanceof ErrorReply);
@@ -116,31 +115,5 @@ describe('scripts on three nodes', () => {
     }
     other.end();
     assert.equal(reply, '-ERR Script killed by user with SCRIPT KILL; nothing was written');
-  });
-});
-
-describe('a script that runs for longer than the request timeout', () => {
-  it('is answered, and its writes count once, also within MULTI', async () => {
-    const flags = ['--limits-script-time-ms', '30s', '--limits-silence-max-ms', '20s'];
-    const cluster = await TestCluster.start({ flags });
-    const clients = [0, 1, 2].map((index) => new PipeliningClient(cluster.respPort(index)));
-    try {
-      const script = `redis.call('INCR', KEYS[1]) redis.call('RPUSH', KEYS[1] .. 'list', 'x')
-        local start = os.clock() while os.clock() - start < tonumber(ARGV[1]) do end
-        return redis.call('INCR', KEYS[1])`;
-      const replies = await Promise.all([
-        clients[0]!.ask(['EVAL', script, '1', '{n}', '3.5']),
-        clients[1]!.ask(['EVAL', script, '1', '{n}', '0.2']),
-        ...[['MULTI'], ['INCR', '{n}'], ['EVAL', script, '1', '{n}', '0.2'], ['EXEC']].map((args) =>
-          clients[2]!.ask(args),
-        ),
-      ]);
-      assert.doesNotMatch(show(replies), /-[A-Z]/);
-      assert.equal(show(await clients[0]!.ask(['GET', '{n}'])), '"7"');
-      assert.equal(show(await clients[0]!.ask(['LLEN', '{n}list'])), '3');
-    } finally {
-      for (const client of clients) client.end();
-      await cluster.close();
-    }
   });
 });

@@ -77,8 +77,7 @@ describe('siblings on real processes', () => {
       const answers = await Promise.all(indexes.map((i) => status(i).catch(() => undefined)));
       return answers.every((answer) => answer?.settled === true);
     };
-    for (let tries = 0; tries < 300 && !(await isSettled()); tries++) await delay(100);
-    assert.ok(await isSettled(), 'the nodes settled');
+    await until(isSettled, 'the nodes have settled', 60_000);
   }
 
   const key = (i: number): string => `cart:${i}`;

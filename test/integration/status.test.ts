@@ -39,8 +39,16 @@ describe('dure status', () => {
     return JSON.parse(stdout) as Told;
   }
 
-  /** The state as the nodes tell it, until it is `wanted`. */
-  async function untilTold(wanted: (told: Told) => boolean, what: string): Promise<void> {
+  /** Waits until the command reports `wanted`. It polls the running nodes first, since each run of the command is a process. */
+  async function untilTold(
+    running: readonly number[],
+    wanted: (told: Told | StatusResponse) => boolean,
+    what: string,
+  ): Promise<void> {
+    for (const index of running) {
+      const url = `http://127.0.0.1:${cluster.node(index).httpPort}/status`;
+      await until(async () => wanted((await (await fetch(url)).json()) as StatusResponse), what, 40_000);
+    }
     let last: Told | undefined;
     await until(
       async () => {
@@ -60,7 +68,7 @@ describe('dure status', () => {
   }
 
   it('finds the nodes by cluster.json, shows each, and all is well', async () => {
-    await untilTold(({ verdict }) => verdict === 'well', 'all is well');
+    await untilTold([0, 1, 2], ({ verdict }) => verdict === 'well', 'all is well');
     const { code, stdout, stderr } = await status('--check');
     assert.equal(code, 0, stdout);
     assert.equal(stderr, '');
@@ -128,6 +136,7 @@ describe('dure status', () => {
       client.disconnect();
     }
     await untilTold(
+      [0, 1],
       ({ reasons }) => reasons.some(({ code, subject }) => code === 'member-down' && subject === 'n3'),
       'n3 is down',
     );
@@ -152,7 +161,7 @@ describe('dure status', () => {
 
   it('back again: what waited is handed over, and the nodes find themselves equal', async () => {
     await cluster.restart(2);
-    await untilTold(({ settled }) => settled, 'nothing is outstanding');
+    await untilTold([0, 1, 2], ({ settled }) => settled, 'nothing is outstanding');
     const { verdict, nodes } = await told();
     assert.equal(verdict, 'well');
     for (const { others } of nodes) assert.deepEqual([others.hints, others.lagMs], [0, 0]);

@@ -48,7 +48,10 @@ describe('three zones', () => {
     const founders = nodes.slice(0, 6);
     await Promise.all(
       founders.map((node) =>
-        start(node, { members: founders.map(({ process: _, ...each }) => ({ ...each, host })) }),
+        start(node, {
+          partitions: 64,
+          members: founders.map(({ process: _, ...each }) => ({ ...each, host })),
+        }),
       ),
     );
   });
