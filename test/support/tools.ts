@@ -1,6 +1,6 @@
 /**
  * Finds the third-party programs that tests use. `node scripts/ensure-tools.ts` installs them. If one is missing, its tests
- * are skipped with a reason that says "not installed": `npm test` lists those tests, and `npm test all` fails.
+ * are skipped with a reason that says "not installed": `npm test` lists those tests, and the levels `ci` and `all` fail.
  */
 
 import { spawnSync } from 'node:child_process';
