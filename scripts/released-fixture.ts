@@ -2,14 +2,15 @@
  * Makes `test/fixtures/released/COMMIT/`: packs the release as users got it, runs nodes of that package, has them write
  * whatever a user may have stored, and keeps their data directories, with a manifest of what must be read back.
  *
- *   node scripts/released-fixture.ts COMMIT          # all of it
- *   node scripts/released-fixture.ts COMMIT data     # the directories, written by the package that is there
+ *   node scripts/released-fixture.ts COMMIT           # all of it
+ *   node scripts/released-fixture.ts COMMIT PART...   # `package`, or parts of the manifest such as `lone`
  *
  * The folders are taken as their nodes left them, some of them killed at their work.
  */
 
 import { execFileSync } from 'node:child_process';
 import {
+  existsSync,
   mkdirSync,
   mkdtempSync,
   readdirSync,
@@ -22,10 +23,17 @@ import {
 } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { brotliCompressSync, constants } from 'node:zlib';
-import type { Directories, Manifest } from '../test/released/manifest.ts';
-import { FIRST_RELEASE, fixtureOf, installReleased, releaseNamed } from '../test/released/package.ts';
+import { type Directories, type Manifest, readManifest } from '../test/released/manifest.ts';
+import {
+  FIRST_RELEASE,
+  fixtureOf,
+  installReleased,
+  releaseNamed,
+  SECOND_RELEASE,
+} from '../test/released/package.ts';
 import { until } from '../test/support/wait.ts';
+import { pack } from './released/archive.ts';
+import { writeBackups } from './released/backup.ts';
 import {
   type Command,
   UPDATES,
@@ -33,29 +41,26 @@ import {
   writeUnapplied,
   writeWhileAway,
 } from './released/collections.ts';
+import { writeJournal } from './released/journal.ts';
+import { writeSites } from './released/sites.ts';
+import { writeSizeLimit } from './released/size-limit.ts';
 import { FAR_AWAY, noise, Writer } from './released/writer.ts';
 
 const release = releaseNamed(process.argv[2]);
 /** The first release has strings in one database, and nothing else. */
 const hasCollections = release !== FIRST_RELEASE;
+/** Later releases store such writes in a consensus journal, which has a fixture of its own. */
+const hasRedoRecords = release === SECOND_RELEASE;
+const hasJournal = hasCollections && !hasRedoRecords;
 const root = join(import.meta.dirname, '..');
 const scratch = mkdtempSync(join(tmpdir(), 'dure-released-'));
 /** So that the directories hold SSTables and value logs beside the write-ahead log. */
 const smallLog = hasCollections ? { storage: { writeBufferBytes: '1MiB' } } : {};
 
-/** Of no machine and no user, and the same each time. */
-function pack(
-  name: string,
-  directory: string,
-  folders: readonly string[],
-  left: readonly string[] = [],
-): void {
-  const plain = ['--sort=name', '--owner=0', '--group=0', '--numeric-owner', '--mtime=@0'];
-  const exclude = left.map((file) => `--exclude=${file}`);
-  const words = ['-C', directory, ...plain, ...exclude, '-c', ...folders];
-  const tar = execFileSync('tar', words, { maxBuffer: 2 ** 30 });
-  const params = { [constants.BROTLI_PARAM_LGWIN]: 24, [constants.BROTLI_PARAM_SIZE_HINT]: tar.length };
-  writeFileSync(fixtureOf(release, name), brotliCompressSync(tar, { params }));
+/** The locked dependencies, without the entry of the package itself. */
+function dependenciesOf(directory: string): string {
+  const { packages } = JSON.parse(readFileSync(join(directory, 'package-lock.json'), 'utf8'));
+  return JSON.stringify({ ...packages, '': undefined });
 }
 
 function packPackage(): void {
@@ -63,9 +68,8 @@ function packPackage(): void {
   mkdirSync(checkout);
   const tree = execFileSync('git', ['-C', root, 'archive', release.commit], { maxBuffer: 2 ** 30 });
   execFileSync('tar', ['-C', checkout, '-x'], { input: tree });
-  if (hasCollections) pack('guides.tar.br', checkout, ['docs/client.md', 'docs/embedding.md']);
-  const lockOf = (directory: string): string => readFileSync(join(directory, 'package-lock.json'), 'utf8');
-  if (lockOf(checkout) === lockOf(root))
+  if (release.guides) pack(fixtureOf(release, 'guides.tar.br'), checkout, Object.values(release.guides));
+  if (dependenciesOf(checkout) === dependenciesOf(root))
     symlinkSync(join(root, 'node_modules'), join(checkout, 'node_modules'));
   else execFileSync('npm', ['ci'], { cwd: checkout, stdio: 'inherit' });
   const tarball = execFileSync('npm', ['pack', '--silent'], { cwd: checkout, encoding: 'utf8' }).trim();
@@ -73,7 +77,7 @@ function packPackage(): void {
   mkdirSync(unpacked);
   execFileSync('tar', ['-C', unpacked, '-xzf', join(checkout, tarball)]);
   renameSync(join(unpacked, 'package'), join(unpacked, 'dure'));
-  pack('package.tar.br', unpacked, ['dure']);
+  pack(fixtureOf(release, 'package.tar.br'), unpacked, ['dure']);
 }
 
 /** Strings as Redis clients, HTTP and the TypeScript client store them, and keys of any bytes. */
@@ -174,7 +178,7 @@ async function writeLone(command: readonly string[]): Promise<Directories> {
     await change(nodes, lone);
     if (hasCollections) await writeWhileAway(nodes, lone);
     await nodes.end('lone', 'SIGKILL');
-    packData(nodes, ['lone']);
+    nodes.pack(fixtureOf(release, 'lone.tar.br'));
     return await reopened(nodes, reads);
   } finally {
     nodes.kill();
@@ -214,39 +218,45 @@ async function writeCluster(command: readonly string[]): Promise<Directories> {
       nodes.note(`cart:${i}`, 'figs', { siblings, context: context! });
     }
     if (hasCollections) await writeWhileAway(nodes, left);
-    const unapplied = hasCollections ? await writeUnapplied(nodes, 'n1') : [];
-    await Promise.all(['n1', 'n2'].map((name) => nodes.end(name, 'SIGKILL')));
-    packData(nodes, names);
-    return { ...(await reopened(nodes, reads)), unapplied };
+    const unapplied = hasRedoRecords ? { unapplied: await writeUnapplied(nodes, 'n1') } : {};
+    await nodes.crash(['n1', 'n2']);
+    nodes.pack(fixtureOf(release, 'cluster.tar.br'));
+    return { ...(await reopened(nodes, reads)), ...unapplied };
   } finally {
     nodes.kill();
   }
 }
 
-/** Without what LevelDB told of itself in words, and the files that name the machine's boot. */
-function packData(nodes: Writer, names: readonly string[]): void {
-  pack(`${names[0] === 'lone' ? 'lone' : 'cluster'}.tar.br`, nodes.directory, names, [
-    'LOG*',
-    'LOCK',
-    'lock',
-    'machine',
-  ]);
-}
-
 /** One line for each entry and probe. */
 function textOf(manifest: Manifest): string {
-  return `${JSON.stringify(manifest).replace(/\{"(key|words)":|"(lone|cluster)":\{/g, '\n$&')}\n`;
+  return `${JSON.stringify(manifest).replace(/\{"(key|words|request)":|"(lone|cluster|journal|multiSite|sizeLimit|backups)":\{/g, '\n$&')}\n`;
 }
 
 try {
   mkdirSync(fixtureOf(release, ''), { recursive: true });
-  if (process.argv[3] !== 'data') packPackage();
+  const chosen = process.argv.slice(3);
+  const isChosen = (part: string): boolean => chosen.length === 0 || chosen.includes(part);
+  if (isChosen('package')) packPackage();
   const { command, root: installed } = installReleased(release, join(scratch, 'program'));
   const hook = new URL('./released/hold-records.ts', import.meta.url);
   hook.searchParams.set('package', installed);
-  const holding = hasCollections ? command.toSpliced(1, 0, '--import', hook.href) : command;
-  const manifest = { lone: await writeLone(command), cluster: await writeCluster(holding) };
-  writeFileSync(fixtureOf(release, 'manifest.json'), textOf(manifest));
+  const holding = hasRedoRecords ? command.toSpliced(1, 0, '--import', hook.href) : command;
+  const writers = {
+    lone: () => writeLone(command),
+    cluster: () => writeCluster(holding),
+    ...(hasJournal && {
+      journal: () => writeJournal(scratch, command, fixtureOf(release, 'journal.tar.br')),
+      multiSite: () => writeSites(scratch, command, fixtureOf(release, 'sites.tar.br')),
+      sizeLimit: () => writeSizeLimit(scratch, command, fixtureOf(release, 'size-limit.tar.br')),
+      backups: () => writeBackups(scratch, command, release, readManifest(release).cluster),
+    }),
+  };
+  const file = fixtureOf(release, 'manifest.json');
+  for (const [part, write] of Object.entries(writers)) {
+    if (!isChosen(part)) continue;
+    const written = { [part]: await write() };
+    writeFileSync(file, textOf({ ...(existsSync(file) && readManifest(release)), ...written } as Manifest));
+  }
   for (const name of readdirSync(fixtureOf(release, '')))
     console.log(name, statSync(fixtureOf(release, name)).size);
 } finally {

@@ -5,12 +5,12 @@
  *   node scripts/released-surface.ts COMMIT
  */
 
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { parse } from 'yaml';
-import { type Directories, keyBytes, readManifest } from '../test/released/manifest.ts';
+import { type Entry, keyBytes, readManifest, type StoredCluster } from '../test/released/manifest.ts';
 import { Nodes } from '../test/released/nodes.ts';
 import {
   fixtureOf,
@@ -23,7 +23,9 @@ import { releasedModules } from '../test/released/programs.ts';
 import {
   commandLineOf,
   exportsOf,
+  type LiveSurface,
   liveSurface,
+  missing,
   type SettingSurface,
   type Surface,
 } from '../test/released/surface.ts';
@@ -39,7 +41,9 @@ interface SettingNote {
   readonly flag: string;
   readonly variable: string;
   readonly text?: boolean;
-  readonly fallback: string;
+  /** The default as text. Releases before 0.3.0 call it `fallback`. */
+  readonly defaultText?: string;
+  readonly fallback?: string;
 }
 
 /** Values for settings whose default is told in words. */
@@ -63,46 +67,82 @@ const samples: Readonly<Record<string, unknown>> = {
   'peers.authorityKeyFile': 'authority.key',
   'peers.certificateFile': 'node.crt',
   'peers.keyFile': 'node.key',
+  'tls.authorityFile': 'authority.crt',
+  'limits.memoryBudgetBytes': '2GiB',
+  site: 'eu',
+  primarySite: 'eu',
+  witnessSite: 'us',
   insecure: false,
   notifyKeyspaceEvents: 'AKE',
 };
 
+/** The settings that name a site need members in those sites. */
+const membersInSites = [
+  { id: 'n1', respPort: 6371, peerPort: 7371, httpPort: 8371, zone: 'default', weight: 1, site: 'eu' },
+  { id: 'n2', respPort: 6372, peerPort: 7372, httpPort: 8372, zone: 'default', weight: 1, site: 'us' },
+];
+
 function settingsOf(notes: readonly SettingNote[]): Record<string, SettingSurface> {
-  const rows = notes.map(({ path, name, flag, variable, text, fallback }): [string, SettingSurface] => {
+  const hasSites = notes.some(({ path }) => path === 'site');
+  const values: typeof samples = hasSites ? { ...samples, members: membersInSites } : samples;
+  const rows = notes.map(({ path, name, flag, variable, text, ...note }): [string, SettingSurface] => {
     const place = path ?? name!;
-    return [place, { flag, variable, value: samples[place] ?? (text === true ? fallback : parse(fallback)) }];
+    const written = note.defaultText ?? note.fallback!;
+    return [place, { flag, variable, value: values[place] ?? (text === true ? written : parse(written)) }];
   });
   return Object.fromEntries(rows);
 }
 
-/** What nodes of the release show that have opened the data of three, and been asked for all of it. */
-async function surfaceOf(
+/** What nodes of the release show that have opened an archive, and been asked for these entries. */
+async function shownBy(
   installed: ReleasedPackage,
-  { entries, settings, nodes: names }: Directories,
-): Promise<Surface> {
-  const directory = join(scratch, 'shown');
-  unpack(release, 'cluster.tar.br', directory);
+  archive: string,
+  { nodes: names, settings, sites = {} }: StoredCluster,
+  entries: readonly Entry[] = [],
+): Promise<LiveSurface> {
+  const directory = join(scratch, archive);
+  unpack(release, archive, directory);
   const nodes = new Nodes(directory, names, settings);
+  nodes.sites = sites;
   try {
-    await nodes.choosePorts();
-    for (const name of names) nodes.spawn(name, installed.command);
-    for (const name of names) await nodes.ready(name);
+    await nodes.startAll(installed.command);
     await nodes.settled();
     for (const name of names) for (const { key } of entries) await nodes.ask(name, 'GET', keyBytes(key));
-    const load = (file: string): Promise<Record<string, SettingNote[]>> =>
-      import(join(installed.root, 'dist', 'src', 'main', file));
-    const { SETTINGS } = await load('config-schema.js');
-    const { AUTOSCALE_SETTINGS } = await load('autoscale/settings.js');
-    return {
-      settings: settingsOf(SETTINGS!),
-      autoscale: settingsOf(AUTOSCALE_SETTINGS!),
-      commandLine: commandLineOf(pathToFileURL(join(installed.root, 'dist', 'src', 'main', 'cli.js')).href),
-      exports: exportsOf(await releasedModules(installed)),
-      ...(await liveSurface(nodes)),
-    };
+    return await liveSurface(nodes);
   } finally {
     await nodes.end();
   }
+}
+
+async function surfaceOf(installed: ReleasedPackage): Promise<Surface> {
+  const { cluster, multiSite, sizeLimit } = readManifest(release);
+  const main = join(installed.root, 'dist', 'src', 'main');
+  const load = (file: string): Promise<Record<string, SettingNote[]>> => import(join(main, file));
+  const { SETTINGS } = await load(
+    existsSync(join(main, 'config', 'schema.js')) ? 'config/schema.js' : 'config-schema.js',
+  );
+  const { AUTOSCALE_SETTINGS } = await load('autoscale/settings.js');
+  const live = await shownBy(installed, 'cluster.tar.br', cluster, cluster.entries);
+  const added = async (archive: string, stored: StoredCluster): Promise<LiveSurface> => {
+    const { replies, status, metrics } = await shownBy(installed, archive, stored);
+    return {
+      commands: {},
+      http: [],
+      replies: missing(replies, live.replies),
+      // A node shows descents only after a repair has found a difference.
+      status: missing(status, live.status).filter((field) => !field.includes('descents[]')),
+      metrics: missing(metrics, live.metrics),
+    };
+  };
+  return {
+    settings: settingsOf(SETTINGS!),
+    autoscale: settingsOf(AUTOSCALE_SETTINGS!),
+    commandLine: commandLineOf(pathToFileURL(join(main, 'cli.js')).href),
+    exports: exportsOf(await releasedModules(installed)),
+    ...live,
+    ...(multiSite && { withSites: await added('sites.tar.br', multiSite) }),
+    ...(sizeLimit && { withSizeLimit: await added('size-limit.tar.br', sizeLimit) }),
+  };
 }
 
 /** A line a fact. */
@@ -119,10 +159,7 @@ function linesOf(surface: Surface): string {
 
 try {
   const installed = installReleased(release, join(scratch, 'program'));
-  writeFileSync(
-    fixtureOf(release, 'surface.json'),
-    linesOf(await surfaceOf(installed, readManifest(release).cluster)),
-  );
+  writeFileSync(fixtureOf(release, 'surface.json'), linesOf(await surfaceOf(installed)));
 } finally {
   rmSync(scratch, { recursive: true, force: true });
 }

@@ -12,7 +12,7 @@ export type Command = Omit<Probe, 'reply'>;
 /** Chooses the node for the i-th write. */
 type At = (i: number) => string;
 
-const command = (line: string, sortBy?: number): Command => ({
+export const command = (line: string, sortBy?: number): Command => ({
   words: line.split(' '),
   ...(sortBy && { sortBy }),
 });

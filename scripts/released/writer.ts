@@ -17,6 +17,7 @@ import {
 import { freePortBase } from '../../test/support/ports.ts';
 import { Started } from '../../test/support/process.ts';
 import { until } from '../../test/support/wait.ts';
+import { packData } from './archive.ts';
 
 /** 2100-01-01. */
 export const FAR_AWAY = 4_102_444_800_000;
@@ -32,6 +33,8 @@ export class Writer {
   readonly #command: readonly string[];
   readonly #processes: Map<string, Started> = new Map();
   readonly #terminals: Map<string, Terminal> = new Map();
+  /** The site of each node, if the cluster has sites. */
+  readonly #sites: Readonly<Record<string, string>>;
   #base = 0;
 
   constructor(
@@ -39,7 +42,9 @@ export class Writer {
     command: readonly string[],
     names: readonly string[],
     settings: Record<string, unknown>,
+    sites: Readonly<Record<string, string>> = {},
   ) {
+    this.#sites = sites;
     this.#command = command;
     this.#names = names;
     this.settings = settings;
@@ -47,20 +52,30 @@ export class Writer {
     mkdirSync(this.directory);
   }
 
-  /** Starts all nodes; the second time, on the data and ports that they had. */
-  async begin(): Promise<void> {
+  /** Starts the nodes; the second time, on the data and ports that they had. */
+  async begin(names: readonly string[] = this.#names): Promise<void> {
     this.#base ||= await freePortBase(this.#names.length);
-    await Promise.all(this.#names.map((name) => this.start(name)));
-    for (const name of this.#names) {
+    await Promise.all(names.map((name) => this.start(name)));
+    for (const name of names) {
       const met = (): number => [...this.#processes.get(name)!.stdout.matchAll(/"event":"peer-up"/g)].length;
-      await until(() => met() >= this.#names.length - 1, `${name} reaches the others`, 60_000);
+      await until(() => met() >= names.length - 1, `${name} reaches the others`, 60_000);
     }
+  }
+
+  port(name: string): number {
+    return this.#base + this.#names.indexOf(name);
   }
 
   /** Without HTTP: its ports would be in the directories as addresses to ask. */
   async start(name: string): Promise<void> {
     const members = this.#names.map((id, i) => {
-      return { id, respPort: this.#base + i, peerPort: this.#base + 1000 + i, httpPort: 0 };
+      return {
+        id,
+        site: this.#sites[id],
+        respPort: this.#base + i,
+        peerPort: this.#base + 1000 + i,
+        httpPort: 0,
+      };
     });
     const file = join(this.directory, `${name}.json`);
     const log = { level: 'debug', format: 'json' };
@@ -69,12 +84,21 @@ export class Writer {
     const started = new Started([...this.#command, 'start', '--config', file]);
     this.#processes.set(name, started);
     await started.says(/node-ready/, 60_000);
-    this.#terminals.set(name, await Terminal.open(this.#base + this.#names.indexOf(name)));
+    this.#terminals.set(name, await Terminal.open(this.port(name)));
   }
 
   async end(name: string, signal: NodeJS.Signals): Promise<void> {
     this.#terminals.get(name)!.close();
     await this.#processes.get(name)!.end(signal);
+  }
+
+  /** Sends SIGKILL to the nodes at the same moment. */
+  async crash(names: readonly string[]): Promise<void> {
+    await Promise.all(names.map((name) => this.end(name, 'SIGKILL')));
+  }
+
+  pack(archive: string): void {
+    packData(archive, this.directory, this.#names);
   }
 
   /** Sends a command that may be refused. @returns whether it was executed */
@@ -84,14 +108,18 @@ export class Writer {
 
   /** Sends commands on a connection of their own, and records the replies. Only access control may refuse one. */
   async record(name: string, commands: readonly Omit<Probe, 'reply'>[]): Promise<Probe[]> {
-    const terminal = await Terminal.open(this.#base + this.#names.indexOf(name));
+    const terminal = await Terminal.open(this.port(name));
     const probes: Probe[] = [];
-    for (const command of commands) {
-      const reply = await replyTo(terminal, command);
-      assert.doesNotMatch(JSON.stringify(reply), /\(error\) (?!NOPERM|WRONGPASS)/, command.words.join(' '));
-      probes.push({ ...command, reply });
+    try {
+      for (const command of commands) {
+        const reply = await replyTo(terminal, command);
+        const text = JSON.stringify(reply);
+        assert.doesNotMatch(text, /\(error\) (?!NOPERM|WRONGPASS)/, `${command.words.join(' ')}: ${text}`);
+        probes.push({ ...command, reply });
+      }
+    } finally {
+      terminal.close();
     }
-    terminal.close();
     return probes;
   }
 

@@ -1,4 +1,4 @@
-/** A full cache of the previous release, whose nodes evict rows by themselves, upgraded one node at a time. */
+/** A full cache of 0.2.0, whose nodes evict rows by themselves, upgraded one node at a time. */
 
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -40,9 +40,7 @@ it('an evicting cluster of 0.2.0 serves at every step of an upgrade', async (t) 
     }
   }
 
-  await nodes.choosePorts();
-  for (const name of names) nodes.spawn(name, installed.command);
-  for (const name of names) await nodes.ready(name);
+  await nodes.startAll(installed.command);
   await nodes.settled();
   await overfill('released');
   for (const name of names) {

@@ -9,12 +9,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { DURE } from '../support/process.ts';
-import { until } from '../support/wait.ts';
 import { useCollections, useStrings } from './commands.ts';
 import { Load } from './load.ts';
 import { Nodes } from './nodes.ts';
 import { FIRST_RELEASE, installReleased, type ReleasedPackage, SECOND_RELEASE } from './package.ts';
-import { presentModules, releasedModules, useClient } from './programs.ts';
+import { presentClient, releasedModules, useClient } from './programs.ts';
 
 const names = ['n1', 'n2', 'n3'];
 const damage =
@@ -38,8 +37,7 @@ function oldCluster(): OldCluster {
     limits: { requestTimeoutMs: '10s', silenceMaxMs: '3s', repairIntervalMs: '5s' },
   });
   before(async () => {
-    await nodes.choosePorts();
-    await start(nodes, names, first.command);
+    await nodes.startAll(first.command);
     await nodes.settled();
   });
   after(async () => {
@@ -132,9 +130,9 @@ describe('an upgrade from 0.1.0 through 0.2.0, one node at a time', () => {
 
   it('begins with 0.1.0 alone, which serves the present client', async () => {
     await load.addClient(await releasedModules(first), 'released', addresses());
-    await load.addClient(await presentModules(), 'present', addresses());
+    await load.addClient(await presentClient(), 'present', addresses());
     load.addTerminals(nodes);
-    await useClient(await presentModules(), addresses(), 'a:');
+    await useClient(await presentClient(), addresses(), 'a:');
   });
 
   it('goes to 0.2.0', () => roll(installReleased(SECOND_RELEASE, join(directory, 'second')).command, 'b'));
@@ -147,8 +145,7 @@ describe('an upgrade from 0.1.0 through 0.2.0, one node at a time', () => {
   it('serves the client of 0.1.0', async () => useClient(await releasedModules(first), addresses(), 'z:'));
 
   it('lost no acknowledged write, and failed no request', async () => {
-    const { rounds } = load;
-    await until(() => load.rounds > rounds + 30, 'the load goes on');
+    await load.proceed();
     await load.end();
     assert.deepEqual(load.failures, []);
     assert.ok(load.acknowledged.size > 100);

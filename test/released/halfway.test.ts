@@ -24,9 +24,7 @@ describe('a node of 0.2.0 that was killed halfway', () => {
   const nodes = new Nodes(directory, [...founders, 'n4'], { partitions: 16, limits });
 
   before(async () => {
-    await nodes.choosePorts();
-    for (const name of founders) nodes.spawn(name, installed.command, founders);
-    for (const name of founders) await nodes.ready(name);
+    await nodes.startAll(installed.command, founders);
     await nodes.settled();
     for (const key of keys) {
       const words = ['DURE.WITH', 'R=1', 'W=3', 'DO', 'SET', key, key.repeat(400)];

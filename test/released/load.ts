@@ -4,7 +4,7 @@
  */
 
 import type * as Client from '../../client/index.ts';
-import { delay } from '../support/wait.ts';
+import { delay, until } from '../support/wait.ts';
 import type { Nodes } from './nodes.ts';
 import type { Modules } from './programs.ts';
 
@@ -25,7 +25,11 @@ export class Load {
   readonly #workers: Promise<void>[] = [];
   readonly #clients: Client.Client<string>[] = [];
 
-  async addClient({ client }: Modules, name: string, nodes: readonly string[]): Promise<void> {
+  async addClient(
+    { client }: Pick<Modules, 'client'>,
+    name: string,
+    nodes: readonly string[],
+  ): Promise<void> {
     const codec = client.textCodec;
     // A node that a busy machine stalls for seconds is not dead.
     const patience = { deadlineMs: 30_000, silenceMsMax: 30_000 };
@@ -93,8 +97,10 @@ export class Load {
     this.#workers.push(run());
   }
 
-  get rounds(): number {
-    return this.#rounds;
+  /** Waits for 30 more rounds. */
+  async proceed(): Promise<void> {
+    const rounds = this.#rounds + 30;
+    await until(() => this.#rounds > rounds, 'the load goes on');
   }
 
   /** Does `work` while nothing is read or written. */

@@ -30,11 +30,16 @@ export interface Probe {
   readonly reply: Bytes;
 }
 
-export interface Directories {
+export interface StoredCluster {
   /** The nodes; each has a folder of its name in the archive. */
   readonly nodes: readonly string[];
   /** Their settings, but for ports and folders. */
   readonly settings: Readonly<Record<string, unknown>>;
+  /** The site of each node. */
+  readonly sites?: Readonly<Record<string, string>>;
+}
+
+export interface Directories extends StoredCluster {
   /** Policies set at run time, by prefix, as DURE.POLICY LIST tells them. */
   readonly policies: Readonly<Record<string, string>>;
   /** The strings of database 0. */
@@ -49,9 +54,60 @@ export interface Directories {
   readonly updates?: readonly Probe[];
 }
 
+/** A read of an acknowledged write that only the consensus journal holds. */
+export interface JournaledProbe extends Probe {
+  /** The reply before that write. */
+  readonly before: Bytes;
+}
+
+/** A request that one client repeated until the kill. Every number in its last reply counts how often it has run. */
+export interface Tally {
+  readonly request: readonly (readonly string[])[];
+  /** One more may have been in flight. */
+  readonly acknowledged: number;
+}
+
+export interface KilledCluster extends StoredCluster {
+  readonly journaled: readonly JournaledProbe[];
+  readonly tallies: readonly Tally[];
+  /** The journaled writes and their reads once more, with the replies of the release after it had recovered. */
+  readonly updates: readonly Probe[];
+}
+
+export interface SitesCluster extends StoredCluster {
+  readonly policies: Directories['policies'];
+  /** The replies once the sites have merged their writes. */
+  readonly reads: readonly Probe[];
+  readonly journaled: readonly JournaledProbe[];
+}
+
+export interface LimitedCluster extends StoredCluster {
+  /** Set by CONFIG SET, with the policy `allkeys-lru`. */
+  readonly bytesMax: number;
+  readonly policies: Directories['policies'];
+  readonly protectedKeys: readonly Entry[];
+  /** Of the other keys. Those that were evicted give `(nil)`. */
+  readonly reads: readonly Probe[];
+}
+
+/** Two backups of `Manifest.cluster`, by id. */
+export interface Backups {
+  readonly full: string;
+  readonly incremental: string;
+  /** The strings that were changed between the two. */
+  readonly changes: readonly Entry[];
+  /** The collections of database 0 in the incremental backup. */
+  readonly reads: readonly Probe[];
+}
+
+/** The optional parts exist from 0.3.0 on. */
 export interface Manifest {
   readonly lone: Directories;
   readonly cluster: Directories;
+  readonly journal?: KilledCluster;
+  readonly multiSite?: SitesCluster;
+  readonly sizeLimit?: LimitedCluster;
+  readonly backups?: Backups;
 }
 
 const longest = 400;

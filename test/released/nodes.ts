@@ -20,6 +20,8 @@ export class Nodes {
   readonly terminals: Map<string, Terminal> = new Map();
   /** More settings, of those nodes that know them. */
   readonly more: Map<string, Readonly<Record<string, unknown>>> = new Map();
+  /** The site of each founder, if the cluster has sites. */
+  sites: Readonly<Record<string, string>> = {};
   readonly #directory: string;
   readonly #settings: Readonly<Record<string, unknown>>;
   #base = 0;
@@ -58,7 +60,7 @@ export class Nodes {
   configure(name: string, founders: readonly string[]): readonly string[] {
     const members = founders.map((id) => {
       const respPort = this.redisPort(id);
-      return { id, respPort, peerPort: respPort + 1000, httpPort: respPort + 2000 };
+      return { id, site: this.sites[id], respPort, peerPort: respPort + 1000, httpPort: respPort + 2000 };
     });
     const isFounder = founders.includes(name);
     const port = this.redisPort(name);
@@ -96,6 +98,13 @@ export class Nodes {
     this.terminals.set(name, await Terminal.open(this.redisPort(name)));
   }
 
+  /** Chooses the ports, starts the founders, and waits until each is ready. */
+  async startAll(command: readonly string[], founders: readonly string[] = this.names): Promise<void> {
+    await this.choosePorts();
+    for (const name of founders) this.spawn(name, command, founders);
+    for (const name of founders) await this.ready(name);
+  }
+
   /** Stops a node as an operator does. */
   async stop(name: string, signal: NodeJS.Signals = 'SIGTERM'): Promise<Finished> {
     const terminal = this.terminals.get(name);
@@ -108,6 +117,15 @@ export class Nodes {
 
   async status(name: string): Promise<NodeStatus> {
     return (await (await fetch(this.url(name, '/status'))).json()) as NodeStatus;
+  }
+
+  /** Waits until every node reaches all others. They may still be recovering. */
+  async connected(): Promise<void> {
+    for (const name of this.terminals.keys()) {
+      const reachesAll = async (): Promise<boolean> =>
+        (await this.status(name)).members.every(({ reachable }) => reachable);
+      await until(reachesAll, `${name} reaches the others`, startedMaxMs);
+    }
   }
 
   /** Waits until every node sees all others, and has nothing outstanding. */

@@ -9,6 +9,7 @@ import { existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { brotliDecompressSync } from 'node:zlib';
+import { programOf } from '../support/guide.ts';
 
 const own = fileURLToPath(new URL('../../node_modules/', import.meta.url));
 
@@ -18,11 +19,29 @@ export interface Release {
   readonly commit: string;
   /** The latest peer protocol that it speaks. */
   readonly protocol: number;
+  /** The paths in `guides.tar.br`, if it has one. */
+  readonly guides?: { readonly client: string; readonly embedding: string };
 }
 
 export const FIRST_RELEASE: Release = { version: '0.1.0', commit: '37bd41f', protocol: 5 };
-export const SECOND_RELEASE: Release = { version: '0.2.0', commit: 'cfb33fa1', protocol: 6 };
-export const RELEASES: readonly Release[] = [FIRST_RELEASE, SECOND_RELEASE];
+export const SECOND_RELEASE: Release = {
+  version: '0.2.0',
+  commit: 'cfb33fa1',
+  protocol: 6,
+  guides: { client: 'docs/client.md', embedding: 'docs/embedding.md' },
+};
+export const THIRD_RELEASE: Release = {
+  version: '0.3.0',
+  commit: '83cbe0ae',
+  protocol: 7,
+  guides: { client: 'docs/coding/typescript-client.md', embedding: 'docs/coding/embedding.md' },
+};
+export const RELEASES: readonly Release[] = [FIRST_RELEASE, SECOND_RELEASE, THIRD_RELEASE];
+
+/** Returns true if new clusters of the release run transactions across slots, which came with peer protocol 7. */
+export function crossesSlots({ protocol }: Release): boolean {
+  return protocol >= 7;
+}
 
 export function releaseNamed(commit: string | undefined): Release {
   const release = RELEASES.find((each) => each.commit === commit);
@@ -43,6 +62,17 @@ export function unpack(release: Release, name: string, directory: string): void 
   mkdirSync(directory, { recursive: true });
   const input = brotliDecompressSync(readFileSync(fixtureOf(release, name)));
   execFileSync('tar', ['-C', directory, '-x'], { input });
+}
+
+/** Returns the programs that the code samples of its guides make. @param directory gets the guides */
+export function guidePrograms(
+  release: Release,
+  directory: string,
+): { client: string; embedding: string } | undefined {
+  if (release.guides === undefined) return undefined;
+  unpack(release, 'guides.tar.br', directory);
+  const programIn = (guide: string): string => programOf(readFileSync(join(directory, guide), 'utf8'), 6);
+  return { client: programIn(release.guides.client), embedding: programIn(release.guides.embedding) };
 }
 
 export interface ReleasedPackage {

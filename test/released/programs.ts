@@ -5,10 +5,10 @@
 
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
-import { setTimeout as delay } from 'node:timers/promises';
 import { pathToFileURL } from 'node:url';
 import type * as Client from '../../client/index.ts';
 import type * as Embed from '../../embed/index.ts';
+import { until } from '../support/wait.ts';
 import type { ReleasedPackage } from './package.ts';
 
 export interface Modules {
@@ -16,8 +16,13 @@ export interface Modules {
   readonly embed: typeof Embed;
 }
 
+/** Loads much less than `presentModules`, which includes the whole node. */
+export async function presentClient(): Promise<Pick<Modules, 'client'>> {
+  return { client: await import('../../client/index.ts') };
+}
+
 export async function presentModules(): Promise<Modules> {
-  return { client: await import('../../client/index.ts'), embed: await import('../../embed/index.ts') };
+  return { ...(await presentClient()), embed: await import('../../embed/index.ts') };
 }
 
 /** As `import … from 'dure/client'` and `'dure'` find them in a program beside the package. */
@@ -83,7 +88,7 @@ async function useSpace(
 
 /** Uses everything that a client has. */
 export async function useClient(
-  { client: module }: Modules,
+  { client: module }: Pick<Modules, 'client'>,
   nodes: readonly string[],
   prefix: string,
 ): Promise<void> {
@@ -95,14 +100,17 @@ export async function useClient(
   try {
     await useSpace(module, client, prefix);
     await client.put(`${prefix}near`, [1]);
-    // Nodes tell of the write until all replicas have it.
-    await delay(200);
-    await client.get(`${prefix}near`);
+    // Nodes invalidate the key until all replicas have the write.
+    const isCached = async (): Promise<boolean> => {
+      const before = client.metrics().nearHits;
+      assert.deepEqual(await client.get(`${prefix}near`), [1]);
+      return client.metrics().nearHits === before + 1;
+    };
+    await until(isCached, 'the near cache serves the key', 20_000);
     const { nearHits } = client.metrics();
-    assert.deepEqual(await client.get(`${prefix}near`), [1]);
     assert.deepEqual(await client.get(`${prefix}near`, { fresh: true }), [1]);
     const { nearHits: then, failures, requests, latency } = client.metrics();
-    assert.equal(then, nearHits + 1);
+    assert.equal(then, nearHits);
     assert.ok(requests > 10 && latency.count > 10);
     assert.equal(failures, 0);
   } finally {

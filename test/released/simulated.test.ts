@@ -1,5 +1,5 @@
 /**
- * Simulated clusters of the previous release that become present ones, one node after the other, while clients and faults do their worst. All
+ * Simulated clusters of 0.2.0 and 0.3.0 that become present ones, one node after the other, while clients and faults do their worst. All
  * promises of the simulation hold, and no node of the release is sent what it takes for damage.
  */
 
@@ -25,7 +25,7 @@ import {
   SimpleString,
 } from '../../src/resp/value.ts';
 import { PROTOCOL_VERSION } from '../../src/wire/frame.ts';
-import { installReleased, type Release, SECOND_RELEASE } from './package.ts';
+import { installReleased, type Release, SECOND_RELEASE, THIRD_RELEASE } from './package.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'dure-simulated-release-'));
 after(() => rmSync(directory, { recursive: true, force: true, maxRetries: 3 }));
@@ -34,7 +34,7 @@ interface Released extends Release {
   readonly createNode: (plan: Plan, ...given: Parameters<NodeFactory>) => SimulatedNode;
 }
 
-/** Internal members of `Node` that the simulation calls, and that the release has under another name. */
+/** Internal members of `Node` that the simulation calls, and that 0.2.0 has under another name. */
 const formerMemberNames = { endIteration: 'endTurn', isShutdownAcknowledged: 'isGoodbyeHeard' };
 
 /** Loads the release's node with its own command layer, policies and ring, whose internal names differ. */
@@ -47,13 +47,14 @@ async function load(release: Release): Promise<Released> {
   );
   const module = (name: string) => import(pathToFileURL(join(root, `dist/src/${name}.js`)).href);
   const { Node } = await module('node/node');
+  const isSecond = release === SECOND_RELEASE;
   const { PolicyTable } = await module('coordinator/policy');
   const { place } = await module('ring/placement');
-  const { Dispatcher } = await module('commands/dispatch');
+  const { Dispatcher } = await module(isSecond ? 'commands/dispatch' : 'commands/dispatcher');
   const { operationsOf } = await module('commands/operations');
-  const { Session } = await module('commands/session');
+  const { Session } = await module(isSecond ? 'commands/session' : 'commands/core/session');
   const replies = await module('resp/value');
-  for (const [present, former] of Object.entries(formerMemberNames)) {
+  for (const [present, former] of Object.entries(isSecond ? formerMemberNames : {})) {
     Object.defineProperty(Node.prototype, present, Object.getOwnPropertyDescriptor(Node.prototype, former)!);
   }
 
@@ -173,5 +174,7 @@ async function upgradeSeeds(release: Release): Promise<void> {
   }
 }
 
-it(`simulated clusters of ${SECOND_RELEASE.version} are upgraded under faults, and keep what they promise`, () =>
-  upgradeSeeds(SECOND_RELEASE));
+for (const release of [SECOND_RELEASE, THIRD_RELEASE]) {
+  it(`simulated clusters of ${release.version} are upgraded under faults, and keep what they promise`, () =>
+    upgradeSeeds(release));
+}

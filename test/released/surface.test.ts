@@ -5,14 +5,22 @@
  */
 
 import assert from 'node:assert/strict';
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  copyFileSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { makeAuthority } from '../../src/adapters/net/certificate-authority.ts';
 import { DURE, run } from '../support/process.ts';
-import { installReleased, RELEASES, type Release } from './package.ts';
+import { guidePrograms, installReleased, RELEASES, type Release } from './package.ts';
 import { presentModules } from './programs.ts';
 import {
   commandLineOf,
@@ -101,33 +109,54 @@ function testSurface(release: Release): void {
     const lost = missing(surface.exports, exportsOf(await presentModules()));
     nothingLost(lost, 'programs that import or call this would fail');
   });
-
-  it('a program with all types of the release is one for the release, too', async () => {
-    const { directory: program, root } = installReleased(release, join(directory, release.commit));
-    const text = readFileSync(new URL('./consumer.ts', import.meta.url), 'utf8');
-    const theirs = text.replaceAll("'../../client/index.ts'", "'dure/client'");
-    writeFileSync(join(program, 'consumer.ts'), theirs.replaceAll("'../../embed/index.ts'", "'dure'"));
-    writeFileSync(join(program, 'inputs.ts'), inputs);
-    writeFileSync(join(program, 'names.ts'), importsOfEveryName(root));
-    const compilerOptions = {
-      target: 'es2024',
-      lib: ['es2024', 'esnext.collection'],
-      module: 'nodenext',
-      types: ['node'],
-      noEmit: true,
-      strict: true,
-      exactOptionalPropertyTypes: true,
-      allowImportingTsExtensions: true,
-      skipLibCheck: true,
-    };
-    writeFileSync(join(program, 'tsconfig.json'), JSON.stringify({ compilerOptions, include: ['*.ts'] }));
-    const tsc = fileURLToPath(new URL('../../node_modules/.bin/tsc', import.meta.url));
-    const { code, stdout } = await run([tsc, '-p', program], { timeoutMs: 120_000 });
-    assert.equal(code, 0, `programs written for the types of the release would not compile:\n${stdout}`);
-  });
 }
 
-const client = fileURLToPath(new URL('../../client/index.ts', import.meta.url));
+/** Writes the programs of a release into a folder of its own, in which that release is installed. */
+function writePrograms(release: Release, program: string): void {
+  const { root } = installReleased(release, program);
+  // The compiler takes packages of the same name and version for one, and 0.2.0 calls itself 0.1.0.
+  const manifest = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as object;
+  writeFileSync(join(root, 'package.json'), JSON.stringify({ ...manifest, version: release.version }));
+  const text = readFileSync(new URL('./consumer.ts', import.meta.url), 'utf8');
+  const theirs = text.replaceAll("'../../client/index.ts'", "'dure/client'");
+  writeFileSync(join(program, 'consumer.ts'), theirs.replaceAll("'../../embed/index.ts'", "'dure'"));
+  writeFileSync(join(program, 'inputs.ts'), inputs);
+  writeFileSync(join(program, 'names.ts'), importsOfEveryName(root));
+  for (const [name, guide] of Object.entries(guidePrograms(release, program) ?? {})) {
+    const ours = guide.replaceAll("'dure/client'", `'${client}'`).replaceAll("'dure'", `'${embed}'`);
+    writeFileSync(join(program, `${name}-guide.ts`), ours);
+  }
+}
+
+/** Runs the compiler in a folder, as strictly as on the project itself. */
+async function compile(folder: string, sources: object, options: object): Promise<void> {
+  const compilerOptions = { typeRoots: [pathOf('node_modules/@types')], ...options };
+  const settings = { extends: pathOf('tsconfig.json'), compilerOptions, exclude: [], ...sources };
+  writeFileSync(join(folder, 'tsconfig.json'), JSON.stringify(settings));
+  const { code, stdout } = await run([pathOf('node_modules/.bin/tsc'), '-p', folder]);
+  assert.equal(code, 0, `programs written for the types of a release would not compile:\n${stdout}`);
+}
+
+/** The programs see the present code as users do, by its declarations, which saves checking its sources again. */
+async function compilePrograms(): Promise<void> {
+  mkdirSync(present);
+  symlinkSync(pathOf('node_modules'), join(present, 'node_modules'));
+  copyFileSync(pathOf('package.json'), join(present, 'package.json'));
+  await compile(
+    present,
+    { include: [pathOf('client/index.ts'), pathOf('embed/index.ts')] },
+    { noEmit: false, noCheck: true, emitDeclarationOnly: true, rootDir: pathOf(''), outDir: present },
+  );
+  const programs = join(directory, 'programs');
+  for (const release of RELEASES) writePrograms(release, join(programs, release.version));
+  const forPrograms = { noUnusedLocals: false, isolatedDeclarations: false, declaration: false };
+  await compile(programs, { include: ['*/*.ts'] }, forPrograms);
+}
+
+const pathOf = (name: string): string => fileURLToPath(new URL(`../../${name}`, import.meta.url));
+/** Gets the declarations of the present code. */
+const present = join(directory, 'present');
+const [client, embed] = [join(present, 'client/index.js'), join(present, 'embed/index.js')];
 
 /** A module that takes from the present code every name, of a type or a value, that the package at `root` exports. */
 function importsOfEveryName(root: string): string {
@@ -137,8 +166,8 @@ function importsOfEveryName(root: string): string {
       ([, list]) => list!.match(/\b(?!type\b)\w+/g)!,
     );
     assert.ok(names.length > 30, declared);
-    const present = fileURLToPath(new URL(`../../${part}/index.ts`, import.meta.url));
-    return `import type { ${names.map((name) => `${name} as ${part}${name}`).join(', ')} } from '${present}';`;
+    const entry = join(present, part, 'index.js');
+    return `import type { ${names.map((name) => `${name} as ${part}${name}`).join(', ')} } from '${entry}';`;
   });
   return lines.join('\n');
 }
@@ -171,3 +200,5 @@ export type Outputs = [
 
 for (const release of RELEASES)
   describe(`what users of ${release.version} hold on to`, () => testSurface(release));
+
+it('programs with all types of each release, and those of its guides, compile', compilePrograms);

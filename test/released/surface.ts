@@ -6,7 +6,10 @@
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
+import { pathToFileURL } from 'node:url';
 import { type RespValue, SimpleString } from '../../src/resp/value.ts';
+import { DURE } from '../support/process.ts';
+import { delay } from '../support/wait.ts';
 import type { Nodes } from './nodes.ts';
 import { fixtureOf, type Release } from './package.ts';
 import type { Modules } from './programs.ts';
@@ -46,6 +49,9 @@ export interface Surface extends LiveSurface {
   readonly commandLine: readonly string[];
   /** `dure/client connect function` */
   readonly exports: readonly string[];
+  /** What the nodes of `sites.tar.br` and of `size-limit.tar.br` show in addition. */
+  readonly withSites?: LiveSurface;
+  readonly withSizeLimit?: LiveSurface;
 }
 
 export function readSurface(release: Release): Surface {
@@ -245,6 +251,26 @@ export async function liveSurface(nodes: Nodes): Promise<LiveSurface> {
   };
 }
 
+/** Fails if the nodes lack anything that nodes of the release showed. */
+export async function compareSurface(released: LiveSurface, nodes: Nodes): Promise<void> {
+  let present = await liveSurface(nodes);
+  const groups = [
+    ['replies', 'scripts that read this from the Redis port would fail'],
+    ['status', 'programs that watch nodes over HTTP would miss this'],
+    ['metrics', 'dashboards and alerts that are made of this would be empty'],
+    ['http', 'programs that were written by the OpenAPI document would fail'],
+  ] as const;
+  nothingLost(commandsLost(released.commands, present.commands), 'Redis clients would fail');
+  // Some figures are there only once the nodes have known each other for a while.
+  const isWhole = (): boolean =>
+    groups.every(([group]) => missing(released[group], present[group]).length === 0);
+  for (let tries = 0; tries < 60 && !isWhole(); tries++) {
+    await delay(500);
+    present = await liveSurface(nodes);
+  }
+  for (const [group, loss] of groups) nothingLost(missing(released[group], present[group]), loss);
+}
+
 /** Reads the help of every command, each told by the help of the one above it, in one process. */
 const helpReader = `
 const cli = process.argv[1];
@@ -278,7 +304,7 @@ export function commandLineOf(cli: string): readonly string[] {
   return JSON.parse(execFileSync(process.execPath, words, { encoding: 'utf8' })) as string[];
 }
 
-export const presentCli: string = new URL('../../src/main/cli.ts', import.meta.url).href;
+export const presentCli: string = pathToFileURL(DURE[1]!).href;
 
 export function exportsOf({ client, embed }: Modules): readonly string[] {
   const found: string[] = [];

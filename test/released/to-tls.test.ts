@@ -15,7 +15,7 @@ import { until } from '../support/wait.ts';
 import { Load } from './load.ts';
 import { Nodes } from './nodes.ts';
 import { installReleased, SECOND_RELEASE } from './package.ts';
-import { presentModules } from './programs.ts';
+import { presentClient } from './programs.ts';
 
 const names = ['n1', 'n2', 'n3'];
 
@@ -37,12 +37,10 @@ describe('from 0.2.0 in plain text to TLS between nodes, one node at a time', ()
     writeFileSync(peers.authorityFile, cert);
     writeFileSync(peers.authorityKeyFile, key);
     const { command } = installReleased(SECOND_RELEASE, join(directory, 'program'));
-    await nodes.choosePorts();
-    for (const name of names) nodes.spawn(name, command);
-    for (const name of names) await nodes.ready(name);
+    await nodes.startAll(command);
     await nodes.settled();
     await load.addClient(
-      await presentModules(),
+      await presentClient(),
       'present',
       names.map((name) => `127.0.0.1:${nodes.redisPort(name)}`),
     );
@@ -112,8 +110,7 @@ describe('from 0.2.0 in plain text to TLS between nodes, one node at a time', ()
   });
 
   it('lost no acknowledged write, and failed no request', async () => {
-    const { rounds } = load;
-    await until(() => load.rounds > rounds + 10, 'the load goes on');
+    await load.proceed();
     await load.end();
     assert.deepEqual(load.failures, []);
     assert.ok(load.acknowledged.size > 50);

@@ -8,6 +8,8 @@ import type { Nodes } from './nodes.ts';
 /** Enough slots that every node leads some. */
 const slots = 6;
 
+const incrementBoth = "redis.call('INCR', KEYS[2]) return redis.call('INCR', KEYS[1])";
+
 /** The replies to the increments of one key. */
 interface Counter {
   readonly replies: number[];
@@ -16,6 +18,7 @@ interface Counter {
 
 export class UpdateLoad {
   readonly #nodes: Nodes;
+  readonly #crossesSlots: boolean;
   readonly #counters: Map<string, Counter> = new Map();
   readonly #members: Map<string, string[]> = new Map();
   /** Error replies of nodes that were not being stopped. */
@@ -24,8 +27,10 @@ export class UpdateLoad {
   #generation = 0;
   #added = 0;
 
-  constructor(nodes: Nodes) {
+  /** @param crossesSlots also increments pairs of counters in different slots, each pair atomically */
+  constructor(nodes: Nodes, crossesSlots: boolean) {
     this.#nodes = nodes;
+    this.#crossesSlots = crossesSlots;
   }
 
   /** Increments a linearizable and a default counter and adds a set member, through all nodes at once. */
@@ -40,6 +45,11 @@ export class UpdateLoad {
       };
       this.#count(`strict:${tag}`, await ask('DURE.WITH', 'PC/EC', 'DO', 'INCR', `strict:${tag}`));
       this.#count(`default:${tag}`, await ask('INCR', `default:${tag}`));
+      if (this.#crossesSlots) {
+        // Without a hash tag, so that the slots of the other keys are not lent.
+        const key = `pair:${i % slots}:${this.#generation}`;
+        this.#count(key, await ask('EVAL', incrementBoth, '2', key, `${key}:twin`));
+      }
       const [set, member] = [`set:${tag}`, `member${this.#added++}`];
       if ((await ask('SADD', set, member))?.code === '')
         this.#members.set(set, [...(this.#members.get(set) ?? []), member]);
@@ -55,7 +65,7 @@ export class UpdateLoad {
   }
 
   /**
-   * Asserts that no set member or linearizable increment was lost since the last call. No round may be running.
+   * Asserts that no set member or linearizable increment was lost since the last call, and that pairs are equal. No round may be running.
    * @returns the acknowledged increments under the default policy, and how many of them were lost or applied twice
    */
   async verify(name: string): Promise<{ acknowledged: number; wrong: number }> {
@@ -72,6 +82,7 @@ export class UpdateLoad {
     const total = { acknowledged: 0, wrong: 0 };
     for (const [key, { replies, unknown }] of this.#counters) {
       const { reply, text } = await read('GET', key);
+      if (key.startsWith('pair:')) assert.equal((await read('GET', `${key}:twin`)).text, text, key);
       const value = reply === null ? 0 : Number(text);
       const lost = Math.max(replies.length - value, replies.length - new Set(replies).size);
       const wrong = lost + Math.max(0, value - replies.length - unknown);

@@ -1,0 +1,40 @@
+/**
+ * The code samples in the guides of a release are programs that were written against it. Unchanged but for their ports,
+ * they must print what the guides say with the present package. `surface.test.ts` compiles them.
+ */
+
+import { describe, it } from 'node:test';
+import { checkPrinted } from '../support/guide.ts';
+import { freePortBase } from '../support/ports.ts';
+import { DURE } from '../support/process.ts';
+import { guidePrograms, RELEASES } from './package.ts';
+import { temporaryNodes } from './stored.ts';
+
+// A machine that is busy with other tests is no fault of a release.
+const settings = { partitions: 16, limits: { requestTimeoutMs: '10s', silenceMaxMs: '3s' } };
+
+for (const release of RELEASES.filter(({ guides }) => guides !== undefined)) {
+  describe(`the guides of ${release.version}`, () => {
+    const { directory, nodes } = temporaryNodes({ nodes: ['n1', 'n2', 'n3'], settings });
+    const { client, embedding } = guidePrograms(release, directory)!;
+
+    it('to the client', async () => {
+      await nodes.startAll(DURE);
+      await nodes.settled();
+      const program = client.replace(
+        /127\.0\.0\.1:637(\d)/g,
+        (_, n: string) => `127.0.0.1:${nodes.redisPort(`n${n}`)}`,
+      );
+      await checkPrinted(directory, program, { name: 'dure/client', entry: 'client/index.ts', linesMin: 11 });
+    });
+
+    it('to embedding', async () => {
+      const base = await freePortBase(3);
+      const program = embedding.replace(
+        /peerPort: 700(\d)/g,
+        (_, n: string) => `peerPort: ${base + Number(n) - 1}`,
+      );
+      await checkPrinted(directory, program, { name: 'dure', entry: 'embed/index.ts', linesMin: 9 });
+    });
+  });
+}

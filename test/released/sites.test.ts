@@ -1,0 +1,68 @@
+/**
+ * Two sites and a witness of 0.3.0, opened by the present code. Each site changed the same counters while the other was
+ * down, and was killed with acknowledged writes that only its consensus journals hold.
+ *
+ * The second suite proves that of the fixture: without the journals, the release itself has lost those writes.
+ */
+
+import assert from 'node:assert/strict';
+import { join } from 'node:path';
+import { describe, it } from 'node:test';
+import { deleteRecords } from './journal-entries.ts';
+import { type Probe, readManifest } from './manifest.ts';
+import { installReleased, THIRD_RELEASE, unpack } from './package.ts';
+import { converge, opened, readUnapplied, replay, seePolicies, temporaryNodes } from './stored.ts';
+import { compareSurface, readSurface } from './surface.ts';
+
+const stored = readManifest(THIRD_RELEASE).multiSite!;
+const { nodes: names, policies, reads, journaled } = stored;
+
+describe('the data of two sites and a witness of 0.3.0', () => {
+  const nodes = opened(THIRD_RELEASE, 'sites.tar.br', stored);
+
+  it('has the linearizable writes in both sites, from the first reply on', async () => {
+    const strict = [...journaled, ...reads].filter(({ words }) => words[1]!.startsWith('strict:'));
+    assert.equal(strict.length, 2);
+    for (const name of ['us1', 'eu1']) await readUnapplied(nodes, name, strict);
+  });
+
+  it('adds up the counters and merges the collections of both sites', async () => {
+    for (const name of names) await converge(nodes, name, [...reads, ...journaled]);
+    await nodes.settled();
+    for (const name of names) await replay(nodes, name, [...reads, ...journaled]);
+  });
+
+  it('has its policies', async () => {
+    for (const name of names) await seePolicies(nodes, name, policies);
+  });
+
+  it('has nodes that show what those of the release did', () =>
+    compareSurface(readSurface(THIRD_RELEASE).withSites!, nodes));
+
+  it('goes on counting in both sites', async () => {
+    await Promise.all([
+      nodes.ask('eu2', 'INCRBY', 'shares', '20000'),
+      nodes.ask('us2', 'INCRBY', 'shares', '300000'),
+    ]);
+    const sum: Probe = { words: ['GET', 'shares'], reply: '321111' };
+    for (const name of names) await converge(nodes, name, [sum]);
+  });
+});
+
+describe('the same data without its consensus records', () => {
+  const { directory, nodes } = temporaryNodes(stored);
+
+  it('lacks the writes that the logs of the sites and of the whole cluster held', async () => {
+    const installed = installReleased(THIRD_RELEASE, join(directory, 'program'));
+    unpack(THIRD_RELEASE, 'sites.tar.br', directory);
+    const deleted = await deleteRecords(installed, nodes);
+    assert.deepEqual(new Set(deleted.map((kind) => kind.startsWith('site:'))), new Set([true, false]));
+    await nodes.startAll(installed.command);
+    await nodes.settled();
+    const lost = journaled.map(({ words, before }) => ({ words, reply: before }));
+    for (const name of ['eu1', 'us1']) {
+      await converge(nodes, name, reads);
+      await replay(nodes, name, lost);
+    }
+  });
+});
