@@ -5,62 +5,47 @@
  * `test/unit/scripts/test-selection.test.ts` checks that every name matches a file, and that no test or folder is missing.
  */
 
-/** These folders hold the in-process tests. `npm test` runs all of them, except `SLOW_IN_PROCESS`. */
+/** Returns the paths of several names, separated by spaces, in one folder. */
+function under(folder: string, names: string): string[] {
+  return names.split(' ').map((name) => `${folder}/${name}`);
+}
+
+/** These folders hold the in-process tests. `npm test` runs those that are not in `ALWAYS_IN_CI` or `SLOW_IN_PROCESS`. */
 export const IN_PROCESS_FOLDERS: readonly string[] = ['unit', 'property', 'sim'];
 
-/** In-process tests that take long, and that few changes can break. */
-export const SLOW_IN_PROCESS: readonly string[] = [
-  'property/backups',
-  'property/http',
-  'property/large-collections',
-  'property/pages',
-  'property/strict-model',
-  'sim/backups',
-  'sim/caches',
-  'sim/eviction',
-  'sim/memory-cache',
-  'sim/overload',
-  'sim/scale',
-  'sim/scenarios',
-  'sim/simulation',
-  'sim/sites',
-  'unit/commands/load',
-  'unit/deploy/helm',
-  'unit/deploy/install',
-  'unit/engine/memory',
-  'unit/engine/model',
-  'unit/node/clean-up',
-  'unit/node/large-values',
-  'unit/node/long-names',
-  'unit/node/merge-rules',
-  'unit/node/siblings-limits',
-  'unit/node/vector-pruning',
-  'unit/resp/fuzz',
-  'unit/scripts/membership-table',
-];
-
-/** The tests with real processes that `npm test` runs: about one for each area. */
+/** The tests with real processes that `npm test` runs. */
 export const QUICK_PROCESS: readonly string[] = [
-  'integration/client',
-  'integration/clients',
-  'integration/http',
-  'integration/migrate',
-  'integration/monitoring',
-  'integration/repair',
-  'integration/scripts',
-  'integration/start',
-  'integration/status',
-  'integration/streams',
-  'integration/tls',
-  'integration/tutorial',
+  ...under('integration', 'clients http monitoring sources tutorial'),
   'released/surface',
 ];
 
-/** The tests that every CI run adds: the differential tests, a short chaos test and one upgrade. */
+/** The tests that every CI run adds. */
 export const ALWAYS_IN_CI: readonly string[] = [
-  'integration/*differential*',
-  'integration/nemesis',
+  ...under('integration', 'differential nemesis'),
   'released/upgrade',
+  // In-process tests that take from about 4 to 15 seconds.
+  ...under('property', 'lists repair ring version-set'),
+  ...under('unit/adapters', 'leveldb lua thread-worker'),
+  ...under(
+    'unit/commands',
+    'load many-arguments multi-key multi-key-limits repeated-arguments script-listings',
+  ),
+  ...under('unit/engine', 'damage memtable-order worker'),
+  ...under('unit/http', 'api-batch api-conditions api-problems broken-input openapi'),
+  ...under('unit/node', 'large-collections large-records leader-death rebalancing repair-under-load'),
+  ...under('unit/node', 'sites sole-member topology-failures tracking two-lists'),
+  ...under('unit', 'deploy/monitoring main/autoscale/pod-start membership/membership'),
+  'unit/sim/linearizability-search',
+];
+
+/** In-process tests that take longer, or that few changes can break. */
+export const SLOW_IN_PROCESS: readonly string[] = [
+  ...under('property', 'backups http large-collections pages strict-model wire'),
+  ...under('sim', 'backups caches eviction memory-cache overload scale scenarios simulation sites'),
+  ...under('unit/deploy', 'helm install'),
+  ...under('unit/engine', 'crash memory model'),
+  ...under('unit/node', 'eviction long-names merge-rules siblings-limits site-counters vector-pruning'),
+  ...under('unit', 'commands/garbage resp/fuzz scripts/membership-table'),
 ];
 
 /** Tests that saturate the machine or assert on timing. Nothing runs beside them. */
@@ -73,7 +58,7 @@ export const ALONE: readonly string[] = [
   'integration/eviction',
   'integration/examples',
   'integration/handoff',
-  'integration/kill*',
+  'integration/kill-five',
   'integration/kubernetes',
   'integration/lost-disk',
   'integration/nemesis',
@@ -86,9 +71,6 @@ export interface Area {
   readonly paths: readonly string[];
   readonly tests: readonly string[];
 }
-
-const under = (parent: string, names: string): string[] =>
-  names.split(' ').map((name) => `${parent}/${name}`);
 
 /**
  * CI prefers the tests of an area if one of its paths has changed recently. An area lists no test that CI always runs. A
@@ -103,18 +85,18 @@ export const AREAS: readonly Area[] = [
     ],
     tests: [
       ...under('integration', 'failover flush kill* presets registers transactions examples overload'),
-      ...under('integration', 'client-registers client-request-ids'),
+      ...under('integration', 'client-registers client-request-ids differential-moves'),
       ...under('sim', 'scenarios simulation overload'),
-      ...under('released', 'data simulated'),
+      ...under('released', 'data journal simulated'),
       'compat/workers',
-      'property/strict-model',
+      ...under('property', 'strict-model wire'),
     ],
   },
   {
     paths: [...under('src', 'rows causality node/clocks')],
     tests: [
       ...under('integration', 'cart clocks siblings client-siblings'),
-      ...under('unit/node', 'merge-rules siblings-limits vector-pruning'),
+      ...under('unit/node', 'merge-rules siblings-limits site-counters vector-pruning'),
       'released/data',
       'sim/scenarios',
     ],
@@ -125,8 +107,8 @@ export const AREAS: readonly Area[] = [
       ...under('src/commands', 'bitmaps core geo hashes hyperloglog lists sets sorted-sets streams'),
     ],
     tests: [
-      ...under('integration', 'collection-memory long-commands jobs'),
-      ...under('unit/node', 'clean-up long-names'),
+      ...under('integration', 'collection-memory differential-moves jobs long-commands streams'),
+      'unit/node/long-names',
       'property/large-collections',
       'compat/queues',
     ],
@@ -137,14 +119,14 @@ export const AREAS: readonly Area[] = [
       ...under('integration', 'large-values transactions flush client-request-ids'),
       ...under('compat', 'batches libraries'),
       'released/large-values',
-      'unit/node/large-values',
       'property/pages',
     ],
   },
+  { paths: ['src/commands'], tests: ['unit/commands/garbage'] },
   { paths: ['src/commands/blocking'], tests: ['integration/blocking', 'integration/jobs', 'compat/queues'] },
   {
     paths: under('src', 'commands/scripting node/scripts adapters/lua'),
-    tests: under('compat', 'script-libraries workers'),
+    tests: ['integration/scripts*', ...under('compat', 'script-libraries workers')],
   },
   {
     paths: under('src', 'commands/pubsub node/pubsub node/events node/tracking'),
@@ -163,17 +145,22 @@ export const AREAS: readonly Area[] = [
     paths: under('src', 'base ports engine adapters/storage'),
     tests: [
       ...under('integration', 'kill lost-disk storage-disk-full private-files'),
-      ...under('unit/engine', 'memory model'),
+      ...under('unit/engine', 'crash memory model'),
       'released/data',
     ],
   },
   {
     paths: ['src/merkle', ...under('src/node', 'handoff recovery repair tombstones')],
-    tests: [...under('integration', 'handoff lost-disk'), 'released/halfway', 'sim/scenarios'],
+    tests: [...under('integration', 'handoff lost-disk repair'), 'released/halfway', 'sim/scenarios'],
   },
   {
     paths: ['src/node/eviction'],
-    tests: ['integration/eviction', 'released/cache', ...under('sim', 'eviction memory-cache')],
+    tests: [
+      'integration/eviction',
+      'unit/node/eviction',
+      ...under('released', 'cache size-limit'),
+      ...under('sim', 'eviction memory-cache'),
+    ],
   },
   // The cluster
   {
@@ -192,13 +179,16 @@ export const AREAS: readonly Area[] = [
       'unit/scripts/membership-table',
     ],
   },
-  { paths: ['src/node/sites'], tests: ['integration/sites', ...under('sim', 'sites scale')] },
+  {
+    paths: ['src/node/sites'],
+    tests: ['integration/sites', 'released/sites', 'unit/node/site-counters', ...under('sim', 'sites scale')],
+  },
   { paths: under('src', 'autoscale main/autoscale'), tests: under('integration', 'autoscale kubernetes') },
   // Interfaces
   {
     paths: under('src', 'resp server commands/connection commands/cluster'),
     tests: [
-      ...under('integration', 'cluster-clients drain one-address switch-master overload'),
+      ...under('integration', 'cluster-clients drain one-address switch-master overload tls'),
       ...under('compat', 'libraries workers'),
       'sim/overload',
       'unit/resp/fuzz',
@@ -206,7 +196,7 @@ export const AREAS: readonly Area[] = [
   },
   {
     paths: ['page', ...under('src', 'http node/status commands/monitoring commands/server')],
-    tests: [...under('integration', 'http-fuzz page tours'), 'compat/http-openapi', 'property/http'],
+    tests: [...under('integration', 'http-fuzz page status tours'), 'compat/http-openapi', 'property/http'],
   },
   {
     paths: under('src', 'users commands/acl main/pki'),
@@ -215,14 +205,18 @@ export const AREAS: readonly Area[] = [
       'released/to-tls',
     ],
   },
-  { paths: ['client', 'examples'], tests: under('integration', 'client-* cart jobs transactions package') },
+  {
+    paths: ['client', 'examples'],
+    tests: under('integration', 'client client-* cart jobs transactions package'),
+  },
   { paths: ['embed', 'examples'], tests: under('integration', 'embedding-guide shared-cache package') },
+  { paths: ['client', 'embed'], tests: ['released/guides'] },
   // Tools
   {
     paths: under('src', 'node/snapshots main/backup main/restore main/transfer'),
     tests: [
       ...under('integration', 'backup* restore* disaster-recovery transfer-chain'),
-      'released/last-backup',
+      ...under('released', 'backup last-backup'),
       'property/backups',
       'sim/backups',
     ],
@@ -234,12 +228,14 @@ export const AREAS: readonly Area[] = [
         'integration',
         'import export follow* late-writes load rdb-file migration-guide transfer-chain',
       ),
-      'unit/commands/load',
     ],
   },
   {
     paths: under('src/main', 'bin.mjs cli common config dev process'),
-    tests: [...under('integration', 'bin completion dev drain grow private-files'), 'released/first-release'],
+    tests: [
+      ...under('integration', 'bin completion dev drain grow private-files start status'),
+      'released/*-release',
+    ],
   },
   {
     paths: ['package.json', 'package-lock.json', 'scripts/build.ts', 'scripts/bundle.ts'],

@@ -38,8 +38,9 @@ export function isInProcess(file: string): boolean {
 
 /** Returns the lowest level that always runs the file. */
 export function levelOf(file: string): Level {
-  if (isInProcess(file) ? !isListed(file, SLOW_IN_PROCESS) : isListed(file, QUICK_PROCESS)) return 'quick';
-  return isListed(file, ALWAYS_IN_CI) ? 'ci' : 'all';
+  if (isListed(file, ALWAYS_IN_CI)) return 'ci';
+  const isQuick = isInProcess(file) ? !isListed(file, SLOW_IN_PROCESS) : isListed(file, QUICK_PROCESS);
+  return isQuick ? 'quick' : 'all';
 }
 
 function testJob(name: string, files: readonly string[]): Job {
@@ -55,12 +56,15 @@ export function fileJob(file: string): Job {
   return testJob(file, [file]);
 }
 
-/** The quick in-process tests of a folder share a job, because most take less time than loading the code under test. */
+/** In-process tests of one folder and level share a job, because many take less time than loading the code under test. */
+function jobNameOf(file: string): string {
+  const level = levelOf(file);
+  if (!isInProcess(file) || level === 'all') return file;
+  return `${posix.dirname(file).split('/', 3).join('/')}/, level ${level}`;
+}
+
 export function fileJobs(files: readonly string[]): Job[] {
-  const groups = Map.groupBy(files, (file) =>
-    isInProcess(file) && levelOf(file) === 'quick' ? `${posix.dirname(file).split('/', 3).join('/')}/` : file,
-  );
-  return [...groups].map(([name, members]) => testJob(name, members));
+  return [...Map.groupBy(files, jobNameOf)].map(([name, members]) => testJob(name, members));
 }
 
 export function searchJobs(mutants: readonly string[]): Job[] {

@@ -1,4 +1,4 @@
-/** Corners of BITFIELD. Random commands are compared with Redis in `test/integration/redis-differential.test.ts`. */
+/** Corners of BITFIELD. Random commands are compared with Redis in `test/differential/commands.ts`. */
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';

@@ -2,7 +2,7 @@
  * Every command of the table, given by a user without rights, by one who may read, and by one whose keys begin otherwise. None
  * gets past their rights, and no reply has a name or value that is not theirs. Made from the table: a new command is asked too.
  *
- * That the same is refused as by Redis is compared in `users-differential.test.ts`.
+ * That the same is refused as by Redis is compared in `test/differential/users.ts`.
  */
 
 import assert from 'node:assert/strict';

@@ -1,4 +1,4 @@
-/** Places, as a client sees them. What Redis answers is compared in `test/integration/collections-differential.test.ts`. */
+/** Places, as a client sees them. What Redis answers is compared in `test/differential/collections.ts`. */
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';

@@ -1,4 +1,4 @@
-/** MONITOR. `test/integration/redis-differential.test.ts` compares its format with that of Redis. */
+/** MONITOR. `test/differential/commands.ts` compares its format with that of Redis. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';

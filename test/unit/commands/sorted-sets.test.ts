@@ -1,4 +1,4 @@
-/** Sorted sets, as a client sees them. What Redis answers is compared in `test/integration/collections-differential.test.ts`. */
+/** Sorted sets, as a client sees them. What Redis answers is compared in `test/differential/collections.ts`. */
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';

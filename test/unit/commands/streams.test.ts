@@ -1,4 +1,4 @@
-/** Corners of streams in which Redis 7.2 is the measure. Random commands are compared in `test/integration/streams-differential.test.ts`. */
+/** Corners of streams in which Redis 7.2 is the measure. Random commands are compared in `test/differential/streams.ts`. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';

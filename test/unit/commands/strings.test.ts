@@ -1,4 +1,4 @@
-/** Replies that Redis 7 gives; test/integration/redis-differential.test.ts compares many more with a real one. */
+/** Replies that Redis 7 gives; test/differential/commands.ts compares many more with a real one. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';

@@ -1,6 +1,6 @@
 /**
  * What users are kept from beside the commands themselves: names of keys in answers and messages, what was begun before a
- * right was taken away, what belongs to others. `users-differential.test.ts` compares the rules with Redis.
+ * right was taken away, what belongs to others. `test/differential/users.ts` compares the rules with Redis.
  */
 
 import assert from 'node:assert/strict';

@@ -1,6 +1,6 @@
 /**
  * Events of keys over several nodes: each once, after the write, and of what expired by whoever is there to find it.
- * How they are called is compared with Redis in `test/integration/events-differential.test.ts`.
+ * How they are called is compared with Redis in `test/differential/events.ts`.
  */
 
 import assert from 'node:assert/strict';
