@@ -50,9 +50,9 @@ const defaults = {
 const quickDefaults = {
   rows: '14',
   systems: 'dure',
-  rounds: '6',
-  seconds: '0.4',
-  'warm-up': '2',
+  rounds: '4',
+  seconds: '0.5',
+  'warm-up': '1',
   'first-warm-up': '8',
   'value-bytes': '100',
 };
@@ -415,6 +415,15 @@ function machine() {
   };
 }
 
+/** Returns a warning if other programs use more than half of the machine during the next second. */
+async function busyWarning(): Promise<string | undefined> {
+  const idleMs = () => cpus().reduce((sum, { times }) => sum + times.idle, 0);
+  const before = idleMs();
+  await new Promise((resolve) => setTimeout(resolve, 1000));
+  if (idleMs() - before >= cpus().length * 500) return undefined;
+  return 'WARNING: the machine was busy at the start, so the nodes may not warm up, and the figures are unreliable';
+}
+
 async function main(): Promise<void> {
   const about = machine();
   const installed = new Set<string>(
@@ -426,6 +435,8 @@ async function main(): Promise<void> {
   if (options.before !== undefined) requireRunnable(options.isBuilt, options.before);
   const about1 = Object.entries(about).map(([name, value]) => `${name} ${String(value)}`);
   console.log(about1.join(', '));
+  const warning = await busyWarning();
+  if (warning !== undefined) console.error(warning);
   const load = new LoadGenerator();
   const bench = new Bench(options, load);
   const { failures } = bench;
@@ -452,6 +463,7 @@ async function main(): Promise<void> {
   mkdirSync(dirname(options.chart), { recursive: true });
   writeFileSync(options.chart, chart(summary, about));
   console.log(`\n${Math.round(process.uptime())} s; written to ${options.json}, drawn in ${options.chart}`);
+  if (warning !== undefined) console.error(warning);
   if (failures.length > 0) throw new Error(`FAILED, so the results are not valid:\n${failures.join('\n')}`);
 }
 

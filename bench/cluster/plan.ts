@@ -108,15 +108,15 @@ const basics: readonly Workload[] = [
 const quick: readonly Workload[] = [
   { name: 'GET', operation: 'get', pipeline: 1 },
   { name: 'GET x16', operation: 'get', pipeline: 16 },
-  { name: 'SET', operation: 'set', pipeline: 1, keyRange: 1, warmUpFactor: 2 },
+  { name: 'SET', operation: 'set', pipeline: 1, keyRange: 1, warmUpFactor: 4 },
   { name: 'SET x16', operation: 'set', pipeline: 16, keyRange: 2 },
-  { name: 'INCR', operation: 'incr', pipeline: 1, keyRange: 3, warmUpFactor: 6 },
+  { name: 'INCR', operation: 'incr', pipeline: 1, keyRange: 3, warmUpFactor: 12 },
   { name: 'INCR x16', operation: 'incr', pipeline: 16, keyRange: 4 },
-  { name: 'HSET', operation: 'hset', pipeline: 1, keyRange: 5, warmUpFactor: 2 },
+  { name: 'HSET', operation: 'hset', pipeline: 1, keyRange: 5, warmUpFactor: 4 },
   { name: 'HSET x16', operation: 'hset', pipeline: 16, keyRange: 6 },
   { name: 'MGET', operation: 'mget', pipeline: 1 },
   { name: 'MGET x16', operation: 'mget', pipeline: 16 },
-  { name: 'MULTI', operation: 'multi', pipeline: 1, keyRange: 7, warmUpFactor: 2 },
+  { name: 'MULTI', operation: 'multi', pipeline: 1, keyRange: 7, warmUpFactor: 4 },
   { name: 'MULTI x16', operation: 'multi', pipeline: 16, keyRange: 8 },
 ];
 

@@ -32,6 +32,9 @@ export interface Step {
   readonly job: LoadJob;
 }
 
+/** Warm-ups alternate too, so that no system enters its rounds after a long idle time. */
+const warmUpSliceMsMax = 4000;
+
 const isDure = ({ name }: System): boolean => name === 'dure' || name === 'before';
 
 export function schedule(
@@ -63,10 +66,15 @@ export function schedule(
   const addRounds = (workload: Workload) => {
     const isFirst = steps.every(({ phase }) => typeof phase !== 'number');
     const ownMs = options.warmUpMs * (workload.warmUpFactor ?? 1);
-    for (const system of systems) {
-      const hasJit = isDure(system) || system.name === 'bare';
-      const warmUpMs = isFirst ? options.firstWarmUpMs : ownMs;
-      add(system, workload, 'warm-up', { ...(hasJit ? { warmUpMs } : {}), measureMs: 100 });
+    const totalMs = isFirst ? options.firstWarmUpMs : ownMs;
+    const slices = isQuick ? Math.ceil(totalMs / warmUpSliceMsMax) : 1;
+    for (let slice = 0; slice < slices; slice += 1) {
+      for (const system of systems) {
+        const hasJit = isDure(system) || system.name === 'bare';
+        // Negative seeds differ from those of all rounds.
+        const common = { measureMs: 100, seed: -1 - slice };
+        add(system, workload, 'warm-up', hasJit ? { ...common, warmUpMs: totalMs / slices } : common);
+      }
     }
     // The first system of a round is at a disadvantage.
     for (let round = 1; round <= options.rounds; round += 1)
