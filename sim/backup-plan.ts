@@ -1,16 +1,11 @@
 /** The variation of a plan that adds transactions and snapshots (`backups.ts`). */
 
 import type { Prng } from '../src/base/prng.ts';
-import type { Plan } from './plan-types.ts';
-
-/** A flush would delete the transactions. */
-export function mayTakeBackups({ ops }: Plan): boolean {
-  return !ops.some(({ kind }) => kind === 'flush');
-}
+import { lastRequestMsOf, type Plan } from './plan-types.ts';
 
 export function withBackups(prng: Prng, plan: Plan): Plan {
   const backups = {
-    forMs: Math.max(0, ...plan.ops.map(({ atMs }) => atMs)),
+    forMs: lastRequestMsOf(plan),
     transactions: prng.pick([20, 60, 120]),
     snapshots: prng.pick([3, 6, 12]),
     awaitsLeases: prng.chance(0.2),

@@ -33,6 +33,7 @@ import type { Trace } from './trace.ts';
 /** Their slots have different replicas in clusters of every simulated size. */
 const databases = [1, 2, 3, 10, 11];
 const replyTimeoutUs = 500_000;
+const writeEveryUs = 100_000;
 
 interface Transaction {
   readonly database: number;
@@ -119,6 +120,13 @@ export class Backups {
     });
   }
 
+  /** Returns the one-way delay that a node's site adds. `dure backup` runs in the first site. */
+  #wideDelayUs(id: string): Micros {
+    const { wide } = this.#plan.network;
+    const index = this.#cluster.machines.findIndex((machine) => machine.id === id);
+    return wide === undefined || wide.ofNode[index] === wide.ofNode[0] ? 0 : wide.delayUs;
+  }
+
   /** The connections of `dure backup`: slow and uneven, with a timeout. */
   readonly #send: SnapshotSend = (id, request, done) => {
     let isAnswered = false;
@@ -129,9 +137,11 @@ export class Backups {
       }
     };
     const slowShare = decodeRequest(request).request.type === 'open' ? 0.3 : 0.05;
-    const delay = (): Micros => this.#random.between(50, this.#random.chance(slowShare) ? 40_000 : 2000);
+    const wideUs = this.#wideDelayUs(id);
+    const delay = (): Micros =>
+      wideUs + this.#random.between(50, this.#random.chance(slowShare) ? 40_000 : 2000);
     const fail = (): void => answer(new CodedError('unavailable', 'none', 'no reply'), undefined);
-    this.#schedule.after(replyTimeoutUs, fail);
+    this.#schedule.after(replyTimeoutUs + 2 * wideUs, fail);
     this.#schedule.after(delay(), () => {
       const machine = this.#cluster.machines.find((each) => each.id === id)!;
       if (!machine.ready) return fail();
@@ -260,6 +270,32 @@ export class Backups {
     }
     if (fallbacks.length === 0) this.#findings.push(...this.#findingsUnlessSplit);
     return this.#findings.map((text) => ({ oracle: 'P12', text }));
+  }
+
+  /** Call after `check`. A snapshot must also open while a client writes all the time. */
+  checkUnderWrites(): Finding[] {
+    const { present } = this.#cluster;
+    let result: { readonly error: CodedError | undefined } | undefined;
+    const write = (): void => {
+      if (result !== undefined) return;
+      const exchange = { commands: [['SET', 'busy', '']], done: () => {} };
+      this.#cluster.input(present[0]!, (node) => sendPipeline(node, [exchange]));
+      this.#schedule.after(writeEveryUs, write);
+    };
+    write();
+    const nodes = present.map(({ id }) => id);
+    openSnapshot({ nodes, send: this.#send, random: this.#random }, (error, opened) => {
+      opened?.participants.close();
+      result = { error };
+    });
+    this.#runUntil(() => result !== undefined, 30_000_000, 10_000);
+    const failure = result === undefined ? 'it never ended' : result.error?.message;
+    result ??= { error: undefined };
+    if (failure === undefined) return [];
+    const symptom = failure.includes('did not all start a snapshot within')
+      ? 'snapshot-hold-expired'
+      : undefined;
+    return [{ oracle: 'P12', text: `after recovery a snapshot under writes failed: ${failure}`, symptom }];
   }
 
   /** Reads a snapshot to its end. Returns why it failed, if it did. */

@@ -14,6 +14,8 @@ export const SHARES_MIN = {
   // A flush or a network partition ends the checked history of an available key.
   'exactly-once': 0.7,
   serializable: 0.6,
+  overwrites: 0.6,
+  availability: 0.2,
   counters: 0.8,
   sessions: 0.8,
   acknowledged: 0.8,

@@ -11,31 +11,37 @@ import { Prng } from '../src/base/prng.ts';
 import type { RequestOptions } from '../src/node/api/api.ts';
 import { ErrorReply } from '../src/resp/value.ts';
 import { isRowKey } from '../src/rows/key.ts';
+import { COUNTER_NAME } from '../src/rows/names.ts';
 import {
   compareTimestamps,
   isRowIntact,
   isTombstone,
   KIND_STRING,
   ROW_HEADER_BYTES,
+  rowExpireAt,
   rowKind,
   rowTimestamp,
   type Timestamp,
 } from '../src/rows/row.ts';
+import { findInRow, isSiblingsRow } from '../src/rows/siblings.ts';
+import { type Client, transaction } from './client.ts';
 import type { Cluster, Machine } from './cluster.ts';
 import { hasDataLoss, hasLargeClockJumps } from './faults.ts';
 import { isFaultFree } from './oracles/fault-free.ts';
 import type { Finding } from './oracles/oracle.ts';
-import { isLinearizablePlan, type Plan } from './plan.ts';
+import { hasQuorumOverlap, isLinearizablePlan, type Plan } from './plan.ts';
 import { type CommandLine, type Reply, sendPipeline } from './resp.ts';
 import type { Micros, Schedule } from './schedule.ts';
 import type { Trace } from './trace.ts';
 
 export const CACHE_PREFIX = 'cache:';
 /** Longer than any run. */
-const ttlMs = String(7 * 86_400_000);
+export const CACHE_TTL_MS: string = String(7 * 86_400_000);
 const fieldCount = 6;
 const finalTimeoutMs = 3000;
-const settleMaxMs = 10_000;
+const settlePatienceMs = 10_000;
+/** A cluster without faults needs much less. */
+const countersPatienceMs = 1000;
 
 type Change = 'overwrite' | 'protect' | 'persist' | 'delete';
 
@@ -93,7 +99,8 @@ export class Eviction {
       const name = byteString(message).split('\r\n').at(-2)!;
       const key = this.#keys.find((each) => each.name === name);
       if (key !== undefined) key.evictedEvents++;
-      else this.#findings.push(`${name} is protected, and was reported as evicted`);
+      else if (!name.startsWith(CACHE_PREFIX))
+        this.#findings.push(`${name} is protected, and was reported as evicted`);
     };
     const commands = [['SUBSCRIBE', '__keyevent@0__:evicted']];
     const machine = this.#cluster.present[0]!;
@@ -140,8 +147,8 @@ export class Eviction {
     const { valueBytes } = this.#plan.eviction!;
     const fields = Array.from({ length: fieldCount }, (_, at) => [`field${at}`, '.'.repeat(150)]);
     const commands = isHash
-      ? [['MULTI'], ['HSET', name, ...fields.flat()], ['PEXPIRE', name, ttlMs], ['EXEC']]
-      : [['SET', name, 'first'.padEnd(valueBytes), 'PX', ttlMs]];
+      ? [['MULTI'], ['HSET', name, ...fields.flat()], ['PEXPIRE', name, CACHE_TTL_MS], ['EXEC']]
+      : [['SET', name, 'first'.padEnd(valueBytes), 'PX', CACHE_TTL_MS]];
     this.#send(commands, () => {
       key.isCreated = true;
     });
@@ -159,7 +166,7 @@ export class Eviction {
     const change = { kind, acknowledgedAt: Infinity, reply: undefined as Reply | undefined };
     key.change = change;
     const command = {
-      overwrite: ['SET', key.name, 'second'.padEnd(this.#plan.eviction!.valueBytes), 'PX', ttlMs],
+      overwrite: ['SET', key.name, 'second'.padEnd(this.#plan.eviction!.valueBytes), 'PX', CACHE_TTL_MS],
       protect: ['SET', key.name, 'second'],
       persist: ['PERSIST', key.name],
       delete: ['DEL', key.name],
@@ -212,7 +219,7 @@ export class Eviction {
     const plan = this.#plan;
     const hasNoFallbacks = plan.strict || (plan.nodes === plan.n && plan.churn === undefined);
     const isIntact = !hasDataLoss(plan) && !hasLargeClockJumps(plan);
-    return isLinearizablePlan(plan) || (hasNoFallbacks && plan.r + plan.w > plan.n && isIntact);
+    return isLinearizablePlan(plan) || (hasNoFallbacks && hasQuorumOverlap(plan) && isIntact);
   }
 
   /** A hash is evicted by a transaction, which has the guarantees of a DEL. */
@@ -252,7 +259,8 @@ export class Eviction {
   /** Call after recovery. */
   check(): Finding[] {
     const plan = this.#plan;
-    const hasExactEvents = isFaultFree(plan) && plan.churn === undefined && !this.#hasFlush;
+    const hasExactEvents =
+      !plan.eviction!.isSilent && isFaultFree(plan) && plan.churn === undefined && !this.#hasFlush;
     for (const key of this.#keys) {
       const onRead = (exists: boolean): void => {
         if (hasExactEvents && key.change === undefined && key.evictedEvents !== (exists ? 0 : 1))
@@ -267,26 +275,55 @@ export class Eviction {
         }),
       );
     }
-    for (const machine of this.#cluster.present) this.#checkSize(machine);
-    return this.#findings.map((text) => ({ oracle: 'eviction', text }));
+    const sizeFindings = this.#cluster.present.flatMap((machine) => this.#checkSize(machine));
+    return [...this.#findings.map((text) => ({ oracle: 'eviction', text })), ...sizeFindings];
   }
 
-  /** Waits until every node is within the limit. Parts that a fault has left behind are noticed only after a while. */
+  /**
+   * Waits until every node is within the limit, or the excess has stopped shrinking. Parts that a fault has left behind
+   * are noticed only after a while, and between sites each linearizable key takes several round trips.
+   */
   settle(): void {
+    this.#awaitLimit(({ node }) => node?.figures().dataBytes ?? 0, settlePatienceMs);
+  }
+
+  #awaitLimit(sizeOf: (machine: Machine) => number, patienceMs: number): void {
     const { bytesMax } = this.#plan.eviction!.limit;
-    const deadline = this.#schedule.now + settleMaxMs * 1000;
-    const isAbove = ({ node }: Machine): boolean => (node?.figures().dataBytes ?? 0) > bytesMax;
-    while (this.#cluster.present.some(isAbove) && this.#schedule.now < deadline)
+    const excessOf = (machine: Machine): number => Math.max(0, sizeOf(machine) - bytesMax);
+    for (let least = Infinity, idleMs = 0; idleMs < patienceMs; idleMs += 100) {
+      const excess = this.#cluster.present.reduce((sum, machine) => sum + excessOf(machine), 0);
+      if (excess === 0) return;
+      if (excess < least) [least, idleMs] = [excess, 0];
       this.#schedule.runUntil(this.#schedule.now + 100_000);
+    }
+  }
+
+  /**
+   * Call last. Fills the cache with the counters of a rate limiter, which must be evicted like other keys. Their names are
+   * long, so that few exceed the limit.
+   */
+  checkCounters(client: Client): Finding[] {
+    const { eviction, sites } = this.#plan;
+    const { present } = this.#cluster;
+    const machine = this.#random.pick(present);
+    for (let bytes = 0; bytes < 1.2 * eviction!.limit.bytesMax; bytes += eviction!.valueBytes) {
+      const name = `${CACHE_PREFIX}{rate}${bytes}`.padEnd(eviction!.valueBytes);
+      client.send(machine, transaction(['INCR', name], ['PEXPIRE', name, CACHE_TTL_MS]), finalTimeoutMs);
+    }
+    client.settle();
+    const roundTripMs = sites?.roundTripMs ?? 0;
+    // All replicas have the counters by then.
+    client.advance(100 + roundTripMs);
+    const patienceMs = countersPatienceMs + (isLinearizablePlan(this.#plan) ? 12 * roundTripMs : 0);
+    this.#awaitLimit(({ disk }) => storedBytesOn(disk), patienceMs);
+    return present.flatMap((each) => this.#checkLimit(each, storedBytesOn(each.disk)));
   }
 
   /** The size that a node reports must be that of its disk, and within the limit. */
-  #checkSize({ id, node, disk }: Machine): void {
-    const { bytesMax } = this.#plan.eviction!.limit;
+  #checkSize(machine: Machine): Finding[] {
+    const { id, node, disk } = machine;
     const measure = (): [number, number] => {
-      let stored = 0;
-      for (const [key, row] of disk.entries())
-        if (isRowKey(key) && !isTombstone(row)) stored += key.length + row.length;
+      const stored = storedBytesOn(disk);
       return [node?.figures().dataBytes ?? stored, stored];
     };
     let [reported, stored] = measure();
@@ -295,10 +332,39 @@ export class Eviction {
       this.#schedule.runUntil(this.#schedule.now + 30_000);
       [reported, stored] = measure();
     }
-    const mayMiscount = this.#plan.faults.some(({ kind }) => kind === 'rot' || kind === 'decay');
-    if (reported !== stored && !mayMiscount)
+    if (reported !== stored && !this.#mayMiscount)
       this.#findings.push(`${id} reports ${reported} bytes, and stores ${stored}`);
-    if (stored > bytesMax * (mayMiscount ? 1.1 : 1))
-      this.#findings.push(`${id} stores ${stored} bytes, and the limit is ${bytesMax}`);
+    return this.#checkLimit(machine, stored);
   }
+
+  get #mayMiscount(): boolean {
+    return this.#plan.faults.some(({ kind }) => kind === 'rot' || kind === 'decay');
+  }
+
+  #checkLimit({ id, disk }: Machine, stored: number): Finding[] {
+    const { bytesMax } = this.#plan.eviction!.limit;
+    if (stored <= bytesMax * (this.#mayMiscount ? 1.1 : 1)) return [];
+    const text = `${id} stores ${stored} bytes, and the limit is ${bytesMax}`;
+    const symptom = stored - counterBytesOn(disk) <= bytesMax ? 'only-counters-left' : undefined;
+    return [{ oracle: 'eviction', text, symptom }];
+  }
+}
+
+function storedBytesOn(disk: Machine['disk']): number {
+  let bytes = 0;
+  for (const [key, row] of disk.entries())
+    if (isRowKey(key) && !isTombstone(row)) bytes += key.length + row.length;
+  return bytes;
+}
+
+/** Returns the size of the cache's rows that hold a counter of several sites with a TTL. */
+function counterBytesOn(disk: Machine['disk']): number {
+  let bytes = 0;
+  for (const [key, row] of disk.entries()) {
+    if (!isRowKey(key) || !key.startsWith(CACHE_PREFIX, 2) || !isSiblingsRow(row) || !isRowIntact(key, row))
+      continue;
+    if (rowExpireAt(row) !== 0 && findInRow(row, COUNTER_NAME) !== undefined)
+      bytes += key.length + row.length;
+  }
+  return bytes;
 }

@@ -14,7 +14,7 @@ import { inTimeOrder } from './command-plan.ts';
 import type { FaultKind, PlanFault } from './faults.ts';
 import type { FailoverMode, Plan, PlanOp } from './plan-types.ts';
 
-/** Constraints on failover plans, set by targeted searches. */
+/** Constraints on a failover plan. */
 export interface FailoverBias {
   readonly mode?: FailoverMode;
   readonly preset?: PolicyPreset;
@@ -23,6 +23,8 @@ export interface FailoverBias {
   readonly faultKinds?: readonly FaultKind[];
   readonly churn?: boolean;
   readonly requestIds?: boolean;
+  /** Whether the list is split into parts. */
+  readonly parts?: boolean;
 }
 
 /** The product's default `requestTimeoutMs`. */
@@ -56,7 +58,7 @@ export function asFailoverPlan(prng: Prng, base: Plan, bias: FailoverBias): Plan
     ...{ failover: mode, nodes, n, r: policy.r, w: policy.w, strict: policy.strict },
     ...{ requestTimeoutMs, requestsMax: 20_000, keys: blindKey + 1, faults },
     ...(churn === undefined ? {} : { churn }),
-    ...(prng.chance(0.5) ? { parts: smallParts(base.seed, 60) } : {}),
+    ...((bias.parts ?? prng.chance(0.5)) ? { parts: smallParts(base.seed, 60) } : {}),
     // Latency spikes, full connections and a stalled WAL would be faults of their own.
     network: { ...base.network, tailShare: 0, queueFramesMax: 10_000 },
     disk: { ...base.disk, logBytes: Math.max(base.disk.logBytes, 16 * 1024) },

@@ -14,14 +14,15 @@ export const USAGE = `npm run sim -- [options]
   --seed 17 --print-plan      print the seed's plan
   --seed 17 --check-determinism
                               check that a second process produces the same trace hash
-  --churn                     topology changes in every plan; combines with the options above
-  --failover                  only failover plans (sim/failover-plan.ts); combines likewise
-  --transfers                 transactions over several slots in every plan; combines with --churn
-  --sites                     several sites in every plan; combines with --churn
-  --eviction                  a cache beside protected keys in every plan; combines with --churn
+  --churn                     topology changes in every plan
+  --failover                  only failover plans (sim/failover-plan.ts)
+  --transfers                 transactions over several slots in every plan
+  --sites                     sites in every plan
+  --eviction                  a cache beside protected keys in every plan
+                              (these five combine with each other and with the options above)
   --seed 17 --bug NAME        run a mutant (sim/mutants/) on a plan of its search
   --bugs [--bug NAME]         search for every mutant, or for one, and record the seed that catches it
-  --seeds 500 --ci            a sweep and a determinism check, as in npm test
+  --seeds 500 --ci            a sweep, and some of its seeds again in a second process
 
 Exit code: 0 passed; 1 a check failed; 2 invalid command line.`;
 

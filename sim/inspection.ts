@@ -4,6 +4,7 @@ import { type ByteString, equalBytes, readU48 } from '../src/base/bytes.ts';
 import { Identity } from '../src/node/shared/identity.ts';
 import { SITE_LOG, withoutNamespace } from '../src/replica/load-entries.ts';
 import { decodeEntry, isRecordEntry, PIECE_PREFIX, storedRecords } from '../src/replica/record-entries.ts';
+import { WIDE_SLOT } from '../src/ring/slots.ts';
 import type { Table } from '../src/ring/table.ts';
 import { isRowKey, META_PREFIX, type RowKey, rowKeyOf, rowKeySlot, rowKeyUserKey } from '../src/rows/key.ts';
 import { mergeRows } from '../src/rows/merge.ts';
@@ -155,6 +156,15 @@ export function inspectRecords({ disk }: Machine): number {
         decodeEntry(key, metadata, () => undefined)?.filter(([, { rows }]) => rows.length > 0).length ?? 0;
   }
   return count;
+}
+
+/** Returns the row keys in the records of slot 0 on a disk, in either lane. A restart may apply these rows. */
+export function inspectWideRows({ disk }: Machine): RowKey[] {
+  return [...disk.entries(), ...siteEntriesOf(disk)]
+    .flatMap(
+      ([key, value]) => (isRecordEntry(key) && decodeEntry(key, value, (piece) => disk.peek(piece))) || [],
+    )
+    .flatMap(([slot, { rows }]) => (slot === WIDE_SLOT ? rows.map(({ rowKey }) => rowKey) : []));
 }
 
 /** Returns each running node's view of the topology. */

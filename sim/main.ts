@@ -11,6 +11,7 @@ import { availableParallelism } from 'node:os';
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { crc32 as platformCrc32 } from 'node:zlib';
 import { accelerateCrc32 } from '../src/base/crc32.ts';
+import { ordinaryBias } from './features.ts';
 import { type Flags, readFlags, USAGE, UsageError } from './flags.ts';
 import {
   MUTANT_SEARCHES,
@@ -20,16 +21,7 @@ import {
   runMutantSearch,
 } from './mutant-search.ts';
 import { mutantNamed } from './mutants/load.ts';
-import {
-  churnBias,
-  drawPlan,
-  evictionBias,
-  type Plan,
-  readPlan,
-  sitesBias,
-  transfersBias,
-  writePlan,
-} from './plan.ts';
+import { drawPlan, type Plan, readPlan, writePlan } from './plan.ts';
 import { type RunResult, runPlan } from './run.ts';
 import { shrinkPlan } from './shrink.ts';
 import { type SeedOutcome, SweepStats, sweepInWorkers } from './sweep.ts';
@@ -60,8 +52,8 @@ const print = (text: string): void => {
   process.stdout.write(`${text}\n`);
 };
 
-/** Number of seeds that a CI run repeats in a second process. */
-const repeatsInCi = 12;
+/** A CI run repeats a tenth of its seeds in a second process, and at most this many. */
+const repeatsMax = 12;
 
 async function main(): Promise<number> {
   accelerateCrc32((bytes, seed) => platformCrc32(bytes, seed));
@@ -73,7 +65,7 @@ async function main(): Promise<number> {
   if (flags['sweep-worker'])
     return await runWorker(seedRange(from, Number(flags.seeds), Number(flags.stride)));
   if (flags.seed !== undefined) return runSingle(planOf(Number(flags.seed)), `--seed ${flags.seed}`);
-  if (flags.ci) return await ci(Number(flags.seeds ?? 500));
+  if (flags.ci) return await ci(from, Number(flags.seeds ?? 500));
   const { failed } = await sweep(from, Number(flags.seeds ?? 100), Number(flags.workers ?? 1));
   return failed === 0 ? 0 : 1;
 }
@@ -82,23 +74,22 @@ function seedRange(from: number, count: number, stride = 1): number[] {
   return Array.from({ length: count }, (_, i) => from + i * stride);
 }
 
+/** The features that flags force on. */
+const forced = (['churn', 'failover', 'transfers', 'sites', 'eviction'] as const).filter(
+  (name) => flags[name],
+);
+
 function planOf(seed: number): Plan {
-  if (flags.bug !== undefined) return drawPlan(seed, mutantSearchOf(flags.bug).bias);
-  if (flags.sites) return drawPlan(seed, sitesBias(seed, flags.churn));
-  if (flags.transfers) return drawPlan(seed, transfersBias(seed, flags.churn));
-  if (flags.eviction) return drawPlan(seed, evictionBias(seed, flags.churn));
-  if (flags.failover) return drawPlan(seed, { failover: flags.churn ? { churn: true } : {} });
-  return flags.churn ? drawPlan(seed, churnBias(seed)) : drawPlan(seed);
+  return drawPlan(
+    seed,
+    flags.bug === undefined ? ordinaryBias(seed, forced) : mutantSearchOf(flags.bug).bias,
+  );
 }
 
 /** The flags that select plans and code, for child processes and replay commands. */
 const planFlags = [
   ...(flags.bug === undefined ? [] : ['--bug', flags.bug]),
-  ...(flags.churn ? ['--churn'] : []),
-  ...(flags.failover ? ['--failover'] : []),
-  ...(flags.transfers ? ['--transfers'] : []),
-  ...(flags.sites ? ['--sites'] : []),
-  ...(flags.eviction ? ['--eviction'] : []),
+  ...forced.map((name) => `--${name}`),
 ];
 
 /** Runs a plan on the original code, or on the mutant given by `--bug`. */
@@ -124,6 +115,8 @@ function runSingle(plan: Plan, how: string): number {
     print(again === result.hash ? 'a second process gave the same hash' : `a second process gave ${again}`);
     if (again !== result.hash) return 1;
   }
+  for (const { fault, oracle, text } of result.known.slice(0, 5))
+    print(`known fault ${fault}\n  ${oracle}: ${text}`);
   report(result, how);
   return result.findings.length === 0 ? 0 : 1;
 }
@@ -141,6 +134,8 @@ function describe(result: RunResult): string {
     (plan.failover === undefined ? '' : `failover (${plan.failover}), `) +
     (plan.sites === undefined ? '' : `${describeSites(plan.sites)}, `) +
     (plan.transfers === undefined ? '' : 'transfers, ') +
+    (plan.eviction === undefined ? '' : `${plan.eviction.limit.policy}, `) +
+    (plan.backups === undefined ? '' : 'backups, ') +
     (plan.usesRequestIds ? 'request ids, ' : '') +
     (plan.churn === undefined ? '' : `${plan.churn.changes.length} topology changes, `) +
     `${result.opsOk} of ${result.ops} requests ok, ${result.events} events in ${Math.round(result.virtualMs)} ms ` +
@@ -175,8 +170,8 @@ async function sweep(from: number, count: number, workers: number): Promise<Swee
 }
 
 function outcomeOf(seed: number): SeedOutcome {
-  const { hash, events, findings, coverage } = run(planOf(seed));
-  return { seed, hash, events, findings, coverage };
+  const { hash, events, findings, known, coverage } = run(planOf(seed));
+  return { seed, hash, events, findings, known, coverage };
 }
 
 /**
@@ -228,18 +223,18 @@ async function runMutantSearches(): Promise<number> {
   return failed;
 }
 
-async function ci(count: number): Promise<number> {
+async function ci(from: number, count: number): Promise<number> {
   const workers = Number(flags.workers ?? Math.min(2, availableParallelism()));
-  const { done, failed, hashOf } = await sweep(1, count, workers);
-  const repeats = Math.min(repeatsInCi, count);
-  const again = hashesOfChild(1, repeats);
+  const { done, failed, hashOf } = await sweep(from, count, workers);
+  const repeats = Math.min(repeatsMax, Math.floor(count / 10));
+  const again = repeats === 0 ? [] : hashesOfChild(from, repeats);
   let differing = 0;
-  again.forEach((hash, i) => {
-    if (hash === hashOf.get(i + 1)) return;
+  for (const [at, seed] of seedRange(from, repeats).entries()) {
+    if (again[at] === hashOf.get(seed)) continue;
     differing++;
-    print(`FAILED seed ${i + 1} gave hash ${hashOf.get(i + 1)} here and ${hash} in another process`);
-  });
-  print(`${again.length - differing} of ${repeats} seeds gave the same hash in another process`);
+    print(`FAILED seed ${seed} gave hash ${hashOf.get(seed)} here and ${again[at]} in another process`);
+  }
+  print(`${repeats - differing} of ${repeats} seeds gave the same hash in another process`);
   print(`${done - failed + repeats - differing} passed, ${failed + differing} failed`);
   return failed + differing === 0 && done === count ? 0 : 1;
 }

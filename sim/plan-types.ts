@@ -150,6 +150,10 @@ export interface EvictionPlan {
   /** The expected number of cache keys, and the size of each string. */
   readonly keys: number;
   readonly valueBytes: number;
+  /** If true, the checks of `small-cache-keys.ts` follow recovery. */
+  readonly hasSmallKeys?: boolean;
+  /** If true, `evicted` events are off. While any notification is on, an MSET reads its keys first. */
+  readonly isSilent?: boolean;
 }
 
 /** Settings of anti-entropy, hinted handoff and tombstone collection, as in `NodeLimits`. */
@@ -166,6 +170,16 @@ export interface Maintenance {
 
 /** Whether the faults of a failover plan occur one at a time. */
 export type FailoverMode = 'single' | 'overlapping';
+
+/** The time of the plan's last request, in milliseconds. */
+export function lastRequestMsOf({ ops }: Plan): number {
+  return Math.max(0, ...ops.map(({ atMs }) => atMs));
+}
+
+/** About two round trips within a site, in milliseconds. Requests that are sent within it overlap. */
+export function raceWindowMsOf({ network, disk, iterationUs }: Plan): number {
+  return (4 * (network.delayMinUs + network.delayMeanUs) + iterationUs + disk.delayMeanUs / 4) / 1000;
+}
 
 /** Virtual time at which a plan's times begin, in milliseconds. The nodes have connected by then. */
 export function startMsOf({ sites }: Plan): number {
@@ -197,6 +211,10 @@ export interface Plan {
   /** Present if there is a size limit. */
   readonly eviction?: EvictionPlan;
   readonly sites?: SitesPlan;
+  /** If true, the workload of `overwrites.ts` runs. */
+  readonly hasOverwrites?: boolean;
+  /** If true, the run ends with the phase of `partial-outage.ts`. */
+  readonly hasPartialOutage?: boolean;
   readonly durability: 'always' | 'interval';
   readonly requestTimeoutMs: number;
   readonly requestsMax: number;

@@ -9,16 +9,10 @@
 
 import { Prng } from '../src/base/prng.ts';
 import type { Policy } from '../src/coordinator/policy.ts';
-import { mayTakeBackups, withBackups } from './backup-plan.ts';
+import { withBackups } from './backup-plan.ts';
 import { type ChurnPlan, drawChurn, type PlanChange } from './churn-plan.ts';
 import { withWrongDate } from './clock-plan.ts';
-import {
-  type CollectionBias,
-  drawCollectionOps,
-  drawReAddOps,
-  FAMILIES,
-  smallParts,
-} from './collection-plan.ts';
+import { drawCollectionOps, drawReAddOps } from './collection-plan.ts';
 import {
   withDels,
   withExpiry,
@@ -30,128 +24,39 @@ import {
 import type { DiskProfile } from './disk.ts';
 import { withEviction } from './eviction-plan.ts';
 import { asFailoverPlan, type FailoverBias } from './failover-plan.ts';
-import { drawFaults, FAULT_KINDS, type FaultKind, type PlanFault } from './faults.ts';
+import { drawFaults, FAULT_KINDS, type PlanFault } from './faults.ts';
+import { ordinaryBias } from './features.ts';
 import type { NetworkProfile } from './network.ts';
+import type { PlanBias } from './plan-bias.ts';
 import type { Maintenance, OpKind, Plan, PlanOp, SiblingsPlan } from './plan-types.ts';
 import { mayInterruptRepair, withInterruptedRepair } from './repair-plan.ts';
 import { mayReadStale, withSessions } from './session-plan.ts';
-import { nodeCountOf, SITE_LAYOUTS, type SiteLayout, withSites } from './site-plan.ts';
-import { mayTransfer, withTransfers } from './transfer-plan.ts';
+import { withSites } from './site-plan.ts';
+import { withTransfers } from './transfer-plan.ts';
 
-export type { Maintenance, OpKind, Plan, PlanOp, SiblingsPlan };
+export type { Maintenance, OpKind, Plan, PlanBias, PlanOp, SiblingsPlan };
 
-/** Constraints on plan generation. Targeted searches use them to expose a mutant. */
-export interface PlanBias {
-  readonly nodes?: readonly number[];
-  readonly n?: number;
-  readonly r?: number;
-  readonly w?: number;
-  readonly strict?: boolean;
-  readonly durability?: 'always' | 'interval';
-  readonly keys?: number;
-  readonly ops?: number;
-  readonly opKinds?: Readonly<Partial<Record<OpKind, number>>>;
-  readonly faultKinds?: readonly FaultKind[];
-  readonly faults?: readonly [number, number];
-  readonly skewMs?: number;
-  readonly calm?: boolean;
-  readonly iterationUs?: number;
-  readonly durationMs?: number;
-  /** If true, clocks in strict plans jump by seconds or hours. */
-  readonly largeClockJumps?: boolean;
-  /** Number of request bursts; 0 spreads requests evenly. */
-  readonly bursts?: number;
-  readonly upkeep?: Partial<Maintenance>;
-  /** Whether the topology changes. Defaults to false in a bias, and is random in unbiased plans. */
-  readonly churn?: boolean;
-  /** Kinds of change to draw from. */
-  readonly changeKinds?: readonly PlanChange['kind'][];
-  /** Minimum and maximum number of topology changes. */
-  readonly changes?: readonly [number, number];
-  /** If true, faults occur shortly before or after a topology change is requested. */
-  readonly faultsNearChanges?: boolean;
-  /** Adds a collection workload. Half of the unbiased plans have one. */
-  readonly collections?: CollectionBias;
-  /** Whether keys use policy `siblings`. Defaults to false in a bias, and is random in unbiased plans. */
-  readonly siblings?: boolean;
-  /** If true, snapshots are taken. The bias must exclude flushes and variations. */
-  readonly backups?: boolean;
-  /** If true, transactions span slots, as in a third of the unbiased and varied plans. */
-  readonly transfers?: boolean;
-  /** If true, a cache exceeds a size limit. */
-  readonly eviction?: boolean;
-  /** `nodes` and `n` must fit it. */
-  readonly sites?: SiteLayout;
-  /** Makes the plan a failover plan, as a fifth of the unbiased ones are. */
-  readonly failover?: FailoverBias;
-  /** If true, `withVariations` is applied, as in unbiased plans. */
-  readonly isVaried?: boolean;
+/** Generates the plan of a seed. Each step has its own random numbers, so that it does not affect the others. */
+export function drawPlan(seed: number, bias: PlanBias = ordinaryBias(seed)): Plan {
+  const { failover, sites, isVaried = false } = bias;
+  let plan = drawBasePlan(seed, bias);
+  if (failover !== undefined) plan = withFailover(plan, failover);
+  else if (isVaried) plan = withVariations(plan);
+  if (bias.expiry) plan = withExpiry(new Prng(seed ^ 0xe891), plan);
+  if (bias.backups) plan = withBackups(new Prng(seed ^ 0xbac5), plan);
+  if (bias.eviction) plan = withEviction(new Prng(seed ^ 0xe71c), plan, bias);
+  if (bias.transfers) plan = withTransfers(advanced(new Prng(seed ^ 0x7a5f)), plan);
+  if (sites !== undefined) plan = withSites(new Prng(seed ^ 0x517f), plan, sites);
+  // Requests that wait for a lost majority would otherwise leave no room for the others.
+  if (bias.partialOutage) plan = { ...plan, hasPartialOutage: true, requestsMax: 20_000 };
+  if (isVaried && plan.siblings === undefined) plan = { ...plan, hasOverwrites: true };
+  return withAffordablePieces(plan);
 }
 
-/** Returns a bias for ordinary plans that always have transactions over several slots. */
-export function transfersBias(seed: number, hasChurn: boolean): PlanBias {
-  const churn = hasChurn || new Prng(seed ^ 0x70b0).chance(1 / 3);
-  const backups = new Prng(seed ^ 0xbac6).chance(0.1);
-  if (isFailoverSeed(seed)) return { failover: { churn }, transfers: true };
-  return {
-    ...churnBias(seed),
-    churn,
-    siblings: false,
-    transfers: true,
-    ...(backups ? { backups, opKinds: { read: 1, write: 1, incr: 1 } } : {}),
-  };
-}
-
-/** Returns a bias for ordinary plans that always have a size limit. */
-export function evictionBias(seed: number, hasChurn: boolean): PlanBias {
-  const churn = hasChurn || new Prng(seed ^ 0x70b0).chance(1 / 3);
-  return {
-    ...(isFailoverSeed(seed) ? { failover: { churn } } : { ...churnBias(seed), churn }),
-    eviction: true,
-  };
-}
-
-/** Returns a bias for ordinary plans that always have topology changes. */
-export function churnBias(seed: number): PlanBias {
-  if (isFailoverSeed(seed)) return { failover: { churn: true }, isVaried: true };
-  return {
-    churn: true,
-    isVaried: true,
-    siblings: new Prng(seed ^ 0x51b1).chance(0.35),
-    ...(new Prng(seed ^ 0xc011).chance(0.5) ? { collections: drawCollections(seed) } : {}),
-  };
-}
-
-/**
- * Draws the settings of a collection workload. Half of the runs split even small collections into parts, some
- * with a minimal cache, and two thirds re-add elements.
- */
-function drawCollections(seed: number): CollectionBias {
-  const prng = new Prng(seed ^ 0x9a27);
-  const hasParts = prng.chance(0.5);
-  const reAddShare = prng.pick([0, 0.2, 0.6]);
-  if (!hasParts) return { reAddShare };
-  const isEvicting = prng.chance(0.4);
-  const parts = smallParts(seed, prng.pick([60, 200]));
-  if (!isEvicting) return { parts, reAddShare };
-  // Collections evict each other only if they have the same coordinator.
-  return { parts: { ...parts, cachedBytesMax: 1 }, families: FAMILIES, reAddShare };
-}
-
-function isFailoverSeed(seed: number): boolean {
-  return new Prng(seed ^ 0x0ce1).chance(0.2);
-}
-
-/** Generates the plan of a seed. */
-export function drawPlan(seed: number, bias?: PlanBias): Plan {
-  const drawn = drawSingleSlotPlan(seed, bias);
-  const plan = bias?.eviction === true ? withEviction(new Prng(seed ^ 0xe71c), drawn) : drawn;
-  const prng = new Prng(seed ^ 0x7a5f);
-  const isDrawn = prng.chance(1 / 3) && (bias === undefined || bias.isVaried === true);
-  const whole = (bias?.transfers ?? isDrawn) && mayTransfer(plan) ? withTransfers(prng, plan) : plan;
-  return withAffordablePieces(
-    bias?.sites === undefined ? whole : withSites(new Prng(seed ^ 0x517f), whole, bias.sites),
-  );
+/** Skips one number. The recorded seeds of the targeted searches depend on that. */
+function advanced(prng: Prng): Prng {
+  prng.u32();
+  return prng;
 }
 
 /**
@@ -168,17 +73,11 @@ function withAffordablePieces(plan: Plan): Plan {
   return isSlow ? { ...plan, parts: { ...parts, recordPieceBytes: 8192 } } : plan;
 }
 
-function drawSingleSlotPlan(seed: number, bias: PlanBias | undefined): Plan {
-  const plan = drawBasePlan(seed, bias);
-  const failover = bias === undefined && isFailoverSeed(seed) ? {} : bias?.failover;
-  if (failover !== undefined) {
-    const prng = new Prng(seed ^ 0xfa11);
-    const usesRequestIds = failover.requestIds ?? new Prng(seed ^ 0x1d5).chance(1 / 3);
-    const drawn = { ...asFailoverPlan(prng, plan, failover), ...(usesRequestIds ? { usesRequestIds } : {}) };
-    return prng.chance(0.3) ? withPipelines(prng, drawn) : drawn;
-  }
-  if (bias?.backups) return withBackups(new Prng(seed ^ 0xbac5), plan);
-  return bias === undefined || bias.isVaried ? withVariations(plan) : plan;
+function withFailover(base: Plan, bias: FailoverBias): Plan {
+  const prng = new Prng(base.seed ^ 0xfa11);
+  const usesRequestIds = bias.requestIds ?? new Prng(base.seed ^ 0x1d5).chance(1 / 3);
+  const plan = { ...asFailoverPlan(prng, base, bias), ...(usesRequestIds ? { usesRequestIds } : {}) };
+  return prng.chance(0.3) ? withPipelines(prng, plan) : plan;
 }
 
 /** Applies each variation that suits the plan with its own probability and its own random numbers. */
@@ -188,13 +87,11 @@ function withVariations(base: Plan): Plan {
     [base.siblings === undefined ? 0.4 : 0, withDels],
     [isLinearizable ? 0.4 : 0, withTwins],
     [isLinearizable ? 0.3 : 0, withToken],
-    [base.strict ? 0.3 : 0, withExpiry],
     [mayInterruptRepair(base) ? 0.5 : 0, withInterruptedRepair],
     [0.3, withPipelines],
     [mayReadStale(base) ? 0.6 : 0.12, withSessions],
     [0.5, withExplicitPolicies],
     [base.faults.length > 0 ? 0.08 : 0, withWrongDate],
-    [mayTakeBackups(base) ? 0.12 : 0, withBackups],
   ];
   const generator = new Prng(base.seed ^ 0x7a41);
   return variations.reduce((plan, [chance, vary]) => {
@@ -203,8 +100,7 @@ function withVariations(base: Plan): Plan {
   }, base);
 }
 
-function drawBasePlan(seed: number, given: PlanBias | undefined): Plan {
-  const bias = given ?? {};
+function drawBasePlan(seed: number, bias: PlanBias): Plan {
   const prng = new Prng(seed);
   const nodes = prng.pick(bias.nodes ?? [1, 2, 3, 3, 3, 3, 4, 5, 5, 7]);
   const n = Math.min(nodes, bias.n ?? prng.pick([1, 2, 3, 3, 3, 3, 3, 4, 5]));
@@ -219,19 +115,15 @@ function drawBasePlan(seed: number, given: PlanBias | undefined): Plan {
   // A separate generator, so that these draws do not affect the rest of the plan.
   const generator = new Prng(seed ^ 0x51b1);
   const churnPrng = new Prng(seed ^ 0x70b0);
-  const churns = bias.churn ?? (given === undefined && churnPrng.chance(0.3));
-  const churn = churns
+  const churn = bias.churn
     ? drawChurn(churnPrng, { nodes, w, durationMs, kinds: bias.changeKinds, count: bias.changes })
     : undefined;
   const machines = nodes + (churn?.spares ?? 0);
-  const siblings = bias.siblings ?? (given === undefined && generator.chance(0.35));
+  const { siblings = false, collections } = bias;
   // Half of the linearizable plans also use INCR and SETNX.
-  const hasUpdates = given === undefined && strict && !siblings && new Prng(seed ^ 0x1c05).chance(0.5);
-  const flush = new Prng(seed ^ 0xf105).pick([0, 0, 0.04, 0.15]);
-  const collectionPrng = new Prng(seed ^ 0xc011);
-  const isCollecting = collectionPrng.chance(0.5);
-  const collections =
-    bias.collections ?? (given === undefined && isCollecting ? drawCollections(seed) : undefined);
+  const hasUpdates = bias.isVaried && strict && !siblings && new Prng(seed ^ 0x1c05).chance(0.5);
+  const flush = bias.flushes ? new Prng(seed ^ 0xf105).pick([0.04, 0.15]) : 0;
+  const collectionPrng = advanced(new Prng(seed ^ 0xc011));
   const nearFaults = (faults: PlanFault[]): PlanFault[] =>
     bias.faultsNearChanges ? nearChanges(churnPrng, faults, churn?.changes ?? []) : faults;
   const plan = {
@@ -246,7 +138,7 @@ function drawBasePlan(seed: number, given: PlanBias | undefined): Plan {
     requestsMax: prng.chance(0.1) ? 4 : 20_000,
     ...(collections?.parts === undefined ? {} : { parts: collections.parts }),
     ...(new Prng(seed ^ 0x3a43).chance(0.5) ? { warmUpMs: 300 } : {}),
-    tickMs: prng.pick([10, 10, 20]),
+    tickMs: bias.tickMs ?? prng.pick([10, 10, 20]),
     iterationUs: bias.iterationUs ?? prng.pick([0, 0, 300, 1500]),
     network: drawNetwork(prng.fork()),
     disk: drawDisk(prng.fork()),
@@ -368,9 +260,10 @@ interface OpsContext {
 
 function drawOps(prng: Prng, context: OpsContext): PlanOp[] {
   const count = context.bias.ops ?? prng.pick([60, 150, 300, 600]);
-  const weights: [OpKind, number][] = Object.entries(
-    context.bias.opKinds ?? drawMix(prng, context.strict),
-  ) as [OpKind, number][];
+  const weights: [OpKind, number][] = Object.entries(context.bias.opKinds ?? drawMix(prng, context)) as [
+    OpKind,
+    number,
+  ][];
   const total = weights.reduce((sum, [, weight]) => sum + weight, 0);
   // Bursts make requests conflict; evenly spread requests overlap more faults.
   const bursts = context.bias.bursts ?? (prng.chance(0.5) ? prng.between(5, 40) : 0);
@@ -439,29 +332,16 @@ export function hasQuorumOverlap(plan: Plan): boolean {
   return r + w > n && (isOneSite || isLinearizablePlan(plan));
 }
 
-/** The bias of `--sites`. A third of its plans change members or sites, or all with `hasChurn`. */
-export function sitesBias(seed: number, hasChurn: boolean): PlanBias {
-  const prng = new Prng(seed ^ 0x517e);
-  const sites = prng.pick(SITE_LAYOUTS);
-  const [nodes, { n }] = [nodeCountOf(sites), sites];
-  const churn = prng.chance(1 / 3) || hasChurn;
-  if (isFailoverSeed(seed) && n === 3) return { failover: { churn, nodes, n }, isVaried: true, sites };
-  const { failover: _, ...varied } = churnBias(seed);
-  return { ...varied, churn, nodes: [nodes], n, sites };
-}
-
-/** A strict plan has reads and writes, and rarely a flush; `withVariations` adds deletes and expiry. */
-function drawMix(prng: Prng, strict: boolean): Partial<Record<OpKind, number>> {
+/** A strict plan has reads and writes, and perhaps flushes. `withDels` and `withExpiry` vary its writes. */
+function drawMix(prng: Prng, { strict, bias }: OpsContext): Partial<Record<OpKind, number>> {
   const mix: Partial<Record<OpKind, number>> = { read: prng.pick([1, 2, 4]), write: prng.pick([1, 2, 4]) };
-  if (strict) {
-    if (prng.chance(0.1)) mix.flush = 0.04;
-    return mix;
+  if (!strict) {
+    if (prng.chance(0.5)) mix.delete = 0.5;
+    if (bias.expiry ?? prng.chance(0.3)) mix.expire = 0.5;
+    if (prng.chance(0.4)) mix.setnx = 0.5;
+    if (prng.chance(0.4)) mix.incr = 0.5;
   }
-  if (prng.chance(0.5)) mix.delete = 0.5;
-  if (prng.chance(0.3)) mix.expire = 0.5;
-  if (prng.chance(0.4)) mix.setnx = 0.5;
-  if (prng.chance(0.4)) mix.incr = 0.5;
-  if (prng.chance(0.3)) mix.flush = 0.04;
+  if (bias.flushes ?? prng.chance(strict ? 0.1 : 0.3)) mix.flush = 0.04;
   return mix;
 }
 

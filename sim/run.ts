@@ -7,6 +7,7 @@
  * 4. Every key is read at R from every node, then at R=N, and all keys are listed.
  * 5. All processes are killed, and every key is read again.
  * 6. The oracles check the history and the disks.
+ * 7. In some plans, a few nodes then fail for good while requests go on (`partial-outage.ts`), or counters fill the cache.
  */
 
 import { ABBREVIATIONS } from '../src/adapters/abbreviations.ts';
@@ -22,7 +23,8 @@ import { SLOT_COUNT } from '../src/ring/slots.ts';
 import type { Table } from '../src/ring/table.ts';
 import { Backups } from './backups.ts';
 import { Churn, zonesOf } from './churn.ts';
-import { Cluster, type ClusterConfig, type NodeFactory } from './cluster.ts';
+import { Client } from './client.ts';
+import { Cluster, type ClusterConfig, ENDLESS_ITERATIONS, type NodeFactory } from './cluster.ts';
 import { collectionKey, collectionRead } from './collection-plan.ts';
 import { Coverage, type KeyCounts } from './coverage.ts';
 import { CACHE_PREFIX, Eviction } from './eviction.ts';
@@ -37,15 +39,19 @@ import {
   inspectTopologies,
   type KeyState,
 } from './inspection.ts';
+import { type KnownFinding, separateKnown } from './known-faults.ts';
 import { Nemesis } from './nemesis.ts';
 import { ORACLES } from './oracles/all.ts';
 import { CLOCK_UNCERTAINTY_MS, type Finding, type RunRecord } from './oracles/oracle.ts';
+import { OVERWRITTEN_KEYS, Overwrites } from './overwrites.ts';
+import { checkPartialOutage } from './partial-outage.ts';
 import { type Plan, type PlanOp, policyOfPlan } from './plan.ts';
 import { CLOCK_OFFSET_MAX_MS, startMsOf } from './plan-types.ts';
 import { Recovery } from './recovery.ts';
 import { overLimits } from './resource-limits.ts';
 import { OPERATIONS } from './resp.ts';
 import { Schedule } from './schedule.ts';
+import { SmallCacheKeys } from './small-cache-keys.ts';
 import { subscribe } from './subscriber.ts';
 import { Trace, type TraceSink } from './trace.ts';
 import { Transfers } from './transfers.ts';
@@ -75,7 +81,10 @@ export interface RunOptions {
 
 export interface RunResult {
   readonly plan: Plan;
+  /** The violations that no known fault explains. */
   readonly findings: readonly Finding[];
+  /** The other violations, each with the name of its fault in `known-faults.ts`. */
+  readonly known: readonly KnownFinding[];
   /** The keys that each oracle checked and skipped. */
   readonly coverage: KeyCounts;
   readonly hash: string;
@@ -144,6 +153,7 @@ function tableOf(plan: Plan): Table {
 export function simOptions(plan: Plan, index: number): NodeOptions {
   const members = membersOf(plan);
   const { lingerMs: _, ...upkeep } = plan.upkeep;
+  const hasEvictedEvents = plan.eviction !== undefined && !plan.eviction.isSilent;
   return {
     id: members[index]!.id,
     clusterName: 'simulation',
@@ -171,7 +181,7 @@ export function simOptions(plan: Plan, index: number): NodeOptions {
     updates: OPERATIONS,
     crossSlot: plan.transfers === undefined ? 'split' : 'atomic',
     writeAsUpdate,
-    events: eventClassesOf((plan.notifications?.events ?? '') + (plan.eviction === undefined ? '' : 'Ee'))!,
+    events: eventClassesOf((plan.notifications?.events ?? '') + (hasEvictedEvents ? 'Ee' : ''))!,
   };
 }
 
@@ -210,6 +220,9 @@ class Run {
   readonly #backups: Backups | undefined;
   readonly #transfers: Transfers | undefined;
   readonly #eviction: Eviction | undefined;
+  readonly #client: Client;
+  readonly #overwrites: Overwrites | undefined;
+  readonly #smallKeys: SmallCacheKeys | undefined;
   readonly #coverage = new Coverage();
   /** The number of register keys in use, and the keys of collections. */
   #keys: number;
@@ -239,6 +252,7 @@ class Run {
       machine.disk.onEntry = (key, value) => {
         this.#witness.entry(this.#schedule.now, key, value, (other) => machine.disk.peek(other));
         this.#eviction?.entry(key, value);
+        this.#smallKeys?.entry(key, value);
       };
     }
     this.#workload = new Workload(this.#schedule, this.#trace, this.#cluster, plan);
@@ -250,6 +264,9 @@ class Run {
       plan.backups && new Backups(this.#schedule, this.#trace, this.#cluster, plan, this.#coverage);
     this.#transfers = plan.transfers && new Transfers(this.#schedule, this.#trace, this.#cluster, plan);
     this.#eviction = plan.eviction && new Eviction(this.#schedule, this.#trace, this.#cluster, plan);
+    this.#client = new Client(this.#schedule, this.#trace, this.#cluster);
+    this.#overwrites = plan.hasOverwrites ? new Overwrites(this.#client, plan) : undefined;
+    this.#smallKeys = plan.eviction?.hasSmallKeys ? new SmallCacheKeys(this.#client, plan) : undefined;
     this.#recovery = new Recovery(
       this.#schedule,
       this.#cluster,
@@ -270,6 +287,7 @@ class Run {
     this.#backups?.begin(startMs);
     this.#transfers?.begin(startMs);
     this.#eviction?.begin(startMs);
+    this.#overwrites?.begin(startMs);
     this.#extension?.begin(this.#cluster, this.#schedule);
     const subscriber = plan.notifications?.subscriber;
     const expiryEvents = subscriber === undefined ? [] : subscribe(this.#schedule, this.#cluster, subscriber);
@@ -290,7 +308,8 @@ class Run {
     this.#nemesis.healAll();
     this.#churn.healed();
     this.#transfers?.settle();
-    const leftovers = this.#recovery.await(plan.transfers === undefined ? chaosEndedAt : this.#schedule.now);
+    this.#client.settle();
+    const leftovers = this.#recovery.await(this.#schedule.now);
     this.#advance(plan.upkeep.lingerMs);
     this.#detectDamage();
     // One anti-entropy session can fill a connection of eight frames, and a broken connection fails reads
@@ -323,6 +342,9 @@ class Run {
     const { scanned, counted } = this.#list();
     this.#awaitIdle();
     leftovers.push(...this.#leftovers());
+    // Its transactions would be missing from the states that the listing is compared with.
+    backupFindings.push(...(this.#backups?.checkUnderWrites() ?? []));
+    this.#smallKeys?.beforeKill();
     for (const machine of this.#cluster.present) this.#cluster.crash(machine.index);
     this.#advance(10);
     this.#cluster.network.ignoresQueueLimit = false;
@@ -330,6 +352,7 @@ class Run {
     this.#cluster.network.ignoresQueueLimit = true;
     this.#readAll('restart');
     this.#transfers?.audit();
+    this.#overwrites?.readAll();
     this.#rewrite();
     this.#quiesce();
     this.#awaitSameEpoch();
@@ -337,6 +360,7 @@ class Run {
       plan,
       history: this.#workload.history,
       transfers: this.#transfers?.history ?? [],
+      overwrites: this.#overwrites?.history ?? [],
       witness: this.#witness,
       expiryEvents,
       fallbacks: monitor.fallbacks,
@@ -361,9 +385,10 @@ class Run {
       leftovers: [...leftovers, ...this.#leftovers(), ...this.#limitViolations],
     };
     const findings = [...ORACLES.flatMap((oracle) => oracle(record)), ...backupFindings, ...evictionFindings];
+    findings.push(...this.#lastPhase());
     return {
       plan,
-      findings,
+      ...separateKnown(plan, findings),
       coverage: record.coverage.counts,
       hash: this.#trace.hash,
       events: this.#trace.events,
@@ -371,6 +396,25 @@ class Run {
       opsOk: record.history.filter((op) => op.outcome === 'ok').length,
       virtualMs: this.#schedule.now / 1000,
     };
+  }
+
+  /** Runs the checks that change what the oracles have seen. The last leaves the cluster unhealthy. */
+  #lastPhase(): Finding[] {
+    const { faults } = this.#cluster;
+    const faultsBefore = faults.length;
+    const findings = this.#smallKeys?.check() ?? [];
+    if (this.#plan.hasPartialOutage)
+      findings.push(...checkPartialOutage(this.#client, this.#plan, this.#coverage));
+    else if (this.#smallKeys !== undefined) findings.push(...this.#eviction!.checkCounters(this.#client));
+    // An evictor that retries the counters without pause requests iterations without end.
+    const cause = findings.find(({ symptom }) => symptom === 'only-counters-left')?.symptom;
+    for (const text of faults.slice(faultsBefore))
+      findings.push({
+        oracle: 'machine',
+        text,
+        symptom: text.includes(ENDLESS_ITERATIONS) ? cause : undefined,
+      });
+    return findings;
   }
 
   /**
@@ -424,6 +468,7 @@ class Run {
     this.#backups?.readKeys(options);
     this.#transfers?.readKeys(options);
     this.#eviction?.readKeys(options);
+    if (this.#overwrites !== undefined) this.#client.readKeys(OVERWRITTEN_KEYS, options);
     // Only a key's coordinator reads its parts. On other replicas, the background scan must find the damage.
     this.#advance(this.#plan.parts === undefined ? 6000 : 36_000);
   }

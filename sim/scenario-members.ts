@@ -23,7 +23,15 @@ const pollIntervalUs = 50_000;
  * Verbs of topology requests. `remove` is one only if a node follows; otherwise it deletes a key under policy
  * `siblings`.
  */
-const MEMBER_VERBS: ReadonlySet<string> = new Set(['join', 'leave', 'remove', 'replace', 'weight', 'cancel']);
+const MEMBER_VERBS: ReadonlySet<string> = new Set([
+  'join',
+  'leave',
+  'remove',
+  'replace',
+  'weight',
+  'cancel',
+  'site',
+]);
 
 export class ScenarioMembers {
   readonly #schedule: Schedule;
@@ -69,7 +77,7 @@ export class ScenarioMembers {
 
   /**
    * Sends a request such as `join d at a`, `leave c at a`, `remove c b at a`, `replace c by d at a`,
-   * `weight b 2 at a` or `cancel at a`.
+   * `weight b 2 at a`, `site eu at a` or `cancel at a`.
    */
   send(tokens: readonly string[], machine: Machine): ScenarioRequest {
     const request: ScenarioRequest = { answer: undefined };
@@ -91,6 +99,8 @@ export class ScenarioMembers {
         return { kind: 'leave', id: this.#member(first).id };
       case 'weight':
         return { kind: 'weight', id: this.#member(first).id, weight: Number(second) };
+      case 'site':
+        return { kind: 'site', name: first!, role: 'full' };
       case 'remove':
         return { kind: 'remove', ids: tokens.slice(1).map((id) => this.#lost(id)) };
       case 'replace':

@@ -8,15 +8,19 @@
  *                                 # repair 500ms, horizon 300ms (both hourly by default),
  *                                 # tolerance 10s (maximum clock offset; default 500ms),
  *                                 # spares 2 (machines that may join), zones 3 (round-robin),
- *                                 # news (a starting process fetches the topology from peers)
+ *                                 # news (a starting process fetches the topology from peers),
+ *                                 # sites 80ms (node a is site a, and so on, with this round trip),
+ *                                 # queue 8 (frames in the send queue of a connection)
  * write k v1 at a -> ok           # a request and its expected result: ok, fail, unknown, error
  * read k at b r=1 -> v1           # the value, nothing or error
  * put k v1 at a                   # with policy siblings; also get k at b -> v1+v2, remove k at c
  *                                 # get … keep c1 saves the context; put or remove … with c1 uses it
  * begin write k v2 at a as second # starts a request without waiting
- * await second -> unknown         # waits for it
+ * await second -> unknown         # waits for it; expect second waiting, expect second answered
+ * repeat 9 5ms incr k* at a as all # starts a request every 5 ms, on k0 to k8; await all -> ok if none fails
  * join d at a -> ok               # starts a topology change; also leave c at a, weight b 2 at a,
- *                                 # cancel at a, remove b c at a, replace c by d at a
+ *                                 # cancel at a, remove b c at a, replace c by d at a,
+ *                                 # site eu at a (names the first site)
  *                                 # (remove and replace first power off the lost nodes)
  * lose c                          # powers c off permanently
  * tell c                          # c fetches the topology from its peers
@@ -48,8 +52,9 @@ import type { CodedError } from '../src/base/errors.ts';
 import { versionsOf } from '../src/causality/version-set.ts';
 import { PolicyTable } from '../src/coordinator/policy.ts';
 import type { RequestOptions } from '../src/node/api/api.ts';
-import { NODE_LIMITS_DEFAULT } from '../src/node/api/options.ts';
+import { type Member, NODE_LIMITS_DEFAULT } from '../src/node/api/options.ts';
 import { hintKey } from '../src/node/handoff/hint-keys.ts';
+import { place } from '../src/ring/placement.ts';
 import { slotOf } from '../src/ring/slots.ts';
 import type { Table } from '../src/ring/table.ts';
 import { rowKeyOf } from '../src/rows/key.ts';
@@ -100,6 +105,23 @@ const SIBLING_VERBS: ReadonlySet<string> = new Set(['put', 'get', 'remove']);
 /** How long to wait for a reply, in virtual milliseconds. */
 const replyTimeoutMs = 10_000;
 
+interface Layout {
+  /** With the spares. */
+  readonly members: readonly Member[];
+  readonly table: Table;
+}
+
+function inZones(nodes: number, spares: number, n: number, zones: number): Layout {
+  return { members: simMembers(nodes + spares, zones), table: simTable(nodes, n, zones) };
+}
+
+/** Each node is a site with N=1. */
+function inSites(nodes: number): Layout {
+  const members = simMembers(nodes).map((member) => ({ ...member, site: member.id }));
+  const sites = members.map(({ id }) => ({ name: id, role: 'full' as const }));
+  return { members, table: place(undefined, members, { partitionCount: 32, replicaCount: 1, sites }) };
+}
+
 class Scenario {
   readonly #sink: TraceSink | undefined;
   readonly #schedule = new Schedule();
@@ -114,6 +136,9 @@ class Scenario {
     strict: false,
     durability: 'interval',
     timeout: 1000,
+    queue: 10_000,
+    /** The round trip between sites; 0 without sites. */
+    roundTripMs: 0,
   };
   readonly #limits = {
     repairIntervalMs: 3_600_000,
@@ -142,8 +167,11 @@ class Scenario {
     if (tokens[0] === 'begin') {
       const at = tokens.lastIndexOf('as');
       this.#requests.set(tokens[at + 1]!, this.#request(tokens.slice(1, at)));
+    } else if (tokens[0] === 'repeat') {
+      const at = tokens.lastIndexOf('as');
+      this.#requests.set(tokens[at + 1]!, this.#repeat(tokens.slice(1, at)));
     } else if (tokens[0] === 'await') {
-      this.#check(this.#requests.get(tokens[1]!), expected);
+      this.#check(this.#requestNamed(tokens[1]), expected);
     } else if (expected !== undefined) {
       this.#check(this.#request(tokens), expected);
     } else {
@@ -161,9 +189,10 @@ class Scenario {
     else if (name === 'repair') this.#limits.repairIntervalMs = durationMs(value);
     else if (name === 'horizon') this.#limits.horizonIntervalMs = durationMs(value);
     else if (name === 'tolerance') this.#limits.clockOffsetMaxMs = durationMs(value);
+    else if (name === 'sites') this.#settings.roundTripMs = durationMs(value);
     else if (name === 'clock') this.#skews.set(value!, Number(more));
     else {
-      const numbers = ['nodes', 'spares', 'zones', 'n', 'r', 'w', 'timeout'] as const;
+      const numbers = ['nodes', 'spares', 'zones', 'n', 'r', 'w', 'timeout', 'queue'] as const;
       const known = numbers.find((one) => one === name);
       if (known === undefined) return false;
       this.#settings[known] = Number(value);
@@ -172,18 +201,25 @@ class Scenario {
   }
 
   #bootstrap(): Cluster {
-    const { nodes, spares, zones, news, strict, timeout, durability } = this.#settings;
-    const n = this.#settings.n || Math.min(nodes, 3);
+    const { nodes, spares, zones, news, strict, timeout, durability, queue, roundTripMs } = this.#settings;
+    const n = roundTripMs > 0 ? 1 : this.#settings.n || Math.min(nodes, 3);
     const majority = Math.floor(n / 2) + 1;
     const policy = { r: this.#settings.r || majority, w: this.#settings.w || majority, strict };
-    const members = simMembers(nodes + spares, zones);
-    const table = simTable(nodes, n, zones);
+    const { members, table } = roundTripMs > 0 ? inSites(nodes) : inZones(nodes, spares, n, zones);
+    const wide = { ofNode: members.map(({ site }) => site ?? ''), delayUs: 500 * roundTripMs };
     const config: ClusterConfig = {
       seed: 1,
       bootstrapNodes: nodes,
       ids: members.map((member) => member.id),
       clocks: members.map(({ id }) => ({ skewMs: this.#skews.get(id) ?? 0, driftPpm: 0 })),
-      network: { delayMinUs: 200, delayMeanUs: 100, tailShare: 0, delayTailUs: 0, queueFramesMax: 10_000 },
+      network: {
+        delayMinUs: 200,
+        delayMeanUs: 100,
+        tailShare: 0,
+        delayTailUs: 0,
+        queueFramesMax: queue,
+        ...(roundTripMs > 0 ? { wide } : {}),
+      },
       disk: DISK_PROFILE_IDLE,
       optionsOf: (index: number) => ({
         id: members[index]!.id,
@@ -201,7 +237,7 @@ class Scenario {
     const cluster = new Cluster(this.#schedule, new Trace(this.#sink), config, NODE_FACTORY);
     this.#members = new ScenarioMembers(this.#schedule, cluster, members, table, news);
     for (const machine of cluster.present) cluster.start(machine.index);
-    this.#advance(500);
+    this.#advance(500 + 6 * roundTripMs);
     return cluster;
   }
 
@@ -235,6 +271,22 @@ class Scenario {
       this.#cluster!.input(machine, (node) => this.#send(node, tokens.slice(0, at), options, request));
     }
     return request;
+  }
+
+  /** Sends `50 5ms incr k at a`. The answer is that of the first request to fail, or else `ok`. */
+  #repeat([count, interval, ...tokens]: readonly string[]): ScenarioRequest {
+    const requests: ScenarioRequest[] = [];
+    for (let at = 0; at < Number(count); at++)
+      this.#schedule.after(at * durationMs(interval) * 1000, () =>
+        requests.push(this.#request(tokens.map((token) => token.replace('*', String(at))))),
+      );
+    return {
+      get answer() {
+        const answers = requests.flatMap(({ answer }) => answer ?? []);
+        const failure = answers.find((answer) => ['fail', 'unknown', 'error'].includes(answer));
+        return failure ?? (answers.length === Number(count) ? 'ok' : undefined);
+      },
+    };
   }
 
   /** Sends a request under policy `siblings`. */
@@ -320,8 +372,13 @@ class Scenario {
     };
   }
 
-  #check(request: ScenarioRequest | undefined, expected: string | undefined): void {
+  #requestNamed(name: string | undefined): ScenarioRequest {
+    const request = this.#requests.get(name ?? '');
     if (request === undefined) throw new ScenarioError('no request of that name was started');
+    return request;
+  }
+
+  #check(request: ScenarioRequest, expected: string | undefined): void {
     const deadline = this.#schedule.now + replyTimeoutMs * 1000;
     while (request.answer === undefined && this.#schedule.now < deadline) this.#advance(1);
     if (request.answer !== expected) {
@@ -444,6 +501,12 @@ class Scenario {
     const [first, verb, third, fourth] = tokens;
     if ((first === 'replicas' || first === 'roots') && verb === 'equal') return this.#difference();
     if (first === 'hints') return countMismatch('hints', this.#cluster!.machines.map(inspectHints), verb);
+    if (verb === 'waiting' || verb === 'answered') {
+      const { answer } = this.#requestNamed(first);
+      return (answer === undefined) === (verb === 'waiting')
+        ? undefined
+        : `${first} has ${answer ?? 'no reply'}`;
+    }
     const ofMembers = this.#members!.checkExpectation(tokens);
     if (ofMembers !== null) return ofMembers;
     const machine = this.#machine(first);

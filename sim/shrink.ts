@@ -111,6 +111,8 @@ function simplifications(plan: Plan): ((plan: Plan) => Plan)[] {
     (p) => ({ ...p, iterationUs: 0 }),
     ({ backups: _, ...p }) => p,
     ({ transfers: _, ...p }) => p,
+    ({ hasOverwrites: _, ...p }) => p,
+    ({ hasPartialOutage: _, ...p }) => p,
     (p) => (p.churn === undefined ? p : { ...p, churn: { ...p.churn, zones: 1 } }),
     (p) => ({ ...p, ops: p.ops.map(({ padBytes: _, ...op }) => op) }),
   ];

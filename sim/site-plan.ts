@@ -11,17 +11,21 @@ export interface SiteLayout {
   /** The number of bootstrap nodes in each site. */
   readonly sizes: readonly number[];
   readonly hasWitness?: boolean;
+  /** The round trip between two sites. By default it is drawn, up to 150 ms. */
+  readonly roundTripMs?: number;
 }
 
-export const SITE_LAYOUTS: readonly SiteLayout[] = [
+const layouts: readonly SiteLayout[] = [
   { n: 3, sizes: [3, 3, 3] },
-  { n: 3, sizes: [3, 3, 1], hasWitness: true },
   { n: 3, sizes: [3, 3, 1], hasWitness: true },
   { n: 3, sizes: [4, 3, 2], hasWitness: true },
   { n: 3, sizes: [3, 3] },
   { n: 3, sizes: [4] },
   { n: 2, sizes: [2, 3, 1], hasWitness: true },
+  { n: 2, sizes: [2, 2] },
   { n: 1, sizes: [1, 2, 1] },
+  { n: 1, sizes: [1, 1, 1] },
+  { n: 1, sizes: [1, 1] },
 ];
 
 const names = ['eu', 'us', 'ap'];
@@ -32,8 +36,20 @@ export function nodeCountOf({ sizes }: SiteLayout): number {
   return sizes.reduce((sum, size) => sum + size);
 }
 
+/**
+ * The cost of a run grows quickly with its nodes, so the probability of a layout is inverse to their number.
+ * @param replicasMin the least N
+ */
+export function drawLayout(prng: Prng, replicasMin: number): SiteLayout {
+  const suitable = layouts.filter(({ n }) => n >= replicasMin);
+  return prng.pick(
+    suitable.flatMap((layout) => new Array(Math.round(36 / nodeCountOf(layout))).fill(layout)),
+  );
+}
+
 /** @param plan has the nodes and the N of the layout */
-export function withSites(prng: Prng, plan: Plan, { sizes, hasWitness }: SiteLayout): Plan {
+export function withSites(prng: Prng, plan: Plan, layout: SiteLayout): Plan {
+  const { sizes, hasWitness } = layout;
   const sites = sizes.map(
     (_, at): Site => ({ name: names[at]!, role: hasWitness && at === 2 ? 'witness' : 'full' }),
   );
@@ -48,7 +64,7 @@ export function withSites(prng: Prng, plan: Plan, { sizes, hasWitness }: SiteLay
   const drawn: SitesPlan = {
     sites,
     ofNode: [...sizes.flatMap((size, at) => new Array<string>(size).fill(names[at]!)), ...spares],
-    roundTripMs: prng.pick([2, 20, 80, 150]),
+    roundTripMs: layout.roundTripMs ?? prng.pick([2, 20, 80, 150]),
     ...(hasHome && !isNamedLater ? { home: prng.pick(full) } : {}),
     ...(isNamedLater ? { isNamedLater } : {}),
   };

@@ -2,16 +2,11 @@
 
 import type { Prng } from '../src/base/prng.ts';
 import { isFaultFree } from './oracles/fault-free.ts';
-import type { Plan } from './plan-types.ts';
-
-/** A key under `siblings` cannot be part of such a transaction. */
-export function mayTransfer({ siblings }: Plan): boolean {
-  return siblings === undefined;
-}
+import { lastRequestMsOf, type Plan } from './plan-types.ts';
 
 export function withTransfers(prng: Prng, plan: Plan): Plan {
   const transfers = {
-    forMs: Math.max(0, ...plan.ops.map(({ atMs }) => atMs)),
+    forMs: lastRequestMsOf(plan),
     accounts: prng.pick([2, 3, 5, 8]),
     requests: prng.pick([40, 100, 200]),
     singleShare: prng.pick([0.2, 0.5, 0.9]),

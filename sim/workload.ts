@@ -135,8 +135,8 @@ export class Workload {
   /** Sends an update of one command with a request id, if the plan uses them. */
   #trySendWithId(machine: Machine, op: PlanOp, record: OpRecord): boolean {
     const plan = this.#plan;
-    if (!plan.usesRequestIds || record.phase !== 'work' || isReadOnly(record) || op.kind === 'write')
-      return false;
+    const isBlind = op.kind === 'write' || op.kind === 'expire';
+    if (!plan.usesRequestIds || record.phase !== 'work' || isReadOnly(record) || isBlind) return false;
     const request = requestOf(plan, op, record, undefined);
     if (request.isTransaction || request.commands.length !== 1) return false;
     record.hasId = record.disturbed = true;

@@ -14,6 +14,7 @@ import { checkListing } from './listing.ts';
 import type { Oracle } from './oracle.ts';
 import { checkOrder } from './order.ts';
 import { checkOutcomes } from './outcomes.ts';
+import { checkOverwrites } from './overwrites.ts';
 import { checkRestart } from './restart.ts';
 import { checkRewrites } from './rewrite.ts';
 import { checkSerializable } from './serializable.ts';
@@ -28,6 +29,7 @@ export const ORACLES: readonly Oracle[] = [
   checkLinearizable,
   checkSerializable,
   checkExactlyOnce,
+  checkOverwrites,
   checkCounters,
   checkSessions,
   checkSiblings,

@@ -11,6 +11,7 @@ import type { Fallback } from '../fallbacks.ts';
 import type { OpRecord, Witness } from '../history.ts';
 import type { KeyState } from '../inspection.ts';
 import { keyOf } from '../keys.ts';
+import type { Overwrite } from '../overwrites.ts';
 import type { Plan } from '../plan.ts';
 import type { Micros } from '../schedule.ts';
 import type { ExpiryEvent } from '../subscriber.ts';
@@ -21,7 +22,17 @@ export interface Finding {
   /** The oracle that found it: `P1`, `P2`, …, `bounds`, `machine`. */
   readonly oracle: string;
   readonly text: string;
+  /** Present if the oracle has evidence for one of these causes. `../known-faults.ts` relies on it. */
+  readonly symptom?: Symptom | undefined;
 }
+
+export type Symptom =
+  | 'only-mset-unordered'
+  | 'base-replaced-by-eviction'
+  | 'only-counters-left'
+  | 'old-record-applied-again'
+  | 'undeliverable-row-pending'
+  | 'snapshot-hold-expired';
 
 export type { KeyState };
 
@@ -31,6 +42,8 @@ export interface RunRecord {
   readonly history: readonly OpRecord[];
   /** The requests of `../transfers.ts`. The last is an audit of all accounts. */
   readonly transfers: readonly TransferRecord[];
+  /** The requests of `../overwrites.ts`, ending with a read of each key. */
+  readonly overwrites: readonly Overwrite[];
   readonly witness: Witness;
   /** The `expired` events that the subscriber received. */
   readonly expiryEvents: readonly ExpiryEvent[];

@@ -84,6 +84,11 @@ describe('scenarios', () => {
     ['reply-to-earlier-attempt', 'earlier-attempt-answers'],
     ['receipt-of-uncommitted-record', 'receipt-answered-without-quorum'],
     ['in-doubt-without-majority', 'fallback-in-doubt'],
+    ['first-site-holds-updates', 'held-update-starts-early'],
+    ['deadline-extended-between-sites', 'deadline-not-extended-between-sites'],
+    ['overflow-ends-extension', 'deadline-extended-after-overflow'],
+    ['receipt-without-reply-between-sites', 'deadline-extended-for-lost-reply'],
+    ['ballot-outlasts-epoch', 'ballot-ends-with-epoch'],
   ] as const) {
     it(`${name} goes otherwise with the mutant ${bug}`, async () => {
       const broken = await loadMutant<typeof import('../../sim/scenario.ts')>(bug, 'sim/scenario.ts');

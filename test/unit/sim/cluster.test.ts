@@ -21,7 +21,7 @@ interface Bench {
 /** One machine whose node does nothing but take note of the time, from when its storage is open. */
 function benchOf(): Bench {
   const schedule = new Schedule();
-  const plan = { ...drawPlan(1), nodes: 1, n: 1, r: 1, w: 1 };
+  const plan = { ...drawPlan(1, {}), nodes: 1, n: 1, r: 1, w: 1 };
   const handled: number[] = [];
   const idle = { start: (done: () => void) => done(), tick: () => {}, endIteration: () => {} };
   const config = {
@@ -95,7 +95,7 @@ describe('a slow machine', () => {
 describe('a stopped machine', () => {
   it('ends its turn once more, and then nothing is written to the storage it closed (seed 302912)', () => {
     const schedule = new Schedule();
-    const plan = { ...drawPlan(1), nodes: 1, n: 1, r: 1, w: 1 };
+    const plan = { ...drawPlan(1, {}), nodes: 1, n: 1, r: 1, w: 1 };
     const written: number[] = [];
     let write = (_place: number): void => {};
     let turns = 0;

@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { EPOCH_MS } from '../../../sim/clock.ts';
+import { requestOf } from '../../../sim/commands.ts';
 import { Coverage } from '../../../sim/coverage.ts';
 import type { OpRecord } from '../../../sim/history.ts';
 import { checkBounds } from '../../../sim/oracles/bounds.ts';
@@ -11,6 +12,7 @@ import { checkLinearizable } from '../../../sim/oracles/linearizable.ts';
 import type { Oracle, RunRecord } from '../../../sim/oracles/oracle.ts';
 import { checkSessions } from '../../../sim/oracles/sessions.ts';
 import { checkSnapshots } from '../../../sim/oracles/snapshots.ts';
+import { drawPlan } from '../../../sim/plan.ts';
 
 type Step = Partial<OpRecord> & Pick<OpRecord, 'kind'>;
 
@@ -41,6 +43,20 @@ describe('a counter', () => {
     assert.equal(withSum(false, 2), '');
     assert.match(withSum(false, 3), /returned 3, and only 2 increments/);
     assert.match(judged(checkCounters, false, [{ kind: 'incr', reply: 2 }, ...increments]).text, /only 1 /);
+  });
+
+  it('is read together with its twin, so that a damaged twin is found and repaired', () => {
+    const plan = drawPlan(1, { strict: true });
+    const { commands } = requestOf(
+      plan,
+      { atMs: 0, node: 0, kind: 'sum', key: 0 },
+      {} as OpRecord,
+      undefined,
+    );
+    assert.deepEqual(
+      commands.map(([, key]) => key),
+      ['counter0', '{counter0}twin'],
+    );
   });
 
   it('may lose increments unless it is linearizable', () => {

@@ -30,7 +30,7 @@ function recoveryAfter(workload: { pending: number; answeredAt: number }): Recov
     node: { status: () => ({ settled: true, repair: { roundAgeMs: 1000 } }) },
   }));
   const cluster = { present, topology } as unknown as Cluster;
-  const plan = { ...drawPlan(1), keys: 1, faults: [] };
+  const plan = { ...drawPlan(1, {}), keys: 1, faults: [] };
   return new Recovery(schedule, cluster, workload as Workload, plan, topology.read, {} as Churn);
 }
 

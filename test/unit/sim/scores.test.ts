@@ -64,6 +64,11 @@ describe('the score of a member', () => {
     assert.equal(findings([{ ...a, outcome: 'unknown' }, a], 'a1', true), '');
   });
 
+  it('is removed by a pop that returned a concurrent score of that member', () => {
+    assert.equal(findings([a, a, { deed: 'take', before: 'a2', given: 'a2' }], ''), '');
+    assert.notEqual(findings([a, b, { deed: 'take', before: 'b2', given: 'b2' }], ''), '');
+  });
+
   it('says where it is listed, and whether it is popped', () => {
     assert.match(findings([a, b], 'b2 a1'), /not in score order/);
     assert.equal(findings([a, b, { deed: 'take', before: 'a1 b2', given: 'a1' }], 'b2'), '');

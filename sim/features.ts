@@ -1,0 +1,88 @@
+/**
+ * The features of an ordinary plan. Each is drawn independently for each seed, so a sweep covers every combination that
+ * `EXCLUSIONS` allows. Faults are most likely where two features meet.
+ */
+
+import { Prng } from '../src/base/prng.ts';
+import { type CollectionBias, FAMILIES, smallParts } from './collection-plan.ts';
+import type { PlanBias } from './plan-bias.ts';
+import { drawLayout, nodeCountOf } from './site-plan.ts';
+
+/** The probability of each feature, before exclusions. Sites make a run two to three times as expensive. */
+export const FEATURE_SHARES = {
+  sites: 0.12,
+  eviction: 0.25,
+  transfers: 0.33,
+  backups: 0.16,
+  expiry: 0.3,
+  churn: 0.3,
+  parts: 0.22,
+  failover: 0.2,
+  partialOutage: 0.15,
+  siblings: 0.4,
+  flushes: 0.3,
+} as const;
+
+export type Feature = keyof typeof FEATURE_SHARES;
+
+export const FEATURES = Object.keys(FEATURE_SHARES) as readonly Feature[];
+
+/** The pairs that no plan has. If a seed draws both features, it keeps the first. */
+export const EXCLUSIONS: readonly (readonly [kept: Feature, dropped: Feature, reason: string])[] = [
+  ['transfers', 'siblings', 'a transaction with such a key is split by slot, so P14 does not apply'],
+  ['failover', 'siblings', 'P13 applies only where the last write wins'],
+  ['failover', 'flushes', 'P13 allows a flush, and the writes that meet it, to end as UNKNOWN'],
+  ['backups', 'flushes', 'a flush would delete the transactions that a snapshot must contain'],
+];
+
+/** @param forced features that the plan has whatever its seed draws */
+export function drawFeatures(seed: number, forced: readonly Feature[] = []): ReadonlySet<Feature> {
+  const prng = new Prng(seed ^ 0xfea7);
+  const features = new Set([...FEATURES.filter((name) => prng.chance(FEATURE_SHARES[name])), ...forced]);
+  for (const [kept, dropped] of EXCLUSIONS) if (features.has(kept)) features.delete(dropped);
+  return features;
+}
+
+/** Returns the bias that gives a seed its ordinary plan. */
+export function ordinaryBias(seed: number, forced: readonly Feature[] = []): PlanBias {
+  const features = drawFeatures(seed, forced);
+  const [churn, parts, isFailover] = [features.has('churn'), features.has('parts'), features.has('failover')];
+  const prng = new Prng(seed ^ 0x517e);
+  // A site survives the failure of a node only with three replicas.
+  const layout = drawLayout(prng, isFailover ? 3 : 1);
+  const sites = { ...layout, roundTripMs: prng.pick([2, 20, 80, 150, 300]) };
+  const size = features.has('sites') ? { nodes: nodeCountOf(sites), n: sites.n } : undefined;
+  const isBusy = (['sites', 'eviction', 'transfers', 'backups'] as const).some((name) => features.has(name));
+  return {
+    isVaried: true,
+    // These bound the cost of a run. Ticks are half of the events of one with sites.
+    ...(isBusy ? { ops: prng.pick([60, 100, 200]) } : {}),
+    ...(features.has('sites') ? { tickMs: 20 } : {}),
+    churn,
+    eviction: features.has('eviction'),
+    transfers: features.has('transfers'),
+    backups: features.has('backups'),
+    expiry: features.has('expiry'),
+    partialOutage: features.has('partialOutage'),
+    siblings: features.has('siblings'),
+    flushes: features.has('flushes'),
+    ...(parts || prng.chance(1 / 3) ? { collections: drawCollections(seed, parts) } : {}),
+    // Only more nodes than replicas can lose some slots and keep others.
+    ...(features.has('partialOutage') ? { nodes: [3, 4, 5, 5, 5] } : {}),
+    // A sole node evicts in a way of its own.
+    ...(features.has('eviction') ? { nodes: [1, 1, 1, 2, 3, 3, 3, 4, 5] } : {}),
+    ...(size === undefined ? {} : { sites, nodes: [size.nodes], n: size.n }),
+    ...(isFailover ? { failover: { churn, parts, ...size } } : {}),
+  };
+}
+
+/** Two thirds of the workloads re-add elements. With parts, even small collections are split, and some have a minimal cache. */
+function drawCollections(seed: number, hasParts: boolean): CollectionBias {
+  const prng = new Prng(seed ^ 0x9a27);
+  const reAddShare = prng.pick([0, 0.2, 0.6]);
+  if (!hasParts) return { reAddShare };
+  const parts = smallParts(seed, prng.pick([60, 200]));
+  if (prng.chance(0.6)) return { parts, reAddShare };
+  // Collections evict each other only if they have the same coordinator.
+  return { parts: { ...parts, cachedBytesMax: 1 }, families: FAMILIES, reAddShare };
+}

@@ -1,0 +1,98 @@
+/**
+ * Faults of the product that ordinary plans find, and that are not fixed yet. A sweep counts them, and does not fail for them.
+ *
+ * They are expected failures: `test/sim/known-faults.test.ts` fails once no seed shows a fault, so that its entry is removed with the
+ * fix. A finding counts as known only if the oracle found the fault's symptom, and the plan has what the fault needs.
+ */
+
+import { hasExactUpdates } from './oracles/exactly-once.ts';
+import type { Finding, Symptom } from './oracles/oracle.ts';
+import { isLinearizablePlan, type Plan } from './plan.ts';
+
+export interface KnownFault {
+  readonly name: string;
+  readonly description: string;
+  readonly symptom: Symptom;
+  readonly isPossibleIn: (plan: Plan) => boolean;
+  /** An ordinary seed that showed it. Any change can alter the run, so the test searches on from here. */
+  readonly seed: number;
+}
+
+/** Returns true if increments are stored as counters with a share for each site. */
+function hasSiteCounters(plan: Plan): boolean {
+  return plan.sites !== undefined && plan.eviction?.hasSmallKeys === true && !isLinearizablePlan(plan);
+}
+
+export const KNOWN_FAULTS: readonly KnownFault[] = [
+  {
+    name: 'mset-not-isolated-from-updates',
+    description:
+      'An MSET over several slots does not borrow the slots of available keys, so a concurrent update can overwrite it unseen.',
+    symptom: 'only-mset-unordered',
+    isPossibleIn: (plan) =>
+      plan.transfers !== undefined && hasExactUpdates(plan) && !isLinearizablePlan(plan),
+    seed: 7,
+  },
+  {
+    name: 'eviction-corrupts-site-counter',
+    description:
+      'One site evicts an old number while another adds to it. The merge takes the tombstone as the new base, so the counter loses its value and its TTL.',
+    symptom: 'base-replaced-by-eviction',
+    isPossibleIn: (plan) => hasSiteCounters(plan) && new Set(plan.sites!.ofNode).size > 1,
+    seed: 261,
+  },
+  {
+    name: 'site-counters-never-evicted',
+    description:
+      'With sites, a volatile policy does not evict counters, so a node stays above its size limit.',
+    symptom: 'only-counters-left',
+    isPossibleIn: (plan) => hasSiteCounters(plan) && plan.eviction!.limit.policy.startsWith('volatile'),
+    seed: 639,
+  },
+  {
+    name: 'deleted-key-returns-on-sole-node',
+    description:
+      'A sole node that evicts drops a tombstone while its journal still has an MSET of the key, and applies that again after a crash.',
+    symptom: 'old-record-applied-again',
+    isPossibleIn: ({ eviction, transfers, nodes, churn }) =>
+      eviction !== undefined && transfers !== undefined && nodes <= 1 + (churn?.changes.length ?? 0),
+    seed: 251,
+  },
+  {
+    name: 'lost-slot-fails-other-transactions',
+    description:
+      'A row for a slot without a majority stays in every wide record, and transactions on other slots then time out or answer UNKNOWN.',
+    symptom: 'undeliverable-row-pending',
+    isPossibleIn: ({ hasPartialOutage, transfers }) => hasPartialOutage === true && transfers !== undefined,
+    seed: 64,
+  },
+  {
+    name: 'backup-fails-between-far-sites',
+    description:
+      'A node holds back writes for at most 250 ms, so no snapshot opens under writes if a round trip takes longer.',
+    symptom: 'snapshot-hold-expired',
+    isPossibleIn: ({ backups, sites }) => backups !== undefined && (sites?.roundTripMs ?? 0) > 250,
+    seed: 1083,
+  },
+];
+
+export interface KnownFinding extends Finding {
+  /** The name of the fault. */
+  readonly fault: string;
+}
+
+/** Divides the findings of a run into those that a known fault explains, and the others. */
+export function separateKnown(
+  plan: Plan,
+  all: readonly Finding[],
+): { findings: Finding[]; known: KnownFinding[] } {
+  const [findings, known]: [Finding[], KnownFinding[]] = [[], []];
+  for (const finding of all) {
+    const fault = KNOWN_FAULTS.find(
+      ({ symptom, isPossibleIn }) => symptom === finding.symptom && isPossibleIn(plan),
+    );
+    if (fault === undefined) findings.push(finding);
+    else known.push({ ...finding, fault: fault.name });
+  }
+  return { findings, known };
+}

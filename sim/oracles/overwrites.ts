@@ -1,0 +1,132 @@
+/**
+ * Blind writes and updates of the same keys (`../overwrites.ts`).
+ *
+ * 1. Under every policy, a reply names a write of that key that was sent before and did not fail (P2).
+ * 2. An acknowledged write replaces those that ended more than the clock uncertainty before it (P1). That holds for the final
+ *    reads, and for every later update whose quorum must contain the write.
+ * 3. Where updates run exactly once, they are linearizable (P13), and so is an MSET that is atomic across slots (P14). Unless
+ *    the keys are linearizable, a plain SET is exempt: it may be overwritten unseen, or take effect late.
+ *
+ * Checks 2 and 3 skip runs with a flush and, where clocks order the writes, runs with wrong clocks.
+ */
+
+import { describeCall } from '../client.ts';
+import { hasDataLoss, hasLargeClockJumps } from '../faults.ts';
+import { checkKey } from '../linearizability/checker.ts';
+import { UPDATES, type UpdateAction } from '../linearizability/model.ts';
+import { type Operation, SEARCH_LIMITS_DEFAULT } from '../linearizability/search.ts';
+import { OVERWRITTEN_KEYS, type Overwrite } from '../overwrites.ts';
+import { isLinearizablePlan, type Plan } from '../plan.ts';
+import { hasExactUpdates } from './exactly-once.ts';
+import { CLOCK_UNCERTAINTY_MS, type Finding, type RunRecord } from './oracle.ts';
+
+type Run = Pick<RunRecord, 'plan' | 'overwrites' | 'history' | 'fallbacks' | 'coverage'>;
+type Kind = Overwrite['kind'];
+
+export function checkOverwrites(run: Run): Finding[] {
+  if (run.overwrites.length === 0) return [];
+  return OVERWRITTEN_KEYS.flatMap((key) => {
+    const requests = run.overwrites.filter(({ keys, call }) => keys.includes(key) && call.outcome !== 'fail');
+    const finding = checkRequests(run, requests);
+    return finding === undefined ? [] : [{ ...finding, text: `${key}: ${finding.text}` }];
+  });
+}
+
+/** @param requests those of one key that may have taken effect */
+function checkRequests(run: Run, requests: readonly Overwrite[]): Finding | undefined {
+  const { plan, history, fallbacks, coverage } = run;
+  if (requests.at(-1)?.kind !== 'get' || requests.at(-1)!.call.outcome !== 'ok')
+    return { oracle: 'bounds', text: 'the read after healing failed' };
+  const readers = requests.filter(hasRead);
+  const invented = readers.find((one) => one.call.reply !== null && writerOf(one, requests) === undefined);
+  if (invented !== undefined)
+    return { oracle: 'P2', text: `${describeRead(invented)}, which no earlier request can have written` };
+  const isLinearizable = isLinearizablePlan(plan);
+  const isChecked =
+    !history.some(({ kind }) => kind === 'flush') && (isLinearizable || !hasLargeClockJumps(plan));
+  coverage.count('overwrites', isChecked);
+  if (!isChecked) return undefined;
+  if (isLinearizable) return orderViolation('P6', requests, []);
+  const isExact = hasExactUpdates(plan) && fallbacks.length === 0;
+  for (const reader of readers) {
+    const missed =
+      reader.kind === 'get' || (isExact && quorumsMeet(plan)) ? missedBy(reader, requests) : undefined;
+    if (missed !== undefined)
+      return {
+        oracle: 'P1',
+        text: `${describeRead(reader)}, which ${describeCall(missed.call)} had replaced`,
+      };
+  }
+  if (!isExact) return undefined;
+  const ofUpdates = orderViolation('exactly-once', requests, ['set', 'mset']);
+  // In the mode `split`, an MSET is a plain SET of each key.
+  if (ofUpdates !== undefined || plan.transfers === undefined) return ofUpdates;
+  const ofMsets = orderViolation('P14', requests, ['set']);
+  return ofMsets && { ...ofMsets, symptom: 'only-mset-unordered' };
+}
+
+/** Returns true if the majority that an update reads has every acknowledged SET. A fallback node is not part of it. */
+function quorumsMeet(plan: Plan): boolean {
+  const hasNoFallbacks = plan.strict || (plan.nodes === plan.n && plan.churn === undefined);
+  return hasNoFallbacks && !hasDataLoss(plan);
+}
+
+function hasRead({ kind, call }: Overwrite): boolean {
+  return (kind === 'get' || kind === 'getset') && call.outcome === 'ok';
+}
+
+function describeRead({ call }: Overwrite): string {
+  return `${describeCall(call)} returned ${call.reply}`;
+}
+
+function writerOf(reader: Overwrite, requests: readonly Overwrite[]): Overwrite | undefined {
+  const { reply, answeredAt } = reader.call;
+  return requests.find((one) => one !== reader && one.value === reply && one.call.sentAt <= answeredAt);
+}
+
+/** Returns a write that was acknowledged before the reader was sent, and that is certainly later than the value read. */
+function missedBy(reader: Overwrite, requests: readonly Overwrite[]): Overwrite | undefined {
+  const seen = writerOf(reader, requests)?.call;
+  if (seen?.outcome === 'unknown') return undefined;
+  const seenUntil = (seen?.answeredAt ?? -Infinity) + CLOCK_UNCERTAINTY_MS * 1000;
+  return requests.find(
+    ({ call }) => call.outcome === 'ok' && seenUntil < call.sentAt && call.answeredAt < reader.call.sentAt,
+  );
+}
+
+/** @param exempt the kinds of write that may take effect at any later time, or never */
+function orderViolation(
+  oracle: string,
+  requests: readonly Overwrite[],
+  exempt: readonly Kind[],
+): Finding | undefined {
+  const seen = new Set(requests.filter(hasRead).map(({ call }) => call.reply));
+  const operations = requests.flatMap((request): Operation<UpdateAction>[] => {
+    const { kind, value, call } = request;
+    const isOptional = call.outcome === 'unknown' || exempt.includes(kind);
+    // An optional write that nobody saw explains no reply, and would only lengthen the search.
+    if (isOptional && !seen.has(value)) return [];
+    return [
+      { invoke: call.sentAt, return: isOptional ? Infinity : call.answeredAt, action: actionOf(request) },
+    ];
+  });
+  const { verdict, text } = checkKey(
+    '',
+    UPDATES,
+    operations,
+    SEARCH_LIMITS_DEFAULT,
+    (at) => `${at / 1000} ms`,
+  );
+  return verdict === 'linearizable'
+    ? undefined
+    : { oracle, text: `no order of the writes explains the replies: ${text}` };
+}
+
+function actionOf(request: Overwrite): UpdateAction {
+  const { kind, value, call } = request;
+  if (!hasRead(request)) return { kind: 'write', value };
+  const expected = call.reply as string | null;
+  return kind === 'get'
+    ? { kind: 'read', value: expected }
+    : { kind: 'compare-and-set', expected, value, result: true };
+}

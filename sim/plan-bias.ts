@@ -1,0 +1,64 @@
+/**
+ * A bias constrains the plan of a seed. Settings that it omits are drawn, and features that it omits are off. Targeted
+ * searches write one to expose a mutant, and `features.ts` draws that of an ordinary plan.
+ */
+
+import type { PlanChange } from './churn-plan.ts';
+import type { CollectionBias } from './collection-plan.ts';
+import type { FailoverBias } from './failover-plan.ts';
+import type { FaultKind } from './faults.ts';
+import type { Maintenance, OpKind } from './plan-types.ts';
+import type { SiteLayout } from './site-plan.ts';
+
+export interface PlanBias {
+  readonly nodes?: readonly number[];
+  readonly n?: number;
+  readonly r?: number;
+  readonly w?: number;
+  readonly strict?: boolean;
+  readonly durability?: 'always' | 'interval';
+  readonly keys?: number;
+  readonly ops?: number;
+  readonly opKinds?: Readonly<Partial<Record<OpKind, number>>>;
+  readonly faultKinds?: readonly FaultKind[];
+  readonly faults?: readonly [number, number];
+  readonly skewMs?: number;
+  readonly calm?: boolean;
+  readonly tickMs?: number;
+  readonly iterationUs?: number;
+  readonly durationMs?: number;
+  /** If true, clocks in strict plans jump by seconds or hours. */
+  readonly largeClockJumps?: boolean;
+  /** Number of request bursts; 0 spreads requests evenly. */
+  readonly bursts?: number;
+  readonly upkeep?: Partial<Maintenance>;
+  /** If true, the topology changes. */
+  readonly churn?: boolean;
+  /** Kinds of change to draw from. */
+  readonly changeKinds?: readonly PlanChange['kind'][];
+  /** Minimum and maximum number of topology changes. */
+  readonly changes?: readonly [number, number];
+  /** If true, faults occur shortly before or after a topology change is requested. */
+  readonly faultsNearChanges?: boolean;
+  /** Adds a collection workload. */
+  readonly collections?: CollectionBias;
+  /** If true, keys use policy `siblings`. */
+  readonly siblings?: boolean;
+  /** Whether some writes have a TTL, and whether clients flush. If omitted, `opKinds` decides, or else chance. */
+  readonly expiry?: boolean;
+  readonly flushes?: boolean;
+  /** If true, snapshots are taken. The bias must exclude flushes. */
+  readonly backups?: boolean;
+  /** If true, transactions span slots. */
+  readonly transfers?: boolean;
+  /** If true, a cache exceeds a size limit. */
+  readonly eviction?: boolean;
+  /** `nodes` and `n` must fit it. */
+  readonly sites?: SiteLayout;
+  /** Makes the plan a failover plan. */
+  readonly failover?: FailoverBias;
+  /** If true, the run ends with an outage of some nodes (`partial-outage.ts`). */
+  readonly partialOutage?: boolean;
+  /** If true, the plan also gets the variations and small workloads that suit it, as ordinary plans do. */
+  readonly isVaried?: boolean;
+}

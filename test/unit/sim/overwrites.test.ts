@@ -1,0 +1,116 @@
+/** The oracle of blind writes and updates, on short written histories of one key. */
+
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import type { Call } from '../../../sim/client.ts';
+import { Coverage } from '../../../sim/coverage.ts';
+import { checkOverwrites } from '../../../sim/oracles/overwrites.ts';
+import { OVERWRITTEN_KEYS, type Overwrite } from '../../../sim/overwrites.ts';
+import { drawPlan, type PlanBias } from '../../../sim/plan.ts';
+
+/** A request that takes 10 ms, and writes its position. `seen` is the position that it returns. */
+type Step = readonly [kind: Overwrite['kind'], atMs: number, seen?: number | null, outcome?: Call['outcome']];
+
+/** Returns the oracle and symptom of each finding. The cluster has three nodes and the default policy. */
+function check(steps: readonly Step[], last: number, bias: PlanBias = { transfers: true }): string {
+  const plan = drawPlan(1, { nodes: [3], n: 3, r: 2, w: 2, strict: false, calm: true, ...bias });
+  const all: Step[] = [...steps, ['get', 9000, last]];
+  const overwrites = all.map(([kind, atMs, seen = null, outcome = 'ok'], at): Overwrite => {
+    const [sentAt, answeredAt] = [1000 * atMs, 1000 * (atMs + 10)];
+    const call = { text: kind, sentAt, answeredAt, outcome, reply: seen === null ? null : String(seen) };
+    const value = kind === 'get' ? '' : String(at);
+    return { kind, keys: OVERWRITTEN_KEYS, value, call: { ...call, error: undefined } };
+  });
+  const [finding] = checkOverwrites({
+    plan,
+    overwrites,
+    history: [],
+    fallbacks: [],
+    coverage: new Coverage(),
+  });
+  return finding === undefined ? '' : `${finding.oracle} ${finding.symptom ?? ''}`.trim();
+}
+
+describe('a blind write that races with an update', () => {
+  const race = (kind: Overwrite['kind']): Step[] => [
+    [kind, 0],
+    ['getset', 5],
+  ];
+
+  it('may be overwritten unseen if it is a SET, unless the key is linearizable', () => {
+    assert.equal(check(race('set'), 1), '');
+    assert.equal(check(race('set'), 1, { strict: true }), 'P6');
+    assert.equal(check(race('set'), 0, { strict: true }), '');
+  });
+
+  it('must be ordered with it if it is an MSET, unless that is split by slot', () => {
+    assert.equal(check(race('mset'), 0), '');
+    assert.equal(
+      check(
+        [
+          ['mset', 0],
+          ['getset', 5, 0],
+        ],
+        1,
+      ),
+      '',
+    );
+    assert.equal(check(race('mset'), 1), 'P14 only-mset-unordered');
+    assert.equal(check(race('mset'), 1, {}), '');
+  });
+});
+
+describe('a key with blind writes and updates', () => {
+  it('loses no update to another, which is not blamed on an MSET', () => {
+    assert.equal(
+      check(
+        [
+          ['mset', 0],
+          ['getset', 20, 0],
+          ['getset', 25, 0],
+        ],
+        2,
+      ),
+      'exactly-once',
+    );
+  });
+
+  it('never has the value of a failed write', () => {
+    assert.equal(check([['set', 0, null, 'unknown']], 0), '');
+    assert.equal(check([['set', 0, null, 'fail']], 0), 'P2');
+  });
+
+  it('loses no SET that races with nothing', () => {
+    assert.equal(
+      check(
+        [
+          ['set', 0],
+          ['set', 100],
+        ],
+        0,
+      ),
+      '',
+    );
+    assert.equal(
+      check(
+        [
+          ['set', 0],
+          ['set', 1000],
+        ],
+        0,
+      ),
+      'P1',
+    );
+    assert.equal(
+      check(
+        [
+          ['set', 0],
+          ['set', 1000],
+          ['getset', 2000, 0],
+        ],
+        2,
+      ),
+      'P1',
+    );
+  });
+});
