@@ -23,6 +23,7 @@ export const QUICK_PROCESS: readonly string[] = [
 export const ALWAYS_IN_CI: readonly string[] = [
   ...under('integration', 'differential nemesis'),
   'released/upgrade',
+  'sim/known-faults',
   // In-process tests that take from about 4 to 15 seconds.
   ...under('property', 'lists repair ring version-set'),
   ...under('unit/adapters', 'leveldb lua thread-worker'),
@@ -41,7 +42,7 @@ export const ALWAYS_IN_CI: readonly string[] = [
 /** In-process tests that take longer, or that few changes can break. */
 export const SLOW_IN_PROCESS: readonly string[] = [
   ...under('property', 'backups http large-collections pages strict-model wire'),
-  ...under('sim', 'backups caches eviction memory-cache overload scale scenarios simulation sites'),
+  ...under('sim', 'caches memory-cache overload scale scenarios simulation'),
   ...under('unit/deploy', 'helm install'),
   ...under('unit/engine', 'crash memory model'),
   ...under('unit/node', 'eviction long-names merge-rules siblings-limits site-counters vector-pruning'),
@@ -73,7 +74,7 @@ export interface Area {
 }
 
 /**
- * CI prefers the tests of an area if one of its paths has changed recently. An area lists no test that CI always runs. A
+ * CI prefers the tests of an area if one of its paths has changed recently. A
  * test also belongs to its own file, and to the files that it imports.
  */
 export const AREAS: readonly Area[] = [
@@ -159,7 +160,7 @@ export const AREAS: readonly Area[] = [
       'integration/eviction',
       'unit/node/eviction',
       ...under('released', 'cache size-limit'),
-      ...under('sim', 'eviction memory-cache'),
+      'sim/memory-cache',
     ],
   },
   // The cluster
@@ -181,7 +182,12 @@ export const AREAS: readonly Area[] = [
   },
   {
     paths: ['src/node/sites'],
-    tests: ['integration/sites', 'released/sites', 'unit/node/site-counters', ...under('sim', 'sites scale')],
+    tests: [
+      'integration/sites',
+      'released/sites',
+      'unit/node/site-counters',
+      ...under('sim', 'scale scenarios'),
+    ],
   },
   { paths: under('src', 'autoscale main/autoscale'), tests: under('integration', 'autoscale kubernetes') },
   // Interfaces
@@ -218,7 +224,6 @@ export const AREAS: readonly Area[] = [
       ...under('integration', 'backup* restore* disaster-recovery transfer-chain'),
       ...under('released', 'backup last-backup'),
       'property/backups',
-      'sim/backups',
     ],
   },
   {
