@@ -30,7 +30,9 @@ export function temporaryNodes({ nodes: names, settings, sites = {} }: StoredClu
   nodes: Nodes;
 } {
   const directory = mkdtempSync(join(tmpdir(), 'dure-stored-'));
-  const nodes = new Nodes(directory, names, settings);
+  // Nodes settle after their first comparison, which follows a start by a tenth of this interval, or 5 s by default.
+  const limits = { repairIntervalMs: '10s', ...(settings.limits as object | undefined) };
+  const nodes = new Nodes(directory, names, { ...settings, limits });
   nodes.sites = sites;
   after(async () => {
     await nodes.end();
