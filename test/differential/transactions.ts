@@ -11,6 +11,7 @@ import type { RespValue } from '../../src/resp/value.ts';
 import { TestCluster } from '../support/cluster.ts';
 import { encoded, FakeClient, fakeServer } from '../support/fake-facts.ts';
 import { FakeNode } from '../support/fake-node.ts';
+import { IS_LEVEL_ALL } from '../support/level.ts';
 import { RedisClient, show } from '../support/redis-client.ts';
 import { RedisServer } from '../support/redis-server.ts';
 import { SlotCommands, scattered } from '../support/slot-commands.ts';
@@ -19,6 +20,7 @@ import { seedsUpTo } from './seeds.ts';
 import { withNodes } from './shared-cluster.ts';
 
 const skip = skipWithout('redis-server');
+const stepsOnCluster = IS_LEVEL_ALL ? 3000 : 1000;
 
 class Transactions extends SlotCommands {
   /** Mostly whole transactions, often with somebody else between WATCH and EXEC. */
@@ -107,14 +109,14 @@ describe('transactions get the replies of redis-server', { skip }, () => {
       client.ask(scattered(args));
 
   it('over 3 processes, each connection at another, with keys of one slot', () =>
-    withNodes((clients) => compare(redis.map(ask), clients.map(ask), 1, 3000)));
+    withNodes((clients) => compare(redis.map(ask), clients.map(ask), 1, stepsOnCluster)));
 
   // With five nodes the slots have different replicas.
   it('over 5 processes, each connection at another, with keys of many slots', async () => {
     const cluster = await TestCluster.start({ nodes: 5, isPatient: true });
     const clients = [0, 1].map((index) => new RedisClient(cluster.port + index));
     try {
-      await compare(redis.map(askScattered), clients.map(askScattered), 1, 3000);
+      await compare(redis.map(askScattered), clients.map(askScattered), 1, stepsOnCluster);
     } finally {
       for (const client of clients) client.end();
       await cluster.close();
