@@ -59,6 +59,8 @@ const env: NodeJS.ProcessEnv = {
   NODE_COMPILE_CACHE: join(scratch, 'compiled'),
   DURE_TEST_SEED: seed,
   DURE_TEST_LEVEL: level,
+  // Some tests start this runner themselves.
+  DURE_TEST_RECORD: undefined,
 };
 const summary = new Summary(level !== 'quick');
 const elapsedSeconds = (): number => performance.now() / 1000;

@@ -11,7 +11,7 @@ export type Level = 'quick' | 'ci' | 'all';
 /** This file runs the mutant searches that `DURE_TEST_MUTANTS` names, so it becomes several jobs. */
 export const SEARCHES_FILE = 'test/sim/targeted-search.test.ts';
 const searchesInJob = 10;
-const searchSeconds = 4;
+const searchSeconds = 3;
 
 const durationsFile = new URL('./durations.json', import.meta.url);
 const durations: Readonly<Record<string, number>> = JSON.parse(readFileSync(durationsFile, 'utf8'));

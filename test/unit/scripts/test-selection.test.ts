@@ -82,13 +82,14 @@ describe('the selection for CI', () => {
     }
   });
 
-  /** Returns the jobs that fit, in order, into so many seconds of one core. */
-  function within(seconds: number, jobs: readonly Job[]): string[] {
-    let used = 0;
+  /** Returns the tests that run if there is time for this share of the jobs. */
+  function within(share: number, jobs: readonly Job[]): string[] {
+    const costOf = ({ seconds, isAlone }: Job): number => seconds * (isAlone ? 2 : 1);
+    let left = share * jobs.reduce((sum, job) => sum + costOf(job), 0);
     return contentOf(
       jobs.filter((job) => {
-        used += job.seconds * (job.isAlone ? 2 : 1);
-        return used <= seconds;
+        left -= costOf(job);
+        return left >= 0;
       }),
     );
   }
@@ -96,7 +97,7 @@ describe('the selection for CI', () => {
   it('prefers a test if its folder, its file or one of its imports has changed', () => {
     const test = 'test/integration/helm-upgrade.test.ts';
     for (const changed of ['deploy/helm/dure/values.yaml', test, 'test/support/api-server.ts'])
-      for (const commit of 'abcde') assert.ok(within(600, select([changed], commit).optional).includes(test));
+      for (const commit of 'abcde') assert.ok(within(0.2, select([changed], commit).optional).includes(test));
   });
 
   it('keeps a share for unaffected tests when many folders have changed', () => {
@@ -105,13 +106,13 @@ describe('the selection for CI', () => {
       changed.some((file) => paths.some((it) => file.startsWith(it))),
     );
     const names = affected.flatMap(({ tests }) => tests);
-    const run = [...'abcde'].flatMap((commit) => within(900, select(changed, commit).optional));
+    const run = [...'abcde'].flatMap((commit) => within(0.15, select(changed, commit).optional));
     const unaffected = run.filter((file) => !isListed(file, names));
     assert.ok(unaffected.length > 0 && run.length > unaffected.length);
   });
 
   it('reaches every test over successive commits', () => {
-    const first = Array.from({ length: 200 }, (_, at) => within(600, select([], String(at)).optional));
+    const first = Array.from({ length: 200 }, (_, at) => within(0.2, select([], String(at)).optional));
     assert.deepEqual([...new Set(first.flat())].sort(), contentOf(select([]).optional).sort());
   });
 });
