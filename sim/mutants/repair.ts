@@ -102,4 +102,15 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
       },
     ],
   },
+  {
+    name: 'horizon-adopted-despite-damage',
+    description: 'a replica adopts the horizon of a peer that could not send a damaged row',
+    patches: [
+      {
+        file: 'src/node/repair/session.ts',
+        original: 'outcome.unresolved + outcome.damaged > 0',
+        mutated: 'outcome.unresolved > 0',
+      },
+    ],
+  },
 ];

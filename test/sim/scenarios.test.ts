@@ -89,6 +89,7 @@ describe('scenarios', () => {
     ['overflow-ends-extension', 'deadline-extended-after-overflow'],
     ['receipt-without-reply-between-sites', 'deadline-extended-for-lost-reply'],
     ['ballot-outlasts-epoch', 'ballot-ends-with-epoch'],
+    ['rebuild-from-damaged-row', 'horizon-adopted-despite-damage'],
   ] as const) {
     it(`${name} goes otherwise with the mutant ${bug}`, async () => {
       const broken = await loadMutant<typeof import('../../sim/scenario.ts')>(bug, 'sim/scenario.ts');

@@ -380,7 +380,9 @@ export class RepairSession {
     const { peer } = this.options;
     const local = this.#local;
     const isAgreed = outcome === undefined || outcome.horizonOurs === outcome.horizonTheirs;
-    if (isAgreed || outcome.unresolved > 0 || this.options.isPushOnly === true) {
+    // A damaged row was skipped, so the replica that is behind may still lack it. If it adopted the horizon, it would take the
+    // row for deleted when another replica sends it.
+    if (isAgreed || outcome.unresolved + outcome.damaged > 0 || this.options.isPushOnly === true) {
       this.#finish(undefined);
       return;
     }
