@@ -261,15 +261,15 @@ export class Backups {
 
   /** Call after recovery. A snapshot must then succeed, at the latest when abandoned ones have expired. */
   check(fallbacks: readonly Fallback[]): Finding[] {
+    let failure: string | undefined;
     if (this.#plan.backups!.awaitsLeases || this.#finalSnapshot() !== undefined) {
       const isClean = (): boolean => this.#cluster.present.every(({ disk }) => disk.openSnapshots === 0);
       if (!this.#runUntil(isClean, 70_000_000, 1_000_000))
         this.#findings.push('an engine snapshot is open after every lease has expired');
-      const failure = this.#finalSnapshot();
-      if (failure !== undefined) this.#findings.push(`after recovery a snapshot failed: ${failure}`);
+      failure = this.#finalSnapshot();
     }
     if (fallbacks.length === 0) this.#findings.push(...this.#findingsUnlessSplit);
-    return this.#findings.map((text) => ({ oracle: 'P12', text }));
+    return [...this.#findings.map((text) => ({ oracle: 'P12', text })), ...failureOf('a snapshot', failure)];
   }
 
   /** Call after `check`. A snapshot must also open while a client writes all the time. */
@@ -290,12 +290,9 @@ export class Backups {
     });
     this.#runUntil(() => result !== undefined, 30_000_000, 10_000);
     const failure = result === undefined ? 'it never ended' : result.error?.message;
+    // Ends the writes.
     result ??= { error: undefined };
-    if (failure === undefined) return [];
-    const symptom = failure.includes('did not all start a snapshot within')
-      ? 'snapshot-hold-expired'
-      : undefined;
-    return [{ oracle: 'P12', text: `after recovery a snapshot under writes failed: ${failure}`, symptom }];
+    return failureOf('a snapshot under writes', failure);
   }
 
   /** Reads a snapshot to its end. Returns why it failed, if it did. */
@@ -314,4 +311,13 @@ export class Backups {
     while (!isDone() && schedule.now < deadline) schedule.runUntil(schedule.now + stepUs);
     return isDone();
   }
+}
+
+/** Returns the finding for a snapshot that had to succeed, if it failed. */
+function failureOf(what: string, failure: string | undefined): Finding[] {
+  if (failure === undefined) return [];
+  const symptom = failure.includes('did not all start a snapshot within')
+    ? 'snapshot-hold-expired'
+    : undefined;
+  return [{ oracle: 'P12', text: `after recovery ${what} failed: ${failure}`, symptom }];
 }

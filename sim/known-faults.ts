@@ -72,7 +72,7 @@ export const KNOWN_FAULTS: readonly KnownFault[] = [
       'A node holds back writes for at most 250 ms, so no snapshot opens under writes if a round trip takes longer.',
     symptom: 'snapshot-hold-expired',
     isPossibleIn: ({ backups, sites }) => backups !== undefined && (sites?.roundTripMs ?? 0) > 250,
-    seed: 1083,
+    seed: 570,
   },
 ];
 

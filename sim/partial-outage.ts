@@ -90,7 +90,9 @@ export function checkPartialOutage(client: Client, plan: Plan, coverage: Coverag
   client.advance(beforeMs + graceMs + afterMs + 1);
   client.settle(required.map(({ call }) => call));
   const findings: Finding[] = [];
-  for (const { call, origin } of required.filter(({ call }) => call.outcome !== 'ok')) {
+  for (const { call, origin } of required) {
+    // Each blind write adds a sibling, and their limit applies without faults too.
+    if (call.outcome === 'ok' || call.error?.code === 'SIBLINGS') continue;
     const without = failed.map(({ id }) => id).join(', ');
     const result = call.error === undefined ? 'no reply' : `${call.error.code} ${call.error.text}`;
     const isBlocked = survivors.flatMap(inspectWideRows).some((row) => !hasQuorums(origin, rowKeySlot(row)));

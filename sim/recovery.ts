@@ -71,7 +71,9 @@ export class Recovery {
 
   /** Waits until the cluster has recovered. Returns the problems that remain at the time limit. */
   await(lastWriteAt: Micros): string[] {
-    const deadline = this.#schedule.now + RECOVERY_MAX_MS * 1000;
+    // Topology changes and anti-entropy take a fixed number of round trips.
+    const limitMs = RECOVERY_MAX_MS * Math.max(1, (this.#plan.sites?.roundTripMs ?? 0) / 150);
+    const deadline = this.#schedule.now + limitMs * 1000;
     const stableMs = this.#plan.faults.some(({ kind }) => kind === 'half-open') ? stableForMs : 0;
     let healthySince = this.#schedule.now;
     for (let poll = 0; ; poll++) {
@@ -88,7 +90,7 @@ export class Recovery {
       if (problems.length > 0) healthySince = this.#schedule.now;
       else if (this.#schedule.now - healthySince >= stableMs * 1000) return [];
       if (problems.length > 0 && this.#schedule.now >= deadline)
-        return problems.map((problem) => `${RECOVERY_MAX_MS} ms after healing ${problem}`);
+        return problems.map((problem) => `${limitMs} ms after healing ${problem}`);
       this.#schedule.runUntil(this.#schedule.now + pollIntervalMs * 1000);
     }
   }
