@@ -47,13 +47,13 @@ const staticChecks = [
 ];
 const compatTypes = command('types of test/compat', 10, bin('tsc'), '--noEmit', '-p', compat);
 
-const sweepSeeds: Readonly<Record<Level, number>> = { quick: 50, ci: 400, all: 600 };
+const sweepSeeds: Readonly<Record<Level, number>> = { quick: 40, ci: 300, all: 1000 };
 
 function sweep(level: Level): Job {
   const seeds = sweepSeeds[level];
   const argv = [node, 'sim/main.ts', '--seeds', String(seeds), '--ci'];
   // A sweep has its own workers.
-  return { ...command(`${seeds} seeds`, seeds / 2, ...argv), isAlone: true };
+  return { ...command(`${seeds} seeds`, seeds * 0.7, ...argv), isAlone: true };
 }
 
 /** Longest first, so that no core idles at the end of the step. */

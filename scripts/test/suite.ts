@@ -15,8 +15,8 @@ const searchSeconds = 3;
 
 const durationsFile = new URL('./durations.json', import.meta.url);
 const durations: Readonly<Record<string, number>> = JSON.parse(readFileSync(durationsFile, 'utf8'));
-/** The expected duration of a job without a record. */
-const defaultSeconds = 30;
+/** The expected duration of a job without a record. It is high, so that CI does not start such a job late. */
+const defaultSeconds = 180;
 
 /** Returns all test files but `SEARCHES_FILE`. */
 export function testFiles(): string[] {

@@ -35,7 +35,8 @@ describe('a known fault', () => {
         plan,
         `no seed shows ${fault.name}: if it is fixed, remove this entry from sim/known-faults.ts`,
       );
-      if (plan.seed !== fault.seed) test.diagnostic(`record seed ${plan.seed} in sim/known-faults.ts`);
+      if (plan.seed !== fault.seed)
+        test.diagnostic(`note: record seed ${plan.seed} for ${fault.name} in sim/known-faults.ts`);
     });
 
     it(`${fault.name} explains only its symptom, and only where it is possible`, () => {
