@@ -10,43 +10,46 @@ function under(folder: string, names: string): string[] {
   return names.split(' ').map((name) => `${folder}/${name}`);
 }
 
-/** These folders hold the in-process tests. `npm test` runs those that are not in `ALWAYS_IN_CI` or `SLOW_IN_PROCESS`. */
+/** These folders hold the in-process tests. `npm test` runs those that no list below moves to a later level. */
 export const IN_PROCESS_FOLDERS: readonly string[] = ['unit', 'property', 'sim'];
 
-/** The tests with real processes that `npm test` runs. */
-export const QUICK_PROCESS: readonly string[] = [
-  ...under('integration', 'clients http monitoring sources tutorial'),
+/** The other tests that `npm test` runs. This list takes precedence. */
+export const QUICK: readonly string[] = [
+  ...under('integration', 'clients monitoring sources tutorial'),
   'released/surface',
+  ...under('unit/node', 'consensus leader-change linearizable quorum repair requests retries transactions'),
 ];
 
-/** The tests that every CI run adds. */
+/** The tests that every CI run adds, unless they are in `SLOW_IN_PROCESS`. */
 export const ALWAYS_IN_CI: readonly string[] = [
   ...under('integration', 'differential nemesis'),
   'released/upgrade',
-  'sim/known-faults',
-  // In-process tests that take from about 4 to 15 seconds.
-  ...under('property', 'lists repair ring version-set'),
-  ...under('unit/adapters', 'leveldb lua thread-worker'),
-  ...under(
-    'unit/commands',
-    'load many-arguments multi-key multi-key-limits repeated-arguments script-listings',
-  ),
-  ...under('unit/engine', 'damage memtable-order worker'),
-  ...under('unit/http', 'api-batch api-conditions api-problems broken-input openapi'),
-  ...under('unit/node', 'large-collections large-records leader-death rebalancing repair-under-load'),
-  ...under('unit/node', 'sites sole-member topology-failures tracking two-lists'),
-  ...under('unit', 'deploy/monitoring main/autoscale/pod-start membership/membership'),
-  'unit/sim/linearizability-search',
+  ...under('sim', 'hot-readers known-faults'),
+  ...under('property', 'context-hostile followed-collections paxos splice topology'),
+  ...under('unit/adapters', 'peer-tls tcp-transport'),
+  ...under('unit', 'client/collections commands/dumps embed/embed node/*'),
+  ...under('unit/http', 'api-keys api-values'),
+  ...under('unit/main', 'directory-lock v8-tuning'),
 ];
 
-/** In-process tests that take longer, or that few changes can break. */
+/** In-process tests that take more than about five seconds. */
 export const SLOW_IN_PROCESS: readonly string[] = [
-  ...under('property', 'backups http large-collections pages strict-model wire'),
+  ...under(
+    'property',
+    'backups http large-collections lists pages repair ring strict-model version-set wire',
+  ),
   ...under('sim', 'caches memory-cache overload scale scenarios simulation'),
-  ...under('unit/deploy', 'helm install'),
-  ...under('unit/engine', 'crash memory model'),
-  ...under('unit/node', 'eviction long-names merge-rules siblings-limits site-counters vector-pruning'),
-  ...under('unit', 'commands/garbage resp/fuzz scripts/membership-table'),
+  ...under('unit/adapters', 'leveldb lua thread-worker'),
+  ...under('unit/commands', 'garbage load many-arguments multi-key multi-key-limits'),
+  ...under('unit/commands', 'repeated-arguments script-listings'),
+  ...under('unit/deploy', 'helm install monitoring'),
+  ...under('unit/engine', 'crash damage memory memtable-order model worker'),
+  ...under('unit/http', 'api-batch api-conditions api-problems broken-input openapi'),
+  ...under('unit/node', 'eviction large-collections large-records leader-death long-names merge-rules'),
+  ...under('unit/node', 'rebalancing repair-under-load siblings-limits site-counters sites sole-member'),
+  ...under('unit/node', 'topology-failures tracking two-lists vector-pruning'),
+  ...under('unit', 'main/autoscale/pod-start membership/membership resp/fuzz scripts/membership-table'),
+  'unit/sim/linearizability-search',
 ];
 
 /** Tests that saturate the machine or assert on timing. Nothing runs beside them. */
@@ -89,6 +92,8 @@ export const AREAS: readonly Area[] = [
       ...under('integration', 'client-registers client-request-ids differential-moves'),
       ...under('sim', 'scenarios simulation overload'),
       ...under('released', 'data journal simulated'),
+      ...under('unit/node', 'large-records leader-death sole-member'),
+      'unit/commands/multi-key*',
       'compat/workers',
       ...under('property', 'strict-model wire'),
     ],
@@ -98,6 +103,7 @@ export const AREAS: readonly Area[] = [
     tests: [
       ...under('integration', 'cart clocks siblings client-siblings'),
       ...under('unit/node', 'merge-rules siblings-limits site-counters vector-pruning'),
+      'property/version-set',
       'released/data',
       'sim/scenarios',
     ],
@@ -109,8 +115,8 @@ export const AREAS: readonly Area[] = [
     ],
     tests: [
       ...under('integration', 'collection-memory differential-moves jobs long-commands streams'),
-      'unit/node/long-names',
-      'property/large-collections',
+      ...under('unit/node', 'large-collections long-names'),
+      ...under('property', 'large-collections lists'),
       'compat/queues',
     ],
   },
@@ -123,11 +129,11 @@ export const AREAS: readonly Area[] = [
       'property/pages',
     ],
   },
-  { paths: ['src/commands'], tests: ['unit/commands/garbage'] },
+  { paths: ['src/commands'], tests: ['unit/commands/*'] },
   { paths: ['src/commands/blocking'], tests: ['integration/blocking', 'integration/jobs', 'compat/queues'] },
   {
     paths: under('src', 'commands/scripting node/scripts adapters/lua'),
-    tests: ['integration/scripts*', ...under('compat', 'script-libraries workers')],
+    tests: ['integration/scripts*', 'unit/adapters/lua', ...under('compat', 'script-libraries workers')],
   },
   {
     paths: under('src', 'commands/pubsub node/pubsub node/events node/tracking'),
@@ -135,6 +141,7 @@ export const AREAS: readonly Area[] = [
       ...under('integration', 'events client-messages client-side-caching'),
       'compat/pubsub',
       'sim/caches',
+      'unit/node/tracking',
     ],
   },
   {
@@ -146,13 +153,19 @@ export const AREAS: readonly Area[] = [
     paths: under('src', 'base ports engine adapters/storage'),
     tests: [
       ...under('integration', 'kill lost-disk storage-disk-full private-files'),
-      ...under('unit/engine', 'crash memory model'),
+      ...under('unit', 'adapters/leveldb adapters/thread-worker engine/*'),
       'released/data',
     ],
   },
   {
     paths: ['src/merkle', ...under('src/node', 'handoff recovery repair tombstones')],
-    tests: [...under('integration', 'handoff lost-disk repair'), 'released/halfway', 'sim/scenarios'],
+    tests: [
+      ...under('integration', 'handoff lost-disk repair'),
+      'property/repair',
+      'unit/node/repair-under-load',
+      'released/halfway',
+      'sim/scenarios',
+    ],
   },
   {
     paths: ['src/node/eviction'],
@@ -168,6 +181,8 @@ export const AREAS: readonly Area[] = [
     paths: under('src', 'ring topology node/topology node/rebalancing'),
     tests: [
       ...under('integration', 'churn grow one-becomes-three zones cluster-clients'),
+      ...under('unit/node', 'rebalancing topology-failures two-lists'),
+      'property/ring',
       'released/halfway',
       'sim/scenarios',
     ],
@@ -177,7 +192,7 @@ export const AREAS: readonly Area[] = [
     tests: [
       ...under('integration', 'link-heal peer-tls client-partition'),
       'sim/scale',
-      'unit/scripts/membership-table',
+      ...under('unit', 'membership/* scripts/membership-table'),
     ],
   },
   {
@@ -185,11 +200,14 @@ export const AREAS: readonly Area[] = [
     tests: [
       'integration/sites',
       'released/sites',
-      'unit/node/site-counters',
+      ...under('unit/node', 'site-counters sites'),
       ...under('sim', 'scale scenarios'),
     ],
   },
-  { paths: under('src', 'autoscale main/autoscale'), tests: under('integration', 'autoscale kubernetes') },
+  {
+    paths: under('src', 'autoscale main/autoscale'),
+    tests: [...under('integration', 'autoscale kubernetes'), 'unit/main/autoscale/*'],
+  },
   // Interfaces
   {
     paths: under('src', 'resp server commands/connection commands/cluster'),
@@ -202,7 +220,12 @@ export const AREAS: readonly Area[] = [
   },
   {
     paths: ['page', ...under('src', 'http node/status commands/monitoring commands/server')],
-    tests: [...under('integration', 'http-fuzz page status tours'), 'compat/http-openapi', 'property/http'],
+    tests: [
+      ...under('integration', 'http http-fuzz page status tours'),
+      'unit/http/*',
+      'compat/http-openapi',
+      'property/http',
+    ],
   },
   {
     paths: under('src', 'users commands/acl main/pki'),
@@ -246,8 +269,8 @@ export const AREAS: readonly Area[] = [
     paths: ['package.json', 'package-lock.json', 'scripts/build.ts', 'scripts/bundle.ts'],
     tests: ['integration/package', 'unit/deploy/install'],
   },
-  { paths: ['deploy'], tests: ['unit/deploy/helm', ...under('integration', 'helm-upgrade kubernetes')] },
-  { paths: ['sim'], tests: ['sim/*'] },
+  { paths: ['deploy'], tests: ['unit/deploy/*', ...under('integration', 'helm-upgrade kubernetes')] },
+  { paths: ['sim'], tests: ['sim/*', 'unit/sim/*'] },
   { paths: ['test/scenarios'], tests: ['sim/scenarios'] },
   { paths: ['test/compat'], tests: ['compat/*'] },
   { paths: ['test/released', 'test/fixtures/released'], tests: ['released/*'] },

@@ -63,6 +63,12 @@ function rotated(jobs: readonly Job[], commit: string): Job[] {
   return [...jobs.slice(start), ...jobs.slice(0, start)];
 }
 
+/** Short jobs give the most evidence for their time, so the affected ones go first. */
+function shortFirst(jobs: readonly Job[]): Job[] {
+  const isShort = ({ seconds }: Job): boolean => seconds <= 20;
+  return [...jobs.filter(isShort), ...jobs.filter((job) => !isShort(job))];
+}
+
 /** The share of the time that goes to the unaffected tests, however many tests the changes affect. */
 const rotatingShare = 0.25;
 
@@ -104,7 +110,7 @@ export function selectForCi({ tests, mutants, searches }: Suite, { files, commit
   );
   return {
     required: jobs.required,
-    optional: interleaved(rotated(jobs.affected, commit), rotated(jobs.rest, commit)),
+    optional: interleaved(shortFirst(rotated(jobs.affected, commit)), rotated(jobs.rest, commit)),
   };
 }
 

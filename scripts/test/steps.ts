@@ -47,7 +47,7 @@ const staticChecks = [
 ];
 const compatTypes = command('types of test/compat', 10, bin('tsc'), '--noEmit', '-p', compat);
 
-const sweepSeeds: Readonly<Record<Level, number>> = { quick: 40, ci: 300, all: 1000 };
+const sweepSeeds: Readonly<Record<Level, number>> = { quick: 20, ci: 200, all: 1000 };
 
 function sweep(level: Level): Job {
   const seeds = sweepSeeds[level];

@@ -2,7 +2,7 @@
 
 import { globSync, readFileSync, writeFileSync } from 'node:fs';
 import { posix } from 'node:path';
-import { ALONE, ALWAYS_IN_CI, IN_PROCESS_FOLDERS, QUICK_PROCESS, SLOW_IN_PROCESS } from './catalog.ts';
+import { ALONE, ALWAYS_IN_CI, IN_PROCESS_FOLDERS, QUICK, SLOW_IN_PROCESS } from './catalog.ts';
 import type { Job, Outcome } from './job.ts';
 
 /** Each level runs all that the level before it runs. */
@@ -38,9 +38,10 @@ export function isInProcess(file: string): boolean {
 
 /** Returns the lowest level that always runs the file. */
 export function levelOf(file: string): Level {
+  if (isListed(file, QUICK)) return 'quick';
+  if (isListed(file, SLOW_IN_PROCESS)) return 'all';
   if (isListed(file, ALWAYS_IN_CI)) return 'ci';
-  const isQuick = isInProcess(file) ? !isListed(file, SLOW_IN_PROCESS) : isListed(file, QUICK_PROCESS);
-  return isQuick ? 'quick' : 'all';
+  return isInProcess(file) ? 'quick' : 'all';
 }
 
 function testJob(name: string, files: readonly string[]): Job {

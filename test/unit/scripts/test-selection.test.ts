@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { setImmediate as nextIteration } from 'node:timers/promises';
-import { ALONE, ALWAYS_IN_CI, AREAS, QUICK_PROCESS, SLOW_IN_PROCESS } from '../../../scripts/test/catalog.ts';
+import { ALONE, ALWAYS_IN_CI, AREAS, QUICK, SLOW_IN_PROCESS } from '../../../scripts/test/catalog.ts';
 import { recentChanges } from '../../../scripts/test/changes.ts';
 import type { Job } from '../../../scripts/test/job.ts';
 import { runPool } from '../../../scripts/test/pool.ts';
@@ -28,7 +28,7 @@ function contentOf(jobs: readonly Job[]): string[] {
 
 describe('the test catalog', () => {
   it('names only tests and paths that exist', () => {
-    const names = [SLOW_IN_PROCESS, QUICK_PROCESS, ALWAYS_IN_CI, ALONE, ...AREAS.map(({ tests }) => tests)];
+    const names = [SLOW_IN_PROCESS, QUICK, ALWAYS_IN_CI, ALONE, ...AREAS.map(({ tests }) => tests)];
     assert.deepEqual(
       names.flat().filter((name) => !files.some((file) => isListed(file, [name]))),
       [],
