@@ -1,7 +1,7 @@
 /** `dure dev` as a user meets it: starting, stopping, mistakes, and what dies. */
 
 import assert from 'node:assert/strict';
-import { existsSync, mkdtempSync, readFileSync, rmSync, truncateSync } from 'node:fs';
+import { existsSync, mkdtempSync, readFileSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -174,6 +174,37 @@ describe('dure dev', () => {
     const late = await restart('n1');
     assert.equal(late.code, 1);
     assert.match(late.stderr, /no "dure dev" is running/);
+  });
+
+  it('keeps running when all nodes are dead, so that they can be restarted, but exits if no node can start', async () => {
+    const one = await cluster(2);
+    await withClient(one.respPort(0), (client) => client.set('before', '1'));
+    await one.kill(0);
+    await one.kill(1);
+    await one.dev.says(/0 of 2 nodes are still running[\s\S]*npx dure dev restart n\d --data-dir/);
+    // One at a time: the first has no quorum when its command returns.
+    for (const id of ['n1', 'n2']) {
+      const back = await run([...DURE, 'dev', 'restart', id, '--data-dir', one.directory], {
+        timeoutMs: 90_000,
+      });
+      assert.equal(back.code, 0, back.stderr);
+    }
+    assert.equal(await withClient(one.respPort(1), (client) => client.get('before')), '1');
+    await one.kill(0);
+    await one.kill(1);
+    await one.dev.says(/0 of 2 nodes[\s\S]*0 of 2 nodes/);
+    const stopped = await one.dev.end('SIGINT');
+    assert.equal(stopped.code, 0);
+    assert.match(stopped.stdout, /Stopped\. The data stays in/);
+
+    for (const id of ['n1', 'n2']) {
+      const data = join(one.directory, id, 'data');
+      rmSync(data, { recursive: true });
+      writeFileSync(data, 'not a directory');
+    }
+    const failed = await run([...DURE, 'dev', '--data-dir', one.directory], { timeoutMs: 90_000 });
+    assert.equal(failed.code, 1);
+    assert.match(failed.stderr, /every node has exited/);
   });
 
   it('takes its nodes with it when it is killed, and starts on what is left: a node that runs, and damaged files', async () => {

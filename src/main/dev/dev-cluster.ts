@@ -322,12 +322,12 @@ async function runCluster(cluster: Cluster): Promise<number> {
     if (autoscale === undefined || supervisor.isStopping) return;
     await runLocalAutoscaler(supervisor, autoscale, login, !isPretty, process.stdout, ending.signal);
   });
-  await Promise.race([stopped, supervisor.allExited]);
+  const hasFailed = await Promise.race([stopped.then(() => false), supervisor.failed.then(() => true)]);
   ending.abort();
   const alive = supervisor.children.filter(({ hasExited }) => !hasExited).length;
-  if (alive === 0) return failed('every node has exited.');
-  process.stdout.write(`Stopping ${alive === 1 ? '1 node' : `${alive} nodes`} ...\n`);
+  if (alive > 0) process.stdout.write(`Stopping ${alive === 1 ? '1 node' : `${alive} nodes`} ...\n`);
   await supervisor.stop();
+  if (hasFailed) return failed('every node has exited.');
   await scaled;
   process.stdout.write(`Stopped. The data stays in ${dataDir}.\n`);
   return 0;

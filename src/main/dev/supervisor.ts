@@ -2,8 +2,8 @@
  * The supervisor of `dure dev`: starts, monitors and stops one child process per node.
  *
  * It forwards the children's output, reports an exit together with the command to restart the node, and drops
- * nodes that have left the cluster. A node is restarted only on request (`dure dev restart`). The exception
- * is a joining node that crashes, which has no data to inspect yet.
+ * nodes that have left the cluster. A node is restarted only on request (`dure dev restart`), so the supervisor
+ * keeps running when all nodes are dead. The exception is a joining node that crashes, which has no data to inspect yet.
  *
  * A node may also be restarted manually with the printed command line. That process is not a child, but it is
  * identified by the lock on the node's data directory, adopted, and stopped with the others.
@@ -68,7 +68,9 @@ export class Supervisor {
   readonly #children: ManagedChild[] = [];
   readonly #terminal: boolean = process.stdout.isTTY === true;
   #isStopping = false;
-  readonly #allExited: PromiseWithResolvers<void> = Promise.withResolvers();
+  /** True once any node has been ready. */
+  #hasStarted = false;
+  readonly #failed: PromiseWithResolvers<void> = Promise.withResolvers();
   readonly #pollTimer: NodeJS.Timeout;
 
   constructor(options: SupervisorOptions) {
@@ -89,9 +91,14 @@ export class Supervisor {
     return this.#isStopping;
   }
 
-  /** Resolves when all processes have exited. */
-  get allExited(): Promise<void> {
-    return this.#allExited.promise;
+  /** Resolves when there is nothing to supervise: all nodes have exited before any was ready, or have left the cluster. */
+  get failed(): Promise<void> {
+    return this.#failed.promise;
+  }
+
+  get #hasFailed(): boolean {
+    if (this.#children.some(({ hasExited }) => !hasExited)) return false;
+    return !this.#hasStarted || this.#members.length === 0;
   }
 
   /** Starts the cluster's existing nodes. */
@@ -145,6 +152,7 @@ export class Supervisor {
       if (message.departed !== undefined) child.departed = message.departed;
       if (message.ready !== true) return;
       child.onReady();
+      this.#hasStarted = true;
       finishRestartRequest(this.#options.dataDir, child.node.id);
       // Enable fault injection on the node's status page.
       subprocess.send({ mayBreak: true }, () => {});
@@ -216,9 +224,7 @@ export class Supervisor {
       this.#adopt();
       this.#reportExit(child, how);
     }
-    if (!this.#children.every(({ hasExited }) => hasExited)) return;
-    clearInterval(this.#pollTimer);
-    this.#allExited.resolve();
+    if (this.#hasFailed) this.#failed.resolve();
   }
 
   /** Executes a fault-injection request from the status page. */
@@ -349,8 +355,8 @@ export class Supervisor {
       process.stdout.write(`${message}\n`);
       return;
     }
-    // If no node is left, `dure dev` exits too, and cannot restart anything.
-    const restart = others === 0 ? [] : ['or', `  ${restartCommand(dataDir, node.id)}`];
+    // If no node could start, `dure dev` exits too, and cannot restart anything.
+    const restart = this.#hasFailed ? [] : ['or', `  ${restartCommand(dataDir, node.id)}`];
     const message = [
       `dure: ${node.id} (process ${pid}) ${how}${isReady ? '' : ' before it was ready'}. ${others} of ` +
         `${this.children.length} nodes are still running. To start it again:`,
