@@ -15,11 +15,39 @@ export const TOOLS_CACHE: string =
 /** Where `scripts/ensure-tools.ts` puts Python packages. */
 export const PYTHON_PACKAGES: string = join(TOOLS_CACHE, 'python');
 
+/** Where `scripts/ensure-tools.ts` unpacks Debian's packages of go-redis, redis-rb and Predis. */
+export const CLIENT_SOURCES: string = join(TOOLS_CACHE, 'clients');
+
+/** The directory of Jedis and its dependencies. */
+export const JEDIS_JARS: string = join(TOOLS_CACHE, 'jedis');
+
+/** The environment in which Go, Java, Python and Ruby find the cached client libraries. */
+export const CLIENT_ENV: Readonly<Record<string, string>> = {
+  GO111MODULE: 'off',
+  GOPATH: join(CLIENT_SOURCES, 'usr/share/gocode'),
+  GOCACHE: join(TOOLS_CACHE, 'go-build'),
+  CGO_ENABLED: '0',
+  CLASSPATH: join(JEDIS_JARS, '*'),
+  PYTHONPATH: PYTHON_PACKAGES,
+  GEM_HOME: join(CLIENT_SOURCES, 'usr/share/rubygems-integration/all'),
+};
+
+/** The command line of a PHP that finds the cached Predis. */
+export const PHP: readonly string[] = ['php', '-d', `include_path=${join(CLIENT_SOURCES, 'usr/share/php')}`];
+
 /** The major and minor version that Dure announces to clients. Other versions of Redis reply differently. */
 export const REDIS_SERIES: string = REDIS_VERSION.split('.').slice(0, 2).join('.');
 
-/** The programs whose output the tests take as correct. */
-export type Reference = 'redis-server' | 'helm' | 'promtool' | 'kube-apiserver' | 'etcd' | 'kubectl' | 'weed';
+/** The programs whose output the tests take as correct, and the Go compiler. */
+export type Reference =
+  | 'redis-server'
+  | 'helm'
+  | 'promtool'
+  | 'kube-apiserver'
+  | 'etcd'
+  | 'kubectl'
+  | 'weed'
+  | 'go';
 
 /** How to recognise a suitable version of each. */
 const references = {
@@ -34,6 +62,7 @@ const references = {
   etcd: { title: 'etcd', args: ['--version'], prints: 'etcd Version' },
   kubectl: { title: 'kubectl', args: ['version', '--client'], prints: 'Client Version' },
   weed: { title: 'SeaweedFS 4', args: ['version'], prints: 'GB 4.' },
+  go: { title: 'Go', args: ['version'], prints: 'go version go1.' },
 } as const;
 
 const referencePaths = new Map<Reference, string | undefined>();
@@ -98,6 +127,23 @@ export function hasSidekiq(): boolean {
 /** Returns true if PHP is installed with the extension phpredis. */
 export function hasPhpRedis(): boolean {
   return works(['php', '--ri', 'redis']);
+}
+
+const clientChecks = {
+  'go-redis': () => [findReference('go') ?? 'go', 'list', 'github.com/redis/go-redis'],
+  Jedis: () => ['javap', 'redis.clients.jedis.JedisSentineled'],
+  'redis-py': () => ['python3', '-c', 'import redis; assert redis.VERSION[0] >= 6'],
+  'redis-rb': () => ['ruby', '-e', 'gem "redis", ">= 5"; require "redis"'],
+  phpredis: () => ['php', '--ri', 'redis'],
+  Predis: () => [...PHP, '-r', 'require "Predis/autoload.php";'],
+  HAProxy: () => ['haproxy', '-v'],
+} as const;
+
+/** The programs and libraries of docs/coding/connecting.md that do not come from npm. */
+export type Client = keyof typeof clientChecks;
+
+export function hasClient(name: Client): boolean {
+  return works(clientChecks[name](), CLIENT_ENV);
 }
 
 /** How to start a Python program. */

@@ -1,0 +1,197 @@
+/**
+ * Runs every client setup of docs/coding/connecting.md through a restart, a kill and a freeze of each node, and checks the
+ * manual's table of outcomes. The cluster has the default policy and timeouts.
+ *
+ * All setups run at once, so each fault hits the own node of some and another node of the rest. To run fewer, list their
+ * names in DURE_TEST_SETUPS, separated by commas.
+ */
+
+import assert from 'node:assert/strict';
+import { after, before, describe, it } from 'node:test';
+import { Redis } from 'ioredis';
+import { untilLinked } from '../support/away.ts';
+import { TestCluster } from '../support/cluster.ts';
+import { freePortBase } from '../support/ports.ts';
+import { hasClient } from '../support/tools.ts';
+import { delay, until } from '../support/wait.ts';
+import { Application } from './failover/application.ts';
+import { MANUAL, SETUPS, startSetup } from './failover/setups.ts';
+
+const faults = ['restart', 'kill', 'freeze'] as const;
+type Fault = (typeof faults)[number];
+
+const nodes = [0, 1, 2];
+const recoveryMaxMs = 10_000;
+/** A node stays away for at least this long, so that its peers and the load balancer notice and react. */
+const absenceMinMs = { restart: 0, kill: 2000, freeze: 4000 } as const;
+/** The applications are busy for this long before a signal, and after it. */
+const busyMs = { before: 200, after: 1000 } as const;
+/** Clients move between nodes, so three rounds may not give each of them both cases. */
+const roundsMax = 8;
+
+/** The errors with which Jedis and phpredis report a closed connection. */
+const closedConnection = /JedisConnectionException|read error on connection|Connection lost|went away/;
+
+const names = process.env.DURE_TEST_SETUPS?.split(',') ?? Object.keys(SETUPS);
+const missing = names.flatMap((name) => SETUPS[name]!.needs ?? []).filter((client) => !hasClient(client));
+const skip =
+  missing.length > 0 && `SKIPPED: not installed: ${missing.join(', ')} (node scripts/ensure-tools.ts)`;
+
+/** What one application saw from a fault until the node was back. */
+interface Outcome {
+  readonly errors: readonly string[];
+  /** Calls that succeeded, but did not run. */
+  readonly lost: number;
+  readonly repeated: number;
+  readonly recoveryMs: number;
+  /** Errors that came after the application had worked again. */
+  readonly lateErrors: number;
+}
+
+/** The phrases of the manual's table, and what each allows. */
+const promises: Readonly<Record<string, (outcome: Outcome, callers: number) => boolean>> = {
+  'no error': ({ errors, repeated }) => errors.length === 0 && repeated === 0,
+  'closed connection': ({ errors, repeated }, callers) =>
+    errors.length <= callers && errors.every((error) => closedConnection.test(error)) && repeated === 0,
+  resent: ({ errors }) => errors.length === 0,
+  errors: ({ repeated }) => repeated === 0,
+};
+
+/** Returns the phrase of the manual's table for a setup and a fault. */
+function promiseOf(name: string, fault: Fault, isOwn: boolean): string {
+  const row = MANUAL.split('\n').find((line) => line.startsWith(`| [${name}]`));
+  const [, , , another, ...own] = row!.split('|').map((cell) => cell.split(',')[0]!.trim());
+  return isOwn ? own[faults.indexOf(fault)]! : another!;
+}
+
+function summaryOf({ errors, lost, repeated, recoveryMs, lateErrors }: Outcome): string {
+  const counts = Object.entries({ lost, repeated, errors: errors.length, late: lateErrors });
+  return [
+    `${(recoveryMs / 1000).toFixed(1)} s`,
+    ...counts.filter(([, count]) => count > 0).map(([what, count]) => `${count} ${what}`),
+    ...[...new Set(errors)].slice(0, 3),
+  ].join(', ');
+}
+
+describe('the table of client setups', () => {
+  it('has every setup, and allows errors only where a node is lost without warning', () => {
+    const rows = [...MANUAL.matchAll(/^\| \[([\w-]+)\]\(#/gm)].map(([, name]) => name);
+    assert.deepEqual(rows, Object.keys(SETUPS));
+    for (const name of Object.keys(SETUPS)) {
+      assert.equal(promiseOf(name, 'kill', false), 'no error');
+      assert.match(promiseOf(name, 'restart', true), /^(no error|closed connection)$/);
+    }
+  });
+});
+
+describe('the client setups of the manual', { skip }, () => {
+  let cluster: TestCluster;
+  let pids: number[];
+  const applications: Application[] = [];
+
+  /** Waits until all applications work after an event at `time`, but not much longer than they may take. */
+  async function untilAllWork(time: number): Promise<void> {
+    const isOver = (): boolean => {
+      for (const each of applications) each.assertRunning();
+      const isLate = performance.now() > time + 2 * recoveryMaxMs;
+      return isLate || applications.every((each) => Number.isFinite(each.worksSince(time)));
+    };
+    await until(isOver, 'the applications work');
+  }
+
+  /** Sends a signal to a node while all applications are busy. Returns the time of the signal. */
+  async function signal(victim: number, fault: Fault): Promise<number> {
+    for (const each of applications) each.isBusy = true;
+    await delay(busyMs.before);
+    const time = performance.now();
+    if (fault === 'freeze') process.kill(pids[victim]!, 'SIGSTOP');
+    else await cluster.kill(victim, fault === 'kill' ? 'SIGKILL' : 'SIGTERM');
+    await delay(Math.max(0, time + busyMs.after - performance.now()));
+    for (const each of applications) each.isBusy = false;
+    return time;
+  }
+
+  /** Takes a node away until all applications work without it, and brings it back. Returns the outcome of each application. */
+  async function inject(victim: number, fault: Fault): Promise<Outcome[]> {
+    const time = await signal(victim, fault);
+    let recoveredAt: number[];
+    try {
+      await delay(Math.max(0, time + absenceMinMs[fault] - performance.now()));
+      await untilAllWork(time);
+      recoveredAt = applications.map((each) => each.worksSince(time));
+    } finally {
+      if (fault === 'freeze') process.kill(pids[victim]!, 'SIGCONT');
+      else pids[victim] = (await cluster.restart(victim)).pid;
+    }
+    await untilLinked(cluster.file().nodes.map(({ httpPort }) => httpPort));
+    await untilAllWork(performance.now());
+
+    const redis = new Redis(cluster.respPort((victim + 1) % nodes.length), '127.0.0.1');
+    const outcomeOf = async (application: Application, index: number): Promise<Outcome> => {
+      const calls = application.callsSince(time).filter(({ endedAt }) => Number.isFinite(endedAt));
+      const failed = calls.filter(({ error }) => error !== undefined);
+      const runs = await application.runs(redis);
+      return {
+        errors: failed.map(({ error }) => error!),
+        lost: calls.filter(({ id, error }) => error === undefined && !runs.has(id)).length,
+        repeated: calls.filter(({ id }) => (runs.get(id) ?? 0) > 1).length,
+        recoveryMs: recoveredAt[index]! - time,
+        lateErrors: failed.filter(({ endedAt }) => endedAt > recoveredAt[index]!).length,
+      };
+    };
+    return Promise.all(applications.map(outcomeOf)).finally(() => redis.disconnect());
+  }
+
+  before(async () => {
+    // Few partitions, because every restart compares them all.
+    cluster = await TestCluster.start({ flags: ['--partitions', '64'] });
+    pids = cluster.file().nodes.map(({ pid }) => pid);
+    const ports = { firstNode: cluster.port, proxy: await freePortBase(1) };
+    for (const name of names)
+      applications.push(
+        new Application(name, SETUPS[name]!.callers, await startSetup(name, ports, cluster.directory)),
+      );
+    await Promise.all(applications.map((each) => each.ownPort()));
+    for (const each of applications) each.startLoad();
+    await untilAllWork(performance.now());
+  });
+
+  after(async () => {
+    await Promise.all(applications.map((each) => each.close()));
+    await cluster?.close();
+  });
+
+  for (const fault of faults) {
+    it(`survive a ${fault} of their own node and of another`, async (test) => {
+      const caseOf = (name: string, isOwn: boolean): string => `${name}, ${isOwn ? 'own' : 'another'} node`;
+      // Every node is a victim, so that the fault also hits the Sentinel of each client.
+      const untested = new Set([
+        ...nodes,
+        ...names.flatMap((name) => [caseOf(name, true), caseOf(name, false)]),
+      ]);
+      const broken: string[] = [];
+      for (let round = 0; round < roundsMax && untested.size > 0; round++) {
+        const ownPorts = await Promise.all(applications.map((each) => each.ownPort()));
+        const isOwn = (index: number, node: number): boolean => ownPorts[index] === cluster.respPort(node);
+        const casesOf = (node: number): string[] =>
+          names.map((name, index) => caseOf(name, isOwn(index, node)));
+        const gain = (node: number): number =>
+          (untested.has(node) ? 100 : 0) + casesOf(node).filter((each) => untested.has(each)).length;
+        const victim = nodes.toSorted((a, b) => gain(b) - gain(a))[0]!;
+        for (const each of [victim, ...casesOf(victim)]) untested.delete(each);
+
+        for (const [index, outcome] of (await inject(victim, fault)).entries()) {
+          const { name, callers } = applications[index]!;
+          const promise = promiseOf(name, fault, isOwn(index, victim));
+          const report = `${fault} of n${victim + 1}: ${casesOf(victim)[index]}: ${summaryOf(outcome)}`;
+          test.diagnostic(report);
+          const hasRecovered = outcome.recoveryMs <= recoveryMaxMs && outcome.lateErrors === 0;
+          if (!hasRecovered || outcome.lost > 0 || !promises[promise]!(outcome, callers))
+            broken.push(`${report} (the manual says "${promise}")`);
+        }
+      }
+      assert.deepEqual(broken, []);
+      assert.deepEqual([...untested], []);
+    });
+  }
+});
