@@ -7,7 +7,8 @@
  * survive, and for one prefix the later change wins.
  *
  * The document also carries cluster metadata, such as function libraries, under reserved prefixes. Entries
- * whose names begin with `+` keep concurrent changes: see `multi-value-register.ts`.
+ * whose names begin with `+` keep concurrent changes: see `multi-value-register.ts`. Scripts have limits and a
+ * deletion rule of their own: see `script-entries.ts`.
  */
 
 import type { ByteString } from '../base/bytes.ts';
@@ -19,6 +20,7 @@ import type { PolicyDigest } from '../wire/policy-messages.ts';
 import { readRules, writeRules } from '../wire/policy-messages.ts';
 import { mergeRegisters, versionsOf } from './multi-value-register.ts';
 import type { Policy } from './policy.ts';
+import { SCRIPT_ENTRY_PREFIX, SCRIPT_FLUSH_ENTRY, ScriptBudget } from './script-entries.ts';
 
 /** An entry of the document. `policy` is undefined if it was unset. */
 export interface TimestampedRule {
@@ -59,6 +61,32 @@ const multiValueTombstonesMax = 1000;
 
 export function isMultiValue({ prefix }: Pick<TimestampedRule, 'prefix'>): boolean {
   return prefix.startsWith(multiValuePrefix);
+}
+
+const scriptPrefix = METADATA_ENTRY_PREFIX + SCRIPT_ENTRY_PREFIX;
+const scriptFlushPrefix = METADATA_ENTRY_PREFIX + SCRIPT_FLUSH_ENTRY;
+
+function isScript({ prefix }: Pick<TimestampedRule, 'prefix'>): boolean {
+  return prefix.startsWith(scriptPrefix);
+}
+
+/** Returns true for a script or the flush mark. */
+export function isScriptEntry(rule: Pick<TimestampedRule, 'prefix'>): boolean {
+  return isScript(rule) || rule.prefix === scriptFlushPrefix;
+}
+
+function isFlushedScript(rules: ReadonlyMap<ByteString, TimestampedRule>, rule: TimestampedRule): boolean {
+  const mark = isScript(rule) ? rules.get(scriptFlushPrefix) : undefined;
+  return mark !== undefined && compareRules(rule, mark) < 0;
+}
+
+/** Drops the flushed scripts, and the latest ones if concurrent loads at several nodes have exceeded the limits. */
+function dropSurplusScripts(rules: Map<ByteString, TimestampedRule>): void {
+  const budget = new ScriptBudget();
+  for (const rule of [...rules.values()].filter(isScript).sort(compareRules)) {
+    const { prefix, metadata: source } = rule;
+    if (source === undefined || isFlushedScript(rules, rule) || !budget.take(source)) rules.delete(prefix);
+  }
 }
 
 /** Caches whether a register is deleted, since every change scans the whole document. */
@@ -141,6 +169,7 @@ export class PolicyDocument {
   readonly #rules: ReadonlyMap<ByteString, TimestampedRule>;
   #digest: PolicyDigest | undefined = undefined;
   #multiValueCount: number | undefined = undefined;
+  #ruleCount: number | undefined = undefined;
 
   private constructor(rules: ReadonlyMap<ByteString, TimestampedRule>) {
     this.#rules = rules;
@@ -156,9 +185,17 @@ export class PolicyDocument {
     return this.#multiValueCount;
   }
 
+  /** The number of entries that count against `POLICY_RULES_MAX`. */
+  get ruleCount(): number {
+    this.#ruleCount ??= [...this.#rules.values()].filter(
+      (rule) => !isMultiValue(rule) && !isScriptEntry(rule),
+    ).length;
+    return this.#ruleCount;
+  }
+
   #hasRoomFor(rule: TimestampedRule): boolean {
     if (isMultiValue(rule)) return this.multiValueCount < multiValueHardMax;
-    return this.size - this.multiValueCount < POLICY_RULES_HARD_MAX;
+    return isScriptEntry(rule) || this.ruleCount < POLICY_RULES_HARD_MAX;
   }
 
   /** Returns the metadata entries by name, in the order in which they were written. */
@@ -184,13 +221,15 @@ export class PolicyDocument {
     let merged: Map<ByteString, TimestampedRule> | undefined;
     for (const rule of rules) {
       const known = (merged ?? this.#rules).get(rule.prefix);
-      if (known === undefined && !this.#hasRoomFor(rule)) continue;
+      if (known === undefined && (!this.#hasRoomFor(rule) || isFlushedScript(this.#rules, rule))) continue;
       const next = known === undefined ? rule : combined(known, rule);
       if (next === known) continue;
       merged ??= new Map(this.#rules);
       merged.set(rule.prefix, next);
     }
-    return merged === undefined ? this : new PolicyDocument(withoutOldest(merged));
+    if (merged === undefined) return this;
+    dropSurplusScripts(merged);
+    return new PolicyDocument(withoutOldest(merged));
   }
 
   /** A hash that is equal for equal documents, and almost never otherwise. */

@@ -227,7 +227,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     this.#policyHandler = new PolicyHandler(this.#context, this.#policies, storage);
     this.#crossSlot = new CrossSlotSetting(this.#context, options, this.#policies, this.#policyHandler);
     this.pubsub = new PubSubHandler(this.#context, wake);
-    this.scripts = new ScriptHandler(this.#context);
+    this.scripts = new ScriptHandler(this.#context, this);
     this.tracking = new TrackingHandler(this.#context, this.pubsub);
     const { updates } = options;
     this.#laneDependencies = {

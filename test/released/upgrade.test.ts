@@ -5,10 +5,12 @@
  */
 
 import assert from 'node:assert/strict';
+import { createHash } from 'node:crypto';
 import { after, before, describe, it } from 'node:test';
 import { DURE } from '../support/process.ts';
+import { until } from '../support/wait.ts';
 import { THIRD_RELEASE } from './package.ts';
-import { RollingUpgrade } from './rolling-upgrade.ts';
+import { FOUNDERS, RollingUpgrade } from './rolling-upgrade.ts';
 
 describe('an upgrade from 0.3.0, one node at a time', () => {
   const upgrade = new RollingUpgrade(THIRD_RELEASE);
@@ -25,11 +27,31 @@ describe('an upgrade from 0.3.0, one node at a time', () => {
     );
   }
 
+  /** Runs the script `return N` by its hash, and returns true if the node found it. */
+  async function runs(name: string, n: number): Promise<boolean> {
+    const sha = createHash('sha1').update(`return ${n}`).digest('hex');
+    return (await nodes.ask(name, 'EVALSHA', sha, '0')) === `(integer) ${n}`;
+  }
+
   it('begins with the release alone, which serves the present client', () => upgrade.usePresentClient('a:'));
 
   it('serves all commands with one node upgraded', async () => {
     await replace('n1', DURE);
     await upgrade.useCommands('b');
+  });
+
+  it('shares SCRIPT LOAD and SCRIPT FLUSH between the releases', async () => {
+    for (const [loader, flusher] of [
+      ['n1', 'n2'],
+      ['n2', 'n1'],
+    ] as const) {
+      await nodes.ask(loader, 'SCRIPT', 'LOAD', 'return 1');
+      for (const name of FOUNDERS) assert.ok(await runs(name, 1), name);
+      assert.equal(await nodes.ask(flusher, 'SCRIPT', 'FLUSH'), 'OK');
+      for (const name of FOUNDERS) await until(async () => !(await runs(name, 1)), `${name} has flushed`);
+    }
+    await nodes.ask('n1', 'SCRIPT', 'LOAD', 'return 2');
+    await nodes.ask('n2', 'SCRIPT', 'LOAD', 'return 3');
   });
 
   it('lets that node go back on the same data, and forth again after a crash', async () => {
@@ -46,6 +68,10 @@ describe('an upgrade from 0.3.0, one node at a time', () => {
   it('then serves the client of the release, and an embedded node of it as a member', async () => {
     await replace('n3', DURE);
     await upgrade.useReleasedPrograms();
+  });
+
+  it('kept the scripts that either release loaded during the upgrade, and not the flushed one', async () => {
+    assert.deepEqual([await runs('n3', 1), await runs('n3', 2), await runs('n3', 3)], [false, true, true]);
   });
 
   it('lost no acknowledged write, counted every update once, and failed no request', async () => {

@@ -12,6 +12,7 @@ import { Hlc } from '../../src/causality/hlc.ts';
 import { TimestampOffset } from '../../src/causality/timestamp-offset.ts';
 import { versionsOf, writeRegister } from '../../src/coordinator/multi-value-register.ts';
 import { POLICY_PRESETS, type Policy } from '../../src/coordinator/policy.ts';
+import { SCRIPT_ENTRY_PREFIX, SCRIPT_FLUSH_ENTRY } from '../../src/coordinator/script-entries.ts';
 import {
   type CollectionDone,
   type CountDone,
@@ -148,7 +149,10 @@ export class FakeNode implements NodeApi {
     };
     const context = { ...own, links, now: wall, wall, replica, readiness };
     this.pubsub = new PubSubHandler(context, () => {});
-    this.scripts = new ScriptHandler({ ...context, scripts: new ScriptRegistry() });
+    this.scripts = new ScriptHandler(
+      { ...context, log: { write: () => {} }, scripts: new ScriptRegistry() },
+      this,
+    );
     this.tracking = new TrackingHandler(context, this.pubsub);
     this.progress = () => ({ acknowledgements: this.replicas, settled: true });
   }
@@ -187,6 +191,8 @@ export class FakeNode implements NodeApi {
 
   setMetadata(notes: ReadonlyMap<ByteString, Uint8Array | undefined>, done: PolicyDone): void {
     const all = new Map(this.metadata);
+    if (notes.has(SCRIPT_FLUSH_ENTRY))
+      for (const name of all.keys()) if (name.startsWith(SCRIPT_ENTRY_PREFIX)) all.delete(name);
     for (const [name, note] of notes) {
       all.delete(name);
       if (note !== undefined) all.set(name, note.slice());

@@ -259,16 +259,21 @@ function load(call: Call): void {
   const problem = engine.problemOf(readScript(source).body);
   if (problem instanceof ErrorReply) refuse(problem);
   const sha = engine.sha1(source);
-  if (!call.node.scripts.load({ sha, source })) refuse(errorFull);
-  call.reply(sha);
+  call.node.scripts.load({ sha, source }, (isLoaded) => call.reply(isLoaded ? sha : errorFull));
 }
 
+/** A client that is told that a script exists does not load it, so the script is loaded in its place. */
 function exists(call: Call): void {
+  const { scripts } = call.node;
   const names = call.args.slice(2).map((name) => byteString(name).toLowerCase());
   gather<boolean>(
     call,
     names,
-    (sha, _, done) => call.node.scripts.find(sha, (script) => done(undefined, script !== undefined)),
+    (sha, _, done) =>
+      scripts.find(sha, (script) => {
+        if (script === undefined) done(undefined, false);
+        else scripts.load(script, () => done(undefined, true));
+      }),
     (found) => call.reply(found.map((isCached) => (isCached ? 1 : 0))),
   );
 }
@@ -277,8 +282,7 @@ function flush(call: Call): void {
   const { args } = call;
   const isKnown = args.length === 2 || isWord(args[2]!, 'SYNC') || isWord(args[2]!, 'ASYNC');
   if (args.length > 3 || !isKnown) refuse(errorFlush);
-  call.node.scripts.forget();
-  call.reply(OK);
+  call.node.scripts.flush((error) => (error === undefined ? call.reply(OK) : call.fail(error)));
 }
 
 /** Unlike in Redis, a script that has written can be killed too, because its writes are not committed yet. */

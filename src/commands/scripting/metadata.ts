@@ -98,6 +98,7 @@ export const SCRIPTING_COMMANDS: readonly CommandSpec[] = [
         summary: 'Check existence of scripts in the script cache',
         complexity: 'O(N) with N being the number of scripts to check',
         syntax: 'sha1...',
+        differs: 'A script that is found is kept like a loaded one.',
       },
       {
         ...common,
@@ -141,6 +142,7 @@ export const SCRIPTING_COMMANDS: readonly CommandSpec[] = [
         summary: 'Load the specified Lua script into the script cache',
         complexity: 'O(N) with N being the length in bytes of the script body',
         syntax: 'script',
+        differs: 'The script is stored on all nodes, and survives restarts.',
         order: 'barrier',
       },
     ],

@@ -1,5 +1,6 @@
 /** The script cache, for upper layers. Scripts are identified by their SHA-1. */
 
+import type { CodedError } from '../../base/errors.ts';
 import type { Script } from '../../ports/scripts.ts';
 
 export interface ScriptsApi {
@@ -7,8 +8,8 @@ export interface ScriptsApi {
   find(sha: string, done: (script: Script | undefined) => void): void;
   /** Caches a script that was executed. It may be evicted. */
   note(script: Script): void;
-  /** Stores a script on all nodes until the cache is flushed. Returns false if the cache is full. */
-  load(script: Script): boolean;
-  /** Flushes the script cache on all nodes. */
-  forget(): void;
+  /** Stores a script on all nodes until the cache is flushed. Reports false if the cache is full. */
+  load(script: Script, done: (isLoaded: boolean) => void): void;
+  /** Flushes the script cache on all nodes, including those that are unreachable now. */
+  flush(done: (error: CodedError | undefined) => void): void;
 }

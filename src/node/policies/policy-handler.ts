@@ -22,6 +22,7 @@ import {
   compareRules,
   isDropped,
   isMultiValue,
+  isScriptEntry,
   METADATA_ENTRY_PREFIX,
   MULTI_VALUE_ENTRIES_MAX,
   POLICY_RULES_MAX,
@@ -67,7 +68,7 @@ const acknowledgeMs = 2000;
 const peerWaitMs = 1000;
 /** Maximum changes in flight from this node. */
 const changesMax = 64;
-/** Maximum total size of all cluster metadata entries. */
+/** Maximum total size of all cluster metadata entries, except scripts. */
 const metadataBytesMax = 4 * 1024 * 1024;
 /** Minimum interval between warnings about a member's clock. */
 const warnIntervalMs = 60_000;
@@ -310,9 +311,12 @@ export class PolicyHandler implements FamilyHandler {
   }
 
   #checkMetadata(entries: ReadonlyMap<ByteString, Uint8Array | undefined>): CodedError | undefined {
+    // The document itself enforces the limits of scripts.
+    const isCounted = (name: ByteString): boolean => !isScriptEntry({ prefix: METADATA_ENTRY_PREFIX + name });
+    if (![...entries.keys()].some(isCounted)) return undefined;
     const all = new Map([...this.#submitted.metadataEntries(), ...entries]);
     let bytes = 0;
-    for (const note of all.values()) bytes += note?.length ?? 0;
+    for (const [name, value] of all) if (isCounted(name)) bytes += value?.length ?? 0;
     if (bytes > metadataBytesMax) {
       return notChanged(
         'invalid',
@@ -323,7 +327,7 @@ export class PolicyHandler implements FamilyHandler {
       .map((name) => ({ prefix: METADATA_ENTRY_PREFIX + name }))
       .filter(({ prefix }) => this.#submitted.get(prefix) === undefined);
     if (added.length === 0) return undefined;
-    const { size, multiValueCount } = this.#submitted;
+    const { ruleCount, multiValueCount } = this.#submitted;
     if (added.some(isMultiValue)) {
       if (multiValueCount + added.length <= MULTI_VALUE_ENTRIES_MAX) return undefined;
       return notChanged(
@@ -331,7 +335,7 @@ export class PolicyHandler implements FamilyHandler {
         `the limit is ${MULTI_VALUE_ENTRIES_MAX} users, including some deleted ones`,
       );
     }
-    if (size - multiValueCount + added.length <= POLICY_RULES_MAX) return undefined;
+    if (ruleCount + added.length <= POLICY_RULES_MAX) return undefined;
     return notChanged(
       'invalid',
       `the limit is ${POLICY_RULES_MAX} cluster metadata entries, policies included`,
@@ -368,8 +372,7 @@ export class PolicyHandler implements FamilyHandler {
       if (!(error instanceof CodedError)) throw error;
       return notChanged('invalid', error.message);
     }
-    if (known !== undefined || this.#submitted.size - this.#submitted.multiValueCount < POLICY_RULES_MAX)
-      return undefined;
+    if (known !== undefined || this.#submitted.ruleCount < POLICY_RULES_MAX) return undefined;
     return notChanged(
       'invalid',
       `policies of ${POLICY_RULES_MAX} prefixes were set at run time (including those unset since), which is the limit`,
@@ -482,7 +485,7 @@ export class PolicyHandler implements FamilyHandler {
   #notInForce(rules: readonly TimestampedRule[]): ErrorCode | undefined {
     for (const rule of rules) {
       const known = this.#submitted.get(rule.prefix);
-      if (known === undefined && isDropped(rule)) continue;
+      if (known === undefined && (isDropped(rule) || isScriptEntry(rule))) continue;
       if (known === undefined) return 'overloaded';
       if (!isMultiValue(rule) && compareRules(known, rule) > 0) return 'straggler';
     }

@@ -1,9 +1,9 @@
 /**
  * The cluster-wide script cache: a script loaded on one node can be run by its SHA-1 on any.
  *
- * The node that loads a script sends it to all live peers. A node that lacks a script (it started later, or
- * the client only ran the script) requests it from its peers and caches it. As in Redis, scripts are not
- * persisted: if no node has one, the client gets `NOSCRIPT` and sends it again.
+ * The node that loads a script sends it to all live peers, and stores it durably (`script-store.ts`). A script that was only
+ * run stays in the memory of its node. A node that lacks a script requests it from its peers and caches it. If none has it,
+ * the client gets `NOSCRIPT` and sends it again.
  */
 
 import type { ByteReader } from '../../base/bytes.ts';
@@ -11,28 +11,29 @@ import { CodedError } from '../../base/errors.ts';
 import type { Script } from '../../ports/scripts.ts';
 import { FAMILY_SCRIPTS } from '../../wire/messages.ts';
 import {
+  readScriptAnswer,
+  SCRIPT_ANSWER,
   SCRIPT_ASK,
   SCRIPT_FORGET,
+  SCRIPT_ID_STORES,
   SCRIPT_SOURCE,
+  writeScriptAnswer,
   writeScriptAsk,
   writeScriptForget,
   writeScriptSource,
 } from '../../wire/script-messages.ts';
-import type { NodeLimits } from '../api/options.ts';
 import type { ScriptsApi } from '../api/scripts.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link, Links } from '../peers/links.ts';
 import type { ScriptRegistry } from '../shared/script-registry.ts';
+import { type MetadataApi, ScriptStore, type ScriptStoreContext } from './script-store.ts';
 
 const noSource = new Uint8Array(0);
 
 /** The subset of `NodeContext` that the handler uses. */
-export interface ScriptHandlerContext {
+export interface ScriptHandlerContext extends ScriptStoreContext {
   readonly links: Pick<Links, 'all' | 'writer'>;
-  readonly limits: Pick<NodeLimits, 'requestTimeoutMs'>;
   readonly scripts: ScriptRegistry;
-  /** Monotonic time in milliseconds. */
-  now(): number;
 }
 
 /** An in-flight request to the peers for a script. */
@@ -48,21 +49,32 @@ export class ScriptHandler implements FamilyHandler, ScriptsApi {
   readonly family: number = FAMILY_SCRIPTS;
   readonly #context: ScriptHandlerContext;
   readonly #cache: ScriptRegistry;
+  readonly #store: ScriptStore;
   readonly #lookups: Map<number, ScriptLookup> = new Map();
   #id = 0;
 
-  constructor(context: ScriptHandlerContext) {
+  constructor(context: ScriptHandlerContext, metadata: MetadataApi) {
     this.#context = context;
     this.#cache = context.scripts;
+    this.#store = new ScriptStore(context, metadata, () => this.#cache.clear());
+  }
+
+  /** Looks a script up in this node's memory, then in the store. */
+  #local(sha: string): Script | undefined {
+    const cached = this.#cache.get(sha);
+    const source = cached === undefined ? this.#store.get(sha) : undefined;
+    if (source === undefined) return cached;
+    this.#cache.load({ sha, source });
+    return this.#cache.get(sha) ?? { sha, source };
   }
 
   find(sha: string, done: (script: Script | undefined) => void): void {
-    const known = this.#cache.get(sha);
+    const known = this.#local(sha);
     if (known !== undefined) {
       done(known);
       return;
     }
-    this.#id = (this.#id % 0xffff_ffff) + 1;
+    this.#id = SCRIPT_ID_STORES + (this.#id % 0x4000_0000) + 1;
     const waiting = new Set<Link>();
     this.#broadcast((link, writer) => {
       writeScriptAsk(writer, this.#id, sha);
@@ -77,15 +89,24 @@ export class ScriptHandler implements FamilyHandler, ScriptsApi {
     this.#cache.cache(script);
   }
 
-  load(script: Script): boolean {
-    if (!this.#cache.load(script)) return false;
-    this.#broadcast((_, writer) => writeScriptSource(writer, 0, script.sha, script.source));
-    return true;
+  load(script: Script, done: (isLoaded: boolean) => void): void {
+    const { sha, source } = script;
+    const isKnown = this.#local(sha) !== undefined && this.#cache.isLoaded(sha);
+    if (!this.#cache.load(script)) {
+      done(this.#store.get(sha) !== undefined);
+      return;
+    }
+    // For the scripts that the store has no room for, and for peers of earlier releases.
+    if (!isKnown) this.#broadcast((_, writer) => writeScriptSource(writer, SCRIPT_ID_STORES, sha, source));
+    this.#store.add(this.#cache.get(sha)!, () => done(true));
   }
 
-  forget(): void {
-    this.#cache.clear();
-    this.#broadcast((_, writer) => writeScriptForget(writer));
+  flush(done: (error: CodedError | undefined) => void): void {
+    this.#store.flush((error) => {
+      // For peers of earlier releases.
+      if (error === undefined) this.#broadcast((_, writer) => writeScriptForget(writer));
+      done(error);
+    });
   }
 
   #broadcast(write: (link: Link, writer: NonNullable<ReturnType<Links['writer']>>) => void): void {
@@ -97,17 +118,35 @@ export class ScriptHandler implements FamilyHandler, ScriptsApi {
   }
 
   message(link: Link, type: number, id: number, reader: ByteReader): void {
-    if (type === SCRIPT_ASK) {
-      const sha = reader.text();
-      const writer = this.#context.links.writer(link);
-      if (writer !== undefined) writeScriptSource(writer, id, sha, this.#cache.get(sha)?.source ?? noSource);
-    } else if (type === SCRIPT_SOURCE) {
-      const sha = reader.text();
-      const source = reader.blob();
-      if (source.length > 0) this.#cache.load({ sha, source });
+    if (type === SCRIPT_ASK) this.#answer(link, id, reader.text());
+    else if (type === SCRIPT_ANSWER) {
+      const answer = readScriptAnswer(reader);
+      // A peer that has just returned may not know the last flush yet.
+      if (answer.source.length > 0 && answer.flushMark === this.#store.flushMark) {
+        if (answer.isLoaded) this.#cache.load(answer);
+        else this.#cache.cache(answer);
+      }
       this.#answered(id, link);
-    } else if (type === SCRIPT_FORGET) this.#cache.clear();
-    else throw new CodedError('protocol', 'none', `script message of unknown type ${type}`);
+    } else if (type === SCRIPT_SOURCE) {
+      const script = { sha: reader.text(), source: reader.blob() };
+      const isCached = script.source.length > 0 && this.#cache.load(script);
+      // The sender runs an earlier release, and will lose the script when it is upgraded.
+      if (isCached && id !== SCRIPT_ID_STORES) this.#store.add(this.#cache.get(script.sha)!, () => {});
+      this.#answered(id, link);
+    } else if (type === SCRIPT_FORGET) {
+      if (id === SCRIPT_ID_STORES) return;
+      this.#cache.clear();
+      this.#store.flush(() => {});
+    } else throw new CodedError('protocol', 'none', `script message of unknown type ${type}`);
+  }
+
+  #answer(link: Link, id: number, sha: string): void {
+    const writer = this.#context.links.writer(link);
+    if (writer === undefined) return;
+    const source = this.#local(sha)?.source ?? noSource;
+    const { flushMark } = this.#store;
+    if (id < SCRIPT_ID_STORES) writeScriptSource(writer, id, sha, source);
+    else writeScriptAnswer(writer, id, { sha, source, isLoaded: this.#cache.isLoaded(sha), flushMark });
   }
 
   /** Records a peer's reply or failure. The first reply with the script completes the lookup. */
@@ -115,7 +154,7 @@ export class ScriptHandler implements FamilyHandler, ScriptsApi {
     const lookup = this.#lookups.get(id);
     if (lookup === undefined) return;
     lookup.waiting.delete(link);
-    const script = this.#cache.get(lookup.sha);
+    const script = this.#local(lookup.sha);
     if (script === undefined && lookup.waiting.size > 0) return;
     this.#lookups.delete(id);
     lookup.done(script);
@@ -126,6 +165,7 @@ export class ScriptHandler implements FamilyHandler, ScriptsApi {
   }
 
   tick(now: number): void {
+    this.#store.tick(now);
     for (const [id, { deadline, done }] of this.#lookups) {
       // The map is ordered by age, and all lookups have the same timeout.
       if (now < deadline) break;

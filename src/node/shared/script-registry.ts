@@ -1,11 +1,11 @@
 /**
- * The node's scripts by SHA-1: those that clients loaded, and those that they ran recently. As in Redis they
- * are only in memory, and a client that gets `NOSCRIPT` sends the script again.
+ * The scripts in this node's memory, by SHA-1: those that clients loaded, and those that they ran recently. As in Redis 7.4,
+ * only the latter are evicted. `src/node/scripts/script-store.ts` makes loaded scripts durable.
  */
 
 import type { Script } from '../../ports/scripts.ts';
 
-/** The most scripts that are cached from running, without being loaded. The oldest are evicted. */
+/** The most scripts that are cached from running, without being loaded. The least recently used are evicted. */
 const recentMax = 500;
 /** The limit on the total size of all sources. */
 const bytesMax = 64 * 1024 * 1024;
@@ -17,7 +17,15 @@ export class ScriptRegistry {
   #bytes = 0;
 
   get(sha: string): Script | undefined {
-    return this.#loaded.get(sha) ?? this.#recent.get(sha);
+    const recent = this.#recent.get(sha);
+    if (recent === undefined) return this.#loaded.get(sha);
+    this.#recent.delete(sha);
+    this.#recent.set(sha, recent);
+    return recent;
+  }
+
+  isLoaded(sha: string): boolean {
+    return this.#loaded.has(sha);
   }
 
   /** Returns the SHA-1 of a source array that `get` returned. Matches by object identity, not content. */

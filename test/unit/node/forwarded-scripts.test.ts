@@ -60,7 +60,7 @@ describe('a script that is run at another node', () => {
   it('is sent again when that node has forgotten it', () => {
     const { cluster, send } = begin();
     send();
-    cluster.node('n3').scripts.forget();
+    cluster.node('n3').scripts.flush(() => {});
     cluster.pump();
     assert.deepEqual(send(), { reply: '2: source 0 source 600', isSent: true });
     cluster.finish();
