@@ -30,10 +30,11 @@ const busyMs = { before: 200, after: 1000 } as const;
 const roundsMax = 8;
 
 /** The errors with which Jedis and phpredis report a closed connection. */
-const closedConnection = /JedisConnectionException|read error on connection|Connection lost|went away/;
+const closedConnection =
+  /JedisConnectionException|read error on connection|error on read socket|Connection lost|went away/;
 
-const names = process.env.DURE_TEST_SETUPS?.split(',') ?? Object.keys(SETUPS);
-const missing = names.flatMap((name) => SETUPS[name]!.needs ?? []).filter((client) => !hasClient(client));
+const chosen = process.env.DURE_TEST_SETUPS?.split(',') ?? Object.keys(SETUPS);
+const missing = chosen.flatMap((name) => SETUPS[name]!.needs ?? []).filter((client) => !hasClient(client));
 const skip =
   missing.length > 0 && `SKIPPED: not installed: ${missing.join(', ')} (node scripts/ensure-tools.ts)`;
 
@@ -80,6 +81,7 @@ describe('the table of client setups', () => {
     for (const name of Object.keys(SETUPS)) {
       assert.equal(promiseOf(name, 'kill', false), 'no error');
       assert.match(promiseOf(name, 'restart', true), /^(no error|closed connection)$/);
+      if (name !== 'go-redis-sentinel') assert.match(promiseOf(name, 'freeze', true), /^(resent|errors)$/);
     }
   });
 });
@@ -87,7 +89,7 @@ describe('the table of client setups', () => {
 describe('the client setups of the manual', { skip }, () => {
   let cluster: TestCluster;
   let pids: number[];
-  const applications: Application[] = [];
+  let applications: Application[] = [];
 
   /** Waits until all applications work after an event at `time`, but not much longer than they may take. */
   async function untilAllWork(time: number): Promise<void> {
@@ -147,7 +149,7 @@ describe('the client setups of the manual', { skip }, () => {
     cluster = await TestCluster.start({ flags: ['--partitions', '64'] });
     pids = cluster.file().nodes.map(({ pid }) => pid);
     const ports = { firstNode: cluster.port, proxy: await freePortBase(1) };
-    for (const name of names)
+    for (const name of chosen)
       applications.push(
         new Application(name, SETUPS[name]!.callers, await startSetup(name, ports, cluster.directory)),
       );
@@ -163,6 +165,10 @@ describe('the client setups of the manual', { skip }, () => {
 
   for (const fault of faults) {
     it(`survive a ${fault} of their own node and of another`, async (test) => {
+      const hanging = applications.filter(({ name }) => promiseOf(name, fault, true) === 'can hang');
+      await Promise.all(hanging.map((each) => each.close()));
+      applications = applications.filter((each) => !hanging.includes(each));
+      const names = applications.map(({ name }) => name);
       const caseOf = (name: string, isOwn: boolean): string => `${name}, ${isOwn ? 'own' : 'another'} node`;
       // Every node is a victim, so that the fault also hits the Sentinel of each client.
       const untested = new Set([

@@ -5,12 +5,17 @@ import (
 	"bufio"
 	"context"
 	"fmt"
+	"net"
 	"os"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 )
+
+// Go rejects an unused import, and not every setup uses these.
+var _ = []any{net.Dial, atomic.AddInt64, time.Second}
 
 func main() {
 	// SETUP

@@ -41,13 +41,15 @@ function withNodeModules(file: string): string[] {
 }
 
 const javaScript: Setup = { driver: 'driver.mjs', callers: 4, command: withNodeModules };
+const go: Setup = { driver: 'driver.go', callers: 4, needs: 'go-redis', command: compileGo };
 
 /** By their headings in the manual. */
 export const SETUPS: Readonly<Record<string, Setup>> = {
   ioredis: javaScript,
   'node-redis': javaScript,
   'redis-py': { driver: 'driver.py', callers: 4, needs: 'redis-py', command: (file) => ['python3', file] },
-  'go-redis': { driver: 'driver.go', callers: 4, needs: 'go-redis', command: compileGo },
+  'go-redis': go,
+  'go-redis-sentinel': go,
   Jedis: {
     driver: 'Driver.java',
     callers: 4,
