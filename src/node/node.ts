@@ -54,6 +54,7 @@ import type { RepairDone, RepairProgress, RepairRequest } from './api/repair.ts'
 import type { SnapshotDone, SnapshotReplyDone } from './api/snapshot.ts';
 import type { NodeStatus } from './api/status.ts';
 import { ClockRecovery } from './clocks/clock-recovery.ts';
+import { ExpiryCounter } from './events/expiry-counter.ts';
 import { KeyEvents } from './events/key-events.ts';
 import { Evictor } from './eviction/evictor.ts';
 import { FrameReceiver } from './frame-receiver.ts';
@@ -129,6 +130,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
   /** Monotonic milliseconds. */
   #backgroundTickedAt = 0;
   readonly #events: KeyEvents;
+  readonly #expiries: ExpiryCounter;
   readonly #evictor: Evictor;
   readonly #receiver: FrameReceiver;
   readonly #hintRegistry: HintRegistry;
@@ -185,6 +187,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
           this.#scans.rowChanged(rowKey);
           if (this.tracking.isWanted) this.tracking.rowChanged(rowKey, isDeleted);
           this.#events.rowChanged(rowKey);
+          this.#expiries.observe(rowKey, row);
           this.#whole.requests.rowChanged(rowKey);
           this.#site?.requests.rowChanged(rowKey);
           if (this.pubsub.hasNodeTopics) this.pubsub.rowChanged(rowKey);
@@ -216,7 +219,10 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     const confirmed = (): boolean => this.#links.isClockConfirmed(clock.monotonic(), clock.wall());
     this.#scans = new LocalScans(storage, this.#replica, () => clock.wall(), confirmed, wake, damaged);
     this.#cleaner = new PartCleaner(this.#context, storage);
-    this.#scans.onSwept = (entries) => this.#cleaner.onScanned(entries);
+    this.#scans.onSwept = (entries) => {
+      this.#cleaner.onScanned(entries);
+      for (const { key, value } of entries) this.#expiries.observe(key, value);
+    };
     this.#scans.afterApplied = (includes, proceed) =>
       this.#context.unapplied.afterSlots(includes, () => {
         if (this.#site === undefined) proceed();
@@ -241,6 +247,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     this.#whole = new Lane(this.#context, this.#laneDependencies);
     this.#lanes = [this.#whole];
     this.#watchCopies(this.#whole);
+    this.#expiries = new ExpiryCounter(this.#context);
     this.#events = new KeyEvents({
       context: this.#context,
       storage,
@@ -682,6 +689,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     this.#links.tick(this.monotonic(), this.wall(), this.#replica.flushes);
     this.#scans.sweep(now);
     this.#events.tick(now);
+    this.#expiries.tick(now);
     this.#evictor.onTick(now);
     const isBusy = this.#waiting > busyRequestsMin;
     this.#replica.tick(isBusy);

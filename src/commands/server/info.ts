@@ -105,9 +105,11 @@ function clients({ node, server }: CommandContext, { server: values }: InfoSnaps
 
 function memory({ node }: CommandContext, { server: values, node: figures }: InfoSnapshot): readonly Field[] {
   const { bytesMax, policy } = node.sizeLimit;
+  // Dashboards divide `used_memory` by `maxmemory`, so it must be the quantity that the limit applies to.
+  const used = bytesMax === 0 ? values.memoryHeapUsedBytes : figures.dataBytes;
   return [
-    ['used_memory', values.memoryHeapUsedBytes],
-    ['used_memory_human', formatBytes(values.memoryHeapUsedBytes)],
+    ['used_memory', used],
+    ['used_memory_human', formatBytes(used)],
     ['used_memory_rss', values.memoryResidentBytes],
     ['used_memory_rss_human', formatBytes(values.memoryResidentBytes)],
     ['used_memory_dataset', bytesMax === 0 ? figures.storage.bytesMemory : figures.dataBytes],
@@ -117,6 +119,7 @@ function memory({ node }: CommandContext, { server: values, node: figures }: Inf
     ['maxmemory_human', formatBytes(bytesMax)],
     ['maxmemory_policy', policy],
     ['mem_not_counted_for_evict', figures.tombstoneBytes],
+    ['dure_memory_heap_used', values.memoryHeapUsedBytes],
     ['dure_memory_heap_total', values.memoryHeapTotalBytes],
     ['dure_memory_rss_peak', values.memoryResidentPeakBytes],
   ];
@@ -153,6 +156,7 @@ function stats({ node, statistics, scripts }: CommandContext, own: InfoSnapshot)
     ['total_net_input_bytes', values.inputBytes],
     ['total_net_output_bytes', values.outputBytes],
     ['rejected_connections', values.connectionsRejected],
+    ['expired_keys', own.node.expiredKeys],
     ['evicted_keys', own.node.evictedKeys],
     ['keyspace_hits', statistics.keyspaceHits],
     ['keyspace_misses', statistics.keyspaceMisses],

@@ -394,6 +394,8 @@ export interface NodeFigures extends HintStats, RepairStats {
   readonly messagesSent: number;
   /** Evicted keys. Each is counted by one node. */
   readonly evictedKeys: number;
+  /** Keys that have expired, estimated if there are many. Each is counted by one node. */
+  readonly expiredKeys: number;
   /** The bytes that count towards the size limit, and those of the memory engine's tombstones. Both are 0 without a limit. */
   readonly dataBytes: number;
   readonly tombstoneBytes: number;

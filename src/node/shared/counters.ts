@@ -27,4 +27,5 @@ export class NodeCounters {
   siblingWrites = 0;
   siblingsMet = 0;
   siblingsRefused = 0;
+  expiredKeys = 0;
 }
