@@ -11,6 +11,7 @@ import { unreachable } from '../src/base/assert.ts';
 import { utf8Bytes } from '../src/base/bytes.ts';
 import { CodedError, type Outcome } from '../src/base/errors.ts';
 import type { UserRegistry } from '../src/commands/acl/user-registry.ts';
+import type { SentinelMasters } from '../src/commands/cluster/sentinel-masters.ts';
 import { BlockedClients } from '../src/commands/core/blocked-clients.ts';
 import {
   Call,
@@ -81,6 +82,9 @@ export class LocalCommands {
       scripts,
       statistics: new Statistics(table.all.length),
       get users(): UserRegistry {
+        return unreachable(unusedByCollections);
+      },
+      get masters(): SentinelMasters {
         return unreachable(unusedByCollections);
       },
       get server(): ServerContext {

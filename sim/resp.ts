@@ -48,6 +48,7 @@ export const SERVER_CONTEXT: ServerContext = {
   runId: '0'.repeat(40),
   random: { u32: () => 1 },
   passwordDigest: undefined,
+  isLoading: false,
   isDraining: false,
   settings: [],
   sessions: () => [],

@@ -24,7 +24,9 @@ import { slotOf } from '../ring/slots.ts';
 import { AUDIT_OFF, type Audit } from './acl/audit.ts';
 import { isPermitted, permissionError } from './acl/authorization.ts';
 import { UserRegistry } from './acl/user-registry.ts';
+import { SentinelMasters } from './cluster/sentinel-masters.ts';
 import { BlockedClients } from './core/blocked-clients.ts';
+import { CLUSTER_CLIENT_COMMANDS } from './core/client-routing.ts';
 import {
   Call,
   type CallRunner,
@@ -69,6 +71,9 @@ const errorNested = errorReply('ERR DURE.WITH cannot be nested');
 const errorOverfull = errorReply(
   'TRYAGAIN the client buffers of this node are full; nothing was done; try again later',
 );
+const errorLoading = errorReply(
+  'LOADING this node has started, and waits for a quorum of its peers; nothing was done; try again, or use another node',
+);
 const errorWithInTransaction = errorReply(
   'ERR DURE.WITH is not allowed inside a transaction, which has one policy; set it with DURE.CONSISTENCY before MULTI',
 );
@@ -104,6 +109,7 @@ export class Dispatcher implements CallRunner {
       table,
       scripts,
       users,
+      masters: new SentinelMasters(node, server),
       audit,
       statistics: new Statistics(table.all.length),
     };
@@ -232,6 +238,7 @@ export class Dispatcher implements CallRunner {
       this.#rejectInOrder(session, command, noRequestId(command), complete);
       return;
     }
+    this.#observeRouting(session, command, args);
     const hasFastPath = command.fastPath !== undefined && requestId === undefined;
     if (hasFastPath && this.#tryFastPath(session, command, args, options, complete)) return;
     const named = command.spec.keys === undefined ? noKeys : keysOf(command, args);
@@ -249,6 +256,16 @@ export class Dispatcher implements CallRunner {
     session.pipeline.enter(call);
   }
 
+  /** Collects the evidence for `Session.followsRedirections`. */
+  #observeRouting({ routing }: Session, command: Command, args: readonly Uint8Array[]): void {
+    if (command.spec.keys === undefined) {
+      if (CLUSTER_CLIENT_COMMANDS.has(command.fullName)) routing.kind = 'cluster';
+    } else if (routing.kind === 'unknown') {
+      const [key] = keysOf(command, args);
+      if (key !== undefined) routing.observe(this.context.node, key);
+    }
+  }
+
   /** Tries the command's fast path, and returns true if that replied. */
   #tryFastPath(
     session: Session,
@@ -260,8 +277,8 @@ export class Dispatcher implements CallRunner {
     if (session.pipeline.pending > 0 || session.replyMode !== 'on' || session.queued !== undefined)
       return false;
     if (session.tracking !== undefined || this.statistics.monitors.size > 0) return false;
-    if (admissionErrorOf(session, command) !== undefined) return false;
     const { context, statistics } = this;
+    if (admissionErrorOf(session, command) !== undefined || context.server.isLoading) return false;
     const bytes = args[command.spec.keys!.first]!;
     if (bytes.length > KEY_BYTES_MAX) return false;
     const { database, account } = session;
@@ -300,6 +317,7 @@ export class Dispatcher implements CallRunner {
     const rejection =
       admissionErrorOf(session, command) ??
       aclErrorOf(call) ??
+      loadingErrorOf(call) ??
       (isQueued ? queue(call) : admitRequestId(call));
     if (rejection !== undefined) {
       if (rejection === errorOverfull) session.link.countRejected();
@@ -478,6 +496,19 @@ function admissionErrorOf(session: Session, command: Command): ErrorReply | unde
   // commands after it.
   if (!command.takesPolicy) return undefined;
   return session.link.overfull ? errorOverfull : undefined;
+}
+
+/**
+ * Returns an error for a data command or PING on a node that is loading. A command under another policy than the default is
+ * let through, because that policy may need fewer nodes.
+ */
+function loadingErrorOf({ context, command, keys, requestOptions }: Call): ErrorReply | undefined {
+  const { node, server } = context;
+  if (!server.isLoading) return undefined;
+  if (!command.takesPolicy) return command.fullName === 'ping' ? errorLoading : undefined;
+  const hasOwnPolicy =
+    requestOptions.policy !== undefined || keys.some((key) => node.policyOf(key) !== node.policyOf(''));
+  return hasOwnPolicy ? undefined : errorLoading;
 }
 
 /** Returns an error if the ACL denies the call. A denied EXEC discards its transaction. */

@@ -26,6 +26,7 @@ import { Permissions } from '../users/permissions.ts';
 import { isPermittedInScript, permissionErrorInScript } from './acl/authorization.ts';
 import { DenialLog } from './acl/denial-log.ts';
 import type { UserRegistry } from './acl/user-registry.ts';
+import type { SentinelMasters } from './cluster/sentinel-masters.ts';
 import { isWord } from './core/arguments.ts';
 import {
   Call,
@@ -121,6 +122,10 @@ class TransactionContext implements CommandContext {
   }
 
   get users(): UserRegistry {
+    return unreachable(noServerAccess);
+  }
+
+  get masters(): SentinelMasters {
     return unreachable(noServerAccess);
   }
 
@@ -299,8 +304,8 @@ export function scriptsContext(engine: ScriptEngine<RespValue>, random: Random):
         performKeyless(command, args, handler) {
           if (!needsServer(command)) return perform(execution, command, args, [], handler);
           if (scripts.server === undefined) return errorNoServer;
-          const { node, server, statistics, users } = scripts.server;
-          const own = { node, server, statistics, users, table, scripts, outbox: [] };
+          const { node, server, statistics, users, masters } = scripts.server;
+          const own = { node, server, statistics, users, masters, table, scripts, outbox: [] };
           return perform({ ...execution, context: own }, command, args, [], handler);
         },
         list({ fullName }, args) {

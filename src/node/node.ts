@@ -110,6 +110,11 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
   readonly pubsub: PubSubHandler;
   readonly scripts: ScriptHandler;
   readonly tracking: TrackingHandler;
+  /**
+   * Called repeatedly once this node is about to leave its cluster. If it is set, requests are admitted until `drain`,
+   * within a limit, so that clients can be moved first.
+   */
+  onLeaving: (() => void) | undefined = undefined;
   readonly #ports: NodePorts;
   readonly #replica: Replica;
   readonly #identity: Identity;
@@ -450,6 +455,10 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
           (this.#site!.isLoaded && this.#updatesBeforeSites === 0)),
       unansweredCount: () => this.#diskLoss.unheard,
       isBusy: () => this.#waiting > 0,
+      drainClients: () => {
+        this.onLeaving?.();
+        return this.onLeaving === undefined || this.#whole.requests.admission.isDrained;
+      },
       gossipChanged: () => {
         this.#reporter.updateGossip();
         this.#links.announce();

@@ -56,6 +56,8 @@ export interface ConnectionHost {
   readonly overfull: boolean;
   /** True if they exceed half the limit, so stalled clients get no extra buffering. */
   readonly isUnderMemoryPressure: boolean;
+  /** Set once the node drains. */
+  readonly retirePoint: RetirePoint | undefined;
   /** Schedules the connection's `flush`. */
   scheduleFlush(connection: Connection): void;
   /** Reports that a connection's buffered bytes changed by `difference`. */
@@ -64,6 +66,15 @@ export interface ConnectionHost {
   releaseWriter(writer: ByteWriter): void;
   closed(connection: Connection): void;
 }
+
+/**
+ * Where a draining node stops executing a connection's commands, from the safest point to the earliest:
+ *
+ * - `idle`: when all commands are answered, so that no pipeline is split.
+ * - `between-commands`: when all input is dispatched, for a client that always has commands in flight.
+ * - `now`: also inside a transaction, or after WATCH.
+ */
+export type RetirePoint = 'idle' | 'between-commands' | 'now';
 
 /** Output above this size is written out before the iteration ends. */
 const writeBytes = 256 * 1024;
@@ -118,6 +129,8 @@ export class Connection implements SessionLink, ReplySink {
   readonly #stall: StallDetector = new StallDetector(() => this.#onStallCheck());
   /** True once no more commands are accepted: after QUIT, a protocol error or a kill. */
   #closing = false;
+  /** True once the node drains and has stopped executing this connection's commands. Further input is dropped. */
+  #isRetired = false;
   /** True once the client has closed its sending side. */
   #inputEnded = false;
   /** When this side was closed and began to wait for the client to close; 0 before that. */
@@ -202,6 +215,26 @@ export class Connection implements SessionLink, ReplySink {
     this.#markDirty();
   }
 
+  /**
+   * Stops executing commands if the connection is at the host's `retirePoint`. Returns true once every command that was
+   * executed has its reply, so that the client may resend all others. A client that follows redirections is left alone.
+   */
+  retire(): boolean {
+    const { session } = this;
+    if (session.closed || session.followsRedirections) return true;
+    const isAnswered = this.#replies.length === 0 || session.blocked;
+    const isBetween =
+      this.inputBytesQueued === 0 && session.queued === undefined && session.watched.size === 0;
+    const point = this.#host.retirePoint;
+    this.#isRetired ||= point === 'now' || (isBetween && (isAnswered || point === 'between-commands'));
+    return this.#isRetired && isAnswered && this.outputBytesQueued === 0;
+  }
+
+  /** Closes the connection if it was retired. */
+  closeIfRetired(): void {
+    if (this.#isRetired) this.close('after-replies');
+  }
+
   /** Closes the connection for a server-side reason, and counts and logs that. */
   disconnect(event: string, fields: LogFields = {}): void {
     if (this.#socketClosed) return;
@@ -259,8 +292,9 @@ export class Connection implements SessionLink, ReplySink {
 
   /** @param chunk valid only during the call */
   #onData(chunk: Uint8Array): void {
-    if (this.#closing) return;
     const host = this.#host;
+    if (host.retirePoint !== undefined) this.retire();
+    if (this.#closing || this.#isRetired) return;
     this.inputBytes += chunk.length;
     host.statistics.inputBytes += chunk.length;
     this.#arrivedAt = performance.now();
@@ -305,7 +339,7 @@ export class Connection implements SessionLink, ReplySink {
     let done = 0;
     let count = 0;
     try {
-      while (!this.#closing) {
+      while (!this.#closing && !this.#isRetired) {
         const before = this.#parser.bufferedBytes;
         if (!this.#mayDispatch() || (before > 0 && !scheduler.mayStart(this.#flow))) {
           this.#pause();
@@ -573,7 +607,9 @@ export class Connection implements SessionLink, ReplySink {
 
   /** Returns true if all replies are written and no more commands will arrive. */
   #isDone(): boolean {
-    if (this.#replies.length > 0 || !this.#output.handedOver) return false;
+    // A blocked command has had no effect, and would never finish on a drained node.
+    const isWaiting = this.#replies.length > 0 && !(this.#isRetired && this.session.blocked);
+    if (isWaiting || !this.#output.handedOver) return false;
     return this.#closing || (this.#inputEnded && !this.#paused);
   }
 

@@ -26,6 +26,8 @@ export interface ProcessContextOptions {
   /** Omitted if clients need no password. */
   readonly password?: string;
   readonly storage: StorageDescription;
+  /** See `ServerContext.isLoading`. Omitted if the node serves from the start. */
+  readonly isLoading?: () => boolean;
 }
 
 /** The subset of `RespServer` that the context uses. */
@@ -70,6 +72,10 @@ export class ProcessContext implements ServerContext {
    */
   attach(server: ServerView): void {
     this.#server = server;
+  }
+
+  get isLoading(): boolean {
+    return this.#options.isLoading?.() === true;
   }
 
   sha256(bytes: Uint8Array): string {

@@ -15,7 +15,7 @@ import type { EventLoop } from '../ports/event-loop.ts';
 import type { Log } from '../ports/log.ts';
 import type { Account } from '../users/account.ts';
 import { ClientScheduler } from './client-scheduler.ts';
-import { Connection, type ConnectionHost, type Executor } from './connection.ts';
+import { Connection, type ConnectionHost, type Executor, type RetirePoint } from './connection.ts';
 import type { ServerLimits } from './limits.ts';
 import { TicketPool } from './reply-queue.ts';
 import { ServerStatistics } from './statistics.ts';
@@ -62,6 +62,7 @@ export class RespServer implements ConnectionHost {
   readonly log: Log;
   overfull = false;
   isUnderMemoryPressure = false;
+  retirePoint: RetirePoint | undefined = undefined;
 
   readonly #options: RespServerOptions;
   readonly #eventLoop: EventLoop;
@@ -149,6 +150,19 @@ export class RespServer implements ConnectionHost {
     return this.#listenerClosed;
   }
 
+  /** Calls `Connection.retire` for every connection, and returns true if all are done. */
+  retireConnections(point: RetirePoint): boolean {
+    this.retirePoint = point;
+    return [...this.#connections.values()].filter((connection) => !connection.retire()).length === 0;
+  }
+
+  /** Stops accepting connections, and closes those whose clients do not follow redirections. */
+  closeRetiredConnections(): void {
+    void this.stopListening();
+    this.retireConnections('now');
+    for (const connection of this.#connections.values()) connection.closeIfRetired();
+  }
+
   /**
    * Stops accepting, waits up to a second for commands in flight and their replies, then closes all
    * connections. The node must keep running meanwhile.
@@ -191,6 +205,11 @@ export class RespServer implements ConnectionHost {
   }
 
   #accept(socket: Socket): void {
+    // A TLS handshake can end after the listener has closed.
+    if (this.#listenerClosed !== undefined) {
+      socket.destroy();
+      return;
+    }
     const { statistics } = this;
     statistics.connectionsReceived++;
     if (this.#connections.size >= this.limits.clientsMax) {

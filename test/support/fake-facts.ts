@@ -24,6 +24,7 @@ export class FakeFacts implements ServerContext {
   checks: (() => boolean)[] = [];
   resets = 0;
 
+  isLoading = false;
   isDraining = false;
 
   sha256(bytes: Uint8Array): string {

@@ -2,10 +2,9 @@
  * SENTINEL: the discovery commands that non-cluster Redis clients use to find the master after losing their
  * connection.
  *
- * Every Dure node accepts writes, so there is nothing to monitor or fail over, and each node reports itself
- * as the master. A client that loses its node asks the next one it learned from SENTINEL SENTINELS, and
- * continues there immediately. The master name is the cluster name. Clients that do not ask again on their
- * own are notified by `sentinel-events.ts`.
+ * Every node acts as a Sentinel, and the master name is the cluster name. Every node also accepts writes, so nothing is
+ * promoted: the master is just the member that an application should connect to (`sentinel-masters.ts`), and the other
+ * members are its replicas.
  */
 
 import type { MemberView } from '../../node/api/api.ts';
@@ -13,10 +12,9 @@ import { nodeIdHex } from '../../node/shared/id-hex.ts';
 import { partitionsWithoutQuorum } from '../../node/status/availability.ts';
 import { MapReply, NULL_ARRAY, type RespValue, SimpleString } from '../../resp/value.ts';
 import { refuse } from '../core/arguments.ts';
-import type { Call, HandlerTable } from '../core/command.ts';
+import type { Call, Handler, HandlerTable } from '../core/command.ts';
 import { errorReply } from '../core/error-replies.ts';
 import { siteMembersOf } from '../core/own-site.ts';
-import { successorOf } from './sentinel-events.ts';
 
 const errorName = errorReply('ERR No such master with that name');
 
@@ -25,11 +23,19 @@ function reachable({ node }: Call): readonly MemberView[] {
   return siteMembersOf(node).filter(({ respPort }) => respPort > 0);
 }
 
-/** Returns this node, or its successor while this node is draining. */
-function master(call: Call): MemberView | undefined {
-  const own = reachable(call).find(({ id }) => id === call.node.id);
-  if (own !== undefined && !call.context.server.isDraining) return own;
-  return successorOf(call.context);
+/** Replies once the master of the caller's application is known, which can take a round trip or a failure detection. */
+function replyWithMaster(
+  call: Call,
+  replyOf: (master: MemberView | undefined) => RespValue,
+  usesReplicas = false,
+): void {
+  const { context, session } = call;
+  const tryReply = (): boolean => {
+    const master = session.closed ? undefined : context.masters.masterFor(session, usesReplicas);
+    if (master !== 'pending') call.reply(replyOf(master));
+    return master !== 'pending';
+  };
+  if (!tryReply()) context.server.poll(tryReply);
 }
 
 /**
@@ -38,7 +44,7 @@ function master(call: Call): MemberView | undefined {
 function instance(
   member: MemberView,
   name: string,
-  role: 'master' | 'sentinel',
+  role: 'master' | 'slave' | 'sentinel',
   more: object = {},
 ): MapReply {
   const fields = {
@@ -54,31 +60,56 @@ function instance(
   );
 }
 
-function masterInstance(call: Call): MapReply | undefined {
+function masterInstance(call: Call, master: MemberView): MapReply {
   const { node } = call;
-  const member = master(call);
-  if (member === undefined) return undefined;
-  const others = reachable(call).filter(({ id }) => id !== node.id).length;
-  return instance(member, node.clusterName, 'master', {
+  // Clients reject a master that is flagged as down, and this node may be the only one that cannot reach it.
+  return instance({ ...master, live: true }, node.clusterName, 'master', {
     'role-reported': 'master',
     'config-epoch': node.topology.epoch,
-    'num-slaves': 0,
-    'num-other-sentinels': others,
+    'num-slaves': replicasOf(call, master).length,
+    'num-other-sentinels': reachable(call).filter(({ id }) => id !== node.id).length,
     quorum: 1,
   });
 }
 
+function replicasOf({ context }: Call, master: MemberView): readonly MemberView[] {
+  return context.masters.members.view().candidates.filter(({ id }) => id !== master.id);
+}
+
+function replicaInstances(call: Call, master: MemberView): RespValue {
+  return replicasOf(call, master).map((member) =>
+    instance(member, `${member.host}:${member.respPort}`, 'slave', {
+      'role-reported': 'slave',
+      'master-link-status': 'ok',
+      'master-host': master.host,
+      'master-port': master.respPort,
+    }),
+  );
+}
+
 /** Wraps a handler with a check that the master name argument is the cluster name. */
-function withMasterName(answer: (call: Call) => RespValue): (call: Call) => void {
+function withMasterName(handler: Handler): Handler {
   return (call) => {
     if (call.text(2) !== call.node.clusterName) refuse(errorName);
-    call.reply(answer(call));
+    handler(call);
   };
 }
 
 function address(call: Call): void {
-  const member = call.text(2) === call.node.clusterName ? master(call) : undefined;
-  call.reply(member === undefined ? NULL_ARRAY : [member.host, String(member.respPort)]);
+  if (call.text(2) !== call.node.clusterName) call.reply(NULL_ARRAY);
+  else replyWithMaster(call, (member) => (member ? [member.host, String(member.respPort)] : NULL_ARRAY));
+}
+
+function masters(call: Call): void {
+  replyWithMaster(call, (member) => (member ? [masterInstance(call, member)] : []));
+}
+
+function master(call: Call): void {
+  replyWithMaster(call, (member) => (member ? masterInstance(call, member) : errorName));
+}
+
+function replicas(call: Call): void {
+  replyWithMaster(call, (member) => (member ? replicaInstances(call, member) : []), true);
 }
 
 function others(call: Call): RespValue {
@@ -96,12 +127,11 @@ function quorum(call: Call): RespValue {
 
 export const SENTINEL_HANDLERS: HandlerTable = {
   'sentinel|get-master-addr-by-name': address,
-  'sentinel|masters': (call) => call.reply([masterInstance(call) ?? []].flat()),
-  'sentinel|master': withMasterName((call) => masterInstance(call) ?? refuse(errorName)),
-  'sentinel|sentinels': withMasterName(others),
-  // Clients that find no replica read from the master.
-  'sentinel|replicas': withMasterName(() => []),
-  'sentinel|slaves': withMasterName(() => []),
-  'sentinel|ckquorum': withMasterName(quorum),
+  'sentinel|masters': masters,
+  'sentinel|master': withMasterName(master),
+  'sentinel|sentinels': withMasterName((call) => call.reply(others(call))),
+  'sentinel|replicas': withMasterName(replicas),
+  'sentinel|slaves': withMasterName(replicas),
+  'sentinel|ckquorum': withMasterName((call) => call.reply(quorum(call))),
   'sentinel|myid': (call) => call.reply(call.node.idHex),
 };

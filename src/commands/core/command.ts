@@ -18,6 +18,7 @@ import { decoded, inProtocol } from '../../resp/long-reply.ts';
 import { EncodedReply, type RespValue } from '../../resp/value.ts';
 import { slotOf } from '../../ring/slots.ts';
 import type { UserRegistry } from '../acl/user-registry.ts';
+import type { SentinelMasters } from '../cluster/sentinel-masters.ts';
 import type { Statistics } from '../monitoring/statistics.ts';
 import type { BlockedClients } from './blocked-clients.ts';
 import { replyOfError } from './error-replies.ts';
@@ -148,6 +149,7 @@ export interface CommandContext {
   readonly statistics: Statistics;
   readonly scripts: ScriptsContext;
   readonly users: UserRegistry;
+  readonly masters: SentinelMasters;
   /** Omitted inside a transaction or script, whose originating command is logged instead. */
   readonly audit?: AuditLog;
   /** Set inside a transaction or script: buffers published messages until the writes are acknowledged. */

@@ -4,7 +4,8 @@
  * Most of these clients surface `LOADING` as an error, but follow `MOVED` and `ASK` automatically. A node
  * that has left the ring replies `MOVED`, which also makes clients refresh their slot map. A draining node
  * replies `ASK`, which applies to one command, because the node will return. In both cases nothing was
- * executed. Other clients see an error, as they would with `LOADING`.
+ * executed. Any other client is never redirected: the node closes its connection instead
+ * (`src/main/process/drain.ts`).
  */
 
 import type { MemberView } from '../../node/api/api.ts';
@@ -14,14 +15,15 @@ import type { Call } from './command.ts';
 import { siteTableOf } from './own-site.ts';
 
 /**
- * Returns a redirection to replace a `LOADING` error, or undefined if there is no target or this node will
- * serve again shortly.
+ * Returns a redirection to replace a `LOADING` error, or undefined if the client would not follow it,
+ * there is no target, or this node will serve again shortly.
  */
 export function redirectionOf(call: Call): ErrorReply | undefined {
-  const { keys, node, context } = call;
+  const { keys, node, context, session } = call;
   const [first] = keys;
-  if (first === undefined) return undefined;
-  const isMember = node.table.members.some(({ id }) => id === node.id);
+  if (first === undefined || !session.followsRedirections) return undefined;
+  // A member that holds no replicas, because it is joining, leaving or a witness, still serves every key.
+  const isMember = node.topology.has(node.id);
   if (isMember && !context.server.isDraining) return undefined;
   const slot = slotOf(first);
   if (keys.some((key) => slotOf(key) !== slot)) return undefined;

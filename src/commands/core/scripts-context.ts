@@ -9,6 +9,7 @@ import type { ScriptEngine } from '../../ports/scripts.ts';
 import type { RespValue } from '../../resp/value.ts';
 import type { DenialLog } from '../acl/denial-log.ts';
 import type { UserRegistry } from '../acl/user-registry.ts';
+import type { SentinelMasters } from '../cluster/sentinel-masters.ts';
 import type { Statistics } from '../monitoring/statistics.ts';
 import type { ScriptResult, ScriptRun } from '../scripting/codec.ts';
 import type { LibraryRegistry } from '../scripting/libraries.ts';
@@ -20,6 +21,7 @@ export interface ServerState {
   readonly server: ServerContext;
   readonly statistics: Statistics;
   readonly users: UserRegistry;
+  readonly masters: SentinelMasters;
 }
 
 export interface ScriptsContext {

@@ -11,6 +11,7 @@ import { REQUEST_DEFAULTS } from '../../node/api/api.ts';
 import type { LogFields } from '../../ports/log.ts';
 import { type Account, OWNER } from '../../users/account.ts';
 import type { WatchedKey } from '../transactions/codec.ts';
+import { ClientRouting, DURE_CLIENT_NAME } from './client-routing.ts';
 import { ConnectionGate } from './connection-gate.ts';
 import { type Footprint, PipelineOrder } from './pipeline-order.ts';
 import { QueuedCommands } from './queued-commands.ts';
@@ -87,6 +88,7 @@ export class Session {
   name: ByteString = '';
   libraryName: ByteString = '';
   libraryVersion: ByteString = '';
+  readonly routing: ClientRouting = new ClientRouting();
   noEvict = false;
   noTouch = false;
   /** Set by MONITOR. */
@@ -154,6 +156,11 @@ export class Session {
   set blocked(isBlocked: boolean) {
     this.#isBlocked = isBlocked;
     if (isBlocked) this.link.onBlocked?.();
+  }
+
+  /** True if the client has shown that it follows `MOVED` and `ASK`; see `client-routing.ts`. */
+  get followsRedirections(): boolean {
+    return this.routing.kind === 'cluster' || this.name === DURE_CLIENT_NAME;
   }
 
   /** The user and address, for the audit log. */

@@ -21,11 +21,14 @@ function time(call: Call): void {
 }
 
 /**
- * Every node reports the role master with offset 0, because all nodes accept writes and there are no
- * replication offsets.
+ * Every node accepts writes and reports the role master, except to a client that a Sentinel has sent here for a replica.
+ * There are no replication offsets.
  */
 function role(call: Call): void {
-  call.reply(['master', 0, []]);
+  const master = call.context.masters.masterOfReplica(call.session);
+  call.reply(
+    master === undefined ? ['master', 0, []] : ['slave', master.host, master.respPort, 'connected', 0],
+  );
 }
 
 /**

@@ -3,16 +3,22 @@
  * views of the node status (`src/node/api/status.ts`) in a script-friendly format. Field names are stable.
  */
 
+import type { MemberView } from '../../node/api/api.ts';
 import type { MemberStatus, NodeStatus } from '../../node/api/status.ts';
 import type { CommandContext } from '../core/command.ts';
+import type { Session } from '../core/session.ts';
 
 export type Field = readonly [name: string, value: string | number];
 
-/** Every node reports itself as a master. Other members are listed with their known replication lag. */
-export function replicationFields({ node, server }: CommandContext, status: NodeStatus): readonly Field[] {
+/** The role is that of the ROLE command. Other members are listed with their known replication lag. */
+export function replicationFields(
+  { node, server, masters }: CommandContext,
+  status: NodeStatus,
+  session: Session,
+): readonly Field[] {
   const others = status.members.filter(({ id }) => id !== node.id);
   return [
-    ['role', 'master'],
+    ...roleFields(masters.masterOfReplica(session)),
     ['connected_slaves', 0],
     ['master_replid', server.runId],
     ['master_repl_offset', 0],
@@ -33,6 +39,16 @@ export function replicationFields({ node, server }: CommandContext, status: Node
       ],
     ),
     ...rebuildFields(status),
+  ];
+}
+
+function roleFields(master: MemberView | undefined): readonly Field[] {
+  if (master === undefined) return [['role', 'master']];
+  return [
+    ['role', 'slave'],
+    ['master_host', master.host],
+    ['master_port', master.respPort],
+    ['master_link_status', 'up'],
   ];
 }
 

@@ -14,6 +14,7 @@ import { VerbatimReply } from '../../resp/value.ts';
 import { recordInfoCall } from '../cluster/glide.ts';
 import type { Call, CommandContext, HandlerTable } from '../core/command.ts';
 import type { ServerStats } from '../core/server-context.ts';
+import type { Session } from '../core/session.ts';
 import { REDIS_VERSION } from '../core/versions.ts';
 import { type Keyspace, keyspaceFields } from './info-keyspace.ts';
 import {
@@ -32,13 +33,15 @@ import type { KeyStats } from './key-sample.ts';
  * send INFO.
  */
 class InfoSnapshot {
+  readonly session: Session;
   readonly #context: CommandContext;
   #server: ServerStats | undefined = undefined;
   #node: NodeFigures | undefined = undefined;
   #status: NodeStatus | undefined = undefined;
 
-  constructor(context: CommandContext) {
+  constructor({ context, session }: Call) {
     this.#context = context;
+    this.session = session;
   }
 
   get server(): ServerStats {
@@ -126,12 +129,12 @@ function memory({ node }: CommandContext, { server: values, node: figures }: Inf
 }
 
 function persistence(
-  { node }: CommandContext,
+  { node, server: { isLoading } }: CommandContext,
   { server: values, node: { storage } }: InfoSnapshot,
 ): readonly Field[] {
   const backup = lastBackupOf(node);
   return [
-    ['loading', 0],
+    ['loading', isLoading ? 1 : 0],
     ['async_loading', 0],
     ...(backup === undefined ? [] : [['rdb_last_save_time', Math.floor(backup.time / 1000)] as const]),
     ['aof_enabled', values.storageDurable ? 1 : 0],
@@ -269,7 +272,7 @@ const sections: ReadonlyMap<string, Section> = new Map<string, Section>([
     'replication',
     {
       title: 'Replication',
-      make: (context, { status }) => replicationFields(context, status),
+      make: (context, { status, session }) => replicationFields(context, status, session),
       isDefault: true,
     },
   ],
@@ -293,7 +296,7 @@ function info(call: Call): void {
   const wantsDefault = requested.size === 0 || requested.has('default');
   const isAll = requested.has('all') || requested.has('everything');
   const parts: string[] = [];
-  const values = new InfoSnapshot(call.context);
+  const values = new InfoSnapshot(call);
   for (const [name, { title, make, isDefault }] of sections) {
     if (isAll || (isDefault && wantsDefault) || requested.has(name))
       parts.push(sectionText(title, make(call.context, values)));

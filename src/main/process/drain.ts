@@ -1,34 +1,60 @@
 /**
- * Drains a node before it stops, so that no request is interrupted.
+ * Drains a node before it stops or leaves, so that no command fails and none runs twice.
  *
- * 1. The readiness check fails, but all clients are still served for a grace period, since load balancers
- *    poll only periodically.
- * 2. New connections are refused, and new commands are rejected with `ASK` or `LOADING` (not executed; retry
- *    on another node). In-flight requests complete.
- * 3. Connections are closed once no command has arrived for a moment. Closing earlier would leave a client
- *    unsure whether its command was executed.
+ * 1. The readiness check fails, but all clients are still served for a grace period, since load balancers poll only
+ *    periodically. Sentinels already name another master to the applications that can move while this node serves.
+ * 2. Each connection is retired between two commands: its further input is dropped, and its replies are still sent. A
+ *    client may therefore resend every command that has no reply.
+ * 3. New requests are rejected, and those in flight complete. Clients that follow redirections were not retired, and get
+ *    `ASK` or `MOVED` from now on.
+ * 4. Sentinels name another master to the remaining applications, and then the retired connections are closed. The other
+ *    order would send a reconnecting client back to this node.
+ * 5. The node waits until no command has arrived for a moment. Stopping earlier would leave a redirected client unsure
+ *    whether its command was executed.
  */
 
 import { setTimeout as delay, setImmediate as nextIteration } from 'node:timers/promises';
 import type { Log } from '../../ports/log.ts';
+import type { RetirePoint } from '../../server/connection.ts';
 
 /** The operations that draining needs from a node. */
 export interface Drainable {
   /** Makes the readiness check fail with this reason. */
   setNotReady(fault: string): void;
-  /** Stops accepting connections. */
-  stopAccepting(): void;
   /** Rejects new requests. In-flight requests continue. */
   rejectRequests(): void;
   /** Returns the number of in-flight requests. */
   inFlightCount(): number;
+  /** Returns undefined if the node has no listeners. */
+  clients(): DrainableClients | undefined;
+}
+
+/** The operations that draining needs from the Redis listener. */
+export interface DrainableClients {
+  /** Returns true if Sentinels name this node to any application. */
+  isSentinelMaster(): boolean;
+  /** Retires the connections that are at this point, and returns true once all are retired and answered. */
+  retire(point: RetirePoint): boolean;
+  /** Begins to redirect the clients that follow redirections. */
+  redirect(): void;
+  /** Tells the other nodes that this one executes no more commands, and returns true once they know. */
+  advertiseDrained(): boolean;
+  /** Stops accepting connections, and closes the retired ones. */
+  closeRetired(): void;
   /** Returns the number of commands received so far. */
   commandCount(): number;
 }
 
-/** Clients are assumed to have seen the rejections after this many milliseconds without a command. */
+// All times are in milliseconds.
+
+/** The shortest grace period of a Sentinel master: its applications learn of the new one, and finish their commands. */
+const sentinelGraceMs = 500;
+/** How long connections may take to become idle, and to leave their transactions. */
+const idleMaxMs = 200;
+const betweenCommandsMaxMs = 800;
+/** Clients are assumed to have read their replies and rejections after this long. */
 const quietMs = 100;
-/** Maximum wait for in-flight requests and for clients that keep sending, in milliseconds. */
+/** Maximum wait for in-flight requests, and then for the peers and for clients that keep sending. */
 const finishMaxMs = 2000;
 const pollMs = 10;
 
@@ -58,28 +84,48 @@ export class Drain {
 
   async #run(graceMs: number): Promise<number> {
     const target = this.#target;
+    const clients = target.clients();
     this.#log.write('info', 'node-draining', { graceMs });
     target.setNotReady('the node is draining');
-    while (performance.now() < this.#graceUntil) {
-      await delay(Math.min(pollMs, this.#graceUntil - performance.now()));
-    }
-    target.stopAccepting();
+    if (clients?.isSentinelMaster()) await delay(sentinelGraceMs);
+    await until(() => performance.now() >= this.#graceUntil);
+    const finishBy = performance.now() + idleMaxMs + betweenCommandsMaxMs + finishMaxMs;
+    if (clients !== undefined) await retire(clients, finishBy);
     target.rejectRequests();
-    const rejectingSince = performance.now();
-    let quietSince = rejectingSince;
-    let commands = target.commandCount();
-    while (performance.now() - rejectingSince < finishMaxMs) {
-      await delay(pollMs);
-      // After an event-loop stall, timers fire before pending I/O, so let the I/O run first.
-      await nextIteration();
-      if (target.commandCount() !== commands) {
-        commands = target.commandCount();
-        quietSince = performance.now();
-      }
-      if (target.inFlightCount() === 0 && performance.now() - quietSince >= quietMs) break;
-    }
+    clients?.redirect();
+    await until(() => target.inFlightCount() === 0, Math.min(finishBy, performance.now() + finishMaxMs));
+    if (clients !== undefined) await release(clients);
     const unfinished = target.inFlightCount();
     this.#log.write(unfinished === 0 ? 'info' : 'warn', 'node-drained', { unfinished });
     return unfinished;
+  }
+}
+
+async function retire(clients: DrainableClients, deadline: number): Promise<void> {
+  await until(() => clients.retire('idle'), performance.now() + idleMaxMs);
+  await until(() => clients.retire('between-commands'), performance.now() + betweenCommandsMaxMs);
+  await until(() => clients.retire('now'), deadline);
+}
+
+async function release(clients: DrainableClients): Promise<void> {
+  const deadline = performance.now() + finishMaxMs;
+  let [commands, quietSince] = [clients.commandCount(), performance.now()];
+  // A client that learns of a new master may close its connections without reading what they still hold.
+  await delay(quietMs);
+  await until(() => clients.advertiseDrained(), deadline);
+  clients.closeRetired();
+  await until(() => {
+    if (clients.commandCount() !== commands)
+      [commands, quietSince] = [clients.commandCount(), performance.now()];
+    return performance.now() - quietSince >= quietMs;
+  }, deadline);
+}
+
+/** Waits until the condition holds or the deadline has passed. */
+async function until(condition: () => boolean, deadline = Number.POSITIVE_INFINITY): Promise<void> {
+  while (!condition() && performance.now() < deadline) {
+    await delay(pollMs);
+    // After an event-loop stall, timers fire before pending I/O, so let the I/O run first.
+    await nextIteration();
   }
 }

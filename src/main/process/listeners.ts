@@ -10,7 +10,7 @@ import { Certificates } from '../../adapters/net/certificates.ts';
 import type { PeerTls } from '../../adapters/net/peer-tls.ts';
 import { type AcceptClient, TlsListener } from '../../adapters/net/tls-listener.ts';
 import { Audit } from '../../commands/acl/audit.ts';
-import { SENTINEL_TICK_MS, SentinelEvents } from '../../commands/cluster/sentinel-events.ts';
+import { SENTINEL_TICK_MS } from '../../commands/cluster/sentinel-masters.ts';
 import type { CommandContext } from '../../commands/core/command.ts';
 import type { ScriptsContext } from '../../commands/core/scripts-context.ts';
 import { Dispatcher } from '../../commands/dispatcher.ts';
@@ -33,6 +33,7 @@ import { scaledToBudget } from '../config/memory-budget.ts';
 import { settingsOf } from '../config/runtime-parameters.ts';
 import { VERSION } from '../version.ts';
 import { makeOverviewFetcher } from './cluster-overview.ts';
+import type { DrainableClients } from './drain.ts';
 import type { PortReservation } from './port-reservation.ts';
 
 /** The node and services that the listeners use. */
@@ -44,6 +45,8 @@ export interface ListenerContext {
   readonly scripts: ScriptsContext;
   /** Returns why the node cannot serve now, or undefined if it can. */
   readonly fault: () => string | undefined;
+  /** See `ServerContext.isLoading`. */
+  readonly isLoading: () => boolean;
   /** Undefined if peer connections use plain text. */
   readonly peers: PeerCertificateView | undefined;
   /** Carries HTTP calls between nodes; undefined if peer connections use plain text. */
@@ -59,12 +62,7 @@ export interface ListenerContext {
 export interface Listeners {
   /** Opens the listeners that have a port. @throws StartError if a port cannot be bound */
   open(): Promise<void>;
-  /** Stops accepting Redis connections. */
-  stopAccepting(): void;
-  /** Redirects connected clients to other nodes. */
-  rejectRequests(): void;
-  /** Returns the number of commands received from Redis clients so far. */
-  commandCount(): number;
+  readonly clients: DrainableClients;
 }
 
 export type MakeListeners = (context: ListenerContext) => Promise<Listeners>;
@@ -147,11 +145,16 @@ async function makeListeners(
       }
       cleanup.push(() => server.close());
     },
-    stopAccepting: () => void server.stopListening(),
-    rejectRequests: () => {
-      serverContext.isDraining = true;
+    clients: {
+      isSentinelMaster: () => commands.masters.isMaster,
+      retire: (point) => server.retireConnections(point),
+      redirect: () => {
+        serverContext.isDraining = true;
+      },
+      advertiseDrained: () => commands.masters.members.advertiseDrained(),
+      closeRetired: () => server.closeRetiredConnections(),
+      commandCount: () => commands.statistics.commandsProcessed,
     },
-    commandCount: () => commands.statistics.commandsProcessed,
   };
 }
 
@@ -170,7 +173,7 @@ async function openCertificates({ tls }: NodeConfig, log: Log): Promise<Certific
 /** Creates the RESP server without opening it. HTTP reports its statistics even if it is never opened. */
 function makeRespServer(
   config: NodeConfig,
-  { node, driver, log, random, scripts }: ListenerContext,
+  { node, driver, log, random, scripts, fault, isLoading }: ListenerContext,
   tls: TlsWrapper | undefined,
 ): { server: RespServer; serverContext: ProcessContext; commands: CommandContext } {
   const { storage, password } = config;
@@ -178,6 +181,7 @@ function makeRespServer(
     version: VERSION,
     configFile: config.file ?? '',
     random,
+    isLoading,
     ...(password === undefined ? {} : { password }),
     storage: {
       engine: storage.engine,
@@ -205,8 +209,11 @@ function makeRespServer(
   );
   serverContext.attach(server);
   if (config.self.respPort > 0) {
-    const sentinel = new SentinelEvents(dispatcher.context);
-    serverContext.repeat(SENTINEL_TICK_MS, () => sentinel.tick());
+    const { masters } = dispatcher.context;
+    serverContext.repeat(SENTINEL_TICK_MS, () => {
+      masters.members.setServing(fault() === undefined);
+      masters.tick();
+    });
   }
   serverContext.settings = settingsOf(config, server, node, dispatcher.statistics);
   const { latencyEvents } = dispatcher.statistics;

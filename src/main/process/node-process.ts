@@ -31,6 +31,7 @@ import type { FaultInjector } from '../../http/page/fault-injection.ts';
 import type { NodeApi } from '../../node/api/api.ts';
 import { NODE_LIMITS_DEFAULT } from '../../node/api/options.ts';
 import { Node } from '../../node/node.ts';
+import { Loading } from '../../node/status/loading.ts';
 import type { Log } from '../../ports/log.ts';
 import type { Random } from '../../ports/random.ts';
 import type { ScriptLimits } from '../../ports/scripts.ts';
@@ -59,6 +60,8 @@ import { damageError, openStorage, quarantine } from './open-storage.ts';
 import { PortReservation } from './port-reservation.ts';
 
 const linkedPollMs = 20;
+const loadingPollMs = 50;
+const loadingFault = 'the node has started, and waits for a quorum of its peers';
 /**
  * After announcing its shutdown, the node still answers its peers until all have acknowledged. These are the
  * minimum and maximum of that time, in milliseconds.
@@ -98,8 +101,8 @@ export interface NodeProcess {
   /** Resolves when the node is no longer a member of its cluster, and should be stopped. */
   readonly departed: Promise<Departure>;
   /**
-   * Fails the readiness check but keeps serving for `graceMs`, then refuses connections, rejects new requests
-   * and completes those in flight. Repeated calls share one drain, and can only shorten its grace period.
+   * Fails the readiness check but keeps serving for `graceMs`, then completes the requests in flight and moves the
+   * clients away (`drain.ts`). Repeated calls share one drain, and can only shorten its grace period.
    *
    * @returns the number of requests that did not complete within two seconds
    */
@@ -193,17 +196,14 @@ async function assemble(
   );
   let fault: string | undefined = 'the node is starting';
   let listeners: Listeners | undefined;
+  const loading = new Loading(node);
   const drainable: Drainable = {
     setNotReady: (reason) => {
       fault = reason;
     },
-    stopAccepting: () => listeners?.stopAccepting(),
-    rejectRequests: () => {
-      node.drain();
-      listeners?.rejectRequests();
-    },
+    rejectRequests: () => node.drain(),
     inFlightCount: () => node.figures().requestsInFlight,
-    commandCount: () => listeners?.commandCount() ?? 0,
+    clients: () => listeners?.clients,
   };
   const draining = new Drain(drainable, log);
   const drain = (graceMs: number): Promise<number> => draining.run(graceMs);
@@ -214,7 +214,8 @@ async function assemble(
     log,
     random,
     scripts,
-    fault: () => fault,
+    fault: () => fault ?? (loading.isLoading ? loadingFault : undefined),
+    isLoading: () => loading.isLoading,
     drain,
     peers,
     security,
@@ -225,6 +226,7 @@ async function assemble(
   driver.start(node);
   cleanup.push(() => driver.stop());
   reservation.release('peerPort');
+  cleanup.push(watchLoading(loading));
   await startWithTransport(node, tcp, links?.wrapHandler(node) ?? node, config, cleanup);
   cleanup.push(async () => {
     node.stop();
@@ -233,8 +235,10 @@ async function assemble(
     const until = node.monotonic() + lingerMaxMs - lingerMs;
     while (!node.isShutdownAcknowledged && node.monotonic() < until) await delay(linkedPollMs);
   });
+  loading.check();
   await listeners?.open();
   fault = undefined;
+  node.onLeaving = () => void drain(0);
   let hasFailed = false;
   failed.then(() => {
     hasFailed = true;
@@ -250,7 +254,7 @@ async function assemble(
     scripts,
     failed,
     departed: watcher.departed,
-    linked: (timeoutMs) => linkedWithin(timeoutMs, node),
+    linked: (timeoutMs) => linkedWithin(timeoutMs, node, loading),
     drain,
     async stop() {
       // In-flight requests cannot complete after a storage failure.
@@ -321,11 +325,21 @@ async function startWithTransport(
 }
 
 /** Waits up to `timeoutMs` for all members to be reachable. Returns true if they are. */
-async function linkedWithin(timeoutMs: number, node: Node): Promise<boolean> {
+async function linkedWithin(timeoutMs: number, node: Node, loading: Loading): Promise<boolean> {
   const isLinked = (): boolean => node.members().every(({ live }) => live);
   const deadline = node.monotonic() + timeoutMs;
   while (!isLinked() && node.monotonic() < deadline) await delay(linkedPollMs);
+  loading.check();
   return isLinked();
+}
+
+/** Checks periodically until the node has loaded. Returns a function that stops that. */
+function watchLoading(loading: Loading): () => void {
+  const timer = setInterval(() => {
+    loading.check();
+    if (!loading.isLoading) clearInterval(timer);
+  }, loadingPollMs).unref();
+  return () => clearInterval(timer);
 }
 
 /** Runs the shutdown steps in reverse order. @throws the first error of any step */

@@ -96,7 +96,7 @@ export interface PubSubApi {
   /** A lower bound of `count` without a round trip: the subscribers of this node, and one for each live peer that has any. */
   countAtLeast(kind: TopicKind, name: ByteString): number;
   /** Returns all names that have a subscriber in the cluster. */
-  names(kind: TopicKind): ReadonlySet<ByteString>;
+  names(kind: InterestKind): ReadonlySet<ByteString>;
   /** The other nodes that are known to subscribe to a name under `TOPIC_NODES`. */
   subscribedNodes(name: ByteString): readonly string[];
   /** Counts changes of liveness and topology. Notifications of `topicOfKey` may have been lost before each. */

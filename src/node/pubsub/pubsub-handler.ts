@@ -232,7 +232,7 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
     return count;
   }
 
-  names(kind: TopicKind): ReadonlySet<ByteString> {
+  names(kind: InterestKind): ReadonlySet<ByteString> {
     const names = new Set(this.#own.names(kind));
     for (const { link, names: theirs } of this.#interest.peers) {
       if (link.live) for (const name of theirs[kind]!) names.add(name);

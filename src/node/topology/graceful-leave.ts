@@ -42,7 +42,7 @@ export class GracefulLeave {
   /** Monotonic time at which this node, if departing, announced the new epoch number. */
   #announcedAt: number | undefined = undefined;
 
-  /** @param isBusy returns true while client requests are in flight */
+  /** @param isBusy returns true while clients are being drained, or their requests are in flight */
   constructor(context: NodeContext, tracker: EpochTracker, isBusy: () => boolean) {
     this.#context = context;
     this.#tracker = tracker;

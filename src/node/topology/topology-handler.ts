@@ -73,6 +73,8 @@ export interface TopologyDependencies {
   unansweredCount(): number;
   /** Returns true while client requests are in flight. */
   isBusy(): boolean;
+  /** Called repeatedly once this node has stored an epoch without itself. Returns true when its clients have moved. */
+  drainClients(): boolean;
   /** Called when this node's gossiped state changes. */
   gossipChanged(): void;
   /** Called when `rejectionReason` changes. */
@@ -110,7 +112,11 @@ export class TopologyHandler implements FamilyHandler {
     this.#deps = deps;
     this.#tracker = new EpochTracker(context);
     this.#votes = new TopologyVotes(context, () => deps.unansweredCount());
-    this.#gracefulLeave = new GracefulLeave(context, this.#tracker, () => deps.isBusy());
+    this.#gracefulLeave = new GracefulLeave(
+      context,
+      this.#tracker,
+      () => !deps.drainClients() || deps.isBusy(),
+    );
     this.#driver = new TopologyDriver(context, random, {
       prepare: (to, epoch, ballot) => {
         const writer = this.#writerTo(to);
@@ -318,7 +324,8 @@ export class TopologyHandler implements FamilyHandler {
     if (!topology.has(self))
       return `this node left the cluster with epoch ${topology.epoch}: ask another node`;
     const pending = this.#pending;
-    if (pending?.isStored && !pending.topology.has(self)) {
+    const isLeaving = pending?.isStored === true && !pending.topology.has(self);
+    if (isLeaving && (this.#gracefulLeave.isDeparting || this.#deps.drainClients())) {
       return `this node leaves the cluster with epoch ${pending.topology.epoch}: ask another node`;
     }
     const ahead = this.#tracker.epochMax;
@@ -398,7 +405,11 @@ export class TopologyHandler implements FamilyHandler {
     const pending = this.#pending;
     if (pending === undefined) return;
     if (now >= pending.storeAgainAt) this.#store(pending);
-    if (!pending.isStored || !this.#gracefulLeave.mayInstall(pending, now)) return;
+    if (!pending.isStored) return;
+    if (!this.#gracefulLeave.mayInstall(pending, now)) {
+      this.#updateAdmission();
+      return;
+    }
     this.#pending = undefined;
     this.#value = pending.value;
     this.#isDamaged = false;

@@ -1,0 +1,51 @@
+/**
+ * Whether a node that has started is still *loading*: it has not yet been able to serve the default policy.
+ *
+ * Redis clients know this state from a Redis that reads its dump, and wait or retry until it ends. A node that loses its
+ * quorum later does not return to it.
+ */
+
+import { quorumOf } from '../../coordinator/policy.ts';
+import type { NodeApi } from '../api/api.ts';
+import { DISK_RECORD_WAIT_MS } from '../recovery/disk-loss-detector.ts';
+import { partitionsWithoutQuorum } from './availability.ts';
+
+/** A peer that has just started serves no reads while it waits for the members that are down. */
+const peerStartMs = DISK_RECORD_WAIT_MS + 250;
+/** After this many milliseconds it is enough to serve any policy, since the other members may not return soon. */
+const patienceMs = 10_000;
+
+export class Loading {
+  isLoading = true;
+  readonly #node: NodeApi;
+  readonly #startedAt: number;
+  /** Monotonic time since which every partition has had a quorum. */
+  #quorumSince: number | undefined = undefined;
+
+  constructor(node: NodeApi) {
+    this.#node = node;
+    this.#startedAt = node.monotonic();
+  }
+
+  /** Updates `isLoading`. Call it several times a second, from the start of the node until that is false. */
+  check(): void {
+    this.isLoading &&= !this.#canServe();
+  }
+
+  #canServe(): boolean {
+    const node = this.#node;
+    const now = node.monotonic();
+    const members = node.members();
+    const liveCount = members.filter(({ live }) => live).length;
+    if (partitionsWithoutQuorum(node) === 0) {
+      this.#quorumSince ??= now;
+      return liveCount === members.length || now - this.#quorumSince >= peerStartMs;
+    }
+    this.#quorumSince = undefined;
+    if (now - this.#startedAt < patienceMs) return false;
+    const n = node.replicas;
+    return node
+      .policies()
+      .some(({ policy: { r, w } }) => Math.min(quorumOf(r, n), quorumOf(w, n)) <= liveCount);
+  }
+}
