@@ -129,7 +129,10 @@ export function hasPhpRedis(): boolean {
   return works(['php', '--ri', 'redis']);
 }
 
-const clientChecks = {
+/** The programs and libraries of docs/coding/connecting.md that do not come from npm. */
+export type Client = 'go-redis' | 'Jedis' | 'redis-py' | 'redis-rb' | 'phpredis' | 'Predis' | 'HAProxy';
+
+const clientChecks: Readonly<Record<Client, () => readonly string[]>> = {
   'go-redis': () => [findReference('go') ?? 'go', 'list', 'github.com/redis/go-redis'],
   Jedis: () => ['javap', 'redis.clients.jedis.JedisSentineled'],
   'redis-py': () => ['python3', '-c', 'import redis; assert redis.VERSION[0] >= 6'],
@@ -137,10 +140,7 @@ const clientChecks = {
   phpredis: () => ['php', '--ri', 'redis'],
   Predis: () => [...PHP, '-r', 'require "Predis/autoload.php";'],
   HAProxy: () => ['haproxy', '-v'],
-} as const;
-
-/** The programs and libraries of docs/coding/connecting.md that do not come from npm. */
-export type Client = keyof typeof clientChecks;
+};
 
 export function hasClient(name: Client): boolean {
   return works(clientChecks[name](), CLIENT_ENV);
