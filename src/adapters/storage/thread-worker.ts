@@ -5,12 +5,12 @@
  * store has grown. They also do if the thread cannot start or dies, which is slower but loses nothing.
  */
 
-import { availableParallelism } from 'node:os';
 import { extname } from 'node:path';
 import { Worker } from 'node:worker_threads';
 import { LocalWorker } from '../../engine/worker.ts';
 import type { JobWorker, Task, WorkerReport } from '../../engine/worker-port.ts';
 import type { Log } from '../../ports/log.ts';
+import { availableCores } from '../cgroup.ts';
 import { engineDependencies } from './engine-dependencies.ts';
 
 export interface ThreadWorkerOptions {
@@ -24,7 +24,7 @@ export interface ThreadWorkerOptions {
 }
 
 /** On a single core, a thread only adds overhead. */
-const storeBytesDefault = availableParallelism() > 1 ? 2 * 1024 * 1024 : Number.POSITIVE_INFINITY;
+const storeBytesDefault = availableCores() > 1 ? 2 * 1024 * 1024 : Number.POSITIVE_INFINITY;
 
 /** @throws if the process is not allowed to create threads */
 export function startThread(directory: string): Worker {

@@ -1,6 +1,6 @@
 /** Divides a node's memory budget among its caches, buffers and indexes. See "Memory" in docs/operating/sizing.md. */
 
-import { totalmem } from 'node:os';
+import { availableMemory } from '../../adapters/cgroup.ts';
 import { LONG_REPLY_BYTES_MAX } from '../../resp/long-reply.ts';
 import type { LimitsConfig, StorageConfig } from './schema.ts';
 
@@ -19,11 +19,6 @@ export interface BudgetedConfig {
   readonly memoryBudgetBytes: number;
   readonly storage: StorageConfig;
   readonly limits: LimitsConfig;
-}
-
-/** Returns the container's memory limit, or else the machine's memory. */
-function availableMemory(): number {
-  return Math.min(process.constrainedMemory() || Number.POSITIVE_INFINITY, totalmem());
 }
 
 /** Scales a size that suits `fullBudgetBytes` to a smaller budget, in whole MiB. */

@@ -195,7 +195,7 @@ const serverDefaults = SERVER_LIMITS_DEFAULT;
 const limits = z.strictObject({
   memoryBudgetBytes: optional(
     bytes(384 * MiB),
-    "the container's limit, else the machine's memory",
+    "the control group's limit, else the machine's memory",
     'memory of the node; bounds the indexes of large collections, and below 1792 MiB scales down the default caches and buffers',
   ),
   pairBytesMax: setting(
