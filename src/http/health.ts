@@ -6,6 +6,9 @@
  * least one partition. A node that lacks a quorum for only some partitions stays ready, because it serves the
  * rest and no other node would do better. A node at a limit (load, connections, disk space) stays ready and
  * reports the problem, because moving its clients would push the next node to the same limit.
+ *
+ * A node that rebuilds lost data is ready too, because it forwards requests. An orchestrator, however, stops the next node
+ * once this one is ready, which may delete the last copy of a key. It must use `rebuiltReadinessOf`.
  */
 
 import type { NodeApi } from '../node/api/api.ts';
@@ -55,4 +58,20 @@ export function readinessOf(node: NodeApi, fault: string | undefined, { reasons 
     partitions,
     partitionsWithoutQuorum: without,
   };
+}
+
+/**
+ * Also requires that the node has read every partition from its live replicas. It does not wait for a replica that is
+ * down, or a rollout could never reach and repair that one.
+ */
+export function rebuiltReadinessOf(readiness: Readiness, status: NodeStatus): Readiness {
+  const missing = partitionsToRebuild(status);
+  if (missing === 0) return readiness;
+  const problem = `${missing} of the node's ${status.past!.partitions} partitions are not rebuilt yet`;
+  return { ...readiness, ready: false, problems: [...readiness.problems, problem] };
+}
+
+/** Returns the number of lost partitions that the node has not yet read from all their live replicas. */
+export function partitionsToRebuild({ past }: NodeStatus): number {
+  return past === undefined || past.whole ? 0 : past.partitions - past.vouched - past.vouchedLoosely;
 }

@@ -42,7 +42,7 @@ import type { AccessContext } from './api/user-node.ts';
 import { withCertificates } from './certificate.ts';
 import { ClientErrorHandler } from './client-errors.ts';
 import { withClientLimits } from './client-limits.ts';
-import { readinessOf } from './health.ts';
+import { readinessOf, rebuiltReadinessOf } from './health.ts';
 import { withoutKeyNames } from './key-names.ts';
 import { KEEP_ALIVE_MS_DEFAULT } from './limits.ts';
 import { Metrics, type MetricsSources } from './metrics.ts';
@@ -312,9 +312,11 @@ export class HttpServer {
     app.get(
       '/health/ready',
       { schema: { response: { 200: readinessSchema, 503: readinessSchema } } },
-      (_request, reply) => {
+      (request, reply) => {
         const status = withClientLimits(node.status(), this.#sources.respServer.statistics);
-        const readiness = readinessOf(node, this.#sources.fault(), status);
+        const serving = readinessOf(node, this.#sources.fault(), status);
+        const { rebuilt } = request.query as { readonly rebuilt?: unknown };
+        const readiness = rebuilt === 'true' ? rebuiltReadinessOf(serving, status) : serving;
         reply.code(readiness.ready ? 200 : 503).send(readiness);
       },
     );

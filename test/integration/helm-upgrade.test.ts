@@ -134,6 +134,8 @@ describe('Helm against an API server', { skip: skipWithoutApiServer() }, () => {
       for (const flags of ['--reuse-values', '--reset-values']) {
         await sh(`helm upgrade ${name} deploy/helm/dure -n data ${flags}`);
         assert.equal((await nodeConfig(name)).insecure, true);
+        const { livenessProbe } = (await statefulSet(name)).template.spec!.containers[0]!;
+        assert.equal(livenessProbe!.terminationGracePeriodSeconds, 10);
       }
     });
   }

@@ -1,6 +1,6 @@
 /**
- * A make-believe API server of Kubernetes: the `scale` of one StatefulSet, with resource versions as the real one
- * has them, and faults on demand. It stands on loopback and speaks plain HTTP.
+ * A mock of the Kubernetes API for the faults that a real server (`api-server.ts`) cannot produce on demand. It serves the
+ * `scale` of one StatefulSet, with resource versions, in plain HTTP on loopback.
  */
 
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';

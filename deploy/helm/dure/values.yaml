@@ -84,7 +84,8 @@ persistence:
   # of the installed release, or else ReadWriteOnce.
   accessModes: []
   # What happens to a pod's volume on scale-in. Retain: the next pod of that name reuses it, and empties it if its node was
-  # decommissioned. Delete: frees the disk, but loses the data of a pod that was killed before decommissioning finished.
+  # decommissioned. Delete: frees the disk, but loses the data of a pod that was killed before decommissioning finished, and
+  # all data on scaling to 0.
   whenScaled: Retain
   whenDeleted: Retain
 
@@ -102,12 +103,16 @@ resources:
 
 # Before a pod stops it drains or, on scale-in, decommissions its node.
 stop:
-  # Ask the API server whether this pod is being scaled in. Needs the service account.
+  # Ask the API server whether this pod is being replaced, scaled in or paused. Needs the service account.
+  # false: every pod only drains, without waiting for other members.
   leaveWhenScaledDown: true
+  # A pod delays its stop for up to this long while another member is down or rebuilding. If stopping could lose data,
+  # only gracePeriodSeconds limits the wait.
+  waitForMembers: 10m
   # A pod that remains a member keeps serving for this long while its readiness check fails, so that clients can move.
   drainGrace: 5s
   # A decommissioning node transfers all its data, and nodes are decommissioned one at a time. This is an upper limit:
-  # any other stop takes seconds.
+  # in a healthy cluster any other stop takes seconds.
   gracePeriodSeconds: 86400
 
 probes:
@@ -115,10 +120,13 @@ probes:
   startup:
     periodSeconds: 5
     failureThreshold: 120
+    terminationGracePeriodSeconds: 10
+  # A hung node fails the probe after about 25 s, and is killed 10 s later.
   liveness:
-    periodSeconds: 10
+    periodSeconds: 5
     timeoutSeconds: 5
-    failureThreshold: 6
+    failureThreshold: 4
+    terminationGracePeriodSeconds: 10
   readiness:
     periodSeconds: 5
     timeoutSeconds: 3

@@ -32,6 +32,9 @@ export interface KubernetesOptions {
   readonly timeoutMs?: number;
 }
 
+/** An answer of the API server that a retry does not change, such as 403 or 404. */
+export class ApiRefusal extends Error {}
+
 const attemptsMax = 5;
 const retryMsDefault = 250;
 const timeoutMsDefault = 10_000;
@@ -117,7 +120,11 @@ class StatefulSetProvisioner implements Provisioner {
   }
 
   async add(instances: readonly Instance[]): Promise<string> {
-    await this.#scale((current) => Math.max(current, instances.length + 1));
+    await this.#scale((current) => {
+      // The nodes of a paused cluster still report their load while they drain.
+      if (current === 0) throw new Error(`${this.name} is paused: it was scaled to 0`);
+      return Math.max(current, instances.length + 1);
+    });
     return this.#idOf(instances.length);
   }
 
@@ -221,7 +228,8 @@ function describeError(error: unknown): Error {
     return new Error(`the API server cannot be reached: ${message}${why}`);
   }
   const advice = status === 403 ? '; the service account needs get and update on statefulsets/scale' : '';
-  return new Error(`the API server answered ${status}${detailOf(error)}${advice}`);
+  const message = `the API server answered ${status}${detailOf(error)}${advice}`;
+  return isTransient(error) ? new Error(message) : new ApiRefusal(message);
 }
 
 /** Returns the API server's error message, if there is one. */

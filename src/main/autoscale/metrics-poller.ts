@@ -72,25 +72,33 @@ export class MetricsPoller {
     return snapshotOf(newestOf(results), results);
   }
 
-  /**
-   * Asks another member to decommission `id`. Resolves when the first epoch of the change has been agreed.
-   *
-   * @throws Error with a message for the operator.
-   */
-  async leave(id: string): Promise<void> {
-    const others = [...this.#addresses].filter(([member]) => member !== id);
-    if (others.length === 0) throw new Error('no other member is known');
-    const path = `/v1/nodes/${encodeURIComponent(id)}/leave`;
-    const call = { path, method: 'POST', timeoutMs: changeTimeoutMs } as const;
-    const nodes = others.map(([member, address]) => ({ id: member, address }));
-    const result = await callWithFailover(nodes, call, this.#options.login);
-    // If the request was accepted despite the error, the next poll shows it.
-    if ('problems' in result) throw new Error(result.problems.at(-1));
+  /** See `requestLeave`. */
+  leave(id: string): Promise<void> {
+    const members = [...this.#addresses].map(([member, address]) => ({ id: member, address }));
+    return requestLeave(id, members, this.#options.login);
   }
 
   #pollAll(addresses: readonly string[]): Promise<PollResult[]> {
     return Promise.all(addresses.slice(0, addressesMax).map((address) => pollOne(address, this.#options)));
   }
+}
+
+/**
+ * Asks another member to decommission `id`. Resolves when the first epoch of the change has been agreed.
+ *
+ * @throws Error with a message for the operator.
+ */
+export async function requestLeave(
+  id: string,
+  members: readonly { readonly id: string; readonly address: string }[],
+  login: Login | undefined,
+): Promise<void> {
+  const others = members.filter((member) => member.id !== id);
+  if (others.length === 0) throw new Error('no other member is known');
+  const path = `/v1/nodes/${encodeURIComponent(id)}/leave`;
+  const result = await callWithFailover(others, { path, method: 'POST', timeoutMs: changeTimeoutMs }, login);
+  // If the request was accepted despite the error, the next poll shows it.
+  if ('problems' in result) throw new Error(result.problems.at(-1));
 }
 
 /** The response from one address. */

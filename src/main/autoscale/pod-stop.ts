@@ -1,32 +1,62 @@
 /**
- * `dure pod-stop`: the preStop hook of a Kubernetes pod. Kubernetes stops a pod either to replace it (a
- * rolling update, a drained machine) or to scale in, and the pod is not told which. When scaling in, the node
- * must be decommissioned, or the cluster loses a replica.
+ * `dure pod-stop`: the preStop hook of a Kubernetes pod. Kubernetes does not tell a pod why it is stopped, so the hook
+ * derives that from the desired size of the StatefulSet:
  *
- * The size of the StatefulSet distinguishes the two: a pod whose ordinal is not below it will not come back.
+ * | Desired size                          | Meaning     | The hook                                      |
+ * |---------------------------------------|-------------|-----------------------------------------------|
+ * | above the pod's ordinal               | replacement | waits while another member is unavailable     |
+ * | at least the number of bootstrap pods | scale-in    | decommissions the node                        |
+ * | less                                  | pause       | returns at once, and the node stays a member  |
+ *
+ * A replacement must wait here, because the StatefulSet controller waits only for pods with a higher ordinal, and ignores
+ * the disruption budget. A bootstrap pod is never decommissioned, because it could not rejoin.
  */
 
 import { setTimeout as delay } from 'node:timers/promises';
+import { partitionsToRebuild } from '../../http/health.ts';
+import type { StatusResponse } from '../../http/status.ts';
 import { findSeeds, loginOf, type Output, type SeedOptions } from '../cli/cluster-seeds.ts';
+import { fetchClusterStatus, type NodeReport } from '../cli/status-fetch.ts';
 import { EXIT } from '../common/exit-codes.ts';
-import { kubernetesProvisioner } from './kubernetes.ts';
-import { MetricsPoller } from './metrics-poller.ts';
-import type { Provisioner } from './provisioner.ts';
+import { ApiRefusal, kubernetesProvisioner } from './kubernetes.ts';
+import { requestLeave } from './metrics-poller.ts';
 
-export interface PodStopOptions extends SeedOptions {
+export interface Pod {
   /** The node ID, which is the pod name. */
   readonly id: string;
   readonly statefulSet: string;
+  /** The number of bootstrap pods. */
+  readonly founders: number;
+  /** The event that deletes the node's data. */
+  readonly dataLostOn: 'never' | 'scale-in' | 'stop';
+  /** The longest wait for an unavailable member, unless stopping could lose data. */
+  readonly waitMs: number;
+}
+
+export interface PodStopOptions extends Pod, SeedOptions {
   /** If empty, the pod's namespace. */
   readonly namespace: string;
 }
 
+/** The hook's access to Kubernetes, the cluster and time. */
+export interface PodEnvironment {
+  /** Returns the desired size of the StatefulSet. @throws ApiRefusal, or Error if the API server is unavailable */
+  size(): Promise<number>;
+  /** Returns the status of every member, or nothing if this pod's node does not respond. */
+  nodes(): Promise<readonly NodeReport[]>;
+  /** Asks another of `members` to decommission this pod's node. */
+  leave(members: readonly NodeReport[]): Promise<void>;
+  report(line: string): void;
+  /** Monotonic time in milliseconds. */
+  now(): number;
+  /** Waits until the next poll. */
+  sleep(): Promise<void>;
+}
+
 const pollTimeoutMs = 2000;
-const pollMsDefault = 1000;
-/**
- * After this many polls without a response from any member, this node's process is assumed to have exited.
- */
-const silentPollsMax = 10;
+const pollMs = 1000;
+/** A node that does not respond for this long is hung or has not started, so waiting would protect nothing. */
+const silenceMsMax = 12_000;
 
 /** Returns the exit code: 0 if the node has left the cluster. Otherwise it remains a member. */
 export async function runPodStop(
@@ -37,14 +67,22 @@ export async function runPodStop(
   const seeds = findSeeds(options, stderr);
   if (seeds === undefined) return EXIT.failed;
   const { id, statefulSet, namespace } = options;
+  const login = loginOf(options);
   try {
     const provisioner = await kubernetesProvisioner({
       statefulSet,
       ...(namespace === '' ? {} : { namespace }),
     });
-    const poller = new MetricsPoller({ seeds, timeoutMs: pollTimeoutMs, login: loginOf(options) });
-    if (await leaveIfSurplus(id, provisioner, poller, (line) => out.write(`${line}\n`))) return 0;
-    out.write(`${id} is within the desired size of ${provisioner.name}: it does not leave\n`);
+    const hasLeft = await prepareToStop(options, {
+      size: async () => (await provisioner.list()).length,
+      nodes: async () => (await fetchClusterStatus(seeds, pollTimeoutMs, login)).nodes,
+      leave: (members) => requestLeave(id, members, login),
+      report: (line) => out.write(`${line}\n`),
+      now: () => performance.now(),
+      sleep: () => delay(pollMs),
+    });
+    if (hasLeft) return 0;
+    out.write(`${id} remains a member\n`);
   } catch (error) {
     stderr.write(`dure: ${(error as Error).message}\n`);
   }
@@ -52,66 +90,128 @@ export async function runPodStop(
 }
 
 /**
- * Decommissions a node if its instance is surplus, and waits until it has left. There is no timeout: the
- * pod's termination grace period is the limit.
+ * Resolves when the pod may stop. The size is read at every poll, since a scale-in may be reverted or become a pause.
+ * A wait that protects data is limited only by the pod's termination grace period.
  *
- * @returns false if the instance is not surplus, or is wanted again before decommissioning begins
- * @throws Error if the provisioner cannot list the instances, or no member responds
+ * @returns true if the node has left the cluster
+ * @throws ApiRefusal if the StatefulSet or the pod's access to it is gone, as after `helm uninstall`
  */
-export async function leaveIfSurplus(
-  id: string,
-  provisioner: Pick<Provisioner, 'list'>,
-  poller: Pick<MetricsPoller, 'poll' | 'leave'>,
-  report: (line: string) => void,
-  pollMs: number = pollMsDefault,
-): Promise<boolean> {
-  const isWanted = async (): Promise<boolean> =>
-    (await provisioner.list()).some((instance) => instance.id === id);
-  if (await isWanted()) return false;
+export async function prepareToStop(pod: Pod, environment: PodEnvironment): Promise<boolean> {
+  // Until the API server responds, assume that the pod is replaced.
+  let size = Number.POSITIVE_INFINITY;
   let isLeaving = false;
-  let lastMessage = '';
-  let silentPolls = 0;
+  let limit: { readonly ms: number; readonly since: number } | undefined;
+  let lastReason = '';
   for (;;) {
-    const { topology, problems } = await poller.poll();
-    silentPolls = topology === undefined ? silentPolls + 1 : 0;
-    if (silentPolls === silentPollsMax) throw new Error(`no member answers: ${problems.join('; ')}`);
-    if (topology !== undefined && !topology.members.some((member) => member.id === id)) {
-      report(`${id} has left`);
+    size = await environment.size().catch((error: unknown) => {
+      if (error instanceof ApiRefusal) throw error;
+      return size;
+    });
+    if (isPaused(pod, size)) return false;
+    const nodes = await environment.nodes();
+    if (hasLeft(pod.id, nodes)) {
+      environment.report(`${pod.id} has left`);
       return true;
     }
-    const message = topology === undefined ? 'no member answers' : await nextStep(id, topology, poller);
-    if (message !== lastMessage) report(message);
-    lastMessage = message;
-    isLeaving ||=
-      message === leavingMessage(id) ||
-      (topology?.change?.kind === 'leave' && topology.change.nodes.includes(id));
-    await delay(pollMs);
-    // Several pods may be queued to leave, and the scale-in may have been reverted meanwhile.
-    if (!isLeaving && (await isWanted().catch(() => false))) return false;
+    const own = nodes.find(({ id }) => id === pod.id)?.answer;
+    isLeaving ||= own?.change?.kind === 'leave' && own.change.nodes.includes(pod.id);
+    let wait = own === undefined ? silence : waitOf(pod, size, isLeaving, own, nodes);
+    if (wait === undefined) return false;
+    if (wait === 'leave') {
+      wait = { reason: `${pod.id} leaves` };
+      try {
+        await environment.leave(nodes);
+        isLeaving = true;
+      } catch (error) {
+        wait = { reason: (error as Error).message };
+      }
+    }
+    if (wait.reason !== lastReason) environment.report(wait.reason);
+    lastReason = wait.reason;
+    const { limitMs = Number.POSITIVE_INFINITY } = wait;
+    if (limit?.ms !== limitMs) limit = { ms: limitMs, since: environment.now() };
+    if (environment.now() - limit.since >= limit.ms) return false;
+    await environment.sleep();
   }
 }
 
-const leavingMessage = (id: string): string => `${id} leaves`;
+/** A reason not to stop yet. */
+interface Wait {
+  readonly reason: string;
+  /** Absent if there is no limit. */
+  readonly limitMs?: number;
+}
 
-async function nextStep(
-  id: string,
-  {
-    phase,
-    change,
-  }: {
-    readonly phase: string;
-    readonly change?: { readonly kind: string; readonly nodes: readonly string[] };
-  },
-  poller: Pick<MetricsPoller, 'leave'>,
-): Promise<string> {
-  if (phase !== 'steady') {
-    const description = change === undefined ? 'a change' : `${change.kind} of ${change.nodes.join(', ')}`;
-    return `${description} is in progress`;
+const silence: Wait = { reason: "this pod's node does not respond", limitMs: silenceMsMax };
+
+/** Returns NaN for a member of another StatefulSet. */
+function ordinalOf(id: string, { statefulSet }: Pod): number {
+  return id.startsWith(`${statefulSet}-`) ? Number(id.slice(statefulSet.length + 1)) : Number.NaN;
+}
+
+/** If a scale-in deletes volumes and some pods remain, the joined pods must still transfer their data to them. */
+function isPaused(pod: Pod, size: number): boolean {
+  const isRemoved = ordinalOf(pod.id, pod) >= size;
+  return isRemoved && size < pod.founders && (pod.dataLostOn === 'never' || size === 0);
+}
+
+function hasLeft(id: string, nodes: readonly NodeReport[]): boolean {
+  const others = nodes.flatMap((node) => (node.id === id ? [] : (node.answer ?? [])));
+  const [newest] = others.sort((a, b) => b.epoch - a.epoch);
+  const ownEpoch = nodes.find((node) => node.id === id)?.answer?.epoch ?? 0;
+  return newest !== undefined && newest.epoch >= ownEpoch && !newest.members.some((each) => each.id === id);
+}
+
+/** Returns undefined if the pod may stop now, and `leave` if its decommissioning can begin. */
+function waitOf(
+  pod: Pod,
+  size: number,
+  isLeaving: boolean,
+  own: StatusResponse,
+  nodes: readonly NodeReport[],
+): Wait | 'leave' | undefined {
+  const ordinal = ordinalOf(pod.id, pod);
+  if (ordinal < size && !isLeaving) return waitOfReplacement(pod, own, nodes);
+  if (ordinal < pod.founders && !isLeaving) {
+    // A membership change needs every member.
+    const joined = own.members.filter(({ id }) => ordinalOf(id, pod) >= pod.founders);
+    return joined.length === 0 ? undefined : { reason: `waiting for ${idsOf(joined)} to leave` };
   }
-  try {
-    await poller.leave(id);
-    return leavingMessage(id);
-  } catch (error) {
-    return (error as Error).message;
+  const down = own.members.filter(({ reachable, state }) => !reachable && state !== 'gone');
+  if (down.length > 0) {
+    const reason = `${pod.id} cannot leave without ${idsOf(down)}`;
+    return pod.dataLostOn === 'never' ? { reason, limitMs: pod.waitMs } : { reason };
   }
+  if (own.change === undefined) return 'leave';
+  return { reason: `${own.change.kind} of ${own.change.nodes.join(', ')} is in progress` };
+}
+
+function waitOfReplacement(pod: Pod, own: StatusResponse, nodes: readonly NodeReport[]): Wait | undefined {
+  const site = own.members.find(({ id }) => id === pod.id)?.site;
+  const peers = own.members.filter(
+    (each) => each.id !== pod.id && each.site === site && each.state !== 'gone',
+  );
+  const statusOf = (id: string): StatusResponse | undefined => nodes.find((node) => node.id === id)?.answer;
+  const down = peers.filter(({ id, reachable }) => !reachable || statusOf(id)?.fault !== '');
+  const rebuilding = peers.filter((peer) => !down.includes(peer) && isRebuilding(statusOf(peer.id)!));
+  const isEphemeral = pod.dataLostOn === 'stop';
+  if (down.length + rebuilding.length === 0) {
+    const hasHints = own.hints !== undefined && own.hints.count > own.hints.unreadable;
+    return isEphemeral && hasHints ? { reason: 'delivering hints', limitMs: pod.waitMs } : undefined;
+  }
+  const reason = `waiting for ${down.length > 0 ? `${idsOf(down)} to return` : `${idsOf(rebuilding)} to rebuild`}`;
+  const otherReplicas = Math.min(own.replicas - 1, peers.length);
+  if (isEphemeral && (rebuilding.length > 0 || (otherReplicas > 0 && down.length >= otherReplicas)))
+    return { reason: `${reason}: ${pod.id} may hold the last copy of some keys` };
+  return { reason, limitMs: pod.waitMs };
+}
+
+/** A rebuild cannot complete while a member is down. It is then enough that the node has read all live replicas. */
+function isRebuilding(status: StatusResponse): boolean {
+  if (status.past === undefined || status.past.whole) return false;
+  return partitionsToRebuild(status) > 0 || status.members.every(({ reachable }) => reachable);
+}
+
+function idsOf(members: readonly { readonly id: string }[]): string {
+  return members.map(({ id }) => id).join(', ');
 }

@@ -2,9 +2,11 @@
 
 import { Command, Option } from 'commander';
 import type { LocalAutoscale } from '../autoscale/local.ts';
+import type { Pod } from '../autoscale/pod-stop.ts';
 import { AUTOSCALE_SETTINGS, loadAutoscale } from '../autoscale/settings.ts';
 import { EXIT } from '../common/exit-codes.ts';
 import type { ConfigProblem } from '../config/sources.ts';
+import { duration } from '../config/values.ts';
 import { addSeedOptions, exitOnBrokenPipe, type ParsedOptions, seedOptionsOf } from './options.ts';
 
 /** Adds a flag for each autoscaler setting. */
@@ -109,12 +111,37 @@ function podStartCommand(): Command {
 export function podStopCommand(): Command {
   const command = addSeedOptions(new Command('pod-stop'))
     .description(
-      'pod stop hook: decommission the node if the StatefulSet is scaling in (exit code 0), otherwise do nothing (1)',
+      'pod stop hook: decommission the node if the StatefulSet is scaling in (exit code 0), otherwise keep it a member (1)',
     )
     .requiredOption('--id <node>', "this node's ID, which is the pod name")
     .requiredOption('--kubernetes <name>', 'name of the StatefulSet')
-    .option('--namespace <name>', 'namespace of the StatefulSet (default: that of the pod)');
+    .option('--namespace <name>', 'namespace of the StatefulSet (default: that of the pod)')
+    // The chart sets these by variables, which the image of an earlier release ignores.
+    .addOption(
+      new Option('--founders <count>', 'number of bootstrap pods; a smaller size pauses the cluster')
+        .env('POD_FOUNDERS')
+        .default('1'),
+    )
+    .addOption(
+      new Option('--data-lost-on <event>', "the event that deletes the node's data")
+        .env('POD_DATA_LOST_ON')
+        .choices(['never', 'scale-in', 'stop'])
+        .default('scale-in'),
+    )
+    .addOption(
+      new Option(
+        '--wait <duration>',
+        'longest wait for an unavailable member, unless stopping could lose data',
+      )
+        .env('POD_WAIT')
+        .default('0s'),
+    );
   return command.action(async (options: ParsedOptions) => {
+    const { read, expected } = duration(0);
+    const [founders, waitMs] = [Number(options.founders), read(options.wait)];
+    const refuse = (message: string): never => command.error(`dure: ${message}`, { exitCode: EXIT.config });
+    if (!Number.isInteger(founders) || founders < 1)
+      refuse(`--founders ${options.founders}: expected a whole number, at least 1`);
     const { runPodStop } = await import('../autoscale/pod-stop.ts');
     const text = (value: string | true | undefined): string => String(value ?? '');
     process.exitCode = await runPodStop({
@@ -122,6 +149,9 @@ export function podStopCommand(): Command {
       id: text(options.id),
       statefulSet: text(options.kubernetes),
       namespace: text(options.namespace),
+      founders,
+      dataLostOn: options.dataLostOn as Pod['dataLostOn'],
+      waitMs: waitMs ?? refuse(`--wait ${options.wait}: expected ${expected}`),
     });
   });
 }

@@ -397,6 +397,15 @@ describe('the Helm chart', { skip: skipWithout('helm') }, () => {
     });
   });
 
+  test('the stop hook knows the bootstrap pods, and which event deletes the data', () => {
+    const settingsOf = (values: Values): string =>
+      /export (.*)/.exec(one<Texts>(render(values), 'ConfigMap').data['stop.sh']!)![1]!;
+    assert.equal(settingsOf({ founders: 5 }), 'POD_FOUNDERS=5 POD_DATA_LOST_ON=never POD_WAIT=10m');
+    assert.match(settingsOf({ persistence: { whenScaled: 'Delete' } }), /LOST_ON=scale-in /);
+    assert.match(settingsOf({ persistence: { enabled: false } }), /LOST_ON=stop /);
+    assert.match(settingsOf({ config: { storage: { engine: 'memory' } } }), /LOST_ON=stop /);
+  });
+
   test('no service of the cluster is taken for a setting', () => {
     const manifests = render(everything);
     for (const [kind, name] of [

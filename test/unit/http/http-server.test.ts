@@ -176,6 +176,21 @@ test('ready: with a quorum, also with one of three down', () =>
     assert.equal((await setup.get('/health/ready')).status, 200);
   }));
 
+test('a rebuilding node is ready for a load balancer, and for a rollout once it has read all live replicas', () =>
+  withServer(async (setup) => {
+    const codesWith = async (partitionsNone: number, partitionsLoose: number): Promise<number[]> => {
+      const partitionsFull = 1024 - partitionsNone - partitionsLoose;
+      const counts = { partitionsNone, partitionsLoose, partitionsFull, generation: 1, unheard: 0, rows: 0 };
+      setup.node.statusParts = { diskLoss: { state: 'lost', ...counts, sinceWall: 1, reason: 'empty' } };
+      const answers = await Promise.all(
+        ['', '?rebuilt=true'].map((query) => setup.get(`/health/ready${query}`)),
+      );
+      return answers.map(({ status }) => status);
+    };
+    assert.deepEqual(await codesWith(1, 0), [200, 503]);
+    assert.deepEqual(await codesWith(0, 1024), [200, 200]);
+  }));
+
 test('not ready: without a quorum, or with a fault; the answer says why', () =>
   withServer(async (setup) => {
     setup.node.down.add('n2').add('n3');

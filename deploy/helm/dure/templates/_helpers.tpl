@@ -100,6 +100,22 @@ change in a running pod, so they always match its volumes.
 {{- toYaml (default (list "ReadWriteOnce") $modes) -}}
 {{- end -}}
 
+{{- /* The event that deletes a node's data: stop, scale-in or never. */ -}}
+{{- define "dure.dataLostOn" -}}
+{{- if or (eq (toString ((.Values.config).storage).engine) "memory") (not .Values.persistence.enabled) -}}
+stop
+{{- else if eq .Values.persistence.whenScaled "Delete" -}}
+scale-in
+{{- else -}}
+never
+{{- end -}}
+{{- end -}}
+
+{{- /* The settings of a probe that kills the container. Without a grace period of its own, it would use the pod's. */ -}}
+{{- define "dure.killingProbe" -}}
+{{- toYaml (merge (deepCopy (default (dict) .)) (dict "terminationGracePeriodSeconds" 10)) -}}
+{{- end -}}
+
 {{- define "dure.check" -}}
 {{- $tls := default (dict) (.Values.config).tls -}}
 {{- if and (.Values.tls).secretName (or $tls.certificateFile $tls.keyFile $tls.authorityFile) -}}
@@ -121,7 +137,7 @@ change in a running pod, so they always match its volumes.
 {{- if lt (int (default 3 .Values.autoscaler.settings.nodesMin)) (int .Values.founders) -}}
 {{- fail "autoscaler.settings.nodesMin must not be less than founders: a decommissioned bootstrap node cannot rejoin" -}}
 {{- end -}}
-{{- if or (eq (default "disk" (default (dict) .Values.config.storage).engine) "memory") (not .Values.persistence.enabled) -}}
+{{- if eq (include "dure.dataLostOn" .) "stop" -}}
 {{- fail "the autoscaler needs persistence and the disk engine: a decommissioned node must record that it left" -}}
 {{- end -}}
 {{- end -}}

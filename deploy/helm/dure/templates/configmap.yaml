@@ -39,6 +39,8 @@ data:
     #!/bin/sh
     # Starts the node of this pod: a bootstrap node or a joining node.
     set -eu
+    # Process 1 receives only the signals that it handles.
+    trap 'exit 0' TERM
     # A missing label yields an empty variable.
     [ -n "${DURE_ZONE:-}" ] || unset DURE_ZONE
     # In a pod with an IPv6 address, this binds all addresses, including 127.0.0.1.
@@ -66,11 +68,17 @@ data:
     {{- with (.Values.site).name }}
     [ -z "${DURE_JOIN:-}" ] || export DURE_SITE="{{ . }}"
     {{- end }}
-    exec dure start --config /tmp/node.yaml
+    # A node exits within 8 s of SIGTERM unless it is hung, and Kubernetes would then wait for the whole grace period.
+    # Nothing in a container can kill its process 1, so this script keeps that role.
+    dure start --config /tmp/node.yaml &
+    node=$!
+    trap 'kill "$node"; { sleep 10; kill -KILL "$node"; } & wait "$node"; exit $?' TERM
+    wait "$node"
   stop.sh: |
     #!/bin/sh
-    # Before the pod stops: decommission the node on scale-in, otherwise drain.
+    # Before the pod stops: decommission the node on scale-in. Otherwise wait for the other members, and drain.
     {{- if .Values.stop.leaveWhenScaledDown }}
+    export POD_FOUNDERS={{ int .Values.founders }} POD_DATA_LOST_ON={{ include "dure.dataLostOn" . }} POD_WAIT={{ default "10m" .Values.stop.waitForMembers }}
     dure pod-stop --node "127.0.0.1:{{ .Values.ports.http }}" --id "$POD_NAME" --kubernetes {{ $name }} --namespace {{ .Release.Namespace }} && exit 0
     {{- end }}
     dure node drain "$POD_NAME" --node "127.0.0.1:{{ .Values.ports.http }}" --grace {{ .Values.stop.drainGrace }} || true

@@ -20,6 +20,9 @@ spec:
   podManagementPolicy: Parallel
   updateStrategy:
     type: RollingUpdate
+    # Without this, a broken pod that is deleted during a rollout is recreated from the old template.
+    rollingUpdate:
+      partition: 0
   minReadySeconds: 5
   {{- if .Values.persistence.enabled }}
   persistentVolumeClaimRetentionPolicy:
@@ -130,15 +133,16 @@ spec:
             httpGet:
               path: /health/live
               port: http
-            {{- toYaml .Values.probes.startup | nindent 12 }}
+            {{- include "dure.killingProbe" .Values.probes.startup | nindent 12 }}
           livenessProbe:
             httpGet:
               path: /health/live
               port: http
-            {{- toYaml .Values.probes.liveness | nindent 12 }}
+            {{- include "dure.killingProbe" .Values.probes.liveness | nindent 12 }}
           readinessProbe:
             httpGet:
-              path: /health/ready
+              # Readiness paces rollouts and evictions, which must not stop another node during a rebuild.
+              path: /health/ready?rebuilt=true
               port: http
             {{- toYaml .Values.probes.readiness | nindent 12 }}
           lifecycle:

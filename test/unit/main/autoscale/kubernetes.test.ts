@@ -44,6 +44,13 @@ describe('the provisioner of Kubernetes', () => {
     assert.deepEqual(server.calls, ['GET', 'GET', 'PUT 4', 'GET']);
   });
 
+  test('does not resume a cluster that was paused meanwhile', async () => {
+    const before = await provisioner.list();
+    server.set(0);
+    await assert.rejects(provisioner.add(before), /is paused/);
+    assert.equal(server.replicas, 0);
+  });
+
   test('takes away the last pod only, once', async () => {
     await assert.rejects(
       provisioner.remove('dure-1'),

@@ -1,0 +1,168 @@
+/**
+ * The ways in which Kubernetes stops the pods of the Helm chart, with the real StatefulSet controller: rollouts, a pause,
+ * a failed liveness probe, and `helm uninstall`. None may lose data or members, or leave a pod waiting for its grace period.
+ */
+
+import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { describe, test } from 'node:test';
+import { Redis } from 'ioredis';
+import { skipWithoutApiServer } from '../support/api-server.ts';
+import { type ChartReleases, useControlPlane } from '../support/chart-release.ts';
+import { addressOf } from '../support/fake-kubelet.ts';
+import { delay } from '../support/wait.ts';
+
+const guide = readFileSync(new URL('../../docs/operating/kubernetes.md', import.meta.url), 'utf8');
+const pods = (count: number): string[] => Array.from({ length: count }, (_, ordinal) => `shop-${ordinal}`);
+const keys = Array.from({ length: 1000 }, (_, number) => `key:${number}`);
+const contentOf = (key: string): string => key.padEnd(1000, '.');
+
+async function withClient<T>(cluster: ChartReleases, use: (client: Redis) => Promise<T>): Promise<T> {
+  const client = new Redis({ host: addressOf('shop-0'), port: cluster.port });
+  try {
+    return await use(client);
+  } finally {
+    client.disconnect();
+  }
+}
+
+const write = (cluster: ChartReleases): Promise<unknown> =>
+  withClient(cluster, (client) => Promise.all(keys.map((key) => client.set(key, contentOf(key)))));
+
+async function assertNoneLost(cluster: ChartReleases): Promise<void> {
+  const values = await withClient(cluster, (client) => Promise.all(keys.map((key) => client.get(key))));
+  assert.equal(keys.filter((key, i) => values[i] !== contentOf(key)).length, 0, 'lost keys');
+}
+
+const happened = (cluster: ChartReleases, event: string): Promise<void> =>
+  cluster.until(() => cluster.kubelet.events.includes(event), event);
+
+describe('restarts on Kubernetes', { skip: skipWithoutApiServer() }, () => {
+  const open = useControlPlane();
+
+  // At this share of a core, a rebuild outlasts the 5 s for which the controller watches a ready pod.
+  const limits = { repairShareMax: 0.002 };
+  const ephemeral = {
+    'without persistence': { persistence: { enabled: false }, config: { limits } },
+    'with the memory engine': { config: { limits, storage: { engine: 'memory' } } },
+  };
+  for (const [name, values] of Object.entries(ephemeral)) {
+    test(`a rollout ${name} deletes a pod only after the previous one has rebuilt`, async (context) => {
+      const cluster = await open(context);
+      await cluster.install(values);
+      await write(cluster);
+      const deletions: string[] = [];
+      cluster.kubelet.onDeleted = async (pod) => {
+        const statuses = await Promise.all(pods(3).map((each) => cluster.status(each)));
+        deletions.push(`${pod}: ${statuses.filter((status) => status?.past?.whole).length} rebuilt`);
+      };
+      await cluster.upgrade('--set podAnnotations.revision=next');
+      await cluster.rolledOut();
+      assert.deepEqual(deletions, ['shop-2: 3 rebuilt', 'shop-1: 3 rebuilt', 'shop-0: 3 rebuilt']);
+      await assertNoneLost(cluster);
+    });
+  }
+
+  test('the last copies outlive a rebuild, even if their pods are deleted', async (context) => {
+    const cluster = await open(context);
+    await cluster.install({ ...ephemeral['without persistence'], stop: { waitForMembers: '0s' } });
+    await write(cluster);
+    await cluster.sh('kubectl -n data delete pod shop-0');
+    await cluster.until(async () => (await cluster.status('shop-0'))?.past?.state === 'lost', 'a rebuild');
+    await cluster.sh('kubectl -n data delete pod shop-1 shop-2');
+    await cluster.rolledOut();
+    await assertNoneLost(cluster);
+  });
+
+  test('a rollout waits for a broken pod, and repairs it when it is deleted or the wait ends', async (context) => {
+    const cluster = await open(context);
+    const { kubelet } = cluster;
+    /** Stops `shop-0` until it has a template of that revision. */
+    const breakUntil = async (revision: string): Promise<void> => {
+      kubelet.canRun = ({ metadata }) =>
+        metadata!.name !== 'shop-0' || metadata!.annotations!.revision === revision;
+      await cluster.sh('kubectl -n data delete pod shop-0');
+      kubelet.events.length = 0;
+    };
+    await cluster.install();
+    await write(cluster);
+
+    await breakUntil('second');
+    await cluster.upgrade('--set podAnnotations.revision=second --set stop.waitForMembers=2s');
+    await happened(cluster, 'deleted shop-2');
+    const waiting = kubelet.pod('shop-2');
+    await cluster.until(() => waiting.output.includes('waiting for shop-0 to return'), 'a waiting hook');
+    await delay(3000);
+    assert.equal((await cluster.status('shop-2'))?.fault, '');
+    await cluster.sh('kubectl -n data delete pod shop-0');
+    await cluster.rolledOut();
+    const order = kubelet.events.filter((event) => /^(start|exit) /.test(event));
+    assert.deepEqual(order, [
+      'start shop-0',
+      'exit shop-2 0',
+      'start shop-2',
+      'exit shop-1 0',
+      'start shop-1',
+    ]);
+
+    await breakUntil('third');
+    await cluster.upgrade('--set podAnnotations.revision=third');
+    await cluster.rolledOut();
+    await assertNoneLost(cluster);
+  });
+
+  test('a size below the bootstrap pods pauses the cluster, and any size resumes it', async (context) => {
+    const cluster = await open(context);
+    const { kubelet } = cluster;
+    const five = pods(5).join(' ');
+    const scaleIn = async (size: number): Promise<void> => {
+      await cluster.scale(size);
+      await cluster.until(() => kubelet.pods.length === size, `${size} pods`, 60_000);
+    };
+    await cluster.install({ nodes: 5 });
+    await cluster.hasMembers(five);
+    const { epoch } = (await cluster.status('shop-0'))!;
+    await write(cluster);
+
+    await cluster.sh(/## Pausing\n[^#]*?```sh\n([^`]*)```/.exec(guide)![1]!);
+    assert.deepEqual(kubelet.pods, pods(5));
+    const lastExit = kubelet.events.findLastIndex((event) => event.startsWith('exit'));
+    assert.equal(kubelet.events.slice(lastExit).filter((event) => event.startsWith('start')).length, 5);
+    await assertNoneLost(cluster);
+
+    await scaleIn(2);
+    await scaleIn(0);
+    await cluster.scale(3);
+    await cluster.rolledOut();
+    await cluster.hasMembers(five);
+    assert.equal((await cluster.status('shop-0'))!.epoch, epoch);
+    await cluster.scale(6);
+    await cluster.hasMembers(pods(6).join(' '));
+    await assertNoneLost(cluster);
+    assert.deepEqual(
+      kubelet.events.filter((event) => /^exit .* [^0]\w*$/.test(event)),
+      [],
+    );
+  });
+
+  test('a hung node is killed in about half a minute, and uninstalling waits for no member', async (context) => {
+    const cluster = await open(context);
+    const { kubelet } = cluster;
+    await cluster.install();
+    kubelet.events.length = 0;
+    const frozenAt = performance.now();
+    for (const pod of ['shop-1', 'shop-2']) kubelet.pod(pod).freeze();
+    // The kubelet does not probe a deleted pod.
+    await cluster.sh('kubectl -n data delete pod shop-2 --wait=false');
+    await Promise.all(['start shop-1', 'start shop-2'].map((event) => happened(cluster, event)));
+    const seconds = (performance.now() - frozenAt) / 1000;
+    context.diagnostic(`both nodes restarted after ${seconds.toFixed(0)} s`);
+    // The hook starts two processes, which a busy machine delays. The grace period is a day.
+    assert.ok(seconds < 60, `${seconds} s`);
+    await cluster.rolledOut();
+
+    kubelet.canRun = () => false;
+    await cluster.sh('kubectl -n data delete pod shop-0 && helm uninstall shop -n data');
+    await cluster.until(() => kubelet.pods.length === 0, 'no pods', 60_000);
+  });
+});
