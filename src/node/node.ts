@@ -811,6 +811,10 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     this.#policyHandler.changeVersions(changes, done);
   }
 
+  claimMetadataChange(name: ByteString): boolean {
+    return this.#policyHandler.claimChange(name);
+  }
+
   onMetadata(callback: (entries: ReadonlyMap<ByteString, Uint8Array>) => void): void {
     this.#policies.onMetadata(callback);
   }

@@ -133,6 +133,9 @@ async function mapOfClients(client: Redis): Promise<Map16> {
     const ports = nodes.map((node) => Number((node as readonly unknown[])[1]));
     for (let slot = Number(from); slot <= Number(to); slot++) map[slot] = ports;
   }
+  // Slot 0 lists all nodes, beginning with the replicas of its partition.
+  assert.deepEqual(new Set(map[0]), new Set(map.flat()));
+  map[0] = map[0]!.slice(0, map[1]!.length);
   const shards = (await client.call('CLUSTER', 'SHARDS')) as readonly (readonly unknown[])[];
   for (const shard of shards) {
     const [, ranges, , nodes] = shard as readonly [string, readonly number[], string, readonly unknown[][]];

@@ -211,6 +211,10 @@ export class FakeNode implements NodeApi {
     this.setMetadata(new Map(notes), done);
   }
 
+  claimMetadataChange(): boolean {
+    return false;
+  }
+
   readonly #hearers: ((notes: ReadonlyMap<ByteString, Uint8Array>) => void)[] = [];
 
   onMetadata(heard: (notes: ReadonlyMap<ByteString, Uint8Array>) => void): void {

@@ -21,6 +21,7 @@ import { refuse } from '../core/arguments.ts';
 import type { Call, HandlerTable } from '../core/command.ts';
 import { errorReply } from '../core/error-replies.ts';
 import { siteMembersOf, siteTableOf } from '../core/own-site.ts';
+import { recordClusterApplication } from './cluster-applications.ts';
 import { asksAnotherForKeys, isGlide, recordSlotMap } from './glide.ts';
 
 /** A node's additional names and addresses (a map in RESP3, an array in RESP2). Always empty. */
@@ -97,12 +98,29 @@ function slotMapOf(call: Call): SlotMap {
   const last = slotMaps.get(call.node);
   if (last?.table === table && last.members === members) return last;
   const ranges = rangesOf(table, advertised);
-  const slotMap = { table, members, ranges, slots: cacheEncoding(ranges.map(slotsReply)) };
+  const slotMap = { table, members, ranges, slots: cacheEncoding(withOnePrimary(ranges).map(slotsReply)) };
   slotMaps.set(call.node, slotMap);
   return slotMap;
 }
 
+/**
+ * Lists every node for slot 0.
+ *
+ * In Redis a node is either a primary or a replica, so redis-py takes its role from the first range that names it, although it
+ * routes each key by its own range. It sends SCAN, FUNCTION LOAD and subscriptions to keyspace notifications to every node in
+ * the role of a primary, and each node answers for the whole cluster. With this map it sees exactly one such node. The
+ * additional replicas serve the slot as any node does, by forwarding.
+ */
+function withOnePrimary(ranges: readonly SlotRange[]): readonly SlotRange[] {
+  const first = ranges[0]!;
+  const nodes = [...new Set(ranges.flatMap((range) => range.nodes))];
+  if (nodes.length === first.nodes.length) return ranges;
+  const rest = first.to === 0 ? [] : [{ ...first, from: 1 }];
+  return [{ from: 0, to: 0, nodes }, ...rest, ...ranges.slice(1)];
+}
+
 function slots(call: Call): void {
+  recordClusterApplication(call);
   const slotMap = slotMapOf(call);
   if (!isGlide(call.session)) {
     call.reply(slotMap.slots);
@@ -143,6 +161,7 @@ function rangesOf(table: Table, advertised: readonly MemberView[]): readonly Slo
 
 /** CLUSTER SHARDS. Slots with the same node list form a shard, whose first node is the master. */
 function shards(call: Call): void {
+  recordClusterApplication(call);
   const shardsByIds = new Map<string, { readonly slots: number[]; readonly nodes: readonly MemberView[] }>();
   for (const { from, to, nodes } of slotMapOf(call).ranges) {
     const ids = nodes.map((member) => member.id).join(' ');
@@ -178,6 +197,7 @@ function shardNode(member: MemberView, index: number): MapReply {
  * slots…`.
  */
 function nodes(call: Call): void {
+  recordClusterApplication(call);
   const { node } = call;
   const slotsOf = new Map<string, string[]>();
   for (const range of slotMapOf(call).ranges) {

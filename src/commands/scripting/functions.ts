@@ -5,9 +5,10 @@
  * of its slot.
  */
 
-import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
+import { type ByteString, byteString, bytesOf, equalBytes } from '../../base/bytes.ts';
 import { matchesGlob } from '../../base/glob.ts';
 import { ErrorReply, MapReply, OK, type RespValue, SetReply, SimpleString } from '../../resp/value.ts';
+import { isClusterApplication } from '../cluster/cluster-applications.ts';
 import { isWord, refuse } from '../core/arguments.ts';
 import type { Call, HandlerTable } from '../core/command.ts';
 import { errorReply } from '../core/error-replies.ts';
@@ -109,6 +110,21 @@ function change(
   });
 }
 
+/**
+ * Returns true if a cluster client repeats a change that another node has just made, which has therefore taken effect here too.
+ *
+ * A Redis Cluster does not share libraries between primaries, so its clients send a change to each in turn, and fail if any
+ * replies with an error.
+ *
+ * @param source the library that the command adds, or undefined if it deletes it
+ */
+function isRepeatedAtEachNode(call: Call, name: ByteString, source: Uint8Array | undefined): boolean {
+  const known = librariesOf(call).all.get(name)?.source;
+  const isInEffect =
+    known === undefined || source === undefined ? known === source : equalBytes(known, source);
+  return isClusterApplication(call) && isInEffect && call.node.claimMetadataChange(LIBRARY_PREFIX + name);
+}
+
 function load(call: Call): void {
   const { args } = call;
   for (const option of args.slice(2, -1)) {
@@ -116,16 +132,23 @@ function load(call: Call): void {
       refuse(ErrorReply.ofLine(`ERR Unknown option given: ${byteString(option)}`));
   }
   const { all } = librariesOf(call);
-  const library = readLibrary(call, args.at(-1)!, args.length > 3 ? new Map() : all);
-  const others = [...all.values()].filter(({ name }) => name !== library.name);
+  const source = args.at(-1)!;
+  const name = libraryNameOf(source);
+  if (args.length === 3 && isRepeatedAtEachNode(call, name, source)) {
+    call.reply(bytesOf(name));
+    return;
+  }
+  const library = readLibrary(call, source, args.length > 3 ? new Map() : all);
+  const others = [...all.values()].filter((other) => other.name !== name);
   checkFunctions([library], others);
-  change(call, [library], [], bytesOf(library.name));
+  change(call, [library], [], bytesOf(name));
 }
 
 function deleteLibrary(call: Call): void {
   const name = call.text(2);
-  if (!librariesOf(call).all.has(name)) refuse(errorNoLibrary);
-  change(call, [], [name], OK);
+  if (isRepeatedAtEachNode(call, name, undefined)) call.reply(OK);
+  else if (librariesOf(call).all.has(name)) change(call, [], [name], OK);
+  else refuse(errorNoLibrary);
 }
 
 function wrongArguments(word: string): ErrorReply {
@@ -190,8 +213,10 @@ function restore(call: Call): void {
   }
   const { all } = librariesOf(call);
   if (policy === 'append') {
-    for (const name of added.keys())
-      if (all.has(name)) refuse(errorReply(`ERR Library ${name} already exists`));
+    for (const [name, { source }] of added) {
+      if (isRepeatedAtEachNode(call, name, source)) added.delete(name);
+      else if (all.has(name)) refuse(errorReply(`ERR Library ${name} already exists`));
+    }
   }
   if (policy !== 'flush') {
     const others = [...all.values()].filter(({ name }) => !added.has(name));

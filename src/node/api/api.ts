@@ -510,6 +510,11 @@ export interface NodeApi extends KeysApi {
    * `+`, and `versionsOf` (`src/coordinator/multi-value-register.ts`) reads them. An empty version deletes the entry.
    */
   updateMetadataVersions(changes: ReadonlyMap<ByteString, VersionsChange>, done: PolicyDone): void;
+  /**
+   * Returns true if another node has written or deleted the entry within the last ten seconds, and only once for each such
+   * change. A client that sends a command to every node thus gets, once at each, the reply that it got at the first.
+   */
+  claimMetadataChange(name: ByteString): boolean;
   /** Calls `listener` now, and after each change of `entries`. */
   onMetadata(listener: (entries: ReadonlyMap<ByteString, Uint8Array>) => void): void;
   /**

@@ -4,7 +4,7 @@
 
 import type { ByteString } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
-import type { InterestKind, TopicKind } from '../../wire/pubsub-messages.ts';
+import { type InterestKind, TOPIC_NODES, type TopicKind } from '../../wire/pubsub-messages.ts';
 
 export {
   type InterestKind,
@@ -24,6 +24,10 @@ export const MESSAGE_BYTES_MAX: number = 7 * 1024 * 1024;
  */
 export function topicOfKey(key: ByteString): ByteString {
   return `+${key}`;
+}
+
+export function isTopicOfKey(kind: InterestKind, name: ByteString): boolean {
+  return kind === TOPIC_NODES && name.startsWith('+');
 }
 
 /** A published message as delivered to one subscription. */

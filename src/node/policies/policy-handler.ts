@@ -70,6 +70,8 @@ const peerWaitMs = 1000;
 const changesMax = 64;
 /** Maximum total size of all cluster metadata entries, except scripts. */
 const metadataBytesMax = 4 * 1024 * 1024;
+/** How long a client may take to send one command to every node. */
+const claimMs = 10_000;
 /** Minimum interval between warnings about a member's clock. */
 const warnIntervalMs = 60_000;
 
@@ -105,6 +107,7 @@ export class PolicyHandler implements FamilyHandler {
   /** Number of local changes waiting for storage. */
   #storing = 0;
   readonly #pending: Map<number, PendingChange> = new Map();
+  readonly #claimed: WeakSet<TimestampedRule> = new WeakSet();
   #id = 0;
   #compareAt = 0;
   #compareNext = 0;
@@ -261,6 +264,14 @@ export class PolicyHandler implements FamilyHandler {
     const why = this.#checkMetadata(contents);
     if (why !== undefined) done(why, undefined);
     else this.#commit(drafts, done);
+  }
+
+  /** See `NodeApi.claimMetadataChange`. */
+  claimChange(name: ByteString): boolean {
+    const rule = this.#document.get(METADATA_ENTRY_PREFIX + name);
+    if (rule === undefined || rule.node === this.#context.self || this.#claimed.has(rule)) return false;
+    this.#claimed.add(rule);
+    return timestampNow(this.#context) - rule.time < claimMs;
   }
 
   #commit(drafts: readonly DraftRule[], done: PolicyDone): void {

@@ -8,7 +8,13 @@
 import type { ByteString } from '../../base/bytes.ts';
 import { matchesGlob } from '../../base/glob.ts';
 import type { NodeId } from '../../ports/transport.ts';
-import { type InterestKind, TOPIC_CHANNEL, TOPIC_PATTERN, type TopicKind } from '../api/pubsub.ts';
+import {
+  type InterestKind,
+  isTopicOfKey,
+  TOPIC_CHANNEL,
+  TOPIC_PATTERN,
+  type TopicKind,
+} from '../api/pubsub.ts';
 import type { Link } from '../peers/links.ts';
 
 /** A peer and the names that its clients subscribe to. */
@@ -39,6 +45,9 @@ export class Interest {
     new Map(),
     new Map(),
   ];
+
+  /** The number of `topicOfKey` names that peers have announced. */
+  keyTopics = 0;
 
   get peers(): IterableIterator<PeerInterest> {
     return this.#peers.values();
@@ -79,6 +88,7 @@ export class Interest {
   change(peer: PeerInterest, kind: InterestKind, name: ByteString, isWanted: boolean): void {
     const interested = this.#interested[kind]!;
     const peers = interested.get(name);
+    const before = interested.size;
     if (isWanted) {
       peer.names[kind]!.add(name);
       if (peers === undefined) interested.set(name, new Set([peer]));
@@ -86,17 +96,13 @@ export class Interest {
     } else if (peer.names[kind]!.delete(name) && peers?.delete(peer) === true && peers.size === 0) {
       interested.delete(name);
     }
+    if (isTopicOfKey(kind, name)) this.keyTopics += interested.size - before;
   }
 
   #clear(peer: PeerInterest): void {
     for (const kind of [0, 1, 2, 3] as const) {
       for (const name of peer.names[kind]!) this.change(peer, kind, name, false);
     }
-  }
-
-  /** Returns the number of names of a kind that peers have announced. */
-  size(kind: InterestKind): number {
-    return this.#interested[kind]!.size;
   }
 
   isWanted(kind: InterestKind, name: ByteString): boolean {

@@ -250,9 +250,9 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
     return [...this.#interest.ofName(TOPIC_NODES, name)].map(({ link }) => link);
   }
 
-  /** True if any node subscribes to a node topic. Every write checks this. */
+  /** True if any node subscribes to the node topic of a key. Every write checks this. */
   get hasNodeTopics(): boolean {
-    return this.#own.size(TOPIC_NODES) > 0 || this.#interest.size(TOPIC_NODES) > 0;
+    return this.#own.keyTopics > 0 || this.#interest.keyTopics > 0;
   }
 
   /**

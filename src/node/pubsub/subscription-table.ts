@@ -4,6 +4,7 @@ import type { ByteString } from '../../base/bytes.ts';
 import { matchesGlob } from '../../base/glob.ts';
 import {
   type InterestKind,
+  isTopicOfKey,
   Message,
   type Subscriber,
   TOPIC_CHANNEL,
@@ -26,6 +27,8 @@ export class SubscriptionTable {
   readonly #topics: readonly Map<ByteString, Topic>[] = [new Map(), new Map(), new Map(), new Map()];
   /** Estimated memory of all subscriptions. */
   bytes = 0;
+  /** The number of `topicOfKey` names. */
+  keyTopics = 0;
 
   /** Registers a pending subscription. Returns true if the name is new. */
   expect(kind: InterestKind, name: ByteString): boolean {
@@ -37,6 +40,7 @@ export class SubscriptionTable {
       return false;
     }
     topics.set(name, { subscribers: new Set(), expected: 1 });
+    if (isTopicOfKey(kind, name)) this.keyTopics++;
     return true;
   }
 
@@ -55,6 +59,7 @@ export class SubscriptionTable {
     this.bytes -= name.length + subscriptionBytes;
     if (topic.subscribers.size + topic.expected > 0) return false;
     this.#topics[kind]!.delete(name);
+    if (isTopicOfKey(kind, name)) this.keyTopics--;
     return true;
   }
 

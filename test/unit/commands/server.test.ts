@@ -320,9 +320,23 @@ describe('CLUSTER', () => {
       next = (to as number) + 1;
       const ports = nodes.map((entry) => (entry as readonly RespValue[])[1]);
       const expected = node.table.preferenceList(from as number).map((id) => 6370 + Number(id.slice(1)));
-      assert.deepEqual(ports, expected);
+      assert.deepEqual(to === 0 ? ports.slice(0, 3) : ports, expected);
     }
     assert.equal(next, 16384);
+  });
+
+  it('SLOTS lists every live node for slot 0, and for no other', () => {
+    const node = new FakeNode(5);
+    node.dead.add('n2');
+    const complete = slotsOf(fakeServer(node).client).filter((range) => range.length > 2 + 3);
+    assert.deepEqual(
+      complete.map(([from, to, ...nodes]) => [
+        from,
+        to,
+        nodes.map((entry) => (entry as RespValue[])[1]).sort(),
+      ]),
+      [[0, 0, [6371, 6373, 6374, 6375]]],
+    );
   });
 
   it('never shows a dead node as the place to go', () => {
@@ -351,7 +365,7 @@ describe('CLUSTER', () => {
     node.members = () =>
       all().map((member) => (member.id === 'n1' || member.id === 'n4' ? member : { ...member, respPort: 0 }));
     const { client } = fakeServer(node);
-    for (const [from, , ...nodes] of slotsOf(client)) {
+    for (const [from, , ...nodes] of slotsOf(client).slice(1)) {
       const ports = nodes.map((entry) => (entry as readonly RespValue[])[1]);
       const listed = node.table.preferenceList(from as number).filter((id) => id === 'n1' || id === 'n4');
       const expected = listed.length > 0 ? listed : ['n1', 'n4'];

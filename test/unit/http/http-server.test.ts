@@ -64,6 +64,7 @@ const figures: NodeFigures = {
   framesSent: 116,
   messagesSent: 117,
   evictedKeys: 120,
+  expiredKeys: 0,
   dataBytes: 0,
   tombstoneBytes: 0,
   storage: {
