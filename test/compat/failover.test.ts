@@ -21,7 +21,7 @@ const faults = ['restart', 'kill', 'freeze'] as const;
 type Fault = (typeof faults)[number];
 
 const nodes = [0, 1, 2];
-const recoveryMaxMs = 10_000;
+const pauseMaxMs = 10_000;
 /** A node stays away for at least this long, so that its peers and the load balancer notice and react. */
 const absenceMinMs = { restart: 0, kill: 2000, freeze: 4000 } as const;
 /** The applications are busy for this long before a signal, and after it. */
@@ -38,13 +38,14 @@ const missing = chosen.flatMap((name) => SETUPS[name]!.needs ?? []).filter((clie
 const skip =
   missing.length > 0 && `SKIPPED: not installed: ${missing.join(', ')} (node scripts/ensure-tools.ts)`;
 
-/** What one application saw from a fault until the node was back. */
+/** What one application saw in a round, which ends when the node is back. */
 interface Outcome {
   readonly errors: readonly string[];
   /** Calls that succeeded, but did not run. */
   readonly lost: number;
   readonly repeated: number;
-  readonly recoveryMs: number;
+  /** The longest time for which the application, or one call, did not work. */
+  readonly pauseMs: number;
   /** Errors that came after the application had worked again. */
   readonly lateErrors: number;
 }
@@ -65,10 +66,10 @@ function promiseOf(name: string, fault: Fault, isOwn: boolean): string {
   return isOwn ? own[faults.indexOf(fault)]! : another!;
 }
 
-function summaryOf({ errors, lost, repeated, recoveryMs, lateErrors }: Outcome): string {
+function summaryOf({ errors, lost, repeated, pauseMs, lateErrors }: Outcome): string {
   const counts = Object.entries({ lost, repeated, errors: errors.length, late: lateErrors });
   return [
-    `${(recoveryMs / 1000).toFixed(1)} s`,
+    `${(pauseMs / 1000).toFixed(1)} s`,
     ...counts.filter(([, count]) => count > 0).map(([what, count]) => `${count} ${what}`),
     ...[...new Set(errors)].slice(0, 3),
   ].join(', ');
@@ -95,7 +96,7 @@ describe('the client setups of the manual', { skip }, () => {
   async function untilAllWork(time: number): Promise<void> {
     const isOver = (): boolean => {
       for (const each of applications) each.assertRunning();
-      const isLate = performance.now() > time + 2 * recoveryMaxMs;
+      const isLate = performance.now() > time + 2 * pauseMaxMs;
       return isLate || applications.every((each) => Number.isFinite(each.worksSince(time)));
     };
     await until(isOver, 'the applications work');
@@ -126,18 +127,21 @@ describe('the client setups of the manual', { skip }, () => {
       else pids[victim] = (await cluster.restart(victim)).pid;
     }
     await untilLinked(cluster.file().nodes.map(({ httpPort }) => httpPort));
-    await untilAllWork(performance.now());
+    const returnedAt = performance.now();
+    await untilAllWork(returnedAt);
 
     const redis = new Redis(cluster.respPort((victim + 1) % nodes.length), '127.0.0.1');
     const outcomeOf = async (application: Application, index: number): Promise<Outcome> => {
-      const calls = application.callsSince(time).filter(({ endedAt }) => Number.isFinite(endedAt));
+      const afterReturnMs = application.worksSince(returnedAt) - returnedAt;
+      const calls = application.takeEnded();
+      const slowestMs = Math.max(...calls.map(({ startedAt, endedAt }) => endedAt - startedAt));
       const failed = calls.filter(({ error }) => error !== undefined);
       const runs = await application.runs(redis);
       return {
         errors: failed.map(({ error }) => error!),
         lost: calls.filter(({ id, error }) => error === undefined && !runs.has(id)).length,
         repeated: calls.filter(({ id }) => (runs.get(id) ?? 0) > 1).length,
-        recoveryMs: recoveredAt[index]! - time,
+        pauseMs: Math.max(recoveredAt[index]! - time, afterReturnMs, slowestMs),
         lateErrors: failed.filter(({ endedAt }) => endedAt > recoveredAt[index]!).length,
       };
     };
@@ -156,6 +160,8 @@ describe('the client setups of the manual', { skip }, () => {
     await Promise.all(applications.map((each) => each.ownPort()));
     for (const each of applications) each.startLoad();
     await untilAllWork(performance.now());
+    // The first calls are slow, because their slots have no leader yet.
+    for (const each of applications) each.takeEnded();
   });
 
   after(async () => {
@@ -191,7 +197,7 @@ describe('the client setups of the manual', { skip }, () => {
           const promise = promiseOf(name, fault, isOwn(index, victim));
           const report = `${fault} of n${victim + 1}: ${casesOf(victim)[index]}: ${summaryOf(outcome)}`;
           test.diagnostic(report);
-          const hasRecovered = outcome.recoveryMs <= recoveryMaxMs && outcome.lateErrors === 0;
+          const hasRecovered = outcome.pauseMs <= pauseMaxMs && outcome.lateErrors === 0;
           if (!hasRecovered || outcome.lost > 0 || !promises[promise]!(outcome, callers))
             broken.push(`${report} (the manual says "${promise}")`);
         }

@@ -11,12 +11,12 @@ import type { Redis } from 'ioredis';
 import type { Started } from '../../support/process.ts';
 import { until } from '../../support/wait.ts';
 
-/** The lists of an application are in different slots, so that every node leads some of them. */
+/** The lists of an application are in different slots, so that every node leads some. All applications share these slots. */
 const listCount = 8;
 /** The time between two calls of an application that is not busy. */
-const pauseMs = 40;
+const pauseMs = 100;
 /** An application works if this many calls in a row have succeeded. */
-const successesMin = 8;
+const successesMin = 4;
 
 export interface Call {
   readonly id: number;
@@ -33,7 +33,7 @@ export class Application {
   /** While set, all callers call without a pause, so that a fault certainly meets commands in flight. */
   isBusy = false;
   readonly #processes: readonly Started[];
-  readonly #load: Call[] = [];
+  #load: Call[] = [];
   readonly #inFlight = new Map<number, Call>();
   #nextId = 0;
   #timer: NodeJS.Timeout | undefined;
@@ -68,7 +68,7 @@ export class Application {
 
   #push(): void {
     if (this.#inFlight.size < this.callers)
-      this.#load.push(this.#send((id) => `RPUSH ${this.name}:${id % listCount} ${id}`));
+      this.#load.push(this.#send((id) => `RPUSH {${id % listCount}}${this.name} ${id}`));
   }
 
   startLoad(): void {
@@ -93,9 +93,11 @@ export class Application {
     return Number(port);
   }
 
-  /** Returns the calls of the load that ended after `time`, or are in flight. */
-  callsSince(time: number): Call[] {
-    return this.#load.filter(({ endedAt }) => endedAt > time);
+  /** Returns the calls that have ended since the last call of this method. */
+  takeEnded(): Call[] {
+    const ended = this.#load.filter(({ id }) => !this.#inFlight.has(id));
+    this.#load = this.#load.filter(({ id }) => this.#inFlight.has(id));
+    return ended;
   }
 
   /**
@@ -103,7 +105,7 @@ export class Application {
    * failed have ended, and a new call has succeeded. Returns Infinity unless enough successes have followed.
    */
   worksSince(time: number): number {
-    const calls = this.callsSince(time);
+    const calls = this.#load.filter(({ endedAt }) => endedAt > time);
     const lastBad = calls.findLastIndex(({ startedAt, error }) => startedAt < time || error !== undefined);
     const since = Math.max(...calls.slice(0, lastBad + 2).map(({ endedAt }) => endedAt));
     const successes = calls.filter(({ startedAt, reply }) => startedAt >= since && reply !== undefined);
@@ -114,7 +116,7 @@ export class Application {
   async runs(redis: Redis): Promise<Map<number, number>> {
     const runs = new Map<number, number>();
     for (let list = 0; list < listCount; list++)
-      for (const id of await redis.lrange(`${this.name}:${list}`, 0, -1))
+      for (const id of await redis.lrange(`{${list}}${this.name}`, 0, -1))
         runs.set(Number(id), (runs.get(Number(id)) ?? 0) + 1);
     return runs;
   }
