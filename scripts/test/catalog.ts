@@ -212,7 +212,7 @@ export const AREAS: readonly Area[] = [
   {
     paths: under('src', 'resp server commands/connection commands/cluster'),
     tests: [
-      ...under('integration', 'cluster-clients drain one-address switch-master overload tls'),
+      ...under('integration', 'cluster-clients cold-start drain one-address sentinel overload tls'),
       ...under('compat', 'libraries workers'),
       'sim/overload',
       'unit/resp/fuzz',

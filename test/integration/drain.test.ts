@@ -1,16 +1,15 @@
 /**
- * Three nodes under load are stopped and started again, one by one, as at an upgrade or when machines are emptied:
- * nothing is lost, nobody is left guessing whether a write was done, and whatever is refused may be tried at once at
- * another node.
+ * A rolling restart of three nodes under load. Plain clients get no error reply, and a command whose connection is closed
+ * was not executed, so it may be resent.
  */
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
+import { Redis } from 'ioredis';
 import { CalmCluster } from '../nemesis/calm.ts';
 import { nodeClients } from '../nemesis/clients.ts';
 import { errorWords } from '../nemesis/figures.ts';
 import { readAll } from '../nemesis/final-reads.ts';
-import type { Op } from '../nemesis/history.ts';
 import { getJson } from '../nemesis/http.ts';
 import { judge } from '../nemesis/judge.ts';
 import { Workload } from '../nemesis/workload.ts';
@@ -23,23 +22,49 @@ const startMaxMs = 60_000;
 const requestTimeoutMs = 10_000;
 /** A stop without grace takes so long at most, milliseconds, on a machine that has much else to do. */
 const stopMaxMs = 15_000;
-/** A node closes its connections when no command has come for so long, milliseconds. */
-const quietMs = 100;
-/** Nothing was done, and another node, or the same a moment later, will do it. */
-const retryable: ReadonlySet<string> = new Set(['LOADING', 'ASK', 'TRYAGAIN', 'not-sent', 'no-connection']);
+/** The codes of a command that found no connection. */
+const unsent: ReadonlySet<string> = new Set(['not-sent', 'no-connection']);
 
-/**
- * Whether a request was sent into a connection that the node had reason to close: its client had been served nothing for a
- * while, since it turned away or stood still.
- */
-function cameAfterPause(op: Op, history: readonly Op[]): boolean {
-  const served = history.findLast(
-    ({ client, outcome, at }) => client === op.client && outcome === 'ok' && at <= op.at,
-  );
-  return op.code === 'connection-lost' && served !== undefined && op.end - served.at >= quietMs;
+/** ioredis at its default settings, which resend unanswered commands. Returns a function that stops and checks it. */
+function resendingLoad(port: number): () => Promise<void> {
+  const connect = () =>
+    new Redis({ host: '127.0.0.1', port, maxRetriesPerRequest: null }).on('error', () => {});
+  const [client, worker] = [connect(), connect()];
+  const [pushed, popped]: [string[], string[]] = [[], []];
+  let isOver = false;
+  const produce = async (kind: 'pipeline' | 'multi'): Promise<void> => {
+    while (!isOver) {
+      const job = String(pushed.length);
+      pushed.push(job);
+      const replies = await client[kind]().incr('{jobs}:count').rpush('{jobs}', job).exec();
+      assert.deepEqual(
+        replies!.filter(([error]) => error !== null),
+        [],
+      );
+      await delay(20);
+    }
+  };
+  const producers = Promise.all([produce('pipeline'), produce('multi')]);
+  const consumer = (async () => {
+    while (popped.at(-1) !== 'end') popped.push((await worker.blpop('{jobs}', 0))![1]);
+  })();
+  for (const each of [producers, consumer]) each.catch(() => {});
+  return async () => {
+    isOver = true;
+    try {
+      await producers;
+      await client.rpush('{jobs}', 'end');
+      await consumer;
+      assert.deepEqual(popped.toSorted(), [...pushed, 'end'].toSorted());
+      assert.equal(Number(await client.get('{jobs}:count')), pushed.length);
+    } finally {
+      client.disconnect();
+      worker.disconnect();
+    }
+  };
 }
 
-it('a rolling restart under load: nothing lost, nothing unknown, and what is refused may be tried again', async (test) => {
+it('a rolling restart under load: no error reply, nothing lost, and nothing executed without a reply', async (test) => {
   const settings = { limits: { requestTimeoutMs, silenceMaxMs: requestTimeoutMs } };
   const calm = await CalmCluster.open({ name: 'drain', nodes: 3, settings });
   test.after(() => calm.close());
@@ -49,6 +74,7 @@ it('a rolling restart under load: nothing lost, nothing unknown, and what is ref
   const workload = new Workload({ seed: 11, clients, rate, deadlineMs: requestTimeoutMs + 2000 });
   test.after(() => workload.end());
   workload.begin();
+  const endResendingLoad = resendingLoad(calm.ports[1]!);
   await delay(1500);
   const stops: number[] = [];
   for (const node of cluster.nodes) {
@@ -60,15 +86,19 @@ it('a rolling restart under load: nothing lost, nothing unknown, and what is ref
     await delay(1000);
   }
   await workload.end();
+  await endResendingLoad();
 
   const { history } = workload;
   test.diagnostic(
     `${errorWords(history)}; stopping took ${stops.map((ms) => `${Math.round(ms)} ms`).join(', ')}`,
   );
-  const unknown = history.filter((op) => op.outcome === 'unknown' && !cameAfterPause(op, history));
-  assert.deepEqual(unknown, [], 'nobody is left guessing');
-  const failed = history.filter(({ outcome, code }) => outcome === 'fail' && !retryable.has(code));
-  assert.deepEqual(failed, [], 'whatever is refused may be tried again');
+  const failed = history.filter(({ outcome, code }) => outcome !== 'ok' && !unsent.has(code));
+  assert.deepEqual(
+    failed.filter(({ code }) => code !== 'connection-lost'),
+    [],
+  );
+  // The checker reports a failed write whose value was ever read.
+  for (const op of failed) op.outcome = 'fail';
   const { broken, strictUnknown } = judge(history, await readAll(cluster, workload));
   assert.deepEqual(broken, []);
   assert.equal(strictUnknown, 0);
@@ -82,6 +112,9 @@ it('a rolling restart under load: nothing lost, nothing unknown, and what is ref
     new Promise((done) =>
       client.send(['SET', key, 'v'], ({ outcome, code }) => done(`${outcome} ${code}`.trim())),
     );
+  const follower = new Redis({ host: '127.0.0.1', port: first.respPort }).on('error', () => {});
+  test.after(() => follower.disconnect());
+  await follower.cluster('SLOTS');
   const command = [
     ...DURE,
     'node',
@@ -104,6 +137,7 @@ it('a rolling restart under load: nothing lost, nothing unknown, and what is ref
     stdout,
     /keeps serving for 5 s …\nn1 is drained: it accepts no requests\. Stop its process now/,
   );
-  assert.equal(await write('after-grace'), 'fail ASK');
+  await until(() => !client.isUp(), 'the plain client is disconnected');
+  await assert.rejects(follower.set('after-grace', 'v'), /^ReplyError: ASK /);
   assert.equal(await cluster.stop(first), 0);
 });

@@ -63,6 +63,10 @@ describe('clients with one address', () => {
       await more(100);
       await cluster.kill(0);
       await more(100);
+      await cluster.restart(0);
+      // The masters are other nodes than the first Sentinel.
+      await cluster.kill(Number(/tcp_port:(\d+)/.exec(await io.info('server'))![1]) - cluster.port);
+      await more(100);
     } finally {
       isOver = true;
       await users;

@@ -94,6 +94,8 @@ export interface PumpedOptions {
   readonly crossSlot?: NodeOptions['crossSlot'];
   /** The nodes whose data directories an earlier release created. */
   readonly upgraded?: readonly NodeId[];
+  /** Gives the nodes the Redis ports 6371, 6372 and so on. */
+  readonly hasRespPorts?: boolean;
   /** Zone of each node. */
   readonly zones?: readonly string[];
   /** The site of each node, and the one that is a witness. */
@@ -121,6 +123,7 @@ export class PumpedCluster extends PumpedNetwork {
     for (const id of options.older ?? []) this.versions.set(id, 6);
     this.#members = this.ids.map((id, i) => ({
       ...pumpedMember(id, options.zones?.[i]),
+      ...(options.hasRespPorts === true ? { respPort: 6371 + i } : {}),
       ...(options.sites === undefined ? {} : { site: options.sites[i]! }),
     }));
     const replicaCount = options.replicas ?? 3;

@@ -9,23 +9,28 @@ import { Advertisement } from './sentinel-assignments.ts';
 const servingTopic = 'serving';
 /** Advertised once a draining node executes no more commands. */
 const drainedTopic = 'draining';
+/** Advertised while this node takes a member for lost. */
+const downTopicOf = (id: NodeId): string => `sentinel-down ${id}`;
 
 /**
- * A member is lost after it has been down for this many milliseconds. A closed connection almost always means that the
- * process has ended. Silence may be a pause, and a needless change of master makes some clients run commands twice.
+ * This node takes a member for lost after it has been down for this many milliseconds. A closed connection almost always
+ * means that the process has ended. Silence may be a pause, and a needless change of master makes some clients run
+ * commands twice.
  */
 const closedMs = 250;
 const silentMs = 2000;
 /** A member that goes down after less silence than this has closed its connection. */
 const closedSilenceMsMax = 800;
+/** How much longer a query waits for the other Sentinels to agree. If they do not, only the link has failed. */
+const agreementMs = 500;
 /** After a longer gap between two views, this node has itself been paused, and its view is stale. */
 const pauseMsMin = 500;
 
 /**
  * - `serving`: it may be named.
  * - `retiring`: it still executes commands, but has begun to drain.
- * - `doubtful`: it is down, but not for long enough yet.
- * - `lost`: it is down, drained or no longer a member.
+ * - `doubtful`: it has just gone down.
+ * - `lost`: it is drained, no longer a member, or down for this node and for half of the other Sentinels.
  */
 export type MemberState = 'serving' | 'retiring' | 'doubtful' | 'lost';
 
@@ -44,12 +49,18 @@ export interface SentinelView {
   readonly isolation: Isolation;
 }
 
+/** A member that this node cannot reach. */
+interface Outage {
+  /** The monotonic time from which this node takes the member for lost, and advertises that. */
+  readonly lostAt: number;
+  advertisement: Advertisement | undefined;
+}
+
 export class SentinelMembers {
   readonly #node: NodeApi;
   #serving: Advertisement | undefined = undefined;
   #drained: Advertisement | undefined = undefined;
-  /** For each member that is down, the monotonic time from which it counts as lost. */
-  readonly #lostAt: Map<NodeId, number> = new Map();
+  readonly #outages: Map<NodeId, Outage> = new Map();
   #observedAt: number = Number.NEGATIVE_INFINITY;
   /** Until then, after a start or a pause, links to live peers may be down and their advertisements missing. */
   #staleUntil = 0;
@@ -85,14 +96,20 @@ export class SentinelMembers {
     const isStale = now < this.#staleUntil;
     const serving = this.#advertisers(servingTopic, this.#serving);
     const drained = this.#advertisers(drainedTopic, this.#drained);
+    const live = members.filter((member) => member.live);
+    const voters = live.filter(({ id }) => id !== self && serving.has(id));
+    const isAgreedDown = (member: NodeId): boolean => {
+      const agreeing = this.#advertisers(downTopicOf(member), undefined);
+      return 2 * voters.filter(({ id }) => agreeing.has(id)).length >= voters.length;
+    };
     const stateOf = ({ id, status }: MemberView): MemberState => {
       if (status === 'left' || drained.has(id)) return 'lost';
-      const lostAt = this.#lostAt.get(id);
-      if (lostAt !== undefined) return isStale || now < lostAt ? 'doubtful' : 'lost';
+      const outage = this.#outages.get(id);
+      if (outage?.advertisement !== undefined && !isStale && isAgreedDown(id)) return 'lost';
+      if (outage !== undefined && (isStale || now < outage.lostAt + agreementMs)) return 'doubtful';
       return serving.has(id) || (isStale && id !== self) ? 'serving' : 'retiring';
     };
     const states = new Map(members.map((member) => [member.id, stateOf(member)]));
-    const live = members.filter((member) => member.live);
     const isIsolated = 2 * live.length < members.length && partitionsWithoutQuorum(this.#node) > 0;
     return {
       members: new Map(members.map((member) => [member.id, member])),
@@ -105,13 +122,20 @@ export class SentinelMembers {
   #observe(members: readonly MemberView[], now: number): void {
     if (now - this.#observedAt > pauseMsMin) this.#staleUntil = now + silentMs;
     this.#observedAt = now;
-    // A member that only this node cannot reach is not down: its clients and the other Sentinels still can.
-    const down = members.filter(({ live, seenThrough }) => !live && seenThrough === undefined);
-    for (const id of this.#lostAt.keys()) if (!down.some((each) => each.id === id)) this.#lostAt.delete(id);
+    const down = members.filter(({ live }) => !live);
+    for (const [id, { advertisement }] of this.#outages) {
+      if (down.some((each) => each.id === id)) continue;
+      advertisement?.withdraw();
+      this.#outages.delete(id);
+    }
     for (const { id, silenceMs } of down) {
-      if (this.#lostAt.has(id)) continue;
-      this.#lostAt.set(id, now + (silenceMs < closedSilenceMsMax ? closedMs : silentMs));
-      this.#isolatedAt = now + silentMs;
+      const outage = this.#outages.get(id);
+      if (outage === undefined) {
+        const lostAt = now + (silenceMs < closedSilenceMsMax ? closedMs : silentMs);
+        this.#outages.set(id, { lostAt, advertisement: undefined });
+        this.#isolatedAt = now + silentMs;
+      } else if (now >= outage.lostAt)
+        outage.advertisement ??= new Advertisement(this.#node, downTopicOf(id));
     }
   }
 

@@ -236,6 +236,8 @@ async function assemble(
     while (!node.isShutdownAcknowledged && node.monotonic() < until) await delay(linkedPollMs);
   });
   loading.check();
+  // A refused connection sends a client to another node, whereas LOADING may make it wait.
+  while (loading.isAlmostDone) await delay(linkedPollMs);
   await listeners?.open();
   fault = undefined;
   node.onLeaving = () => void drain(0);

@@ -27,6 +27,11 @@ export class Loading {
     this.#startedAt = node.monotonic();
   }
 
+  /** True if the node is loading but has its quorum, so that it will serve within about a second. */
+  get isAlmostDone(): boolean {
+    return this.isLoading && this.#quorumSince !== undefined;
+  }
+
   /** Updates `isLoading`. Call it several times a second, from the start of the node until that is false. */
   check(): void {
     this.isLoading &&= !this.#canServe();

@@ -1,4 +1,4 @@
-/** Where a node that serves no more sends cluster clients, and whom it does not send away. */
+/** Which clients a node that has stopped serving redirects, and where to. */
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
@@ -6,15 +6,22 @@ import { CodedError } from '../../../src/base/errors.ts';
 import { place } from '../../../src/ring/placement.ts';
 import { slotOf } from '../../../src/ring/slots.ts';
 import { Topology } from '../../../src/topology/topology.ts';
-import { fakeServer } from '../../support/fake-facts.ts';
+import { FakeClient, fakeServer } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
+import { pumpedMember } from '../../support/pumped-cluster.ts';
+import { PumpedClient } from '../../support/pumped-commands.ts';
+import { Sites } from '../../support/pumped-sites.ts';
+import { OPERATIONS } from '../../support/scripts.ts';
+import { TopologyCluster } from '../../support/topology-cluster.ts';
 
 const refusal = new CodedError('unavailable', 'fail', 'this node is draining; nothing was done');
 
-/** The fake node n1, refusing the next `times` requests. */
+/** The fake node n1, refusing the next `times` requests, and a client that follows redirections. */
 function refusing(times: number, node: FakeNode = new FakeNode(3)) {
   for (let i = 0; i < times; i++) node.failures.push(refusal);
-  return { node, ...fakeServer(node) };
+  const server = fakeServer(node);
+  server.client.ask('asking');
+  return { node, ...server };
 }
 
 /** The owner that is named for key `k`: the first of those that are neither n1 nor dead, else the first but n1. */
@@ -91,4 +98,109 @@ test('a node that left sends them away for good', () => {
 test('a node that is to serve again at once sends nobody away', () => {
   const { client } = refusing(1);
   assert.match(client.ask('get k'), /^-LOADING this node is draining; nothing was done; use another node\|$/);
+});
+
+describe('the evidence that a client follows redirections', () => {
+  const keys = Array.from({ length: 600 }, (_, i) => `key:${i}`);
+  const keysOf = (node: FakeNode, id: string) =>
+    keys.filter((key) => node.table.preferenceList(slotOf(key))[0] === id);
+
+  test('is missing for a plain client, which gets no ASK or MOVED, also in a transaction', () => {
+    const node = new FakeNode(3);
+    const { client, facts } = fakeServer(node);
+    for (const line of ['cluster nodes', 'cluster info', 'readonly', ...keys.map((key) => `get ${key}`)])
+      client.ask(line);
+    facts.isDraining = true;
+    node.failures.push(refusal);
+    assert.match(client.ask('get k'), /^-LOADING /);
+    left(node);
+    assert.equal(client.ask('multi'), '+OK|');
+    assert.equal(client.ask('incr k'), '+QUEUED|');
+  });
+
+  test('is a request for the slot map, ASKING, or the name of the TypeScript client', () => {
+    for (const line of ['cluster slots', 'cluster shards', 'asking', 'hello 3 setname dure-client']) {
+      const { client } = fakeServer(new FakeNode(3));
+      client.ask(line);
+      assert.equal(client.session.followsRedirections, true, line);
+    }
+  });
+
+  test('is a run of slots that all have this node as their primary', () => {
+    const node = new FakeNode(3);
+    const { client } = fakeServer(node);
+    const follows = keysOf(node, 'n1').map((key) => {
+      client.ask(`get ${key}`);
+      return client.session.followsRedirections;
+    });
+    // 3 ** 13 is the first power above a million.
+    assert.equal(follows.indexOf(true) + 1, 13);
+  });
+
+  test('is not one slot used many times, nor a run after a key of another primary', () => {
+    const node = new FakeNode(3);
+    const { client, dispatcher, facts } = fakeServer(node);
+    const own = keysOf(node, 'n1');
+    for (let i = 0; i < 100; i++) client.ask(`get {${own[0]}}:${i}`);
+    const other = new FakeClient(dispatcher, facts);
+    for (const key of [keysOf(node, 'n2')[0], ...own]) other.ask(`get ${key}`);
+    assert.deepEqual([client.session.followsRedirections, other.session.followsRedirections], [false, false]);
+  });
+
+  test('is not a run of slots on the only node', () => {
+    const { client } = fakeServer(new FakeNode(1));
+    for (const key of keys) client.ask(`get ${key}`);
+    assert.equal(client.session.followsRedirections, false);
+  });
+});
+
+describe('a member without replicas runs the transactions of a cluster client', () => {
+  function assertRunsTransaction(client: PumpedClient, key: string): void {
+    assert.equal(client.ask('asking', 'multi', `incr ${key}`), '+QUEUED|');
+    assert.equal(client.askAndWait('exec'), '*1|:1|');
+  }
+
+  test('while it joins', () => {
+    const cluster = new TopologyCluster({ updates: OPERATIONS, hasRespPorts: true });
+    const joining = cluster.mustBegin('n1', { kind: 'join', member: pumpedMember('n4') });
+    cluster.add('n4', joining);
+    const { topology, table } = cluster.node('n4');
+    assert.deepEqual([topology.has('n4'), table.indexOf('n4')], [true, -1]);
+    assertRunsTransaction(new PumpedClient(cluster, 'n4'), 'k');
+  });
+
+  test('in every epoch of its decommission', () => {
+    const cluster = new TopologyCluster({ nodes: 4, updates: OPERATIONS, hasRespPorts: true });
+    const client = new PumpedClient(cluster, 'n4');
+    const node = cluster.node('n4');
+    // As in a process, whose clients are served until they have been drained.
+    let isLeaving = false;
+    node.onLeaving = () => {
+      isLeaving = true;
+    };
+    cluster.mustBegin('n1', { kind: 'leave', id: 'n4' });
+    cluster.until(() => isLeaving, 'n4 stores the epoch without itself');
+    assert.equal(node.table.indexOf('n4'), -1);
+    assertRunsTransaction(client, 'k');
+    node.drain();
+    cluster.until(() => !node.topology.has('n4'), 'n4 leaves', 500);
+  });
+
+  test('in a site that has the role new', () => {
+    const cluster = new TopologyCluster({
+      sites: ['eu', 'eu', 'eu'],
+      updates: OPERATIONS,
+      hasRespPorts: true,
+    });
+    cluster.add(
+      'n4',
+      cluster.mustBegin('n1', { kind: 'join', member: { ...pumpedMember('n4'), site: 'us' } }),
+    );
+    cluster.untilSteady();
+    assertRunsTransaction(new PumpedClient(cluster, 'n4'), 'k');
+  });
+
+  test('in a witness site', () => {
+    assertRunsTransaction(new PumpedClient(new Sites(undefined, { hasRespPorts: true }), 'n7'), 'k');
+  });
 });

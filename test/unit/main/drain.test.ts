@@ -1,92 +1,132 @@
-/** The steps of draining, in their order and in their time. */
+/** The order of the steps of a drain, and the limits on their waits. */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { Drain, type Drainable } from '../../../src/main/process/drain.ts';
+import { setTimeout as delay } from 'node:timers/promises';
+import { Drain, type Drainable, type DrainableClients } from '../../../src/main/process/drain.ts';
+import type { RetirePoint } from '../../../src/server/connection.ts';
 
-/** A house that notes what is done to it. */
-class NotedHouse implements Drainable {
-  readonly steps: string[] = [];
-  readonly #from = performance.now();
-  refusedAfterMs = Number.NaN;
+/** A node that records when each step first happens. */
+class RecordingNode implements Drainable, DrainableClients {
+  readonly #startedAt = performance.now();
+  readonly stepTimes: Map<string, number> = new Map();
   requests = 0;
-  /** Clients send commands until then. */
+  isMaster = false;
+  /** The point at which its connections retire. */
+  retiresAt: RetirePoint = 'idle';
+  arePeersInformed = true;
+  /** Redirected clients send commands until then. */
   sendUntil = 0;
-  #sent = 0;
+  #commands = 0;
+
+  get steps(): string[] {
+    return [...this.stepTimes.keys()];
+  }
+
+  #record(step: string): void {
+    if (!this.stepTimes.has(step)) this.stepTimes.set(step, performance.now() - this.#startedAt);
+  }
 
   setNotReady(fault: string): void {
-    this.steps.push(`say ${fault}`);
-  }
-  stopAccepting(): void {
-    this.steps.push('shut');
+    this.#record(fault);
   }
   rejectRequests(): void {
-    this.steps.push('refuse');
-    this.refusedAfterMs = performance.now() - this.#from;
+    this.#record('reject');
   }
   inFlightCount(): number {
     return this.requests;
   }
+  clients(): DrainableClients {
+    return this;
+  }
+  isSentinelMaster(): boolean {
+    return this.isMaster;
+  }
+  retire(point: RetirePoint): boolean {
+    this.#record(point);
+    return this.stepTimes.has(this.retiresAt);
+  }
+  redirect(): void {
+    this.#record('redirect');
+  }
+  advertiseDrained(): boolean {
+    this.#record('advertise');
+    return this.arePeersInformed;
+  }
+  closeRetired(): void {
+    this.#record('close');
+  }
   commandCount(): number {
-    return performance.now() < this.sendUntil ? ++this.#sent : this.#sent;
+    return performance.now() < this.sendUntil ? ++this.#commands : this.#commands;
   }
 }
 
 const silent = { write: () => {} };
-const steps = ['say the node is draining', 'shut', 'refuse'];
+const steps = [
+  'the node is draining',
+  ...['idle', 'between-commands', 'now'],
+  ...['reject', 'redirect', 'advertise', 'close'],
+];
+/** Timers may fire a millisecond early. */
+const slackMs = 5;
 
-test('without grace: the sign, the door, and requests are refused for a moment, even where none is under way', async () => {
-  const house = new NotedHouse();
-  const from = performance.now();
-  assert.equal(await new Drain(house, silent).run(0), 0);
-  assert.deepEqual(house.steps, steps);
-  assert.ok(house.refusedAfterMs < 80);
-  assert.ok(performance.now() - from >= 95);
+function assertNotBefore(node: RecordingNode, step: string, milliseconds: number): void {
+  const at = node.stepTimes.get(step)!;
+  assert.ok(at >= milliseconds - slackMs, `${step} after ${at} ms`);
+}
+
+test('stops executing commands, lets clients read their replies, moves the Sentinels, and only then closes', async () => {
+  const node = new RecordingNode();
+  assert.equal(await new Drain(node, silent).run(0), 0);
+  assert.deepEqual(node.steps, steps);
+  assertNotBefore(node, 'advertise', node.stepTimes.get('reject')! + 100);
 });
 
-test('requests under way are waited for, two seconds at most', async () => {
-  const house = new NotedHouse();
-  house.requests = 2;
-  const from = performance.now();
-  setTimeout(() => {
-    house.requests = 0;
-  }, 300);
-  assert.equal(await new Drain(house, silent).run(0), 0);
-  const tookMs = performance.now() - from;
-  assert.ok(tookMs >= 295 && tookMs < 1900, `${tookMs} ms`);
+test('a Sentinel master serves for half a second without any grace period', async () => {
+  const node = new RecordingNode();
+  node.isMaster = true;
+  await new Drain(node, silent).run(0);
+  assertNotBefore(node, 'idle', 500);
+});
 
-  const stuck = new NotedHouse();
+test('connections get time to become idle, and then to leave their transactions', async () => {
+  const node = new RecordingNode();
+  node.retiresAt = 'now';
+  await new Drain(node, silent).run(0);
+  assertNotBefore(node, 'between-commands', 200);
+  assertNotBefore(node, 'now', 1000);
+});
+
+test('no new master is named while requests are in flight, for two seconds at most', async () => {
+  const [node, stuck] = [new RecordingNode(), new RecordingNode()];
+  node.requests = 2;
   stuck.requests = 2;
-  const again = performance.now();
-  assert.equal(await new Drain(stuck, silent).run(0), 2);
-  assert.ok(performance.now() - again >= 1990);
+  setTimeout(() => {
+    node.requests = 0;
+  }, 300);
+  assert.deepEqual(await Promise.all([node, stuck].map((each) => new Drain(each, silent).run(0))), [0, 2]);
+  assertNotBefore(node, 'advertise', 300);
+  assertNotBefore(stuck, 'advertise', 2000);
 });
 
-test('clients that have not heard yet that they are refused are waited for, those that never hear two seconds', async () => {
-  const house = new NotedHouse();
+test('peers that do not confirm, and clients that keep sending, are waited for two seconds at most', async () => {
+  const [unconfirmed, busy] = [new RecordingNode(), new RecordingNode()];
+  unconfirmed.arePeersInformed = false;
+  busy.sendUntil = Number.POSITIVE_INFINITY;
   const from = performance.now();
-  house.sendUntil = from + 300;
-  assert.equal(await new Drain(house, silent).run(0), 0);
-  const tookMs = performance.now() - from;
-  assert.ok(tookMs >= 380 && tookMs < 1900, `${tookMs} ms`);
-
-  const deaf = new NotedHouse();
-  const again = performance.now();
-  deaf.sendUntil = Number.POSITIVE_INFINITY;
-  assert.equal(await new Drain(deaf, silent).run(0), 0);
-  const deafMs = performance.now() - again;
-  assert.ok(deafMs >= 1990, `${deafMs} ms`);
+  const timeOf = (node: RecordingNode) => new Drain(node, silent).run(0).then(() => performance.now() - from);
+  const [, busyMs] = await Promise.all([timeOf(unconfirmed), timeOf(busy)]);
+  assertNotBefore(unconfirmed, 'close', 2000);
+  assert.ok(busyMs >= 2000 - slackMs, `${busyMs} ms`);
 });
 
-test('in its grace it serves on; asked again with less, that counts; it is done once', async () => {
-  const house = new NotedHouse();
-  const drain = new Drain(house, silent);
-  const first = drain.run(60_000);
-  await new Promise((next) => setTimeout(next, 50));
-  assert.deepEqual(house.steps, steps.slice(0, 1));
-  const second = drain.run(200);
-  const third = drain.run(30_000);
-  assert.deepEqual(await Promise.all([first, second, third]), [0, 0, 0]);
-  assert.deepEqual(house.steps, steps);
-  assert.ok(house.refusedAfterMs >= 240 && house.refusedAfterMs < 2000, `${house.refusedAfterMs} ms`);
+test('repeated calls share one drain, and the shortest grace period counts', async () => {
+  const node = new RecordingNode();
+  const drain = new Drain(node, silent);
+  const first = drain.run(600_000);
+  await delay(50);
+  assert.deepEqual(node.steps, steps.slice(0, 1));
+  assert.deepEqual(await Promise.all([first, drain.run(200), drain.run(300_000)]), [0, 0, 0]);
+  assert.deepEqual(node.steps, steps);
+  assertNotBefore(node, 'idle', 250);
 });

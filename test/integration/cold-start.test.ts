@@ -1,0 +1,33 @@
+/** All nodes were down. The first to return says that it is loading, so clients wait instead of failing. */
+
+import assert from 'node:assert/strict';
+import { it } from 'node:test';
+import { Redis } from 'ioredis';
+import { getJson } from '../nemesis/http.ts';
+import { TestCluster } from '../support/cluster.ts';
+
+it('a node is loading until it has a quorum, and the first commands after that succeed', async (test) => {
+  const cluster = await TestCluster.start({ flags: ['--limits-request-timeout-ms', '10s'] });
+  test.after(() => cluster.close());
+  const connect = (enableReadyCheck: boolean): Redis => {
+    const client = new Redis({ host: '127.0.0.1', port: cluster.respPort(0), enableReadyCheck });
+    test.after(() => client.disconnect());
+    return client.on('error', () => {});
+  };
+  const first = connect(true);
+  await first.set('before', 'v');
+  first.disconnect();
+  await Promise.all([0, 1, 2].map((index) => cluster.kill(index)));
+  await cluster.restart(0);
+
+  const impatient = connect(false);
+  assert.match(await impatient.info('persistence'), /^loading:1\r$/m);
+  for (const call of [() => impatient.get('before'), () => impatient.set('k', 'v'), () => impatient.ping()])
+    await assert.rejects(call, /^ReplyError: LOADING .*nothing was done/);
+  assert.equal((await getJson(cluster.respPort(0) + 2000, '/health/ready', 10_000))?.status, 503);
+
+  const client = connect(true);
+  const replies = Promise.all([client.get('before'), client.set('after', 'v'), client.incr('count')]);
+  await cluster.restart(1);
+  assert.deepEqual(await replies, ['v', 'OK', 1]);
+});
