@@ -54,6 +54,7 @@ export const SLOW_IN_PROCESS: readonly string[] = [
 
 /** Tests that saturate the machine or assert on timing. Nothing runs beside them. */
 export const ALONE: readonly string[] = [
+  'compat/failover',
   'compat/workers',
   'integration/autoscale',
   'integration/churn',
@@ -64,6 +65,7 @@ export const ALONE: readonly string[] = [
   'integration/handoff',
   'integration/kill-five',
   'integration/kubernetes',
+  'integration/kubernetes-restarts',
   'integration/lost-disk',
   'integration/nemesis',
   'integration/overload',
@@ -133,7 +135,11 @@ export const AREAS: readonly Area[] = [
   { paths: ['src/commands/blocking'], tests: ['integration/blocking', 'integration/jobs', 'compat/queues'] },
   {
     paths: under('src', 'commands/scripting node/scripts adapters/lua'),
-    tests: ['integration/scripts*', 'unit/adapters/lua', ...under('compat', 'script-libraries workers')],
+    tests: [
+      'integration/scripts*',
+      'unit/adapters/lua',
+      ...under('compat', 'bee-queue every-primary script-libraries workers'),
+    ],
   },
   {
     paths: under('src', 'commands/pubsub node/pubsub node/events node/tracking'),
@@ -206,14 +212,14 @@ export const AREAS: readonly Area[] = [
   },
   {
     paths: under('src', 'autoscale main/autoscale'),
-    tests: [...under('integration', 'autoscale kubernetes'), 'unit/main/autoscale/*'],
+    tests: [...under('integration', 'autoscale kubernetes*'), 'unit/main/autoscale/*'],
   },
   // Interfaces
   {
     paths: under('src', 'resp server commands/connection commands/cluster'),
     tests: [
       ...under('integration', 'cluster-clients cold-start drain one-address sentinel overload tls'),
-      ...under('compat', 'libraries workers'),
+      ...under('compat', 'every-primary failover libraries workers'),
       'sim/overload',
       'unit/resp/fuzz',
     ],
@@ -261,7 +267,8 @@ export const AREAS: readonly Area[] = [
   {
     paths: under('src/main', 'bin.mjs cli common config dev process'),
     tests: [
-      ...under('integration', 'bin completion dev drain grow private-files start status'),
+      ...under('integration', 'bin cold-start completion dev drain grow private-files sentinel start status'),
+      'compat/failover',
       'released/*-release',
     ],
   },
@@ -269,17 +276,21 @@ export const AREAS: readonly Area[] = [
     paths: ['package.json', 'package-lock.json', 'scripts/build.ts', 'scripts/bundle.ts'],
     tests: ['integration/package', 'unit/deploy/install'],
   },
-  { paths: ['deploy'], tests: ['unit/deploy/*', ...under('integration', 'helm-upgrade kubernetes')] },
+  { paths: ['deploy'], tests: ['unit/deploy/*', ...under('integration', 'helm-upgrade kubernetes*')] },
   { paths: ['sim'], tests: ['sim/*', 'unit/sim/*'] },
   { paths: ['test/scenarios'], tests: ['sim/scenarios'] },
   { paths: ['test/compat'], tests: ['compat/*'] },
   { paths: ['test/released', 'test/fixtures/released'], tests: ['released/*'] },
   // Tests that follow a page of the manual
   { paths: ['docs/concepts/consistency.md'], tests: under('integration', 'examples presets') },
+  { paths: ['docs/coding/connecting.md'], tests: ['compat/failover'] },
   { paths: ['docs/coding/typescript-client.md'], tests: ['integration/client-guide'] },
   { paths: ['docs/coding/embedding.md'], tests: ['integration/embedding-guide'] },
   { paths: ['docs/operating/disaster-recovery.md'], tests: ['integration/disaster-recovery'] },
-  { paths: ['docs/operating/kubernetes.md'], tests: ['integration/helm-upgrade'] },
+  {
+    paths: ['docs/operating/kubernetes.md'],
+    tests: under('integration', 'helm-upgrade kubernetes-restarts'),
+  },
   { paths: ['docs/operating/migrating-from-redis.md'], tests: ['integration/migration-guide'] },
   { paths: ['docs/operating/users.md'], tests: under('integration', 'recommended-rights restore-login') },
 ];

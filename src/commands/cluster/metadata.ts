@@ -33,7 +33,7 @@ export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
         syntax: '',
         order: 'free',
         differs:
-          'The first live node of a preference list is reported as the master and the other live nodes as replicas (Valkey GLIDE is shown no replicas). Slot 0 lists all other nodes as replicas, so that redis-py sees one primary. Any node serves any key: only a decommissioned node sends `MOVED`, and only a draining node sends `ASK`.',
+          'The first live node of a preference list is reported as the master and the other live nodes as replicas (Valkey GLIDE is shown no replicas). Slot 0 lists all other nodes as replicas, so that redis-py sees one primary. Any node serves any key: only a decommissioned node sends `MOVED`, and only a draining node sends `ASK`, both only to a connection that has asked for the slot map or routes its keys by it.',
       },
       {
         name: 'shards',

@@ -16,7 +16,7 @@ export const SENTINEL_COMMANDS: readonly CommandSpec[] = [
     complexity: 'Depends on subcommand',
     syntax: '',
     differs:
-      'Every node acts as a Sentinel on its Redis port. A non-cluster client that is given one or more nodes as its Sentinels fails over to another node when its own is lost. When a member fails, is decommissioned or drains, each node publishes `+switch-master` to its own subscribers, naming the first available member by id. No other event is published.',
+      'Every node acts as a Sentinel on its Redis port. A non-cluster client that is given one or more nodes as its Sentinels fails over to another node when its own is lost. All nodes name the same master to an application, which is a client host with a library name. When that member fails, is decommissioned or drains, they publish `+sdown` and `+switch-master` to the subscribers of that application. No other event is published.',
     subcommands: [
       {
         name: 'get-master-addr-by-name',
@@ -29,7 +29,8 @@ export const SENTINEL_COMMANDS: readonly CommandSpec[] = [
         complexity: 'O(1)',
         syntax: 'master-name',
         order: 'free',
-        differs: 'Returns the queried node, or another node while that one is draining.',
+        differs:
+          'Returns the node that the application already uses. A new application gets another node than the queried one, if there is one.',
       },
       {
         name: 'masters',
@@ -43,7 +44,7 @@ export const SENTINEL_COMMANDS: readonly CommandSpec[] = [
         syntax: '',
         order: 'free',
         differs:
-          'Lists one master, the queried node, under the name of the cluster (`clusterName`, by default `dure`).',
+          'Lists one master, that of `SENTINEL GET-MASTER-ADDR-BY-NAME`, under the name of the cluster (`clusterName`, by default `dure`).',
       },
       {
         name: 'master',
@@ -81,7 +82,8 @@ export const SENTINEL_COMMANDS: readonly CommandSpec[] = [
         complexity: 'O(1)',
         syntax: 'master-name',
         order: 'free',
-        differs: 'Always empty, because every node is a master.',
+        differs:
+          'Lists the other nodes that can serve. They report the role `slave` to the application that has asked, but accept its writes.',
       },
       {
         name: 'slaves',
