@@ -25,6 +25,7 @@ import { REPAIR_MUTANTS } from './repair.ts';
 import { REPLICA_MUTANTS } from './replica.ts';
 import { REQUEST_MUTANTS } from './requests.ts';
 import { RETRY_MUTANTS } from './retries.ts';
+import { SCRIPT_MUTANTS } from './scripts.ts';
 import { SIBLING_MUTANTS } from './siblings.ts';
 import { SITE_MUTANTS } from './sites.ts';
 import { SNAPSHOT_MUTANTS } from './snapshots.ts';
@@ -47,6 +48,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...PUBSUB_MUTANTS,
   ...TRACKING_MUTANTS,
   ...USER_MUTANTS,
+  ...SCRIPT_MUTANTS,
   ...AGREEMENT_MUTANTS,
   ...ENGINE_MUTANTS,
   ...CLIENT_MUTANTS,

@@ -5,7 +5,8 @@ import { createHash } from 'node:crypto';
 import { describe, it } from 'node:test';
 import { CodedError } from '../../../src/base/errors.ts';
 import { STORED_SCRIPT_BYTES_MAX, STORED_SCRIPTS_MAX } from '../../../src/coordinator/script-entries.ts';
-import { PumpedCluster } from '../../support/pumped-cluster.ts';
+import { nodesWith } from '../../support/bug-in-nodes.ts';
+import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
 import { PumpedClient, shown } from '../../support/pumped-commands.ts';
 import { cutBetween } from '../../support/pumped-faults.ts';
 
@@ -15,7 +16,11 @@ const numbered = (count: number, from = 0): string[] =>
   Array.from({ length: count }, (_, i) => `return ${from + i}`);
 
 class Scripts {
-  readonly cluster: PumpedCluster = new PumpedCluster();
+  readonly cluster: PumpedCluster;
+
+  constructor(options: PumpedOptions = {}) {
+    this.cluster = new PumpedCluster(options);
+  }
 
   ask(id: string, ...commands: readonly string[][]): string {
     return new PumpedClient(this.cluster, id).askAndWait(...commands);
@@ -208,13 +213,28 @@ describe('SCRIPT FLUSH', () => {
     );
   });
 
-  it('is not undone by the answer of a node that has not applied it yet', () => {
-    const scripts = new Scripts();
-    scripts.load('n1', 'return 1');
-    scripts.cluster.seat('n3').storage.automatic = false;
-    assert.equal(scripts.ask('n1', ['SCRIPT', 'FLUSH']), '+OK|');
-    assert.equal(scripts.ask('n2', ['SCRIPT', 'EXISTS', shaOf('return 1')]), '*1|:0|');
-  });
+  for (const bug of [undefined, 'flushed-script-returns']) {
+    it(`removes a script that only an unreachable node has stored (mutant: ${bug ?? 'none'})`, async () => {
+      const scripts = new Scripts(await nodesWith(bug));
+      scripts.isolate('n3');
+      scripts.load('n3', 'return 1');
+      scripts.cluster.advance(10);
+      scripts.ask('n1', ['SCRIPT', 'FLUSH']);
+      scripts.heal();
+      assert.deepEqual(scripts.runsAt('return 1'), bug === undefined ? [] : all);
+    });
+  }
+
+  for (const bug of [undefined, 'flushed-script-fetched']) {
+    it(`is not undone by the answer of a node that has not applied it (mutant: ${bug ?? 'none'})`, async () => {
+      const scripts = new Scripts(await nodesWith(bug));
+      scripts.load('n1', 'return 1');
+      scripts.cluster.seat('n3').storage.automatic = false;
+      assert.equal(scripts.ask('n1', ['SCRIPT', 'FLUSH']), '+OK|');
+      const exists = scripts.ask('n2', ['SCRIPT', 'EXISTS', shaOf('return 1')]);
+      assert.equal(exists, bug === undefined ? '*1|:0|' : '*1|:1|');
+    });
+  }
 
   it('takes effect each time, also within one millisecond', () => {
     const scripts = new Scripts();
