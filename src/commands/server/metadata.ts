@@ -358,6 +358,6 @@ export const SERVER_COMMANDS: readonly CommandSpec[] = [
     syntax: '',
     order: 'free',
     differs:
-      'Always reports a master without replicas: every node accepts reads and writes, and there is no replication offset.',
+      'Reports a master without replicas, except to an application that a Sentinel has sent here for a replica. Every node accepts reads and writes, and there is no replication offset.',
   },
 ];
