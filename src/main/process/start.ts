@@ -21,7 +21,7 @@ import { type NodeProcess, startNode } from './node-process.ts';
 import { collectByGrowth, collectEagerlyNear, disablePretenuring, retainOptimizedCode } from './v8-tuning.ts';
 
 /** Shutdown is aborted after this many milliseconds plus the drain grace period. */
-const stopMaxMs = 10_000;
+const stopMaxMs = 8000;
 
 /** How long a node that is no longer a member redirects clients before it stops, in milliseconds. */
 const redirectMs = 2000;
