@@ -6,7 +6,7 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { Cluster, type ClusterOptions, Redis } from 'ioredis';
+import { Cluster, Redis } from 'ioredis';
 import { TestCluster } from '../support/cluster.ts';
 import { run } from '../support/process.ts';
 import { CLIENT_ENV, type Client, hasClient } from '../support/tools.ts';
@@ -29,7 +29,7 @@ describe('a cluster client of four nodes', () => {
     return client;
   }
 
-  function routing(options: ClusterOptions = {}): Cluster {
+  function routing(options: { slotsRefreshInterval?: number } = {}): Cluster {
     const client = new Cluster([{ host, port: cluster.port }], { slotsRefreshTimeout: 30_000, ...options });
     clients.push(client);
     return client;
