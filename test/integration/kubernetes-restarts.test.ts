@@ -7,6 +7,7 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { describe, test } from 'node:test';
 import { Redis } from 'ioredis';
+import type { StatusResponse } from '../../src/http/status.ts';
 import { skipWithoutApiServer } from '../support/api-server.ts';
 import { type ChartReleases, useControlPlane } from '../support/chart-release.ts';
 import { addressOf } from '../support/fake-kubelet.ts';
@@ -15,23 +16,36 @@ import { delay } from '../support/wait.ts';
 const guide = readFileSync(new URL('../../docs/operating/kubernetes.md', import.meta.url), 'utf8');
 const pods = (count: number): string[] => Array.from({ length: count }, (_, ordinal) => `shop-${ordinal}`);
 const keys = Array.from({ length: 1000 }, (_, number) => `key:${number}`);
-const contentOf = (key: string): string => key.padEnd(1000, '.');
 
-async function withClient<T>(cluster: ChartReleases, use: (client: Redis) => Promise<T>): Promise<T> {
+/** Calls `use` for each key, a few at a time, so that a busy machine causes no timeout. */
+async function forEachKey(
+  cluster: ChartReleases,
+  use: (client: Redis, key: string) => Promise<unknown>,
+): Promise<void> {
   const client = new Redis({ host: addressOf('shop-0'), port: cluster.port });
   try {
-    return await use(client);
+    for (let from = 0; from < keys.length; from += 25)
+      await Promise.all(keys.slice(from, from + 25).map((key) => use(client, key)));
   } finally {
     client.disconnect();
   }
 }
 
-const write = (cluster: ChartReleases): Promise<unknown> =>
-  withClient(cluster, (client) => Promise.all(keys.map((key) => client.set(key, contentOf(key)))));
+/** Writes all keys. Returns a function that asserts that none is lost. */
+async function write(cluster: ChartReleases, valueBytes = 100): Promise<() => Promise<void>> {
+  await forEachKey(cluster, (client, key) => client.set(key, key.padEnd(valueBytes)));
+  return async () => {
+    let lost = 0;
+    await forEachKey(cluster, async (client, key) => {
+      if ((await client.get(key)) !== key.padEnd(valueBytes)) lost++;
+    });
+    assert.equal(lost, 0, 'lost keys');
+  };
+}
 
-async function assertNoneLost(cluster: ChartReleases): Promise<void> {
-  const values = await withClient(cluster, (client) => Promise.all(keys.map((key) => client.get(key))));
-  assert.equal(keys.filter((key, i) => values[i] !== contentOf(key)).length, 0, 'lost keys');
+function hasReadAllPartitions(status: StatusResponse | undefined): boolean {
+  const past = status?.past;
+  return past !== undefined && past.vouched + past.vouchedLoosely === past.partitions;
 }
 
 const happened = (cluster: ChartReleases, event: string): Promise<void> =>
@@ -40,8 +54,9 @@ const happened = (cluster: ChartReleases, event: string): Promise<void> =>
 describe('restarts on Kubernetes', { skip: skipWithoutApiServer() }, () => {
   const open = useControlPlane();
 
-  // At this share of a core, a rebuild outlasts the 5 s for which the controller watches a ready pod.
-  const limits = { repairShareMax: 0.002 };
+  // Each peer then sends at most 10 MB/s, so a rebuild takes at least 3 s on any machine.
+  const limits = { repairShareMax: 0.01 };
+  const slowValueBytes = 60_000;
   const ephemeral = {
     'without persistence': { persistence: { enabled: false }, config: { limits } },
     'with the memory engine': { config: { limits, storage: { engine: 'memory' } } },
@@ -50,28 +65,30 @@ describe('restarts on Kubernetes', { skip: skipWithoutApiServer() }, () => {
     test(`a rollout ${name} deletes a pod only after the previous one has rebuilt`, async (context) => {
       const cluster = await open(context);
       await cluster.install(values);
-      await write(cluster);
+      const assertNoneLost = await write(cluster, slowValueBytes);
       const deletions: string[] = [];
       cluster.kubelet.onDeleted = async (pod) => {
         const statuses = await Promise.all(pods(3).map((each) => cluster.status(each)));
-        deletions.push(`${pod}: ${statuses.filter((status) => status?.past?.whole).length} rebuilt`);
+        deletions.push(`${pod}: ${statuses.filter(hasReadAllPartitions).length} rebuilt`);
       };
-      await cluster.upgrade('--set podAnnotations.revision=next');
+      // So little data could be rebuilt within minReadySeconds.
+      await cluster.sh(`kubectl -n data patch statefulset shop -p '{"spec":{"minReadySeconds":0}}'
+        kubectl -n data rollout restart statefulset shop`);
       await cluster.rolledOut();
       assert.deepEqual(deletions, ['shop-2: 3 rebuilt', 'shop-1: 3 rebuilt', 'shop-0: 3 rebuilt']);
-      await assertNoneLost(cluster);
+      await assertNoneLost();
     });
   }
 
   test('the last copies outlive a rebuild, even if their pods are deleted', async (context) => {
     const cluster = await open(context);
     await cluster.install({ ...ephemeral['without persistence'], stop: { waitForMembers: '0s' } });
-    await write(cluster);
+    const assertNoneLost = await write(cluster, slowValueBytes);
     await cluster.sh('kubectl -n data delete pod shop-0');
-    await cluster.until(async () => (await cluster.status('shop-0'))?.past?.state === 'lost', 'a rebuild');
+    await cluster.until(async () => (await cluster.status('shop-0'))?.fault === '', 'the new pod');
     await cluster.sh('kubectl -n data delete pod shop-1 shop-2');
     await cluster.rolledOut();
-    await assertNoneLost(cluster);
+    await assertNoneLost();
   });
 
   test('a rollout waits for a broken pod, and repairs it when it is deleted or the wait ends', async (context) => {
@@ -85,7 +102,7 @@ describe('restarts on Kubernetes', { skip: skipWithoutApiServer() }, () => {
       kubelet.events.length = 0;
     };
     await cluster.install();
-    await write(cluster);
+    const assertNoneLost = await write(cluster);
 
     await breakUntil('second');
     await cluster.upgrade('--set podAnnotations.revision=second --set stop.waitForMembers=2s');
@@ -108,7 +125,7 @@ describe('restarts on Kubernetes', { skip: skipWithoutApiServer() }, () => {
     await breakUntil('third');
     await cluster.upgrade('--set podAnnotations.revision=third');
     await cluster.rolledOut();
-    await assertNoneLost(cluster);
+    await assertNoneLost();
   });
 
   test('a size below the bootstrap pods pauses the cluster, and any size resumes it', async (context) => {
@@ -122,13 +139,13 @@ describe('restarts on Kubernetes', { skip: skipWithoutApiServer() }, () => {
     await cluster.install({ nodes: 5 });
     await cluster.hasMembers(five);
     const { epoch } = (await cluster.status('shop-0'))!;
-    await write(cluster);
+    const assertNoneLost = await write(cluster);
 
     await cluster.sh(/## Pausing\n[^#]*?```sh\n([^`]*)```/.exec(guide)![1]!);
     assert.deepEqual(kubelet.pods, pods(5));
     const lastExit = kubelet.events.findLastIndex((event) => event.startsWith('exit'));
     assert.equal(kubelet.events.slice(lastExit).filter((event) => event.startsWith('start')).length, 5);
-    await assertNoneLost(cluster);
+    await assertNoneLost();
 
     await scaleIn(2);
     await scaleIn(0);
@@ -138,7 +155,7 @@ describe('restarts on Kubernetes', { skip: skipWithoutApiServer() }, () => {
     assert.equal((await cluster.status('shop-0'))!.epoch, epoch);
     await cluster.scale(6);
     await cluster.hasMembers(pods(6).join(' '));
-    await assertNoneLost(cluster);
+    await assertNoneLost();
     assert.deepEqual(
       kubelet.events.filter((event) => /^exit .* [^0]\w*$/.test(event)),
       [],
