@@ -54,9 +54,9 @@ const happened = (cluster: ChartReleases, event: string): Promise<void> =>
 describe('restarts on Kubernetes', { skip: skipWithoutApiServer() }, () => {
   const open = useControlPlane();
 
-  // Each peer then sends at most 10 MB/s, so a rebuild takes at least 3 s on any machine.
+  // Each peer then sends at most 10 MB/s, so a rebuild takes at least 1.5 s on any machine.
   const limits = { repairShareMax: 0.01 };
-  const slowValueBytes = 60_000;
+  const slowValueBytes = 30_000;
   const ephemeral = {
     'without persistence': { persistence: { enabled: false }, config: { limits } },
     'with the memory engine': { config: { limits, storage: { engine: 'memory' } } },
@@ -160,6 +160,36 @@ describe('restarts on Kubernetes', { skip: skipWithoutApiServer() }, () => {
       kubelet.events.filter((event) => /^exit .* [^0]\w*$/.test(event)),
       [],
     );
+  });
+
+  test('if a scale-in deletes volumes, joined pods transfer their data before a bootstrap pod stops', async (context) => {
+    const cluster = await open(context);
+    await cluster.install({ nodes: 5, persistence: { whenScaled: 'Delete' } });
+    await cluster.hasMembers(pods(5).join(' '));
+    const assertNoneLost = await write(cluster);
+    await cluster.scale(2);
+    await cluster.rolledOut();
+    await cluster.hasMembers(pods(3).join(' '));
+    await cluster.sh(
+      'kubectl -n data wait pvc data-shop-2 data-shop-3 data-shop-4 --for=delete --timeout=2m',
+    );
+    await cluster.scale(3);
+    await cluster.rolledOut();
+    await assertNoneLost();
+  });
+
+  test('with the memory engine, a paused cluster resumes empty, also if its pods start at different times', async (context) => {
+    const cluster = await open(context);
+    await cluster.install({ nodes: 4, config: { storage: { engine: 'memory' } } });
+    await cluster.hasMembers(pods(4).join(' '));
+    await cluster.scale(0);
+    await cluster.rolledOut();
+    await cluster.scale(2);
+    await cluster.rolledOut();
+    await cluster.scale(4);
+    await cluster.rolledOut();
+    await cluster.hasMembers(pods(4).join(' '));
+    await (await write(cluster))();
   });
 
   test('a hung node is killed in about half a minute, and uninstalling waits for no member', async (context) => {

@@ -117,7 +117,7 @@ export async function queryTopology(
  * disk.
  *
  * @param canBootstrap true if the cluster persists nothing, so it may be bootstrapped again when no member is
- *   left
+ *   left, or when another bootstrap node has already done so
  * @returns undefined if the cluster is to be bootstrapped again
  * @throws StartError if no member supplies one within two minutes
  */
@@ -131,9 +131,11 @@ export async function recoverTopology(
 ): Promise<Topology | undefined> {
   const endAt = performance.now() + (times.noResponseMsMax ?? noResponseMsMax);
   for (let isFirst = true; ; isFirst = false) {
-    const { latest, answers, silent } = await queryTopology(config, addresses, epochMin - 1);
-    if (latest !== undefined) return latest;
-    if (canBootstrap && answers + silent === 0) return undefined;
+    const { latest, answers, silent } = await queryTopology(config, addresses, 1);
+    if (latest !== undefined && latest.epoch >= epochMin) return latest;
+    // A cluster that was bootstrapped again stays in epoch 1 until all its bootstrap nodes have started.
+    const isBootstrappedAgain = answers > 0 && latest === undefined && config.members.length > 1;
+    if (canBootstrap && (answers + silent === 0 || isBootstrappedAgain)) return undefined;
     if (performance.now() > endAt)
       throw new StartError(EXIT.failed, topologyLostMessage(config, addresses, epochMin));
     if (isFirst) log.write('warn', 'topology-lost', { epoch: epochMin, meaning: lostMeaning });
