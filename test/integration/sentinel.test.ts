@@ -5,7 +5,7 @@
 
 import assert from 'node:assert/strict';
 import { after, before, describe, it, type TestContext } from 'node:test';
-import { Redis, type RedisOptions } from 'ioredis';
+import { Redis } from 'ioredis';
 import { createSentinel } from 'redis';
 import { SHORT_PATIENCE, TestCluster } from '../support/cluster.ts';
 import { DURE, run } from '../support/process.ts';
@@ -28,14 +28,14 @@ describe('clients in Sentinel mode', () => {
   });
   after(() => cluster.close());
 
-  function ioredis(test: TestContext, options: RedisOptions = {}): Redis {
-    const client = new Redis({ sentinels, name, ...options }).on('error', () => {});
+  function ioredis(test: TestContext, role: 'master' | 'slave' = 'master'): Redis {
+    const client = new Redis({ sentinels, name, role }).on('error', () => {});
     test.after(() => client.disconnect());
     return client;
   }
 
   it('read from another node than the master if they ask for a replica', async (test) => {
-    const [master, replica] = [ioredis(test), ioredis(test, { role: 'slave' })];
+    const [master, replica] = [ioredis(test), ioredis(test, 'slave')];
     await master.set('shared', 'v');
     assert.equal(await replica.get('shared'), 'v');
     assert.notEqual(portOf(await replica.info('server')), portOf(await master.info('server')));
