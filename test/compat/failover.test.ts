@@ -17,6 +17,7 @@ import { delay, until } from '../support/wait.ts';
 import { Application } from './failover/application.ts';
 import { MANUAL, SETUPS, startSetup } from './failover/setups.ts';
 
+/** In the order of the manual's columns. The freeze comes last, because it excludes a setup. */
 const faults = ['restart', 'kill', 'freeze'] as const;
 type Fault = (typeof faults)[number];
 
@@ -46,8 +47,8 @@ interface Outcome {
   readonly repeated: number;
   /** The longest time for which the application, or one call, did not work. */
   readonly pauseMs: number;
-  /** Errors that came after the application had worked again. */
-  readonly lateErrors: number;
+  /** Calls that failed or ran twice after the application had worked again, for instance when the node returned. */
+  readonly late: number;
 }
 
 /** The phrases of the manual's table, and what each allows. */
@@ -66,8 +67,8 @@ function promiseOf(name: string, fault: Fault, isOwn: boolean): string {
   return isOwn ? own[faults.indexOf(fault)]! : another!;
 }
 
-function summaryOf({ errors, lost, repeated, pauseMs, lateErrors }: Outcome): string {
-  const counts = Object.entries({ lost, repeated, errors: errors.length, late: lateErrors });
+function summaryOf({ errors, lost, repeated, pauseMs, late }: Outcome): string {
+  const counts = Object.entries({ lost, repeated, errors: errors.length, late });
   return [
     `${(pauseMs / 1000).toFixed(1)} s`,
     ...counts.filter(([, count]) => count > 0).map(([what, count]) => `${count} ${what}`),
@@ -89,6 +90,7 @@ describe('the table of client setups', () => {
 
 describe('the client setups of the manual', { skip }, () => {
   let cluster: TestCluster;
+  /** `cluster.json` does not have the process of a restarted node. */
   let pids: number[];
   let applications: Application[] = [];
 
@@ -137,12 +139,13 @@ describe('the client setups of the manual', { skip }, () => {
       const slowestMs = Math.max(...calls.map(({ startedAt, endedAt }) => endedAt - startedAt));
       const failed = calls.filter(({ error }) => error !== undefined);
       const runs = await application.runs(redis);
+      const repeated = calls.filter(({ id }) => (runs.get(id) ?? 0) > 1);
       return {
         errors: failed.map(({ error }) => error!),
         lost: calls.filter(({ id, error }) => error === undefined && !runs.has(id)).length,
-        repeated: calls.filter(({ id }) => (runs.get(id) ?? 0) > 1).length,
+        repeated: repeated.length,
         pauseMs: Math.max(recoveredAt[index]! - time, afterReturnMs, slowestMs),
-        lateErrors: failed.filter(({ endedAt }) => endedAt > recoveredAt[index]!).length,
+        late: [...failed, ...repeated].filter(({ startedAt }) => startedAt > recoveredAt[index]!).length,
       };
     };
     return Promise.all(applications.map(outcomeOf)).finally(() => redis.disconnect());
@@ -197,7 +200,7 @@ describe('the client setups of the manual', { skip }, () => {
           const promise = promiseOf(name, fault, isOwn(index, victim));
           const report = `${fault} of n${victim + 1}: ${casesOf(victim)[index]}: ${summaryOf(outcome)}`;
           test.diagnostic(report);
-          const hasRecovered = outcome.pauseMs <= pauseMaxMs && outcome.lateErrors === 0;
+          const hasRecovered = outcome.pauseMs <= pauseMaxMs && outcome.late === 0;
           if (!hasRecovered || outcome.lost > 0 || !promises[promise]!(outcome, callers))
             broken.push(`${report} (the manual says "${promise}")`);
         }

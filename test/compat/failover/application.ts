@@ -101,13 +101,16 @@ export class Application {
   }
 
   /**
-   * Returns the time since which the application has worked after an event at `time`: the calls that were in flight or
-   * failed have ended, and a new call has succeeded. Returns Infinity unless enough successes have followed.
+   * Returns the time since which the application has worked after an event at `time`: a call has succeeded that began after
+   * the event and after the last failure, and the calls that were then in flight have ended. Returns Infinity unless enough
+   * successes have followed.
    */
   worksSince(time: number): number {
     const calls = this.#load.filter(({ endedAt }) => endedAt > time);
     const lastBad = calls.findLastIndex(({ startedAt, error }) => startedAt < time || error !== undefined);
-    const since = Math.max(...calls.slice(0, lastBad + 2).map(({ endedAt }) => endedAt));
+    const firstGoodAt = calls[lastBad + 1]?.endedAt ?? Number.POSITIVE_INFINITY;
+    const earlier = calls.filter(({ startedAt }) => startedAt <= firstGoodAt);
+    const since = Math.max(firstGoodAt, ...earlier.map(({ endedAt }) => endedAt));
     const successes = calls.filter(({ startedAt, reply }) => startedAt >= since && reply !== undefined);
     return successes.length >= successesMin ? since : Number.POSITIVE_INFINITY;
   }
