@@ -11,7 +11,7 @@ import type { ByteString } from '../../base/bytes.ts';
 import type { NodeApi } from '../../node/api/api.ts';
 import { slotOf } from '../../ring/slots.ts';
 import type { Table } from '../../ring/table.ts';
-import { siteTableOf } from './own-site.ts';
+import { servingSiteOf, siteTableOf } from './own-site.ts';
 
 /** The commands that only a cluster client sends. */
 export const CLUSTER_CLIENT_COMMANDS: ReadonlySet<string> = new Set([
@@ -44,15 +44,13 @@ export class ClientRouting {
   }
 
   #observeSlot(node: NodeApi, slot: number): void {
-    const table = siteTableOf(node);
-    const [first] = table.preferenceList(slot);
-    if (first !== node.id) {
-      // While the first replica is down, the map names another one.
-      if (node.members().some(({ id, live }) => id === first && live)) this.#decide('plain');
-      return;
-    }
-    const share = primaryShareOf(table, node.id);
-    if (share === 1) {
+    // During a membership change, the client may have the map of a node that is one epoch ahead or behind.
+    const { other } = node.topology;
+    const site = servingSiteOf(node);
+    const second = site === undefined ? other : other?.ofSite(site);
+    const tables = [siteTableOf(node), ...(second === undefined ? [] : [second])];
+    const share = tables.reduce((sum, table) => sum + primaryShareOf(table, node.id), 0);
+    if (share >= 1 || tables.every((table) => table.preferenceList(slot)[0] !== node.id)) {
       this.#decide('plain');
       return;
     }

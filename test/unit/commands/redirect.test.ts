@@ -147,6 +147,14 @@ describe('the evidence that a client follows redirections', () => {
     assert.deepEqual([client.session.followsRedirections, other.session.followsRedirections], [false, false]);
   });
 
+  test('is not what a plain client sends while the other nodes are down', () => {
+    const node = new FakeNode(3);
+    node.dead.add('n2').add('n3');
+    const { client } = fakeServer(node);
+    for (const key of keys) client.ask(`get ${key}`);
+    assert.equal(client.session.followsRedirections, false);
+  });
+
   test('is not a run of slots on the only node', () => {
     const { client } = fakeServer(new FakeNode(1));
     for (const key of keys) client.ask(`get ${key}`);
