@@ -50,15 +50,6 @@ export const KNOWN_FAULTS: readonly KnownFault[] = [
     seed: 639,
   },
   {
-    name: 'deleted-key-returns-on-sole-node',
-    description:
-      'A sole node that evicts drops a tombstone while its journal still has an MSET of the key, and applies that again after a crash.',
-    symptom: 'old-record-applied-again',
-    isPossibleIn: ({ eviction, transfers, nodes, churn }) =>
-      eviction !== undefined && transfers !== undefined && nodes <= 1 + (churn?.changes.length ?? 0),
-    seed: 251,
-  },
-  {
     name: 'lost-slot-fails-other-transactions',
     description:
       'A row for a slot without a majority stays in every wide record, and transactions on other slots then time out or answer UNKNOWN.',

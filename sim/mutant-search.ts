@@ -39,6 +39,12 @@ const ordinarySearches: readonly Omit<MutantSearch, 'seedsMax'>[] = [
     oracle: 'P1',
     mayDetect: ({ notifications }) => notifications !== undefined,
   },
+  {
+    mutant: 'row-dropped-before-record',
+    oracle: 'P4',
+    mayDetect: ({ eviction, transfers, nodes, churn }) =>
+      eviction !== undefined && transfers !== undefined && nodes <= 1 + (churn?.changes.length ?? 0),
+  },
   { mutant: 'clock-never-recovers', oracle: 'bounds', mayDetect: hasLargeClockJumps },
   {
     mutant: 'mget-not-atomic',

@@ -16,7 +16,7 @@ import { rowActor, rowTime } from '../src/rows/row.ts';
 import { type Call, type Client, DEFAULT_TIMEOUT_MS, describeCall } from './client.ts';
 import type { Machine } from './cluster.ts';
 import { CACHE_PREFIX, CACHE_TTL_MS } from './eviction.ts';
-import { inspectHorizon, inspectWideRows } from './inspection.ts';
+import { inspectHorizon } from './inspection.ts';
 import type { Finding } from './oracles/oracle.ts';
 import type { Plan } from './plan-types.ts';
 
@@ -39,9 +39,6 @@ export class SmallCacheKeys {
   #isEvictingQuotas = false;
   /** The quotas that were evicted from behind the fence, by a tombstone whose timestamp belongs to no write. */
   readonly #evictedAtFence: Set<string> = new Set();
-  /** The keys in wide records when the processes were killed, and those of the group whose row a disk has dropped. */
-  #inRecords: readonly string[] = [];
-  readonly #dropped: Set<string> = new Set();
 
   /** @param plan must have `eviction` */
   constructor(client: Client, plan: Plan) {
@@ -64,7 +61,6 @@ export class SmallCacheKeys {
   entry(rowKey: string, row: Uint8Array | undefined): void {
     if (!isRowKey(rowKey)) return;
     const key = rowKeyUserKey(rowKey);
-    if (row === undefined && group.includes(key)) this.#dropped.add(key);
     if (row === undefined || !quotas.includes(key)) return;
     if (!this.#isEvictingQuotas) this.#quotasSetAt = Math.max(this.#quotasSetAt, rowTime(row));
     if (!isEvictionTombstone(row)) return;
@@ -85,7 +81,6 @@ export class SmallCacheKeys {
     for (const key of group) this.#deletes.set(key, client.call(machine, ['DEL', key]));
     client.settle([this.#fill(machine, 0), this.#fill(machine, 1)]);
     client.advance(this.#random.below(120));
-    this.#inRecords = client.cluster.present.flatMap(inspectWideRows).map(rowKeyUserKey);
   }
 
   /** Call after the restart. */
@@ -99,8 +94,7 @@ export class SmallCacheKeys {
       const { reply, error } = this.#client.call(this.#anyMachine, ['GET', key]);
       if (reply === null) return [];
       const text = `${describeCall(deletion)} deleted the key, and after the restart GET returned ${error?.text ?? reply}`;
-      const isReplayed = reply === 'deleted' && this.#inRecords.includes(key) && this.#dropped.has(key);
-      return [{ oracle: 'P4', text, symptom: isReplayed ? 'old-record-applied-again' : undefined }];
+      return [{ oracle: 'P4', text }];
     });
   }
 

@@ -30,7 +30,6 @@ export type Symptom =
   | 'only-mset-unordered'
   | 'base-replaced-by-eviction'
   | 'only-counters-left'
-  | 'old-record-applied-again'
   | 'undeliverable-row-pending'
   | 'snapshot-hold-expired';
 

@@ -38,7 +38,8 @@ import { EVICT_KEY_NAME, evictKeyArguments } from '../requests/evict-key.ts';
 import type { Policies } from '../requests/policies.ts';
 import type { Updates } from '../requests/updates.ts';
 import { isSiblingsPolicy } from '../requests/visible-value.ts';
-import { isSoleMember, isTooFarAhead, type NodeContext, observeRow } from '../shared/context.ts';
+import { isTooFarAhead, type NodeContext, observeRow } from '../shared/context.ts';
+import { mayDropRow } from '../shared/droppable-rows.ts';
 import { backgroundConcurrency } from '../shared/in-flight-requests.ts';
 import { isExpiredVictim, type Victim } from './victim-sweep.ts';
 
@@ -111,14 +112,14 @@ export class Evictions {
       return false;
     const policy = this.#deps.policies.policyOf(rowKeyUserKey(rowKey));
     if (rowKind(header) !== KIND_STRING) return this.#delete(victim, policy);
-    if (isSoleMember(this.#context)) this.#drop(rowKey, timestamp);
+    if (mayDropRow(this.#context, rowKey, header)) this.#drop(rowKey, timestamp);
     else if (isLinearizablePolicy(policy, n)) return this.#delete(victim, policy);
     else if (!this.#evictString(rowKey, timestamp)) return false;
     replica.size.reservedBytes -= victim.bytes;
     return true;
   }
 
-  /** No other node holds an older version, so no tombstone is needed. */
+  /** No other node and no record holds an older version, so no tombstone is needed. */
   #drop(rowKey: RowKey, timestamp: Timestamp): void {
     this.#pending.add(rowKey);
     this.#context.replica.dropRows([{ key: rowKey, timestamp }], {

@@ -26,6 +26,7 @@ import {
 import type { Policies } from '../requests/policies.ts';
 import { ACCESS_TICK_MS } from '../shared/access-table.ts';
 import { isSoleMember, type NodeContext } from '../shared/context.ts';
+import { mayDropRow } from '../shared/droppable-rows.ts';
 import { SweepCursor } from './sweep-cursor.ts';
 
 const sampleSize = 256;
@@ -225,7 +226,7 @@ export class VictimSweep {
     const others: StorageEntry[] = [];
     for (const entry of tombstones) {
       const { key, value } = entry;
-      if (rowKind(value) === KIND_TOMBSTONE && this.#mayEvict(key))
+      if (rowKind(value) === KIND_TOMBSTONE && this.#mayEvict(key) && mayDropRow(this.#context, key, value))
         unneeded.push({ key, timestamp: rowTimestamp(value) });
       else others.push(entry);
     }

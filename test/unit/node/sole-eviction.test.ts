@@ -1,0 +1,56 @@
+/** A sole member that evicts drops rows without tombstones. Its journal must not bring them back after a crash. */
+
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { bytesOf } from '../../../src/base/bytes.ts';
+import { nodesWith } from '../../support/bug-in-nodes.ts';
+import { PumpedCluster } from '../../support/pumped-cluster.ts';
+import { PumpedClient } from '../../support/pumped-commands.ts';
+import { OPERATIONS } from '../../support/scripts.ts';
+
+/** Writes `a` and `b` in a wide record, runs a command, and evicts everything before the journal's next checkpoint. */
+async function evictAfter(command: string, mutant?: string) {
+  const cluster = new PumpedCluster({
+    ...{ nodes: 1, partitionCount: 16, updates: OPERATIONS, crossSlot: 'atomic' },
+    sizeLimit: { bytesMax: 100_000, policy: 'allkeys-lru' },
+    ...(await nodesWith(mutant)),
+  });
+  const ask = (line: string) => new PumpedClient(cluster, 'n1').askAndWait(line);
+  cluster.advance(1000, 20);
+  assert.equal(ask('MSET a old b old'), '+OK|');
+  ask(command);
+  cluster.node('n1').setMetadata(new Map([['maxmemory', bytesOf('1')]]), assert.ifError);
+  cluster.advance(100);
+  assert.equal(ask('GET a'), '$-1|');
+  assert.equal(cluster.node('n1').figures().dataBytes, 0);
+  return { cluster, ask };
+}
+
+async function valueAfterCrash(command: string, mutant?: string): Promise<string> {
+  const { cluster, ask } = await evictAfter(command, mutant);
+  // Otherwise the node would evict a key again as soon as it returned.
+  cluster.node('n1').setMetadata(new Map([['maxmemory', bytesOf('100000')]]), assert.ifError);
+  cluster.pump();
+  cluster.kill('n1');
+  cluster.restart('n1');
+  cluster.advance(3000, 20);
+  return ask('GET a');
+}
+
+describe('a sole member that evicts', () => {
+  for (const command of ['DEL a', 'SET a new']) {
+    it(`does not bring back the value of an MSET after ${command} and a crash`, async () => {
+      assert.equal(await valueAfterCrash(command), '$-1|');
+      assert.equal(await valueAfterCrash(command, 'row-dropped-before-record'), '$3|old|');
+    });
+  }
+
+  it('drops the tombstones after the checkpoint', async () => {
+    const { cluster, ask } = await evictAfter('DEL a');
+    cluster.node('n1').setMetadata(new Map([['maxmemory', bytesOf('1000')]]), assert.ifError);
+    cluster.advance(1000, 20);
+    for (const key of ['x', 'y', 'z']) ask(`SET ${key} ${'v'.repeat(600)}`);
+    cluster.advance(1000, 20);
+    assert.deepEqual([cluster.stored('n1', 'a'), cluster.stored('n1', 'b')], [undefined, undefined]);
+  });
+});
