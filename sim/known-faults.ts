@@ -5,7 +5,6 @@
  * fix. A finding counts as known only if the oracle found the fault's symptom, and the plan has what the fault needs.
  */
 
-import { hasExactUpdates } from './oracles/exactly-once.ts';
 import type { Finding, Symptom } from './oracles/oracle.ts';
 import { isLinearizablePlan, type Plan } from './plan.ts';
 
@@ -24,15 +23,6 @@ function hasSiteCounters(plan: Plan): boolean {
 }
 
 export const KNOWN_FAULTS: readonly KnownFault[] = [
-  {
-    name: 'mset-not-isolated-from-updates',
-    description:
-      'An MSET over several slots does not borrow the slots of available keys, so a concurrent update can overwrite it unseen.',
-    symptom: 'only-mset-unordered',
-    isPossibleIn: (plan) =>
-      plan.transfers !== undefined && hasExactUpdates(plan) && !isLinearizablePlan(plan),
-    seed: 7,
-  },
   {
     name: 'eviction-corrupts-site-counter',
     description:

@@ -10,8 +10,9 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { hasLargeClockJumps } from './faults.ts';
 import { UNDECIDED } from './linearizability/checker.ts';
 import { loadMutant, mutantNamed } from './mutants/load.ts';
+import { hasExactUpdates } from './oracles/exactly-once.ts';
 import type { Finding } from './oracles/oracle.ts';
-import { drawPlan, type Plan, type PlanBias } from './plan.ts';
+import { drawPlan, isLinearizablePlan, type Plan, type PlanBias } from './plan.ts';
 import { runPlan } from './run.ts';
 import { TARGETED_SEARCHES } from './targeted-search.ts';
 
@@ -44,6 +45,11 @@ const ordinarySearches: readonly Omit<MutantSearch, 'seedsMax'>[] = [
     oracle: 'P4',
     mayDetect: ({ eviction, transfers, nodes, churn }) =>
       eviction !== undefined && transfers !== undefined && nodes <= 1 + (churn?.changes.length ?? 0),
+  },
+  {
+    mutant: 'mset-skips-loans',
+    oracle: 'P14',
+    mayDetect: (plan) => plan.transfers !== undefined && hasExactUpdates(plan) && !isLinearizablePlan(plan),
   },
   { mutant: 'clock-never-recovers', oracle: 'bounds', mayDetect: hasLargeClockJumps },
   {

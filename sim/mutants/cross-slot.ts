@@ -114,8 +114,15 @@ export const CROSS_SLOT_MUTANTS: readonly Mutant[] = [
     'blind-write-by-borrower',
     'the wide leader stamps a linearizable MSET without a read, although a lender may have used a later timestamp',
     leaderPath,
-    'return !this.#isLinearizable(policy) && this.#context.plans.of(rowKeySlot(rowKey)).selfIsReplica;',
-    'return true;',
+    'return this.#borrowedOf(rowKey) === undefined &&',
+    'return this.#borrowedOf(rowKey) !== undefined ||',
+  ),
+  mutant(
+    'mset-skips-loans',
+    'the wide leader writes available keys that it replicates without a loan, so a concurrent update overwrites them unseen',
+    leaderPath,
+    'return this.#borrowedOf(rowKey) === undefined &&',
+    'if (this.#borrowedOf(rowKey) !== undefined)\n      return !this.#isLinearizable(policy) && this.#context.plans.of(rowKeySlot(rowKey)).selfIsReplica;\n    return',
   ),
   mutant(
     'loan-granted-beside-quorum-batch',

@@ -27,7 +27,6 @@ export interface Finding {
 }
 
 export type Symptom =
-  | 'only-mset-unordered'
   | 'base-replaced-by-eviction'
   | 'only-counters-left'
   | 'undeliverable-row-pending'

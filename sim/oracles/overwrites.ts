@@ -61,8 +61,7 @@ function checkRequests(run: Run, requests: readonly Overwrite[]): Finding | unde
   const ofUpdates = orderViolation('exactly-once', requests, ['set', 'mset']);
   // In the mode `split`, an MSET is a plain SET of each key.
   if (ofUpdates !== undefined || plan.transfers === undefined) return ofUpdates;
-  const ofMsets = orderViolation('P14', requests, ['set']);
-  return ofMsets && { ...ofMsets, symptom: 'only-mset-unordered' };
+  return orderViolation('P14', requests, ['set']);
 }
 
 /** Returns true if the majority that an update reads has every acknowledged SET. A fallback node is not part of it. */

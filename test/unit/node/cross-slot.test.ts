@@ -6,7 +6,7 @@ import { bytesOf } from '../../../src/base/bytes.ts';
 import { CodedError } from '../../../src/base/errors.ts';
 import { CROSS_SLOT_METADATA_KEY } from '../../../src/node/api/options.ts';
 import { PIECE_PREFIX } from '../../../src/replica/record-entries.ts';
-import { WIDE_SLOT } from '../../../src/ring/slots.ts';
+import { slotOf, WIDE_SLOT } from '../../../src/ring/slots.ts';
 import { nodesWith } from '../../support/bug-in-nodes.ts';
 import { PumpedCluster, type PumpedOptions, textOf } from '../../support/pumped-cluster.ts';
 import { PumpedClient, shown } from '../../support/pumped-commands.ts';
@@ -237,6 +237,39 @@ describe('a transaction over several slots', () => {
     },
     returning,
   );
+
+  for (const form of ['MSET', 'a MULTI of SETs', 'DEL']) {
+    /** Starts an INCR after each number of the write's messages in turn. Returns the results that no serial order gives. */
+    const lostWrites = ({ cluster, wide, second, at }: Scene): string[] => {
+      const serial = form === 'DEL' ? [':6|$-1|', ':1|$1|1|'] : [':6|$3|100|', ':101|$3|101|'];
+      const keys = Array.from({ length: 1000 }, (_, number) => `key${number}`).filter(
+        (key) => `${cluster.table.preferenceList(slotOf(key)).slice(0, 2)}` === `${second},${wide}`,
+      );
+      return keys.slice(0, 12).flatMap((key, messages) => {
+        at(wide).askAndWait(`SET ${key} 5`);
+        const lines =
+          form === 'MSET'
+            ? [`MSET ${key} 100 other 100`]
+            : form === 'DEL'
+              ? [`DEL ${key} other`]
+              : ['MULTI', `SET ${key} 100`, 'SET other 100', 'EXEC'];
+        holdAll(cluster);
+        const writer = at(wide);
+        const write = lines.map((line) => writer.send(line)).at(-1)!;
+        cluster.pump();
+        for (let count = 0; count < messages; count++) deliverOne(cluster);
+        cluster.advanceClocks(1);
+        const increment = at(second).send(`INCR ${key}`);
+        cluster.releaseAll();
+        advanceUntil(cluster, () => !write.pending && !increment.pending);
+        const result = shown(increment) + at(wide).askAndWait(`GET ${key}`);
+        return serial.includes(result) ? [] : [result];
+      });
+    };
+    const [name, options] = [`is isolated from an INCR as ${form}`, { policy: 'PA/EC' } as const];
+    if (form === 'DEL') it(name, () => assert.deepEqual(lostWrites(begin(options)), []));
+    else itCatches('mset-skips-loans', name, [], lostWrites, options);
+  }
 
   itCatches('blind-write-by-borrower', 'overwrites an earlier SET on a faster clock', '$3|new|', (scene) => {
     const { cluster, wide, lender, follower, near, far, at } = scene;

@@ -55,7 +55,7 @@ describe('a blind write that races with an update', () => {
       ),
       '',
     );
-    assert.equal(check(race('mset'), 1), 'P14 only-mset-unordered');
+    assert.equal(check(race('mset'), 1), 'P14');
     assert.equal(check(race('mset'), 1, {}), '');
   });
 });

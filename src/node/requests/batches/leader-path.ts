@@ -286,11 +286,13 @@ export class LeaderPath implements CommitPath {
     this.#leadership!.cachesVersions ||= isLinearizable;
   }
 
+  /**
+   * A key of another slot is always read, and so borrowed. Otherwise its own leader could meanwhile run an update on the
+   * old value, whose later timestamp would undo this key's part of the transaction.
+   */
   allowsBlindWrite({ policy, rowKey }: KeyState): boolean {
     this.#includeQuorums(policy);
-    if (this.#borrowedOf(rowKey) === undefined) return this.#leadership!.allowsBlindWrites;
-    // Like a plain SET at a replica, it needs no loan, and is ordered by the clock.
-    return !this.#isLinearizable(policy) && this.#context.plans.of(rowKeySlot(rowKey)).selfIsReplica;
+    return this.#borrowedOf(rowKey) === undefined && this.#leadership!.allowsBlindWrites;
   }
 
   tryRead(state: KeyState, isDeclared: boolean): boolean {
