@@ -96,8 +96,8 @@ describe('following Redis', { skip: skipWithout('redis-server') }, () => {
     assert.equal(await ask(redis, 'WAIT', 1, 1500), 0);
     await followed.until(() => followed.follower.state.lagBytes === 0, 'no lag');
     await assertEqualAtCutOver();
-    const replayed = /cached|counter|float|text|list|hash|set|geo|account|audit|stream/;
-    const copied = [...followed.copied].filter((id) => replayed.test(id) && !/^0:list/.test(id));
+    const replayed = /cached|counter|float|text|bits|list|moved|union|hash|set|geo|account|audit|stream/;
+    const copied = [...followed.copied].filter((id) => replayed.test(id));
     assert.deepEqual([copied, followed.warnings], [[], []]);
   });
 
@@ -119,7 +119,7 @@ describe('following Redis', { skip: skipWithout('redis-server') }, () => {
   it('follows flushes, SWAPDB and functions', async () => {
     // The filler spreads the stream over several reads, so that b is copied ahead of the flush that deletes it.
     await follow(async () => {
-      if (followed.loads === 0) await run('SET a 1', 'RENAME a b', filler.join(' '), 'FLUSHALL', 'INCR b');
+      if (followed.loads === 0) await run('SET a 1', 'PFADD b x', filler.join(' '), 'FLUSHALL', 'INCR b');
     });
     await run('SELECT 1', 'SET c 1', 'SELECT 7', 'SET d 1', 'FLUSHDB', 'SET e 1');
     for (const name of ['kept', 'deleted']) {

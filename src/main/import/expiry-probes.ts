@@ -33,6 +33,10 @@ const expiryMovers: ReadonlySet<string> = new Set(['rename', 'renamenx', 'copy']
 const overwriters: ReadonlySet<string> = new Set(
   'del unlink set setnx setex psetex getset mset msetnx'.split(' '),
 );
+/** These replace their first key, whatever it holds. */
+const storers: ReadonlySet<string> = new Set(
+  'bitop sunionstore sinterstore sdiffstore zrangestore zdiffstore'.split(' '),
+);
 
 export class ExpiryProbes {
   readonly #filter = emptyFilter(keysExpected);
@@ -84,7 +88,8 @@ export class ExpiryProbes {
   probesOf({ command: { name, args }, keys }: Write): (readonly Argument[])[] {
     const probes: (readonly Argument[])[] = [];
     const isOverwrite = overwriters.has(name) && (name !== 'set' || !args.slice(3).some(needsOldKey));
-    for (const key of keys) {
+    const read = storers.has(name) ? keys.slice(1) : expiryMovers.has(name) ? keys.slice(0, 1) : keys;
+    for (const key of read) {
       if (!this.mayExpire(key.key)) continue;
       const id = idOf(key);
       const isChecked = this.#checked.has(id) && !this.#hasFieldExpiry;

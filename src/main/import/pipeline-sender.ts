@@ -1,6 +1,6 @@
 /** Sends the follower's pipelines to Dure, over one linearizable connection per node and database. It never retries. */
 
-import { ErrorReply } from '../../resp/value.ts';
+import { ErrorReply, type RespValue } from '../../resp/value.ts';
 import { type Cluster, PermissionError } from '../transfer/cluster.ts';
 import { TransferError } from '../transfer/errors.ts';
 import { ConnectionError, type RespConnection } from '../transfer/resp-connection.ts';
@@ -27,6 +27,11 @@ export class PipelineSender {
         if (reply instanceof ErrorReply && reply.code === 'NOPERM') {
           throw new PermissionError(reply, this.#cluster.user);
         }
+      }
+      if (replies.some(isCrossSlotError)) {
+        this.#warn(
+          'Dure refuses commands over several slots, so their keys are copied whole each time, which loads the source. Run CONFIG SET cross-slot atomic in Dure',
+        );
       }
       return replies;
     } catch (error) {
@@ -61,4 +66,9 @@ export class PipelineSender {
     if (reply.code === 'NOPERM') throw new PermissionError(reply, this.#cluster.user);
     throw new TransferError(`cannot select database ${database}: ${reply.text}`);
   }
+}
+
+function isCrossSlotError(reply: RespValue): boolean {
+  if (Array.isArray(reply)) return reply.some(isCrossSlotError);
+  return reply instanceof ErrorReply && reply.code === 'CROSSSLOT';
 }

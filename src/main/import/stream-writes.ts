@@ -6,7 +6,6 @@ import type { CommandSpec } from '../../commands/core/command.ts';
 import { keysOf } from '../../commands/core/key-specs.ts';
 import { COMMANDS } from '../../commands/metadata.ts';
 import { DATABASE_COUNT } from '../../ring/databases.ts';
-import { slotOf } from '../../ring/slots.ts';
 import type { Argument } from '../transfer/resp-connection.ts';
 import type { DatabaseKey } from './key-ledger.ts';
 import type { SourceTimeline } from './source-timeline.ts';
@@ -20,6 +19,11 @@ export interface Write {
   readonly written: readonly DatabaseKey[];
   /** The command to send, or undefined if the written keys must be copied instead. */
   readonly replay: readonly Argument[] | undefined;
+  /**
+   * For a command that moves something from its first key to another, its effect on the first alone. That is the same
+   * whatever the other holds, so a doubtful destination does not cost a copy of a long queue.
+   */
+  readonly removal?: readonly Argument[] | undefined;
   /** True if its effect is not modelled here, as for a script: it may set any expiry. */
   readonly isOpaque: boolean;
 }
@@ -67,9 +71,11 @@ export function writesOf(command: StreamCommand, timeline: SourceTimeline): Writ
   }
   if (name === 'move') keys.push({ database: numberOf(args[2]), key: keys[0]!.key });
   if (name === 'copy') keys[1] = { database: numberOf(optionOf(args, 3, 'DB'), database), key: keys[1]!.key };
-  const canReplay = isSelectable && replayable.has(name) && shareSlot(keys);
+  const canReplay = isSelectable && replayable.has(name) && keys.every((key) => key.database === database);
   const replay = canReplay ? withAbsoluteExpiry(command, timeline) : undefined;
-  return [{ command, keys, written: writtenKeys(spec, keys), replay, isOpaque: !replayable.has(name) }];
+  const removal = keys.length === 2 && keys[0]!.key !== keys[1]!.key ? removalOf(command) : undefined;
+  const written = writtenKeys(spec, keys);
+  return [{ command, keys, written, replay, removal, isOpaque: !replayable.has(name) }];
 }
 
 /** Returns the write of a command that Dure lacks. */
@@ -95,11 +101,12 @@ function writtenKeys(spec: CommandSpec, keys: readonly DatabaseKey[]): readonly 
   return keys.filter((_, at) => !(flags[at] ?? flags.at(-1)!).startsWith('RO'));
 }
 
-function shareSlot(keys: readonly DatabaseKey[]): boolean {
-  if (keys.length === 1) return true;
-  const { database, key } = keys[0]!;
-  const slot = slotOf(key);
-  return keys.every((each) => each.database === database && (database !== 0 || slotOf(each.key) === slot));
+/** A master replicates these commands only if they have moved something. */
+function removalOf({ name, args }: StreamCommand): readonly Argument[] | undefined {
+  if (name === 'rpoplpush') return ['RPOP', args[1]!];
+  if (name === 'lmove') return [isWord(args[3]!, 'LEFT') ? 'LPOP' : 'RPOP', args[1]!];
+  if (name === 'smove') return ['SREM', args[1]!, args[3]!];
+  return name === 'rename' ? ['DEL', args[1]!] : undefined;
 }
 
 /** Redis 5 and 6 replicate relative expiry times, which the lag would extend. */

@@ -17,17 +17,18 @@ const textOf = (args: readonly Argument[]): string =>
   args.map((arg) => (typeof arg === 'object' ? byteString(arg) : arg)).join(' ');
 const key = (name: string) => ({ database: 0, key: name });
 
-/** A stream whose commands all go to one node. */
+/** A stream whose commands all go to one node, unless `nodeOfSlot` is replaced. */
 class Stream {
   readonly ledger = new KeyLedger(0);
   readonly timeline = new SourceTimeline(0, 0);
   readonly #expiry = new ExpiryProbes();
   readonly #parser = new StreamParser(0, 0);
+  nodeOfSlot = (_slot: number): string => 'node';
   #batch: WriteBatch | undefined;
 
   /** Returns what is sent to Dure for a batch of commands. */
   send(...lines: string[]): string[] {
-    this.#batch = new WriteBatch(this.ledger, this.#expiry, () => 'node');
+    this.#batch = new WriteBatch(this.ledger, this.#expiry, this.nodeOfSlot);
     for (const command of this.#parser.push(encode(...lines))) {
       for (const write of writesOf(command, this.timeline)!) {
         this.#batch.add(write);
@@ -78,9 +79,59 @@ describe('a batch of replicated writes', () => {
     assert.deepEqual(sent, ['MULTI', 'INCR {x}a', 'DEL {x}c', 'EXEC', 'INCR b', 'DEL d', 'INCR {x}a']);
   });
 
+  it('sends all writes to the slots that a command links in order, and in one transaction', () => {
+    const stream = new Stream();
+    stream.nodeOfSlot = String;
+    const linked = ['LPUSH a 1', 'RPOPLPUSH a b', 'INCR {b}n', 'SMOVE c d 1', 'LPOP b'];
+    const sent = stream.send(...linked.toSpliced(2, 0, 'INCR e'));
+    assert.deepEqual([sent, stream.dirty], [['MULTI', ...linked, 'EXEC', 'INCR e'], []]);
+  });
+
+  it('limits such a transaction, but divides none of the source', () => {
+    const moves = (count: number): string[] => Array(count).fill('RPOPLPUSH a b');
+    const sent = new Stream().send(...moves(99), 'MULTI', ...moves(3), 'EXEC', ...moves(2));
+    assert.deepEqual(sent, ['MULTI', ...moves(102), 'EXEC', 'MULTI', ...moves(2), 'EXEC']);
+  });
+
+  for (const [line, removal] of [
+    ['RPOPLPUSH a b', 'RPOP a'],
+    ['LMOVE a b left RIGHT', 'LPOP a'],
+    ['LMOVE a b RIGHT LEFT', 'RPOP a'],
+    ['SMOVE a b m', 'SREM a m'],
+    ['RENAME a b', 'DEL a'],
+  ] as const) {
+    it(`does not copy the source of ${line} because its destination is doubtful`, () => {
+      const stream = new Stream();
+      stream.ledger.markDirty(key('b'));
+      assert.deepEqual([stream.send(line), stream.dirty], [[removal], ['0:b']]);
+    });
+  }
+
+  it('copies only the destination of a move if that may have expired, and both keys if the move fails', () => {
+    const stream = new Stream();
+    stream.send('PEXPIREAT b 5');
+    assert.deepEqual(stream.send('RPOPLPUSH a b'), ['PTTL b', 'RPOPLPUSH a b']);
+    stream.answer([-2, OK]);
+    assert.deepEqual(stream.dirty, ['0:b']);
+    stream.send('RPOPLPUSH c d');
+    assert.deepEqual(
+      [stream.answer('unknown'), stream.dirty],
+      [
+        ['0:c', '0:d'],
+        ['0:b', '0:c', '0:d'],
+      ],
+    );
+  });
+
+  it('probes the keys that a command reads, but not one that it replaces', () => {
+    const stream = new Stream();
+    stream.send('PEXPIREAT a 5', 'PEXPIREAT b 5');
+    assert.deepEqual(stream.send('SUNIONSTORE a b c'), ['PTTL b', 'SUNIONSTORE a b c']);
+    stream.answer([-2, 1]);
+    assert.deepEqual(stream.dirty, ['0:a', '0:b']);
+  });
+
   for (const [line, ...dirty] of [
-    ['RENAME a b', '0:a', '0:b'],
-    ['SUNIONSTORE a b c', '0:a'],
     ['ZUNIONSTORE {x}a 1 {x}b', '0:{x}a'],
     ['SORT a BY w* STORE b', '0:b'],
     ['COPY a a DB 2 REPLACE', '2:a'],
