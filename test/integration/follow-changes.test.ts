@@ -189,7 +189,8 @@ describe('a followed import', { skip: skipWithout('redis-server') }, () => {
   it('resumes at the new master of a shard, or loads the shard again if writes were lost', async () => {
     const [first, other, second, third] = (await startCluster(2)) as [Redis, Redis, Redis, Redis];
     const followed = await follow(other, ['--compare', 'full']);
-    const moves = ({ server }: Redis) => followed.says(new RegExp(`:${server.port} has replaced the master`));
+    const moves = ({ server }: Redis) =>
+      followed.says(new RegExp(`:${server.port} is the master; following it`));
     await followed.says(/Dure has caught up/);
 
     await underLoad('planned', [first, second, other], async () => {

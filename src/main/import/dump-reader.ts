@@ -6,8 +6,8 @@ import { RdbError } from '../../commands/dump/rdb.ts';
 import { piecesOfDump } from '../../commands/dump/split-value.ts';
 import { ErrorReply, type RespValue } from '../../resp/value.ts';
 import { slotOf } from '../../ring/slots.ts';
-import { CommandRefused, listOf, type Request, textOf } from './session.ts';
-import { infoField, type Master } from './source.ts';
+import { CommandRefused, infoField, listOf, type Request, textOf } from './session.ts';
+import type { Master } from './source.ts';
 
 export interface DumpedKey {
   readonly database: number;

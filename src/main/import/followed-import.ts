@@ -1,7 +1,7 @@
 /**
  * `dure import --follow`: keeps Dure a mirror of the source until the cut-over, as a replica of each master or, if PSYNC
  * is refused, by repeated passes. Like a Redis replica, it deletes a master's keys before it loads another snapshot.
- * In a Redis Cluster it moves to a shard's new master after a failover, until the cut-over begins.
+ * After a failover it moves to the new master, until the cut-over begins.
  */
 
 import { setTimeout as delay } from 'node:timers/promises';
@@ -94,6 +94,7 @@ export class FollowedImport {
 
   /** Resolves once Dure has all that the source had when `cutOver` was called. */
   async run(): Promise<void> {
+    await this.#context.source.trackMaster();
     try {
       await this.#replicate();
     } catch (error) {

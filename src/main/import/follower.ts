@@ -125,7 +125,7 @@ export class Follower {
   moveTo(source: Endpoint): void {
     if (source === this.#source) return;
     this.#options.warn(
-      `${addressOf(source)} has replaced the master ${addressOf(this.#source)}; following it`,
+      `${addressOf(source)} is the master; following it instead of ${addressOf(this.#source)}`,
     );
     this.#source = source;
     this.#replica.moveTo(source);
@@ -190,7 +190,7 @@ export class Follower {
       const synchronization = this.#current?.synchronization;
       const askedAt = Date.now();
       const isFinishing = this.#isFinishing;
-      const position = await this.#context.source.position();
+      const position = await this.#positionOfSource(isFinishing);
       const now = Date.now();
       if (position !== undefined || !isFinishing) answeredAt = now;
       const isCurrent = synchronization !== undefined && synchronization === this.#current?.synchronization;
@@ -200,10 +200,25 @@ export class Follower {
       }
       if (this.#goal === undefined && now - answeredAt > finishWaitMsMax) {
         throw new TransferError(
-          `${addressOf(this.#source)} does not answer, so Dure may lack its last writes; keep the source running until the import has ended, and import again`,
+          `${addressOf(this.#source)} does not answer as a master, so Dure may lack its last writes; keep the source running until the import has ended, and import again`,
         );
       }
     }
+  }
+
+  async #positionOfSource(needsMaster: boolean): Promise<ReplicationPosition | undefined> {
+    const { source, warnOnce } = this.#context;
+    const name = addressOf(this.#source);
+    const report = await source.position();
+    if (report?.countsReplicas) {
+      warnOnce(
+        `${name} counts this import towards its min-replicas-to-write, so it may accept writes that a failover would lose. Follow one of its replicas instead, or raise that setting by one until you stop the writers`,
+      );
+    }
+    if (!needsMaster || report?.isMaster !== false) return report;
+    // A replica's offset does not show what it lacks. Behind a proxy or a DNS name, a new connection may reach the master.
+    source.moveTo(this.#source);
+    return undefined;
   }
 }
 

@@ -5,6 +5,9 @@
  * The master must not rely on this replica, which can never be promoted. The link therefore announces no port, so
  * Sentinel cannot reach and elect it, and always acknowledges offset 0, so WAIT does not count it and FAILOVER
  * does not choose it. For the same reason `REPLCONF GETACK` needs no answer besides the periodic one.
+ *
+ * It does count towards `min-replicas-to-write`. That setting reads the time of the last acknowledgement, and so does
+ * `repl-timeout`, which would drop a link without acknowledgements.
  */
 
 import type { Socket } from 'node:net';
@@ -48,6 +51,8 @@ const ticksPerTimeoutMin = 4;
 const lineBytesMax = 4096;
 const markBytes = 40;
 const notReady = /^-(LOADING|NOMASTERLINK|MASTERDOWN|BUSY|TRYAGAIN|ERR max number of clients)\b/;
+/** The replies of a replica without a link to its master, which may last. */
+const masterless = /^(NOMASTERLINK .*not connected|MASTERDOWN)/;
 
 export class ReplicationLink {
   readonly #source: Endpoint;
@@ -272,6 +277,8 @@ export async function fetchRdb(
       return { chunks: spooledRdb(link, source), bytes };
     } catch (error) {
       link?.close();
+      if (error instanceof LinkBroken && masterless.test(error.message))
+        throw new ReplicationRefused(`${addressOf(source)} refuses replication (${error.message}).`);
       await reconnection.pauseAfter(error, source);
       onWaiting();
     }

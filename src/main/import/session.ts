@@ -200,6 +200,11 @@ export function textOf(reply: RespValue | undefined): ByteString {
   return reply instanceof SimpleString ? reply.text : String(reply ?? '');
 }
 
+/** Returns a field of an INFO reply. */
+export function infoField(info: string, name: string): string | undefined {
+  return new RegExp(`^${name}:(.*?)\r?$`, 'm').exec(info)?.[1];
+}
+
 export function listOf(reply: RespValue | undefined): readonly RespValue[] {
   return Array.isArray(reply) ? reply : [];
 }

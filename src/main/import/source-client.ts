@@ -10,11 +10,16 @@ import {
   RespConnection,
 } from '../transfer/resp-connection.ts';
 import { addressOf, type ReplicationPosition, ReplicationRefused } from './replication-link.ts';
-import { textOf } from './session.ts';
-import { infoField } from './source.ts';
+import { infoField, textOf } from './session.ts';
 
 const timeoutMs = 10_000;
 const retryableCodes: ReadonlySet<string> = new Set(['LOADING', 'BUSY', 'MASTERDOWN']);
+
+export interface SourceReport extends ReplicationPosition {
+  readonly isMaster: boolean;
+  /** True if `min-replicas-to-write` is in effect. */
+  readonly countsReplicas: boolean;
+}
 
 /** Its methods return undefined if the master cannot answer now, and throw `TransferError` if it refuses. */
 export class SourceClient {
@@ -36,13 +41,15 @@ export class SourceClient {
     );
   }
 
-  async position(): Promise<ReplicationPosition | undefined> {
+  async position(): Promise<SourceReport | undefined> {
     const reply = (await this.#pipeline([['INFO', 'replication']]))?.[0];
     if (reply === undefined) return undefined;
     const id = infoField(textOf(reply), 'master_replid');
     const offset = infoField(textOf(reply), 'master_repl_offset');
     if (id === undefined || offset === undefined) throw this.#refusal('INFO replication', reply);
-    return { id, offset: Number(offset) };
+    const isMaster = infoField(textOf(reply), 'role') !== 'slave';
+    const countsReplicas = isMaster && infoField(textOf(reply), 'min_slaves_good_slaves') !== undefined;
+    return { id, offset: Number(offset), isMaster, countsReplicas };
   }
 
   async keysOf(commands: readonly (readonly Uint8Array[])[]): Promise<ByteString[][] | undefined> {

@@ -88,7 +88,10 @@ export class SourceShards {
   }
 }
 
-export function endpointOf({ flags, hostname, ip, port }: ClusterNode, seed: Endpoint): Endpoint {
+export function endpointOf(
+  { flags, hostname, ip, port }: Pick<ClusterNode, 'flags' | 'hostname' | 'ip' | 'port'>,
+  seed: Endpoint,
+): Endpoint {
   // The name in the URL may resolve to another node each time, so it is used only if the node has no address.
   if (ip === '' && flags.includes('myself')) return seed;
   if (hostname !== '') return { ...seed, host: hostname, port };

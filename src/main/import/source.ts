@@ -9,12 +9,16 @@ import { TransferError } from '../transfer/errors.ts';
 import { ConnectionError, type Endpoint, RespConnection } from '../transfer/resp-connection.ts';
 import { type ClusterNode, parseClusterNodes } from './cluster-nodes.ts';
 import { addressOf } from './replication-link.ts';
-import { CommandRefused, Session, type Side, textOf } from './session.ts';
+import { CommandRefused, infoField, Session, type Side, textOf } from './session.ts';
 import type { SourceAddress } from './source-address.ts';
+import { NoMaster, SourceGroup } from './source-group.ts';
 import { endpointOf, SourceShards } from './source-shards.ts';
 
-/** Four times the default `cluster-node-timeout`, after which a failover begins. */
+/** Four times the default `cluster-node-timeout`, and twice Sentinel's `down-after-milliseconds`, after which a failover begins. */
 const failoverMsMax = 60_000;
+/** How long a replica may take to receive its first snapshot, and to begin that. */
+const firstSyncMsMax = 10 * 60_000;
+const firstSyncStartMsMax = 10_000;
 const retryMs = 250;
 
 /** A standalone server, or the present master of a shard. */
@@ -40,11 +44,6 @@ export interface KeyCount {
 
 export function ownsKey({ slots }: Master, key: ByteString): boolean {
   return slots === undefined || slots[slotOf(key)] === 1;
-}
-
-/** Returns a field of an INFO reply. */
-export function infoField(info: string, name: string): string | undefined {
-  return new RegExp(`^${name}:(.*?)\r?$`, 'm').exec(info)?.[1];
 }
 
 /** Returns the empty string if INFO is not permitted. */
@@ -100,14 +99,22 @@ export class Source implements Side {
   readonly database: number | undefined;
   /** Undefined for a standalone server. */
   readonly #shards: SourceShards | undefined;
+  /** Set while a standalone server is being followed. */
+  #group: SourceGroup | undefined;
+  #tracking: Promise<void> | undefined;
+  /** Since when the group has had no master. */
+  #masterlessSince: number | undefined;
+  readonly #warn: (message: string) => void;
   #isClosed = false;
 
   private constructor(
     title: string,
     masters: readonly Master[],
     database: number | undefined,
+    warn: (message: string) => void,
     shards?: SourceShards,
   ) {
+    this.#warn = warn;
     this.title = title;
     this.masters = masters;
     this.database = database;
@@ -126,11 +133,8 @@ export class Source implements Side {
       const title = `${product.trim()} at ${seed.name}`;
       const nodes = await clusterNodesOf(seed, info);
       if (nodes === undefined) {
-        if (infoField(info, 'master_link_status') === 'down')
-          warn(`${seed.name} is a replica that has lost its master, so its data may be stale.`);
-        else if (infoField(info, 'role') === 'slave')
-          warn(`${seed.name} is a replica. Writes that have not reached it are not imported.`);
-        return new Source(title, [seed], database);
+        if (infoField(info, 'role') === 'slave') await checkReplica(seed, warn);
+        return new Source(title, [seed], database, warn);
       }
       const owners = mastersOf(nodes);
       for (const node of owners) {
@@ -143,6 +147,7 @@ export class Source implements Side {
         `${title}, a cluster of ${plural(masters.length, 'master')}`,
         masters,
         database,
+        warn,
         new SourceShards({ endpoint, nodes }, owners),
       );
       await source.checkSlots();
@@ -176,11 +181,15 @@ export class Source implements Side {
   /**
    * Returns a function that reports whether the source has accepted writes since this call. It relies on the count of
    * unsaved changes, so it misses writes that a save has followed. It reports none where expiry also raises that count:
-   * at a replica, and if hash fields have expired.
+   * at a replica, and if hash fields have expired. After `trackMaster`, it first moves from a replica to its master.
    */
   async watchWrites(): Promise<() => Promise<boolean>> {
     // The counts of two servers cannot be compared.
+    await this.#tracking;
+    this.#group?.leaveReplica();
     await this.awaitFailovers();
+    // After a failover behind a proxy or a DNS name, an open connection still leads to the old master.
+    if (this.#group !== undefined) this.masters[0]!.session.reconnect();
     const read = () => Promise.all(this.masters.map(changesOf));
     const first = await read();
     const unsavedOf = (info: string): number => Number(infoField(info, 'rdb_changes_since_last_save') ?? 0);
@@ -192,6 +201,31 @@ export class Source implements Side {
         const unsaved = unsavedOf(info) - (own - before.own);
         return unsaved > 0 && unsaved !== unsavedOf(before.info);
       });
+  }
+
+  /**
+   * Makes the methods below follow the failovers of a standalone server too.
+   * @throws TransferError if it is a replica whose master cannot be asked
+   */
+  trackMaster(): Promise<void> {
+    this.#tracking ??= this.#startTracking();
+    return this.#tracking;
+  }
+
+  async #startTracking(): Promise<void> {
+    if (this.#shards !== undefined) return;
+    const { name, endpoint, session } = this.masters[0]!;
+    const role = infoField(await infoOf(session, 'replication'), 'role');
+    if (role === undefined) {
+      this.#warn(
+        `${name} does not report its role in INFO, so a failover would go unnoticed. Before you switch the clients, check that it is the master.`,
+      );
+      return;
+    }
+    this.#group = new SourceGroup(endpoint, role === 'slave');
+    const found = await this.#group.locate(endpoint);
+    if (found instanceof NoMaster) throw masterlessError(found);
+    this.#moveTo([found]);
   }
 
   /**
@@ -225,10 +259,32 @@ export class Source implements Side {
 
   async #locate(): Promise<(Endpoint | undefined)[]> {
     const known = this.masters.map(({ endpoint }) => endpoint);
-    return (await this.#shards?.locate(known)) ?? known;
+    if (this.#group === undefined) return (await this.#shards?.locate(known)) ?? known;
+    const found = await this.#locateIn(this.#group);
+    return [found instanceof NoMaster ? undefined : found];
+  }
+
+  async #locateIn(group: SourceGroup): Promise<Endpoint | NoMaster> {
+    const found = await group.locate(this.masters[0]!.endpoint);
+    if (!(found instanceof NoMaster)) this.#masterlessSince = undefined;
+    else if (this.#masterlessSince === undefined && !this.#isClosed) {
+      this.#masterlessSince = performance.now();
+      this.#warn(`${found.reason}. The import cannot cut over until it has found the one master.`);
+    }
+    return found;
+  }
+
+  async #awaitMasterOf(group: SourceGroup): Promise<Endpoint> {
+    for (; ; await sleep(retryMs)) {
+      const found = await this.#locateIn(group);
+      if (!(found instanceof NoMaster)) return found;
+      if (found.isFinal || this.#isClosed || performance.now() - this.#masterlessSince! > failoverMsMax)
+        throw masterlessError(found);
+    }
   }
 
   async #locateAll(): Promise<(Endpoint | undefined)[]> {
+    if (this.#group !== undefined) return [await this.#awaitMasterOf(this.#group)];
     for (const deadline = performance.now() + failoverMsMax; ; await sleep(retryMs)) {
       const endpoints = await this.#locate();
       const lost = this.masters[endpoints.indexOf(undefined)];
@@ -249,6 +305,40 @@ export class Source implements Side {
       master.session.name = `the source ${master.name}`;
       master.session.reconnect();
     }
+  }
+}
+
+function masterlessError({ reason }: NoMaster): TransferError {
+  return new TransferError(
+    `${reason.replace(/\.\)$/, ')')}, so writes could be missed. Give the address and login of the present master. If a replica is all that is left, promote it with REPLICAOF NO ONE`,
+  );
+}
+
+/**
+ * Warns of what a replica may lack, and waits for one that has not yet received its master's data.
+ * @throws TransferError if it does not receive them
+ */
+async function checkReplica({ name, session }: Master, warn: (message: string) => void): Promise<void> {
+  const startedAt = performance.now();
+  for (let attempt = 0, activeAt = startedAt; ; attempt++, await sleep(retryMs)) {
+    const info = await infoOf(session, 'replication');
+    if (infoField(info, 'master_link_status') !== 'down')
+      return warn(
+        `${name} is a replica. Without --follow, writes that have not reached it are not imported.`,
+      );
+    const isSyncing = infoField(info, 'master_sync_in_progress') === '1';
+    // If the link was never up, Redis reports -1, and before 6.2 the seconds since 1970.
+    const wasLinked = /^\d{1,9}$/.test(infoField(info, 'master_link_down_since_seconds') ?? '');
+    if (wasLinked && !isSyncing)
+      return warn(`${name} is a replica that has lost its master, so its data may be stale.`);
+    if (attempt === 0)
+      warn(`${name} is a replica that has not yet received its master's data; waiting for that.`);
+    const now = performance.now();
+    if (isSyncing) activeAt = now;
+    if (now - activeAt > firstSyncStartMsMax || now - startedAt > firstSyncMsMax)
+      throw new TransferError(
+        `${name} is a replica that has not received its master's data, so keys would be missing. Give the address of the master, or run REPLICAOF NO ONE on the replica to import what it has`,
+      );
   }
 }
 
