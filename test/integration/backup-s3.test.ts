@@ -1,14 +1,17 @@
 /** Backups in a real S3 server, with failing requests and a listing of several pages. */
 
 import assert from 'node:assert/strict';
+import dns from 'node:dns';
 import { after, afterEach, before, describe, it } from 'node:test';
+import { Command } from 'commander';
 import { openStore } from '../../src/main/backup/open-store.ts';
 import type { ObjectStore } from '../../src/main/backup/store.ts';
+import { addStoreOptions, storeOptionsOf } from '../../src/main/backup/store-options.ts';
 import { noise, objectStoreTests } from '../conformance/object-store.ts';
 import { backUp, pruneTo, readBack } from '../support/backups.ts';
 import { TestCluster } from '../support/cluster.ts';
 import { DURE, run } from '../support/process.ts';
-import { BUCKET, S3Server } from '../support/s3-server.ts';
+import { BUCKET, DOMAIN, S3Server } from '../support/s3-server.ts';
 import { skipWithout } from '../support/tools.ts';
 import { ask, connectTo, runDure, runDureOk } from '../support/transfer.ts';
 
@@ -25,6 +28,7 @@ describe('backups in S3', { skip: skipWithout('weed') }, () => {
   });
   afterEach(() => {
     server.fault = () => false;
+    server.refusal = () => false;
     for (const store of stores) store.close();
   });
   after(() => server?.end());
@@ -61,6 +65,61 @@ describe('backups in S3', { skip: skipWithout('weed') }, () => {
     await pruneTo(store, 1);
     assert.deepEqual(await store.listUnfinished('data'), []);
     assert.deepEqual(await readBack(store), small);
+  });
+
+  it('backs up and prunes under Object Lock, which keeps the deleted versions', async () => {
+    const Bucket = 'locked';
+    await server.client.createBucket({ Bucket, ObjectLockEnabledForBucket: true });
+    const Rule = { DefaultRetention: { Mode: 'COMPLIANCE', Days: 1 } } as const;
+    await server.client.putObjectLockConfiguration({
+      Bucket,
+      ObjectLockConfiguration: { ObjectLockEnabled: 'Enabled', Rule },
+    });
+    // As AWS does, and SeaweedFS does not.
+    server.refusal = ({ method, headers }) =>
+      method === 'PUT' && headers['content-md5'] === undefined && [400, 'InvalidRequest'];
+    const store = await openStore(`s3://${Bucket}`, { s3Endpoint: server.endpoint });
+    stores.push(store);
+    const first = await backUp(store, small);
+    await backUp(store, large, { isFull: true });
+    const { deleted, files, running } = await pruneTo(store, 1);
+    assert.deepEqual([deleted.map(({ id }) => id), files, running], [[first.id], 2, []]);
+    assert.ok((await readBack(store)).get('0/large') === large.get('0/large'));
+    assert.equal((await pruneTo(store, 1)).files, 0);
+    const { Versions } = await server.client.listObjectVersions({ Bucket, Prefix: `data/${first.id}-` });
+    assert.equal(Versions?.length, 2);
+  });
+
+  it('names the bucket in the host name on request, and says when a server needs that', async (t) => {
+    const { lookup } = dns;
+    t.mock.method(dns, 'lookup', (_name: string, ...rest: unknown[]) =>
+      Reflect.apply(lookup, dns, ['127.0.0.1', ...rest]),
+    );
+    server.refusal = ({ headers }) =>
+      !headers.host!.startsWith(`${BUCKET}.${DOMAIN}:`) && [403, 'SecondLevelDomainForbidden'];
+    const openWith = async (...flags: string[]): Promise<ObjectStore> => {
+      const words = ['--s3-endpoint', server.endpoint.replace('127.0.0.1', DOMAIN), ...flags];
+      const given = addStoreOptions(new Command()).exitOverride().parse(words, { from: 'user' }).opts();
+      stores.push(await openStore(`s3://${BUCKET}/virtual`, storeOptionsOf(given)));
+      return stores.at(-1)!;
+    };
+    await assert.rejects(backUp(await openWith(), small), /add --s3-addressing virtual/);
+    const store = await openWith('--s3-addressing', 'virtual');
+    await backUp(store, small);
+    assert.deepEqual(await readBack(store), small);
+  });
+
+  it('ignores a 404 for an object or upload that it deletes, but not for the bucket', async () => {
+    const store = await open('missing');
+    await server.client.createMultipartUpload({ Bucket: BUCKET, Key: 'missing/data/upload' });
+    const [upload] = await store.listUnfinished('data');
+    const answer = (code: string) => (server.refusal = ({ method }) => method === 'DELETE' && [404, code]);
+    answer('NoSuchKey');
+    await store.remove(['data/none']);
+    answer('NoSuchUpload');
+    await upload!.discard();
+    answer('NoSuchBucket');
+    await assert.rejects(store.remove(['data/none']), /the bucket does not exist/);
   });
 
   it('finds its files on the third page of a listing', async () => {

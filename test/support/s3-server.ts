@@ -12,10 +12,15 @@ import { reference } from './tools.ts';
 import { until } from './wait.ts';
 
 export const BUCKET = 'backups';
+/** The server takes `BUCKET.DOMAIN` for a bucket. The name does not resolve. */
+export const DOMAIN = 's3.test';
 const credentials = { accessKeyId: 'dure-test', secretAccessKey: 'dure-test-secret' };
 
 /** `reject` answers 503, `reset` closes the connection, and `truncate` closes it within the response body. */
 export type Fault = 'reject' | 'reset' | 'truncate';
+
+/** Returns the status and code of the error with which another service would answer a request. */
+export type Refusal = (request: IncomingMessage) => readonly [number, string] | false;
 
 export class S3Server {
   /** The address of the proxy. */
@@ -24,6 +29,7 @@ export class S3Server {
   readonly client: S3;
   /** Chooses the fault for a request, given as `METHOD /path?query`. */
   fault: (request: string) => Fault | false = () => false;
+  refusal: Refusal = () => false;
   readonly #directory: string;
   readonly #process: Started;
   readonly #proxy: Server;
@@ -39,7 +45,7 @@ export class S3Server {
         ...[reference('weed'), `-logdir=${directory}`, 'server', `-dir=${directory}`, ...ports],
         ...['-ip=127.0.0.1', '-ip.bind=127.0.0.1', '-master.telemetry=false', '-master.peers=none'],
         ...['-master.volumeSizeLimitMB=256', '-volume.max=32', '-volume.minFreeSpace=0'],
-        ...['-s3', '-s3.config=s3.json', '-s3.port.iceberg=0'],
+        ...['-s3', '-s3.config=s3.json', '-s3.port.iceberg=0', `-s3.domainName=${DOMAIN}`],
         ...['-s3.localSocket=s3.sock', '-filer.localSocket=filer.sock'],
       ],
       { cwd: directory },
@@ -105,6 +111,11 @@ export class S3Server {
   #createProxy(port: number): Server {
     return createServer((incoming, outgoing) => {
       const { method, url: path, headers } = incoming;
+      const refusal = this.refusal(incoming);
+      if (refusal) {
+        const body = `<Error><Code>${refusal[1]}</Code><Message>Refused</Message></Error>`;
+        return void incoming.resume().on('end', () => outgoing.writeHead(refusal[0]).end(body));
+      }
       const fault = this.fault(`${method} ${path}`);
       if (fault === 'reset') return void outgoing.destroy();
       if (fault === 'reject') return void incoming.resume().on('end', () => outgoing.writeHead(503).end());

@@ -185,6 +185,8 @@ backup:
     url: ""
     # The URL of an S3-compatible server. Empty: AWS.
     endpoint: ""
+    # "path" or "virtual": whether requests name the bucket in the path or in the host name. Empty: path with an endpoint.
+    addressing: ""
     region: ""
     # A secret whose keys become variables: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and any other of the AWS SDK.
     secretName: ""

@@ -7,7 +7,10 @@ import type { ObjectStore } from './store.ts';
 import type { StoreOptions } from './store-options.ts';
 
 /** Errors do not quote the location or the endpoint, which may contain a password. */
-export async function openStore(location: string, { s3Endpoint }: StoreOptions): Promise<ObjectStore> {
+export async function openStore(
+  location: string,
+  { s3Endpoint, s3Addressing }: StoreOptions,
+): Promise<ObjectStore> {
   if (location === '')
     throw new TransferError('the location is empty: give a directory or s3://bucket/prefix');
   const [, scheme, rest = ''] = /^([a-z][a-z0-9+]+):\/(.*)$/is.exec(location) ?? [];
@@ -26,5 +29,6 @@ export async function openStore(location: string, { s3Endpoint }: StoreOptions):
       'the S3 endpoint must be a URL without credentials, such as https://s3.example.com',
     );
   const prefix = path.split('/').filter(Boolean).join('/');
-  return openS3Store({ bucket, prefix, endpoint: s3Endpoint });
+  const addressing = s3Addressing ?? (s3Endpoint === undefined ? 'virtual' : 'path');
+  return openS3Store({ bucket, prefix, endpoint: s3Endpoint, addressing });
 }

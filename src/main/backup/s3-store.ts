@@ -3,6 +3,7 @@
  * memory is bounded and a failed request repeats only one part.
  */
 
+import { getFips, hash } from 'node:crypto';
 import type * as S3 from '@aws-sdk/client-s3';
 import { TransferError } from '../transfer/errors.ts';
 import {
@@ -14,6 +15,7 @@ import {
   type StoredObject,
   type UnfinishedWrite,
 } from './store.ts';
+import type { S3Addressing } from './store-options.ts';
 
 /** S3 requires at least 5 MiB in every part of an upload but the last. */
 const partBytes = 8 * 1024 * 1024;
@@ -26,21 +28,25 @@ const attemptsDefault = 8;
 const bodyAttempts = 4;
 const deletesInFlight = 16;
 
+type SdkError = Error & { code?: string; $metadata?: { httpStatusCode?: number } };
+
 export interface S3Address {
   readonly bucket: string;
   /** Without a leading or trailing slash; may be empty. */
   readonly prefix: string;
   /** The URL of a server other than AWS. */
   readonly endpoint: string | undefined;
+  readonly addressing: S3Addressing;
 }
 
 export async function openS3Store(address: S3Address): Promise<ObjectStore> {
   const sdk = await loadSdk();
   const config: S3.S3ClientConfig = {
-    ...(address.endpoint === undefined ? {} : { endpoint: address.endpoint, forcePathStyle: true }),
+    ...(address.endpoint === undefined ? {} : { endpoint: address.endpoint }),
+    forcePathStyle: address.addressing === 'path',
     ...(process.env.AWS_MAX_ATTEMPTS ? {} : { maxAttempts: attemptsDefault }),
     followRegionRedirects: true,
-    // Many S3-compatible servers reject the optional checksums. The signature covers each body's SHA-256.
+    // Many S3-compatible servers reject the optional checksums. All accept Content-MD5.
     requestChecksumCalculation: 'WHEN_REQUIRED',
     responseChecksumValidation: 'WHEN_REQUIRED',
     requestHandler: { connectionTimeout: connectTimeoutMs, socketTimeout: idleTimeoutMs },
@@ -103,6 +109,7 @@ class S3Store implements ObjectStore {
       const discard = async (): Promise<void> => {
         await this.#client
           .abortMultipartUpload({ ...this.#object(name), UploadId })
+          .catch(ignoreMissing)
           .catch(this.#fail('abort the upload of', name));
       };
       return { name, discard };
@@ -127,11 +134,11 @@ class S3Store implements ObjectStore {
     try {
       for await (const { body, isLast } of partsOf(chunks)) {
         if (isLast && uploadId === undefined) {
-          await this.#client.putObject({ ...object, Body: body }).catch(fail);
+          await this.#client.putObject({ ...object, ...contentOf(body) }).catch(fail);
           return;
         }
         uploadId ??= (await this.#client.createMultipartUpload(object).catch(fail)).UploadId;
-        const part = { ...object, UploadId: uploadId, PartNumber: parts.length + 1, Body: body };
+        const part = { ...object, UploadId: uploadId, PartNumber: parts.length + 1, ...contentOf(body) };
         const { ETag } = await this.#client.uploadPart(part).catch(fail);
         parts.push({ ETag, PartNumber: part.PartNumber });
       }
@@ -151,7 +158,12 @@ class S3Store implements ObjectStore {
       await Promise.all(
         names
           .slice(at, at + deletesInFlight)
-          .map((name) => this.#client.deleteObject(this.#object(name)).catch(this.#fail('delete', name))),
+          .map((name) =>
+            this.#client
+              .deleteObject(this.#object(name))
+              .catch(ignoreMissing)
+              .catch(this.#fail('delete', name)),
+          ),
       );
     }
   }
@@ -199,10 +211,26 @@ class S3Store implements ObjectStore {
   }
 }
 
-function causeOf(error: Error & { code?: string; $metadata?: { httpStatusCode?: number } }): string {
+/** A bucket with Object Lock refuses an object or a part without a checksum. In FIPS mode, Node.js has no MD5. */
+function contentOf(body: Buffer): { Body: Buffer; ContentMD5?: string } {
+  return getFips() ? { Body: body } : { Body: body, ContentMD5: hash('md5', body, 'base64') };
+}
+
+/**
+ * Google Cloud Storage answers the deletion of a missing object with 404, where S3 succeeds. Any server does so for a
+ * missing upload. The SDK's retry meets that if the first response was lost.
+ */
+function ignoreMissing(error: SdkError): void {
+  if (error.$metadata?.httpStatusCode !== 404 || error.name === 'NoSuchBucket') throw error;
+}
+
+function causeOf(error: SdkError): string {
   if (error.name === 'CredentialsProviderError')
     return 'found no S3 credentials; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE';
   if (error.name === 'NoSuchBucket') return 'the bucket does not exist; create it first';
+  // Alibaba OSS and Tencent COS.
+  if (error.name === 'SecondLevelDomainForbidden' || error.name === 'PathStyleDomainForbidden')
+    return 'the server needs the bucket in its host name; add --s3-addressing virtual';
   const status = error.$metadata?.httpStatusCode;
   const message = error.message.split('\n')[0] || (error.code ?? error.name);
   return status === undefined ? message : `${message} (HTTP ${status}, ${error.name})`;

@@ -474,6 +474,17 @@ describe('the Helm chart', { skip: skipWithout('helm') }, () => {
       env.map(({ name, value, valueFrom }) => [name, value ?? valueFrom?.secretKeyRef?.name]),
     );
 
+  test('both steps of the backup job use the chosen S3 addressing', () => {
+    const { steps } = backupJob({ backup: { enabled: true, s3: { url: 's3://b', addressing: 'virtual' } } });
+    assert.deepEqual(
+      steps.map(({ args }) => args!.join(' ')),
+      [
+        'backup s3://b --s3-addressing=virtual --node=shop.data.svc:8371',
+        'backup prune s3://b --s3-addressing=virtual --keep=7',
+      ],
+    );
+  });
+
   test('the backup job runs alone, prunes after a backup to S3, and passes the network policy', () => {
     assert.ok(!render().some(({ kind }) => kind === 'CronJob'));
     const { job, steps } = backupJob(everything);

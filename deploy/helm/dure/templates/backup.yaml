@@ -14,8 +14,9 @@
 {{- end }}
 {{- $node := printf "--node=%s.%s.svc:%d" (include "dure.name" .) .Release.Namespace (int .Values.ports.http) }}
 {{- $login := ternary (list $node) (list $node (printf "--user=%v" $backup.user)) (empty $backup.user) }}
-{{- $backupArgs := concat (list "backup" $destination) $login (default (list) $backup.extraArgs) }}
-{{- $pruneArgs := list "backup" "prune" $destination (printf "--keep=%d" (int (default 7 $backup.keep))) }}
+{{- $store := ternary (list $destination) (list $destination (printf "--s3-addressing=%v" $s3.addressing)) (empty $s3.addressing) }}
+{{- $backupArgs := concat (list "backup") $store $login (default (list) $backup.extraArgs) }}
+{{- $pruneArgs := concat (list "backup" "prune") $store (list (printf "--keep=%d" (int (default 7 $backup.keep)))) }}
 apiVersion: batch/v1
 kind: CronJob
 metadata:
