@@ -113,8 +113,6 @@ const STOP_TIMES = {
   pollUs: 10_000,
 } as const;
 
-export const ENDLESS_ITERATIONS = 'the node requested 1000 iterations in a row';
-
 /** Maximum backlog of a slow machine, in microseconds. */
 const BACKLOG_MAX_US = 600_000;
 
@@ -446,7 +444,7 @@ export class Cluster {
   #endIteration(machine: Machine): void {
     // An iteration may request another, but an endless chain is a bug.
     for (let round = 0; machine.woken && machine.node && machine.isLoopRunning; round++) {
-      if (round === 1000) throw new Error(ENDLESS_ITERATIONS);
+      if (round === 1000) throw new Error('the node requested 1000 iterations in a row');
       machine.woken = false;
       this.#trace.add(this.#schedule.now, EVENT.endIteration, machine.index, 0, 0);
       machine.node.endIteration();

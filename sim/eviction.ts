@@ -11,19 +11,16 @@ import { Prng } from '../src/base/prng.ts';
 import type { RequestOptions } from '../src/node/api/api.ts';
 import { ErrorReply } from '../src/resp/value.ts';
 import { isRowKey } from '../src/rows/key.ts';
-import { COUNTER_NAME } from '../src/rows/names.ts';
 import {
   compareTimestamps,
   isRowIntact,
   isTombstone,
   KIND_STRING,
   ROW_HEADER_BYTES,
-  rowExpireAt,
   rowKind,
   rowTimestamp,
   type Timestamp,
 } from '../src/rows/row.ts';
-import { findInRow, isSiblingsRow } from '../src/rows/siblings.ts';
 import { type Client, transaction } from './client.ts';
 import type { Cluster, Machine } from './cluster.ts';
 import { hasDataLoss, hasLargeClockJumps } from './faults.ts';
@@ -345,8 +342,7 @@ export class Eviction {
     const { bytesMax } = this.#plan.eviction!.limit;
     if (stored <= bytesMax * (this.#mayMiscount ? 1.1 : 1)) return [];
     const text = `${id} stores ${stored} bytes, and the limit is ${bytesMax}`;
-    const symptom = stored - counterBytesOn(disk) <= bytesMax ? 'only-counters-left' : undefined;
-    return [{ oracle: 'eviction', text, symptom }];
+    return [{ oracle: 'eviction', text }];
   }
 }
 
@@ -354,17 +350,5 @@ function storedBytesOn(disk: Machine['disk']): number {
   let bytes = 0;
   for (const [key, row] of disk.entries())
     if (isRowKey(key) && !isTombstone(row)) bytes += key.length + row.length;
-  return bytes;
-}
-
-/** Returns the size of the cache's rows that hold a counter of several sites with a TTL. */
-function counterBytesOn(disk: Machine['disk']): number {
-  let bytes = 0;
-  for (const [key, row] of disk.entries()) {
-    if (!isRowKey(key) || !key.startsWith(CACHE_PREFIX, 2) || !isSiblingsRow(row) || !isRowIntact(key, row))
-      continue;
-    if (rowExpireAt(row) !== 0 && findInRow(row, COUNTER_NAME) !== undefined)
-      bytes += key.length + row.length;
-  }
   return bytes;
 }

@@ -6,7 +6,7 @@
  */
 
 import type { Finding, Symptom } from './oracles/oracle.ts';
-import { isLinearizablePlan, type Plan } from './plan.ts';
+import { type Plan } from './plan.ts';
 
 export interface KnownFault {
   readonly name: string;
@@ -17,28 +17,7 @@ export interface KnownFault {
   readonly seed: number;
 }
 
-/** Returns true if increments are stored as counters with a share for each site. */
-function hasSiteCounters(plan: Plan): boolean {
-  return plan.sites !== undefined && plan.eviction?.hasSmallKeys === true && !isLinearizablePlan(plan);
-}
-
 export const KNOWN_FAULTS: readonly KnownFault[] = [
-  {
-    name: 'eviction-corrupts-site-counter',
-    description:
-      'One site evicts an old number while another adds to it. The merge takes the tombstone as the new base, so the counter loses its value and its TTL.',
-    symptom: 'base-replaced-by-eviction',
-    isPossibleIn: (plan) => hasSiteCounters(plan) && new Set(plan.sites!.ofNode).size > 1,
-    seed: 261,
-  },
-  {
-    name: 'site-counters-never-evicted',
-    description:
-      'With sites, a volatile policy does not evict counters, so a node stays above its size limit.',
-    symptom: 'only-counters-left',
-    isPossibleIn: (plan) => hasSiteCounters(plan) && plan.eviction!.limit.policy.startsWith('volatile'),
-    seed: 639,
-  },
   {
     name: 'lost-slot-fails-other-transactions',
     description:

@@ -13,6 +13,7 @@ import { loadMutant, mutantNamed } from './mutants/load.ts';
 import { hasExactUpdates } from './oracles/exactly-once.ts';
 import type { Finding } from './oracles/oracle.ts';
 import { drawPlan, isLinearizablePlan, type Plan, type PlanBias } from './plan.ts';
+import { hasRenewals } from './renewals.ts';
 import { runPlan } from './run.ts';
 import { TARGETED_SEARCHES } from './targeted-search.ts';
 
@@ -26,6 +27,13 @@ export interface MutantSearch {
   readonly oracle?: string;
   /** Saves time by skipping the plans that lack the feature which the mutant breaks. */
   readonly mayDetect?: (plan: Plan) => boolean;
+}
+
+/** Returns true if a cache holds counters with a share for each site. */
+function hasEvictedSiteCounters(plan: Plan): boolean {
+  return (
+    new Set(plan.sites?.ofNode).size > 1 && plan.eviction?.hasSmallKeys === true && !isLinearizablePlan(plan)
+  );
 }
 
 /** Mutants of faults that once escaped the simulation. Ordinary plans must detect them. */
@@ -50,6 +58,13 @@ const ordinarySearches: readonly Omit<MutantSearch, 'seedsMax'>[] = [
     mutant: 'mset-skips-loans',
     oracle: 'P14',
     mayDetect: (plan) => plan.transfers !== undefined && hasExactUpdates(plan) && !isLinearizablePlan(plan),
+  },
+  { mutant: 'expiry-rewrites-value', oracle: 'P4', mayDetect: hasRenewals },
+  { mutant: 'eviction-becomes-base', oracle: 'eviction', mayDetect: hasEvictedSiteCounters },
+  {
+    mutant: 'counter-not-evicted',
+    oracle: 'eviction',
+    mayDetect: (plan) => hasEvictedSiteCounters(plan) && plan.eviction!.limit.policy.startsWith('volatile'),
   },
   { mutant: 'clock-never-recovers', oracle: 'bounds', mayDetect: hasLargeClockJumps },
   {

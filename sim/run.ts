@@ -24,7 +24,7 @@ import type { Table } from '../src/ring/table.ts';
 import { Backups } from './backups.ts';
 import { Churn, zonesOf } from './churn.ts';
 import { Client } from './client.ts';
-import { Cluster, type ClusterConfig, ENDLESS_ITERATIONS, type NodeFactory } from './cluster.ts';
+import { Cluster, type ClusterConfig, type NodeFactory } from './cluster.ts';
 import { collectionKey, collectionRead } from './collection-plan.ts';
 import { Coverage, type KeyCounts } from './coverage.ts';
 import { CACHE_PREFIX, Eviction } from './eviction.ts';
@@ -48,6 +48,7 @@ import { checkPartialOutage } from './partial-outage.ts';
 import { type Plan, type PlanOp, policyOfPlan } from './plan.ts';
 import { CLOCK_OFFSET_MAX_MS, startMsOf } from './plan-types.ts';
 import { Recovery } from './recovery.ts';
+import { hasRenewals, RENEWED_KEYS, Renewals } from './renewals.ts';
 import { overLimits } from './resource-limits.ts';
 import { OPERATIONS } from './resp.ts';
 import { Schedule } from './schedule.ts';
@@ -222,6 +223,7 @@ class Run {
   readonly #eviction: Eviction | undefined;
   readonly #client: Client;
   readonly #overwrites: Overwrites | undefined;
+  readonly #renewals: Renewals | undefined;
   readonly #smallKeys: SmallCacheKeys | undefined;
   readonly #coverage = new Coverage();
   /** The number of register keys in use, and the keys of collections. */
@@ -266,6 +268,7 @@ class Run {
     this.#eviction = plan.eviction && new Eviction(this.#schedule, this.#trace, this.#cluster, plan);
     this.#client = new Client(this.#schedule, this.#trace, this.#cluster);
     this.#overwrites = plan.hasOverwrites ? new Overwrites(this.#client, plan) : undefined;
+    this.#renewals = hasRenewals(plan) ? new Renewals(this.#client, plan) : undefined;
     this.#smallKeys = plan.eviction?.hasSmallKeys ? new SmallCacheKeys(this.#client, plan) : undefined;
     this.#recovery = new Recovery(
       this.#schedule,
@@ -288,6 +291,7 @@ class Run {
     this.#transfers?.begin(startMs);
     this.#eviction?.begin(startMs);
     this.#overwrites?.begin(startMs);
+    this.#renewals?.begin(startMs);
     this.#extension?.begin(this.#cluster, this.#schedule);
     const subscriber = plan.notifications?.subscriber;
     const expiryEvents = subscriber === undefined ? [] : subscribe(this.#schedule, this.#cluster, subscriber);
@@ -402,18 +406,11 @@ class Run {
   #lastPhase(): Finding[] {
     const { faults } = this.#cluster;
     const faultsBefore = faults.length;
-    const findings = this.#smallKeys?.check() ?? [];
+    const findings = [...(this.#renewals?.check() ?? []), ...(this.#smallKeys?.check() ?? [])];
     if (this.#plan.hasPartialOutage)
       findings.push(...checkPartialOutage(this.#client, this.#plan, this.#coverage));
     else if (this.#smallKeys !== undefined) findings.push(...this.#eviction!.checkCounters(this.#client));
-    // An evictor that retries the counters without pause requests iterations without end.
-    const cause = findings.find(({ symptom }) => symptom === 'only-counters-left')?.symptom;
-    for (const text of faults.slice(faultsBefore))
-      findings.push({
-        oracle: 'machine',
-        text,
-        symptom: text.includes(ENDLESS_ITERATIONS) ? cause : undefined,
-      });
+    for (const text of faults.slice(faultsBefore)) findings.push({ oracle: 'machine', text });
     return findings;
   }
 
@@ -469,6 +466,7 @@ class Run {
     this.#transfers?.readKeys(options);
     this.#eviction?.readKeys(options);
     if (this.#overwrites !== undefined) this.#client.readKeys(OVERWRITTEN_KEYS, options);
+    if (this.#renewals !== undefined) this.#client.readKeys(RENEWED_KEYS, options);
     // Only a key's coordinator reads its parts. On other replicas, the background scan must find the damage.
     this.#advance(this.#plan.parts === undefined ? 6000 : 36_000);
   }

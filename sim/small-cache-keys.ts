@@ -12,7 +12,7 @@ import { Prng } from '../src/base/prng.ts';
 import { slotOf } from '../src/ring/slots.ts';
 import { isEvictionTombstone } from '../src/rows/eviction-tombstone.ts';
 import { isRowKey, rowKeyUserKey } from '../src/rows/key.ts';
-import { rowActor, rowTime } from '../src/rows/row.ts';
+import { rowTime } from '../src/rows/row.ts';
 import { type Call, type Client, DEFAULT_TIMEOUT_MS, describeCall } from './client.ts';
 import type { Machine } from './cluster.ts';
 import { CACHE_PREFIX, CACHE_TTL_MS } from './eviction.ts';
@@ -37,8 +37,6 @@ export class SmallCacheKeys {
   /** The latest time in the timestamp of a quota. */
   #quotasSetAt = 0;
   #isEvictingQuotas = false;
-  /** The quotas that were evicted from behind the fence, by a tombstone whose timestamp belongs to no write. */
-  readonly #evictedAtFence: Set<string> = new Set();
 
   /** @param plan must have `eviction` */
   constructor(client: Client, plan: Plan) {
@@ -64,7 +62,6 @@ export class SmallCacheKeys {
     if (row === undefined || !quotas.includes(key)) return;
     if (!this.#isEvictingQuotas) this.#quotasSetAt = Math.max(this.#quotasSetAt, rowTime(row));
     if (!isEvictionTombstone(row)) return;
-    if (rowActor(row) === 0) this.#evictedAtFence.add(key);
     this.#client.schedule.after(1, () => {
       if (this.#isEvictingQuotas && !this.#decrements.has(key))
         this.#decrements.set(key, this.#client.send(this.#anyMachine, [['DECR', key]], DEFAULT_TIMEOUT_MS));
@@ -123,8 +120,7 @@ export class SmallCacheKeys {
       // A replica may not have the decrement yet.
       if (hasTtl && (reply === null || reply === '99' || reply === '100')) return [];
       const text = `${describeCall(decrement)} returned 99, and then the key is ${error?.text ?? reply}${hasTtl ? '' : ' without a TTL'}`;
-      const isReplaced = reply === '-1' && this.#evictedAtFence.has(key);
-      return [{ oracle: 'eviction', text, symptom: isReplaced ? 'base-replaced-by-eviction' : undefined }];
+      return [{ oracle: 'eviction', text }];
     });
   }
 }

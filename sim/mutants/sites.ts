@@ -4,7 +4,7 @@ import type { Mutant } from './mutant.ts';
 
 const counter = 'src/rows/counter.ts';
 const routedRequest = 'src/node/requests/routed-request.ts';
-const shareCounts = '({ since }: Share): boolean => compareReadings(since, baseAt) >= 0';
+const shareCounts = '({ since }: Share): boolean => isCountable && compareReadings(since, baseAt) >= 0';
 
 export const SITE_MUTANTS: readonly Mutant[] = [
   {
@@ -92,6 +92,40 @@ export const SITE_MUTANTS: readonly Mutant[] = [
     description: 'a share counts if its last increment follows the base',
     patches: [
       { file: counter, original: shareCounts, mutated: '({ last }) => compareReadings(last, baseAt) >= 0' },
+    ],
+  },
+  {
+    name: 'expiry-rewrites-value',
+    description: 'a change of the expiry writes the string again, and so wins over an earlier DEL or SET',
+    patches: [{ file: counter, original: 'site !== undefined && !isCountable', mutated: '!isCountable' }],
+  },
+  {
+    name: 'expiry-ignores-partition',
+    description: 'in one site, a change of the expiry writes the string again although writes may be unseen',
+    patches: [
+      {
+        file: 'src/node/requests/batches/transaction-view.ts',
+        original: 'unseenWrites.mayExist',
+        mutated: 'false',
+      },
+    ],
+  },
+  {
+    name: 'eviction-becomes-base',
+    description: 'the tombstone of an eviction becomes the base of a concurrent counter',
+    patches: [
+      {
+        file: 'src/rows/siblings.ts',
+        original: 'isEvictionTombstone(row) ? evictedMark',
+        mutated: 'false ? evictedMark',
+      },
+    ],
+  },
+  {
+    name: 'counter-not-evicted',
+    description: 'a volatile policy does not evict counters',
+    patches: [
+      { file: 'src/node/requests/evict-key.ts', original: 'view.removeCounter(key)', mutated: 'false' },
     ],
   },
   {

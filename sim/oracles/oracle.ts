@@ -26,11 +26,7 @@ export interface Finding {
   readonly symptom?: Symptom | undefined;
 }
 
-export type Symptom =
-  | 'base-replaced-by-eviction'
-  | 'only-counters-left'
-  | 'undeliverable-row-pending'
-  | 'snapshot-hold-expired';
+export type Symptom = 'undeliverable-row-pending' | 'snapshot-hold-expired';
 
 export type { KeyState };
 

@@ -32,6 +32,7 @@ import { Throttle } from './shared/throttle.ts';
 import { TypeConflictMonitor } from './shared/type-conflict-monitor.ts';
 import { UnappliedRecords } from './shared/unapplied-records.ts';
 import { UnsafeUpdates } from './shared/unsafe-updates.ts';
+import { UnseenWrites } from './shared/unseen-writes.ts';
 
 /** The share of the memory budget that the table of accesses may take. */
 const accessTableShare = 1 / 32;
@@ -172,6 +173,7 @@ export function makeContext(deps: ContextDependencies): MutableContext {
     scripts: new ScriptRegistry(),
     listings: deps.listings,
     unsafeUpdates: new UnsafeUpdates(options.familyOf),
+    unseenWrites: new UnseenWrites(links),
     capacity: new Capacity(options.id, replica.size, limits),
     accesses: new KeyAccesses(plans, ports.storage, random, limits.memoryBudgetBytes * accessTableShare),
     hedgeBudget: new HedgeBudget(limits.hedgeShareMax),

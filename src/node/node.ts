@@ -714,8 +714,12 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     if (isDeparting) return;
     this.#crossSlot.tick(now);
     this.#reporter.tick(now);
+    const time = this.wall() + this.#identity.offset.ms;
+    this.#context.unseenWrites.tick(now, time, this.#watermarkOf, this.id);
     this.#rowRepairer.tick(now);
   }
+
+  readonly #watermarkOf = (member: NodeId): number => this.#reporter.hintsClosedUpToOf(member);
 
   /** True if no work depends on ticks, so that they may be less frequent. */
   get isQuiet(): boolean {

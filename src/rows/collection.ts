@@ -137,6 +137,10 @@ function keepsAllBut(letter: string, changed: TextMap<unknown>): IsAlive {
   return ({ name = '' }) => !names.has(name);
 }
 
+function compareFullNames(a: Entry, b: Entry): number {
+  return fullNameOf(a) < fullNameOf(b) ? -1 : 1;
+}
+
 export class Collection {
   /** The kind that a missing key gets when its first value is set. */
   kindNew = 0;
@@ -427,11 +431,7 @@ export class Collection {
     const before = entry && this.#layout.storedValueOf(entry);
     const kind = this.#kind === 0 ? this.kindNew : this.#kind;
     const counter = changedCounter({ kind, before, after, site, now: this.mark() });
-    const isContinued = counter !== undefined && before?.counter !== undefined;
-    // A copy in another row would outlive the expiry.
-    const mustReplaceCopies =
-      isContinued && after.expireAt !== 0 && this.#layout.parts?.duplicates.has(entry!.name);
-    this.#set(name, { ...after, counter }, isContinued && mustReplaceCopies !== true);
+    this.#set(name, { ...after, counter }, counter !== undefined && before?.counter !== undefined);
   }
 
   #set(name: ByteString, value: NamedValue, staysInRow = false): void {
@@ -640,8 +640,7 @@ export class Collection {
     }
     if (hasOverwrites)
       written = yield* filterInSteps(written, (entry) => layout.entries.get(entry.name) === entry);
-    if (written.length > 1)
-      written = yield* sortInSteps(written, (a, b) => (fullNameOf(a) < fullNameOf(b) ? -1 : 1));
+    if (written.length > 1) written = yield* sortInSteps(written, compareFullNames);
     layout.kind = this.#kind;
     const isTooLarge = this.maySplit && !this.#fitsHead && written.length > staying.size;
     if (isTooLarge) layout.parts ??= new Parts(this.#partLimits);
@@ -652,13 +651,22 @@ export class Collection {
       this.#endWrite();
       return rows.set(rowKey, spliced);
     }
+    const copies = this.#copiesToRewrite(written, staying);
     /** Returns the names whose values in a row are replaced. */
-    const changedIn = (row: Part): NameSet =>
-      staying.size === 0
-        ? originals
-        : { has: (name) => originals.has(name) && (staying.get(name) ?? row) === row };
+    const changedIn = (row: Part): NameSet => {
+      if (staying.size === 0) return originals;
+      const copied = new Set(copies.get(row)?.map(({ name }) => name));
+      return {
+        has: (name) => copied.has(name) || (originals.has(name) && (staying.get(name) ?? row) === row),
+      };
+    };
+    const withCopies = (row: Part, entries: Entry[]): Entry[] =>
+      copies.has(row) ? [...entries, ...copies.get(row)!].sort(compareFullNames) : entries;
     if (parts !== undefined) {
-      for (const [part, entries] of yield* parts.assign(written, originals, staying, event)) {
+      const assigned = yield* parts.assign(written, originals, staying, event);
+      for (const part of copies.keys())
+        if (part !== head) assigned.set(part, withCopies(part, assigned.get(part) ?? []));
+      for (const [part, entries] of assigned) {
         const own = rowKey + part.element;
         const before = layout.versionsOf(part);
         // Only a non-empty part is certain to have been loaded from this row.
@@ -678,7 +686,13 @@ export class Collection {
     }
     let inHead = written;
     if (parts !== undefined)
-      inHead = staying.size === 0 ? [] : written.filter(({ name }) => staying.get(name) === head);
+      inHead =
+        staying.size === 0
+          ? []
+          : withCopies(
+              head,
+              written.filter(({ name }) => staying.get(name) === head),
+            );
     const changed = changedIn(head);
     const isAllKept = this.#isAllVisible && this.isCollection && !this.#isWholeKeyChange;
     const keeps = isAllKept ? keepsAllBut(letterOf(this.#kind), originals) : this.#keepPredicate(changed);
@@ -699,6 +713,25 @@ export class Collection {
     this.#countHead();
     this.#endWrite();
     return rows;
+  }
+
+  /**
+   * Returns, by row, new values for the other copies of each counter that has an expiry. An old copy would outlive the expiry.
+   * Removing it instead would lose increments at a site that receives that row first, and goes on from an outdated share.
+   */
+  #copiesToRewrite(written: readonly Entry[], staying: ReadonlyMap<ByteString, Part>): Map<Part, Entry[]> {
+    const copies = new Map<Part, Entry[]>();
+    const layout = this.#layout;
+    for (const entry of staying.size === 0 ? [] : written) {
+      const value = entry.value as NamedValue;
+      const own = staying.get(entry.name);
+      if (own === undefined || value.expireAt === 0) continue;
+      for (const row of layout.parts?.duplicates.get(entry.name) ?? []) {
+        const copy = layout.newEntry(fullNameOf(entry), this.#kind, value, undefined);
+        if (row !== own) copies.set(row, [...(copies.get(row) ?? []), copy]);
+      }
+    }
+    return copies;
   }
 
   #endWrite(): void {

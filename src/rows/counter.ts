@@ -4,6 +4,7 @@
  * Beside the value that readers see, a counter records its *base*, the value that was last assigned, and each site's
  * *share*, the total that it has added since. Rows merge as always, so concurrent values stand side by side, and readers
  * join them. A HyperLogLog is a counter whose values are joined by union; its shares record only when each site began.
+ * Any other string whose expiry has changed is a counter without shares, so that it loses to a later assignment.
  *
  * ```
  * reading: time u48, logical u16
@@ -134,12 +135,13 @@ export interface CounterChange {
   readonly createdAt?: number;
 }
 
-/** Returns the counter of a changed value, or undefined if it is neither a finite decimal number nor a HyperLogLog. */
+/** Returns the counter of a changed value, or undefined for a sum that is neither a finite decimal number nor a HyperLogLog. */
 export function changedCounter(change: CounterChange): Uint8Array | undefined {
   const { kind, before = { value: undefined, expireAt: 0, origin: never }, after, site } = change;
-  if (!mayCount(after.value, kind)) return undefined;
-  if (before.counter === undefined && before.value !== undefined && !mayCount(before.value, kind))
-    return undefined;
+  const isCountable = [before.value, after.value].every(
+    (value) => value === undefined || mayCount(value, kind),
+  );
+  if (site !== undefined && !isCountable) return undefined;
   const old = decode(before, kind, change.now);
   const now = readingAfter(old, change.now);
   return encode({
@@ -190,8 +192,9 @@ export function joinCounters(writes: readonly CounterWrite[], kind: number): Nam
   const assigned = greatest(alive, (a, b) => compareReadings(a.baseAt, b.baseAt) || compareBases(a, b));
   const { base, baseAt, write } = assigned;
   const isPlain = write.counter === undefined;
-  if (isPlain && write.value !== undefined && !mayCount(write.value, kind)) return write as NamedValue;
-  const counts = ({ since }: Share): boolean => compareReadings(since, baseAt) >= 0;
+  const isCountable = write.value === undefined || mayCount(write.value, kind);
+  if (isPlain && !isCountable) return write as NamedValue;
+  const counts = ({ since }: Share): boolean => isCountable && compareReadings(since, baseAt) >= 0;
   // A sketch cannot be split by site, so it counts entirely or not at all.
   const sketches = alive.filter(
     (one) =>

@@ -45,6 +45,7 @@ import type { HlcReading } from '../causality/hlc.ts';
 import type { Register, Sibling, VersionSet, WriteEvent } from '../causality/version-set.ts';
 import { compareEvents, compareSiblings, emptySet, withoutDead } from '../causality/version-set.ts';
 import { type CounterWrite, hasBaseFrom, joinCounters } from './counter.ts';
+import { isEvictionTombstone } from './eviction-tombstone.ts';
 import type { RowKey } from './key.ts';
 import {
   COUNTER_NAME,
@@ -93,6 +94,8 @@ const formatVersion = 1;
 const formatVersionNamed = 2;
 const bodyNone: Uint8Array = new Uint8Array(0);
 const eventBytes = 20;
+/** The `expireAt` of a register that is the tombstone of an eviction. */
+const evictedMark = 1;
 /** The offsets of a named value's fields. */
 export const NAMED_VALUE = {
   counter: 2,
@@ -164,7 +167,7 @@ export function versionsOfRow(row: Row | undefined): RowVersions {
     actor: rowActor(row),
     counter: rowCounter(row),
   };
-  const expireAt = rowExpireAt(row);
+  const expireAt = isEvictionTombstone(row) ? evictedMark : rowExpireAt(row);
   const dead = rowKind(row) === KIND_TOMBSTONE;
   const value = dead ? undefined : { kind: rowKind(row), value: rowValue(row), expireAt };
   return { vector: [], register: { event, expireAt, value }, siblings: [] };
@@ -721,17 +724,41 @@ function withJoinedCounter(set: RowVersions, flushedUpTo: Timestamp): RowVersion
   const isCounter = ({ name }: Sibling<SiblingValue>): boolean => name === COUNTER_NAME;
   if (!set.siblings.some(isCounter)) return set;
   const { vector, register } = set;
-  const counters = set.siblings.filter((one) => isCounter(one) && !isFlushed(one.event, flushedUpTo));
+  const unflushed = set.siblings.filter((one) => isCounter(one) && !isFlushed(one.event, flushedUpTo));
   const siblings = set.siblings.filter((one) => !isCounter(one));
+  const isSeen = ({ value }: Sibling<SiblingValue>): boolean => hasBaseFrom(value.counter!, register!.event);
+  const isEvicted = register?.value === undefined && register?.expireAt === evictedMark;
+  const counters = isEvicted ? afterEviction(unflushed, register.event, isSeen) : unflushed;
   if (counters.length === 0) return { vector, register, siblings };
   const writes: CounterWrite[] = counters.map(({ value }) => value);
-  const isSeen = ({ counter }: CounterWrite): boolean => hasBaseFrom(counter!, register!.event);
-  if (register !== undefined && !writes.some(isSeen) && !isFlushed(register.event, flushedUpTo))
+  if (
+    register !== undefined &&
+    !isEvicted &&
+    !counters.some(isSeen) &&
+    !isFlushed(register.event, flushedUpTo)
+  )
     writes.push({ value: register.value?.value, expireAt: register.expireAt, origin: register.event });
   const joined = writes.length === 1 ? counters[0]!.value : joinCounters(writes, KIND_STRING);
   const { event } = counters.reduce((a, b) => (compareEvents(a.event, b.event) < 0 ? b : a));
   if (joined !== undefined) siblings.unshift({ event, value: { ...joined, kind: KIND_STRING } });
   return { vector, register: register && { ...register, value: undefined }, siblings };
+}
+
+/**
+ * Returns the counters that remain after the eviction of a plain value. An eviction is never a base, since increments would
+ * then count without the value that they were added to. A counter stays whole or goes whole.
+ *
+ * The tombstone of a recent value has that value's clock reading, so counters with an earlier base go with it. The tombstone of
+ * a value behind the fence has the actor 0 and a later reading. Every site had that value, so all counters continue it, until a
+ * site begins a new one because it has found the key missing.
+ */
+function afterEviction(
+  counters: readonly Sibling<SiblingValue>[],
+  eviction: WriteEvent,
+  isSeen: (counter: Sibling<SiblingValue>) => boolean,
+): readonly Sibling<SiblingValue>[] {
+  const later = counters.filter(isSeen);
+  return later.length === 0 && eviction.actor === 0 ? counters : later;
 }
 
 /** Returns what a reader sees of a version set: the values that are neither expired nor flushed. */

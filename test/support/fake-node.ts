@@ -387,6 +387,7 @@ export class FakeNode implements NodeApi {
       links: { all: () => [].values(), isClockDoubted: () => false },
       counters: {},
       capacity: { isLimited: false },
+      unseenWrites: { mayExist: false },
       accesses: { touch: () => {}, written: () => {} },
       listings: this,
       now: () => this.now,

@@ -1,4 +1,4 @@
-/** The transaction that evicts a collection, a key with siblings or a linearizable key. */
+/** The transaction that evicts a collection, a counter, a key with siblings or a linearizable key. */
 
 import { assert } from '../../base/assert.ts';
 import { byteString } from '../../base/bytes.ts';
@@ -13,7 +13,7 @@ export const EVICT_KEY_NAME = '@evict';
 const conditions = ['any', 'volatile', 'expired'] as const;
 type EvictCondition = (typeof conditions)[number];
 
-/** @param mayBeString false if the key must stay in case it has become a string */
+/** @param mayBeString false if the key must stay in case it has become a plain string */
 export function evictKeyArguments(
   key: Uint8Array,
   condition: EvictCondition,
@@ -31,8 +31,9 @@ export const EVICT_KEY: TransactionFunction = {
     assert(view instanceof TransactionView, 'an internal transaction runs in an update batch');
     if (condition === 'expired') return view.clearExpiredCollection(key) ? 1 : 0;
     const current = view.get(key);
-    if (current === undefined || (current.kind === KIND_STRING && !mayBeString)) return 0;
-    if (condition === 'volatile' && current.expireAt === 0) return 0;
+    if (current === undefined || (condition === 'volatile' && current.expireAt === 0)) return 0;
+    if (current.kind === KIND_STRING && view.removeCounter(key)) return 1;
+    if (current.kind === KIND_STRING && !mayBeString) return 0;
     view.put(key, BODY_TOMBSTONE, false);
     return 1;
   },

@@ -36,6 +36,7 @@ import type { StepScheduler } from './step-scheduler.ts';
 import type { Throttle } from './throttle.ts';
 import type { UnappliedRecords } from './unapplied-records.ts';
 import type { UnsafeUpdates } from './unsafe-updates.ts';
+import type { UnseenWrites } from './unseen-writes.ts';
 
 export interface NodeContext {
   readonly self: NodeId;
@@ -90,6 +91,7 @@ export interface NodeContext {
   readonly listings: ListingRequests;
   /** Tracks updates that are unsafe under their key's policy. */
   readonly unsafeUpdates: UnsafeUpdates;
+  readonly unseenWrites: UnseenWrites;
   readonly capacity: Capacity;
   readonly accesses: KeyAccesses;
   readonly hedgeBudget: HedgeBudget;

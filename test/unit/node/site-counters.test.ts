@@ -5,6 +5,13 @@ import { readFileSync } from 'node:fs';
 import { describe, it } from 'node:test';
 import { smallParts } from '../../../sim/collection-plan.ts';
 import { Prng } from '../../../src/base/prng.ts';
+import { byteString, bytesOf } from '../../../src/base/bytes.ts';
+import { REQUEST_DEFAULTS } from '../../../src/node/api/api.ts';
+import { EVICT_KEY_NAME, evictKeyArguments } from '../../../src/node/requests/evict-key.ts';
+import { evictionTombstone } from '../../../src/rows/eviction-tombstone.ts';
+import { rowTime, rowTimestamp } from '../../../src/rows/row.ts';
+import { rowKeyOf } from '../../../src/rows/key.ts';
+import { writeWrite } from '../../../src/wire/messages.ts';
 import { eu, Sites, us } from '../../support/pumped-sites.ts';
 
 const { DURE_TEST_RUNS: runs = '6' } = process.env;
@@ -48,6 +55,18 @@ function apart(
     cluster.advance(typeof step === 'number' ? step : 10, 10);
   }
   reconnect(cluster);
+}
+
+/** Merges a row into each replica of a site. */
+function deliver(cluster: Sites, site: readonly string[], rowKey: string, row: Uint8Array): void {
+  for (const [at, id] of site.entries()) {
+    const sender = site[(at + 1) % site.length]!;
+    cluster.node(id).frame(
+      sender,
+      cluster.forge(sender, id, (writer) => writeWrite(writer, 0, rowKey, row)),
+    );
+  }
+  cluster.pump();
 }
 
 describe('the table of counters', () => {
@@ -181,6 +200,115 @@ describe('a counter', () => {
     );
     assertEverywhere(cluster, { 'GET p': 'text', 'PFCOUNT q': '2' });
   });
+});
+
+describe('a counter that another site evicts', () => {
+  /** Evicts a key in the site us, as if its value were recent, or behind a fence that lies after it. */
+  function evict(cluster: Sites, key: string, age: 'recent' | 'old'): void {
+    const row = cluster.stored('n4', key)!;
+    const tombstone = evictionTombstone(
+      rowKeyOf(key),
+      rowTimestamp(row),
+      age === 'old' ? rowTime(row) + 50 : 0,
+    );
+    deliver(cluster, us, rowKeyOf(key), tombstone);
+    assert.equal(ask(cluster, 'n4', `GET ${key}`), 'nil');
+  }
+
+  /** `n` is 100 with a TTL in both sites, which are then cut off from each other. */
+  function withQuota(): Sites {
+    const cluster = new Sites('eu eu eu us us us');
+    ask(cluster, 'n1', 'SET n 100 EX 3600');
+    cluster.advance(100);
+    cluster.cutOff(us);
+    return cluster;
+  }
+
+  for (const age of ['recent', 'old'] as const) {
+    it(`keeps its value and its TTL if the evicted value is ${age}`, () => {
+      const cluster = withQuota();
+      ask(cluster, 'n1', 'DECR n');
+      evict(cluster, 'n', age);
+      reconnect(cluster);
+      assertEverywhere(cluster, { 'GET n': '99', 'TTL n': /^35\d\d$/ });
+    });
+  }
+
+  it('goes whole if the evicted value had replaced its base, or if that site has begun a new one', () => {
+    const [replaced, begun] = [withQuota(), withQuota()];
+    ask(replaced, 'n4', 'SET n 500 EX 3600');
+    replaced.advance(100);
+    evict(replaced, 'n', 'recent');
+    evict(begun, 'n', 'old');
+    ask(begun, 'n4', 'INCRBY n 7');
+    for (const cluster of [replaced, begun]) {
+      cluster.advance(100);
+      ask(cluster, 'n1', 'DECR n');
+      reconnect(cluster);
+    }
+    assertEverywhere(replaced, { 'GET n': 'nil' });
+    assertEverywhere(begun, { 'GET n': '7' });
+  });
+
+  it('is evicted by a volatile policy, without the concurrent writes of other sites', () => {
+    const cluster = withQuota();
+    for (const command of ['DECR n', 'INCR m', 'EXPIRE m 3600']) ask(cluster, 'n4', command);
+    for (const command of ['DECR n', 'SET m kept']) ask(cluster, 'n1', command);
+    cluster.advance(100);
+    for (const key of ['n', 'm']) {
+      const args = evictKeyArguments(bytesOf(key), 'volatile', false);
+      cluster.node('n4').update(key, EVICT_KEY_NAME, args, REQUEST_DEFAULTS, () => {});
+      cluster.advance(100);
+      assert.equal(ask(cluster, 'n4', `GET ${key}`), 'nil');
+    }
+    reconnect(cluster);
+    assertEverywhere(cluster, { 'GET n': '99', 'TTL n': /^35\d\d$/, 'GET m': 'kept' });
+  });
+});
+
+it('a counter with an expiry in two rows of a hash loses no increment if the rows arrive separately', () => {
+  const cluster = new Sites('eu eu eu us us us', { limits: { ...limits, parts: smallParts(3, 200) } });
+  ask(
+    cluster,
+    'n1',
+    `HSET h ${Array.from({ length: 12 }, (_, at) => `field${at} ${'v'.repeat(150)}`).join(' ')}`,
+  );
+  cluster.advance(100);
+  cluster.cutOff(us);
+  const rowsAt = (site: readonly string[]) => cluster.seat(site[0]!).storage.entries;
+  const increment = (site: readonly string[]): void => {
+    ask(cluster, site[0]!, 'HINCRBY h visits 1');
+    cluster.advance(100);
+  };
+  const relay = (rowKey: string, from: readonly string[], to: readonly string[]): void =>
+    deliver(cluster, to, rowKey, rowsAt(from).get(rowKey)!);
+  const [inUs, inEu] = [us, eu].map((site) => {
+    increment(site);
+    return [...rowsAt(site)].find(
+      ([key, row]) => key.startsWith(rowKeyOf('h')) && byteString(row).includes('visits'),
+    )![0];
+  }) as [string, string];
+  assert.notEqual(inUs, inEu);
+  ask(cluster, 'n1', 'HEXPIRE h 3600 FIELDS 1 visits');
+
+  // The row of eu gets a copy of the share of us, which then grows.
+  relay(inUs, us, eu);
+  increment(eu);
+  increment(us);
+  increment(eu);
+  relay(inEu, eu, us);
+  // eu joins the rows again, and us receives only one of them.
+  relay(inUs, us, eu);
+  increment(eu);
+  relay(inUs, eu, us);
+  increment(us);
+  reconnect(cluster);
+  assertEverywhere(cluster, { 'HGET h visits': '7' });
+
+  increment(eu);
+  for (const id of cluster.ids) cluster.seat(id).clock.wallMs += 3_600_000;
+  cluster.advance(3000, 50);
+  assertEverywhere(cluster, { 'HLEN h': '12' });
 });
 
 describe('random increments in three sites, with outages', () => {

@@ -20,7 +20,7 @@ import { Collection, type NameReader, type WriterMark } from '../../../rows/coll
 import { isEvictionTombstone } from '../../../rows/eviction-tombstone.ts';
 import { type RowKey, rowKeyOf, rowKeySlot } from '../../../rows/key.ts';
 import { mergeRows } from '../../../rows/merge.ts';
-import { isCollectionKind } from '../../../rows/names.ts';
+import { COUNTER_NAME, isCollectionKind } from '../../../rows/names.ts';
 import {
   BODY_DELETE_UNSEEN,
   BODY_TOMBSTONE,
@@ -497,10 +497,14 @@ export class TransactionView implements KeysView {
       counter === undefined ? { body, context: noBytes } : { body, counter, context: noBytes };
   }
 
-  /** Returns the counter of a string that is derived from the stored one, if other sites may add to that too. */
+  /**
+   * Returns the counter of a string that is derived from the stored one, if other sites may add to that too. A change of the
+   * expiry alone also gets one if a later write may be unseen, because a plain row would replace that write by the old value.
+   */
   #counterOf(state: KeyState, body: RowBody, isSum: boolean): Uint8Array | undefined {
     const site = this.#sharingSite;
-    if (site === undefined || body.kind !== KIND_STRING || isSiblingsPolicy(state.policy)) return undefined;
+    if (site === undefined && (isSum || !this.#mayMissWrites(state))) return undefined;
+    if (body.kind !== KIND_STRING || isSiblingsPolicy(state.policy)) return undefined;
     const written = this.#writtenOf(state);
     // The batch assigns the string, and later increments become part of that value.
     if (written !== undefined && written.counter === undefined) return undefined;
@@ -509,6 +513,24 @@ export class TransactionView implements KeysView {
         ? visibleString(state.versions, this.wall, this.#context.replica.flushes.of(state.rowKey))
         : { ...written.body!, counter: written.counter };
     return stringCounterOf(before, body, isSum ? site : undefined, marksOf(this.#context)(), this.wall);
+  }
+
+  #mayMissWrites({ policy }: KeyState): boolean {
+    const { unseenWrites, links, n } = this.#context;
+    // Release 0.2.0 cannot read a counter.
+    return unseenWrites.mayExist && !isLinearizablePolicy(policy, n) && !links.hasOlderPeer;
+  }
+
+  /**
+   * Removes the observed values of a string that is stored as a counter, and returns false for any other key. Unlike a
+   * tombstone, that supersedes no concurrent write.
+   */
+  removeCounter(key: ByteString): boolean {
+    const state = this.#state(key, true);
+    const isCounter = state.versions.siblings.some(({ name }) => name === COUNTER_NAME);
+    if (!isCounter || this.#writtenOf(state) !== undefined) return false;
+    this.#collection(key).clear();
+    return true;
   }
 
   /**
