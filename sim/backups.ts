@@ -316,8 +316,5 @@ export class Backups {
 /** Returns the finding for a snapshot that had to succeed, if it failed. */
 function failureOf(what: string, failure: string | undefined): Finding[] {
   if (failure === undefined) return [];
-  const symptom = failure.includes('did not all start a snapshot within')
-    ? 'snapshot-hold-expired'
-    : undefined;
-  return [{ oracle: 'P12', text: `after recovery ${what} failed: ${failure}`, symptom }];
+  return [{ oracle: 'P12', text: `after recovery ${what} failed: ${failure}` }];
 }

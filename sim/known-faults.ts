@@ -6,7 +6,7 @@
  */
 
 import type { Finding, Symptom } from './oracles/oracle.ts';
-import { type Plan } from './plan.ts';
+import type { Plan } from './plan.ts';
 
 export interface KnownFault {
   readonly name: string;
@@ -25,14 +25,6 @@ export const KNOWN_FAULTS: readonly KnownFault[] = [
     symptom: 'undeliverable-row-pending',
     isPossibleIn: ({ hasPartialOutage, transfers }) => hasPartialOutage === true && transfers !== undefined,
     seed: 64,
-  },
-  {
-    name: 'backup-fails-between-far-sites',
-    description:
-      'A node holds back writes for at most 250 ms, so no snapshot opens under writes if a round trip takes longer.',
-    symptom: 'snapshot-hold-expired',
-    isPossibleIn: ({ backups, sites }) => backups !== undefined && (sites?.roundTripMs ?? 0) > 250,
-    seed: 570,
   },
 ];
 

@@ -66,6 +66,11 @@ const ordinarySearches: readonly Omit<MutantSearch, 'seedsMax'>[] = [
     oracle: 'eviction',
     mayDetect: (plan) => hasEvictedSiteCounters(plan) && plan.eviction!.limit.policy.startsWith('volatile'),
   },
+  {
+    mutant: 'hold-ignores-round-trip',
+    oracle: 'P12',
+    mayDetect: ({ backups, sites }) => backups !== undefined && (sites?.roundTripMs ?? 0) > 250,
+  },
   { mutant: 'clock-never-recovers', oracle: 'bounds', mayDetect: hasLargeClockJumps },
   {
     mutant: 'mget-not-atomic',

@@ -17,6 +17,13 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
+    name: 'hold-ignores-round-trip',
+    description: 'the nodes resume their writes before a distant one has started its snapshot',
+    patches: [
+      { file: 'src/node/snapshots/local-snapshots.ts', original: ' + this.#roundTripMsOf(id)', mutated: '' },
+    ],
+  },
+  {
     name: 'snapshot-shares-memtable',
     description: 'a snapshot shows later writes',
     patches: [{ file: 'src/engine/storage.ts', original: 'log.memtable.copy()', mutated: 'log.memtable' }],

@@ -26,7 +26,7 @@ export interface Finding {
   readonly symptom?: Symptom | undefined;
 }
 
-export type Symptom = 'undeliverable-row-pending' | 'snapshot-hold-expired';
+export type Symptom = 'undeliverable-row-pending';
 
 export type { KeyState };
 

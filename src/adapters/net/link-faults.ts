@@ -46,6 +46,8 @@ export class FaultInjectingTransport implements Transport {
   /** The peers in other sites. */
   #distant: ReadonlySet<NodeId> = new Set();
 
+  #isInFirstSite = true;
+
   constructor(inner: TcpTransport, self: NodeId) {
     this.#self = self;
     this.#inner = inner;
@@ -151,5 +153,12 @@ export class FaultInjectingTransport implements Transport {
   /** @param members including this node */
   setSites(members: readonly PeerAddress[]): void {
     this.#distant = distantAmong(members, this.#self);
+    const [firstSite] = members.map(({ site }) => site).sort();
+    this.#isInFirstSite = !members.some(({ id, site }) => site === firstSite && this.#distant.has(id));
+  }
+
+  /** The delay in each direction between this node and the site whose name sorts first, in milliseconds. */
+  get delayToFirstSiteMs(): number {
+    return this.#isInFirstSite ? 0 : (this.#fault.wide?.delayMs ?? 0);
   }
 }

@@ -46,6 +46,7 @@ import { EXIT } from '../common/exit-codes.ts';
 import { portError, StartError } from '../common/start-error.ts';
 import { type NodeConfig, policyTableOf } from '../config/config.ts';
 import { collectionHeapBytes, scaledToBudget } from '../config/memory-budget.ts';
+import { delaySnapshots } from '../dev/snapshot-delay.ts';
 import type { PeerCertificate } from '../pki/peer-certificate.ts';
 import { securePeers } from '../pki/peer-security.ts';
 import { VERSION } from '../version.ts';
@@ -194,6 +195,7 @@ async function assemble(
     { ...nodeOptions(config, topology), isUpgraded, updates: operationsOf(scripts) },
     ports,
   );
+  if (links !== undefined) delaySnapshots(node, links);
   let fault: string | undefined = 'the node is starting';
   let listeners: Listeners | undefined;
   const loading = new Loading(node);

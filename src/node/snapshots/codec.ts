@@ -4,8 +4,8 @@
  *
  * | Request | Effect | Reply |
  * |---|---|---|
- * | `ping` | none | empty |
- * | `open` | starts the snapshot, and holds back write batches for at most `holdMs` | empty |
+ * | `ping` | starts to time the reader's round trip | empty |
+ * | `open` | starts the snapshot, and holds back write batches for at most `holdMs` plus that round trip | empty |
  * | `resume` | lets write batches continue | `NodeView`, or empty if the hold had ended early |
  * | `read` | | a page of rows, hinted rows or consensus records |
  * | `digest` | | the digest of a page of rows; empty if it has more than `limit` |

@@ -28,8 +28,10 @@ import {
 const snapshotsMax = 8;
 /** A snapshot is closed if its reader sends nothing for this many milliseconds. */
 export const LEASE_MS = 60_000;
-/** The longest that a reader may hold back writes: a quarter of the default request timeout. */
+/** The longest that a reader may hold back writes, beyond its round trip: a quarter of the default request timeout. */
 export const HOLD_MS_MAX = 250;
+/** The longest round trip that extends a hold, so that held writes still meet the default request timeout. */
+export const ROUND_TRIP_MS_MAX = 500;
 const readsMax = 64;
 const pageBytesMax = 1024 * 1024;
 /** The most rows and bytes that one event-loop iteration reads, in about 2 ms. */
@@ -65,6 +67,8 @@ export class LocalSnapshots {
   readonly #hints: HintRegistry;
   readonly #wake: () => void;
   readonly #open: Map<ByteString, OpenSnapshot> = new Map();
+  /** When the latest readers sent their `ping`, by snapshot id. Monotonic milliseconds. */
+  readonly #pingedAt: Map<ByteString, number> = new Map();
   /** The reads in progress, oldest first. */
   readonly #reads: PageRead[] = [];
 
@@ -94,6 +98,8 @@ export class LocalSnapshots {
     const { id, request } = decodeRequest(bytes);
     switch (request.type) {
       case 'ping':
+        if (this.#pingedAt.size >= snapshotsMax) this.#pingedAt.delete(this.#pingedAt.keys().next().value!);
+        this.#pingedAt.set(id, this.#context.now());
         break;
       case 'open':
         this.#start(id, request.holdMs);
@@ -129,7 +135,7 @@ export class LocalSnapshots {
       storage: undefined,
       records: logs.map((records) => records.snapshot()),
       view: this.#view(),
-      holdUntil: now() + Math.min(holdMs, HOLD_MS_MAX),
+      holdUntil: now() + Math.min(holdMs, HOLD_MS_MAX) + this.#roundTripMsOf(id),
       leaseUntil: now() + LEASE_MS,
       isHoldBroken: false,
     };
@@ -140,6 +146,15 @@ export class LocalSnapshots {
       else if (!(storage instanceof CodedError)) storage.close();
       this.#wake();
     });
+  }
+
+  /**
+   * Returns the reader's round trip to its farthest node. It sends `open` once all nodes have answered `ping`, and `resume`
+   * once all have answered `open`, so the first interval predicts the second.
+   */
+  #roundTripMsOf(id: ByteString): number {
+    const now = this.#context.now();
+    return Math.min(now - (this.#pingedAt.get(id) ?? now), ROUND_TRIP_MS_MAX);
   }
 
   #view(): NodeView {

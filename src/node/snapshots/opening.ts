@@ -19,7 +19,7 @@ import { rowKeySlot, slotStart } from '../../rows/key.ts';
 import { mergeRows } from '../../rows/merge.ts';
 import type { Row } from '../../rows/row.ts';
 import { decodePage, decodeView, type NodeView, SNAPSHOT_ID_BYTES } from './codec.ts';
-import { HOLD_MS_MAX } from './local-snapshots.ts';
+import { HOLD_MS_MAX, ROUND_TRIP_MS_MAX } from './local-snapshots.ts';
 import { Participants, type SnapshotSend } from './participants.ts';
 
 const attemptsMax = 6;
@@ -63,7 +63,7 @@ function attempt(
   );
   const participants = new Participants(id, nodes, send);
   for (const [node, reason] of excluded) participants.dropped.set(node, reason);
-  // Connections are made, and dead nodes found, before any write is held back.
+  // Connections are made, dead nodes found and the round trip measured, before any write is held back.
   participants.askAll({ type: 'ping' }, () => {
     participants.askAll({ type: 'open', holdMs: HOLD_MS_MAX }, () => {
       participants.askAll({ type: 'resume' }, (replies) => {
@@ -86,7 +86,7 @@ function openingError({ dropped }: Participants, answered: number): CodedError {
   const message =
     answered === 0
       ? `no node started a snapshot (${[...dropped].map(([node, reason]) => `${node}: ${reason}`).join('; ')})`
-      : `the nodes did not all start a snapshot within ${HOLD_MS_MAX} ms of each other, in ${attemptsMax} attempts; a node is overloaded or far away`;
+      : `the nodes did not all start a snapshot within ${HOLD_MS_MAX} ms plus one round trip, in ${attemptsMax} attempts; a node is overloaded, or its round trip exceeds ${ROUND_TRIP_MS_MAX} ms`;
   return new CodedError('unavailable', 'none', message);
 }
 

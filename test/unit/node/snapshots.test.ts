@@ -223,6 +223,47 @@ describe('a snapshot', () => {
     assert.deepEqual(readAll(cluster, opening.reader!), { key: 'later' });
   });
 
+  /** Opens a snapshot while n1 takes writes. Returns whether it opened, and the longest wait of a write. */
+  async function openFromAfar(farNodes: readonly string[], roundTripMs: number, mutant?: string) {
+    const cluster = newCluster(await nodesWith(mutant));
+    let now = 0;
+    let delayed: { readonly at: number; readonly run: () => void }[] = [];
+    const send: SnapshotSend = (id, request, done) => {
+      const later = (run: () => void) =>
+        delayed.push({ at: now + (farNodes.includes(id) ? roundTripMs / 2 : 0), run });
+      later(() => directly(cluster)(id, request, (...result) => later(() => done(...result))));
+    };
+    const opening = open(cluster, { send });
+    let [write, writtenAt, waitMs] = [cluster.write('n1', 'key', 'value'), 0, 0];
+    while (opening.reader === undefined && opening.error === undefined) {
+      cluster.advance(25, 25);
+      now += 25;
+      const due = delayed.filter(({ at }) => at <= now);
+      delayed = delayed.filter(({ at }) => at > now);
+      for (const { run } of due) run();
+      if (!write.isDone) continue;
+      assert.ifError(write.error);
+      waitMs = Math.max(waitMs, now - writtenAt);
+      [write, writtenAt] = [cluster.write('n1', 'key', 'value'), now];
+    }
+    return { isOpen: opening.reader !== undefined, waitMs };
+  }
+
+  for (const farNodes of [['n3'], ['n1', 'n2', 'n3']]) {
+    itUnlessMutated(
+      `opens under writes with a round trip of 400 ms to ${farNodes}`,
+      'hold-ignores-round-trip',
+      true,
+      async (mutant) => (await openFromAfar(farNodes, 400, mutant)).isOpen,
+    );
+  }
+
+  it('fails, and lets no write time out, if a node is much farther away', async () => {
+    const { isOpen, waitMs } = await openFromAfar(['n3'], 1200);
+    assert.equal(isOpen, false);
+    assert.ok(waitMs <= 800, `${waitMs} ms`);
+  });
+
   itUnlessMutated(
     'has no string of a transaction without its collection',
     'string-ahead-of-collection',
