@@ -338,7 +338,7 @@ export class Eviction {
     return this.#plan.faults.some(({ kind }) => kind === 'rot' || kind === 'decay');
   }
 
-  #checkLimit({ id, disk }: Machine, stored: number): Finding[] {
+  #checkLimit({ id }: Machine, stored: number): Finding[] {
     const { bytesMax } = this.#plan.eviction!.limit;
     if (stored <= bytesMax * (this.#mayMiscount ? 1.1 : 1)) return [];
     const text = `${id} stores ${stored} bytes, and the limit is ${bytesMax}`;
