@@ -5,6 +5,7 @@
  * all other configuration problems.
  */
 
+import { existsSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { Argument, Command, CommanderError, Option } from 'commander';
 import { installNativeCrc32 } from '../adapters/native-crc32.ts';
@@ -31,6 +32,7 @@ import { siteCommand } from './cli/site-commands.ts';
 import { EXIT } from './common/exit-codes.ts';
 import { formatProblems, loadConfig } from './config/config.ts';
 import { configJsonSchema, SETTINGS, type SettingInfo } from './config/schema.ts';
+import { argumentName, holdsPem, PATH_NOT_PEM, withoutValues } from './config/secrets.ts';
 import { type ConfigProblem, suggestion } from './config/sources.ts';
 import { duration } from './config/values.ts';
 import { DEV_NODES_DEFAULT, DEV_OWN_SETTINGS, DEV_PORT_DEFAULT, runDev } from './dev/dev-cluster.ts';
@@ -78,9 +80,13 @@ function unknownArguments(command: Command): ConfigProblem[] {
   for (const word of command.args) {
     if (word.startsWith('-')) {
       const name = word.split('=')[0]!;
-      problems.push({ where: name, message: `unknown flag${suggestion(name, known)}` });
+      problems.push({ where: argumentName(name), message: `unknown flag${suggestion(name, known)}` });
     } else if (!afterFlag) {
-      problems.push({ where: word, message: 'unexpected argument on the command line' });
+      // The word may be the rest of a password that has a space and no quotes.
+      const isFile = existsSync(word);
+      const advice = isFile ? 'a configuration file needs --config' : 'quote a value that has spaces';
+      const where = isFile ? word : `word ${process.argv.lastIndexOf(word) - 1} after "dure"`;
+      problems.push({ where, message: `unexpected argument on the command line; ${advice}` });
     }
     afterFlag = word.startsWith('-');
   }
@@ -326,6 +332,19 @@ function tuned(command: Command): Command {
   });
 }
 
+function hideValuesInErrors(command: Command): void {
+  command.configureOutput({ outputError: (text, write) => write(withoutValues(text)) });
+  for (const inner of command.commands) hideValuesInErrors(inner);
+}
+
+/** The error of opening a file has its path, which must therefore not be a private key. */
+function refuseKeysAsPaths(command: Command): void {
+  for (const option of command.options) {
+    if (option.name().endsWith('-file') && holdsPem(String(command.getOptionValue(option.attributeName()))))
+      command.error(`error: --${option.name()} expects ${PATH_NOT_PEM}`);
+  }
+}
+
 async function main(): Promise<void> {
   const program = new Command('dure')
     .description('Dure: a distributed key-value store that speaks the Redis protocol')
@@ -348,6 +367,8 @@ async function main(): Promise<void> {
     .addCommand(configCommand())
     .addCommand(completionCommand());
   program.exitOverride();
+  hideValuesInErrors(program);
+  program.hook('preAction', (_, command) => refuseKeysAsPaths(command));
   for (const command of program.commands) {
     command.exitOverride().showHelpAfterError(`(dure ${command.name()} --help shows the usage)`);
     for (const inner of command.commands) {

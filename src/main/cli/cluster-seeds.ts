@@ -8,6 +8,7 @@ import { join, resolve } from 'node:path';
 import { type CallTls, callTlsOf } from '../common/call-tls.ts';
 import { formatAddress, type Login } from '../common/http-call.ts';
 import { formatProblems, loadConfig, type NodeConfig } from '../config/config.ts';
+import { withoutLogin } from '../config/secrets.ts';
 import { withoutLineEnd } from '../config/text.ts';
 import { readClusterFile } from '../dev/files.ts';
 import type { ClusterReport } from './status-fetch.ts';
@@ -123,7 +124,13 @@ function seedsOfConfig(path: string, environment: NodeJS.ProcessEnv): readonly s
 
 /** Parses `host:port`, `[::1]:port` or `:port`, optionally as a URL. */
 function addressOf(node: string): string {
-  const bare = node.replace(/^https?:\/\/(?:[^@/]*@)?/, '').replace(/\/.*$/, '');
+  const rest = node.replace(/^https?:\/\/(?:[^@/]*@)?/, '');
+  if (rest.includes('@')) {
+    throw new Error(
+      `--node ${withoutLogin(node)}: expected http://user:password@host:port, with special characters percent-encoded`,
+    );
+  }
+  const bare = rest.replace(/\/.*$/, '');
   const match = /^(|[^:[\]\s]+|\[[0-9a-fA-F:.]+\]):(\d{1,5})$/.exec(bare);
   const port = Number(match?.[2]);
   if (match === null || port < 1 || port > 65_535) {

@@ -375,7 +375,9 @@ function passwordOf(
     if (text !== '' && !/[\n\ufffd]/.test(text)) return text;
     return report(`expected one line of text in UTF-8 in ${path}, the password`);
   } catch (error) {
-    return report(`the file cannot be read: ${(error as Error).message}`);
+    // A system error has the path, which may be the password itself, given to the wrong setting.
+    const { code, message } = error as NodeJS.ErrnoException;
+    return report(`the file cannot be read: ${code ?? message}`);
   }
 }
 

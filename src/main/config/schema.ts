@@ -17,6 +17,7 @@ import { SCRIPT_LIMITS_DEFAULT } from '../../ports/scripts.ts';
 import { DATABASE_COUNT } from '../../ring/databases.ts';
 import { SERVER_LIMITS_DEFAULT } from '../../server/limits.ts';
 import { PROTOCOL_VERSION } from '../../wire/frame.ts';
+import { leadingName, mayHoldSecret } from './secrets.ts';
 import { PEERS_SECTION, type PeersConfig, TLS_SECTION, type TlsConfig } from './tls.ts';
 import {
   ADDRESSES,
@@ -34,6 +35,7 @@ import {
   PORT,
   PORT_OR_NONE,
   required,
+  SECRET,
   type SettingMetadata,
   SITE_NAME,
   setting,
@@ -66,7 +68,8 @@ function readPolicy(value: unknown): ParseResult<PolicySpec> {
     return { value: policySpecFromValue(value) };
   } catch (error) {
     if (!(error instanceof CodedError)) throw error;
-    return { problem: error.message };
+    const isSafe = !mayHoldSecret(JSON.stringify(value) ?? '');
+    return { problem: isSafe ? error.message : `expected ${POLICY_FIELDS}; found ${show(value)}` };
   }
 }
 
@@ -502,7 +505,7 @@ const tree: { readonly [K in keyof RawConfig]: z.ZodType<RawConfig[K]> } = {
     'also accept and open plaintext peer connections; false: TLS only, even on loopback',
   ),
   password: optional(
-    TEXT,
+    SECRET,
     'none: no password',
     'password that clients must present, over Redis (AUTH) and HTTP',
   ),
@@ -702,7 +705,8 @@ export function readTree(input: Readonly<Record<string, unknown>>): {
   const values: Record<string, unknown> = {};
   const issues: Issue[] = [];
   for (const key of Object.keys(input)) {
-    if (!(key in tree)) issues.push({ path: [], message: `unknown key "${key}"`, unknownKey: key });
+    if (!(key in tree))
+      issues.push({ path: [], message: `unknown key "${leadingName(key)}"`, unknownKey: key });
   }
   for (const [key, type] of Object.entries(tree)) {
     const value = input[key] ?? (key in sections ? {} : undefined);
@@ -722,7 +726,11 @@ const listExamples: Readonly<Record<string, string>> = {
 function issuesOf(key: string, issue: z.core.$ZodIssue): Issue[] {
   const path = [key, ...issue.path.map((part) => (typeof part === 'symbol' ? String(part) : part))];
   if (issue.code === 'unrecognized_keys') {
-    return issue.keys.map((name) => ({ path, message: `unknown key "${name}"`, unknownKey: name }));
+    return issue.keys.map((name) => ({
+      path,
+      message: `unknown key "${leadingName(name)}"`,
+      unknownKey: name,
+    }));
   }
   if (issue.code === 'invalid_type') {
     const expected =

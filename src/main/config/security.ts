@@ -6,6 +6,7 @@
 import { readFileSync, statSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { SETTINGS } from './schema.ts';
+import { holdsPem, PATH_NOT_PEM } from './secrets.ts';
 import type { ConfigProblem, MergedSources } from './sources.ts';
 import { decodedText, isEmptyValue } from './text.ts';
 
@@ -19,7 +20,7 @@ const securityPaths: readonly string[] = [
 ];
 
 /**
- * The security settings that are given but empty, or that name an empty file.
+ * The security settings that are given but empty, that name an empty file, or that have a file's content instead of its name.
  * @param configFile relative paths start at its directory
  */
 export function emptySecuritySettings(
@@ -38,6 +39,8 @@ export function emptySecuritySettings(
       ];
     }
     if (!name.endsWith('File') || typeof value !== 'string') return [];
+    // The error of opening such a file would print the key.
+    if (holdsPem(value)) return [{ where, message: `expected ${PATH_NOT_PEM}` }];
     const file = resolve(base, value);
     return isEmptyFile(file) ? [{ where, message: `${file} is empty; fill it, or remove the setting` }] : [];
   });

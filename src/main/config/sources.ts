@@ -5,8 +5,11 @@
 
 import { readFileSync } from 'node:fs';
 import { resolve } from 'node:path';
+import { redisConfMessage } from './redis-conf.ts';
 import { SETTINGS, type SettingInfo } from './schema.ts';
+import { leadingName } from './secrets.ts';
 import { decodedText, isEmptyValue, readYaml, withoutLineEnd } from './text.ts';
+import { show } from './values.ts';
 
 /** A configuration problem: its location (`node.yaml:12 storage.engine`) and what was expected. */
 export interface ConfigProblem {
@@ -73,7 +76,9 @@ export function mergeSources(sources: Sources): MergedSources {
     warnings: [...(file?.warnings ?? []), ...unknownVariables(environment), ...quotedPassword(environment)],
     isOverridden: (path) => overridden.has(path),
     whereOf: (path) => {
-      const name = path.map((part) => (typeof part === 'number' ? `[${part}]` : `.${part}`)).join('');
+      const name = path
+        .map((part) => (typeof part === 'number' ? `[${part}]` : `.${leadingName(part)}`))
+        .join('');
       const displayPath = name.replace(/^\./, '');
       const by = overridden.get(String(path[0])) ?? overridden.get(`${path[0]}.${path[1]}`);
       if (by !== undefined) return `${by} (${displayPath})`;
@@ -100,6 +105,8 @@ function readFile(path: string): FileRead {
     const reason = code === 'ENOENT' ? 'there is no such file' : `the file cannot be read: ${message}`;
     return unreadable({ where: path, message: reason });
   }
+  const redisConf = redisConfMessage(text);
+  if (redisConf !== undefined) return unreadable({ where: path, message: redisConf });
   const { document, problems, warnings, lineAt } = readYaml(text, bytes);
   if (document === undefined || problems.length > 0) {
     return unreadable(...problems.map(({ line, message }) => ({ where: `${path}:${line}`, message })));
@@ -135,7 +142,7 @@ function readText(info: SettingInfo, text: string): unknown {
   const { document, problems } = readYaml(text);
   if (document !== undefined) return document.toJS();
   return new Error(
-    `expected ${info.expected}; found ${JSON.stringify(text)}, which cannot be read: ${problems[0]?.message}`,
+    `expected ${info.expected}; found ${show(text)}, which cannot be read: ${problems[0]?.message}`,
   );
 }
 

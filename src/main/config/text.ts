@@ -6,7 +6,7 @@
  */
 
 import { isUtf8 } from 'node:buffer';
-import { type Alias, type Document, LineCounter, parseDocument, Scalar, visit } from 'yaml';
+import { type Alias, type Document, LineCounter, parseDocument, Scalar, visit, type YAMLError } from 'yaml';
 
 /** A problem or a warning. Lines are numbered from 1. */
 export interface Diagnostic {
@@ -78,6 +78,20 @@ const causes: readonly (readonly [pattern: RegExp, message: string])[] = [
 const notUtf8Message =
   'the line is not UTF-8 (a Windows code page?), so its characters cannot be decoded; save the file as UTF-8';
 
+/** Replacements for the parser's messages that quote the text, which may be a password. */
+const quotingErrors: Partial<Record<YAMLError['code'], string>> = {
+  BAD_COLLECTION_TYPE: 'a tag does not fit its value',
+  BAD_DIRECTIVE: 'the line begins with %, and is not a valid directive',
+  BAD_DQ_ESCAPE: 'a backslash in double quotes begins an invalid escape sequence; use single quotes',
+  BAD_SCALAR_START: 'the value begins with a reserved character; put it in quotes',
+  TAG_RESOLVE_FAILED: 'the value begins with an invalid tag (!); put it in quotes',
+  UNEXPECTED_TOKEN: 'unexpected text; check the indentation, and quote a value that has special characters',
+};
+
+function messageOf({ code, message }: YAMLError): string {
+  return quotingErrors[code] ?? message;
+}
+
 /** Parses YAML. @param bytes the raw content, if the text came from a file */
 export function readYaml(text: string, bytes?: Uint8Array): YamlText {
   const counter = new LineCounter();
@@ -86,6 +100,8 @@ export function readYaml(text: string, bytes?: Uint8Array): YamlText {
     lineCounter: counter,
     prettyErrors: false,
     merge: true,
+    // The library's own warnings quote the text.
+    logLevel: 'error',
   });
   const isNotUtf8 = bytes !== undefined && text.includes('\ufffd') && !isUtf8(bytes);
   if (document.errors.length > 0) {
@@ -97,7 +113,7 @@ export function readYaml(text: string, bytes?: Uint8Array): YamlText {
     }));
     if (isNotUtf8) found.push({ offset: text.indexOf('\ufffd'), message: notUtf8Message });
     const known = found.filter(({ offset }) => offset >= 0);
-    const errors = document.errors.map((error) => ({ offset: error.pos[0], message: error.message }));
+    const errors = document.errors.map((error) => ({ offset: error.pos[0], message: messageOf(error) }));
     // After a known cause the parser fails on every line, so keep only its first error.
     const diagnostics = [...known, ...(known.length > 0 ? errors.slice(0, 1) : errors)];
     const problems = diagnostics.map(({ offset, message }) => ({
@@ -132,7 +148,7 @@ function normalizeValues(
       // Trim whitespace that YAML does not recognize, such as U+00A0.
       node.value = value.trim();
       if (/^[“”„‟«»‘’‚].*[“”„‟«»‘’]$/s.test(value)) {
-        const message = `the quotes of ${value} are typographic, so they are part of the value; replace them with "`;
+        const message = 'the quotes are typographic, so they are part of the value; replace them with "';
         warnings.push({ line, message });
       }
     },

@@ -8,6 +8,7 @@
 import { z } from 'zod';
 import { SITE_NAME_PATTERN, SITE_NAME_SYNTAX } from '../../ring/sites.ts';
 import { readToken } from '../pki/join-token.ts';
+import { mayHoldSecret } from './secrets.ts';
 
 /** The subset of JSON Schema used to describe values to editors. Omitted fields impose no constraint. */
 export interface ValueSchema {
@@ -32,14 +33,19 @@ export interface ValueType<T> {
   readonly read: (value: unknown) => T | undefined;
   /** Take a flag or a variable verbatim, instead of parsing it as YAML. */
   readonly text?: boolean;
+  /** No message may show the value. */
+  readonly isSecret?: boolean;
   readonly schema?: ValueSchema;
   /** Formats a default for display. Default: `String`. */
   readonly write?: (value: T) => string;
 }
 
+const hidden = 'a value that is not shown, because it may hold a secret';
+
 /** Formats a value for an error message, truncated to one short line. */
 export function show(value: unknown): string {
   const text = JSON.stringify(value) ?? String(value);
+  if (mayHoldSecret(text)) return hidden;
   return text.length > 60 ? `${text.slice(0, 57)}...` : text;
 }
 
@@ -82,13 +88,15 @@ export const TEXT: ValueType<string> = {
   read: (value) => (typeof value === 'string' && value !== '' ? value : undefined),
 };
 
+export const SECRET: ValueType<string> = { ...TEXT, isSecret: true };
+
 export const HOST: ValueType<string> = {
   expected: 'a host name or an address, without a port',
   text: true,
   schema: { type: 'string', pattern: '^[^\\s/\\]"\']+$' },
   read: (value) => {
     const host = normalized(value);
-    return typeof host === 'string' && /^[^\s/\]"']+$/.test(host) ? host : undefined;
+    return typeof host === 'string' && /^[^\s/\]"'@]+$/.test(host) ? host : undefined;
   },
 };
 
@@ -388,7 +396,7 @@ export function describe<T extends z.ZodType>(type: T, metadata: SettingMetadata
 function readOrReport<T>(kind: ValueType<T>, value: unknown, context: z.core.$RefinementCtx): T {
   const result = kind.read(value);
   if (result !== undefined) return result;
-  const found = value === undefined || value === null ? 'nothing' : show(value);
+  const found = value === undefined || value === null ? 'nothing' : kind.isSecret ? hidden : show(value);
   context.issues.push({
     code: 'custom',
     message: `expected ${kind.expected}; found ${found}`,

@@ -87,7 +87,7 @@ describe('how a file is saved', () => {
   it('typographic quotes are told: they belong to the value', () => {
     const { warnings, config } = load('policies: [{prefix: “cart:”, policy: PA/EC}]\n');
     assert.ok(config);
-    assert.match(warnings.join(), /\.yaml:1: the quotes of “cart:” are typographic/);
+    assert.match(warnings.join(), /\.yaml:1: the quotes are typographic/);
     assert.deepEqual(load('policies: [{prefix: "cart:", policy: PA/EC}]\n').warnings, []);
   });
 });
