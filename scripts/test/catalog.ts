@@ -250,7 +250,7 @@ export const AREAS: readonly Area[] = [
   {
     paths: under('src', 'node/snapshots main/backup main/restore main/transfer'),
     tests: [
-      ...under('integration', 'backup* restore* disaster-recovery transfer-chain'),
+      ...under('integration', 'backup* restore* import-capacity disaster-recovery transfer-chain'),
       ...under('released', 'backup last-backup'),
       'property/backups',
     ],
@@ -260,7 +260,7 @@ export const AREAS: readonly Area[] = [
     tests: [
       ...under(
         'integration',
-        'import export follow* late-writes load rdb-file migration-guide transfer-chain',
+        'import* export follow* late-writes load rdb-file migration-guide transfer-chain',
       ),
     ],
   },

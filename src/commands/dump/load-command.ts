@@ -325,10 +325,20 @@ function loadSteps(call: Call): void {
   new StepBatch(call, deadline, steps.length).run(steps);
 }
 
-/** Replies with the time and `LoadLimits`. */
+/** Replies with the time, `LoadLimits`, and the fields of INFO that show whether a load fits, since its user may lack INFO. */
 function limits(call: Call): void {
   const { pairBytesMax, elementBytesMax } = loadLimitsOf(call);
-  call.reply([Math.floor(call.node.wall()), pairBytesMax, elementBytesMax]);
+  const { node, server } = call.context;
+  const { dataBytes, evictedKeys } = node.figures();
+  const capacity = [
+    `maxmemory:${node.sizeLimit.bytesMax}`,
+    `maxmemory_policy:${node.sizeLimit.policy}`,
+    `used_memory:${dataBytes}`,
+    `evicted_keys:${evictedKeys}`,
+    `dure_storage_engine:${server.stats().storageEngine}`,
+    `run_id:${server.runId}`,
+  ];
+  call.reply([Math.floor(node.wall()), pairBytesMax, elementBytesMax, bytesOf(capacity.join('\r\n'))]);
 }
 
 export const LOAD_HANDLERS: HandlerTable = { 'dure.load|steps': loadSteps, 'dure.load|limits': limits };

@@ -12,7 +12,7 @@ SOURCE is an RDB file, plain or compressed with gzip or zstd, or a server:
   rediss://host:6380                     with TLS; valkey:// and valkeys:// also work
 If the URL has no password, it is read from DURE_SOURCE_PASSWORD.
 
-The exit code is 1 if the import fails, leaves something out, or finds a difference.`;
+The exit code is 1 if the import fails, leaves something out, causes evictions, or finds a difference.`;
 
 export function importCommand(): Command {
   const command = new Command('import')
@@ -35,6 +35,7 @@ export function importCommand(): Command {
         .choices(['sample', 'full', 'none'])
         .default('sample'),
     )
+    .option('--allow-eviction', 'succeed even if the cluster evicts keys to stay within maxmemory')
     .option('--report <file>', 'write each key that is left out or differs to this file, as JSON lines')
     .addOption(
       new Option('--source-user <name>', 'user at the source, if the URL has none').env('DURE_SOURCE_USER'),
@@ -73,6 +74,7 @@ export function importOptionsOf(
     seeds: { ...seedOptionsOf(given), environment },
     mode: given.check ? 'check' : given.follow ? 'follow' : 'copy',
     replace: given.replace === true,
+    allowsEviction: given.allowEviction === true,
     compare: given.compare as ImportOptions['compare'],
     report: text('report'),
   };

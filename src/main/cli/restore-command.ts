@@ -19,6 +19,7 @@ interface Flags {
   readonly replace?: true;
   readonly skipExisting?: true;
   readonly resume?: true;
+  readonly allowEviction?: true;
   readonly json?: true;
 }
 
@@ -39,6 +40,7 @@ function restoreOptionsOf(flags: Flags): RestoreOptions {
   return {
     selection: keys ? { database, prefix } : undefined,
     sections: SECTIONS.filter((section) => flags[section]),
+    allowsEviction: flags.allowEviction === true,
     existing: replace ? 'replace' : unlessReplaced,
   };
 }
@@ -63,6 +65,7 @@ export function restoreCommand(): Command {
     )
     .option('--skip-existing', 'keep existing ones, and restore the others')
     .option('--resume', 'continue an interrupted restore; repeat its other options')
+    .option('--allow-eviction', 'succeed even if the cluster evicts keys to stay within maxmemory')
     .option('--json', 'print the summary as JSON');
   return addSeedOptions(addStoreOptions(command)).action(async (location: string, flags: Flags) => {
     const options = restoreOptionsOf(flags);

@@ -8,13 +8,14 @@ import type { Backup } from '../backup/repository.ts';
 import type { KeyName } from '../restore/existing-keys.ts';
 import { type RestoreOptions, SECTIONS, type Section } from '../restore/options.ts';
 import type { KeyCounts, RestoreProgress, RestoreResult } from '../restore/restore.ts';
+import { EVICTION_ADVICE } from '../transfer/capacity.ts';
 import type { SkippedKey } from '../transfer/loader.ts';
 import { bar } from './progress-line.ts';
 
 /** The output of `--json`. */
 export interface RestoreSummary extends RestoreResult {
   readonly backup: string;
-  /** False if anything requested was left out, other than by `--skip-existing`. */
+  /** False if anything requested was left out or evicted, other than by `--skip-existing` or `--allow-eviction`. */
   readonly complete: boolean;
   readonly durationMs: number;
   /** The first keys that were left out. A key that is not UTF-8 has `keyBase64` instead of `key`. */
@@ -34,12 +35,13 @@ const namedKeysMax = 5;
 export function summaryOf(
   { id, metadata }: Backup,
   options: RestoreOptions,
-  { keys, sections }: RestoreResult,
+  { keys, evictions, sections }: RestoreResult,
   leftOut: readonly SkippedKey[],
   durationMs: number,
 ): RestoreSummary {
   const results = Object.values(sections);
   const hasFailed = keys.failed > 0 || results.some(({ failed }) => failed.length > 0);
+  const hasEvicted = evictions !== undefined && !options.allowsEviction;
   const hasKept = keys.skipped > 0 || results.some(({ kept }) => kept.length > 0);
   const notRequested: RestoreSummary['notRequested'] = {};
   for (const section of SECTIONS) {
@@ -50,9 +52,14 @@ export function summaryOf(
   }
   return {
     backup: id,
-    complete: !hasFailed && (!hasKept || options.existing === 'skip') && !matchesNothing(options, keys),
+    complete:
+      !hasFailed &&
+      !hasEvicted &&
+      (!hasKept || options.existing === 'skip') &&
+      !matchesNothing(options, keys),
     durationMs: Math.round(durationMs),
     keys,
+    evictions,
     leftOut: leftOut.map(skippedJson),
     sections,
     notRequested,
@@ -108,7 +115,7 @@ export function formatRefusal(keys: readonly KeyName[], id: string): string {
 }
 
 export function formatSummary(summary: RestoreSummary, options: RestoreOptions): string {
-  const { backup, complete, durationMs, keys, sections, notRequested } = summary;
+  const { backup, complete, durationMs, keys, evictions, sections, notRequested } = summary;
   const lines = [
     `Restored backup ${backup}${complete ? '' : ' only in part'} in ${formatDuration(durationMs)}`,
   ];
@@ -126,6 +133,8 @@ export function formatSummary(summary: RestoreSummary, options: RestoreOptions):
     );
   }
   if (hasKept && options.existing !== 'skip') lines.push('To overwrite what was skipped, add --replace.');
+  if (evictions !== undefined)
+    lines.push(`${evictions.message}.`, ...(options.allowsEviction ? [] : [EVICTION_ADVICE]));
   const others = SECTIONS.filter((section) => section in notRequested);
   if (others.length > 0) {
     const counts = others.map((section) => plural(notRequested[section]!, ...nouns[section]));

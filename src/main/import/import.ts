@@ -6,6 +6,7 @@ import { NODE_LIMITS_DEFAULT } from '../../node/api/options.ts';
 import { COLLECTION_BYTES_MAX } from '../../rows/collection.ts';
 import type { Output, SeedOptions } from '../cli/cluster-seeds.ts';
 import { EXIT } from '../common/exit-codes.ts';
+import { EVICTION_ADVICE, type Evictions, readCapacities, watchEvictions } from '../transfer/capacity.ts';
 import { openCluster } from '../transfer/cluster.ts';
 import { TransferError } from '../transfer/errors.ts';
 import { type LoadLimits, problemOfPiece, readLoadLimits } from '../transfer/load-limits.ts';
@@ -18,6 +19,7 @@ import { Intake, type Sink, TYPE_NAMES } from './intake.ts';
 import { linearizableCluster } from './linearizable-cluster.ts';
 import { readRdbFile } from './rdb-file.ts';
 import { CommandRefused } from './session.ts';
+import { SizeEstimate } from './size-estimate.ts';
 import { type KeyCount, Source } from './source.ts';
 import { isUrl, parseSourceAddress, type SourceLogin } from './source-address.ts';
 import { readFile, readServer } from './source-reader.ts';
@@ -31,6 +33,7 @@ export interface ImportOptions {
   readonly seeds: SeedOptions;
   readonly mode: 'check' | 'copy' | 'follow';
   readonly replace: boolean;
+  readonly allowsEviction: boolean;
   readonly compare: 'sample' | 'full' | 'none';
   readonly report: string | undefined;
 }
@@ -40,6 +43,7 @@ interface Copied {
   readonly target: Target;
   /** By database, the keys that Dure had before and that it kept. */
   readonly before: ReadonlyMap<number, number>;
+  readonly evictions: Evictions | undefined;
   /** For a file. */
   readonly counts?: ReadonlyMap<number, KeyCount>;
   readonly sample?: FileSample | undefined;
@@ -93,10 +97,11 @@ class Import {
     try {
       await this.#openSource();
       const { mode } = this.#options;
-      if (mode === 'check') await this.#check();
-      const isEqual =
-        mode === 'check' || (await this.#compare(await (mode === 'follow' ? this.#follow() : this.#copy())));
-      return isEqual && this.#findings.leftOut === 0 ? 0 : EXIT.failed;
+      const isComplete =
+        mode === 'check'
+          ? await this.#check()
+          : await this.#compare(await (mode === 'follow' ? this.#follow() : this.#copy()));
+      return isComplete && this.#findings.leftOut === 0 ? 0 : EXIT.failed;
     } catch (error) {
       if (!(error instanceof TransferError)) throw error;
       const said = /nothing was written/i.test(error.message) && this.#consequence.startsWith('Nothing');
@@ -179,16 +184,17 @@ class Import {
     return intake;
   }
 
-  async #check(): Promise<void> {
-    const limits = await this.#limits();
+  /** Returns false if the keys together exceed `maxmemory`. */
+  async #check(): Promise<boolean> {
+    const { limits, size } = await this.#limits();
     this.#terminal.say(`Checking ${this.#title}. Nothing is written.`);
     const intake = await this.#read({
       add: async (pieces) => {
         for (const piece of pieces) {
-          const problem =
-            piece.expireAt === 0 || piece.expireAt > Date.now() ? problemOfPiece(piece, limits) : undefined;
-          if (problem !== undefined)
-            this.#findings.add({ database: piece.database, key: piece.key, ...problem });
+          if (piece.expireAt !== 0 && piece.expireAt <= Date.now()) continue;
+          const problem = problemOfPiece(piece, limits);
+          if (problem === undefined) size?.add(piece);
+          else this.#findings.add({ database: piece.database, key: piece.key, ...problem });
         }
       },
       abort: () => {},
@@ -210,19 +216,29 @@ class Import {
     this.#terminal.say(
       `The source has ${plural(intake.keys, 'key')} (${formatBytes(intake.bytes)} as RDB) and ${librariesText(intake)}.`,
     );
-    if (this.#findings.leftOut === 0) this.#terminal.say('Every key fits.');
+    const { fits, message } = size?.verdict() ?? { fits: true };
+    if (message !== undefined) this.#terminal.say(message);
+    if (fits && this.#findings.leftOut === 0) this.#terminal.say('Every key fits.');
     this.#listLeftOut('would be');
+    if (fits) return true;
+    const outcome = size?.evicts ? 'Keys would be evicted' : 'The import would stop with OOM';
+    this.#terminal.say(`${outcome}, unless it replaces keys that Dure has. Raise maxmemory, or add nodes.`);
+    return size?.evicts === true && this.#options.allowsEviction;
   }
 
-  async #limits(): Promise<LoadLimits> {
+  async #limits(): Promise<{ readonly limits: LoadLimits; readonly size?: SizeEstimate }> {
     try {
-      return await readLoadLimits((await this.#openTarget()).cluster);
+      const { cluster } = await this.#openTarget();
+      const limits = await readLoadLimits(cluster);
+      const nodes = await readCapacities(cluster);
+      const share = Math.min(1, cluster.replicas / cluster.nodes.length);
+      return nodes.length === 0 ? { limits } : { limits, size: new SizeEstimate(nodes, share) };
     } catch (error) {
       if (!(error instanceof TransferError)) throw error;
       this.#terminal.warn(
         `checking against Dure's default limits, because those of the cluster are unknown: ${error.message}`,
       );
-      return defaultLimits;
+      return { limits: defaultLimits };
     }
   }
 
@@ -231,6 +247,7 @@ class Import {
     const target = await this.#openTarget();
     // Fails before the source makes a snapshot if the user may not load keys.
     await readLoadLimits(target.cluster);
+    const evictionsSince = await watchEvictions(target.cluster, (message) => this.#terminal.warn(message));
     const before = compare === 'none' ? new Map() : await this.#countKeys(target, DATABASES);
     const sample =
       this.#source === undefined && compare === 'sample' ? new FileSample(SAMPLE_KEYS) : undefined;
@@ -249,13 +266,14 @@ class Import {
         (intake.libraries.size > 0 ? ` The source has ${librariesText(intake)}.` : ''),
     );
     this.#listLeftOut('was');
-    return { target, before, counts: intake.databases, sample };
+    return { target, before, evictions: await evictionsSince(), counts: intake.databases, sample };
   }
 
   async #follow(): Promise<Copied> {
     const [source, terminal, findings] = [this.#source!, this.#terminal, this.#findings];
     const target = await this.#openTarget();
     await readLoadLimits(target.cluster);
+    const evictionsSince = await watchEvictions(target.cluster, (message) => terminal.warn(message));
     const context = { source, target, findings, terminal, replace: this.#options.replace };
     const mirrored = await mirroredDatabases(context);
     const before = await this.#countKeys(
@@ -278,13 +296,19 @@ class Import {
     terminal.progress = undefined;
     this.#hasSourceWrites = await watching!;
     this.#listLeftOut('was');
-    const except = findings.leftOut > 0 ? ', except for what was left out' : '';
+    const evictions = await evictionsSince();
+    if (evictions !== undefined && !this.#options.allowsEviction) {
+      terminal.say('Dure may lack keys of the source: do not switch the clients.');
+      return { target, before, evictions };
+    }
+    const missing = [...(findings.leftOut > 0 ? ['left out'] : []), ...(evictions ? ['evicted'] : [])];
+    const except = missing.length > 0 ? `, except for what was ${missing.join(' or ')}` : '';
     terminal.say(
       (await this.#hasSourceWrites())
         ? `The source is still being written to. Dure has only its writes from before the signal${except}.`
         : `Dure has every write of the source${except}. Switch the clients to Dure now.`,
     );
-    return { target, before };
+    return { target, before, evictions };
   }
 
   /** Without the permission to count, returns nothing; the comparison then reports the refusal. */
@@ -321,14 +345,22 @@ class Import {
     if (total > lines.length) this.#terminal.say(`  and ${formatCount(total - lines.length)} more`);
   }
 
-  /** Returns false if the sides differ, or if a full comparison was asked for and is not permitted. */
+  /** Returns false if keys were evicted, if the sides differ, or if a full comparison was asked for and is not permitted. */
   async #compare(copied: Copied): Promise<boolean> {
-    const { compare, mode } = this.#options;
+    const { compare, mode, allowsEviction } = this.#options;
+    const { evictions } = copied;
     const terminal = this.#terminal;
     this.#consequence = 'The import has ended, but the comparison has not.';
+    if (evictions !== undefined) {
+      terminal.say(`${evictions.message}. The two sides were not compared.`);
+      if (!allowsEviction) {
+        terminal.say(EVICTION_ADVICE);
+        return false;
+      }
+    }
     let isEqual = true;
     try {
-      if (compare !== 'none') isEqual = await this.#compareSides(copied);
+      if (compare !== 'none' && evictions === undefined) isEqual = await this.#compareSides(copied);
     } catch (error) {
       if (
         !(

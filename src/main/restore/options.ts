@@ -16,6 +16,8 @@ export interface RestoreOptions {
   /** Undefined for no keys. */
   readonly selection: KeySelection | undefined;
   readonly sections: readonly Section[];
+  /** The restore counts as complete even if the cluster evicts keys. */
+  readonly allowsEviction: boolean;
   /**
    * | Value | A key, policy, library or user that exists with other contents |
    * |---|---|

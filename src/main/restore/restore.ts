@@ -3,7 +3,7 @@
  *
  * 1. Check, writing nothing: permissions, checksums, and existing keys.
  * 2. Set the policies, under which the keys are then written, and load the function libraries.
- * 3. Load the keys.
+ * 3. Load the keys, and ask the nodes whether they have evicted any.
  * 4. Set the users, last because that may revoke this restore's own permissions.
  *
  * No progress is recorded anywhere, so none can be stale after a flush, or lost with a container. To resume, the loader compares
@@ -11,6 +11,7 @@
  */
 
 import type { Backup } from '../backup/repository.ts';
+import { type Evictions, watchEvictions } from '../transfer/capacity.ts';
 import type { Cluster } from '../transfer/cluster.ts';
 import { TransferError } from '../transfer/errors.ts';
 import { readLoadLimits } from '../transfer/load-limits.ts';
@@ -48,6 +49,7 @@ export interface RestoreListener {
 
 export interface RestoreResult {
   readonly keys: KeyCounts;
+  readonly evictions: Evictions | undefined;
   /** For the requested sections. */
   readonly sections: Partial<Record<Section, SectionResult>>;
 }
@@ -90,10 +92,12 @@ export async function restoreBackup(
   };
   await apply('policies');
   await apply('functions');
+  const evictionsSince = selection && (await watchEvictions(cluster, listener.warn));
   const keys =
     selection === undefined ? noKeys : await loadKeys(cluster, backup, selection, replace, listener);
+  const evictions = await evictionsSince?.();
   await apply('users');
-  return { keys, sections };
+  return { keys, evictions, sections };
 }
 
 async function planMetadata(
