@@ -5,6 +5,7 @@ import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, afterEach, before, describe, it, type TestContext } from 'node:test';
+import { Source } from '../../src/main/import/source.ts';
 import type { Argument, RespConnection } from '../../src/main/transfer/resp-connection.ts';
 import { TestCluster } from '../support/cluster.ts';
 import { contentsOf } from '../support/follow-workload.ts';
@@ -148,6 +149,30 @@ describe('an import from a standalone server', { skip: skipWithout('redis-server
     await runLines(promoted, 'REPLICAOF NO ONE', 'INCR before', 'SET after 1');
     await arrives('after');
     assert.doesNotMatch((await cutsOverTo(followed, promoted)).stderr, /loading all its keys again/);
+  });
+
+  it('repeats its passes at the new master if the source refuses replication', async () => {
+    const [old, promoted] = await startPair();
+    for (const node of [old, promoted])
+      await runLines(node, 'ACL SETUSER reader on >secret ~* +@all -psync -sync');
+    const url = `redis://reader:secret@127.0.0.1:${old.server.port}`;
+    const passes = new ImportRun([url, '--follow', '--data-dir', cluster.directory], {});
+    await passes.says(/Pass 1 took/);
+    await runLines(promoted, 'REPLICAOF NO ONE', 'SET after 1');
+    await runLines(old, 'CONFIG SET masterauth wrong', `REPLICAOF 127.0.0.1 ${promoted.server.port}`);
+    await cutsOverTo(passes, promoted);
+  });
+
+  it('assumes that it has missed writes if the source is demoted during a single copy', async (t) => {
+    const [old, promoted] = await startPair();
+    const endpoint = { host: '127.0.0.1', port: old.server.port };
+    const source = await Source.open({ endpoint, database: undefined }, assert.fail);
+    t.after(() => source.close());
+    const hasWrites = await source.watchWrites();
+    assert.equal(await hasWrites(), false);
+    await runLines(promoted, 'REPLICAOF NO ONE', 'SET after 1');
+    await run(old, 'REPLICAOF', '127.0.0.1', promoted.server.port);
+    assert.equal(await hasWrites(), true);
   });
 
   it('does not cut over at a demoted master if it cannot ask the new one', async () => {

@@ -197,6 +197,8 @@ export class Source implements Side {
       (await read()).some(({ info, own }, at) => {
         const before = first[at]!;
         const hasChanged = (name: string): boolean => infoField(info, name) !== infoField(before.info, name);
+        // After a failover, the writes go to another server.
+        if (hasChanged('role')) return true;
         if (infoField(info, 'role') === 'slave' || hasChanged('expired_(?:subkeys|fields)')) return false;
         const unsaved = unsavedOf(info) - (own - before.own);
         return unsaved > 0 && unsaved !== unsavedOf(before.info);
