@@ -11,6 +11,11 @@ export class Fifo<T> {
     this.length += 1;
   }
 
+  /** Returns the oldest item, or undefined if the queue is empty. */
+  peek(): T | undefined {
+    return this.#items[this.#head];
+  }
+
   /** Removes and returns the oldest item, or undefined if the queue is empty. */
   shift(): T | undefined {
     if (this.length === 0) return undefined;

@@ -150,6 +150,11 @@ const nodeCounters: readonly MetricDefinition<NodeFigures>[] = [
   ['dure_repair_failures_total', 'Anti-entropy sessions that were aborted', (f) => f.repairFailures],
   ['dure_repair_seconds_total', 'Time spent on anti-entropy', (f) => f.repairTimeMs / 1000],
   ['dure_storage_evictions_total', 'Keys evicted; each is counted by one node', (f) => f.evictedKeys],
+  [
+    'dure_storage_removed_rows_total',
+    'Tombstones and expired, flushed or orphaned rows removed',
+    (f) => f.rowsRemoved,
+  ],
   ['dure_storage_commits_total', 'Write batches committed', (f) => f.storage.commits],
   ['dure_storage_syncs_total', 'Write batches fsynced', (f) => f.storage.syncs],
   ['dure_storage_gets_total', 'Point reads from storage', (f) => f.storage.files?.gets ?? 0],

@@ -93,6 +93,7 @@ import { SiteLane } from './site-lane.ts';
 import { SnapshotHandler } from './snapshots/snapshot-handler.ts';
 import { NodeReporter } from './status/node-reporter.ts';
 import { HorizonHandler } from './tombstones/horizon-handler.ts';
+import { Sweep } from './tombstones/sweep.ts';
 import { knownTopology, TopologyHandler } from './topology/topology-handler.ts';
 import { TrackingHandler } from './tracking/tracking-handler.ts';
 
@@ -122,6 +123,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
   readonly #inFlight: InFlightRequests;
   readonly #plans: PlanCache;
   readonly #scans: LocalScans;
+  readonly #sweep: Sweep;
   readonly #cleaner: PartCleaner;
   /** The lane of the whole cluster. With sites, it serves only linearizable keys. */
   readonly #whole: Lane;
@@ -187,9 +189,12 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
       watcher: {
         rowChanged: (rowKey, row) => {
           const isDeleted = row === undefined;
+          if (isDeleted) this.#counters.rowsRemoved++;
           if (isDeleted || isTombstone(row)) this.#context.accesses.forget(rowKey);
           marks.rowChanged(rowKey, row);
           this.#scans.rowChanged(rowKey);
+          this.#sweep.rowChanged(rowKey, row);
+          this.#context.throttle.countWrites(1);
           if (this.tracking.isWanted) this.tracking.rowChanged(rowKey, isDeleted);
           this.#events.rowChanged(rowKey);
           this.#expiries.observe(rowKey, row);
@@ -222,12 +227,20 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
       listings: this,
     });
     const confirmed = (): boolean => this.#links.isClockConfirmed(clock.monotonic(), clock.wall());
-    this.#scans = new LocalScans(storage, this.#replica, () => clock.wall(), confirmed, wake, damaged);
-    this.#cleaner = new PartCleaner(this.#context, storage);
-    this.#scans.onSwept = (entries) => {
-      this.#cleaner.onScanned(entries);
-      for (const { key, value } of entries) this.#expiries.observe(key, value);
-    };
+    this.#sweep = new Sweep({
+      context: this.#context,
+      storage,
+      isClockConfirmed: confirmed,
+      isUnderPressure: () => this.#evictor.isUnderPressure,
+      rowDamaged: damaged,
+      onSwept: (entries, isScrub) => {
+        this.#cleaner.onScanned(entries);
+        if (isScrub) for (const { key, value } of entries) this.#expiries.observe(key, value);
+      },
+    });
+    this.#cleaner = new PartCleaner(this.#context, storage, (bytes) => this.#sweep.reclaimed(bytes));
+    this.#scans = new LocalScans(storage, this.#replica, () => clock.wall(), wake);
+    this.#scans.hasFlushedRows = () => this.#sweep.hasFlushedRows;
     this.#scans.afterApplied = (includes, proceed) =>
       this.#context.unapplied.afterSlots(includes, () => {
         if (this.#site === undefined) proceed();
@@ -253,6 +266,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     this.#lanes = [this.#whole];
     this.#watchCopies(this.#whole);
     this.#expiries = new ExpiryCounter(this.#context);
+    this.#expiries.onExpired = (bytes) => this.#sweep.expired(bytes);
     this.#events = new KeyEvents({
       context: this.#context,
       storage,
@@ -474,8 +488,12 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
       hintsClosedUpToOf: (member) => this.#reporter.hintsClosedUpToOf(member),
       isReady: (partition) => this.#context.readiness.isAuthoritativeFor(partition),
       isClockConfirmed,
-      hasManyTombstones: () => this.#evictor.hasManyTombstones,
+      hasManyTombstones: () => this.#hasManyTombstones,
     });
+  }
+
+  get #hasManyTombstones(): boolean {
+    return this.#sweep.hasManyTombstones || this.#evictor.hasManyTombstones;
   }
 
   #makeReporter(): NodeReporter {
@@ -696,18 +714,25 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     this.#site?.release();
     // Both clocks are read together. Otherwise a slow step above would look like a jump of the wall clock.
     this.#links.tick(this.monotonic(), this.wall(), this.#replica.flushes);
-    this.#scans.sweep(now);
+    this.#context.throttle.tick(
+      now,
+      this.#ports.eventLoop.lateMs ?? 0,
+      this.#waiting,
+      this.#hasManyTombstones,
+    );
+    // Both spend from one budget. The part cleaner goes first, because it soon waits for its writes.
+    this.#cleaner.tick();
+    this.#sweep.tick(now);
+    this.#scans.tick();
     this.#events.tick(now);
     this.#expiries.tick(now);
     this.#evictor.onTick(now);
     const isBusy = this.#waiting > busyRequestsMin;
     this.#replica.tick(isBusy);
     for (const { consensus } of this.#lanes) consensus.sendWaiting();
-    this.#context.throttle.tick(now, this.#ports.eventLoop.lateMs ?? 0, this.#waiting);
     if (isBusy && now - this.#backgroundTickedAt < busyBackgroundTickMs && this.#isBackgroundQuiet) return;
     this.#backgroundTickedAt = now;
     if (this.#site !== undefined) this.#context.wideRoundTripMs = this.#links.wideRoundTripMs;
-    this.#cleaner.tick();
     // A departing node starts no background work. It only waits for the remaining members to adopt the epoch.
     const { isDeparting } = this.#topologyHandler;
     for (const handler of isDeparting ? [this.#topologyHandler] : this.#handlers) handler.tick?.(now);
@@ -728,6 +753,8 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
       isIdle &&
       this.#lanes.every(({ context }) => context.unapplied.isIdle) &&
       this.#evictor.isQuiet &&
+      this.#sweep.isQuiet &&
+      this.#cleaner.isIdle &&
       this.#isBackgroundQuiet
     );
   }
@@ -739,7 +766,6 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
 
   get #isBackgroundQuiet(): boolean {
     return (
-      this.#cleaner.isIdle &&
       this.#snapshots.local.isIdle &&
       this.#repair.isQuiet &&
       this.#policyHandler.isQuiet &&

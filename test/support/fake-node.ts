@@ -598,6 +598,7 @@ export class FakeNode implements NodeApi {
       messagesSent: 0,
       evictedKeys: 0,
       expiredKeys: 0,
+      rowsRemoved: 0,
       dataBytes: 0,
       tombstoneBytes: 0,
       storage: { bytesMemory: 0, bytesDisk: 0, commits: 0, syncs: 0 },

@@ -107,15 +107,25 @@ export class ManualStorage implements Storage {
       this.#sortedAt = this.commits;
     }
     let bytes = 0;
-    for (const key of this.#sorted) {
-      if (key < query.from || key >= query.to) continue;
-      if (found.length === query.limit) break;
+    for (let at = this.#countBelow(query.from); at < this.#sorted.length; at++) {
+      const key = this.#sorted[at]!;
+      if (key >= query.to || found.length === query.limit) break;
       const value = this.entries.get(key)!;
       found.push({ key, value });
       bytes += value.length;
       if (bytes >= (query.bytesMax ?? Number.POSITIVE_INFINITY)) break;
     }
     done(undefined, found);
+  }
+
+  #countBelow(key: ByteString): number {
+    let [low, high] = [0, this.#sorted.length];
+    while (low < high) {
+      const middle = (low + high) >>> 1;
+      if (this.#sorted[middle]! < key) low = middle + 1;
+      else high = middle;
+    }
+    return low;
   }
 
   snapshot(): StorageSnapshot {

@@ -396,6 +396,8 @@ export interface NodeFigures extends HintStats, RepairStats {
   readonly evictedKeys: number;
   /** Keys that have expired, estimated if there are many. Each is counted by one node. */
   readonly expiredKeys: number;
+  /** Rows that this node has removed from its storage without leaving a tombstone. */
+  readonly rowsRemoved: number;
   /** The bytes that count towards the size limit, and those of the memory engine's tombstones. Both are 0 without a limit. */
   readonly dataBytes: number;
   readonly tombstoneBytes: number;

@@ -1,5 +1,5 @@
 /**
- * Counts the keys that expire, for `expired_keys` in INFO.
+ * Counts the keys that expire, for `expired_keys` in INFO, and their bytes, which pace the sweep.
  *
  * Expiry writes nothing, and a write does not read the row that it replaces, so no step of the data path sees every expiry.
  * Instead, this class remembers the expiry times of the rows that are written or swept. If there are too many, it keeps a random
@@ -12,6 +12,7 @@ import { isReceiptKey } from '../../ring/receipt-keys.ts';
 import { isHeadKey, type RowKey, rowKeySlot } from '../../rows/key.ts';
 import { isTombstone, type Row, rowExpireAt } from '../../rows/row.ts';
 import type { NodeContext } from '../shared/context.ts';
+import { sweptBytesOf } from '../tombstones/sweep.ts';
 
 const checkIntervalMs = 250;
 /** The limit on the memory of the sample, in which a key takes its length plus an overhead. */
@@ -22,6 +23,7 @@ type CounterContext = Pick<NodeContext, 'self' | 'wall' | 'plans' | 'counters'>;
 
 interface SampledKey {
   readonly expireAt: number;
+  readonly bytes: number;
   /** The number of keys that it stands for. */
   weight: number;
 }
@@ -34,6 +36,8 @@ export class ExpiryCounter {
   /** One in this many rows is sampled. */
   #weight = 1;
   #checkAt = 0;
+  /** Receives the estimated bytes of the rows that have just expired on this node, receipts included. */
+  onExpired: (bytes: number) => void = () => {};
 
   constructor(context: CounterContext) {
     this.#context = context;
@@ -45,8 +49,13 @@ export class ExpiryCounter {
     if (known !== undefined) this.#end(rowKey, known, this.#context.wall());
     const expireAt = row === undefined || isTombstone(row) ? 0 : rowExpireAt(row);
     if (expireAt === 0 || this.#prng.below(this.#weight) !== 0) return;
-    if (expireAt <= this.#context.wall() || !isHeadKey(rowKey) || isReceiptKey(rowKey, 2)) return;
-    this.#sample.set(rowKey, { expireAt, weight: this.#weight });
+    if (!isHeadKey(rowKey)) return;
+    const bytes = sweptBytesOf(rowKey, row!.length);
+    if (expireAt <= this.#context.wall()) {
+      this.onExpired(bytes * this.#weight);
+      return;
+    }
+    this.#sample.set(rowKey, { expireAt, bytes, weight: this.#weight });
     this.#bytes += rowKey.length + entryOverheadBytes;
     while (this.#bytes > sampleBytesMax) this.#halve();
   }
@@ -55,7 +64,8 @@ export class ExpiryCounter {
   #end(rowKey: RowKey, { expireAt, weight }: SampledKey, wall: number): void {
     const { plans, self, counters } = this.#context;
     this.#remove(rowKey);
-    if (expireAt <= wall && plans.of(rowKeySlot(rowKey)).primary === self) counters.expiredKeys += weight;
+    if (expireAt > wall || isReceiptKey(rowKey, 2)) return;
+    if (plans.of(rowKeySlot(rowKey)).primary === self) counters.expiredKeys += weight;
   }
 
   #remove(rowKey: RowKey): void {
@@ -76,8 +86,11 @@ export class ExpiryCounter {
     if (now < this.#checkAt) return;
     this.#checkAt = now + checkIntervalMs;
     const wall = this.#context.wall();
-    for (const [rowKey, sampled] of this.#sample)
-      if (sampled.expireAt <= wall) this.#end(rowKey, sampled, wall);
+    for (const [rowKey, sampled] of this.#sample) {
+      if (sampled.expireAt > wall) continue;
+      this.#end(rowKey, sampled, wall);
+      this.onExpired(sampled.bytes * sampled.weight);
+    }
     if (this.#weight > 1 && this.#bytes < sampleBytesMax / 4) this.#weight /= 2;
   }
 }

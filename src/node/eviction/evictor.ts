@@ -139,10 +139,11 @@ export class Evictor implements FamilyHandler {
   }
 
   get hasManyTombstones(): boolean {
-    return this.#isUnderPressure && this.#sweep.tombstoneShare > manyTombstonesShare;
+    return this.isUnderPressure && this.#sweep.tombstoneShare > manyTombstonesShare;
   }
 
-  get #isUnderPressure(): boolean {
+  /** True above half of the size limit, or of the limit on tombstones. */
+  get isUnderPressure(): boolean {
     const { capacity, replica } = this.#context;
     const { liveBytes, tombstoneBytes } = replica.size;
     const { bytesMax } = capacity.limit;
@@ -228,7 +229,7 @@ export class Evictor implements FamilyHandler {
     if (this.#mustYield || this.#isAwaitingBatch) return false;
     if (pages >= (isUrgent ? urgentPagesMax : pagesMax)) return false;
     if (isUrgent || (isNeeded && this.#hasPageEvicted)) return true;
-    if (!isTick || !this.#isUnderPressure) return false;
+    if (!isTick || !this.isUnderPressure) return false;
     if (this.#hasPageFreedMany) return true;
     const isAwaited = isNeeded || now() - this.#refusedAt < refusedRecentlyMs;
     return pages === 0 && (isAwaited || now() - this.#sweptAt >= idlePauseMs);

@@ -27,6 +27,7 @@ import type { Policies } from '../requests/policies.ts';
 import { ACCESS_TICK_MS } from '../shared/access-table.ts';
 import { isSoleMember, type NodeContext } from '../shared/context.ts';
 import { mayDropRow } from '../shared/droppable-rows.ts';
+import { EXPIRED_UNDER_PRESSURE_MS } from '../tombstones/sweep.ts';
 import { SweepCursor } from './sweep-cursor.ts';
 
 const sampleSize = 256;
@@ -36,8 +37,6 @@ const sampleSize = 256;
  */
 const victimShare = 1 / 2;
 const victimShareByFrequency = 1 / 3;
-/** An expired value is freed this much later, so that all clocks agree that it is dead. In milliseconds. */
-const expiredForMs = 1000;
 /** Above every time in milliseconds. */
 const timeSpan = 2 ** 43;
 const expiredRank = -1;
@@ -139,7 +138,7 @@ export class VictimSweep {
     const { replica, plans, links, now, wall } = this.#context;
     const ended = this.#cursor.advance(entries);
     const endsPass = ended === 'pass';
-    const expiredBefore = links.isClockConfirmed(now(), wall()) ? wall() - expiredForMs : 0;
+    const expiredBefore = links.isClockConfirmed(now(), wall()) ? wall() - EXPIRED_UNDER_PRESSURE_MS : 0;
     const tombstones: StorageEntry[] = [];
     const deadValues: StorageEntry[] = [];
     const ranked: Victim[] = this.#open === undefined ? [] : [this.#open];

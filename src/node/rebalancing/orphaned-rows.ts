@@ -238,7 +238,7 @@ export class OrphanedRows {
       replica.horizons.dropped(rowKeySlot(key));
       replica.writeMetadata(key, undefined, { stored: () => undefined });
     }
-    this.#context.throttle.urgent.spend(now() - began + dropped.length * dropCostMs);
+    this.#context.throttle.urgent.spend(now() - began + dropped.length * dropCostMs, entries.length);
     replica.metadata.whenBatchesWritten({ stored: done });
   }
 

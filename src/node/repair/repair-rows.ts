@@ -120,7 +120,7 @@ export class RepairRows implements LocalRows {
       throttle: this.throttle,
       spent: (urgent, rows, ms) => {
         this.rowsRead += rows;
-        this.throttle.time(urgent).spend(ms + rows * rowCostMs);
+        this.throttle.time(urgent).spend(ms + rows * rowCostMs, rows);
       },
       now: () => this.now(),
     });
@@ -313,7 +313,7 @@ export class RepairRows implements LocalRows {
       let failure = error;
       if (failure === undefined) {
         this.#hashPage(run, entries, isPageFull(query, entries));
-        budget.spend(this.now() - requestedAt + entries.length * rowCostMs);
+        budget.spend(this.now() - requestedAt + entries.length * rowCostMs, entries.length);
         if (this.#run === run && began >= run.job.scan.until) failure = scanTimeoutError();
       }
       if (failure !== undefined) this.#abortRun(run, failure);

@@ -1,6 +1,6 @@
 /**
  * Garbage-collects the parts of large collections that were deleted, overwritten, expired or never committed. A delete changes
- * only the head row. The parts are emptied afterwards, a few per tick, or many in a store that evicts. Until then
+ * only the head row. The parts are emptied afterwards, within the budget for reclaiming (`throttle.ts`). Until then
  * they only take up space.
  *
  * Removing a value from a part is a replicated write, so acting on a stale view would destroy the value
@@ -33,9 +33,7 @@ import { QuorumRead } from './quorum/quorum-read.ts';
 import { nextTimestamp, QuorumWrite } from './quorum/quorum-write.ts';
 
 const rowsPerPage = 12;
-/** In a store that evicts, writes depend on the space, so a tick cleans more than one page. */
-const evictingPagesPerTick = 64;
-const evictingWritesMax = 256;
+const writesMax = 256;
 const timeoutMs = 5000;
 const jobsMax = 1000;
 
@@ -52,19 +50,26 @@ interface Job {
   readonly to: RowKey;
   /** See `PartCleaner.#settledUpTo`; 0 for a delete that this node coordinated. */
   readonly settledUpTo: number;
+  /** The head row as read from all replicas. A value that it shows as dead stays dead, so it serves for all pages. */
+  settledHead?: { readonly row: Row | undefined };
 }
 
 export class PartCleaner {
   readonly #context: NodeContext;
   readonly #storage: Storage;
   readonly #jobs: Map<RowKey, Job> = new Map();
-  #isReading = false;
+  readonly #onReclaimed: (bytes: number) => void;
+  /** The names of the jobs that are reading their head row or a page. */
+  readonly #reading: Set<RowKey> = new Set();
   #writesInFlight = 0;
-  #pagesLeft = 0;
+  /** True while `tick` loops. Reads and writes may complete before they return. */
+  #isAdvancing = false;
 
-  constructor(context: NodeContext, storage: Storage) {
+  /** @param onReclaimed receives the bytes of each emptied part that the background scan has found */
+  constructor(context: NodeContext, storage: Storage, onReclaimed: (bytes: number) => void) {
     this.#context = context;
     this.#storage = storage;
+    this.#onReclaimed = onReclaimed;
     context.collections.onSeriesAbandoned = (head, series) => this.#begin(head, series, 0);
   }
 
@@ -129,30 +134,46 @@ export class PartCleaner {
     }
   }
 
+  /** Cleans pages while there is a budget, and room for their requests. */
   tick(): void {
-    if (this.#isReading || this.#writesInFlight > 0) return;
-    this.#pagesLeft = this.#context.capacity.evicts ? evictingPagesPerTick : 1;
-    this.#nextPage();
+    if (this.#isAdvancing || this.#jobs.size === 0) return;
+    const { now } = this.#context;
+    this.#isAdvancing = true;
+    for (const [name, job] of this.#jobs) {
+      if (!this.#mayRead) break;
+      // A delete that is not committed yet must wait.
+      if (this.#reading.has(name) || (now() < job.deleteDeadline && this.#isStillNamed(job))) continue;
+      do this.#read(name, job);
+      while (this.#jobs.get(name) === job && !this.#reading.has(name) && this.#mayRead);
+    }
+    this.#isAdvancing = false;
   }
 
-  #nextPage(): void {
-    const [next] = this.#jobs;
-    const writesMax = backgroundConcurrency(evictingWritesMax, this.#context.limits.requestsMax);
-    if (next === undefined || this.#pagesLeft-- <= 0 || 2 * this.#writesInFlight > writesMax) return;
-    const [name, job] = next;
-    if (this.#context.now() < job.deleteDeadline && this.#isReferenced(job.head, job.series, 0)) {
-      // The delete is not committed yet. Later jobs go first.
-      this.#jobs.delete(name);
-      this.#jobs.set(name, job);
-      if (this.#jobs.size > 1) this.#nextPage();
-      return;
-    }
-    this.#isReading = true;
+  get #mayRead(): boolean {
+    const { throttle, limits } = this.#context;
+    const writes = this.#writesInFlight + this.#reading.size * this.#pageRows;
+    return throttle.reclaiming.isOpen && 2 * writes <= backgroundConcurrency(writesMax, limits.requestsMax);
+  }
+
+  get #pageRows(): number {
+    return backgroundConcurrency(rowsPerPage, this.#context.limits.requestsMax);
+  }
+
+  #isStillNamed({ head, series }: Job): boolean {
+    const { now, throttle } = this.#context;
+    const beganAt = now();
+    const isNamed = this.#isReferenced(head, series, 0);
+    throttle.reclaimed(now() - beganAt, 1, 0);
+    return isNamed;
+  }
+
+  #read(name: RowKey, job: Job): void {
+    this.#reading.add(name);
     this.#readHead(job, (error, head) => {
       if (error === undefined) this.#cleanPage(name, job, head);
       else {
         // The background scan will find the parts again.
-        this.#isReading = false;
+        this.#reading.delete(name);
         this.#jobs.delete(name);
       }
     });
@@ -164,6 +185,10 @@ export class PartCleaner {
       context.replica.read(job.head, { local: (error, _timestamp, row) => done(error, row) });
       return;
     }
+    if (job.settledHead !== undefined) {
+      done(undefined, job.settledHead.row);
+      return;
+    }
     const plan = context.plans.of(rowKeySlot(job.head));
     if (plan.remotesDead.length > 0) {
       // Fail here, because a failed quorum read would count as a failed request.
@@ -172,19 +197,24 @@ export class PartCleaner {
     }
     const allReplicas: Policy = { r: plan.replicas.length, w: 1, strict: true };
     const deadline = context.now() + timeoutMs;
-    new QuorumRead(context, { rowKey: job.head, plan, policy: allReplicas, deadline }, done).start();
+    new QuorumRead(context, { rowKey: job.head, plan, policy: allReplicas, deadline }, (error, row) => {
+      if (error === undefined) job.settledHead = { row };
+      done(error, row);
+    }).start();
   }
 
   #cleanPage(name: RowKey, job: Job, head: Row | undefined): void {
-    const limit = backgroundConcurrency(rowsPerPage, this.#context.limits.requestsMax);
-    const query = { from: job.from, to: job.to, limit, bytesMax: PAGE_BYTES };
+    const { now, throttle } = this.#context;
+    const query = { from: job.from, to: job.to, limit: this.#pageRows, bytesMax: PAGE_BYTES };
     this.#storage.range(query, (error, entries) => {
-      this.#isReading = false;
+      const beganAt = now();
       for (const { key, value } of entries) if (isRowIntact(key, value)) this.#clean(job, head, key, value);
+      throttle.reclaimed(now() - beganAt, entries.length, entries.length);
+      this.#reading.delete(name);
       // The background scan will find unreadable parts again.
-      if (error !== undefined || !isPageFull(query, entries)) this.#jobs.delete(name);
-      else job.from = `${entries.at(-1)!.key}\0`;
-      this.#nextPage();
+      if (error === undefined && isPageFull(query, entries)) job.from = `${entries.at(-1)!.key}\0`;
+      else if (this.#jobs.get(name) === job) this.#jobs.delete(name);
+      this.tick();
     });
   }
 
@@ -207,9 +237,11 @@ export class PartCleaner {
       const deadline = context.now() + timeoutMs;
       const request = { rowKey, body: BODY_TOMBSTONE, row: rows.get(rowKey)!, plan, policy, deadline };
       this.#writesInFlight++;
-      new QuorumWrite(context, { ...request, seen: contextOf(seen) }, () => this.#writesInFlight--).start(
-        true,
-      );
+      if (plan.selfIsTarget) context.throttle.countWrites(-1);
+      new QuorumWrite(context, { ...request, seen: contextOf(seen) }, (error) => {
+        this.#writesInFlight--;
+        if (error === undefined && job.settledUpTo > 0) this.#onReclaimed(row.length);
+      }).start(true);
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
     }

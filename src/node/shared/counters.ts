@@ -28,4 +28,5 @@ export class NodeCounters {
   siblingsMet = 0;
   siblingsRefused = 0;
   expiredKeys = 0;
+  rowsRemoved = 0;
 }

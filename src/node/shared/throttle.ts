@@ -1,5 +1,5 @@
 /**
- * Throttles background work: anti-entropy, rebalancing and hinted handoff.
+ * Throttles background work: anti-entropy, rebalancing, hinted handoff and the reclaiming of space.
  *
  * Each kind of work spends from a token bucket, and does not start while that is empty. All buckets fill at a
  * common share of their rate, which drops under load so that clients have priority. Load is measured as timer
@@ -7,6 +7,10 @@
  *
  * The share uses additive increase and multiplicative decrease, as in TCP (Chiu and Jain 1989). It reacts to
  * delay, not loss, as in LEDBAT (RFC 6817), so a node backs off before clients time out.
+ *
+ * Reclaiming must not fall behind for good, so writes also pay for it, as allocations pay for an incremental garbage
+ * collector (Baker 1978): each written row allows a few rows of work beyond the share of time. A node is single-threaded,
+ * so that work slows the writes until both keep pace.
  */
 
 import type { NodeLimits } from '../api/options.ts';
@@ -40,6 +44,16 @@ const byteCostMs = 0.00001;
 /** The size charged for a fetch until its real size is known. Otherwise all fetches would start at once. */
 const fetchBytes = 32 * 1024;
 
+/** The share of time for reclaiming, in addition to the work that writes pay for. */
+const reclaimingShare = 1 / 4;
+/** Work is counted in rows read. Removing a row counts as so many more, and a written row pays for so many. */
+const workPerRemoval = 4;
+const workPerWrite = 16;
+/** The most work that writes may have paid for in advance, which bounds one step. */
+const prepaidWorkMax = 32_768;
+/** The cost of a row of work outside the measured time, in milliseconds. It also ends a step under a virtual clock. */
+const workCostMs = 0.0005;
+
 export interface BudgetOptions {
   /** The fill rate: milliseconds or bytes per millisecond. */
   readonly perMs: number;
@@ -55,6 +69,8 @@ export interface BudgetOptions {
 export class Budget {
   readonly #options: BudgetOptions;
   #balance: number;
+  /** The rows of work that are allowed whatever the balance. */
+  #prepaidWork = 0;
   #waiting: (() => void)[] = [];
   /** The total spent. */
   spent = 0;
@@ -73,14 +89,22 @@ export class Budget {
     this.#balance = Math.min(burstMax, this.#balance + ms * perMs * Math.max(least, share));
   }
 
-  /** True if work may start. It may cost more than the balance, which leaves a debt. */
-  get isOpen(): boolean {
-    return this.#balance > 0;
+  /** Allows so many rows of work whatever the balance. Call it on every tick: half of the unused work lapses. */
+  prepay(work: number): void {
+    const left = this.#prepaidWork > 0 ? Math.floor(this.#prepaidWork / 2) : this.#prepaidWork;
+    this.#prepaidWork = Math.min(prepaidWorkMax, left + work);
   }
 
-  spend(amount: number): void {
+  /** True if work may start. It may cost more than the balance, which leaves a debt. */
+  get isOpen(): boolean {
+    return this.#balance > 0 || this.#prepaidWork > 0;
+  }
+
+  /** @param work the same in rows. If work is prepaid, it is charged instead of the amount */
+  spend(amount: number, work = 0): void {
     const { debtMax = Number.POSITIVE_INFINITY } = this.#options;
-    this.#balance = Math.max(-debtMax, this.#balance - amount);
+    if (work > 0 && this.#prepaidWork > 0) this.#prepaidWork -= work;
+    else this.#balance = Math.max(-debtMax, this.#balance - amount);
     this.spent += amount;
   }
 
@@ -109,6 +133,15 @@ export class Throttle {
   readonly moves: Budget;
   /** Bytes sent by hinted handoff. */
   readonly handoff: Budget;
+  /** Time for the sweep and the part cleaner. */
+  readonly reclaiming: Budget = new Budget({
+    perMs: reclaimingShare,
+    burstMax: 2,
+    debtMax: debtMaxMs,
+    shareMin: 1 / 2,
+  });
+  /** The rows written since the last tick. */
+  #writes = 0;
   #share = 1;
   #lagMs = 0;
   #tickedAt = Number.NaN;
@@ -127,8 +160,9 @@ export class Throttle {
    * Refills the buckets. Call this on every tick.
    * @param lateMs how late this tick is, in milliseconds
    * @param requests the number of unanswered requests
+   * @param hasManyTombstones writes also pay for urgent anti-entropy, on which the horizons wait
    */
-  tick(now: number, lateMs: number, requests: number): void {
+  tick(now: number, lateMs: number, requests: number, hasManyTombstones = false): void {
     this.#adjustShare(now, lateMs);
     const ms = now > this.#tickedAt ? now - this.#tickedAt : 0;
     this.#tickedAt = now;
@@ -137,6 +171,22 @@ export class Throttle {
     this.urgent.fill(ms, share);
     this.moves.fill(ms, share);
     this.handoff.fill(ms, share);
+    this.reclaiming.fill(ms, share);
+    const work = Math.max(0, this.#writes) * workPerWrite;
+    this.#writes = Math.min(0, this.#writes);
+    this.reclaiming.prepay(work);
+    this.urgent.prepay(hasManyTombstones ? work : 0);
+  }
+
+  /** Counts rows that changed in storage. A reclaiming job subtracts its own, or it would pay for itself without limit. */
+  countWrites(rows: number): void {
+    this.#writes += rows;
+  }
+
+  /** Charges a step of a reclaiming job. */
+  reclaimed(ms: number, rowsRead: number, rowsRemoved: number): void {
+    const work = 1 + rowsRead + rowsRemoved * workPerRemoval;
+    this.reclaiming.spend(ms + work * workCostMs, work);
   }
 
   #adjustShare(now: number, lateMs: number): void {

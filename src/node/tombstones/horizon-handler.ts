@@ -51,7 +51,7 @@ export interface HorizonDependencies {
   isReady(partition: number): boolean;
   /** Returns true if most other members' clocks currently agree with ours. */
   isClockConfirmed(): boolean;
-  /** Returns true if tombstones crowd a node that has a size limit. */
+  /** Returns true if tombstones and expired rows are a large share of this node's rows. */
   hasManyTombstones(): boolean;
 }
 

@@ -65,6 +65,7 @@ const figures: NodeFigures = {
   messagesSent: 117,
   evictedKeys: 120,
   expiredKeys: 0,
+  rowsRemoved: 0,
   dataBytes: 0,
   tombstoneBytes: 0,
   storage: {

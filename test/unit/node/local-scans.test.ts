@@ -3,7 +3,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CodedError } from '../../../src/base/errors.ts';
+import { NODE_LIMITS_DEFAULT } from '../../../src/node/api/options.ts';
 import { LocalScans } from '../../../src/node/requests/keyspace/local-scans.ts';
+import { Throttle } from '../../../src/node/shared/throttle.ts';
+import { Sweep } from '../../../src/node/tombstones/sweep.ts';
 import { LOG_SILENT } from '../../../src/ports/log.ts';
 import { Replica } from '../../../src/replica/replica.ts';
 import { SLOT_COUNT } from '../../../src/ring/slots.ts';
@@ -27,14 +30,14 @@ function startedOn(storage: ManualStorage): Replica {
 test('a flush that met a full disk is stored when there is space, though nobody asks for a row', () => {
   const storage = new ManualStorage(true);
   const replica = startedOn(storage);
-  const scans = new LocalScans(
+  const sweep = new Sweep({
+    context: { replica, throttle: new Throttle(NODE_LIMITS_DEFAULT), now: () => 0, wall: () => 0 },
     storage,
-    replica,
-    () => 0,
-    () => true,
-    () => {},
-    () => {},
-  );
+    isClockConfirmed: () => true,
+    isUnderPressure: () => false,
+    rowDamaged: () => {},
+    onSwept: () => {},
+  });
   const codes: (string | undefined)[] = [];
   storage.writeError = new CodedError('storage-full', 'fail', 'no space');
   const stamp = encodeTimestamp({ time: 1_700_000_000_000, logical: 0, actor: 7, counter: 1 });
@@ -42,14 +45,14 @@ test('a flush that met a full disk is stored when there is space, though nobody 
   replica.commit();
   assert.deepEqual(codes, ['storage-full']);
   for (let now = 5; now < 3000; now += 5) {
-    scans.sweep(now);
+    sweep.tick(now);
     replica.commit();
   }
   assert.equal(replica.isFlushDurable, false, 'the disk is full still');
   assert.equal(replica.hasUnpersistedChange(rowKeyOf('key')), true, 'a row may be dead, or not');
   storage.writeError = undefined;
   for (let now = 3000; now < 4100; now += 5) {
-    scans.sweep(now);
+    sweep.tick(now);
     replica.commit();
   }
   assert.equal(replica.isFlushDurable, true);
@@ -72,9 +75,7 @@ test('a slot with more keys than are kept is gone through whole', () => {
     storage,
     startedOn(storage),
     () => stamp.time,
-    () => true,
     () => turns.push(() => scans.advanceScans()),
-    () => {},
   );
   const met: string[] = [];
   let cursor = 0;

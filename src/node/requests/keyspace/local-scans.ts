@@ -1,12 +1,10 @@
 /**
- * Scans of local storage: pages of keys for SCAN, counts for DBSIZE, and the background sweep that removes
- * flushed and expired rows. All read in bounded pages, so that none blocks the event loop. A scan is dropped
- * when its requester gives up.
+ * Scans of local storage: pages of keys for SCAN, and counts for DBSIZE. Both read in bounded pages, so that neither
+ * blocks the event loop. A scan is dropped when its requester gives up.
  */
 
 import { CodedError } from '../../../base/errors.ts';
 import type { Storage, StorageEntry } from '../../../ports/storage.ts';
-import { isPageFull, PAGE_BYTES } from '../../../ports/storage.ts';
 import type { Replica } from '../../../replica/replica.ts';
 import { peekStored } from '../../../replica/stored-bytes.ts';
 import { DATABASE_COUNT, databaseOf, databasePrefix, slotOfCountPosition } from '../../../ring/databases.ts';
@@ -41,22 +39,6 @@ const pageKeyBytesMax = 4 * 1024 * 1024;
 /** The most concurrent scans. Further ones are rejected. */
 const scansMax = 256;
 const pageRowsMax = 10_000;
-/** The sweep's pause between pages, in milliseconds. */
-const sweepPauseMs = 250;
-/**
- * The longer pause after a page with nothing to clean, so that an idle node stays idle. The next is the pause
- * between full passes.
- */
-const sweepIdlePauseMs = 1000;
-const sweepPassPauseMs = 30_000;
-/** The retry interval for a flush mark that could not be stored, in milliseconds. */
-const flushRetryMs = 1000;
-/**
- * Expired values are kept for this many milliseconds, so that all clocks agree that they are dead. They are
- * also kept while most peers disagree with this node's clock, because deletion after a clock jump is
- * irreversible.
- */
-const expiredForMs = 60_000;
 
 export type LocalScanDone = (
   error: CodedError | undefined,
@@ -100,47 +82,25 @@ export class LocalScans {
   readonly #storage: Storage;
   readonly #replica: Replica;
   readonly #wall: () => number;
-  readonly #clockConfirmed: () => boolean;
   readonly #wake: () => void;
-  readonly #rowDamaged: (rowKey: RowKey) => void;
-  /** Receives every page of rows that the background sweep reads. */
-  onSwept: (entries: readonly StorageEntry[]) => void = () => {};
   readonly #order: SlotOrder;
   /** Scans that read their next page in the next event-loop iteration. */
   #ready: (() => void)[] = [];
   #activeScans = 0;
-  #sweepFrom: RowKey = slotStart(0);
-  #sweepAt = 0;
-  #flushRetryAt = 0;
-  #sweepFast = false;
-  /** The count of flush mark changes at the last check; undefined before the first. */
-  #flushesSwept: number | undefined = undefined;
-  #sweeping = false;
 
   /** See `UnappliedRecords.afterSlots`. */
   afterApplied: (includes: (slot: number) => boolean, proceed: () => void) => void = (_, proceed) =>
     proceed();
   /** See `WriteBarrier`. */
   afterBarrier: (proceed: () => void) => void = (proceed) => proceed();
+  /** See `Sweep.hasFlushedRows`. */
+  hasFlushedRows: () => boolean = () => false;
 
-  /**
-   * @param clockConfirmed returns true if most peers currently agree with this node's wall clock
-   * @param rowDamaged called for every row that fails its checksum
-   */
-  constructor(
-    storage: Storage,
-    replica: Replica,
-    wall: () => number,
-    clockConfirmed: () => boolean,
-    wake: () => void,
-    rowDamaged: (rowKey: RowKey) => void,
-  ) {
+  constructor(storage: Storage, replica: Replica, wall: () => number, wake: () => void) {
     this.#storage = storage;
     this.#replica = replica;
     this.#wall = wall;
-    this.#clockConfirmed = clockConfirmed;
     this.#wake = wake;
-    this.#rowDamaged = rowDamaged;
     this.#order = new SlotOrder((rowKey) => this.#rowNow(rowKey), wall);
   }
 
@@ -373,7 +333,7 @@ export class LocalScans {
 
   /** Returns storage's row count for the ranges, or 0 if none is available. */
   #knownRows(ranges: readonly number[]): number {
-    return (this.#sweepFast ? undefined : this.#storage.countRows?.(ranges)?.rows) ?? 0;
+    return (this.hasFlushedRows() ? undefined : this.#storage.countRows?.(ranges)?.rows) ?? 0;
   }
 
   /**
@@ -471,58 +431,7 @@ export class LocalScans {
     });
   }
 
-  /** After a flush, restarts the sweep from the beginning at full speed. */
-  #restartSweepAfterFlush(): void {
-    const { changes } = this.#replica.flushes;
-    this.#flushesSwept ??= changes;
-    if (changes === this.#flushesSwept) return;
-    this.#flushesSwept = changes;
-    this.#sweepFrom = slotStart(0);
-    this.#sweepFast = true;
-  }
-
-  /** Retries storing a flush mark that failed on a full disk. No row is dropped until the mark is durable. */
-  #retryFlushMark(now: number): void {
-    const replica = this.#replica;
-    if (replica.isFlushDurable || now < this.#flushRetryAt) return;
-    this.#flushRetryAt = now + flushRetryMs;
-    replica.flushUpTo(replica.flushes.least, undefined);
-  }
-
-  /**
-   * Sweeps one more page: deletes flushed rows, and replaces long-expired rows with tombstones. Call this on
-   * every tick. The sweep cycles through all of storage, slowly unless there was a flush.
-   */
-  sweep(now: number): void {
-    this.#retryFlushMark(now);
-    this.#restartSweepAfterFlush();
+  tick(): void {
     this.#order.tick();
-    if (this.#sweeping || (!this.#sweepFast && now < this.#sweepAt)) return;
-    const from = this.#sweepFrom;
-    this.#sweeping = true;
-    const query = { from, to: slotStart(SLOT_COUNT), limit: pageEntries, bytesMax: PAGE_BYTES };
-    this.#storage.range(query, (error, entries) => {
-      this.#sweeping = false;
-      this.#sweepAt = now + sweepPauseMs;
-      // A flush during this read restarted the sweep, so leave its position alone.
-      if (error !== undefined || this.#sweepFrom !== from) return;
-      const expiredBefore = this.#clockConfirmed() ? this.#wall() - expiredForMs : Number.NEGATIVE_INFINITY;
-      // The sweep reads every row eventually, so it also scrubs: corrupt rows are repaired even if no client
-      // reads them.
-      if (this.#storage.durable) {
-        for (const { key, value } of entries) if (!isRowIntact(key, value)) this.#rowDamaged(key);
-      }
-      this.onSwept(entries);
-      const cleaned = this.#replica.cleanUp(entries, expiredBefore);
-      // Pages of large rows have fewer entries, and follow each other sooner.
-      const share = Math.max(entries.length / pageEntries, 1 / 4);
-      this.#sweepAt = now + share * (cleaned === 0 ? sweepIdlePauseMs : sweepPauseMs);
-      const more = isPageFull(query, entries);
-      this.#sweepFrom = more ? `${entries.at(-1)!.key}\x00` : slotStart(0);
-      if (!more) {
-        this.#sweepFast = false;
-        this.#sweepAt = now + sweepPassPauseMs;
-      }
-    });
   }
 }
