@@ -27,6 +27,7 @@ import { seriesOf } from '../../rows/part.ts';
 import { elementsOf, isAliveInPart, seriesIn } from '../../rows/parts.ts';
 import { BODY_TOMBSTONE, isRowIntact, isTombstone, type Row, rowTime } from '../../rows/row.ts';
 import { liveSet, rowOfVersions, versionsOfRow } from '../../rows/siblings.ts';
+import { isBeingLoaded } from '../shared/active-loads.ts';
 import type { NodeContext } from '../shared/context.ts';
 import { backgroundConcurrency } from '../shared/in-flight-requests.ts';
 import { QuorumRead } from './quorum/quorum-read.ts';
@@ -141,8 +142,7 @@ export class PartCleaner {
     this.#isAdvancing = true;
     for (const [name, job] of this.#jobs) {
       if (!this.#mayRead) break;
-      // A delete that is not committed yet must wait.
-      if (this.#reading.has(name) || (now() < job.deleteDeadline && this.#isStillNamed(job))) continue;
+      if (this.#reading.has(name) || this.#mustWait(job)) continue;
       do this.#read(name, job);
       while (this.#jobs.get(name) === job && !this.#reading.has(name) && this.#mayRead);
     }
@@ -159,12 +159,14 @@ export class PartCleaner {
     return backgroundConcurrency(rowsPerPage, this.#context.limits.requestsMax);
   }
 
-  #isStillNamed({ head, series }: Job): boolean {
+  /** Returns true while the job's delete is not committed, or a snapshot may need the value that a load is replacing. */
+  #mustWait({ head, series, deleteDeadline }: Job): boolean {
     const { now, throttle } = this.#context;
     const beganAt = now();
-    const isNamed = this.#isReferenced(head, series, 0);
+    const mustWait =
+      (beganAt < deleteDeadline && this.#isReferenced(head, series, 0)) || isBeingLoaded(this.#context, head);
     throttle.reclaimed(now() - beganAt, 1, 0);
-    return isNamed;
+    return mustWait;
   }
 
   #read(name: RowKey, job: Job): void {
