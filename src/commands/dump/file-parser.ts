@@ -41,6 +41,9 @@ import {
 } from './value-scanner.ts';
 
 const opcodes = {
+  /** These two are written only by Redis Enterprise. */
+  ramLru: 107,
+  slotNumber: 121,
   noEviction: OPCODE_NO_EVICTION,
   /** In Valkey's files, a write command instead. */
   hashTemplate: 242,
@@ -78,7 +81,7 @@ const otherFormats: readonly (readonly [start: RegExp, message: string])[] = [
   // `*` and a digit, `#TS:`, or `file `.
   [
     /^(2a3\d|2354533a|66696c6520)/,
-    'it is an append-only file or its manifest; load it into Redis, and import that server or the file that SAVE writes',
+    'it is an append-only file or its manifest; import the directory that has them',
   ],
 ];
 
@@ -252,6 +255,8 @@ export class RdbParser {
       case opcodes.frequency:
         return yield* input.skip(1);
       case opcodes.idle:
+      case opcodes.ramLru:
+      case opcodes.slotNumber:
         return yield* input.skipLengths(1);
       case opcodes.resizeDatabase:
         return yield* input.skipLengths(2);

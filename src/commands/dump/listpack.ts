@@ -1,6 +1,6 @@
 /**
  * Redis's compact encodings of many short values in one string: listpacks, ziplists (their predecessor before
- * Redis 7) and intsets. The decoders are generators, so a caller can stop early.
+ * Redis 7), zipmaps (hashes before Redis 2.6) and intsets. The decoders are generators, so a caller can stop early.
  *
  * A listpack entry is an encoding byte, the data, and a back-length that Redis uses to traverse backwards.
  * Integers are little-endian.
@@ -106,6 +106,24 @@ function ziplistInteger(reader: RdbReader, kind: number): bigint {
   if (kind === 0xfe) return reader.integer(1);
   if (kind > 0xf0 && kind < 0xfe) return BigInt(kind - 0xf1);
   throw new RdbError('invalid ziplist entry');
+}
+
+/** Yields the alternating fields and values of a zipmap. */
+export function* zipmapValues(bytes: Uint8Array): Generator<Uint8Array> {
+  const reader = new RdbReader(bytes, 0);
+  const lengthOf = (first: number): number => {
+    if (first === end) throw new RdbError('invalid zipmap entry');
+    return first < 0xfe ? first : Number(BigInt.asUintN(32, reader.integer(4)));
+  };
+  // Skip the count, which saturates.
+  reader.u8();
+  for (let first = reader.u8(); first !== end; first = reader.u8()) {
+    yield reader.raw(lengthOf(first));
+    const [length, unusedBytes] = [lengthOf(reader.u8()), reader.u8()];
+    yield reader.raw(length);
+    reader.raw(unusedBytes);
+  }
+  if (!reader.isAtEnd) throw new RdbError('trailing data');
 }
 
 /** Yields the members of an intset as decimal text. */

@@ -119,14 +119,12 @@ export class StreamDecoder {
 
   /** Yields the items of a piece. @param rdbType identifies the Redis version's encoding */
   *items(reader: RdbReader, rdbType: number, isLast: boolean): Generator<StreamItem> {
-    const lengthBefore = this.length;
     for (let left = reader.count(); left > 0; left--) {
       for (const [id, pairs] of entriesOf(reader.string(), reader.string())) yield this.#entry(id, pairs);
     }
     if (!isLast) return;
-    const declared = Number(reader.u64());
-    if (declared !== this.length && declared !== this.length - lengthBefore)
-      throw new RdbError('length mismatch');
+    // Skip the stored length. Some servers have saved a wrong one, and Redis loads such a stream.
+    reader.u64();
     const lastId = readId(reader);
     let maxDeletedId = ID_MIN;
     let entriesAdded = this.length;

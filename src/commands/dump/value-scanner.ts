@@ -74,6 +74,7 @@ const layouts: Readonly<Record<number, Layout>> = {
   3: counted('string', 'text score'),
   4: counted('string', 'string'),
   5: counted('string', 'eight bytes'),
+  9: single('string'),
   10: single('ziplist'),
   11: single('intset'),
   12: single('ziplist', 2),
@@ -94,7 +95,7 @@ const layouts: Readonly<Record<number, Layout>> = {
   27: stream,
 };
 const layoutsOfValkey: Readonly<Record<number, Layout>> = { 22: counted('string', 'string', 'eight bytes') };
-const [typeModule, typeZipmap, typeArray] = [7, 9, 28];
+const [typeModule, typeArray] = [7, 28];
 /** The stream types of Redis 7.0, 7.2, 8.6 and 8.8. */
 const [type70, type72, type86, type88] = [19, 21, 26, 27];
 const streamIdBytes = 16;
@@ -108,7 +109,7 @@ function layoutOf(version: number, type: number): Layout | undefined {
 /** Returns true if the scanner can find the end of a value of this type. */
 export function isKnownType(version: number, type: number): boolean {
   if (type === typeArray || isTemplateType(type)) return !isValkeyVersion(version);
-  return type === typeModule || type === typeZipmap || layoutOf(version, type) !== undefined;
+  return type === typeModule || layoutOf(version, type) !== undefined;
 }
 
 const setWithExpiry = 'a set whose members expire';
@@ -369,10 +370,6 @@ export class ValueScanner {
 
   /** Skips a value of a type that Dure lacks, and returns its description. */
   *#unsupported(type: number): Steps<string> {
-    if (type === typeZipmap) {
-      yield* this.#string();
-      return 'a hash in the encoding of Redis 2.4';
-    }
     if (type === typeArray) {
       yield* this.#skipArray();
       return 'an array of Redis 8.8';

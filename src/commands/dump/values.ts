@@ -15,7 +15,7 @@ import { EXPIRE_AT_MAX } from '../core/arguments.ts';
 import { push } from '../lists/commands.ts';
 import { positionOfIndex } from '../lists/positions.ts';
 import { TYPES_WITH_INLINE_NAMES, templateHashStrings } from './hash-templates.ts';
-import { intsetValues, listpackValues, ziplistValues } from './listpack.ts';
+import { intsetValues, listpackValues, ziplistValues, zipmapValues } from './listpack.ts';
 import { isValkeyVersion, OPCODE_NO_EVICTION, RdbError, type RdbReader, TYPE_SHARED_MAX } from './rdb.ts';
 import { recordsOf, StreamDecoder, type StreamItem } from './streams.ts';
 
@@ -170,6 +170,7 @@ const decoders: ReadonlyMap<number, Decoder> = new Map(
       [KIND_SORTED_SET, 12, (reader) => textScored(ziplistValues(reader.string()))],
       [KIND_SORTED_SET, 17, (reader) => textScored(listpackValues(reader.string()))],
       [KIND_HASH, typeHash, (reader) => fields(countedStrings(reader, 2))],
+      [KIND_HASH, 9, (reader) => fields(zipmapValues(reader.string()))],
       [KIND_HASH, 13, (reader) => fields(ziplistValues(reader.string()))],
       [KIND_HASH, 16, (reader) => fields(listpackValues(reader.string()))],
       [KIND_HASH, 22, (reader) => expiringFields(reader, 1n)],

@@ -6,7 +6,8 @@ import { runTransfer } from '../transfer/errors.ts';
 import { addSeedOptions, type ParsedOptions, seedOptionsOf } from './options.ts';
 
 const notes = `
-SOURCE is an RDB file, plain or compressed with gzip or zstd, or a server:
+SOURCE is an RDB file or an append-only file, plain or compressed with gzip or zstd;
+- for standard input; an append-only directory; or a server:
   redis://[user:password@]host[:port]    all databases; any node of a Redis Cluster
   redis://host:6379/3                    only database 3, into database 3
   rediss://host:6380                     with TLS; valkey:// and valkeys:// also work
@@ -16,8 +17,8 @@ The exit code is 1 if the import fails, leaves something out, causes evictions, 
 
 export function importCommand(): Command {
   const command = new Command('import')
-    .description('copy keys from Redis, Valkey or an RDB file')
-    .argument('<source>', 'an RDB file, or a redis:// or rediss:// URL')
+    .description('copy keys from Redis, Valkey or their files')
+    .argument('<source>', 'a file, an append-only directory, or a redis:// or rediss:// URL')
     .addOption(
       new Option('--check', 'write nothing, and report what would not fit').conflicts([
         'follow',

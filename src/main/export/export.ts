@@ -110,7 +110,7 @@ function openOutput({ file, mayReplace }: ExportOptions): ExportOutput {
   return new StreamOutput(process.stdout);
 }
 
-async function readLibraries(cluster: Cluster): Promise<readonly Uint8Array[]> {
+export async function readLibraries(cluster: Cluster): Promise<readonly Uint8Array[]> {
   const reply = await cluster.call(['FUNCTION', 'DUMP']);
   const sources = reply instanceof Uint8Array ? sourcesOf(reply) : 'unreadable';
   if (typeof sources !== 'string') return sources;

@@ -1,6 +1,6 @@
 /** Runs `dure import`: checks or copies the source, or follows it, then reports what was left out and compares both sides. */
 
-import { statSync } from 'node:fs';
+import { fstatSync, statSync } from 'node:fs';
 import { formatBytes, formatCount, formatDuration, plural } from '../../base/format.ts';
 import { NODE_LIMITS_DEFAULT } from '../../node/api/options.ts';
 import { COLLECTION_BYTES_MAX } from '../../rows/collection.ts';
@@ -13,11 +13,11 @@ import { type LoadLimits, problemOfPiece, readLoadLimits } from '../transfer/loa
 import { Comparison, SAMPLE_KEYS } from './comparison.ts';
 import { DureSink } from './dure-sink.ts';
 import { FileSample } from './file-sample.ts';
+import { FileSource } from './file-source.ts';
 import { Findings } from './findings.ts';
 import { FollowedImport, mirroredDatabases } from './followed-import.ts';
 import { Intake, type Sink, TYPE_NAMES } from './intake.ts';
 import { linearizableCluster } from './linearizable-cluster.ts';
-import { readRdbFile } from './rdb-file.ts';
 import { CommandRefused } from './session.ts';
 import { SizeEstimate } from './size-estimate.ts';
 import { type KeyCount, Source } from './source.ts';
@@ -77,6 +77,7 @@ class Import {
   readonly #findings: Findings;
   /** Undefined for a file. */
   #source: Source | undefined;
+  #file: FileSource | undefined;
   #target: Target | undefined;
   /** What a failure or an interruption now means for the data. */
   #consequence = 'Nothing was written.';
@@ -101,6 +102,12 @@ class Import {
         mode === 'check'
           ? await this.#check()
           : await this.#compare(await (mode === 'follow' ? this.#follow() : this.#copy()));
+      if (this.#file?.isPartial) {
+        this.#terminal.warn(
+          `${this.#title} is only one file of an append-only directory, so keys may be missing or stale. Import the whole directory, with its manifest, and add --replace.`,
+        );
+        return EXIT.failed;
+      }
       return isComplete && this.#findings.leftOut === 0 ? 0 : EXIT.failed;
     } catch (error) {
       if (!(error instanceof TransferError)) throw error;
@@ -114,6 +121,7 @@ class Import {
   #close(): void {
     this.#terminal.close();
     this.#source?.close();
+    this.#file?.close();
     this.#target?.close();
     const report = this.#findings.close();
     if (report !== undefined) this.#terminal.say(`The complete list is in ${report}.`);
@@ -136,16 +144,17 @@ class Import {
   async #openSource(): Promise<void> {
     const { source, login, mode, compare } = this.#options;
     if (!isUrl(source)) {
-      const stats = statSync(source, { throwIfNoEntry: false });
+      const stats = source === '-' ? fstatSync(0) : statSync(source, { throwIfNoEntry: false });
       // A mistyped URL may hold a password.
       const name = source.includes('@') && stats === undefined ? 'SOURCE' : source;
-      if (stats === undefined || stats.isDirectory())
+      if (stats === undefined)
         throw new TransferError(
-          `${name} is not a file. Give an RDB file, or a URL such as redis://host:6379`,
+          `${name} is not a file. Give an RDB file, an append-only file or directory, or a URL such as redis://host:6379`,
         );
       if (mode === 'follow') throw new TransferError('--follow needs a redis:// URL, not a file');
-      if (compare === 'full' && !stats.isFile())
+      if (compare === 'full' && (source === '-' || !(stats.isFile() || stats.isDirectory())))
         throw new TransferError(`--compare full reads the source twice, and ${source} is not a regular file`);
+      this.#file = new FileSource(source);
       return;
     }
     const address = parseSourceAddress(source, login);
@@ -163,7 +172,7 @@ class Import {
   }
 
   get #title(): string {
-    return this.#source?.title ?? this.#options.source;
+    return this.#source?.title ?? this.#file!.title;
   }
 
   async #openTarget(): Promise<Target> {
@@ -175,7 +184,7 @@ class Import {
   async #read(sink: Sink): Promise<Intake> {
     const intake = new Intake(sink, this.#findings, this.#source?.database);
     try {
-      if (this.#source === undefined) await readFile(this.#options.source, intake, this.#terminal);
+      if (this.#source === undefined) await readFile(this.#file!, intake, this.#terminal);
       else await readServer(this.#source, intake, this.#terminal);
     } finally {
       intake.abortUnfinished();
@@ -188,6 +197,7 @@ class Import {
   async #check(): Promise<boolean> {
     const { limits, size } = await this.#limits();
     this.#terminal.say(`Checking ${this.#title}. Nothing is written.`);
+    await this.#file?.prepare(this.#terminal);
     const intake = await this.#read({
       add: async (pieces) => {
         for (const piece of pieces) {
@@ -247,6 +257,7 @@ class Import {
     const target = await this.#openTarget();
     // Fails before the source makes a snapshot if the user may not load keys.
     await readLoadLimits(target.cluster);
+    await this.#file?.prepare(this.#terminal);
     const evictionsSince = await watchEvictions(target.cluster, (message) => this.#terminal.warn(message));
     const before = compare === 'none' ? new Map() : await this.#countKeys(target, DATABASES);
     const sample =
@@ -360,7 +371,8 @@ class Import {
     }
     let isEqual = true;
     try {
-      if (compare !== 'none' && evictions === undefined) isEqual = await this.#compareSides(copied);
+      if (compare !== 'none' && evictions === undefined && !this.#file?.isPartial)
+        isEqual = await this.#compareSides(copied);
     } catch (error) {
       if (
         !(
@@ -416,7 +428,7 @@ class Import {
         databases.filter((database) => !before.get(database)),
       );
     else if (sample !== undefined) await comparison.compareWithDigests(sample.keys);
-    else await comparison.compareWithFile(readRdbFile(this.#options.source, () => {}));
+    else await comparison.compareWithFile(this.#file!.items());
     terminal.progress = undefined;
     const { differing, shown } = findings;
     const keys = `${isFull ? 'all' : 'a sample of'} ${formatCount(comparison.compared)} ${comparison.compared === 1 ? 'key' : 'keys'}`;

@@ -98,10 +98,6 @@ export class Intake {
     if (name === AUX_MODULE_DATA) {
       const module = byteString(value);
       this.warnings.add(`data of the module type ${module} outside values, such as indexes, is not imported`);
-    } else if (name === 'aof-base' && byteString(value) === '1') {
-      this.warnings.add(
-        'this is the base of an append-only file, so the writes in its incr files are not imported; import the server, or the file that SAVE writes',
-      );
     }
   }
 

@@ -7,8 +7,8 @@ import { ErrorReply } from '../../resp/value.ts';
 import { bar } from '../cli/progress-line.ts';
 import { readRdb } from '../transfer/rdb-input.ts';
 import { type DumpedKey, piecesOfKeys, readDumps } from './dump-reader.ts';
+import type { FileSource } from './file-source.ts';
 import type { Intake } from './intake.ts';
-import { readRdbFile } from './rdb-file.ts';
 import { fetchRdb, ReplicationRefused } from './replication-link.ts';
 import { fieldOf, listOf, textOf } from './session.ts';
 import { keyCountsOf, type Master, type Source } from './source.ts';
@@ -21,10 +21,9 @@ function progressOf({ keys, bytes }: Intake, share: number): string {
   return `${bar(Math.min(share, 1))} ${plural(keys, 'key')}, ${formatBytes(bytes)}`;
 }
 
-export async function readFile(path: string, intake: Intake, terminal: Terminal): Promise<void> {
-  let share = 0;
-  terminal.progress = () => progressOf(intake, share);
-  for await (const items of readRdbFile(path, (read) => (share = read))) await intake.add(items);
+export async function readFile(file: FileSource, intake: Intake, terminal: Terminal): Promise<void> {
+  terminal.progress = () => progressOf(intake, file.share);
+  for await (const items of file.items()) await intake.add(items);
 }
 
 /** The masters are read in turn, so that only one of them forks at a time. */

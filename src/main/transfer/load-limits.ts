@@ -75,8 +75,8 @@ export function problemOfPiece(piece: KeyPiece, limits: LoadLimits): LoadProblem
     for (const _ of new StepEncoder(piece, 0, 0, limits).steps(piece));
     return undefined;
   } catch (error) {
-    // These depend on the earlier pieces.
-    const isIncomplete = error instanceof RdbError && ['empty', 'length mismatch'].includes(error.message);
+    // This depends on the earlier pieces.
+    const isIncomplete = error instanceof RdbError && error.message === 'empty';
     return isIncomplete && piece.index > 0 ? undefined : problemOfError(error);
   }
 }

@@ -113,16 +113,41 @@ describe('RdbParser', () => {
     const file = fileOf(
       ...[253, seconds, 248, length(70_000), 0, 'seconds', 'v', 0, 'none', 'v'],
       ...[254, length(300), 252, time(0), 0, 'epoch', 'v', 252, time(-1), 0, 'never', 'v'],
-      ...[252, time(5), 9, 'zipmap', 'v', 0, 0xc1, 0x39, 0x30, 'v'],
+      ...[252, time(5), 28, 'array', 0, 0, 0, 0xc1, 0x39, 0x30, 'v'],
     );
     assert.deepEqual(linesOf(file), [
       '0 seconds 2000000000000',
       '0 none 0',
       '300 epoch 1',
       '300 never 0',
-      'zipmap: unsupported, a hash in the encoding of Redis 2.4',
+      'array: unsupported, an array of Redis 8.8',
       '300 12345 0',
     ]);
+  });
+
+  it('skips the opcodes of Redis Enterprise', () => {
+    assert.deepEqual(linesOf(fileOf(121, length(16_000), 107, length(70_000), 0, 'key', 'v')), ['0 key 0']);
+  });
+
+  it('reads a zipmap, with long values and unused bytes', () => {
+    const long = new Uint8Array(300).fill(0x78);
+    const zipmap = joined(2, 'a', 1, 2, bytesOf('bxx'), 'long', 0xfe, 44, 1, 0, 0, 0, long, 0xff);
+    const [piece] = parseRdb(fileOf(9, 'key', length(zipmap.length), zipmap));
+    assert.ok(piece?.type === 'key');
+    const { elements } = new ValueDecoder().decode(piece.version, new RdbReader(piece.payload, 0));
+    assert.deepEqual(
+      Array.from(elements, ({ name, value }) => `${name}=${byteString(value)}`),
+      ['a=b', `long=${byteString(long)}`],
+    );
+  });
+
+  it('takes the length of a stream from its entries', () => {
+    const decoder = new ValueDecoder();
+    const { streamItems } = decoder.decode(9, new RdbReader(joined(15, 0, 2, 5, 0, 0), 0));
+    assert.deepEqual(
+      Array.from(streamItems!, (item) => item.type === 'metadata' && item.metadata.entriesAdded),
+      [0],
+    );
   });
 
   it('skips and reports module data outside values', () => {
@@ -389,7 +414,7 @@ describe('piecesOfDump', () => {
     ] as const)
       assert.deepEqual(lines(dump), [`key: unsupported, ${detail}`]);
     assert.throws(() => [...splitValue(9, joined(1, 2, 'v'))], RdbError);
-    assert.throws(() => [...splitValue(9, joined(9, 'v'))], RdbError);
+    assert.throws(() => [...splitValue(14, joined(28, 0, 0))], RdbError);
   });
 });
 
@@ -406,6 +431,12 @@ describe('readRdb', () => {
   const flipped = new Uint8Array(redis72).with(-1, redis72.at(-1)! ^ 1);
   const end = redis72.length;
   const commands = bytesOf('*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n');
+
+  it('accepts zeros after the end, and nothing after them', async () => {
+    const padded = joined(redis72, new Uint8Array(3000));
+    assert.equal(await read(padded), await read(redis72));
+    await assert.rejects(read(joined(padded, 1)), /unexpected data after its end/);
+  });
 
   it('names the file, the offset and the cause', async () => {
     for (const [file, start] of [
