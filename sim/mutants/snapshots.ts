@@ -24,6 +24,17 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
+    name: 'replaced-value-left-out',
+    description: 'a snapshot has neither value of a key that a load is replacing',
+    patches: [
+      {
+        file: 'src/node/snapshots/local-snapshots.ts',
+        original: 'replaced.get(entry.key)',
+        mutated: 'undefined',
+      },
+    ],
+  },
+  {
     name: 'snapshot-shares-memtable',
     description: 'a snapshot shows later writes',
     patches: [{ file: 'src/engine/storage.ts', original: 'log.memtable.copy()', mutated: 'log.memtable' }],

@@ -90,6 +90,7 @@ import { clockMark, Identity } from './shared/identity.ts';
 import { InFlightRequests } from './shared/in-flight-requests.ts';
 import { mayCrossSlots } from './shared/wide.ts';
 import { SiteLane } from './site-lane.ts';
+import { ReplacedValues } from './snapshots/replaced-values.ts';
 import { SnapshotHandler } from './snapshots/snapshot-handler.ts';
 import { NodeReporter } from './status/node-reporter.ts';
 import { HorizonHandler } from './tombstones/horizon-handler.ts';
@@ -182,6 +183,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     const forest = new MerkleForest();
     this.#orphanMarks = new OrphanMarks(topology.partitionCount);
     const marks = new RepairMarks(forest, this.#orphanMarks);
+    const replaced = new ReplacedValues(storage, () => clock.monotonic());
     this.#replica = makeReplica(options, ports, {
       topology,
       identity: this.#identity,
@@ -192,6 +194,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
           if (isDeleted) this.#counters.rowsRemoved++;
           if (isDeleted || isTombstone(row)) this.#context.accesses.forget(rowKey);
           marks.rowChanged(rowKey, row);
+          replaced.rowChanged(rowKey, row);
           this.#scans.rowChanged(rowKey);
           this.#sweep.rowChanged(rowKey, row);
           this.#context.throttle.countWrites(1);
@@ -280,7 +283,7 @@ export class Node implements NodeApi, TransportHandler, LinkEvents {
     const rebuild = new Rebuild(this.#context, this.#rebuildSource());
     this.#diskLoss = new DiskLossDetector(this.#context, random, storage, rebuild);
     this.#hints = new HintHandler(this.#context, this.#hintRegistry, storage, wake);
-    this.#snapshots = new SnapshotHandler(this.#context, this.#hintRegistry, random, wake);
+    this.#snapshots = new SnapshotHandler(this.#context, this.#hintRegistry, replaced, random, wake);
     storage.onReopened = () => {
       this.#snapshots.local.closeAll('storage was reopened');
       forest.markRange(0, SLOT_COUNT);

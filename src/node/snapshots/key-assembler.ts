@@ -8,13 +8,14 @@ import type { FlushMarks } from '../../replica/flush-marks.ts';
 import { databaseOf, keyInDatabase } from '../../ring/databases.ts';
 import { isReceiptKey } from '../../ring/receipt-keys.ts';
 import { Collection } from '../../rows/collection.ts';
-import { isHeadKey, type RowKey, rowKeyUserKey } from '../../rows/key.ts';
+import { isHeadKey, type RowKey, rowKeySlot, rowKeyUserKey } from '../../rows/key.ts';
 import type { IsAlive } from '../../rows/layout.ts';
 import { isLoadMark } from '../../rows/load-mark.ts';
 import { isAliveInPart } from '../../rows/parts.ts';
-import { isRowLive, KIND_STRING, type Row, rowExpireAt, rowValue } from '../../rows/row.ts';
+import { isRowLive, KIND_STRING, type Row, rowExpireAt, rowTime, rowValue } from '../../rows/row.ts';
 import { isSiblingsRow, liveVersions, versionsOfRow } from '../../rows/siblings.ts';
-import type { SnapshotKey } from '../api/snapshot.ts';
+import { type SnapshotKey, SnapshotOutdated } from '../api/snapshot.ts';
+import { LOAD_IDLE_MS } from '../shared/active-loads.ts';
 import type { PartStore } from './external-sort.ts';
 import { SortedCollection } from './sorted-collection.ts';
 
@@ -111,8 +112,13 @@ export class KeyAssembler {
       keys.push(siblings.length === 0 ? key : { ...key, siblings });
       return;
     }
-    // A collection that is still being loaded is incomplete. `add` skips its parts.
-    if (isLoadMark(collection.expireAt)) return;
+    if (isLoadMark(collection.expireAt)) {
+      // An abandoned load has destroyed the old value, and left no complete one. `add` skips its parts.
+      if (Math.abs(this.#wall - rowTime(row)) >= LOAD_IDLE_MS) return;
+      throw new SnapshotOutdated(
+        `a collection in slot ${rowKeySlot(rowKey)} is being loaded, and a node no longer has its earlier value, as after a restart; wait until the restore or import has ended, or a minute if it was interrupted`,
+      );
+    }
     if (collection.hasParts) {
       this.#parts.clear();
       this.#large = {

@@ -23,6 +23,7 @@ import {
   type Page,
   type RangeRequest,
 } from './codec.ts';
+import type { ReplacedRows, ReplacedValues } from './replaced-values.ts';
 
 /** Each open snapshot holds memory and disk space. */
 const snapshotsMax = 8;
@@ -44,6 +45,7 @@ interface OpenSnapshot {
   storage: StorageSnapshot | CodedError | undefined;
   /** Of each lane's log, the whole cluster's first. */
   readonly records: readonly RecordSnapshot[];
+  readonly replaced: ReplacedRows;
   readonly view: NodeView;
   /** Monotonic milliseconds. */
   readonly holdUntil: number;
@@ -65,6 +67,7 @@ interface PageRead {
 export class LocalSnapshots {
   readonly #context: NodeContext;
   readonly #hints: HintRegistry;
+  readonly #replaced: ReplacedValues;
   readonly #wake: () => void;
   readonly #open: Map<ByteString, OpenSnapshot> = new Map();
   /** When the latest readers sent their `ping`, by snapshot id. Monotonic milliseconds. */
@@ -72,7 +75,8 @@ export class LocalSnapshots {
   /** The reads in progress, oldest first. */
   readonly #reads: PageRead[] = [];
 
-  constructor(context: NodeContext, hints: HintRegistry, wake: () => void) {
+  constructor(context: NodeContext, hints: HintRegistry, replaced: ReplacedValues, wake: () => void) {
+    this.#replaced = replaced;
     this.#context = context;
     this.#hints = hints;
     this.#wake = wake;
@@ -134,6 +138,7 @@ export class LocalSnapshots {
     const snapshot: OpenSnapshot = {
       storage: undefined,
       records: logs.map((records) => records.snapshot()),
+      replaced: this.#replaced.snapshot(),
       view: this.#view(),
       holdUntil: now() + Math.min(holdMs, HOLD_MS_MAX) + this.#roundTripMsOf(id),
       leaseUntil: now() + LEASE_MS,
@@ -248,6 +253,7 @@ export class LocalSnapshots {
 
   tick(now: number): void {
     const { replica } = this.#context;
+    this.#replaced.tick(now);
     for (const [id, snapshot] of this.#open) {
       if (now >= snapshot.leaseUntil) this.#close(id, 'its lease expired');
       // A hold that delays no write may continue, so a slow reader succeeds on an idle node.
@@ -269,12 +275,22 @@ function readStep(read: PageRead): boolean {
   const log = RECORD_RANGES.indexOf(request.prefix);
   const found =
     log < 0 ? snapshot.storage!.range(query) : (snapshot.records[log]?.range(query, request.prefix) ?? []);
-  for (const entry of found) {
+  for (const entry of withReplacedRows(found, snapshot.replaced)) {
     entries.push(entry);
     if (!headsOnly) read.bytes += entry.key.length + entry.value.length;
   }
   read.end = isPageFull(query, found) ? `${found.at(-1)!.key}\0` : range.to;
   return read.end === range.to || entries.length >= request.limit || read.bytes >= pageBytesMax;
+}
+
+/** Shows each key that is being loaded as it was before its load. */
+function withReplacedRows(entries: readonly StorageEntry[], replaced: ReplacedRows): readonly StorageEntry[] {
+  if (replaced.size === 0) return entries;
+  return entries.flatMap((entry) => {
+    if (!replaced.has(entry.key)) return [entry];
+    const value = replaced.get(entry.key);
+    return value === undefined ? [] : [{ key: entry.key, value }];
+  });
 }
 
 function replyOf({ type, prefix, to }: RangeRequest, page: Page): Uint8Array {

@@ -14,6 +14,7 @@ import { compareRowTimestamp, isRowIntact, type Row } from '../../rows/row.ts';
 import { SnapshotOutdated } from '../api/snapshot.ts';
 import { hintKey } from '../handoff/hint-keys.ts';
 import { isFullHint } from '../handoff/hint-value.ts';
+import { hasLoadMark } from '../shared/active-loads.ts';
 import { decodePage, digestOf, type Page } from './codec.ts';
 import type { OpenedSnapshot } from './opening.ts';
 import type { Ask } from './participants.ts';
@@ -119,10 +120,11 @@ export class PartitionReader {
       const inRange = ({ key }: StorageEntry): boolean => key >= this.from && key < end;
       const ofReplicas = pages.slice(0, 1 + differing.length).map(({ entries }) => entries.filter(inRange));
       const hinted = pages.slice(1 + differing.length).flatMap(({ entries }) => entries.filter(inRange));
+      // The replicas show a key that is being loaded as it was before (`replaced-values.ts`).
       const extra = [
         ...hinted.filter(({ value }) => isFullHint(value)),
         ...this.#pendingRows.filter(inRange),
-      ];
+      ].filter(({ value }) => !hasLoadMark(value));
       const isUnanimous = isIntact && differing.length === 0 && extra.length === 0;
       const merged = isUnanimous
         ? {

@@ -25,6 +25,7 @@ import { ClusterSnapshot, RENEW_INTERVAL_MS } from './cluster-snapshot.ts';
 import { MemoryPartStore } from './key-assembler.ts';
 import { LocalSnapshots } from './local-snapshots.ts';
 import { openSnapshot } from './opening.ts';
+import type { ReplacedValues } from './replaced-values.ts';
 
 const relayTimeoutMs = 10_000;
 /** The largest collection that a node exports by itself. `dure export` keeps the parts on disk instead. */
@@ -77,10 +78,16 @@ export class SnapshotHandler implements FamilyHandler {
   readonly #readers: Set<ClusterSnapshot> = new Set();
   #renewAt = 0;
 
-  constructor(context: NodeContext, hints: HintRegistry, random: Random, wake: () => void) {
+  constructor(
+    context: NodeContext,
+    hints: HintRegistry,
+    replaced: ReplacedValues,
+    random: Random,
+    wake: () => void,
+  ) {
     this.#context = context;
     this.#random = random;
-    this.local = new LocalSnapshots(context, hints, wake);
+    this.local = new LocalSnapshots(context, hints, replaced, wake);
   }
 
   /** Passes a request of `codec.ts` to a member, which may be this node. */
