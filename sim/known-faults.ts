@@ -24,7 +24,7 @@ export const KNOWN_FAULTS: readonly KnownFault[] = [
       'A row for a slot without a majority stays in every wide record, and transactions on other slots then time out or answer UNKNOWN.',
     symptom: 'undeliverable-row-pending',
     isPossibleIn: ({ hasPartialOutage, transfers }) => hasPartialOutage === true && transfers !== undefined,
-    seed: 64,
+    seed: 46,
   },
 ];
 

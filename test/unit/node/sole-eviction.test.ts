@@ -8,11 +8,14 @@ import { PumpedCluster } from '../../support/pumped-cluster.ts';
 import { PumpedClient } from '../../support/pumped-commands.ts';
 import { OPERATIONS } from '../../support/scripts.ts';
 
-/** Writes `a` and `b` in a wide record, runs a command, and evicts everything before the journal's next checkpoint. */
+/**
+ * Writes `a` and `b` in a wide record, runs a command, and lowers the limit before the journal's next checkpoint. `b` cannot
+ * be evicted, so the sweep keeps running.
+ */
 async function evictAfter(command: string, mutant?: string) {
   const cluster = new PumpedCluster({
     ...{ nodes: 1, partitionCount: 16, updates: OPERATIONS, crossSlot: 'atomic' },
-    sizeLimit: { bytesMax: 100_000, policy: 'allkeys-lru' },
+    sizeLimit: { bytesMax: 100_000, policy: 'volatile-lru' },
     ...(await nodesWith(mutant)),
   });
   const ask = (line: string) => new PumpedClient(cluster, 'n1').askAndWait(line);
@@ -22,7 +25,6 @@ async function evictAfter(command: string, mutant?: string) {
   cluster.node('n1').setMetadata(new Map([['maxmemory', bytesOf('1')]]), assert.ifError);
   cluster.advance(100);
   assert.equal(ask('GET a'), '$-1|');
-  assert.equal(cluster.node('n1').figures().dataBytes, 0);
   return { cluster, ask };
 }
 
@@ -38,19 +40,18 @@ async function valueAfterCrash(command: string, mutant?: string): Promise<string
 }
 
 describe('a sole member that evicts', () => {
-  for (const command of ['DEL a', 'SET a new']) {
+  // Both bypass the wide leader. A DEL of the lent key would be in a later record.
+  for (const command of ['DURE.DEL a', 'SET a new EX 1000']) {
     it(`does not bring back the value of an MSET after ${command} and a crash`, async () => {
       assert.equal(await valueAfterCrash(command), '$-1|');
       assert.equal(await valueAfterCrash(command, 'row-dropped-before-record'), '$3|old|');
     });
   }
 
-  it('drops the tombstones after the checkpoint', async () => {
-    const { cluster, ask } = await evictAfter('DEL a');
-    cluster.node('n1').setMetadata(new Map([['maxmemory', bytesOf('1000')]]), assert.ifError);
-    cluster.advance(1000, 20);
-    for (const key of ['x', 'y', 'z']) ask(`SET ${key} ${'v'.repeat(600)}`);
-    cluster.advance(1000, 20);
-    assert.deepEqual([cluster.stored('n1', 'a'), cluster.stored('n1', 'b')], [undefined, undefined]);
+  it('drops the tombstone after the checkpoint', async () => {
+    const { cluster } = await evictAfter('DURE.DEL a');
+    assert.notEqual(cluster.stored('n1', 'a'), undefined);
+    cluster.advance(2000, 20);
+    assert.equal(cluster.stored('n1', 'a'), undefined);
   });
 });
