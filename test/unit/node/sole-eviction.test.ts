@@ -40,8 +40,8 @@ async function valueAfterCrash(command: string, mutant?: string): Promise<string
 }
 
 describe('a sole member that evicts', () => {
-  // Both bypass the wide leader. A DEL of the lent key would be in a later record.
-  for (const command of ['DURE.DEL a', 'SET a new EX 1000']) {
+  // A blind delete and a blind write bypass the wide leader. A DEL of the lent key would be in a later record.
+  for (const command of ['DURE.SET a gone PXAT 1', 'SET a new EX 1000']) {
     it(`does not bring back the value of an MSET after ${command} and a crash`, async () => {
       assert.equal(await valueAfterCrash(command), '$-1|');
       assert.equal(await valueAfterCrash(command, 'row-dropped-before-record'), '$3|old|');
@@ -49,7 +49,7 @@ describe('a sole member that evicts', () => {
   }
 
   it('drops the tombstone after the checkpoint', async () => {
-    const { cluster } = await evictAfter('DURE.DEL a');
+    const { cluster } = await evictAfter('DURE.SET a gone PXAT 1');
     assert.notEqual(cluster.stored('n1', 'a'), undefined);
     cluster.advance(2000, 20);
     assert.equal(cluster.stored('n1', 'a'), undefined);
