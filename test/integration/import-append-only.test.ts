@@ -15,6 +15,7 @@ import { show } from '../support/redis-client.ts';
 import { RedisServer } from '../support/redis-server.ts';
 import { seed } from '../support/seed.ts';
 import { skipWithout } from '../support/tools.ts';
+import { startDure } from '../support/transfer.ts';
 import { until } from '../support/wait.ts';
 
 /** Encodes commands as Redis logs them. */
@@ -170,7 +171,7 @@ describe('dure import of append-only files', { skip: skipWithout('redis-server')
     return writer.take();
   }
 
-  it('expires no key before the end of a single file with a preamble', async () => {
+  it('expires no key before the end of a single file with a preamble, read from standard input', async () => {
     const directory = join(root, 'single');
     mkdirSync(directory);
     const commands = logOf(
@@ -180,8 +181,10 @@ describe('dure import of append-only files', { skip: skipWithout('redis-server')
     );
     const log = Buffer.concat([preambleOf(0, (writer) => writer.text('v')), Buffer.from(commands)]);
     writeFileSync(join(directory, 'appendonly.aof'), log);
-    writeFileSync(join(root, 'single.gz'), gzipSync(log));
-    await imported(0, join(root, 'single.gz'));
+    const started = startDure(cluster, ['import', '-']);
+    started.child.stdin!.end(gzipSync(log));
+    const { code, stderr } = await started.finished();
+    assert.equal(code, 0, stderr);
     await assertAsRedis(directory, 3);
   });
 

@@ -69,8 +69,8 @@ const remedies: ReadonlyMap<string, string> = new Map([
   ['aclfile', 'ACL SETUSER'],
   ['rename-command', 'ACL SETUSER'],
   ['save', 'dure backup'],
-  ['replicaof', 'dure node add'],
-  ['slaveof', 'dure node add'],
+  ['replicaof', 'dure node join'],
+  ['slaveof', 'dure node join'],
   ['slowlog-log-slower-than', 'CONFIG SET'],
   ['slowlog-max-len', 'CONFIG SET'],
 ]);

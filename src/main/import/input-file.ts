@@ -14,7 +14,7 @@ const headBytes = 512;
 const zstdStart = /^(28b52ffd|5.2a4d18)/;
 
 const piped = (name: string, command: string): string =>
-  `it is compressed with ${name}; decompress it on the way: ${command} -dc FILE | dure import -`;
+  `it is compressed with ${name}; import it with "${command} -dc FILE | dure import -"`;
 const archived = (name: string, command: string): string =>
   `it is a ${name} archive; unpack it with ${command} FILE, and import the RDB file or append-only directory in it`;
 
