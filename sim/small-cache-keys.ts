@@ -75,7 +75,10 @@ export class SmallCacheKeys {
     for (const key of quotas)
       client.send(machine, [['SET', key, '100', 'PX', CACHE_TTL_MS]], DEFAULT_TIMEOUT_MS);
     client.call(machine, ['MSET', ...group.flatMap((key) => [key, 'deleted'])]);
-    for (const key of group) this.#deletes.set(key, client.call(machine, ['DEL', key]));
+    // A DEL of a lent key is in a later wide record. A blind delete is not, but is certain to be later only on a single clock.
+    const isBlind = client.cluster.present.length === 1 && this.#plan.seed % 4 !== 0;
+    for (const key of group)
+      this.#deletes.set(key, client.call(machine, isBlind ? ['DURE.SET', key, '', 'PXAT', '1'] : ['DEL', key]));
     client.settle([this.#fill(machine, 0), this.#fill(machine, 1)]);
     client.advance(this.#random.below(120));
   }
@@ -87,7 +90,7 @@ export class SmallCacheKeys {
 
   #checkGroup(): Finding[] {
     return [...this.#deletes].flatMap(([key, deletion]): Finding[] => {
-      if (deletion.reply !== 1) return [];
+      if (deletion.outcome !== 'ok' || deletion.reply === 0) return [];
       const { reply, error } = this.#client.call(this.#anyMachine, ['GET', key]);
       if (reply === null) return [];
       const text = `${describeCall(deletion)} deleted the key, and after the restart GET returned ${error?.text ?? reply}`;
