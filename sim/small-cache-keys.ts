@@ -78,7 +78,10 @@ export class SmallCacheKeys {
     // A DEL of a lent key is in a later wide record. A blind delete is not, but is certain to be later only on a single clock.
     const isBlind = client.cluster.present.length === 1 && this.#plan.seed % 4 !== 0;
     for (const key of group)
-      this.#deletes.set(key, client.call(machine, isBlind ? ['DURE.SET', key, '', 'PXAT', '1'] : ['DEL', key]));
+      this.#deletes.set(
+        key,
+        client.call(machine, isBlind ? ['DURE.SET', key, '', 'PXAT', '1'] : ['DEL', key]),
+      );
     client.settle([this.#fill(machine, 0), this.#fill(machine, 1)]);
     client.advance(this.#random.below(120));
   }
