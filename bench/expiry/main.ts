@@ -6,7 +6,8 @@
  * [--print-seconds 30] [--horizon-margin 2m]`
  *
  * A row stays for its TTL and the horizon's margin, and then until the next horizon and the next pass of the sweep. The
- * first half of a run must cover that, so a run of less than ten minutes needs a shorter margin.
+ * first half of a run must cover that, so a run of less than ten minutes needs a shorter margin. It must also write more than
+ * the 256 MiB of garbage that a small store may keep.
  */
 
 import { randomBytes } from 'node:crypto';
