@@ -54,6 +54,8 @@ const futilePassesMax = 3;
 const futileMsMax = 250;
 /** The node counts as full for this long after it has refused a write. */
 const refusedRecentlyMs = 1000;
+/** While writes lack room, each tick pays for as much reclaiming as so many writes would (`Throttle.countWrites`). */
+const fullWritesPerTick = 64;
 /** FULL is a lease, so that a lost message cannot block writes for good. */
 const renewEveryMs = 200;
 const leaseMs = 1000;
@@ -170,6 +172,8 @@ export class Evictor implements FamilyHandler {
     if (!replica.hasUnsubmittedWrites) replica.size.reservedBytes = 0;
     if (capacity.refusals !== this.#refusals) this.#refusedAt = now;
     this.#refusals = capacity.refusals;
+    if (this.fullReason !== undefined || capacity.fullPeers.size > 0 || capacity.isEvictionOverdue)
+      this.#context.throttle.countWrites(fullWritesPerTick);
     if (this.#deps.mayEvict()) this.#tombstoneFlush.tick(now);
     this.#makeRoom(true);
     this.#announce(now);

@@ -138,7 +138,6 @@ export class PartCleaner {
   /** Cleans pages while there is a budget, and room for their requests. */
   tick(): void {
     if (this.#isAdvancing || this.#jobs.size === 0) return;
-    const { now } = this.#context;
     this.#isAdvancing = true;
     for (const [name, job] of this.#jobs) {
       if (!this.#mayRead) break;

@@ -166,9 +166,8 @@ describe('a store that does not evict', () => {
     }
   });
 
-  it('has room soon after a large collection was deleted', () => {
+  it('has room soon after a large collection was deleted, also if cleaning it is slow', () => {
     const store = new Store({
-      nodes: 3,
       sizeLimit,
       limits: { parts: { headBytes: 150, partBytes: 500, standbyBytes: 1000 } },
     });
@@ -178,7 +177,15 @@ describe('a store that does not evict', () => {
       assert.equal(store.ask(`HSET large ${fields(from)}`), ':100');
     assert.equal(store.write(1, store.value(900_000)), 1);
     assert.equal(store.ask('DEL large'), ':1');
-    store.cluster.advance(60);
-    assert.equal(store.write(1, store.value(900_000)), 0);
+    const { storage, clock } = store.cluster.seat('n1');
+    const get = storage.get.bind(storage);
+    storage.get = (key) => {
+      clock.monotonicMs += 0.05;
+      return get(key);
+    };
+    for (let ticks = 0; store.write(1, store.value(900_000)) > 0; ticks++) {
+      assert.ok(ticks < 20, 'writes are still refused');
+      store.cluster.advance(5);
+    }
   });
 });
