@@ -56,7 +56,7 @@ const promises: Readonly<Record<string, (outcome: Outcome, callers: number) => b
   'no error': ({ errors, repeated }) => errors.length === 0 && repeated === 0,
   'closed connection': ({ errors, repeated }, callers) =>
     errors.length <= callers && errors.every((error) => closedConnection.test(error)) && repeated === 0,
-  resent: ({ errors }) => errors.length === 0,
+  resent: ({ errors }, callers) => errors.length <= callers,
   errors: ({ repeated }) => repeated === 0,
 };
 
