@@ -4,13 +4,13 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { describe, it } from 'node:test';
 import { smallParts } from '../../../sim/collection-plan.ts';
-import { Prng } from '../../../src/base/prng.ts';
 import { byteString, bytesOf } from '../../../src/base/bytes.ts';
+import { Prng } from '../../../src/base/prng.ts';
 import { REQUEST_DEFAULTS } from '../../../src/node/api/api.ts';
 import { EVICT_KEY_NAME, evictKeyArguments } from '../../../src/node/requests/evict-key.ts';
 import { evictionTombstone } from '../../../src/rows/eviction-tombstone.ts';
-import { rowTime, rowTimestamp } from '../../../src/rows/row.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
+import { rowTime, rowTimestamp } from '../../../src/rows/row.ts';
 import { writeWrite } from '../../../src/wire/messages.ts';
 import { eu, Sites, us } from '../../support/pumped-sites.ts';
 
