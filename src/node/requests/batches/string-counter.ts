@@ -1,4 +1,7 @@
-/** Writes a string as a counter (`src/rows/counter.ts`), so that concurrent increments at other sites add up. */
+/**
+ * Writes a string as a counter (`src/rows/counter.ts`), so that concurrent increments at other sites add up, and a change
+ * of only the expiry loses to a concurrent SET or DEL.
+ */
 
 import { equalBytes } from '../../../base/bytes.ts';
 import type { HlcReading } from '../../../causality/hlc.ts';
