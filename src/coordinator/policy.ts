@@ -25,6 +25,8 @@ export interface Policy {
    * guarantees.
    */
   readonly strict: boolean;
+  /** True if requests use plain quorums although the replicated log could serve them. See `isLoggedPolicy`. */
+  readonly leaderless?: boolean;
   /** Defaults to `last-write-wins`. */
   readonly conflicts?: ConflictRule;
   /** Defaults to `newest`. Ignored under `last-write-wins`. */
@@ -61,6 +63,7 @@ export function policyFor(preset: PolicyPreset, n: number): Policy {
 export function isSamePolicy(a: Policy, b: Policy): boolean {
   if (a === b) return true;
   if (a.r !== b.r || a.w !== b.w || a.strict !== b.strict) return false;
+  if ((a.leaderless === true) !== (b.leaderless === true)) return false;
   const isSiblings = a.conflicts === 'siblings';
   if (isSiblings !== (b.conflicts === 'siblings') || (a.ttlMs ?? 0) !== (b.ttlMs ?? 0)) return false;
   return !isSiblings || (a.siblingsRead === 'error') === (b.siblingsRead === 'error');
@@ -119,7 +122,16 @@ export function hasStrictQuorumOverlap(policy: Policy, n: number): boolean {
  * Siblings are concurrent by design.
  */
 export function isLinearizablePolicy(policy: Policy, n: number): boolean {
-  return hasStrictQuorumOverlap(policy, n) && policy.conflicts !== 'siblings';
+  return hasStrictQuorumOverlap(policy, n) && policy.conflicts !== 'siblings' && policy.leaderless !== true;
+}
+
+/**
+ * Returns true if writes go through the replicated log: those of linearizable keys, and those that need a majority anyway.
+ * @param n the size of the replica set, at most N
+ */
+export function isLoggedPolicy(policy: Policy, n: number): boolean {
+  if (policy.conflicts === 'siblings' || policy.leaderless === true) return false;
+  return 2 * policy.w > n || hasStrictQuorumOverlap(policy, n);
 }
 
 /**
