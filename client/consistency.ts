@@ -22,6 +22,8 @@ export interface ConsistencyNumbers {
   readonly w?: number | undefined;
   /** `strict` counts only the key's replicas toward a quorum. `sloppy` also counts fallback nodes. */
   readonly quorum?: 'strict' | 'sloppy' | undefined;
+  /** True for plain quorums instead of the replicated log. Otherwise the policy of the key's prefix decides. */
+  readonly leaderless?: true | undefined;
   /** Whether concurrent writes are kept as siblings or resolved by timestamp. */
   readonly conflicts?: 'siblings' | 'last-write-wins' | undefined;
 }
@@ -38,7 +40,7 @@ const replicasMax = 15;
  * @throws DureError `invalid`
  */
 export function consistencyArgs(consistency: Consistency): readonly string[] {
-  const { preset, r, w, quorum, conflicts } =
+  const { preset, r, w, quorum, leaderless, conflicts } =
     typeof consistency === 'string' ? { preset: consistency } : (consistency as ConsistencyNumbers);
   if (typeof consistency !== 'string') checkOptionNames(consistency, CONSISTENCY_NAMES);
   const tokens: string[] = [];
@@ -51,6 +53,10 @@ export function consistencyArgs(consistency: Consistency): readonly string[] {
   if (r !== undefined) tokens.push(`R=${checkQuorumSize('r', r)}`);
   if (w !== undefined) tokens.push(`W=${checkQuorumSize('w', w)}`);
   if (quorum !== undefined) tokens.push(keywordOf('quorum', quorum, { strict: 'STRICT', sloppy: 'SLOPPY' }));
+  if (leaderless !== undefined) {
+    if (leaderless !== true) throw invalid('consistency: leaderless must be true or omitted');
+    tokens.push('LEADERLESS');
+  }
   if (conflicts !== undefined) {
     tokens.push(keywordOf('conflicts', conflicts, { siblings: 'SIBLINGS', 'last-write-wins': 'LWW' }));
   }

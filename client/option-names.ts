@@ -54,7 +54,15 @@ export const SPACE_NAMES: OptionNames = names(
   'a space',
   ...['codec', 'merge', 'consistency', 'ttlMs', 'repeatWrites'],
 );
-export const CONSISTENCY_NAMES: OptionNames = names('consistency', 'preset', 'r', 'w', 'quorum', 'conflicts');
+export const CONSISTENCY_NAMES: OptionNames = names(
+  'consistency',
+  'preset',
+  'r',
+  'w',
+  'quorum',
+  'leaderless',
+  'conflicts',
+);
 export const CONNECT_NAMES: OptionNames = names(
   'connect',
   ...[

@@ -46,6 +46,7 @@ export type PolicyOption =
       readonly r?: number;
       readonly w?: number;
       readonly quorum?: 'strict' | 'sloppy';
+      readonly leaderless?: boolean;
       readonly conflicts?: 'siblings' | 'last-write-wins';
       readonly siblingsRead?: 'newest' | 'error';
       readonly ttl?: string;

@@ -23,7 +23,7 @@ interface Draft {
   readonly policy: string | undefined;
 }
 
-const presets = ['PA/EL', 'PA/EC', 'PC/EL', 'PC/EC', 'PA/EC SIBLINGS', 'PA/EC TTL=15m'];
+const presets = ['PA/EL', 'PA/EC', 'PC/EL', 'PC/EC', 'PA/EC LEADERLESS', 'PA/EC SIBLINGS', 'PA/EC TTL=15m'];
 
 export function Policies({ say }: { readonly say: Say }): VNode {
   const [answer, setAnswer] = useState<PoliciesResponse | undefined>(undefined);

@@ -7,10 +7,11 @@
  *
  * ```
  * policy := [PA/EL | PA/EC | PC/EL | PC/EC] option…        needs a preset, or both R and W
- * option := R=n | W=n | STRICT | SLOPPY | SIBLINGS | LWW | SIBLINGS-READ=NEWEST|ERROR | TTL=30s | EVICT | NOEVICT
+ * option := R=n | W=n | STRICT | SLOPPY | LEADERLESS | SIBLINGS | LWW | SIBLINGS-READ=NEWEST|ERROR
+ *         | TTL=30s | EVICT | NOEVICT | HOME=site
  * ```
  *
- * YAML and JSON also accept an object: `{policy: PA/EC, r: 2, w: 2, quorum: strict, conflicts: siblings,
+ * YAML and JSON also accept an object: `{policy: PA/EC, r: 2, w: 2, quorum: strict, leaderless: true, conflicts: siblings,
  * siblingsRead: newest, ttl: 30s, evict: false}`. Options are case-insensitive, and none may be repeated.
  */
 
@@ -25,6 +26,7 @@ export interface PolicySpec {
   readonly r?: number;
   readonly w?: number;
   readonly strict?: boolean;
+  readonly leaderless?: true;
   readonly conflicts?: ConflictRule;
   readonly siblingsRead?: SiblingsRead;
   readonly ttlMs?: number;
@@ -37,6 +39,8 @@ export interface PolicyView {
   readonly r: number;
   readonly w: number;
   readonly quorum: 'strict' | 'sloppy';
+  /** Absent unless the policy says `LEADERLESS`. */
+  readonly leaderless?: true;
   readonly conflicts: ConflictRule;
   readonly siblingsRead: SiblingsRead;
   /** For example `30s`; `0` means no default expiry. */
@@ -58,13 +62,13 @@ const presets = Object.keys(POLICY_PRESETS) as PolicyPreset[];
 const replicasMax = 15;
 
 const modifiers =
-  'R=, W=, STRICT or SLOPPY, SIBLINGS or LWW, SIBLINGS-READ=NEWEST or SIBLINGS-READ=ERROR, TTL=30s, EVICT or NOEVICT, HOME=site';
+  'R=, W=, STRICT or SLOPPY, LEADERLESS, SIBLINGS or LWW, SIBLINGS-READ=NEWEST or SIBLINGS-READ=ERROR, TTL=30s, EVICT or NOEVICT, HOME=site';
 
 /** The text syntax, for error messages. */
 const POLICY_SYNTAX: string = `${presets.join(', ')}, or R=1 W=3 STRICT, followed by modifiers: ${modifiers}`;
 
 /** The text and object syntax, for error messages. */
-export const POLICY_FIELDS: string = `${presets.join(', ')}, with modifiers as in PA/EC SIBLINGS TTL=30s, or {r: 1, w: 3, quorum: strict | sloppy, conflicts: siblings | last-write-wins, siblingsRead: newest | error, ttl: 30s, evict: true | false, home: site}`;
+export const POLICY_FIELDS: string = `${presets.join(', ')}, with modifiers as in PA/EC SIBLINGS TTL=30s, or {r: 1, w: 3, quorum: strict | sloppy, leaderless: true | false, conflicts: siblings | last-write-wins, siblingsRead: newest | error, ttl: 30s, evict: true | false, home: site}`;
 
 function invalid(message: string): CodedError {
   return new CodedError('invalid', 'none', message);
@@ -134,6 +138,9 @@ function parseToken(spec: Mutable<PolicySpec>, token: string, upperCase: string)
   } else if (given === undefined && (name === 'STRICT' || name === 'SLOPPY')) {
     rejectRepeat(spec, 'strict', token);
     spec.strict = name === 'STRICT';
+  } else if (upperCase === 'LEADERLESS') {
+    rejectRepeat(spec, 'leaderless', token);
+    spec.leaderless = true;
   } else if (given === undefined && (name === 'SIBLINGS' || name === 'LWW')) {
     rejectRepeat(spec, 'conflicts', token);
     spec.conflicts = name === 'LWW' ? 'last-write-wins' : 'siblings';
@@ -178,6 +185,7 @@ const fieldNames = [
   'r',
   'w',
   'quorum',
+  'leaderless',
   'conflicts',
   'siblingsRead',
   'ttl',
@@ -194,21 +202,28 @@ export function policySpecFromValue(value: unknown): PolicySpec {
   const fields = value as Readonly<Record<string, unknown>>;
   const unknown = Object.keys(fields).find((name) => !fieldNames.some((known) => known === name));
   if (unknown !== undefined) throw invalid(`unknown key ${quoted(unknown)}; expected ${POLICY_FIELDS}`);
-  const { policy, r, w, quorum, conflicts, siblingsRead, ttl, evict, home } = fields;
+  const { policy, r, w, quorum, leaderless, conflicts, siblingsRead, ttl, evict, home } = fields;
   const spec: Mutable<PolicySpec> = policy === undefined ? {} : { ...policySpecFromValue(policy) };
   if (r !== undefined) spec.r = replicasOf('r', r, describeValue(value));
   if (w !== undefined) spec.w = replicasOf('w', w, describeValue(value));
   if (quorum !== undefined) spec.strict = choice('quorum', quorum, ['strict', 'sloppy']) === 'strict';
+  if (leaderless !== undefined) {
+    if (booleanOf('leaderless', leaderless)) spec.leaderless = true;
+    else delete spec.leaderless;
+  }
   if (conflicts !== undefined) {
     spec.conflicts = choice('conflicts', conflicts, ['siblings', 'last-write-wins']);
   }
   if (siblingsRead !== undefined)
     spec.siblingsRead = choice('siblingsRead', siblingsRead, ['newest', 'error']);
   if (ttl !== undefined) spec.ttlMs = typeof ttl === 'number' ? ttlInRange(ttl, ttl) : ttlOf(ttl, ttl);
-  if (typeof evict === 'boolean') spec.evict = evict;
-  else if (evict !== undefined) spec.evict = choice('evict', evict, ['true', 'false']) === 'true';
+  if (evict !== undefined) spec.evict = booleanOf('evict', evict);
   if (home !== undefined) spec.home = homeOf(home);
   return requireQuorums(spec, value);
+}
+
+function booleanOf(name: string, value: unknown): boolean {
+  return typeof value === 'boolean' ? value : choice(name, value, ['true', 'false']) === 'true';
 }
 
 function choice<T extends string>(name: string, value: unknown, tokens: readonly T[]): T {
@@ -301,6 +316,7 @@ export function policyText(policy: Policy, n: number): string {
     return named.r === r && named.w === w && named.strict === strict;
   });
   const tokens: string[] = [preset ?? `R=${r} W=${w} ${strict ? 'STRICT' : 'SLOPPY'}`];
+  if (policy.leaderless === true) tokens.push('LEADERLESS');
   if (conflicts !== undefined) tokens.push(conflicts === 'siblings' ? 'SIBLINGS' : 'LWW');
   if (siblingsRead !== undefined) tokens.push(`SIBLINGS-READ=${siblingsRead.toUpperCase()}`);
   if (ttlMs !== undefined) tokens.push(`TTL=${formatTtl(ttlMs)}`);
@@ -315,6 +331,7 @@ export function policyView(policy: Policy): PolicyView {
     r: policy.r,
     w: policy.w,
     quorum: policy.strict ? 'strict' : 'sloppy',
+    ...(policy.leaderless === true ? { leaderless: true } : {}),
     conflicts: policy.conflicts ?? 'last-write-wins',
     siblingsRead: policy.siblingsRead ?? 'newest',
     ttl: formatTtl(policy.ttlMs ?? 0),

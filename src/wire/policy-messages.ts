@@ -14,8 +14,8 @@
  *             then for a policy: u8 R, u8 W, u48 TTL in milliseconds; for metadata: blob
  *   flags     1 set (else unset), 2 strict, 4 has `conflicts`, 8 siblings, 16 has `siblingsRead`,
  *             32 reads of siblings fail, 64 has a TTL, 128 cluster metadata instead of a policy
- *   R         since protocol 7, plus 64 for EVICT or 128 for NOEVICT
- *   W         since protocol 7, plus 128 if the text of a HOME follows the TTL
+ *   R         plus 64 for EVICT or 128 for NOEVICT
+ *   W         plus 64 for LEADERLESS, and 128 if the text of a HOME follows the TTL
  */
 
 import type { ByteReader, ByteString, ByteWriter } from '../base/bytes.ts';
@@ -33,6 +33,7 @@ export interface WirePolicy {
   readonly r: number;
   readonly w: number;
   readonly strict: boolean;
+  readonly leaderless?: boolean;
   readonly conflicts?: 'last-write-wins' | 'siblings';
   readonly siblingsRead?: 'newest' | 'error';
   readonly ttlMs?: number;
@@ -74,8 +75,9 @@ const flagTtl = 64;
 const flagMetadata = 128;
 
 const rEvict = 64;
-const wHome = 128;
 const rNoEvict = 128;
+const wLeaderless = 64;
+const wHome = 128;
 
 const pageLast = 1;
 const pageWanted = 2;
@@ -106,7 +108,7 @@ export function writeRules(writer: ByteWriter, rules: readonly WireRule[]): void
     if (metadata !== undefined) writer.blob(metadata);
     if (policy === undefined) continue;
     writer.u8(policy.r | (policy.evict === undefined ? 0 : policy.evict ? rEvict : rNoEvict));
-    writer.u8(policy.w | (policy.home === undefined ? 0 : wHome));
+    writer.u8(policy.w | (policy.leaderless ? wLeaderless : 0) | (policy.home === undefined ? 0 : wHome));
     writer.u48(policy.ttlMs ?? 0);
     if (policy.home !== undefined) writer.text(policy.home);
   }
@@ -137,13 +139,14 @@ function readPolicy(flags: number, reader: ByteReader): WirePolicy | undefined {
   const rByte = reader.u8();
   const r = rByte % rEvict;
   const wByte = reader.u8();
-  const w = wByte % wHome;
+  const w = wByte % wLeaderless;
   const ttlMs = reader.u48();
   if (r < 1 || w < 1) throw new CodedError('protocol', 'none', `a policy with R=${r} and W=${w}`);
   return {
     r,
     w,
     strict: (flags & flagStrict) !== 0,
+    ...((wByte & wLeaderless) === 0 ? {} : { leaderless: true }),
     ...((flags & flagConflicts) === 0
       ? {}
       : { conflicts: (flags & flagSiblings) === 0 ? 'last-write-wins' : 'siblings' }),
@@ -152,7 +155,7 @@ function readPolicy(flags: number, reader: ByteReader): WirePolicy | undefined {
       : { siblingsRead: (flags & flagReadsFail) === 0 ? 'newest' : 'error' }),
     ...((flags & flagTtl) === 0 ? {} : { ttlMs }),
     ...(rByte === r ? {} : { evict: (rByte & rNoEvict) === 0 }),
-    ...(wByte === w ? {} : { home: reader.text() }),
+    ...((wByte & wHome) === 0 ? {} : { home: reader.text() }),
   };
 }
 

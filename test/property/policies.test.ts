@@ -25,6 +25,8 @@ function policies(n: number): fc.Arbitrary<Policy> {
     strict: fc.boolean(),
   };
   const rest = {
+    leaderless: fc.constant(true),
+    evict: fc.boolean(),
     conflicts: fc.constantFrom('siblings' as const, 'last-write-wins' as const),
     siblingsRead: fc.constantFrom('newest' as const, 'error' as const),
     ttlMs: fc.oneof(

@@ -18,7 +18,7 @@ import { errorReply, replyOfError } from './error-replies.ts';
 /** The shortest form is `DURE.WITH token DO COMMAND`. */
 export const prefixArgumentsMin = 4;
 
-/** A policy has at most seven tokens, so a later key or value is never mistaken for DO. */
+/** A policy has at most eight tokens, so a later key or value is never mistaken for DO. */
 const tokensMax = 8;
 /** The most cached prefixes. The cache is cleared when it is full. */
 const cacheSizeMax = 64;

@@ -43,6 +43,9 @@ const policyString = z.string().meta({
 });
 const replicaCount = z.int().min(1).max(15);
 const quorum = z.enum(['strict', 'sloppy']);
+const leaderless = z
+  .boolean()
+  .meta({ description: 'Whether requests use plain quorums where the replicated log could serve them.' });
 const conflicts = z.enum(['siblings', 'last-write-wins']);
 const siblingsRead = z.enum(['newest', 'error']);
 const home = z.string().meta({ description: 'The site that runs all requests for the keys.' });
@@ -56,6 +59,7 @@ const policyFields = {
   r: replicaCount,
   w: replicaCount,
   quorum,
+  leaderless: leaderless.optional(),
   conflicts,
   siblingsRead,
   ttl: z.string().meta({ description: 'Time to live of values that are written without one; 0 for none.' }),
@@ -89,6 +93,7 @@ const policyRequest = z.union([
     r: replicaCount.optional(),
     w: replicaCount.optional(),
     quorum: quorum.optional(),
+    leaderless: leaderless.optional(),
     conflicts: conflicts.optional(),
     siblingsRead: siblingsRead.optional(),
     ttl: z.union([z.string(), z.int()]).optional(),

@@ -393,6 +393,7 @@ const policyFields: Readonly<Record<string, ValueSchema>> = {
   r: replicaCount,
   w: replicaCount,
   quorum: { enum: ['strict', 'sloppy'] },
+  leaderless: { type: 'boolean' },
   conflicts: { enum: ['siblings', 'last-write-wins'] },
   siblingsRead: { enum: ['newest', 'error'] },
   ttl: { anyOf: [{ type: 'string' }, { type: 'integer' }] },

@@ -355,7 +355,7 @@ function welcome({ dataDir, plan, config }: Cluster, supervisor: Supervisor): st
   return [
     '',
     `Dure ${VERSION}: ${count === 1 ? '1 node' : `${count} nodes`}, N=${n} R=${policy.r} W=${policy.w}` +
-      `${policy.strict ? ' strict' : ''}, ${durability}, data in ${displayPath(dataDir)}`,
+      `${policy.strict ? ' strict' : ''}${policy.leaderless ? ' leaderless' : ''}, ${durability}, data in ${displayPath(dataDir)}`,
     '',
     ...table.map((line) => `  ${line}`),
     '',

@@ -127,16 +127,24 @@ describe('DURE.WITH', () => {
   it('takes all words of a policy, in one argument or in several', () => {
     const node = new PolicyNode();
     const { client } = fakeServer(node);
-    client.ask('dure.with PC/EC R=1 W=3 SLOPPY SIBLINGS SIBLINGS-READ=ERROR TTL=30s do set k v');
+    client.ask('dure.with PC/EC R=1 W=3 SLOPPY LEADERLESS SIBLINGS SIBLINGS-READ=ERROR TTL=30s do set k v');
     client.askArgs([
       'dure.with',
-      'PC/EC R=1 W=3 SLOPPY SIBLINGS SIBLINGS-READ=ERROR TTL=30s',
+      'PC/EC R=1 W=3 SLOPPY LEADERLESS SIBLINGS SIBLINGS-READ=ERROR TTL=30s',
       'do',
       'set',
       'k',
       'v',
     ]);
-    const all = { r: 1, w: 3, strict: false, conflicts: 'siblings', siblingsRead: 'error', ttlMs: 30_000 };
+    const all = {
+      r: 1,
+      w: 3,
+      strict: false,
+      leaderless: true,
+      conflicts: 'siblings',
+      siblingsRead: 'error',
+      ttlMs: 30_000,
+    };
     assert.deepEqual(node.seen, [
       ['write k', all],
       ['write k', all],

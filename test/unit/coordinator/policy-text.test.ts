@@ -3,7 +3,12 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { CodedError } from '../../../src/base/errors.ts';
-import { POLICY_PRESETS, type PolicyPreset } from '../../../src/coordinator/policy.ts';
+import {
+  isLinearizablePolicy,
+  isLoggedPolicy,
+  POLICY_PRESETS,
+  type PolicyPreset,
+} from '../../../src/coordinator/policy.ts';
 import {
   POLICY_TEXT_MAX,
   policyFromText,
@@ -24,6 +29,21 @@ function refused(read: () => unknown, words: RegExp): void {
 }
 
 describe('policies as text', () => {
+  it('takes LEADERLESS, which is neither logged nor linearizable', () => {
+    const policy = policyFromText('R=2 W=2 STRICT leaderless HOME=eu', 3);
+    assert.deepEqual(policy, { r: 2, w: 2, strict: true, leaderless: true, home: 'eu' });
+    assert.equal(policyText(policy, 3), 'PC/EC LEADERLESS HOME=eu');
+    assert.deepEqual([isLoggedPolicy(policy, 3), isLinearizablePolicy(policy, 3)], [false, false]);
+    assert.deepEqual(policyFromValue({ policy: 'PC/EC', leaderless: true, home: 'eu' }, 3), policy);
+    assert.deepEqual(
+      policyFromValue({ policy: 'PC/EC LEADERLESS', leaderless: false }, 3),
+      POLICY_PRESETS['PC/EC'],
+    );
+    refused(() => policyFromText('PA/EC LEADERLESS LEADERLESS', 3), /repeats an earlier option/);
+    refused(() => policyFromText('PA/EC LEADERLESS=NO', 3), /found "LEADERLESS=NO"/);
+    refused(() => policyFromValue({ policy: 'PA/EC', leaderless: 1 }, 3), /true or false for leaderless/);
+  });
+
   it('takes presets, numbers, and presets with changes', () => {
     for (const preset of Object.keys(POLICY_PRESETS) as PolicyPreset[]) {
       assert.deepEqual(policyFromText(preset, 3), POLICY_PRESETS[preset]);
