@@ -267,6 +267,10 @@ export class SimStorage extends EngineStorage {
     return super.loss ?? this.#disk?.loss;
   }
 
+  get isLossCertain(): boolean {
+    return super.loss !== undefined;
+  }
+
   override lossNoted(): void {
     if (this.#disk !== undefined) this.#disk.loss = undefined;
     super.lossNoted();

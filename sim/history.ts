@@ -9,9 +9,8 @@
 import { type ByteString, byteString, bytesOf } from '../src/base/bytes.ts';
 import type { Outcome } from '../src/base/errors.ts';
 import type { Sibling, WriteEvent } from '../src/causality/version-set.ts';
+import { LOG_PREFIX } from '../src/node/groups/replica/log-store.ts';
 import type { StorageWrite } from '../src/ports/storage.ts';
-import { inNamespace, SITE_LOG, withoutNamespace } from '../src/replica/load-entries.ts';
-import { decodeEntry, isRecordEntry, type PieceOf } from '../src/replica/record-entries.ts';
 import { isEvictionTombstone } from '../src/rows/eviction-tombstone.ts';
 import { isHeadKey, META_PREFIX, type RowKey, rowKeyElement, rowKeyUserKey } from '../src/rows/key.ts';
 import { isSeriesName } from '../src/rows/names.ts';
@@ -36,6 +35,7 @@ import { isSiblingsRow, type SiblingValue, versionsOfRow } from '../src/rows/sib
 import type { CollectionRequest } from './collection-plan.ts';
 import type { OpKind } from './plan.ts';
 import type { Micros } from './schedule.ts';
+import { loggedRows } from './stored-logs.ts';
 
 /** `pending` means not yet answered. A failed read has the outcome `none`. */
 export type OpOutcome = 'pending' | 'ok' | Outcome;
@@ -177,7 +177,7 @@ export function hintBytesOf(entries: readonly StorageWrite[], target?: string): 
 export class Witness {
   /**
    * The timestamp of each request's value. If a flush invalidated an uncommitted attempt, this is the latest
-   * one. A row takes precedence over a consensus record, which may have been abandoned before the request was
+   * one. A row takes precedence over a log entry, which may have been abandoned before the request was
    * retried.
    */
   readonly timestamps: Map<number, Timestamp> = new Map();
@@ -187,8 +187,8 @@ export class Witness {
    * Requests whose elements were re-added. They may have many timestamps, and `timestamps` holds the earliest.
    */
   reAdded: ReadonlySet<number> = new Set();
-  /** True while the rows of a consensus record are being processed. */
-  #isRecord = false;
+  /** True while the rows of a log entry are being processed. */
+  #isLogged = false;
   /** For each row key, the greatest timestamp of a tombstone or expiring row. */
   readonly deadMax: Map<RowKey, Timestamp> = new Map();
   /** Flush marks, each with the time when it was first stored on any disk. */
@@ -198,7 +198,7 @@ export class Witness {
   /** For each request, its greatest timestamp before the one in `timestamps`. */
   readonly #timestampsBefore: Map<number, Timestamp> = new Map();
   readonly #dots: Map<number, Map<number, string>> = new Map();
-  /** True if leaders store new parts ahead of their records. Like a record, such parts may be abandoned. */
+  /** True if leaders store new parts ahead of their entries. Like an entry, such parts may be abandoned. */
   isStaging = false;
   /** For each series of parts, the rows that are staged; undefined once a stored head row has named it. */
   readonly #staged: Map<ByteString, [RowKey, Row][] | undefined> = new Map();
@@ -213,20 +213,17 @@ export class Witness {
     ];
   }
 
-  /** Records an entry that was stored on a disk. @param peek reads that disk */
-  entry(now: Micros, key: string, value: Uint8Array | undefined, peek: PieceOf = () => undefined): void {
+  /** Records an entry that was stored on a disk.  */
+  entry(now: Micros, key: string, value: Uint8Array | undefined): void {
     if (value === undefined) return;
     if (key.charCodeAt(0) !== 0xff) {
       this.#recordRow(key, value);
     } else if (key.startsWith(HINT_PREFIX)) {
       this.#recordRow(key.slice(key.indexOf('\0') + 1), value);
-    } else if (isRecordEntry(withoutNamespace(SITE_LOG, key))) {
-      this.#isRecord = true;
-      const plain = withoutNamespace(SITE_LOG, key);
-      const pieceOf: PieceOf = (piece) => peek(plain === key ? piece : inNamespace(SITE_LOG, piece));
-      for (const [, { rows }] of decodeEntry(plain, value, pieceOf) ?? [])
-        for (const { rowKey, row } of rows) this.#recordRow(rowKey, row);
-      this.#isRecord = false;
+    } else if (key.startsWith(LOG_PREFIX)) {
+      this.#isLogged = true;
+      for (const { rowKey, row } of loggedRows(key, value)) this.#recordRow(rowKey, row);
+      this.#isLogged = false;
     } else if (key === FLUSH_MARK_KEY || key === FLUSH_MARKS_KEY) {
       this.#recordFlushMark(now, value.subarray(0, TIMESTAMP_BYTES));
     }
@@ -237,7 +234,7 @@ export class Witness {
     if (value.length < ROW_HEADER_BYTES) return;
     if (isSiblingsRow(value)) {
       if (!isRowIntact(key, value)) return;
-      if (this.isStaging && !this.#isRecord) this.#recordStaged(key, value);
+      if (this.isStaging && !this.#isLogged) this.#recordStaged(key, value);
       else this.#recordSiblings(key, value);
       return;
     }
@@ -252,7 +249,7 @@ export class Witness {
     }
   }
 
-  /** A part counts as a consensus record until a head row names its series. */
+  /** A part counts as a log entry until a head row names its series. */
   #recordStaged(key: RowKey, row: Row): void {
     const staged = this.#staged;
     if (isHeadKey(key)) {
@@ -266,9 +263,9 @@ export class Witness {
     }
     const series = seriesOf(rowKeyElement(key));
     if (!staged.has(series)) staged.set(series, []);
-    this.#isRecord = staged.get(series)?.push([key, row.slice()]) !== undefined;
+    this.#isLogged = staged.get(series)?.push([key, row.slice()]) !== undefined;
     this.#recordSiblings(key, row);
-    this.#isRecord = false;
+    this.#isLogged = false;
   }
 
   #recordSiblings(key: RowKey, row: Row): void {
@@ -298,7 +295,7 @@ export class Witness {
   #recordTimestamp(id: number, timestamp: Timestamp): void {
     const known = this.timestamps.get(id);
     const isMerged = this.merged.has(id);
-    if (!this.#isRecord) this.merged.add(id);
+    if (!this.#isLogged) this.merged.add(id);
     if (this.reAdded.has(id)) {
       // An element that was added and removed in one update batch was never stored, so no timestamp belongs
       // to its first add.
@@ -307,12 +304,12 @@ export class Witness {
       return;
     }
     if (known === undefined || !isMerged) {
-      const isOlder = this.#isRecord && known !== undefined && compareTimestamps(timestamp, known) < 0;
+      const isOlder = this.#isLogged && known !== undefined && compareTimestamps(timestamp, known) < 0;
       if (!isOlder) this.timestamps.set(id, timestamp.slice());
       return;
     }
     const order = compareTimestamps(known, timestamp);
-    if (order === 0 || this.#isRecord) return;
+    if (order === 0 || this.#isLogged) return;
     const [earlier, later] = order < 0 ? [known, timestamp.slice()] : [timestamp.slice(), known];
     this.timestamps.set(id, later);
     // Of three or more timestamps, all but the last must be covered by a flush.

@@ -2,9 +2,6 @@
 
 import { type ByteString, equalBytes, readU48 } from '../src/base/bytes.ts';
 import { Identity } from '../src/node/shared/identity.ts';
-import { SITE_LOG, withoutNamespace } from '../src/replica/load-entries.ts';
-import { decodeEntry, isRecordEntry, PIECE_PREFIX, storedRecords } from '../src/replica/record-entries.ts';
-import { WIDE_SLOT } from '../src/ring/slots.ts';
 import type { Table } from '../src/ring/table.ts';
 import { isRowKey, META_PREFIX, type RowKey, rowKeyOf, rowKeySlot, rowKeyUserKey } from '../src/rows/key.ts';
 import { mergeRows } from '../src/rows/merge.ts';
@@ -26,6 +23,7 @@ import type { Topology } from '../src/topology/topology.ts';
 import type { Cluster, Machine } from './cluster.ts';
 import { FLUSH_MARK_KEY, FLUSH_MARKS_KEY, formatTimestamp, HINT_PREFIX } from './history.ts';
 import { keyOf } from './keys.ts';
+import { loggedRows } from './stored-logs.ts';
 
 /** One replica's stored row for a key. A damaged row counts as missing. */
 export interface ReplicaState {
@@ -94,8 +92,7 @@ function wantedKeys(keys: number): RowKey[] {
 }
 
 /**
- * Merges all intact copies of each row key on any disk, whether stored as a row, a hint or in a consensus
- * record.
+ * Merges all intact copies of each row key on any disk, whether stored as a row, a hint or in a log.
  */
 function intactCopies(cluster: Cluster, rowKeys: readonly RowKey[]): Map<RowKey, Row> {
   const copies = new Map<RowKey, Row>();
@@ -105,14 +102,11 @@ function intactCopies(cluster: Cluster, rowKeys: readonly RowKey[]): Map<RowKey,
     copies.set(rowKey, known === undefined ? value : mergeRows(rowKey, known, value));
   };
   for (const { disk } of cluster.present) {
-    for (const { rows } of [
-      ...storedRecords(disk.entries()).values(),
-      ...storedRecords(siteEntriesOf(disk)).values(),
-    ])
-      for (const { rowKey, row } of rows) if (rowKeys.includes(rowKey)) add(rowKey, row);
     for (const [storageKey, value] of disk.entries()) {
       const rowKey = rowKeys.find((one) => storageKey.endsWith(one));
-      if (!isRecordEntry(withoutNamespace(SITE_LOG, storageKey))) add(rowKey, value);
+      add(rowKey, value);
+      for (const logged of loggedRows(storageKey, value))
+        if (rowKeys.includes(logged.rowKey)) add(logged.rowKey, logged.row);
     }
   }
   return copies;
@@ -145,26 +139,9 @@ export function inspectHints({ disk }: Machine): number {
   return count;
 }
 
-/** Counts the consensus records on a disk whose rows may not be applied on the replicas yet. */
+/** Counts the records of logs on a disk that still hold rows. */
 export function inspectRecords({ disk }: Machine): number {
-  let count = 0;
-  for (const [key, metadata] of [...disk.entries(), ...siteEntriesOf(disk)]) {
-    // A record with pieces counts through those, and so do pieces that were never deleted.
-    if (key.startsWith(PIECE_PREFIX)) count++;
-    else if (isRecordEntry(key))
-      count +=
-        decodeEntry(key, metadata, () => undefined)?.filter(([, { rows }]) => rows.length > 0).length ?? 0;
-  }
-  return count;
-}
-
-/** Returns the row keys in the records of slot 0 on a disk, in either lane. A restart may apply these rows. */
-export function inspectWideRows({ disk }: Machine): RowKey[] {
-  return [...disk.entries(), ...siteEntriesOf(disk)]
-    .flatMap(
-      ([key, value]) => (isRecordEntry(key) && decodeEntry(key, value, (piece) => disk.peek(piece))) || [],
-    )
-    .flatMap(([slot, { rows }]) => (slot === WIDE_SLOT ? rows.map(({ rowKey }) => rowKey) : []));
+  return [...disk.entries()].filter(([key, value]) => loggedRows(key, value).length > 0).length;
 }
 
 /** Returns each running node's view of the topology. */
@@ -277,12 +254,4 @@ function equalRows(a: Row | undefined, b: Row | undefined, wall: number): boolea
   if (a === undefined || b === undefined) return a === b;
   if (equalBytes(a, b)) return true;
   return compareRowTimestamps(a, b) === 0 && !isRowLive(a, wall) && !isRowLive(b, wall);
-}
-
-/** Returns the entries of the site lane's consensus log, under the keys that the other log would use. */
-function siteEntriesOf(disk: Machine['disk']): [string, Uint8Array][] {
-  return [...disk.entries()].flatMap(([stored, value]): [string, Uint8Array][] => {
-    const key = withoutNamespace(SITE_LOG, stored);
-    return key === stored ? [] : [[key, value]];
-  });
 }

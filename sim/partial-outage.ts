@@ -14,12 +14,10 @@
 import { Prng } from '../src/base/prng.ts';
 import { NODE_LIMITS_DEFAULT } from '../src/node/api/options.ts';
 import { slotOf, WIDE_SLOT } from '../src/ring/slots.ts';
-import { rowKeySlot } from '../src/rows/key.ts';
 import type { Topology } from '../src/topology/topology.ts';
 import { type Call, type Client, DEFAULT_TIMEOUT_MS, describeCall, transaction } from './client.ts';
 import type { Machine } from './cluster.ts';
 import type { Coverage } from './coverage.ts';
-import { inspectWideRows } from './inspection.ts';
 import type { Finding } from './oracles/oracle.ts';
 import { isLinearizablePlan, type Plan } from './plan.ts';
 import { raceWindowMsOf } from './plan-types.ts';
@@ -90,17 +88,14 @@ export function checkPartialOutage(client: Client, plan: Plan, coverage: Coverag
   client.advance(beforeMs + graceMs + afterMs + 1);
   client.settle(required.map(({ call }) => call));
   const findings: Finding[] = [];
-  for (const { call, origin } of required) {
+  for (const { call } of required) {
     // Each blind write adds a sibling, and their limit applies without faults too.
     if (call.outcome === 'ok' || call.error?.code === 'SIBLINGS') continue;
     const without = failed.map(({ id }) => id).join(', ');
     const result = call.error === undefined ? 'no reply' : `${call.error.code} ${call.error.text}`;
-    const isBlocked = survivors.flatMap(inspectWideRows).some((row) => !hasQuorums(origin, rowKeySlot(row)));
-    const hasTimedOut = call.error?.code === 'UNKNOWN' || call.error?.text.includes('did not finish in time');
     findings.push({
       oracle: 'availability',
       text: `without ${without} (${failure}), ${describeCall(call)} had its quorums, and got ${result}`,
-      symptom: isBlocked && hasTimedOut ? 'undeliverable-row-pending' : undefined,
     });
   }
   return findings;

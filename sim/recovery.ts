@@ -175,7 +175,7 @@ export class Recovery {
     return problems;
   }
 
-  /** Reports consensus records that are not applied yet. */
+  /** Reports log entries that are still retained. All members have applied the others. */
   #openRecords(): string[] {
     const records = this.#cluster.present.map((machine) => ({
       id: machine.id,
@@ -183,7 +183,7 @@ export class Recovery {
     }));
     return records
       .filter(({ count }) => count > 0)
-      .map(({ id, count }) => `${id} holds ${count} unapplied consensus records`);
+      .map(({ id, count }) => `${id} holds ${count} log entries with rows`);
   }
 
   /**

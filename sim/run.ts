@@ -252,7 +252,7 @@ class Run {
     this.#cluster = new Cluster(this.#schedule, this.#trace, config, options.nodes ?? NODE_FACTORY);
     for (const machine of this.#cluster.machines) {
       machine.disk.onEntry = (key, value) => {
-        this.#witness.entry(this.#schedule.now, key, value, (other) => machine.disk.peek(other));
+        this.#witness.entry(this.#schedule.now, key, value);
         this.#eviction?.entry(key, value);
         this.#smallKeys?.entry(key, value);
       };

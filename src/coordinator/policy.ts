@@ -150,6 +150,11 @@ export function isMajorityPolicy(policy: Policy, n: number): boolean {
   return n > 1 && 2 * policy.w > n && policy.conflicts !== 'siblings';
 }
 
+/** Returns true if reads are ordered by the log too. With R+W≤N, the user has chosen the nearest rows instead. */
+export function readsThroughLog(policy: Policy, n: number): boolean {
+  return policy.r + policy.w > n && isLoggedPolicy(policy, n);
+}
+
 /** A prefix and its policy. The empty prefix is the default. */
 export interface PolicyRule {
   readonly prefix: ByteString;

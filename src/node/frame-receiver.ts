@@ -53,7 +53,6 @@ export class FrameReceiver {
         if (!link.frameOrder.isFirst || link.frameOrder.hasRestarted) inFlight.framesLost(peer);
       }
       decodeMessages(frame, link, peers);
-      links.frameHandled(link);
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
       // Reset the connection after a malformed frame.
@@ -72,6 +71,7 @@ export class FrameReceiver {
     peerRecords.onFirstContact(link.member.id);
     if (!link.frameOrder.hasRestarted) return;
     links.peerRestarted(link);
+    for (const handler of this.#listeners.handlers) handler.peerRestarted?.(link);
     inFlight.peerRestarted(link.member.id);
   }
 }

@@ -1,10 +1,8 @@
 /**
- * A lane: everything that runs key requests among one set of nodes, with its own plans and consensus log. A cluster
+ * A lane: everything that runs key requests among one set of nodes, with its own plans. A cluster
  * without sites has one. See "Two lanes" in docs/internals/sites.md.
  */
 
-import type { Random } from '../ports/random.ts';
-import { SlotConsensus } from './consensus/slot-consensus.ts';
 import type { MutableContext } from './make-context.ts';
 import type { FamilyHandler } from './peers/handler.ts';
 import { KeyspaceRequests } from './requests/keyspace/keyspace-requests.ts';
@@ -17,7 +15,6 @@ export interface LaneDependencies {
   readonly policies: Policies;
   readonly updates: UpdateTable;
   readonly scans: LocalScans;
-  readonly random: Random;
   /** Schedules the end of the event-loop iteration. */
   readonly wake: () => void;
   /** Like `wake`, unless the iteration's messages are about to be sent. */
@@ -26,20 +23,18 @@ export interface LaneDependencies {
 
 export class Lane {
   readonly context: MutableContext;
-  readonly consensus: SlotConsensus;
   readonly requests: Requests;
   readonly keyspace: KeyspaceRequests;
 
   constructor(context: MutableContext, deps: LaneDependencies) {
-    const { policies, updates, scans, random, wake, wakeToSend } = deps;
+    const { policies, updates, scans, wake } = deps;
     this.context = context;
-    this.consensus = new SlotConsensus(context, context.records, random, wakeToSend);
-    this.requests = new Requests(context, policies, updates, this.consensus, wake);
+    this.requests = new Requests(context, policies, updates, wake);
     this.keyspace = new KeyspaceRequests(context, policies, this.requests, scans);
   }
 
   /** The handlers of the messages that belong to a lane. */
   get handlers(): readonly FamilyHandler[] {
-    return [this.consensus, this.consensus.origins, this.context.collections, this.requests.readBatches];
+    return [this.context.collections, this.requests.readBatches];
   }
 }

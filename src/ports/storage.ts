@@ -145,6 +145,8 @@ export interface Storage {
    * `lossNoted` is called.
    */
   readonly loss?: string | undefined;
+  /** False if only unsynced batches may be missing, so that the store is in a state that it once had. */
+  readonly isLossCertain?: boolean;
   /** Confirms that the loss is durably recorded elsewhere, so the next open need not report it. */
   lossNoted?(): void;
   /**

@@ -155,6 +155,13 @@ export class PartitionReadiness {
     return this.#levels[partition]!;
   }
 
+  /** Returns true if the disk check has found out whether this node has lost data of the partition. */
+  isChecked(partition: number): boolean {
+    return (
+      !this.#isUnverifiedForLinearizable && (this.reason !== 'new' || this.#levels[partition] === READY_FULL)
+    );
+  }
+
   /** Returns true if this replica holds every write that it acknowledged for the partition. */
   isAuthoritativeFor(partition: number): boolean {
     return !this.#isUnverified && this.#levels[partition] === READY_FULL;

@@ -25,7 +25,7 @@ export interface WriteBatch {
   metadata: Map<ByteString, Uint8Array | undefined> | undefined;
   /** Writes that are not read back from the batch: node metadata and row deletions. */
   blindWrites: StorageWrite[];
-  /** Adds writes that are encoded only when the batch is submitted: those of `record-journal.ts`. */
+  /** Adds writes that are encoded only when the batch is submitted: those of the replicated logs. */
   readonly journals: ((writes: StorageWrite[]) => void)[];
   waiters: StoredWaiter[];
   /** Bytes added to the batch, including rows that were replaced within it. */

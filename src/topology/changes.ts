@@ -152,6 +152,11 @@ export function mayFollowSwitch({ phase, epoch, change }: Topology): boolean {
   return phase === 'switch' || (phase === 'copy' && change !== undefined && epoch > change.epoch + 1);
 }
 
+/** Returns true if the old groups may be taking their partitions back. The epoch must then settle before it ends. */
+export function isReturningFromSwitch(topology: Topology): boolean {
+  return topology.phase === 'copy' && mayFollowSwitch(topology) && mustRollBack(topology);
+}
+
 /**
  * Returns the next epoch, with the table and members from before the change.
  *
@@ -333,7 +338,8 @@ function removeMembers(topology: Topology, ids: readonly string[], origin: Chang
     return { topology: next, warnings: replicationWarnings(next) };
   }
   const without = markGone(topology, lost, epoch);
-  if (without.phase === 'switch' || !mustRollBack(without)) return { topology: without, warnings: [] };
+  if (without.phase === 'switch' || !mustRollBack(without) || isReturningFromSwitch(topology))
+    return { topology: without, warnings: [] };
   // All members know the previous epoch, so this one can roll back immediately. A member that was being
   // replaced is reinstated, and can be replaced again.
   const { kind, gone } = topology.change!;

@@ -13,7 +13,6 @@ import { ByteReader as Reader } from '../base/bytes.ts';
 import type { ErrorCode, Outcome } from '../base/errors.ts';
 import { CodedError } from '../base/errors.ts';
 import { FRAME_HEADER_BYTES } from './frame.ts';
-import { type Attempt, readAttempt, writeAttempt } from './request-messages.ts';
 
 const READ = 1;
 const READ_EQUAL = 2;
@@ -26,6 +25,8 @@ const REFUSED = 8;
 const PING = 9;
 const PONG = 10;
 const FLUSH_MARK = 11;
+/** A WRITE with the timestamp of the row that it supersedes. A replica that holds exactly that row need not merge. */
+const OVER = 131;
 const FORWARD = 12;
 const FORWARD_REPLY = 13;
 const SCAN = 14;
@@ -41,7 +42,6 @@ const TIMESTAMP_BYTES = 20;
 /** Flags of a READ. */
 const readTimestampOnly = 1;
 const readStrict = 2;
-const readAsLeader = 4;
 const readHeadEnough = 8;
 const timeoutMaxMs = 0xffff;
 
@@ -65,12 +65,11 @@ export interface ForwardHeader {
   readonly ttlMs: number;
   readonly kind: number;
   readonly key: ByteString;
-  /** Set if the receiver is to run the request as the slot's leader. The reply then begins with its fence counter. */
-  readonly attempt?: Attempt | undefined;
-  /** The receiver may extend the deadline while the slot is busy with long work. Not in protocol 6. */
+  readonly leaderless?: boolean | undefined;
+  /** The receiver may extend the deadline while the slot is busy with long work. */
   readonly isExtensible?: boolean | undefined;
-  /** The sender has found no leader, so the update runs even if its slot is lent. Not in protocol 6. */
-  readonly ignoresLoan?: boolean | undefined;
+  /** Why an update runs without a leader: an index into `PATHS`. */
+  readonly path?: number | undefined;
 }
 
 export const FORWARD_READ = 1;
@@ -97,7 +96,6 @@ export interface MessageHandler<Peer> {
    * @param timestampOnly reply with the timestamp even if the row is newer. Unless `strict`, `timestamp` is then the
    *   sender's clock, and `readEqual` may stand for any timestamp that it has passed
    * @param strict a linearizable request, which a replica that may have lost data must not answer
-   * @param asLeader answer even if an unapplied consensus record contains the key
    * @param isHeadEnough if the row has that timestamp, its value need not be verified
    */
   read(
@@ -108,7 +106,6 @@ export interface MessageHandler<Peer> {
     rowKey: ByteString,
     timestamp: Uint8Array,
     strict: boolean,
-    asLeader: boolean,
     isHeadEnough: boolean,
   ): void;
   /** The replica holds exactly the requested timestamp. */
@@ -126,7 +123,7 @@ export interface MessageHandler<Peer> {
   /** The key was deleted by a flush with this timestamp, which is newer than the requested one. */
   readFlushedUpTo(peer: Peer, id: number, timestamp: Uint8Array): void;
   /** Requests merging a row. Answered by `stored` once durable, unless `id` is 0. */
-  write(peer: Peer, id: number, rowKey: ByteString, row: Uint8Array): void;
+  write(peer: Peer, id: number, rowKey: ByteString, row: Uint8Array, base?: Uint8Array): void;
   /**
    * A read-repair write: like `write`, for a row that was read from a replica with this horizon. With horizon
    * 0, another node kept the row for this one, and the other replicas may lack it too.
@@ -169,15 +166,12 @@ export const FAMILY_DISK_RECORDS = 6;
 export const FAMILY_POLICY = 7;
 export const FAMILY_TOPOLOGY = 8;
 export const FAMILY_PUBSUB = 9;
-export const FAMILY_CONSENSUS = 10;
+export const FAMILY_GROUPS = 10;
 export const FAMILY_SCRIPTS = 11;
 export const FAMILY_TRACKING = 12;
-export const FAMILY_CONDITIONAL_WRITES = 13;
 export const FAMILY_PARTS = 14;
 export const FAMILY_CLOCKS = 15;
 export const FAMILY_SNAPSHOTS = 16;
-export const FAMILY_REQUESTS = 17;
-export const FAMILY_WARM_UP = 18;
 export const FAMILY_READ_BATCHES = 19;
 export const FAMILY_EVICTION = 20;
 export const FAMILY_SITES = 21;
@@ -191,6 +185,19 @@ export function writeFamilyHeader(writer: ByteWriter, type: number, id: number):
 export function markLane(writer: ByteWriter, { isSiteLane }: { readonly isSiteLane: boolean }): ByteWriter {
   if (isSiteLane) writer.u8(IN_SITE);
   return writer;
+}
+
+export function writeOver(
+  writer: ByteWriter,
+  id: number,
+  rowKey: ByteString,
+  row: Uint8Array,
+  base: Uint8Array,
+): void {
+  header(writer, OVER, id);
+  writer.text(rowKey);
+  writer.blob(row);
+  writer.raw(base);
 }
 
 function header(writer: ByteWriter, type: number, id: number): void {
@@ -210,13 +217,11 @@ export function writeRead(
   rowKey: ByteString,
   timestamp: Uint8Array,
   strict = false,
-  asLeader = false,
   isHeadEnough = false,
 ): void {
   header(writer, READ, id);
   writer.u16(clampTimeout(timeoutMs));
-  const flags =
-    (timestampOnly ? readTimestampOnly : 0) | (strict ? readStrict : 0) | (asLeader ? readAsLeader : 0);
+  const flags = (timestampOnly ? readTimestampOnly : 0) | (strict ? readStrict : 0);
   writer.u8(flags | (isHeadEnough ? readHeadEnough : 0));
   writer.text(rowKey);
   writer.raw(timestamp);
@@ -310,12 +315,10 @@ export function writeForwardHeader(writer: ByteWriter, forward: ForwardHeader): 
   writer.u16(clampTimeout(forward.timeoutMs));
   writer.u8(forward.r);
   writer.u8(forward.w);
-  const { strict, siblings, siblingsError, ttlMs, attempt } = forward;
+  const { strict, siblings, siblingsError, ttlMs, leaderless, isExtensible, path = 0 } = forward;
   const flags = (strict ? 1 : 0) | (siblings ? 2 : 0) | (siblingsError ? 4 : 0) | (ttlMs > 0 ? 8 : 0);
-  const newerFlags = (forward.isExtensible === true ? 32 : 0) | (forward.ignoresLoan === true ? 64 : 0);
-  writer.u8(flags | (attempt === undefined ? 0 : 16) | newerFlags);
+  writer.u8(flags | (leaderless ? 16 : 0) | (isExtensible ? 32 : 0) | (path << 6));
   if (ttlMs > 0) writer.u48(ttlMs);
-  if (attempt !== undefined) writeAttempt(writer, attempt);
   writer.u8(forward.kind);
   writer.text(forward.key);
   return writer.blobBegin();
@@ -403,7 +406,6 @@ function decodeMessage<Peer>(reader: ByteReader, peer: Peer, handler: MessageHan
       const timestamp = reader.raw(TIMESTAMP_BYTES);
       const timestampOnly = (flags & readTimestampOnly) !== 0;
       const strict = (flags & readStrict) !== 0;
-      const asLeader = (flags & readAsLeader) !== 0;
       handler.read(
         peer,
         id,
@@ -412,7 +414,6 @@ function decodeMessage<Peer>(reader: ByteReader, peer: Peer, handler: MessageHan
         rowKey,
         timestamp,
         strict,
-        asLeader,
         (flags & readHeadEnough) !== 0,
       );
       return;
@@ -478,7 +479,6 @@ function decodeRareMessage<Peer>(
       const siblings = (flags & 2) !== 0;
       const siblingsError = (flags & 4) !== 0;
       const ttlMs = (flags & 8) !== 0 ? reader.u48() : 0;
-      const attempt = (flags & 16) !== 0 ? readAttempt(reader) : undefined;
       const kind = reader.u8();
       const key = reader.text();
       const isExtensible = (flags & 32) !== 0;
@@ -493,9 +493,9 @@ function decodeRareMessage<Peer>(
         ttlMs,
         kind,
         key,
-        attempt,
+        leaderless: (flags & 16) !== 0,
         isExtensible,
-        ignoresLoan: (flags & 64) !== 0,
+        path: (flags >> 6) % 3,
       };
       handler.forward(peer, header, reader.blobReader());
       return;
@@ -524,6 +524,9 @@ function decodeRareMessage<Peer>(
       handler.count(peer, id, timeoutMs, ranges);
       return;
     }
+    case OVER:
+      handler.write(peer, id, reader.text(), reader.blob(), reader.raw(TIMESTAMP_BYTES));
+      return;
     case REPAIR_WRITE: {
       const rowKey = reader.text();
       const row = reader.blob();

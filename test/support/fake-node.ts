@@ -11,16 +11,14 @@ import { runToEnd, type Steps } from '../../src/base/steps.ts';
 import { Hlc } from '../../src/causality/hlc.ts';
 import { TimestampOffset } from '../../src/causality/timestamp-offset.ts';
 import { versionsOf, writeRegister } from '../../src/coordinator/multi-value-register.ts';
-import { POLICY_PRESETS, type Policy } from '../../src/coordinator/policy.ts';
+import { POLICY_PRESETS, type Policy, PolicyTable } from '../../src/coordinator/policy.ts';
 import { SCRIPT_ENTRY_PREFIX, SCRIPT_FLUSH_ENTRY } from '../../src/coordinator/script-entries.ts';
 import {
   type CollectionDone,
   type CountDone,
   type FlushDone,
-  type InsertDone,
   KeyNotLoaded,
   type MemberView,
-  type NewKey,
   type NodeApi,
   type NodeFigures,
   type PolicyDone,
@@ -47,8 +45,11 @@ import type { SnapshotDone, SnapshotReplyDone } from '../../src/node/api/snapsho
 import type { NodeStatus } from '../../src/node/api/status.ts';
 import { PubSubHandler } from '../../src/node/pubsub/pubsub-handler.ts';
 import { KeyState, TransactionView } from '../../src/node/requests/batches/transaction-view.ts';
+import { Policies } from '../../src/node/requests/policies.ts';
+import { Transaction } from '../../src/node/requests/transaction.ts';
 import { ScriptHandler } from '../../src/node/scripts/script-handler.ts';
 import type { NodeContext } from '../../src/node/shared/context.ts';
+import { updateOperation } from '../../src/node/shared/groups.ts';
 import { nodeIdHex } from '../../src/node/shared/id-hex.ts';
 import { ScriptRegistry } from '../../src/node/shared/script-registry.ts';
 import { availabilityOf } from '../../src/node/status/availability.ts';
@@ -145,7 +146,7 @@ export class FakeNode implements NodeApi {
       plans,
       nearPlans: plans,
       limits: NODE_LIMITS_DEFAULT,
-      warmingUp: new Set<string>(),
+      groups: { leadersOf: () => [this.id] },
     };
     const context = { ...own, links, now: wall, wall, replica, readiness };
     this.pubsub = new PubSubHandler(context, () => {});
@@ -329,8 +330,8 @@ export class FakeNode implements NodeApi {
     return this.progress();
   }
 
-  insert(keys: readonly NewKey[], _options: RequestOptions, done: InsertDone): void {
-    for (const at of keys.keys()) done(at, 'declined', undefined);
+  groupOf(): number {
+    return -1;
   }
 
   write(key: ByteString, body: RowBody, _options: RequestOptions, done: WriteDone): void {
@@ -398,7 +399,7 @@ export class FakeNode implements NodeApi {
     // All parts are at hand.
     const open = (): void => {};
     const keys = {
-      slot: slotOf(key),
+      listings: this,
       wall: this.now,
       find: (one: ByteString) => states.get(one),
       get states() {
@@ -406,10 +407,10 @@ export class FakeNode implements NodeApi {
       },
       read,
       open,
-      isSlotLent: false,
-      changeLoan: () => 0,
     };
-    const policies = { policyOf: () => this.policy, keys: [key], attempt: undefined };
+    const table = new Policies(new PolicyTable(this.policy, [], 3));
+    const operation = updateOperation(key, this.policy, '', [], {});
+    const policies = new Transaction(context, table, operation, 'leaderless');
     let reply: UpdateReply | undefined;
     while (reply === undefined) {
       this.programRuns++;
@@ -440,6 +441,7 @@ export class FakeNode implements NodeApi {
     const row = this.rows.get(key);
     if (row !== undefined) [state.row, state.timestamp] = [row, rowTimestamp(row)];
     state.isReading = true;
+    state.batch = states;
     states.set(key, state);
   }
 
@@ -548,6 +550,7 @@ export class FakeNode implements NodeApi {
       writes: 0,
       updates: 0,
       updatesWithoutMajority: 0,
+      requestsWithoutMajority: 0,
       loans: 0,
       wideUpdates: 0,
       crossSlotWithoutMajority: 0,

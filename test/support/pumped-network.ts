@@ -22,6 +22,7 @@ import {
   decodeMessages,
   FAMILY_DISK_RECORDS,
   FAMILY_GOSSIP,
+  FAMILY_GROUPS,
   FAMILY_PUBSUB,
   FAMILY_REPAIR,
   type MessageHandler,
@@ -36,7 +37,6 @@ import {
   readTopicKind,
 } from '../../src/wire/pubsub-messages.ts';
 import { READ_BATCH, READ_BATCH_REPLY } from '../../src/wire/read-batch-messages.ts';
-import { ANSWERED } from '../../src/wire/request-messages.ts';
 import { MISSED, RELAY, readMissed, readRelay } from '../../src/wire/site-messages.ts';
 import { TRACKING_ANY, TRACKING_CHANGED } from '../../src/wire/tracking-messages.ts';
 
@@ -346,10 +346,10 @@ function skipFamily(type: number, reader: ByteReader): string {
     return 'repair';
   }
   if (Math.floor(type / 10) === FAMILY_PUBSUB) return skipPubSub(type, reader);
-  if (type === ANSWERED) {
+  if (Math.floor(type / 10) === FAMILY_GROUPS) {
     reader.u48();
-    reader.u48();
-    return 'answered';
+    reader.blobReader();
+    return 'log';
   }
   if (type === READ_BATCH) {
     for (let left = reader.u8(); left > 0; left--) {

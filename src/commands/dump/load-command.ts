@@ -1,7 +1,7 @@
 /**
  * DURE.LOAD, the command behind `dure restore` and `dure import`. It takes load steps (`load-step.ts`) for keys of
  * any slots and databases, and runs one transaction per slot and policy. Where that has the same effect, strings take
- * cheaper paths: new ones are inserted together, and those that replace their keys are written blindly.
+ * a cheaper path: those that replace their keys are written blindly.
  */
 
 import { type ByteString, bytesOf, writeU48 } from '../../base/bytes.ts';
@@ -34,8 +34,6 @@ import type { Element } from './values.ts';
 
 /** Bounds the duration of a request, on which tombstone horizons rely. */
 const timeoutMsMax = 10_000;
-/** The most keys in one `NodeApi.insert`, and the most such calls of one command at a time. */
-const [insertKeysMax, insertsInFlightMax] = [128, 2];
 /** Errors that one key of a transaction causes, and that a retry would repeat. */
 const errorsOfOneKey: ReadonlySet<ErrorCode> = new Set(['pair-too-large', 'siblings-full', 'invalid']);
 const errorStep = errorReply(
@@ -134,12 +132,6 @@ function mayWriteBlindly({ node }: Call, { step, policy, slot }: PreparedStep): 
   return node.table.isReplica(slot, node.id);
 }
 
-/** Returns true if the step is a first attempt to create a string without siblings. */
-function mayInsert({ node }: Call, { step }: PreparedStep): boolean {
-  if (step.kind !== KIND_STRING || step.flags !== STEP_LAST || step.elements.length > 1) return false;
-  return step.elements[0]!.expireAt === 0 || !isExpired(step.elements[0]!, node.wall());
-}
-
 /** Groups steps by slot and policy, because a transaction cannot mix linearizable keys with others. Blind writes stay alone. */
 function groupsOf(call: Call, steps: readonly PreparedStep[]): PreparedStep[][] {
   const groups: PreparedStep[][] = [];
@@ -178,51 +170,7 @@ class StepBatch {
   /** Runs the steps, and replies with this node's time and the outcome or error of each. */
   run(steps: readonly PreparedStep[]): void {
     const call = this.#call;
-    const strings = steps.filter((step) => mayInsert(call, step));
-    const chunks: PreparedStep[][] = [];
-    for (let at = 0; at < strings.length; at += insertKeysMax)
-      chunks.push(strings.slice(at, at + insertKeysMax));
-    gather<undefined>(
-      call,
-      chunks.map(([first]) => first!.key),
-      (_, at, done) => this.#insert(chunks[at]!, () => done(undefined, undefined)),
-      () =>
-        this.#runGroups(
-          groupsOf(
-            call,
-            steps.filter(({ at }) => this.#outcomes[at] === null),
-          ),
-        ),
-      insertsInFlightMax,
-    );
-  }
-
-  /** Leaves the steps that the node declines without an outcome. */
-  #insert(steps: readonly PreparedStep[], done: () => void): void {
-    const { node, session } = this.#call;
-    const options = optionsUntil(this.#call, this.#deadline);
-    if (options.timeoutMs! <= 0) {
-      done();
-      return;
-    }
-    const keys = steps.map(({ key, step }) => {
-      const { value, expireAt = 0 } = step.elements[0]!;
-      return { key, body: { kind: KIND_STRING, value, expireAt } };
-    });
-    let left = steps.length;
-    const stepDone = (): void => {
-      if (--left === 0) done();
-    };
-    node.insert(keys, options, (at, failure, progress) => {
-      if (progress !== undefined) session.recordWrite(progress);
-      if (failure === 'declined') stepDone();
-      else if (failure === undefined) this.#finish(steps[at]!, OUTCOME_WRITTEN, stepDone);
-      else this.#fail(steps[at]!, failure, stepDone);
-    });
-  }
-
-  #runGroups(groups: readonly PreparedStep[][]): void {
-    const call = this.#call;
+    const groups = groupsOf(call, steps);
     gather<undefined>(
       call,
       groups.map(([first]) => first!.key),

@@ -19,6 +19,7 @@ import type { Row, RowBody } from '../../rows/row.ts';
 import type { Values } from '../../rows/values.ts';
 import type { TopologyRequest } from '../../topology/request.ts';
 import type { Topology } from '../../topology/topology.ts';
+import type { ConnectionOrder } from './connection-order.ts';
 import type { KeyAccess, SizeLimit } from './eviction.ts';
 import type { PubSubApi } from './pubsub.ts';
 import type { RebalanceStats } from './rebalance-stats.ts';
@@ -63,6 +64,8 @@ export interface RequestOptions {
   readonly needsMajority?: boolean;
   /** The update accesses several slots of database 0. Without this hint, finding that out takes a round trip. */
   readonly spansSlots?: boolean;
+  /** Requests with the same object, and with keys of one group, take effect in the order of their calls. */
+  readonly order?: ConnectionOrder;
 }
 
 export const REQUEST_DEFAULTS: RequestOptions = {};
@@ -106,23 +109,13 @@ export interface WriteProgress {
   readonly acknowledgements: number;
   /** True when no more acknowledgements will come. */
   readonly settled: boolean;
-  /** Sends the write now to replicas that would get it with a later frame. Call it before waiting for them. */
+  /** A later write with the same source has no more acknowledgements than this one. */
+  readonly source?: object;
+  /** Call it before waiting for more acknowledgements, which a log does not count otherwise. */
   expedite?(): void;
 }
 
 export type WriteDone = (error: CodedError | undefined, progress: WriteProgress | undefined) => void;
-
-export interface NewKey {
-  readonly key: ByteString;
-  readonly body: RowBody;
-}
-
-/** @param at the key's position in the request */
-export type InsertDone = (
-  at: number,
-  failure: CodedError | 'declined' | undefined,
-  progress: WriteProgress | undefined,
-) => void;
 
 /** An error reply from an update, with the text of a Redis error (`WRONGTYPE Operation …`). */
 export class UpdateError {
@@ -349,11 +342,13 @@ export interface NodeFigures extends HintStats, RepairStats {
   readonly updates: number;
   /** Updates that ran without a leader for lack of a majority. Concurrent ones may have overwritten each other. */
   readonly updatesWithoutMajority: number;
+  /** Likewise for reads, which may have been stale, and blind writes. */
+  readonly requestsWithoutMajority: number;
   /** Transactions over several slots that found no majority. They were split by slot or refused. */
   readonly crossSlotWithoutMajority: number;
-  /** Updates that this node sent to the wide leader, or received as the wide leader. */
+  /** Updates that this node sent to the wide leader because their keys span groups. */
   readonly wideUpdates: number;
-  /** Slots that this node has borrowed for transactions over several slots: in all, and now. */
+  /** Partitions that this node has borrowed for transactions across groups, and the slots that it has borrowed now. */
   readonly loans: number;
   readonly slotsBorrowed: number;
   readonly readsShared: number;
@@ -386,7 +381,7 @@ export interface NodeFigures extends HintStats, RepairStats {
   readonly siblingsRefused: number;
   /** The largest number of siblings left by a write on this node since startup. */
   readonly siblingsMost: number;
-  /** Requests not answered yet. */
+  /** Requests not answered yet. While the node drains, each leadership that it has yet to transfer counts too. */
   readonly requestsInFlight: number;
   /** Writes and flushes that were answered but still await their slowest replicas. */
   readonly writesUnsettled: number;
@@ -538,11 +533,8 @@ export interface NodeApi extends KeysApi {
    * `write`.
    */
   writeNow(key: ByteString, body: RowBody, options: RequestOptions): WriteProgress | undefined;
-  /**
-   * Fast path for loading: writes keys of any slots that do not exist, without a default TTL or keyspace events. Calls
-   * `done` once for each. A key that exists, or that needs a transaction for another reason, is `declined` and unchanged.
-   */
-  insert(keys: readonly NewKey[], options: RequestOptions, done: InsertDone): void;
+  /** Returns a number that is equal for the keys of one group; -1 if some requests for the key bypass its log. */
+  groupOf(key: ByteString, options: RequestOptions): number;
   /**
    * Lists the cluster's live keys in pages of about `count`. Start with cursor 0 and continue until it is 0
    * again.

@@ -13,7 +13,7 @@ import type { ByteReader, ByteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { Storage } from '../../ports/storage.ts';
 import { Collection } from '../../rows/collection.ts';
-import { isHeadKey, isRowKey, type RowKey, rowKeyElement, rowKeySlot } from '../../rows/key.ts';
+import { isRowKey, type RowKey, rowKeyElement, rowKeySlot } from '../../rows/key.ts';
 import { mergeRows } from '../../rows/merge.ts';
 import { seriesOf } from '../../rows/part.ts';
 import { isAliveInPart, type PartLimits } from '../../rows/parts.ts';
@@ -93,9 +93,9 @@ export class OpenCollections implements Collections {
     this.#standbys = new StandbyCollections(context, this, this.#cache);
   }
 
-  maySplit(rowKey: RowKey, isWideLeader: boolean): boolean {
+  maySplit(rowKey: RowKey, isLeader: boolean): boolean {
     const context = this.#context();
-    return !mayPeersDropRows(context) && (isWideLeader || context.plans.of(rowKeySlot(rowKey)).selfIsReplica);
+    return !mayPeersDropRows(context) && (isLeader || context.plans.of(rowKeySlot(rowKey)).selfIsReplica);
   }
 
   isCached(rowKey: RowKey): boolean {
@@ -136,6 +136,10 @@ export class OpenCollections implements Collections {
     this.#users.delete(slot);
     for (const cached of user.held) this.#budget.release(cached);
     for (const open of user.waiting) open();
+  }
+
+  isUsedBy(slot: number, batch: object): boolean {
+    return this.#users.get(slot)?.batch === batch;
   }
 
   getIfLoaded(head: Head, pending?: PendingRows): Collection | undefined {
@@ -256,7 +260,7 @@ export class OpenCollections implements Collections {
     this.#cache.delete(rowKey);
     if (cached.flushes !== replica.flushes.changes || head.row === undefined || collection.isLost)
       return false;
-    // The fetched rows may include some of a record that another ballot has superseded.
+    // The fetched rows may include some of an entry that another ballot has superseded.
     if (cached.isRemote && cached.pending !== pending) return false;
     // A restarted batch may have left uncommitted changes.
     collection.rollBack(0);
@@ -274,9 +278,7 @@ export class OpenCollections implements Collections {
       if (!collection.refresh(head.versions, now, flushedUpTo)) return false;
     }
     this.#cache.set(cached);
-    for (const { rowKey: key } of pending?.pending ?? []) {
-      if (!isHeadKey(key) && key.startsWith(rowKey)) changed.add(key.slice(rowKey.length));
-    }
+    for (const key of pending?.pendingParts(rowKey) ?? []) changed.add(key.slice(rowKey.length));
     if (changed.size > 0) {
       const isAlive = isAliveInPart(head.versions, now, flushedUpTo);
       const failure = failureOf(() => {

@@ -6,8 +6,7 @@
  * changes.
  *
  * A restarted node has an empty cache, and lacks the parts that were written meanwhile. The interim coordinator
- * announces its collections to it, including the smaller ones that it used last: a new process loads even those
- * slowly, and would load them one after another. The restarted node prolongs its warm-up until it has caught up
+ * announces its collections to it. The restarted node prolongs its warm-up until it has caught up
  * (`isCatchingUp`), and redirects any update that reaches it while one of the slot's collections is loading (`redirectFor`).
  */
 
@@ -21,15 +20,13 @@ import { markLane } from '../../wire/messages.ts';
 import { writeCached } from '../../wire/part-messages.ts';
 import type { Link } from '../peers/links.ts';
 import { type Head, newestOf, type PendingRows } from '../shared/collections.ts';
-import { isWarmingUp, type NodeContext } from '../shared/context.ts';
+import type { NodeContext } from '../shared/context.ts';
 import { InternalRedirect } from '../shared/internal-redirect.ts';
 import type { CachedCollection, CollectionCache } from './collection-cache.ts';
 
 /** How often a collection is announced, and for how long after its last use, in milliseconds. */
 const announceEveryMs = 1000;
 const announceForMs = 60_000;
-/** The most collections below `standbyBytes` that are announced at a time to replicas that are warming up. */
-const quickAnnouncedMax = 64;
 /** A collection counts as in use at a peer for this long after its announcement, in milliseconds. */
 const announcementValidMs = 2500;
 /**
@@ -82,19 +79,6 @@ export class StandbyCollections {
     for (const cached of this.#cache.slow)
       if (!cached.isStandby && now - cached.usedAt < announceForMs)
         this.#announce(cached, this.#standbysOf(cached));
-    if (this.#context().warmingUp.size > 0) this.#announceQuick(now);
-  }
-
-  #announceQuick(now: number): void {
-    const context = this.#context();
-    let left = quickAnnouncedMax;
-    for (const cached of [...this.#cache.quick].reverse()) {
-      if (cached.isStandby || now - cached.usedAt >= announceEveryMs) continue;
-      const slot = rowKeySlot(cached.rowKey);
-      const peers = this.#standbysOf(cached).filter((id) => isWarmingUp(context, id, slot));
-      this.#announce(cached, peers);
-      if (peers.length > 0 && --left === 0) return;
-    }
   }
 
   /** Announces on the next tick, since the coordinator or its successor may have changed. */
@@ -103,9 +87,13 @@ export class StandbyCollections {
   }
 
   /** Returns the peers among the first two live replicas: the coordinator and its successor. */
-  #standbysOf({ rowKey }: CachedCollection): readonly NodeId[] {
-    const { links, plans, self } = this.#context();
-    const live = plans.of(rowKeySlot(rowKey)).replicas.filter((id) => links.isLive(id));
+  #standbysOf({ rowKey, pending }: CachedCollection): readonly NodeId[] {
+    const { links, plans, self, groups, isSiteLane } = this.#context();
+    const slot = rowKeySlot(rowKey);
+    const live =
+      pending !== undefined
+        ? groups.leadersOf(isSiteLane, slot)
+        : plans.of(slot).replicas.filter((id) => links.isLive(id));
     return live.slice(0, 2).filter((id) => id !== self);
   }
 

@@ -103,16 +103,16 @@ export class Evictions {
 
   /** Starts to evict a key, unless it has changed since the sweep passed it. Returns true if it did. */
   evict(victim: Victim): boolean {
-    const { replica, logs, n } = this.#context;
+    const { replica, groups, n } = this.#context;
     const { rowKey, header } = victim;
     const timestamp = rowTimestamp(header);
-    if (this.#pending.has(rowKey) || logs.some((records) => records.hasUnappliedWrite(rowKey))) return false;
+    if (this.#pending.has(rowKey) || groups.hasUnappliedWrite(rowKey)) return false;
     const current = replica.currentHeader(rowKey);
     if (current === undefined || isTombstone(current) || compareRowTimestamp(current, timestamp) !== 0)
       return false;
     const policy = this.#deps.policies.policyOf(rowKeyUserKey(rowKey));
     if (rowKind(header) !== KIND_STRING) return this.#delete(victim, policy);
-    if (mayDropRow(this.#context, rowKey, header)) this.#drop(rowKey, timestamp);
+    if (mayDropRow(this.#context, rowKey)) this.#drop(rowKey, timestamp);
     else if (isLinearizablePolicy(policy, n)) return this.#delete(victim, policy);
     else if (!this.#evictString(rowKey, timestamp)) return false;
     replica.size.reservedBytes -= victim.bytes;

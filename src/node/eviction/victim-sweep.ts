@@ -225,7 +225,7 @@ export class VictimSweep {
     const others: StorageEntry[] = [];
     for (const entry of tombstones) {
       const { key, value } = entry;
-      if (rowKind(value) === KIND_TOMBSTONE && this.#mayEvict(key) && mayDropRow(this.#context, key, value))
+      if (rowKind(value) === KIND_TOMBSTONE && this.#mayEvict(key) && mayDropRow(this.#context, key))
         unneeded.push({ key, timestamp: rowTimestamp(value) });
       else others.push(entry);
     }

@@ -13,7 +13,6 @@ import type { ErrorCode } from '../../base/errors.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { NodeId } from '../../ports/transport.ts';
-import { WIDE_SLOT } from '../../ring/slots.ts';
 import { isRowKey } from '../../rows/key.ts';
 import type { Row } from '../../rows/row.ts';
 import { isRowIntact, ROW_HEADER_BYTES, rowTimestamp } from '../../rows/row.ts';
@@ -311,14 +310,13 @@ export class HintHandler implements FamilyHandler {
    * will accept none, even after a restart. It rises only while most other members confirm the local clock.
    */
   hintsClosedUpTo(): number {
-    const { links, logs, limits } = this.#context;
+    const { links, groups, limits } = this.#context;
     const hints = this.#registry;
     const wall = this.#context.wall();
-    // Like a hint, a wide record holds rows that their replicas may not know of.
-    const oldest = Math.min(...logs.map((records) => records.oldestPendingTime(WIDE_SLOT, WIDE_SLOT + 1)));
-    const beforeRecord = oldest - 1 + limits.horizonMarginMs;
+    // Like a hint, a delivery holds rows that their replicas may not know of.
+    const beforeDelivery = groups.oldestUndeliveredTime - 1 + limits.horizonMarginMs;
     if (links.isClockConfirmed(this.#context.now(), wall))
-      hints.raiseWatermark(Math.min(timestampNow(this.#context), beforeRecord));
+      hints.raiseWatermark(Math.min(timestampNow(this.#context), beforeDelivery));
     return hints.hintsClosedUpTo;
   }
 }

@@ -23,6 +23,8 @@ export interface FamilyHandler {
   tick?(now: number): void;
   /** Called when frames from a peer were lost. They may have held an awaited reply. */
   framesLost?(link: Link): void;
+  /** Called before the first message of a peer's new process. */
+  peerRestarted?(link: Link): void;
   /** Called when `link.live` changes. */
   livenessChanged?(link: Link): void;
   /**

@@ -29,10 +29,6 @@ export class Link {
   isDeferred = false;
   /** The pending frame has been deferred past a tick. */
   hasSkippedTick = false;
-  /** The pending frame is also sent when a frame arrives from the peer. */
-  isPaced = false;
-  /** The requests that were sent to it as a leader, and that it has not answered. */
-  attempts = 0;
   /** The outgoing connection is open. */
   up = false;
   /**
@@ -67,13 +63,7 @@ export class Link {
   withheld: StoredWaiter[] | undefined = undefined;
   /** Number of the last frame sent to it in this run. */
   frameSequence: number;
-  /** Its fence counter, as of its latest reply as a leader. See `Attempt.fence`. */
-  fence = 0;
-  /** Like `fence`, for its site lane. */
-  siteFence = 0;
   readonly replyTime: ReplyTime = new ReplyTime();
-  /** Its latency for accepting and storing a conditional write. */
-  readonly acceptTime: ReplyTime = new ReplyTime();
   /** Discards its duplicate and reordered frames. */
   readonly frameOrder: FrameOrder = new FrameOrder();
 

@@ -6,7 +6,7 @@
  * been heard might receive a request and be unable to reply.
  *
  * The messages of an event-loop iteration are batched into one frame per peer, which is sealed and passed to
- * the transport when the iteration ends. A frame that holds only deferred or paced messages waits for a later
+ * the transport when the iteration ends. A frame that holds only deferred messages waits for a later
  * iteration. Liveness only routes requests; it never changes replica sets.
  */
 
@@ -294,13 +294,6 @@ export class Links implements Liveness, MembershipActions {
     return this.#writer(link, true);
   }
 
-  /** Like `deferredWriter`, but the next frame from the peer also sends the message. Use it if one is due soon. */
-  pacedWriter(link: Link): ByteWriter | undefined {
-    link.awaitsReply = true;
-    link.isPaced = true;
-    return this.#writer(link, true);
-  }
-
   /** Like `writer`, for messages that need no reply or have their own timeout. */
   #writer(link: Link, isDeferred = false, staysWithPrevious = false): ByteWriter | undefined {
     if (!link.up) return undefined;
@@ -324,15 +317,9 @@ export class Links implements Liveness, MembershipActions {
     return writer;
   }
 
-  /** Sends the deferred messages for a peer at the end of this iteration. */
-  sendDeferred(id: NodeId): void {
-    const link = this.#links.get(id);
-    if (link?.isDeferred) this.#scheduleSend(link);
-  }
-
   /** Schedules a peer's frame for the end of this iteration. */
   #scheduleSend(link: Link): void {
-    link.isDeferred = link.isPaced = link.hasSkippedTick = false;
+    link.isDeferred = link.hasSkippedTick = false;
     this.#dirty.push(link);
     this.#wake();
   }
@@ -418,11 +405,6 @@ export class Links implements Liveness, MembershipActions {
     if (!link.up || link.answers) return;
     link.answers = true;
     this.#setLive(link, !this.#membership.isAvoided(link.number), 'connected');
-  }
-
-  /** Call it after the messages of a frame from the peer were handled. */
-  frameHandled(link: Link): void {
-    if (link.isPaced && link.isDeferred) this.#scheduleSend(link);
   }
 
   // Actions requested by membership.

@@ -12,7 +12,6 @@
 
 import { BYTES_EMPTY, type ByteReader, type ByteString, type ByteWriter } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
-import type { Plan } from '../../coordinator/plan.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { type RowKey, rowKeySlot, rowKeyUserKey } from '../../rows/key.ts';
 import type { Topology } from '../../topology/topology.ts';
@@ -49,6 +48,7 @@ import {
 } from '../api/pubsub.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link, Links } from '../peers/links.ts';
+import type { GroupsApi } from '../shared/groups.ts';
 import { DeliveryQueue } from './delivery-queue.ts';
 import { Interest, type PeerInterest } from './interest.ts';
 import { SubscriptionTable } from './subscription-table.ts';
@@ -66,9 +66,7 @@ const kinds = [TOPIC_CHANNEL, TOPIC_PATTERN, TOPIC_SHARD, TOPIC_NODES] as const;
 /** The subset of `NodeContext` that the handler uses. */
 export interface PubSubContext {
   readonly self: NodeId;
-  readonly nearPlans: { of(slot: number): Pick<Plan, 'primary'> };
-  /** The nodes that do not lead all their slots yet (`warm-up.ts`). */
-  readonly warmingUp: Pick<ReadonlySet<NodeId>, 'has'>;
+  readonly groups: Pick<GroupsApi, 'leadersOf'>;
   readonly links: Pick<Links, 'all' | 'writer' | 'isNear'>;
   readonly limits: Pick<NodeLimits, 'requestsMax' | 'requestTimeoutMs' | 'tableBytesMax'>;
   /** Monotonic time in milliseconds. */
@@ -256,17 +254,15 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
   }
 
   /**
-   * Called when a local row changes, only if `hasNodeTopics`. If this node is the key's primary, it
+   * Called when a local row changes, only if `hasNodeTopics`. If this node leads the key's group in its site, it
    * notifies the subscribers of `topicOfKey` at the end of the iteration. Notifications are not acknowledged
    * and may be lost.
    */
   rowChanged(rowKey: RowKey): void {
-    const { nearPlans, self, warmingUp } = this.#context;
+    const { groups, self } = this.#context;
     const name = topicOfKey(rowKeyUserKey(rowKey));
     if (!this.#own.has(TOPIC_NODES, name) && !this.#interest.isWanted(TOPIC_NODES, name)) return;
-    const { primary } = nearPlans.of(rowKeySlot(rowKey));
-    // A primary that warms up may receive the row late, so every replica notifies meanwhile.
-    if (primary !== self && (primary === undefined || !warmingUp.has(primary))) return;
+    if (groups.leadersOf(true, rowKeySlot(rowKey))[0] !== self) return;
     this.#changedKeys.add(name);
     this.#wake();
   }

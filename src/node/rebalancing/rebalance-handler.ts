@@ -7,6 +7,7 @@
 import { CodedError } from '../../base/errors.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { NodeId } from '../../ports/transport.ts';
+import { isReturningFromSwitch } from '../../topology/changes.ts';
 import type { RebalanceStats } from '../api/rebalance-stats.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Rebuild } from '../recovery/rebuild.ts';
@@ -56,7 +57,8 @@ export class RebalanceHandler implements FamilyHandler {
   get isSettled(): boolean {
     const { topology, self, hints, links, identity } = this.#context;
     if (!topology.has(self) || topology.phase === 'steady') return true;
-    if (topology.phase === 'copy') return this.#deps.rebuild.moves.size === 0;
+    if (topology.phase === 'copy')
+      return this.#deps.rebuild.moves.size === 0 || isReturningFromSwitch(topology);
     // A joining node must finish its disk check before it acknowledges anything. Otherwise a member that
     // restarts could answer later with a record of this very run, which would look like a disk loss.
     if (topology.phase === 'enrol')

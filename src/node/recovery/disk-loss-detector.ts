@@ -110,6 +110,8 @@ export class DiskLossDetector implements FamilyHandler {
    * committed.
    */
   onAllLost: (() => void) | undefined = undefined;
+  /** Likewise for every loss; see `Groups.lostData`. */
+  onLoss: ((isOnlyTail: boolean) => void) | undefined = undefined;
   #phase: Phase = 'asking';
   /** Monotonic time at which the `reconnected` phase ends. */
   #reconnectedUntil = 0;
@@ -144,7 +146,7 @@ export class DiskLossDetector implements FamilyHandler {
     const loss = this.#localEvidenceOfLoss();
     if (loss !== undefined) {
       this.#hasLocalEvidence = true;
-      this.#declareLoss(loss);
+      this.#declareLoss(loss, loss === this.#storage.loss && this.#storage.isLossCertain === false);
       return;
     }
     if (identity.opened.isNew) this.#markNew();
@@ -158,10 +160,10 @@ export class DiskLossDetector implements FamilyHandler {
     const { identity, readiness, replica } = this.#context;
     const isExpectedIntact = this.#answers.load(this.#storage, openedRecord(identity));
     const isReadinessIntact = readiness.load(this.#storage);
-    if (this.#storage.loss !== undefined) return this.#storage.loss;
+    if (this.#storage.loss !== undefined && this.#storage.isLossCertain !== false) return this.#storage.loss;
     const isIntact =
       !identity.opened.isDamaged && isExpectedIntact && isReadinessIntact && replica.isMetadataIntact;
-    return isIntact ? undefined : 'a metadata record of this node fails its checksum';
+    return isIntact ? this.#storage.loss : 'a metadata record of this node fails its checksum';
   }
 
   /** Handles storage reopening its files at run time, which may have lost data. */
@@ -171,8 +173,9 @@ export class DiskLossDetector implements FamilyHandler {
   }
 
   /** Declares a loss. */
-  #declareLoss(reason: string): void {
+  #declareLoss(reason: string, isOnlyTail = false): void {
     this.#loss.begin(reason);
+    this.onLoss?.(isOnlyTail);
     this.#resetExpected();
   }
 

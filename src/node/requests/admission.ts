@@ -6,16 +6,14 @@
 import type { ByteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { Policy } from '../../coordinator/policy.ts';
-import type { Attempt } from '../../wire/request-messages.ts';
 import { KEY_BYTES_MAX, type RequestOptions } from '../api/api.ts';
 import { LARGE_BYTES } from '../api/large-values.ts';
-import type { SlotConsensus } from '../consensus/slot-consensus.ts';
 import { clockDoubtedError, type NodeContext } from '../shared/context.ts';
 import type { Requester } from '../shared/requester.ts';
 import type { UpdateBatches } from './batches/update-batches.ts';
 import type { LargeRequests } from './large-requests.ts';
 import type { Policies } from './policies.ts';
-import type { QuorumOutages } from './quorum-outages.ts';
+import type { Path } from './transaction.ts';
 
 /** The lowest rate at which a large write is expected to reach the replicas' disks: 4 MiB/s. */
 const transferBytesPerMs = 4096;
@@ -115,13 +113,21 @@ export class Admission {
   }
 
   /**
-   * Returns the monotonic deadline of a request that arrives now.
-   * @param bytes the size of a write. If it is large, the default timeout is extended by its transfer time
+   * Returns the timeout of a request. The default grows by the transfer time of a large write. On a busy node, a transaction
+   * with thousands of keys would time out after sending its writes, so it gets a millisecond per argument beyond the first 256.
    */
-  deadline(options: RequestOptions, bytes = 0): number {
+  timeoutMs(options: RequestOptions, bytes = 0, argumentCount = 0): number {
     const transferMs = bytes > LARGE_BYTES ? Math.ceil(bytes / transferBytesPerMs) : 0;
-    const { now, limits, wideRoundTripMs } = this.#context;
-    return now() + (options.timeoutMs ?? limits.requestTimeoutMs + transferMs + WIDE_TRIPS * wideRoundTripMs);
+    const argumentsMs = Math.max(0, Math.min(argumentCount - 256, 10_000));
+    const { limits, wideRoundTripMs } = this.#context;
+    return (
+      options.timeoutMs ?? limits.requestTimeoutMs + transferMs + argumentsMs + WIDE_TRIPS * wideRoundTripMs
+    );
+  }
+
+  /** Returns the monotonic deadline of a request that arrives now. */
+  deadline(options: RequestOptions, bytes = 0, argumentCount = 0): number {
+    return this.#context.now() + this.timeoutMs(options, bytes, argumentCount);
   }
 }
 
@@ -141,16 +147,11 @@ export interface RequestDependencies {
   readonly policies: Policies;
   readonly admission: Admission;
   readonly batches: UpdateBatches;
-  readonly consensus: SlotConsensus;
   readonly large: LargeRequests;
-  readonly outages: QuorumOutages;
 }
 
 /** The options of a request that another node forwarded. */
 export interface ForwardedOptions extends RequestOptions {
-  /** See `ForwardHeader.attempt`. */
-  readonly attempt?: Attempt | undefined;
   readonly requester?: Requester | undefined;
-  /** See `ForwardHeader.ignoresLoan`. */
-  readonly ignoresLoan?: boolean | undefined;
+  readonly path?: Path | undefined;
 }

@@ -4,12 +4,10 @@ import type { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import { BYTES_EMPTY, byteString, bytesOf } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import { Slab } from '../../base/slab.ts';
-import { SLOT_COUNT } from '../../ring/slots.ts';
 import type { RowBody } from '../../rows/row.ts';
 import { KIND_STRING, KIND_TOMBSTONE, ROW_HEADER_BYTES } from '../../rows/row.ts';
 import type { UpdateReply } from '../api/api.ts';
 import { UpdateError } from '../api/api.ts';
-import { RETURN_REASONS, ReturnedRequest, returnedFor } from '../shared/returned-request.ts';
 import type { ScriptRegistry } from '../shared/script-registry.ts';
 
 /** The status of a FORWARD_REPLY, which determines the layout of its body. */
@@ -19,8 +17,8 @@ export const STATUS_WRITTEN = 2;
 export const STATUS_REPLY = 3;
 /** The update named a script by a hash that the receiver does not know. Nothing was executed. */
 export const STATUS_SCRIPT_UNKNOWN = 4;
-/** The leader returned an attempt: u8 1 if it may have been executed, u8 reason, and for `slot-unavailable` u16 slot. */
-export const STATUS_RETURNED = 5;
+/** The update must take the log. Nothing was executed. */
+export const STATUS_NEEDS_LOG = 5;
 /** Precedes the reply: the slot is busy with long work, and the request has u32 milliseconds from now. */
 export const STATUS_EXTENDED = 6;
 /** Precedes the reply; see `reply-pieces.ts`. */
@@ -36,9 +34,7 @@ const TAG_TEXT = 3;
 const TAG_BYTES = 4;
 const TAG_ERROR = 5;
 const TAG_LIST = 6;
-/** A list of one u32. Protocol 6 does not know it. */
-const TAG_SOLE_INTEGER = 7;
-/** Bytes that were sent ahead. Protocol 6 does not know it. */
+/** Bytes that were sent ahead. */
 const TAG_SENT_AHEAD = 8;
 
 /** @param context the client's causal context; empty if there is none */
@@ -185,16 +181,6 @@ export function writeReply(writer: ByteWriter, reply: UpdateReply, aheadBytesMin
   }
 }
 
-/** Like `writeReply`, for a receipt or the reply to an attempt. The most common reply is shorter. */
-export function writeAttemptReply(writer: ByteWriter, reply: UpdateReply): void {
-  const sole: unknown = Array.isArray(reply) && reply.length === 1 ? reply[0] : undefined;
-  if (typeof sole !== 'number' || !Object.is(sole, sole >>> 0)) writeReply(writer, reply);
-  else {
-    writer.u8(TAG_SOLE_INTEGER);
-    writer.u32(sole);
-  }
-}
-
 /**
  * @param ahead the byte strings that were sent ahead; they are removed from it
  * @throws CodedError `protocol` for an unknown tag, a missing byte string, or a reply nested deeper than any command gives.
@@ -202,8 +188,6 @@ export function writeAttemptReply(writer: ByteWriter, reply: UpdateReply): void 
 export function readReply(reader: ByteReader, ahead?: Uint8Array[], depth = 0): UpdateReply {
   const tag = reader.u8();
   switch (tag) {
-    case TAG_SOLE_INTEGER:
-      return [reader.u32()];
     case TAG_NULL:
       return null;
     case TAG_NUMBER:
@@ -234,19 +218,6 @@ export function readReply(reader: ByteReader, ahead?: Uint8Array[], depth = 0): 
   throw new CodedError('protocol', 'unknown', `update reply with tag ${tag} at depth ${depth}`);
 }
 
-export function writeReturned(writer: ByteWriter, { outcome, reason, slot }: ReturnedRequest): void {
-  writer.u8(outcome === 'unknown' ? 1 : 0);
-  writer.u8(RETURN_REASONS.indexOf(reason));
-  if (reason === 'slot-unavailable') writer.u16(slot);
-}
-
-export function readReturned(reader: ByteReader): ReturnedRequest {
-  const outcome = reader.u8() === 1 ? 'unknown' : 'fail';
-  const reason = RETURN_REASONS[reader.u8()] ?? 'leader-changed';
-  if (reason === 'slot-unavailable') return new ReturnedRequest(outcome, reason, reader.u16() % SLOT_COUNT);
-  return outcome === 'fail' ? returnedFor(reason) : new ReturnedRequest(outcome, reason);
-}
-
 /** @throws CodedError `protocol` for a truncated row */
 export function readRowReply(reader: ByteReader): Uint8Array {
   const row = reader.blob();
@@ -254,7 +225,7 @@ export function readRowReply(reader: ByteReader): Uint8Array {
   throw new CodedError('protocol', 'none', 'a forwarded read was answered with a malformed row');
 }
 
-/** Writes the body of a forwarded read: empty, or one byte for `ReadOptions.isSmallOnly`. Protocol 6 ignores it. */
+/** Writes the body of a forwarded read: empty, or one byte for `ReadOptions.isSmallOnly`. */
 export function writeReadCall(writer: ByteWriter, isSmallOnly: boolean): void {
   if (isSmallOnly) writer.u8(1);
 }

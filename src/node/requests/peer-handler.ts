@@ -25,14 +25,12 @@ import {
   timestampTime,
 } from '../../rows/row.ts';
 import { isDerivedTimestamp } from '../../rows/siblings.ts';
-import { OVERTAKEN } from '../../wire/consensus-messages.ts';
 import type { ForwardHeader, MessageHandler, ScanRow } from '../../wire/messages.ts';
 import {
   FORWARD_READ,
   FORWARD_UPDATE,
   FORWARD_WRITE,
   writeCountReply,
-  writeFamilyHeader,
   writeReadEqual,
   writeReadFlushedUpTo,
   writeReadRow,
@@ -52,7 +50,6 @@ import {
 } from '../shared/context.ts';
 import { PendingAcknowledgement } from '../shared/pending-acknowledgement.ts';
 import { Prefetch } from '../shared/prefetch.ts';
-import { mayLackCommittedWrite } from '../shared/wide.ts';
 import type { ForwardedOptions } from './admission.ts';
 import {
   readReadCall,
@@ -62,10 +59,10 @@ import {
   STATUS_SCRIPT_UNKNOWN,
   STATUS_WRITTEN,
 } from './forward-codec.ts';
-import { ConditionalWriteHandler } from './inserts/conditional-write-handler.ts';
 import type { LocalScans } from './keyspace/local-scans.ts';
 import { PendingForwardReply } from './pending-forward-reply.ts';
 import type { Requests } from './requests.ts';
+import { PATHS } from './transaction.ts';
 
 /**
  * The pending reply to a READ. It is sent immediately, or once the row is durable if the deadline has not
@@ -166,9 +163,25 @@ class RowAndHintRead implements ReadWaiter {
 }
 
 /** Returns the policy that the sender determined for a forwarded request. */
-function policyOfHeader({ r, w, strict, siblings, siblingsError, ttlMs }: ForwardHeader): Policy {
-  if (!siblings) return { r, w, strict, ttlMs };
-  return { r, w, strict, ttlMs, conflicts: 'siblings', siblingsRead: siblingsError ? 'error' : 'newest' };
+function policyOfHeader({
+  r,
+  w,
+  strict,
+  leaderless = false,
+  siblings,
+  siblingsError,
+  ttlMs,
+}: ForwardHeader): Policy {
+  if (!siblings) return { r, w, strict, leaderless, ttlMs };
+  return {
+    r,
+    w,
+    strict,
+    leaderless,
+    ttlMs,
+    conflicts: 'siblings',
+    siblingsRead: siblingsError ? 'error' : 'newest',
+  };
 }
 
 /**
@@ -204,8 +217,7 @@ export class PeerHandler implements MessageHandler<Link> {
     this.#onHandoff = onHandoff;
     this.#requests = requests;
     this.#scans = scans;
-    const all = [...handlers, new ConditionalWriteHandler(context, (...write) => this.#store(0, ...write))];
-    for (const handler of all) this.#handlers[handler.family] = handler;
+    for (const handler of handlers) this.#handlers[handler.family] = handler;
   }
 
   family(link: Link, type: number, id: number, reader: ByteReader): void {
@@ -222,7 +234,6 @@ export class PeerHandler implements MessageHandler<Link> {
     rowKey: ByteString,
     timestamp: Uint8Array,
     strict: boolean,
-    asLeader: boolean,
     isHeaderEnough: boolean,
     isPrefetched = false,
   ): void {
@@ -234,22 +245,11 @@ export class PeerHandler implements MessageHandler<Link> {
       const { generation } = link;
       new Prefetch(this.#context, this.#context.now() + timeoutMs, (error) => {
         if (error !== undefined || link.generation !== generation) return;
-        this.read(
-          link,
-          id,
-          timeoutMs,
-          timestampOnly,
-          rowKey,
-          timestamp,
-          strict,
-          asLeader,
-          isHeaderEnough,
-          true,
-        );
+        this.read(link, id, timeoutMs, timestampOnly, rowKey, timestamp, strict, isHeaderEnough, true);
       }).start(rowKey, extent);
       return;
     }
-    const { readiness, plans, records, replica } = this.#context;
+    const { readiness, plans, replica } = this.#context;
     const slot = rowKeySlot(rowKey);
     const plan = plans.of(slot);
     // The sender may be one epoch ahead or behind, so a member of either replica set answers as a replica.
@@ -272,12 +272,6 @@ export class PeerHandler implements MessageHandler<Link> {
     } else if (!readiness.servesAllReads && !readiness.mayServeRead(slot, strict)) {
       this.#refuse(link, id, 'unavailable');
       return;
-    } else if (strict && !asLeader && mayLackCommittedWrite(this.#context, rowKey)) {
-      // Only the leader can answer.
-      this.#refuse(link, id, 'unavailable');
-      return;
-    } else if (!asLeader && records.hasUnappliedWrite(rowKey)) {
-      this.#context.unapplied.afterKey(rowKey, () => this.#readRow(rowKey, plan, strict, pendingReply));
     } else if (
       isHeaderEnough &&
       (plan.selfIsReplica || strict) &&
@@ -304,8 +298,8 @@ export class PeerHandler implements MessageHandler<Link> {
     else new RowAndHintRead(this.#context, rowKey, plan, reply).start();
   }
 
-  write(link: Link, id: number, rowKey: ByteString, row: Uint8Array): void {
-    this.#store(0, link, id, rowKey, row);
+  write(link: Link, id: number, rowKey: ByteString, row: Uint8Array, base?: Timestamp): void {
+    this.#store(0, link, id, rowKey, row, base);
   }
 
   readRepair(link: Link, id: number, rowKey: ByteString, row: Uint8Array, horizon: number): void {
@@ -344,10 +338,8 @@ export class PeerHandler implements MessageHandler<Link> {
   }
 
   flushedUpTo(link: Link, id: number, timestamp: Uint8Array, database: number | undefined): void {
-    const { links, identity, openFlushes, now } = this.#context;
-    const peer = link.member.id;
+    const { links, identity } = this.#context;
     if (compareTimestamps(timestamp, TIMESTAMP_NONE) === 0) {
-      openFlushes.open(peer, id, now());
       const writer = links.writer(link);
       if (writer !== undefined) writeReadTimestamp(writer, id, identity.highest());
       return;
@@ -358,16 +350,12 @@ export class PeerHandler implements MessageHandler<Link> {
     }
     if (isTooFarAhead(this.#context, timestamp)) this.#refuse(link, id, 'clock-offset');
     else {
-      const isOvertaken = id !== 0 && openFlushes.isOvertaken(timestamp);
-      const writer = isOvertaken ? links.writer(link) : undefined;
-      if (writer !== undefined) writeFamilyHeader(writer, OVERTAKEN, id);
       this.#flushUpTo(
         timestamp,
         database,
         id === 0 ? undefined : new PendingAcknowledgement(this.#context, link, id),
       );
     }
-    openFlushes.close(peer, id);
   }
 
   #flushUpTo(timestamp: Timestamp, database: number | undefined, waiter: StoredWaiter | undefined): void {
@@ -422,18 +410,16 @@ export class PeerHandler implements MessageHandler<Link> {
   }
 
   forward(link: Link, header: ForwardHeader, body: ByteReader): void {
-    const { timeoutMs, key, attempt } = header;
-    const { consensus, updates } = this.#requests;
-    const reply = new PendingForwardReply(this.#context, consensus, link, header);
+    const { timeoutMs, key } = header;
+    const { updates } = this.#requests;
+    const reply = new PendingForwardReply(this.#context, link, header);
     const requester = header.isExtensible ? reply : undefined;
     const options = {
       policy: policyOfHeader(header),
       timeoutMs,
-      attempt,
       requester,
-      ignoresLoan: header.ignoresLoan,
+      path: PATHS[header.path ?? 0],
     };
-    if (attempt !== undefined) consensus.origins.heardFrom(attempt.origin, link);
     if (header.kind !== FORWARD_UPDATE) {
       this.#forwardPlain(header, body, options, reply);
       return;
@@ -451,12 +437,12 @@ export class PeerHandler implements MessageHandler<Link> {
   #forwardPlain(
     { kind, key }: ForwardHeader,
     body: ByteReader,
-    options: Required<Pick<ForwardedOptions, 'policy' | 'timeoutMs' | 'attempt' | 'requester'>>,
+    options: Required<Pick<ForwardedOptions, 'policy' | 'timeoutMs'>>,
     reply: PendingForwardReply,
   ): void {
     if (kind === FORWARD_READ) {
-      const { policy, timeoutMs, attempt, requester } = options;
-      const readOptions = { policy, timeoutMs, attempt, requester, isSmallOnly: readReadCall(body) };
+      const { policy, timeoutMs } = options;
+      const readOptions = { policy, timeoutMs, isSmallOnly: readReadCall(body) };
       this.#requests.reads.read(key, readOptions, true, (error, row) => reply.send(error, STATUS_ROW, row));
     } else if (kind === FORWARD_WRITE) {
       const { context, ...written } = readWriteCall(body);

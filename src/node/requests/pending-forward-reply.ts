@@ -2,10 +2,8 @@
 
 import type { ByteWriter } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
-import { RECEIPTS_PROTOCOL } from '../../replica/consensus-record.ts';
 import { type ForwardHeader, writeError, writeForwardReplyHeader } from '../../wire/messages.ts';
 import type { UpdateReply, WriteProgress } from '../api/api.ts';
-import type { SlotConsensus } from '../consensus/slot-consensus.ts';
 import type { Link } from '../peers/links.ts';
 import type { NodeContext } from '../shared/context.ts';
 import type { Requester } from '../shared/requester.ts';
@@ -13,32 +11,26 @@ import { ReturnedRequest } from '../shared/returned-request.ts';
 import {
   STATUS_ERROR,
   STATUS_EXTENDED,
+  STATUS_NEEDS_LOG,
   STATUS_NONE,
   STATUS_PIECE,
   STATUS_REPLY,
-  STATUS_RETURNED,
   STATUS_ROW,
-  writeAttemptReply,
   writeReply,
-  writeReturned,
 } from './forward-codec.ts';
 import { PIECE_BYTES_MIN, PieceSender, stringsAheadOf } from './reply-pieces.ts';
 
 export class PendingForwardReply implements Requester {
   readonly #context: NodeContext;
-  readonly #consensus: SlotConsensus;
   readonly #link: Link;
   readonly #generation: number;
   readonly #id: number;
-  readonly #isAttempt: boolean;
 
-  constructor(context: NodeContext, consensus: SlotConsensus, link: Link, { id, attempt }: ForwardHeader) {
+  constructor(context: NodeContext, link: Link, { id }: ForwardHeader) {
     this.#context = context;
-    this.#consensus = consensus;
     this.#link = link;
     this.#generation = link.generation;
     this.#id = id;
-    this.#isAttempt = attempt !== undefined;
   }
 
   #writer(): ByteWriter | undefined {
@@ -62,7 +54,7 @@ export class PendingForwardReply implements Requester {
 
   /** Sends the result of an update. */
   sendUpdated(error: CodedError | undefined, reply: UpdateReply, progress: WriteProgress | undefined): void {
-    const strings = this.#link.version < RECEIPTS_PROTOCOL ? undefined : stringsAheadOf(reply);
+    const strings = stringsAheadOf(reply);
     if (strings === undefined) this.send(error, STATUS_REPLY, undefined, reply, progress);
     else {
       new PieceSender(this.#context, this.#link, strings, {
@@ -86,19 +78,16 @@ export class PendingForwardReply implements Requester {
   ): void {
     const writer = this.#writer();
     if (writer === undefined) return;
-    const isAttempt = this.#isAttempt;
     const missing = status === STATUS_ROW && row === undefined;
     const replyStatus = error !== undefined ? STATUS_ERROR : missing ? STATUS_NONE : status;
-    const isReturned = error instanceof ReturnedRequest && (isAttempt || error.endsDoubt);
-    const at = writeForwardReplyHeader(writer, this.#id, isReturned ? STATUS_RETURNED : replyStatus);
-    if (isAttempt) writer.u48(this.#consensus.fence);
-    if (isReturned) writeReturned(writer, error);
-    else if (error !== undefined) writeError(writer, error);
+    const at = writeForwardReplyHeader(
+      writer,
+      this.#id,
+      error instanceof ReturnedRequest ? STATUS_NEEDS_LOG : replyStatus,
+    );
+    if (error !== undefined) writeError(writer, error);
     else if (row !== undefined) writer.blob(row);
-    else if (status === STATUS_REPLY) {
-      if (isAttempt && aheadBytesMin === undefined) writeAttemptReply(writer, reply);
-      else writeReply(writer, reply, aheadBytesMin);
-    }
+    else if (status === STATUS_REPLY) writeReply(writer, reply, aheadBytesMin);
     // For WAIT.
     if (error === undefined && progress !== undefined) writer.u8(progress.acknowledgements);
     writer.blobEnd(at);

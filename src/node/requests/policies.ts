@@ -75,8 +75,14 @@ export class Policies {
   of(key: ByteString, override: Policy | undefined): Policy {
     const own = this.#table.policyOf(key);
     if (override === undefined) return own;
-    const { conflicts, siblingsRead, ttlMs } = own;
-    if (conflicts === undefined && siblingsRead === undefined && ttlMs === undefined) return override;
+    const { conflicts, siblingsRead, ttlMs, leaderless } = own;
+    if (
+      leaderless === undefined &&
+      conflicts === undefined &&
+      siblingsRead === undefined &&
+      ttlMs === undefined
+    )
+      return override;
     let byOwn = this.#overridden.get(override);
     if (byOwn === undefined) {
       byOwn = new WeakMap();

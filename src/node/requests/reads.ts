@@ -1,5 +1,6 @@
 /**
- * Single-key reads. A replica coordinates them itself; other nodes forward them. Reads of one key that arrive
+ * Single-key reads. Without the log, a replica coordinates them itself, and other nodes forward them.
+ * Reads of one key that arrive
  * in the same event-loop iteration share a quorum read: they are concurrent, so one result is valid for all.
  */
 
@@ -7,35 +8,22 @@ import type { ByteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { Plan } from '../../coordinator/plan.ts';
 import type { Policy } from '../../coordinator/policy.ts';
-import { hasStrictQuorumOverlap } from '../../coordinator/policy.ts';
-import { slotOf } from '../../ring/slots.ts';
+import { hasStrictQuorumOverlap, readsThroughLog } from '../../coordinator/policy.ts';
 import { Collection } from '../../rows/collection.ts';
 import type { RowKey } from '../../rows/key.ts';
-import { makeRowKey, rowKeyOf, rowKeySlot, rowKeyUserKey } from '../../rows/key.ts';
+import { makeRowKey, rowKeyOf, rowKeySlot } from '../../rows/key.ts';
 import type { Row } from '../../rows/row.ts';
 import { isRowLive, isTombstone, rowExpireAt } from '../../rows/row.ts';
 import { isSiblingsRow, lazyVersionsOfRow, withoutFlushed } from '../../rows/siblings.ts';
 import { valuesOfRow } from '../../rows/values.ts';
-import { FORWARD_READ } from '../../wire/messages.ts';
-import type { Attempt } from '../../wire/request-messages.ts';
-import type {
-  CollectionDone,
-  ReadDone,
-  RequestOptions,
-  UpdateDone,
-  ValuesDone,
-  VersionsDone,
-} from '../api/api.ts';
+import type { CollectionDone, ReadDone, RequestOptions, ValuesDone, VersionsDone } from '../api/api.ts';
 import { REQUEST_DEFAULTS } from '../api/api.ts';
 import { LARGE_BYTES, type ReadOptions } from '../api/large-values.ts';
-import type { SlotConsensus } from '../consensus/slot-consensus.ts';
 import type { NodeContext } from '../shared/context.ts';
+import { readOperation } from '../shared/groups.ts';
 import { Prefetch } from '../shared/prefetch.ts';
-import type { Requester } from '../shared/requester.ts';
 import type { RequestDependencies } from './admission.ts';
 import { type Admission, type ForwardedOptions, notAReplica } from './admission.ts';
-import type { TransactionView } from './batches/transaction-view.ts';
-import type { UpdateBatches } from './batches/update-batches.ts';
 import {
   decodeFetchedCollection,
   FETCH_COLLECTION_NAME,
@@ -45,22 +33,16 @@ import { writeReadCall } from './forward-codec.ts';
 import { HotCopies } from './hot-copies.ts';
 import type { LargeRequests } from './large-requests.ts';
 import type { Policies } from './policies.ts';
+import type { ReadRequest } from './quorum/quorum-read.ts';
 import { QuorumRead } from './quorum/quorum-read.ts';
 import { type BatchedRead, type ReadBatches, SHARED_DEADLINE_MS } from './quorum/read-batches.ts';
-import { type Routable, type RoutedDone, RoutedRequest } from './routed-request.ts';
-import {
-  coordinatorOf,
-  isHomeElsewhere,
-  leadingSlotOf,
-  mayCoordinate,
-  NONE_TRIED,
-  plansFor,
-} from './routing.ts';
+import { type Routable, RoutedRequest } from './routed-request.ts';
+import { coordinatorOf, isHomeElsewhere, mayCoordinate, NONE_TRIED, plansFor } from './routing.ts';
 import type { Updates } from './updates.ts';
 import { visibleFlushMark, visibleRow, visibleVersions } from './visible-value.ts';
 
 /** See `ReadOptions.isSmallOnly`. */
-const errorLargeRow = new CodedError(
+export const ERROR_LARGE_ROW: CodedError = new CodedError(
   'pair-too-large',
   'none',
   'the value is large and must be read separately',
@@ -70,12 +52,9 @@ const smallOnly: ReadOptions = { isSmallOnly: true };
 
 export class Reads {
   readonly copies: HotCopies;
-  readonly #dependencies: RequestDependencies;
   readonly #context: NodeContext;
   readonly #policies: Policies;
   readonly #admission: Admission;
-  readonly #batches: UpdateBatches;
-  readonly #consensus: SlotConsensus;
   readonly #large: LargeRequests;
   readonly #updates: Updates;
   readonly #readBatches: ReadBatches;
@@ -85,18 +64,15 @@ export class Reads {
   #framesSent = 0;
 
   constructor(dependencies: RequestDependencies, updates: Updates, readBatches: ReadBatches) {
-    const { context, policies, admission, batches, consensus, large } = dependencies;
-    this.#dependencies = dependencies;
+    const { context, policies, admission, large } = dependencies;
     this.#context = context;
     this.#policies = policies;
     this.#admission = admission;
-    this.#batches = batches;
-    this.#consensus = consensus;
     this.#large = large;
     this.#updates = updates;
     this.#readBatches = readBatches;
     this.copies = new HotCopies(context, (key, policy, done) =>
-      this.#route('read', key, policy, admission.deadline(REQUEST_DEFAULTS), smallOnly, done),
+      this.route(key, policy, admission.deadline(REQUEST_DEFAULTS), smallOnly, done),
     );
   }
 
@@ -125,6 +101,11 @@ export class Reads {
     raw: boolean = forwarded,
   ): void {
     const context = this.#context;
+    const policy = this.#admission.policyOf(key, options, forwarded);
+    if (!forwarded && this.#needsLog(key, policy, options)) {
+      this.#readThroughLog(key, policy, options, raw, done);
+      return;
+    }
     if (!this.#wouldBlock(key) || this.#admission.refusal(key, false) !== undefined) {
       this.#submit(key, options, forwarded, done, raw);
       return;
@@ -143,6 +124,25 @@ export class Reads {
     }).start(rowKeyOf(key), 'value');
   }
 
+  #needsLog(key: ByteString, policy: Policy, options: RequestOptions): boolean {
+    const { n, groups, isSiteLane } = this.#context;
+    return readsThroughLog(policy, n) && !groups.mayReadLocally(isSiteLane, key, policy, options);
+  }
+
+  #readThroughLog(key: ByteString, policy: Policy, options: ReadOptions, raw: boolean, done: ReadDone): void {
+    const { groups, counters, isSiteLane } = this.#context;
+    const refusal = this.#admission.refusal(key, false);
+    if (refusal !== undefined) {
+      done(refusal, undefined);
+      return;
+    }
+    counters.reads++;
+    const onRow = this.#onRow(rowKeyOf(key), policy, raw, options.isUntouched !== true, done);
+    groups.submit(isSiteLane, readOperation(key, policy), options, (error, row) =>
+      onRow(error, (row ?? undefined) as Row | undefined),
+    );
+  }
+
   #wouldBlock(key: ByteString): boolean {
     const { replica } = this.#context;
     return replica.hasSlowReads && replica.wouldBlock(rowKeyOf(key), 'value');
@@ -157,7 +157,7 @@ export class Reads {
   ): void {
     const bytes = this.#queuedBytesOf(key);
     if (bytes === undefined) this.#read(key, options, forwarded, done, raw);
-    else if (options.isSmallOnly === true && bytes > LARGE_BYTES) done(errorLargeRow, undefined);
+    else if (options.isSmallOnly === true && bytes > LARGE_BYTES) done(ERROR_LARGE_ROW, undefined);
     else this.#submitLarge(key, bytes, options, forwarded, done, raw);
   }
 
@@ -211,26 +211,11 @@ export class Reads {
     const slot = rowKeySlot(rowKey);
     const plan = context.plans.of(slot);
     const policy = this.#admission.policyOf(key, options, forwarded);
-    if (
-      forwarded &&
-      !mayCoordinate(context, context.plans.of(leadingSlotOf(slot, options.attempt)), 'read', policy)
-    ) {
+    if (forwarded && !mayCoordinate(context, plan, 'read', policy)) {
       done(notAReplica('none'), undefined);
       return;
     }
     const isAccess = !forwarded && options.isUntouched !== true;
-    if (options.attempt !== undefined) {
-      const onRow = this.#onRow(rowKey, policy, raw, isAccess, done);
-      this.#enqueue(
-        key,
-        policy,
-        this.#admission.deadline(options),
-        options.attempt,
-        options.requester,
-        (error, _reply, _progress, row) => onRow(error, row),
-      );
-      return;
-    }
     const plans = forwarded ? context.plans : plansFor(context, key, 'read', policy);
     if (!forwarded && coordinatorOf(context, slot, 'read', policy, NONE_TRIED, plans) !== context.self) {
       const onRow = this.#onRow(rowKey, policy, raw, isAccess, done);
@@ -238,7 +223,7 @@ export class Reads {
       if (copy !== undefined) onRow(undefined, copy ?? undefined);
       else {
         this.copies.count(key, policy);
-        this.#route('read', key, policy, this.#admission.deadline(options), options, onRow);
+        this.route(key, policy, this.#admission.deadline(options), options, onRow);
       }
       return;
     }
@@ -249,7 +234,6 @@ export class Reads {
         plan,
         policy,
         this.#admission.deadline(options),
-        options,
         this.#onRow(rowKey, policy, raw, isAccess, done),
       );
     else {
@@ -354,36 +338,25 @@ export class Reads {
   }
 
   /** Starts a quorum read, or joins an equivalent one from this iteration. */
-  #readByQuorum(
-    rowKey: RowKey,
-    plan: Plan,
-    policy: Policy,
-    deadline: number,
-    options: RequestOptions,
-    onRow: ReadDone,
-  ): void {
+  #readByQuorum(rowKey: RowKey, plan: Plan, policy: Policy, deadline: number, onRow: ReadDone): void {
     const context = this.#context;
     if (context.links.framesSent !== this.#framesSent) this.#stopSharing();
     const joined = this.#shared.get(rowKey);
-    // Replicas refuse a linearizable read while they hold the key in an unapplied record. See "Reads" in
-    // docs/internals/consensus.md.
-    const onResult: ReadDone = !this.#consensus.needsLeader(policy, rowKey)
-      ? onRow
-      : (error, row) => {
-          if (error?.code !== 'quorum-unreachable') onRow(error, row);
-          else this.#route('leader', rowKeyUserKey(rowKey), policy, deadline, options, onRow);
-        };
     const near = joined !== undefined && Math.abs(joined.deadline - deadline) <= SHARED_DEADLINE_MS;
     if (near && !joined.isFinished && joined.policy === policy) {
       context.counters.readsShared++;
-      joined.join(onResult);
+      joined.join(onRow);
       return;
     }
-    const request = { rowKey, plan, policy, deadline };
-    const read = this.#readBatches.start(request, onResult) ?? new QuorumRead(context, request, onResult);
+    const read = this.startQuorumRead({ rowKey, plan, policy, deadline }, onRow);
     this.#shared.set(rowKey, read);
-    if (read instanceof QuorumRead) read.start();
     if (read.localRowBytes > LARGE_BYTES && !read.isFinished) this.#large.noteLargeRow();
+  }
+
+  startQuorumRead(request: ReadRequest, done: ReadDone): QuorumRead | BatchedRead {
+    const read = this.#readBatches.start(request, done) ?? new QuorumRead(this.#context, request, done);
+    if (read instanceof QuorumRead) read.start();
+    return read;
   }
 
   /** See `NodeApi.readNow`. */
@@ -396,6 +369,7 @@ export class Reads {
     const policy = this.#policies.of(key, options.policy);
     if ((policy.r > 1 && this.#context.n > 1) || this.#admission.refusal(key, false) !== undefined)
       return undefined;
+    if (this.#needsLog(key, policy, options)) return undefined;
     if ((!mayBlock && this.#wouldBlock(key)) || this.#queuedBytesOf(key) !== undefined) return undefined;
     const rowKey = makeRowKey(key);
     const plan = this.#context.plans.of(rowKeySlot(rowKey));
@@ -436,7 +410,6 @@ export class Reads {
       context.replica.hasUnpersistedChange(rowKey)
     )
       return undefined;
-    if (policy.r + policy.w > length && context.records.hasUnappliedWrite(rowKey)) return undefined;
     const { readiness } = context;
     if (!readiness.servesAllReads && !readiness.mayServeRead(rowKeySlot(rowKey), false)) return undefined;
     let row: Row | undefined;
@@ -454,67 +427,23 @@ export class Reads {
     return row;
   }
 
-  #route(
-    route: 'read' | 'leader',
-    key: ByteString,
-    policy: Policy,
-    deadline: number,
-    options: ReadOptions,
-    done: ReadDone,
-  ): void {
+  /** Runs an admitted read without a leader. */
+  route(key: ByteString, policy: Policy, deadline: number, options: ReadOptions, done: ReadDone): void {
+    const context = this.#context;
     const rowKey = rowKeyOf(key);
-    const slot = rowKeySlot(rowKey);
     const request: Routable = {
-      kind: FORWARD_READ,
-      route,
+      route: 'read',
       key,
-      slot,
       policy,
       deadline,
-      isExtensible: options.timeoutMs === undefined,
       isReadOnly: true,
-      writeBody: (writer) => writeReadCall(writer, route === 'read' && options.isSmallOnly === true),
-      runHere: (attempt, until, requester, onDone) => {
-        if (attempt !== undefined) this.#enqueue(key, policy, until, attempt, requester, onDone);
-        else {
-          const plan = this.#context.plans.of(slot);
-          this.#readByQuorum(rowKey, plan, policy, until, options, (error, row) =>
-            onDone(error, null, undefined, row),
-          );
-        }
-      },
+      writeBody: (writer) => writeReadCall(writer, options.isSmallOnly === true),
+      runHere: (until, _, onDone) =>
+        this.#readByQuorum(rowKey, context.plans.of(rowKeySlot(rowKey)), policy, until, (error, row) =>
+          onDone(error, null, undefined, row),
+        ),
     };
-    new RoutedRequest(this.#dependencies, request, (error, _reply, _progress, row) =>
-      done(error, row),
-    ).start();
-  }
-
-  /** Reads a row in the leader's next batch. */
-  #enqueue(
-    key: ByteString,
-    policy: Policy,
-    deadline: number,
-    attempt: Attempt,
-    requester: Requester | undefined,
-    done: RoutedDone,
-  ): void {
-    let row: Row | undefined;
-    const run = (view: TransactionView): null => {
-      row = view.rowOf(key);
-      return null;
-    };
-    const onDone: UpdateDone = (error) => done(error, null, undefined, row);
-    const transaction = {
-      keys: [key],
-      run,
-      policyOf: () => policy,
-      deadline,
-      requester,
-      attempt,
-      done: onDone,
-      goesFirst: true,
-    };
-    this.#batches.enqueue(leadingSlotOf(slotOf(key), attempt), true, policy, transaction);
+    new RoutedRequest(context, request, (error, _reply, _progress, row) => done(error, row)).start();
   }
 }
 

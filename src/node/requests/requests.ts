@@ -3,80 +3,77 @@
  */
 
 import type { RowKey } from '../../rows/key.ts';
-import type { Topology } from '../../topology/topology.ts';
-import type { SlotConsensus } from '../consensus/slot-consensus.ts';
+import { rowKeyOf } from '../../rows/key.ts';
+import type { UpdateDone } from '../api/api.ts';
+import type { ReadOptions } from '../api/large-values.ts';
 import type { NodeContext } from '../shared/context.ts';
+import type { Operation } from '../shared/groups.ts';
 import { Admission } from './admission.ts';
+import type { DeferredDeletes } from './batches/deferred-deletes.ts';
 import { UpdateBatches } from './batches/update-batches.ts';
-import { Inserts } from './inserts/inserts.ts';
 import { LargeRequests } from './large-requests.ts';
 import type { Policies } from './policies.ts';
 import { ReadBatches } from './quorum/read-batches.ts';
-import { QuorumOutages } from './quorum-outages.ts';
 import { Reads } from './reads.ts';
-import { SupersededWrites } from './superseded-writes.ts';
+import type { Path } from './transaction.ts';
 import { Updates, type UpdateTable } from './updates.ts';
 import { Writes } from './writes.ts';
 
 export class Requests {
+  readonly context: NodeContext;
   readonly admission: Admission;
   readonly reads: Reads;
   readonly readBatches: ReadBatches;
   readonly writes: Writes;
-  readonly inserts: Inserts;
   readonly updates: Updates;
-  readonly consensus: SlotConsensus;
-  readonly #outages: QuorumOutages;
-  readonly #unapplied: NodeContext['unapplied'];
+  readonly large: LargeRequests;
   readonly #batches: UpdateBatches;
-  readonly #large: LargeRequests;
-  readonly #superseded: SupersededWrites;
 
   /** @param wake schedules a callback at the end of the event-loop iteration */
-  constructor(
-    context: NodeContext,
-    policies: Policies,
-    updateTable: UpdateTable,
-    consensus: SlotConsensus,
-    wake: () => void,
-  ) {
-    this.#batches = new UpdateBatches(context, consensus, wake);
-    this.#superseded = new SupersededWrites(context);
+  constructor(context: NodeContext, policies: Policies, updateTable: UpdateTable, wake: () => void) {
+    this.context = context;
+    this.#batches = new UpdateBatches(context, wake);
     this.admission = new Admission(context, policies, this.#batches);
-    this.#large = new LargeRequests(context, wake);
-    this.#outages = new QuorumOutages(context.plans, context.limits.silenceMaxMs / 2);
-    this.#unapplied = context.unapplied;
-    this.consensus = consensus;
+    this.large = new LargeRequests(context, wake);
     const dependencies = {
       context,
       policies,
       admission: this.admission,
       batches: this.#batches,
-      consensus,
-      large: this.#large,
-      outages: this.#outages,
+      large: this.large,
     };
     this.writes = new Writes(dependencies);
-    this.inserts = new Inserts(dependencies);
     this.updates = new Updates(dependencies, updateTable);
     this.readBatches = new ReadBatches(context, wake);
     this.reads = new Reads(dependencies, this.updates, this.readBatches);
   }
 
+  /** Runs an admitted request with plain quorums, because the log cannot serve it. */
+  runWithoutLeader(
+    operation: Operation,
+    options: ReadOptions,
+    deadline: number,
+    path: Path,
+    done: UpdateDone,
+  ): void {
+    const { kind, key, policy, body } = operation;
+    if (kind === 'update') this.updates.route(operation, options, deadline, path, done);
+    else if (body === undefined)
+      this.reads.route(key, policy, deadline, options, (error, row) => done(error, row ?? null, undefined));
+    else {
+      const write = { key, rowKey: rowKeyOf(key), body, policy, deadline, seen: undefined };
+      this.writes.route(write, options, (error, progress) => done(error, null, progress));
+    }
+  }
+
+  get deferredDeletes(): DeferredDeletes {
+    return this.#batches.deferred;
+  }
+
   /** Starts the queued update batches. Call this at the end of each event-loop iteration. */
   endIteration(): void {
-    this.#unapplied.endIteration();
-    this.#large.endIteration();
+    this.large.endIteration();
     this.#batches.endIteration();
-  }
-
-  /** Starts the update batches that have become ready since `endIteration`. */
-  startBatches(): void {
-    this.#batches.endIteration();
-  }
-
-  get borrowedCount(): number {
-    return this.#batches.borrowedCount;
   }
 
   /** Called for every row that changes in storage. */
@@ -84,16 +81,9 @@ export class Requests {
     this.#batches.rowChanged(rowKey);
   }
 
-  topologyChanged(before: Topology, after: Topology): void {
-    if (before.members.length === 1 && after.members.length > 1) this.#batches.drainLeaderless();
-  }
-
   tick(now: number): void {
-    this.#outages.tick(now);
-    this.#unapplied.tick(now);
-    this.#large.tick();
+    this.large.tick();
     this.#batches.tick(now);
-    this.#superseded.tick(now);
     this.reads.copies.tick(now);
   }
 }

@@ -1,12 +1,10 @@
-/** Decides where a request runs. See "Routing" in docs/internals/requests.md. */
+/** Decides where a request without a leader runs. See "Routing" in docs/internals/requests.md. */
 
 import type { ByteString } from '../../base/bytes.ts';
 import { type Plan, type PlanCache, reachableNodes } from '../../coordinator/plan.ts';
 import { type Policy, quorumOf } from '../../coordinator/policy.ts';
 import type { NodeId } from '../../ports/transport.ts';
-import { WIDE_SLOT } from '../../ring/slots.ts';
-import type { Attempt } from '../../wire/request-messages.ts';
-import { isWarmingUp, type NodeContext } from '../shared/context.ts';
+import type { NodeContext } from '../shared/context.ts';
 
 /**
  * What a request needs of its coordinator:
@@ -15,14 +13,8 @@ import { isWarmingUp, type NodeContext } from '../shared/context.ts';
  * - `stamped-write`: a write that its origin timestamps, so that no node's death leaves its outcome unknown.
  *   If the origin reaches too few replicas, it is a `write`.
  * - `update`: the first replica in ring order, which serializes the slot's updates without consensus.
- * - `leader`: the same node, as the slot's leader. Replicas that are warming up come last (`warm-up.ts`).
  */
-export type Route = 'read' | 'write' | 'stamped-write' | 'update' | 'leader';
-
-/** Returns the slot whose leader runs an attempt of a request for `slot`. */
-export function leadingSlotOf(slot: number, attempt: Pick<Attempt, 'scope'> | undefined): number {
-  return attempt === undefined || attempt.scope === 'slot' ? slot : WIDE_SLOT;
-}
+export type Route = 'read' | 'write' | 'stamped-write' | 'update';
 
 /** Returns the plans of the site that can run a request now. */
 export function plansFor(
@@ -40,7 +32,7 @@ export function isHomeElsewhere({ sites, plans }: NodeContext, key: ByteString, 
 }
 
 function nodesNeeded(route: Route, { r, w }: Policy): number {
-  return route === 'read' ? r : route === 'update' || route === 'leader' ? Math.max(r, w) : w;
+  return route === 'read' ? r : route === 'update' ? Math.max(r, w) : w;
 }
 
 export const NONE_TRIED: readonly NodeId[] = [];
@@ -62,8 +54,7 @@ export function coordinatorOf(
   const plan = plans.of(slot);
   // The usual cases. They are separate because the search allocates its closures on every call.
   if (tried.length === 0) {
-    if (route === 'leader' && context.warmingUp.size === 0 && plan.primary !== undefined) return plan.primary;
-    if (route !== 'leader' && route !== 'update' && plan.selfIsReplica) return context.self;
+    if (route !== 'update' && plan.selfIsReplica) return context.self;
   }
   return searchCoordinator(context, plan, slot, route, policy, tried);
 }
@@ -76,18 +67,13 @@ function searchCoordinator(
   policy: Policy,
   tried: readonly NodeId[],
 ): NodeId | undefined {
-  const { self, warmingUp } = context;
+  const { self } = context;
   const { replicas, remotesLive, selfIsReplica, primary } = plan;
-  const isSerial = route === 'update' || route === 'leader';
-  if (route === 'leader' && warmingUp.size > 0) {
-    const isLive = (id: NodeId): boolean => id === self || remotesLive.includes(id);
-    const ready = replicas.find((id) => isLive(id) && !isWarmingUp(context, id, slot) && !tried.includes(id));
-    if (ready !== undefined) return ready;
-  }
+  const isSerial = route === 'update';
   if (isSerial) {
     if (tried.length === 0 && primary !== undefined) return primary;
     const next = replicas.find((id) => (id === self || remotesLive.includes(id)) && !tried.includes(id));
-    if (next !== undefined || route === 'leader') return next;
+    if (next !== undefined) return next;
   } else {
     const mayStamp =
       route === 'stamped-write' &&
@@ -118,19 +104,4 @@ export function mayCoordinate({ self }: NodeContext, plan: Plan, route: Route, p
 function isFallbackNode(self: NodeId, plan: Plan, route: Route, policy: Policy): boolean {
   if (policy.strict || !plan.fallbacks.includes(self)) return false;
   return reachableNodes(plan, true) >= quorumOf(nodesNeeded(route, policy), plan.replicas.length);
-}
-
-/** Returns how many replicas a leader needs: a majority, and at least R and W. */
-export function leaderQuorumOf({ replicas: { length } }: Plan, { r, w }: Policy): number {
-  return Math.max(Math.floor(length / 2) + 1, quorumOf(Math.max(r, w), length));
-}
-
-/** Returns true if this node considers enough replicas live for a leader's quorum, in both replica sets. */
-export function isLeaderQuorumLive(plan: Plan, policy: Policy): boolean {
-  const { otherLength, otherLiveCount } = plan;
-  if (reachableNodes(plan, false) < leaderQuorumOf(plan, policy)) return false;
-  return (
-    otherLength === 0 ||
-    (2 * otherLiveCount > otherLength && otherLiveCount >= quorumOf(policy.w, otherLength))
-  );
 }

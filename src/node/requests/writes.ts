@@ -1,6 +1,6 @@
 /**
- * Blind single-key writes. The client's node timestamps them if W is a majority, and otherwise a replica does.
- * Writes of linearizable keys go to the slot's leader.
+ * Blind single-key writes. They take the log of their group, unless their policy is leaderless. The client's node then
+ * timestamps them if W is a majority, and otherwise a replica does.
  */
 
 import type { ByteString } from '../../base/bytes.ts';
@@ -9,28 +9,23 @@ import { CodedError } from '../../base/errors.ts';
 import type { CausalContext } from '../../causality/version-set.ts';
 import type { Plan } from '../../coordinator/plan.ts';
 import type { Policy } from '../../coordinator/policy.ts';
-import { hasStrictQuorumOverlap, isMajorityPolicy } from '../../coordinator/policy.ts';
+import { hasStrictQuorumOverlap, isLoggedPolicy } from '../../coordinator/policy.ts';
 import type { RowKey } from '../../rows/key.ts';
 import { rowKeyOf, rowKeySlot } from '../../rows/key.ts';
 import type { RowBody } from '../../rows/row.ts';
 import { encodeRowTransient, KIND_TOMBSTONE, ROW_HEADER_BYTES } from '../../rows/row.ts';
-import { FORWARD_WRITE } from '../../wire/messages.ts';
-import type { Attempt } from '../../wire/request-messages.ts';
-import type { RequestOptions, UpdateDone, WriteDone, WriteProgress } from '../api/api.ts';
+import type { RequestOptions, WriteDone, WriteProgress } from '../api/api.ts';
 import { LARGE_BYTES } from '../api/large-values.ts';
-import type { SlotConsensus } from '../consensus/slot-consensus.ts';
 import type { NodeContext } from '../shared/context.ts';
-import type { Requester } from '../shared/requester.ts';
+import { writeOperation } from '../shared/groups.ts';
 import type { RequestDependencies } from './admission.ts';
 import { type Admission, type ForwardedOptions, notAReplica } from './admission.ts';
-import type { TransactionView } from './batches/transaction-view.ts';
-import type { UpdateBatches } from './batches/update-batches.ts';
 import { writeWriteCall } from './forward-codec.ts';
 import type { LargeRequests } from './large-requests.ts';
 import type { Policies } from './policies.ts';
 import { nextTimestamp, QuorumWrite } from './quorum/quorum-write.ts';
 import { type Routable, RoutedRequest } from './routed-request.ts';
-import { coordinatorOf, leadingSlotOf, mayCoordinate, NONE_TRIED, plansFor, type Route } from './routing.ts';
+import { coordinatorOf, NONE_TRIED, plansFor } from './routing.ts';
 import { pairError } from './size-limit.ts';
 import { isSiblingsPolicy, withDefaultExpiry } from './visible-value.ts';
 
@@ -38,29 +33,24 @@ import { isSiblingsPolicy, withDefaultExpiry } from './visible-value.ts';
 const storedHere: WriteProgress = { acknowledgements: 1, settled: true };
 
 export class Writes {
-  readonly #dependencies: RequestDependencies;
   readonly #context: NodeContext;
   readonly #policies: Policies;
   readonly #admission: Admission;
-  readonly #batches: UpdateBatches;
-  readonly #consensus: SlotConsensus;
   readonly #large: LargeRequests;
 
   constructor(dependencies: RequestDependencies) {
-    const { context, policies, admission, batches, consensus, large } = dependencies;
-    this.#dependencies = dependencies;
+    const { context, policies, admission, large } = dependencies;
     this.#context = context;
     this.#policies = policies;
     this.#admission = admission;
-    this.#batches = batches;
-    this.#consensus = consensus;
     this.#large = large;
   }
 
   /** See `NodeApi.writeNow`. */
   writeNow(key: ByteString, given: RowBody, options: RequestOptions): WriteProgress | undefined {
     const context = this.#context;
-    if (context.n > 1 || options.context !== undefined || this.#large.holdsWriteOf(key)) return undefined;
+    if (!context.groups.mayWriteLocally || options.context !== undefined || this.#large.holdsWriteOf(key))
+      return undefined;
     if (this.#admission.refusal(key, true) !== undefined) return undefined;
     if (pairError(key, given, context.limits.pairBytesMax) !== undefined) return undefined;
     const rowKey = rowKeyOf(key);
@@ -116,7 +106,12 @@ export class Writes {
     const tooLarge = pairError(key, body, this.#context.limits.pairBytesMax);
     if (tooLarge !== undefined) done(this.#admission.refusal(key, true) ?? tooLarge, undefined);
     // A forwarded write has waited at its sender. Waiting again could make two nodes wait for each other.
-    else if (forwarded || (bytes <= LARGE_BYTES && !this.#large.holdsWriteOf(key))) {
+    // The log has its own place for flow control, which keeps the order of a connection.
+    else if (
+      forwarded ||
+      (bytes <= LARGE_BYTES && !this.#large.holdsWriteOf(key)) ||
+      isLoggedPolicy(this.#policies.of(key, options.policy), this.#context.n)
+    ) {
       this.#write(key, body, options, forwarded, done);
     } else this.#submitLarge(key, body, options, done);
   }
@@ -151,11 +146,8 @@ export class Writes {
     }
     context.counters.writes++;
     const rowKey = rowKeyOf(key);
-    const slot = rowKeySlot(rowKey);
-    const plan = context.plans.of(leadingSlotOf(slot, options.attempt));
     const policy = this.#admission.policyOf(key, options, forwarded);
     const body = policy.ttlMs === undefined ? given : withDefaultExpiry(given, policy, context.wall());
-    const deadline = this.#admission.deadline(options, body.value.length);
     let seen: CausalContext | undefined;
     if (options.context !== undefined || isSiblingsPolicy(policy)) {
       try {
@@ -167,60 +159,62 @@ export class Writes {
       }
       if (!isSiblingsPolicy(policy)) seen = undefined;
     }
-    const isElsewhere = !forwarded && plansFor(context, key, 'write', policy) !== context.plans;
-    const route = this.#routeOf(policy, rowKey, isElsewhere);
-    const write = { key, rowKey, body, policy, deadline, seen };
-    // Fast path: a quorum write here is never retried elsewhere.
-    const isHere =
-      route !== 'leader' &&
-      !isElsewhere &&
-      seen === undefined &&
-      coordinatorOf(context, slot, route, policy, NONE_TRIED) === context.self;
-    if (forwarded) {
-      if (mayCoordinate(context, plan, route, policy))
-        this.#coordinate(write, options.attempt, options.requester, done);
-      else done(notAReplica('fail'), undefined);
-    } else if (isHere) this.#coordinate(write, undefined, undefined, done);
-    else {
-      const request: Routable = {
-        kind: FORWARD_WRITE,
-        route,
-        key,
-        slot,
-        policy,
-        deadline,
-        isExtensible: options.timeoutMs === undefined,
-        isReadOnly: false,
-        writeBody: (writer) => writeWriteCall(writer, body, options.context ?? BYTES_EMPTY),
-        runHere: (attempt, until, requester, onDone) =>
-          this.#coordinate({ ...write, deadline: until }, attempt, requester, (error, progress) =>
-            onDone(error, null, progress),
-          ),
-      };
-      new RoutedRequest(this.#dependencies, request, (error, _, progress) => done(error, progress)).start();
-    }
-  }
-
-  /** @param isElsewhere it runs in another site. The leader there can be retried, unlike a replica that timestamps it */
-  #routeOf(policy: Policy, rowKey: RowKey, isElsewhere: boolean): Route {
-    if (this.#consensus.needsLeader(policy, rowKey)) return 'leader';
-    if (!isMajorityPolicy(policy, this.#context.replicaCount)) return 'write';
-    return isElsewhere ? 'leader' : 'stamped-write';
-  }
-
-  #coordinate(
-    write: Write,
-    attempt: Attempt | undefined,
-    requester: Requester | undefined,
-    done: WriteDone,
-  ): void {
-    const context = this.#context;
-    const { rowKey, body, policy, deadline, seen } = write;
-    const slot = rowKeySlot(rowKey);
-    if (attempt !== undefined || this.#consensus.needsConsensus(policy, slot)) {
-      this.#enqueue(write, attempt, requester, done);
+    if (!forwarded && isLoggedPolicy(policy, context.n)) {
+      context.groups.submit(
+        context.isSiteLane,
+        writeOperation(key, policy, body),
+        options,
+        (error, _, progress) => done(error, progress),
+      );
       return;
     }
+    const write = {
+      key,
+      rowKey,
+      body,
+      policy,
+      deadline: this.#admission.deadline(options, body.value.length),
+      seen,
+    };
+    if (!forwarded) this.route(write, options, done);
+    else if (context.plans.of(rowKeySlot(rowKey)).selfIsTarget) this.#coordinate(write, done);
+    else done(notAReplica('fail'), undefined);
+  }
+
+  /** Runs an admitted write without a leader. */
+  route(write: Write, options: RequestOptions, done: WriteDone): void {
+    const context = this.#context;
+    const { key, rowKey, body, policy, deadline, seen } = write;
+    const isElsewhere = plansFor(context, key, 'write', policy) !== context.plans;
+    const route =
+      isElsewhere || seen !== undefined || policy.w === 1 || 2 * policy.w <= context.replicaCount
+        ? 'write'
+        : 'stamped-write';
+    // Fast path: a quorum write here is never retried elsewhere.
+    if (
+      !isElsewhere &&
+      seen === undefined &&
+      coordinatorOf(context, rowKeySlot(rowKey), route, policy, NONE_TRIED) === context.self
+    ) {
+      this.#coordinate(write, done);
+      return;
+    }
+    const request: Routable = {
+      route,
+      key,
+      policy,
+      deadline,
+      isReadOnly: false,
+      writeBody: (writer) => writeWriteCall(writer, body, options.context ?? BYTES_EMPTY),
+      runHere: (_until, _requester, onDone) =>
+        this.#coordinate(write, (error, progress) => onDone(error, null, progress)),
+    };
+    new RoutedRequest(context, request, (error, _, progress) => done(error, progress)).start();
+  }
+
+  #coordinate({ rowKey, body, policy, deadline, seen }: Write, done: WriteDone): void {
+    const context = this.#context;
+    const slot = rowKeySlot(rowKey);
     const plan = context.plans.of(slot);
     // A sibling is built on the local row, so a replica that may have lost data must not coordinate the
     // write.
@@ -237,32 +231,6 @@ export class Writes {
     const progress = this.#tryWriteLocal(rowKey, body, plan, policy);
     if (progress !== undefined) done(undefined, progress);
     else new QuorumWrite(context, { rowKey, body, plan, policy, deadline, seen }, done).start(false);
-  }
-
-  /** Adds a linearizable write to the leader's next batch. */
-  #enqueue(
-    { key, rowKey, body, policy, deadline }: Write,
-    attempt: Attempt | undefined,
-    requester: Requester | undefined,
-    done: WriteDone,
-  ): void {
-    const run = (view: TransactionView): null => {
-      view.put(key, body, true);
-      return null;
-    };
-    const written: UpdateDone = (error, _, progress) => done(error, progress);
-    const transaction = {
-      keys: [key],
-      run,
-      policyOf: () => policy,
-      deadline,
-      requester,
-      attempt,
-      done: written,
-      isBlind: true,
-    };
-    // A blind write needs no read quorum.
-    this.#batches.enqueue(leadingSlotOf(rowKeySlot(rowKey), attempt), true, { ...policy, r: 1 }, transaction);
   }
 }
 

@@ -16,11 +16,6 @@ import { META_PREFIX } from '../../rows/key.ts';
 
 export const bootNumberKey: ByteString = `${META_PREFIX}incarnation`;
 
-/** Call it before `raiseBootNumber`. @throws CodedError if storage cannot be read */
-export function hasStartedBefore(storage: Storage): boolean {
-  return storage.get(bootNumberKey) !== undefined;
-}
-
 /**
  * Increments the stored incarnation. Calls `done` once it is durable, or with the storage error.
  * @throws CodedError if storage cannot be read

@@ -24,9 +24,9 @@ export interface Head {
   readonly batch?: object | undefined;
 }
 
-/** The rows of a slot that are written, but may not be applied on this replica yet. */
+/** The rows that a leader has written, but may not be applied on this replica yet. */
 export interface PendingRows {
-  readonly pending: readonly { readonly rowKey: RowKey }[];
+  pendingParts(head: RowKey): Iterable<RowKey>;
   pendingRow(rowKey: RowKey): Row | undefined;
 }
 
@@ -47,10 +47,10 @@ export interface Collections extends FamilyHandler {
   /** Called when a write abandons a series of parts, with the key of the head row. */
   onSeriesAbandoned: ((head: RowKey, series: ByteString) => void) | undefined;
   /**
-   * Returns true if a collection may be split into parts. That requires this node to be a replica or the wide
+   * Returns true if a collection may be split into parts. That requires this node to be a replica or a
    * leader, and no member to drop single rows.
    */
-  maySplit(rowKey: RowKey, isWideLeader: boolean): boolean;
+  maySplit(rowKey: RowKey, isLeader: boolean): boolean;
   /** Returns true if this node has the collection's index, complete or not. */
   isCached(rowKey: RowKey): boolean;
   /**
@@ -76,9 +76,10 @@ export interface Collections extends FamilyHandler {
   ): void;
   /**
    * Reports that a batch ends or restarts. A batch changes cached collections in place, so those of a slot are its own from its
-   * first `getIfLoaded` or `open`. The slot's batch on the other commit path waits in `open` meanwhile.
+   * first `getIfLoaded` or `open`. Any other batch waits in `open` meanwhile.
    */
   release(slot: number, batch: object): void;
+  isUsedBy(slot: number, batch: object): boolean;
   /** Reports the rows that a change of a collection wrote, so that its cached copy stays current. */
   wrote(rowKey: RowKey, collection: Collection, rows: ReadonlyMap<RowKey, Row>): void;
   /**

@@ -5,11 +5,11 @@
 
 import type { ErrorCode } from '../../base/errors.ts';
 import { CodedError } from '../../base/errors.ts';
+import type { HlcReading } from '../../causality/hlc.ts';
 import type { HedgeBudget } from '../../coordinator/hedge.ts';
 import type { PlanCache } from '../../coordinator/plan.ts';
 import type { Log } from '../../ports/log.ts';
 import type { NodeId } from '../../ports/transport.ts';
-import type { ConsensusLog } from '../../replica/consensus-log.ts';
 import type { PartitionReadiness } from '../../replica/partition-readiness.ts';
 import type { Replica } from '../../replica/replica.ts';
 import type { RowKey } from '../../rows/key.ts';
@@ -23,18 +23,17 @@ import type { Links } from '../peers/links.ts';
 import type { Capacity } from './capacity.ts';
 import type { Collections } from './collections.ts';
 import type { NodeCounters } from './counters.ts';
+import type { GroupsApi } from './groups.ts';
 import type { Hints } from './hints.ts';
 import type { Identity } from './identity.ts';
 import type { InFlightRequests } from './in-flight-requests.ts';
 import type { KeyAccesses } from './key-accesses.ts';
-import type { OpenFlushes } from './open-flushes.ts';
 import type { PeerRecords } from './peer-records.ts';
 import type { ScriptRegistry } from './script-registry.ts';
 import type { SiblingComposer } from './sibling-composer.ts';
 import type { Sites } from './sites.ts';
 import type { StepScheduler } from './step-scheduler.ts';
 import type { Throttle } from './throttle.ts';
-import type { UnappliedRecords } from './unapplied-records.ts';
 import type { UnsafeUpdates } from './unsafe-updates.ts';
 import type { UnseenWrites } from './unseen-writes.ts';
 
@@ -46,7 +45,7 @@ export interface NodeContext {
   readonly n: number;
   /** N as configured, which a small cluster does not reach. */
   readonly replicaCount: number;
-  /** True if `topology`, `plans` and `records` are those of this node's site. See docs/internals/sites.md. */
+  /** True if `topology` and `plans` are those of this node's site. See docs/internals/sites.md. */
   readonly isSiteLane: boolean;
   /** Set only in the site lane. */
   readonly sites: Sites | undefined;
@@ -56,17 +55,12 @@ export interface NodeContext {
   readonly nearPlans: PlanCache;
   /** The round trip to the farthest site in milliseconds, if this lane's requests cross sites, and otherwise 0. */
   readonly wideRoundTripMs: number;
-  /** It may change at run time. See `mayCrossSlots`. */
+  /** It may change at run time.  */
   readonly crossSlot: CrossSlotMode;
   readonly limits: NodeLimits;
   readonly log: Log;
   readonly replica: Replica;
-  /** This node's Paxos acceptor state: promises and accepted records. */
-  readonly records: ConsensusLog;
-  /** The `records` of all lanes. */
-  readonly logs: readonly ConsensusLog[];
-  readonly unapplied: UnappliedRecords;
-  readonly openFlushes: OpenFlushes;
+  readonly groups: GroupsApi;
   /** Rows held for unavailable members. */
   readonly hints: Hints;
   readonly identity: Identity;
@@ -76,11 +70,6 @@ export interface NodeContext {
   readonly peerRecords: PeerRecords;
   readonly links: Links;
   readonly plans: PlanCache;
-  /**
-   * The members, possibly including this one, that have just restarted, each with the first slot that it should not
-   * lead yet. See `isWarmingUp`.
-   */
-  readonly warmingUp: Map<NodeId, number>;
   readonly inFlight: InFlightRequests;
   readonly steps: StepScheduler;
   /** Large collections that this node coordinates. */
@@ -159,6 +148,14 @@ export function losesToFuture(context: NodeContext, rowKey: RowKey, row: Row): b
     if (!(error instanceof CodedError)) throw error;
     return false;
   }
+}
+
+/** Advances the HLC past a remote reading. Returns false instead if that is too far ahead. */
+export function observeTime(context: NodeContext, { time, logical }: HlcReading): boolean {
+  const { hlc } = context.identity;
+  if (time > hlc.time && time > latestPlausibleTime(context, context.wall())) return false;
+  hlc.observe(time, logical);
+  return true;
 }
 
 /** Advances the HLC past a remote timestamp, unless that is too far ahead. */
@@ -251,11 +248,6 @@ export function deadlineError(
     return new CodedError('unavailable', outcome, `this node stopped before the ${operation} was done`);
   }
   return new CodedError('deadline-exceeded', outcome, `the ${operation} did not finish in time`);
-}
-
-/** Returns true if the member has restarted, and has not taken this slot back yet. */
-export function isWarmingUp({ warmingUp }: NodeContext, id: NodeId, slot: number): boolean {
-  return slot >= (warmingUp.get(id) ?? Number.POSITIVE_INFINITY);
 }
 
 /** Returns true if no other node holds rows of this cluster, or can return with some. */

@@ -6,6 +6,7 @@ export class NodeCounters {
   writes = 0;
   updates = 0;
   updatesWithoutMajority = 0;
+  requestsWithoutMajority = 0;
   crossSlotWithoutMajority = 0;
   wideUpdates = 0;
   loans = 0;

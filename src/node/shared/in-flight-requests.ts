@@ -58,8 +58,6 @@ export abstract class InFlightRequest {
   readTimestamp(_link: Link, _timestamp: Timestamp): void {}
   readRow(_link: Link, _row: Uint8Array, _horizon: number): void {}
   readFlushedUpTo(_link: Link, _timestamp: Timestamp): void {}
-  /** See `OpenFlushes.isOvertaken`. */
-  overtakenAt(_peer: NodeId): void {}
   storedBy(_peer: NodeId): void {}
   refusedBy(_peer: NodeId, _code: ErrorCode): void {}
   forwardReply(_peer: NodeId, _status: number, _body: ByteReader): void {}
@@ -72,7 +70,7 @@ export class InFlightRequests {
   #id: number;
   #answered = 0;
   #copyAt = 0;
-  /** The number of unanswered requests that share the entry of another one. */
+  /** The number of unanswered requests that have no entry of their own. */
   sharedCount = 0;
   /** True once the node is stopping. No new request may start. */
   closed = false;

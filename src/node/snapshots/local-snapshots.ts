@@ -6,7 +6,6 @@
 import { BYTES_EMPTY, type ByteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import { isPageFull, type StorageEntry, type StorageSnapshot } from '../../ports/storage.ts';
-import { RECORD_RANGES, type RecordSnapshot } from '../../replica/record-snapshot.ts';
 import { DATABASE_COUNT, databasePrefix } from '../../ring/databases.ts';
 import { SLOT_COUNT } from '../../ring/slots.ts';
 import { rowKeyOf, slotStart } from '../../rows/key.ts';
@@ -23,6 +22,7 @@ import {
   type Page,
   type RangeRequest,
 } from './codec.ts';
+import { LOG_TAILS_PREFIX, rangeOfTails } from './log-tails.ts';
 import type { ReplacedRows, ReplacedValues } from './replaced-values.ts';
 
 /** Each open snapshot holds memory and disk space. */
@@ -43,8 +43,7 @@ const stepsPerPageMin = 4;
 interface OpenSnapshot {
   /** Undefined while a write batch from before the snapshot is in flight; an error if it failed or was closed. */
   storage: StorageSnapshot | CodedError | undefined;
-  /** Of each lane's log, the whole cluster's first. */
-  readonly records: readonly RecordSnapshot[];
+  readonly tails: StorageSnapshot['range'];
   readonly replaced: ReplacedRows;
   readonly view: NodeView;
   /** Monotonic milliseconds. */
@@ -127,7 +126,7 @@ export class LocalSnapshots {
   }
 
   #start(id: ByteString, holdMs: number): void {
-    const { replica, logs, inFlight, now } = this.#context;
+    const { replica, groups, inFlight, now } = this.#context;
     if (inFlight.closed) throw new CodedError('unavailable', 'none', 'the node is stopping');
     if (this.#open.has(id)) throw new CodedError('invalid', 'none', 'the snapshot is already open');
     if (this.#open.size >= snapshotsMax) {
@@ -137,7 +136,7 @@ export class LocalSnapshots {
     if (replica.failure !== undefined) throw replica.failure;
     const snapshot: OpenSnapshot = {
       storage: undefined,
-      records: logs.map((records) => records.snapshot()),
+      tails: rangeOfTails(groups.tails()),
       replaced: this.#replaced.snapshot(),
       view: this.#view(),
       holdUntil: now() + Math.min(holdMs, HOLD_MS_MAX) + this.#roundTripMsOf(id),
@@ -224,7 +223,7 @@ export class LocalSnapshots {
   #read(snapshot: OpenSnapshot, request: RangeRequest, done: SnapshotReplyDone): void {
     const { prefix, from, to, limit } = request;
     // Other metadata, such as the users' password hashes, is not part of a snapshot.
-    const isData = prefix === '' || RECORD_RANGES.includes(prefix) || prefix.startsWith(HINTS_FIRST);
+    const isData = prefix === '' || prefix === LOG_TAILS_PREFIX || prefix.startsWith(HINTS_FIRST);
     if (!isData || from > to || to > slotStart(SLOT_COUNT) || limit === 0)
       throw new CodedError('invalid', 'none', 'an invalid range of a snapshot');
     if (this.#reads.length >= readsMax)
@@ -272,9 +271,7 @@ function readStep(read: PageRead): boolean {
   const limit = Math.min(request.limit - entries.length, stepRows);
   const range = { from: read.end, to: request.prefix + request.to, limit };
   const query = headsOnly ? { ...range, headsOnly } : { ...range, bytesMax: step.bytes };
-  const log = RECORD_RANGES.indexOf(request.prefix);
-  const found =
-    log < 0 ? snapshot.storage!.range(query) : (snapshot.records[log]?.range(query, request.prefix) ?? []);
+  const found = request.prefix === LOG_TAILS_PREFIX ? snapshot.tails(query) : snapshot.storage!.range(query);
   for (const entry of withReplacedRows(found, snapshot.replaced)) {
     entries.push(entry);
     if (!headsOnly) read.bytes += entry.key.length + entry.value.length;

@@ -9,21 +9,16 @@ import { CodedError } from '../../base/errors.ts';
 import type { Random } from '../../ports/random.ts';
 import type { StorageEntry } from '../../ports/storage.ts';
 import type { NodeId } from '../../ports/transport.ts';
-import { type ConsensusRecord, compareRecords } from '../../replica/consensus-record.ts';
-import { FlushMarks, isLaterFlush } from '../../replica/flush-marks.ts';
-import { decodeSlotEntry } from '../../replica/record-entries.ts';
-import { RECORD_RANGES } from '../../replica/record-snapshot.ts';
-import { databaseOf } from '../../ring/databases.ts';
+import { FlushMarks } from '../../replica/flush-marks.ts';
 import { SLOT_COUNT } from '../../ring/slots.ts';
-import { rowKeySlot, slotStart } from '../../rows/key.ts';
-import { mergeRows } from '../../rows/merge.ts';
-import type { Row } from '../../rows/row.ts';
+import { slotStart } from '../../rows/key.ts';
 import { decodePage, decodeView, type NodeView, SNAPSHOT_ID_BYTES } from './codec.ts';
 import { HOLD_MS_MAX, ROUND_TRIP_MS_MAX } from './local-snapshots.ts';
+import { HighestTails, LOG_TAILS_PREFIX } from './log-tails.ts';
 import { Participants, type SnapshotSend } from './participants.ts';
 
 const attemptsMax = 6;
-const recordsPerPage = 4096;
+const rowsPerPage = 4096;
 
 export interface OpeningOptions {
   /** All members. */
@@ -40,7 +35,7 @@ export interface OpenedSnapshot {
   /** The median of the nodes' wall clocks, so that one wrong clock expires nothing. */
   readonly wall: number;
   readonly flushes: FlushMarks;
-  /** Rows of consensus records, in key order. They may be committed and not yet applied anywhere. */
+  /** Rows of log entries, in key order. They may be committed and not yet applied anywhere. */
   readonly pendingRows: readonly StorageEntry[];
 }
 
@@ -97,74 +92,23 @@ function describe(participants: Participants, views: ReadonlyMap<NodeId, NodeVie
   const flushes = new FlushMarks();
   for (const view of all)
     for (const { timestamp, database } of view.flushes) flushes.raise(timestamp, database);
-  const isReplica = (node: NodeId, slot: number): boolean =>
-    replicas[Math.floor((slot * replicas.length) / SLOT_COUNT)]!.includes(node);
-  // Each site has a log of its own, beside that of the whole cluster.
-  const bySite = Map.groupBy(participants.remaining, (node) => views.get(node)!.site);
-  bySite.delete('');
-  const logs = [participants.remaining, ...bySite.values()];
-  const rows: Map<ByteString, Row> = new Map();
-  let left = logs.length;
-  for (const [at, nodes] of logs.entries()) {
-    readRecords(participants, nodes, RECORD_RANGES[Math.min(at, 1)]!, isReplica, (records) => {
-      for (const { key, value } of rowsOf(records, flushes))
-        rows.set(key, rows.has(key) ? mergeRows(key, rows.get(key)!, value) : value);
-      if (--left > 0) return;
-      const pendingRows = [...rows]
-        .map(([key, value]) => ({ key, value }))
-        .sort((a, b) => (a.key < b.key ? -1 : 1));
-      done(undefined, { participants, views, replicas, wall, flushes, pendingRows });
-    });
-  }
-}
-
-/** Finds each slot's highest record, which contains every committed row that a write quorum may lack. */
-function readRecords(
-  participants: Participants,
-  nodes: readonly NodeId[],
-  prefix: ByteString,
-  isReplica: (node: NodeId, slot: number) => boolean,
-  done: (records: ReadonlyMap<number, ConsensusRecord>) => void,
-): void {
-  const records: Map<number, ConsensusRecord> = new Map();
+  const tails = new HighestTails();
   const to = slotStart(SLOT_COUNT);
+  const nodes = participants.remaining;
   let left = nodes.length;
-  const readFrom = (node: NodeId, from: ByteString): void => {
-    const request = {
-      type: 'read',
-      prefix,
-      from,
-      to,
-      limit: recordsPerPage,
-    } as const;
-    participants.ask([[node, request]], ([reply]) => {
-      const page = reply === undefined ? undefined : decodePage(reply);
-      for (const { key, value } of page?.entries ?? []) {
-        const slot = rowKeySlot(key);
-        if (!isReplica(node, slot)) continue;
-        const record = decodeSlotEntry(value);
-        if (record === undefined) participants.dropped.set(node, 'a consensus record fails its checksum');
-        else if (isLater(record, records.get(slot))) records.set(slot, record);
-      }
-      if (page !== undefined && page.end !== to) readFrom(node, page.end);
-      else if (--left === 0) done(records);
-    });
-  };
+  const readFrom = (node: NodeId, from: ByteString): void =>
+    participants.ask(
+      [[node, { type: 'read', prefix: LOG_TAILS_PREFIX, from, to, limit: rowsPerPage }]],
+      ([reply]) => {
+        const page = reply === undefined ? undefined : decodePage(reply);
+        read.get(node)!.push(...(page?.entries ?? []));
+        if (page !== undefined && page.end !== to) return readFrom(node, page.end);
+        // Part of a log would hold part of a transaction.
+        if (page !== undefined) for (const { value } of read.get(node)!) tails.add(value);
+        if (--left === 0)
+          done(undefined, { participants, views, replicas, wall, flushes, pendingRows: tails.rows });
+      },
+    );
+  const read = new Map(nodes.map((node): [NodeId, StorageEntry[]] => [node, []]));
   for (const node of nodes) readFrom(node, slotStart(0));
-}
-
-/** Of two copies of one record, one may be truncated. Its rows are needed if the nodes that applied them fail. */
-function isLater(record: ConsensusRecord, other: ConsensusRecord | undefined): boolean {
-  return (compareRecords(record, other) || record.rows.length - other!.rows.length) > 0;
-}
-
-/** Returns the records' rows without those computed before a flush, as a new leader would recover them. */
-function rowsOf(records: ReadonlyMap<number, ConsensusRecord>, flushes: FlushMarks): StorageEntry[] {
-  const rows: StorageEntry[] = [];
-  for (const [slot, record] of records) {
-    const flushed = flushes.ofSlot(slot).filter((mark) => isLaterFlush(mark, record.flushes));
-    for (const { rowKey: key, row: value } of record.rows)
-      if (!flushed.some(({ database }) => database === databaseOf(key, 2))) rows.push({ key, value });
-  }
-  return rows;
 }

@@ -122,10 +122,12 @@ export class NodeReporter {
       ...counters,
       ...hints.stats(),
       ...repair.stats(),
-      slotsBorrowed: Math.max(...requests().map(({ borrowedCount }) => borrowedCount)),
+      slotsBorrowed: context.groups.slotsBorrowed,
       rowsDamaged: replica.rowsDamaged,
       siblingsMost: siblings.siblingsMost,
-      requestsInFlight: Math.max(...requests().map(({ admission }) => admission.waiting)),
+      requestsInFlight:
+        Math.max(...requests().map(({ admission }) => admission.waiting)) +
+        context.groups.leadershipsToTransfer,
       writesUnsettled: inFlight.answered,
       framesSent: links.framesSent,
       messagesSent: links.messagesSent,
@@ -151,7 +153,7 @@ export class NodeReporter {
       clockDoubted: links.clockDoubted,
       clockSetBack: byMs === 0 ? undefined : { byMs, waitsFor: clocks.olderMember },
       isOverloaded: context.now() - this.#overloadedAt < REFUSED_RECENTLY_MS,
-      hasOpenRecords: context.logs.some((records) => records.hasStalledRecords),
+      isLogCatchingUp: context.groups.isCatchingUp,
       clockOffsetOf: (id) => links.clockOffsetOf(id, context.now(), context.wall()),
       hints: hints.status(),
       diskLoss: diskLoss.stats(),

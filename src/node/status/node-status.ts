@@ -40,8 +40,8 @@ export interface StatusSources extends VerdictContext {
   /** The error that made storage unusable. */
   readonly failure: CodedError | undefined;
   readonly fullReason?: FullReason | undefined;
-  /** A linearizable write has not yet been applied to this node's rows. */
-  readonly hasOpenRecords: boolean;
+  /** See `GroupsApi.isCatchingUp`. */
+  readonly isLogCatchingUp: boolean;
   /** Returns a member's clock minus ours in milliseconds, or null if unknown. */
   readonly clockOffsetOf: (id: NodeId) => number | null;
   /**
@@ -97,7 +97,7 @@ export function nodeStatus(sources: StatusSources): NodeStatus {
   // A table that still names a departed member needs another topology change, which the nodes start by
   // themselves.
   const hasNoDepartedReplicas = sources.node.topology.ghosts.length === 0;
-  const settled = isSettled(findings) && hasNoDepartedReplicas && !sources.hasOpenRecords;
+  const settled = isSettled(findings) && hasNoDepartedReplicas && !sources.isLogCatchingUp;
   return { ...findings, verdict: verdictOf(reasons), reasons, settled };
 }
 

@@ -322,7 +322,7 @@ export class HorizonHandler implements FamilyHandler {
   #fenceAll(active: ActiveRound): void {
     const { round, id } = active;
     const context = this.#context;
-    if (this.#hasPendingRecordBelow(round.partition, round.time)) {
+    if (this.#hasUnappliedRowBelow(round.partition, round.time)) {
       this.#abandon(active, context.self, FENCE_REFUSALS[4]!);
       return;
     }
@@ -420,18 +420,13 @@ export class HorizonHandler implements FamilyHandler {
     const isReplica = this.#table.preferenceListOfPartition(partition).includes(self);
     if (!isReplica || topology.isMoving(partition)) return 2;
     if (!this.#deps.isReady(partition)) return 1;
-    if (this.#hasPendingRecordBelow(partition, time)) return 4;
+    if (this.#hasUnappliedRowBelow(partition, time)) return 4;
     return time > timestampNow(this.#context) - limits.horizonMarginMs / 2 ? 0 : undefined;
   }
 
-  /**
-   * Returns true if a pending consensus record holds a row at or below `time`, which no replica may have
-   * applied yet.
-   */
-  #hasPendingRecordBelow(partition: number, time: number): boolean {
-    const { logs, replica } = this.#context;
-    const { slotFirst, slotEnd } = replica.horizons.slotsOf(partition);
-    return logs.some((records) => records.oldestPendingTime(slotFirst, slotEnd) <= time);
+  /** Returns true if a log holds a row at or below `time`, which no replica may have applied yet. */
+  #hasUnappliedRowBelow(partition: number, time: number): boolean {
+    return this.#context.groups.oldestUnappliedTime(partition) <= time;
   }
 
   /**

@@ -19,6 +19,7 @@ import type { NodeId } from '../../ports/transport.ts';
 import {
   advanceEpoch,
   applyRequest,
+  isReturningFromSwitch,
   mayFollowSwitch,
   mustRollBack,
   removeGhosts,
@@ -244,6 +245,13 @@ export class TopologyDriver {
     // A return to the former replica sets is also compatible with the previous epoch, so members may skip the
     // current one.
     if (request.kind === 'cancel' && next.phase === 'steady' && !mayFollowSwitch(topology)) return true;
+    if (
+      request.kind === 'cancel' &&
+      isReturningFromSwitch(topology) &&
+      !this.#areSettled &&
+      now < queued.confirmUntil
+    )
+      return false;
     // Replica sets do not change in `enrol`, so a joining node, which may never start, need not know the
     // epoch.
     const expected = topology.phase === 'enrol' ? topology.joiningNodes : [];
@@ -350,7 +358,7 @@ export class TopologyDriver {
     const isUrgent =
       phase === 'steady' ||
       this.#actions.mustRenew() ||
-      (!hasNoDepartedReplicas && this.#cannotFinish(topology));
+      (!hasNoDepartedReplicas && this.#cannotFinish(topology) && !isReturningFromSwitch(topology));
     return isUrgent && doAllKnowEpoch(this.#context);
   }
 

@@ -1,31 +1,36 @@
 /**
- * The commit path without consensus (`commit-path.ts`): each key is read and written with its own quorum. It
- * serves W below a majority, siblings, a single member, and keys whose replicas have no majority. See "Update
- * batches" in docs/internals/requests.md.
+ * Reads and writes each key of an update batch with its own quorum. See "Update batches" in docs/internals/requests.md.
  */
 
 import { CodedError } from '../../../base/errors.ts';
 import { contextOf } from '../../../causality/version-set.ts';
 import type { Plan } from '../../../coordinator/plan.ts';
-import { type Policy, quorumOf } from '../../../coordinator/policy.ts';
+import { quorumOf } from '../../../coordinator/policy.ts';
 import { Collection } from '../../../rows/collection.ts';
 import { BODY_TOMBSTONE, rowTimestamp } from '../../../rows/row.ts';
+import type { WriteProgress } from '../../api/api.ts';
+import type { PartReader } from '../../shared/collections.ts';
 import type { NodeContext } from '../../shared/context.ts';
 import type { ChangedRows, CollectionChange } from '../../shared/sibling-composer.ts';
 import { QuorumRead } from '../quorum/quorum-read.ts';
 import { nextTimestamp, QuorumWrite } from '../quorum/quorum-write.ts';
 import { vectorPruner } from '../quorum/vector-pruning.ts';
-import { type CommitPath, combineOutcomes, type PathListener } from './commit-path.ts';
 import { LocalRead } from './local-read.ts';
 import { counterChangeOf } from './string-counter.ts';
-import type { KeyState, KeyWriteResult } from './transaction-view.ts';
+import { KeyState, type KeyWriteResult } from './transaction-view.ts';
 
-export class QuorumPath implements CommitPath {
+/** The batch that a path works for. */
+export interface PathListener {
+  /** Monotonic milliseconds. It moves while the batch makes progress with long work. */
+  readonly deadline: number;
+  /** Every written key has its outcome. */
+  ended(): void;
+}
+
+export class QuorumPath {
   readonly #context: NodeContext;
   readonly #slot: number;
   readonly #listener: PathListener;
-  readonly outcome = undefined;
-  isSlotLent = false;
 
   constructor(context: NodeContext, slot: number, listener: PathListener) {
     this.#context = context;
@@ -39,28 +44,6 @@ export class QuorumPath implements CommitPath {
 
   get #plan(): Plan {
     return this.#context.plans.of(this.#slot);
-  }
-
-  begin(): void {
-    const { records, links } = this.#context;
-    this.isSlotLent = records.isSlotLent(this.#slot) && !links.hasOlderPeer;
-    this.#listener.begun(undefined);
-  }
-
-  admits(): boolean {
-    return true;
-  }
-
-  replyOf(): undefined {
-    return undefined;
-  }
-
-  readPolicyOf(policy: Policy): Policy {
-    return policy;
-  }
-
-  allowsBlindWrite(): boolean {
-    return false;
   }
 
   tryRead(state: KeyState): boolean {
@@ -109,15 +92,21 @@ export class QuorumPath implements CommitPath {
   }
 
   /** Returns true if the local row is a read quorum by itself. */
-  #mayReadLocally({ rowKey, policy }: KeyState): boolean {
-    const { readiness, records } = this.#context;
+  #mayReadLocally({ policy }: KeyState): boolean {
+    const { readiness } = this.#context;
     const { replicas, selfIsReplica } = this.#plan;
     if (policy.strict || quorumOf(policy.r, replicas.length) > 1 || !selfIsReplica) return false;
-    return readiness.mayServeRead(this.#slot, false) && !records.hasUnappliedWrite(rowKey);
+    return readiness.mayServeRead(this.#slot, false);
   }
 
-  validateReads(): void {
-    this.#listener.ended(undefined);
+  /** Loads all parts of a large collection, so that transactions can run on it. */
+  openParts(state: KeyState, done: (error: CodedError | undefined) => void): void {
+    const { key, policy } = state;
+    const read: PartReader['read'] = (rowKey, replicasMin, onRead) => {
+      const part = new KeyState(key, rowKey, replicasMin > policy.r ? { ...policy, r: replicasMin } : policy);
+      this.readQuorum(part, (error) => onRead(error, part.row));
+    };
+    this.#context.collections.open(state, undefined, { policy, deadline: () => this.#deadline, read }, done);
   }
 
   /** Writes each key with its own quorum, in one frame per peer. */
@@ -126,7 +115,7 @@ export class QuorumPath implements CommitPath {
     let left = states.length;
     const onKeyDone: KeyDone = (state, outcome) => {
       state.outcome = outcome;
-      if (--left === 0) this.#listener.ended(undefined);
+      if (--left === 0) this.#listener.ended();
     };
     // Collections, counters and siblings are sent only once they are durable here. If the other rows went ahead, a replica
     // would hold half of a transaction.
@@ -196,4 +185,28 @@ type KeyDone = (state: KeyState, outcome: KeyWriteResult) => void;
 
 function isVersionedWrite({ written }: KeyState): boolean {
   return written!.collection !== undefined || written!.counter !== undefined;
+}
+
+/**
+ * Combines the outcomes of several rows. Progress is that of the slowest row, and a partial failure is an
+ * unknown outcome.
+ * @param hasWritten false if the caller only read the rows, which other transactions wrote
+ */
+export function combineOutcomes(outcomes: readonly KeyWriteResult[], hasWritten = true): KeyWriteResult {
+  if (outcomes.length === 1) return outcomes[0]!;
+  const failures = outcomes.flatMap(({ error }) => error ?? []);
+  const error = failures.find(({ outcome }) => outcome === 'unknown') ?? failures[0];
+  const isPartial = hasWritten && error !== undefined && failures.length < outcomes.length;
+  if (isPartial) return { error: new CodedError(error.code, 'unknown', error.message), progress: undefined };
+  const all = outcomes.flatMap(({ progress }) => progress ?? []);
+  if (error !== undefined || all.length < 2) return { error, progress: all[0] };
+  const progress: WriteProgress = {
+    get acknowledgements() {
+      return all.reduce((least, { acknowledgements }) => Math.min(least, acknowledgements), Infinity);
+    },
+    get settled() {
+      return all.every(({ settled }) => settled);
+    },
+  };
+  return { error, progress };
 }

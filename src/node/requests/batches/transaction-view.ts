@@ -13,12 +13,10 @@ import { type CausalContext, contextOf } from '../../../causality/version-set.ts
 import { reachableNodes, reachableOthers } from '../../../coordinator/plan.ts';
 import { isLinearizablePolicy, type Policy, quorumOf } from '../../../coordinator/policy.ts';
 import type { Replica } from '../../../replica/replica.ts';
-import { databaseOf } from '../../../ring/databases.ts';
 import { isReceiptKey } from '../../../ring/receipt-keys.ts';
-import { slotOf } from '../../../ring/slots.ts';
 import { Collection, type NameReader, type WriterMark } from '../../../rows/collection.ts';
 import { isEvictionTombstone } from '../../../rows/eviction-tombstone.ts';
-import { type RowKey, rowKeyOf, rowKeySlot } from '../../../rows/key.ts';
+import { type RowKey, rowKeySlot } from '../../../rows/key.ts';
 import { mergeRows } from '../../../rows/merge.ts';
 import { COUNTER_NAME, isCollectionKind } from '../../../rows/names.ts';
 import {
@@ -40,7 +38,7 @@ import {
   type Timestamp,
 } from '../../../rows/row.ts';
 import { lazyVersionsOfRow, type RowVersions, versionsOfBody } from '../../../rows/siblings.ts';
-import type { Attempt, Scope } from '../../../wire/request-messages.ts';
+import type { ListingRequests } from '../../api/api.ts';
 import {
   KeyNotLoaded,
   type Keyspace,
@@ -50,8 +48,6 @@ import {
 } from '../../api/api.ts';
 import { newestOf, type PendingRows } from '../../shared/collections.ts';
 import { isTooFarAhead, type NodeContext, quorumError } from '../../shared/context.ts';
-import { returnedFor } from '../../shared/returned-request.ts';
-import { mayCrossSlots } from '../../shared/wide.ts';
 import { pairError } from '../size-limit.ts';
 import { isSiblingsPolicy, visibleRow, visibleVersions, withDefaultExpiry } from '../visible-value.ts';
 import { stringCounterOf, visibleString } from './string-counter.ts';
@@ -141,7 +137,7 @@ export class KeyState {
   outcome: KeyWriteResult | undefined = undefined;
   /** The slot's pending rows: written, but not yet applied on this replica. */
   pending: PendingRows | undefined = undefined;
-  /** See `Head.batch`. */
+  /** See `Head.batch`. Without one, a large collection stays closed. */
   batch: object | undefined = undefined;
   /** The view of the latest transaction that accessed the key. */
   lastView: TransactionView | undefined = undefined;
@@ -168,7 +164,7 @@ export class KeyState {
       new Collection(this.versions, wall, replica.flushes.of(this.rowKey), limits.parts);
     this.#collection ??= read();
     // The collection may have been loaded into memory since, or may have expired.
-    if (this.#collection.isClosed && this.#collection.changes === 0) {
+    if (this.#collection.isClosed && this.#collection.changes === 0 && this.batch !== undefined) {
       this.#refreshHead(replica);
       this.#collection = collections.getIfLoaded(this, this.pending) ?? read();
     }
@@ -240,7 +236,7 @@ export class KeyState {
 
 /** The state that all views of one batch share. */
 export interface BatchKeys {
-  readonly slot: number;
+  readonly listings: ListingRequests;
   readonly wall: number;
   /** Returns the state of a key that the batch has accessed. */
   find(key: ByteString): KeyState | undefined;
@@ -248,14 +244,11 @@ export interface BatchKeys {
   /** Reads an undeclared key. Returns undefined if the read does not complete synchronously. */
   read(key: ByteString, policy: Policy): KeyState | undefined;
   /** Starts loading all parts of a large collection, for the next run of the transactions. */
-  open(state: KeyState, view: TransactionView): void;
-  /** See `CommitPath`. */
-  readonly isSlotLent: boolean;
-  changeLoan(change: (loan: number) => number): number;
+  open(state: KeyState): void;
 }
 
 export interface KeyPolicies {
-  /** Returns the policy under which a transaction reads and writes a key. */
+  /** Returns the policy under which a transaction reads and writes a key. @throws CodedError if it must not */
   policyOf(key: ByteString): Policy;
   /** See `KeysView`. */
   isLong?: boolean;
@@ -263,15 +256,9 @@ export interface KeyPolicies {
   memo?: Map<string, unknown>;
   /** The declared keys. The transaction may access others. */
   readonly keys: readonly ByteString[];
-  /** Set if its origin may retry it. */
-  readonly attempt: Attempt | undefined;
-  /** It runs without a leader even if its slot is lent. */
-  readonly ignoresLoan?: boolean;
-}
-
-/** Returns true if a transaction must leave the key to the wide leader while its slot is lent. */
-export function isSubjectToLoan({ ignoresLoan }: KeyPolicies, key: ByteString | undefined): boolean {
-  return key !== undefined && ignoresLoan !== true && databaseOf(key) === 0;
+  readonly mayCrossSlots: boolean;
+  /** Its writes are committed by a log, and not by a quorum for each key. */
+  readonly isLogged: boolean;
 }
 
 export class TransactionView implements KeysView {
@@ -313,12 +300,8 @@ export class TransactionView implements KeysView {
     return this.#context.links.hasOlderPeer;
   }
 
-  get scope(): Scope {
-    return this.#policies.attempt?.scope ?? 'slot';
-  }
-
   get mayCrossSlots(): boolean {
-    return this.scope === 'wide' || mayCrossSlots(this.#context);
+    return this.#policies.mayCrossSlots;
   }
 
   /** This node's site, if other sites may change the same keys. */
@@ -331,10 +314,6 @@ export class TransactionView implements KeysView {
     return this.#context.sites?.isWrittenBySeveral(key) === true;
   }
 
-  get isInDoubt(): boolean {
-    return this.#policies.attempt?.isInDoubt === true;
-  }
-
   get keyspace(): Keyspace {
     const kindOf = (state: KeyState | undefined): number | undefined => {
       const written = state && this.#writtenOf(state);
@@ -342,7 +321,7 @@ export class TransactionView implements KeysView {
     };
     this.#policies.memo ??= new Map();
     return {
-      requests: this.#context.listings,
+      requests: this.#keys.listings,
       memo: this.#policies.memo,
       writtenKeys: () =>
         this.#keys.states.filter((state) => kindOf(state) !== undefined).map(({ key }) => key),
@@ -350,28 +329,10 @@ export class TransactionView implements KeysView {
     };
   }
 
-  /** See `CommitPath.changeLoan`. */
-  changeLoan(change: (loan: number) => number): number {
-    return this.#keys.changeLoan(change);
-  }
-
-  /** @throws CodedError unless the wide leader runs the transaction, and may access the key */
-  #checkOtherSlot(key: ByteString, slot: number): void {
-    const isAllowed =
-      this.mayCrossSlots || (this.scope === 'lent' && slot === slotOf(this.#policies.keys[0] ?? key));
-    if (!isAllowed || databaseOf(key) !== 0) {
-      const message =
-        'a transaction or script is limited to one slot, and this key is in another: give its keys a common {tag}';
-      throw new CodedError('invalid', 'fail', message);
-    }
-    if (this.scope === 'slot') throw returnedFor('cross-slot');
-  }
-
   #state(key: ByteString, isWrite = false): KeyState {
     let state = this.#latest?.key === key ? this.#latest : this.#keys.find(key);
-    const slot = rowKeySlot(state?.rowKey ?? rowKeyOf(key));
-    if (slot !== this.#keys.slot) this.#checkOtherSlot(key, slot);
-    else if (this.#keys.isSlotLent && isSubjectToLoan(this.#policies, key)) throw returnedFor('lent');
+    // The batch may have the key for another transaction.
+    if (state?.lastView !== this) this.#policies.policyOf(key);
     if (state?.isReading === true) throw new KeyNotLoaded();
     const isUnread = state?.isBlind === true && !isWrite && this.#writtenOf(state) === undefined;
     if (state === undefined || isUnread) state = this.#keys.read(key, this.#policies.policyOf(key));
@@ -397,7 +358,7 @@ export class TransactionView implements KeysView {
     const state = this.#state(key);
     // A load that is in progress would change the collection between the steps of a command.
     if (!collection.isClosed && !state.isLoading) return collection;
-    this.#keys.open(state, this);
+    this.#keys.open(state);
     throw new KeyNotLoaded();
   }
 
@@ -413,11 +374,11 @@ export class TransactionView implements KeysView {
         ? state.collection(this.#context, this.wall)
         : (written.collection ??
           new Collection(versionsOfBody(written.body!), this.wall, flushedUpTo, limits.parts));
-    collection.maySplit = collections.maySplit(state.rowKey, this.scope !== 'slot');
+    collection.maySplit = collections.maySplit(state.rowKey, this.#policies.isLogged);
     // Assigned through a local: V8 would allocate a directly assigned closure in the old generation, where it
     // would retain the whole batch.
     const onLost = (): never => {
-      this.#keys.open(state, this);
+      this.#keys.open(state);
       throw new KeyNotLoaded();
     };
     collection.onLost = onLost;
@@ -592,7 +553,7 @@ export class TransactionView implements KeysView {
       isMixed ||= policy.w !== first.w || policy.strict !== first.strict;
     }
     if (!isMixed) return;
-    const plan = this.#context.plans.of(this.#keys.slot);
+    const plan = this.#context.plans.of(rowKeySlot(this.touched[0]!.rowKey));
     for (const state of this.touched) {
       const { opened, uncommitted } = state;
       if (uncommitted === undefined && (opened === undefined || !isChanged(opened))) continue;
@@ -649,7 +610,7 @@ export class TransactionView implements KeysView {
    */
   commit(): void {
     const { capacity, accesses } = this.#context;
-    if (this.touched.length > 1) this.#checkWriteQuorums();
+    if (this.touched.length > 1 && !this.#policies.isLogged) this.#checkWriteQuorums();
     if (capacity.isLimited) this.#checkCapacity();
     if (this.deletedUnseen !== undefined)
       for (const state of this.deletedUnseen) state.isDeletedUnseen = true;

@@ -107,7 +107,6 @@ export class AllReplicasRead extends InFlightRequest {
         timestamp,
         false,
         true,
-        true,
       );
     }
     if (this.#waiting.size === 0) this.expire();

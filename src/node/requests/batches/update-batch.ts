@@ -1,16 +1,16 @@
 /**
- * One update batch (`update-batches.ts`): it reads the keys, runs the transactions in order, commits through a
- * `CommitPath`, and replies.
+ * One update batch (`update-batches.ts`): it reads the keys, runs the transactions in order, writes them with
+ * plain quorums, and replies.
  */
 
-import { ByteReader, type ByteString } from '../../../base/bytes.ts';
+import type { ByteString } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import { appended } from '../../../base/short-list.ts';
-import { isSteps, type Steps, type Stepwise, type Wait } from '../../../base/steps.ts';
+import { isSteps, type Steps, type Wait } from '../../../base/steps.ts';
 import type { Policy } from '../../../coordinator/policy.ts';
 import { type FlushMark, NO_FLUSHES } from '../../../replica/flush-marks.ts';
-import { slotOf, WIDE_SLOT } from '../../../ring/slots.ts';
-import { type RowKey, rowKeyOf, rowKeySlot, rowKeyUserKey } from '../../../rows/key.ts';
+import { type RowKey, rowKeyOf, rowKeyUserKey } from '../../../rows/key.ts';
+import type { ListingRequests } from '../../api/api.ts';
 import {
   KeyNotLoaded,
   type UpdateDone,
@@ -18,69 +18,38 @@ import {
   WouldBlock,
   type WriteProgress,
 } from '../../api/api.ts';
-import { RECEIPT_REPLY_BYTES_MAX } from '../../consensus/receipts.ts';
 import { deadlineError, type NodeContext } from '../../shared/context.ts';
 import { InternalRedirect } from '../../shared/internal-redirect.ts';
 import { Prefetch } from '../../shared/prefetch.ts';
 import type { Requester } from '../../shared/requester.ts';
-import { ReturnedRequest, type ReturnReason, returnedFor } from '../../shared/returned-request.ts';
-import { bytesOfReply, readReply } from '../forward-codec.ts';
-import { errorOfBorrowedSlot } from '../wide/borrowed-keys.ts';
-import {
-  type CommitPath,
-  combineOutcomes,
-  type Executed as ExecutedAttempt,
-  openParts,
-  type PathListener,
-} from './commit-path.ts';
+import type { Transaction } from '../transaction.ts';
 import type { DeferredDeletes } from './deferred-deletes.ts';
-import { type LeaderOwner, LeaderPath, type LeaderQueue } from './leader-path.ts';
-import { QuorumPath } from './quorum-path.ts';
-import {
-  type BatchKeys,
-  isSubjectToLoan,
-  type KeyPolicies,
-  KeyState,
-  type KeyWriteResult,
-  TransactionView,
-} from './transaction-view.ts';
+import type { PathListener } from './quorum-path.ts';
+import { combineOutcomes, QuorumPath } from './quorum-path.ts';
+import { type BatchKeys, KeyState, type KeyWriteResult, TransactionView } from './transaction-view.ts';
 import { AllReplicasRead, needsAllReplicas, needsDeferral } from './unseen-rows.ts';
 
 /** A transaction that waits for its batch. */
-export interface QueuedTransaction extends KeyPolicies {
-  /**
-   * Executes the transaction. If it throws a `CodedError`, that is its reply and none of its writes take
-   * effect.
-   */
-  run(view: TransactionView): Stepwise<UpdateReply>;
+export interface QueuedTransaction extends Transaction {
   deadline: number;
   /** Set if the deadline may be extended. */
   readonly requester?: Requester | undefined;
   readonly done: UpdateDone;
-  /** It writes nothing, and must not see or depend on the batch's uncommitted writes. */
-  readonly goesFirst?: boolean;
-  /** It does not read the keys that it writes. */
-  readonly isBlind?: boolean;
 }
 
-/** The queue that a batch was taken from. */
-export interface BatchQueue extends LeaderQueue {
-  /** True for the queue of the slot's leader. Transactions without a leader have a separate queue. */
-  readonly usesConsensus: boolean;
-}
-
-export interface BatchOwner<Queue extends BatchQueue> extends LeaderOwner {
+export interface BatchOwner {
+  readonly context: NodeContext;
   readonly deferred: DeferredDeletes;
   /** The number of unanswered transactions. */
   waiting: number;
   /** The batches that have paused or wait for a collection to load, until they end. */
-  readonly longBatches: Set<UpdateBatch<Queue>>;
+  readonly longBatches: Set<UpdateBatch>;
   /** @param unserved the transactions that are left for the next batch */
-  batchEnded(queue: Queue, unserved: readonly QueuedTransaction[]): void;
+  batchEnded(slot: number, unserved: readonly QueuedTransaction[]): void;
 }
 
 /** Once a batch has written this many bytes, its remaining transactions wait for the next batch. */
-const batchBytesMax = 4 * 1024 * 1024;
+export const BATCH_BYTES_MAX: number = 4 * 1024 * 1024;
 /** Likewise once it has run for this many milliseconds, as scripts may. */
 const batchMsMax = 20;
 
@@ -94,21 +63,21 @@ const noTransactions: readonly QueuedTransaction[] = [];
 const noneFailed: readonly Failed[] = [];
 
 /** A transaction that has run, and waits for the keys it touched to be committed. */
-interface Executed extends ExecutedAttempt {
+interface Executed {
+  readonly reply: UpdateReply;
+  readonly view: TransactionView;
   readonly transaction: QueuedTransaction;
 }
 
-export class UpdateBatch<Queue extends BatchQueue> implements BatchKeys, PathListener {
+export class UpdateBatch implements BatchKeys, PathListener {
   readonly slot: number;
   /** The wall-clock time of the current run of the transactions. */
   wall = 0;
   /** The latest deadline of the transactions. */
   deadline = 0;
-  isSlotLent = false;
   readonly #context: NodeContext;
-  readonly #owner: BatchOwner<Queue>;
-  readonly #queue: Queue;
-  readonly #path: CommitPath;
+  readonly #owner: BatchOwner;
+  readonly #path: QuorumPath;
   #transactions: readonly QueuedTransaction[];
   #states: KeyState[] = [];
   #index: Map<ByteString, KeyState> | undefined = undefined;
@@ -138,52 +107,23 @@ export class UpdateBatch<Queue extends BatchQueue> implements BatchKeys, PathLis
   /** Set once the batch has had to wait for its own long work. */
   #long: LongWork | undefined = undefined;
 
-  constructor(owner: BatchOwner<Queue>, queue: Queue, transactions: readonly QueuedTransaction[]) {
+  constructor(owner: BatchOwner, slot: number, transactions: readonly QueuedTransaction[]) {
     const { context } = owner;
-    const { slot, usesConsensus } = queue;
     for (const transaction of transactions) this.deadline = Math.max(this.deadline, transaction.deadline);
     this.slot = slot;
     this.#context = context;
     this.#owner = owner;
-    this.#queue = queue;
     this.#transactions = transactions;
-    this.#path = usesConsensus ? new LeaderPath(owner, queue, this) : new QuorumPath(context, slot, this);
+    this.#path = new QuorumPath(context, slot, this);
   }
 
   start(): void {
-    this.#path.begin();
-  }
-
-  begun(error: CodedError | undefined): void {
     this.#flushes = this.#context.replica.flushes.ofSlot(this.slot);
-    this.isSlotLent = this.#path.isSlotLent;
-    let admitsAll = error === undefined;
-    for (const transaction of this.#transactions) admitsAll &&= this.#returnOf(transaction) === undefined;
-    if (!admitsAll) this.#refuseSome(error);
-    if (this.#transactions.length > 0) this.#readDeclaredKeys();
-    else this.#end(noTransactions);
+    this.#readDeclaredKeys();
   }
 
-  /** Returns why a transaction goes back to its origin without running, if it does. */
-  #returnOf(transaction: QueuedTransaction): ReturnReason | undefined {
-    const { attempt, keys } = transaction;
-    if (attempt !== undefined && !this.#path.admits(attempt)) return 'leader-changed';
-    // Only the end of the batch shows that an attempt in doubt has no receipt here.
-    if (attempt?.isInDoubt) return undefined;
-    if (this.isSlotLent && isSubjectToLoan(transaction, keys[0])) return 'lent';
-    const isLentHere = attempt?.scope === 'lent' && keys.length > 0;
-    return isLentHere && this.#path.loans!.isReturning(slotOf(keys[0]!)) ? 'slot-returned' : undefined;
-  }
-
-  /** Answers the transactions that the path does not admit, or all of them if it failed to begin. */
-  #refuseSome(error: CodedError | undefined): void {
-    const all = this.#transactions;
-    const reasons = all.map((transaction) =>
-      error === undefined ? this.#returnOf(transaction) : 'leader-changed',
-    );
-    this.#transactions = all.filter((_, at) => reasons[at] === undefined);
-    for (const [at, reason] of reasons.entries())
-      if (reason !== undefined) this.#answerOne(all[at]!, error ?? returnedFor(reason), null);
+  get listings(): ListingRequests {
+    return this.#context.listings;
   }
 
   /**
@@ -229,8 +169,7 @@ export class UpdateBatch<Queue extends BatchQueue> implements BatchKeys, PathLis
     this.#failed = undefined;
     if (this.#long !== undefined) this.#owner.longBatches.delete(this);
     this.#releaseKeys();
-    if (this.#path.loans !== undefined) this.#path.loans.inUse = undefined;
-    this.#owner.batchEnded(this.#queue, unserved);
+    this.#owner.batchEnded(this.slot, unserved);
   }
 
   /** Ends a batch that has sent no writes, because the node stops. */
@@ -242,10 +181,7 @@ export class UpdateBatch<Queue extends BatchQueue> implements BatchKeys, PathLis
 
   #releaseKeys(): void {
     for (const state of this.#states) state.release();
-    const { collections } = this.#context;
-    collections.release(this.slot, this);
-    if (this.slot === WIDE_SLOT)
-      for (const { rowKey } of this.#states) collections.release(rowKeySlot(rowKey), this);
+    this.#context.collections.release(this.slot, this);
   }
 
   /** Restarts the batch. Nothing was written, and its reads may be stale. */
@@ -310,21 +246,6 @@ export class UpdateBatch<Queue extends BatchQueue> implements BatchKeys, PathLis
     return true;
   }
 
-  runSteps<T>(
-    steps: Steps<T>,
-    done: (thrown: unknown, result: T | undefined, isStale: boolean) => void,
-  ): void {
-    let step: IteratorResult<Wait | undefined, T>;
-    try {
-      step = this.#context.steps.advance(steps);
-    } catch (error) {
-      done(error, undefined, false);
-      return;
-    }
-    if (step.done === true) done(undefined, step.value, false);
-    else this.#pause(steps, step.value, (thrown, result) => done(thrown, result, this.#isOvertaken()));
-  }
-
   #pause<T>(
     steps: Steps<T>,
     wait: Wait | undefined,
@@ -339,19 +260,11 @@ export class UpdateBatch<Queue extends BatchQueue> implements BatchKeys, PathLis
     });
   }
 
-  /** Reads all declared keys in parallel, except those that are only written blindly. */
+  /** Reads all declared keys in parallel. */
   #readDeclaredKeys(): void {
-    for (const transaction of this.#transactions) {
-      for (const key of transaction.keys) {
-        const state = this.#stateOf(key, transaction.policyOf(key));
-        state.isBlind &&= transaction.isBlind === true;
-      }
-    }
     this.#isAdvanceSuspended = true;
-    for (const state of this.#states) {
-      state.isBlind &&= this.#path.allowsBlindWrite(state);
-      if (!state.isBlind) this.#read(state, true);
-    }
+    for (const transaction of this.#transactions)
+      for (const key of transaction.keys) this.read(key, transaction.policyOf(key), true);
     this.#isAdvanceSuspended = false;
     this.#advance();
   }
@@ -366,12 +279,8 @@ export class UpdateBatch<Queue extends BatchQueue> implements BatchKeys, PathLis
     return undefined;
   }
 
-  /** Returns the state of a key, creating it if necessary. A new key is blind until it is read. */
-  #stateOf(key: ByteString, policy: Policy): KeyState {
-    const known = this.find(key);
-    if (known !== undefined) return known;
+  #add(key: ByteString, policy: Policy): KeyState {
     const state = new KeyState(key, rowKeyOf(key), policy);
-    state.isBlind = true;
     state.batch = this;
     this.#states = appended(this.#states, state);
     if (this.#index !== undefined) this.#index.set(key, state);
@@ -383,7 +292,7 @@ export class UpdateBatch<Queue extends BatchQueue> implements BatchKeys, PathLis
   /** @param isDeclared false for a key that is not prefetched, since each wait for one makes all transactions run again */
   #read(state: KeyState, isDeclared: boolean): void {
     state.wasPrefetched = isDeclared && this.#context.replica.wouldBlock(state.rowKey, 'value');
-    if (state.wasPrefetched || !this.#path.tryRead(state, isDeclared)) this.#readWaiting(state);
+    if (state.wasPrefetched || !this.#path.tryRead(state)) this.#readWaiting(state);
   }
 
   /** Reads a key from a slow disk or from other replicas. */
@@ -396,7 +305,7 @@ export class UpdateBatch<Queue extends BatchQueue> implements BatchKeys, PathLis
       return;
     }
     new Prefetch(this.#context, this.deadline, (error) => {
-      if (error !== undefined || this.#path.tryRead(state, true)) onRead(error);
+      if (error !== undefined || this.#path.tryRead(state)) onRead(error);
       else this.#path.read(state, onRead);
     }).start(state.rowKey, 'value');
   }
@@ -408,36 +317,20 @@ export class UpdateBatch<Queue extends BatchQueue> implements BatchKeys, PathLis
 
   #onRead(state: KeyState, error: CodedError | undefined): void {
     state.isReading = false;
-    if (error !== undefined) state.error = this.#errorOfRead(rowKeySlot(state.rowKey), error);
+    if (error !== undefined)
+      state.error =
+        error instanceof InternalRedirect ? error : new CodedError(error.code, 'fail', error.message);
     if (state.isLoading) this.#pending--;
     state.isLoading = false;
     if (!this.#isAdvanceSuspended) this.#advance();
   }
 
-  #errorOfRead(slot: number, error: CodedError): CodedError {
-    if (slot !== this.slot && this.#path.loans !== undefined) return errorOfBorrowedSlot(slot, error);
-    return error instanceof InternalRedirect ? error : new CodedError(error.code, 'fail', error.message);
-  }
-
-  changeLoan(change: (loan: number) => number): number {
-    if (this.#path.changeLoan === undefined) throw new ReturnedRequest('fail');
-    return this.#path.changeLoan(change);
-  }
-
-  /**
-   * Loads all parts of a large collection. The transactions run again afterwards.
-   * @throws ReturnedRequest if the wide leader rather returns the slot, whose own leader is likely to have them
-   */
-  open(state: KeyState, view: TransactionView): void {
+  /** Loads all parts of a large collection. The transactions run again afterwards. */
+  open(state: KeyState): void {
     if (state.isLoading) return;
-    const isAlone = view.scope === 'lent' && !view.isInDoubt && slotsReadBy(view).size === 1;
-    if (isAlone && !this.#context.collections.isCached(state.rowKey)) {
-      this.#path.loans!.giveBack(rowKeySlot(state.rowKey));
-      throw returnedFor('slot-returned');
-    }
     this.#markPending(state);
     this.#beginLongWork();
-    openParts(this.#context, this.#path, this, state, (error) => this.#onRead(state, error));
+    this.#path.openParts(state, (error) => this.#onRead(state, error));
   }
 
   #advance(): void {
@@ -448,14 +341,14 @@ export class UpdateBatch<Queue extends BatchQueue> implements BatchKeys, PathLis
   }
 
   /**
-   * Reads an undeclared key for a running transaction. If the read completes synchronously, the transaction
+   * Reads a key. If that completes synchronously, a running transaction
    * continues without a rerun.
    */
-  read(key: ByteString, policy: Policy): KeyState | undefined {
-    const state = this.#stateOf(key, policy);
-    if (state.isBlind) {
-      state.isBlind = false;
-      this.#read(state, false);
+  read(key: ByteString, policy: Policy, isDeclared = false): KeyState | undefined {
+    let state = this.find(key);
+    if (state === undefined) {
+      state = this.#add(key, policy);
+      this.#read(state, isDeclared);
     }
     return state.isLoading ? undefined : state;
   }
@@ -481,7 +374,7 @@ export class UpdateBatch<Queue extends BatchQueue> implements BatchKeys, PathLis
 
   #runFrom(first: number): void {
     let at = first;
-    while (at < this.#transactions.length && this.#bytesWritten <= batchBytesMax) {
+    while (at < this.#transactions.length && this.#bytesWritten <= BATCH_BYTES_MAX) {
       const transaction = this.#transactions[at]!;
       if (at > 0 && (transaction.isLong === true || this.#isPastCutoff || this.#expired?.has(transaction)))
         break;
@@ -498,15 +391,9 @@ export class UpdateBatch<Queue extends BatchQueue> implements BatchKeys, PathLis
 
   #execute(at: number): RunOutcome | 'paused' {
     const transaction = this.#transactions[at]!;
-    const { attempt } = transaction;
     const view = new TransactionView(this.#context, this, transaction);
     try {
-      const kept = attempt?.isInDoubt ? this.#path.replyOf(attempt) : undefined;
-      if (kept !== undefined) {
-        const reply = decodeKeptReply(kept);
-        this.#executed = appended(this.#executed, { transaction, attempt, reply, view: undefined });
-        return 'ended';
-      }
+      transaction.checkLoan();
       const work = transaction.run(view);
       if (isSteps(work)) return this.#executeSteps(at, view, work);
       this.#succeed(transaction, view, work);
@@ -565,11 +452,10 @@ export class UpdateBatch<Queue extends BatchQueue> implements BatchKeys, PathLis
 
   /** @throws CodedError if the transaction's writes cannot be committed */
   #succeed(transaction: QueuedTransaction, view: TransactionView, reply: UpdateReply): void {
+    if (this.#hasPaused) transaction.checkLoan();
     view.commit();
-    if (view.scope !== 'slot') this.#path.loans!.used(slotsReadBy(view));
-    // A receipt adds the reply to the record.
-    this.#bytesWritten += view.bytesWritten + (view.hasWritten ? bytesOfReply(reply) : 0);
-    this.#executed = appended(this.#executed, { transaction, attempt: transaction.attempt, reply, view });
+    this.#bytesWritten += view.bytesWritten;
+    this.#executed = appended(this.#executed, { transaction, reply, view });
   }
 
   #fail(transaction: QueuedTransaction, view: TransactionView, error: unknown): RunOutcome {
@@ -634,83 +520,38 @@ export class UpdateBatch<Queue extends BatchQueue> implements BatchKeys, PathLis
     }
   }
 
-  /** Commits the batch's writes, or validates its reads if there are none. */
   #commit(): void {
     let written: KeyState[] = [];
     for (const state of this.#states) if (state.written !== undefined) written = appended(written, state);
-    // A receipt may be in a record that was never committed, so its reply waits for this batch's record.
-    if (written.length === 0 && this.#executed.every(({ view }) => view !== undefined)) {
-      this.#path.validateReads(this.#transactions.some(({ keys }) => keys.length === 0));
-      return;
-    }
-    this.#isWriting = true;
-    this.#path.commit(written, this.#executed);
+    this.#isWriting = written.length > 0;
+    if (this.#isWriting) this.#path.commit(written);
+    else this.ended();
   }
 
-  ended(failure: CodedError | 'retry' | undefined): void {
-    if (failure === 'retry') this.#restart();
-    else this.#reply(failure);
-  }
-
-  /** @param failure why the reads of a batch without writes could not be validated */
-  #reply(failure: CodedError | undefined): void {
-    for (const { transaction, error } of this.#failed ?? noneFailed) {
-      const isUnproven =
-        error instanceof ReturnedRequest && (failure ?? this.#path.outcome?.error) !== undefined;
-      this.#answerOne(
-        transaction,
-        isUnproven && error.endsDoubt ? returnedFor('leader-changed') : error,
-        null,
-      );
-    }
+  ended(): void {
+    for (const { transaction, error } of this.#failed ?? noneFailed)
+      this.#answerOne(transaction, error, null);
     for (const { transaction, reply, view } of this.#executed) {
-      if (failure !== undefined) {
-        this.#answerOne(transaction, failure, null);
-        continue;
-      }
-      const hasWritten = view?.hasWritten ?? true;
-      const { error, progress } = this.#outcomeOf(view, hasWritten);
+      // A transaction that read an earlier write of this batch shares that write's outcome.
+      const outcomes: KeyWriteResult[] = [];
+      for (const { outcome } of view.touched) if (outcome !== undefined) outcomes.push(outcome);
+      const { error, progress } = combineOutcomes(outcomes, view.hasWritten);
       if (error !== undefined) this.#answerOne(transaction, error, null);
       else
         this.#answerOne(
           transaction,
           undefined,
           reply,
-          hasWritten ? progress : undefined,
-          view?.deletedUnseen,
+          view.hasWritten ? progress : undefined,
+          view.deletedUnseen,
         );
     }
     this.#end(this.#withoutExpired(this.#unserved));
   }
-
-  #outcomeOf(view: TransactionView | undefined, hasWritten: boolean): KeyWriteResult {
-    const shared = this.#path.outcome;
-    if (shared !== undefined) {
-      const isInDoubt = shared.error?.outcome === 'unknown';
-      return isInDoubt && !hasWritten ? { error: new ReturnedRequest('fail'), progress: undefined } : shared;
-    }
-    // A transaction that read an earlier write of this batch shares that write's outcome.
-    const outcomes: KeyWriteResult[] = [];
-    for (const { outcome } of view?.touched ?? []) if (outcome !== undefined) outcomes.push(outcome);
-    return combineOutcomes(outcomes, hasWritten);
-  }
-}
-
-function slotsReadBy({ touched }: TransactionView): ReadonlySet<number> {
-  const slots: Set<number> = new Set();
-  for (const { rowKey, isBlind } of touched) if (!isBlind) slots.add(rowKeySlot(rowKey));
-  return slots;
 }
 
 function without<T>(list: readonly T[], excluded: ReadonlySet<T>): readonly T[] {
   return list.filter((item) => !excluded.has(item));
-}
-
-/** @throws CodedError if the receipt has no reply */
-function decodeKeptReply(kept: Uint8Array): UpdateReply {
-  if (kept.length > 0) return readReply(new ByteReader(kept));
-  const message = `the leader of the slot changed during the write, and its reply was not kept: it exceeds ${RECEIPT_REPLY_BYTES_MAX} bytes, or a flush came between`;
-  throw new CodedError('deadline-exceeded', 'unknown', message);
 }
 
 /** `too-long` if the transaction was rolled back, and must run again as the first of a batch. */

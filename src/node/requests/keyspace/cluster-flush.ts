@@ -11,8 +11,7 @@
  *    includes one. W is the greatest among the policies with R+W>N. Other live members are awaited until the
  *    deadline; unavailable ones learn the mark from heartbeats and reads.
  *
- * Between the phases, members withhold their consensus votes (`open-flushes.ts`). A member counts only if it
- * voted for no row above the mark.
+ * Between the phases, the groups order the flush in their logs (`src/node/groups/origin/flush.ts`).
  *
  * A node whose clock disagrees with most peers, or was set back, refuses to flush. Its peers would reject a
  * mark that is too far ahead, while it would treat all their writes as dead until their clocks caught up.
@@ -23,15 +22,14 @@ import { CodedError as Coded } from '../../../base/errors.ts';
 import { quorumOf } from '../../../coordinator/policy.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { StoredWaiter } from '../../../replica/replica.ts';
-import type { Timestamp, TimestampParts } from '../../../rows/row.ts';
-import { encodeTimestamp, TIMESTAMP_NONE } from '../../../rows/row.ts';
+import type { Timestamp } from '../../../rows/row.ts';
+import { TIMESTAMP_NONE } from '../../../rows/row.ts';
 import { writeFlushedUpTo } from '../../../wire/messages.ts';
 import type { FlushDone } from '../../api/api.ts';
 import type { Link } from '../../peers/links.ts';
 import type { NodeContext } from '../../shared/context.ts';
 import { clockDoubtedError, deadlineError, observeTimestamp } from '../../shared/context.ts';
 import { InFlightRequest } from '../../shared/in-flight-requests.ts';
-import { nextTimestamp } from '../quorum/quorum-write.ts';
 
 /** Returns true if the members that are down suffice to have acknowledged a write. */
 function mayMissWrites({ links, n }: NodeContext, wLeast: number): boolean {
@@ -45,14 +43,9 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
   #done: FlushDone | undefined;
   #waiting: NodeId[] = [];
   #storedBy: NodeId[] = [];
-  /**
-   * Members that may have voted above the mark without this node learning of it: they restarted before storing
-   * the mark, or their OVERTAKEN may have been lost.
-   */
-  readonly #uncounted: NodeId[] = [];
   /** Undefined until local storage has answered. */
   #storedHere: boolean | undefined = undefined;
-  #isOvertakenHere = false;
+  #isLogged = false;
   /** True once enough members hold the mark that every linearizable read includes one. */
   #hasQuorum = false;
   readonly #wMost: number;
@@ -143,7 +136,6 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
     }
     this.#isAwaitingOffset = context.now() < this.#offsetPassedAt && mayMissWrites(context, this.#wLeast);
     if (this.#isAwaitingOffset) return;
-    context.openFlushes.open(context.self, this.id, context.now());
     const least = quorumOf(this.#wLeast, context.n) - 1;
     const wanted = Math.max(this.#needed, context.topology.members.length - least);
     this.#clocksNeeded = Math.min(wanted, 1 + live.length);
@@ -168,6 +160,7 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
       return;
     }
     this.#needed = this.#neededNow();
+    if (this.#timestamp === TIMESTAMP_NONE) return;
     this.#storedBy = this.#storedBy.filter((id) => topology.has(id));
     const waited = this.#waiting.filter((id) => topology.has(id));
     this.#waiting = [];
@@ -193,7 +186,16 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
     if (this.#clocks >= this.#clocksNeeded) {
       this.#isCollectingClocks = false;
       this.#waiting = [];
-      this.#sendMark();
+      this.#context.groups.flush(
+        this.#database,
+        this.deadline,
+        (mark) => this.#sendMark(mark),
+        (error) => {
+          this.#isLogged = true;
+          if (error === undefined) this.#advance();
+          else this.#refuse(error);
+        },
+      );
     } else if (this.#clocks + this.#waiting.length < this.#clocksNeeded) {
       const message =
         'too many nodes became unreachable while the flush was reading their clocks; nothing was flushed';
@@ -201,25 +203,14 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
     }
   }
 
-  /** Fails the flush before the mark was sent. */
   #refuse(error: CodedError): void {
-    const { inFlight, openFlushes, self } = this.#context;
     this.#answer(error);
-    inFlight.remove(this);
-    openFlushes.close(self, this.id);
+    this.#context.inFlight.remove(this);
   }
 
-  #sendMark(): void {
+  #sendMark(timestamp: Timestamp): void {
     const context = this.#context;
-    let parts: TimestampParts;
-    try {
-      parts = nextTimestamp(context, 'flushes nothing', 'flushed');
-    } catch (error) {
-      if (!(error instanceof Coded)) throw error;
-      this.#refuse(error);
-      return;
-    }
-    const timestamp = encodeTimestamp(parts);
+    context.identity.observe(timestamp);
     this.#timestamp = timestamp;
     for (const link of context.links.all()) {
       const writer = link.live ? context.links.writer(link) : undefined;
@@ -227,29 +218,24 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
       this.#waiting.push(link.member.id);
       writeFlushedUpTo(writer, this.id, timestamp, this.#database);
     }
-    this.#isOvertakenHere = context.openFlushes.isOvertaken(timestamp);
     context.replica.flushUpTo(timestamp, this, this.#database);
-    context.openFlushes.close(context.self, this.id);
   }
 
   stored(error: CodedError | undefined): void {
-    this.#storedHere = error === undefined && !this.#isOvertakenHere;
+    this.#storedHere = error === undefined;
     this.#advance();
   }
 
   override storedBy(peer: NodeId): void {
     if (this.#isCollectingClocks || !this.#stopWaitingFor(peer)) return;
-    if (!this.#uncounted.includes(peer)) this.#storedBy.push(peer);
+    this.#storedBy.push(peer);
     this.#advance();
   }
 
   /** Resends the mark to a member that acknowledged it and then restarted, as `QuorumWrite` does. */
   override peerRestarted(peer: NodeId): void {
     const at = this.#storedBy.indexOf(peer);
-    if (at < 0) {
-      this.#uncounted.push(peer);
-      return;
-    }
+    if (at < 0) return;
     this.#storedBy.splice(at, 1);
     const { links } = this.#context;
     const writer = links.isLive(peer) ? links.writerTo(peer) : undefined;
@@ -263,15 +249,7 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
     if (!this.#waiting.includes(peer)) return;
     const writer = this.#context.links.writerTo(peer);
     if (writer === undefined) this.peerLost(peer);
-    else if (this.#isCollectingClocks) writeFlushedUpTo(writer, this.id, TIMESTAMP_NONE);
-    else {
-      this.#uncounted.push(peer);
-      writeFlushedUpTo(writer, this.id, this.#timestamp, this.#database);
-    }
-  }
-
-  override overtakenAt(peer: NodeId): void {
-    if (!this.#isCollectingClocks) this.peerLost(peer);
+    else writeFlushedUpTo(writer, this.id, this.#timestamp, this.#database);
   }
 
   override refusedBy(peer: NodeId, _code: ErrorCode): void {
@@ -293,6 +271,7 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
   }
 
   #advance(): void {
+    if (!this.#isLogged) return;
     const holders = this.#storedBy.length + (this.#storedHere === true ? 1 : 0);
     const awaited = this.#waiting.length + (this.#storedHere === undefined ? 1 : 0);
     if (holders >= this.#needed) this.#hasQuorum = true;

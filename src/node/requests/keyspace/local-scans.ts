@@ -88,9 +88,8 @@ export class LocalScans {
   #ready: (() => void)[] = [];
   #activeScans = 0;
 
-  /** See `UnappliedRecords.afterSlots`. */
-  afterApplied: (includes: (slot: number) => boolean, proceed: () => void) => void = (_, proceed) =>
-    proceed();
+  /** See `GroupsApi.afterApplied`. */
+  afterApplied: (proceed: () => void) => void = (proceed) => proceed();
   /** See `WriteBarrier`. */
   afterBarrier: (proceed: () => void) => void = (proceed) => proceed();
   /** See `Sweep.hasFlushedRows`. */
@@ -147,8 +146,7 @@ export class LocalScans {
    * once, unless the result is no longer wanted.
    */
   scan(cursor: number, slotEnd: number, count: number, wanted: IsWanted, done: LocalScanDone): void {
-    const includes = (slot: number): boolean => slot >= Math.floor(cursor / hashSpan) && slot < slotEnd;
-    this.afterApplied(includes, () => this.#scan(cursor, slotEnd, count, wanted, done));
+    this.afterApplied(() => this.#scan(cursor, slotEnd, count, wanted, done));
   }
 
   #scan(cursor: number, slotEnd: number, count: number, wanted: IsWanted, done: LocalScanDone): void {

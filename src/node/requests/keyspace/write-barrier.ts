@@ -53,12 +53,9 @@ export class WriteBarrier extends InFlightRequest {
   }
 
   override expire(): void {
-    const { inFlight, replica, unapplied } = this.#context;
+    const { inFlight, groups } = this.#context;
     this.#waiting.clear();
     inFlight.remove(this);
-    unapplied.afterSlots(
-      () => true,
-      () => replica.afterWrites(this.#proceed),
-    );
+    groups.afterApplied(this.#proceed);
   }
 }

@@ -29,7 +29,6 @@ import {
 import {
   hasStrictQuorumOverlap,
   holdersNeeded,
-  isLinearizablePolicy,
   type Policy,
   quorumOf,
   readQuorumOf,
@@ -66,7 +65,6 @@ import {
   timestampNow,
 } from '../../shared/context.ts';
 import { InFlightRequest } from '../../shared/in-flight-requests.ts';
-import { mayLackCommittedWrite } from '../../shared/wide.ts';
 
 /** Receives the reconciled row, live or not, and its timestamp. The row is undefined if there is none. */
 export type QuorumReadDone = (
@@ -88,11 +86,6 @@ export interface ReadRequest {
    * N=2 would need the corrupt replica itself.
    */
   readonly isRepair?: boolean;
-  /**
-   * Replicas answer even if an unapplied record contains the key. For the slot's leader, which knows the
-   * pending rows.
-   */
-  readonly asLeader?: boolean;
   /** How many other replicas may report a corrupt row, each reducing the quorum by one. */
   readonly corruptTolerated?: number;
 }
@@ -105,7 +98,6 @@ export class QuorumRead extends InFlightRequest implements ReadWaiter {
   #second: readonly NodeId[] | undefined = undefined;
   readonly policy: Policy;
   readonly #isRepair: boolean;
-  readonly #asLeader: boolean;
   readonly #corruptToleratedMax: number;
   #corruptTolerated = 0;
   readonly #timestampOnly: boolean;
@@ -147,7 +139,6 @@ export class QuorumRead extends InFlightRequest implements ReadWaiter {
     this.policy = request.policy;
     this.#timestampOnly = request.timestampOnly ?? false;
     this.#isRepair = request.isRepair ?? false;
-    this.#asLeader = request.asLeader ?? false;
     this.#corruptToleratedMax = request.corruptTolerated ?? 0;
     this.#core = this.#coreOf(request.plan);
     this.#done = [done];
@@ -184,30 +175,20 @@ export class QuorumRead extends InFlightRequest implements ReadWaiter {
     if (!this.#prepare()) return;
     context.inFlight.add(this);
     context.hedgeBudget.earn();
-    if (this.#localWaiting) this.#readLocal(this);
+    if (this.#localWaiting) this.#context.replica.read(this.#rowKey, this);
     if (this.#finished) return;
     // The peers can be asked while the local row is still becoming durable.
     this.#askEnough();
   }
 
-  #readLocal(reader: ReadWaiter): void {
-    const { records, unapplied, replica } = this.#context;
-    const rowKey = this.#rowKey;
-    if (this.#asLeader || !records.hasUnappliedWrite(rowKey)) replica.read(rowKey, reader);
-    else unapplied.afterKey(rowKey, () => replica.read(rowKey, reader));
-  }
-
   /** Determines which nodes may answer. If there are too few, fails the read and returns false. */
   #prepare(): boolean {
     const context = this.#context;
-    // A replica that may have lost data, or has the key in an unapplied record, does not count itself.
+    // A replica that may have lost data does not count itself.
     const strict = hasStrictQuorumOverlap(this.policy, context.n);
     const { readiness } = context;
     const { selfIsReplica, otherMask } = this.#plan;
-    const hasUnappliedWrite = strict && !this.#asLeader && mayLackCommittedWrite(context, this.#rowKey);
-    const ready =
-      !hasUnappliedWrite &&
-      (readiness.servesAllReads || readiness.mayServeRead(rowKeySlot(this.#rowKey), strict));
+    const ready = readiness.servesAllReads || readiness.mayServeRead(rowKeySlot(this.#rowKey), strict);
     this.#localWaiting = selfIsReplica && ready;
     this.#localNotReady = selfIsReplica && !ready;
     this.#notReady = this.#localNotReady ? 1 : 0;
@@ -252,7 +233,7 @@ export class QuorumRead extends InFlightRequest implements ReadWaiter {
     this.#localReader = reader;
     if (!this.#prepare()) return;
     context.inFlight.renumber(this);
-    if (this.#localWaiting) this.#readLocal(reader);
+    if (this.#localWaiting) this.#context.replica.read(this.#rowKey, reader);
     if (!this.#finished) this.#askEnough();
   }
 
@@ -371,7 +352,6 @@ export class QuorumRead extends InFlightRequest implements ReadWaiter {
       // A writer needs only a timestamp that its clock has not passed, which the replica can often rule out without a lookup.
       this.#timestampOnly && !isStrict ? context.identity.highest() : this.#timestampSent,
       isStrict,
-      this.#asLeader,
       // At R=N, every replica reads and verifies its whole row.
       this.policy.r < context.n,
     );
@@ -562,18 +542,10 @@ export class QuorumRead extends InFlightRequest implements ReadWaiter {
   }
 
   /**
-   * A restarted replica has forgotten its superseded keys (`ConsensusLog.superseded`), so a linearizable read
-   * that began earlier starts again. A restarted holder may have lost the reconciled row, so it gets the
+   * A restarted holder may have lost the reconciled row, so it gets the
    * write-back too.
    */
   override peerRestarted(peer: NodeId): void {
-    const { plans, n } = this.#context;
-    const isReading = !this.#finished && !this.#writingBack;
-    const dependsOnRecords = isLinearizablePolicy(this.policy, n) && !this.#asLeader && !this.#isRepair;
-    if (isReading && dependsOnRecords && this.#plan.replicas.includes(peer)) {
-      this.#restart(plans.of(rowKeySlot(this.#rowKey)));
-      return;
-    }
     if (!this.#core.onRestart(peer) || !this.#writingBack || this.#finished) return;
     this.#waiting.push(peer);
     if (!this.#context.links.isLive(peer) || !this.#repair(peer, this.id)) this.#stopWaitingFor(peer);

@@ -16,9 +16,7 @@
  * plan.
  *
  * Under `siblings`, the row combines the write with the local row. A replica makes it durable locally before
- * sending it, because no node may see a write that its own actor could lose. A row that another replica has
- * already accepted (`src/node/requests/inserts/conditional-write.ts`) goes to this node and the rest in
- * parallel.
+ * sending it, because no node may see a write that its own actor could lose.
  */
 
 import type { ByteWriter } from '../../../base/bytes.ts';
@@ -43,9 +41,8 @@ import { rowKeySlot } from '../../../rows/key.ts';
 import type { Row, RowBody, Timestamp, TimestampParts } from '../../../rows/row.ts';
 import { encodeRow, rowLogical, rowTime } from '../../../rows/row.ts';
 import { isSiblingsRow } from '../../../rows/siblings.ts';
-import { writeOver } from '../../../wire/conditional-write-messages.ts';
 import { writeHint } from '../../../wire/hint-messages.ts';
-import { writeWrite } from '../../../wire/messages.ts';
+import { writeOver, writeWrite } from '../../../wire/messages.ts';
 import type { WriteDone, WriteProgress } from '../../api/api.ts';
 import type { NodeContext } from '../../shared/context.ts';
 import {
@@ -88,11 +85,6 @@ export interface WriteRequest {
    * the merge.
    */
   readonly over?: Timestamp | undefined;
-  /**
-   * Like `row`, for a row that another replica has already accepted
-   * (`src/node/requests/inserts/conditional-write.ts`).
-   */
-  readonly accepted?: AcceptedRow | undefined;
   /** Make the row durable locally before sending it, as with `seen`, so that it travels with such rows of its batch. */
   readonly isLocalFirst?: boolean;
   /**
@@ -104,11 +96,6 @@ export interface WriteRequest {
   readonly isRelayed?: boolean;
 }
 
-export interface AcceptedRow {
-  readonly row: Row;
-  readonly by: NodeId;
-}
-
 export class QuorumWrite extends InFlightRequest implements StoredWaiter, WriteProgress {
   readonly #context: NodeContext;
   readonly #rowKey: RowKey;
@@ -116,7 +103,6 @@ export class QuorumWrite extends InFlightRequest implements StoredWaiter, WriteP
   /** See `WriteRequest.seen`. */
   readonly #seen: CausalContext | undefined;
   readonly #encodedRow: Row | undefined;
-  readonly #accepted: AcceptedRow | undefined;
   readonly #over: Timestamp | undefined;
   readonly #isLocalFirst: boolean;
   readonly #staysWithPrevious: boolean;
@@ -140,7 +126,7 @@ export class QuorumWrite extends InFlightRequest implements StoredWaiter, WriteP
   #uncertain = false;
 
   constructor(context: NodeContext, request: WriteRequest, done: WriteDone) {
-    const { rowKey, body, plan, policy, deadline, seen, row, accepted, over } = request;
+    const { rowKey, body, plan, policy, deadline, seen, row, over } = request;
     super(deadline);
     this.#context = context;
     this.#rowKey = rowKey;
@@ -149,8 +135,7 @@ export class QuorumWrite extends InFlightRequest implements StoredWaiter, WriteP
     this.#isLocalFirst = seen !== undefined || request.isLocalFirst === true;
     this.#staysWithPrevious = request.staysWithPrevious === true;
     this.#isRelayed = request.isRelayed === true;
-    this.#encodedRow = accepted?.row ?? row;
-    this.#accepted = accepted;
+    this.#encodedRow = row;
     this.#over = over;
     this.#policy = policy;
     this.#done = done;
@@ -226,11 +211,10 @@ export class QuorumWrite extends InFlightRequest implements StoredWaiter, WriteP
   /** Fails the write and returns true if too few replicas or fallback nodes are reachable. */
   #failIfUnreachable(reachable: number, others: number): boolean {
     const { needed, neededOther } = this.#tracker;
-    const outcome = this.#accepted === undefined ? 'fail' : 'unknown';
     let error: CodedError;
-    if (reachable < needed) error = quorumError(this.#context, 'write', reachable, needed, outcome);
+    if (reachable < needed) error = quorumError(this.#context, 'write', reachable, needed, 'fail');
     else if (others >= neededOther) return false;
-    else error = quorumError(this.#context, 'write', others, neededOther, outcome);
+    else error = quorumError(this.#context, 'write', others, neededOther, 'fail');
     this.#answer(error);
     return true;
   }
@@ -262,10 +246,6 @@ export class QuorumWrite extends InFlightRequest implements StoredWaiter, WriteP
       return;
     }
     if (plan.selfIsTarget) this.#localWaiting = true;
-    if (this.#accepted !== undefined) {
-      context.peerRecords.acknowledged(this.#accepted.by, rowTime(row), rowLogical(row));
-      this.#tracker.storedBy(this.#accepted.by);
-    }
     this.#sendToOthers(row);
     if (plan.selfIsTarget) context.replica.merge(this.#rowKey, row, this, 'request', this.#over);
     this.#advance(this.#tracker.state);
@@ -308,7 +288,6 @@ export class QuorumWrite extends InFlightRequest implements StoredWaiter, WriteP
   }
 
   #sendTo(peer: NodeId, row: Row): void {
-    if (this.#accepted !== undefined && this.#tracker.holds(peer)) return;
     const writer = this.#writerTo(peer);
     if (writer !== undefined) {
       this.#tracker.sent(peer);
@@ -605,6 +584,11 @@ export class QuorumWrite extends InFlightRequest implements StoredWaiter, WriteP
  *   offset has not been raised yet; or the error of `Identity.next` if no counters are reserved
  */
 export function nextTimestamp(context: NodeContext, consequence: string, done: string): TimestampParts {
+  return context.identity.next(checkedTimestampNow(context, consequence, done), context.replica);
+}
+
+/** Returns the time for `Identity.next`. @throws CodedError as `nextTimestamp` */
+export function checkedTimestampNow(context: NodeContext, consequence: string, done: string): number {
   const wall = context.wall();
   if (context.links.isClockDoubted(context.now(), wall)) throw clockDoubtedError(context, done);
   const now = wall + context.identity.offset.ms;
@@ -613,7 +597,7 @@ export function nextTimestamp(context: NodeContext, consequence: string, done: s
     const message = `the clock of this node went back by about ${behindMs} ms and it ${consequence} until the cluster has adjusted its timestamps; nothing was ${done}; try again in a few seconds`;
     throw new CodedError('clock-offset', 'fail', message);
   }
-  return context.identity.next(now, context.replica);
+  return now;
 }
 
 /** Returns the number of live replicas in `list`, plus fallback nodes for the rest. */

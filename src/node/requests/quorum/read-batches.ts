@@ -31,7 +31,6 @@ import type { FamilyHandler } from '../../peers/handler.ts';
 import type { Link } from '../../peers/links.ts';
 import { deadlineError, type NodeContext } from '../../shared/context.ts';
 import { InFlightRequest } from '../../shared/in-flight-requests.ts';
-import { mayLackCommittedWrite } from '../../shared/wide.ts';
 import { QuorumRead, type QuorumReadDone, type ReadRequest } from './quorum-read.ts';
 
 /** Reads share a deadline only if their own are this close, in milliseconds. */
@@ -253,14 +252,11 @@ export class ReadBatches implements FamilyHandler {
 
   /** Returns true if this node's stored row counts towards a read quorum, without a wait. */
   #mayAnswer(rowKey: RowKey, isStrict: boolean): boolean {
-    const { plans, readiness, records, replica } = this.#context;
+    const { plans, readiness, replica } = this.#context;
     const slot = rowKeySlot(rowKey);
     if (!plans.of(slot).selfIsReplica) return false;
     if (!readiness.servesAllReads && !readiness.mayServeRead(slot, isStrict)) return false;
-    const mayBeStale = isStrict
-      ? mayLackCommittedWrite(this.#context, rowKey)
-      : records.hasUnappliedWrite(rowKey);
-    return !mayBeStale && !replica.hasUnpersistedChange(rowKey);
+    return !replica.hasUnpersistedChange(rowKey);
   }
 
   #batchFor(link: Link, request: ReadRequest): ReadBatch {

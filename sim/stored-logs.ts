@@ -1,0 +1,22 @@
+/** Decodes the records of the replicated logs on a simulated disk (`src/node/groups/replica/log-store.ts`). */
+
+import { ByteReader } from '../src/base/bytes.ts';
+import { verifiedBody } from '../src/base/checksummed-record.ts';
+import { readEntry } from '../src/log/codec.ts';
+import type { LoggedRow } from '../src/node/groups/replica/entry.ts';
+import { decodeEntry } from '../src/node/groups/replica/entry.ts';
+import { decodeCheckpoint, LOG_PREFIX } from '../src/node/groups/replica/log-store.ts';
+
+const kindAt = LOG_PREFIX.length + 6;
+
+/** Returns the rows in a stored entry or checkpoint, including those for other groups; none for any other record. */
+export function loggedRows(key: string, value: Uint8Array): readonly LoggedRow[] {
+  const body = key.startsWith(LOG_PREFIX) && key[kindAt] !== 'h' ? verifiedBody(value) : undefined;
+  if (body === undefined) return [];
+  const { content } =
+    key[kindAt] === 'c' ? decodeCheckpoint(body) : readEntry(new ByteReader(body), 0, decodeEntry);
+  return [
+    ...content.rows,
+    ...content.changes.flatMap((change) => (change.type === 'send' ? change.rows : [])),
+  ];
+}

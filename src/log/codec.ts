@@ -1,0 +1,137 @@
+/**
+ * Encodes the log's messages. The caller frames each one, so a later release can add fields at the end, and a reader
+ * ignores a type that it does not know.
+ */
+
+import type { ByteReader, ByteWriter } from '../base/bytes.ts';
+import type { Entry, Message, Position } from './messages.ts';
+
+/** Indexed by their number on the wire. Append only. */
+const types = ['append', 'appended', 'poll', 'status', 'campaign', 'request-vote', 'vote'] as const;
+
+export type EntryDecoder<E> = (position: Position, isContinued: boolean, payload: Uint8Array) => E;
+
+export function writePosition(writer: ByteWriter, { index, ballot }: Position): void {
+  writer.u48(index);
+  writer.f64(ballot);
+}
+
+export function readPosition(reader: ByteReader): Position {
+  return { index: reader.u48(), ballot: reader.f64() };
+}
+
+export function writeEntry(writer: ByteWriter, { ballot, isContinued, payload }: Entry): void {
+  writer.f64(ballot);
+  writer.u8(Number(isContinued));
+  writer.blob(payload);
+}
+
+export function readEntry<E>(reader: ByteReader, index: number, decode: EntryDecoder<E>): E {
+  return decode({ index, ballot: reader.f64() }, reader.u8() === 1, reader.blob());
+}
+
+export function writeMessage(writer: ByteWriter, message: Message<Entry>): void {
+  writer.u8(types.indexOf(message.type));
+  switch (message.type) {
+    case 'append':
+      writer.f64(message.ballot);
+      writer.u48(message.round);
+      writePosition(writer, message.previous);
+      writer.u32(message.entries.length);
+      for (const entry of message.entries) writeEntry(writer, entry);
+      writer.u48(message.commit);
+      writer.u48(message.stable);
+      writer.u48(message.common);
+      writer.u8(Number(message.isUrgent));
+      writer.u8(Number(message.checkpoint !== undefined));
+      if (message.checkpoint !== undefined) writer.blob(message.checkpoint);
+      return;
+    case 'appended':
+      writer.f64(message.ballot);
+      writer.u48(message.round);
+      writer.u48(message.match);
+      writer.u48(message.applied);
+      writer.u48(message.stable);
+      writer.u48(message.common);
+      writer.u8(message.health);
+      writer.u8(Number(message.resumeAfter !== undefined));
+      if (message.resumeAfter !== undefined) writePosition(writer, message.resumeAfter);
+      return;
+    case 'poll':
+      writer.u48(message.round);
+      writer.u8(Number(message.hasLostData));
+      return;
+    case 'status':
+      writer.u48(message.round);
+      writer.f64(message.promised);
+      writePosition(writer, message.last);
+      writer.u8(Number(message.isVoter));
+      writer.u8(Number(message.hasLeader));
+      return;
+    default:
+      writer.f64(message.ballot);
+      if (message.type === 'request-vote') writePosition(writer, message.last);
+      else if (message.type === 'vote') writer.u8(Number(message.isGranted));
+  }
+}
+
+/** @throws CodedError `protocol` */
+export function readMessage<E extends Entry>(
+  reader: ByteReader,
+  decode: EntryDecoder<E>,
+): Message<E> | undefined {
+  const type = types[reader.u8()];
+  switch (type) {
+    case 'append': {
+      const ballot = reader.f64();
+      const round = reader.u48();
+      const previous = readPosition(reader);
+      const entries: E[] = [];
+      for (let left = reader.u32(); left > 0; left--)
+        entries.push(readEntry(reader, previous.index + 1 + entries.length, decode));
+      return {
+        type,
+        ballot,
+        round,
+        previous,
+        entries,
+        commit: reader.u48(),
+        stable: reader.u48(),
+        common: reader.u48(),
+        isUrgent: reader.u8() === 1,
+        checkpoint: reader.u8() === 1 ? reader.blob() : undefined,
+      };
+    }
+    case 'appended':
+      return {
+        type,
+        ballot: reader.f64(),
+        round: reader.u48(),
+        match: reader.u48(),
+        applied: reader.u48(),
+        stable: reader.u48(),
+        common: reader.u48(),
+        health: reader.u8(),
+        resumeAfter: reader.u8() === 1 ? readPosition(reader) : undefined,
+      };
+    case 'poll':
+      return { type, round: reader.u48(), hasLostData: reader.u8() === 1 };
+    case 'status':
+      return {
+        type,
+        round: reader.u48(),
+        promised: reader.f64(),
+        last: readPosition(reader),
+        isVoter: reader.u8() === 1,
+        hasLeader: reader.u8() === 1,
+      };
+    case 'campaign':
+      return { type, ballot: reader.f64() };
+    case 'request-vote':
+      return { type, ballot: reader.f64(), last: readPosition(reader) };
+    case 'vote':
+      return { type, ballot: reader.f64(), isGranted: reader.u8() === 1 };
+    default:
+      return undefined;
+  }
+}

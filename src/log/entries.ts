@@ -1,0 +1,121 @@
+/**
+ * The entries that one replica retains, and how far they are stored.
+ *
+ *   dropped │ on disk only │ in memory
+ *          base          evicted       last
+ */
+
+import { assert } from '../base/assert.ts';
+import type { Ballot, Entry, Position } from './messages.ts';
+
+export class Entries<E extends Entry> {
+  /** The position before the first retained entry. */
+  base: Position;
+  /** The position before the first entry in memory. */
+  evicted: Position;
+  /** The entries up to this index are on disk. */
+  stored: number;
+  /** The payloads in memory. */
+  bytes = 0;
+  #memory: E[] = [];
+  /** What `stored` becomes if the write in flight succeeds. */
+  #storing = 0;
+  readonly #load: (index: number) => E | undefined;
+
+  /** @param load reads an entry from disk; undefined if it is unreadable */
+  constructor(
+    base: Position,
+    evicted: Position,
+    stored: readonly E[],
+    load: (index: number) => E | undefined,
+  ) {
+    this.base = base;
+    this.evicted = evicted;
+    this.#load = load;
+    for (const entry of stored) this.push(entry);
+    this.stored = this.last.index;
+  }
+
+  get last(): Position {
+    return this.#memory.at(-1) ?? this.evicted;
+  }
+
+  /** The entries after `evicted`. */
+  get inMemory(): readonly E[] {
+    return this.#memory;
+  }
+
+  /** Returns an entry after `evicted`. */
+  at(index: number): E {
+    const entry = this.#memory[index - this.evicted.index - 1];
+    assert(entry !== undefined, 'the entry is in memory');
+    return entry;
+  }
+
+  /** Returns an entry if it is retained and readable. */
+  find(index: number): E | undefined {
+    if (index > this.evicted.index) return this.#memory[index - this.evicted.index - 1];
+    return index > this.base.index ? this.#load(index) : undefined;
+  }
+
+  ballotAt(index: number): Ballot | undefined {
+    if (index === this.evicted.index) return this.evicted.ballot;
+    return index === this.base.index ? this.base.ballot : this.find(index)?.ballot;
+  }
+
+  /** Returns a position from `evicted` on. It does not retain the entry. */
+  positionAt(index: number): Position {
+    return index === this.evicted.index ? this.evicted : { index, ballot: this.at(index).ballot };
+  }
+
+  has({ index, ballot }: Position): boolean {
+    return this.ballotAt(index) === ballot;
+  }
+
+  push(entry: E): void {
+    const { index, ballot } = this.last;
+    assert(entry.index === index + 1 && entry.ballot >= ballot, 'an entry continues the log');
+    this.#memory.push(entry);
+    this.bytes += entry.payload.length;
+  }
+
+  truncateAfter(index: number): void {
+    assert(index >= this.evicted.index, 'only entries in memory are replaced');
+    this.#forget(this.#memory.splice(index - this.evicted.index));
+    this.stored = Math.min(this.stored, index);
+    this.#storing = Math.min(this.#storing, index);
+  }
+
+  /** Discards all entries, and continues after `position`. */
+  reset(position: Position): void {
+    this.base = this.evicted = position;
+    this.#memory = [];
+    this.bytes = this.stored = this.#storing = 0;
+  }
+
+  evictUpTo(index: number): void {
+    const count = index - this.evicted.index;
+    if (count <= 0) return;
+    assert(index <= this.stored, 'only stored entries leave memory');
+    this.evicted = this.positionAt(index);
+    this.#forget(this.#memory.splice(0, count));
+  }
+
+  #forget(entries: readonly E[]): void {
+    for (const { payload } of entries) this.bytes -= payload.length;
+  }
+
+  dropUpTo(position: Position): void {
+    assert(position.index <= this.evicted.index, 'only evicted entries are dropped');
+    if (position.index > this.base.index) this.base = position;
+  }
+
+  /** Reports that the entries up to `index` are being written. One write is in flight at a time. */
+  beginWrite(index: number): void {
+    this.#storing = index;
+  }
+
+  writeSucceeded(): void {
+    this.stored = this.#storing;
+  }
+}

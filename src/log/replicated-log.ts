@@ -1,0 +1,612 @@
+/**
+ * One replica of a group's log: Raft (Ongaro and Ousterhout 2014) with pre-votes and leadership transfer, as a state
+ * machine without I/O. docs/internals/consensus.md explains it, and numbers the invariants that are cited here.
+ *
+ * The host passes messages to `step`, stores `promised` and the entries, and calls `flush` once in each event-loop
+ * iteration in which anything happened. There is no election timer and no idle heartbeat, because a node may belong to
+ * hundreds of groups: the host calls `elect` when a request finds no leader.
+ */
+
+import { assert } from '../base/assert.ts';
+import type { Entries } from './entries.ts';
+import {
+  type Append,
+  type Appended,
+  type Ballot,
+  ballotAfter,
+  comparePositions,
+  type Entry,
+  type Member,
+  type Message,
+  ownerOf,
+  type Poll,
+  type Position,
+  type RequestVote,
+  type Status,
+  type Vote,
+} from './messages.ts';
+import { Progress } from './progress.ts';
+
+/** A `recovering` replica may have lost promises or entries, and asks all other members before it takes part again. */
+export type Role = 'recovering' | 'follower' | 'pre-candidate' | 'candidate' | 'leader';
+
+export interface LogHost<E extends Entry> {
+  readonly self: Member;
+  /** The other members, without those that were removed from the cluster. */
+  readonly peers: readonly Member[];
+  readonly quorum: number;
+  readonly epoch: number;
+  /** False while the node cannot tell whether its disk has lost data. */
+  readonly mayVote: boolean;
+  /** A byte that followers report to the leader's host. */
+  readonly health: number;
+  /** After so many milliseconds an unanswered message is repeated. */
+  readonly retryMs: number;
+  isLive(member: Member): boolean;
+  /** Messages may be lost, but are neither reordered nor repeated. */
+  send(to: Member, message: Message<E>, mayWait: boolean): void;
+  emptyEntry(position: Position): E;
+  /** Called once for each entry, in order. @param isVoid see `Entry.isContinued` */
+  committed(entry: E, isVoid: boolean): void;
+  /** Returns the group state as of `commit`. */
+  checkpoint(): Uint8Array;
+  /** The log has skipped to `commit`. The rows of the skipped entries are missing. */
+  restore(checkpoint: Uint8Array): void;
+  /** Called before a former leader's log changes. */
+  deposed(): void;
+}
+
+const messageBytesMax = 512 * 1024;
+/** How often a replica that is below `#required` asks again, in units of `retryMs`. */
+const requiredRetries = 5;
+
+export class ReplicatedLog<E extends Entry> {
+  readonly entries: Entries<E>;
+  role: Role = 'follower';
+  /** The highest ballot seen. Its owner is the presumed leader. */
+  promised: Ballot;
+  /** The entries up to here are committed. */
+  commit: number;
+  /** A majority has stored the rows of the entries up to here. */
+  stable: number;
+  /** All members have. */
+  common = 0;
+  /** A request waits for the entries up to here to be applied, so nothing about them is deferred. */
+  urgentUpTo = 0;
+
+  // What the host has stored, besides `entries.stored`.
+  storedPromise: Ballot;
+  storedApplied = 0;
+
+  readonly #host: LogHost<E>;
+  /** Numbers polls and appends. */
+  #round: number;
+  #now = 0;
+  #retryAt = 0;
+  /** After data loss, the highest log among the members. This replica may have acknowledged any entry up to there. */
+  #required: Position | undefined = undefined;
+
+  // Recovering, pre-candidate and candidate.
+  readonly #statuses: Map<Member, Status> = new Map();
+  readonly #votes: Map<Member, boolean> = new Map();
+  #suspected: Ballot = 0;
+
+  // Follower.
+  /** The log equals that of the leader of `promised` up to here; -1 until one of its messages has matched. */
+  #verified = -1;
+  #leaderRound = 0;
+  #due: 'nothing' | 'vote' | 'reply' = 'nothing';
+  #replied: Appended | undefined = undefined;
+
+  // Leader.
+  readonly followers: Map<Member, Progress> = new Map();
+  /** The index of this ballot's first entry. */
+  #first = 0;
+  /** The latest round that a read waits for. */
+  #awaitedRound = 0;
+
+  /** @param firstRound random, so that a reply to an earlier process matches no poll */
+  constructor(host: LogHost<E>, entries: Entries<E>, promised: Ballot, firstRound: number) {
+    this.#host = host;
+    this.entries = entries;
+    this.promised = this.storedPromise = promised;
+    this.commit = this.stable = entries.evicted.index;
+    this.#round = firstRound;
+  }
+
+  /** The host stores it, and calls `recover` again after a restart. */
+  get isRecovering(): boolean {
+    return this.role === 'recovering' || this.#required !== undefined;
+  }
+
+  get isVoter(): boolean {
+    return this.role !== 'recovering' && this.#host.mayVote;
+  }
+
+  /** True for a leader that has committed an entry of its own, and so knows all committed entries (invariant 3). */
+  get isEstablished(): boolean {
+    return this.role === 'leader' && this.commit >= this.#first;
+  }
+
+  /** True if `tick` has nothing to do. */
+  get isQuiescent(): boolean {
+    if (this.role !== 'leader') return this.role === 'follower' && this.#required === undefined;
+    for (const [member, progress] of this.followers)
+      if (this.#isBehind(progress) && this.#host.isLive(member)) return false;
+    return true;
+  }
+
+  step(from: Member, message: Message<E>): void {
+    if (message.type === 'poll') this.#onPoll(from, message);
+    else if (message.type === 'status') this.#onStatus(from, message);
+    else if (!this.isVoter) this.#sendStatus(from, 0);
+    else if (message.ballot < this.promised) {
+      if (message.type === 'append' || message.type === 'request-vote') this.#sendVote(from, false);
+    } else {
+      this.#promise(message.ballot);
+      if (message.type === 'append') this.#onAppend(from, message);
+      else if (message.type === 'appended') this.#onAppended(from, message);
+      else if (message.type === 'request-vote') this.#onRequestVote(from, message);
+      else if (message.type === 'vote') this.#onVote(from, message);
+      else if (this.role === 'follower' || this.role === 'pre-candidate') this.#campaign();
+    }
+  }
+
+  /** Acts on what has been received and stored, and sends the messages that are due. */
+  flush(now: number): void {
+    this.#now = now;
+    const { last, stored } = this.entries;
+    if (this.#required !== undefined && stored === last.index && comparePositions(last, this.#required) >= 0)
+      this.#required = undefined;
+    if (this.role === 'candidate') this.#requestVotes();
+    if (this.role === 'leader') {
+      this.#advance();
+      this.#replicate();
+    } else if (this.role === 'follower' || this.role === 'pre-candidate') this.#reply();
+    assert(this.stable <= this.commit && this.commit <= this.entries.last.index, 'stable <= commit <= last');
+  }
+
+  /** Repeats unanswered messages. Also call it when a member's liveness or the quorum changes. */
+  tick(now: number): void {
+    this.#now = now;
+    const isActive = this.role !== 'follower' && this.role !== 'recovering';
+    if (isActive && !this.#reachesQuorum) this.#become('follower');
+    if (this.role === 'leader') {
+      const isUnconfirmed = this.confirmedRound < this.#awaitedRound;
+      for (const progress of this.followers.values()) {
+        const isAwaited = isUnconfirmed && progress.round < this.#awaitedRound;
+        const waitMs = isAwaited ? this.#host.retryMs / 8 : this.#host.retryMs;
+        if ((isAwaited || this.#isBehind(progress)) && now - progress.sentAt >= waitMs) progress.isDue = true;
+      }
+    } else if (now >= this.#retryAt) {
+      if (this.role !== 'candidate') this.#poll();
+      else if ([...this.#votes.values()].includes(false)) this.#become('follower');
+    }
+  }
+
+  get #reachesQuorum(): boolean {
+    const host = this.#host;
+    let count = 1;
+    for (const peer of host.peers)
+      if (host.isLive(peer) && this.followers.get(peer)?.isVoter !== false) count++;
+    return host.mayVote && count >= host.quorum;
+  }
+
+  #become(role: Role): void {
+    const wasLeader = this.role === 'leader';
+    this.role = role;
+    this.#round++;
+    this.#retryAt = 0;
+    this.#statuses.clear();
+    this.#votes.clear();
+    this.followers.clear();
+    if (wasLeader) this.#host.deposed();
+  }
+
+  #promise(ballot: Ballot): void {
+    if (ballot <= this.promised) return;
+    this.promised = ballot;
+    this.#verified = -1;
+    this.#due = 'nothing';
+    this.#replied = undefined;
+    this.#become('follower');
+  }
+
+  // Recovery and pre-vote.
+
+  /** Call it if stored promises or entries may be lost (invariant 5). */
+  recover(): void {
+    this.#verified = -1;
+    this.#due = 'nothing';
+    this.#become('recovering');
+  }
+
+  /** Starts an election, unless a majority reveals a live leader with a ballot above `suspected`. */
+  elect(suspected: Ballot): void {
+    if (this.role === 'pre-candidate') this.#suspected = Math.max(this.#suspected, suspected);
+    if (this.role !== 'follower' || !this.#reachesQuorum) return;
+    this.#become('pre-candidate');
+    this.#suspected = suspected;
+    this.#poll();
+  }
+
+  #poll(): void {
+    if (this.role === 'follower' && this.#required === undefined) return;
+    const host = this.#host;
+    this.#retryAt = this.#now + host.retryMs;
+    const poll: Poll = { type: 'poll', round: this.#round, hasLostData: this.role === 'recovering' };
+    for (const peer of host.peers)
+      if (this.#statuses.get(peer)?.isVoter !== true) host.send(peer, poll, false);
+    this.#countStatuses();
+  }
+
+  #onPoll(from: Member, { round, hasLostData }: Poll): void {
+    if (hasLostData && this.followers.get(from)?.isVoter === true) this.forget(from);
+    this.#sendStatus(from, round);
+  }
+
+  #sendStatus(to: Member, round: number): void {
+    const { promised, isVoter, role } = this;
+    const owner = ownerOf(promised);
+    const hasLeader =
+      owner === this.#host.self ? role === 'leader' || role === 'candidate' : this.#host.isLive(owner);
+    this.#host.send(
+      to,
+      { type: 'status', round, promised, last: this.entries.last, isVoter, hasLeader },
+      false,
+    );
+  }
+
+  #onStatus(from: Member, status: Status): void {
+    const progress = this.followers.get(from);
+    if (progress !== undefined) progress.isVoter = status.isVoter;
+    else if (this.role === 'candidate' && !status.isVoter) this.#votes.delete(from);
+    else if (status.round === this.#round) {
+      this.#statuses.set(from, status);
+      this.#countStatuses();
+    }
+  }
+
+  #countStatuses(): void {
+    if (this.isRecovering && this.#host.peers.every((peer) => this.#statuses.has(peer))) this.#endRecovery();
+    if (this.role === 'pre-candidate') this.#endPreVote();
+  }
+
+  /**
+   * Whatever this replica had promised or acknowledged, the candidate or leader of then knows it too. The question is
+   * repeated until this replica has caught up, because the holder of the highest log may lose an uncommitted end of it.
+   */
+  #endRecovery(): void {
+    const statuses = [...this.#statuses.values()];
+    const highest = statuses.map(({ last }) => last).reduce(higherOf, this.entries.last);
+    this.#required = { index: highest.index, ballot: highest.ballot };
+    if (this.role === 'pre-candidate') return;
+    for (const { promised } of statuses) this.#promise(promised);
+    this.#become('follower');
+    this.#retryAt = this.#now + requiredRetries * this.#host.retryMs;
+  }
+
+  #endPreVote(): void {
+    const host = this.#host;
+    const voters = [...this.#statuses].filter(([, { isVoter }]) => isVoter);
+    if (1 + voters.length < host.quorum) return;
+    const ballot = Math.max(this.promised, ...voters.map(([, { promised }]) => promised));
+    const isLed =
+      ballot > this.#suspected &&
+      ownerOf(ballot) !== host.self &&
+      voters.some(([, { promised, hasLeader }]) => promised === ballot && hasLeader);
+    let [best, highest] = [host.self, this.entries.last];
+    for (const [member, { last }] of voters)
+      if (comparePositions(last, highest) > 0) [best, highest] = [member, last];
+    if (!isLed && !this.#mayElect(highest)) return;
+    this.#promise(ballot);
+    this.#become('follower');
+    if (isLed) return;
+    if (best === host.self) this.#campaign();
+    else host.send(best, { type: 'campaign', ballot }, false);
+  }
+
+  // Election.
+
+  /** Returns true if a log contains every entry that this replica may have helped to commit (invariant 2). */
+  #mayElect(last: Position): boolean {
+    const own = this.entries.last;
+    return comparePositions(last, higherOf(own, this.#required ?? own)) >= 0;
+  }
+
+  #campaign(): void {
+    if (!this.#mayElect(this.entries.last)) return;
+    this.#promise(ballotAfter(this.promised, this.#host.self, this.#host.epoch));
+    this.#become('candidate');
+  }
+
+  #requestVotes(): void {
+    const host = this.#host;
+    // A restart must not use the ballot again (invariant 1).
+    if (this.storedPromise !== this.promised) return;
+    if (1 + host.peers.filter((peer) => this.#votes.get(peer)).length >= host.quorum) this.#lead();
+    else if (this.#now >= this.#retryAt) {
+      this.#retryAt = this.#now + host.retryMs;
+      const request: RequestVote = { type: 'request-vote', ballot: this.promised, last: this.entries.last };
+      for (const peer of host.peers) if (!this.#votes.has(peer)) host.send(peer, request, false);
+    }
+  }
+
+  #onRequestVote(from: Member, { ballot, last }: RequestVote): void {
+    assert(from === ownerOf(ballot), 'a candidate uses its own ballot');
+    if (this.role === 'pre-candidate') this.#become('follower');
+    if (this.#mayElect(last)) this.#due = 'vote';
+    else this.#sendVote(from, false);
+  }
+
+  #sendVote(to: Member, isGranted: boolean): void {
+    this.#host.send(to, { type: 'vote', ballot: this.promised, isGranted }, false);
+  }
+
+  #onVote(from: Member, { isGranted }: Vote): void {
+    if (this.role === 'candidate' && this.#votes.get(from) !== true) this.#votes.set(from, isGranted);
+  }
+
+  #lead(): void {
+    assert(this.role === 'candidate' && ownerOf(this.promised) === this.#host.self, 'a candidate wins');
+    this.#become('leader');
+    this.#first = this.entries.last.index + 1;
+    this.#awaitedRound = 0;
+    for (const peer of this.#host.peers) this.followers.set(peer, new Progress(this.#first));
+    this.append(this.#host.emptyEntry({ index: this.#first, ballot: this.promised }));
+  }
+
+  // Follower.
+
+  #onAppend(from: Member, message: Append<E>): void {
+    assert(from === ownerOf(message.ballot) && this.role !== 'leader', 'a ballot has one leader');
+    if (this.role === 'pre-candidate' && this.#suspected < message.ballot) this.#become('follower');
+    const { previous, checkpoint } = message;
+    this.#leaderRound = message.round;
+    if (checkpoint !== undefined && this.#verified < previous.index) this.#restore(previous, checkpoint);
+    if (!this.#accept(previous, message.entries)) {
+      this.#sendAppended(this.entries.positionAt(this.commit), false);
+      return;
+    }
+    if (message.isUrgent) {
+      this.#due = 'reply';
+      this.urgentUpTo = message.commit;
+    }
+    this.commitUpTo(Math.min(message.commit, this.#verified));
+    this.stable = Math.max(this.stable, Math.min(message.stable, this.commit));
+    this.common = Math.min(message.common, this.stable);
+  }
+
+  #restore(position: Position, checkpoint: Uint8Array): void {
+    // The entries after a matching position may have been acknowledged, and must stay.
+    if (position.index >= this.commit && this.entries.has(position)) return;
+    this.entries.reset(position);
+    this.commit = this.stable = position.index;
+    this.common = this.storedApplied = 0;
+    this.#host.restore(checkpoint);
+  }
+
+  /** Appends entries, and replaces those that conflict. Returns false if they do not continue the log. */
+  #accept(previous: Position, received: readonly E[]): boolean {
+    const { entries } = this;
+    if (previous.index > this.#verified && !entries.has(previous)) return false;
+    for (const entry of received) {
+      if (entry.index <= entries.last.index) {
+        if (entry.index <= this.#verified || entries.has(entry)) continue;
+        // Committed entries conflict only if a majority has lost them, or was removed by force. A checkpoint follows.
+        if (entry.index <= this.commit) {
+          this.#verified = -1;
+          return false;
+        }
+        entries.truncateAfter(entry.index - 1);
+      }
+      entries.push(entry);
+    }
+    this.#verified = Math.max(this.#verified, previous.index + received.length);
+    return true;
+  }
+
+  /** Sends the vote or acknowledgement that is due. Both report only what is stored (invariant 1). */
+  #reply(): void {
+    if (this.#due === 'vote' && this.storedPromise === this.promised) {
+      this.#due = 'nothing';
+      this.#sendVote(ownerOf(this.promised), true);
+    }
+    if (this.#verified < 0 || !this.#host.mayVote) return;
+    const replied = this.#replied;
+    if (this.#due === 'reply' || replied?.match !== this.#match || replied.health !== this.#host.health)
+      this.#sendAppended(undefined, false);
+    else if (replied.applied !== Math.min(this.storedApplied, this.#match))
+      this.#sendAppended(undefined, replied.applied >= this.urgentUpTo);
+  }
+
+  get #match(): number {
+    return Math.max(0, Math.min(this.#verified, this.entries.stored));
+  }
+
+  #sendAppended(resumeAfter: Position | undefined, mayWait: boolean): void {
+    if (this.#due === 'reply') this.#due = 'nothing';
+    this.#replied = {
+      type: 'appended',
+      ballot: this.promised,
+      round: this.#leaderRound,
+      match: this.#match,
+      applied: Math.min(this.storedApplied, this.#match),
+      stable: this.stable,
+      common: this.common,
+      health: this.#host.health,
+      resumeAfter,
+    };
+    this.#host.send(ownerOf(this.promised), this.#replied, mayWait);
+  }
+
+  /** Passes committed entries to the host. The host itself calls it only with the stored commit index, at startup. */
+  commitUpTo(index: number): void {
+    for (let end = this.commit + 1; end <= index; end++) {
+      const { isContinued, ballot } = this.entries.at(end);
+      while (!isContinued && this.commit < end) {
+        const entry = this.entries.at(++this.commit);
+        this.#host.committed(entry, entry.ballot !== ballot);
+      }
+    }
+  }
+
+  // Leader.
+
+  append(entry: E): void {
+    assert(this.role === 'leader' && entry.ballot === this.promised, 'only the leader appends');
+    this.entries.push(entry);
+  }
+
+  /**
+   * Raft's ReadIndex. Returns a round: once `confirmedRound` reaches it, no other leader had committed anything at the
+   * time of this call (invariant 4). Only as many followers as necessary are asked, and `tick` asks the others.
+   */
+  confirm(): number {
+    assert(this.isEstablished, 'only an established leader serves reads');
+    if (this.#awaitedRound > this.#round) return this.#awaitedRound;
+    this.#awaitedRound = this.#round + 1;
+    const live = [...this.followers].filter(([member]) => this.#host.isLive(member));
+    live.sort(([, a], [, b]) => b.round - a.round);
+    for (const [, progress] of live.slice(0, this.#host.quorum - 1)) progress.isDue = true;
+    return this.#awaitedRound;
+  }
+
+  get confirmedRound(): number {
+    return this.#reached(this.#host.quorum, Number.POSITIVE_INFINITY, roundOf);
+  }
+
+  /** Returns the index up to which so many members have stored the rows. */
+  appliedBy(count: number): number {
+    return this.#reached(count, this.storedApplied, appliedOf);
+  }
+
+  /** Makes all followers apply the entries so far without delay, and report it. */
+  expedite(): void {
+    if (this.urgentUpTo === this.entries.last.index) return;
+    this.urgentUpTo = this.entries.last.index;
+    for (const progress of this.followers.values()) progress.isDue ||= progress.applied < this.commit;
+  }
+
+  /** Disregards what a member has acknowledged, because it has restarted, lost data or been reinstated. */
+  forget(member: Member): void {
+    this.#votes.delete(member);
+    this.#retryAt = 0;
+    if (this.role === 'leader') this.followers.set(member, new Progress(this.entries.last.index + 1));
+  }
+
+  transferTo(member: Member): void {
+    assert(this.role === 'leader', 'only the leader transfers leadership');
+    this.#host.send(member, { type: 'campaign', ballot: this.promised }, false);
+  }
+
+  #onAppended(from: Member, message: Appended): void {
+    const progress = this.followers.get(from);
+    if (progress === undefined) return;
+    assert(message.match <= this.entries.last.index, 'a follower acknowledges only what was sent');
+    const { round, resumeAfter } = message;
+    progress.isVoter = true;
+    progress.health = message.health;
+    progress.round = Math.max(progress.round, round);
+    if (round < progress.probedFrom) return;
+    if (resumeAfter === undefined) {
+      progress.state = 'replicating';
+      progress.acknowledged(message);
+      this.#advance();
+    } else if (this.entries.has(resumeAfter)) progress.restart('probing', resumeAfter.index + 1, this.#round);
+    else progress.restart('checkpointing', 1, this.#round);
+  }
+
+  #advance(): void {
+    const { quorum, peers } = this.#host;
+    const stored = this.#reached(quorum, this.entries.stored, matchOf);
+    // An entry of an earlier ballot can be replaced although a majority holds it (figure 8 of the Raft paper).
+    if (stored >= this.#first) this.commitUpTo(stored);
+    this.stable = Math.max(this.stable, Math.min(this.commit, this.appliedBy(quorum)));
+    this.common = Math.min(this.stable, this.appliedBy(peers.length + 1));
+  }
+
+  /** Returns the highest value that `count` members have reached. */
+  #reached(count: number, own: number, select: (progress: Progress) => number): number {
+    const values = [own];
+    for (const peer of this.#host.peers) {
+      const progress = this.followers.get(peer);
+      const value = progress === undefined ? 0 : select(progress);
+      let at = values.length;
+      for (; at > 0 && values[at - 1]! < value; at--) values[at] = values[at - 1]!;
+      values[at] = value;
+    }
+    return values[count - 1] ?? 0;
+  }
+
+  #isBehind({ applied, stable, common, round }: Progress): boolean {
+    if (applied < this.entries.last.index || stable < this.stable || common !== this.common) return true;
+    return round < this.#awaitedRound;
+  }
+
+  #replicate(): void {
+    this.#round++;
+    for (const [member, progress] of this.followers) {
+      const hasEntries = progress.next <= this.entries.last.index && progress.hasRoom;
+      const hasNews = progress.state === 'replicating' && (hasEntries || progress.sentCommit < this.commit);
+      if ((progress.isDue || hasNews) && this.#host.isLive(member)) this.#sendAppend(member, progress);
+    }
+  }
+
+  #sendAppend(to: Member, progress: Progress): void {
+    const { entries, commit, stable, common, promised: ballot } = this;
+    // A majority has the rows of all evicted entries, so the follower can get them by anti-entropy (invariant 6).
+    if (progress.state === 'checkpointing') progress.next = entries.evicted.index + 1;
+    const index = progress.next - 1;
+    const previousBallot = entries.ballotAt(index);
+    const sent: E[] = [];
+    let bytes = 0;
+    while (progress.hasRoom && bytes < messageBytesMax) {
+      const entry = entries.find(progress.next + sent.length);
+      if (entry === undefined) break;
+      sent.push(entry);
+      bytes += entry.payload.length;
+    }
+    if (
+      previousBallot === undefined ||
+      (progress.hasRoom && sent.length === 0 && index < entries.last.index)
+    ) {
+      progress.restart('checkpointing', 1, this.#round - 1);
+      this.#sendAppend(to, progress);
+      return;
+    }
+    const isUrgent = progress.isDue || progress.applied < Math.min(commit, this.urgentUpTo);
+    const checkpoint = progress.state === 'checkpointing' ? this.#host.checkpoint() : undefined;
+    if (checkpoint !== undefined) progress.state = 'probing';
+    if (sent.length > 0) progress.sent(index + sent.length, bytes);
+    progress.isDue = false;
+    progress.sentAt = this.#now;
+    progress.sentCommit = commit;
+    const previous = { index, ballot: previousBallot };
+    const round = this.#round;
+    this.#host.send(
+      to,
+      {
+        type: 'append',
+        ballot,
+        round,
+        previous,
+        entries: sent,
+        commit,
+        stable,
+        common,
+        isUrgent,
+        checkpoint,
+      },
+      !isUrgent && sent.length === 0,
+    );
+  }
+}
+
+function higherOf(a: Position, b: Position): Position {
+  return comparePositions(a, b) >= 0 ? a : b;
+}
+
+const matchOf = ({ match }: Progress): number => match;
+const appliedOf = ({ applied }: Progress): number => applied;
+const roundOf = ({ round }: Progress): number => round;

@@ -1,0 +1,91 @@
+/** What the replicas, leaders and streams of one node share. */
+
+import type { ByteString } from '../../base/bytes.ts';
+import type { CodedError } from '../../base/errors.ts';
+import type { Ballot } from '../../log/messages.ts';
+import type { Random } from '../../ports/random.ts';
+import type { Storage } from '../../ports/storage.ts';
+import type { NodeId } from '../../ports/transport.ts';
+import type { UpdateDone } from '../api/api.ts';
+import type { Requests } from '../requests/requests.ts';
+import type { NodeContext } from '../shared/context.ts';
+import type { Group, GroupLayout } from './layout.ts';
+import type { Answer, RequestBatch } from './messages.ts';
+
+/** The requests that groups and origins send to a leader. `leader/control.ts` executes them. */
+export type Control =
+  /** Waits until `count` members have applied the entry, or the last one. Replies how many have. */
+  | { readonly type: 'settle'; readonly index?: number; readonly count: number; readonly epoch?: number }
+  | { readonly type: 'lend'; readonly units: readonly number[]; readonly to: number; readonly epoch: number }
+  /** Replies with the units that the borrower has given up. */
+  | {
+      readonly type: 'recall';
+      readonly units: readonly number[];
+      readonly owner: number;
+      readonly epoch: number;
+    }
+  | { readonly type: 'deliver'; readonly isCopy: boolean }
+  /** Waits until the group has stopped serving the partitions that go to another, and has delivered their rows. */
+  | { readonly type: 'release'; readonly to: number; readonly epoch: number }
+  | { readonly type: 'pause'; readonly id: number; readonly timeoutMs: number }
+  /** Ends a pause, and logs the mark if there is one. Replies 1 if the pause had lasted. */
+  | {
+      readonly type: 'resume';
+      readonly id: number;
+      readonly database?: number | undefined;
+      readonly mark?: ByteString;
+    }
+  /** Replies with a flush mark that the leader has chosen and logged. */
+  | { readonly type: 'flush'; readonly database?: number | undefined; readonly above: ByteString };
+
+export interface ControlOptions {
+  readonly timeoutMs?: number;
+  /** Of `deliver`. */
+  readonly rows?: Uint8Array;
+}
+
+/** A part that acts at the end of an event-loop iteration. */
+export interface Scheduled {
+  isScheduled: boolean;
+  /** Runs before the iteration's write batch is submitted. */
+  run(): void;
+  /** Runs after that, when an engine that needs no fsync has already stored the batch. */
+  send?(): void;
+}
+
+export interface Environment {
+  /** The context of the whole lane. */
+  readonly context: NodeContext;
+  readonly storage: Storage;
+  readonly random: Random;
+  readonly layout: GroupLayout;
+  /** See `Groups.isSuspended`. */
+  readonly isSuspended: boolean;
+  /** The number of groups that this node leads. */
+  leaderships: number;
+  /** The bytes of the entries that all its replicas retain. */
+  retainedBytes: number;
+  /** False while a restarted node would serve more slowly than its peers. */
+  readonly isWarm: boolean;
+  lane(isSiteLane: boolean): Requests;
+  schedule(part: Scheduled): void;
+  control(group: Group, control: Control, done: UpdateDone, options?: ControlOptions): void;
+  /** These reach this node too. */
+  sendFind(to: NodeId, group: Group, suspected: Ballot): void;
+  sendRequests(to: NodeId, group: Group, batch: RequestBatch): void;
+  sendAnswer(to: NodeId, groupId: number, answer: Answer): void;
+  /** Anti-entropy; see `RepairHandler.compare`. */
+  compare(partition: number, peer: NodeId, done: (error: CodedError | undefined) => void): void;
+}
+
+/** Returns the round trip that messages to a group's members may take, in milliseconds; 0 within this node's site. */
+export function roundTripMsOf({ topology, self, wideRoundTripMs }: NodeContext, group: Group): number {
+  const isNear = !group.isStretched && topology.siteOf(group.members[0]!) === topology.siteOf(self);
+  return isNear ? 0 : wideRoundTripMs;
+}
+
+export function liveCountOf({ links }: NodeContext, { candidates }: Group): number {
+  let count = 0;
+  for (const id of candidates) if (links.isLive(id)) count++;
+  return count;
+}

@@ -1,0 +1,227 @@
+/** This node's part in one group: its replica, its leader while it leads, and the decision who should lead. */
+
+import type { Ballot, Member } from '../../log/messages.ts';
+import { ownerOf } from '../../log/messages.ts';
+import type { NodeId } from '../../ports/transport.ts';
+import type { Environment, Scheduled } from './environment.ts';
+import { liveCountOf } from './environment.ts';
+import type { Group } from './layout.ts';
+import { Leader } from './leader/leader.ts';
+import type { RequestBatch } from './messages.ts';
+import { refusalOf } from './messages.ts';
+import type { GroupEntry } from './replica/entry.ts';
+import type { ReplicaListener } from './replica/group-replica.ts';
+import { FITNESS, FITNESS_MASK, GroupReplica } from './replica/group-replica.ts';
+
+/** A transfer of leadership waits so many `retryMs` for the successor to catch up, and as long again for its election. */
+const transferRetries = 2;
+/** The least time between transfers that only spread the load, in milliseconds. */
+const balanceEveryMs = 2000;
+
+export class GroupMember implements ReplicaListener, Scheduled {
+  readonly replica: GroupReplica;
+  leader: Leader | undefined = undefined;
+  isScheduled = false;
+  readonly #environment: Environment;
+  /** The origins that wait for the result of an election, each with the ballot that it has given up. */
+  readonly #askers: Map<NodeId, Ballot> = new Map();
+  #transfer: { readonly to: Member; until: number; isSent: boolean } | undefined = undefined;
+  #transferAt = 0;
+  #balanceAt = 0;
+  #isRetired = false;
+  #health = 0;
+
+  constructor(environment: Environment, group: Group, isNew: boolean) {
+    this.#environment = environment;
+    this.replica = new GroupReplica(environment, group, this, isNew);
+  }
+
+  schedule(): void {
+    this.#environment.schedule(this);
+  }
+
+  retire(): void {
+    this.replica.retire();
+    this.#isRetired = true;
+  }
+
+  /** Handles FIND_LEADER. */
+  findLeader(from: NodeId, suspected: Ballot): void {
+    const { replica } = this;
+    const { log } = replica;
+    const isLed =
+      log.role === 'follower' && log.promised > suspected && replica.isLive(ownerOf(log.promised));
+    if (this.leader !== undefined || isLed) this.#notify(from, log.promised);
+    else {
+      log.elect(suspected);
+      if (log.role === 'follower' || log.role === 'recovering') this.#notify(from, 0);
+      else this.#askers.set(from, suspected);
+      this.schedule();
+    }
+  }
+
+  /** Handles REQUESTS. */
+  receive(from: NodeId, batch: RequestBatch): void {
+    const { promised } = this.replica.log;
+    if (this.leader !== undefined && batch.ballot === promised) this.leader.receive(from, batch);
+    else this.#notify(from, promised, batch);
+    this.schedule();
+  }
+
+  #notify(to: NodeId, ballot: Ballot, batch?: RequestBatch): void {
+    this.#environment.sendAnswer(
+      to,
+      this.replica.group.id,
+      refusalOf(ballot, this.leader !== undefined, batch),
+    );
+  }
+
+  deposed(): void {
+    const { leader } = this;
+    this.leader = this.#transfer = undefined;
+    if (leader === undefined) return;
+    this.#environment.leaderships--;
+    leader.end();
+  }
+
+  evicted(entry: GroupEntry): void {
+    this.leader?.overlay.remove(entry.content.rows);
+  }
+
+  run(): void {
+    if (this.#isRetired) return;
+    if (this.#transfer === undefined) this.leader?.run();
+    this.replica.save();
+  }
+
+  send(): void {
+    if (this.#isRetired) return;
+    const { replica } = this;
+    const { log } = replica;
+    const now = this.#environment.context.now();
+    log.flush(now);
+    replica.save();
+    replica.evict();
+    if (this.leader === undefined && log.isEstablished) this.#lead(now);
+    this.leader?.answer();
+    if (log.role === 'leader') this.#transferLeadership(now);
+    if (this.#transfer === undefined && this.leader?.hasWork) this.schedule();
+    if (log.role !== 'follower' || this.#askers.size === 0 || ownerOf(log.promised) === replica.self) return;
+    for (const [asker, suspected] of this.#askers)
+      if (log.promised > suspected && this.#askers.delete(asker)) this.#notify(asker, log.promised);
+  }
+
+  #lead(now: number): void {
+    const { group, log } = this.replica;
+    this.leader = new Leader(this.#environment, this.replica, () => this.schedule());
+    this.#environment.leaderships++;
+    this.#balanceAt = now + balanceEveryMs;
+    this.#environment.context.log.write('debug', 'leader-elected', {
+      group: group.members.join(),
+      ballot: log.promised,
+    });
+    for (const node of new Set([...group.candidates, ...this.#askers.keys()]))
+      this.#notify(node, log.promised);
+    this.#askers.clear();
+    this.schedule();
+  }
+
+  /** Raft's leadership transfer. The leader executes nothing meanwhile, so that the successor gets the whole log. */
+  #transferLeadership(now: number): void {
+    const { replica } = this;
+    const { log } = replica;
+    if (this.#transfer === undefined) {
+      const to = now < this.#transferAt ? undefined : this.#successor(now);
+      if (to === undefined) return;
+      this.#transfer = { to, until: now + transferRetries * replica.retryMs, isSent: false };
+    }
+    const transfer = this.#transfer;
+    const isReady =
+      Math.min(log.followers.get(transfer.to)?.match ?? 0, log.commit) === log.entries.last.index;
+    if (now < transfer.until && (transfer.isSent || !isReady)) return;
+    // The followers may reject the last entries for their time. They can then elect a successor without them.
+    if (!transfer.isSent && (isReady || (replica.health & FITNESS_MASK) === FITNESS.unfit)) {
+      transfer.isSent = true;
+      transfer.until = now + transferRetries * replica.retryMs;
+      log.transferTo(transfer.to);
+    } else {
+      this.#transfer = undefined;
+      this.#transferAt = now + 4 * transferRetries * replica.retryMs;
+      this.schedule();
+    }
+  }
+
+  get hasSuccessor(): boolean {
+    return this.replica.log.role === 'leader' && this.#successor(0) !== undefined;
+  }
+
+  /** Returns the member that should lead instead of this one, if any. */
+  #successor(now: number): Member | undefined {
+    const { replica } = this;
+    const own = replica.health & FITNESS_MASK;
+    if (own >= FITNESS.cold && now < this.#balanceAt) return undefined;
+    const { followers, entries } = replica.log;
+    const fitnessOf = (member: Member): number => {
+      const progress = followers.get(member);
+      const isCurrent =
+        progress?.isVoter && replica.isLive(member) && progress.match >= entries.evicted.index;
+      return isCurrent ? (progress.health ?? 0) & FITNESS_MASK : FITNESS.unfit;
+    };
+    // Long commands would have to start again.
+    if (own !== FITNESS.unfit && this.leader?.executor.hasLongWork !== false) return undefined;
+    if (own < FITNESS.cold)
+      return replica.peers
+        .toSorted((a, b) => fitnessOf(b) - fitnessOf(a))
+        .find((peer) => fitnessOf(peer) > own);
+    this.#balanceAt = now + balanceEveryMs * (1 + (this.#environment.random.u32() & 255) / 256);
+    return this.#shouldYield && fitnessOf(replica.peers[0]!) === FITNESS.ready ? replica.peers[0] : undefined;
+  }
+
+  /** True if the group prefers another leader, and this node leads more than its share or is in another site. */
+  get #shouldYield(): boolean {
+    const {
+      layout,
+      leaderships,
+      context: { self, topology },
+    } = this.#environment;
+    const [preferred = self] = this.replica.group.candidates;
+    if (preferred === self || topology.phase !== 'steady') return false;
+    return (
+      leaderships > Math.max(1, layout.shares.get(self) ?? 0) ||
+      topology.siteOf(preferred) !== topology.siteOf(self)
+    );
+  }
+
+  /** True if the group should have a leader although no client may be waiting. */
+  get needsLeader(): boolean {
+    const { group, state, log, epoch } = this.replica;
+    const { context } = this.#environment;
+    if (!log.isVoter) return false;
+    if (log.stable < log.entries.last.index || log.isRecovering || state.needsLeader) return true;
+    if (group.isChanging && state.epoch !== epoch) return true;
+    const isWanted = group.candidates[0] === context.self || log.common < log.entries.last.index;
+    return isWanted && liveCountOf(context, group) === group.candidates.length;
+  }
+
+  /** True if work in progress depends on frequent ticks. */
+  get isActive(): boolean {
+    const { log } = this.replica;
+    return (
+      (!log.isQuiescent && log.role !== 'recovering') ||
+      this.#transfer !== undefined ||
+      this.leader?.isActive === true
+    );
+  }
+
+  tick(now: number): void {
+    const { replica, leader } = this;
+    const isIdle = replica.isIdle && !this.isActive;
+    replica.tick(now);
+    leader?.tick(now);
+    const isLeaderDue =
+      leader !== undefined &&
+      (!leader.draft.isEmpty || !leader.executor.mayExecute || now >= this.#balanceAt);
+    if (!isIdle || isLeaderDue || replica.health !== this.#health) this.schedule();
+    this.#health = replica.health;
+  }
+}

@@ -1,0 +1,534 @@
+/**
+ * The node's replicated logs: a `GroupMember` for each replica set that it belongs to, and the `Router` of its own requests.
+ * It passes messages, ticks and epochs to them. docs/internals/consensus.md describes the whole.
+ */
+
+import type { ByteReader, ByteString } from '../../base/bytes.ts';
+import type { CodedError } from '../../base/errors.ts';
+import type { Policy } from '../../coordinator/policy.ts';
+import type { Ballot } from '../../log/messages.ts';
+import { ownerOf } from '../../log/messages.ts';
+import type { Random } from '../../ports/random.ts';
+import type { Storage } from '../../ports/storage.ts';
+import type { NodeId } from '../../ports/transport.ts';
+import { slotOf } from '../../ring/slots.ts';
+import type { RowKey } from '../../rows/key.ts';
+import { rowKeySlot } from '../../rows/key.ts';
+import type { Timestamp } from '../../rows/row.ts';
+import { rowTime } from '../../rows/row.ts';
+import { FAMILY_GROUPS } from '../../wire/messages.ts';
+import type { FlushDone, RequestOptions, UpdateDone } from '../api/api.ts';
+import type { ReadOptions } from '../api/large-values.ts';
+import type { FamilyHandler } from '../peers/handler.ts';
+import type { Link } from '../peers/link.ts';
+import type { NodeContext } from '../shared/context.ts';
+import type { GroupsApi, LogTail, Operation } from '../shared/groups.ts';
+import type { Control, ControlOptions, Environment, Scheduled } from './environment.ts';
+import { liveCountOf } from './environment.ts';
+import { GroupMember } from './group-member.ts';
+import { receivePiece, sendLargeResults } from './large-results.ts';
+import type { Group } from './layout.ts';
+import { GroupLayout, unitOf } from './layout.ts';
+import type { Answer, RequestBatch } from './messages.ts';
+import {
+  ANSWER,
+  FIND_LEADER,
+  FRAMES_LOST,
+  LOG,
+  REPLY_PIECE,
+  REQUESTS,
+  readAnswer,
+  readRequestBatch,
+  refusalOf,
+  sendMessage,
+  writeAnswer,
+  writeRequestBatch,
+} from './messages.ts';
+import { flushGroups } from './origin/flush.ts';
+import { Router } from './origin/router.ts';
+import type { Stream } from './origin/stream.ts';
+import type { LoggedRow } from './replica/entry.ts';
+import type { GroupReplica } from './replica/group-replica.ts';
+import { deleteRetiredLogs } from './replica/log-store.ts';
+import { WarmUp } from './warm-up.ts';
+
+/** Members without work in progress get a tick only so often, in milliseconds. */
+const slowTickMs = 50;
+/** A status is not settled once a log has had unstable entries, and no leader, for so many milliseconds. */
+const stalledMs = 2000;
+
+export interface GroupsDependencies
+  extends Pick<Environment, 'context' | 'storage' | 'random' | 'lane' | 'compare'> {
+  /** Schedules the end of the event-loop iteration. */
+  readonly wake: () => void;
+}
+
+export class Groups implements GroupsApi, Environment, FamilyHandler {
+  readonly family: number = FAMILY_GROUPS;
+  readonly context: NodeContext;
+  readonly storage: Storage;
+  readonly random: Random;
+  readonly lane: Environment['lane'];
+  readonly compare: Environment['compare'];
+  readonly members: Map<number, GroupMember> = new Map();
+  layout: GroupLayout;
+  /** While it is set, this node neither votes nor takes entries. */
+  isSuspended = false;
+  leaderships = 0;
+  retainedBytes = 0;
+  readonly #wake: () => void;
+  readonly #router: Router;
+  readonly #warmUp: WarmUp;
+  /** The parts that wait for `run`, and those that have had it. */
+  #scheduled: Scheduled[] = [];
+  #sending: Scheduled[] = [];
+  #isEndingIteration = false;
+  readonly #active: Set<GroupMember> = new Set();
+  #waits: { readonly isOver: () => boolean; readonly proceed: () => void }[] = [];
+  #slowTickAt = 0;
+  #isLoaded = false;
+
+  constructor({ context, storage, random, lane, compare, wake }: GroupsDependencies) {
+    this.context = context;
+    this.storage = storage;
+    this.random = random;
+    this.lane = lane;
+    this.compare = compare;
+    this.#wake = wake;
+    this.layout = new GroupLayout(context.topology);
+    this.#router = new Router(this, ({ id }) => this.members.get(id)?.replica);
+    this.#warmUp = new WarmUp(context);
+  }
+
+  get #replicas(): readonly GroupReplica[] {
+    return [...this.members.values()].map(({ replica }) => replica);
+  }
+
+  #replicaOf(isSiteLane: boolean, slot: number): GroupReplica | undefined {
+    return this.members.get(this.layout.ownerOf(this.lane(isSiteLane).context.plans.of(slot))?.id ?? 0)
+      ?.replica;
+  }
+
+  // Startup, data loss and epochs.
+
+  /** Reads the logs. A damaged one is data loss, so call it before the disk check. */
+  load(): void {
+    this.#isLoaded = true;
+    this.#addMembers(false);
+    if (this.#replicas.some(({ wasDamaged }) => wasDamaged)) this.context.replica.isMetadataIntact = false;
+  }
+
+  /** Call it once the identity is loaded. */
+  start(): void {
+    // The process may have ended between recording a loss and storing its effect on a log.
+    for (const replica of this.#replicas)
+      if (replica.storedGeneration !== this.context.identity.opened.generation || replica.wasDamaged)
+        replica.lostData(false);
+    this.#deleteRetiredLogs();
+    this.#scheduleAll();
+  }
+
+  /** @param isOnlyTail a power cut has taken the last writes, and nothing else */
+  lostData(isOnlyTail: boolean): void {
+    // Those may have held rows that were copied for a membership change.
+    for (const replica of this.#replicas)
+      replica.lostData(isOnlyTail && this.context.topology.phase === 'steady');
+    this.#scheduleAll();
+  }
+
+  /** Marks all replicas incomplete, with the open write batch. */
+  markIncomplete(): void {
+    for (const replica of this.#replicas) {
+      replica.markIncomplete();
+      replica.save();
+    }
+  }
+
+  #addMembers(isNew: boolean): void {
+    for (const group of this.layout.groups.values()) {
+      if (!group.members.includes(this.context.self) || this.members.has(group.id)) continue;
+      const member = new GroupMember(this, group, isNew);
+      this.members.set(group.id, member);
+      if (isNew && this.context.readiness.reason === 'lost') member.replica.lostData(false);
+    }
+  }
+
+  #deleteRetiredLogs(): void {
+    if (this.storage.durable)
+      deleteRetiredLogs(this.storage, this.context.replica, (id) => this.members.has(id));
+  }
+
+  /** Call it as soon as the plans follow a new epoch. */
+  adoptTopology(): void {
+    const { size } = this.members;
+    this.layout = new GroupLayout(this.context.topology);
+    for (const [id, member] of this.members) {
+      const group = this.layout.groups.get(id);
+      if (group !== undefined) member.replica.setGroup(group);
+      else if (this.members.delete(id)) {
+        this.#active.delete(member);
+        member.retire();
+      }
+    }
+    const isAnyRetired = this.members.size < size;
+    if (this.#isLoaded) this.#addMembers(true);
+    if (isAnyRetired) this.#deleteRetiredLogs();
+  }
+
+  topologyChanged(): void {
+    // A disk that has lost epochs has also lost the partitions that it gained in them.
+    if (this.context.readiness.reason === 'lost') this.markIncomplete();
+    this.#router.topologyChanged();
+    this.#scheduleAll();
+    this.#slowTickAt = 0;
+  }
+
+  /** Calls `done` once the owners of a moving partition send its new rows here, and a majority has all earlier ones. */
+  beforeCopy(partition: number, done: (error: CodedError | undefined) => void): void {
+    const { epoch, read, hasSites } = this.context.topology;
+    const lanes = hasSites ? [false, true] : [false];
+    const settle = (error?: CodedError): void => {
+      const isSiteLane = lanes.pop();
+      if (isSiteLane === undefined || error !== undefined) return done(error);
+      const plan = this.lane(isSiteLane).context.plans.of(read.firstSlotOf(partition));
+      const owner = plan.otherMask === 0 ? undefined : this.layout.ownerOf(plan);
+      if (owner === undefined || owner.candidates.length === 0) settle();
+      else this.control(owner, { type: 'settle', count: 1, epoch }, settle);
+    };
+    settle();
+  }
+
+  /** True if this node's groups have done their part of the epoch, so that the next may begin. */
+  get isSettled(): boolean {
+    const { epoch, phase } = this.context.topology;
+    const isSettled = ({ group, state, isComplete, log, epochIndex }: GroupReplica): boolean =>
+      !group.isChanging ||
+      (state.epoch === epoch &&
+        state.awaited.length === 0 &&
+        log.storedApplied >= epochIndex &&
+        isComplete &&
+        state.undelivered.every((delivery) => delivery.epoch === epoch));
+    // The receipts of a retired group are deleted with its log.
+    const needsReceipts = ({ search, requests }: Stream): boolean =>
+      !search.group.isOwner &&
+      [...requests.values()].some(({ operation }) => operation.operation !== 'deliver');
+    return (
+      this.#replicas.every(isSettled) &&
+      (phase !== 'switch' || ![...this.#router.streams.values()].some(needsReceipts))
+    );
+  }
+
+  stop(): void {
+    this.#router.stop();
+  }
+
+  get leadershipsToTransfer(): number {
+    if (!this.lane(false).admission.isDrained || this.context.inFlight.closed) return 0;
+    return [...this.members.values()].filter((member) => member.hasSuccessor).length;
+  }
+
+  // The event loop.
+
+  schedule(part: Scheduled): void {
+    if (part.isScheduled) return;
+    part.isScheduled = true;
+    if (this.#scheduled.push(part) === 1 && !this.#isEndingIteration) this.#wake();
+  }
+
+  #scheduleAll(): void {
+    for (const member of this.members.values()) this.schedule(member);
+  }
+
+  /** Call it before the iteration's write batch is submitted. Members run last, so that one entry holds all requests. */
+  run(): void {
+    this.#isEndingIteration = true;
+    this.#runOrigin();
+    this.#sending = this.#scheduled;
+    this.#scheduled = [];
+    for (const part of this.#sending) part.run();
+  }
+
+  #runOrigin(): void {
+    const members: Scheduled[] = [];
+    for (let at = 0; at < this.#scheduled.length; at++) {
+      const part = this.#scheduled[at]!;
+      if (part.send !== undefined) members.push(part);
+      else {
+        part.isScheduled = false;
+        part.run();
+      }
+    }
+    this.#scheduled = members;
+  }
+
+  /** Call it after that, before the iteration's frames are sent. */
+  send(): void {
+    for (const part of this.#sending) {
+      part.isScheduled = false;
+      part.send?.();
+      if (part instanceof GroupMember && this.members.get(part.replica.group.id) === part)
+        this.#active.add(part);
+    }
+    if (this.#waits.length > 0) this.#endWaits();
+    this.#runOrigin();
+    this.#isEndingIteration = false;
+    if (this.#scheduled.length > 0) this.#wake();
+  }
+
+  /** Call it on every tick. */
+  onTick(now: number): void {
+    this.#warmUp.tick(now);
+    this.#router.tick(now);
+    if (this.#waits.length > 0) this.#endWaits();
+    if (now < this.#slowTickAt) {
+      for (const member of this.#active) {
+        if (member.isActive) member.tick(now);
+        else this.#active.delete(member);
+      }
+      return;
+    }
+    this.#slowTickAt = now + slowTickMs;
+    for (const member of this.members.values()) {
+      member.tick(now);
+      if (member.leader === undefined && member.needsLeader)
+        this.#router.streamOf(member.replica.group).search.find(now);
+    }
+  }
+
+  get isQuiet(): boolean {
+    return this.#active.size + this.#router.count + this.#waits.length === 0;
+  }
+
+  get isWarm(): boolean {
+    return this.#warmUp.isOver;
+  }
+
+  // Messages.
+
+  message(link: Link, type: number, _id: number, frame: ByteReader): void {
+    const id = frame.u48();
+    const reader = frame.blobReader();
+    const from = link.member.id;
+    if (type === LOG) {
+      const member = this.members.get(id);
+      member?.replica.receive(link, reader);
+      member?.schedule();
+    } else if (type === REQUESTS) this.#onRequests(from, id, readRequestBatch(reader, this.context.scripts));
+    else if (type === ANSWER) this.#onAnswer(from, id, readAnswer(reader));
+    else if (type === FIND_LEADER) this.#onFind(from, id, reader.f64());
+    else if (type === REPLY_PIECE) this.#onPiece(from, id, reader);
+    else if (type === FRAMES_LOST) this.#resendTo(from);
+  }
+
+  #onFind(from: NodeId, id: number, suspected: Ballot): void {
+    const member = this.members.get(id);
+    if (member === undefined) this.sendAnswer(from, id, refusalOf(0));
+    else member.findLeader(from, suspected);
+  }
+
+  #onRequests(from: NodeId, id: number, batch: RequestBatch): void {
+    const member = this.members.get(id);
+    if (member === undefined) this.sendAnswer(from, id, refusalOf(0, false, batch));
+    else member.receive(from, batch);
+  }
+
+  #onAnswer(from: NodeId, id: number, answer: Answer): void {
+    const group = this.layout.groups.get(id);
+    if (group !== undefined) this.#router.streamOf(group).receive(from, answer);
+  }
+
+  #onPiece(from: NodeId, id: number, reader: ByteReader): void {
+    const stream = this.#router.streams.get(id);
+    const request = reader.u48() === stream?.origin ? stream.requests.get(reader.u48()) : undefined;
+    const answer =
+      request === undefined || from !== stream?.search.leader ? undefined : receivePiece(request, reader);
+    if (answer !== undefined) stream?.receive(from, answer);
+    else if (request !== undefined && request.options.timeoutMs === undefined)
+      this.#router.extend(request, this.context.limits.requestTimeoutMs);
+  }
+
+  sendFind(to: NodeId, { id }: Group, suspected: Ballot): void {
+    if (to === this.context.self) this.#onFind(to, id, suspected);
+    else sendMessage(this.context.links.writerTo(to), FIND_LEADER, id, (writer) => writer.f64(suspected));
+  }
+
+  sendRequests(to: NodeId, { id }: Group, batch: RequestBatch): void {
+    const { self, links, scripts, counters } = this.context;
+    if (to === self) return this.#onRequests(to, id, batch);
+    counters.forwards += batch.attempts.length;
+    sendMessage(links.writerTo(to), REQUESTS, id, (writer) => writeRequestBatch(writer, batch, scripts));
+  }
+
+  sendAnswer(to: NodeId, id: number, answer: Answer): void {
+    const { context } = this;
+    const link = context.links.get(to);
+    if (to === context.self) this.#onAnswer(to, id, answer);
+    else if (link !== undefined) {
+      const small = sendLargeResults(context, link, id, answer);
+      sendMessage(context.links.oneWayWriter(link), ANSWER, id, (writer) => writeAnswer(writer, small));
+    }
+  }
+
+  /** The frames may have held requests as well as answers. */
+  framesLost(link: Link): void {
+    sendMessage(this.context.links.oneWayWriter(link), FRAMES_LOST, 0, () => {});
+    this.#resendTo(link.member.id);
+  }
+
+  #resendTo(peer: NodeId): void {
+    for (const stream of this.#router.streams.values()) if (stream.search.leader === peer) stream.resend();
+  }
+
+  /** Its disk may have lost what it acknowledged. If all members of a group have, so are the group's loans. */
+  peerRestarted({ member: { id } }: Link): void {
+    for (const { replica, leader } of this.members.values()) {
+      if (replica.group.members.includes(id)) replica.log.forget(replica.group.members.indexOf(id));
+      leader?.executor.loans.distrust(id);
+    }
+  }
+
+  livenessChanged(): void {
+    this.#slowTickAt = 0;
+    this.#router.livenessChanged();
+  }
+
+  // `GroupsApi`.
+
+  submit(isSiteLane: boolean, operation: Operation, options: ReadOptions, done: UpdateDone): void {
+    this.#router.submit(this.lane(isSiteLane), operation, options, done);
+  }
+
+  control(group: Group, control: Control, done: UpdateDone, options?: ControlOptions): void {
+    this.#router.control(group, control, done, options);
+  }
+
+  flush(
+    database: number | undefined,
+    deadline: number,
+    onMark: (mark: Timestamp) => void,
+    done: FlushDone,
+  ): void {
+    flushGroups(this, database, deadline, onMark, done);
+  }
+
+  mayReadLocally(
+    isSiteLane: boolean,
+    key: ByteString,
+    { r, strict }: Policy,
+    { order }: RequestOptions,
+  ): boolean {
+    const { context } = this.lane(isSiteLane);
+    if ((context.n > 1 && (r > 1 || strict)) || (order?.requests ?? 0) > 0) return false;
+    if (this.context.topology.members.length === 1 && this.layout.groups.size === 1) return true;
+    const slot = slotOf(key);
+    const replica = this.#replicaOf(isSiteLane, slot);
+    return replica !== undefined && (replica.isSole || !strict) && replica.serves(context, slot);
+  }
+
+  get mayWriteLocally(): boolean {
+    return this.#router.count === 0 && this.context.topology.members.length === 1;
+  }
+
+  isLent(isSiteLane: boolean, slot: number): boolean {
+    return (
+      this.#replicaOf(isSiteLane, slot)?.state.loans.has(unitOf(this.lane(isSiteLane).context, slot)) === true
+    );
+  }
+
+  leadersOf(isSiteLane: boolean, slot: number): readonly NodeId[] {
+    const replica = this.#replicaOf(isSiteLane, slot);
+    if (replica === undefined) return [];
+    const { members, candidates } = replica.group;
+    return [...new Set([members[ownerOf(replica.log.promised)]!, ...candidates])].filter((id) =>
+      this.context.links.isLive(id),
+    );
+  }
+
+  afterApplied(proceed: () => void): void {
+    const { context } = this;
+    const until = context.now() + context.limits.requestTimeoutMs / 2;
+    const waitForEntries = (): void => {
+      const ends = this.#replicas.map((replica) => ({ replica, end: replica.log.entries.last.index }));
+      const isApplied = ({ replica: { applied, log, group }, end }: (typeof ends)[number]): boolean =>
+        applied >= Math.min(end, log.entries.last.index) || liveCountOf(context, group) < group.quorum;
+      const isOver = (): boolean =>
+        ends.every(isApplied) || context.now() >= until || context.inFlight.closed;
+      this.#waits.push({ isOver, proceed: () => context.replica.afterWrites(proceed) });
+      this.#endWaits();
+    };
+    // Other groups may hold acknowledged rows for this node.
+    const senders = new Set(
+      this.#replicas.flatMap(({ state }) => [...state.loans.values()].map(({ to }) => to)),
+    );
+    let left = senders.size + 1;
+    const settled = (): void => void (--left === 0 && waitForEntries());
+    for (const id of senders) {
+      const group = this.layout.groups.get(id);
+      if (group === undefined) settled();
+      else this.control(group, { type: 'settle', count: 1 }, settled, { timeoutMs: until - context.now() });
+    }
+    settled();
+  }
+
+  #endWaits(): void {
+    for (const wait of this.#waits.splice(0)) {
+      if (wait.isOver()) wait.proceed();
+      else this.#waits.push(wait);
+    }
+  }
+
+  *#unappliedRows(partition: number): Generator<LoggedRow> {
+    for (const {
+      replica: { group, log },
+    } of this.members.values())
+      if (log.storedApplied < log.entries.last.index && group.partitions.has(partition))
+        for (const entry of log.entries.inMemory)
+          if (entry.index > log.storedApplied) yield* entry.content.rows;
+  }
+
+  hasUnappliedWrite(rowKey: RowKey): boolean {
+    const partition = this.context.topology.read.partitionOfSlot(rowKeySlot(rowKey));
+    for (const each of this.#unappliedRows(partition)) if (each.rowKey === rowKey) return true;
+    return false;
+  }
+
+  oldestUnappliedTime(partition: number): number {
+    return oldestTimeOf(this.#unappliedRows(partition));
+  }
+
+  get oldestUndeliveredTime(): number {
+    return oldestTimeOf(this.#replicas.flatMap(undeliveredRowsOf));
+  }
+
+  tails(): readonly LogTail[] {
+    return this.#replicas.map((replica) => ({
+      group: replica.group.id,
+      last: replica.log.entries.last,
+      rows: [...replica.tail.flatMap(({ content }) => content.rows), ...undeliveredRowsOf(replica)],
+    }));
+  }
+
+  get slotsBorrowed(): number {
+    let count = 0;
+    for (const { leader } of this.members.values()) count += leader?.executor.loans.count ?? 0;
+    return count * this.context.topology.read.slotsPerPartition;
+  }
+
+  get isCatchingUp(): boolean {
+    const isStalled = ({ group, log }: GroupReplica): boolean =>
+      log.stable < log.entries.last.index &&
+      this.#router.streamOf(group).search.searchingSince < this.context.now() - stalledMs;
+    return this.#replicas.some((replica) => !replica.isComplete || isStalled(replica));
+  }
+}
+
+function undeliveredRowsOf({ state, tail }: GroupReplica): readonly LoggedRow[] {
+  const changes = [...state.undelivered, ...tail.flatMap(({ content }) => content.changes)];
+  return changes.flatMap((change) => (change.type === 'send' ? change.rows : []));
+}
+
+function oldestTimeOf(rows: Iterable<LoggedRow>): number {
+  let oldest = Number.POSITIVE_INFINITY;
+  for (const { row } of rows) oldest = Math.min(oldest, rowTime(row));
+  return oldest;
+}

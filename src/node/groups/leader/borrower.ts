@@ -1,0 +1,177 @@
+/**
+ * Decides whether a leader may access a key, and borrows partitions if it is the wide leader (docs/internals/cross-slot.md).
+ * Only the owner logs a loan. A new leader or epoch borrows again, which the owner grants at once.
+ */
+
+import { CodedError } from '../../../base/errors.ts';
+import { isLoggedPolicy } from '../../../coordinator/policy.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import { WIDE_SLOT } from '../../../ring/slots.ts';
+import type { RowKey } from '../../../rows/key.ts';
+import { rowKeySlot } from '../../../rows/key.ts';
+import { WIDE_TRIPS } from '../../requests/admission.ts';
+import type { KeyState } from '../../requests/batches/transaction-view.ts';
+import type { NodeContext } from '../../shared/context.ts';
+import { returnedFor } from '../../shared/returned-request.ts';
+import { roundTripMsOf } from '../environment.ts';
+import type { Group } from '../layout.ts';
+import { unitOf } from '../layout.ts';
+import type { Delivery } from '../replica/entry.ts';
+import { bytesOfRows } from '../replica/entry.ts';
+import type { Draft } from './draft.ts';
+import type { Condition, Job } from './job.ts';
+
+/** A loan that no request across groups has used for so many milliseconds is given up when its owner asks. */
+const idleMsDefault = 1000;
+/** Writes for another group are refused while so many of its deliveries, or bytes, are outstanding. */
+const backlogMax = { deliveries: 10_000, bytes: 32 * 1024 * 1024 };
+
+interface Loan {
+  readonly owner: Group;
+  phase: 'wanted' | 'requested' | 'held' | 'refused';
+  usedAt: number;
+}
+
+export class Borrower {
+  readonly #draft: Draft;
+  /** By unit. */
+  readonly #loans: Map<number, Loan> = new Map();
+  #wanted: number[] = [];
+  /** The groups that take their rows too slowly. */
+  #congested: readonly number[] = [];
+  #now: number;
+
+  constructor(draft: Draft) {
+    this.#draft = draft;
+    this.#now = draft.environment.context.now();
+  }
+
+  /** The number of partitions that other groups have lent. */
+  get count(): number {
+    return [...this.#loans.values()].filter(
+      ({ owner, phase }) => phase === 'held' && owner.id !== this.#draft.replica.group.id,
+    ).length;
+  }
+
+  /**
+   * Returns where a key's row is, or what the job must wait for.
+   * @throws CodedError if the job must run elsewhere, or not at all
+   */
+  access(lane: NodeContext, job: Job, { key, rowKey, policy }: KeyState): 'own' | 'borrowed' | Condition {
+    const {
+      environment: { layout },
+      replica: { group },
+      state,
+    } = this.#draft;
+    const slot = rowKeySlot(rowKey);
+    const plan = lane.plans.of(slot);
+    const owner = layout.ownerOf(plan);
+    if (this.#congested.length > 0 && !job.operation.isReadOnly)
+      this.#checkBacklog(owner === group ? layout.mirrorOf(plan) : owner);
+    const isRouted = key === job.operation.key;
+    if (owner === group) {
+      const access = state.accessTo(lane, slot, group, layout);
+      if (access === 'lent') throw returnedFor(isRouted ? 'lent' : 'cross-group');
+      if (access === 'awaited') return () => state.accessTo(lane, slot, group, layout) !== 'awaited';
+      // Updates of a leaderless key stay away only from a lent partition, so the group borrows it from itself.
+      if (isLoggedPolicy(policy, lane.n) || job.operation.isReadOnly) return 'own';
+    }
+    const unit = unitOf(lane, slot);
+    let loan = this.#loans.get(unit);
+    if (loan?.phase === 'held') return owner === group ? 'own' : 'borrowed';
+    if (loan?.phase === 'refused') throw returnedFor('unavailable');
+    if (loan === undefined) {
+      const isWide = layout.ownerOf(lane.plans.of(WIDE_SLOT)) === group;
+      if (owner === undefined || !isWide || !job.attempt.mayBorrow)
+        throw returnedFor(isRouted && owner !== group ? 'moved' : 'cross-group');
+      loan = { owner, phase: 'wanted', usedAt: this.#now };
+      this.#loans.set(unit, loan);
+      this.#wanted.push(unit);
+    }
+    const awaited = loan;
+    return () => awaited.phase === 'held' || awaited.phase === 'refused';
+  }
+
+  #checkBacklog(recipient: Group | undefined): void {
+    if (recipient === undefined || !this.#congested.includes(recipient.id)) return;
+    const message = `the replicas ${recipient.members.join(', ')} are too far behind; nothing was written; try again later`;
+    throw new CodedError('overloaded', 'fail', message);
+  }
+
+  used(lane: NodeContext, slot: number): void {
+    const loan = this.#loans.get(unitOf(lane, slot));
+    if (loan !== undefined) loan.usedAt = this.#now;
+  }
+
+  /** @throws ReturnedRequest if the owner should rather serve a large collection, which it need not fetch */
+  beforeLoading(lane: NodeContext, job: Job, rowKey: RowKey): void {
+    const loan = this.#loans.get(unitOf(lane, rowKeySlot(rowKey)));
+    if (
+      loan === undefined ||
+      job.attempt.mayBorrow ||
+      loan.owner.members.includes(lane.self) ||
+      lane.collections.isCached(rowKey)
+    )
+      return;
+    loan.usedAt = Number.NEGATIVE_INFINITY;
+    throw returnedFor('moved');
+  }
+
+  /** Asks for the loans that jobs have wanted in this iteration. */
+  request(wake: () => void): void {
+    if (this.#wanted.length === 0) return;
+    const { environment, replica, state } = this.#draft;
+    for (const [owner, units] of Map.groupBy(this.#wanted, (unit) => this.#loans.get(unit)!.owner)) {
+      const loans = units.map((unit) => this.#loans.get(unit)!);
+      for (const loan of loans) loan.phase = 'requested';
+      environment.control(
+        owner,
+        { type: 'lend', units, to: replica.group.id, epoch: state.epoch },
+        (error) => {
+          for (const loan of loans) {
+            loan.phase = error === undefined ? 'held' : 'refused';
+            loan.usedAt = this.#now;
+          }
+          if (error === undefined) environment.context.counters.loans += units.length;
+          wake();
+        },
+      );
+    }
+    this.#wanted = [];
+  }
+
+  /** Gives up a loan unless it is in use. Returns true if this leader does not have it. */
+  giveUp(unit: number): boolean {
+    const { context } = this.#draft.environment;
+    const loan = this.#loans.get(unit);
+    if (loan === undefined) return true;
+    const idleMs =
+      (context.limits.loanIdleMs ?? idleMsDefault) + WIDE_TRIPS * roundTripMsOf(context, loan.owner);
+    return loan.phase === 'held' && this.#now - loan.usedAt >= idleMs && this.#loans.delete(unit);
+  }
+
+  /** Borrows a member's partitions again before their next use. */
+  distrust(member: NodeId): void {
+    for (const [unit, { owner, phase }] of this.#loans)
+      if (phase === 'held' && owner.members.includes(member)) this.#loans.delete(unit);
+  }
+
+  /** Stops using all loans. */
+  clear(): void {
+    for (const unit of this.#wanted) this.#loans.get(unit)!.phase = 'refused';
+    this.#loans.clear();
+    this.#wanted = [];
+  }
+
+  tick(now: number): void {
+    for (const [unit, { phase, usedAt }] of this.#loans)
+      if (phase === 'refused' && usedAt < this.#now) this.#loans.delete(unit);
+    this.#now = now;
+    const isCongested = (queue: readonly Delivery[]): boolean =>
+      queue.length > backlogMax.deliveries ||
+      queue.reduce((bytes, { rows }) => bytes + bytesOfRows(rows), 0) > backlogMax.bytes;
+    this.#congested = [...this.#draft.state.deliveries].flatMap(([to, queue]) =>
+      isCongested(queue) ? [to] : [],
+    );
+  }
+}

@@ -1,0 +1,185 @@
+/** A leader's next entry, and the group state and the rows as they will be once that is committed. */
+
+import { assert } from '../../../base/assert.ts';
+import { ByteWriter } from '../../../base/bytes.ts';
+import { Slab } from '../../../base/slab.ts';
+import type { HlcReading } from '../../../causality/hlc.ts';
+import { isHeadKey, rowKeySlot } from '../../../rows/key.ts';
+import type { Row } from '../../../rows/row.ts';
+import { compareRowTimestamps } from '../../../rows/row.ts';
+import { bytesOfReply } from '../../requests/forward-codec.ts';
+import type { Environment } from '../environment.ts';
+import type { Group } from '../layout.ts';
+import { writeResult } from '../messages.ts';
+import type { Change, EntryContent, LoggedRow, Receipts } from '../replica/entry.ts';
+import { CONTENT_NONE, encodeContent, GroupEntry, timeOfRow } from '../replica/entry.ts';
+import type { GroupReplica } from '../replica/group-replica.ts';
+import { GroupState } from '../replica/group-state.ts';
+import type { Job, OriginSession } from './job.ts';
+import { Overlay } from './overlay.ts';
+
+/** A larger reply is not logged, so a request that loses it with its leader has an unknown outcome. */
+export const RECEIPT_BYTES_MAX: number = 1024 * 1024;
+/** The parts of collections beyond so many bytes go ahead in entries of that size, which no node blocks on for long. */
+const pieceBytesDefault = 512 * 1024;
+
+const resultWriter = new ByteWriter(16 * 1024);
+const slab = new Slab();
+
+export class Draft {
+  readonly environment: Environment;
+  readonly replica: GroupReplica;
+  readonly state: GroupState;
+  readonly overlay: Overlay = new Overlay();
+  /** The bytes of its rows and results. */
+  bytes = 0;
+  /** The results so far depend on the entries up to here. */
+  dependsOn = 0;
+  #rows: LoggedRow[] = [];
+  #changes: Change[] = [];
+  #sessions: OriginSession[] = [];
+  #loggedTime: HlcReading;
+
+  constructor(environment: Environment, replica: GroupReplica) {
+    const { entries, commit } = replica.log;
+    assert(commit === entries.last.index, 'a leader begins with a committed log');
+    this.environment = environment;
+    this.replica = replica;
+    this.state = new GroupState({ ...replica.state.checkpoint(), receipts: [] });
+    this.#loggedTime = this.state.time;
+    environment.context.identity.hlc.observe(this.state.time.time, this.state.time.logical);
+    for (const { content } of entries.inMemory) for (const row of content.rows) this.overlay.add(row);
+    for (const { isCopy, rows } of this.state.undelivered)
+      if (!isCopy) for (const row of rows) this.overlay.add(row);
+  }
+
+  get isEmpty(): boolean {
+    return (
+      this.#rows.length + this.#changes.length + this.#sessions.length === 0 &&
+      this.state.time === this.#loggedTime
+    );
+  }
+
+  /** An index that is committed and applied only if everything so far is. */
+  get index(): number {
+    return this.replica.log.entries.last.index + (this.isEmpty ? 0 : 1);
+  }
+
+  change(change: Change): void {
+    this.state.change(change);
+    this.#changes.push(change);
+  }
+
+  addResult(job: Job): void {
+    const { session } = job;
+    const bytes = bytesOfReply(job.value);
+    if (session.unlogged.length === 0) this.#sessions.push(session);
+    session.unlogged.push(
+      bytes > RECEIPT_BYTES_MAX ? { number: job.number, status: 'unkept', value: null } : job,
+    );
+  }
+
+  /**
+   * Adds the rows of whole transactions. Those of borrowed partitions are sent to their owners, and those of moving
+   * partitions are copied to the other replica set.
+   * @param source `fresh` if nothing can have changed the stored rows since the transactions read them
+   */
+  write(rows: readonly LoggedRow[], source: 'fresh' | 'executed' | 'delivered' | 'copied'): void {
+    const { environment, overlay, replica } = this;
+    const { layout, context } = environment;
+    let sent: Map<Group, [borrowed: LoggedRow[], copies: LoggedRow[]]> | undefined;
+    let latest: Row | undefined;
+    for (const each of rows) {
+      const slot = rowKeySlot(each.rowKey);
+      const plan = environment.lane(each.isSiteRow).context.plans.of(slot);
+      const isExecuted = source === 'fresh' || source === 'executed';
+      const owner = layout.ownerOf(plan);
+      const isBorrowed = isExecuted && owner !== replica.group;
+      const other = source === 'copied' ? undefined : owner === replica.group ? layout.mirrorOf(plan) : owner;
+      overlay.add(
+        each,
+        source === 'fresh' ? context.replica.unloggedChanges[slot] : isExecuted ? -1 : undefined,
+      );
+      this.bytes += each.row.length;
+      if (latest === undefined || compareRowTimestamps(each.row, latest) > 0) latest = each.row;
+      if (!isBorrowed) this.#rows.push(each);
+      if (other === undefined) continue;
+      sent ??= new Map();
+      if (!sent.has(other)) sent.set(other, [[], []]);
+      sent.get(other)![isBorrowed ? 0 : 1].push(isBorrowed ? each : { ...each, isSiteRow: false });
+    }
+    if (latest !== undefined) this.state.advanceTo(timeOfRow(latest));
+    for (const [{ id }, [borrowed, copies]] of sent ?? []) {
+      this.#send(id, borrowed, false);
+      this.#send(id, copies, true);
+    }
+  }
+
+  #send(to: number, all: readonly LoggedRow[], isCopy: boolean): void {
+    const index = this.replica.log.entries.last.index + 1;
+    for (const rows of this.#piecesOf(all))
+      if (rows.length > 0) this.change({ type: 'send', to, index, epoch: this.state.epoch, isCopy, rows });
+  }
+
+  /** Divides rows into pieces. The last has all head rows, which make the others visible. */
+  #piecesOf(rows: readonly LoggedRow[]): (readonly LoggedRow[])[] {
+    const pieceBytes = this.environment.context.limits.parts?.recordPieceBytes ?? pieceBytesDefault;
+    if (this.bytes <= pieceBytes) return [rows];
+    const pieces: LoggedRow[][] = [[]];
+    let bytes = 0;
+    for (const part of rows.filter(({ rowKey }) => !isHeadKey(rowKey))) {
+      pieces.at(-1)!.push(part);
+      bytes += part.row.length;
+      if (bytes < pieceBytes) continue;
+      pieces.push([]);
+      bytes = 0;
+    }
+    return pieces.with(-1, [...pieces.at(-1)!, ...rows.filter(({ rowKey }) => isHeadKey(rowKey))]);
+  }
+
+  /** Appends the entry to the log. Returns false if it is empty. */
+  seal(): boolean {
+    const { isEmpty } = this;
+    if (!isEmpty) {
+      const { time } = this.state;
+      const pieces = this.replica.isSole ? [this.#rows] : this.#piecesOf(this.#rows);
+      const rows = pieces.pop()!;
+      for (const piece of pieces) this.#append({ ...CONTENT_NONE, time, rows: piece }, true);
+      this.#append({ time, changes: this.#changes, receipts: this.#sessions.map(takeReceipts), rows }, false);
+      if (this.#changes.length > 0) this.dependsOn = this.replica.log.entries.last.index;
+      this.#loggedTime = time;
+      this.#rows = [];
+      this.#changes = [];
+      this.#sessions = [];
+    }
+    this.bytes = 0;
+    return !isEmpty;
+  }
+
+  #append(content: EntryContent, isContinued: boolean): void {
+    const { log, isSole } = this.replica;
+    const payload = encodeContent(isSole ? { ...content, rows: [] } : content);
+    log.append(
+      new GroupEntry(
+        { index: log.entries.last.index + 1, ballot: log.promised },
+        isContinued,
+        payload,
+        content,
+      ),
+    );
+  }
+}
+
+function takeReceipts(session: OriginSession): Receipts {
+  const { origin, floor, open, unlogged } = session;
+  let lowest = unlogged[0]!.number;
+  let highest = lowest;
+  resultWriter.clear();
+  for (const result of unlogged) {
+    lowest = Math.min(lowest, result.number);
+    highest = Math.max(highest, result.number);
+    writeResult(resultWriter, result);
+  }
+  session.unlogged = [];
+  return { origin, lowest, highest, floor, open, results: slab.copy(resultWriter.view()) };
+}

@@ -1,0 +1,81 @@
+/**
+ * The rows that a leader has logged, until a majority of their replicas has stored them. Merged with a complete replica's
+ * row, or with those of any majority, they give a key's latest version (invariant 6).
+ */
+
+import { assert } from '../../../base/assert.ts';
+import { youngCopy } from '../../../base/young-map.ts';
+import type { RowKey } from '../../../rows/key.ts';
+import { isHeadKey, rowKeyElement } from '../../../rows/key.ts';
+import { mergeRows } from '../../../rows/merge.ts';
+import type { Row } from '../../../rows/row.ts';
+import type { PendingRows } from '../../shared/collections.ts';
+import type { LoggedRow } from '../replica/entry.ts';
+
+export interface OverlayRow {
+  readonly rowKey: RowKey;
+  row: Row;
+  /** How many logged rows it stands for. */
+  count: number;
+  /**
+   * Set if this leader derived the row from the key's latest version: `Replica.unloggedChanges` of its slot at that time,
+   * or -1. While that count stands, the stored row adds nothing.
+   */
+  derivedAt: number | undefined;
+}
+
+export class Overlay implements PendingRows {
+  #rows: Map<RowKey, OverlayRow> = new Map();
+  /** By the key of their head row. */
+  readonly #parts: Map<RowKey, Set<RowKey>> = new Map();
+
+  get(rowKey: RowKey): OverlayRow | undefined {
+    return this.#rows.get(rowKey);
+  }
+
+  pendingRow(rowKey: RowKey): Row | undefined {
+    return this.#rows.get(rowKey)?.row;
+  }
+
+  pendingParts(head: RowKey): Iterable<RowKey> {
+    return this.#parts.get(head) ?? [];
+  }
+
+  keys(): Iterable<RowKey> {
+    return this.#rows.keys();
+  }
+
+  add({ rowKey, row }: LoggedRow, derivedAt?: number): void {
+    const known = this.#rows.get(rowKey);
+    if (known !== undefined) {
+      known.row = derivedAt === undefined ? mergeRows(rowKey, known.row, row) : row;
+      known.count++;
+      known.derivedAt = derivedAt;
+      return;
+    }
+    this.#rows.set(rowKey, { rowKey, row, count: 1, derivedAt });
+    if (isHeadKey(rowKey)) return;
+    const head = headOf(rowKey);
+    this.#parts.set(head, (this.#parts.get(head) ?? new Set<RowKey>()).add(rowKey));
+  }
+
+  remove(rows: readonly LoggedRow[]): void {
+    for (const { rowKey } of rows) {
+      const known = this.#rows.get(rowKey);
+      assert(known !== undefined, 'every row that a majority may lack is in the overlay');
+      if (--known.count > 0) continue;
+      this.#rows.delete(rowKey);
+      const parts = isHeadKey(rowKey) ? undefined : this.#parts.get(headOf(rowKey));
+      if (parts?.delete(rowKey) && parts.size === 0) this.#parts.delete(headOf(rowKey));
+    }
+  }
+
+  /** See `young-map.ts`. */
+  renew(): void {
+    this.#rows = youngCopy(this.#rows);
+  }
+}
+
+function headOf(part: RowKey): RowKey {
+  return part.slice(0, -rowKeyElement(part).length);
+}

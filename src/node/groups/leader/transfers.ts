@@ -1,0 +1,159 @@
+/**
+ * A leader's duties towards other groups: it logs each epoch, acquires the partitions that move here, recalls those that
+ * it has lent, and delivers rows. Each step follows from the group state alone and may be repeated, so the next leader
+ * simply continues. See "Handover" in docs/internals/consensus.md, and docs/internals/cross-slot.md.
+ */
+
+import { ByteWriter, bytesOf } from '../../../base/bytes.ts';
+import type { CodedError } from '../../../base/errors.ts';
+import type { UpdateReply } from '../../api/api.ts';
+import type { Control } from '../environment.ts';
+import type { Delivery } from '../replica/entry.ts';
+import { timeOfMark, writeRows } from '../replica/entry.ts';
+import { flushesBeyond } from '../replica/group-state.ts';
+import type { Draft } from './draft.ts';
+import type { Executor } from './executor.ts';
+
+const recallEveryMs = 250;
+const retryMs = 20;
+const deliveryBytesMax = 1024 * 1024;
+
+export class Transfers {
+  /** The units whose recall is in flight. Lending one again removes it, which voids the reply. */
+  readonly recalled: Set<number> = new Set();
+  readonly #draft: Draft;
+  readonly #executor: Executor;
+  readonly #wake: () => void;
+  /** For each type of request and group, when the next may be sent. */
+  readonly #nextAt: Map<string, number> = new Map();
+  /** What the replies have made due. It is logged by the next `run`, which a former leader does not get. */
+  readonly #due: (() => void)[] = [];
+  readonly #pausedAt: Map<number, number> = new Map();
+
+  constructor(draft: Draft, executor: Executor, wake: () => void) {
+    this.#draft = draft;
+    this.#executor = executor;
+    this.#wake = wake;
+  }
+
+  /** Logs what the node has learned. */
+  run(): void {
+    const draft = this.#draft;
+    const {
+      state,
+      environment: { context },
+    } = draft;
+    if (this.#due.length > 0) for (const step of this.#due.splice(0)) step();
+    if (state.isCurrentAt(context)) return;
+    this.#executor.invalidate();
+    if (state.epoch < context.topology.epoch) this.#logEpoch();
+    for (const flush of flushesBeyond(context.replica.flushes, state.flushes)) {
+      state.advanceTo(timeOfMark(bytesOf(flush.mark)));
+      draft.change(flush);
+    }
+    for (const id of this.#pausedAt.keys()) if (!state.pauses.has(id)) this.#pausedAt.delete(id);
+    for (const { id, timeoutMs } of state.pauses.values()) {
+      if (!this.#pausedAt.has(id)) this.#pausedAt.set(id, context.now());
+      if (context.now() - this.#pausedAt.get(id)! >= timeoutMs) draft.change({ type: 'resume', id });
+    }
+  }
+
+  /** In `copy`, the other replica sets have never served, unless the change is being rolled back from `switch`. */
+  #logEpoch(): void {
+    const draft = this.#draft;
+    const { epoch, phase, change } = draft.environment.context.topology;
+    const wasSwitched = draft.state.hasSwitched && draft.state.epoch >= (change?.epoch ?? 0);
+    const hasSwitched = phase === 'switch' || (phase === 'copy' && wasSwitched);
+    const awaited = hasSwitched ? [...draft.replica.group.mirrors].map(({ id }) => id) : [];
+    draft.change({ type: 'epoch', epoch, awaited, hasSwitched });
+    this.#executor.loans.clear();
+    this.recallSoon();
+  }
+
+  recallSoon(): void {
+    for (const [name, at] of this.#nextAt) if (at !== Number.POSITIVE_INFINITY) this.#nextAt.delete(name);
+  }
+
+  /** Sends the requests that are due. */
+  send(): void {
+    const draft = this.#draft;
+    const { state, replica } = draft;
+    const { epoch } = state;
+    if (!state.needsLeader || epoch !== replica.epoch) return;
+    for (const from of state.awaited) {
+      if (!this.#isDue('release', from)) continue;
+      this.#ask(from, { type: 'release', to: replica.group.id, epoch }, 0, () => {
+        if (state.epoch === epoch) draft.change({ type: 'acquire', from });
+      });
+    }
+    for (const [to, queue] of state.deliveries)
+      if (queue[0]!.index <= replica.log.commit && this.#isDue('deliver', to)) this.#deliver(to, queue);
+    if (state.loans.size > 0 && this.#isDue('recall', 0)) this.#recall();
+  }
+
+  #deliver(to: number, queue: readonly Delivery[]): void {
+    const draft = this.#draft;
+    const { isCopy } = queue[0]!;
+    const writer = new ByteWriter();
+    const sent: Delivery[] = [];
+    for (const delivery of queue) {
+      if (
+        delivery.index > draft.replica.log.commit ||
+        delivery.isCopy !== isCopy ||
+        writer.length > deliveryBytesMax
+      )
+        break;
+      writeRows(writer, delivery.rows);
+      sent.push(delivery);
+    }
+    const delivered = (): void => {
+      draft.change({ type: 'delivered', to, count: sent.length });
+      if (!isCopy) for (const { rows } of sent) draft.overlay.remove(rows);
+    };
+    this.#ask(to, { type: 'deliver', isCopy }, 0, delivered, writer.view());
+  }
+
+  #recall(): void {
+    const draft = this.#draft;
+    const { loans, epoch } = draft.state;
+    const hasOldLoans = [...loans.values()].some((loan) => loan.epoch < epoch);
+    this.#nextAt.set('recall 0', draft.environment.context.now() + (hasOldLoans ? 0 : recallEveryMs));
+    for (const [to, units] of Map.groupBy(loans.keys(), (unit) => loans.get(unit)!.to)) {
+      if (!this.#isDue('recall', to)) continue;
+      for (const unit of units) this.recalled.add(unit);
+      this.#ask(to, { type: 'recall', units, owner: draft.replica.group.id, epoch }, retryMs, (reply) => {
+        const returned = ((reply ?? units) as readonly number[]).filter(
+          (unit) => loans.get(unit)?.to === to && this.recalled.delete(unit),
+        );
+        if (returned.length > 0) draft.change({ type: 'reclaim', units: returned });
+      });
+    }
+  }
+
+  #isDue(type: Control['type'], to: number): boolean {
+    return this.#draft.environment.context.now() >= (this.#nextAt.get(`${type} ${to}`) ?? 0);
+  }
+
+  /** A group that is retired, or whose members were all removed, serves nothing. It counts as having replied null. */
+  #ask(
+    to: number,
+    control: Control,
+    pauseMs: number,
+    succeeded: (reply: UpdateReply) => void,
+    rows?: Uint8Array,
+  ): void {
+    const { environment } = this.#draft;
+    const name = `${control.type} ${to}`;
+    const done = (error: CodedError | undefined, reply: UpdateReply): void => {
+      this.#due.push(() => {
+        this.#nextAt.set(name, environment.context.now() + (error === undefined ? pauseMs : retryMs));
+        if (error === undefined) succeeded(reply);
+      });
+      this.#wake();
+    };
+    const group = environment.layout.groups.get(to);
+    this.#nextAt.set(name, Number.POSITIVE_INFINITY);
+    if (group === undefined || group.candidates.length === 0) done(undefined, null);
+    else environment.control(group, control, done, rows === undefined ? {} : { rows });
+  }
+}

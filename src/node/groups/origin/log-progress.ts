@@ -1,0 +1,48 @@
+/** How many members have an entry, for WAIT and for W above a majority. Only the leader knows, so it is asked on demand. */
+
+import type { UpdateDone, WriteProgress } from '../../api/api.ts';
+import type { ControlOptions, Environment } from '../environment.ts';
+import type { Group } from '../layout.ts';
+
+export class LogProgress implements WriteProgress {
+  acknowledgements: number;
+  settled: boolean;
+  readonly source: { readonly group: Group };
+  readonly #environment: Environment;
+  readonly #index: number;
+  #isExpedited = false;
+
+  constructor(environment: Environment, source: { readonly group: Group }, index: number) {
+    this.#environment = environment;
+    this.source = source;
+    this.#index = index;
+    this.acknowledgements = source.group.quorum;
+    this.settled = source.group.members.length === 1;
+  }
+
+  expedite(): void {
+    if (this.#isExpedited || this.settled) return;
+    const wanted = this.acknowledgements + 1;
+    this.#isExpedited = true;
+    this.waitFor(wanted, {}, () => {
+      this.#isExpedited = false;
+      this.settled =
+        this.acknowledgements < wanted || this.acknowledgements === this.source.group.members.length;
+      this.expedite();
+    });
+  }
+
+  /** Calls `done` once `count` members have applied the entry, or fewer are live, and its rows have reached their owners. */
+  waitFor(count: number, options: ControlOptions, done: () => void): void {
+    const onReply: UpdateDone = (error, reply) => {
+      if (error === undefined) this.acknowledgements = Math.max(this.acknowledgements, reply as number);
+      done();
+    };
+    this.#environment.control(
+      this.source.group,
+      { type: 'settle', index: this.#index, count },
+      onReply,
+      options,
+    );
+  }
+}

@@ -1,0 +1,203 @@
+/**
+ * The content of a log entry: what a leader has done in one event-loop iteration. A checkpoint has the same format.
+ *
+ *   u48 time | u16 logical | u32 count, changes | u32 count, receipts | rows up to the end
+ *   change: blob JSON | blob rows
+ */
+
+import type { ByteString, ByteWriter } from '../../../base/bytes.ts';
+import { ByteReader, byteString, bytesOf, transientWriter } from '../../../base/bytes.ts';
+import { CodedError } from '../../../base/errors.ts';
+import type { HlcReading } from '../../../causality/hlc.ts';
+import type { EntryDecoder } from '../../../log/codec.ts';
+import type { Ballot, Entry, Position } from '../../../log/messages.ts';
+import type { RowKey } from '../../../rows/key.ts';
+import type { Row, Timestamp } from '../../../rows/row.ts';
+import { rowLogical, rowTime, TIMESTAMP_BYTES, timestampLogical, timestampTime } from '../../../rows/row.ts';
+import type { Answered } from '../messages.ts';
+import { readOpenNumbers, TIME_NONE, writeAnswered } from '../messages.ts';
+
+export interface LoggedRow {
+  readonly rowKey: RowKey;
+  readonly row: Row;
+  /** The timestamp of the row from which it was derived; see `Replica.merge`. */
+  readonly base: Timestamp | undefined;
+  /** It was written in the site lane, and is relayed to the other sites. */
+  readonly isSiteRow: boolean;
+}
+
+/** Rows for another group's log: those of a borrowed partition, or copies of those of a moving one. */
+export interface Delivery {
+  readonly type: 'send';
+  readonly to: number;
+  /** The index of its entry. */
+  readonly index: number;
+  readonly epoch: number;
+  readonly isCopy: boolean;
+  readonly rows: readonly LoggedRow[];
+}
+
+/** A change of the `GroupState`. */
+export type Change =
+  | {
+      readonly type: 'epoch';
+      readonly epoch: number;
+      readonly awaited: readonly number[];
+      readonly hasSwitched: boolean;
+    }
+  | { readonly type: 'acquire'; readonly from: number }
+  | { readonly type: 'lend'; readonly units: readonly number[]; readonly to: number; readonly epoch: number }
+  | { readonly type: 'reclaim'; readonly units: readonly number[] }
+  | Delivery
+  | { readonly type: 'delivered'; readonly to: number; readonly count: number }
+  | { readonly type: 'pause'; readonly id: number; readonly timeoutMs: number; readonly time: HlcReading }
+  | { readonly type: 'resume'; readonly id: number }
+  | { readonly type: 'flush'; readonly database?: number | undefined; readonly mark: ByteString }
+  | { readonly type: 'forget'; readonly origin: number };
+
+/** The results of one origin's requests in one entry. Followers keep them encoded. */
+export interface Receipts extends Answered {
+  readonly origin: number;
+  readonly lowest: number;
+  readonly highest: number;
+  readonly results: Uint8Array;
+}
+
+export interface EntryContent {
+  /** No row that the entry writes is later, and the rows of all later entries are. */
+  readonly time: HlcReading;
+  readonly changes: readonly Change[];
+  readonly receipts: readonly Receipts[];
+  readonly rows: readonly LoggedRow[];
+}
+
+export const CONTENT_NONE: EntryContent = { time: TIME_NONE, changes: [], receipts: [], rows: [] };
+
+export class GroupEntry implements Entry {
+  readonly index: number;
+  readonly ballot: Ballot;
+  readonly isContinued: boolean;
+  readonly payload: Uint8Array;
+  #content: EntryContent | undefined;
+
+  constructor(
+    { index, ballot }: Position,
+    isContinued: boolean,
+    payload: Uint8Array,
+    content?: EntryContent,
+  ) {
+    this.index = index;
+    this.ballot = ballot;
+    this.isContinued = isContinued;
+    this.payload = payload;
+    this.#content = content;
+  }
+
+  get content(): EntryContent {
+    this.#content ??= decodeContent(this.payload);
+    return this.#content;
+  }
+
+  /** See `Entry.isContinued`. */
+  makeVoid(): void {
+    this.#content = CONTENT_NONE;
+  }
+}
+
+export const decodeEntry: EntryDecoder<GroupEntry> = (position, isContinued, payload) =>
+  new GroupEntry(position, isContinued, payload);
+
+export function bytesOfRows(rows: readonly LoggedRow[]): number {
+  let bytes = 0;
+  for (const { rowKey, row, base } of rows) bytes += 7 + rowKey.length + row.length + (base?.length ?? 0);
+  return bytes;
+}
+
+export function encodeContent({ time, changes, receipts, rows }: EntryContent): Uint8Array {
+  let bytes = 16 + 128 * changes.length + bytesOfRows(rows);
+  for (const { open, results } of receipts) bytes += 30 + 6 * open.length + results.length;
+  const writer = transientWriter(bytes);
+  writer.u48(time.time);
+  writer.u16(time.logical);
+  writer.u32(changes.length);
+  for (const change of changes) {
+    writer.blob(bytesOf(JSON.stringify({ ...change, rows: undefined })));
+    const at = writer.blobBegin();
+    if (change.type === 'send') writeRows(writer, change.rows);
+    writer.blobEnd(at);
+  }
+  writer.u32(receipts.length);
+  for (const each of receipts) {
+    writer.u48(each.origin);
+    writer.u48(each.lowest);
+    writer.u48(each.highest);
+    writeAnswered(writer, each);
+    writer.blob(each.results);
+  }
+  writeRows(writer, rows);
+  return writer.view();
+}
+
+export function decodeContent(payload: Uint8Array): EntryContent {
+  const reader = new ByteReader(payload);
+  const time = { time: reader.u48(), logical: reader.u16() };
+  const changes: Change[] = [];
+  for (let left = reader.u32(); left > 0; left--)
+    changes.push({ ...parseObject<Change>(reader.blob()), rows: readRows(reader.blobReader()) } as Change);
+  const receipts: Receipts[] = [];
+  for (let left = reader.u32(); left > 0; left--) {
+    receipts.push({
+      origin: reader.u48(),
+      lowest: reader.u48(),
+      highest: reader.u48(),
+      floor: reader.u48(),
+      open: readOpenNumbers(reader),
+      results: reader.blob(),
+    });
+  }
+  return { time, changes, receipts, rows: readRows(reader) };
+}
+
+/** Parses JSON that a member has written. @throws CodedError `protocol` */
+export function parseObject<T extends object>(bytes: Uint8Array): T {
+  try {
+    return { ...JSON.parse(byteString(bytes)) };
+  } catch {
+    throw new CodedError('protocol', 'none', 'a message of a group with malformed JSON');
+  }
+}
+
+export function writeRows(writer: ByteWriter, rows: readonly LoggedRow[]): void {
+  for (const { rowKey, row, base, isSiteRow } of rows) {
+    writer.u8((base === undefined ? 0 : 1) | (isSiteRow ? 2 : 0));
+    writer.text(rowKey);
+    writer.blob(row);
+    if (base !== undefined) writer.raw(base);
+  }
+}
+
+export function readRows(reader: ByteReader): LoggedRow[] {
+  const rows: LoggedRow[] = [];
+  while (reader.remaining > 0) {
+    const flags = reader.u8();
+    rows.push({
+      rowKey: reader.text(),
+      row: reader.blob(),
+      base: (flags & 1) === 0 ? undefined : reader.raw(TIMESTAMP_BYTES),
+      isSiteRow: (flags & 2) !== 0,
+    });
+  }
+  return rows;
+}
+
+export function timeOfRow(row: Row): HlcReading {
+  return { time: rowTime(row), logical: rowLogical(row) };
+}
+
+export function timeOfMark(mark: Timestamp): HlcReading {
+  return { time: timestampTime(mark), logical: timestampLogical(mark) };
+}
+
+export function isRowAfter(row: Row, { time, logical }: HlcReading): boolean {
+  return (rowTime(row) - time || rowLogical(row) - logical) > 0;
+}

@@ -1,0 +1,219 @@
+/**
+ * The metadata records of one replica's log, each with a CRC-32: a header, a checkpoint of the group state, and one for
+ * each entry. They share the node's write batches, so the applied index is stored atomically with the rows.
+ */
+
+import type { ByteString } from '../../../base/bytes.ts';
+import { ByteReader, ByteWriter, bytesOf, readU48, transientWriter } from '../../../base/bytes.ts';
+import { appendChecksum, verifiedBody, withChecksum } from '../../../base/checksummed-record.ts';
+import { CodedError } from '../../../base/errors.ts';
+import { readEntry, readPosition, writeEntry, writePosition } from '../../../log/codec.ts';
+import type { Ballot, Position } from '../../../log/messages.ts';
+import type { Storage, StorageWrite } from '../../../ports/storage.ts';
+import type { Replica } from '../../../replica/replica.ts';
+import { META_PREFIX } from '../../../rows/key.ts';
+import type { EntryContent, GroupEntry } from './entry.ts';
+import { decodeContent, decodeEntry, encodeContent } from './entry.ts';
+
+export const LOG_PREFIX: ByteString = `${META_PREFIX}group`;
+
+export interface LogHeader {
+  readonly promised: Ballot;
+  readonly base: Position;
+  readonly evicted: Position;
+  readonly last: number;
+  readonly commit: number;
+  readonly applied: number;
+  readonly isComplete: boolean;
+  readonly isRecovering: boolean;
+  /** The node's count of disk losses. */
+  readonly generation: number;
+}
+
+/** The group state as of a position. */
+export interface Checkpoint {
+  readonly position: Position;
+  readonly content: EntryContent;
+}
+
+export interface StoredLog {
+  readonly header: LogHeader;
+  readonly checkpoint: Checkpoint;
+  /** The entries after this position, which are all that the state or the rows may lack. */
+  readonly start: Position;
+  readonly entries: readonly GroupEntry[];
+}
+
+export function encodeCheckpoint({ position, content }: Checkpoint): Uint8Array {
+  const writer = new ByteWriter(256);
+  writePosition(writer, position);
+  writer.raw(encodeContent(content));
+  return writer.view();
+}
+
+export function decodeCheckpoint(bytes: Uint8Array): Checkpoint {
+  const reader = new ByteReader(bytes);
+  return { position: readPosition(reader), content: decodeContent(reader.rest()) };
+}
+
+function keyOfNumber(value: number): ByteString {
+  const high = Math.floor(value / 2 ** 32);
+  return String.fromCharCode(
+    high >> 8,
+    high & 255,
+    value >>> 24,
+    (value >> 16) & 255,
+    (value >> 8) & 255,
+    value & 255,
+  );
+}
+
+export function logPrefixOf(group: number): ByteString {
+  return LOG_PREFIX + keyOfNumber(group);
+}
+
+export class LogStore {
+  readonly #storage: Pick<Storage, 'get'>;
+  readonly #prefix: ByteString;
+  readonly #headerKey: ByteString;
+  /** With the memory engine, the entries. Nothing else need be stored. */
+  readonly #volatile: Map<number, GroupEntry> | undefined;
+  /** The range of the stored entries. */
+  #base = 0;
+  #last = 0;
+
+  constructor(storage: Pick<Storage, 'get' | 'durable'>, group: number) {
+    this.#storage = storage;
+    this.#prefix = logPrefixOf(group);
+    this.#headerKey = `${this.#prefix}h`;
+    this.#volatile = storage.durable ? undefined : new Map();
+  }
+
+  /** Returns undefined if nothing was ever stored. */
+  load(): StoredLog | 'damaged' | undefined {
+    const [headerBody, checkpointBody] = [this.#read(this.#headerKey), this.#read(`${this.#prefix}c`)];
+    if (headerBody === undefined && checkpointBody === undefined) return undefined;
+    if (!headerBody || !checkpointBody) return 'damaged';
+    const header = readHeader(new ByteReader(headerBody));
+    const checkpoint = decodeCheckpoint(checkpointBody);
+    this.written(header);
+    const start = checkpoint.position.index < header.evicted.index ? checkpoint.position : header.evicted;
+    const entries: GroupEntry[] = [];
+    for (let index = start.index + 1; index <= header.last; index++) {
+      const entry = this.entry(index);
+      if (entry === undefined) return 'damaged';
+      entries.push(entry);
+    }
+    return { header, checkpoint, start, entries };
+  }
+
+  /** Returns undefined if the entry is missing or damaged. */
+  entry(index: number): GroupEntry | undefined {
+    if (this.#volatile !== undefined) return this.#volatile.get(index);
+    const body = this.#read(this.#keyOf(index));
+    return body ? readEntry(new ByteReader(body), index, decodeEntry) : undefined;
+  }
+
+  /** Returns null for an unreadable record. */
+  #read(key: ByteString): Uint8Array | null | undefined {
+    try {
+      const record = this.#storage.get(key);
+      return record && (verifiedBody(record) ?? null);
+    } catch (error) {
+      if (!(error instanceof CodedError)) throw error;
+      return null;
+    }
+  }
+
+  #keyOf(index: number): ByteString {
+    return `${this.#prefix}e${keyOfNumber(index)}`;
+  }
+
+  /** Adds the records to a batch, and the deletions of the entries that the header no longer covers. */
+  write(
+    writes: StorageWrite[],
+    header: LogHeader,
+    entries: readonly GroupEntry[],
+    checkpoint?: () => Uint8Array,
+  ): void {
+    this.#deleteEntries(writes, this.#base, Math.min(header.base.index, this.#last));
+    this.#deleteEntries(writes, Math.max(header.last, this.#base), this.#last);
+    if (this.#volatile !== undefined) {
+      for (const entry of entries)
+        this.#volatile.set(entry.index, decodeEntry(entry, entry.isContinued, entry.payload));
+      return;
+    }
+    for (const entry of entries) {
+      const writer = transientWriter(entry.payload.length + 17);
+      writeEntry(writer, entry);
+      writes.push({ key: this.#keyOf(entry.index), value: appendChecksum(writer) });
+    }
+    if (checkpoint !== undefined) writes.push({ key: `${this.#prefix}c`, value: withChecksum(checkpoint()) });
+    writes.push({ key: this.#headerKey, value: encodeHeader(header) });
+  }
+
+  #deleteEntries(writes: StorageWrite[], after: number, upTo: number): void {
+    for (let index = after + 1; index <= upTo; index++) {
+      if (this.#volatile === undefined) writes.push({ key: this.#keyOf(index), value: undefined });
+      else this.#volatile.delete(index);
+    }
+  }
+
+  /** Reports that the batch of `write` is stored. */
+  written({ base, last }: LogHeader): void {
+    this.#base = base.index;
+    this.#last = last;
+  }
+}
+
+function encodeHeader(header: LogHeader): Uint8Array {
+  const writer = transientWriter(64);
+  writer.f64(header.promised);
+  writePosition(writer, header.base);
+  writePosition(writer, header.evicted);
+  writer.u48(header.last);
+  writer.u48(header.commit);
+  writer.u48(header.applied);
+  writer.u8(Number(header.isComplete));
+  writer.u8(Number(header.isRecovering));
+  writer.u32(header.generation);
+  return appendChecksum(writer);
+}
+
+function readHeader(reader: ByteReader): LogHeader {
+  return {
+    promised: reader.f64(),
+    base: readPosition(reader),
+    evicted: readPosition(reader),
+    last: reader.u48(),
+    commit: reader.u48(),
+    applied: reader.u48(),
+    isComplete: reader.u8() === 1,
+    isRecovering: reader.u8() === 1,
+    generation: reader.u32(),
+  };
+}
+
+/**
+ * Deletes the records of the groups that this node does not belong to, a page at a time.
+ * @param isKept is asked for each page, since a group may be formed again meanwhile
+ */
+export function deleteRetiredLogs(
+  storage: Storage,
+  replica: Replica,
+  isKept: (group: number) => boolean,
+  from: ByteString = LOG_PREFIX,
+): void {
+  const groupOf = (key: ByteString): number => readU48(bytesOf(key), LOG_PREFIX.length);
+  storage.range(
+    { from, to: `${LOG_PREFIX}${'\xff'.repeat(7)}`, limit: 1024, headsOnly: true },
+    (error, found) => {
+      const last = found.at(-1)?.key;
+      if (error !== undefined || last === undefined) return;
+      for (const { key } of found)
+        if (!isKept(groupOf(key))) replica.writeMetadata(key, undefined, { stored: () => {} });
+      const next = isKept(groupOf(last)) ? logPrefixOf(groupOf(last) + 1) : `${last}\0`;
+      replica.afterWrites(() => deleteRetiredLogs(storage, replica, isKept, next));
+    },
+  );
+}

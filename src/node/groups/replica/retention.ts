@@ -1,0 +1,77 @@
+/**
+ * Decides which entries a replica drops. It keeps those that some member may lack, so that the member catches up from the
+ * log instead of comparing all rows. Dropping any stable entry is safe.
+ */
+
+import type { Position } from '../../../log/messages.ts';
+import type { ReplicatedLog } from '../../../log/replicated-log.ts';
+import type { Environment } from '../environment.ts';
+import type { GroupEntry } from './entry.ts';
+
+/** A member's engine has synced an entry so many milliseconds after storing it. A power cut may lose it until then. */
+const syncMs = 2500;
+/** The limits for an absent member. The bytes are for all groups of the node. */
+const absenceMsMax = 300_000;
+const diskBytesMax = 512 * 1024 * 1024;
+const memoryShareMax = 1 / 64;
+/** Each dropped entry is a write. */
+const droppedEntriesMax = 4096;
+
+/** The entries that left memory between two ticks. */
+interface Segment {
+  readonly end: Position;
+  readonly bytes: number;
+  readonly at: number;
+  commonAt: number;
+}
+
+export class Retention {
+  readonly #environment: Environment;
+  #segments: Segment[] = [];
+  /** The bytes stored since the last segment. */
+  newBytes = 0;
+
+  constructor(environment: Environment) {
+    this.#environment = environment;
+  }
+
+  /** Returns the position up to which entries should be dropped now, if any. */
+  tick(
+    now: number,
+    { entries: { base, evicted }, common }: ReplicatedLog<GroupEntry>,
+    hasPeers: boolean,
+  ): Position | undefined {
+    const environment = this.#environment;
+    const { storage, context } = environment;
+    if (evicted.index > (this.#segments.at(-1)?.end ?? base).index) {
+      this.#segments.push({
+        end: evicted,
+        bytes: this.newBytes,
+        at: now,
+        commonAt: Number.POSITIVE_INFINITY,
+      });
+      environment.retainedBytes += this.newBytes;
+      this.newBytes = 0;
+    }
+    const bytesMax = storage.durable ? diskBytesMax : context.limits.memoryBudgetBytes * memoryShareMax;
+    const keepMs = storage.durable && hasPeers && !context.replica.waitsForDisk ? syncMs : 0;
+    for (const segment of this.#segments)
+      if (segment.end.index <= common) segment.commonAt = Math.min(segment.commonAt, now);
+    let end: Position | undefined;
+    for (let first = this.#segments[0]; first !== undefined; first = this.#segments[0]) {
+      const isNeeded = first.end.index > common || now - first.commonAt < keepMs;
+      if (isNeeded && now - first.at < absenceMsMax && environment.retainedBytes <= bytesMax) break;
+      environment.retainedBytes -= first.bytes;
+      end = first.end;
+      this.#segments.shift();
+      if (end.index - base.index >= droppedEntriesMax) break;
+    }
+    return end;
+  }
+
+  /** Call it when the log is discarded. */
+  clear(): void {
+    for (const { bytes } of this.#segments) this.#environment.retainedBytes -= bytes;
+    this.#segments = [];
+  }
+}

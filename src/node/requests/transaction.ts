@@ -1,0 +1,186 @@
+/** An operation that is ready to run on a view: its keys, their policies, and its code. */
+
+import type { ByteString } from '../../base/bytes.ts';
+import { CodedError } from '../../base/errors.ts';
+import type { Stepwise } from '../../base/steps.ts';
+import type { Policy } from '../../coordinator/policy.ts';
+import { isLinearizablePolicy, isLoggedPolicy, isSamePolicy } from '../../coordinator/policy.ts';
+import { policyText } from '../../coordinator/policy-text.ts';
+import { databaseOf } from '../../ring/databases.ts';
+import { isReceiptKey } from '../../ring/receipt-keys.ts';
+import { slotOf } from '../../ring/slots.ts';
+import type { PreparedTransaction, TransactionFunction, UpdateReply } from '../api/api.ts';
+import type { NodeContext } from '../shared/context.ts';
+import type { Operation } from '../shared/groups.ts';
+import { returnedFor } from '../shared/returned-request.ts';
+import type { KeyPolicies, TransactionView } from './batches/transaction-view.ts';
+import type { Policies } from './policies.ts';
+import { isSiblingsPolicy } from './visible-value.ts';
+
+/**
+ * Why it runs here. The index is part of the peer protocol.
+ *
+ * - `leaderless`: its policy uses no log.
+ * - `fallback`: its group has no majority.
+ * - `siblings`: a leader has found that it accesses a key with siblings.
+ * - `log`: this node leads its group, or has a snapshot of its keys.
+ */
+export const PATHS = ['leaderless', 'fallback', 'siblings', 'log'] as const;
+
+export type Path = (typeof PATHS)[number];
+
+export class Transaction implements KeyPolicies {
+  readonly context: NodeContext;
+  readonly keys: readonly ByteString[];
+  /** It does not read the keys that it writes. */
+  readonly isBlind: boolean;
+  isLong = false;
+  readonly #policies: Policies;
+  readonly #operation: Operation;
+  readonly #path: Path;
+  readonly #known: TransactionFunction | undefined;
+  readonly #prepared: PreparedTransaction | undefined;
+  /** Memoized, so that they stay fixed if policies change before it runs. */
+  #policiesOfKeys: Map<ByteString, Policy> | undefined = undefined;
+  readonly #override: Policy | undefined;
+
+  /**
+   * @param known the function of an update
+   * @throws CodedError if the arguments are invalid, or the declared keys may not be used together
+   */
+  constructor(
+    context: NodeContext,
+    policies: Policies,
+    operation: Operation,
+    path: Path,
+    known?: TransactionFunction,
+  ) {
+    const { kind, key, args, policy } = operation;
+    const prepared = known?.prepare?.(args, key);
+    const declared = prepared?.keys ?? known?.keysOf(args, key) ?? [key];
+    this.context = context;
+    this.keys = declared.length === 0 || declared.includes(key) ? declared : [key, ...declared];
+    this.isBlind = kind === 'write' || prepared?.isBlind === true;
+    this.#policies = policies;
+    this.#operation = operation;
+    this.#path = path;
+    this.#known = known;
+    this.#prepared = prepared;
+    this.#override = known && overrideOf(policy, policies.policyOf(key));
+    for (const each of this.keys) this.policyOf(each);
+  }
+
+  get isLogged(): boolean {
+    return this.#path === 'log';
+  }
+
+  get mayCrossSlots(): boolean {
+    return this.#operation.spansSlots || this.context.crossSlot === 'atomic';
+  }
+
+  run(view: TransactionView): Stepwise<UpdateReply> {
+    const { key, args, body } = this.#operation;
+    if (this.#prepared !== undefined) return this.#prepared.run(view);
+    if (this.#known !== undefined) return this.#known.run(view, args, key);
+    if (body === undefined) return view.rowOf(key) ?? null;
+    view.put(key, body, true);
+    return null;
+  }
+
+  /** @throws ReturnedRequest if it runs without a leader by choice, while a leader may change its keys */
+  checkLoan(): void {
+    const { groups, isSiteLane } = this.context;
+    const { key, policy } = this.#operation;
+    if (this.#path === 'leaderless' && !isSiblingsPolicy(policy) && groups.isLent(isSiteLane, slotOf(key)))
+      throw returnedFor('needs-log');
+  }
+
+  /**
+   * If the operation's policy is its first key's own, each key uses its own. Otherwise it is a per-request override and
+   * applies to all keys.
+   * @throws CodedError if the transaction may not access the key, or not on this path
+   */
+  policyOf(key: ByteString): Policy {
+    const operation = this.#operation;
+    if (key === operation.key) return operation.policy;
+    let policy = this.#policiesOfKeys?.get(key);
+    if (policy === undefined) {
+      policy = isReceiptKey(key) ? operation.policy : this.#policies.of(key, this.#override);
+      this.#checkSlot(key);
+      if (!isReceiptKey(key)) this.#checkPolicy(key, policy);
+      this.#policiesOfKeys ??= new Map();
+      this.#policiesOfKeys.set(key, policy);
+    }
+    return policy;
+  }
+
+  #checkSlot(key: ByteString): void {
+    const { key: first, policy } = this.#operation;
+    const mayCross = this.mayCrossSlots && databaseOf(key) === 0;
+    if ((mayCross && this.isLogged) || slotOf(key) === slotOf(first)) return;
+    if (!mayCross)
+      throw invalid(
+        'a transaction or script is limited to one slot, and this key is in another: give its keys a common {tag}',
+      );
+    if (this.#path === 'siblings' || isSiblingsPolicy(policy))
+      throw invalid(
+        'a transaction or script with a key under SIBLINGS is limited to one slot: give its keys a common {tag}; nothing was written',
+      );
+    throw returnedFor('needs-log');
+  }
+
+  #checkPolicy(key: ByteString, own: Policy): void {
+    const { n, isSiteLane, topology } = this.context;
+    const { key: first, policy } = this.#operation;
+    if (isSiteLane) checkSameHome(this.#policies.homeOf(first), this.#policies.homeOf(key));
+    if (own === policy) return;
+    const hasSiblings = this.#path === 'siblings' || isSiblingsPolicy(own) || isSiblingsPolicy(policy);
+    const isMixed = isLinearizablePolicy(own, n) !== isLinearizablePolicy(policy, n);
+    if (isMixed && (isSiteLane || topology.hasSites || (hasSiblings && topology.members.length > 1))) {
+      const [one, two] = [policy, own].map((each) => policyText(each, n));
+      throw invalid(
+        `a transaction cannot mix linearizable and other keys: one is under ${one}, another under ${two}: set one policy for both (DURE.POLICY SET); nothing was written`,
+      );
+    }
+    if (this.isLogged && hasSiblings) throw returnedFor('siblings');
+    const needsLog = this.#path === 'fallback' ? own.strict : this.#path === 'leaderless';
+    if (needsLog && !hasSiblings && isLoggedPolicy(own, n)) throw returnedFor('needs-log');
+  }
+}
+
+function invalid(message: string): CodedError {
+  return new CodedError('invalid', 'fail', message);
+}
+
+/** @throws CodedError if two keys of a transaction run in different sites */
+function checkSameHome(one: string | undefined, other: string | undefined): void {
+  if (one === other) return;
+  const [first, second] = [one, other].map((home) => (home === undefined ? 'no HOME' : `HOME=${home}`));
+  const message = `the keys of a transaction must have the same home: one has ${first}, another ${second}; nothing was written`;
+  throw new CodedError('invalid', 'fail', message);
+}
+
+/**
+ * Returns the override that turned a key's `own` policy into `policy`, or undefined if there is none. A
+ * default TTL or conflict rule that was inherited from that key must not spread to the transaction's other
+ * keys.
+ */
+function overrideOf(policy: Policy, own: Policy): Policy | undefined {
+  if (isSamePolicy(policy, own)) return undefined;
+  const {
+    r,
+    w,
+    strict,
+    leaderless = false,
+    ttlMs = 0,
+    conflicts = 'last-write-wins',
+    siblingsRead = 'newest',
+  } = policy;
+  return {
+    ...{ r, w, strict },
+    ...(leaderless === (own.leaderless ?? false) ? {} : { leaderless }),
+    ...(ttlMs === (own.ttlMs ?? 0) ? {} : { ttlMs }),
+    ...(conflicts === (own.conflicts ?? 'last-write-wins') ? {} : { conflicts }),
+    ...(conflicts !== 'siblings' || siblingsRead === (own.siblingsRead ?? 'newest') ? {} : { siblingsRead }),
+  };
+}
