@@ -17,12 +17,12 @@ import {
   areInOneSlot,
   GROUP_KEYS_MAX,
   groupsOf,
-  hasLinearizablePolicy,
   isOneGroup,
   isTooLarge,
   lacksMajority,
   maySpanSlots,
   mixesDatabases,
+  needsAtomicity,
   policyOf,
 } from './core/key-groups.ts';
 import { gather, performWith, replyValuesBytesMax, tooManyValuesError } from './core/node-requests.ts';
@@ -135,7 +135,7 @@ function performInSlot(call: Call, byKey: Handler): void {
 
 /**
  * Writes the keys in one transaction. That needs a read quorum and the coordinator, which blind writes do
- * not. So if it definitely wrote nothing, non-linearizable keys are written one by one, as are values too
+ * not. So if it definitely wrote nothing, keys that need no atomicity are written one by one, as are values too
  * large for one transaction. There is no fallback after an unknown outcome: the transaction might still run,
  * and overwrite the client's next write.
  */
@@ -144,7 +144,7 @@ function writeTogether(call: Call, byKey: Handler): void {
     if (error === undefined) call.reply(replies[0]!);
     else if (
       error.outcome === 'unknown' ||
-      (call.keys.some((key) => hasLinearizablePolicy(call, key)) && error.code !== 'pair-too-large')
+      (call.keys.some((key) => needsAtomicity(call, key, error)) && error.code !== 'pair-too-large')
     )
       call.fail(error);
     else performWith(call, byKey, (reply) => call.reply(reply));

@@ -83,13 +83,17 @@ export function policyFromText(text: string, n: number): Policy {
 }
 
 /**
- * Reads the policy of a request or connection from text.
+ * Reads the policy of a request or connection from text. It inherits `LEADERLESS` from the key's prefix, unless it is
+ * strict and says `LWW`: locks and imports ask for linearizability that way, whatever the prefix's policy is.
  * @throws CodedError `invalid`
  */
 export function requestPolicyFromText(text: string, n: number): Policy {
   const policy = policyFromText(text, n);
-  if (policy.evict === undefined && policy.home === undefined) return policy;
-  throw invalid('EVICT, NOEVICT and HOME apply to a prefix, not to a request: set them with DURE.POLICY SET');
+  if (policy.evict !== undefined || policy.home !== undefined)
+    throw invalid(
+      'EVICT, NOEVICT and HOME apply to a prefix, not to a request: set them with DURE.POLICY SET',
+    );
+  return policy.strict && policy.conflicts === 'last-write-wins' ? { leaderless: false, ...policy } : policy;
 }
 
 /**

@@ -1,6 +1,6 @@
 /**
  * Builds handlers for commands on collections. Such a command is a function of the collections at its keys. A
- * read-only command runs on the result of a quorum read. A write runs at the slot's coordinator as a
+ * read-only command runs on the result of a read. A write runs at the slot's coordinator as a
  * single-command transaction, and may be executed again on newer data.
  */
 
@@ -88,7 +88,7 @@ export function readingValues(
   );
   return (call) => {
     const { data, key, requestOptions } = call;
-    if (data.readValues === undefined) {
+    if (data.readValues === undefined || isBeforeWrite(call)) {
       ofCollection(call);
       return;
     }
@@ -116,7 +116,11 @@ function countLookup({ context: { statistics }, data }: Call, key: ByteString, k
  * which has its contents.
  */
 export function readingAny(run: CollectionRun): Handler {
-  return (call) =>
+  return (call) => {
+    if (isBeforeWrite(call)) {
+      executeBatch([call]);
+      return;
+    }
     withCollections(call, areInOneSlot(call.keys), (collections) => {
       if (collections.some(({ isClosed }) => isClosed)) {
         executeBatch([call]);
@@ -125,6 +129,12 @@ export function readingAny(run: CollectionRun): Handler {
       for (const [at, { kind }] of collections.entries()) countLookup(call, call.keys[at]!, kind);
       runAndReply(call, collections, run);
     });
+  };
+}
+
+/** Returns true if a read should run as a transaction, which takes one request however large its collection is. */
+function isBeforeWrite(call: Call): boolean {
+  return call.keys.length === 1 && call.session.pipeline.isBeforeWrite(call);
 }
 
 /**

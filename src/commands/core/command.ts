@@ -24,7 +24,14 @@ import type { BlockedClients } from './blocked-clients.ts';
 import { replyOfError } from './error-replies.ts';
 import type { OutboxMessage } from './outbox.ts';
 import { runsInOwnSite } from './own-site.ts';
-import type { Footprint, KeyMode, WriteRank } from './pipeline-order.ts';
+import {
+  type Footprint,
+  GROUP_NONE,
+  type KeyMode,
+  type SentStage,
+  type Stage,
+  type WriteRank,
+} from './pipeline-order.ts';
 import type { ScriptsContext } from './scripts-context.ts';
 import type { ServerContext } from './server-context.ts';
 import type { Session } from './session.ts';
@@ -220,6 +227,10 @@ export interface CallRunner {
   /** The key space that calls operate on. */
   readonly data: KeysApi;
   run(call: Call): void;
+  /** See `Footprint`. Omitted if the calls are not in a pipeline. */
+  findGroup?(call: Call): number;
+  /** The call on whose behalf the calls run. */
+  readonly outer?: Call;
   /** Omitted where commands must not block, as in a transaction. */
   readonly blockedClients?: BlockedClients;
   /** See `Call.takeSameCommand`. */
@@ -268,7 +279,9 @@ export class Call implements Footprint {
   /** The client disabled the reply with CLIENT REPLY. */
   muted = false;
   replied = false;
-  sequence = 0;
+  stage: Stage = 'waiting';
+  group: number = GROUP_NONE;
+  #overlaps: boolean | undefined;
   requestId: RequestId | undefined;
 
   constructor(
@@ -319,18 +332,43 @@ export class Call implements Footprint {
     return this.command.rank;
   }
 
+  /** A read-only script may still publish. */
+  get isRepeatable(): boolean {
+    return this.mode === 'read' && this.command.spec.group !== 'scripting';
+  }
+
+  findGroup(): number {
+    return this.#runner.findGroup?.(this) ?? GROUP_NONE;
+  }
+
+  /** Reports that the call has made its last request of the node. Until then, or its reply, later writes of its group wait. */
+  sent(stage: SentStage = 'sent'): void {
+    this.session.pipeline.sent(this, stage);
+  }
+
+  /** See `PipelineOrder.readsAgain`. */
+  readsAgain(isAfresh: boolean): void {
+    const { outer } = this.#runner;
+    if (outer !== undefined) outer.readsAgain(false);
+    else if (this.mode === 'read') this.session.pipeline.readsAgain(this, isAfresh);
+  }
+
   get afterWrites(): boolean {
     return this.command.afterWrites;
   }
 
   /**
-   * True if this blind write may overlap with others to its keys. A replica timestamps a write synchronously,
+   * True if this blind write may overlap with others to its leaderless keys. A replica timestamps a write synchronously,
    * so two writes keep their order. That does not hold under a strict quorum, which contacts other nodes
    * first, for a forwarded write, which may take either of two routes, or with `new` events, which turn some
    * writes into updates.
    */
   get overlaps(): boolean {
-    if (this.mode !== 'write') return false;
+    this.#overlaps ??= this.mode === 'write' && this.#isTimestampedAtOnce();
+    return this.#overlaps;
+  }
+
+  #isTimestampedAtOnce(): boolean {
     const { node } = this.context;
     if ((node.eventClasses & EVENTS_NEW) !== 0) return false;
     const { policy } = this.requestOptions;

@@ -1,16 +1,17 @@
 /**
- * Groups a command's keys into sets that one transaction can access: keys of one slot, with the linearizable
- * keys apart from the others. The two kinds are replicated by different protocols, so no transaction spans
- * both. In the mode `atomic`, one transaction can also access any keys of database 0 (`maySpanSlots`).
+ * Groups a command's keys into sets that one transaction can access: keys of one slot, with linearizable keys apart from
+ * leaderless ones, and in a cluster with sites from all others. In the mode `atomic`, one transaction can also access any keys of
+ * database 0 (`maySpanSlots`).
  */
 
 import type { ByteString } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
-import { isLinearizablePolicy, type Policy } from '../../coordinator/policy.ts';
+import { isLinearizablePolicy, isLoggedPolicy, type Policy } from '../../coordinator/policy.ts';
 import type { RequestOptions } from '../../node/api/api.ts';
 import { databaseOf } from '../../ring/databases.ts';
 import { SLOT_COUNT, slotOf } from '../../ring/slots.ts';
 import type { Call } from './command.ts';
+import { GROUP_MIXED, GROUP_NONE, GROUP_SPLIT, GROUP_WIDE } from './pipeline-order.ts';
 
 /**
  * The most keys that MGET, MSET and similar commands pass to one transaction. A node is single-threaded, so a
@@ -30,28 +31,64 @@ export function policyOf({ node, requestOptions: { policy } }: Call, key: ByteSt
   return policy === undefined ? own : { ...own, ...policy };
 }
 
-export function hasLinearizablePolicy(call: Call, key: ByteString): boolean {
+function hasLinearizablePolicy(call: Call, key: ByteString): boolean {
   return isLinearizablePolicy(policyOf(call, key), call.node.table.siteListLength);
 }
 
-/** Returns true if the leader of the slot orders all changes of the key. A single node needs no leader. */
-export function isLinearizable(call: Call, key: ByteString): boolean {
-  return call.node.table.members.length > 1 && hasLinearizablePolicy(call, key);
+/** Returns true if a log orders all reads and writes of the key, at least while it has a majority. */
+export function isOrdered({ node, requestOptions }: Call, key: ByteString): boolean {
+  return node.groupOf(key, requestOptions) !== GROUP_NONE;
 }
 
-/** Returns a number that differs for two keys that no transaction in one slot may share: linearizable or not, and their home. */
-function classOf(call: Call, key: ByteString): number {
-  if (isLinearizable(call, key)) return 1;
-  const { sites } = call.node.table;
-  const home = sites.length === 0 ? undefined : call.node.policyOf(key).home;
-  return home === undefined ? 0 : 3 + sites.findIndex(({ name }) => name === home);
+/**
+ * Returns true if a command must be atomic for this key, even if that makes it fail.
+ * @param error the failure of its transaction, if it has tried one
+ */
+export function needsAtomicity(call: Call, key: ByteString, error?: CodedError): boolean {
+  return hasLinearizablePolicy(call, key) || (error?.code !== 'quorum-unreachable' && isOrdered(call, key));
+}
+
+/** Returns `Footprint.group` for a call with keys. */
+export function groupOfCall(call: Call): number {
+  const { node, keys, requestOptions } = call;
+  const first = node.groupOf(keys[0]!, requestOptions);
+  let isOne = true;
+  for (let at = 1; at < keys.length; at++) {
+    const group = node.groupOf(keys[at]!, requestOptions);
+    if (group === first) continue;
+    if (group === GROUP_NONE || first === GROUP_NONE) return GROUP_MIXED;
+    isOne = false;
+  }
+  if (isOne) return first;
+  return maySpanSlots(call) ? GROUP_WIDE : GROUP_SPLIT;
+}
+
+/** Returns a function whose result differs for two of these keys that no transaction in one slot may share. */
+function classifierOf(call: Call, keys: readonly ByteString[]): (key: ByteString) => number {
+  const { sites, members, siteListLength } = call.node.table;
+  const isLinearizable = (key: ByteString): boolean => members.length > 1 && hasLinearizablePolicy(call, key);
+  if (sites.length === 0) {
+    if (!keys.some(isLinearizable)) return () => 0;
+    return (key) => (isLoggedPolicy(policyOf(call, key), siteListLength) ? 1 : 0);
+  }
+  return (key) => {
+    if (isLinearizable(key)) return 1;
+    const { home } = call.node.policyOf(key);
+    return home === undefined ? 0 : 3 + sites.findIndex(({ name }) => name === home);
+  };
+}
+
+function areOfOneClass(call: Call, keys: readonly ByteString[]): boolean {
+  if (keys.length < 2) return true;
+  const classOf = classifierOf(call, keys);
+  const first = classOf(keys[0]!);
+  return keys.every((key) => classOf(key) === first);
 }
 
 /** Returns true if a transaction over several slots may access these keys. Call it outside a transaction. */
 export function maySpanSlots(call: Call, keys: readonly ByteString[] = call.keys): boolean {
   if (!call.node.mayCrossSlots) return false;
-  if (call.node.topology.hasSites && keys.some((key) => classOf(call, key) !== classOf(call, keys[0]!)))
-    return false;
+  if (call.node.topology.hasSites && !areOfOneClass(call, keys)) return false;
   return keys.every((key) => databaseOf(key) === 0 && policyOf(call, key).conflicts !== 'siblings');
 }
 
@@ -86,10 +123,7 @@ export function isTooLarge({ code, outcome }: CodedError): boolean {
 
 /** Returns true if one transaction in one slot can access all keys of a call. */
 export function isOneGroup(call: Call): boolean {
-  const { keys } = call;
-  if (keys.length < 2) return true;
-  const first = classOf(call, call.key);
-  return areInOneSlot(keys) && keys.every((key) => classOf(call, key) === first);
+  return areInOneSlot(call.keys) && areOfOneClass(call, call.keys);
 }
 
 /** Positions in `Call.keys`, ascending. */
@@ -107,6 +141,7 @@ export interface KeyGroups {
 export function groupsOf(call: Call, staysSingle?: (key: ByteString) => boolean): KeyGroups {
   const { keys } = call;
   const isOneSlot = areInOneSlot(keys);
+  const classOf = classifierOf(call, keys);
   const byId: Map<number, number[]> = new Map();
   const singles: number[] = [];
   for (const [at, key] of keys.entries()) {
@@ -114,7 +149,7 @@ export function groupsOf(call: Call, staysSingle?: (key: ByteString) => boolean)
       singles.push(at);
       continue;
     }
-    const id = (isOneSlot ? 0 : slotOf(key)) + classOf(call, key) * SLOT_COUNT;
+    const id = (isOneSlot ? 0 : slotOf(key)) + classOf(key) * SLOT_COUNT;
     const group = byId.get(id);
     if (group === undefined) byId.set(id, [at]);
     else group.push(at);

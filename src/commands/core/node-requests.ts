@@ -6,21 +6,21 @@
 import type { ByteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { CollectionDone, RequestOptions, UpdateReply } from '../../node/api/api.ts';
-import { REQUEST_DEFAULTS } from '../../node/api/api.ts';
-import { LARGE_BYTES, type ReadOptions } from '../../node/api/large-values.ts';
+import { LARGE_BYTES } from '../../node/api/large-values.ts';
 import { ErrorReply, OK, type RespValue } from '../../resp/value.ts';
 import type { Collection } from '../../rows/collection.ts';
 import { KIND_STRING, type Row, type RowBody, rowKind, rowValue } from '../../rows/row.ts';
 import { Call, type CallRunner, type Handler } from './command.ts';
 import { CommandError, errorReply, replyOfError } from './error-replies.ts';
+import { variantWith } from './option-variants.ts';
 import { type WriteCondition, writeIf } from './write-if.ts';
 
 export const ERROR_WRONG_TYPE: ErrorReply = errorReply(
   'WRONGTYPE Operation against a key holding the wrong kind of value',
 );
 
-const smallOnlyDefaults: ReadOptions = { isSmallOnly: true };
-const untouchedDefaults: RequestOptions = { isUntouched: true };
+const smallOnlyOptions = variantWith({ isSmallOnly: true });
+const untouchedOptions = variantWith({ isUntouched: true });
 
 /**
  * Reads the first key and passes its live row, or undefined, to `then`. Replies itself on an error. Large rows
@@ -33,16 +33,12 @@ export function readRow(
 ): void {
   const { statistics } = call.context;
   const { pipeline } = call.session;
-  const position = pipeline.positionOf(call);
-  let own: ReadOptions = options;
-  if (position > 0)
-    own = options === REQUEST_DEFAULTS ? smallOnlyDefaults : { ...options, isSmallOnly: true };
-  call.data.read(call.key, own, (error, row) => {
-    if (
-      position > 0 &&
-      (error?.code === 'pair-too-large' || (row !== undefined && row.length > LARGE_BYTES))
-    ) {
-      pipeline.defer(position, () => readRow(call, then, options));
+  const mayDefer = pipeline.shouldDefer(call);
+  call.data.read(call.key, mayDefer ? smallOnlyOptions(options) : options, (error, row) => {
+    const isLarge = error?.code === 'pair-too-large' || (row !== undefined && row.length > LARGE_BYTES);
+    if (isLarge && call.stage !== 'waiting') pipeline.hasLargeRows = true;
+    if (isLarge && mayDefer) {
+      pipeline.defer(call, () => readRow(call, then, options));
       return;
     }
     if (error !== undefined) {
@@ -53,6 +49,7 @@ export function readRow(
     else statistics.keyspaceHits++;
     then(row);
   });
+  if (!mayDefer && call.mode === 'read') call.sent();
 }
 
 /** Like `readRow`, for a string value. Replies WRONGTYPE for a key of another type. */
@@ -81,6 +78,7 @@ export function readContent(
   requestOptions: RequestOptions = call.requestOptions,
 ): void {
   const { data, context } = call;
+  call.readsAgain(true);
   data.read(key, requestOptions, (error, row) => {
     if (error !== undefined) call.fail(error);
     else if (row === undefined) {
@@ -100,6 +98,7 @@ export function readContent(
           then(collection);
         }
       };
+      call.readsAgain(true);
       data.readCollection(key, requestOptions, found, onLarge !== undefined);
     }
   });
@@ -115,6 +114,7 @@ export function writeBody(call: Call, body: RowBody): void {
     if (progress !== undefined) call.session.recordWrite(progress);
     call.reply(OK);
   });
+  call.sent();
 }
 
 /** Checks the pair limit before any write, so that the command is not partially applied. */
@@ -132,7 +132,7 @@ export function silent({ requestOptions }: Call): RequestOptions {
 
 /** Returns request options for a read that does not count as an access to the key. */
 export function untouched({ requestOptions }: Call): RequestOptions {
-  return requestOptions === REQUEST_DEFAULTS ? untouchedDefaults : { ...requestOptions, isUntouched: true };
+  return untouchedOptions(requestOptions);
 }
 
 /**
@@ -189,7 +189,7 @@ export function performWith(
     done(reply ?? null);
   };
   const longReplies = own.isPassedOn === true ? 'unchanged' : undefined;
-  const runner: CallRunner = { context, data, finish, longReplies, run: () => {} };
+  const runner: CallRunner = { context, data, finish, longReplies, outer: call, run: () => {} };
   const options = call.isOverridden ? call.requestOptions : undefined;
   const inner = new Call(runner, session, command, args, keys, options, () => {});
   try {
@@ -216,6 +216,7 @@ const partsMin = 4;
 /**
  * Runs `request` concurrently for each key, and passes the results to `then` in key order. After an error it
  * starts no more requests, and replies with `errorOfParts`.
+ * @returns true if all requests have been made
  */
 export function gather<T>(
   call: Call,
@@ -223,7 +224,7 @@ export function gather<T>(
   request: (key: ByteString, index: number, done: (error: CodedError | undefined, result: T) => void) => void,
   then: (results: readonly T[]) => void,
   inFlightMax: number = partsMax,
-): void {
+): boolean {
   const results: T[] = new Array(keys.length);
   const errors: CodedError[] = [];
   let begun = 0;
@@ -243,6 +244,7 @@ export function gather<T>(
     );
     while (begun < keys.length && begun - ended < window && errors.length === 0) {
       const index = begun++;
+      call.readsAgain(false);
       request(keys[index]!, index, (error, result) => {
         if (error !== undefined) errors.push(error);
         results[index] = result;
@@ -260,6 +262,7 @@ export function gather<T>(
     else if (ended === keys.length) then(results);
   };
   begin();
+  return begun === keys.length;
 }
 
 /** Bounds the memory of one multi-key read, which buffers all values before it replies. */
@@ -282,14 +285,14 @@ export function gatherValues<T extends Uint8Array | undefined>(
   request: Parameters<typeof gather<T>>[2],
   then: (results: readonly T[]) => void,
   bytesMax: number = valuesBytesMax,
-): void {
+): boolean {
   let bytes = 0;
   const counting: typeof request = (key, index, done) =>
     request(key, index, (error, value) => {
       bytes += value?.length ?? 0;
       done(bytes > bytesMax ? tooManyValuesError(bytesMax) : error, value);
     });
-  gather(call, keys, counting, then);
+  return gather(call, keys, counting, then);
 }
 
 /**

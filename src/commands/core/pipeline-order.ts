@@ -1,20 +1,19 @@
 /**
- * Runs the pipelined commands of one connection concurrently, but in order wherever the order is observable.
+ * Runs the pipelined commands of one connection concurrently, but in order wherever the order is promised.
  *
- * A client that pipelines `SET a 1`, `GET a`, `GET b` must read its own write, but `GET b` need not wait for
- * the quorum of `SET a`. Commands wait in one FIFO queue, and the head starts as soon as no running command
- * conflicts with its keys. A barrier (HELLO, WAIT, FLUSHALL, …) waits for all running commands, and then runs
- * alone.
+ * Commands wait in one FIFO queue. The head starts unless it must wait for an earlier command (`mustWait`). A barrier
+ * (HELLO, WAIT, EXEC, …) waits for all earlier commands, and then runs alone.
  *
- * On one key, reads run concurrently, and so do blind writes if the node preserves their order. All other
- * combinations run serially.
+ * **Within a group**, the node executes a connection's requests in the order in which they were made. A command therefore
+ * starts once the earlier ones have made their last request, which most do as they start.
  *
- * Across keys, a write waits for the earlier writes of a lower rank, so that a queue or an index never names data that
- * cannot be read yet. It holds its keys meanwhile, and later commands on other keys pass it. Further such writes to its
- * key line up behind it, and are batched once they are ready.
+ * A read cannot know that in advance: if it finds a large value or collection, it needs a second request. Later reads
+ * start beside it anyway, but their replies wait. If the second request comes, they have overtaken it, and run again.
+ * A write cannot run again, so it waits.
  *
- * The size of a reply is unknown until its row is read. A read that finds a large row while other commands run
- * is deferred, and repeated alone once the client has read the earlier replies.
+ * **Across groups, and for leaderless keys**, only two orders are kept. Commands on one key run serially, except for reads, and
+ * for blind writes whose order the node preserves. And a write waits for the earlier writes of a lower rank, so that a queue
+ * or an index never names data that cannot be read yet. Unrelated commands pass it meanwhile.
  */
 
 import { assert } from '../../base/assert.ts';
@@ -26,6 +25,29 @@ export type KeyMode = 'read' | 'write' | 'update';
 /** 0 for data, 1 for an index, and 2 for a queue. */
 export type WriteRank = 0 | 1 | 2;
 
+/** No log orders any of the command's keys. */
+export const GROUP_NONE = -1;
+/** The command is one request across groups. The node orders such requests only among themselves. */
+export const GROUP_WIDE = -2;
+/** The command makes separate requests to several groups. */
+export const GROUP_SPLIT = -3;
+/** Logs order some of the command's keys, but not the command as a whole. */
+export const GROUP_MIXED = -4;
+
+export type Stage =
+  | 'waiting'
+  /** It may make further requests. */
+  | 'started'
+  /** A read that has overtaken an earlier one, and must run again. */
+  | 'stale'
+  /** It makes further requests only as an exception, as when its transaction is split. They keep the order of each key. */
+  | 'sent-tentatively'
+  /** It has made its last request. */
+  | 'sent'
+  | 'done';
+
+export type SentStage = 'sent' | 'sent-tentatively';
+
 export interface Footprint {
   /** The keys it touches; empty for a command that touches none. */
   readonly keys: readonly ByteString[];
@@ -34,237 +56,264 @@ export interface Footprint {
   readonly barrier: boolean;
   /** True if it waits for all earlier writes, to any key. Once started, it blocks nothing. */
   readonly afterWrites: boolean;
-  /** True if it may overlap with other blind writes to its keys, because the node preserves their order. */
+  /** True for a blind write that the node keeps behind earlier ones to its leaderless keys. */
   readonly overlaps: boolean;
+  /** True for a read without side effects. */
+  readonly isRepeatable: boolean;
   /** Ignored for a read. */
   readonly rank: WriteRank;
-  /** Its position among the connection's commands. `PipelineOrder` sets it. */
-  sequence: number;
+  /** `PipelineOrder` sets these two. */
+  stage: Stage;
+  group: number;
+  /** Returns the current group of its keys, or one of the `GROUP_` constants. */
+  findGroup(): number;
   /** Runs the command. `leave` must be called once when it completes. */
   start(): void;
 }
 
 /** The most commands of one connection that run concurrently. */
-const runningMax = 128;
+const activeMax = 128;
+/** How many queued commands `isBeforeWrite` examines. */
+const lookaheadMax = 8;
 
-/** Exceeds any number of concurrent writes, so that an update can be distinguished from them. */
-const updateWeight = 1_000_000;
-const weights: Readonly<Record<KeyMode, number>> = { read: 1, write: -1, update: -updateWeight };
-
-/** A write that counts as running, but has not started. */
-interface Postponed {
-  readonly command: Footprint;
-  /** The number of earlier writes of a lower rank that have not completed. */
-  writes: number;
-  /** The sum of the weights of the earlier updates that still hold its key. */
-  holders: number;
+/** The reason why a command has not started. It holds at least until `earlier` leaves `stage`. */
+interface Obstacle {
+  readonly earlier: Footprint;
+  readonly stage: Stage;
 }
 
 export class PipelineOrder {
-  /** For each key in use: the number of reads, the negated number of writes, or `-updateWeight`. */
-  readonly #keys = new Map<ByteString, number>();
   readonly #queue: (Footprint | undefined)[] = [];
   #queueAt = 0;
-  #running = 0;
-  /**
-   * The only running command, if there is just one. Its keys are locked lazily, when a second command
-   * arrives.
-   */
-  #alone: Footprint | undefined;
-  #barrier = false;
-  /** The number of running commands that may write, by rank. */
-  readonly #writing: [number, number, number] = [0, 0, 0];
-  #sequence = 0;
-  /** In pipeline order. */
-  #postponed: Postponed[] = [];
-  #draining = false;
-  /** Running commands that wait to be repeated alone, in pipeline order. No command starts meanwhile. */
-  readonly #deferred: { readonly position: number; readonly resume: () => void }[] = [];
+  #headObstacle: Obstacle | undefined;
+  /** The commands that have left the queue and are not done, in pipeline order. */
+  readonly #active: Footprint[] = [];
+  #isBarrierActive = false;
+  /** Active writes that have not started, in pipeline order. */
+  readonly #postponed = new Map<Footprint, Obstacle>();
+  /** Reads whose replies wait for earlier reads; see `confirm`. */
+  readonly #unconfirmed = new Map<Footprint, () => void>();
+  /** Reads that wait to fetch a large row; see `defer`. */
+  readonly #deferred = new Map<Footprint, () => void>();
   #isResuming = false;
+  /** True if a read has found a large row since the pipeline was last empty. */
+  hasLargeRows = false;
+  /** The calls of `#advance` that its loop has yet to serve. */
+  #advances = 0;
   readonly #whenWritable: (callback: () => void) => void;
-  #starting: Footprint | undefined;
-  #started = 0;
 
   /** @param whenWritable runs its callback once the connection has room for a large reply */
   constructor(whenWritable: (callback: () => void) => void = (callback) => callback()) {
     this.#whenWritable = whenWritable;
   }
 
-  /** Returns the position to pass to `defer` if the command is being started beside others, and otherwise 0. */
-  positionOf(command: Footprint): number {
-    return command === this.#starting && this.#running > 1 ? this.#started : 0;
-  }
-
-  /** Suspends a running command. `resume` is called when all others have completed or are deferred behind it. */
-  defer(position: number, resume: () => void): void {
-    const at = this.#deferred.findLastIndex((other) => other.position < position) + 1;
-    this.#deferred.splice(at, 0, { position, resume });
-    this.#resumeNext();
-  }
-
-  #resumeNext(): void {
-    if (this.#isResuming || this.#running > this.#deferred.length) return;
-    this.#isResuming = true;
-    this.#whenWritable(() => {
-      this.#isResuming = false;
-      this.#starting = undefined;
-      this.#deferred.shift()!.resume();
-    });
-  }
-
-  /** The number of running and queued commands. */
+  /** The number of commands that are not done. */
   get pending(): number {
-    return this.#running + this.#queue.length - this.#queueAt;
+    return this.#active.length + this.#queue.length - this.#queueAt;
   }
 
   /** The number of commands that have not started. */
   get waiting(): number {
-    return this.#queue.length - this.#queueAt + this.#postponed.length;
+    return this.#queue.length - this.#queueAt + this.#postponed.size;
   }
 
   /** Starts a command, or queues it until it can start. */
   enter(command: Footprint): void {
-    if (this.#queueAt < this.#queue.length || !this.#canStart(command)) {
-      this.#queue.push(command);
-      return;
-    }
-    this.#run(command);
+    if (this.#queueAt === this.#queue.length && this.#mayActivate(command)) this.#activate(command);
+    else this.#queue.push(command);
+  }
+
+  /** Reports that a command has made its last request, so that later ones of its group may start. */
+  sent(command: Footprint, stage: SentStage): void {
+    if (command.stage !== 'started') return;
+    command.stage = stage;
+    this.#advance();
   }
 
   /** Marks a started command as complete. */
   leave(command: Footprint): void {
-    assert(this.#running > 0, 'only a running command leaves the pipeline');
-    this.#running--;
-    if (command.mode !== 'read') this.#writing[command.rank]--;
-    if (command === this.#alone) this.#alone = undefined;
-    else if (command.barrier) this.#barrier = false;
-    else for (const key of command.keys) this.#release(key, command.mode);
-    if (this.#postponed.length > 0 && command.mode !== 'read') this.#startPostponed(command);
-    if (this.#deferred.length > 0) this.#resumeNext();
-    else if (this.#queueAt < this.#queue.length) this.#drain();
+    const active = this.#active;
+    const at = active.indexOf(command);
+    assert(at >= 0, 'only a running command leaves the pipeline');
+    if (at === 0) active.shift();
+    else active.splice(at, 1);
+    command.stage = 'done';
+    if (this.pending === 0) this.hasLargeRows = false;
+    else this.#advance();
   }
 
-  #startPostponed({ sequence, rank, keys, mode }: Footprint): void {
-    let isAnyReady = false;
-    for (const each of this.#postponed) {
-      if (each.command.sequence < sequence) continue;
-      if (each.command.rank > rank) each.writes--;
-      if (each.holders !== 0)
-        for (const key of keys) if (key === each.command.keys[0]) each.holders -= weights[mode];
-      isAnyReady ||= isReady(each);
-    }
-    if (!isAnyReady) return;
-    const ready = this.#postponed.filter(isReady);
-    this.#postponed = this.#postponed.filter((each) => !isReady(each));
-    for (const { command } of ready) this.#start(command);
+  // Reads that need a second request.
+
+  /** Returns true if a write would soon wait for this read, which should then make do with one request. */
+  isBeforeWrite(read: Footprint): boolean {
+    if (read.group === GROUP_NONE || this.hasLargeRows) return false;
+    const end = Math.min(this.#queue.length, this.#queueAt + lookaheadMax);
+    for (let at = this.#queueAt; at < end; at++) if (this.#queue[at]!.mode !== 'read') return true;
+    return false;
   }
 
-  /** Returns the number of running writes that a command must follow. */
-  #writesBelow({ mode, rank }: Footprint, writing: readonly number[] = this.#writing): number {
-    return mode === 'read' || rank === 0 ? 0 : writing[0]! + (rank === 2 ? writing[1]! : 0);
+  /** Returns true if a read should `defer` a large row, so that a pipeline does not hold many of them in memory. */
+  shouldDefer(read: Footprint): boolean {
+    return read.stage === 'started' && read !== this.#active[0] && !this.isBeforeWrite(read);
+  }
+
+  /** Suspends a read until the client has taken the earlier replies. No queued command starts meanwhile. */
+  defer(read: Footprint, resume: () => void): void {
+    this.#deferred.set(read, resume);
+    this.#advance();
   }
 
   /**
-   * Dequeues commands while `joins` accepts them, and marks them as running without starting them. The caller
+   * Must precede each request that a read makes after it has started.
+   * @param isAfresh its reply does not depend on its earlier requests
+   */
+  readsAgain(read: Footprint, isAfresh: boolean): void {
+    if (isAfresh && read.stage === 'stale') read.stage = 'started';
+    if (read.stage !== 'started' || read.group === GROUP_NONE) return;
+    const active = this.#active;
+    for (let at = active.length - 1; active[at] !== read; at--) {
+      const later = active[at]!;
+      if (later.group === read.group && later.stage !== 'waiting') later.stage = 'stale';
+    }
+  }
+
+  /** Returns true if a command's result is in order. Otherwise it must pass through `confirm`. */
+  isConfirmed(command: Footprint): boolean {
+    if (command.group === GROUP_NONE || command.mode !== 'read') return true;
+    return command.stage !== 'stale' && !this.#mayOvertake(command);
+  }
+
+  /** Waits until the earlier reads have made their last requests. Then calls `repeat` if one came late, or else `accept`. */
+  confirm(read: Footprint, accept: () => void, repeat: () => void): void {
+    this.#unconfirmed.set(read, () => {
+      if (read.stage !== 'stale') accept();
+      else {
+        this.readsAgain(read, true);
+        repeat();
+      }
+    });
+    this.#advance();
+  }
+
+  #mayOvertake(read: Footprint): boolean {
+    for (const earlier of this.#active) {
+      if (earlier === read) break;
+      if (earlier.group === read.group && (earlier.stage === 'started' || earlier.stage === 'stale'))
+        return true;
+    }
+    return false;
+  }
+
+  // Batches.
+
+  /**
+   * Dequeues commands while `joins` accepts them, and marks them as started without starting them. The caller
    * executes them with the current command, and calls `leave` for each.
    */
   takeNext(joins: (next: Footprint) => boolean): Footprint[] {
     const taken: Footprint[] = [];
     while (this.#queueAt < this.#queue.length && joins(this.#queue[this.#queueAt]!)) {
       const next = this.#dequeue();
-      this.#begin(next);
+      this.#headObstacle = undefined;
+      next.stage = 'started';
+      this.#active.push(next);
       taken.push(next);
     }
     return taken;
   }
 
   /**
-   * Like `takeNext`, for a transaction that begins with the running command `first`. It stops at a command that
-   * waits for a running command outside the transaction, which it would otherwise overtake.
+   * Like `takeNext`, for a transaction on leaderless keys that begins with the running command `first`. It takes no command
+   * that waits for one outside the transaction.
    */
   takeBatch(first: Footprint, joins: (next: Footprint) => boolean): Footprint[] {
-    this.#lockAlone();
-    const own = new Map<ByteString, number>();
-    const ownWriting = [0, 0, 0];
-    const count = ({ keys, mode, rank }: Footprint): void => {
-      if (mode !== 'read') ownWriting[rank]!++;
-      for (const key of keys) own.set(key, (own.get(key) ?? 0) + weights[mode]);
-    };
-    count(first);
+    const at = this.#active.indexOf(first);
+    const outside = this.#active.slice(0, at);
+    const mayJoin = (next: Footprint): boolean =>
+      obstacleOf(next, outside, outside.length) === undefined && next.group === GROUP_NONE && joins(next);
     const taken: Footprint[] = [];
-    let isOpen = true;
-    if (this.#postponed.length > 0) {
-      this.#postponed = this.#postponed.filter(({ command, writes, holders }) => {
-        if (!isOpen || writes > 0 || holders !== own.get(command.keys[0]!)) return true;
-        isOpen = joins(command);
-        if (!isOpen) return true;
-        count(command);
-        taken.push(command);
-        return false;
-      });
+    for (const next of this.#active.slice(at + 1)) {
+      if (next.stage === 'waiting' && mayJoin(next)) {
+        this.#postponed.delete(next);
+        next.stage = 'started';
+        taken.push(next);
+      } else outside.push(next);
     }
-    const queued = this.takeNext((next) => {
-      for (const key of next.keys) {
-        const others = (this.#keys.get(key) ?? 0) - (own.get(key) ?? 0);
-        if (others < 0 || (others > 0 && next.mode !== 'read')) return false;
+    return taken.concat(this.takeNext(mayJoin));
+  }
+
+  // Starting commands.
+
+  /** Lets all commands proceed that can. It does not recurse, however many complete synchronously. */
+  #advance(): void {
+    if (this.#advances++ > 0) return;
+    do {
+      this.#advances = 1;
+      if (this.#unconfirmed.size > 0) this.#confirmReads();
+      if (this.#postponed.size > 0) this.#startPostponed();
+      if (this.#deferred.size > 0) this.#resumeDeferred();
+      while (this.#queueAt < this.#queue.length && this.#mayActivate(this.#queue[this.#queueAt]!))
+        this.#activate(this.#dequeue());
+    } while (--this.#advances > 0);
+  }
+
+  #confirmReads(): void {
+    for (const [read, proceed] of this.#unconfirmed) {
+      if (this.#mayOvertake(read)) continue;
+      this.#unconfirmed.delete(read);
+      proceed();
+    }
+  }
+
+  #startPostponed(): void {
+    for (const [command, known] of this.#postponed) {
+      if (holds(known)) continue;
+      const obstacle = obstacleOf(command, this.#active, this.#active.indexOf(command));
+      if (obstacle !== undefined) this.#postponed.set(command, obstacle);
+      else {
+        this.#postponed.delete(command);
+        start(command);
       }
-      if (!isOpen || this.#writesBelow(next) > this.#writesBelow(next, ownWriting) || !joins(next))
-        return false;
-      count(next);
-      return true;
-    });
-    return taken.length === 0 ? queued : [...taken, ...queued];
-  }
-
-  #run(command: Footprint): void {
-    const writes = this.#writesBelow(command);
-    const holders = writes > 0 && this.#mayLineUp(command) ? this.#keys.get(command.keys[0]!)! : 0;
-    this.#begin(command);
-    if (writes === 0) this.#start(command);
-    else this.#postponed.push({ command, writes, holders });
-  }
-
-  /** Returns true for an update of one key that only other updates hold. */
-  #mayLineUp({ keys, mode }: Footprint): boolean {
-    return mode === 'update' && keys.length === 1 && (this.#keys.get(keys[0]!) ?? 0) <= -updateWeight;
-  }
-
-  #start(command: Footprint): void {
-    this.#started++;
-    this.#starting = command;
-    command.start();
-    this.#starting = undefined;
-  }
-
-  #begin(command: Footprint): void {
-    this.#running++;
-    command.sequence = ++this.#sequence;
-    if (command.mode !== 'read') this.#writing[command.rank]++;
-    if (this.#running === 1) this.#alone = command;
-    else {
-      this.#lockAlone();
-      this.#lock(command);
     }
   }
 
-  #lockAlone(): void {
-    if (this.#alone === undefined) return;
-    this.#lock(this.#alone);
-    this.#alone = undefined;
+  #resumeDeferred(): void {
+    const first = this.#active[0]!;
+    const resume = this.#deferred.get(first);
+    if (resume === undefined || this.#isResuming) return;
+    this.#isResuming = true;
+    this.#whenWritable(() => {
+      this.#isResuming = false;
+      this.#deferred.delete(first);
+      this.readsAgain(first, true);
+      resume();
+    });
   }
 
-  #lock(command: Footprint): void {
-    if (command.barrier) this.#barrier = true;
-    else for (const key of command.keys) this.#acquire(key, command.mode);
+  /** Returns true if the next command can start, or can be postponed with `#headObstacle`. */
+  #mayActivate(command: Footprint): boolean {
+    const active = this.#active;
+    if (holds(this.#headObstacle)) return false;
+    if (active.length === 0) this.#isBarrierActive = command.barrier;
+    else if (
+      this.#isBarrierActive ||
+      active.length >= activeMax ||
+      this.#deferred.size > 0 ||
+      command.barrier
+    )
+      return false;
+    this.#headObstacle = this.#isBarrierActive ? undefined : obstacleOf(command, active, active.length);
+    if (this.#headObstacle === undefined) return true;
+    const { earlier } = this.#headObstacle;
+    return command.mode !== 'read' && (earlier.stage === 'waiting' || outranks(command, earlier));
   }
 
-  /** Starts queued commands. It does not recurse, however many complete synchronously. */
-  #drain(): void {
-    if (this.#draining) return;
-    this.#draining = true;
-    while (this.#queueAt < this.#queue.length && this.#canStart(this.#queue[this.#queueAt]!))
-      this.#run(this.#dequeue());
-    this.#draining = false;
+  #activate(command: Footprint): void {
+    const obstacle = this.#headObstacle;
+    this.#headObstacle = undefined;
+    this.#active.push(command);
+    if (obstacle === undefined) start(command);
+    else this.#postponed.set(command, obstacle);
   }
 
   /** Removes the first queued command, and keeps no reference to it or its arguments. */
@@ -277,37 +326,58 @@ export class PipelineOrder {
     }
     return next;
   }
-
-  #canStart(command: Footprint): boolean {
-    if (this.#running === 0) return true;
-    if (this.#deferred.length > 0) return false;
-    this.#lockAlone();
-    if (this.#barrier || command.barrier || this.#running >= runningMax) return false;
-    if (command.afterWrites && this.#writing.some((count) => count > 0)) return false;
-    if (this.#writesBelow(command) > 0 && this.#mayLineUp(command)) return true;
-    for (const key of command.keys) {
-      const users = this.#keys.get(key);
-      if (users === undefined) continue;
-      if (users > 0) {
-        if (command.mode !== 'read') return false;
-      } else if (command.mode !== 'write' || users <= -updateWeight / 2 || !command.overlaps) {
-        return false;
-      }
-    }
-    return true;
-  }
-
-  #acquire(key: ByteString, mode: KeyMode): void {
-    this.#keys.set(key, (this.#keys.get(key) ?? 0) + weights[mode]);
-  }
-
-  #release(key: ByteString, mode: KeyMode): void {
-    const users = this.#keys.get(key)! - weights[mode];
-    if (users === 0) this.#keys.delete(key);
-    else this.#keys.set(key, users);
-  }
 }
 
-function isReady({ writes, holders }: Postponed): boolean {
-  return writes === 0 && holders === 0;
+function start(command: Footprint): void {
+  command.stage = 'started';
+  command.start();
+}
+
+function holds(obstacle: Obstacle | undefined): boolean {
+  return obstacle !== undefined && obstacle.earlier.stage === obstacle.stage;
+}
+
+/** Updates the group of a waiting command, and finds the last of the first `count` commands that it must wait for. */
+function obstacleOf(command: Footprint, commands: readonly Footprint[], count: number): Obstacle | undefined {
+  command.group = command.findGroup();
+  const manyKeys = count > 0 && command.keys.length > 16 ? new Set(command.keys) : undefined;
+  for (let at = count - 1; at >= 0; at--) {
+    const earlier = commands[at]!;
+    if (mustWait(command, earlier, manyKeys)) return { earlier, stage: earlier.stage };
+  }
+  return undefined;
+}
+
+/** @param manyKeys the keys of `later`, if they are too many to search */
+function mustWait(
+  later: Footprint,
+  earlier: Footprint,
+  manyKeys: ReadonlySet<ByteString> | undefined,
+): boolean {
+  if (mayShareGroup(later.group, earlier.group)) {
+    if (earlier.stage === 'waiting' || !isOrderedByNode(later.group, earlier.group)) return true;
+    if (earlier.stage === 'sent') return false;
+    if (earlier.stage !== 'sent-tentatively')
+      return !(later.group === earlier.group && later.isRepeatable && earlier.isRepeatable);
+  }
+  if (later.mode === 'read' && earlier.mode === 'read') return false;
+  if (later.afterWrites || outranks(later, earlier)) return true;
+  for (const key of earlier.keys) {
+    if (!(manyKeys?.has(key) ?? later.keys.includes(key))) continue;
+    const areLeaderless = later.group === GROUP_NONE && earlier.group === GROUP_NONE;
+    return !(areLeaderless && earlier.stage !== 'waiting' && earlier.overlaps && later.overlaps);
+  }
+  return false;
+}
+
+function mayShareGroup(a: number, b: number): boolean {
+  return a !== GROUP_NONE && b !== GROUP_NONE && (a === b || a < 0 || b < 0);
+}
+
+function isOrderedByNode(a: number, b: number): boolean {
+  return a !== GROUP_MIXED && b !== GROUP_MIXED && (a === GROUP_WIDE) === (b === GROUP_WIDE);
+}
+
+function outranks(later: Footprint, earlier: Footprint): boolean {
+  return later.mode !== 'read' && earlier.mode !== 'read' && later.rank > earlier.rank;
 }

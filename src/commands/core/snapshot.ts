@@ -6,7 +6,8 @@
  * write batch, so it holds all of it or none.
  *
  * If the transaction cannot run or fails, the keys are read one by one, so the command is as available as
- * GET. For linearizable keys that result counts only if their versions were the same before and after: a
+ * GET. For linearizable keys, and for other logged keys while they have a majority,
+ * that result counts only if their versions were the same before and after: a
  * double collect (Afek et al. 1993).
  */
 
@@ -20,11 +21,11 @@ import type { Call, Handler } from './command.ts';
 import {
   areInOneSlot,
   GROUP_KEYS_MAX,
-  hasLinearizablePolicy,
-  isLinearizable,
   isOneGroup,
+  isOrdered,
   isTooLarge,
   maySpanSlots,
+  needsAtomicity,
   policyOf,
 } from './key-groups.ts';
 import { gather, performWith, silent } from './node-requests.ts';
@@ -54,9 +55,7 @@ export function readSnapshot(call: Call, byKey: Handler): void {
       const [reply] = replies;
       const isRefused = error !== undefined && error.code !== 'quorum-unreachable' && !isTooLarge(error);
       if (isRefused && !areInOneSlot(keys)) call.fail(error);
-      // A coordinator of an earlier release answers UNKNOWN to a read of which only some keys failed.
-      else if (error !== undefined || (reply instanceof ErrorReply && reply.code === 'UNKNOWN'))
-        readValidated(call, byKey);
+      else if (error !== undefined) readValidated(call, byKey, error);
       else {
         countLookups(call, reply!);
         call.reply(reply!);
@@ -70,7 +69,7 @@ export function readsSnapshotOfSlots(call: Call): boolean {
   if (!maySpanSlots(call)) return false;
   const isAlone = call.node.table.members.length === 1;
   const needsQuorum = (key: ByteString): boolean =>
-    isAlone || call.node.replicas === 1 || policyOf(call, key).r > 1 || isLinearizable(call, key);
+    isAlone || call.node.replicas === 1 || policyOf(call, key).r > 1 || isOrdered(call, key);
   return call.keys.some(needsQuorum);
 }
 
@@ -81,7 +80,7 @@ export function isLocalRead(call: Call, keys: readonly ByteString[]): boolean {
   // Reads of large rows take turns, so only the first would be synchronous.
   const options: ReadOptions = { ...silent(call), isSmallOnly: true };
   return keys.every((key) => {
-    if (!isAlone && (policyOf(call, key).r > 1 || isLinearizable(call, key))) return false;
+    if (!isAlone && (policyOf(call, key).r > 1 || isOrdered(call, key))) return false;
     // Copies of hot keys differ in age.
     if (!node.table.isReplica(slotOf(key), node.id)) return false;
     let isAnswered = false;
@@ -103,17 +102,17 @@ function countLookups({ command, context: { statistics }, keys }: Call, reply: R
   statistics.keyspaceMisses += keys.length - hits;
 }
 
-/** Reads key by key, and retries until no linearizable key changed during the read. */
-function readValidated(call: Call, byKey: Handler): void {
-  const linearizable = [...new Set(call.keys)].filter((key) => hasLinearizablePolicy(call, key));
-  if (linearizable.length < 2) {
+/** Reads key by key, and retries until no key that `needsAtomicity` changed during the read. */
+function readValidated(call: Call, byKey: Handler, failure?: CodedError): void {
+  const validated = [...new Set(call.keys)].filter((key) => needsAtomicity(call, key, failure));
+  if (validated.length < 2) {
     performWith(call, byKey, (reply) => call.reply(reply), { isPassedOn: true });
     return;
   }
   const collect = (then: (contexts: readonly Uint8Array[]) => void): void =>
     gather<Uint8Array>(
       call,
-      linearizable,
+      validated,
       (key, _, done) =>
         call.data.readVersions(key, call.requestOptions, (error, read) =>
           done(error, read?.context as Uint8Array),

@@ -54,6 +54,8 @@ function getVersions(call: Call): void {
       ]),
     );
   });
+  // Only a collection needs a second read.
+  call.sent('sent-tentatively');
 }
 
 /** Decodes a context returned by DURE.GET. @throws CodedError `invalid` */
@@ -91,6 +93,7 @@ function writeOnce(call: Call, requestId: RequestId, body: RowBody): void {
   const expiry = body.expireAt === 0 ? [] : ['pxat', String(body.expireAt)].map(bytesOf);
   const args = body === BODY_TOMBSTONE ? [bytesOf('del'), key] : [bytesOf('set'), key, body.value, ...expiry];
   performOnce(call, requestId, args, (reply) => call.reply(reply instanceof ErrorReply ? reply : OK));
+  call.sent();
 }
 
 function writeWith(call: Call, body: RowBody, context: Uint8Array | undefined): void {
@@ -108,6 +111,7 @@ function writeWith(call: Call, body: RowBody, context: Uint8Array | undefined): 
     if (progress !== undefined) call.session.recordWrite(progress);
     call.reply(OK);
   });
+  call.sent();
 }
 
 function setVersion(call: Call): void {
@@ -176,6 +180,7 @@ function transactSteps(call: Call): void {
   };
   if (call.requestId === undefined) transact(node, steps, requestOptions, done);
   else transactOnce(node, receiptOf(call), steps, optionsOfSteps([call]), done);
+  call.sent();
 }
 
 function consistency(call: Call): void {

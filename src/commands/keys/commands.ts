@@ -22,12 +22,13 @@ function del(call: Call): void {
     deleteOne(call);
     return;
   }
-  gather<boolean>(
+  const isSent = gather<boolean>(
     call,
     [...new Set(call.keys)],
     (key, _, done) => writeKeyIf(call, key, BODY_TOMBSTONE, 'present', done),
     (results) => call.reply(results.filter((wasPresent) => wasPresent).length),
   );
+  if (isSent) call.sent();
 }
 
 const deleteOne = updating((call, view) => {
@@ -40,7 +41,7 @@ const deleteOne = updating((call, view) => {
 
 /** Counts the keys that exist. A key named twice counts twice, as in Redis. */
 function exists(call: Call, options: RequestOptions): void {
-  gather<boolean>(
+  const isSent = gather<boolean>(
     call,
     call.keys,
     // Do not retain the rows: together they could exceed the available memory.
@@ -53,6 +54,7 @@ function exists(call: Call, options: RequestOptions): void {
       call.reply(found);
     },
   );
+  if (isSent) call.sent();
 }
 
 function type(call: Call): void {

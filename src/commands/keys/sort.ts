@@ -18,7 +18,7 @@ import { mayReadAll } from '../acl/authorization.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from '../core/arguments.ts';
 import type { Call, HandlerTable } from '../core/command.ts';
 import { errorReply } from '../core/error-replies.ts';
-import { areInOneSlot, GROUP_KEYS_MAX, hasLinearizablePolicy, maySpanSlots } from '../core/key-groups.ts';
+import { areInOneSlot, GROUP_KEYS_MAX, maySpanSlots, needsAtomicity } from '../core/key-groups.ts';
 import { validateKey } from '../core/key-specs.ts';
 import { afterSteps, listReply, replyAfterSteps } from '../core/long-commands.ts';
 import { ERROR_WRONG_TYPE, gatherValues, updateKey } from '../core/node-requests.ts';
@@ -259,11 +259,11 @@ function sort(call: Call): void {
 
 /**
  * Returns true if a failed transaction may be retried key by key. `invalid` means that it mixes linearizable
- * and other keys (`src/commands/core/key-groups.ts`), or that its reply is too large.
+ * and leaderless keys (`src/commands/core/key-groups.ts`), or that its reply is too large.
  */
-function mayFallBack(call: Call, { store }: Options, { code, outcome }: CodedError): boolean {
-  if (outcome === 'unknown' && store !== undefined) return false;
-  return code === 'invalid' || !hasLinearizablePolicy(call, call.key);
+function mayFallBack(call: Call, { store }: Options, error: CodedError): boolean {
+  if (error.outcome === 'unknown' && store !== undefined) return false;
+  return error.code === 'invalid' || !needsAtomicity(call, call.key, error);
 }
 
 function sortByKey(call: Call, options: Options): void {

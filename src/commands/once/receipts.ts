@@ -8,7 +8,7 @@
  */
 
 import { ByteReader, type ByteString, byteString, bytesOf, transientWriter } from '../../base/bytes.ts';
-import { isLinearizablePolicy, isMajorityPolicy, type Policy } from '../../coordinator/policy.ts';
+import { isLinearizablePolicy, isLoggedPolicy, type Policy } from '../../coordinator/policy.ts';
 import type { KeysView } from '../../node/api/api.ts';
 import { ErrorReply } from '../../resp/value.ts';
 import { receiptKeyOf } from '../../ring/receipt-keys.ts';
@@ -58,11 +58,11 @@ const errorNotRecorded = new ErrorReply(
  */
 export function supportsReceipts(policy: Policy, { members, replicaCount: n }: Table): boolean {
   if (members.length === 1) return policy.conflicts !== 'siblings';
-  return isLinearizablePolicy(policy, n) || isMajorityPolicy(policy, n);
+  return isLoggedPolicy(policy, n);
 }
 
 /**
- * Returns the key of a request's receipt. Linearizable keys are replicated by another protocol than the others,
+ * Returns the key of a request's receipt. With sites, linearizable keys have other replicas than the rest,
  * so the two never share a row.
  * @param key a stored key of the request, and `policy` its policy
  * @param name unique to the user and the id

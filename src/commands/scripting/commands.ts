@@ -164,6 +164,7 @@ function send(call: Call, key: ByteString, script: ScriptRun): void {
     else if (reply instanceof Uint8Array) publishAndReply(call, decodeScriptResult(reply));
     else call.fail(new CodedError('protocol', 'unknown', 'the coordinator returned no script result'));
   });
+  call.sent();
 }
 
 /** Validates numkeys. @param error the reply if it is not an integer */

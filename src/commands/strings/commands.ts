@@ -219,7 +219,7 @@ function getdel(call: Call, view: ValuesView): RespValue {
 
 function mget(call: Call): void {
   const { statistics } = call.context;
-  gatherValues<Row | undefined>(
+  const isSent = gatherValues<Row | undefined>(
     call,
     call.keys,
     (key, _, done) => call.data.read(key, call.requestOptions, done),
@@ -234,6 +234,7 @@ function mget(call: Call): void {
     },
     replyValuesBytesMax(call),
   );
+  if (isSent) call.sent();
 }
 
 /** Returns the key-value pairs, with the last value for a duplicate key. Throws if a pair is too large. */
@@ -255,7 +256,7 @@ function wrongArity(call: Call): never {
 function mset(call: Call): void {
   if (call.args.length % 2 === 0) wrongArity(call);
   const pairs = pairsOf(call);
-  gather<undefined>(
+  const isSent = gather<undefined>(
     call,
     [...pairs.keys()],
     (key, _, done) => {
@@ -267,6 +268,7 @@ function mset(call: Call): void {
     },
     () => call.reply(OK),
   );
+  if (isSent) call.sent();
 }
 
 /**

@@ -34,6 +34,7 @@ import {
 } from '../core/key-groups.ts';
 import { gather } from '../core/node-requests.ts';
 import { decodeOutboxMessage, publishAll } from '../core/outbox.ts';
+import type { SentStage } from '../core/pipeline-order.ts';
 import type { QueuedCommand } from '../core/queued-commands.ts';
 import { encodeStep, optionsOfSteps } from '../once/exec-steps.ts';
 import { callerPermissionsOf, inlineSources } from '../scripting/commands.ts';
@@ -322,10 +323,12 @@ class Execution {
 /**
  * Sends calls to the coordinator of their keys as one transaction. `done` receives one reply per
  * call, which describes the error if the transaction failed.
+ * @param stage `sent` if `done` makes no further request
  */
 export function sendTransaction(
   calls: readonly Call[],
   done: (error: CodedError | undefined, replies: readonly RespValue[]) => void,
+  stage: SentStage = 'sent-tentatively',
 ): void {
   const [first] = calls as [Call];
   const { data, requestOptions, session } = first;
@@ -348,6 +351,7 @@ export function sendTransaction(
     const options = withSpan(calls.every(isRead) ? readOnlyOptions(requestOptions) : optionsOfSteps(calls), [
       first,
     ]);
+    first.readsAgain(true);
     data.update(routingKeyOf(first, calls), EXEC_TRANSACTION, args, options, (error, reply, progress) => {
       if (progress !== undefined) session.recordWrite(progress);
       if (error !== undefined) {
@@ -362,6 +366,7 @@ export function sendTransaction(
         publishAll(first.node, replies.slice(calls.length).map(decodeOutboxMessage), () => {});
       done(undefined, replies);
     });
+    first.sent(stage);
   };
   if (calls.some(({ command }) => command.spec.group === 'scripting')) {
     const queued = calls.map(({ command, args, keys }) => ({ index: command.index, args, keys }));
@@ -402,6 +407,7 @@ export function executeUpdate(call: Call): void {
     if (error !== undefined) call.fail(error);
     else call.reply(withOlderLimit(call, decodeReplies(reply)[0]!));
   });
+  call.sent();
 }
 
 /** A member on protocol 6 reports its lower size limit as the reply of the command. See `olderLimitError`. */
@@ -419,14 +425,18 @@ function withOlderLimit({ node }: Call, reply: RespValue): RespValue {
  * afterwards
  */
 export function executeBatch(calls: readonly Call[], then: () => void = () => {}): void {
-  sendTransaction(calls, (error, replies) => {
-    if (error?.code === 'invalid' && error.outcome !== 'unknown' && calls.length > 1) {
-      executeSequentially(calls, then);
-      return;
-    }
-    for (let at = 0; at < calls.length; at++) calls[at]!.reply(withOlderLimit(calls[at]!, replies[at]!));
-    then();
-  });
+  sendTransaction(
+    calls,
+    (error, replies) => {
+      if (error?.code === 'invalid' && error.outcome !== 'unknown' && calls.length > 1) {
+        executeSequentially(calls, then);
+        return;
+      }
+      for (let at = 0; at < calls.length; at++) calls[at]!.reply(withOlderLimit(calls[at]!, replies[at]!));
+      then();
+    },
+    'sent',
+  );
 }
 
 /**

@@ -119,7 +119,7 @@ test('each request on a lock is linearizable, whatever the policy of its key', a
   };
   store.node.policy = { r: 1, w: 1, strict: false, conflicts: 'siblings', ttlMs: 1000 };
   await (await acquireLock(store, '', 'x')).release();
-  const strict = { r: 1, w: 1, strict: true, conflicts: 'last-write-wins', ttlMs: 0 };
+  const strict = { r: 1, w: 1, strict: true, leaderless: false, conflicts: 'last-write-wins', ttlMs: 0 };
   assert.deepEqual(policies, [strict, strict]);
 });
 

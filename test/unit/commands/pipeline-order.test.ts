@@ -3,8 +3,10 @@ import { describe, it } from 'node:test';
 import fc from 'fast-check';
 import {
   type Footprint,
+  GROUP_NONE,
   type KeyMode,
   PipelineOrder,
+  type Stage,
   type WriteRank,
 } from '../../../src/commands/core/pipeline-order.ts';
 
@@ -18,14 +20,20 @@ class Car implements Footprint {
   readonly overlaps: boolean;
   afterWrites = false;
   rank: WriteRank = 0;
-  sequence = 0;
+  stage: Stage = 'waiting';
+  group = GROUP_NONE;
+  isRepeatable = false;
 
   constructor(name: string, mode: KeyMode, keys: readonly string[], barrier = false, overlaps = false) {
     this.name = name;
     this.mode = mode;
     this.keys = keys;
     this.barrier = barrier;
-    this.overlaps = overlaps;
+    this.overlaps = overlaps && mode === 'write';
+  }
+
+  findGroup(): number {
+    return this.group;
   }
 
   start(): void {
@@ -157,7 +165,10 @@ describe('a lane', () => {
         afterWrites: false,
         overlaps: false,
         rank: 0,
-        sequence: 0,
+        isRepeatable: false,
+        stage: 'waiting',
+        group: GROUP_NONE,
+        findGroup: () => GROUP_NONE,
         start: () => {
           count++;
           lane.leave(command);
@@ -200,6 +211,67 @@ describe('a lane', () => {
             'all came through',
           );
           assert.equal(lane.pending, 0);
+        },
+      ),
+      { numRuns: 2000 },
+    );
+  });
+});
+
+describe('a pipeline of logged commands', () => {
+  it('makes the decisive requests of each group in order, however many requests a command needs', () => {
+    const spec = fc.record({
+      mode: fc.constantFrom<KeyMode>('read', 'read', 'update'),
+      group: fc.constantFrom(0, 1),
+      rank: fc.constantFrom<WriteRank>(0, 1, 2),
+      requests: fc.constantFrom('one', 'one-unannounced', 'two', 'deferred'),
+    });
+    fc.assert(
+      fc.property(
+        fc.array(spec, { maxLength: 24, size: 'max' }),
+        fc.infiniteStream(fc.nat()),
+        (specs, choices) => {
+          const pipeline = new PipelineOrder();
+          const replies: (() => void)[] = [];
+          const lastRequests: number[] = [];
+          let requestCount = 0;
+          for (const [at, { mode, group, rank, requests }] of specs.entries()) {
+            const isRepeatable = mode === 'read';
+            const command = Object.assign(new Car('', mode, [`${group}:${at % 3}`]), {
+              group,
+              rank,
+              isRepeatable,
+            });
+            const request = (then: () => void): void => {
+              lastRequests[at] = requestCount++;
+              replies.push(then);
+            };
+            const finish = (): void => {
+              if (pipeline.isConfirmed(command)) pipeline.leave(command);
+              else pipeline.confirm(command, () => pipeline.leave(command), command.start);
+            };
+            const last = (): void => {
+              if (isRepeatable) pipeline.readsAgain(command, true);
+              request(finish);
+              pipeline.sent(command, 'sent');
+            };
+            command.start = () => {
+              assert.ok(isRepeatable || lastRequests[at] === undefined, 'a write runs once');
+              if (requests === 'one') last();
+              else if (requests === 'deferred') request(() => pipeline.defer(command, last));
+              else request(requests === 'two' ? last : finish);
+            };
+            pipeline.enter(command);
+          }
+          while (replies.length > 0) replies.splice(choices.next().value % replies.length, 1)[0]!();
+          assert.equal(pipeline.pending, 0);
+          for (const group of [0, 1]) {
+            const order = lastRequests.filter((_, at) => specs[at]!.group === group);
+            assert.deepEqual(
+              order,
+              order.toSorted((a, b) => a - b),
+            );
+          }
         },
       ),
       { numRuns: 2000 },

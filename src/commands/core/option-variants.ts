@@ -1,0 +1,19 @@
+/** Variants of a connection's request options. They are cached, so that a command allocates none. */
+
+import type { RequestOptions } from '../../node/api/api.ts';
+import type { ReadOptions } from '../../node/api/large-values.ts';
+
+export type OptionVariant = (options: RequestOptions) => ReadOptions;
+
+/** Returns a function that adds `fields` to long-lived options. */
+export function variantWith(fields: ReadOptions): OptionVariant {
+  const variants = new WeakMap<RequestOptions, ReadOptions>();
+  return (options) => {
+    let variant = variants.get(options);
+    if (variant === undefined) {
+      variant = { ...options, ...fields };
+      variants.set(options, variant);
+    }
+    return variant;
+  };
+}
