@@ -1,4 +1,4 @@
-/** Batching the pipelined commands of one slot keeps the order of the commands on each key. */
+/** Batching the pipelined leaderless commands of one slot keeps the order of the commands on each key. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -8,7 +8,7 @@ import { OPERATIONS } from '../../support/scripts.ts';
 
 /** Sends the commands as one piece of input, and returns their replies. */
 function pipeline(...lines: string[]): string[] {
-  const cluster = new PumpedCluster({ policy: 'PC/EC', updates: OPERATIONS });
+  const cluster = new PumpedCluster({ policy: 'PA/EL', updates: OPERATIONS });
   const client = new PumpedClient(cluster, 'n1');
   client.client.session.hasMoreInput = true;
   const answers = lines.map((line) => client.send(line));
