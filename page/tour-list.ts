@@ -46,7 +46,9 @@ function inject(fault: Fault, first: number, end: number = first + 1): Action {
 const isolate = (first: number, end?: number): Action => inject('cut', first, end);
 const heal = (first: number, end?: number): Action => inject('mend', first, end);
 /** Waits for all three replicas. Used to set up the state before a fault. */
-const allReplicas = 'R=1 W=3 SLOPPY';
+const allReplicas = 'R=1 W=3 SLOPPY LEADERLESS';
+/** Plain quorums. Under the default policy, the log would deliver what a replica has missed. */
+const leaderless = 'PA/EC LEADERLESS';
 const siblings = 'PA/EC SIBLINGS';
 /**
  * For each policy: the outcome of a write on the isolated node, and the value after the network partition
@@ -116,7 +118,7 @@ const writeDuringIsolation: Action = async (cluster) => {
     }
     detected ??= cluster.inject('cut', [id]);
     uncertainValue = `"bob${attempt}"`;
-    line = await cluster.run(id, 'PA/EC', `SET name bob${attempt}`);
+    line = await cluster.run(id, leaderless, `SET name bob${attempt}`);
   }
   await detected;
   return line;
@@ -148,7 +150,7 @@ export const TOURS: readonly Tour[] = [
         actions: [
           at(0, allReplicas, 'SET name one', 'ok'),
           isolate(1),
-          at(0, 'R=1 W=2 STRICT', 'SET name two', 'ok'),
+          at(0, 'R=1 W=2 STRICT LEADERLESS', 'SET name two', 'ok'),
         ],
       },
       {
@@ -156,14 +158,17 @@ export const TOURS: readonly Tour[] = [
           'Read from one replica (R=1) on {1}: R+W is not greater than N, so the value may be stale.',
           '{1}에서 복제본 하나에만 묻습니다(R=1). R+W가 N보다 크지 않으므로 옛 값일 수 있습니다.',
         ],
-        actions: [at(1, 'R=1 W=2 STRICT', 'GET name', 'ok')],
+        actions: [at(1, 'R=1 W=2 STRICT LEADERLESS', 'GET name', 'ok')],
       },
       {
         description: [
           'Read from two (R=2): one of any two replicas has the write. {1} reaches only itself, and rejects the read.',
           '둘에 묻습니다(R=2). 어느 둘을 골라도 하나는 새 값을 압니다. {1}은(는) 자기 것에만 닿으므로 거부합니다.',
         ],
-        actions: [at(0, 'R=2 W=2 STRICT', 'GET name', 'ok'), at(1, 'R=2 W=2 STRICT', 'GET name', 'refused')],
+        actions: [
+          at(0, 'R=2 W=2 STRICT LEADERLESS', 'GET name', 'ok'),
+          at(1, 'R=2 W=2 STRICT LEADERLESS', 'GET name', 'refused'),
+        ],
       },
       {
         description: [
@@ -171,9 +176,9 @@ export const TOURS: readonly Tour[] = [
           '셋을 모두 기다리는 쓰기(W=3)는 하나라도 없으면 거부됩니다. 연결을 복구하면 됩니다.',
         ],
         actions: [
-          at(0, 'R=1 W=3 STRICT', 'SET name three', 'refused'),
+          at(0, 'R=1 W=3 STRICT LEADERLESS', 'SET name three', 'refused'),
           heal(1),
-          at(0, 'R=1 W=3 STRICT', 'SET name three', 'ok'),
+          at(0, 'R=1 W=3 STRICT LEADERLESS', 'SET name three', 'ok'),
         ],
       },
     ],
@@ -368,7 +373,7 @@ export const TOURS: readonly Tour[] = [
           'Now it has detected the network partition, and rejects the write immediately: nothing was written.',
           '이제 알아챘으므로 바로 거부합니다. 아무것도 쓰지 않은 것이 확실합니다.',
         ],
-        actions: [at(1, 'PA/EC', 'SET name eve', 'refused')],
+        actions: [at(1, leaderless, 'SET name eve', 'refused')],
       },
       {
         description: [
@@ -377,7 +382,7 @@ export const TOURS: readonly Tour[] = [
         ],
         actions: [
           heal(1),
-          (cluster) => cluster.run(cluster.nodeIds[0]!, 'PA/EC', 'GET name', uncertainValue),
+          (cluster) => cluster.run(cluster.nodeIds[0]!, leaderless, 'GET name', uncertainValue),
         ],
       },
     ],
@@ -416,10 +421,10 @@ export const TOURS: readonly Tour[] = [
     steps: [
       {
         description: [
-          'Kill {1}, and write. Two replicas are enough, and the others store hints for it: see its card above.',
-          '{1}을(를) 죽이고 씁니다. 복제본 둘이면 충분하고, 나머지가 놓친 것을 적어 둡니다. 위의 카드를 보세요.',
+          'Kill {1}, and write without the log (LEADERLESS). Two replicas are enough, and the others store hints for it: see its card above.',
+          '{1}을(를) 죽이고 로그 없이 씁니다(LEADERLESS). 복제본 둘이면 충분하고, 나머지가 놓친 것을 적어 둡니다. 위의 카드를 보세요.',
         ],
-        actions: [inject('kill', 1), at(0, 'PA/EC', 'SET cart bread', 'ok')],
+        actions: [inject('kill', 1), at(0, leaderless, 'SET cart bread', 'ok')],
       },
       {
         description: [
@@ -427,6 +432,36 @@ export const TOURS: readonly Tour[] = [
           '되살리고 자기 복제본을 묻습니다. 놓친 것을 넘겨받았습니다.',
         ],
         actions: [inject('revive', 1), at(1, 'PA/EL', 'GET cart', '"bread"')],
+      },
+    ],
+  },
+  {
+    name: ['Read repair: a read updates a stale replica', '읽기 복구: 읽으면서 옛 복제본 고치기'],
+    steps: [
+      {
+        description: [
+          'Isolate {1}, and write on {2} without the log (LEADERLESS). {1} keeps the old value.',
+          '{1} 연결을 끊고 {2}에 로그 없이 씁니다(LEADERLESS). {1}에는 옛 값이 남습니다.',
+        ],
+        actions: [
+          at(0, allReplicas, 'SET price old', 'ok'),
+          isolate(1),
+          at(2, 'PC/EC LEADERLESS', 'SET price new', 'ok'),
+          at(1, 'PA/EL', 'GET price', 'ok'),
+        ],
+      },
+      {
+        description: [
+          'Isolate {2}, which has the hint, and reconnect {1}. A read of two replicas finds the newer value, and stores it on {1} unless anti-entropy was faster.',
+          '힌트를 가진 {2} 연결을 끊고 {1}을(를) 다시 잇습니다. 복제본 둘을 읽으면 새 값을 찾고, 복제본 비교가 먼저 고치지 않았다면 {1}에도 저장합니다.',
+        ],
+        actions: [
+          isolate(2),
+          heal(1),
+          at(1, 'PC/EC LEADERLESS', 'GET price', 'ok'),
+          at(1, 'PA/EL', 'GET price', 'ok'),
+          heal(2),
+        ],
       },
     ],
   },
@@ -440,7 +475,7 @@ export const TOURS: readonly Tour[] = [
         ],
         actions: [
           inject('kill', 1),
-          ...[1, 2, 3, 4].map((index) => at(2, 'PC/EL', `SET item${index} new`, 'ok')),
+          ...[1, 2, 3, 4].map((index) => at(2, 'PC/EL LEADERLESS', `SET item${index} new`, 'ok')),
         ],
       },
       {

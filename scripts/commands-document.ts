@@ -39,7 +39,8 @@ returns Redis's unknown-command error.
 - Any node accepts any command for any key.
 - A multi-key command is atomic, unless it is [split by slot](../coding/transactions.md#transactions-across-slots). It can then partly fail, or be
   rejected with CROSSSLOT.
-- Commands of one connection on the same key take effect in the order sent, even when pipelined. Keyless commands keep their
+- Commands of one connection on the same key take effect in the order sent, even when pipelined, and by default so do
+  [those within a group](../coding/transactions.md#pipelines). Keyless commands keep their
   order relative to the commands around them wherever it is observable.
 
 Each command on keys is marked with its path:

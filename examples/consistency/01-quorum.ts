@@ -1,6 +1,7 @@
 /**
  * N, R and W: how many replicas hold a value when a write is acknowledged, how many a read asks, and why R+W>N
- * makes the two sets overlap. The links from n1 are delayed, so that replication lag is visible.
+ * makes the two sets overlap. The links from n1 are delayed, so that replication lag is visible. Read repair and hinted
+ * handoff bring a replica up to date.
  *
  * `npx node examples/consistency/01-quorum.ts`
  */
@@ -12,7 +13,7 @@ import { Lab } from '../../test/nemesis/lab.ts';
 const [slowMs, slowerMs] = [250, 800];
 
 // Anti-entropy must not deliver a value before the write itself does.
-await Lab.run({ repairInterval: '10m' }, async (lab) => {
+await Lab.run({ policies: { key: 'PA/EC LEADERLESS' }, repairInterval: '10m' }, async (lab) => {
   const key = await keyFor(lab);
   const write = async (w: number, value: string): Promise<void> => {
     const { tookMs } = await lab.type(1, ...`DURE.WITH R=1 W=${w} DO SET ${key} ${value}`.split(' '));
@@ -21,7 +22,7 @@ await Lab.run({ repairInterval: '10m' }, async (lab) => {
   const read = (r: number): Promise<unknown> =>
     lab.type(3, ...`DURE.WITH R=${r} W=1 DO GET ${key}`.split(' '));
 
-  lab.say(`Messages from n1 now take ${slowMs} ms to n2 and ${slowerMs} ms to n3.`);
+  lab.say(`The key is LEADERLESS. Messages from n1 now take ${slowMs} ms to n2 and ${slowerMs} ms to n3.`);
   await lab.ask(1, 'DURE.WITH', 'R=1', 'W=3', 'DO', 'SET', key, 'zero');
   lab.slow(1, 2, slowMs);
   lab.slow(1, 3, slowerMs);
@@ -36,6 +37,8 @@ await Lab.run({ repairInterval: '10m' }, async (lab) => {
   await write(2, 'two');
   await read(1);
   await read(2);
+  lab.say('Read repair: that read has also stored the newer value on n3.');
+  await read(1);
   await delay(slowerMs + 200);
 
   lab.say('W=3: R=1 is enough, but the write waits for the slowest replica.');
@@ -51,6 +54,10 @@ await Lab.run({ repairInterval: '10m' }, async (lab) => {
   await lab.type(3, ...`DURE.WITH R=2 W=2 DO GET ${key}`.split(' '));
   await lab.type(1, ...`DURE.WITH R=1 W=3 DO SET ${key} five`.split(' '));
   await lab.type(3, ...`DURE.WITH R=3 W=1 DO GET ${key}`.split(' '));
+
+  await lab.restart(2);
+  lab.say('Hinted handoff: n1 has kept the write that n2 missed, and delivered it.');
+  await lab.type(2, ...`DURE.WITH R=1 W=1 DO GET ${key}`.split(' '));
 });
 
 /** Finds a key for which n3 asks n2 before n1. Replicas are asked in ring order. */

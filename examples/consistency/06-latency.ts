@@ -37,7 +37,7 @@ await Lab.run({}, async (lab) => {
     const times = [write.best, write.median, read.best, read.median].map(ms);
     lab.show(`${policy.padEnd(14)}  3,${r},${w}   ${times.join('   ')}`);
   }
-  lab.say("n1 leads the key's slot. At another node, a linearizable write also pays the hop to n1.");
+  lab.say("n1 leads the key's group. At another node, a logged write also pays the hop to n1.");
 });
 
 interface Times {

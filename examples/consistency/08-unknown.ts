@@ -7,12 +7,13 @@
 
 import { Lab } from '../../test/nemesis/lab.ts';
 
-const policies = { 'session:': 'PA/EC', 'item:': 'PC/EL', 'seat:': 'PC/EC' };
+const policies = { 'session:': 'PA/EC LEADERLESS', 'item:': 'PC/EL LEADERLESS', 'seat:': 'PC/EC' };
 const keys = ['session:a', 'item:a', 'seat:a'];
 
 await Lab.run({ policies }, async (lab) => {
   const read = (node: number, key: string): Promise<unknown> => lab.type(node, 'GET', key);
 
+  lab.say('session: is PA/EC LEADERLESS, item: is PC/EL LEADERLESS, seat: is PC/EC.');
   for (const key of keys) await lab.type(1, 'SET', key, 'before');
 
   await lab.cutSilently([1, 2], [3]);
@@ -29,7 +30,7 @@ await Lab.run({ policies }, async (lab) => {
 
   await lab.heal();
   lab.say(
-    'The UNKNOWN writes took effect; the rejected one did not. A write to seat:a on the majority side would have discarded the UNKNOWN one.',
+    'The leaderless UNKNOWN writes took effect. The logged one reached no majority and did not, nor did the rejected one.',
   );
   for (const key of keys) {
     for (const node of [1, 2, 3]) await read(node, key);

@@ -18,7 +18,18 @@ import { run } from '../support/process.ts';
 
 /** Lines that each experiment is about: they must be there whatever the page says, in this order. */
 const essential: Readonly<Record<string, readonly string[]>> = {
-  '01-quorum': ['"zero"', '"zero"', '"one"', '"two"', '"three"', '"four"', 'TRYAGAIN', 'TRYAGAIN'],
+  '01-quorum': [
+    '"zero"',
+    '"zero"',
+    '"one"',
+    '"two"',
+    '"two"',
+    '"three"',
+    '"four"',
+    'TRYAGAIN',
+    'TRYAGAIN',
+    '"four"',
+  ],
   '02-partition': [
     'n3> SET seat:a bob',
     'TRYAGAIN',
@@ -76,7 +87,8 @@ const essential: Readonly<Record<string, readonly string[]>> = {
     'TRYAGAIN',
     ...['"before"', '"before"', '"before"', '"bob"'],
     'network healed',
-    ...Array.from({ length: 9 }, () => '"bob"'),
+    ...Array.from({ length: 6 }, () => '"bob"'),
+    ...['"before"', '"before"', '"before"'],
   ],
 };
 

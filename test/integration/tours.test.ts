@@ -38,6 +38,13 @@ const tours: readonly (readonly [name: RegExp, results: readonly (readonly RegEx
     ],
   ],
   [/^Hinted handoff/, [[/→ OK/], [/→ "bread"/]]],
+  [
+    /^Read repair/,
+    [
+      [/new .*→ OK/, /→ "old"/],
+      [/→ "new"/, /PA\/EL\) → "new"/],
+    ],
+  ],
   [/^Merkle trees/, [[/item4.*→ OK/], [/↔ .*[1-4] keys differed/], [/→ "new"/]]],
 ];
 
