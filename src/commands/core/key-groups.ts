@@ -1,12 +1,12 @@
 /**
  * Groups a command's keys into sets that one transaction can access: keys of one slot, with linearizable keys apart from
- * leaderless ones, and in a cluster with sites from all others. In the mode `atomic`, one transaction can also access any keys of
+ * those under SIBLINGS, and in a cluster with sites from all others. In the mode `atomic`, one transaction can also access any keys of
  * database 0 (`maySpanSlots`).
  */
 
 import type { ByteString } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
-import { isLinearizablePolicy, isLoggedPolicy, type Policy } from '../../coordinator/policy.ts';
+import { isLinearizablePolicy, type Policy } from '../../coordinator/policy.ts';
 import type { RequestOptions } from '../../node/api/api.ts';
 import { databaseOf } from '../../ring/databases.ts';
 import { SLOT_COUNT, slotOf } from '../../ring/slots.ts';
@@ -65,11 +65,11 @@ export function groupOfCall(call: Call): number {
 
 /** Returns a function whose result differs for two of these keys that no transaction in one slot may share. */
 function classifierOf(call: Call, keys: readonly ByteString[]): (key: ByteString) => number {
-  const { sites, members, siteListLength } = call.node.table;
+  const { sites, members } = call.node.table;
   const isLinearizable = (key: ByteString): boolean => members.length > 1 && hasLinearizablePolicy(call, key);
   if (sites.length === 0) {
     if (!keys.some(isLinearizable)) return () => 0;
-    return (key) => (isLoggedPolicy(policyOf(call, key), siteListLength) ? 1 : 0);
+    return (key) => (policyOf(call, key).conflicts === 'siblings' ? 0 : 1);
   }
   return (key) => {
     if (isLinearizable(key)) return 1;

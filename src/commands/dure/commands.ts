@@ -25,6 +25,7 @@ import {
 } from '../core/arguments.ts';
 import type { Call, HandlerTable, RequestId } from '../core/command.ts';
 import { errorReply } from '../core/error-replies.ts';
+import { withSpan } from '../core/key-groups.ts';
 import { optionsOfSteps, receiptOf } from '../once/exec-steps.ts';
 import { performOnce } from '../once/perform.ts';
 import { type TransactOnceDone, transactOnce } from '../once/transactions.ts';
@@ -178,8 +179,8 @@ function transactSteps(call: Call): void {
       );
     }
   };
-  if (call.requestId === undefined) transact(node, steps, requestOptions, done);
-  else transactOnce(node, receiptOf(call), steps, optionsOfSteps([call]), done);
+  if (call.requestId === undefined) transact(node, steps, withSpan(requestOptions, [call]), done);
+  else transactOnce(node, receiptOf(call), steps, withSpan(optionsOfSteps([call]), [call]), done);
   call.sent();
 }
 

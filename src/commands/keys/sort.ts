@@ -259,7 +259,7 @@ function sort(call: Call): void {
 
 /**
  * Returns true if a failed transaction may be retried key by key. `invalid` means that it mixes linearizable
- * and leaderless keys (`src/commands/core/key-groups.ts`), or that its reply is too large.
+ * and other keys (`src/commands/core/key-groups.ts`), or that its reply is too large.
  */
 function mayFallBack(call: Call, { store }: Options, error: CodedError): boolean {
   if (error.outcome === 'unknown' && store !== undefined) return false;

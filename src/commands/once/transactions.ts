@@ -73,10 +73,8 @@ export function transactOnce(
   done: TransactOnceDone,
 ): void {
   const withReceipt: Parameters<typeof transact>[0] = {
-    replicas: node.replicas,
     mayCrossSlots: node.mayCrossSlots,
     eventClasses: node.eventClasses,
-    policyOf: (key) => node.policyOf(key),
     notifyKeyspaceEvent: (key, event) => node.notifyKeyspaceEvent(key, event),
     // The options of the caller are used, because even a batch that only reads writes its receipt.
     update: (key, _operation, args, _options, updated) =>

@@ -24,8 +24,6 @@
 import { BYTES_EMPTY, type ByteString, byteString, bytesOf, equalBytes, utf8Text } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import { unpackArguments } from '../../base/packed-arguments.ts';
-import { isLinearizablePolicy, type Policy } from '../../coordinator/policy.ts';
-import { policyText } from '../../coordinator/policy-text.ts';
 import type {
   KeysApi,
   KeysView,
@@ -317,15 +315,12 @@ type TransactDone = (
  * @param steps must not be empty
  */
 export function transact(
-  node: Pick<
-    NodeApi,
-    'update' | 'policyOf' | 'replicas' | 'mayCrossSlots' | 'eventClasses' | 'notifyKeyspaceEvent'
-  >,
+  node: Pick<NodeApi, 'update' | 'mayCrossSlots' | 'eventClasses' | 'notifyKeyspaceEvent'>,
   steps: readonly Step[],
   options: RequestOptions,
   done: TransactDone,
 ): void {
-  const refusal = validateSteps(node, steps, options);
+  const refusal = validateSteps(node, steps);
   if (refusal === undefined) sendBatch(node, steps, options, done);
   else done(refusal, undefined, undefined);
 }
@@ -353,11 +348,7 @@ export function sendBatch(
 }
 
 /** Returns an error if the steps cannot run as one transaction. */
-function validateSteps(
-  node: Pick<NodeApi, 'policyOf' | 'replicas' | 'mayCrossSlots'>,
-  steps: readonly Step[],
-  { policy }: RequestOptions,
-): CodedError | undefined {
+function validateSteps(node: Pick<NodeApi, 'mayCrossSlots'>, steps: readonly Step[]): CodedError | undefined {
   const first = steps[0]!.key;
   const bytes = steps.reduce(
     (sum, { key, name, argument }) => sum + key.length + name.length + argument.length + 12,
@@ -368,21 +359,9 @@ function validateSteps(
   }
   const slot = slotOf(first);
   const crossSlot = steps.find(({ key }) => slotOf(key) !== slot);
-  if (crossSlot !== undefined) {
-    if (node.mayCrossSlots) return undefined;
-    return invalidError(
-      `the keys of a transaction must be in one slot, and ${quoted(first)} and ${quoted(crossSlot.key)} are not: give them a common {tag}, as in {user7}:cart and {user7}:total`,
-    );
-  }
-  if (policy !== undefined) return undefined;
-  const { replicas } = node;
-  const isLinearizable = (own: Policy): boolean => isLinearizablePolicy(own, replicas);
-  const own = node.policyOf(first);
-  const other = steps.find(({ key }) => isLinearizable(node.policyOf(key)) !== isLinearizable(own));
-  if (other === undefined) return undefined;
-  const [one, two] = [own, node.policyOf(other.key)].map((each) => policyText(each, replicas));
+  if (crossSlot === undefined || node.mayCrossSlots) return undefined;
   return invalidError(
-    `a transaction cannot mix linearizable and other keys: ${quoted(first)} is under ${one}, ${quoted(other.key)} under ${two}; give a policy for the request, or set the same policy for both`,
+    `the keys of a transaction must be in one slot, and ${quoted(first)} and ${quoted(crossSlot.key)} are not: give them a common {tag}, as in {user7}:cart and {user7}:total`,
   );
 }
 
