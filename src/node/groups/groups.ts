@@ -49,7 +49,7 @@ import { Router } from './origin/router.ts';
 import type { Stream } from './origin/stream.ts';
 import type { LoggedRow } from './replica/entry.ts';
 import type { GroupReplica } from './replica/group-replica.ts';
-import { deleteRetiredLogs } from './replica/log-store.ts';
+import { deleteUnusedRecords } from './replica/log-store.ts';
 import { WarmUp } from './warm-up.ts';
 
 /** Members without work in progress get a tick only so often, in milliseconds. */
@@ -124,7 +124,7 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
     for (const replica of this.#replicas)
       if (replica.storedGeneration !== this.context.identity.opened.generation || replica.wasDamaged)
         replica.lostData(false);
-    this.#deleteRetiredLogs();
+    this.#deleteUnusedRecords();
     this.#scheduleAll();
   }
 
@@ -133,6 +133,7 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
     // Those may have held rows that were copied for a membership change.
     for (const replica of this.#replicas)
       replica.lostData(isOnlyTail && this.context.topology.phase === 'steady');
+    this.#deleteUnusedRecords();
     this.#scheduleAll();
   }
 
@@ -153,9 +154,11 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
     }
   }
 
-  #deleteRetiredLogs(): void {
-    if (this.storage.durable)
-      deleteRetiredLogs(this.storage, this.context.replica, (id) => this.members.has(id));
+  #deleteUnusedRecords(): void {
+    deleteUnusedRecords(this.storage, this.context.replica, (id, index) => {
+      const replica = this.members.get(id)?.replica;
+      return replica !== undefined && (index === undefined || replica.uses(index));
+    });
   }
 
   /** Call it as soon as the plans follow a new epoch. */
@@ -172,7 +175,7 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
     }
     const isAnyRetired = this.members.size < size;
     if (this.#isLoaded) this.#addMembers(true);
-    if (isAnyRetired) this.#deleteRetiredLogs();
+    if (isAnyRetired) this.#deleteUnusedRecords();
   }
 
   topologyChanged(): void {

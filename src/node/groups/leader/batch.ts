@@ -167,6 +167,13 @@ export class Batch implements BatchKeys, RunningBatch {
       this.#require('alone');
     }
     if (error instanceof ReturnedRequest) this.#obstacle = 'none';
+    // A script has loaded a listing, and runs again.
+    if (
+      error instanceof KeyNotLoaded &&
+      this.#obstacle === 'none' &&
+      this.#guesses.size + this.#unopened.length === 0
+    )
+      this.#require('alone');
     const isKept = this.#obstacle === 'none' && job.phase === 'pending';
     try {
       if (error === undefined && isKept) view.commit();
@@ -182,10 +189,6 @@ export class Batch implements BatchKeys, RunningBatch {
       this.#owner.handBack(job);
       return 'ended';
     }
-    assert(
-      !(error instanceof KeyNotLoaded) || this.#guesses.size + this.#unopened.length > 0,
-      'a missing key is loaded',
-    );
     job.batch = this;
     job.status = view.hasWritten ? 'wrote' : 'read';
     job.value = reply;

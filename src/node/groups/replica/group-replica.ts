@@ -433,6 +433,12 @@ export class GroupReplica implements LogHost<GroupEntry>, StoredWaiter {
     }
   }
 
+  /** Returns true if the stored record of an entry is in use, or about to be. */
+  uses(index: number): boolean {
+    const { base, last } = this.log.entries;
+    return this.#store.has(index) || (base.index < index && index <= last.index);
+  }
+
   /** Frees the memory of the entries whose rows a majority and this replica have stored. */
   evict(): void {
     const { entries, stable, storedApplied } = this.log;

@@ -10,6 +10,7 @@ import { CodedError } from '../../../base/errors.ts';
 import { readEntry, readPosition, writeEntry, writePosition } from '../../../log/codec.ts';
 import type { Ballot, Position } from '../../../log/messages.ts';
 import type { Storage, StorageWrite } from '../../../ports/storage.ts';
+import { isPageFull } from '../../../ports/storage.ts';
 import type { Replica } from '../../../replica/replica.ts';
 import { META_PREFIX } from '../../../rows/key.ts';
 import type { EntryContent, GroupEntry } from './entry.ts';
@@ -68,10 +69,6 @@ function keyOfNumber(value: number): ByteString {
   );
 }
 
-export function logPrefixOf(group: number): ByteString {
-  return LOG_PREFIX + keyOfNumber(group);
-}
-
 export class LogStore {
   readonly #storage: Pick<Storage, 'get'>;
   readonly #prefix: ByteString;
@@ -84,7 +81,7 @@ export class LogStore {
 
   constructor(storage: Pick<Storage, 'get' | 'durable'>, group: number) {
     this.#storage = storage;
-    this.#prefix = logPrefixOf(group);
+    this.#prefix = LOG_PREFIX + keyOfNumber(group);
     this.#headerKey = `${this.#prefix}h`;
     this.#volatile = storage.durable ? undefined : new Map();
   }
@@ -159,6 +156,10 @@ export class LogStore {
     }
   }
 
+  has(index: number): boolean {
+    return this.#base < index && index <= this.#last;
+  }
+
   /** Reports that the batch of `write` is stored. */
   written({ base, last }: LogHeader): void {
     this.#base = base.index;
@@ -195,25 +196,24 @@ function readHeader(reader: ByteReader): LogHeader {
 }
 
 /**
- * Deletes the records of the groups that this node does not belong to, a page at a time.
- * @param isKept is asked for each page, since a group may be formed again meanwhile
+ * Deletes the records that no log uses, a page at a time: those of retired groups, and entries whose header was damaged.
+ * @param isUsed gets no index for a header or checkpoint
  */
-export function deleteRetiredLogs(
+export function deleteUnusedRecords(
   storage: Storage,
   replica: Replica,
-  isKept: (group: number) => boolean,
+  isUsed: (group: number, index: number | undefined) => boolean,
   from: ByteString = LOG_PREFIX,
 ): void {
-  const groupOf = (key: ByteString): number => readU48(bytesOf(key), LOG_PREFIX.length);
-  storage.range(
-    { from, to: `${LOG_PREFIX}${'\xff'.repeat(7)}`, limit: 1024, headsOnly: true },
-    (error, found) => {
-      const last = found.at(-1)?.key;
-      if (error !== undefined || last === undefined) return;
-      for (const { key } of found)
-        if (!isKept(groupOf(key))) replica.writeMetadata(key, undefined, { stored: () => {} });
-      const next = isKept(groupOf(last)) ? logPrefixOf(groupOf(last) + 1) : `${last}\0`;
-      replica.afterWrites(() => deleteRetiredLogs(storage, replica, isKept, next));
-    },
-  );
+  const query = { from, to: LOG_PREFIX + '\xff'.repeat(7), limit: 1024, headsOnly: true };
+  storage.range(query, (error, found) => {
+    if (error !== undefined) return;
+    for (const { key } of found) {
+      const name = bytesOf(key.slice(LOG_PREFIX.length));
+      if (!isUsed(readU48(name, 0), name.length > 7 ? readU48(name, 7) : undefined))
+        replica.writeMetadata(key, undefined, { stored: () => {} });
+    }
+    if (isPageFull(query, found))
+      replica.afterWrites(() => deleteUnusedRecords(storage, replica, isUsed, `${found.at(-1)!.key}\0`));
+  });
 }

@@ -53,7 +53,8 @@ export class Retention {
       environment.retainedBytes += this.newBytes;
       this.newBytes = 0;
     }
-    const bytesMax = storage.durable ? diskBytesMax : context.limits.memoryBudgetBytes * memoryShareMax;
+    const { logBytesMax, memoryBudgetBytes } = context.limits;
+    const bytesMax = logBytesMax ?? (storage.durable ? diskBytesMax : memoryBudgetBytes * memoryShareMax);
     const keepMs = storage.durable && hasPeers && !context.replica.waitsForDisk ? syncMs : 0;
     for (const segment of this.#segments)
       if (segment.end.index <= common) segment.commonAt = Math.min(segment.commonAt, now);

@@ -524,7 +524,7 @@ export class TransactionView implements KeysView {
    */
   #putCollection(key: ByteString, { kind, expireAt }: RowBody): boolean {
     if (kind !== KIND_TOMBSTONE && !isCollectionKind(kind)) return false;
-    const current = this.#state(key).isBlind ? undefined : this.get(key);
+    const current = this.#state(key, true).isBlind ? undefined : this.get(key);
     if (current === undefined || !isCollectionKind(current.kind)) return false;
     const collection = this.#collection(key);
     if (kind === KIND_TOMBSTONE) collection.clear();
