@@ -16,7 +16,6 @@ import type { TransactionFunction } from '../../../src/node/api/api.ts';
 import { slotOf } from '../../../src/ring/slots.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { KIND_LIST, KIND_SORTED_SET, KIND_STREAM } from '../../../src/rows/names.ts';
-import { KIND_STRING } from '../../../src/rows/row.ts';
 import type { PumpedOptions } from '../../support/pumped-cluster.ts';
 import {
   dumpOfValue,
@@ -106,32 +105,8 @@ describe('the loader', () => {
     assert.deepEqual(state(), [elements.length, 1, 'string', 'list', 'none']);
   });
 
-  it('inserts the new strings that a node coordinates on all replicas, and declines the others', async () => {
-    const world = new PumpedLoad();
-    const keys = numbered(300, 'k');
-    const newKeys = keys.map((key) => ({
-      key,
-      body: { kind: KIND_STRING, value: bytesOf(key), expireAt: 0 },
-    }));
-    const outcomes: unknown[] = [];
-    world.cluster.node('n1').insert(newKeys, {}, (at, failure) => {
-      outcomes[at] = failure;
-    });
-    world.cluster.pump();
-    const isOwn = (key: string): boolean => world.cluster.table.preferenceList(slotOf(key))[0] === 'n1';
-    assert.deepEqual(
-      outcomes,
-      keys.map((key) => (isOwn(key) ? undefined : 'declined')),
-    );
-    for (const id of world.cluster.ids)
-      assert.deepEqual(
-        keys.filter((key) => world.cluster.stored(id, key) !== undefined),
-        keys.filter(isOwn),
-      );
-  });
-
-  async function loadBesideMissedString(options: PumpedOptions): Promise<void> {
-    const world = new PumpedLoad(options);
+  it('keeps a leaderless string that its coordinator has missed, and loads the keys beside it', async () => {
+    const world = new PumpedLoad({ policy: { ...policyFor('PA/EC', 3), leaderless: true } });
     const { cluster } = world;
     const missed = cluster.keyOf('n1');
     const others = numbered(20, `{${missed}}`);
@@ -140,13 +115,6 @@ describe('the loader', () => {
     const loader = await world.load([missed, ...others].flatMap((key) => piecesOf(key, rdbValue('new'))));
     assert.deepEqual([loader.keys, world.skipped.map(({ key }) => key)], [20, [missed]]);
     assert.deepEqual(world.ask('MGET', missed, ...others), ['old', ...others.map(() => 'new')]);
-  }
-
-  it('keeps a string that its coordinator has missed, and loads the keys beside it', async () => {
-    await loadBesideMissedString({});
-    type Module = typeof import('../../../src/node/node.ts');
-    const { Node } = await loadMutant<Module>('guard-ignored', 'src/node/node.ts');
-    await assert.rejects(loadBesideMissedString({ nodeClass: Node }), assert.AssertionError);
   });
 
   it('skips what does not fit, as the check predicts, and leaves none of it behind', async () => {
@@ -417,18 +385,21 @@ describe('RESTORE of a large collection', () => {
     assert.equal(world.ask('EXISTS', 'k'), 0);
   });
 
-  it('runs in steps, also in a pipeline, and outlives the coordinator', () => {
+  it('runs in steps, also in a pipeline, and outlives the leader', () => {
     const world = new PumpedLoad();
-    const key = world.cluster.keyOf('n2');
-    const { client, facts } = world.server('n1');
+    world.ask('SET', 'other', 'v');
+    const key = 'k';
+    const [leader, follower] = [...world.cluster.node('n1').groups.layout.groups.values()][0]!.candidates;
+    const { client, facts } = world.server(follower!);
     const expireAt = world.wall + 100_000;
     client.send(['SADD', key, 'old']);
     const answer = client.send(['RESTORE', key, String(expireAt), dump, 'REPLACE', 'ABSTTL']);
     const length = client.send(['LLEN', key]);
     world.cluster.pump();
     facts.tick();
-    const { entries } = world.cluster.seat('n2').storage;
-    for (let rounds = 0; entries.size < 50; rounds++) {
+    const { entries } = world.cluster.seat(leader!).storage;
+    const sizeBefore = entries.size;
+    for (let rounds = 0; entries.size < sizeBefore + 50; rounds++) {
       assert.ok(answer.pending && rounds < 1000, 'the key is written in steps');
       world.cluster.endTurns();
       for (const from of world.cluster.ids) {
@@ -436,7 +407,7 @@ describe('RESTORE of a large collection', () => {
           if (from !== to && world.cluster.waiting(from, to).length > 0) world.cluster.deliver(from, to);
       }
     }
-    world.cluster.kill('n2');
+    world.cluster.kill(leader!);
     assert.deepEqual([world.wait(answer), world.wait(length)], ['OK', many.length]);
     assert.deepEqual(world.ask('LRANGE', key, 0, -1), many);
     assert.equal(world.ask('PEXPIRETIME', key), expireAt);

@@ -5,7 +5,7 @@ import { it } from 'node:test';
 import { byteString } from '../../../src/base/bytes.ts';
 import { changeIn, emptySet } from '../../../src/causality/version-set.ts';
 import { encodeReplies } from '../../../src/commands/transactions/codec.ts';
-import { combineOutcomes } from '../../../src/node/requests/batches/commit-path.ts';
+import { combineOutcomes } from '../../../src/node/requests/batches/quorum-path.ts';
 import { TrackedKeys } from '../../../src/node/tracking/tracked-keys.ts';
 import { fakeServer } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';

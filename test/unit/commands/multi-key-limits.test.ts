@@ -5,22 +5,19 @@ import { describe, it } from 'node:test';
 import { LocalCommands } from '../../../embed/local-commands.ts';
 import { GROUP_KEYS_MAX } from '../../../src/commands/core/key-groups.ts';
 import { POLICY_PRESETS } from '../../../src/coordinator/policy.ts';
-import { slotOf } from '../../../src/ring/slots.ts';
 import { showReply } from '../../support/fake-facts.ts';
 import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
 import { PumpedClient, shown } from '../../support/pumped-commands.ts';
 import { OPERATIONS, SCRIPTS } from '../../support/scripts.ts';
 
 const strict = { prefix: 's', policy: POLICY_PRESETS['PC/EC'] };
+const siblings = { prefix: 'v', policy: { ...POLICY_PRESETS['PA/EC'], conflicts: 'siblings' } } as const;
 
-/** Two clients, at the replicas that do not coordinate the slot of `{t}`. */
+/** Two clients, at the replicas that do not lead the group. */
 function scene(options: PumpedOptions = {}) {
   const cluster = new PumpedCluster({ updates: OPERATIONS, ...options });
-  const [coordinator, second, third] = cluster.table.preferenceList(slotOf('{t}')) as [
-    string,
-    string,
-    string,
-  ];
+  const [coordinator, second, third] = [...cluster.node('n1').groups.layout.groups.values()][0]!
+    .candidates as [string, string, string];
   const [client, other] = [new PumpedClient(cluster, second), new PumpedClient(cluster, third)];
   return { cluster, coordinator, second, third, client, other };
 }
@@ -79,10 +76,10 @@ describe('keys of several slots or policies', () => {
   });
 
   it('give a snapshot of the linearizable ones, or an error while these keep changing', () => {
-    const own = scene({ rules: [strict] });
+    const own = scene({ rules: [strict, siblings] });
     const fill = (member: number): string =>
       own.other.ask('multi', 'del s1{t} s2{t}', `sadd s1{t} ${member}`, `sadd s2{t} ${member}`, 'exec');
-    const sunion = 'sunion s1{t} s2{t} a{t}';
+    const sunion = 'sunion s1{t} s2{t} v{t}';
     for (let at = 1; at < 8; at++) {
       fill(0);
       assert.match(
@@ -91,6 +88,31 @@ describe('keys of several slots or policies', () => {
       );
     }
     assert.match(interleaved(own, sunion, fill), /^-TRYAGAIN the keys kept changing/);
+  });
+
+  it('share a transaction, unless some are linearizable and others keep siblings', () => {
+    const { client } = scene({ rules: [strict, siblings] });
+    assert.match(client.ask('dure.transact s{t} set 1 a{t} set 1'), /^\*4/);
+    assert.equal(client.ask('msetnx a2{t} 1 s2{t} 1'), ':1|');
+    for (const steps of ['s{t} set 2 v{t} set 2', 'v{t} set 2 s{t} set 2'])
+      assert.match(client.ask(`dure.transact ${steps}`), /^-ERR a transaction cannot mix linearizable/);
+    assert.equal(client.ask('mget s{t} a{t} v{t}'), '*3|$1|1|$1|1|$-1|');
+    assert.match(client.ask('dure.with PC/EC LWW do dure.transact s{t} set 2 v{t} set 2'), /^\*4/);
+  });
+
+  it('stay LEADERLESS under an override, unless it is that of a lock', () => {
+    const { client } = scene();
+    client.ask('dure.policy set l PA/EC LEADERLESS');
+    const isLogged = (override: string): boolean => {
+      assert.equal(client.ask(`dure.consistency ${override}`), '+OK|');
+      return client.node.groupOf('lock', client.client.session.requestOptions) >= 0;
+    };
+    assert.deepEqual(['DEFAULT', 'PC/EC', 'PC/EC LWW LEADERLESS', 'PC/EC LWW TTL=0'].map(isLogged), [
+      false,
+      false,
+      false,
+      true,
+    ]);
   });
 
   it('all go by DURE.WITH, and keep their own default TTL', () => {

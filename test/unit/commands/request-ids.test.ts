@@ -32,10 +32,10 @@ function once(attempt: 'FIRST' | 'RETRY', command: Words, id = 'a', time = start
   ];
 }
 
-/** A cluster, and clients of the three replicas of `{t}`, the leader first. */
+/** A cluster, and clients of the three members of its group, the leader first. */
 function setUp(options: PumpedOptions = {}) {
   const cluster = new PumpedCluster({ updates: OPERATIONS, policy: 'PC/EC', ...options });
-  const ids = cluster.table.preferenceList(slotOf('{t}'));
+  const ids = [...cluster.node('n1').groups.layout.groups.values()][0]!.candidates;
   const [leader, second, third] = ids.map((id) => new PumpedClient(cluster, id));
   /** Lets time pass until the command is answered. */
   const ask = (client: PumpedClient, command: Words): string => {
@@ -75,10 +75,8 @@ describe('a request id', () => {
   for (const policy of ['PC/EC', 'PA/EC'] as const) {
     it(`returns the true reply after the client's node dies between commit and reply, under ${policy}`, () => {
       const { cluster, ids, ask, second, third } = setUp({ policy });
-      // Each case has a hash tag of its own, with the same replicas.
-      const tags = Array.from({ length: 500 }, (_, at) => `{${at}}`).filter(
-        (tag) => cluster.table.preferenceList(slotOf(tag)).join() === ids.join(),
-      );
+      // Each case has a hash tag of its own.
+      const tags = cases.map((_, at) => `{${at}}`);
       const tagged = (words: Words, at: number): string[] =>
         (typeof words === 'string' ? words.split(' ') : words).map((word) => word.replace('{t}', tags[at]!));
       for (const at of cases.keys()) for (const command of fill) ask(second, tagged(command, at));
@@ -178,8 +176,8 @@ describe('a request id', () => {
     }
   });
 
-  it('shares one transaction among pipelined commands, and retries them one by one', () => {
-    const { cluster, ask, leader, third } = setUp();
+  it('shares one transaction among pipelined commands under PC/EL, and retries them one by one', () => {
+    const { cluster, ask, leader, third } = setUp({ policy: 'PC/EL' });
     const { session } = leader.client;
     const before = leader.node.figures().updates;
     session.hasMoreInput = true;

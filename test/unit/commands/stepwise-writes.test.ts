@@ -48,7 +48,8 @@ describe('a command that names many elements', () => {
         assert.ok(changes() - before <= 2 * STEP_ITEMS, `${changes() - before} changes at once`);
       }
       cluster.pump();
-      assert.equal(changes(), count);
+      // The leader discards the first step, and then runs the command in a batch of its own.
+      assert.ok(changes() >= count && changes() <= count + STEP_ITEMS, `${changes()} changes`);
       assert.equal(shown(answer), `:${count}|`);
       const sizeAfter = reader!.askAndWait(size);
       assert.deepEqual([sizeBefore, sizeAfter].sort(), [':0|', `:${count}|`]);

@@ -2,7 +2,6 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { POLICY_PRESETS, type Policy } from '../../../src/coordinator/policy.ts';
 import { rowValue } from '../../../src/rows/row.ts';
 import { type FakeClient, fakeServer } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
@@ -143,21 +142,6 @@ describe('what is no transaction', () => {
       client.askArgs(['eval', script, '1', 'a']),
       /^-ERR This Redis command is not allowed from script/,
     );
-  });
-
-  it('is refused where some keys are linearizable and others are not, unless a policy is said', () => {
-    class TwoPolicies extends FakeNode {
-      override policyOf(key = ''): Policy {
-        return POLICY_PRESETS[key.startsWith('lock:') ? 'PC/EC' : 'PA/EC'];
-      }
-    }
-    const { client } = fakeServer(new TwoPolicies());
-    const steps = ['lock:{a}', 'set', '1', '{a}', 'set', '2'];
-    assert.match(
-      transact(client, ...steps),
-      /'lock:\{a\}' is under PC\/EC, '\{a\}' under PA\/EC; give a policy/,
-    );
-    assert.equal(client.askArgs(['dure.with', 'PC/EC', 'do', 'dure.transact', ...steps]).slice(0, 2), '*4');
   });
 
   it('is ended where it would read too much', () => {

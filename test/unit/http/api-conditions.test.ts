@@ -308,7 +308,10 @@ test('consistency and deadline by query reach the node; what is left out is as t
       ['w=3&quorum=strict', { ...own, w: 3, strict: true }],
       ['consistency=PC/EC', { ...own, ...POLICY_PRESETS['PC/EC'] }],
       ['consistency=pc/ec&r=3', { ...own, ...POLICY_PRESETS['PC/EC'], r: 3 }],
-      [`consistency=${encoded}`, { ...own, r: 3, w: 1, strict: true, conflicts: 'last-write-wins' }],
+      [
+        `consistency=${encoded}`,
+        { ...own, r: 3, w: 1, strict: true, leaderless: false, conflicts: 'last-write-wins' },
+      ],
     ] as const) {
       await (await api.ask(`/v1/keys/k?${query}`)).arrayBuffer();
       assert.deepEqual(node.asked.pop(), ['read', { policy }], query);
