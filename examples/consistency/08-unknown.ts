@@ -28,6 +28,8 @@ await Lab.run({ policies }, async (lab) => {
   lab.say('A read with R=1 sees the unacknowledged write.');
   await read(3, 'item:a');
 
+  // The link would otherwise deliver the requests that it has held back, and the leader would run the logged one.
+  for (const other of [0, 1]) lab.cluster.link(2, other).cut('reset');
   await lab.heal();
   lab.say(
     'The leaderless UNKNOWN writes took effect. The logged one reached no majority and did not, nor did the rejected one.',

@@ -123,8 +123,10 @@ class SteppedRestore {
         reject(call, error instanceof RdbError ? ERROR_DATA_FORMAT : replyOfLoadError(error));
         return true;
       }
-      if (isSmall) performWith(call, atomically, (reply) => call.reply(reply));
-      else this.#writeNext(this.#stepsOf(this.#encoder));
+      if (isSmall) {
+        performWith(call, atomically, (reply) => call.reply(reply));
+        call.sent();
+      } else this.#writeNext(this.#stepsOf(this.#encoder));
       return true;
     };
     if (!validateSlice()) call.context.server.poll(validateSlice);

@@ -400,7 +400,10 @@ describe('RESTORE of a large collection', () => {
     const { entries } = world.cluster.seat(leader!).storage;
     const sizeBefore = entries.size;
     for (let rounds = 0; entries.size < sizeBefore + 50; rounds++) {
-      assert.ok(answer.pending && rounds < 1000, 'the key is written in steps');
+      assert.ok(
+        answer.pending && rounds < 1000,
+        `the key is written in steps: ${entries.size - sizeBefore} rows after ${rounds} rounds`,
+      );
       world.cluster.endTurns();
       for (const from of world.cluster.ids) {
         for (const to of world.cluster.ids)

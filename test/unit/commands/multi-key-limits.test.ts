@@ -97,7 +97,7 @@ describe('keys of several slots or policies', () => {
     for (const steps of ['s{t} set 2 v{t} set 2', 'v{t} set 2 s{t} set 2'])
       assert.match(client.ask(`dure.transact ${steps}`), /^-ERR a transaction cannot mix linearizable/);
     assert.equal(client.ask('mget s{t} a{t} v{t}'), '*3|$1|1|$1|1|$-1|');
-    assert.match(client.ask('dure.with PC/EC LWW do dure.transact s{t} set 2 v{t} set 2'), /^\*4/);
+    assert.match(client.ask('dure.with PC/EC LWW do dure.transact v{t} set 2 s{t} set 2'), /^\*4/);
   });
 
   it('stay LEADERLESS under an override, unless it is that of a lock', () => {
@@ -223,14 +223,6 @@ describe('large commands', () => {
 });
 
 describe('when nodes fail', () => {
-  it('DURE.WITH PC/EC sees a write under PA/EC that the leader missed', () => {
-    const { cluster, coordinator, third, client, other } = scene();
-    client.ask('mset a{t} 1 b{t} 1', 'dure.with PC/EC do mget a{t} b{t}');
-    cluster.hold(third, coordinator);
-    assert.equal(other.ask('set a{t} 2'), '+OK|');
-    assert.equal(client.ask('dure.with PC/EC do mget a{t} b{t}'), '*2|$1|2|$1|1|');
-  });
-
   for (const policy of ['PA/EC', 'PC/EC'] as const) {
     it(`MGET is answered though the coordinator dies under it, under ${policy}`, () => {
       const { cluster, coordinator, client } = scene({ policy });

@@ -32,10 +32,12 @@ function once(attempt: 'FIRST' | 'RETRY', command: Words, id = 'a', time = start
   ];
 }
 
-/** A cluster, and clients of the three members of its group, the leader first. */
+/** A cluster, and clients of the three replicas of `{t}`, the leader first. */
 function setUp(options: PumpedOptions = {}) {
   const cluster = new PumpedCluster({ updates: OPERATIONS, policy: 'PC/EC', ...options });
-  const ids = [...cluster.node('n1').groups.layout.groups.values()][0]!.candidates;
+  const replicas = cluster.table.preferenceList(slotOf('{t}'));
+  const groups = [...cluster.node('n1').groups.layout.groups.values()];
+  const ids = groups.find(({ members }) => members.every((id) => replicas.includes(id)))!.candidates;
   const [leader, second, third] = ids.map((id) => new PumpedClient(cluster, id));
   /** Lets time pass until the command is answered. */
   const ask = (client: PumpedClient, command: Words): string => {
