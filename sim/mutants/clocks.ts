@@ -9,7 +9,7 @@ export const CLOCK_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'src/node/clocks/clock-recovery.ts',
-        original: 'if (now - this.#behindSince < raiseDelayMs || this.olderMember !== undefined) return;',
+        original: 'if (now - this.#behindSince < raiseDelayMs) return;',
         mutated: 'return;',
       },
     ],

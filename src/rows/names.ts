@@ -93,7 +93,7 @@ export interface Lifetime {
 
 export const LIFETIME_NONE: Lifetime = { expireAt: 0, begunAt: 0, offsetMs: 0 };
 
-/** A zero offset is omitted, which is the encoding that peer protocol 6 understands. */
+/** A zero offset is omitted. */
 const lifetimeBytes = 12;
 const lifetimeWithOffsetBytes = 18;
 

@@ -1,5 +1,5 @@
 /**
- * The message that propagates the timestamp offset (`src/causality/timestamp-offset.ts`), since protocol 7.
+ * The message that propagates the timestamp offset (`src/causality/timestamp-offset.ts`).
  * It is sent only while the offset is not zero: first on every new connection, before each PING, and to all
  * members when the offset rises.
  *
@@ -11,9 +11,6 @@ import type { TimestampOffset } from '../causality/timestamp-offset.ts';
 import { writeFamilyHeader } from './messages.ts';
 
 export const TIMESTAMP_OFFSET = 150;
-
-/** The first protocol version with this message. */
-export const TIMESTAMP_OFFSET_PROTOCOL = 7;
 
 export function writeTimestampOffset(writer: ByteWriter, { ms, since }: TimestampOffset): void {
   writeFamilyHeader(writer, TIMESTAMP_OFFSET, 0);

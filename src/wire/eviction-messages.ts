@@ -1,5 +1,5 @@
 /**
- * Messages about the size limit and eviction (`src/node/eviction/`), since protocol 7.
+ * Messages about the size limit and eviction (`src/node/eviction/`).
  *
  *   EVICT         text row key, the 20-byte timestamp of the evicted string; no reply
  *   FULL          u8 reason, an index into `FULL_REASONS`, or 0 if the sender has room again; no reply
@@ -9,8 +9,6 @@
  */
 
 import { FAMILY_EVICTION } from './messages.ts';
-
-export const EVICTION_PROTOCOL = 7;
 
 export const EVICT: number = FAMILY_EVICTION * 10;
 export const FULL: number = FAMILY_EVICTION * 10 + 1;

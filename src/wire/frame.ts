@@ -23,10 +23,10 @@ import { CodedError } from '../base/errors.ts';
  * Incremented when an encoding changes or a message is added. A connection uses the latest version that both
  * ends speak (`handshake.ts`), and senders check it where encodings differ.
  */
-export const PROTOCOL_VERSION = 7;
+export const PROTOCOL_VERSION = 8;
 
-/** The oldest supported version, for rolling upgrades. */
-export const PROTOCOL_VERSION_MIN = 6;
+/** The oldest supported version. A rolling upgrade needs it to be at most the previous release's latest. */
+export const PROTOCOL_VERSION_MIN = 8;
 
 const versionAt = 8;
 const bootIdAt = 9;
@@ -38,7 +38,7 @@ export const FRAME_HEADER_BYTES = 23;
 
 /**
  * A larger frame indicates a broken or hostile peer, and closes the connection. The largest message is a
- * PROMISE, with a record for each of 16 slots. Members on protocol 6 accept 64 MiB.
+ * PROMISE, with a record for each of 16 slots.
  */
 export const FRAME_BYTES_MAX: number = 256 * 1024 * 1024;
 

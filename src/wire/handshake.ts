@@ -161,22 +161,21 @@ export function isVersionRefusal(reason: string): boolean {
   return reason.startsWith(versionRefusal);
 }
 
-/** The latest protocol of release 0.1.0, which this release does not speak. */
-const firstReleaseProtocol = 5;
+/** The latest protocol of release 0.3.0. No later release speaks it, because their consensus protocols differ. */
+const lastStopAllProtocol = 7;
 
-function firstReleaseAdvice(peer: NodeId): string {
+function stopAllAdvice(peer: NodeId): string {
   return (
-    `"${peer}" runs release 0.1.0, which cannot share a cluster with this release; ` +
-    'upgrade every node to 0.2.0 first, or stop all nodes and start them with this release'
+    `"${peer}" runs release 0.3.0 or earlier, which cannot share a cluster with later releases; ` +
+    'stop all nodes, and start them with the new release on the same data (docs/operating/upgrading.md)'
   );
 }
 
-/**
- * The reason to log for a refusal that `peer` sent. A node of 0.1.0 cannot know the upgrade path, so its advice is replaced.
- */
+/** The reason to log for a refusal that `peer` sent. An old node cannot know the upgrade path, so its advice is replaced. */
 export function explainRefusal(peer: NodeId, reason: string): string {
-  if (!isVersionRefusal(reason) || !reason.includes(` ${firstReleaseProtocol}; `)) return reason;
-  return `${reason.slice(0, reason.lastIndexOf(';'))}; ${firstReleaseAdvice(peer)}`;
+  const latest = isVersionRefusal(reason) ? /(\d+);/.exec(reason) : null;
+  if (latest === null || Number(latest[1]) > lastStopAllProtocol) return reason;
+  return `${reason.slice(0, reason.indexOf(';'))}; ${stopAllAdvice(peer)}`;
 }
 
 /** Maximum number of members listed in a refusal. */
@@ -212,10 +211,10 @@ export function checkHello(local: HandshakeIdentity, hello: Hello): string | und
 function checkVersion(local: HandshakeIdentity, hello: Hello): string | undefined {
   const { protocolVersion: latest, protocolVersionLeast: least } = local;
   if (hello.protocolVersion <= latest && hello.protocolVersion >= least) return undefined;
-  if (hello.protocolVersion <= firstReleaseProtocol && least > firstReleaseProtocol) {
-    // 0.1.0 tries 5 and then 4. Both get the same reason, because only a new reason is logged as a warning.
-    const versions = `"${hello.nodeId}" speaks ${firstReleaseProtocol} or earlier, "${local.nodeId}" speaks ${least} to ${latest}`;
-    return `${versionRefusal}: ${versions}; ${firstReleaseAdvice(hello.nodeId)}`;
+  if (hello.protocolVersion <= lastStopAllProtocol && least > lastStopAllProtocol) {
+    // An old node tries two versions. Both get the same reason, because only a new reason is logged as a warning.
+    const versions = `"${hello.nodeId}" speaks ${lastStopAllProtocol} or earlier, "${local.nodeId}" speaks ${latest}`;
+    return `${versionRefusal}: ${versions}; ${stopAllAdvice(hello.nodeId)}`;
   }
   const theirs = `${versionRefusal}: "${hello.nodeId}" speaks ${hello.protocolVersion}, "${local.nodeId}" speaks`;
   if (least >= latest) return `${theirs} ${latest}; run the same release on both`;

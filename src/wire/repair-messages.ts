@@ -65,7 +65,7 @@ export function readRepairHeader(reader: ByteReader): RepairHeader {
   };
 }
 
-/** The status at the start of a reply. Only a success is followed by a body, which depends on the type. */
+/** The status at the start of a reply. Only a success is followed by the low byte of the responder's generation, and a body. */
 export const REPAIR_OK = 0;
 /** Too many requests are in progress; retry later. */
 export const REPAIR_BUSY = 1;
@@ -73,9 +73,6 @@ export const REPAIR_BUSY = 1;
 export const REPAIR_FAILED = 2;
 /** Frames from the initiator were lost, possibly with requests. Sent unsolicited, with id 0. */
 export const REPAIR_MISSED = 3;
-/** Replaces REPAIR_OK from `GENERATION_PROTOCOL` on. The low byte of the responder's generation precedes the body. */
-export const REPAIR_OK_GENERATION = 4;
-export const GENERATION_PROTOCOL = 7;
 
 /** Writes the low `bytes` bytes of a 32-bit hash. */
 export function writeShortHash(writer: ByteWriter, hash: number, bytes: number): void {

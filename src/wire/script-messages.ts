@@ -1,12 +1,9 @@
 /**
  * Messages of the script cache (`src/node/scripts/script-handler.ts`).
  *
- *   ASK     text sha; answered by ANSWER if its id has `SCRIPT_ID_STORES`, otherwise by SOURCE
- *   SOURCE  text sha, blob source (empty if unknown); with id 0 or `SCRIPT_ID_STORES`, announces a script that a client loaded
+ *   ASK     text sha; answered by ANSWER
+ *   SOURCE  text sha, blob source; announces a script that a client loaded
  *   ANSWER  text sha, blob source (empty if unknown), u8 1 if it was loaded, text the sender's flush mark
- *   FORGET  no body; clears the cache
- *
- * Nodes of 0.3.0 and earlier keep scripts only in memory. They do not know ANSWER, and send ids without `SCRIPT_ID_STORES`.
  */
 
 import type { ByteReader, ByteString, ByteWriter } from '../base/bytes.ts';
@@ -14,19 +11,15 @@ import { FAMILY_SCRIPTS, writeFamilyHeader } from './messages.ts';
 
 export const SCRIPT_ASK: number = FAMILY_SCRIPTS * 10;
 export const SCRIPT_SOURCE: number = FAMILY_SCRIPTS * 10 + 1;
-export const SCRIPT_FORGET: number = FAMILY_SCRIPTS * 10 + 2;
-export const SCRIPT_ANSWER: number = FAMILY_SCRIPTS * 10 + 3;
-
-/** Added to the id by a sender that stores scripts and flushes in the cluster metadata. */
-export const SCRIPT_ID_STORES = 0x8000_0000;
+export const SCRIPT_ANSWER: number = FAMILY_SCRIPTS * 10 + 2;
 
 export function writeScriptAsk(writer: ByteWriter, id: number, sha: string): void {
   writeFamilyHeader(writer, SCRIPT_ASK, id);
   writer.text(sha);
 }
 
-export function writeScriptSource(writer: ByteWriter, id: number, sha: string, source: Uint8Array): void {
-  writeFamilyHeader(writer, SCRIPT_SOURCE, id);
+export function writeScriptSource(writer: ByteWriter, sha: string, source: Uint8Array): void {
+  writeFamilyHeader(writer, SCRIPT_SOURCE, 0);
   writer.text(sha);
   writer.blob(source);
 }
@@ -49,8 +42,4 @@ export function writeScriptAnswer(writer: ByteWriter, id: number, answer: Script
 /** @throws CodedError `protocol` */
 export function readScriptAnswer(reader: ByteReader): ScriptAnswer {
   return { sha: reader.text(), source: reader.blob(), isLoaded: reader.u8() === 1, flushMark: reader.text() };
-}
-
-export function writeScriptForget(writer: ByteWriter): void {
-  writeFamilyHeader(writer, SCRIPT_FORGET, SCRIPT_ID_STORES);
 }

@@ -9,9 +9,6 @@
 import type { ByteWriter } from '../base/bytes.ts';
 import { FAMILY_SNAPSHOTS, writeFamilyHeader } from './messages.ts';
 
-/** The first peer protocol with snapshots. */
-export const SNAPSHOT_PROTOCOL = 7;
-
 export const SNAPSHOT_REQUEST: number = FAMILY_SNAPSHOTS * 10;
 export const SNAPSHOT_REPLY: number = FAMILY_SNAPSHOTS * 10 + 1;
 export const SNAPSHOT_FAILED: number = FAMILY_SNAPSHOTS * 10 + 2;

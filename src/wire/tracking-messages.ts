@@ -3,7 +3,7 @@
  *
  *   CHANGED  text stored key: the sender's row for it has changed
  *   ANY      no body: any key may have changed without notification
- *   WATCH    text stored key, since protocol 7: the sender keeps a copy, and wants one CHANGED at the next change
+ *   WATCH    text stored key: the sender keeps a copy, and wants one CHANGED at the next change
  */
 
 import type { ByteString, ByteWriter } from '../base/bytes.ts';
@@ -12,7 +12,6 @@ import { FAMILY_TRACKING, writeFamilyHeader } from './messages.ts';
 export const TRACKING_CHANGED: number = FAMILY_TRACKING * 10;
 export const TRACKING_ANY: number = FAMILY_TRACKING * 10 + 1;
 export const TRACKING_WATCH: number = FAMILY_TRACKING * 10 + 2;
-export const WATCH_PROTOCOL = 7;
 
 export function writeChanged(writer: ByteWriter, key: ByteString): void {
   writeFamilyHeader(writer, TRACKING_CHANGED, 0);

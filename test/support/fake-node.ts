@@ -86,7 +86,6 @@ export interface FakeProgress extends WriteProgress {
 
 export class FakeNode implements NodeApi {
   readonly mayCrossSlots = false;
-  olderMember: string | undefined = undefined;
   readonly id = 'n1';
   readonly idHex: string = nodeIdHex('n1');
   readonly clusterName = 'fake';

@@ -5,7 +5,7 @@ import { partitionsWithoutQuorum } from '../../node/status/availability.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { Advertisement } from './sentinel-assignments.ts';
 
-/** Advertised from when a node can serve clients until it begins to drain. Release 0.3.0 does not know this topic. */
+/** Advertised from when a node can serve clients until it begins to drain. */
 const servingTopic = 'serving';
 /** Advertised once a draining node executes no more commands. */
 const drainedTopic = 'draining';

@@ -55,7 +55,7 @@ export function writeIf(
 export const writeAsUpdate: NonNullable<NodeOptions['writeAsUpdate']> = (data, key, body, options, done) =>
   writeIf(data, key, body, 'any', options, (error, _, progress) => done(error, progress));
 
-export function isUnchanged(view: ValuesView, key: ByteString, seen: Unchanged): boolean {
+function isUnchanged(view: ValuesView, key: ByteString, seen: Unchanged): boolean {
   const current = view.get(key);
   if ('value' in seen) return current?.kind === KIND_STRING && equalBytes(current.value, seen.value);
   if (seen.isAlive && current === undefined) return false;

@@ -51,9 +51,7 @@ function dump(call: Call, target: DumpTarget): void {
     if (content === undefined) call.reply(null);
     else afterSteps(call, dumpOf(content, target), (payload) => replyAfterSteps(call, bulkReply(payload)));
   };
-  // A member on protocol 6 does not know DURE.DUMP, so the collection is fetched from it.
-  const isKnown = call.isInTransaction || call.node.olderMember === undefined;
-  readContent(call, reply, call.key, isKnown ? () => executeBatch([call]) : undefined);
+  readContent(call, reply, call.key, () => executeBatch([call]));
 }
 
 /** Parses the target server of DURE.DUMP. */

@@ -85,20 +85,8 @@ export function sendSteps(
   call.node.update(steps[0]!.key, LOAD_TRANSACTION, args, options, (error, reply, progress) => {
     if (progress !== undefined) call.session.recordWrite(progress);
     if (error === undefined) done(undefined, reply as readonly number[]);
-    else done(error.code === 'unsupported' ? outdatedMemberError(call, steps[0]!.key) : error, []);
+    else done(error, []);
   });
-}
-
-/** The transaction went to the slot's first live replica, which does not know it. */
-function outdatedMemberError({ node }: Call, key: ByteString): CodedError {
-  const live = new Set(node.members().flatMap(({ id, live }) => (live && id !== node.id ? [id] : [])));
-  const member = node.table.preferenceList(slotOf(key)).find((id) => live.has(id)) ?? 'a member';
-  const message = `${member} uses peer protocol 6, which cannot load keys; nothing was written; upgrade it and try again`;
-  return new CodedError('unsupported', 'fail', message);
-}
-
-export function replyOfLoadError(error: CodedError): ErrorReply {
-  return error.code === 'unsupported' ? new ErrorReply('TRYAGAIN', error.message) : replyOfError(error);
 }
 
 export function notifyRestored({ node }: Call, key: ByteString): void {
@@ -217,7 +205,7 @@ class StepBatch {
 
   #fail({ at }: PreparedStep, error: CodedError, done: () => void): void {
     const isTooLarge = error.code === 'pair-too-large' || error.code === 'siblings-full';
-    this.#outcomes[at] = isTooLarge ? new ErrorReply('TOOLARGE', error.message) : replyOfLoadError(error);
+    this.#outcomes[at] = isTooLarge ? new ErrorReply('TOOLARGE', error.message) : replyOfError(error);
     done();
   }
 

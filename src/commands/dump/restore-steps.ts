@@ -7,9 +7,9 @@ import { CodedError } from '../../base/errors.ts';
 import { ErrorReply, OK } from '../../resp/value.ts';
 import { keyInDatabase } from '../../ring/databases.ts';
 import type { Call, Handler } from '../core/command.ts';
-import { CommandError, errorReply } from '../core/error-replies.ts';
+import { CommandError, errorReply, replyOfError } from '../core/error-replies.ts';
 import { performWith } from '../core/node-requests.ts';
-import { loadLimitsOf, notifyRestored, replyOfLoadError, sendSteps } from './load-command.ts';
+import { loadLimitsOf, notifyRestored, sendSteps } from './load-command.ts';
 import {
   markRetry,
   OUTCOME_CONFLICT,
@@ -120,7 +120,7 @@ class SteppedRestore {
         }
       } catch (error) {
         if (!(error instanceof RdbError || error instanceof CodedError)) throw error;
-        reject(call, error instanceof RdbError ? ERROR_DATA_FORMAT : replyOfLoadError(error));
+        reject(call, error instanceof RdbError ? ERROR_DATA_FORMAT : replyOfError(error));
         return true;
       }
       if (isSmall) {
@@ -136,7 +136,7 @@ class SteppedRestore {
     const call = this.#call;
     const step: EncodedStep = steps.next().value;
     this.#send(step, (result) => {
-      if (result instanceof CodedError) this.#abort(replyOfLoadError(result));
+      if (result instanceof CodedError) this.#abort(replyOfError(result));
       else if (result === OUTCOME_EXPIRED) call.reply(OK);
       else if (result === OUTCOME_CONFLICT && !this.#hasWritten) call.reply(ERROR_BUSY_KEY);
       else if (result === OUTCOME_CONFLICT) this.#abort(errorChanged);

@@ -27,7 +27,7 @@ import { emit, updating } from '../core/updates.ts';
 const notHyperLogLog = 'WRONGTYPE Key is not a valid HyperLogLog string value.';
 const corrupted = 'INVALIDOBJ Corrupted HLL object detected';
 
-/** The transaction's name in the peer protocol. Members on protocol 6 also send it for PFADD. */
+/** The transaction's name in the peer protocol. */
 export const HYPERLOGLOG_TRANSACTION = 'hyperloglog';
 
 /** Merges all versions of a key into `registers`. Returns an error message if one is not a valid sketch. */

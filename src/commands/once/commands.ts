@@ -68,12 +68,7 @@ function obstacleOf(call: Call): ErrorReply | undefined {
 export function admitRequestId(call: Call): ErrorReply | undefined {
   if (call.requestId === undefined) return undefined;
   const obstacle = obstacleOf(call);
-  if (obstacle === undefined) {
-    // An upgrade may end between two attempts, so the first is rejected too.
-    const older = call.node.olderMember;
-    return older === undefined ? undefined : noIdError(`${older} must be upgraded to support request ids`);
-  }
-  if (call.requestId.isRetry) return obstacle;
+  if (obstacle === undefined || call.requestId.isRetry) return obstacle;
   call.requestId = undefined;
   return undefined;
 }

@@ -34,7 +34,7 @@ export function writeCallerPermissions(writer: ByteWriter, { rules, client }: Ca
   writer.text(client.name.slice(0, nameBytesMax));
 }
 
-/** Reads the caller, if present. Older nodes neither send nor read anything after the rules. */
+/** Reads the caller, if present. */
 export function readCallerPermissions(reader: ByteReader): CallerPermissions | undefined {
   if (reader.remaining === 0) return undefined;
   const rules = reader.blob();

@@ -1,7 +1,7 @@
 /**
  * Counts keys for DBSIZE and INFO.
  *
- * The disk engine maintains a key count. Nodes with the memory engine, and nodes of release 0.1.0, scan all
+ * The disk engine maintains a key count. Nodes with the memory engine scan all
  * their rows, which takes seconds for hundreds of thousands of keys and delays other requests. Monitors send
  * INFO every few seconds, and some clients on every connect.
  *

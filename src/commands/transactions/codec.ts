@@ -5,7 +5,7 @@
  * count of each command, and then all command arguments in order. They are part of the peer protocol, so only
  * additive changes are allowed. The reply is a RESP3 array of the commands' replies, or null if a watched key
  * has changed. Short replies are returned without RESP encoding. If one is long, the reply is a list of segments
- * instead, which protocol 6 does not know: `[count, bytes]` for that many replies, or `[0, chunks…]` for a long one.
+ * instead: `[count, bytes]` for that many replies, or `[0, chunks…]` for a long one.
  */
 
 import {
@@ -130,7 +130,7 @@ function headerOf({
     writer.u8(exists ? 1 : 0);
     writer.blob(context);
   }
-  // Optional trailing fields, which older nodes do not read.
+  // Optional trailing fields.
   if (hasMore) {
     writer.u8(protocol);
     writer.u16(eventClasses);
@@ -225,20 +225,18 @@ export class ReplyList {
   /** The encoded replies that precede `#pending`. */
   #writer: ByteWriter | undefined;
   #count = 0;
-  readonly #keepsLongReplies: boolean;
   /** The segments that precede `#writer`, and their bytes. */
   #segments: (number | Uint8Array)[][] | undefined = undefined;
   #segmentBytes = 0;
 
-  /** @param keepsLongReplies an `EncodedReply` is returned as a segment, and counts towards a higher limit */
-  constructor(bytesMax: number, keepsLongReplies = false) {
+  /** An `EncodedReply` is returned as a segment, and counts towards a higher limit */
+  constructor(bytesMax: number) {
     this.#bytesMax = bytesMax;
-    this.#keepsLongReplies = keepsLongReplies;
   }
 
   /** @throws CodedError `invalid` if the replies exceed `bytesMax` */
   add(reply: RespValue): void {
-    if (reply instanceof EncodedReply && this.#keepsLongReplies) {
+    if (reply instanceof EncodedReply) {
       this.#endSegment();
       this.#addSegment([0, ...reply.chunks], reply.length);
       return;

@@ -14,9 +14,8 @@ import type { ByteString } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
 import { isSamePolicy } from '../../coordinator/policy.ts';
 import type { Versions } from '../../node/api/api.ts';
-import { olderLimitError } from '../../node/api/large-values.ts';
 import { flattened } from '../../resp/long-reply.ts';
-import { EncodedReply, ErrorReply, NULL_ARRAY, OK, type RespValue } from '../../resp/value.ts';
+import { EncodedReply, NULL_ARRAY, OK, type RespValue } from '../../resp/value.ts';
 import { databaseOf } from '../../ring/databases.ts';
 import { slotOf, WIDE_KEY, WIDE_SLOT } from '../../ring/slots.ts';
 import { permissionErrorInTransaction } from '../acl/authorization.ts';
@@ -405,19 +404,9 @@ export function executeUpdate(call: Call): void {
   data.update(keys[0]!, EXEC_TRANSACTION, args, call.requestOptions, (error, reply, progress) => {
     if (progress !== undefined) session.recordWrite(progress);
     if (error !== undefined) call.fail(error);
-    else call.reply(withOlderLimit(call, decodeReplies(reply)[0]!));
+    else call.reply(decodeReplies(reply)[0]!);
   });
   call.sent();
-}
-
-/** A member on protocol 6 reports its lower size limit as the reply of the command. See `olderLimitError`. */
-function withOlderLimit({ node }: Call, reply: RespValue): RespValue {
-  if (!(reply instanceof ErrorReply) || !reply.message.endsWith('(limits.pairBytesMax); nothing was written'))
-    return reply;
-  const { olderMember, pairBytesMax } = node;
-  const error =
-    olderMember === undefined ? undefined : olderLimitError(reply.message, olderMember, pairBytesMax);
-  return error === undefined ? reply : replyOfError(error);
 }
 
 /**
@@ -432,7 +421,7 @@ export function executeBatch(calls: readonly Call[], then: () => void = () => {}
         executeSequentially(calls, then);
         return;
       }
-      for (let at = 0; at < calls.length; at++) calls[at]!.reply(withOlderLimit(calls[at]!, replies[at]!));
+      for (let at = 0; at < calls.length; at++) calls[at]!.reply(replies[at]!);
       then();
     },
     'sent',

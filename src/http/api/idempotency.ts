@@ -82,10 +82,6 @@ export class IdempotentRequest {
         'Idempotency-Key needs a last-write-wins policy whose W is a majority; nothing was written';
       throw new Problem('invalid', detail, 'fail');
     }
-    if (node.olderMember !== undefined) {
-      const detail = `${node.olderMember} must be upgraded to support Idempotency-Key; nothing was written`;
-      throw new Problem('unsupported', detail, 'fail');
-    }
     this.#claimed ??= this.#claim(options);
     await this.#claimed;
     const { key } = steps[0]!;

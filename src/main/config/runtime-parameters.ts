@@ -126,16 +126,13 @@ function eventsSetting({ notifyKeyspaceEvents }: NodeConfig, node: NodeApi): Set
   };
 }
 
-/** Cluster metadata too. It reads as `split` while a member has not been upgraded. */
+/** Cluster metadata too. */
 function crossSlotSetting(node: NodeApi): Setting {
   return {
     name: CROSS_SLOT_METADATA_KEY,
     get: () => (node.mayCrossSlots ? 'atomic' : 'split'),
-    problem: (value) => {
-      if (!/^(atomic|split)$/i.test(value)) return 'argument(s) must be one of the following: atomic, split';
-      const older = value.toLowerCase() === 'atomic' ? node.olderMember : undefined;
-      return older === undefined ? undefined : `${older} must be upgraded first`;
-    },
+    problem: (value) =>
+      /^(atomic|split)$/i.test(value) ? undefined : 'argument(s) must be one of the following: atomic, split',
     set: (value, done) =>
       node.setMetadata(new Map([[CROSS_SLOT_METADATA_KEY, bytesOf(value.toLowerCase())]]), (error) =>
         done(error?.message),
@@ -143,7 +140,7 @@ function crossSlotSetting(node: NodeApi): Setting {
   };
 }
 
-/** Cluster metadata too. A member on protocol 6 would keep its configured limit. */
+/** Cluster metadata too. */
 function sizeLimitSettings(node: NodeApi): readonly Setting[] {
   const setting = (
     name: string,
@@ -153,10 +150,7 @@ function sizeLimitSettings(node: NodeApi): readonly Setting[] {
   ): Setting => ({
     name,
     get,
-    problem: (value) => {
-      if (parse(value) === undefined) return problem;
-      return node.olderMember === undefined ? undefined : `${node.olderMember} must be upgraded first`;
-    },
+    problem: (value) => (parse(value) === undefined ? problem : undefined),
     set: (value, done) =>
       node.setMetadata(new Map([[name, bytesOf(parse(value)!)]]), (error) => done(error?.message)),
   });

@@ -153,8 +153,6 @@ export interface KeysView {
   readonly pairBytesMax: number;
   /** True if an earlier run of the transaction was too long to finish at once. */
   readonly isLong: boolean;
-  /** True if the origin may speak peer protocol 6, which lacks the formats for long replies. */
-  readonly mayHaveOlderOrigin: boolean;
   /** See `KeysApi`. */
   readonly mayCrossSlots: boolean;
   /** Returns true if each site runs the key's updates on its own copy: it is neither linearizable nor has a home. */
@@ -476,8 +474,6 @@ export interface NodeApi extends KeysApi {
   readonly replicas: number;
   /** The network round-trip time to the farthest connected peer, in milliseconds. */
   readonly roundTripMs: number;
-  /** A member that still speaks peer protocol 6, if there is one. */
-  readonly olderMember: NodeId | undefined;
   readonly pubsub: PubSubApi;
   readonly scripts: ScriptsApi;
   readonly tracking: TrackingApi;

@@ -3,7 +3,7 @@
  *
  * It is a multi-value entry (`src/coordinator/multi-value-register.ts`), and readers take the version with the
  * latest backup. With a last-write-wins entry, a node that had missed a record could replace it with an older
- * one. Nodes of release 0.2.0 replicate the entry and otherwise ignore it.
+ * one.
  */
 
 import { ByteReader, type ByteString, ByteWriter } from '../../base/bytes.ts';

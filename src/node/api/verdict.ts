@@ -29,11 +29,8 @@ export type Findings = Omit<NodeStatus, 'verdict' | 'reasons' | 'settled'>;
 export interface VerdictContext {
   /** Most peers' clocks disagree with this node's. */
   readonly clockDoubted: boolean;
-  /**
-   * The clock is behind timestamps that the node has used. `waitsFor` names a member whose release does not
-   * support the timestamp offset.
-   */
-  readonly clockSetBack?: { readonly byMs: number; readonly waitsFor: NodeId | undefined } | undefined;
+  /** How far the clock is behind timestamps that the node has used. */
+  readonly clockSetBackMs?: number;
   /** Requests were rejected for overload within `REFUSED_RECENTLY_MS`. */
   readonly isOverloaded?: boolean;
 }
@@ -43,8 +40,7 @@ export function reasonsOf(findings: Findings, context: VerdictContext): readonly
   const reasons: StatusReason[] = [];
   storageReasons(findings, reasons);
   if (context.clockDoubted) reasons.push(clockReason(findings.node));
-  else if (context.clockSetBack !== undefined)
-    reasons.push(setBackReason(findings.node, context.clockSetBack));
+  else if (context.clockSetBackMs) reasons.push(setBackReason(findings.node, context.clockSetBackMs));
   if (context.isOverloaded === true) reasons.push(overloadReason(findings.node));
   quorumReason(findings, reasons);
   for (const member of findings.members) memberReason(findings, member, reasons);
@@ -130,16 +126,11 @@ function clockReason(node: NodeId): StatusReason {
   ]);
 }
 
-function setBackReason(
-  node: NodeId,
-  { byMs, waitsFor }: NonNullable<VerdictContext['clockSetBack']>,
-): StatusReason {
+function setBackReason(node: NodeId, byMs: number): StatusReason {
   return reason('critical', 'clock-set-back', node, [
     `the clock of ${node} was set back: it is ${formatDuration(byMs)} behind timestamps that are in use`,
     'the node rejects writes, which would be superseded by older ones; no data is lost',
-    waitsFor === undefined
-      ? 'nothing: the cluster adjusts its timestamps within seconds, and writes resume'
-      : `upgrade ${waitsFor}: the cluster adjusts its timestamps when all nodes run this release`,
+    'nothing: the cluster adjusts its timestamps within seconds, and writes resume',
   ]);
 }
 

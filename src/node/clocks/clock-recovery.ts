@@ -11,7 +11,7 @@
 import type { ByteReader } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { NodeId } from '../../ports/transport.ts';
-import { TIMESTAMP_OFFSET, TIMESTAMP_OFFSET_PROTOCOL } from '../../wire/clock-messages.ts';
+import { TIMESTAMP_OFFSET } from '../../wire/clock-messages.ts';
 import { FAMILY_CLOCKS } from '../../wire/messages.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/links.ts';
@@ -39,16 +39,6 @@ export class ClockRecovery implements FamilyHandler {
     this.#timestampUsed = timestampUsed;
   }
 
-  /**
-   * A member whose release does not support the offset, and would reject all rows if it rose. A member that
-   * was never reached counts as upgraded.
-   */
-  get olderMember(): NodeId | undefined {
-    for (const { version, member } of this.#context.links.all())
-      if (version > 0 && version < TIMESTAMP_OFFSET_PROTOCOL) return member.id;
-    return undefined;
-  }
-
   tick(now: number): void {
     const context = this.#context;
     const { identity, links, limits } = context;
@@ -59,7 +49,7 @@ export class ClockRecovery implements FamilyHandler {
       return;
     }
     this.#behindSince ??= now;
-    if (now - this.#behindSince < raiseDelayMs || this.olderMember !== undefined) return;
+    if (now - this.#behindSince < raiseDelayMs) return;
     // The margin also covers peers whose clocks are behind ours by up to the allowed offset.
     const stepMs = Math.ceil(behindMs) + limits.clockOffsetMaxMs;
     const since = Math.floor(timestampNow(context) + behindMs);

@@ -6,7 +6,7 @@
 import type { ByteReader } from '../../base/bytes.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { type RowKey, rowKeySlot } from '../../rows/key.ts';
-import { ACCESS_QUERY, ACCESS_REPLY, ACCESSES, EVICTION_PROTOCOL } from '../../wire/eviction-messages.ts';
+import { ACCESS_QUERY, ACCESS_REPLY, ACCESSES } from '../../wire/eviction-messages.ts';
 import { writeFamilyHeader } from '../../wire/messages.ts';
 import type { KeyAccess } from '../api/eviction.ts';
 import type { Link } from '../peers/links.ts';
@@ -32,7 +32,7 @@ export class AccessSharing {
     for (const [plan, unshared] of accesses.takeUnshared()) {
       for (const id of plan.targets) {
         const link = links.get(id);
-        if (link?.live === true && link.version >= EVICTION_PROTOCOL) this.#send(link, unshared);
+        if (link?.live === true) this.#send(link, unshared);
       }
     }
   }
@@ -102,7 +102,7 @@ class AccessQuery extends InFlightRequest {
     inFlight.add(this);
     this.#waiting.add(self);
     for (const link of inFlight.closed ? [] : links.all()) {
-      const writer = link.live && link.version >= EVICTION_PROTOCOL ? links.writer(link) : undefined;
+      const writer = link.live ? links.writer(link) : undefined;
       if (writer === undefined) continue;
       this.#waiting.add(link.member.id);
       writeFamilyHeader(writer, ACCESS_QUERY, this.id);

@@ -31,8 +31,8 @@ import {
   timestampTime,
 } from '../../rows/row.ts';
 import { isDerivedTimestamp } from '../../rows/siblings.ts';
-import { EVICT, EVICTION_PROTOCOL } from '../../wire/eviction-messages.ts';
-import { writeFamilyHeader, writeWrite } from '../../wire/messages.ts';
+import { EVICT } from '../../wire/eviction-messages.ts';
+import { writeFamilyHeader } from '../../wire/messages.ts';
 import type { RequestOptions } from '../api/api.ts';
 import { EVICT_KEY_NAME, evictKeyArguments } from '../requests/evict-key.ts';
 import type { Policies } from '../requests/policies.ts';
@@ -139,12 +139,9 @@ export class Evictions {
       const link = links.get(id);
       const writer = link?.live === true ? links.deferredWriter(link) : undefined;
       if (writer === undefined) continue;
-      if (link!.version < EVICTION_PROTOCOL) writeWrite(writer, 0, rowKey, tombstone);
-      else {
-        writeFamilyHeader(writer, EVICT, 0);
-        writer.text(rowKey);
-        writer.raw(evicted);
-      }
+      writeFamilyHeader(writer, EVICT, 0);
+      writer.text(rowKey);
+      writer.raw(evicted);
     }
     return true;
   }

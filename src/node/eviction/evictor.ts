@@ -13,7 +13,6 @@ import {
   ACCESS_REPLY,
   ACCESSES,
   EVICT,
-  EVICTION_PROTOCOL,
   FULL,
   FULL_REASONS,
 } from '../../wire/eviction-messages.ts';
@@ -268,7 +267,7 @@ export class Evictor implements FamilyHandler {
     this.#announced = reason;
     this.#renewAt = now + renewEveryMs;
     for (const link of links.all()) {
-      const writer = link.live && link.version >= EVICTION_PROTOCOL ? links.writer(link) : undefined;
+      const writer = link.live ? links.writer(link) : undefined;
       if (writer === undefined) continue;
       writeFamilyHeader(writer, FULL, 0);
       writer.u8(FULL_REASONS.indexOf(reason));

@@ -21,7 +21,7 @@ import type { Log } from '../../ports/log.ts';
 import type { Random } from '../../ports/random.ts';
 import type { NodeId, Transport } from '../../ports/transport.ts';
 import { FlushMarks } from '../../replica/flush-marks.ts';
-import { TIMESTAMP_OFFSET_PROTOCOL, writeTimestampOffset } from '../../wire/clock-messages.ts';
+import { writeTimestampOffset } from '../../wire/clock-messages.ts';
 import { isFrameEmpty, openFrame, PROTOCOL_VERSION, sealFrameInPlace } from '../../wire/frame.ts';
 import { writeGossipHeard, writeGossipProbe } from '../../wire/gossip-messages.ts';
 import { writeFlushedUpTo, writePingHeader, writePongHeader } from '../../wire/messages.ts';
@@ -90,10 +90,6 @@ export class Links implements Liveness, MembershipActions {
   overflowedAt: number = Number.NEGATIVE_INFINITY;
   /** This node's topology epoch, sent in every frame. It is set shortly before the epoch is installed. */
   epoch = 0;
-  /** True if a member spoke an earlier protocol on its latest connection. */
-  hasOlderPeer = false;
-  /** True also if a member has joined and not been connected yet. */
-  mayHaveOlderPeer = false;
 
   constructor(options: LinksOptions, events: LinkEvents, wake: () => void) {
     const { self, members, limits, random, now } = options;
@@ -130,7 +126,6 @@ export class Links implements Liveness, MembershipActions {
     this.#rebuildLinks(members);
     for (const link of this.#links.values()) if (!before.has(link.member.id)) link.isNewMember = true;
     for (const [id, link] of before) if (!this.#links.has(id)) this.#drop(link);
-    this.#checkVersions();
   }
 
   /** Creates or reuses a link for each peer, and renumbers the links to match the membership list. */
@@ -153,13 +148,6 @@ export class Links implements Liveness, MembershipActions {
     const { site } = this.#self;
     this.#majority.judgingSite =
       members.filter((member) => member.site === site).length >= 3 ? site : undefined;
-  }
-
-  #checkVersions(): void {
-    const links = [...this.#links.values()];
-    this.hasOlderPeer = links.some(({ version }) => version > 0 && version < PROTOCOL_VERSION);
-    this.mayHaveOlderPeer =
-      this.hasOlderPeer || links.some(({ version, isNewMember }) => version === 0 && isNewMember);
   }
 
   #drop(link: Link): void {
@@ -362,7 +350,6 @@ export class Links implements Liveness, MembershipActions {
     if (link === undefined || link.up) return;
     link.up = true;
     link.version = version;
-    this.#checkVersions();
     link.heardAt = now;
     link.resetAt = now;
     // Before anything else, so that the peer checks and issues timestamps as we do.
@@ -431,7 +418,7 @@ export class Links implements Liveness, MembershipActions {
   }
 
   #sendOffset(link: Link): void {
-    if (this.#offset.ms === 0 || link.version < TIMESTAMP_OFFSET_PROTOCOL) return;
+    if (this.#offset.ms === 0) return;
     const writer = this.#writer(link);
     if (writer !== undefined) writeTimestampOffset(writer, this.#offset);
   }

@@ -8,20 +8,19 @@
 import { byteString } from '../../base/bytes.ts';
 import { CROSS_SLOT_METADATA_KEY, type CrossSlotMode, type NodeOptions } from '../api/options.ts';
 import type { Policies } from '../requests/policies.ts';
-import type { NodeContext } from '../shared/context.ts';
 import type { PolicyHandler } from './policy-handler.ts';
 
 const upgradedKey = 'upgraded-from-0.2';
 const retryMs = 1000;
 
-type SettingContext = Pick<NodeContext, 'links'> & { crossSlot: CrossSlotMode };
+type SettingContext = { crossSlot: CrossSlotMode };
 
 export class CrossSlotSetting {
   readonly #context: SettingContext;
   readonly #policies: Policies;
   readonly #handler: PolicyHandler;
   readonly #configured: CrossSlotMode | 'auto';
-  #isUpgraded: boolean;
+  readonly #isUpgraded: boolean;
   #recordAt = 0;
 
   constructor(context: SettingContext, options: NodeOptions, policies: Policies, handler: PolicyHandler) {
@@ -43,7 +42,6 @@ export class CrossSlotSetting {
 
   tick(now: number): void {
     if (this.#configured !== 'auto' || now < this.#recordAt || !this.#handler.open) return;
-    this.#isUpgraded ||= this.#context.links.hasOlderPeer;
     if (!this.#isUpgraded || this.#policies.metadata.has(upgradedKey)) return;
     this.#update();
     this.#recordAt = now + retryMs;

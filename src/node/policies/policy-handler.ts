@@ -365,12 +365,6 @@ export class PolicyHandler implements FamilyHandler {
       const why = 'only run-time policies can be unset; DURE.POLICY LIST or dure policy list shows them';
       return notChanged('invalid', `no policy was set at run time for this prefix: ${why}`);
     }
-    // Protocol 6 cannot encode it, and its members evict every key.
-    if (policy.evict !== undefined && this.#context.links.hasOlderPeer)
-      return notChanged(
-        'invalid',
-        'EVICT and NOEVICT need all members to run this release: finish the upgrade',
-      );
     const sites = this.#context.topology.read.sites.map(({ name }) => name);
     if (policy.home !== undefined && !sites.includes(policy.home))
       return notChanged(

@@ -18,7 +18,7 @@ import { isLeaf, type ShortHasher } from './tree.ts';
 export const ENTRIES_MAX = 8192;
 /** Maximum buckets per message. */
 export const BUCKETS_MAX = 64;
-/** The same between sites, where the round trips take most of a session's time. Protocol 6 rejects it. */
+/** The same between sites, where the round trips take most of a session's time. */
 export const FAR_BUCKETS_MAX = 512;
 export const NODES_MAX = 1024;
 /** Maximum partitions per message. */

@@ -476,7 +476,7 @@ export class Exchange {
     if (rejected > 0 && outcome.partition === partition) outcome.unresolved += rejected;
   }
 
-  /** Notifies the peer of partitions that are caught up, in a PUSH without rows. Protocol 6 ignores the list. */
+  /** Notifies the peer of partitions that are caught up, in a PUSH without rows. */
   reportCaughtUp(partitions: readonly number[], done: () => void): void {
     const write = (writer: ByteWriter): void => {
       writer.u8(0);

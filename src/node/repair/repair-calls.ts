@@ -11,11 +11,9 @@ import { CodedError } from '../../base/errors.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { writeFamilyHeader } from '../../wire/messages.ts';
 import {
-  GENERATION_PROTOCOL,
   REPAIR_BUSY,
   REPAIR_MISSED,
   REPAIR_OK,
-  REPAIR_OK_GENERATION,
   REPAIR_PUSH,
   REPAIR_PUSHED,
   REPAIR_ROOTS,
@@ -149,9 +147,8 @@ export class RepairCalls {
       const before = writer.length;
       writeFamilyHeader(writer, replyType, id);
       const at = writer.blobBegin();
-      const hasGeneration = status === REPAIR_OK && link.version >= GENERATION_PROTOCOL;
-      writer.u8(hasGeneration ? REPAIR_OK_GENERATION : status);
-      if (hasGeneration) writer.u8(this.#context.identity.generation & 0xff);
+      writer.u8(status);
+      if (status === REPAIR_OK) writer.u8(this.#context.identity.generation & 0xff);
       write?.(writer);
       writer.blobEnd(at);
       this.bytes += writer.length - before;
@@ -170,11 +167,11 @@ export class RepairCalls {
     call.count(body.remaining + headerBytes);
     const status = body.u8();
     const { generations } = call;
-    const theirs = status === REPAIR_OK_GENERATION ? body.u8() : generations.theirs;
+    const theirs = status === REPAIR_OK ? body.u8() : generations.theirs;
     generations.theirs ??= theirs;
     if (theirs !== generations.theirs || this.#context.identity.generation !== generations.ours)
       call.done(rowsLostError(), undefined);
-    else if (status === REPAIR_OK || status === REPAIR_OK_GENERATION) call.done(undefined, body);
+    else if (status === REPAIR_OK) call.done(undefined, body);
     else if (status === REPAIR_BUSY) call.done(busyError(), undefined);
     else {
       call.done(new CodedError('unavailable', 'none', 'the storage of the peer does not answer'), undefined);

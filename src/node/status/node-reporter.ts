@@ -8,7 +8,6 @@ import type { MemberView, NodeApi, NodeFigures } from '../api/api.ts';
 import type { NodePorts } from '../api/options.ts';
 import type { NodeStatus } from '../api/status.ts';
 import { REFUSED_RECENTLY_MS } from '../api/verdict.ts';
-import type { ClockRecovery } from '../clocks/clock-recovery.ts';
 import type { Evictor } from '../eviction/evictor.ts';
 import type { HintHandler } from '../handoff/hint-handler.ts';
 import { memberViews } from '../peers/member-views.ts';
@@ -36,7 +35,6 @@ export interface ReporterSources {
   readonly hints: HintHandler;
   readonly repair: RepairHandler;
   readonly horizon: HorizonHandler;
-  readonly clocks: ClockRecovery;
   readonly diskLoss: DiskLossDetector;
   readonly policies: Policies;
   readonly topologyHandler: TopologyHandler;
@@ -140,9 +138,8 @@ export class NodeReporter {
 
   /** @param node the node's public interface. */
   status(node: NodeApi): NodeStatus {
-    const { context, storage, hints, repair, horizon, clocks, diskLoss, policies } = this.#sources;
+    const { context, storage, hints, repair, horizon, diskLoss, policies } = this.#sources;
     const { links, replica, siblings, unsafeUpdates, limits } = context;
-    const byMs = clockSetBackMs(context);
     return nodeStatus({
       node,
       uptimeMs: context.now() - this.#startedAt,
@@ -151,7 +148,7 @@ export class NodeReporter {
       failure: replica.failure,
       fullReason: this.#sources.evictor.fullReason,
       clockDoubted: links.clockDoubted,
-      clockSetBack: byMs === 0 ? undefined : { byMs, waitsFor: clocks.olderMember },
+      clockSetBackMs: clockSetBackMs(context),
       isOverloaded: context.now() - this.#overloadedAt < REFUSED_RECENTLY_MS,
       isLogCatchingUp: context.groups.isCatchingUp,
       clockOffsetOf: (id) => links.clockOffsetOf(id, context.now(), context.wall()),

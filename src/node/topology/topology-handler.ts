@@ -25,7 +25,6 @@ import type { NodeId } from '../../ports/transport.ts';
 import { decodeTopology, encodedEpoch, encodeTopology } from '../../topology/codec.ts';
 import type { TopologyRequest } from '../../topology/request.ts';
 import type { Topology } from '../../topology/topology.ts';
-import { PROTOCOL_VERSION } from '../../wire/frame.ts';
 import { FAMILY_TOPOLOGY } from '../../wire/messages.ts';
 import {
   readAccept,
@@ -168,16 +167,6 @@ export class TopologyHandler implements FamilyHandler {
   request(request: TopologyRequest, done: TopologyDone): void {
     if (this.#onStarted !== undefined || !this.#isStarted) {
       done(new CodedError('unavailable', 'fail', 'this node is starting; nothing was changed'), undefined);
-      return;
-    }
-    const { links, topology } = this.#context;
-    if (
-      request.kind === 'site' &&
-      !topology.hasSites &&
-      [...links.all()].some(({ version }) => version < PROTOCOL_VERSION)
-    ) {
-      const message = 'sites need all members to be up and to run this release; nothing was changed';
-      done(new CodedError('unavailable', 'fail', message), undefined);
       return;
     }
     this.#driver.request(request, done);

@@ -122,7 +122,7 @@ describe('TLS between nodes', () => {
     const socket = connect({ host, port: members[0]!.peerPort, rejectUnauthorized: false });
     socket.on('error', () => {});
     const whom = { clusterName: 'test', nodeId: 'b', nodeIdExpected: 'a', bootId: 1 };
-    socket.write(encodeHandshake({ kind: 'hello', protocolVersion: 6, ...whom }));
+    socket.write(encodeHandshake({ kind: 'hello', protocolVersion: 8, ...whom }));
     socket.write(sampleFrame(100, 1));
     await until(() => /"b" presents no certificate/.test(reasonsIn(a)), 'it is refused');
     assert.equal(a.handler.frames.length, 0);

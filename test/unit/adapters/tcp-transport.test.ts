@@ -47,7 +47,7 @@ const closed = (transport: TcpTransport): Promise<void> =>
   new Promise((resolve) => transport.close(() => resolve()));
 
 /** What a node of an older version says to one of version 7; these words are how it is known. */
-const wordsOfOlder = 'wrong protocol version: "b" speaks 7, "a" speaks 6; run the same release on both';
+const wordsOfOlder = 'wrong protocol version: "b" speaks 9, "a" speaks 8; run the same release on both';
 
 /** A port that was free a moment ago. */
 async function freePort(): Promise<number> {
@@ -296,22 +296,22 @@ describe('TcpTransport', () => {
 
   it('speaks the version before with a peer that knows no other, both ways', async () => {
     const members = [member('a', await freePort()), member('b', await freePort())];
-    const a = await endpoint('a', { members, protocolVersion: 6 });
-    const b = await endpoint('b', { members });
+    const a = await endpoint('a', { members });
+    const b = await endpoint('b', { members, protocolVersion: 9 });
     await until(() => a.handler.count('up b') === 1 && b.handler.count('up a') === 1, 'both are up');
-    assert.deepEqual([a.handler.versions, b.handler.versions], [[6], [6]]);
+    assert.deepEqual([a.handler.versions, b.handler.versions], [[8], [8]]);
     assert.equal(b.log.lines.filter((line) => line.level !== 'debug').length, 0);
     assert.equal(a.log.find('peer-refused')?.reason, wordsOfOlder);
     await closed(a.transport);
     await until(() => b.handler.count('down a') === 1, 'b hears that a is gone');
-    const later = await endpoint('a', { members });
+    const later = await endpoint('a', { members, protocolVersion: 9 });
     await until(() => later.handler.count('up b') === 1 && b.handler.count('up a') === 2, 'up again');
-    assert.deepEqual([later.handler.versions, b.handler.versions], [[7], [6, 7]]);
+    assert.deepEqual([later.handler.versions, b.handler.versions], [[9], [8, 9]]);
   });
 
-  it('refuses a peer of protocol 5 in both directions, and logs the upgrade path', async () => {
+  it('refuses a peer of protocol 7 in both directions, and logs the upgrade path', async () => {
     const members = [member('a', await freePort()), member('b', await freePort())];
-    const a = await endpoint('a', { members, protocolVersion: 5, protocolVersionLeast: 4 });
+    const a = await endpoint('a', { members, protocolVersion: 7, protocolVersionLeast: 6 });
     const b = await endpoint('b', { members });
     const warnings = () =>
       b.log.lines.filter(({ event, level }) => event === 'peer-refused' && level === 'warn');
@@ -319,7 +319,7 @@ describe('TcpTransport', () => {
     await until(() => a.log.lines.filter(({ event }) => event === 'peer-older').length > 1, 'a tries again');
     assert.equal(warnings().length, 2);
     for (const { fields } of warnings())
-      assert.match(String(fields.reason), /"a" runs release 0\.1\.0.*to 0\.2\.0 first, or stop all nodes/);
+      assert.match(String(fields.reason), /"a" runs release 0\.3\.0 or earlier.*stop all nodes/);
     assert.deepEqual([a.handler.versions, b.handler.versions], [[], []]);
   });
 

@@ -336,17 +336,6 @@ describe('DURE.LOAD', () => {
       );
     assert.equal(world.ask('EXISTS', 'k'), 0);
   });
-
-  it('names a coordinator that does not know the transaction', () => {
-    const updates = new Map(OPERATIONS);
-    const mixed = new PumpedLoad({ updates });
-    const key = mixed.cluster.keyOf('n2');
-    const answer = mixed
-      .server('n1')
-      .client.send(['DURE.LOAD', 'STEPS', String(mixed.wall + 1000), key, stepOf(1, '', 'v')]);
-    updates.delete(LOAD_TRANSACTION);
-    assert.match(String(mixed.wait(answer)), /TRYAGAIN n2 uses peer protocol 6/);
-  });
 });
 
 describe('RESTORE of a large collection', () => {

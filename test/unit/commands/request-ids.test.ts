@@ -288,11 +288,8 @@ describe('DURE.ONCE', () => {
     assert.equal(client.ask('GET n'), '$1|2|');
   });
 
-  it('runs nothing while a member is not upgraded, or when the receipt could have expired', () => {
+  it('runs nothing when the receipt could have expired', () => {
     const { node, client, ask, startedAt } = serve();
-    node.olderMember = 'n9';
-    assert.match(ask('FIRST', 'INCR n'), /^-NOID n9 must be upgraded/);
-    node.olderMember = undefined;
     assert.match(ask('FIRST', 'INCR n', startedAt + 301e6), /^-NOID the time/);
     assert.equal(ask('FIRST', 'INCR n'), ':1|');
     node.now += 359_000;

@@ -113,8 +113,6 @@ describe('Idempotency-Key', () => {
         'POST messages?channel=c',
       ])
         assert.equal(await send(api, request, 'a', 1), '400 invalid', request);
-      api.node.olderMember = 'n9';
-      assert.equal(await send(api, 'PUT keys/k', 'a', 1), '503 unsupported');
       assert.equal(api.node.rows.size, 0);
     }));
 });

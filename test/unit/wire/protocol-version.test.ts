@@ -1,8 +1,7 @@
 /**
  * The bytes that go with the protocol version. Nodes take each other's messages and rows as they come, so whoever
  * changes their bytes must raise `PROTOCOL_VERSION` (`src/wire/frame.ts`), note the checksum of the new version here,
- * and still write the bytes of the version before to a peer that speaks it. Version 7 added the timestamp offset, version 6 programs, version 5 changed the header of frames
- * and the entries of gossip, and not these.
+ * and still write the bytes of the version before to a peer that speaks it.
  */
 
 import assert from 'node:assert/strict';
@@ -20,7 +19,7 @@ import { writeHint } from '../../../src/wire/hint-messages.ts';
 import * as messages from '../../../src/wire/messages.ts';
 import { writePolicyChange, writePolicyRules } from '../../../src/wire/policy-messages.ts';
 
-const checksums: Readonly<Record<number, number>> = { 5: 118100114, 6: 118100114, 7: 118100114 };
+const checksums: Readonly<Record<number, number>> = { 8: 118100114 };
 
 /** One of each message whose bytes hold more than numbers. */
 function sample(): Uint8Array {
