@@ -27,7 +27,12 @@ export interface Readiness {
 }
 
 /** These reasons make the node reject every write, while other nodes may still accept them. */
-const notReadyCodes: readonly ReasonCode[] = ['storage-failed', 'clock-doubted', 'clock-set-back'];
+const notReadyCodes: readonly ReasonCode[] = [
+  'storage-failed',
+  'clock-doubted',
+  'clock-set-back',
+  'upgrade-pending',
+];
 
 /** @param fault why the process cannot serve, such as that it is starting or has lost its storage */
 export function readinessOf(node: NodeApi, fault: string | undefined, { reasons }: NodeStatus): Readiness {

@@ -17,6 +17,7 @@ import { writeDurably } from '../../adapters/storage/durable-file.ts';
 import type { ByteString } from '../../base/bytes.ts';
 import { verifiedBody, withChecksum } from '../../base/checksummed-record.ts';
 import { CodedError } from '../../base/errors.ts';
+import type { NodeOptions } from '../../node/api/options.ts';
 import type { Storage } from '../../ports/storage.ts';
 import { META_PREFIX } from '../../rows/key.ts';
 import type { Topology } from '../../topology/topology.ts';
@@ -27,16 +28,16 @@ import { VERSION } from '../version.ts';
 /**
  * The format version of a data directory, covering its rows, metadata records and files. A release that
  * writes something its predecessor would misread increments it, reads both formats, and stores the new number
- * once the directory is fully converted. A directory with a later format is not opened.
+ * before it writes anything of that kind. A directory with a later format is not opened.
  *
  * In format 1, rows are in a LevelDB database (`open-storage.ts` converts it).
  */
-export const DATA_FORMAT = 2;
+export const DATA_FORMAT = 3;
 
-/**
- * The disk engine's name in `identity.json`. Release 0.2.0 knows no other, and must be able to open the
- * directory.
- */
+/** The format with a consensus record for each slot (`src/node/upgrade/` converts it). */
+export const SLOT_RECORDS_FORMAT = 2;
+
+/** The disk engine's name in `identity.json`. */
 const storedDiskEngine = 'classic-level';
 
 export interface IdentityFile {
@@ -164,6 +165,7 @@ function placedBy({ members, sites }: NodeConfig): string[] {
 export function ensureIdentity(config: NodeConfig, topology: Topology | undefined, isNew = true): void {
   if (readIdentity(config) !== undefined) return;
   writeIdentity(config, {
+    format: isNew ? DATA_FORMAT : SLOT_RECORDS_FORMAT,
     nodeId: config.nodeId,
     clusterName: config.clusterName,
     engine: config.storage.engine === 'disk' ? storedDiskEngine : config.storage.engine,
@@ -174,13 +176,9 @@ export function ensureIdentity(config: NodeConfig, topology: Topology | undefine
   });
 }
 
-/** Writes `identity.json` for a directory whose content is in the current format. */
-export function writeIdentity(
-  config: Pick<NodeConfig, 'dataDir'>,
-  identity: Omit<IdentityFile, 'format'>,
-): void {
+export function writeIdentity(config: Pick<NodeConfig, 'dataDir'>, identity: IdentityFile): void {
   // The memory engine stores nothing that an earlier release would misread.
-  const format = identity.engine === 'memory' ? 1 : DATA_FORMAT;
+  const format = identity.engine === 'memory' ? 1 : identity.format;
   writeDurably(pathOf(config), textFor({ ...identity, format }));
 }
 
@@ -203,6 +201,17 @@ export async function copyIdentity(config: NodeConfig, storage: Storage): Promis
     const value = withChecksum(Buffer.from(text));
     storage.write([{ key: copyKey, value }], 'always', (error) => (error ? reject(error) : resolve()));
   });
+}
+
+/** Returns `NodeOptions.sealDirectory`. */
+export function directorySealer(config: NodeConfig, storage: Storage): NodeOptions['sealDirectory'] {
+  const identity = readIdentity(config);
+  if (identity?.format !== SLOT_RECORDS_FORMAT) return undefined;
+  const seal = async (): Promise<void> => {
+    writeIdentity(config, { ...identity, format: DATA_FORMAT });
+    await copyIdentity(config, storage);
+  };
+  return (done) => void seal().then(() => done(), done);
 }
 
 /** The last known members. Advisory: the database is authoritative. */

@@ -36,6 +36,7 @@ import {
   identityMismatches,
   readIdentity,
   readMembersFile,
+  SLOT_RECORDS_FORMAT,
   writeIdentity,
   writeMembersFile,
 } from './identity-file.ts';
@@ -158,7 +159,8 @@ function restoreIdentity(config: NodeConfig, storage: Storage, stored: Topology 
   }
   if (mismatches.length > 0) throw identityMismatchError(config, mismatches);
   if (copy === undefined) ensureIdentity(config, stored, false);
-  else writeIdentity(config, copy);
+  // The rows of format 1 were converted when the database was opened.
+  else writeIdentity(config, { ...copy, format: Math.max(copy.format, SLOT_RECORDS_FORMAT) });
   const from = copy === undefined ? 'the configuration' : 'its copy in the database';
   log.write('warn', 'identity-restored', {
     from,

@@ -29,7 +29,7 @@ import type { Storage } from '../../ports/storage.ts';
 import { EXIT } from '../common/exit-codes.ts';
 import { StartError } from '../common/start-error.ts';
 import type { NodeConfig } from '../config/config.ts';
-import { DATA_FORMAT, readIdentity, writeIdentity } from './identity-file.ts';
+import { readIdentity, SLOT_RECORDS_FORMAT, writeIdentity } from './identity-file.ts';
 
 export interface OpenStorageOptions {
   readonly config: NodeConfig;
@@ -105,7 +105,7 @@ async function convertIfEarlier(options: OpenStorageOptions): Promise<void> {
     }
   }
   const identity = readIdentity(config);
-  if (identity !== undefined && identity.format < DATA_FORMAT) writeIdentity(config, identity);
+  if (identity?.format === 1) writeIdentity(config, { ...identity, format: SLOT_RECORDS_FORMAT });
 }
 
 /** Records a loss if a directory that was in use has no store, which means that it was deleted. */

@@ -474,6 +474,8 @@ export interface NodeApi extends KeysApi {
   readonly replicas: number;
   /** The network round-trip time to the farthest connected peer, in milliseconds. */
   readonly roundTripMs: number;
+  /** Set until the data of an earlier release is converted: the members that are down, or still run that release. */
+  readonly upgradeWaitsFor?: readonly NodeId[] | undefined;
   readonly pubsub: PubSubApi;
   readonly scripts: ScriptsApi;
   readonly tracking: TrackingApi;

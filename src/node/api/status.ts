@@ -31,6 +31,7 @@ export type ReasonCode =
   | 'copies-few'
   | 'clock-doubted'
   | 'clock-set-back'
+  | 'upgrade-pending'
   | 'overloaded'
   | 'member-down'
   | 'member-suspect'
@@ -64,6 +65,7 @@ export const REFUSAL_CODES: readonly ReasonCode[] = [
   'quorum-lost',
   'clock-doubted',
   'clock-set-back',
+  'upgrade-pending',
   'overloaded',
   'connections-full',
   'client-buffers-full',

@@ -33,12 +33,16 @@ export interface VerdictContext {
   readonly clockSetBackMs?: number;
   /** Requests were rejected for overload within `REFUSED_RECENTLY_MS`. */
   readonly isOverloaded?: boolean;
+  /** See `NodeApi.upgradeWaitsFor`. */
+  readonly upgradeWaitsFor?: readonly NodeId[] | undefined;
 }
 
 /** Returns all problems, most severe first, and otherwise in the order of the checks. */
 export function reasonsOf(findings: Findings, context: VerdictContext): readonly StatusReason[] {
   const reasons: StatusReason[] = [];
   storageReasons(findings, reasons);
+  // The other reasons describe a node that serves.
+  if (context.upgradeWaitsFor !== undefined) return [...reasons, upgradeReason(context.upgradeWaitsFor)];
   if (context.clockDoubted) reasons.push(clockReason(findings.node));
   else if (context.clockSetBackMs) reasons.push(setBackReason(findings.node, context.clockSetBackMs));
   if (context.isOverloaded === true) reasons.push(overloadReason(findings.node));
@@ -116,6 +120,17 @@ function storageReasons({ node, storage }: Findings, reasons: StatusReason[]): v
       ]),
     );
   }
+}
+
+export function upgradeReason(waitsFor: readonly NodeId[]): StatusReason {
+  const isWaiting = waitsFor.length > 0;
+  return reason('critical', 'upgrade-pending', '', [
+    isWaiting ? `the upgrade waits for ${waitsFor.join(', ')}` : 'the upgrade is converting the data',
+    'upgraded nodes serve no requests until all members have converted their data; no data is lost',
+    isWaiting
+      ? 'start every member with this release, or use "dure node remove" for one that is permanently lost'
+      : 'nothing; if this lasts, search the logs of all nodes for upgrade-stalled',
+  ]);
 }
 
 function clockReason(node: NodeId): StatusReason {

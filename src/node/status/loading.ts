@@ -40,6 +40,12 @@ export class Loading {
   #canServe(): boolean {
     const node = this.#node;
     const now = node.monotonic();
+    if (node.upgradeWaitsFor !== undefined) {
+      // With all members present, the conversion is brief. If it stalls, the operator needs the node's status.
+      const isBrief = node.upgradeWaitsFor.length === 0 && now - this.#startedAt < patienceMs;
+      this.#quorumSince = isBrief ? now : undefined;
+      return false;
+    }
     const members = node.members();
     const liveCount = members.filter(({ live }) => live).length;
     if (partitionsWithoutQuorum(node) === 0) {

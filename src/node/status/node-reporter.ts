@@ -148,6 +148,7 @@ export class NodeReporter {
       failure: replica.failure,
       fullReason: this.#sources.evictor.fullReason,
       clockDoubted: links.clockDoubted,
+      upgradeWaitsFor: node.upgradeWaitsFor,
       clockSetBackMs: clockSetBackMs(context),
       isOverloaded: context.now() - this.#overloadedAt < REFUSED_RECENTLY_MS,
       isLogCatchingUp: context.groups.isCatchingUp,
