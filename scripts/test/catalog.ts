@@ -23,7 +23,7 @@ export const QUICK: readonly string[] = [
 /** The tests that every CI run adds, unless they are in `SLOW_IN_PROCESS`. */
 export const ALWAYS_IN_CI: readonly string[] = [
   ...under('integration', 'differential nemesis'),
-  'released/upgrade',
+  ...under('released', 'conversion upgrade'),
   ...under('sim', 'hot-readers known-faults'),
   ...under('property', 'context-hostile followed-collections paxos splice topology'),
   ...under('unit/adapters', 'peer-tls tcp-transport'),
@@ -93,7 +93,7 @@ export const AREAS: readonly Area[] = [
       ...under('integration', 'failover flush kill* presets registers transactions examples overload'),
       ...under('integration', 'client-registers client-request-ids differential-moves'),
       ...under('sim', 'scenarios simulation overload'),
-      ...under('released', 'data journal simulated'),
+      ...under('released', 'data journal'),
       ...under('unit/node', 'large-records leader-death sole-member'),
       'unit/commands/multi-key*',
       'compat/workers',
@@ -127,7 +127,6 @@ export const AREAS: readonly Area[] = [
     tests: [
       ...under('integration', 'large-values transactions flush client-request-ids'),
       ...under('compat', 'batches libraries'),
-      'released/large-values',
       'property/pages',
     ],
   },
@@ -280,7 +279,7 @@ export const AREAS: readonly Area[] = [
   { paths: ['sim'], tests: ['sim/*', 'unit/sim/*'] },
   { paths: ['test/scenarios'], tests: ['sim/scenarios'] },
   { paths: ['test/compat'], tests: ['compat/*'] },
-  { paths: ['test/released', 'test/fixtures/released'], tests: ['released/*'] },
+  { paths: ['src/node/upgrade', 'test/released', 'test/fixtures/released'], tests: ['released/*'] },
   // Tests that follow a page of the manual
   { paths: ['docs/concepts/consistency.md'], tests: under('integration', 'examples presets') },
   { paths: ['docs/coding/connecting.md'], tests: ['compat/failover'] },

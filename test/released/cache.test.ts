@@ -1,4 +1,4 @@
-/** A full cache of 0.2.0, whose nodes evict rows by themselves, upgraded one node at a time. */
+/** A full cache of 0.2.0, whose nodes evict rows by themselves, upgraded with its settings. */
 
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -14,7 +14,7 @@ const names = ['n1', 'n2', 'n3'];
 const bytesMax = 1024 * 1024;
 const keysPerStep = 1500;
 
-it('an evicting cluster of 0.2.0 serves at every step of an upgrade', async (t) => {
+it('an evicting cluster of 0.2.0 keeps its limit after an upgrade', async (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'dure-upgrade-cache-'));
   const installed = installReleased(SECOND_RELEASE, join(directory, 'program'));
   const nodes = new Nodes(directory, names, {
@@ -43,13 +43,9 @@ it('an evicting cluster of 0.2.0 serves at every step of an upgrade', async (t) 
   await nodes.startAll(installed.command);
   await nodes.settled();
   await overfill('released');
-  for (const name of names) {
-    await nodes.stop(name);
-    nodes.spawn(name, DURE);
-    await nodes.ready(name);
-    await overfill(name);
-  }
+  await nodes.restartAll(DURE);
   await nodes.settled();
+  await overfill('upgraded');
   for (const name of names) {
     const isWithinLimit = async (): Promise<boolean> => {
       const { bytes } = (await nodes.status(name)).storage.limit!;

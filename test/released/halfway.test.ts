@@ -1,6 +1,6 @@
 /**
  * Nodes of the release that were killed while rows came to them, started again as the present code on what they had
- * stored: one whose disk was lost, and one that joins. The others are of the release and stay so.
+ * stored: one whose disk was lost, and one that joins. The others are upgraded with it.
  */
 
 import assert from 'node:assert/strict';
@@ -12,16 +12,17 @@ import type { RebalanceStats } from '../../src/node/api/rebalance-stats.ts';
 import { DURE } from '../support/process.ts';
 import { until } from '../support/wait.ts';
 import { Nodes } from './nodes.ts';
-import { installReleased, SECOND_RELEASE } from './package.ts';
+import { installReleased, THIRD_RELEASE } from './package.ts';
 
 const founders = ['n1', 'n2', 'n3'];
 const keys = Array.from({ length: 300 }, (_, i) => `key-${i}`);
 
-describe('a node of 0.2.0 that was killed halfway', () => {
+/** Starts three nodes of the release with some keys, before the tests of the enclosing suite. */
+function oldCluster(names: readonly string[]) {
   const directory = mkdtempSync(join(tmpdir(), 'dure-halfway-'));
-  const installed = installReleased(SECOND_RELEASE, join(directory, 'program'));
+  const installed = installReleased(THIRD_RELEASE, join(directory, 'program'));
   const limits = { silenceMaxMs: '3s', moveBytesPerSecond: '64KiB' };
-  const nodes = new Nodes(directory, [...founders, 'n4'], { partitions: 16, limits });
+  const nodes = new Nodes(directory, names, { partitions: 16, limits });
 
   before(async () => {
     await nodes.startAll(installed.command, founders);
@@ -36,21 +37,27 @@ describe('a node of 0.2.0 that was killed halfway', () => {
     rmSync(directory, { recursive: true, force: true, maxRetries: 3 });
   });
 
-  async function moves(name: string): Promise<{ phase: string; moves: RebalanceStats }> {
-    return (await (await fetch(nodes.url(name, '/v1/topology'))).json()) as never;
-  }
+  return { installed, limits, nodes };
+}
 
-  /** Every key is at every one of its replicas. */
-  async function assertWhole(name: string): Promise<void> {
-    for (const key of keys) {
-      const read = await nodes.ask(name, 'DURE.WITH', 'PC/EC', 'DO', 'GET', key);
-      assert.ok(read === key.repeat(400), `${key}: ${read.slice(0, 80)}`);
-    }
-    assert.doesNotMatch(
-      nodes.processes.get(name)!.stdout,
-      /disk-lost-rows|storage-quarantined|storage-set-aside|row-damaged/,
-    );
+async function moves(nodes: Nodes, name: string): Promise<{ phase: string; moves: RebalanceStats }> {
+  return (await (await fetch(nodes.url(name, '/v1/topology'))).json()) as never;
+}
+
+/** Every key is at every one of its replicas. */
+async function assertWhole(nodes: Nodes, name: string): Promise<void> {
+  for (const key of keys) {
+    const read = await nodes.ask(name, 'DURE.WITH', 'PC/EC', 'DO', 'GET', key);
+    assert.ok(read === key.repeat(400), `${key}: ${read.slice(0, 80)}`);
   }
+  assert.doesNotMatch(
+    nodes.processes.get(name)!.stdout,
+    /disk-lost-rows|storage-quarantined|storage-set-aside|row-damaged/,
+  );
+}
+
+describe('a node of 0.3.0 that was killed during a rebuild', () => {
+  const { installed, nodes } = oldCluster(founders);
 
   it('goes on winning back what its disk lost', async () => {
     await nodes.stop('n3');
@@ -70,28 +77,31 @@ describe('a node of 0.2.0 that was killed halfway', () => {
     await nodes.ready('n2');
     const { past } = await nodes.status('n2');
     assert.deepEqual([past?.state, past?.generation, past?.vouchedLoosely], ['lost', 1, 16]);
-    nodes.spawn('n3', installed.command, founders);
-    await nodes.ready('n3');
+    await nodes.stop('n1');
+    await nodes.start(['n1', 'n3'], DURE);
     await until(async () => (await nodes.status('n2')).past?.whole === true, 'n2 is whole');
     await nodes.settled();
-    await assertWhole('n2');
+    await assertWhole(nodes, 'n2');
   });
+});
+
+describe('a node of 0.3.0 that was killed during its join', () => {
+  const { installed, limits, nodes } = oldCluster([...founders, 'n4']);
 
   it('goes on joining', async () => {
     nodes.spawn('n4', installed.command, founders);
     await nodes.ready('n4');
     await until(
-      async () => (await moves('n4')).moves.partitionsDone >= 3,
+      async () => (await moves(nodes, 'n4')).moves.partitionsDone >= 3,
       'some partitions are there',
       60_000,
     );
     await nodes.stop('n4', 'SIGKILL');
-    assert.equal((await moves('n1')).phase, 'copy');
+    assert.equal((await moves(nodes, 'n1')).phase, 'copy');
     limits.moveBytesPerSecond = '8MiB';
-    nodes.spawn('n4', DURE, founders);
-    await nodes.ready('n4');
-    await until(async () => (await moves('n4')).phase === 'steady', 'the change has ended');
+    await nodes.restartAll(DURE, founders);
+    await until(async () => (await moves(nodes, 'n4')).phase === 'steady', 'the change has ended');
     await nodes.settled();
-    await assertWhole('n4');
+    await assertWhole(nodes, 'n4');
   });
 });

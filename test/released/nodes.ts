@@ -101,8 +101,31 @@ export class Nodes {
   /** Chooses the ports, starts the founders, and waits until each is ready. */
   async startAll(command: readonly string[], founders: readonly string[] = this.names): Promise<void> {
     await this.choosePorts();
-    for (const name of founders) this.spawn(name, command, founders);
-    for (const name of founders) await this.ready(name);
+    await this.start(founders, command, founders);
+  }
+
+  /** Starts some nodes, and waits until each is ready. */
+  async start(
+    names: readonly string[],
+    command: readonly string[],
+    founders: readonly string[] = this.names,
+  ): Promise<void> {
+    for (const name of names) this.spawn(name, command, founders);
+    for (const name of names) await this.ready(name);
+  }
+
+  /** Stops the running nodes together, and starts all with `command`. */
+  async restartAll(command: readonly string[], founders: readonly string[] = this.names): Promise<void> {
+    await Promise.all([...this.terminals.keys()].map((name) => this.stop(name)));
+    await this.start(this.names, command, founders);
+  }
+
+  /** Waits until an upgraded node reports the members that it waits for. */
+  async waitsFor(name: string, members: string): Promise<void> {
+    const what = `the upgrade waits for ${members}`;
+    await until(async () => (await this.status(name)).reasons[0]?.what === what, what, startedMaxMs);
+    await this.processes.get(name)!.says(/the upgrade waits for .*"event":"upgrade-waiting"/, startedMaxMs);
+    assert.equal((await fetch(this.url(name, '/health/ready'))).status, 503);
   }
 
   /** Stops a node as an operator does. */

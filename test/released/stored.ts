@@ -25,7 +25,11 @@ export const isThere = ({ value }: Entry): boolean => value !== null;
 const nameOf = ({ key }: Entry): string => JSON.stringify(key);
 
 /** Returns a new directory and nodes for it, which are removed after the enclosing suite. */
-export function temporaryNodes({ nodes: names, settings, sites = {} }: StoredCluster): {
+export function temporaryNodes({
+  nodes: names,
+  settings,
+  sites = {},
+}: Pick<StoredCluster, 'nodes' | 'settings' | 'sites'>): {
   directory: string;
   nodes: Nodes;
 } {
@@ -82,7 +86,7 @@ export async function readUnapplied(nodes: Nodes, name: string, probes: readonly
   for (const probe of probes) {
     const isServed = async (): Promise<boolean> => {
       const reply = await replyTo(nodes.terminals.get(name)!, probe);
-      if (typeof reply === 'string' && reply.startsWith('(error) TRYAGAIN')) return false;
+      if (typeof reply === 'string' && /^\(error\) (TRYAGAIN|LOADING)/.test(reply)) return false;
       assert.deepEqual(reply, probe.reply, `${probe.words.join(' ')} at ${name}`);
       return true;
     };

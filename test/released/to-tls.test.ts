@@ -1,6 +1,6 @@
 /**
- * A cluster of the release is brought to TLS between its nodes, one node at a time, while it is read and written, by the steps of
- * `docs/operating/security.md`: first the present code, which takes both, then TLS only.
+ * A cluster of the release is upgraded, and brought to TLS between its nodes, one node at a time, while it is read and written, by the steps of
+ * `docs/operating/security.md`: first both kinds of connection, then TLS only.
  */
 
 import assert from 'node:assert/strict';
@@ -38,6 +38,7 @@ describe('from 0.2.0 in plain text to TLS between nodes, one node at a time', ()
     writeFileSync(peers.authorityKeyFile, key);
     const { command } = installReleased(SECOND_RELEASE, join(directory, 'program'));
     await nodes.startAll(command);
+    await nodes.restartAll(DURE);
     await nodes.settled();
     await load.addClient(
       await presentClient(),
