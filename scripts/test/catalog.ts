@@ -244,7 +244,7 @@ export const AREAS: readonly Area[] = [
     tests: under('integration', 'client client-* cart jobs transactions package'),
   },
   { paths: ['embed', 'examples'], tests: under('integration', 'embedding-guide shared-cache package') },
-  { paths: ['client', 'embed'], tests: ['released/guides'] },
+  { paths: ['client', 'embed'], tests: under('released', 'embedded guides') },
   // Tools
   {
     paths: under('src', 'node/snapshots main/backup main/restore main/transfer'),
@@ -275,7 +275,10 @@ export const AREAS: readonly Area[] = [
     paths: ['package.json', 'package-lock.json', 'scripts/build.ts', 'scripts/bundle.ts'],
     tests: ['integration/package', 'unit/deploy/install'],
   },
-  { paths: ['deploy'], tests: ['unit/deploy/*', ...under('integration', 'helm-upgrade kubernetes*')] },
+  {
+    paths: ['deploy'],
+    tests: ['unit/deploy/*', ...under('integration', 'helm-upgrade kubernetes*'), 'released/helm'],
+  },
   { paths: ['sim'], tests: ['sim/*', 'unit/sim/*'] },
   { paths: ['test/scenarios'], tests: ['sim/scenarios'] },
   { paths: ['test/compat'], tests: ['compat/*'] },
@@ -288,7 +291,7 @@ export const AREAS: readonly Area[] = [
   { paths: ['docs/operating/disaster-recovery.md'], tests: ['integration/disaster-recovery'] },
   {
     paths: ['docs/operating/kubernetes.md'],
-    tests: under('integration', 'helm-upgrade kubernetes-restarts'),
+    tests: [...under('integration', 'helm-upgrade kubernetes-restarts'), 'released/helm'],
   },
   { paths: ['docs/operating/migrating-from-redis.md'], tests: ['integration/migration-guide'] },
   { paths: ['docs/operating/users.md'], tests: under('integration', 'recommended-rights restore-login') },

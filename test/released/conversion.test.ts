@@ -68,7 +68,7 @@ class OldCluster {
       return { rowKey, row: encodeRow(rowKey, textBody(value), timeOf(ms)) };
     });
     const record = {
-      ballot: { round, node: 'n1', nonce: 0 },
+      ballot: { round, node: 'n1', draw: 0 },
       number: 1,
       flushes: [],
       rows,

@@ -57,7 +57,7 @@ export class ChartReleases {
   }
 
   /** Installs the chart, and waits until its pods are ready. */
-  async install(values: Values = {}, release = 'shop'): Promise<void> {
+  async install(values: Values = {}, release = 'shop', chart = 'deploy/helm/dure'): Promise<void> {
     const fast = {
       ports: { resp: this.port, peer: this.port + 1000, http: this.port + 2000 },
       stop: { drainGrace: '0s' },
@@ -67,7 +67,7 @@ export class ChartReleases {
     };
     writeFileSync(join(this.directory, 'fast.json'), JSON.stringify(fast));
     writeFileSync(join(this.directory, 'values.json'), JSON.stringify(values));
-    await this.sh(`helm install ${release} deploy/helm/dure -n data -f fast.json -f values.json`);
+    await this.sh(`helm install ${release} ${chart} -n data -f fast.json -f values.json`);
     await this.rolledOut(release);
   }
 

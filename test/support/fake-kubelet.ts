@@ -56,10 +56,16 @@ export class FakeKubelet {
   constructor(server: ApiServer, folder: string) {
     this.#server = server;
     this.#folder = folder;
-    mkdirSync(join(folder, 'bin'), { recursive: true });
-    const script = `#!/bin/sh\nexec ${DURE.map((word) => `'${word}'`).join(' ')} "$@"\n`;
-    writeFileSync(join(folder, 'bin', 'dure'), script, { mode: 0o755 });
+    this.addImage('', DURE);
     this.#loop = this.#run();
+  }
+
+  /** Sets what `dure` runs in the image with a tag. Other images have the present code. */
+  addImage(tag: string, command: readonly string[]): void {
+    const bin = join(this.#folder, 'bin', tag);
+    mkdirSync(bin, { recursive: true });
+    const script = `#!/bin/sh\nexec ${command.map((word) => `'${word}'`).join(' ')} "$@"\n`;
+    writeFileSync(join(bin, 'dure'), script, { mode: 0o755 });
   }
 
   /** The names of the pods that have started and have not been removed. */
@@ -135,8 +141,9 @@ class Sandbox {
     this.#server = server;
     this.#root = root;
     this.#folder = join(root, uid!);
+    const tag = this.container.image!.split(':').at(-1)!;
     this.#env = {
-      PATH: `${join(root, 'bin')}:${process.env.PATH}`,
+      PATH: `${join(root, 'bin', tag)}:${join(root, 'bin')}:${process.env.PATH}`,
       KUBECONFIG: join(this.#folder, 'kubeconfig'),
     };
     // All pods share this machine's network, so each node listens only at its own address.
