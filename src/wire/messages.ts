@@ -35,7 +35,7 @@ const COUNT = 16;
 const COUNT_REPLY = 17;
 const REPAIR_WRITE = 18;
 const DATABASE_FLUSH_MARK = 19;
-/** Since protocol 7: one byte without an id. It directs the next message to the receiver's site lane. */
+/** One byte without an id. It directs the next message to the receiver's site lane. */
 const IN_SITE = 255;
 
 const TIMESTAMP_BYTES = 20;
@@ -175,6 +175,7 @@ export const FAMILY_SNAPSHOTS = 16;
 export const FAMILY_READ_BATCHES = 19;
 export const FAMILY_EVICTION = 20;
 export const FAMILY_SITES = 21;
+export const FAMILY_UPGRADE = 22;
 
 /** Begins a family message; `type` is ten times the family plus 0 to 9. The caller appends the body. */
 export function writeFamilyHeader(writer: ByteWriter, type: number, id: number): void {

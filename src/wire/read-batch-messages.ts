@@ -1,4 +1,4 @@
-/** The messages of batched quorum reads. See "Quorum reads" in docs/internals/requests.md. Protocol 7. */
+/** The messages of batched quorum reads. See "Quorum reads" in docs/internals/requests.md. */
 
 import { FAMILY_READ_BATCHES } from './messages.ts';
 
@@ -10,5 +10,4 @@ export const READ_BATCH: number = FAMILY_READ_BATCHES * 10;
 /** u8 count, then the u8 index of each key whose timestamp the replica does not confirm, in ascending order. */
 export const READ_BATCH_REPLY: number = FAMILY_READ_BATCHES * 10 + 1;
 
-export const READ_BATCH_PROTOCOL = 7;
 export const READ_BATCH_KEYS_MAX = 255;

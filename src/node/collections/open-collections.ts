@@ -36,7 +36,7 @@ import {
   type PendingRows,
   withPending,
 } from '../shared/collections.ts';
-import { mayPeersDropRows, type NodeContext } from '../shared/context.ts';
+import type { NodeContext } from '../shared/context.ts';
 import type { InternalRedirect } from '../shared/internal-redirect.ts';
 import { CachedCollection, CollectionCache } from './collection-cache.ts';
 import { IndexBudget } from './index-budget.ts';
@@ -95,7 +95,7 @@ export class OpenCollections implements Collections {
 
   maySplit(rowKey: RowKey, isLeader: boolean): boolean {
     const context = this.#context();
-    return !mayPeersDropRows(context) && (isLeader || context.plans.of(rowKeySlot(rowKey)).selfIsReplica);
+    return isLeader || context.plans.of(rowKeySlot(rowKey)).selfIsReplica;
   }
 
   isCached(rowKey: RowKey): boolean {

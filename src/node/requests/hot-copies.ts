@@ -9,7 +9,7 @@ import type { Policy } from '../../coordinator/policy.ts';
 import { slotOf } from '../../ring/slots.ts';
 import { rowKeyOf } from '../../rows/key.ts';
 import type { Row } from '../../rows/row.ts';
-import { WATCH_PROTOCOL, writeWatch } from '../../wire/tracking-messages.ts';
+import { writeWatch } from '../../wire/tracking-messages.ts';
 import type { ReadDone } from '../api/api.ts';
 import type { NodeContext } from '../shared/context.ts';
 
@@ -108,7 +108,7 @@ export class HotCopies {
     copy.refreshAt = Infinity;
     for (const id of plans.of(slotOf(key)).targets) {
       const link = links.get(id);
-      const writer = link?.live === true && link.version >= WATCH_PROTOCOL ? links.writer(link) : undefined;
+      const writer = link?.live === true ? links.writer(link) : undefined;
       if (writer !== undefined) writeWatch(writer, key);
     }
     this.#read(key, policy, (error, row) => {

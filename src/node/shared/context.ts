@@ -254,8 +254,3 @@ export function deadlineError(
 export function isSoleMember({ topology }: NodeContext): boolean {
   return topology.members.length === 1 && topology.lost.length === 0;
 }
-
-/** Returns true if a member on protocol 6 may evict. It drops single rows, and tells no other replica. */
-export function mayPeersDropRows({ capacity, links }: NodeContext): boolean {
-  return capacity.evicts && links.hasOlderPeer;
-}

@@ -10,7 +10,6 @@ import type { NodeId } from '../../ports/transport.ts';
 import { FAMILY_SNAPSHOTS } from '../../wire/messages.ts';
 import {
   SNAPSHOT_FAILED,
-  SNAPSHOT_PROTOCOL,
   SNAPSHOT_REPLY,
   SNAPSHOT_REQUEST,
   writeSnapshotMessage,
@@ -97,10 +96,7 @@ export class SnapshotHandler implements FamilyHandler {
     if (inFlight.closed) done(unreachable(node), undefined);
     else if (node === self) this.local.serve(request, done);
     else if (link?.live !== true || !link.up) done(unreachable(node), undefined);
-    else if (link.version < SNAPSHOT_PROTOCOL) {
-      const message = `${node} runs a release without snapshots; try again after upgrading it`;
-      done(new CodedError('unavailable', 'none', message), undefined);
-    } else if (inFlight.unanswered >= limits.requestsMax)
+    else if (inFlight.unanswered >= limits.requestsMax)
       done(new CodedError('overloaded', 'none', 'too many requests are in flight'), undefined);
     else {
       const writer = links.writer(link);

@@ -185,9 +185,9 @@ export class Upgrade implements FamilyHandler {
 
   /** The earlier releases kept a row only on a majority, so no replica is known to be complete. */
   #finish(): void {
+    this.#deps.markIncomplete();
     for (const key of this.#exchange.ownKeys)
       this.#context.replica.writeMetadata(key, undefined, { stored: () => {} });
-    this.#deps.markIncomplete();
     this.#store('done', () => {
       this.#exchange = new RecordExchange(this.#context, this.#deps.storage);
       this.#enter('done');

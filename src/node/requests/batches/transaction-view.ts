@@ -296,10 +296,6 @@ export class TransactionView implements KeysView {
     return this.#policies.isLong === true;
   }
 
-  get mayHaveOlderOrigin(): boolean {
-    return this.#context.links.hasOlderPeer;
-  }
-
   get mayCrossSlots(): boolean {
     return this.#policies.mayCrossSlots;
   }
@@ -477,9 +473,8 @@ export class TransactionView implements KeysView {
   }
 
   #mayMissWrites({ policy }: KeyState): boolean {
-    const { unseenWrites, links, n } = this.#context;
-    // Release 0.2.0 cannot read a counter.
-    return unseenWrites.mayExist && !isLinearizablePolicy(policy, n) && !links.hasOlderPeer;
+    const { unseenWrites, n } = this.#context;
+    return unseenWrites.mayExist && !isLinearizablePolicy(policy, n);
   }
 
   /**

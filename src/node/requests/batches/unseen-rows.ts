@@ -15,7 +15,7 @@ import { mergeRows } from '../../../rows/merge.ts';
 import { isRowIntact, isRowLive, type Row, rowTimestamp, TIMESTAMP_NONE } from '../../../rows/row.ts';
 import { markLane, writeRead } from '../../../wire/messages.ts';
 import type { Link } from '../../peers/links.ts';
-import { mayPeersDropRows, type NodeContext, observeTimestamp } from '../../shared/context.ts';
+import { type NodeContext, observeTimestamp } from '../../shared/context.ts';
 import { InFlightRequest } from '../../shared/in-flight-requests.ts';
 import { isSiblingsPolicy } from '../visible-value.ts';
 import type { KeyState } from './transaction-view.ts';
@@ -28,7 +28,7 @@ function mayBeUnseen(context: NodeContext, { policy }: KeyState): boolean {
   const { n, topology } = context;
   const unasked = n - quorumOf(policy.r, n);
   if (!policy.strict && topology.members.length > n) return true;
-  return unasked >= (mayPeersDropRows(context) ? 1 : quorumOf(policy.w, n));
+  return unasked >= quorumOf(policy.w, n);
 }
 
 /**

@@ -21,12 +21,7 @@ import {
   type Timestamp,
 } from '../../../rows/row.ts';
 import { FAMILY_READ_BATCHES, markLane, writeFamilyHeader } from '../../../wire/messages.ts';
-import {
-  READ_BATCH,
-  READ_BATCH_KEYS_MAX,
-  READ_BATCH_PROTOCOL,
-  READ_BATCH_REPLY,
-} from '../../../wire/read-batch-messages.ts';
+import { READ_BATCH, READ_BATCH_KEYS_MAX, READ_BATCH_REPLY } from '../../../wire/read-batch-messages.ts';
 import type { FamilyHandler } from '../../peers/handler.ts';
 import type { Link } from '../../peers/links.ts';
 import { deadlineError, type NodeContext } from '../../shared/context.ts';
@@ -108,7 +103,7 @@ class ReadBatch extends InFlightRequest {
     if (this.#isOver) return;
     const { links, now, n } = this.#context;
     const { link } = this;
-    const writer = link.live && link.version >= READ_BATCH_PROTOCOL ? links.writer(link) : undefined;
+    const writer = link.live ? links.writer(link) : undefined;
     if (writer === undefined) {
       this.#repeatAll();
       return;
@@ -246,8 +241,7 @@ export class ReadBatches implements FamilyHandler {
     const isStrict = hasStrictQuorumOverlap(policy, n);
     if ((isStrict && holdersNeeded(policy, replicas.length) > 2) || !this.#mayAnswer(rowKey, isStrict))
       return undefined;
-    const link = links.get(remotesLive[0]!);
-    return link !== undefined && link.version >= READ_BATCH_PROTOCOL ? link : undefined;
+    return links.get(remotesLive[0]!);
   }
 
   /** Returns true if this node's stored row counts towards a read quorum, without a wait. */
