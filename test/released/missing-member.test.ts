@@ -29,10 +29,33 @@ function testProcedure(title: string, procedure: (nodes: Nodes, directory: strin
   });
 }
 
-testProcedure('removing a member that is gone for good', async (nodes) => {
+async function remove(nodes: Nodes, ...words: readonly string[]): Promise<void> {
   const address = `127.0.0.1:${nodes.httpPort('n2')}`;
-  const { code, stdout, stderr } = await run([...DURE, 'node', 'remove', 'n1', '--node', address]);
+  const { code, stdout, stderr } = await run([
+    ...DURE,
+    'node',
+    'remove',
+    ...words,
+    '--yes',
+    '--node',
+    address,
+  ]);
   assert.equal(code, 0, stdout + stderr);
+}
+
+testProcedure('removing a member that is gone for good', (nodes) => remove(nodes, 'n1'));
+
+describe('removing a majority by force', () => {
+  const { directory, nodes } = temporaryNodes(stored);
+  it('lets the survivors serve', async () => {
+    unpack(THIRD_RELEASE, 'journal.tar.br', directory);
+    await nodes.choosePorts();
+    await nodes.start(['n2', 'n3'], DURE);
+    await nodes.waitsFor('n2', 'n1, n4');
+    await remove(nodes, 'n1', 'n4', '--force');
+    await nodes.settled();
+    for (let i = 0; i < 20; i++) assert.equal(await nodes.ask('n3', 'INCR', `new:${i}`), '(integer) 1');
+  });
 });
 
 testProcedure('starting a member with an empty disk', async (nodes) => {

@@ -89,8 +89,6 @@ export interface PumpedOptions {
   /** `always` if left out. */
   readonly durability?: Durability;
   readonly sizeLimit?: SizeLimit;
-  /** The nodes that speak protocol 6. */
-  readonly older?: readonly NodeId[];
   readonly crossSlot?: NodeOptions['crossSlot'];
   /** The nodes whose data directories an earlier release created. */
   readonly upgraded?: readonly NodeId[];
@@ -120,7 +118,6 @@ export class PumpedCluster extends PumpedNetwork {
     const count = options.nodes ?? 3;
     super(Array.from({ length: count }, (_, i) => `n${i + 1}`));
     this.#options = options;
-    for (const id of options.older ?? []) this.versions.set(id, 6);
     this.#members = this.ids.map((id, i) => ({
       ...pumpedMember(id, options.zones?.[i]),
       ...(options.hasRespPorts === true ? { respPort: 6371 + i } : {}),

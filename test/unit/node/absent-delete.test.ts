@@ -42,11 +42,9 @@ class Replicas {
   readonly cluster: PumpedCluster;
   readonly owners: readonly string[];
 
-  constructor(policy: Policy, evicts: boolean, nodes = 3) {
-    // Only members on protocol 6 drop rows by themselves.
-    const cache = { sizeLimit: { bytesMax: 2 ** 30, policy: 'allkeys-lru' }, older: ['n1', 'n2'] } as const;
+  constructor(policy: Policy, nodes = 3) {
     const limits = { repairShareMax: 0 };
-    this.cluster = new PumpedCluster({ nodes, policy, updates, limits, ...(evicts ? cache : {}) });
+    this.cluster = new PumpedCluster({ nodes, policy, updates, limits });
     this.owners = this.cluster.table.preferenceList(slotOf(key));
   }
 
@@ -80,15 +78,14 @@ class Replicas {
   }
 }
 
-for (const [setting, policy, evicts, nodes] of [
-  ['a cache that is being upgraded', quorum, true, 3],
-  ['R=1 W=1', single, false, 3],
-  ['a sloppy quorum with fallback nodes', quorum, false, 5],
+for (const [setting, policy, nodes] of [
+  ['R=1 W=1', single, 3],
+  ['a sloppy quorum with fallback nodes', quorum, 5],
 ] as const) {
   describe(`a key that only the last replica holds, in ${setting}`, () => {
     for (const [command, [operation, ...args]] of Object.entries(deletes)) {
       it(`is deleted by ${command}`, () => {
-        const replicas = new Replicas(policy, evicts, nodes);
+        const replicas = new Replicas(policy, nodes);
         replicas.cluster.mustWrite(replicas.last, key, 'old');
         replicas.leaveOnLast();
         replicas.run(operation, ...args);
@@ -97,7 +94,7 @@ for (const [setting, policy, evicts, nodes] of [
     }
 
     it('is deleted if it is a collection', () => {
-      const replicas = new Replicas(policy, evicts, nodes);
+      const replicas = new Replicas(policy, nodes);
       replicas.run('edit', key, '+a', '+b');
       replicas.leaveOnLast();
       replicas.run('del');
@@ -106,23 +103,16 @@ for (const [setting, policy, evicts, nodes] of [
   });
 }
 
-for (const [setting, policy, evicts] of [
-  ['a cache that is being upgraded', quorum, true],
-  ['R=1 W=1', single, false],
-] as const) {
-  describe(`in ${setting}`, () => {
-    it('a delete of a key that no replica holds stores nothing', () => {
-      const replicas = new Replicas(policy, evicts);
-      for (const [operation, ...args] of Object.values(deletes)) replicas.run(operation, ...args);
-      for (const id of replicas.owners) assert.equal(replicas.cluster.stored(id, key), undefined);
-      replicas.cluster.finish();
-    });
-  });
-}
+it('under R=1 W=1, a delete of a key that no replica holds stores nothing', () => {
+  const replicas = new Replicas(single);
+  for (const [operation, ...args] of Object.values(deletes)) replicas.run(operation, ...args);
+  for (const id of replicas.owners) assert.equal(replicas.cluster.stored(id, key), undefined);
+  replicas.cluster.finish();
+});
 
 it('a delete of an absent key stores nothing while too few nodes are down to hide a write', () => {
   for (const nodes of [3, 5]) {
-    const replicas = new Replicas(quorum, false, nodes);
+    const replicas = new Replicas(quorum, nodes);
     replicas.cluster.kill(replicas.last);
     replicas.cluster.advance(2000, 50);
     assert.equal(replicas.run('del'), 0);
@@ -131,7 +121,7 @@ it('a delete of an absent key stores nothing while too few nodes are down to hid
 });
 
 it('a delete reaches a write that only fallback nodes acknowledged', () => {
-  const replicas = new Replicas(quorum, false, 5);
+  const replicas = new Replicas(quorum, 5);
   const { cluster, owners } = replicas;
   const fallbacks = cluster.ids.filter((id) => !owners.includes(id));
   for (const one of fallbacks) {
@@ -149,7 +139,7 @@ it('a delete reaches a write that only fallback nodes acknowledged', () => {
 
 describe('a delete under R=1 W=1 that cannot reach the last replica', () => {
   function partitioned(): Replicas {
-    const replicas = new Replicas(single, false);
+    const replicas = new Replicas(single);
     replicas.cluster.isolate(replicas.last);
     replicas.cluster.advance(2000, 50);
     return replicas;

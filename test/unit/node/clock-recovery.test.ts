@@ -275,24 +275,6 @@ test('policies can be changed again, and a flush of the wrong day does not take 
   cluster.finish();
 });
 
-test('the offset waits for a member of protocol 6, and status names it', () => {
-  const cluster = clusterOf();
-  const restartAs = (version: number) => {
-    cluster.kill('n3');
-    cluster.versions.set('n3', version);
-    cluster.restart('n3');
-  };
-  restartAs(6);
-  wrongDay(cluster, () => cluster.mustWrite('n1', 'k', 'ahead'));
-  cluster.advance(6000, 50);
-  assert.match(cluster.node('n1').status().reasons[0]!.action, /^upgrade n3/);
-  restartAs(7);
-  cluster.advance(1000, 50);
-  cluster.mustWrite('n1', 'k', 'later');
-  assert.equal(cluster.mustRead('n3', 'k'), 'later');
-  cluster.finish();
-});
-
 test('a pause in the middle of a tick is not taken for a jump of the wall clock', (t) => {
   const cluster = clusterOf();
   t.mock.method(Requests.prototype, 'tick', () => cluster.advanceClocks(2000), { times: 1 });

@@ -303,11 +303,10 @@ describe('eviction by prefix', () => {
     ]);
   });
 
-  it('is refused for a request, and while a member has not been upgraded', () => {
-    const cache = new Cache('allkeys-lru', { older: ['n2'] });
+  it('is refused for a request', () => {
+    const cache = new Cache('allkeys-lru');
     for (const command of ['DURE.WITH PA/EC NOEVICT DO SET k v', 'DURE.CONSISTENCY PA/EC EVICT'])
       assert.match(cache.ask(command), /^-ERR .*apply to a prefix, not to a request/);
-    assert.match(cache.ask('DURE.POLICY SET a: PA/EC NOEVICT'), /^-ERR .*finish the upgrade/);
   });
 });
 

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { CodedError } from '../../../src/base/errors.ts';
 import { policyFor } from '../../../src/coordinator/policy.ts';
-import { LARGE_BYTES, olderLimitError } from '../../../src/node/api/large-values.ts';
+import { LARGE_BYTES } from '../../../src/node/api/large-values.ts';
 import { fakeServer, showReply } from '../../support/fake-facts.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
 
@@ -98,22 +98,5 @@ describe('a pipeline of reads', () => {
     }
     assert.equal(showReply(write.reply!), '+OK|');
     cluster.finish();
-  });
-});
-
-describe('a size error of a member', () => {
-  const error = (bytes: number): CodedError =>
-    new CodedError(
-      'pair-too-large',
-      'fail',
-      `key and value together are ${bytes} bytes and the limit is 100`,
-    );
-
-  it('is retryable only if an upgrade would lift the limit', () => {
-    assert.match(
-      olderLimitError(error(500).message, 'n2', 500)!.message,
-      /^n2 .* 500 bytes until it is upgraded/,
-    );
-    assert.equal(olderLimitError(error(501).message, 'n2', 500), undefined);
   });
 });

@@ -261,20 +261,6 @@ describe('a large reply', () => {
     assert.deepEqual(call.reply, expected);
     cluster.finish();
   });
-
-  it('is sent whole to a member on protocol 6', () => {
-    const { cluster, key } = begin();
-    cluster.versions.set('n2', 6);
-    cluster.kill('n2');
-    cluster.restart('n2');
-    cluster.advance(3000, 100);
-    cluster.hold('n1', 'n2');
-    const call = cluster.update('n2', key, 'large');
-    cluster.advance(200);
-    assert.ok(cluster.waiting('n1', 'n2').some(({ length }) => length > 3_070_000));
-    cluster.releaseAll();
-    assert.deepEqual(replyOf(cluster, call), expected);
-  });
 });
 
 describe('the parts of a new large collection', () => {

@@ -5,6 +5,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { CodedError } from '../../../src/base/errors.ts';
+import { TimestampOffset } from '../../../src/causality/timestamp-offset.ts';
 import type { Policy } from '../../../src/coordinator/policy.ts';
 import type { PolicyChange } from '../../../src/node/api/api.ts';
 import { policiesKey } from '../../../src/node/policies/policy-handler.ts';
@@ -52,7 +53,7 @@ describe('a change of policy', () => {
     cluster.finish();
   });
 
-  test('is refused where its time would be beyond belief: nobody else would take it', () => {
+  test('is refused where its time would be beyond belief: nobody else would take it', (t) => {
     const cluster = new PumpedCluster();
     cluster.isolate('n1');
     cluster.advance(6000, 100);
@@ -62,8 +63,8 @@ describe('a change of policy', () => {
     cluster.pump();
     assert.deepEqual(ahead.change, { acknowledged: ['n1'], missed: ['n2', 'n3'] });
     clock.wallMs -= 3_600_000;
-    // Beside a member of protocol 6 the timestamp offset is not raised.
-    cluster.versions.set('n2', 6);
+    // A raised offset would end the refusals.
+    t.mock.method(TimestampOffset.prototype, 'raise', () => false);
     cluster.healAll();
     cluster.advance(6000, 100);
     const later = ask(cluster, 'n1', 'a', strict);

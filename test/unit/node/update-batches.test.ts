@@ -6,6 +6,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { byteString } from '../../../src/base/bytes.ts';
+import { TimestampOffset } from '../../../src/causality/timestamp-offset.ts';
 import type { Policy } from '../../../src/coordinator/policy.ts';
 import type { TransactionFunction } from '../../../src/node/api/api.ts';
 import { rowExpireAt } from '../../../src/rows/row.ts';
@@ -62,7 +63,7 @@ test('updates of rounds that are being written count as requests under way', () 
 });
 
 describe('a row from the future', () => {
-  test('an update that would be older than it is refused, not acknowledged and never seen', () => {
+  test('an update that would be older than it is refused, not acknowledged and never seen', (t) => {
     const strict: Policy = { r: 2, w: 2, strict: true };
     const cluster = new PumpedCluster({ policy: strict, updates: UPDATES });
     const key = cluster.keyOf('n3');
@@ -73,8 +74,8 @@ describe('a row from the future', () => {
     // A new disk: its hybrid clock knows nothing of the hour.
     cluster.kill('n3');
     cluster.seat('n3').storage.entries.clear();
-    // Beside a member of protocol 6 the timestamp offset is not raised.
-    cluster.versions.set('n3', 6);
+    // A raised offset would end the refusals.
+    t.mock.method(TimestampOffset.prototype, 'raise', () => false);
     cluster.restart('n3');
     cluster.advance(3000, 100);
     for (const policy of [strict, lasting]) {
@@ -93,7 +94,7 @@ describe('a row from the future', () => {
 });
 
 describe('siblings from the future', () => {
-  test('a strict plain write that would be older than they are is refused, where this node has siblings too', () => {
+  test('a strict plain write that would be older than they are is refused, where this node has siblings too', (t) => {
     const siblings: Policy = { r: 2, w: 2, strict: true, conflicts: 'siblings' };
     const plain: Policy = { ...siblings, conflicts: 'last-write-wins' };
     const cluster = new PumpedCluster({ policy: siblings });
@@ -105,8 +106,8 @@ describe('siblings from the future', () => {
     cluster.advance(1000, 100);
     cluster.mustWrite('n1', key, 'milk');
     for (const id of ['n1', 'n2']) cluster.seat(id).clock.wallMs -= 3_600_000;
-    // Beside a member of protocol 6 the timestamp offset is not raised.
-    cluster.versions.set('n3', 6);
+    // A raised offset would end the refusals.
+    t.mock.method(TimestampOffset.prototype, 'raise', () => false);
     cluster.healAll();
     cluster.advance(3000, 100);
     const write = cluster.write('n3', key, 'bread', { policy: plain });
