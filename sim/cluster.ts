@@ -125,8 +125,6 @@ export class Cluster {
   readonly extensions: number[] = [];
   /** Epochs for which two nodes had different topologies. Each is a finding. */
   readonly epochConflicts: Set<string> = new Set();
-  /** The times at which a node adopted an epoch. */
-  readonly epochChanges: Micros[] = [];
   /** For each epoch, the first node seen with it and a summary of its topology. */
   readonly #epochs: Map<number, { readonly node: NodeId; readonly summary: string }> = new Map();
   /** Returns the topology that a starting process fetches over HTTP, or undefined if it reaches no peer. */
@@ -477,7 +475,6 @@ export class Cluster {
     const { topology } = machine.node ?? {};
     if (topology === undefined || topology === machine.topologySeen) return;
     machine.topologySeen = topology;
-    this.epochChanges.push(this.#schedule.now);
     const { epoch, phase, read, other, change, members } = topology;
     const ids = members.map(({ id, weight }) => `${id}:${weight}`).join(' ');
     const summary = `${phase} ${read.hash} ${other?.hash} ${change?.id} ${change?.gone.join(' ')} of ${ids}`;

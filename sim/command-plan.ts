@@ -60,7 +60,9 @@ export function withTwins(prng: Prng, plan: Plan): Plan {
   const burst = drawBurst(prng, plan, 100, () => ({ kind: prng.pick(kinds), key: 0 }));
   const ops = [...plan.ops, ...burst].map((op): PlanOp => {
     if (op.key >= twinned) return op;
-    if (op.kind === 'write') return { ...op, command: prng.pick(['MSET', 'MULTI'] as const) };
+    if (op.kind === 'delete') return { ...op, kind: 'del' };
+    if (op.kind === 'write' || op.kind === 'expire')
+      return { ...op, kind: 'write', ttlMs: 0, command: prng.pick(['MSET', 'MULTI'] as const) };
     // Some reads use one GET per key.
     if (op.kind !== 'read' || prng.chance(0.15)) return op;
     if (prng.chance(0.1)) return { ...op, kind: 'exists' };

@@ -225,6 +225,7 @@ export function wireCommands(
   const commands = request.isTransaction ? [['MULTI'], ...request.commands, ['EXEC']] : [...request.commands];
   if (policy === undefined) return commands;
   const tokens = [`R=${policy.r}`, `W=${policy.w}`, policy.strict ? 'STRICT' : 'SLOPPY'];
+  if (policy.leaderless) tokens.push('LEADERLESS');
   if (policy.conflicts !== undefined) tokens.push(policy.conflicts === 'siblings' ? 'SIBLINGS' : 'LWW');
   if (request.isTransaction || hasDeadline) return [['DURE.CONSISTENCY', ...tokens], ...commands];
   return commands.map((command) => ['DURE.WITH', ...tokens, 'DO', ...command]);

@@ -10,6 +10,8 @@
  */
 export const SHARES_MIN = {
   linearizable: 0.8,
+  // Linearizability under a sloppy quorum, which the first fallback ends.
+  'sloppy-log': 0.3,
   snapshots: 0.8,
   // A flush or a network partition ends the checked history of an available key.
   'exactly-once': 0.7,

@@ -1,12 +1,12 @@
 /**
- * Records when nodes ran updates of available keys in plain quorum rounds, or split a transaction by slot, for lack of a majority. Only such an update may
- * conflict with another, and no reply reveals it, so the simulation polls the nodes' counter.
+ * Records when nodes ran requests for available keys without the log, or split a transaction by slot, for lack of a majority.
+ * Only such a request may conflict with another, and no reply reveals it, so the simulation polls the nodes' counters.
  */
 
 import type { Cluster, Machine } from './cluster.ts';
 import type { Micros, Schedule } from './schedule.ts';
 
-/** A node ran an update without a majority at some time between `after` and `until`. */
+/** A node ran a request without a majority at some time between `after` and `until`. */
 export interface Fallback {
   readonly node: string;
   readonly after: Micros;
@@ -16,10 +16,10 @@ export interface Fallback {
 const pollIntervalUs = 100_000;
 
 export class FallbackMonitor {
-  /** In order of time. */
+  /** Those of updates and transactions, in order of time. */
   readonly fallbacks: Fallback[] = [];
-  /** True if a node of a release without exactly-once updates has run. */
-  hasEarlierRelease = false;
+  /** The first of all, including those of reads and SETs. */
+  first: Fallback | undefined = undefined;
   readonly #schedule: Schedule;
   readonly #cluster: Cluster;
   /** The last count of each process. */
@@ -41,12 +41,13 @@ export class FallbackMonitor {
 
   #read({ id, node }: Machine): void {
     if (node === undefined) return;
-    const { updatesWithoutMajority, crossSlotWithoutMajority } = node.figures();
+    const { updatesWithoutMajority, crossSlotWithoutMajority, requestsWithoutMajority } = node.figures();
     const count = updatesWithoutMajority + crossSlotWithoutMajority;
-    if (Number.isNaN(count)) this.hasEarlierRelease = true;
-    else if (count > (this.#counts.get(node) ?? 0)) {
+    const fallback = { node: id, after: this.#polledAt, until: this.#schedule.now };
+    if (count + requestsWithoutMajority > 0) this.first ??= fallback;
+    if (count > (this.#counts.get(node) ?? 0)) {
       this.#counts.set(node, count);
-      this.fallbacks.push({ node: id, after: this.#polledAt, until: this.#schedule.now });
+      this.fallbacks.push(fallback);
     }
   }
 }

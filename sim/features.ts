@@ -21,6 +21,7 @@ export const FEATURE_SHARES = {
   partialOutage: 0.15,
   siblings: 0.4,
   flushes: 0.3,
+  leaderless: 0.2,
 } as const;
 
 export type Feature = keyof typeof FEATURE_SHARES;
@@ -31,8 +32,10 @@ export const FEATURES = Object.keys(FEATURE_SHARES) as readonly Feature[];
 export const EXCLUSIONS: readonly (readonly [kept: Feature, dropped: Feature, reason: string])[] = [
   ['transfers', 'siblings', 'a transaction with such a key is split by slot, so P14 does not apply'],
   ['failover', 'siblings', 'P13 applies only where the last write wins'],
-  ['failover', 'flushes', 'P13 allows a flush, and the writes that meet it, to end as UNKNOWN'],
+  ['failover', 'flushes', 'P13 allows a flush to end as UNKNOWN'],
   ['backups', 'flushes', 'a flush would delete the transactions that a snapshot must contain'],
+  ['failover', 'leaderless', 'P13 needs the log'],
+  ['siblings', 'leaderless', 'siblings never use the log'],
 ];
 
 /** @param forced features that the plan has whatever its seed draws */
@@ -65,6 +68,7 @@ export function ordinaryBias(seed: number, forced: readonly Feature[] = []): Pla
     expiry: features.has('expiry'),
     partialOutage: features.has('partialOutage'),
     siblings: features.has('siblings'),
+    leaderless: features.has('leaderless'),
     flushes: features.has('flushes'),
     ...(parts || prng.chance(1 / 3) ? { collections: drawCollections(seed, parts) } : {}),
     // Only more nodes than replicas can lose some slots and keep others.

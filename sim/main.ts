@@ -115,8 +115,6 @@ function runSingle(plan: Plan, how: string): number {
     print(again === result.hash ? 'a second process gave the same hash' : `a second process gave ${again}`);
     if (again !== result.hash) return 1;
   }
-  for (const { fault, oracle, text } of result.known.slice(0, 5))
-    print(`known fault ${fault}\n  ${oracle}: ${text}`);
   report(result, how);
   return result.findings.length === 0 ? 0 : 1;
 }
@@ -128,7 +126,7 @@ function describeSites({ ofNode, roundTripMs, home }: NonNullable<Plan['sites']>
 
 function describe(result: RunResult): string {
   const { plan } = result;
-  const quorum = `N=${plan.n} R=${plan.r} W=${plan.w}${plan.strict ? ' strict' : ''}`;
+  const quorum = `N=${plan.n} R=${plan.r} W=${plan.w}${plan.strict ? ' strict' : ''}${plan.leaderless ? ' leaderless' : ''}`;
   return (
     `seed ${plan.seed}: ${plan.nodes} nodes, ${quorum}, ${plan.durability}, ${plan.faults.length} faults, ` +
     (plan.failover === undefined ? '' : `failover (${plan.failover}), `) +
@@ -170,8 +168,8 @@ async function sweep(from: number, count: number, workers: number): Promise<Swee
 }
 
 function outcomeOf(seed: number): SeedOutcome {
-  const { hash, events, findings, known, coverage } = run(planOf(seed));
-  return { seed, hash, events, findings, known, coverage };
+  const { hash, events, findings, coverage } = run(planOf(seed));
+  return { seed, hash, events, findings, coverage };
 }
 
 /**

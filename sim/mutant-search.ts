@@ -10,9 +10,8 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { hasLargeClockJumps } from './faults.ts';
 import { UNDECIDED } from './linearizability/checker.ts';
 import { loadMutant, mutantNamed } from './mutants/load.ts';
-import { hasExactUpdates } from './oracles/exactly-once.ts';
 import type { Finding } from './oracles/oracle.ts';
-import { drawPlan, isLinearizablePlan, type Plan, type PlanBias } from './plan.ts';
+import { drawPlan, hasLoggedWrites, isLinearizablePlan, type Plan, type PlanBias } from './plan.ts';
 import { hasRenewals } from './renewals.ts';
 import { runPlan } from './run.ts';
 import { TARGETED_SEARCHES } from './targeted-search.ts';
@@ -57,7 +56,7 @@ const ordinarySearches: readonly Omit<MutantSearch, 'seedsMax'>[] = [
   {
     mutant: 'mset-skips-loans',
     oracle: 'P14',
-    mayDetect: (plan) => plan.transfers !== undefined && hasExactUpdates(plan) && !isLinearizablePlan(plan),
+    mayDetect: (plan) => plan.transfers !== undefined && hasLoggedWrites(plan) && !isLinearizablePlan(plan),
   },
   { mutant: 'expiry-rewrites-value', oracle: 'P4', mayDetect: hasRenewals },
   { mutant: 'eviction-becomes-base', oracle: 'eviction', mayDetect: hasEvictedSiteCounters },

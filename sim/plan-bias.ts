@@ -16,6 +16,9 @@ export interface PlanBias {
   readonly r?: number;
   readonly w?: number;
   readonly strict?: boolean;
+  readonly leaderless?: boolean;
+  /** If true, a replica that was away needs a checkpoint. */
+  readonly checkpoints?: boolean;
   readonly durability?: 'always' | 'interval';
   readonly keys?: number;
   readonly ops?: number;

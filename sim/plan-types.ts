@@ -194,6 +194,8 @@ export interface Plan {
   readonly r: number;
   readonly w: number;
   readonly strict: boolean;
+  /** If true, the policy has the word `LEADERLESS`. */
+  readonly leaderless?: boolean;
   /** Present if all keys are under policy `siblings`. */
   readonly siblings?: SiblingsPlan;
   /** Present in the plans of `failover-plan.ts`. */
@@ -220,6 +222,8 @@ export interface Plan {
   readonly requestsMax: number;
   /** Present if a restarted node waits before it leads again. */
   readonly warmUpMs?: number;
+  /** Present if logs retain nothing for an absent replica, which then needs a checkpoint. */
+  readonly logBytesMax?: number;
   /** Present if even small collections are split into parts. */
   readonly parts?: PartLimits;
   readonly tickMs: number;

@@ -82,11 +82,11 @@ function withFailover(base: Plan, bias: FailoverBias): Plan {
 
 /** Applies each variation that suits the plan with its own probability and its own random numbers. */
 function withVariations(base: Plan): Plan {
-  const isLinearizable = isLinearizablePlan(base);
+  const isOrdered = hasLoggedReads(base);
   const variations: readonly [chance: number, vary: (prng: Prng, plan: Plan) => Plan][] = [
     [base.siblings === undefined ? 0.4 : 0, withDels],
-    [isLinearizable ? 0.4 : 0, withTwins],
-    [isLinearizable ? 0.3 : 0, withToken],
+    [isOrdered ? 0.4 : 0, withTwins],
+    [isOrdered ? 0.3 : 0, withToken],
     [mayInterruptRepair(base) ? 0.5 : 0, withInterruptedRepair],
     [0.3, withPipelines],
     [mayReadStale(base) ? 0.6 : 0.12, withSessions],
@@ -133,6 +133,8 @@ function drawBasePlan(seed: number, bias: PlanBias): Plan {
     r,
     w,
     strict,
+    ...(bias.leaderless ? { leaderless: true } : {}),
+    ...((bias.checkpoints ?? new Prng(seed ^ 0xc4ec).chance(1 / 3)) ? { logBytesMax: 0 } : {}),
     durability,
     requestTimeoutMs: prng.pick([200, 500, 1000]),
     requestsMax: prng.chance(0.1) ? 4 : 20_000,
@@ -315,13 +317,31 @@ function drawKind(weights: readonly [OpKind, number][], draw: number): OpKind {
 }
 
 /** Returns the policy of all keys in a plan. */
-export function policyOfPlan({ r, w, strict, siblings }: Plan): Policy {
+export function policyOfPlan({ r, w, strict, siblings, leaderless }: Plan): Policy {
+  if (leaderless) return { r, w, strict, leaderless };
   return siblings === undefined ? { r, w, strict } : { r, w, strict, conflicts: 'siblings' };
 }
 
 /** Returns true if the plan's keys must be linearizable. */
-export function isLinearizablePlan({ strict, r, w, n, siblings }: Plan): boolean {
-  return strict && r + w > n && siblings === undefined;
+export function isLinearizablePlan({ strict, r, w, n, siblings, leaderless }: Plan): boolean {
+  return strict && r + w > n && siblings === undefined && !leaderless;
+}
+
+/** Returns true if writes go through a log. With sites, each may have its own. */
+export function isLoggedPlan(plan: Plan): boolean {
+  return isLinearizablePlan(plan) || (2 * plan.w > plan.n && plan.siblings === undefined && !plan.leaderless);
+}
+
+/** Returns true if one log orders all writes of a key, until a request falls back. */
+export function hasLoggedWrites(plan: Plan): boolean {
+  const { sites } = plan;
+  const isOneSite = sites === undefined || sites.home !== undefined || new Set(sites.ofNode).size === 1;
+  return isLinearizablePlan(plan) || (isLoggedPlan(plan) && isOneSite);
+}
+
+/** Returns true if that log orders the reads too. */
+export function hasLoggedReads(plan: Plan): boolean {
+  return hasLoggedWrites(plan) && plan.r + plan.w > plan.n;
 }
 
 /** Returns true if R+W>N, and all requests count the same replicas: with sites, each normally counts its own. */

@@ -39,7 +39,6 @@ import {
   inspectTopologies,
   type KeyState,
 } from './inspection.ts';
-import { type KnownFinding, separateKnown } from './known-faults.ts';
 import { Nemesis } from './nemesis.ts';
 import { ORACLES } from './oracles/all.ts';
 import { CLOCK_UNCERTAINTY_MS, type Finding, type RunRecord } from './oracles/oracle.ts';
@@ -82,10 +81,7 @@ export interface RunOptions {
 
 export interface RunResult {
   readonly plan: Plan;
-  /** The violations that no known fault explains. */
   readonly findings: readonly Finding[];
-  /** The other violations, each with the name of its fault in `known-faults.ts`. */
-  readonly known: readonly KnownFinding[];
   /** The keys that each oracle checked and skipped. */
   readonly coverage: KeyCounts;
   readonly hash: string;
@@ -173,6 +169,7 @@ export function simOptions(plan: Plan, index: number): NodeOptions {
       // Where collections have parts, commands pause after every step.
       stepsPerSlice: plan.parts?.partsPerIteration,
       warmUpMs: plan.warmUpMs,
+      logBytesMax: plan.logBytesMax,
       loanIdleMs: plan.transfers?.loanIdleMs,
       vectorEntriesKept: 2,
       ...upkeep,
@@ -368,7 +365,7 @@ class Run {
       witness: this.#witness,
       expiryEvents,
       fallbacks: monitor.fallbacks,
-      hasEarlierRelease: monitor.hasEarlierRelease,
+      firstFallback: monitor.first,
       coverage: this.#coverage,
       chaosEndedAt,
       chaosEnded,
@@ -383,7 +380,6 @@ class Run {
       faults: this.#cluster.faults,
       topologies: inspectTopologies(this.#cluster),
       orphans: inspectOrphans(this.#cluster),
-      epochChanges: this.#cluster.epochChanges,
       extensions: this.#cluster.extensions,
       epochConflicts: [...this.#cluster.epochConflicts],
       leftovers: [...leftovers, ...this.#leftovers(), ...this.#limitViolations],
@@ -392,7 +388,7 @@ class Run {
     findings.push(...this.#lastPhase());
     return {
       plan,
-      ...separateKnown(plan, findings),
+      findings,
       coverage: record.coverage.counts,
       hash: this.#trace.hash,
       events: this.#trace.events,

@@ -54,7 +54,8 @@ export function withSites(prng: Prng, plan: Plan, layout: SiteLayout): Plan {
     (_, at): Site => ({ name: names[at]!, role: hasWitness && at === 2 ? 'witness' : 'full' }),
   );
   const full = sites.filter(({ role }) => role === 'full').map(({ name }) => name);
-  const isLinearizable = plan.strict && plan.r + plan.w > plan.n && plan.siblings === undefined;
+  const isLinearizable =
+    plan.strict && plan.r + plan.w > plan.n && plan.siblings === undefined && !plan.leaderless;
   const hasHome = !isLinearizable && (plan.failover !== undefined || prng.chance(0.3));
   const isNamedLater = sizes.length === 1 && prng.chance(0.7);
   const addsSite = plan.churn !== undefined && !isNamedLater && prng.chance(0.4);

@@ -8,7 +8,6 @@
 import { spawn } from 'node:child_process';
 import { createInterface } from 'node:readline';
 import { type KeyCounts, SweepCoverage } from './coverage.ts';
-import type { KnownFinding } from './known-faults.ts';
 import type { Finding } from './oracles/oracle.ts';
 
 /** The result of one seed. */
@@ -17,7 +16,6 @@ export interface SeedOutcome {
   readonly hash: string;
   readonly events: number;
   readonly findings: readonly Finding[];
-  readonly known: readonly KnownFinding[];
   readonly coverage: KeyCounts;
 }
 
@@ -26,8 +24,6 @@ export class SweepStats {
   failed = 0;
   events = 0;
   readonly hashOf: Map<number, string> = new Map();
-  /** The seeds that showed each known fault. */
-  readonly #known: Map<string, number[]> = new Map();
   readonly #coverage = new SweepCoverage();
   readonly #report: (outcome: SeedOutcome, how: string) => void;
   readonly #startedAt = performance.now();
@@ -42,8 +38,6 @@ export class SweepStats {
     this.events += outcome.events;
     this.#coverage.add(outcome.coverage);
     this.hashOf.set(outcome.seed, outcome.hash);
-    for (const fault of new Set(outcome.known.map(({ fault }) => fault)))
-      this.#known.set(fault, [...(this.#known.get(fault) ?? []), outcome.seed]);
     if (outcome.findings.length > 0) {
       this.failed++;
       this.#report(outcome, `--seed ${outcome.seed}`);
@@ -67,12 +61,6 @@ export class SweepStats {
 
   /** Prints the summary. Seeds that were not run count as failures. */
   end(wanted: number): void {
-    for (const [fault, seeds] of this.#known) {
-      const first = seeds.toSorted((a, b) => a - b).slice(0, 5);
-      process.stdout.write(
-        `known fault ${fault}: ${seeds.length} of ${this.done} seeds, such as ${first.join(' ')}\n`,
-      );
-    }
     if (this.done < wanted) {
       process.stdout.write(`FAILED: ${wanted - this.done} seeds were not run: a worker died\n`);
       this.failed += wanted - this.done;

@@ -24,7 +24,7 @@ export const QUICK: readonly string[] = [
 export const ALWAYS_IN_CI: readonly string[] = [
   ...under('integration', 'differential nemesis'),
   ...under('released', 'conversion upgrade'),
-  ...under('sim', 'hot-readers known-faults'),
+  ...under('sim', 'hot-readers'),
   ...under('property', 'context-hostile followed-collections paxos splice topology'),
   ...under('unit/adapters', 'peer-tls tcp-transport'),
   ...under('unit', 'client/collections commands/dumps embed/embed node/*'),

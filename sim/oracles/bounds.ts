@@ -90,34 +90,6 @@ function isFlushWaiting(plan: Plan, op: OpRecord): boolean {
   return plan.churn?.changes.some(({ kind }) => kind === 'join') === true;
 }
 
-/**
- * An update or a linearizable write that overlaps both a flush and an epoch change may have an unknown outcome, and
- * so may the flush. So may an update that overlaps both a flush and a SET of its key, if a follower's disk can take
- * 50 ms ("Preconditions" and "Flushes" in docs/internals/consensus.md).
- */
-function isInDoubtByFlush({ plan, history, epochChanges }: RunRecord, op: OpRecord): boolean {
-  if (op.outcome !== 'unknown' || !isQuorumMissing(plan, op)) return false;
-  const concurrent = history.filter(
-    ({ invokeOrder, returnOrder }) => invokeOrder < op.returnOrder && returnOrder > op.invokeOrder,
-  );
-  if (!concurrent.some(({ kind }) => kind === 'flush')) return false;
-  if (plan.strict) return plan.churn !== undefined;
-  if (op.kind === 'write') return false;
-  return (
-    epochChanges.some((at) => op.invokedAt <= at && at <= op.returnedAt) ||
-    (plan.disk.delayMeanUs >= 8000 && concurrent.some(({ kind, key }) => kind === 'write' && key === op.key))
-  );
-}
-
-/** A pipelined read fails with the update whose transaction it shared. */
-function sharesDoubt(run: RunRecord, op: OpRecord): boolean {
-  const isBatched = ({ node, invokedAt, returnedAt }: OpRecord): boolean =>
-    node === op.node && invokedAt === op.invokedAt && returnedAt === op.returnedAt;
-  return (
-    op.outcome === 'none' && run.history.some((other) => isBatched(other) && isInDoubtByFlush(run, other))
-  );
-}
-
 function checkFaultFree(run: RunRecord): Finding[] {
   const findings: Finding[] = [];
   const increments = new Map<number, OpRecord[]>();
@@ -125,13 +97,19 @@ function checkFaultFree(run: RunRecord): Finding[] {
     // Even without faults, the sibling limit applies, and a joining or leaving node rejects requests.
     const isJoiningOrLeaving = run.plan.churn !== undefined && (op.code === 'LOADING' || op.code === 'MOVED');
     const isExcused = op.code === 'SIBLINGS' || isJoiningOrLeaving || isFlushWaiting(run.plan, op);
-    if (op.outcome !== 'ok' && !isExcused && !isInDoubtByFlush(run, op) && !sharesDoubt(run, op)) {
+    if (op.outcome !== 'ok' && !isExcused) {
       findings.push({
         oracle: 'calm',
         text: `in a fault-free run, ${describeOp(op)} returned ${op.outcome} ${op.code}`,
       });
     }
     if (op.kind === 'incr') increments.set(op.key, [...(increments.get(op.key) ?? []), op]);
+  }
+  // Only a node that joins or leaves may reach no majority.
+  if (run.firstFallback !== undefined && run.plan.churn === undefined) {
+    const { node, until } = run.firstFallback;
+    const text = `in a fault-free run, ${node} ran a request without a majority by ${until / 1000} ms`;
+    findings.push({ oracle: 'calm', text });
   }
   // When a key's primary changes, two nodes may briefly coordinate it (docs/concepts/guarantees.md).
   if (run.plan.churn !== undefined || run.history.some((op) => op.kind === 'flush')) return findings;

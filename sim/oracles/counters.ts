@@ -7,17 +7,16 @@
  */
 
 import { hasDataLoss, hasLargeClockJumps } from '../faults.ts';
-import { isLinearizablePlan } from '../plan.ts';
+import { isLinearizablePlan, isLoggedPlan } from '../plan.ts';
 import { isFaultFree } from './fault-free.ts';
 import { describeOp, type Finding, mayHaveApplied, type RunRecord } from './oracle.ts';
 
 /** Returns true if each site ran its increments one after another, and kept them. */
 function addsUpAcrossSites({ plan, history, fallbacks }: RunRecord): boolean {
-  const { sites, n, w, siblings, churn } = plan;
+  const { sites, siblings, churn } = plan;
   if (sites === undefined || siblings !== undefined || fallbacks.length > 0) return false;
   // Without a leader, only faults and changes of members let two nodes of a site run updates at once.
-  const hasLeader = 2 * w > n && (n > 1 || plan.strict);
-  if (!hasLeader && !(isFaultFree(plan) && churn === undefined)) return false;
+  if (!isLoggedPlan(plan) && !(isFaultFree(plan) && churn === undefined)) return false;
   const losesNode = churn?.changes.some(({ kind }) => ['remove', 'replace', 'remove-site'].includes(kind));
   const isFlushed = history.some((op) => op.kind === 'flush' && mayHaveApplied(op));
   return !isFlushed && losesNode !== true && !hasDataLoss(plan) && !hasLargeClockJumps(plan);

@@ -19,24 +19,24 @@ import { checkKey } from '../linearizability/checker.ts';
 import { COLLECTION } from '../linearizability/collections.ts';
 import { type KeyValue, type Model, UPDATES, type UpdateAction } from '../linearizability/model.ts';
 import { type Operation, SEARCH_LIMITS_DEFAULT } from '../linearizability/search.ts';
-import { hasQuorumOverlap, isLinearizablePlan, type Plan } from '../plan.ts';
+import { hasLoggedWrites, hasQuorumOverlap, isLinearizablePlan, type Plan } from '../plan.ts';
 import { isReadOnly } from '../workload.ts';
 import { isFaultFree } from './fault-free.ts';
-import { collectionOperations, counterViolation, historyBefore, timed } from './linearizable.ts';
+import {
+  beforeFallback,
+  collectionOperations,
+  counterViolation,
+  historyBefore,
+  timed,
+} from './linearizable.ts';
 import { describeOp, type Finding, mayHaveApplied, type RunRecord } from './oracle.ts';
 
 /** The violations of a key; undefined if it was skipped. */
 type Verdict = string[] | undefined;
 
-/** Returns true if the plan's updates run at a leader because of their W. A sole replica has no failover. */
-export function hasExactUpdates({ n, w, siblings, sites }: Plan): boolean {
-  const hasOneLeader = sites === undefined || sites.home !== undefined || new Set(sites.ofNode).size === 1;
-  return hasOneLeader && w > 1 && 2 * w > n && siblings === undefined;
-}
-
 export function checkExactlyOnce(run: RunRecord): Finding[] {
   const { plan, coverage } = run;
-  if (!hasExactUpdates(plan) || run.hasEarlierRelease) return [];
+  if (!hasLoggedWrites(plan)) return [];
   const history = exactHistory(run);
   const findings: Finding[] = [];
   for (const [name, all] of Map.groupBy(run.history, ({ kind, key }) => keyOf(kind, key))) {
@@ -56,11 +56,8 @@ export function checkExactlyOnce(run: RunRecord): Finding[] {
 
 /** Returns the part of the history for which updates are exact. */
 function exactHistory({ plan, history, fallbacks }: RunRecord): readonly OpRecord[] {
-  const inexactFrom = fallbacks[0]?.after ?? Number.POSITIVE_INFINITY;
-  let end = history.find((op) => op.kind === 'flush' && mayHaveApplied(op))?.invokeOrder;
-  for (const { returnedAt, returnOrder } of plan.strict ? [] : history)
-    if (returnedAt >= inexactFrom) end = Math.min(end ?? returnOrder, returnOrder);
-  return historyBefore(history, end);
+  const flush = history.find((op) => op.kind === 'flush' && mayHaveApplied(op));
+  return beforeFallback(historyBefore(history, flush?.invokeOrder), plan.strict ? undefined : fallbacks[0]);
 }
 
 /** Returns the checker for a key's requests, or undefined if this oracle does not apply to the key. */

@@ -3,6 +3,7 @@
  *
  * - In every run, no read answers `UNKNOWN`.
  * - In a failover plan with one fault at a time, no request to a surviving node fails, and none with a request id at any node.
+ *   Nor does any fall back.
  * - In a failover plan, a node runs updates without a majority only after faults have taken one away for most of a second.
  *
  * A node whose process ended while it was leaving may answer `TRYAGAIN`.
@@ -18,8 +19,7 @@ import { describeOp, type Finding, type RunRecord } from './oracle.ts';
 /** A node waits a second for a majority. Ticks and clock drift make that a little less. */
 const fallbackAfterMs = 950;
 
-export function checkFailover({ plan, history, fallbacks, hasEarlierRelease }: RunRecord): Finding[] {
-  if (hasEarlierRelease) return [];
+export function checkFailover({ plan, history, fallbacks, firstFallback }: RunRecord): Finding[] {
   const texts = history
     .filter((op) => isReadOnly(op) && op.code === 'UNKNOWN')
     .map((op) => `${describeOp(op)} writes nothing, but answered UNKNOWN`);
@@ -31,6 +31,10 @@ export function checkFailover({ plan, history, fallbacks, hasEarlierRelease }: R
   if (early !== undefined)
     texts.push(
       `${early.node} ran an update without a majority by ${early.until / 1000} ms, but could have had one`,
+    );
+  if (plan.failover === 'single' && firstFallback !== undefined)
+    texts.push(
+      `with one fault at a time, ${firstFallback.node} ran a request without a majority by ${firstFallback.until / 1000} ms`,
     );
   return texts.map((text) => ({ oracle: 'failover', text }));
 }

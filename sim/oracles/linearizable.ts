@@ -1,6 +1,7 @@
 /**
  * P6: under a strict quorum with R+W>N, each key is a linearizable register, including read-modify-write
- * operations.
+ * operations. So it is under a sloppy quorum whose reads and writes go through one log, until a request falls back. Under
+ * `LEADERLESS`, a strict quorum orders only the keys without updates, until a flush.
  *
  * The first checker follows Gibbons and Korach ("Testing shared memories", 1997). If every write has a unique
  * value, a write and its reads form a cluster. The cluster's *zone* is the interval between its first return
@@ -24,6 +25,7 @@
  */
 
 import { familyOf } from '../collection-plan.ts';
+import type { Fallback } from '../fallbacks.ts';
 import { hasLargeClockJumps } from '../faults.ts';
 import type { OpRecord } from '../history.ts';
 import { isOnRegister, keyOf } from '../keys.ts';
@@ -37,7 +39,7 @@ import {
   type UpdateAction,
 } from '../linearizability/model.ts';
 import { type Operation, SEARCH_LIMITS_DEFAULT } from '../linearizability/search.ts';
-import { isLinearizablePlan } from '../plan.ts';
+import { hasLoggedReads, hasQuorumOverlap, isLinearizablePlan } from '../plan.ts';
 import {
   CLOCK_UNCERTAINTY_MS,
   describeOp,
@@ -163,10 +165,10 @@ type Verdict = Finding[] | undefined;
 
 export function checkLinearizable(run: RunRecord): Finding[] {
   const { plan } = run;
-  if (!isLinearizablePlan(plan)) return [];
+  if (!hasLoggedReads(plan)) return plan.leaderless ? checkLeaderless(run) : [];
   const ofKey = new Map<string, OpRecord[]>();
   const flushes: OpRecord[] = [];
-  const history = beforeUnknownFlush(run.history);
+  const history = orderedHistory(run);
   for (const op of history) {
     if (op.kind === 'flush') {
       if (op.outcome !== 'fail' && op.outcome !== 'none') flushes.push(op);
@@ -186,15 +188,40 @@ export function checkLinearizable(run: RunRecord): Finding[] {
     if (verdict !== undefined && history === run.history) checked++;
   }
   const keys = new Set(run.history.filter(isCheckedHere).map(({ kind, key }) => keyOf(kind, key))).size;
-  run.coverage.count('linearizable', true, checked);
-  run.coverage.count('linearizable', false, keys - checked);
+  const oracle = isLinearizablePlan(plan) ? 'linearizable' : 'sloppy-log';
+  run.coverage.count(oracle, true, checked);
+  run.coverage.count(oracle, false, keys - checked);
   return findings;
 }
 
-/** Returns the history as it stood when the first flush of unknown outcome was sent. */
-export function beforeUnknownFlush(history: readonly OpRecord[]): readonly OpRecord[] {
+/** Checks the registers that only GET and SET use (Attiya, Bar-Noy and Dolev 1995). */
+function checkLeaderless(run: RunRecord): Finding[] {
+  if (!run.plan.strict || !hasQuorumOverlap(run.plan)) return [];
+  const flush = run.history.find((op) => op.kind === 'flush' && mayHaveApplied(op));
+  const history = historyBefore(run.history, flush?.invokeOrder).filter(isOnRegister);
+  return [...Map.groupBy(history, ({ kind, key }) => keyOf(kind, key))]
+    .filter(([, ops]) => ops.every(({ kind }) => kind === 'read' || kind === 'write' || kind === 'expire'))
+    .flatMap(([name, ops]) => checkKeyOfRun(run, name, ops, []) ?? []);
+}
+
+/** Returns the history up to the first flush of unknown outcome and, under a sloppy quorum, up to the first fallback. */
+export function orderedHistory({ plan, history, firstFallback }: RunRecord): readonly OpRecord[] {
   const flush = history.find(({ kind, outcome }) => kind === 'flush' && isUnknown(outcome));
-  return historyBefore(history, flush?.invokeOrder);
+  return beforeFallback(historyBefore(history, flush?.invokeOrder), plan.strict ? undefined : firstFallback);
+}
+
+/** Returns the history as it stood before any reply that a fallback may have affected. */
+export function beforeFallback(
+  history: readonly OpRecord[],
+  fallback: Fallback | undefined,
+): readonly OpRecord[] {
+  const later = history.filter(({ returnedAt }) => returnedAt >= (fallback?.after ?? Infinity));
+  if (later.length === 0) return history;
+  const end = Math.min(...later.map(({ returnOrder }) => returnOrder));
+  return historyBefore(
+    history.filter(({ invokedAt }) => invokedAt < fallback!.after),
+    end,
+  );
 }
 
 /** Returns the history as it stood before position `end`, or all of it. Requests still in flight have unknown outcomes. */

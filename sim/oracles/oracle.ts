@@ -22,11 +22,7 @@ export interface Finding {
   /** The oracle that found it: `P1`, `P2`, …, `bounds`, `machine`. */
   readonly oracle: string;
   readonly text: string;
-  /** Present if the oracle has evidence for one of these causes. `../known-faults.ts` relies on it. */
-  readonly symptom?: Symptom | undefined;
 }
-
-export type Symptom = 'undeliverable-row-pending';
 
 export type { KeyState };
 
@@ -43,8 +39,8 @@ export interface RunRecord {
   readonly expiryEvents: readonly ExpiryEvent[];
   /** The times at which updates ran without a majority. */
   readonly fallbacks: readonly Fallback[];
-  /** True if a node of a release without exactly-once updates has run. */
-  readonly hasEarlierRelease: boolean;
+  /** The first request of any kind that ran without a majority. */
+  readonly firstFallback: Fallback | undefined;
   /** Counts the keys that the oracles check and skip. */
   readonly coverage: Coverage;
   /** When the fault phase ended, and the state of the disks at that time. */
@@ -71,8 +67,6 @@ export interface RunRecord {
   readonly topologies: readonly { readonly node: string; readonly topology: Topology }[];
   /** A message for each node that holds orphaned rows at the end. */
   readonly orphans: readonly string[];
-  /** The times at which a node adopted an epoch. */
-  readonly epochChanges: readonly Micros[];
   /** The times at which an origin extended a deadline, because a long command, load or reply was making progress. */
   readonly extensions: readonly Micros[];
   /** A message for each epoch for which two nodes had different topologies. */

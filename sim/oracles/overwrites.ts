@@ -3,24 +3,24 @@
  *
  * 1. Under every policy, a reply names a write of that key that was sent before and did not fail (P2).
  * 2. An acknowledged write replaces those that ended more than the clock uncertainty before it (P1). That holds for the final
- *    reads, and for every later update whose quorum must contain the write.
- * 3. Where updates run exactly once, they are linearizable (P13), and so is an MSET that is atomic across slots (P14). Unless
- *    the keys are linearizable, a plain SET is exempt: it may be overwritten unseen, or take effect late.
+ *    reads. An update reads only its leader's rows, which a SET that fell back reaches later.
+ * 3. Where a log orders the writes, all are linearizable until a request falls back. If only reads and SETs do, updates remain
+ *    so (P13), as does an MSET that is atomic across slots (P14).
  *
  * Checks 2 and 3 skip runs with a flush and, where clocks order the writes, runs with wrong clocks.
  */
 
 import { describeCall } from '../client.ts';
-import { hasDataLoss, hasLargeClockJumps } from '../faults.ts';
+import { hasLargeClockJumps } from '../faults.ts';
 import { checkKey } from '../linearizability/checker.ts';
 import { UPDATES, type UpdateAction } from '../linearizability/model.ts';
 import { type Operation, SEARCH_LIMITS_DEFAULT } from '../linearizability/search.ts';
 import { OVERWRITTEN_KEYS, type Overwrite } from '../overwrites.ts';
-import { isLinearizablePlan, type Plan } from '../plan.ts';
-import { hasExactUpdates } from './exactly-once.ts';
+import { hasLoggedWrites, isLinearizablePlan } from '../plan.ts';
+import type { Micros } from '../schedule.ts';
 import { CLOCK_UNCERTAINTY_MS, type Finding, type RunRecord } from './oracle.ts';
 
-type Run = Pick<RunRecord, 'plan' | 'overwrites' | 'history' | 'fallbacks' | 'coverage'>;
+type Run = Pick<RunRecord, 'plan' | 'overwrites' | 'history' | 'fallbacks' | 'firstFallback' | 'coverage'>;
 type Kind = Overwrite['kind'];
 
 export function checkOverwrites(run: Run): Finding[] {
@@ -34,29 +34,26 @@ export function checkOverwrites(run: Run): Finding[] {
 
 /** @param requests those of one key that may have taken effect */
 function checkRequests(run: Run, requests: readonly Overwrite[]): Finding | undefined {
-  const { plan, history, fallbacks, coverage } = run;
+  const { plan, history, fallbacks, firstFallback, coverage } = run;
   if (requests.at(-1)?.kind !== 'get' || requests.at(-1)!.call.outcome !== 'ok')
     return { oracle: 'bounds', text: 'the read after healing failed' };
   const readers = requests.filter(hasRead);
   const invented = readers.find((one) => one.call.reply !== null && writerOf(one, requests) === undefined);
   if (invented !== undefined)
     return { oracle: 'P2', text: `${describeRead(invented)}, which no earlier request can have written` };
-  const isLinearizable = isLinearizablePlan(plan);
+  const isLinearizable = isLinearizablePlan(plan) || (hasLoggedWrites(plan) && firstFallback === undefined);
   const isChecked =
     !history.some(({ kind }) => kind === 'flush') && (isLinearizable || !hasLargeClockJumps(plan));
   coverage.count('overwrites', isChecked);
   if (!isChecked) return undefined;
   if (isLinearizable) return orderViolation('P6', requests, []);
-  const isExact = hasExactUpdates(plan) && fallbacks.length === 0;
-  for (const reader of readers) {
-    const missed =
-      reader.kind === 'get' || (isExact && quorumsMeet(plan)) ? missedBy(reader, requests) : undefined;
-    if (missed !== undefined)
-      return {
-        oracle: 'P1',
-        text: `${describeRead(reader)}, which ${describeCall(missed.call)} had replaced`,
-      };
-  }
+  const early = hasLoggedWrites(plan) && orderViolation('P6', before(requests, firstFallback!.after), []);
+  if (early) return early;
+  const isExact = hasLoggedWrites(plan) && fallbacks.length === 0;
+  const final = requests.at(-1)!;
+  const missed = missedBy(final, requests);
+  if (missed !== undefined)
+    return { oracle: 'P1', text: `${describeRead(final)}, which ${describeCall(missed.call)} had replaced` };
   if (!isExact) return undefined;
   const ofUpdates = orderViolation('exactly-once', requests, ['set', 'mset']);
   // In the mode `split`, an MSET is a plain SET of each key.
@@ -64,10 +61,11 @@ function checkRequests(run: Run, requests: readonly Overwrite[]): Finding | unde
   return orderViolation('P14', requests, ['set']);
 }
 
-/** Returns true if the majority that an update reads has every acknowledged SET. A fallback node is not part of it. */
-function quorumsMeet(plan: Plan): boolean {
-  const hasNoFallbacks = plan.strict || (plan.nodes === plan.n && plan.churn === undefined);
-  return hasNoFallbacks && !hasDataLoss(plan);
+/** Returns the requests as they stood at a time. Those in flight have unknown outcomes. */
+function before(requests: readonly Overwrite[], time: Micros): Overwrite[] {
+  return requests
+    .filter(({ call }) => call.sentAt < time)
+    .map((one) => (one.call.answeredAt < time ? one : { ...one, call: { ...one.call, outcome: 'unknown' } }));
 }
 
 function hasRead({ kind, call }: Overwrite): boolean {

@@ -6,15 +6,14 @@
  * the graph of write-write, write-read, read-write and real-time dependencies has no cycle (Adya 1999; Kingsbury and
  * Alvaro 2020).
  *
- * Under an available policy with a majority as W, that holds for all but single-key reads, unless an update ran without
- * a majority. Runs with a flush are skipped, because it empties the ledgers.
+ * Under an available policy with a majority as W, that holds unless an update ran without a majority. Single-key reads are
+ * exempt if R+W≤N, or once any request has. Runs with a flush are skipped, because it empties the ledgers.
  */
 
 import { hasDataLoss } from '../faults.ts';
-import { isLinearizablePlan, type Plan } from '../plan.ts';
+import { hasLoggedReads, hasLoggedWrites, isLinearizablePlan, type Plan } from '../plan.ts';
 import { startMsOf } from '../plan-types.ts';
 import type { TransferRecord } from '../transfers.ts';
-import { hasExactUpdates } from './exactly-once.ts';
 import { isFaultFree } from './fault-free.ts';
 import type { Finding, RunRecord } from './oracle.ts';
 
@@ -31,7 +30,7 @@ export function checkSerializable(run: RunRecord): Finding[] {
       (isLinearizablePlan(plan) || run.fallbacks.length === 0);
     coverage.count('serializable', isChecked, final.accesses.length);
     const ledgers = final.accesses.map(({ entries }) => entries!);
-    const ordered = transfers.filter((record) => isOrdered(plan, record));
+    const ordered = transfers.filter((record) => isOrdered(run, record));
     if (isChecked) texts.push(...safetyViolations(ordered, ledgers));
   }
   return texts.map((text) => ({ oracle: 'P14', text }));
@@ -39,12 +38,16 @@ export function checkSerializable(run: RunRecord): Finding[] {
 
 export function hasExactTransactions(plan: Plan): boolean {
   const isAlone = plan.nodes === 1 && plan.churn === undefined && !hasDataLoss(plan);
-  return isLinearizablePlan(plan) || hasExactUpdates(plan) || isAlone;
+  return hasLoggedWrites(plan) || isAlone;
 }
 
 /** Returns false for the requests that an available policy orders by the clock, or reads at the nearest replica. */
-function isOrdered(plan: Plan, { kind, isFinal }: TransferRecord): boolean {
+function isOrdered(
+  { plan, firstFallback }: RunRecord,
+  { kind, isFinal, answeredAt }: TransferRecord,
+): boolean {
   if (isLinearizablePlan(plan) || isFinal) return true;
+  if (hasLoggedReads(plan) && answeredAt < (firstFallback?.after ?? Infinity)) return true;
   return kind === 'audit' ? plan.r > 1 : kind !== 'lookup' && kind !== 'pair';
 }
 

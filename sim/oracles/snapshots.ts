@@ -1,5 +1,5 @@
 /**
- * P9: under a linearizable policy a command or transaction on several keys of one slot is atomic, and a read of them is a snapshot.
+ * P9: where a log orders reads and writes, a command or transaction on several keys of one slot is atomic, and a read of them is a snapshot.
  *
  * Twins are always written together, so they are equal in every snapshot. A token is renamed between two keys, so it is never in
  * both. `linearizable.ts` checks that each snapshot is also current.
@@ -7,18 +7,19 @@
 
 import type { OpRecord } from '../history.ts';
 import { hasTwins, isOnRegister, keyOf } from '../keys.ts';
-import { isLinearizablePlan } from '../plan.ts';
-import { beforeUnknownFlush } from './linearizable.ts';
+import { hasLoggedReads, isLinearizablePlan } from '../plan.ts';
+import { orderedHistory } from './linearizable.ts';
 import { describeOp, type Finding, type RunRecord } from './oracle.ts';
 
-export function checkSnapshots({ plan, history, coverage }: RunRecord): Finding[] {
-  if (!isLinearizablePlan(plan)) return [];
-  const checked = beforeUnknownFlush(history);
+export function checkSnapshots(run: RunRecord): Finding[] {
+  const { plan, history, coverage } = run;
+  if (!hasLoggedReads(plan)) return [];
+  const checked = orderedHistory(run);
   const isOnTwoKeys = (op: OpRecord): boolean =>
     op.kind === 'locate' ||
     (op.kind === 'incr' ? hasTwins(plan) : isOnRegister(op) && op.key < (plan.twinned ?? 0));
   const pairs = new Set(history.filter(isOnTwoKeys).map(({ kind, key }) => keyOf(kind, key)));
-  coverage.count('snapshots', checked === history, pairs.size);
+  coverage.count(isLinearizablePlan(plan) ? 'snapshots' : 'sloppy-log', checked === history, pairs.size);
   return checked
     .filter(({ isTorn }) => isTorn)
     .map((op) => ({ oracle: 'P9', text: `${describeOp(op)} found half of an atomic write to two keys` }));

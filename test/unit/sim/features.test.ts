@@ -17,6 +17,7 @@ const isIn: Readonly<Record<Feature, (plan: Plan) => boolean>> = {
   failover: ({ failover }) => failover !== undefined,
   partialOutage: ({ hasPartialOutage }) => hasPartialOutage === true,
   siblings: ({ siblings }) => siblings !== undefined,
+  leaderless: ({ leaderless }) => leaderless === true,
   flushes: ({ ops }) => ops.some(({ kind }) => kind === 'flush'),
 };
 

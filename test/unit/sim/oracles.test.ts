@@ -132,7 +132,7 @@ describe('a session', () => {
 
 describe('a fault-free run', () => {
   const plan = {
-    ...{ strict: false, faults: [], churn: { changes: [] }, requestsMax: 1000, requestTimeoutMs: 3000 },
+    ...{ strict: false, faults: [], requestsMax: 1000, requestTimeoutMs: 3000 },
     ...{ tickMs: 20, iterationUs: 0, network: { tailShare: 0, queueFramesMax: 1000 } },
     disk: { delayMeanUs: 100, logBytes: 65_536 },
   };
@@ -143,16 +143,33 @@ describe('a fault-free run', () => {
     returnedAt: 2e6,
     returnOrder: 9,
   };
-  const text = (steps: readonly Step[], epochChanges: readonly number[]): string => {
-    const more = { plan, epochChanges, faults: [], leftovers: [], witness: { violations: [] } };
+  const text = (steps: readonly Step[], firstFallback?: RunRecord['firstFallback']): string => {
+    const more = { plan, firstFallback, faults: [], leftovers: [], witness: { violations: [] } };
     return judged(checkBounds, false, steps, more as unknown as RunRecord).text;
   };
 
-  it('lets an update answer UNKNOWN only if it overlaps both a flush and an epoch change', () => {
-    const flush: Step = { kind: 'flush' };
-    assert.equal(text([inDoubt, flush], [1e6]), '');
-    assert.match(text([inDoubt], [1e6]), /returned unknown/);
-    assert.match(text([inDoubt, flush], [3e6]), /returned unknown/);
-    assert.match(text([{ ...inDoubt, kind: 'write' }, flush], [1e6]), /returned unknown/);
+  it('lets no update answer UNKNOWN, even if it overlaps a flush', () => {
+    assert.match(text([inDoubt, { kind: 'flush' }]), /returned unknown/);
+  });
+
+  it('lets no request fall back', () => {
+    assert.equal(text([]), '');
+    assert.match(text([], { node: 'a', after: 0, until: 1 }), /without a majority/);
+  });
+});
+
+describe('a register under the default policy', () => {
+  it('is linearizable until a request falls back', () => {
+    const stale: Step[] = [
+      { kind: 'write' },
+      { kind: 'write' },
+      { kind: 'read', seen: 1 },
+      { kind: 'write' },
+    ];
+    const text = (after: number): string =>
+      judged(checkLinearizable, false, stale, { firstFallback: { node: 'a', after, until: after } }).text;
+    assert.match(judged(checkLinearizable, false, stale).text, /not linearizable/);
+    assert.match(text(2.5e6), /not linearizable/);
+    assert.equal(text(1.5e6), '');
   });
 });

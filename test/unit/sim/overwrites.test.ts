@@ -11,8 +11,13 @@ import { drawPlan, type PlanBias } from '../../../sim/plan.ts';
 /** A request that takes 10 ms, and writes its position. `seen` is the position that it returns. */
 type Step = readonly [kind: Overwrite['kind'], atMs: number, seen?: number | null, outcome?: Call['outcome']];
 
-/** Returns the oracle and symptom of each finding. The cluster has three nodes and the default policy. */
-function check(steps: readonly Step[], last: number, bias: PlanBias = { transfers: true }): string {
+/** Returns the oracle of the first finding. The cluster has three nodes and the default policy, and a SET falls back at `after`. */
+function check(
+  steps: readonly Step[],
+  last: number,
+  bias: PlanBias = { transfers: true },
+  after = 0,
+): string {
   const plan = drawPlan(1, { nodes: [3], n: 3, r: 2, w: 2, strict: false, calm: true, ...bias });
   const all: Step[] = [...steps, ['get', 9000, last]];
   const overwrites = all.map(([kind, atMs, seen = null, outcome = 'ok'], at): Overwrite => {
@@ -26,9 +31,10 @@ function check(steps: readonly Step[], last: number, bias: PlanBias = { transfer
     overwrites,
     history: [],
     fallbacks: [],
+    firstFallback: after === Infinity ? undefined : { node: 'a', after, until: after },
     coverage: new Coverage(),
   });
-  return finding === undefined ? '' : `${finding.oracle} ${finding.symptom ?? ''}`.trim();
+  return finding?.oracle ?? '';
 }
 
 describe('a blind write that races with an update', () => {
@@ -37,7 +43,8 @@ describe('a blind write that races with an update', () => {
     ['getset', 5],
   ];
 
-  it('may be overwritten unseen if it is a SET, unless the key is linearizable', () => {
+  it('may be overwritten unseen only if it is a SET, and a request has fallen back', () => {
+    assert.equal(check(race('set'), 1, {}, Infinity), 'P6');
     assert.equal(check(race('set'), 1), '');
     assert.equal(check(race('set'), 1, { strict: true }), 'P6');
     assert.equal(check(race('set'), 0, { strict: true }), '');
@@ -109,8 +116,10 @@ describe('a key with blind writes and updates', () => {
           ['getset', 2000, 0],
         ],
         2,
+        {},
+        3e6,
       ),
-      'P1',
+      'P6',
     );
   });
 });
