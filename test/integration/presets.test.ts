@@ -23,10 +23,10 @@ const n = 3;
 /** What the rules of the design say. */
 function expected(text: string, { nodes, sides, replicas }: Situation): Outcome {
   const { r, w, strict, conflicts } = policyFromText(text, n);
-  // Linearizable: a read sees to it that W hold what it answers, a write is decided by a majority, or by W if that is more.
+  // Linearizable: a read or write needs a majority, or R or W if that is more.
   const isLinearizable = strict && r + w > n;
   const [readNeeds, writeNeeds] = isLinearizable
-    ? [Math.max(r, w), Math.max(w, Math.floor(n / 2) + 1)]
+    ? [Math.max(r, Math.floor(n / 2) + 1), Math.max(w, Math.floor(n / 2) + 1)]
     : [r, w];
   const outcomes = sides.map((side, i) => {
     // Nobody can stand in where all nodes are replicas.
