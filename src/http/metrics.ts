@@ -85,6 +85,11 @@ const nodeCounters: readonly MetricDefinition<NodeFigures>[] = [
     (f) => f.updatesWithoutMajority,
   ],
   [
+    'dure_requests_without_majority_total',
+    'Reads and blind writes run without a leader because no majority was reachable',
+    (f) => f.requestsWithoutMajority,
+  ],
+  [
     'dure_cross_slot_without_majority_total',
     'Transactions over several slots that were split or refused for lack of a majority',
     (f) => f.crossSlotWithoutMajority,

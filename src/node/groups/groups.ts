@@ -11,7 +11,7 @@ import { ownerOf } from '../../log/messages.ts';
 import type { Random } from '../../ports/random.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { NodeId } from '../../ports/transport.ts';
-import { slotOf } from '../../ring/slots.ts';
+import { SLOT_COUNT, slotOf } from '../../ring/slots.ts';
 import type { RowKey } from '../../rows/key.ts';
 import { rowKeySlot } from '../../rows/key.ts';
 import type { Timestamp } from '../../rows/row.ts';
@@ -192,7 +192,10 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
     const lanes = hasSites ? [false, true] : [false];
     const settle = (error?: CodedError): void => {
       const isSiteLane = lanes.pop();
-      if (isSiteLane === undefined || error !== undefined) return done(error);
+      if (isSiteLane === undefined || error !== undefined) {
+        done(error);
+        return;
+      }
       const plan = this.lane(isSiteLane).context.plans.of(read.firstSlotOf(partition));
       const owner = plan.otherMask === 0 ? undefined : this.layout.ownerOf(plan);
       if (owner === undefined || owner.candidates.length === 0) settle();
@@ -357,7 +360,10 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
 
   sendRequests(to: NodeId, { id }: Group, batch: RequestBatch): void {
     const { self, links, scripts, counters } = this.context;
-    if (to === self) return this.#onRequests(to, id, batch);
+    if (to === self) {
+      this.#onRequests(to, id, batch);
+      return;
+    }
     counters.forwards += batch.attempts.length;
     sendMessage(links.writerTo(to), REQUESTS, id, (writer) => writeRequestBatch(writer, batch, scripts));
   }
@@ -447,13 +453,21 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
     );
   }
 
-  afterApplied(proceed: () => void): void {
+  afterApplied(proceed: () => void, slotFirst = 0, slotEnd: number = SLOT_COUNT): void {
     const { context } = this;
+    const { read } = context.topology;
+    const includes = (partition: number): boolean =>
+      read.partitionOfSlot(slotFirst) <= partition && read.firstSlotOf(partition) < slotEnd;
+    const replicas = this.#replicas.filter(
+      ({ group, log, applied, state }) =>
+        (applied < log.entries.last.index || state.needsLeader) && [...group.partitions].some(includes),
+    );
     const until = context.now() + context.limits.requestTimeoutMs / 2;
     const waitForEntries = (): void => {
-      const ends = this.#replicas.map((replica) => ({ replica, end: replica.log.entries.last.index }));
-      const isApplied = ({ replica: { applied, log, group }, end }: (typeof ends)[number]): boolean =>
-        applied >= Math.min(end, log.entries.last.index) || liveCountOf(context, group) < group.quorum;
+      const ends = replicas.map((replica) => ({ replica, end: replica.log.entries.last.index }));
+      const isApplied = ({ replica: { applied, log, group, state }, end }: (typeof ends)[number]): boolean =>
+        (applied >= Math.min(end, log.entries.last.index) && state.awaited.length === 0) ||
+        liveCountOf(context, group) < group.quorum;
       const isOver = (): boolean =>
         ends.every(isApplied) || context.now() >= until || context.inFlight.closed;
       this.#waits.push({ isOver, proceed: () => context.replica.afterWrites(proceed) });
@@ -461,7 +475,9 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
     };
     // Other groups may hold acknowledged rows for this node.
     const senders = new Set(
-      this.#replicas.flatMap(({ state }) => [...state.loans.values()].map(({ to }) => to)),
+      replicas.flatMap(({ state }) =>
+        [...state.loans].flatMap(([unit, { to }]) => (includes(unit >> 1) ? [to] : [])),
+      ),
     );
     let left = senders.size + 1;
     const settled = (): void => void (--left === 0 && waitForEntries());

@@ -1,3 +1,5 @@
+/** Decides whether a node may delete a row outright, without a tombstone or a horizon. See docs/internals/eviction.md. */
+
 import type { RowKey } from '../../rows/key.ts';
 import { isSoleMember, type NodeContext } from './context.ts';
 

@@ -82,7 +82,7 @@ export interface GroupsApi {
   /** Returns the live replicas that lead the slot or would do so next, in that order. */
   leadersOf(isSiteLane: boolean, slot: number): readonly NodeId[];
   /** Calls `proceed` once the entries that this node has received are in its storage, or that has taken too long. */
-  afterApplied(proceed: () => void): void;
+  afterApplied(proceed: () => void, slotFirst?: number, slotEnd?: number): void;
   hasUnappliedWrite(rowKey: RowKey): boolean;
   /** Returns the timestamp time of the oldest row of a partition that this node has logged but not applied. */
   oldestUnappliedTime(partition: number): number;

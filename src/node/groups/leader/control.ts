@@ -1,6 +1,6 @@
 /**
- * Executes the `Control` requests at a leader. Each is a generator that yields the conditions it waits for. Like any
- * result, its reply is sent once all that it has seen is committed, and the ballot is confirmed.
+ * Executes the `Control` requests at a leader. Each is a generator that yields the conditions it waits for. Except for
+ * `settle` and `deliver`, its reply is sent once all that it has seen is committed, and the ballot is confirmed.
  */
 
 import { BYTES_EMPTY, ByteReader, byteString, bytesOf } from '../../../base/bytes.ts';

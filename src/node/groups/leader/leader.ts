@@ -209,8 +209,14 @@ export class Leader implements ExecutorListener, ControlledLeader {
       if (!(error instanceof CodedError)) throw error;
       job.fail(error);
     }
-    this.draft.dependsOn = this.draft.index;
-    this.executed(job);
+    // What members have applied stays true under any later leader.
+    if (job.operation.operation === 'settle' || job.operation.operation === 'deliver') {
+      job.phase = 'answered';
+      this.#send(job.session, job);
+    } else {
+      this.draft.dependsOn = this.draft.index;
+      this.executed(job);
+    }
     return true;
   }
 

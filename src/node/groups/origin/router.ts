@@ -184,10 +184,15 @@ export class Router implements StreamListener, Scheduled {
     const context = this.#context;
     const { previous, operation } = request;
     const now = context.now();
-    if (context.inFlight.closed || now >= request.deadline) return this.#expire(request, now);
+    if (context.inFlight.closed || now >= request.deadline) {
+      this.#expire(request, now);
+      return;
+    }
     if (now < request.resumeAt || (previous !== undefined && !previous.isInStream)) return;
-    if (!request.isAdmitted && !operation.isReadOnly && request.bytes > LARGE_BYTES)
-      return this.#admitLarge(request, request.bytes);
+    if (!request.isAdmitted && !operation.isReadOnly && request.bytes > LARGE_BYTES) {
+      this.#admitLarge(request, request.bytes);
+      return;
+    }
     const group = this.#groupOf(request);
     const mode = this.#modeOf(request, group);
     const isCollected =
@@ -272,16 +277,24 @@ export class Router implements StreamListener, Scheduled {
     const replica = this.#replicaOf(request.group!);
     const rowKey = rowKeyOf(operation.key);
     let reply: UpdateReply | undefined;
-    if (request.previous !== undefined) return this.#return(request);
+    if (request.previous !== undefined) {
+      this.#return(request);
+      return;
+    }
     if (replica === undefined || replica.applied < index) reply = undefined;
     else if (transaction !== undefined) reply = runOnSnapshot(transaction, committedRows(replica, context));
     else if (!request.isAdmitted && large.isActive && context.replica.sizeOf(rowKey) > LARGE_BYTES) {
-      if (options.isSmallOnly === true) return this.#finish(request, ERROR_LARGE_ROW);
-      return this.#admitLarge(request, context.replica.sizeOf(rowKey));
+      if (options.isSmallOnly === true) {
+        this.#finish(request, ERROR_LARGE_ROW);
+        return;
+      }
+      this.#admitLarge(request, context.replica.sizeOf(rowKey));
+      return;
     } else if (!request.isAdmitted && context.replica.wouldBlock(rowKey, 'value')) {
       this.#leaveStream(request, 'elsewhere');
       request.isAdmitted = true;
-      return new Prefetch(context, request.deadline, () => this.#retry(request)).start(rowKey, 'value');
+      new Prefetch(context, request.deadline, () => this.#retry(request)).start(rowKey, 'value');
+      return;
     } else if (replica.serves(context, request.slot)) reply = readIntact(context, rowKey);
     if (reply instanceof Uint8Array && reply.length > LARGE_BYTES) large.noteLargeRow();
     request.mayReadLocally = false;
@@ -514,7 +527,8 @@ export class Router implements StreamListener, Scheduled {
       (isUpdate && !links.hasLivePeer);
     if (!changesSite && !hasSiblings && (mustFail || refusal?.code === 'clock-offset')) {
       if (options.spansSlots === true) counters.crossSlotWithoutMajority++;
-      return this.#finish(request, this.#outageError(request));
+      this.#finish(request, this.#outageError(request));
+      return;
     }
     if (!hasSiblings) counters[isUpdate ? 'updatesWithoutMajority' : 'requestsWithoutMajority']++;
     this.#recall(request, 'elsewhere');

@@ -24,6 +24,7 @@ import {
 } from '../../../rows/row.ts';
 import { isSiblingsRow, liveVersions, visibleKind } from '../../../rows/siblings.ts';
 import type { ScanRow } from '../../../wire/messages.ts';
+import type { GroupsApi } from '../../shared/groups.ts';
 import { CACHED_ROWS_MAX, type Pass, type ScannedRow, SlotOrder, scanPositionOf } from './slot-order.ts';
 
 const hashSpan = 0x1_0000_0000;
@@ -88,8 +89,7 @@ export class LocalScans {
   #ready: (() => void)[] = [];
   #activeScans = 0;
 
-  /** See `GroupsApi.afterApplied`. */
-  afterApplied: (proceed: () => void) => void = (proceed) => proceed();
+  afterApplied: GroupsApi['afterApplied'] = (proceed) => proceed();
   /** See `WriteBarrier`. */
   afterBarrier: (proceed: () => void) => void = (proceed) => proceed();
   /** See `Sweep.hasFlushedRows`. */
@@ -146,7 +146,11 @@ export class LocalScans {
    * once, unless the result is no longer wanted.
    */
   scan(cursor: number, slotEnd: number, count: number, wanted: IsWanted, done: LocalScanDone): void {
-    this.afterApplied(() => this.#scan(cursor, slotEnd, count, wanted, done));
+    this.afterApplied(
+      () => this.#scan(cursor, slotEnd, count, wanted, done),
+      Math.floor(cursor / hashSpan),
+      slotEnd,
+    );
   }
 
   #scan(cursor: number, slotEnd: number, count: number, wanted: IsWanted, done: LocalScanDone): void {
