@@ -47,9 +47,9 @@ Each command on keys is marked with its path:
 
 | Mark | Execution |
 |---|---|
-| *Read* | Reads from a quorum of replicas. |
-| *Blind write* | Writes to a quorum of replicas without reading the old value. |
-| *Read-modify-write* | Runs serially at the slot's coordinator. Under \`PC/EC\` this holds through every failure. Under the default policy, only a network partition can produce two coordinators, and with W=1 or siblings also a failover: an increment can be lost, or two \`SET NX\` can both succeed. Use \`PC/EC\` for locks ([guarantees](../concepts/guarantees.md)). |
+| *Read* | Reads the committed state of the key's log, or R replicas under a [leaderless policy](../concepts/policies.md#logged-and-leaderless-policies). |
+| *Blind write* | Writes through the log, or to W replicas, without reading the old value. |
+| *Read-modify-write* | Runs serially at the leader of the key's group. Under \`PC/EC\` this holds through every failure. Under the default policy, only a network partition can break that order, and under a leaderless policy also a failover: an increment can be lost, or two \`SET NX\` can both succeed. Use \`PC/EC\` for locks ([guarantees](../concepts/guarantees.md)). |
 
 ## Errors
 

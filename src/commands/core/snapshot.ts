@@ -109,7 +109,7 @@ function readValidated(call: Call, byKey: Handler, failure?: CodedError): void {
     performWith(call, byKey, (reply) => call.reply(reply), { isPassedOn: true });
     return;
   }
-  const collect = (then: (contexts: readonly Uint8Array[]) => void): void =>
+  const collect = (then: (contexts: readonly Uint8Array[]) => void): void => {
     gather<Uint8Array>(
       call,
       validated,
@@ -119,6 +119,7 @@ function readValidated(call: Call, byKey: Handler, failure?: CodedError): void {
         ),
       then,
     );
+  };
   const attempt = (before: readonly Uint8Array[], attemptsLeft: number): void =>
     performWith(call, byKey, (reply) => {
       if (reply instanceof ErrorReply) {

@@ -93,7 +93,7 @@ export const DURE_COMMANDS: readonly CommandSpec[] = [
     syntax: 'policy... DO command [arg ...]',
     order: 'free',
     differs:
-      'A command prefix: `DURE.WITH PC/EC DO GET key`. The policy has the syntax of `DURE.CONSISTENCY`, and replaces the connection policy for this command. Options that it does not specify (siblings, expiry) come from the policy of the key. Only commands that access data can be wrapped, and `DURE.WITH` cannot be nested. The reply, ordering and statistics are those of the wrapped command; the prefix is also counted separately.',
+      'A command prefix: `DURE.WITH PC/EC DO GET key`. The policy has the syntax of `DURE.CONSISTENCY`, and replaces the connection policy for this command. Options that it does not specify (siblings, `LEADERLESS`, expiry) come from the policy of the key. Only commands that access data can be wrapped, and `DURE.WITH` cannot be nested. The reply, ordering and statistics are those of the wrapped command; the prefix is also counted separately.',
   },
   {
     name: 'dure.once',

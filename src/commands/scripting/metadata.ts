@@ -131,7 +131,7 @@ export const SCRIPTING_COMMANDS: readonly CommandSpec[] = [
         complexity: 'O(1)',
         syntax: '',
         differs:
-          'Kills the long script that runs on this node, which is the coordinator of its slot, even if it has written: nothing of it is stored.',
+          'Kills the long script that runs on this node, which is the leader of its keys, even if it has written: nothing of it is stored.',
       },
       {
         ...common,

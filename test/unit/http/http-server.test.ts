@@ -15,6 +15,7 @@ const figures: NodeFigures = {
   writes: 102,
   updates: 103,
   updatesWithoutMajority: 0,
+  requestsWithoutMajority: 0,
   loans: 0,
   wideUpdates: 0,
   crossSlotWithoutMajority: 0,
