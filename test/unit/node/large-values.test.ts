@@ -2,7 +2,6 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { CodedError } from '../../../src/base/errors.ts';
 import { policyFor } from '../../../src/coordinator/policy.ts';
 import { LARGE_BYTES } from '../../../src/node/api/large-values.ts';
 import { fakeServer, showReply } from '../../support/fake-facts.ts';
