@@ -9,10 +9,11 @@ import { REDIS_VERSION } from '../../src/commands/core/versions.ts';
 import { operationsOf, scriptsContext } from '../../src/commands/operations.ts';
 import { LOG_SILENT } from '../../src/ports/log.ts';
 import { SCRIPT_LIMITS_DEFAULT } from '../../src/ports/scripts.ts';
+import { withShortUpdates } from './short-updates.ts';
 
 export const SCRIPTS: ScriptsContext = scriptsContext(
   new LuaScripts({ ...SCRIPT_LIMITS_DEFAULT, timeMs: 500 }, REDIS_VERSION, LOG_SILENT),
   new Prng(1),
 );
 /** What a node is made with. */
-export const OPERATIONS: ReturnType<typeof operationsOf> = operationsOf(SCRIPTS);
+export const OPERATIONS: ReturnType<typeof operationsOf> = withShortUpdates(operationsOf(SCRIPTS));
