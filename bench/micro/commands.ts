@@ -40,6 +40,8 @@ const script = "redis.call('GET', KEYS[1]) return redis.call('SET', KEYS[1], ARG
 
 /** The commands of an operation, sent together. */
 const works: Readonly<Record<string, (key: number) => readonly (readonly string[])[]>> = {
+  GET: (key) => [['GET', `num:${key}`]],
+  MGET: () => [['MGET', ...Array.from({ length: 10 }, () => `num:${below(keys)}`)]],
   SET: (key) => [['SET', `key:${key}`, large]],
   INCR: (key) => [['INCR', `num:${key}`]],
   'SET NX': (key) => [['SET', `lck:${key}:${below(1000)}`, small, 'NX', 'PX', '60000']],
@@ -105,6 +107,7 @@ async function clusterOf(source: string): Promise<Run> {
       const node = new Node(
         {
           ...{ id, clusterName: 'bench', members, table, durability: 'interval', updates: OPERATIONS },
+          crossSlot: 'atomic',
           policies: new PolicyTable(policy, [], ids.length),
           limits: { ...NODE_LIMITS_DEFAULT, requestTimeoutMs: 60_000 },
         },

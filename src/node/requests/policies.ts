@@ -46,6 +46,10 @@ export class Policies {
     return this.#table.defaultPolicy;
   }
 
+  get hasPrefixes(): boolean {
+    return this.#table.rules.length > 0;
+  }
+
   policyOf(key: ByteString): Policy {
     return this.#table.policyOf(key);
   }

@@ -43,6 +43,8 @@ export class Transaction implements KeyPolicies {
   /** Memoized, so that they stay fixed if policies change before it runs. */
   #policiesOfKeys: Map<ByteString, Policy> | undefined = undefined;
   readonly #override: Policy | undefined;
+  /** The usual case: all keys of database 0 have one policy, and any may be accessed. */
+  readonly #isUniform: boolean;
 
   /**
    * @param known the function of an update
@@ -67,6 +69,7 @@ export class Transaction implements KeyPolicies {
     this.#known = known;
     this.#prepared = prepared;
     this.#override = known && overrideOf(policy, policies.policyOf(key));
+    this.#isUniform = path === 'log' && this.mayCrossSlots && !policies.hasPrefixes;
     for (const each of this.keys) this.policyOf(each);
   }
 
@@ -103,6 +106,7 @@ export class Transaction implements KeyPolicies {
   policyOf(key: ByteString): Policy {
     const operation = this.#operation;
     if (key === operation.key) return operation.policy;
+    if (this.#isUniform && databaseOf(key) === 0) return operation.policy;
     let policy = this.#policiesOfKeys?.get(key);
     if (policy === undefined) {
       policy = isReceiptKey(key) ? operation.policy : this.#policies.of(key, this.#override);
