@@ -403,8 +403,14 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
 
   // `GroupsApi`.
 
-  submit(isSiteLane: boolean, operation: Operation, options: ReadOptions, done: UpdateDone): void {
-    this.#router.submit(this.lane(isSiteLane), operation, options, done);
+  submit(
+    isSiteLane: boolean,
+    operation: Operation,
+    options: ReadOptions,
+    done: UpdateDone,
+    deadline?: number,
+  ): void {
+    this.#router.submit(this.lane(isSiteLane), operation, options, done, deadline);
   }
 
   control(group: Group, control: Control, done: UpdateDone, options?: ControlOptions): void {

@@ -136,11 +136,7 @@ export class Updates {
       if (!(error instanceof ReturnedRequest)) done(error, reply, progress);
       else if (path !== 'leaderless')
         done(withOutcome(errorNeedsMajority, isReadOnly, false), null, undefined);
-      else {
-        const left =
-          options.timeoutMs === undefined ? options : { ...options, timeoutMs: deadline - context.now() };
-        context.groups.submit(context.isSiteLane, operation, left, done);
-      }
+      else context.groups.submit(context.isSiteLane, operation, options, done, deadline);
     }).start();
   }
 

@@ -72,7 +72,13 @@ export interface LogTail {
 
 export interface GroupsApi {
   /** Runs an admitted request through the log of its key, or without a leader if it may and must. */
-  submit(isSiteLane: boolean, operation: Operation, options: ReadOptions, done: UpdateDone): void;
+  submit(
+    isSiteLane: boolean,
+    operation: Operation,
+    options: ReadOptions,
+    done: UpdateDone,
+    deadline?: number,
+  ): void;
   /** Returns true if the local row of a key includes every acknowledged write, without asking a leader. */
   mayReadLocally(isSiteLane: boolean, key: ByteString, policy: Policy, options: RequestOptions): boolean;
   /** True if this is the only member and its log is idle, so that a write may bypass the log. */

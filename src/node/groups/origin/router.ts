@@ -93,15 +93,22 @@ export class Router implements StreamListener, Scheduled {
 
   // Admission.
 
-  submit(lane: Requests, operation: Operation, options: ReadOptions, done: UpdateDone): void {
-    const request = this.#newRequest(lane, operation, options, done);
+  /** @param deadline set if its timeout has already begun */
+  submit(
+    lane: Requests,
+    operation: Operation,
+    options: ReadOptions,
+    done: UpdateDone,
+    deadline?: number,
+  ): void {
+    const request = this.#newRequest(lane, operation, options, done, deadline);
     const { order } = options;
     this.#context.inFlight.sharedCount++;
     request.isCounted = true;
     if (order?.requests === 0) order.epoch = this.#context.topology.epoch;
     if (order === undefined || order.epoch === this.#context.topology.epoch) this.#begin(request);
     else order.later.push(request);
-    if (request.phase === 'waiting' && options.timeoutMs !== undefined) this.#timed.add(request);
+    if (request.phase === 'waiting' && request.deadline < Number.POSITIVE_INFINITY) this.#timed.add(request);
   }
 
   control(group: Group, control: Control, done: UpdateDone, options: ControlOptions = {}): void {
@@ -119,11 +126,18 @@ export class Router implements StreamListener, Scheduled {
     this.#retry(request);
   }
 
-  #newRequest(lane: Requests, operation: Operation, options: ReadOptions, done: UpdateDone): LogRequest {
+  #newRequest(
+    lane: Requests,
+    operation: Operation,
+    options: ReadOptions,
+    done: UpdateDone,
+    deadline?: number,
+  ): LogRequest {
     const request = new LogRequest(lane, operation, options, done);
     this.count++;
     request.plans = lane.context.sites?.preferred(operation.key, operation.policy) ?? request.plans;
-    if (options.timeoutMs !== undefined) this.#startTimeout(request, this.#context.now());
+    if ((deadline ?? options.timeoutMs) !== undefined) this.#startTimeout(request, this.#context.now());
+    request.deadline = deadline ?? request.deadline;
     return request;
   }
 
@@ -306,12 +320,10 @@ export class Router implements StreamListener, Scheduled {
     const { lane, transaction, deadline } = request;
     assert(transaction !== undefined, 'a read across groups knows its keys');
     const options: ReadOptions = { needsMajority: true, isSmallOnly: true };
-    const read = (key: ByteString, done: UpdateDone): void => {
-      const part = this.#newRequest(lane, readOperation(key, transaction.policyOf(key)), options, done);
-      part.deadline = deadline;
-      part.startedAt = request.startedAt;
-      this.#dispatch(part);
-    };
+    const read = (key: ByteString, done: UpdateDone): void =>
+      this.#dispatch(
+        this.#newRequest(lane, readOperation(key, transaction.policyOf(key)), options, done, deadline),
+      );
     request.phase = 'elsewhere';
     request.mayReadLocally = false;
     readAcrossGroups(transaction, read, (error, reply) => {
