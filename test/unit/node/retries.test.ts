@@ -1,19 +1,19 @@
 /** Requests whose first attempt was committed, and whose reply was lost: what receipts keep, and for how long. */
 
+import { RECEIPTS_KEPT_MS } from '../../../src/node/groups/leader/leader.ts';
+import { RECEIPT_BYTES_MAX } from '../../../src/node/groups/leader/draft.ts';
+import { elect, replicaOf } from '../../support/pumped-logs.ts';
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { RECEIPT_REPLY_BYTES_MAX } from '../../../src/node/consensus/receipts.ts';
-import { RECEIPTS_KEPT_MS } from '../../../src/replica/consensus-record.ts';
-import { storedRecords } from '../../../src/replica/record-entries.ts';
-import { slotOf } from '../../../src/ring/slots.ts';
 import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
 import { advanceUntil, cutBetween, outcomeOf, replyOf } from '../../support/pumped-faults.ts';
 import type { Call } from '../../support/watched-calls.ts';
 
-/** n1 leads the key's slot, n2 and n3 follow, and n4 is no replica. */
+/** n1 leads the key's group, n2 and n3 follow, and n4 is no replica. */
 function begin(options: PumpedOptions = {}) {
   const cluster = new PumpedCluster({ nodes: 4, ...options });
   const key = cluster.keyOf('n1', 'n2', 'n3');
+  elect(cluster, 'n1', key);
   const neighbour = `{${key}}neighbour`;
   replyOf(cluster, cluster.update('n4', neighbour, 'look'));
 
@@ -25,21 +25,16 @@ function begin(options: PumpedOptions = {}) {
     return request;
   };
 
-  /** Commits another record, and returns the bytes of the receipts that it carried over from earlier ones. */
-  const carriedBytes = (): number => {
-    replyOf(cluster, cluster.update('n3', neighbour, 'delete'));
-    return storedBytes() - deleteReceiptBytes;
+  /** Returns the number of entries whose receipts a follower keeps. */
+  const receipts = (): number => {
+    cluster.advance(20);
+    return [...replicaOf(cluster, 'n3', key).state.receipts.values()].flatMap((each) => [...each]).length;
   };
-  const storedBytes = (): number =>
-    storedRecords(cluster.seat('n3').storage.entries).get(slotOf(key))!.receipts.length;
-  replyOf(cluster, cluster.update('n3', neighbour, 'delete'));
-  const deleteReceiptBytes = storedBytes();
-  assert.ok(deleteReceiptBytes > 0);
-  return { cluster, key, unanswered, carriedBytes };
+  return { cluster, key, unanswered, receipts };
 }
 
 describe('a retry of a committed request', () => {
-  it('gets the first reply, although later records have changed the key', () => {
+  it('gets the first reply, although later entries have changed the key', () => {
     const { cluster, key, unanswered } = begin();
     const first = unanswered(cluster.update('n4', key, 'incr'));
     for (let i = 2; i <= 5; i++) assert.equal(replyOf(cluster, cluster.update('n2', key, 'incr')), i);
@@ -86,8 +81,8 @@ describe('a retry of a committed request', () => {
   });
 
   for (const [bytes, outcome] of [
-    [RECEIPT_REPLY_BYTES_MAX - 16, 'ok'],
-    [RECEIPT_REPLY_BYTES_MAX + 1, 'unknown'],
+    [RECEIPT_BYTES_MAX - 16, 'ok'],
+    [RECEIPT_BYTES_MAX + 1, 'unknown'],
   ] as const) {
     it(`with a reply of ${bytes} bytes ends as ${outcome}, and is not executed again`, () => {
       const { cluster, key, unanswered } = begin();
@@ -103,7 +98,7 @@ describe('a retry of a committed request', () => {
     });
   }
 
-  it('is not executed again if its origin gives up while the leader reads the key', () => {
+  it('is not executed again if its origin gives up before the reply', () => {
     const { cluster, key, unanswered } = begin({ limits: { silenceMaxMs: 10_000 } });
     cutBetween(cluster, 'n4', 'n2', 'n3');
     cluster.kill('n3');
@@ -117,7 +112,7 @@ describe('a retry of a committed request', () => {
     cluster.pump();
     cluster.hold('n4', 'n1');
     cluster.advance(1800, 20);
-    cluster.hold('n2', 'n1');
+    cluster.hold('n1', 'n4');
     cluster.release('n4', 'n1');
     cluster.pump();
     advanceUntil(cluster, () => first.isDone);
@@ -129,47 +124,28 @@ describe('a retry of a committed request', () => {
 });
 
 describe('receipts', () => {
-  it('do not accumulate in a busy slot, even while a request in another slot is unanswered', () => {
-    const { cluster, key, carriedBytes } = begin();
-    cluster.hold('n2', 'n4');
-    const stuck = cluster.update('n4', cluster.keyOf('n2'), 'incr');
-    replyOf(cluster, cluster.update('n4', key, 'incr'));
-    const one = carriedBytes();
+  it('do not accumulate', () => {
+    const { cluster, key, receipts } = begin();
     for (let i = 0; i < 50; i++) replyOf(cluster, cluster.update('n4', key, 'incr'));
-    assert.equal(stuck.isDone, false);
-    assert.ok(one > 0);
-    assert.equal(carriedBytes(), one);
-    cluster.finish();
-  });
-
-  it('of an idle slot are dropped by the followers too, once the origin has answered', () => {
-    const { cluster, key, carriedBytes } = begin();
-    const calls = Array.from({ length: 20 }, () => cluster.update('n4', key, 'incr'));
-    for (const call of calls) replyOf(cluster, call);
-    cluster.advance(1300, 50);
-    // The next leader takes its receipts from the promises.
-    cluster.kill('n1');
-    cluster.kill('n4');
-    assert.equal(carriedBytes(), 0);
+    assert.equal(receipts(), 1);
     cluster.finish();
   });
 
   for (const isBusy of [true, false]) {
-    it(`of a dead origin outlast any retry, and then expire in ${isBusy ? 'a busy' : 'an idle'} slot`, () => {
-      const { cluster, key, unanswered, carriedBytes } = begin();
+    it(`of a dead origin outlast any retry, and then expire in ${isBusy ? 'a busy' : 'an idle'} group`, () => {
+      const { cluster, key, unanswered, receipts } = begin();
       cluster.abandon(unanswered(cluster.update('n4', key, 'incr')));
       cluster.kill('n4');
       const pass = (ms: number): void => {
         for (let passed = 0; passed < ms; passed += 1000) {
           cluster.advance(1000, 250);
-          if (isBusy) carriedBytes();
+          if (isBusy) replyOf(cluster, cluster.update('n3', key, 'incr'));
         }
       };
       pass(RECEIPTS_KEPT_MS - 2000);
-      if (isBusy) assert.ok(carriedBytes() > 0);
-      pass(5000);
-      if (!isBusy) cluster.kill('n1');
-      assert.equal(carriedBytes(), 0);
+      assert.equal(receipts(), Number(isBusy) + 1);
+      pass(8000);
+      assert.equal(receipts(), Number(isBusy));
       cluster.finish();
     });
   }

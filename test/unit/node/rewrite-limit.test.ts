@@ -2,17 +2,16 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { checkRewrittenBytes } from '../../../src/node/requests/batches/rewrite-limit.ts';
+import { checkRewrittenBytes } from '../../../src/node/groups/leader/rewrite-limit.ts';
 
 const MiB = 1024 * 1024;
 
-for (const [name, indexBytesMax, mayHaveOlderPeer, limit] of [
-  ['with enough memory', 256 * MiB, false, 64 * MiB],
-  ['with little memory', 256 * MiB - 1, false, 32 * MiB],
-  ['beside a member that cannot take a record in pieces', 256 * MiB, true, 32 * MiB],
+for (const [name, indexBytesMax, limit] of [
+  ['with enough memory', 256 * MiB, 64 * MiB],
+  ['with little memory', 256 * MiB - 1, 32 * MiB],
 ] as const) {
   test(`${name}, a command may rewrite ${limit / MiB} MiB`, () => {
-    const context = { limits: { parts: { indexBytesMax } }, links: { mayHaveOlderPeer } } as never;
+    const context = { limits: { parts: { indexBytesMax } } } as never;
     checkRewrittenBytes(context, limit);
     assert.throws(() => checkRewrittenBytes(context, limit + 1), {
       outcome: 'fail',

@@ -1,16 +1,20 @@
-/** A restarted node takes its slots back only when it can serve them promptly. */
+/** A restarted node takes leadership back only when it can serve promptly, and only to spread the leaders. */
 
+import { type NodeLimits } from '../../../src/node/api/options.ts';
+import { advanceUntil, holdAll, replyOf } from '../../support/pumped-faults.ts';
+import { leaderOf, replicaOf } from '../../support/pumped-logs.ts';
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { bytesOf } from '../../../src/base/bytes.ts';
 import type { TransactionFunction } from '../../../src/node/api/api.ts';
 import { TOPIC_NODES, topicOfKey } from '../../../src/node/api/pubsub.ts';
-import { SLOT_COUNT, slotOf } from '../../../src/ring/slots.ts';
 import { isHeadKey, isRowKey, rowKeyUserKey } from '../../../src/rows/key.ts';
 import { KIND_HASH } from '../../../src/rows/names.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
 
-const warmUpMs = 500;
+const warmUpMs = 1000;
+/** A leader looks for a better one at least this often. */
+const balanceMs = 4200;
 const limits = { warmUpMs, parts: { headBytes: 150, partBytes: 200, standbyBytes: 10_000 } };
 
 /** Adds fields to a hash, and replies with its size. */
@@ -24,27 +28,41 @@ const fill: TransactionFunction = {
   },
 };
 
-function start() {
-  const cluster = new PumpedCluster({ updates: new Map([['fill', fill]]), limits });
-  const key = cluster.keyOf('n1', 'n2', 'n3');
+/** With four nodes, each leads one group. n1 leads that of the key. */
+function start(moreLimits: Partial<NodeLimits> = {}) {
+  const cluster = new PumpedCluster({ nodes: 4, updates: new Map([['fill', fill]]), limits: { ...limits, ...moreLimits } });
+  cluster.advance(2 * warmUpMs, 50);
+  const keys = Array.from({ length: 100 }, (_, at) => `key ${at}`);
+  const key = keys.find((each) => leaderOf(cluster, each) === 'n1')!;
   let size = 0;
-  const executed = (id: string): number => cluster.node(id).figures().updates;
-  /** Adds fields through `origin`. Returns true if n1 received the update. */
+  /** Adds fields through `origin`. Returns true if n1 leads. */
   const reachesFirst = (origin: string, count = 1): boolean => {
-    const before = executed('n1');
     const fields = Array.from({ length: count }, () => `field ${size++}`);
     const call = cluster.update(origin, key, 'fill', [key, ...fields]);
-    for (let i = 0; i < 40 && !call.isDone; i++) cluster.advance(5);
-    assert.deepEqual([call.isDone, call.error, call.reply], [true, undefined, size]);
-    return executed('n1') > before;
+    advanceUntil(cluster, () => call.isDone, 200);
+    assert.equal(replyOf(cluster, call), size);
+    return leaderOf(cluster, key) === 'n1';
   };
   const restart = (whileAway: () => void = () => {}): void => {
     cluster.kill('n1');
-    cluster.advance(100);
+    reachesFirst('n3');
     whileAway();
     cluster.restart('n1');
   };
-  return { cluster, key, reachesFirst, restart };
+  const untilFirstLeads = (): number => advanceUntil(cluster, () => leaderOf(cluster, key) === 'n1', warmUpMs + balanceMs);
+  return { cluster, key, reachesFirst, restart, untilFirstLeads };
+}
+
+/** Stalls the range reads of n1. Returns a function that resumes them. */
+function stallScans(cluster: PumpedCluster): () => void {
+  const { storage } = cluster.seat('n1');
+  const range = storage.range.bind(storage);
+  const held: (() => void)[] = [];
+  storage.range = (query, done) => void held.push(() => range(query, done));
+  return () => {
+    storage.range = range;
+    for (const resume of held) resume();
+  };
 }
 
 /** Counts from now on how often a node starts to read the parts of each collection. */
@@ -63,59 +81,46 @@ function countScans(cluster: PumpedCluster, id: string): Map<string, number> {
   return scans;
 }
 
-/** Returns a function that updates a key in each partition that `id` is first for, and returns the slots that it led. */
-function ledSlotsProbe(cluster: PumpedCluster, id: string, origin: string) {
-  const table = cluster.node(origin).table;
-  const keys = new Map<number, string>();
-  for (let at = 0; at < 2000; at++) {
-    const slot = slotOf(`key ${at}`);
-    if (table.preferenceList(slot)[0] === id) keys.set(table.partitionOfSlot(slot), `key ${at}`);
-  }
-  const probe = (): number[] => {
-    const slots: number[] = [];
-    const calls = [...keys.values()].map((key) => {
-      const before = cluster.node(id).figures().updates;
-      const call = cluster.update(origin, key, 'fill', [key, 'field']);
-      cluster.pump();
-      if (cluster.node(id).figures().updates > before) slots.push(slotOf(key));
-      return call;
-    });
-    cluster.advance(warmUpMs / 4);
-    for (const { isDone, error } of calls) assert.deepEqual([isDone, error], [true, undefined]);
-    return slots;
-  };
-  return { probe, slots: [...keys.values()].map((key) => slotOf(key)) };
-}
-
-/** Checks that the node takes its slots in ascending order, a sixteenth of the slot range at a time. */
-function assertSlowStart(cluster: PumpedCluster, id: string, origin: string): void {
-  const { probe, slots } = ledSlotsProbe(cluster, id, origin);
-  const rounds = Array.from({ length: 24 }, probe);
-  const firstRounds = slots.map((slot) => rounds.findIndex((led) => led.includes(slot)));
-  const steps = slots.map((slot) => Math.floor(slot / (SLOT_COUNT / 16)));
-  assert.ok(new Set(steps).size > 8);
-  assert.deepEqual(rounds[0], []);
-  assert.deepEqual(rounds.at(-1), slots);
-  // A probe lasts as long as a step, so it sees a step in its own round or the next.
-  const delays = firstRounds.map((round, at) => round - steps[at]!);
-  assert.ok(Math.max(...delays) - Math.min(...delays) <= 1, `${firstRounds} for ${steps}`);
-}
-
 describe('the warm-up of a restarted node', () => {
-  it('does not apply to its first start', () => {
-    assert.ok(start().reachesFirst('n3'));
+
+  it('ends with the leaders spread as before', () => {
+    const { cluster, reachesFirst, restart, untilFirstLeads } = start();
+    restart(() => cluster.advance(1800, 50));
+    assert.ok(untilFirstLeads() >= warmUpMs);
+    assert.ok(reachesFirst('n3') && reachesFirst('n2'));
+    assert.deepEqual(cluster.ids.map((id) => cluster.node(id).groups.leaderships), [1, 1, 1, 1]);
+    cluster.finish();
   });
 
-  it('keeps updates away from it, from its first frame until it has been calm for a while', () => {
-    const { cluster, reachesFirst, restart } = start();
-    restart();
-    for (let step = 0; step < 5; step++) {
-      assert.ok(!reachesFirst('n3') && !reachesFirst('n2'));
-      cluster.advance(50);
-    }
-    cluster.advance(warmUpMs);
-    assert.ok(reachesFirst('n3') && reachesFirst('n2'));
-    cluster.finish();
+  it('changes no leader if there is only one group', () => {
+    const cluster = new PumpedCluster({ limits });
+    cluster.advance(2 * warmUpMs, 50);
+    const first = leaderOf(cluster, 'key')!;
+    const other = cluster.ids.find((id) => id !== first)!;
+    cluster.kill(first);
+    replyOf(cluster, cluster.update(other, 'key', 'incr'));
+    const { promised } = replicaOf(cluster, other, 'key').log;
+    cluster.restart(first);
+    assert.equal(replyOf(cluster, cluster.update(first, 'key', 'incr')), 2);
+    cluster.advance(3 * balanceMs, 50);
+    assert.equal(replicaOf(cluster, other, 'key').log.promised, promised);
+  });
+
+  it('is not enough while its replica is incomplete', () => {
+    const { cluster, key, reachesFirst, restart, untilFirstLeads } = start({ logBytesMax: 1 });
+    restart(() => {
+      cluster.advance(2000, 50);
+      holdAll(cluster);
+    });
+    const resumeScans = stallScans(cluster);
+    cluster.releaseAll();
+    cluster.advance(2 * balanceMs, 50);
+    assert.ok(cluster.node('n1').groups.isWarm && !replicaOf(cluster, 'n1', key).isComplete);
+    assert.ok(!reachesFirst('n3'));
+    resumeScans();
+    advanceUntil(cluster, () => replicaOf(cluster, 'n1', key).isComplete, 10_000);
+    untilFirstLeads();
+    assert.ok(reachesFirst('n3'));
   });
 
   it('lasts while its ticks are late, but not for ever', () => {
@@ -123,27 +128,11 @@ describe('the warm-up of a restarted node', () => {
     restart();
     cluster.advance(10 * warmUpMs, 150);
     assert.ok(!reachesFirst('n3'));
-    cluster.advance(11 * warmUpMs, 150);
+    cluster.advance(10 * warmUpMs + balanceMs, 150);
     assert.ok(reachesFirst('n3'));
   });
 
-  it('ends in steps, each for a range of slots', () => {
-    const { cluster, restart } = start();
-    restart();
-    assertSlowStart(cluster, 'n1', 'n3');
-  });
 
-  it('takes no further step while its ticks are late', () => {
-    const { cluster, restart } = start();
-    restart();
-    const { probe, slots } = ledSlotsProbe(cluster, 'n1', 'n3');
-    cluster.advance(3 * warmUpMs);
-    cluster.advance(8 * warmUpMs, 150);
-    const led = probe().length;
-    assert.ok(led > 0 && led < slots.length);
-    cluster.advance(3 * warmUpMs);
-    assert.deepEqual(probe(), slots);
-  });
 
   it('does not make blocked clients wait for its notifications', () => {
     const { cluster, key, reachesFirst, restart } = start();
@@ -152,18 +141,19 @@ describe('the warm-up of a restarted node', () => {
     const subscriber = { take: () => notifications++ };
     cluster.node('n3').pubsub.subscribe(TOPIC_NODES, [topicOfKey(key)], subscriber, () => {});
     cluster.advance(100);
-    cluster.hold('n2', 'n1');
+    cluster.hold(leaderOf(cluster, key)!, 'n1');
     assert.ok(!reachesFirst('n3'));
     assert.ok(notifications > 0);
   });
 
   it('lets it vote, so that another replica may fail meanwhile', () => {
-    const { cluster, reachesFirst, restart } = start();
+    const { cluster, key, reachesFirst, restart } = start();
     restart();
     cluster.advance(100);
-    cluster.kill('n2');
-    assert.ok(!reachesFirst('n3'));
-    assert.equal(cluster.node('n3').figures().updatesWithoutMajority, 0);
+    const leader = leaderOf(cluster, key)!;
+cluster.kill(replicaOf(cluster, 'n1', key).group.members.find((id) => id !== 'n1' && id !== leader)!);
+    assert.ok(!reachesFirst(leader));
+    assert.equal(cluster.node(leader).figures().updatesWithoutMajority, 0);
   });
 
   it('lets it lead if all replicas are warming up', () => {
@@ -175,31 +165,27 @@ describe('the warm-up of a restarted node', () => {
   });
 
   it('lasts until it has indexed a collection that became large while it was away', () => {
-    const { cluster, reachesFirst, restart } = start();
+    const { cluster, reachesFirst, restart, untilFirstLeads } = start();
     restart(() => {
       for (let i = 0; i < 10; i++) reachesFirst('n3', 50);
     });
-    const { storage } = cluster.seat('n1');
-    const range = storage.range.bind(storage);
-    const held: (() => void)[] = [];
-    storage.range = (query, done) => void held.push(() => range(query, done));
-    cluster.advance(8 * warmUpMs);
+const resumeScans = stallScans(cluster);
+    cluster.advance(8 * warmUpMs, 50);
     assert.ok(!reachesFirst('n3'));
-    storage.range = range;
-    for (const resume of held) resume();
-    cluster.advance(3 * warmUpMs);
-    storage.range = () => assert.fail('the index is built again');
+resumeScans();
+untilFirstLeads();
+cluster.seat('n1').storage.range = () => assert.fail('the index is built again');
     assert.ok(reachesFirst('n3'));
   });
 
   it('indexes a collection in use that is too small for a standby copy, before it leads again', () => {
-    const { cluster, reachesFirst, restart } = start();
+    const { cluster, reachesFirst, restart, untilFirstLeads } = start();
     reachesFirst('n3', 40);
     restart(() => reachesFirst('n3'));
     const scans = countScans(cluster, 'n1');
     cluster.advance(warmUpMs / 2);
     assert.ok(!reachesFirst('n3'));
-    cluster.advance(warmUpMs);
+    untilFirstLeads();
     assert.deepEqual([...scans.values()], [1]);
     assert.ok(reachesFirst('n3'));
     assert.deepEqual([...scans.values()], [1]);
@@ -218,24 +204,8 @@ describe('the warm-up of a restarted node', () => {
     fillAll();
     restart(fillAll);
     const scans = countScans(cluster, 'n1');
-    cluster.advance(8 * warmUpMs);
+    cluster.advance(8 * warmUpMs, 50);
     assert.deepEqual([...scans.keys()].sort(), keys.slice(-64).sort());
   });
 
-  it('leads within a tick after its predecessor has been idle for 50 ms', () => {
-    const { cluster, key, restart } = start();
-    restart();
-    // The interim leader is active up to the first update that goes to the restarted node.
-    for (let step = 0; step < 200; step++) {
-      const before = cluster.node('n1').figures().updates;
-      const call = cluster.update('n3', key, 'fill', [key, 'field']);
-      cluster.advance(5);
-      if (cluster.node('n1').figures().updates === before) continue;
-      assert.ok(!call.isDone, 'the predecessor still counts as active');
-      cluster.advance(50);
-      assert.deepEqual([call.isDone, call.error], [true, undefined]);
-      return;
-    }
-    assert.fail('the warm-up did not end');
-  });
 });

@@ -1,5 +1,6 @@
-/** Updates of a slot that has no majority: they wait for one, and then fail or use plain quorum rounds. */
+/** Updates of a group that has no majority: they wait for one, and then fail or use plain quorum rounds. */
 
+import { elect } from '../../support/pumped-logs.ts';
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { CodedError } from '../../../src/base/errors.ts';
@@ -9,10 +10,11 @@ import { advanceUntil, freeze, outcomeOf, replyOf } from '../../support/pumped-f
 
 const { silenceMaxMs } = NODE_LIMITS_DEFAULT;
 
-/** Five nodes, with a counter at 1 on n2, n1 and n3, in that order. */
+/** Five nodes, with a counter at 1 on n2, n1 and n3, of which n2 leads. */
 function begin(options: PumpedOptions = {}) {
   const cluster = new PumpedCluster({ nodes: 5, ...options });
   const key = cluster.keyOf('n2', 'n1', 'n3');
+  elect(cluster, 'n2', key);
   const increment = (id: string) => cluster.update(id, key, 'incr');
   replyOf(cluster, increment('n4'));
   const fallbacks = (): number =>

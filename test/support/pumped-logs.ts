@@ -1,0 +1,32 @@
+/** Inspects the replicated logs of a pumped cluster, and places their leaders. */
+
+import assert from 'node:assert/strict';
+import type { GroupReplica } from '../../src/node/groups/replica/group-replica.ts';
+import type { NodeId } from '../../src/ports/transport.ts';
+import { slotOf } from '../../src/ring/slots.ts';
+import type { PumpedCluster } from './pumped-cluster.ts';
+import { advanceUntil } from './pumped-faults.ts';
+
+function memberOf(cluster: PumpedCluster, id: NodeId, key: string) {
+  const { members, layout, context } = cluster.node(id).groups;
+  return members.get(layout.ownerOf(context.plans.of(slotOf(key)))!.id);
+}
+
+/** Returns a node's replica of a key's log. With sites, that is the log of linearizable keys. */
+export function replicaOf(cluster: PumpedCluster, id: NodeId, key: string): GroupReplica {
+  const member = memberOf(cluster, id, key);
+  assert.ok(member !== undefined, `${id} is a replica of ${key}`);
+  return member.replica;
+}
+
+/** Returns the running node that leads a key's group, if any. */
+export function leaderOf(cluster: PumpedCluster, key: string): NodeId | undefined {
+  return cluster.ids.find((id) => cluster.seat(id).running && memberOf(cluster, id, key)?.leader !== undefined);
+}
+
+/** Makes a node the leader of a key's group. If it then leads more than its share, it hands back after two seconds. */
+export function elect(cluster: PumpedCluster, id: NodeId, key: string): void {
+  if (leaderOf(cluster, key) === id) return;
+  memberOf(cluster, id, key)!.findLeader(id, replicaOf(cluster, id, key).log.promised);
+  advanceUntil(cluster, () => leaderOf(cluster, key) === id);
+}
