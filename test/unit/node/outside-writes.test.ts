@@ -1,5 +1,7 @@
-/** A blind SET at a node that is no replica of its key. That node timestamps it and sends it to all replicas. */
+/** A blind SET at a node that is no replica of its key. Without the log, that node timestamps it and sends it to all replicas. */
 
+import { SLOPPY_QUORUMS } from '../../support/leaderless-policies.ts';
+import { type Policy, policyFor } from '../../../src/coordinator/policy.ts';
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { PumpedCluster, textOf } from '../../support/pumped-cluster.ts';
@@ -7,24 +9,26 @@ import { advanceUntil, cutBetween, deliverOne, freeze, outcomeOf } from '../../s
 
 const replicas = ['n1', 'n2', 'n3'];
 
-function begin() {
-  const cluster = new PumpedCluster({ nodes: 5, limits: { repairShareMax: 0 } });
+function begin(policy: Policy = SLOPPY_QUORUMS) {
+  const cluster = new PumpedCluster({ nodes: 5, policy, limits: { repairShareMax: 0 } });
   const key = cluster.keyOf('n2', 'n1', 'n3');
   const stored = (id: string) => textOf(cluster.stored(id, key));
   return { cluster, key, stored };
 }
 
-describe('a SET at a node that is no replica', () => {
+for (const [name, policy] of [['logged', policyFor('PA/EC', 3)], ['leaderless', SLOPPY_QUORUMS]] as const) {
+describe(`a ${name} SET at a node that is no replica`, () => {
   it('is stored on the replicas alone', () => {
-    const { cluster, key, stored } = begin();
+    const { cluster, key, stored } = begin(policy);
     cluster.mustWrite('n4', key, 'v');
+cluster.advance(20);
     assert.deepEqual(cluster.ids.map(stored), ['v', 'v', 'v', undefined, undefined]);
     cluster.finish();
   });
 
   for (const writer of ['n1', 'n5']) {
     it(`wins over an earlier SET at ${writer}, whose clock is ahead`, () => {
-      const { cluster, key } = begin();
+      const { cluster, key } = begin(policy);
       cluster.seat(writer).clock.wallMs += 300;
       cluster.mustWrite(writer, key, 'earlier');
       cluster.mustWrite('n4', key, 'later');
@@ -34,7 +38,7 @@ describe('a SET at a node that is no replica', () => {
   }
 
   it('makes no replica look the key up, if its clock has passed the slot', (context) => {
-    const { cluster, key } = begin();
+    const { cluster, key } = begin(policy);
     cluster.mustWrite('n4', key, 'earlier');
     const lookups = replicas.map((id) => context.mock.method(cluster.seat(id).storage, 'get').mock);
     cluster.mustWrite('n4', key, 'later');
@@ -47,7 +51,7 @@ describe('a SET at a node that is no replica', () => {
   });
 
   it('wins over an earlier SET of the same node that is still in flight', () => {
-    const { cluster, key } = begin();
+    const { cluster, key } = begin(policy);
     const calls = ['first', 'second', 'third'].map((text) => cluster.write('n4', key, text));
     for (const call of calls) assert.equal(outcomeOf(cluster, call), 'ok');
     assert.equal(cluster.mustRead('n2', key), 'third');
@@ -56,7 +60,7 @@ describe('a SET at a node that is no replica', () => {
 
   for (const victim of replicas) {
     it(`succeeds if ${victim} dies at any step`, () => {
-      const { cluster, key } = begin();
+      const { cluster, key } = begin(policy);
       for (let frames = 0, isAnswered = false; !isAnswered; frames++) {
         const write = cluster.write('n4', key, `v${frames}`);
         for (let i = 0; i < frames; i++) deliverOne(cluster);
@@ -70,7 +74,7 @@ describe('a SET at a node that is no replica', () => {
     });
 
     it(`succeeds if ${victim} is frozen`, () => {
-      const { cluster, key } = begin();
+      const { cluster, key } = begin(policy);
       const thaw = freeze(cluster, victim);
       assert.equal(outcomeOf(cluster, cluster.write('n4', key, 'v')), 'ok');
       thaw();
@@ -78,6 +82,10 @@ describe('a SET at a node that is no replica', () => {
     });
   }
 
+});
+}
+
+describe('a leaderless SET at a node that is no replica', () => {
   it('leaves a hint for a replica that missed it, even if no fallback node is reachable', () => {
     const { cluster, key, stored } = begin();
     cluster.kill('n5');

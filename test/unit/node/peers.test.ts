@@ -3,6 +3,7 @@
  * work for a peer that gave up.
  */
 
+import { SLOPPY_QUORUMS, STRICT_QUORUMS } from '../../support/leaderless-policies.ts';
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { compareTimestamps, encodeTimestamp, TIMESTAMP_NONE } from '../../../src/rows/row.ts';
@@ -41,7 +42,7 @@ const farAhead = encodeTimestamp({ time: 2_000_000_000_000, logical: 0, actor: 9
 
 describe('a peer that lies', () => {
   test('a READ_FLUSHED_UP_TO far ahead of our clock does not kill our data', () => {
-    const cluster = new PumpedCluster({ policy: 'PA/EC' });
+    const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS });
     const key = cluster.keyOf('n1', 'n2', 'n3');
     cluster.mustWrite('n1', key, 'v');
     const read = cluster.read('n1', key);
@@ -59,7 +60,7 @@ describe('a peer that lies', () => {
   });
 
   test('a flush with the made stamp of siblings is no flush, and ends no process', () => {
-    const cluster = new PumpedCluster({ policy: 'PC/EC' });
+    const cluster = new PumpedCluster({ policy: STRICT_QUORUMS });
     const key = cluster.keyOf('n1', 'n2', 'n3');
     cluster.mustWrite('n1', key, 'v');
     // The last word about the write goes with a tick.
@@ -82,7 +83,7 @@ describe('a peer that lies', () => {
   });
 
   test('a READ_TIMESTAMP above what was asked about is not taken for a flush', () => {
-    const cluster = new PumpedCluster({ policy: 'PC/EC' });
+    const cluster = new PumpedCluster({ policy: STRICT_QUORUMS });
     const key = cluster.keyOf('n1', 'n2', 'n3');
     cluster.mustWrite('n1', key, 'v');
     cluster.mustWrite('n1', 'another key', 'w');
@@ -110,7 +111,7 @@ describe('a peer that lies', () => {
   });
 
   test('a forwarded read answered by too few bytes is no row', () => {
-    const cluster = new PumpedCluster({ nodes: 5 });
+    const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS, nodes: 5 });
     const key = cluster.keyNotAt('n1');
     cluster.mustWrite('n1', key, 'v');
     const read = cluster.read('n1', key);
@@ -140,7 +141,7 @@ describe('a peer that lies', () => {
   });
 
   test('thousands of scans and counts: those above the bound are refused at once, and none is kept', () => {
-    const cluster = new PumpedCluster();
+    const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS });
     for (let i = 0; i < 2500; i++) cluster.write('n1', `key ${i}`, 'v');
     cluster.pump();
     cluster.hold('n1', 'n2');
@@ -208,7 +209,7 @@ describe('liveness', () => {
   });
 
   test('down and up again within a turn: what was asked before is lost and says so', () => {
-    const cluster = new PumpedCluster({ policy: { r: 3, w: 3, strict: false } });
+    const cluster = new PumpedCluster({ policy: { r: 3, w: 3, strict: false, leaderless: true } });
     const write = cluster.write('n1', 'plum', 'v');
     const read = cluster.read('n1', 'pear');
     cluster.cut('n1', 'n2');

@@ -8,7 +8,7 @@ import { elect, leaderOf } from '../../support/pumped-logs.ts';
 
 function begin(nodes = 3) {
   const cluster = new PumpedCluster({ nodes, policy: 'PC/EC' });
-  const key = cluster.keyOf('n1', 'n2', 'n3');
+  const key = cluster.keyOf('n1');
   cluster.advance(200, 50);
   elect(cluster, 'n1', key);
   return { cluster, key, groups: cluster.node('n1').groups };
@@ -57,6 +57,7 @@ describe('a leader that drains', () => {
       const { cluster, key } = begin();
       freeze(cluster, frozen);
       replyOf(cluster, cluster.update(other, key, 'incr'));
+cluster.advance(30);
       cluster.node('n1').drain();
       advanceUntil(cluster, () => leaderOf(cluster, key) === other, 100);
       assert.equal(replyOf(cluster, cluster.update(other, key, 'incr')), 2);

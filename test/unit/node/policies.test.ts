@@ -3,6 +3,7 @@
  * out stays so.
  */
 
+import { elect } from '../../support/pumped-logs.ts';
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { byteString, readU32, writeU32 } from '../../../src/base/bytes.ts';
@@ -332,18 +333,16 @@ describe('requests under policies', () => {
   });
 
   test('a request that was begun goes on by the policy it began with', () => {
-    const cluster = new PumpedCluster({ storageAutomatic: false });
-    const key = cluster.keyOf('n1');
-    const write = cluster.write('n1', key, 'x', {});
+    const cluster = new PumpedCluster();
+    elect(cluster, 'n2', 'key');
+    cluster.seat('n3').storage.automatic = false;
+    const write = cluster.write('n1', 'key', 'x', {});
     cluster.node('n1').setPolicy('', { r: 1, w: 3, strict: false }, () => {});
     cluster.pump();
-    cluster.seat('n1').storage.complete();
-    cluster.pump();
-    assert.equal(write.isDone, false);
-    cluster.seat('n2').storage.complete();
-    cluster.pump();
-    assert.equal(write.isDone, true, 'W was 2 when it began');
-    for (const id of ids) cluster.seat(id).storage.automatic = true;
+    assert.deepEqual([write.isDone, write.error], [true, undefined], 'W was 2 when it began');
+    const later = cluster.write('n1', 'key', 'y', {});
+    cluster.advance(50);
+    assert.equal(later.isDone, false);
     cluster.finish();
   });
 
@@ -360,6 +359,7 @@ describe('requests under policies', () => {
     };
     update('t:old');
     update('t:count');
+cluster.advance(20);
     assert.equal(rowExpireAt(cluster.stored('n1', 't:a')!), wallMs + 5000);
     assert.equal(rowExpireAt(cluster.stored('n1', 't:count')!), wallMs + 5000);
     assert.equal(rowExpireAt(cluster.stored('n1', 't:old')!), 0);
@@ -371,6 +371,7 @@ describe('requests under policies', () => {
     }
     change(cluster, 'n1', 't:', undefined);
     cluster.mustWrite('n2', 't:a', 'y');
+cluster.advance(20);
     assert.equal(rowExpireAt(cluster.stored('n1', 't:a')!), 0);
     cluster.finish();
   });

@@ -1,5 +1,7 @@
 /** A request that waits for a slow disk holds up no other request, and never reads a cold row. */
 
+import { SLOPPY_QUORUMS, STRICT_QUORUMS } from '../../support/leaderless-policies.ts';
+import { elect } from '../../support/pumped-logs.ts';
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import type { Prefetcher } from '../../../src/ports/storage.ts';
@@ -41,6 +43,7 @@ class SlowDisk implements Prefetcher {
 function clusterWithColdKey(ids: readonly string[], options: PumpedOptions = {}) {
   const cluster = new PumpedCluster({ limits: { hedgeShareMax: 0 }, ...options });
   const key = options.nodes === 1 ? 'cold' : cluster.keyOf('n1', 'n2');
+  elect(cluster, 'n1', key);
   cluster.mustWrite('n1', key, '1');
   cluster.mustWrite('n1', 'warm', '2');
   cluster.advance(20);
@@ -48,8 +51,8 @@ function clusterWithColdKey(ids: readonly string[], options: PumpedOptions = {})
 }
 
 describe('a cold row on a slow disk', () => {
-  for (const policy of ['PA/EC', 'PC/EC'] as const) {
-    test(`${policy}: a read waits at its coordinator, and then at the peer`, () => {
+  for (const policy of [SLOPPY_QUORUMS, STRICT_QUORUMS]) {
+    test(`a ${policy.strict ? 'strict' : 'sloppy'} quorum read waits at its coordinator, and then at the peer`, () => {
       const { cluster, key, disks } = clusterWithColdKey(['n1', 'n2'], { policy });
       // With another read in flight, it is batched first.
       const read = cluster.read('n1', key);
@@ -66,17 +69,27 @@ describe('a cold row on a slow disk', () => {
     });
   }
 
-  test('an update waits at the leader, and then reads from a quorum instead of sending a precondition', () => {
+  for (const id of ['n1', 'n2']) {
+    test(`a read through the log waits only at its origin ${id}`, () => {
+      const { cluster, key, disks } = clusterWithColdKey([id, 'n3']);
+      const read = cluster.read(id, key);
+      assert.equal(cluster.mustRead(id, 'warm'), '2');
+      assert.deepEqual([read.isDone, disks[0]!.waiting.length], [false, 1]);
+      disks[0]!.load();
+      cluster.pump();
+      assert.equal(textOf(read.value), '1');
+      cluster.finish();
+    });
+  }
+
+  test('an update waits only at the leader', () => {
     const { cluster, key, disks } = clusterWithColdKey(['n1', 'n2', 'n3']);
     const update = cluster.update('n2', key, 'append', ['!']);
-    for (const disk of disks.slice(0, 2)) {
-      cluster.mustWrite('n1', 'warm', '3');
-      assert.deepEqual([update.isDone, disk.waiting.length], [false, 1]);
-      disk.load();
-      cluster.pump();
-    }
+cluster.mustWrite('n1', 'warm', '3');
+assert.deepEqual([update.isDone, disks[0]!.waiting.length], [false, 1]);
+disks[0]!.load();
+cluster.pump();
     assert.equal(update.reply, 2);
-    disks[2]!.load();
     cluster.finish();
   });
 

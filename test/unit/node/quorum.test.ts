@@ -3,6 +3,8 @@
  * no replica ever got the row (promise P2), `unknown` anything else.
  */
 
+import { elect } from '../../support/pumped-logs.ts';
+import { SLOPPY_QUORUMS, STRICT_QUORUMS } from '../../support/leaderless-policies.ts';
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { CodedError } from '../../../src/base/errors.ts';
@@ -13,15 +15,23 @@ import { advanceUntil } from '../../support/pumped-faults.ts';
 
 const policies = ['PA/EL', 'PA/EC', 'PC/EL', 'PC/EC'] as const;
 
+/** `PC/EL` reads the local rows, and a follower applies an entry within two ticks. */
+function untilVisible(cluster: PumpedCluster, policy: string): void {
+  if (policy === 'PC/EL') cluster.advance(10);
+}
+
 describe('all nodes up', () => {
   for (const policy of policies) {
     test(`${policy}: what one node writes, all read; a delete hides it everywhere`, () => {
       const cluster = new PumpedCluster({ policy });
       cluster.mustWrite('n1', 'plum', 'blue');
+untilVisible(cluster, policy);
       for (const id of cluster.ids) assert.equal(cluster.mustRead(id, 'plum'), 'blue');
       cluster.mustWrite('n2', 'plum', 'green');
+untilVisible(cluster, policy);
       for (const id of cluster.ids) assert.equal(cluster.mustRead(id, 'plum'), 'green');
       cluster.mustWrite('n3', 'plum', undefined);
+untilVisible(cluster, policy);
       for (const id of cluster.ids) assert.equal(cluster.mustRead(id, 'plum'), undefined);
       assert.equal(cluster.mustRead('n1', 'never written'), undefined);
       cluster.finish();
@@ -29,7 +39,7 @@ describe('all nodes up', () => {
   }
 
   test('a write is answered by the W-th durable acknowledgement, not earlier', () => {
-    const cluster = new PumpedCluster({ policy: { r: 2, w: 2, strict: false }, storageAutomatic: false });
+    const cluster = new PumpedCluster({ policy: { r: 2, w: 2, strict: false, leaderless: true }, storageAutomatic: false });
     const write = cluster.write('n1', 'plum', 'blue');
     cluster.pump();
     assert.equal(write.isDone, false, 'three write batches are under way, none is durable');
@@ -44,7 +54,7 @@ describe('all nodes up', () => {
   });
 
   test('WAIT: acknowledgements go on to three after the answer, then it is settled', () => {
-    const cluster = new PumpedCluster({ storageAutomatic: false });
+    const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS, storageAutomatic: false });
     const write = cluster.write('n1', 'plum', 'blue');
     cluster.pump();
     for (const [id, count] of [
@@ -63,7 +73,7 @@ describe('all nodes up', () => {
   });
 
   test('a read with R=2 asks one neighbour, and equal stamps carry no row', () => {
-    const cluster = new PumpedCluster();
+    const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS });
     cluster.mustWrite('n1', 'plum', 'blue');
     cluster.trace = [];
     assert.equal(cluster.mustRead('n1', 'plum'), 'blue');
@@ -80,6 +90,7 @@ describe('one node down', () => {
       cluster.mustWrite('n1', 'plum', 'blue');
       cluster.kill('n3');
       cluster.mustWrite('n1', 'plum', 'green');
+untilVisible(cluster, policy);
       for (const id of ['n1', 'n2']) assert.equal(cluster.mustRead(id, 'plum'), 'green');
       cluster.finish();
     });
@@ -128,7 +139,7 @@ describe('two nodes down', () => {
 
 describe('fail or unknown', () => {
   test('a learning that cannot finish by the deadline: fail', () => {
-    const cluster = new PumpedCluster({ policy: 'PC/EC' });
+    const cluster = new PumpedCluster({ policy: STRICT_QUORUMS });
     for (const other of ['n2', 'n3']) cluster.hold(other, 'n1');
     const key = cluster.keyOf('n1');
     const write = cluster.write('n1', key, 'blue', { timeoutMs: 50 });
@@ -140,7 +151,7 @@ describe('fail or unknown', () => {
   });
 
   test('sent, and both replicas lost before they answered: unknown', () => {
-    const cluster = new PumpedCluster({ policy: 'PA/EC' });
+    const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS });
     for (const other of ['n2', 'n3']) cluster.hold(other, 'n1');
     const write = cluster.write('n1', 'plum', 'blue');
     cluster.pump();
@@ -154,7 +165,7 @@ describe('fail or unknown', () => {
   });
 
   test('sent, and no answer by the deadline: unknown; the late answers are ignored', () => {
-    const cluster = new PumpedCluster({ policy: 'PA/EC' });
+    const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS });
     for (const other of ['n2', 'n3']) cluster.hold(other, 'n1');
     const write = cluster.write('n1', 'plum', 'blue', { timeoutMs: 50 });
     cluster.advance(60);
@@ -165,7 +176,7 @@ describe('fail or unknown', () => {
   });
 
   test('every replica refuses because its disk is full: fail, and the error says so', () => {
-    const cluster = new PumpedCluster({ policy: 'PA/EC' });
+    const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS });
     for (const { storage } of cluster.seats.values()) {
       storage.writeError = new CodedError('storage-full', 'fail', 'the disk is full');
     }
@@ -179,7 +190,7 @@ describe('fail or unknown', () => {
 
   test('a disk that became full in the middle of the batch may hold the row: unknown', () => {
     for (const here of [true, false]) {
-      const cluster = new PumpedCluster({ policy: 'PA/EC' });
+      const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS });
       for (const id of cluster.ids) {
         const outcome = (id === 'n1') === here ? 'unknown' : 'fail';
         cluster.seat(id).storage.writeError = new CodedError('storage-full', outcome, 'the disk is full');
@@ -192,7 +203,7 @@ describe('fail or unknown', () => {
   });
 
   test('two disks full, one took the row: unknown, never fail', () => {
-    const cluster = new PumpedCluster({ policy: 'PA/EC' });
+    const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS });
     for (const id of ['n1', 'n2']) {
       cluster.seat(id).storage.writeError = new CodedError('storage-full', 'fail', 'the disk is full');
     }
@@ -209,7 +220,7 @@ describe('fail or unknown', () => {
   });
 
   test('an fsync that failed may have stored the row: unknown', () => {
-    const cluster = new PumpedCluster({ policy: 'PA/EC' });
+    const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS });
     for (const id of cluster.ids) {
       cluster.seat(id).storage.writeError = new CodedError('storage-failed', 'unknown', 'fsync failed');
     }
@@ -219,8 +230,10 @@ describe('fail or unknown', () => {
     cluster.finish();
   });
 
-  test("the coordinator's own disk fails: the others make the quorum; then it refuses everything", () => {
+for (const leader of ['n1', 'n2']) {
+  test(`the coordinator's own disk fails: the others make the quorum; then it refuses everything (leader ${leader})`, () => {
     const cluster = new PumpedCluster({ policy: 'PC/EC' });
+elect(cluster, leader, 'plum');
     cluster.seat('n1').storage.writeError = new CodedError('storage-failed', 'unknown', 'fsync failed');
     const write = cluster.write('n1', 'plum', 'blue');
     cluster.pump();
@@ -234,9 +247,10 @@ describe('fail or unknown', () => {
     assert.equal(cluster.mustRead('n3', 'plum'), 'blue');
     cluster.finish();
   });
+}
 
   test('a storage whose reads fail: the write is answered and the neighbours do not lose their pipe', () => {
-    const cluster = new PumpedCluster({ policy: { r: 2, w: 3, strict: false } });
+    const cluster = new PumpedCluster({ policy: { r: 2, w: 3, strict: false, leaderless: true } });
     cluster.hold('n1', 'n2');
     const write = cluster.write('n1', 'plum', 'blue');
     cluster.pump();
@@ -285,7 +299,7 @@ describe('fail or unknown', () => {
   });
 
   test('a queue that is full breaks the pipe: the flight hears of it at once', () => {
-    const cluster = new PumpedCluster({ policy: { r: 2, w: 3, strict: false } });
+    const cluster = new PumpedCluster({ policy: { r: 2, w: 3, strict: false, leaderless: true } });
     cluster.full('n1', 'n2', true);
     const write = cluster.write('n1', 'plum', 'blue');
     cluster.endTurns();
@@ -296,7 +310,7 @@ describe('fail or unknown', () => {
 
   test('a queue that is full in the middle of a turn: no flight waits for a frame that never went', () => {
     const cluster = new PumpedCluster({
-      policy: { r: 2, w: 3, strict: false },
+      policy: { r: 2, w: 3, strict: false, leaderless: true },
       limits: { pairBytesMax: 2 * 1024 * 1024 },
     });
     cluster.full('n1', 'n2', true);
@@ -314,7 +328,7 @@ describe('fail or unknown', () => {
 
 describe('answers from the past', () => {
   test('an answer that arrives after the pipe broke and came back is ignored', () => {
-    const cluster = new PumpedCluster({ policy: { r: 2, w: 3, strict: false } });
+    const cluster = new PumpedCluster({ policy: { r: 2, w: 3, strict: false, leaderless: true } });
     cluster.hold('n2', 'n1');
     const write = cluster.write('n1', 'plum', 'blue');
     cluster.pump();
@@ -329,7 +343,7 @@ describe('answers from the past', () => {
   });
 
   test('what is owed to a broken pipe is not sent on the next one', () => {
-    const cluster = new PumpedCluster({ policy: { r: 2, w: 3, strict: false }, storageAutomatic: false });
+    const cluster = new PumpedCluster({ policy: { r: 2, w: 3, strict: false, leaderless: true }, storageAutomatic: false });
     const write = cluster.write('n1', 'plum', 'blue');
     cluster.pump();
     cluster.cut('n2', 'n1');
@@ -349,7 +363,7 @@ describe('answers from the past', () => {
       [30, 1],
       [60, 0],
     ] as const) {
-      const cluster = new PumpedCluster({ storageAutomatic: false, limits: { hedgeShareMax: 0 } });
+      const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS, storageAutomatic: false, limits: { hedgeShareMax: 0 } });
       const write = cluster.write('n2', 'plum', 'blue');
       cluster.pump();
       for (const id of ['n1', 'n3']) cluster.seat(id).storage.complete();
@@ -371,7 +385,7 @@ describe('answers from the past', () => {
   });
 
   test('every frame of an exchange delivered twice changes nothing', () => {
-    const cluster = new PumpedCluster({ policy: 'PC/EC' });
+    const cluster = new PumpedCluster({ policy: STRICT_QUORUMS });
     const key = cluster.keyOf('n1');
     for (let i = 0; i < 3; i++) {
       const write = cluster.write('n1', key, `value ${i}`);
@@ -395,8 +409,6 @@ describe('answers from the past', () => {
       assert.equal(read.error, undefined);
       assert.equal(write.progress?.acknowledgements, 3, 'a doubled STORED counts once');
       assert.equal(cluster.mustRead('n3', key), `value ${i}`);
-      // After a pause, the next write goes to both followers again.
-      cluster.advance(30);
     }
     for (const id of cluster.ids) assert.ok(cluster.node(id).figures().framesLate > 0);
     cluster.finish();
@@ -418,7 +430,7 @@ describe('clocks', () => {
   });
 
   test('a row stamped too far ahead is refused with an alarm and wins nothing', () => {
-    const cluster = new PumpedCluster({ policy: 'PA/EC' });
+    const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS });
     cluster.mustWrite('n2', 'plum', 'today');
     // Its monotonic clock too: n1 cannot tell that its wall clock was stepped.
     cluster.seat('n1').clock.wallMs += 10_000;

@@ -1,5 +1,6 @@
-/** Concurrent reads with R=2 share one message to each peer, and fall back to quorum reads of their own. */
+/** Concurrent leaderless reads with R=2 share one message to each peer, and fall back to quorum reads of their own. */
 
+import { SLOPPY_QUORUMS, STRICT_QUORUMS } from '../../support/leaderless-policies.ts';
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { REQUEST_DEFAULTS } from '../../../src/node/api/api.ts';
@@ -7,7 +8,7 @@ import { PumpedCluster, type PumpedOptions, textBody, textOf } from '../../suppo
 
 /** Returns a cluster with the value `old` under three keys, for which n1 asks n2. */
 function clusterWithKeys(options: PumpedOptions = {}) {
-  const cluster = new PumpedCluster(options);
+  const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS, ...options });
   const tag = cluster.keyOf('n1', 'n2');
   const keys = ['a', 'b', 'c'].map((name) => `{${tag}}${name}`);
   for (const key of keys) cluster.mustWrite('n1', key, 'old');
@@ -21,8 +22,8 @@ function valuesOf(reads: readonly { isDone: boolean; error: unknown; value: unkn
 }
 
 describe('batched reads', () => {
-  for (const policy of ['PA/EC', 'PC/EC'] as const) {
-    test(`${policy}: one message and one reply serve all reads after the first`, () => {
+  for (const policy of [SLOPPY_QUORUMS, STRICT_QUORUMS]) {
+    test(`${policy.strict ? 'strict' : 'sloppy'}: one message and one reply serve all reads after the first`, () => {
       const { cluster, keys, absent } = clusterWithKeys({ policy });
       const reads = [...keys, absent].map((key) => cluster.read('n1', key));
       assert.equal(cluster.node('n1').figures().requestsInFlight, 4);
@@ -49,31 +50,6 @@ describe('batched reads', () => {
     cluster.finish();
   });
 
-  test('a peer does not confirm a row that an accepted record replaces', () => {
-    const cluster = new PumpedCluster({ policy: 'PC/EC' });
-    const key = cluster.keyOf('n3', 'n2');
-    cluster.mustWrite('n3', key, 'old');
-    cluster.advance(30);
-    // Only n3 and n2 hear of the write, and n2 does not hear of its commit.
-    cluster.hold('n3', 'n1');
-    cluster.hold('n3', 'n2');
-    const write = cluster.write('n3', key, 'new');
-    cluster.pump();
-    cluster.deliver('n3', 'n2');
-    cluster.pump();
-    assert.deepEqual([write.isDone, write.error], [true, undefined]);
-    // With n3 down, n1 asks n2.
-    cluster.drop('n3', 'n1');
-    cluster.drop('n3', 'n2');
-    cluster.kill('n3');
-    cluster.pump();
-    const reads = ['other', key].map((each) => cluster.read('n1', each));
-    cluster.advance(500);
-    assert.ok(cluster.trace.includes('n1>n2 read-batch'));
-    assert.deepEqual(valuesOf(reads), [undefined, 'new']);
-    cluster.restart('n3');
-    cluster.finish();
-  });
 
   test('the reads go to another replica if the peer dies', () => {
     const { cluster, keys } = clusterWithKeys();

@@ -3,6 +3,7 @@
  * replica that holds it, and answers. With the mutant `handed-row-refused` it cannot.
  */
 
+import { STRICT_QUORUMS } from '../../support/leaderless-policies.ts';
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { rowKeyOf } from '../../../src/rows/key.ts';
@@ -12,7 +13,7 @@ import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.
 /** Three replicas whose horizons have passed the row `k`; then n2 lacks it, and n3 is away. */
 function clusterBehindFence(options: PumpedOptions = {}): PumpedCluster {
   const cluster = new PumpedCluster({
-    policy: 'PC/EC',
+    policy: STRICT_QUORUMS,
     partitionCount: 4,
     limits: { horizonIntervalMs: 50, horizonMarginMs: 100, repairIntervalMs: 3_600_000, hintBytesMax: 1 },
     ...options,

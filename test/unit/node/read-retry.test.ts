@@ -1,5 +1,6 @@
 /** Reads that begin anew when another epoch comes into force, and what is on its way from before. */
 
+import { STRICT_QUORUMS } from '../../support/leaderless-policies.ts';
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { encodeTopology } from '../../../src/topology/codec.ts';
@@ -8,10 +9,10 @@ import { textOf } from '../../support/pumped-cluster.ts';
 import { TwoLists } from '../../support/two-lists.ts';
 
 const key = 'key';
-const blind = { policy: { r: 1, w: 2, strict: true } } as const;
+const blind = { policy: { r: 1, w: 2, strict: true, leaderless: true } } as const;
 
 test('what was written back before a read began anew says nothing of what it finds then', () => {
-  const cluster = new TwoLists(3);
+  const cluster = new TwoLists(3, { policy: STRICT_QUORUMS });
   /** A write that gets no further than where it is made. */
   const writeAlone = (id: string, text: string): void => {
     const others = cluster.ids.filter((other) => other !== id);

@@ -3,6 +3,7 @@
  * with nobody else, however the change went.
  */
 
+import { STRICT_QUORUMS } from '../../support/leaderless-policies.ts';
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { CodedError } from '../../../src/base/errors.ts';
@@ -120,6 +121,7 @@ describe('a join', () => {
       }
     });
     assert.ok(round >= 30, `${round} writes`);
+cluster.advance(20);
     assertPlaced(cluster);
     for (const [name, text] of expected)
       for (const id of ['n1', 'n5']) assert.equal(cluster.mustRead(id, name), text);
@@ -197,7 +199,7 @@ describe('a leave', () => {
   for (const nodes of [4, 3]) {
     const whom = nodes === 4 ? 'to those who come in its place' : 'to the first who stays where nobody comes';
     it(`hands over what it holds, ${whom}`, () => {
-      const cluster = filled({ ...rare, nodes });
+      const cluster = filled({ ...rare, nodes, policy: STRICT_QUORUMS });
       const id = `n${nodes}`;
       const lonely = names.filter((name) => cluster.table.preferenceList(slotOf(name)).includes(id));
       for (const name of lonely) {
@@ -282,7 +284,7 @@ describe('mutants', () => {
       });
       assert.ok(moved !== undefined);
       cluster.advance(3000);
-      cluster.mustWrite('n4', moved, 'late', { policy: { r: 2, w: 2, strict: false } });
+      cluster.mustWrite('n4', moved, 'late', { policy: { r: 2, w: 2, strict: false, leaderless: true } });
       cluster.seat('n4').storage.writeError = undefined;
       for (let i = 0; cluster.node('n1').topology.phase === 'copy'; i++) {
         assert.ok(i < 2000, 'the change goes on when n4 knows of it');

@@ -45,6 +45,11 @@ function begin(options: PumpedOptions = {}) {
   return { cluster, state, increment, load, hasAllRows, assertReads };
 }
 
+/** A starting node waits a second for members that are down. */
+function untilStarted(cluster: PumpedCluster, ids: readonly string[]): void {
+  advanceUntil(cluster, () => ids.every((id) => cluster.seat(id).started!.isDone), 1200);
+}
+
 /** Restarts nodes, and stalls all range reads, and so anti-entropy, as a huge store would. Returns a function that resumes them. */
 function restartWithoutScans(cluster: PumpedCluster, ids: readonly string[], loss?: string): () => void {
   holdAll(cluster);
@@ -56,6 +61,7 @@ function restartWithoutScans(cluster: PumpedCluster, ids: readonly string[], los
     stalled.push(() => Object.assign(storage, { range }));
   }
   cluster.releaseAll();
+ untilStarted(cluster, ids);
   return () => {
     for (const resume of stalled) resume();
   };
@@ -103,6 +109,7 @@ describe('a node that was away for a minute under load', () => {
       load(5000);
       cluster.kill(id);
       cluster.restart(id);
+ untilStarted(cluster, [id]);
     }
     load(2000);
     restartWithoutScans(cluster, ['n3']);
@@ -178,7 +185,7 @@ describe('linearizable keys', () => {
       for (const id of cluster.ids) cluster.kill(id);
       restartWithoutScans(cluster, ids);
       const call = cluster.read('n3', key);
-      advanceUntil(cluster, () => call.isDone, 2000);
+      advanceUntil(cluster, () => call.isDone, 800);
       assert.equal(textOf(call.value), String(state.count));
       increment('n3');
       for (const id of ids) assertReads(id);
@@ -211,7 +218,7 @@ describe('linearizable keys', () => {
       state.count = synced;
       const resumeScans = restartWithoutScans(cluster, order, 'power cut');
       const call = cluster.read('n2', key);
-      advanceUntil(cluster, () => call.isDone, 2000);
+      advanceUntil(cluster, () => call.isDone, 800);
       assert.deepEqual([call.error, textOf(call.value)], [undefined, String(synced)]);
       for (const id of order) {
         increment(id);

@@ -3,6 +3,8 @@
  * and what a restart keeps.
  */
 
+import { elect } from '../../support/pumped-logs.ts';
+import { SLOPPY_QUORUMS, STRICT_QUORUMS } from '../../support/leaderless-policies.ts';
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { CodedError } from '../../../src/base/errors.ts';
@@ -146,6 +148,8 @@ describe('forwarding', () => {
 describe('updates', () => {
   test('increments from all nodes are all counted, in few rounds', () => {
     const cluster = new PumpedCluster({ nodes: 5 });
+cluster.mustRead('n1', 'counter');
+cluster.trace = [];
     const calls = Array.from({ length: 200 }, (_, i) =>
       cluster.update(cluster.ids[i % 5]!, 'counter', 'incr'),
     );
@@ -156,8 +160,7 @@ describe('updates', () => {
       Array.from({ length: 200 }, (_, i) => i + 1),
     );
     assert.equal(cluster.mustRead('n1', 'counter'), '200');
-    // PREPARE, ACCEPT and COMMIT count as `family`.
-    const messages = cluster.trace.filter((line) => line.endsWith(' family')).length;
+    const messages = cluster.trace.filter((line) => line.endsWith(' log')).length;
     assert.ok(messages > 0 && messages <= 30, `${messages} consensus messages for 200 increments`);
     cluster.finish();
   });
@@ -166,29 +169,29 @@ describe('updates', () => {
     const cluster = new PumpedCluster({ durability: 'interval' });
     const primary = 'n1';
     const key = cluster.keyOf(primary);
-    // The first batch of a ballot commits a record in any case.
-    replyOf(cluster, cluster.update(primary, key, 'look'));
+elect(cluster, primary, key);
+cluster.advance(20);
     const commits = () => cluster.ids.map((id) => cluster.seat(id).storage.commits);
     const before = commits();
-    assert.equal(replyOf(cluster, cluster.update(primary, key, 'look')), null);
+    assert.equal(replyOf(cluster, cluster.update(primary, key, 'look', [], { isReadOnly: true })), null);
     assert.deepEqual(commits(), before);
     const [a, b, c] = [
       cluster.update(primary, key, 'append', ['x']),
       cluster.update(primary, key, 'append', ['y']),
-      cluster.update(primary, key, 'look'),
+      cluster.update(primary, key, 'look', [], { isReadOnly: true }),
     ];
     // The round applies all three and sends its row, which nobody acknowledges.
     cluster.hold('n2', primary);
     cluster.hold('n3', primary);
     assert.deepEqual(
       [a, b, c].map((call) => outcomeOf(cluster, call)),
-      ['unknown', 'unknown', 'fail'],
+      ['unknown', 'unknown', 'none'],
     );
     cluster.finish();
   });
 
   test('an update that begins after a write was acknowledged sees it, though a round is under way', () => {
-    const cluster = new PumpedCluster({ policy: 'PC/EC' });
+    const cluster = new PumpedCluster({ policy: STRICT_QUORUMS });
     const primary = 'n1';
     const key = cluster.keyOf(primary);
     const first = cluster.update(primary, key, 'look');
@@ -199,7 +202,7 @@ describe('updates', () => {
     cluster.hold(asked, primary);
     cluster.hold(writer, primary);
     cluster.hold(primary, writer);
-    cluster.mustWrite(writer, key, 'written', { policy: { r: 2, w: 2, strict: false } });
+    cluster.mustWrite(writer, key, 'written', { policy: { r: 2, w: 2, strict: false, leaderless: true } });
     assert.equal(first.isDone, false);
     const later = cluster.update(primary, key, 'look');
     const deleted = cluster.update(primary, key, 'delete');
@@ -296,7 +299,7 @@ describe('updates', () => {
 
 describe('shared reads', () => {
   test('reads of one turn share a flight; a read of a later turn does not', () => {
-    const cluster = new PumpedCluster({ policy: 'PC/EC' });
+    const cluster = new PumpedCluster({ policy: STRICT_QUORUMS });
     cluster.mustWrite('n1', 'plum', 'old');
     for (const id of ['n2', 'n3']) cluster.hold(id, 'n1');
     const together = [cluster.read('n1', 'plum'), cluster.read('n1', 'plum'), cluster.read('n1', 'plum')];
@@ -318,7 +321,7 @@ describe('shared reads', () => {
 
 describe('hedges', () => {
   test('a slow neighbour: one more is asked after the p95, not before, and only within the budget', () => {
-    const cluster = new PumpedCluster({ policy: 'PA/EC', limits: { hedgeShareMax: 0.05 } });
+    const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS, limits: { hedgeShareMax: 0.05 } });
     const key = cluster.keyOf('n1', 'n2', 'n3');
     cluster.mustWrite('n1', key, 'v');
     for (let i = 0; i < 20; i++) cluster.mustRead('n1', key);
@@ -342,7 +345,7 @@ describe('hedges', () => {
   });
 
   test('a share of 0 switches them off', () => {
-    const cluster = new PumpedCluster({ limits: { hedgeShareMax: 0 } });
+    const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS, limits: { hedgeShareMax: 0 } });
     const key = cluster.keyOf('n1', 'n2', 'n3');
     cluster.hold('n2', 'n1');
     cluster.read('n1', key);
@@ -352,7 +355,7 @@ describe('hedges', () => {
   });
 
   test('the neighbour is lost: the next is asked at once, without a budget', () => {
-    const cluster = new PumpedCluster({ limits: { hedgeShareMax: 0 } });
+    const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS, limits: { hedgeShareMax: 0 } });
     const key = cluster.keyOf('n1', 'n2', 'n3');
     cluster.mustWrite('n1', key, 'v');
     cluster.hold('n2', 'n1');
@@ -367,7 +370,7 @@ describe('hedges', () => {
 
 describe('identity', () => {
   test('after a restart counters go on above the reserved block, and stamps above the old clock', () => {
-    const cluster = new PumpedCluster();
+    const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS });
     cluster.mustWrite('n1', 'plum', 'before');
     const before = cluster.stored('n1', 'plum')!;
     cluster.advance(50);
@@ -387,7 +390,7 @@ describe('identity', () => {
   });
 
   test('no two nodes share an actor, and a wiped disk is a new one', () => {
-    const cluster = new PumpedCluster({ nodes: 5 });
+    const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS, nodes: 5 });
     const actors = new Set<number>();
     for (const id of cluster.ids) {
       const key = cluster.keyOf(id);
@@ -405,7 +408,7 @@ describe('identity', () => {
   });
 
   test('dots are never issued twice, whenever the node is killed', () => {
-    const cluster = new PumpedCluster();
+    const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS });
     const dots = new Set<string>();
     for (let life = 0; life < 5; life++) {
       for (let i = 0; i < 10; i++) {
@@ -423,7 +426,7 @@ describe('identity', () => {
   });
 
   test('requests before the identity is durable are refused', () => {
-    const cluster = new PumpedCluster();
+    const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS });
     cluster.kill('n1');
     const seat = cluster.seat('n1');
     seat.storage.writeError = new CodedError('storage-full', 'fail', 'full');

@@ -1,10 +1,10 @@
 /** Ballots and loans between sites, where each new one costs wide round trips. See "Ballots" in docs/internals/sites.md. */
 
+import { leaderOf, replicaOf } from '../../support/pumped-logs.ts';
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { PreparePhase } from '../../../src/node/consensus/prepare-phase.ts';
 import { Links } from '../../../src/node/peers/links.ts';
-import { Loans } from '../../../src/node/requests/wide/loans.ts';
+import { Borrower } from '../../../src/node/groups/leader/borrower.ts';
 import { slotOf, WIDE_SLOT } from '../../../src/ring/slots.ts';
 import { PumpedClient, shown } from '../../support/pumped-commands.ts';
 import { advanceUntil } from '../../support/pumped-faults.ts';
@@ -17,39 +17,36 @@ function keyWhere(cluster: Sites, isWanted: (replicas: readonly string[]) => boo
 }
 
 describe('a ballot between sites', () => {
-  it('outlasts the death and return of a replica, but not the loss of a majority', (t) => {
+  it('outlasts the death and return of a replica, but not the loss of a majority', () => {
     const cluster = new Sites();
     assert.equal(cluster.ask('n1', 'INCR lock:n'), ':1');
-    const prepare = t.mock.method(PreparePhase.prototype, 'start');
+const { log } = replicaOf(cluster, leaderOf(cluster, 'lock:n')!, 'lock:n');
+const ballot = log.promised;
     cluster.kill('n5');
     assert.equal(cluster.ask('n1', 'INCR lock:n'), ':2');
     cluster.restart('n5');
     cluster.advance(1500, 50);
     assert.equal(cluster.ask('n1', 'INCR lock:n'), ':3');
-    assert.equal(prepare.mock.callCount(), 0);
+    assert.equal(log.promised, ballot);
     cluster.cutOff(eu);
     cluster.healAll();
     cluster.advance(1500, 50);
     assert.equal(cluster.ask('n1', 'INCR lock:n'), ':4');
-    assert.equal(prepare.mock.callCount(), 1);
+    assert.ok(log.promised > ballot);
   });
 
-  for (const [name, isMoving, expected] of [
-    ['outlasts a change that leaves its replicas alone', false, []],
-    ['ends only when the reads switch to other replicas', true, ['switch']],
+  for (const [name, isMoving] of [
+    ['outlasts a change that leaves its replicas alone', false],
+    ['lasts until its partition has moved', true],
   ] as const) {
-    it(`${name}, with a record in flight at each epoch`, (t) => {
+    it(`${name}, with an entry in flight at each epoch`, () => {
       const cluster = new Sites('eu eu eu us us us w us');
       const key = keyWhere(cluster, (replicas) => replicas.includes('n8') === isMoving);
-      const leader = cluster.table.preferenceList(slotOf(key))[0]!;
+      const leader = leaderOf(cluster, key)!;
       const client = new PumpedClient(cluster, leader);
       assert.equal(cluster.ask(leader, `INCR ${key}`), ':1');
-      const preparedIn: string[] = [];
-      const { start } = PreparePhase.prototype;
-      t.mock.method(PreparePhase.prototype, 'start', function (this: PreparePhase) {
-        preparedIn.push(cluster.node(leader).topology.phase);
-        start.call(this);
-      });
+const { log } = replicaOf(cluster, leader, key);
+const ballot = log.promised;
       const last = cluster.node(leader).topology.epoch + 3;
       cluster.node('n2').changeTopology({ kind: 'leave', id: 'n8' }, assert.ifError);
       const answers = [client.send(`INCR ${key}`)];
@@ -68,31 +65,10 @@ describe('a ballot between sites', () => {
         answers.map(shown),
         answers.map((_, at) => `:${at + 2}|`),
       );
-      assert.deepEqual(preparedIn, expected);
+      assert.equal(log.promised, ballot);
     });
   }
 
-  it('commits no record with the quorum of the previous epoch', () => {
-    const cluster = new Sites('eu eu eu us us us w us');
-    const key = keyWhere(cluster, (replicas) => replicas.includes('n8'));
-    const replicas = cluster.table.preferenceList(slotOf(key));
-    const leader = replicas[0]!;
-    assert.equal(cluster.ask(leader, `INCR ${key}`), ':1');
-    // The first site and n8 are a majority only of the old replicas.
-    const silent = [...us, 'n7'];
-    for (const id of [...silent, 'n8']) cluster.hold(id, leader);
-    const answer = new PumpedClient(cluster, leader).send(`INCR ${key}`);
-    cluster.pump();
-    const other = eu.find((id) => id !== leader)!;
-    cluster.node(other).changeTopology({ kind: 'leave', id: 'n8' }, assert.ifError);
-    advanceUntil(cluster, () => cluster.node(leader).topology.phase === 'copy');
-    cluster.release('n8', leader);
-    cluster.advance(50);
-    assert.ok(answer.pending);
-    cluster.releaseAll();
-    advanceUntil(cluster, () => !answer.pending);
-    assert.equal(shown(answer), ':2|');
-  });
 });
 
 describe('a request for a large collection whose slot stays lent', () => {

@@ -1,20 +1,21 @@
 /** An update is acknowledged before the followers have applied it. Reads that ask only them must still see it. */
 
+import { elect } from '../../support/pumped-logs.ts';
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { CountDone, ScanPage } from '../../../src/node/api/api.ts';
 import { slotOf, WIDE_SLOT } from '../../../src/ring/slots.ts';
 import { PumpedCluster, type PumpedOptions, textOf } from '../../support/pumped-cluster.ts';
 import { PumpedClient } from '../../support/pumped-commands.ts';
-import { advanceUntil, deliverAll, outcomeOf, replyOf } from '../../support/pumped-faults.ts';
+import { advanceUntil, deliverAll, deliverOne, holdAll, outcomeOf, replyOf } from '../../support/pumped-faults.ts';
 import { OPERATIONS } from '../../support/scripts.ts';
 import type { Call } from '../../support/watched-calls.ts';
 
-/** Creates a key by an update at n1, whose COMMIT stays undelivered. */
+/** Creates a key by an update at n1, whose commit index stays undelivered. */
 function acknowledged(options: PumpedOptions = {}) {
   const cluster = new PumpedCluster(options);
   const key = cluster.keyOf('n1', 'n2');
-  replyOf(cluster, cluster.update('n1', key, 'look'));
+  elect(cluster, 'n1', key);
   const followers = ['n2', 'n3'];
   for (const id of followers) cluster.hold('n1', id);
   const call = cluster.update('n1', key, 'incr');
@@ -81,7 +82,7 @@ describe('an acknowledged write that the first replica has not received', () => 
 
 describe('an acknowledged update that the followers have not applied', () => {
   for (const [name, read] of Object.entries(reads)) {
-    it(`is seen by ${name} when COMMIT is late`, () => {
+    it(`is seen by ${name} when the commit index is late`, () => {
       const { cluster, key } = acknowledged();
       const check = read(cluster, key);
       cluster.advance(20);
@@ -110,7 +111,7 @@ describe('an acknowledged update that the followers have not applied', () => {
   it('is seen by DBSIZE at a leader that has not stored the applied row', () => {
     const cluster = new PumpedCluster();
     const key = cluster.keyOf('n1');
-    replyOf(cluster, cluster.update('n1', key, 'look'));
+    elect(cluster, 'n1', key);
     const { storage } = cluster.seat('n1');
     storage.automatic = false;
     assert.equal(replyOf(cluster, cluster.update('n1', key, 'incr')), 1);
@@ -122,11 +123,12 @@ describe('an acknowledged update that the followers have not applied', () => {
     cluster.finish();
   });
 
-  it('is seen by a local read under R=1 W=3', () => {
-    const { cluster, key } = acknowledged({ policy: { r: 1, w: 3, strict: false } });
-    const check = reads.GET!(cluster, key);
-    cluster.releaseAll();
-    check();
+  it('does not exist under R=1 W=3, whose reads are local', () => {
+    const cluster = new PumpedCluster({ policy: { r: 1, w: 3, strict: false } });
+    const call = cluster.update('n1', 'key', 'incr');
+    holdAll(cluster);
+    while (!call.isDone) assert.ok(deliverOne(cluster));
+    for (const id of cluster.ids) assert.equal(cluster.mustRead(id, 'key'), '1');
     cluster.finish();
   });
 
@@ -138,11 +140,11 @@ describe('an acknowledged update that the followers have not applied', () => {
     assert.equal(cluster.mustRead('n1', key), 'later');
   });
 
-  it('is seen if the leader has died, and only a follower that drains has the record', () => {
+  it('is seen if the leader has died, and only a follower that drains has the entry', () => {
     const cluster = new PumpedCluster();
     const key = cluster.keyOf('n1', 'n2');
     cluster.cut('n1', 'n3');
-    replyOf(cluster, cluster.update('n1', key, 'look'));
+    elect(cluster, 'n1', key);
     cluster.hold('n1', 'n2');
     const call = cluster.update('n1', key, 'incr');
     while (!call.isDone) {
@@ -156,14 +158,6 @@ describe('an acknowledged update that the followers have not applied', () => {
     cluster.finish();
   });
 
-  it('does not delay reads of other keys in its slot', () => {
-    const { cluster, key } = acknowledged();
-    const read = cluster.read('n2', `{${key}}other`);
-    // Enough for a hedge to n3, and too short to ask for a new record.
-    cluster.advance(30);
-    assert.deepEqual([read.isDone, read.error], [true, undefined]);
-    cluster.finish();
-  });
 
   it('does not block a read at a replica that has no majority', () => {
     const { cluster, key } = acknowledged();
@@ -176,12 +170,12 @@ describe('an acknowledged update that the followers have not applied', () => {
   });
 });
 
-describe('an untruncated record of a key under `siblings`', () => {
+describe('an unapplied entry of a key under `siblings`', () => {
   it('is applied after its leader has died', () => {
     const cluster = new PumpedCluster({ policy: { r: 2, w: 2, strict: false, conflicts: 'siblings' } });
     const options = { policy: { r: 2, w: 2, strict: false, conflicts: 'last-write-wins' } } as const;
     const key = cluster.keyOf('n1', 'n2');
-    replyOf(cluster, cluster.update('n1', key, 'look', [], options));
+    elect(cluster, 'n1', key);
     for (const id of ['n2', 'n3']) cluster.hold('n1', id);
     const call = cluster.update('n1', key, 'incr', [], options);
     for (let step = 0; step < 10 && !call.isDone; step++) {

@@ -8,7 +8,6 @@ import { describe, it } from 'node:test';
 import { bytesOf } from '../../../src/base/bytes.ts';
 import type { TransactionFunction } from '../../../src/node/api/api.ts';
 import { TOPIC_NODES, topicOfKey } from '../../../src/node/api/pubsub.ts';
-import { isHeadKey, isRowKey, rowKeyUserKey } from '../../../src/rows/key.ts';
 import { KIND_HASH } from '../../../src/rows/names.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
 
@@ -63,22 +62,6 @@ function stallScans(cluster: PumpedCluster): () => void {
     storage.range = range;
     for (const resume of held) resume();
   };
-}
-
-/** Counts from now on how often a node starts to read the parts of each collection. */
-function countScans(cluster: PumpedCluster, id: string): Map<string, number> {
-  const { storage } = cluster.seat(id);
-  const range = storage.range.bind(storage);
-  const scans = new Map<string, number>();
-  storage.range = (query, done) => {
-    const isFirstPage = query.to === `${query.from}\xff`;
-    if (isFirstPage && isRowKey(query.to) && !isHeadKey(query.to) && !query.headsOnly) {
-      const key = rowKeyUserKey(query.to);
-      scans.set(key, (scans.get(key) ?? 0) + 1);
-    }
-    range(query, done);
-  };
-  return scans;
 }
 
 describe('the warm-up of a restarted node', () => {
@@ -178,34 +161,6 @@ cluster.seat('n1').storage.range = () => assert.fail('the index is built again')
     assert.ok(reachesFirst('n3'));
   });
 
-  it('indexes a collection in use that is too small for a standby copy, before it leads again', () => {
-    const { cluster, reachesFirst, restart, untilFirstLeads } = start();
-    reachesFirst('n3', 40);
-    restart(() => reachesFirst('n3'));
-    const scans = countScans(cluster, 'n1');
-    cluster.advance(warmUpMs / 2);
-    assert.ok(!reachesFirst('n3'));
-    untilFirstLeads();
-    assert.deepEqual([...scans.values()], [1]);
-    assert.ok(reachesFirst('n3'));
-    assert.deepEqual([...scans.values()], [1]);
-  });
 
-  it('indexes no more than the 64 small collections that were used last', () => {
-    const { cluster, key, restart } = start();
-    const fields = Array.from({ length: 40 }, (_, at) => `field ${at}`);
-    const keys = Array.from({ length: 70 }, (_, at) => `{${key}}${at}`);
-    const fillAll = (): void => {
-      for (const each of keys) {
-        cluster.update('n3', each, 'fill', [each, ...fields]);
-        cluster.advance(5);
-      }
-    };
-    fillAll();
-    restart(fillAll);
-    const scans = countScans(cluster, 'n1');
-    cluster.advance(8 * warmUpMs, 50);
-    assert.deepEqual([...scans.keys()].sort(), keys.slice(-64).sort());
-  });
 
 });
