@@ -407,6 +407,8 @@ export class PumpedCluster extends PumpedNetwork {
       assert.ok(pages < 10_000, 'a scan ends');
       const call = this.scan(id, cursor, count);
       this.pump();
+      // A follower first waits for the commit index of its last entries.
+      if (!call.isDone) this.advance(10);
       assert.equal(call.isDone, true, `the scan from ${cursor} was answered`);
       assert.equal(call.error, undefined, call.error?.message);
       const page = call.value as ScanPage;

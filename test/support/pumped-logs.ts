@@ -7,9 +7,9 @@ import { slotOf } from '../../src/ring/slots.ts';
 import type { PumpedCluster } from './pumped-cluster.ts';
 import { advanceUntil } from './pumped-faults.ts';
 
-function memberOf(cluster: PumpedCluster, id: NodeId, key: string) {
-  const { members, layout, context } = cluster.node(id).groups;
-  return members.get(layout.ownerOf(context.plans.of(slotOf(key)))!.id);
+function memberOf(cluster: PumpedCluster, id: NodeId, key: string, isSiteLane = false) {
+  const { groups } = cluster.node(id);
+  return groups.members.get(groups.layout.ownerOf(groups.lane(isSiteLane).context.plans.of(slotOf(key)))!.id);
 }
 
 /** Returns a node's replica of a key's log. With sites, that is the log of linearizable keys. */
@@ -21,7 +21,16 @@ export function replicaOf(cluster: PumpedCluster, id: NodeId, key: string): Grou
 
 /** Returns the running node that leads a key's group, if any. */
 export function leaderOf(cluster: PumpedCluster, key: string): NodeId | undefined {
-  return cluster.ids.find((id) => cluster.seat(id).running && memberOf(cluster, id, key)?.leader !== undefined);
+  return cluster.ids.find(
+    (id) => cluster.seat(id).running && memberOf(cluster, id, key)?.leader !== undefined,
+  );
+}
+
+/** Returns the leader of an available key among the nodes of one site. */
+export function siteLeaderOf(cluster: PumpedCluster, site: readonly NodeId[], key: string): NodeId {
+  const leader = site.find((id) => memberOf(cluster, id, key, true)?.leader !== undefined);
+  assert.ok(leader !== undefined, `${key} has a leader`);
+  return leader;
 }
 
 /** Makes a node the leader of a key's group. If it then leads more than its share, it hands back after two seconds. */

@@ -3,7 +3,6 @@
  * work for a peer that gave up.
  */
 
-import { SLOPPY_QUORUMS, STRICT_QUORUMS } from '../../support/leaderless-policies.ts';
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { compareTimestamps, encodeTimestamp, TIMESTAMP_NONE } from '../../../src/rows/row.ts';
@@ -17,6 +16,7 @@ import {
   writeReadTimestamp,
   writeScan,
 } from '../../../src/wire/messages.ts';
+import { SLOPPY_QUORUMS, STRICT_QUORUMS } from '../../support/leaderless-policies.ts';
 import { messageNames, PumpedCluster, textOf } from '../../support/pumped-cluster.ts';
 
 /** Id of the first message of a name in a frame. */

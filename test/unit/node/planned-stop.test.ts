@@ -22,7 +22,9 @@ describe('a leader that drains', () => {
       cluster.node('n1').drain();
       assert.equal(groups.leadershipsToTransfer, groups.leaderships);
       for (let round = 1; round <= 12; round++) {
-        const calls = keys.map((key, at) => cluster.update(cluster.ids[1 + (at % (nodes - 1))]!, key, 'incr'));
+        const calls = keys.map((key, at) =>
+          cluster.update(cluster.ids[1 + (at % (nodes - 1))]!, key, 'incr'),
+        );
         advanceUntil(cluster, () => calls.every(({ isDone }) => isDone), 50);
         for (const call of calls) assert.equal(replyOf(cluster, call), round);
         cluster.advance(10);
@@ -38,7 +40,8 @@ describe('a leader that drains', () => {
     const { cluster, groups } = begin(5);
     cluster.node('n1').drain();
     advanceUntil(cluster, () => groups.leaderships === 0, 100);
-    const elections = (): number => cluster.seat('n1').events.filter((event) => event === 'leader-elected').length;
+    const elections = (): number =>
+      cluster.seat('n1').events.filter((event) => event === 'leader-elected').length;
     const before = elections();
     cluster.advance(6000, 50);
     assert.equal(elections(), before);
@@ -48,16 +51,22 @@ describe('a leader that drains', () => {
     const { cluster, key } = begin();
     const calls = [1, 2, 3].map(() => cluster.update('n1', key, 'incr'));
     cluster.node('n1').drain();
-    assert.deepEqual(calls.map((call) => replyOf(cluster, call)), [1, 2, 3]);
+    assert.deepEqual(
+      calls.map((call) => replyOf(cluster, call)),
+      [1, 2, 3],
+    );
     cluster.finish();
   });
 
-  for (const [frozen, other] of [['n2', 'n3'], ['n3', 'n2']] as const) {
+  for (const [frozen, other] of [
+    ['n2', 'n3'],
+    ['n3', 'n2'],
+  ] as const) {
     it(`does not wait for ${frozen}, which is frozen and behind`, () => {
       const { cluster, key } = begin();
       freeze(cluster, frozen);
       replyOf(cluster, cluster.update(other, key, 'incr'));
-cluster.advance(30);
+      cluster.advance(30);
       cluster.node('n1').drain();
       advanceUntil(cluster, () => leaderOf(cluster, key) === other, 100);
       assert.equal(replyOf(cluster, cluster.update(other, key, 'incr')), 2);
@@ -68,6 +77,9 @@ cluster.advance(30);
     const { cluster } = begin();
     for (const id of cluster.ids) cluster.node(id).drain();
     cluster.advance(200);
-    assert.deepEqual(cluster.ids.map((id) => cluster.node(id).groups.leadershipsToTransfer), [0, 0, 0]);
+    assert.deepEqual(
+      cluster.ids.map((id) => cluster.node(id).groups.leadershipsToTransfer),
+      [0, 0, 0],
+    );
   });
 });

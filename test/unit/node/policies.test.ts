@@ -3,7 +3,6 @@
  * out stays so.
  */
 
-import { elect } from '../../support/pumped-logs.ts';
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { byteString, readU32, writeU32 } from '../../../src/base/bytes.ts';
@@ -16,6 +15,7 @@ import { Policies } from '../../../src/node/requests/policies.ts';
 import { rowExpireAt } from '../../../src/rows/row.ts';
 import { POLICY_PREFIX_MAX, writePolicyChange, writePolicyRules } from '../../../src/wire/policy-messages.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
+import { elect } from '../../support/pumped-logs.ts';
 
 const ids = ['n1', 'n2', 'n3'] as const;
 const strict: Policy = { r: 2, w: 2, strict: true };
@@ -359,7 +359,7 @@ describe('requests under policies', () => {
     };
     update('t:old');
     update('t:count');
-cluster.advance(20);
+    cluster.advance(20);
     assert.equal(rowExpireAt(cluster.stored('n1', 't:a')!), wallMs + 5000);
     assert.equal(rowExpireAt(cluster.stored('n1', 't:count')!), wallMs + 5000);
     assert.equal(rowExpireAt(cluster.stored('n1', 't:old')!), 0);
@@ -371,7 +371,7 @@ cluster.advance(20);
     }
     change(cluster, 'n1', 't:', undefined);
     cluster.mustWrite('n2', 't:a', 'y');
-cluster.advance(20);
+    cluster.advance(20);
     assert.equal(rowExpireAt(cluster.stored('n1', 't:a')!), 0);
     cluster.finish();
   });

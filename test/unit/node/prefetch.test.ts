@@ -1,12 +1,12 @@
 /** A request that waits for a slow disk holds up no other request, and never reads a cold row. */
 
-import { SLOPPY_QUORUMS, STRICT_QUORUMS } from '../../support/leaderless-policies.ts';
-import { elect } from '../../support/pumped-logs.ts';
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import type { Prefetcher } from '../../../src/ports/storage.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
+import { SLOPPY_QUORUMS, STRICT_QUORUMS } from '../../support/leaderless-policies.ts';
 import { PumpedCluster, type PumpedOptions, textOf } from '../../support/pumped-cluster.ts';
+import { elect } from '../../support/pumped-logs.ts';
 
 /** A disk on which one key is cold until the test loads it. */
 class SlowDisk implements Prefetcher {
@@ -85,10 +85,10 @@ describe('a cold row on a slow disk', () => {
   test('an update waits only at the leader', () => {
     const { cluster, key, disks } = clusterWithColdKey(['n1', 'n2', 'n3']);
     const update = cluster.update('n2', key, 'append', ['!']);
-cluster.mustWrite('n1', 'warm', '3');
-assert.deepEqual([update.isDone, disks[0]!.waiting.length], [false, 1]);
-disks[0]!.load();
-cluster.pump();
+    cluster.mustWrite('n1', 'warm', '3');
+    assert.deepEqual([update.isDone, disks[0]!.waiting.length], [false, 1]);
+    disks[0]!.load();
+    cluster.pump();
     assert.equal(update.reply, 2);
     cluster.finish();
   });

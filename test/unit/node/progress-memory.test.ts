@@ -46,8 +46,8 @@ for (const policy of ['PA/EC', 'PC/EC', 'PA/EL'] as const) {
     await setImmediate();
     collectGarbage();
     assert.equal(other.deref(), undefined);
-kept!.expedite?.();
-cluster.pump();
+    kept!.expedite?.();
+    cluster.pump();
     assert.equal(kept!.acknowledgements, 3);
   });
 }
@@ -85,8 +85,8 @@ for (const policy of ['PA/EC', 'PC/EC', 'PA/EL'] as const) {
       collectGarbage();
       return indexes.every((index) => index.deref() === undefined);
     }, 'the indexes are collected');
-kept!.expedite?.();
-cluster.pump();
+    kept!.expedite?.();
+    cluster.pump();
     assert.equal(kept!.acknowledgements, 3);
   });
 }

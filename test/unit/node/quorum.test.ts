@@ -3,15 +3,15 @@
  * no replica ever got the row (promise P2), `unknown` anything else.
  */
 
-import { elect } from '../../support/pumped-logs.ts';
-import { SLOPPY_QUORUMS, STRICT_QUORUMS } from '../../support/leaderless-policies.ts';
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { CodedError } from '../../../src/base/errors.ts';
 import { rowTime } from '../../../src/rows/row.ts';
 import { FRAME_HEADER_BYTES } from '../../../src/wire/frame.ts';
+import { SLOPPY_QUORUMS, STRICT_QUORUMS } from '../../support/leaderless-policies.ts';
 import { PumpedCluster, textOf } from '../../support/pumped-cluster.ts';
 import { advanceUntil } from '../../support/pumped-faults.ts';
+import { elect } from '../../support/pumped-logs.ts';
 
 const policies = ['PA/EL', 'PA/EC', 'PC/EL', 'PC/EC'] as const;
 
@@ -25,13 +25,13 @@ describe('all nodes up', () => {
     test(`${policy}: what one node writes, all read; a delete hides it everywhere`, () => {
       const cluster = new PumpedCluster({ policy });
       cluster.mustWrite('n1', 'plum', 'blue');
-untilVisible(cluster, policy);
+      untilVisible(cluster, policy);
       for (const id of cluster.ids) assert.equal(cluster.mustRead(id, 'plum'), 'blue');
       cluster.mustWrite('n2', 'plum', 'green');
-untilVisible(cluster, policy);
+      untilVisible(cluster, policy);
       for (const id of cluster.ids) assert.equal(cluster.mustRead(id, 'plum'), 'green');
       cluster.mustWrite('n3', 'plum', undefined);
-untilVisible(cluster, policy);
+      untilVisible(cluster, policy);
       for (const id of cluster.ids) assert.equal(cluster.mustRead(id, 'plum'), undefined);
       assert.equal(cluster.mustRead('n1', 'never written'), undefined);
       cluster.finish();
@@ -39,7 +39,10 @@ untilVisible(cluster, policy);
   }
 
   test('a write is answered by the W-th durable acknowledgement, not earlier', () => {
-    const cluster = new PumpedCluster({ policy: { r: 2, w: 2, strict: false, leaderless: true }, storageAutomatic: false });
+    const cluster = new PumpedCluster({
+      policy: { r: 2, w: 2, strict: false, leaderless: true },
+      storageAutomatic: false,
+    });
     const write = cluster.write('n1', 'plum', 'blue');
     cluster.pump();
     assert.equal(write.isDone, false, 'three write batches are under way, none is durable');
@@ -90,7 +93,7 @@ describe('one node down', () => {
       cluster.mustWrite('n1', 'plum', 'blue');
       cluster.kill('n3');
       cluster.mustWrite('n1', 'plum', 'green');
-untilVisible(cluster, policy);
+      untilVisible(cluster, policy);
       for (const id of ['n1', 'n2']) assert.equal(cluster.mustRead(id, 'plum'), 'green');
       cluster.finish();
     });
@@ -230,24 +233,24 @@ describe('fail or unknown', () => {
     cluster.finish();
   });
 
-for (const leader of ['n1', 'n2']) {
-  test(`the coordinator's own disk fails: the others make the quorum; then it refuses everything (leader ${leader})`, () => {
-    const cluster = new PumpedCluster({ policy: 'PC/EC' });
-elect(cluster, leader, 'plum');
-    cluster.seat('n1').storage.writeError = new CodedError('storage-failed', 'unknown', 'fsync failed');
-    const write = cluster.write('n1', 'plum', 'blue');
-    cluster.pump();
-    assert.equal(write.error, undefined);
-    const later = cluster.write('n1', 'plum', 'green');
-    const read = cluster.read('n1', 'plum');
-    assert.equal(later.error?.code, 'unavailable');
-    assert.equal(later.error?.outcome, 'fail');
-    assert.equal(read.error?.code, 'unavailable');
-    assert.equal(cluster.mustRead('n2', 'plum'), 'blue');
-    assert.equal(cluster.mustRead('n3', 'plum'), 'blue');
-    cluster.finish();
-  });
-}
+  for (const leader of ['n1', 'n2']) {
+    test(`the coordinator's own disk fails: the others make the quorum; then it refuses everything (leader ${leader})`, () => {
+      const cluster = new PumpedCluster({ policy: 'PC/EC' });
+      elect(cluster, leader, 'plum');
+      cluster.seat('n1').storage.writeError = new CodedError('storage-failed', 'unknown', 'fsync failed');
+      const write = cluster.write('n1', 'plum', 'blue');
+      cluster.pump();
+      assert.equal(write.error, undefined);
+      const later = cluster.write('n1', 'plum', 'green');
+      const read = cluster.read('n1', 'plum');
+      assert.equal(later.error?.code, 'unavailable');
+      assert.equal(later.error?.outcome, 'fail');
+      assert.equal(read.error?.code, 'unavailable');
+      assert.equal(cluster.mustRead('n2', 'plum'), 'blue');
+      assert.equal(cluster.mustRead('n3', 'plum'), 'blue');
+      cluster.finish();
+    });
+  }
 
   test('a storage whose reads fail: the write is answered and the neighbours do not lose their pipe', () => {
     const cluster = new PumpedCluster({ policy: { r: 2, w: 3, strict: false, leaderless: true } });
@@ -343,7 +346,10 @@ describe('answers from the past', () => {
   });
 
   test('what is owed to a broken pipe is not sent on the next one', () => {
-    const cluster = new PumpedCluster({ policy: { r: 2, w: 3, strict: false, leaderless: true }, storageAutomatic: false });
+    const cluster = new PumpedCluster({
+      policy: { r: 2, w: 3, strict: false, leaderless: true },
+      storageAutomatic: false,
+    });
     const write = cluster.write('n1', 'plum', 'blue');
     cluster.pump();
     cluster.cut('n2', 'n1');
@@ -363,7 +369,11 @@ describe('answers from the past', () => {
       [30, 1],
       [60, 0],
     ] as const) {
-      const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS, storageAutomatic: false, limits: { hedgeShareMax: 0 } });
+      const cluster = new PumpedCluster({
+        policy: SLOPPY_QUORUMS,
+        storageAutomatic: false,
+        limits: { hedgeShareMax: 0 },
+      });
       const write = cluster.write('n2', 'plum', 'blue');
       cluster.pump();
       for (const id of ['n1', 'n3']) cluster.seat(id).storage.complete();

@@ -1,9 +1,9 @@
 /** Concurrent leaderless reads with R=2 share one message to each peer, and fall back to quorum reads of their own. */
 
-import { SLOPPY_QUORUMS, STRICT_QUORUMS } from '../../support/leaderless-policies.ts';
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { REQUEST_DEFAULTS } from '../../../src/node/api/api.ts';
+import { SLOPPY_QUORUMS, STRICT_QUORUMS } from '../../support/leaderless-policies.ts';
 import { PumpedCluster, type PumpedOptions, textBody, textOf } from '../../support/pumped-cluster.ts';
 
 /** Returns a cluster with the value `old` under three keys, for which n1 asks n2. */
@@ -49,7 +49,6 @@ describe('batched reads', () => {
     assert.deepEqual(valuesOf(reads), ['old', 'old', 'new', 'created']);
     cluster.finish();
   });
-
 
   test('the reads go to another replica if the peer dies', () => {
     const { cluster, keys } = clusterWithKeys();

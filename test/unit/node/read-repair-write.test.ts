@@ -3,11 +3,11 @@
  * replica that holds it, and answers. With the mutant `handed-row-refused` it cannot.
  */
 
-import { STRICT_QUORUMS } from '../../support/leaderless-policies.ts';
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { nodesWith } from '../../support/bug-in-nodes.ts';
+import { STRICT_QUORUMS } from '../../support/leaderless-policies.ts';
 import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
 
 /** Three replicas whose horizons have passed the row `k`; then n2 lacks it, and n3 is away. */

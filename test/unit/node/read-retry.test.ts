@@ -1,10 +1,10 @@
 /** Reads that begin anew when another epoch comes into force, and what is on its way from before. */
 
-import { STRICT_QUORUMS } from '../../support/leaderless-policies.ts';
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { encodeTopology } from '../../../src/topology/codec.ts';
 import { writeTopology } from '../../../src/wire/topology-messages.ts';
+import { STRICT_QUORUMS } from '../../support/leaderless-policies.ts';
 import { textOf } from '../../support/pumped-cluster.ts';
 import { TwoLists } from '../../support/two-lists.ts';
 

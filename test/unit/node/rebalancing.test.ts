@@ -3,7 +3,6 @@
  * with nobody else, however the change went.
  */
 
-import { STRICT_QUORUMS } from '../../support/leaderless-policies.ts';
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { CodedError } from '../../../src/base/errors.ts';
@@ -13,6 +12,7 @@ import { slotOf } from '../../../src/ring/slots.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import type { Topology } from '../../../src/topology/topology.ts';
 import { nodesWith } from '../../support/bug-in-nodes.ts';
+import { STRICT_QUORUMS } from '../../support/leaderless-policies.ts';
 import type { PumpedOptions } from '../../support/pumped-cluster.ts';
 import { PumpedCluster, pumpedMember, textOf } from '../../support/pumped-cluster.ts';
 
@@ -121,7 +121,7 @@ describe('a join', () => {
       }
     });
     assert.ok(round >= 30, `${round} writes`);
-cluster.advance(20);
+    cluster.advance(20);
     assertPlaced(cluster);
     for (const [name, text] of expected)
       for (const id of ['n1', 'n5']) assert.equal(cluster.mustRead(id, name), text);

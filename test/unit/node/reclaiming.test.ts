@@ -122,7 +122,7 @@ describe('the sweep', () => {
     for (let second = 0; second < 10; second++) {
       store.write(1000, store.value(10, 3_600_000));
       store.cluster.advance(1000, 100);
-store.cluster.advance(5);
+      store.cluster.advance(5);
       assert.ok(store.cluster.node('n1').isQuiet);
     }
     assert.ok(store.rowsRead <= 11 * 512, `${store.rowsRead} rows were read`);

@@ -37,7 +37,8 @@ function begin(options: PumpedOptions = {}) {
       cluster.advance(200, 100);
     }
   };
-  const hasAllRows = (id: string): boolean => keys.every((each) => textOf(cluster.stored(id, each)) === String(state.count));
+  const hasAllRows = (id: string): boolean =>
+    keys.every((each) => textOf(cluster.stored(id, each)) === String(state.count));
   const assertReads = (id: string): void => {
     for (const each of keys) assert.equal(cluster.mustRead(id, each), String(state.count));
   };
@@ -61,7 +62,7 @@ function restartWithoutScans(cluster: PumpedCluster, ids: readonly string[], los
     stalled.push(() => Object.assign(storage, { range }));
   }
   cluster.releaseAll();
- untilStarted(cluster, ids);
+  untilStarted(cluster, ids);
   return () => {
     for (const resume of stalled) resume();
   };
@@ -88,7 +89,10 @@ function assertNeverIncomplete(cluster: PumpedCluster, id: string): void {
 }
 
 describe('a node that was away for a minute under load', () => {
-  for (const [role, id] of [['follower', 'n3'], ['leader', 'n1']] as const) {
+  for (const [role, id] of [
+    ['follower', 'n3'],
+    ['leader', 'n1'],
+  ] as const) {
     it(`catches up from the log and stays complete, as a former ${role}`, () => {
       const { cluster, load, hasAllRows, assertReads } = begin();
       cluster.kill(id);
@@ -109,7 +113,7 @@ describe('a node that was away for a minute under load', () => {
       load(5000);
       cluster.kill(id);
       cluster.restart(id);
- untilStarted(cluster, [id]);
+      untilStarted(cluster, [id]);
     }
     load(2000);
     restartWithoutScans(cluster, ['n3']);
@@ -178,7 +182,10 @@ describe('a node that has missed more than the log retains', () => {
 describe('linearizable keys', () => {
   const unsynced: PumpedOptions = { durability: 'interval', nodeClass: NodeAfterPowerCut };
 
-  for (const ids of [['n1', 'n2', 'n3'], ['n2', 'n3']]) {
+  for (const ids of [
+    ['n1', 'n2', 'n3'],
+    ['n2', 'n3'],
+  ]) {
     it(`serve within two seconds after all nodes are killed, and ${ids.length} return`, () => {
       const { cluster, state, increment, assertReads } = begin();
       increment('n1');
@@ -205,7 +212,10 @@ describe('linearizable keys', () => {
     increment('n1');
   });
 
-  for (const order of [['n1', 'n2', 'n3'], ['n3', 'n2', 'n1']]) {
+  for (const order of [
+    ['n1', 'n2', 'n3'],
+    ['n3', 'n2', 'n1'],
+  ]) {
     it(`serve within two seconds after all nodes lose power, from the longest log, which ${order[2]} has`, () => {
       const { cluster, state, load, increment, assertReads, hasAllRows } = begin(unsynced);
       const cuts = order.map((id) => {
@@ -225,7 +235,10 @@ describe('linearizable keys', () => {
         assertReads(id);
         assertNeverIncomplete(cluster, id);
       }
-      assert.ok(order.some((id) => !cluster.node(id).groups.context.readiness.isFull), 'the rebuild has not ended');
+      assert.ok(
+        order.some((id) => !cluster.node(id).groups.context.readiness.isFull),
+        'the rebuild has not ended',
+      );
       resumeScans();
       cluster.finish();
       assert.ok(order.every(hasAllRows));
@@ -241,7 +254,10 @@ describe('the disk', () => {
     assert.ok(logRecordsOf(cluster, 'n1').length > 25);
     cluster.restart('n3');
     cluster.advance(5000, 50);
-    assert.deepEqual(cluster.ids.map((id) => logRecordsOf(cluster, id).length), [2, 2, 2]);
+    assert.deepEqual(
+      cluster.ids.map((id) => logRecordsOf(cluster, id).length),
+      [2, 2, 2],
+    );
   });
 
   it('keeps no record of a retired group', () => {
@@ -253,7 +269,8 @@ describe('the disk', () => {
     cluster.mustBegin('n1', { kind: 'leave', id: 'n4' });
     cluster.untilSteady(30_000);
     cluster.advance(1000, 50);
-    for (const id of ['n1', 'n2', 'n3']) assert.deepEqual([...groupsOf(id)], [replicaOf(cluster, id, key).group.id]);
+    for (const id of ['n1', 'n2', 'n3'])
+      assert.deepEqual([...groupsOf(id)], [replicaOf(cluster, id, key).group.id]);
     for (const each of keys) assert.equal(replyOf(cluster, cluster.update('n2', each, 'incr')), 2);
   });
 });

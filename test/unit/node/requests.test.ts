@@ -3,15 +3,15 @@
  * and what a restart keeps.
  */
 
-import { elect } from '../../support/pumped-logs.ts';
-import { SLOPPY_QUORUMS, STRICT_QUORUMS } from '../../support/leaderless-policies.ts';
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { CodedError } from '../../../src/base/errors.ts';
 import { UpdateError } from '../../../src/node/api/api.ts';
 import { rowActor, rowCounter, rowLogical, rowTime } from '../../../src/rows/row.ts';
+import { SLOPPY_QUORUMS, STRICT_QUORUMS } from '../../support/leaderless-policies.ts';
 import { PumpedCluster, textBody, textOf, updatesForTests } from '../../support/pumped-cluster.ts';
 import { advanceUntil, outcomeOf, replyOf } from '../../support/pumped-faults.ts';
+import { elect } from '../../support/pumped-logs.ts';
 import type { UpdateFunction } from '../../support/update-functions.ts';
 
 describe('forwarding', () => {
@@ -148,8 +148,8 @@ describe('forwarding', () => {
 describe('updates', () => {
   test('increments from all nodes are all counted, in few rounds', () => {
     const cluster = new PumpedCluster({ nodes: 5 });
-cluster.mustRead('n1', 'counter');
-cluster.trace = [];
+    cluster.mustRead('n1', 'counter');
+    cluster.trace = [];
     const calls = Array.from({ length: 200 }, (_, i) =>
       cluster.update(cluster.ids[i % 5]!, 'counter', 'incr'),
     );
@@ -169,8 +169,8 @@ cluster.trace = [];
     const cluster = new PumpedCluster({ durability: 'interval' });
     const primary = 'n1';
     const key = cluster.keyOf(primary);
-elect(cluster, primary, key);
-cluster.advance(20);
+    elect(cluster, primary, key);
+    cluster.advance(20);
     const commits = () => cluster.ids.map((id) => cluster.seat(id).storage.commits);
     const before = commits();
     assert.equal(replyOf(cluster, cluster.update(primary, key, 'look', [], { isReadOnly: true })), null);

@@ -1,12 +1,12 @@
 /** Requests whose first attempt was committed, and whose reply was lost: what receipts keep, and for how long. */
 
-import { RECEIPTS_KEPT_MS } from '../../../src/node/groups/leader/leader.ts';
-import { RECEIPT_BYTES_MAX } from '../../../src/node/groups/leader/draft.ts';
-import { elect, replicaOf } from '../../support/pumped-logs.ts';
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { RECEIPT_BYTES_MAX } from '../../../src/node/groups/leader/draft.ts';
+import { RECEIPTS_KEPT_MS } from '../../../src/node/groups/leader/leader.ts';
 import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
 import { advanceUntil, cutBetween, outcomeOf, replyOf } from '../../support/pumped-faults.ts';
+import { elect, replicaOf } from '../../support/pumped-logs.ts';
 import type { Call } from '../../support/watched-calls.ts';
 
 /** n1 leads the key's group, n2 and n3 follow, and n4 is no replica. */

@@ -96,7 +96,7 @@ describe('limits of siblings', () => {
       undefined,
       'without siblings it may',
     );
-cluster.advance(20);
+    cluster.advance(20);
     // Beside such a value nothing fits; in place of it, something smaller.
     assert.equal(put(cluster, 'n2', 'k', ['b', 10])?.code, 'siblings-full');
     const { context } = versions(cluster, 'n2', 'k');

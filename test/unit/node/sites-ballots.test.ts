@@ -1,13 +1,13 @@
 /** Ballots and loans between sites, where each new one costs wide round trips. See "Ballots" in docs/internals/sites.md. */
 
-import { leaderOf, replicaOf } from '../../support/pumped-logs.ts';
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { Links } from '../../../src/node/peers/links.ts';
 import { Borrower } from '../../../src/node/groups/leader/borrower.ts';
+import { Links } from '../../../src/node/peers/links.ts';
 import { slotOf, WIDE_SLOT } from '../../../src/ring/slots.ts';
 import { PumpedClient, shown } from '../../support/pumped-commands.ts';
 import { advanceUntil } from '../../support/pumped-faults.ts';
+import { leaderOf, replicaOf, siteLeaderOf } from '../../support/pumped-logs.ts';
 import { eu, Sites, us } from '../../support/pumped-sites.ts';
 
 /** Returns a linearizable key whose replicas meet the condition. */
@@ -20,8 +20,8 @@ describe('a ballot between sites', () => {
   it('outlasts the death and return of a replica, but not the loss of a majority', () => {
     const cluster = new Sites();
     assert.equal(cluster.ask('n1', 'INCR lock:n'), ':1');
-const { log } = replicaOf(cluster, leaderOf(cluster, 'lock:n')!, 'lock:n');
-const ballot = log.promised;
+    const { log } = replicaOf(cluster, leaderOf(cluster, 'lock:n')!, 'lock:n');
+    const ballot = log.promised;
     cluster.kill('n5');
     assert.equal(cluster.ask('n1', 'INCR lock:n'), ':2');
     cluster.restart('n5');
@@ -45,8 +45,8 @@ const ballot = log.promised;
       const leader = leaderOf(cluster, key)!;
       const client = new PumpedClient(cluster, leader);
       assert.equal(cluster.ask(leader, `INCR ${key}`), ':1');
-const { log } = replicaOf(cluster, leader, key);
-const ballot = log.promised;
+      const { log } = replicaOf(cluster, leader, key);
+      const ballot = log.promised;
       const last = cluster.node(leader).topology.epoch + 3;
       cluster.node('n2').changeTopology({ kind: 'leave', id: 'n8' }, assert.ifError);
       const answers = [client.send(`INCR ${key}`)];
@@ -68,31 +68,33 @@ const ballot = log.promised;
       assert.equal(log.promised, ballot);
     });
   }
-
 });
 
-describe('a request for a large collection whose slot stays lent', () => {
-  for (const [name, prefix, origin, roundTripMs, returns] of [
-    ['six times within its site', 'job:', 'n4', 0, 6],
-    ['once if its home is another site', 'job:', 'n1', 0, 1],
-    ['once if it is linearizable', 'lock:', 'n1', 80, 1],
+describe('a request for a large collection whose partition stays lent', () => {
+  for (const [name, prefix, origin, roundTripMs] of [
+    ['within its site', 'job:', 'n4', 0],
+    ['if its home is another site', 'job:', 'n1', 80],
+    ['if it is linearizable', 'lock:', 'n1', 80],
   ] as const) {
-    it(`is sent back by the wide leader ${name}`, (t) => {
+    it(`runs at the wide leader ${name}`, (t) => {
       t.mock.getter(Links.prototype, 'wideRoundTripMs', () => roundTripMs);
-      const cluster = new Sites(undefined, { crossSlot: 'atomic' });
-      const leadersOf = (replicas: readonly string[]) => [
-        replicas[0],
-        replicas.find((id) => us.includes(id)),
-      ];
-      const wide = leadersOf(cluster.table.preferenceList(WIDE_SLOT));
-      const tag = keyWhere(cluster, (replicas) => leadersOf(replicas).every((id) => !wide.includes(id)));
+      const cluster = new Sites('eu eu eu us us us w us eu', { crossSlot: 'atomic' });
+      const wideKey = keyWhere(
+        cluster,
+        (replicas) => `${replicas}` === `${cluster.table.preferenceList(WIDE_SLOT)}`,
+      );
+      const wide =
+        prefix === 'job:' ? siteLeaderOf(cluster, [...us, 'n8'], wideKey) : leaderOf(cluster, wideKey)!;
+      const tag = keyWhere(cluster, (replicas) => !replicas.includes(wide));
       const elements = Array.from({ length: 2000 }, (_, at) => `element-${at}`).join(' ');
       assert.equal(cluster.ask(origin, `RPUSH ${prefix}{${tag}}list ${elements}`), ':2000');
-      assert.equal(cluster.ask(origin, `MSETNX ${prefix}{${tag}}a 1 ${prefix}b 2`), ':1');
-      // The return never begins, as if other transactions kept using the slot.
-      const giveBack = t.mock.method(Loans.prototype, 'giveBack', () => {});
+      assert.equal(cluster.ask(origin, `MSETNX ${prefix}{${tag}}a 1 ${prefix}{${wideKey}}b 2`), ':1');
+      // The loan never ends, as if other transactions kept using the partition.
+      t.mock.method(Borrower.prototype, 'giveUp', () => false);
+      const loading = t.mock.method(Borrower.prototype, 'beforeLoading');
       assert.equal(cluster.ask(origin, `RPUSH ${prefix}{${tag}}list last`), ':2001');
-      assert.equal(giveBack.mock.callCount(), returns);
+      const returns = loading.mock.calls.filter(({ error }) => error !== undefined).length;
+      assert.equal(returns, roundTripMs > 0 ? 1 : 3);
     });
   }
 });

@@ -6,9 +6,11 @@ import { bytesOf } from '../../../src/base/bytes.ts';
 import { EVENTS_METADATA_KEY } from '../../../src/node/api/events.ts';
 import { KeyEvents } from '../../../src/node/events/key-events.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
+import { SLOPPY_QUORUMS } from '../../support/leaderless-policies.ts';
 import { PumpedCluster, textOf } from '../../support/pumped-cluster.ts';
 import { PumpedClient, shown } from '../../support/pumped-commands.ts';
 import { advanceUntil, cutBetween, deliverOne } from '../../support/pumped-faults.ts';
+import { elect, siteLeaderOf } from '../../support/pumped-logs.ts';
 import { eu, Sites, us } from '../../support/pumped-sites.ts';
 import { OPERATIONS } from '../../support/scripts.ts';
 
@@ -48,13 +50,14 @@ describe('an available key', () => {
     assert.ok(ratio > 1 && ratio <= 1.3, `${ratio}`);
   });
 
-  for (const [name, sites, writer] of [
-    ['a replica', 'eu eu eu us us us w', 'n1'],
-    ['a node that is no replica', 'eu eu eu us us us w eu', 'n8'],
+  for (const [name, sites, isLogged] of [
+    ['a leader', 'eu eu eu us us us w', true],
+    ['a node that is no replica', 'eu eu eu us us us w eu', false],
   ] as const) {
     it(`that ${name} wrote during an outage takes no hint, shows as lag, and is caught up`, () => {
-      const cluster = new Sites(sites);
-      const key = writer === 'n1' ? 'k' : cluster.keyNotAt(writer);
+      const cluster = new Sites(sites, isLogged ? {} : { policy: SLOPPY_QUORUMS });
+      const writer = isLogged ? siteLeaderOf(cluster, eu, 'k') : 'n8';
+      const key = isLogged ? 'k' : cluster.keyNotAt(writer);
       // Only the writer loses the site, so no other node compares when it returns.
       cutBetween(cluster, writer, ...us);
       cluster.advance(1500, 50);
@@ -63,7 +66,7 @@ describe('an available key', () => {
       cluster.advance(250);
       assert.ok(cluster.lag('eu', 'us') >= 250);
       assert.ok(cluster.ids.every((id) => cluster.node(id).status().hints!.targets.length === 0));
-      if (writer === 'n1') cluster.healAll();
+      if (isLogged) cluster.healAll();
       advanceUntil(cluster, () => us.every((id) => cluster.stored(id, key) !== undefined), 20_000);
       advanceUntil(cluster, () => cluster.lag('eu', 'us') === 0, 20_000);
     });
@@ -71,10 +74,15 @@ describe('an available key', () => {
 
   it('reaches the other sites if its writer dies before it has relayed it', () => {
     const cluster = new Sites();
-    for (const to of cluster.outside(us)) cluster.hold('n5', to);
-    assert.equal(new PumpedClient(cluster, 'n5').ask('SET k v'), '+OK|');
-    cluster.kill('n5');
-    advanceUntil(cluster, () => cluster.holders('k').length === 7, 20_000);
+    const writer = siteLeaderOf(cluster, us, 'k');
+    for (const to of cluster.outside(us)) cluster.hold(writer, to);
+    assert.equal(new PumpedClient(cluster, writer).ask('SET k v'), '+OK|');
+    cluster.kill(writer);
+    advanceUntil(
+      cluster,
+      () => cluster.outside([writer]).every((id) => cluster.holders('k').includes(id)),
+      20_000,
+    );
   });
 
   it('is left to anti-entropy if its relay would take the capacity of the clients in another site', () => {
@@ -95,7 +103,7 @@ describe('an available key', () => {
   it('goes to the next replica of a site if the first dies', () => {
     const cluster = new Sites();
     const key = cluster.keyOf('n1');
-    cluster.hold('n5', 'n1');
+    cluster.hold(siteLeaderOf(cluster, us, key), 'n1');
     new PumpedClient(cluster, 'n5').ask(`SET ${key} v`);
     cluster.kill('n1');
     cluster.advance(20);
@@ -120,6 +128,7 @@ describe('an available key', () => {
         cluster.ask(at, command),
       );
       assert.deepEqual(replies, ['+OK', ':2', '$2|vw']);
+      cluster.advance(20);
       assert.equal(textOf(cluster.stored('n2', at)), 'vw');
     }
   });
@@ -143,10 +152,7 @@ describe('a key with a home', () => {
     for (const id of us) cluster.hold(id, 'n1');
     const answer = new PumpedClient(cluster, 'n1').send('INCR job:n');
     cluster.pump();
-    const leader = us.find(
-      (id) => cluster.waiting(id, 'n1').length > 0 && cluster.node(id).figures().updates > 2,
-    )!;
-    cluster.kill(leader);
+    cluster.kill(siteLeaderOf(cluster, us, 'job:n'));
     cluster.releaseAll();
     advanceUntil(cluster, () => !answer.pending);
     assert.deepEqual([shown(answer), cluster.ask('n2', 'GET job:n')], [':4|', '$1|4']);
@@ -181,9 +187,9 @@ describe('a key with a home', () => {
     const cluster = new Sites();
     const client = new PumpedClient(cluster, 'n1');
     const exec = () => client.askAndWait('MULTI', 'SET only:k v', 'EXEC');
-    client.askAndWait('SET only:k v', 'DEL only:k', 'WATCH only:k');
+    for (const command of ['SET only:k v', 'DEL only:k', 'WATCH only:k']) client.askAndWait(command);
     assert.equal(exec(), '*1|+OK|');
-    client.askAndWait('DEL only:k', 'WATCH only:k');
+    for (const command of ['DEL only:k', 'WATCH only:k']) client.askAndWait(command);
     new PumpedClient(cluster, 'n4').askAndWait('SET only:k w', 'DEL only:k');
     assert.equal(exec(), '*-1|');
   });
@@ -285,20 +291,17 @@ it('a cluster becomes the first site under increments, and loses none', () => {
   assert.deepEqual(new Set(answers.map(shown)), new Set(answers.map((_, at) => `:${at + 1}|`)));
 });
 
-it('the first site waits for an earlier script that moves to the wide leader meanwhile', () => {
+it('a script that is in flight while the first site is named runs once', () => {
   const cluster = new PumpedCluster({ updates: OPERATIONS, crossSlot: 'atomic' });
-  const [wide, leader, origin] = cluster.table.preferenceListOfPartition(0) as [string, string, string];
-  const isNaming = (id: string) => cluster.node(id).topology.isNamingFirstSite;
+  elect(cluster, 'n1', 'k');
   const script = "redis.call('INCR', KEYS[1]) return redis.call('INCR', 'undeclared')";
-  cluster.hold(origin, leader);
-  const answer = new PumpedClient(cluster, origin).send(['EVAL', script, '1', cluster.keyOf(leader)]);
-  cluster.node(wide).changeTopology({ kind: 'site', name: 'eu', role: 'full' }, assert.ifError);
-  cluster.advance(50);
-  cluster.hold(origin, wide);
-  cluster.release(origin, leader);
-  cluster.advance(700);
-  assert.ok(answer.pending && cluster.ids.every(isNaming));
+  cluster.hold('n3', 'n1');
+  const answer = new PumpedClient(cluster, 'n3').send(['EVAL', script, '1', 'k']);
+  cluster.node('n2').changeTopology({ kind: 'site', name: 'eu', role: 'full' }, assert.ifError);
+  cluster.advance(200);
+  assert.ok(answer.pending && cluster.node('n1').topology.hasSites);
   cluster.releaseAll();
-  advanceUntil(cluster, () => !cluster.ids.some(isNaming));
+  advanceUntil(cluster, () => cluster.ids.every((id) => cluster.node(id).topology.phase === 'steady'));
   assert.equal(shown(answer), ':1|');
+  assert.equal(new PumpedClient(cluster, 'n2').askAndWait('MGET k undeclared'), '*2|$1|1|$1|1|');
 });

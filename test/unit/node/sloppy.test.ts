@@ -9,11 +9,12 @@ import { CodedError } from '../../../src/base/errors.ts';
 import { hintKey } from '../../../src/node/handoff/hint-keys.ts';
 import { slotOf } from '../../../src/ring/slots.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
+import { SLOPPY_QUORUMS, STRICT_QUORUMS } from '../../support/leaderless-policies.ts';
 import { PumpedCluster, type PumpedOptions, textOf } from '../../support/pumped-cluster.ts';
 import { advanceUntil, outcomeOf, replyOf } from '../../support/pumped-faults.ts';
 
 function cluster5(options: PumpedOptions = {}): PumpedCluster {
-  return new PumpedCluster({ nodes: 5, ...options });
+  return new PumpedCluster({ policy: SLOPPY_QUORUMS, nodes: 5, ...options });
 }
 
 /** A key, its three replicas in ring order, and its stand-ins in the order of the walk. */
@@ -72,7 +73,7 @@ describe('a replica that is away', () => {
   });
 
   test('without a stand-in a replica notes who missed a row, and sends it what it holds by then', () => {
-    const cluster = new PumpedCluster();
+    const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS });
     cluster.kill('n3');
     cluster.mustWrite('n1', 'plum', 'blue');
     cluster.pump();
@@ -101,7 +102,7 @@ describe('a replica that is away', () => {
   });
 
   test('a replica lost with the row on its way is stood in for before the answer, and noted after it', () => {
-    const cluster = cluster5({ policy: { r: 2, w: 3, strict: false } });
+    const cluster = cluster5({ policy: { r: 2, w: 3, strict: false, leaderless: true } });
     const { replicas, standIns } = placeOf(cluster, 'plum');
     const [a, b, c] = replicas as [string, string, string];
     cluster.hold(a, c);
@@ -119,7 +120,9 @@ describe('a replica that is away', () => {
     assert.equal(textOf(cluster.stored(c, 'plum')), 'blue');
     // W=2 is reached by a and b: nobody stands in any more, a notes it.
     cluster.hold(a, c);
-    const second = cluster.write(a, 'plum', 'green', { policy: { r: 2, w: 2, strict: false } });
+    const second = cluster.write(a, 'plum', 'green', {
+      policy: { r: 2, w: 2, strict: false, leaderless: true },
+    });
     cluster.pump();
     assert.equal(second.isDone, true);
     cluster.kill(c);
@@ -136,7 +139,10 @@ describe('a replica that is away', () => {
   });
 
   test('a stand-in that refuses or dies is followed by the next', () => {
-    const cluster = cluster5({ policy: { r: 2, w: 3, strict: false }, limits: { hintBytesMax: 100 } });
+    const cluster = cluster5({
+      policy: { r: 2, w: 3, strict: false, leaderless: true },
+      limits: { hintBytesMax: 100 },
+    });
     const { replicas, standIns } = placeOf(cluster, 'plum');
     cluster.kill(replicas[2]!);
     // Too large for anybody's share: both refuse, and nobody drops anything.
@@ -183,14 +189,14 @@ describe('no replica at all', () => {
     assert.equal(hintsEverywhere(cluster), 0);
     for (const id of standIns) assert.equal(cluster.stored(id, 'plum'), undefined);
     assert.equal(
-      cluster.mustRead(replicas[0]!, 'plum', { policy: { r: 3, w: 2, strict: false } }),
+      cluster.mustRead(replicas[0]!, 'plum', { policy: { r: 3, w: 2, strict: false, leaderless: true } }),
       'green!!!',
     );
     cluster.finish();
   });
 
   test('a strict policy fails: nothing is acknowledged or answered by stand-ins', () => {
-    const cluster = cluster5({ policy: 'PC/EC' });
+    const cluster = cluster5({ policy: STRICT_QUORUMS });
     const { replicas, standIns } = placeOf(cluster, 'plum');
     cluster.kill(replicas[1]!);
     cluster.kill(replicas[2]!);
@@ -207,7 +213,7 @@ describe('no replica at all', () => {
   });
 
   test('a node that reaches more than the replica it forwards to coordinates itself', () => {
-    const cluster = cluster5({ policy: { r: 3, w: 3, strict: false } });
+    const cluster = cluster5({ policy: { r: 3, w: 3, strict: false, leaderless: true } });
     const { replicas, standIns } = placeOf(cluster, 'plum');
     const [a, b, c] = replicas as [string, string, string];
     const [x, y] = standIns as [string, string];
@@ -290,7 +296,7 @@ describe('reads while a replica is away', () => {
     cluster.advance(500);
     assert.equal(hintsEverywhere(cluster), 0);
     assert.equal(
-      cluster.mustRead(replicas[2]!, 'plum', { policy: { r: 3, w: 2, strict: false } }),
+      cluster.mustRead(replicas[2]!, 'plum', { policy: { r: 3, w: 2, strict: false, leaderless: true } }),
       undefined,
     );
     cluster.finish();

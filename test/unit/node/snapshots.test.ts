@@ -16,8 +16,10 @@ import { openSnapshot } from '../../../src/node/snapshots/opening.ts';
 import type { SnapshotSend } from '../../../src/node/snapshots/participants.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { nodesWith } from '../../support/bug-in-nodes.ts';
+import { SLOPPY_QUORUMS } from '../../support/leaderless-policies.ts';
 import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
 import { PumpedClient } from '../../support/pumped-commands.ts';
+import { elect } from '../../support/pumped-logs.ts';
 
 const random = new Prng(1);
 const newCluster = (options: PumpedOptions = {}) =>
@@ -164,6 +166,7 @@ describe('a snapshot', () => {
     async (mutant) => {
       const cluster = newCluster({ policy: 'PC/EC' });
       const key = cluster.keyOf('n1');
+      elect(cluster, 'n1', key);
       cluster.mustWrite('n1', key, 'old');
       cluster.advance(500, 50);
       cluster.hold('n1', 'n3');
@@ -312,6 +315,7 @@ describe('a snapshot', () => {
     const cluster = newCluster();
     const key = cluster.keyOf('n1');
     cluster.mustWrite('n1', key, 'value');
+    cluster.advance(20);
     const damage = (id: string): void => {
       cluster.seat(id).storage.entries.get(rowKeyOf(key))![33]! ^= 1;
     };
@@ -392,7 +396,7 @@ describe('a snapshot request to a peer', () => {
     cluster.pump();
     cluster.dropWithGap('n2', 'n1');
     cluster.release('n2', 'n1');
-    cluster.mustWrite('n2', 'k', 'v');
+    cluster.mustWrite('n2', 'k', 'v', { policy: SLOPPY_QUORUMS });
     assert.deepEqual(codes, ['unavailable']);
   });
 });

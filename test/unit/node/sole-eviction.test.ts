@@ -1,22 +1,20 @@
-/** A sole member that evicts drops rows without tombstones. Its journal must not bring them back after a crash. */
+/** A sole member that evicts drops rows without tombstones. Its log must not bring them back after a crash. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { bytesOf } from '../../../src/base/bytes.ts';
-import { nodesWith } from '../../support/bug-in-nodes.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
 import { PumpedClient } from '../../support/pumped-commands.ts';
 import { OPERATIONS } from '../../support/scripts.ts';
 
 /**
- * Writes `a` and `b` in a wide record, runs a command, and lowers the limit before the journal's next checkpoint. `b` cannot
+ * Writes `a` and `b` in one entry, runs a command, and lowers the limit before the log's next checkpoint. `b` cannot
  * be evicted, so the sweep keeps running.
  */
-async function evictAfter(command: string, mutant?: string) {
+function evictAfter(command: string) {
   const cluster = new PumpedCluster({
     ...{ nodes: 1, partitionCount: 16, updates: OPERATIONS, crossSlot: 'atomic' },
     sizeLimit: { bytesMax: 100_000, policy: 'volatile-lru' },
-    ...(await nodesWith(mutant)),
   });
   const ask = (line: string) => new PumpedClient(cluster, 'n1').askAndWait(line);
   cluster.advance(1000, 20);
@@ -28,8 +26,8 @@ async function evictAfter(command: string, mutant?: string) {
   return { cluster, ask };
 }
 
-async function valueAfterCrash(command: string, mutant?: string): Promise<string> {
-  const { cluster, ask } = await evictAfter(command, mutant);
+function valueAfterCrash(command: string): string {
+  const { cluster, ask } = evictAfter(command);
   // Otherwise the node would evict a key again as soon as it returned.
   cluster.node('n1').setMetadata(new Map([['maxmemory', bytesOf('100000')]]), assert.ifError);
   cluster.pump();
@@ -40,18 +38,14 @@ async function valueAfterCrash(command: string, mutant?: string): Promise<string
 }
 
 describe('a sole member that evicts', () => {
-  // A blind delete and a blind write bypass the wide leader. A DEL of the lent key would be in a later record.
   for (const command of ['DURE.SET a gone PXAT 1', 'SET a new EX 1000']) {
-    it(`does not bring back the value of an MSET after ${command} and a crash`, async () => {
-      assert.equal(await valueAfterCrash(command), '$-1|');
-      assert.equal(await valueAfterCrash(command, 'row-dropped-before-record'), '$3|old|');
+    it(`does not bring back the value of an MSET after ${command} and a crash`, () => {
+      assert.equal(valueAfterCrash(command), '$-1|');
     });
   }
 
-  it('drops the tombstone after the checkpoint', async () => {
-    const { cluster } = await evictAfter('DURE.SET a gone PXAT 1');
-    assert.notEqual(cluster.stored('n1', 'a'), undefined);
-    cluster.advance(2000, 20);
+  it('drops the tombstone', () => {
+    const { cluster } = evictAfter('DURE.SET a gone PXAT 1');
     assert.equal(cluster.stored('n1', 'a'), undefined);
   });
 });

@@ -6,6 +6,7 @@ import { bytesOf } from '../../../src/base/bytes.ts';
 import type { TransactionFunction } from '../../../src/node/api/api.ts';
 import { KIND_HASH } from '../../../src/rows/names.ts';
 import { PumpedCluster, updatesForTests } from '../../support/pumped-cluster.ts';
+import { elect } from '../../support/pumped-logs.ts';
 import type { UpdateFunction } from '../../support/update-functions.ts';
 
 const limits = { parts: { headBytes: 150, partBytes: 200, standbyBytes: 10_000 } };
@@ -39,6 +40,7 @@ const updates = new Map<string, UpdateFunction | TransactionFunction>([
 function start() {
   const cluster = new PumpedCluster({ updates, limits, policy: { r: 2, w: 2, strict: false } });
   const key = cluster.keyOf('n1', 'n2', 'n3');
+  elect(cluster, 'n1', key);
   const change = (at: string, ...fields: string[]): unknown => {
     const call = cluster.update(at, key, 'fill', [key, ...fields]);
     cluster.pump();
@@ -120,21 +122,22 @@ it('one that expires while it is read into memory is gone, and nothing waits for
 it('a replica that once failed to change it lives on when the coordinator writes the same field', () => {
   const { cluster, key, change } = start();
   cluster.advance(1500);
-  cluster.kill('n1');
-  cluster.advance(100);
+  elect(cluster, 'n2', key);
   assert.equal(change('n2'), 500);
-  cluster.hold('n3', 'n2');
-  const failed = cluster.update('n2', key, 'fill', [key, 'disputed']);
-  cluster.advance(3000);
-  assert.equal(failed.error?.outcome, 'fail');
+  for (const id of ['n1', 'n3']) cluster.hold('n2', id);
+  const failed = cluster.update('n2', key, 'fill', [key, 'disputed'], { timeoutMs: 100 });
+  cluster.advance(200);
+  assert.equal(failed.error?.outcome, 'unknown');
+  cluster.isolate('n2');
+  elect(cluster, 'n1', key);
   cluster.releaseAll();
-  cluster.restart('n1');
+  cluster.healAll();
   cluster.advance(3000);
   assert.equal(change('n1'), 500);
   cluster.advance(7000);
   assert.equal(change('n1', 'disputed'), 501);
   cluster.advance(100);
   cluster.kill('n1');
-  cluster.advance(100);
+  elect(cluster, 'n2', key);
   assert.equal(change('n2'), 501);
 });

@@ -64,7 +64,8 @@ describe('a newcomer', () => {
     cluster.cut('n4', 'n2');
     cluster.advance(4000, 20);
     assert.equal(phaseOf(cluster), '2 enrol');
-    use(cluster, 1);
+    // A write of all replicas needs its origin to reach them, which n4 does not.
+    use(cluster, 1, 'n4');
     cluster.heal('n2', 'n4');
     cluster.heal('n4', 'n2');
     assert.ok(cluster.untilSteady().read.has('n4'));

@@ -195,7 +195,9 @@ describe('members that come and go', () => {
   it('who leaves and is not reached holds nobody up for longer than two seconds', () => {
     const cluster = new TopologyCluster({ nodes: 4 });
     cluster.mustBegin('n1', { kind: 'leave', id: 'n4' });
-    for (let steps = 0; cluster.node('n4').topology.phase !== 'switch'; steps++) {
+    const { groups } = cluster.node('n4');
+    const hasHandedOver = (): boolean => groups.layout.topology.phase === 'switch' && groups.isSettled;
+    for (let steps = 0; !hasHandedOver(); steps++) {
       assert.ok(steps < 5000, 'the last epoch but one');
       if (!cluster.step()) cluster.advance(5);
     }

@@ -39,6 +39,8 @@ describe('tracking', () => {
       for (const cache of caches) keep(cluster, cache, 'k', at === 0 ? undefined : `v${at - 1}`);
       cluster.mustWrite(id, 'k', `v${at}`);
       for (const cache of caches) assert.deepEqual(cache.told.splice(0), ['k']);
+      cluster.advance(20);
+      for (const cache of caches) assert.deepEqual(cache.told, []);
     }
     assert.deepEqual(stranger.told, []);
     cluster.finish();
@@ -49,6 +51,7 @@ describe('tracking', () => {
     const messages = (): readonly string[] => {
       cluster.trace = [];
       cluster.mustWrite('n2', 'k', 'x');
+      cluster.advance(20);
       return cluster.trace.filter((line) => line.endsWith('changed'));
     };
     assert.deepEqual(messages(), []);
@@ -99,7 +102,12 @@ describe('tracking', () => {
 
   for (const bug of [undefined, 'returned-replica-unsaid']) {
     it(`tells to drop what a stand-in answered for a replica that was starting${bug ? `, unless ${bug}` : ''}`, async () => {
-      const cluster = new PumpedCluster({ ...quick, nodes: 4, replicas: 1, ...(await nodesWith(bug)) });
+      const cluster = new PumpedCluster({
+        policy: { r: 1, w: 1, strict: false, leaderless: true },
+        nodes: 4,
+        replicas: 1,
+        ...(await nodesWith(bug)),
+      });
       const key = cluster.keyOf('n2');
       cluster.mustWrite('n1', key, 'v');
       const cache = cacheAt(cluster, 'n1');
@@ -143,7 +151,7 @@ describe('tracking', () => {
     const expireAt = cluster.seat('n1').clock.wallMs + 1000;
     const call = cluster.call('write');
     cluster.node('n2').write('k', { ...textBody('x'), expireAt }, {}, call.done as never);
-    cluster.pump();
+    cluster.advance(20);
     for (const each of [cache, all]) keep(cluster, each, 'k', 'x');
     cluster.advance(900);
     assert.deepEqual([cache.kept.size, all.kept.size], [1, 1]);

@@ -7,6 +7,7 @@ import { KeyNotLoaded, type KeysView, type TransactionFunction } from '../../../
 import { KIND_HASH } from '../../../src/rows/names.ts';
 import { PumpedCluster, textBody, updatesForTests } from '../../support/pumped-cluster.ts';
 import { deliverAll, holdAll, replyOf } from '../../support/pumped-faults.ts';
+import { elect } from '../../support/pumped-logs.ts';
 import type { UpdateFunction } from '../../support/update-functions.ts';
 
 const ids = ['n1', 'n2', 'n3'] as const;
@@ -149,12 +150,13 @@ describe('a program', () => {
     const cluster = new PumpedCluster({ updates: new Map([['fill', fill]]), limits });
     const tag = cluster.keyOf('n1');
     const keys: string[] = Array.from({ length: 8 }, (_, i) => `{${tag}}${i}`);
+    elect(cluster, 'n1', tag);
     const frames: number[] = [];
     cluster.watch = (from, _to, frame) => {
       if (from === 'n1' && frame.length > 100_000) frames.push(frame.length);
     };
     const call = cluster.update('n1', keys[0]!, 'fill');
-    cluster.pump();
+    cluster.advance(20);
     assert.equal(call.error, undefined);
     assert.equal(frames.length, 2, `one frame to each: ${frames}`);
     for (const id of ids) for (const key of keys) assert.notEqual(cluster.stored(id, key), undefined);

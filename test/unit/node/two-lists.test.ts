@@ -1,5 +1,5 @@
 /**
- * Requests while a change of the topology moves their partition: two lists of owners, and nodes that stand on two
+ * Leaderless requests while a change of the topology moves their partition: two lists of owners, and nodes that stand on two
  * epochs that follow each other.
  */
 
@@ -13,14 +13,16 @@ import { rowKeyOf } from '../../../src/rows/key.ts';
 import { TIMESTAMP_NONE } from '../../../src/rows/row.ts';
 import { writeRead } from '../../../src/wire/messages.ts';
 import { nodesWith } from '../../support/bug-in-nodes.ts';
+import { SLOPPY_QUORUMS, STRICT_QUORUMS } from '../../support/leaderless-policies.ts';
 import { textOf } from '../../support/pumped-cluster.ts';
 import type { Owners } from '../../support/two-lists.ts';
 import { TwoLists } from '../../support/two-lists.ts';
 
 const key = 'key';
+const quorums = { policy: STRICT_QUORUMS };
 
 /** Two acknowledgements, of owners, and nothing is read before. */
-const blind: RequestOptions = { policy: { r: 1, w: 2, strict: true } };
+const blind: RequestOptions = { policy: { r: 1, w: 2, strict: true, leaderless: true } };
 
 /** Frames of `from` wait, all of them or those to `to`. */
 function holdFrom(cluster: TwoLists, from: NodeId, ...to: readonly NodeId[]): void {
@@ -35,7 +37,7 @@ describe('a write while its partition moves', () => {
   for (const bug of [undefined, 'joint-write-one-list']) {
     const isRight = bug === undefined;
     test(`${isRight ? 'waits' : `mutant ${bug}: does not wait`} for W of both lists`, async () => {
-      const cluster = new TwoLists(2, await nodesWith(bug));
+      const cluster = new TwoLists(2, { ...quorums, ...(await nodesWith(bug)) });
       holdFrom(cluster, 'n1', 'n3', 'n4');
       const write = cluster.write('n1', key, 'new', blind);
       cluster.pump();
@@ -60,7 +62,7 @@ describe('a write while its partition moves', () => {
   }
 
   test('one that is under way is planned anew: what was acknowledged counts, who came is sent the row', () => {
-    const cluster = new TwoLists(1, { policy: 'PA/EC' });
+    const cluster = new TwoLists(1, { policy: SLOPPY_QUORUMS });
     holdFrom(cluster, 'n1', 'n2', 'n3');
     const write = cluster.write('n1', key, 'new');
     cluster.pump();
@@ -83,10 +85,14 @@ describe('a write while its partition moves', () => {
   for (const bug of [undefined, 'flight-not-replanned']) {
     const isRight = bug === undefined;
     test(`${isRight ? 'it is not acknowledged' : `mutant ${bug}: it is acknowledged`} by an epoch that is over`, async () => {
-      const cluster = new TwoLists(1, await nodesWith(bug), {
-        old: ['n1', 'n2', 'n3'],
-        next: ['n1', 'n3', 'n4'],
-      });
+      const cluster = new TwoLists(
+        1,
+        { ...quorums, ...(await nodesWith(bug)) },
+        {
+          old: ['n1', 'n2', 'n3'],
+          next: ['n1', 'n3', 'n4'],
+        },
+      );
       holdFrom(cluster, 'n1', 'n2', 'n3');
       cluster.seat('n1').storage.writeError = new CodedError('storage-full', 'fail', 'the disk is full');
       const write = cluster.write('n1', key, 'new', blind);
@@ -118,7 +124,7 @@ describe('a write while its partition moves', () => {
   }
 
   test('fails before anything is sent where one list is too few', () => {
-    const cluster = new TwoLists(2);
+    const cluster = new TwoLists(2, quorums);
     for (const id of ['n3', 'n4']) cluster.kill(id);
     const write = cluster.write('n1', key, 'new', blind);
     cluster.pump();
@@ -130,7 +136,7 @@ describe('a write while its partition moves', () => {
   });
 
   test('is unknown when one list loses too many on the way', () => {
-    const cluster = new TwoLists(2);
+    const cluster = new TwoLists(2, quorums);
     holdFrom(cluster, 'n1', 'n3', 'n4');
     const write = cluster.write('n1', key, 'new', blind);
     cluster.pump();
@@ -143,7 +149,7 @@ describe('a write while its partition moves', () => {
   });
 
   test('counts an owner of both lists that was started anew in neither, until it has the row again', () => {
-    const cluster = new TwoLists(2);
+    const cluster = new TwoLists(2, quorums);
     holdFrom(cluster, 'n1', 'n3', 'n4');
     const write = cluster.write('n1', key, 'new', blind);
     cluster.pump();
@@ -175,7 +181,7 @@ describe('a write while its partition moves', () => {
   });
 
   test('WAIT is told of the list that has fewer', () => {
-    const cluster = new TwoLists(2);
+    const cluster = new TwoLists(2, quorums);
     holdFrom(cluster, 'n1', 'n4');
     const write = cluster.write('n1', key, 'new');
     cluster.pump();
@@ -216,7 +222,7 @@ describe('stand-ins while a partition moves', () => {
   const owners: Owners = { old: ['n1', 'n2', 'n3'], next: ['n2', 'n3', 'n4'], members };
 
   test('one stands in for an owner in every list that the owner is on, and an owner for nobody', () => {
-    const cluster = new TwoLists(2, { policy: { r: 2, w: 3, strict: false } }, owners);
+    const cluster = new TwoLists(2, { policy: { r: 2, w: 3, strict: false, leaderless: true } }, owners);
     cluster.kill('n2');
     cluster.trace = [];
     const write = cluster.write('n1', key, 'new');
@@ -231,7 +237,7 @@ describe('stand-ins while a partition moves', () => {
   test('a stand-in that becomes an owner is sent the row itself, and its word on the hint counts for nothing', () => {
     const cluster = new TwoLists(
       1,
-      { policy: { r: 2, w: 2, strict: false } },
+      { policy: { r: 2, w: 2, strict: false, leaderless: true } },
       {
         ...owners,
         next: ['n1', 'n2', 'n4'],
@@ -254,7 +260,7 @@ describe('stand-ins while a partition moves', () => {
 
   test('a node that leaves stands in for nobody', () => {
     const leaving: Owners = { ...owners, change: { kind: 'leave', nodes: ['n5'] } };
-    const cluster = new TwoLists(2, { policy: { r: 2, w: 3, strict: false } }, leaving);
+    const cluster = new TwoLists(2, { policy: { r: 2, w: 3, strict: false, leaderless: true } }, leaving);
     cluster.kill('n2');
     const write = cluster.write('n1', key, 'new');
     cluster.pump();
@@ -267,7 +273,7 @@ describe('stand-ins while a partition moves', () => {
     test(`for one that is gone for good ${w === 2 ? 'nobody' : 'somebody, W being all,'} stands in`, () => {
       const cluster = new TwoLists(
         2,
-        { policy: { r: 2, w, strict: false } },
+        { policy: { r: 2, w, strict: false, leaderless: true } },
         {
           old: ['n1', 'n2', 'n5'],
           next: ['n1', 'n2', 'n3'],
@@ -287,8 +293,8 @@ describe('stand-ins while a partition moves', () => {
 describe('reads while a partition moves', () => {
   for (const bug of [undefined, 'joint-repair-one-list']) {
     const isRight = bug === undefined;
-    test(`${isRight ? '' : `mutant ${bug}: not `}what a linearizable read has shown is shown by the other list too`, async () => {
-      const cluster = new TwoLists(2, await nodesWith(bug));
+    test(`${isRight ? '' : `mutant ${bug}: not `}what a strict read has shown is shown by the other list too`, async () => {
+      const cluster = new TwoLists(2, { ...quorums, ...(await nodesWith(bug)) });
       cluster.mustWrite('n1', key, 'old');
       cluster.learn(3, 'n2', 'n3', 'n4');
       // A write that got no further than n4.
@@ -318,7 +324,7 @@ describe('reads while a partition moves', () => {
   }
 
   test('a read that nobody is behind costs no write, and prefers who is on both lists', () => {
-    const cluster = new TwoLists(2);
+    const cluster = new TwoLists(2, quorums);
     cluster.mustWrite('n1', key, 'old');
     cluster.pump();
     for (const id of ['n1', 'n2', 'n3', 'n4']) {
@@ -336,7 +342,7 @@ describe('reads while a partition moves', () => {
   for (const bug of [undefined, 'read-old-owners']) {
     const isRight = bug === undefined;
     test(`${isRight ? '' : `mutant ${bug}: not `}in switch the new owners are asked, who alone are written to on the epoch after`, async () => {
-      const cluster = new TwoLists(3, { ...(await nodesWith(bug)), policy: 'PA/EC' });
+      const cluster = new TwoLists(3, { ...(await nodesWith(bug)), policy: SLOPPY_QUORUMS });
       cluster.mustWrite('n2', key, 'old');
       cluster.learn(4, 'n2', 'n3', 'n4');
       holdFrom(cluster, 'n4', 'n2');
@@ -351,7 +357,7 @@ describe('reads while a partition moves', () => {
   }
 
   test('an owner by the second list alone answers as an owner, under a sloppy policy too', () => {
-    const cluster = new TwoLists(2, { policy: 'PA/EC' });
+    const cluster = new TwoLists(2, { policy: SLOPPY_QUORUMS });
     cluster.mustWrite('n1', key, 'new');
     cluster.learn(3, 'n3');
     // n3 reads the new owners; n4, an epoch behind, is one of them, and n2 cannot be reached.
@@ -363,7 +369,7 @@ describe('reads while a partition moves', () => {
   });
 
   test('one that is under way begins anew with the owners of the new epoch', () => {
-    const cluster = new TwoLists(2);
+    const cluster = new TwoLists(2, quorums);
     cluster.mustWrite('n1', key, 'old');
     // The last word about the write goes with a tick.
     cluster.advance(5);
@@ -384,7 +390,7 @@ describe('reads while a partition moves', () => {
   });
 
   test('an owner of long ago answers no strict read', () => {
-    const cluster = new TwoLists(3);
+    const cluster = new TwoLists(3, quorums);
     cluster.mustWrite('n2', key, 'old');
     // The last word about the write goes with a tick.
     cluster.advance(5);
@@ -404,7 +410,7 @@ describe('reads while a partition moves', () => {
 
 describe('requests that are sent on by a node on another epoch', () => {
   test('an owner by the second list coordinates them: forwarded by one behind, and by one ahead', () => {
-    for (const policy of ['PC/EC', 'PA/EC'] as const) {
+    for (const policy of [STRICT_QUORUMS, SLOPPY_QUORUMS]) {
       const cluster = new TwoLists(2, { policy });
       // n4 is ahead and is an owner for itself; n1 is an owner by the epoch before alone.
       cluster.learn(3, 'n1');
@@ -432,7 +438,7 @@ describe('requests that are sent on by a node on another epoch', () => {
   });
 
   test('a node that owns nothing yet serves everything', () => {
-    const cluster = new TwoLists(2);
+    const cluster = new TwoLists(2, quorums);
     cluster.mustWrite('n4', key, 'one');
     assert.equal(cluster.mustRead('n4', key), 'one');
     const update = cluster.update('n4', 'n', 'incr');
@@ -450,7 +456,7 @@ describe('requests on many keys while epochs change', () => {
   const keys = Array.from({ length: 60 }, (_, i) => `key-${i}`);
 
   test('a scan meets every key, whatever epoch is in force at each step of it', () => {
-    const cluster = new TwoLists(1);
+    const cluster = new TwoLists(1, quorums);
     for (const each of keys) cluster.mustWrite('n1', each, 'v');
     let epoch = 1;
     const seen = cluster.mustScan('n1', 7, () => {
@@ -465,7 +471,7 @@ describe('requests on many keys while epochs change', () => {
   });
 
   test('a scan and a count under way begin anew with the owners of the new epoch', () => {
-    const cluster = new TwoLists(2);
+    const cluster = new TwoLists(2, quorums);
     for (const each of keys) cluster.mustWrite('n1', each, 'v');
     for (const from of ['n1', 'n2', 'n3']) cluster.hold(from, 'n4');
     const scan = cluster.scan('n4', 0, 100);
@@ -483,7 +489,7 @@ describe('requests on many keys while epochs change', () => {
   });
 
   test('a flush under way goes to who came, and needs enough of them', () => {
-    const cluster = new TwoLists(1);
+    const cluster = new TwoLists(1, quorums);
     for (const each of keys.slice(0, 5)) cluster.mustWrite('n1', each, 'v');
     for (const to of ['n2', 'n3', 'n4']) cluster.hold(to, 'n1');
     const flush = cluster.flush('n1');
@@ -502,7 +508,7 @@ describe('requests on many keys while epochs change', () => {
 describe('lists shorter than N', () => {
   test('one node, then two, then three: all must acknowledge as far as W goes, and reads meet it', () => {
     const shrinking: Owners = { old: ['n1', 'n2', 'n3'], next: ['n2', 'n3'], members: ['n1', 'n2', 'n3'] };
-    const cluster = new TwoLists(2, {}, shrinking);
+    const cluster = new TwoLists(2, quorums, shrinking);
     assert.equal(cluster.node('n1').replicas, 3);
     holdFrom(cluster, 'n1', 'n3');
     const write = cluster.write('n1', key, 'new', blind);
@@ -518,9 +524,9 @@ describe('lists shorter than N', () => {
 
   test('a policy set at run time is checked against N, not against the members there are', () => {
     const growing: Owners = { old: ['n1'], next: ['n1', 'n2', 'n3'], members: ['n1', 'n2', 'n3'] };
-    const cluster = new TwoLists(1, {}, growing);
+    const cluster = new TwoLists(1, quorums, growing);
     const set = cluster.call<never>('policy');
-    cluster.node('n1').setPolicy('strict:', { r: 1, w: 3, strict: true }, set.done);
+    cluster.node('n1').setPolicy('strict:', { r: 1, w: 3, strict: true, leaderless: true }, set.done);
     cluster.pump();
     assert.equal(set.error, undefined);
     cluster.mustWrite('n1', 'strict:a', 'alone');

@@ -1,13 +1,20 @@
 /** An update is acknowledged before the followers have applied it. Reads that ask only them must still see it. */
 
-import { elect } from '../../support/pumped-logs.ts';
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { CountDone, ScanPage } from '../../../src/node/api/api.ts';
 import { slotOf, WIDE_SLOT } from '../../../src/ring/slots.ts';
 import { PumpedCluster, type PumpedOptions, textOf } from '../../support/pumped-cluster.ts';
 import { PumpedClient } from '../../support/pumped-commands.ts';
-import { advanceUntil, deliverAll, deliverOne, holdAll, outcomeOf, replyOf } from '../../support/pumped-faults.ts';
+import {
+  advanceUntil,
+  deliverAll,
+  deliverOne,
+  holdAll,
+  outcomeOf,
+  replyOf,
+} from '../../support/pumped-faults.ts';
+import { elect } from '../../support/pumped-logs.ts';
 import { OPERATIONS } from '../../support/scripts.ts';
 import type { Call } from '../../support/watched-calls.ts';
 
@@ -157,7 +164,6 @@ describe('an acknowledged update that the followers have not applied', () => {
     assert.equal(textOf(replyOf(cluster, cluster.read('n3', key))), '1');
     cluster.finish();
   });
-
 
   it('does not block a read at a replica that has no majority', () => {
     const { cluster, key } = acknowledged();

@@ -132,6 +132,9 @@ describe('the default expiry of a policy', () => {
   ): unknown[] {
     const calls = updates.map(([name, ...args]) => cluster.update('n1', key, name, args));
     cluster.pump();
+    // The rows are stored at a tick. The wall clocks stand still.
+    for (const { node } of cluster.seats.values()) node.tick();
+    cluster.pump();
     for (const { error } of calls) assert.equal(error, undefined);
     return calls.map(({ reply }) => reply);
   }
@@ -190,11 +193,11 @@ describe('a transaction on keys of which some are linearizable', () => {
     },
   };
 
-  test('is refused, whichever comes first, also where that shows only when it runs', () => {
+  test('is refused beside siblings, whichever comes first, also where that shows only when it runs', () => {
     const updates = new Map<string, UpdateFunction | TransactionFunction>([...UPDATES, ['two', two]]);
     const cluster = new PumpedCluster({
       updates,
-      policy: lasting,
+      policy: { ...lasting, conflicts: 'siblings' },
       rules: [{ prefix: '{t}lock', policy: strict }],
     });
     for (const keys of [
@@ -208,7 +211,9 @@ describe('a transaction on keys of which some are linearizable', () => {
         /cannot mix linearizable and other keys.*PC\/EC.*PA\/EC|PA\/EC.*PC\/EC/,
       );
       for (const key of keys) assert.equal(cluster.mustRead('n1', key), undefined);
-      const whole = cluster.update('n1', keys[0]!, 'two', keys, { policy: { r: 1, w: 3, strict: true } });
+      const whole = cluster.update('n1', keys[0]!, 'two', keys, {
+        policy: { r: 1, w: 3, strict: true, conflicts: 'last-write-wins' },
+      });
       cluster.pump();
       assert.deepEqual([whole.isDone, whole.error], [true, undefined]);
       for (const key of keys) cluster.mustWrite('n1', key, undefined);

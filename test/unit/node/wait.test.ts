@@ -2,14 +2,18 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { fakeServer } from '../../support/fake-facts.ts';
 import { PumpedCluster, textOf } from '../../support/pumped-cluster.ts';
 import { shown } from '../../support/pumped-commands.ts';
+import { advanceUntil } from '../../support/pumped-faults.ts';
 import { elect } from '../../support/pumped-logs.ts';
 import { OPERATIONS } from '../../support/scripts.ts';
-import { fakeServer } from '../../support/fake-facts.ts';
-import { advanceUntil } from '../../support/pumped-faults.ts';
 
-for (const [role, origin] of [['the leader', 'n1'], ['a follower', 'n2'], ['another node', 'n4']] as const) {
+for (const [role, origin] of [
+  ['the leader', 'n1'],
+  ['a follower', 'n2'],
+  ['another node', 'n4'],
+] as const) {
   /** Writes a key that n1 leads, and n2 and n3 follow. */
   const write = (before: (cluster: PumpedCluster) => void = () => {}) => {
     const cluster = new PumpedCluster({ nodes: 4, updates: OPERATIONS });

@@ -1,15 +1,15 @@
 /** A restarted node takes leadership back only when it can serve promptly, and only to spread the leaders. */
 
-import { type NodeLimits } from '../../../src/node/api/options.ts';
-import { advanceUntil, holdAll, replyOf } from '../../support/pumped-faults.ts';
-import { leaderOf, replicaOf } from '../../support/pumped-logs.ts';
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { bytesOf } from '../../../src/base/bytes.ts';
 import type { TransactionFunction } from '../../../src/node/api/api.ts';
+import type { NodeLimits } from '../../../src/node/api/options.ts';
 import { TOPIC_NODES, topicOfKey } from '../../../src/node/api/pubsub.ts';
 import { KIND_HASH } from '../../../src/rows/names.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
+import { advanceUntil, holdAll, replyOf } from '../../support/pumped-faults.ts';
+import { leaderOf, replicaOf } from '../../support/pumped-logs.ts';
 
 const warmUpMs = 1000;
 /** A leader looks for a better one at least this often. */
@@ -29,7 +29,11 @@ const fill: TransactionFunction = {
 
 /** With four nodes, each leads one group. n1 leads that of the key. */
 function start(moreLimits: Partial<NodeLimits> = {}) {
-  const cluster = new PumpedCluster({ nodes: 4, updates: new Map([['fill', fill]]), limits: { ...limits, ...moreLimits } });
+  const cluster = new PumpedCluster({
+    nodes: 4,
+    updates: new Map([['fill', fill]]),
+    limits: { ...limits, ...moreLimits },
+  });
   cluster.advance(2 * warmUpMs, 50);
   const keys = Array.from({ length: 100 }, (_, at) => `key ${at}`);
   const key = keys.find((each) => leaderOf(cluster, each) === 'n1')!;
@@ -48,7 +52,8 @@ function start(moreLimits: Partial<NodeLimits> = {}) {
     whileAway();
     cluster.restart('n1');
   };
-  const untilFirstLeads = (): number => advanceUntil(cluster, () => leaderOf(cluster, key) === 'n1', warmUpMs + balanceMs);
+  const untilFirstLeads = (): number =>
+    advanceUntil(cluster, () => leaderOf(cluster, key) === 'n1', warmUpMs + balanceMs);
   return { cluster, key, reachesFirst, restart, untilFirstLeads };
 }
 
@@ -65,13 +70,15 @@ function stallScans(cluster: PumpedCluster): () => void {
 }
 
 describe('the warm-up of a restarted node', () => {
-
   it('ends with the leaders spread as before', () => {
     const { cluster, reachesFirst, restart, untilFirstLeads } = start();
     restart(() => cluster.advance(1800, 50));
     assert.ok(untilFirstLeads() >= warmUpMs);
     assert.ok(reachesFirst('n3') && reachesFirst('n2'));
-    assert.deepEqual(cluster.ids.map((id) => cluster.node(id).groups.leaderships), [1, 1, 1, 1]);
+    assert.deepEqual(
+      cluster.ids.map((id) => cluster.node(id).groups.leaderships),
+      [1, 1, 1, 1],
+    );
     cluster.finish();
   });
 
@@ -115,8 +122,6 @@ describe('the warm-up of a restarted node', () => {
     assert.ok(reachesFirst('n3'));
   });
 
-
-
   it('does not make blocked clients wait for its notifications', () => {
     const { cluster, key, reachesFirst, restart } = start();
     restart();
@@ -134,7 +139,7 @@ describe('the warm-up of a restarted node', () => {
     restart();
     cluster.advance(100);
     const leader = leaderOf(cluster, key)!;
-cluster.kill(replicaOf(cluster, 'n1', key).group.members.find((id) => id !== 'n1' && id !== leader)!);
+    cluster.kill(replicaOf(cluster, 'n1', key).group.members.find((id) => id !== 'n1' && id !== leader)!);
     assert.ok(!reachesFirst(leader));
     assert.equal(cluster.node(leader).figures().updatesWithoutMajority, 0);
   });
@@ -152,15 +157,12 @@ cluster.kill(replicaOf(cluster, 'n1', key).group.members.find((id) => id !== 'n1
     restart(() => {
       for (let i = 0; i < 10; i++) reachesFirst('n3', 50);
     });
-const resumeScans = stallScans(cluster);
+    const resumeScans = stallScans(cluster);
     cluster.advance(8 * warmUpMs, 50);
     assert.ok(!reachesFirst('n3'));
-resumeScans();
-untilFirstLeads();
-cluster.seat('n1').storage.range = () => assert.fail('the index is built again');
+    resumeScans();
+    untilFirstLeads();
+    cluster.seat('n1').storage.range = () => assert.fail('the index is built again');
     assert.ok(reachesFirst('n3'));
   });
-
-
-
 });

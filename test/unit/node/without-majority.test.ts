@@ -1,12 +1,12 @@
 /** Updates of a group that has no majority: they wait for one, and then fail or use plain quorum rounds. */
 
-import { elect } from '../../support/pumped-logs.ts';
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { CodedError } from '../../../src/base/errors.ts';
 import { NODE_LIMITS_DEFAULT } from '../../../src/node/api/options.ts';
 import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
 import { advanceUntil, freeze, outcomeOf, replyOf } from '../../support/pumped-faults.ts';
+import { elect } from '../../support/pumped-logs.ts';
 
 const { silenceMaxMs } = NODE_LIMITS_DEFAULT;
 
