@@ -163,7 +163,7 @@ describe('the client setups of the manual', { skip }, () => {
     await Promise.all(applications.map((each) => each.ownPort()));
     for (const each of applications) each.startLoad();
     await untilAllWork(performance.now());
-    // The first calls are slow, because their slots have no leader yet.
+    // The first calls are slow, because the nodes have not compiled their code yet.
     for (const each of applications) each.takeEnded();
   });
 

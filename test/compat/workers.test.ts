@@ -23,7 +23,6 @@ import { delay, until } from '../support/wait.ts';
 
 /** Four kills cover both victims, with and without a freeze. */
 const kills = IS_LEVEL_ALL ? 10 : 4;
-const keyOfWideSlot = '06S';
 /** The jobs that each application must run while a node is dead, and again after it has returned. */
 const jobsPerStep = 5;
 /** How long a node is frozen before every other kill, so that commands are certainly in flight to it. */
@@ -136,7 +135,7 @@ const sorted = (numbers: readonly string[]): number[] => numbers.map(Number).sor
 describe('applications connected to a node that survives', { skip }, () => {
   let cluster: TestCluster;
   let joined: Started | undefined;
-  /** The indices of the nodes that are killed. One is the wide leader. */
+  /** The indices of the nodes that are killed. The first leads at the start. */
   let victims: readonly number[] = [];
   const applications = new Map<string, Application>();
 
@@ -149,9 +148,9 @@ describe('applications connected to a node that survives', { skip }, () => {
   before(async () => {
     // Few partitions, because every restart compares them all.
     cluster = await TestCluster.start({ flags: ['--partitions', '64'] });
-    const wideLeader = await leaderOf(cluster.respPort(0), 0, keyOfWideSlot);
-    const survivor = cluster.node(0).id === wideLeader ? 1 : 0;
-    victims = [1 - survivor, 2];
+    const leader = await leaderOf(cluster.file().nodes);
+    const survivor = (leader + 2) % 3;
+    victims = [leader, (leader + 1) % 3];
     const url = `redis://127.0.0.1:${cluster.respPort(survivor)}`;
     for (const [name, programs] of Object.entries({ PHP: sessions, ...queues }))
       applications.set(name, new Application(name, programs, url, cluster.directory));
@@ -164,10 +163,12 @@ describe('applications connected to a node that survives', { skip }, () => {
     await cluster?.close();
   });
 
-  it(`neither end nor log an error through ${kills} kills of the other nodes`, async () => {
+  it(`neither end nor log an error through ${kills} kills of the other nodes`, async (test) => {
     const pids = cluster.file().nodes.map(({ pid }) => pid);
     for (let kill = 0; kill < kills; kill++) {
       const victim = victims[kill % 2]!;
+      const role = victim === (await leaderOf(cluster.file().nodes)) ? 'the leader' : 'a follower';
+      test.diagnostic(`kill ${kill + 1}: ${role}`);
       if (kill % 4 < 2) {
         process.kill(pids[victim]!, 'SIGSTOP');
         await delay(freezeMs);

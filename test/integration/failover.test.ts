@@ -1,6 +1,6 @@
 /**
  * Counters, locks and queues through a graceful restart, a kill, a freeze and a join: every command runs exactly once,
- * and no client of a surviving node gets an error. The victim is always the leader of database 1.
+ * and no client of a surviving node gets an error. The victim is always the leader.
  */
 
 import assert from 'node:assert/strict';
@@ -27,8 +27,6 @@ describe('counters, locks and queues', () => {
     const settings = { partitions: 64, limits: { requestTimeoutMs: '10s', silenceMaxMs: '3s' } };
     calm = await CalmCluster.open({ name: 'failover', nodes: 3, spares: 1, settings });
     await untilLinked(httpPorts());
-    const leader = await leaderOf(calm.ports[0]!, 1, 'any');
-    victim = calm.cluster.nodes.find(({ name }) => name === leader)!;
     for (const port of calm.ports) load.attach(port);
     await load.progress();
   });
@@ -40,6 +38,7 @@ describe('counters, locks and queues', () => {
 
   /** Runs a fault and its recovery while the clients of the other nodes continue. */
   async function survive(fault: () => unknown, recover: () => unknown): Promise<void> {
+    victim = calm.cluster.nodes[await leaderOf(calm.cluster.nodes)]!;
     await load.detach(victim.respPort);
     await fault();
     try {

@@ -239,7 +239,7 @@ describe('commands on large collections', () => {
   it('are complete at the next leader if theirs dies while it applies them', async () => {
     // The probe fails if a node resets its connection.
     await probe.terminate();
-    const leader = Number((await leaderOf(cluster.respPort(0), 0, 'applied')).slice(1)) - 1;
+    const leader = await leaderOf(cluster.file().nodes);
     const node = clients.get(2)![1 + ((leader + 1) % 3)]!;
     const elements = Array.from({ length: 2000 }, (_, at) => (at % 2 === 0 ? 'x' : `${at}`.padEnd(1000)));
     const rounds = given === undefined ? 8 : 55;
