@@ -1,5 +1,5 @@
 /**
- * Hinted handoff among real processes: a node is killed, writes go on, and when it is back everything it
+ * Hinted handoff among real processes: a node is killed, leaderless writes go on, and when it is back everything it
  * missed is brought to it at a bounded pace, by itself, and then no replica differs from another. With
  * `DURE_HANDOFF_ROWS=100000` this is the measurement of docs/reference/benchmarks.md.
  */
@@ -69,7 +69,11 @@ describe('handoff', () => {
 
   for (const nodes of [3, 5]) {
     it(`of ${nodes} nodes one is away for ${rows} writes, and is brought all it missed`, async (t) => {
-      const cluster = await TestCluster.start({ nodes, isPatient: true });
+      const cluster = await TestCluster.start({
+        nodes,
+        isPatient: true,
+        flags: ['--policy', 'PA/EC LEADERLESS'],
+      });
       ends.push(() => cluster.close());
       const last = nodes - 1;
       const others = Array.from({ length: last }, (_, i) => i);

@@ -151,7 +151,7 @@ describe('values of 8 MiB', () => {
     assert.equal(await redis.exists('k'), 0);
   });
 
-  it('reach a killed node through hints, and survive a crash of all nodes', async () => {
+  it('reach a killed node through the log, and survive a crash of all nodes', async () => {
     await nodes.stop('n3', 'SIGKILL');
     const redis = client('n1');
     await until(

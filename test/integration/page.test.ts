@@ -83,9 +83,10 @@ describe('the page of a node', { skip: skipWithoutBrowser }, () => {
   });
 
   test('says which node is down, what to do, and how much waits for it', async () => {
+    const client = new RedisClient(cluster.respPort(0));
+    await client.ask(['DURE.POLICY', 'SET', 'while-away:', 'PA/EC', 'LEADERLESS']);
     await cluster.kill(2);
     await node('n3').getByText('down', { exact: true }).waitFor();
-    const client = new RedisClient(cluster.respPort(0));
     for (let i = 0; i < 20; i++) await client.ask(['SET', `while-away:${i}`, 'v']);
     client.end();
     await node('n3')
@@ -168,12 +169,11 @@ describe('the page of a node', { skip: skipWithoutBrowser }, () => {
     const { pid } = cluster.node(1);
     await node('n2').getByRole('button', { name: 'Kill' }).click();
     await until(() => !isAlive(pid), 'n2 is killed', BROWSER_MS);
-    await node('n2')
-      .getByText(/\d+ hints pending/)
-      .waitFor();
+    const lag = node('n2').getByText(/ behind/);
+    await lag.waitFor();
     await page.getByText('writes reach 2 of 3 replicas: 100 % of the keys').waitFor();
     await node('n2').getByRole('button', { name: 'Revive' }).click();
-    await node('n2').getByText('no hints pending').waitFor();
+    await lag.waitFor({ state: 'hidden' });
     await node('n2').getByRole('button', { name: 'Freeze' }).click();
     await node('n2').getByText('down', { exact: true }).waitFor();
     assert.ok(isAlive(cluster.node(1).pid), 'it is frozen, not dead');
@@ -184,7 +184,7 @@ describe('the page of a node', { skip: skipWithoutBrowser }, () => {
     assert.notEqual(await statusOf(1, 'n2'), 'down', 'it runs, and takes requests');
     await node('n2').getByRole('button', { name: 'Restore links' }).click();
     await until(async () => (await statusOf(0, 'n2')) === 'alive', 'the others hear n2', BROWSER_MS);
-    await node('n2').getByText('no hints pending').waitFor();
+    await lag.waitFor({ state: 'hidden' });
     await page.getByRole('slider').fill('0');
     await page.getByRole('link', { name: 'Overview' }).click();
   });

@@ -127,11 +127,15 @@ describe('dure status', () => {
   });
 
   it('one killed under writes: what the others say, what waits for it, and what to do', async () => {
-    await cluster.kill(2);
     const client = new Redis({ host: '127.0.0.1', port: cluster.respPort(0) });
     client.on('error', () => {});
     try {
-      for (let i = 0; i < 200; i++) await client.set(`key${i}`, `value${i}`);
+      await client.call('DURE.POLICY', 'SET', 'hinted:', 'PA/EC', 'LEADERLESS');
+      await cluster.kill(2);
+      await client.set('logged', 'value');
+      const lags = async (): Promise<boolean> => (await told()).nodes[2]!.others.lagMs > 0;
+      await until(lags, 'a missed entry of the log is lag', 40_000);
+      for (let i = 0; i < 200; i++) await client.set(`hinted:${i}`, `value${i}`);
     } finally {
       client.disconnect();
     }
