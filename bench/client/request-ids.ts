@@ -72,7 +72,7 @@ try {
   await using withIds = await connect({ nodes });
   console.log('µs of CPU per call, all nodes + client');
   for (const [name, call] of Object.entries(calls)) {
-    // Warm up the compilers and the slots' leaders.
+    // Warm up the compilers.
     await measure(cluster, [without, withIds], call, Number(flags.seconds));
     const totals = await measure(cluster, [without, withIds], call, Number(flags.seconds));
     const [plain, once] = totals.map(({ calls: count, nodesMs, clientMs }) =>

@@ -60,7 +60,7 @@ function functionName({ callFrame }: ProfileNode): string {
   return `${name} ${place(url)}:${lineNumber + 1}`;
 }
 
-/** `src/engine`, `src/node/consensus`, `node:internal`, `node:net`, a package, or a kind of native code. */
+/** `src/engine`, `src/node/groups`, `node:internal`, `node:net`, a package, or a kind of native code. */
 function partName({ callFrame }: ProfileNode): string {
   const { functionName, url } = callFrame;
   if (url === '') return functionName.startsWith('(') ? functionName : '(native)';

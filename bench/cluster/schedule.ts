@@ -1,9 +1,8 @@
 /**
  * The jobs of a scene, in the order in which they run: filling, then each workload's warm-up and rounds.
  *
- * A command over several slots leaves them lent to the wide leader, which changes the path of every key in those slots,
- * whatever its name. Even a returned slot takes no blind linearizable writes (docs/internals/cross-slot.md). So no job
- * spans slots until every single-slot workload has finished all its rounds.
+ * A transaction over several groups leaves its partitions lent to the wide leader, which changes the path of all their
+ * keys (docs/internals/cross-slot.md). So no job spans slots until every single-slot workload has finished all its rounds.
  */
 
 import { fillingOf, spansSlots } from './commands.ts';
@@ -93,7 +92,7 @@ export function schedule(
     }
   }
   for (const workload of workloads) if (!wide.includes(workload)) addRounds(workload);
-  // Reading every key borrows the slots, so that no round pays for loans, whichever workloads were selected.
+  // Release 0.3.0, which `--before` may name, borrows slots even to read them. No round should pay for that.
   if (wide[0] !== undefined)
     for (const system of systems) add(system, wide[0], 'borrow', { ...once, operation: 'mget', pipeline: 1 });
   for (const workload of wide) addRounds(workload);

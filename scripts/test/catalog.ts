@@ -86,12 +86,15 @@ export const AREAS: readonly Area[] = [
   // Requests and consensus
   {
     paths: [
-      ...under('src', 'coordinator paxos replica wire node/node.ts'),
-      ...under('src/node', 'api consensus requests shared'),
+      ...under('src', 'coordinator log replica wire node/node.ts'),
+      ...under('src/node', 'api groups requests shared'),
     ],
     tests: [
       ...under('integration', 'failover flush kill* presets registers transactions examples overload'),
-      ...under('integration', 'client-registers client-request-ids differential-moves'),
+      ...under(
+        'integration',
+        'client-registers client-request-ids differential-moves long-commands lost-disk',
+      ),
       ...under('sim', 'scenarios simulation overload'),
       ...under('released', 'data journal'),
       ...under('unit/node', 'large-records leader-death sole-member'),
@@ -183,7 +186,7 @@ export const AREAS: readonly Area[] = [
   },
   // The cluster
   {
-    paths: under('src', 'ring topology node/topology node/rebalancing'),
+    paths: under('src', 'paxos ring topology node/topology node/rebalancing'),
     tests: [
       ...under('integration', 'churn grow one-becomes-three zones cluster-clients'),
       ...under('unit/node', 'rebalancing topology-failures two-lists'),
@@ -255,7 +258,7 @@ export const AREAS: readonly Area[] = [
     ],
   },
   {
-    paths: under('src', 'commands/dump main/import main/export main/transfer node/requests/inserts'),
+    paths: under('src', 'commands/dump main/import main/export main/transfer'),
     tests: [
       ...under(
         'integration',

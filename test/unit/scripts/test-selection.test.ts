@@ -75,7 +75,7 @@ describe('the selection for CI', () => {
 
   it('offers every other test and search exactly once', () => {
     const rest = [...files.filter((file) => levelOf(file) === 'all'), ...suite.searches].sort();
-    for (const changed of [[], ['src/node/consensus/slot-consensus.ts', 'sim/run.ts']]) {
+    for (const changed of [[], ['src/log/replicated-log.ts', 'sim/run.ts']]) {
       const { required, optional } = select(changed);
       assert.equal(required.length > 0, changed.length > 0);
       assert.deepEqual(contentOf([...required, ...optional]).sort(), rest);
