@@ -55,7 +55,7 @@ export interface Status {
   readonly hasLeader: boolean;
 }
 
-/** Tells the receiver to start an election, unless it has promised more than `ballot`. Raft's TimeoutNow. */
+/** Tells the receiver to start an election, unless it has promised more than `ballot`. A leader transfers to the sender instead. */
 export interface Campaign {
   readonly type: 'campaign';
   readonly ballot: Ballot;

@@ -17,6 +17,8 @@ export class Progress {
   next: number;
   /** A rejection of an earlier round is outdated. */
   probedFrom = 0;
+  /** The follower's commit index at its last rejection. */
+  rejectedAt = -1;
   /** A message is due although there may be nothing new. */
   isDue = true;
   sentAt = 0;

@@ -38,6 +38,8 @@ export interface LogHost<E extends Entry> {
   readonly epoch: number;
   /** False while the node cannot tell whether its disk has lost data. */
   readonly mayVote: boolean;
+  /** False while writes fail, so that no promise could be stored. */
+  readonly canStore?: boolean;
   /** A byte that followers report to the leader's host. */
   readonly health: number;
   /** After so many milliseconds an unanswered message is repeated. */
@@ -100,6 +102,8 @@ export class ReplicatedLog<E extends Entry> {
 
   // Leader.
   readonly followers: Map<Member, Progress> = new Map();
+  /** A member that asks to lead, for an origin that cannot reach this one. */
+  challenger: Member | undefined = undefined;
   /** The index of this ballot's first entry. */
   #first = 0;
   /** The latest round that a read waits for. */
@@ -148,7 +152,8 @@ export class ReplicatedLog<E extends Entry> {
       else if (message.type === 'appended') this.#onAppended(from, message);
       else if (message.type === 'request-vote') this.#onRequestVote(from, message);
       else if (message.type === 'vote') this.#onVote(from, message);
-      else if (this.role === 'follower' || this.role === 'pre-candidate') this.#campaign();
+      else if (this.role === 'leader') this.challenger = from;
+      else if (this.role !== 'candidate') this.#campaign();
     }
   }
 
@@ -224,7 +229,7 @@ export class ReplicatedLog<E extends Entry> {
   /** Starts an election, unless a majority reveals a live leader with a ballot above `suspected`. */
   elect(suspected: Ballot): void {
     if (this.role === 'pre-candidate') this.#suspected = Math.max(this.#suspected, suspected);
-    if (this.role !== 'follower' || !this.#reachesQuorum) return;
+    if (this.role !== 'follower' || this.#host.canStore === false || !this.#reachesQuorum) return;
     this.#become('pre-candidate');
     this.#suspected = suspected;
     this.#poll();
@@ -246,7 +251,8 @@ export class ReplicatedLog<E extends Entry> {
   }
 
   #sendStatus(to: Member, round: number): void {
-    const { promised, isVoter, role } = this;
+    const { promised, role } = this;
+    const isVoter = this.isVoter && this.#host.canStore !== false;
     const owner = ownerOf(promised);
     const hasLeader =
       owner === this.#host.self ? role === 'leader' || role === 'candidate' : this.#host.isLive(owner);
@@ -298,6 +304,8 @@ export class ReplicatedLog<E extends Entry> {
     let [best, highest] = [host.self, this.entries.last];
     for (const [member, { last }] of voters)
       if (comparePositions(last, highest) > 0) [best, highest] = [member, last];
+    // A leader that answers is asked to hand over. Under load, an election against it would find the voters ahead.
+    if (this.#statuses.get(ownerOf(ballot))?.hasLeader && ballot > 0) best = ownerOf(ballot);
     if (!isLed && !this.#mayElect(highest)) return;
     this.#promise(ballot);
     this.#become('follower');
@@ -513,8 +521,13 @@ export class ReplicatedLog<E extends Entry> {
       progress.state = 'replicating';
       progress.acknowledged(message);
       this.#advance();
-    } else if (this.entries.has(resumeAfter)) progress.restart('probing', resumeAfter.index + 1, this.#round);
+      return;
+    }
+    if (this.entries.has(resumeAfter)) progress.restart('probing', resumeAfter.index + 1, this.#round);
     else progress.restart('checkpointing', 1, this.#round);
+    // A follower that takes nothing is tried again by `tick`.
+    progress.isDue = resumeAfter.index !== progress.rejectedAt;
+    progress.rejectedAt = resumeAfter.index;
   }
 
   #advance(): void {

@@ -17,6 +17,7 @@ import { FITNESS, FITNESS_MASK, GroupReplica } from './replica/group-replica.ts'
 const transferRetries = 2;
 /** The least time between transfers that only spread the load, in milliseconds. */
 const balanceEveryMs = 2000;
+const contestedMs = 15_000;
 
 export class GroupMember implements ReplicaListener, Scheduled {
   readonly replica: GroupReplica;
@@ -82,6 +83,7 @@ export class GroupMember implements ReplicaListener, Scheduled {
     if (leader === undefined) return;
     this.#environment.leaderships--;
     leader.end();
+    for (const node of this.replica.group.candidates) this.#notify(node, this.replica.log.promised);
   }
 
   evicted(entry: GroupEntry): void {
@@ -115,7 +117,11 @@ export class GroupMember implements ReplicaListener, Scheduled {
     const { group, log } = this.replica;
     this.leader = new Leader(this.#environment, this.replica, () => this.schedule());
     this.#environment.leaderships++;
-    this.#balanceAt = now + balanceEveryMs;
+    // An origin that has given up a live node would do so again.
+    const isContested = [...this.#askers.values()].some(
+      (ballot) => ballot > 0 && this.replica.isLive(ownerOf(ballot)),
+    );
+    this.#balanceAt = now + (isContested ? contestedMs : balanceEveryMs);
     this.#environment.context.log.write('debug', 'leader-elected', {
       group: group.members.join(),
       ballot: log.promised,
@@ -131,7 +137,8 @@ export class GroupMember implements ReplicaListener, Scheduled {
     const { replica } = this;
     const { log } = replica;
     if (this.#transfer === undefined) {
-      const to = now < this.#transferAt ? undefined : this.#successor(now);
+      const to = now < this.#transferAt ? undefined : (log.challenger ?? this.#successor(now));
+      log.challenger = undefined;
       if (to === undefined) return;
       this.#transfer = { to, until: now + transferRetries * replica.retryMs, isSent: false };
     }
@@ -199,8 +206,18 @@ export class GroupMember implements ReplicaListener, Scheduled {
     if (!log.isVoter) return false;
     if (log.stable < log.entries.last.index || log.isRecovering || state.needsLeader) return true;
     if (group.isChanging && state.epoch !== epoch) return true;
-    const isWanted = group.candidates[0] === context.self || log.common < log.entries.last.index;
-    return isWanted && liveCountOf(context, group) === group.candidates.length;
+    return log.common < log.entries.last.index && liveCountOf(context, group) === group.candidates.length;
+  }
+
+  /** True if this is the preferred leader of a healthy group. An early election saves the first request its round trips. */
+  get wantsLeader(): boolean {
+    const { group, log } = this.replica;
+    const { context } = this.#environment;
+    return (
+      log.isVoter &&
+      group.candidates[0] === context.self &&
+      liveCountOf(context, group) === group.candidates.length
+    );
   }
 
   /** True if work in progress depends on frequent ticks. */

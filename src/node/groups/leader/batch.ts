@@ -425,6 +425,7 @@ export class Batch implements BatchKeys, RunningBatch {
       for (const state of this.#states.values()) if (state.isDeletedUnseen) this.#deferDelete(state);
     }
     owner.draft.bytes = Math.max(owner.draft.bytes, this.#bytes);
+    if (hasWaited) owner.draft.dependsOn = owner.draft.index;
     for (const job of this.jobs) owner.finish(job);
     this.end();
   }

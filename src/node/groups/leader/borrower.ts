@@ -16,15 +16,16 @@ import { returnedFor } from '../../shared/returned-request.ts';
 import { roundTripMsOf } from '../environment.ts';
 import type { Group } from '../layout.ts';
 import { unitOf } from '../layout.ts';
-import type { Delivery } from '../replica/entry.ts';
 import { bytesOfRows } from '../replica/entry.ts';
 import type { Draft } from './draft.ts';
 import type { Condition, Job } from './job.ts';
 
 /** A loan that no request across groups has used for so many milliseconds is given up when its owner asks. */
 const idleMsDefault = 1000;
-/** Writes for another group are refused while so many of its deliveries, or bytes, are outstanding. */
-const backlogMax = { deliveries: 10_000, bytes: 32 * 1024 * 1024 };
+/** The limit on undelivered rows. Writes for a group that exceeds its share are refused. */
+const backlogBytesMax = 64 * 1024 * 1024;
+/** What a delivery counts besides its rows. */
+const deliveryBytes = 2048;
 
 interface Loan {
   readonly owner: Group;
@@ -167,11 +168,12 @@ export class Borrower {
     for (const [unit, { phase, usedAt }] of this.#loans)
       if (phase === 'refused' && usedAt < this.#now) this.#loans.delete(unit);
     this.#now = now;
-    const isCongested = (queue: readonly Delivery[]): boolean =>
-      queue.length > backlogMax.deliveries ||
-      queue.reduce((bytes, { rows }) => bytes + bytesOfRows(rows), 0) > backlogMax.bytes;
-    this.#congested = [...this.#draft.state.deliveries].flatMap(([to, queue]) =>
-      isCongested(queue) ? [to] : [],
-    );
+    const queues = [...this.#draft.state.deliveries].map(([to, queue]) => ({
+      to,
+      bytes: queue.reduce((sum, { rows }) => sum + deliveryBytes + bytesOfRows(rows), 0),
+    }));
+    this.#congested = queues
+      .filter(({ bytes }) => bytes > backlogBytesMax / queues.length)
+      .map(({ to }) => to);
   }
 }

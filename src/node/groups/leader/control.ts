@@ -68,11 +68,15 @@ export function* runControl(
       return null;
     }
     case 'release':
+      // This group may have skipped the epoch, and then serves on.
+      requireEpoch(state, control.epoch);
       yield () =>
         state.pauses.size === 0 && [...state.loans.values()].every(({ epoch }) => epoch >= control.epoch);
+      draft.coverLocalRows();
       yield* delivered(draft, draft.index, control.to);
       return null;
     case 'pause':
+      draft.coverLocalRows();
       draft.change({ ...control, time: state.time });
       return null;
     case 'resume': {
@@ -91,6 +95,11 @@ export function* runControl(
     default:
       throw new CodedError('unsupported', 'fail', 'this node does not know a request of a later release');
   }
+}
+
+function requireEpoch(state: GroupState, epoch: number): void {
+  if (state.epoch !== epoch)
+    throw new CodedError('unavailable', 'fail', 'the request is of an earlier epoch');
 }
 
 function observe(context: NodeContext, time: HlcReading): void {
@@ -165,10 +174,10 @@ function* lend(
   yield () =>
     state.epoch !== loan.epoch ||
     !(loan.units.some(isAwaited) || usersOf().some(({ mode }) => mode === 'alone'));
-  if (state.epoch !== loan.epoch)
-    throw new CodedError('unavailable', 'fail', 'the borrower is in an earlier epoch');
+  requireEpoch(state, loan.epoch);
   for (const batch of usersOf()) batch.isStale = true;
   for (const unit of loan.units) transfers.recalled.delete(unit);
+  draft.coverLocalRows();
   draft.change(loan);
   // The borrower reads a majority. Any live replica may be coordinating updates of leaderless keys until it has applied the loan.
   const end = yield* stable(draft, draft.index);

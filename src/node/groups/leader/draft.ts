@@ -33,8 +33,9 @@ export class Draft {
   readonly overlay: Overlay = new Overlay();
   /** The bytes of its rows and results. */
   bytes = 0;
-  /** The results so far depend on the entries up to here. */
+  /** This iteration's results have seen the rows of the entries up to here, and all have seen the last change of the state. */
   dependsOn = 0;
+  changedAt = 0;
   #rows: LoggedRow[] = [];
   #changes: Change[] = [];
   #sessions: OriginSession[] = [];
@@ -48,9 +49,9 @@ export class Draft {
     this.state = new GroupState({ ...replica.state.checkpoint(), receipts: [] });
     this.#loggedTime = this.state.time;
     environment.context.identity.hlc.observe(this.state.time.time, this.state.time.logical);
-    for (const { content } of entries.inMemory) for (const row of content.rows) this.overlay.add(row);
+    for (const { content } of entries.inMemory) for (const row of content.rows) this.overlay.add(row, commit);
     for (const { isCopy, rows } of this.state.undelivered)
-      if (!isCopy) for (const row of rows) this.overlay.add(row);
+      if (!isCopy) for (const row of rows) this.overlay.add(row, commit);
   }
 
   get isEmpty(): boolean {
@@ -68,6 +69,13 @@ export class Draft {
   change(change: Change): void {
     this.state.change(change);
     this.#changes.push(change);
+  }
+
+  /** Raises the log's time above the rows that came around it, for another node that is about to write later ones. */
+  coverLocalRows(): void {
+    const { context } = this.environment;
+    const { time, logical } = context.identity.hlc;
+    if (clockSetBackMs(context) === 0) this.state.advanceTo({ time, logical });
   }
 
   addResult(job: Job): void {
@@ -98,6 +106,7 @@ export class Draft {
       const other = source === 'copied' ? undefined : owner === replica.group ? layout.mirrorOf(plan) : owner;
       overlay.add(
         each,
+        replica.log.entries.last.index + 1,
         source === 'fresh' ? context.replica.unloggedChanges[slot] : isExecuted ? -1 : undefined,
       );
       this.bytes += each.row.length;
@@ -145,8 +154,17 @@ export class Draft {
       const pieces = this.replica.isSole ? [this.#rows] : this.#piecesOf(this.#rows);
       const rows = pieces.pop()!;
       for (const piece of pieces) this.#append({ ...CONTENT_NONE, time, rows: piece }, true);
-      this.#append({ time, changes: this.#changes, receipts: this.#sessions.map(takeReceipts), rows }, false);
-      if (this.#changes.length > 0) this.dependsOn = this.replica.log.entries.last.index;
+      let changes: Change[] = [];
+      for (const change of this.#changes) {
+        changes.push(change);
+        if (change.type !== 'send' || this.replica.isSole || bytesOfRows(change.rows) < pieceBytesDefault)
+          continue;
+        this.#append({ ...CONTENT_NONE, time, changes }, true);
+        changes = [];
+      }
+      this.#append({ time, changes, receipts: this.#sessions.map(takeReceipts), rows }, false);
+      if (this.#changes.some(({ type }) => type !== 'forget'))
+        this.changedAt = this.replica.log.entries.last.index;
       this.#loggedTime = time;
       this.#rows = [];
       this.#changes = [];

@@ -52,7 +52,7 @@ export function readAtOnce(
   const { replica } = lane;
   const { rowKey, policy } = state;
   const pending = draft.overlay.get(rowKey);
-  if (pending !== undefined) draft.dependsOn = draft.index;
+  if (pending !== undefined) draft.dependsOn = Math.max(draft.dependsOn, pending.index);
   if (comparesReplicas(policy, lane)) return false;
   let stored: Row | undefined;
   if (!isOwn || !draft.replica.isComplete) {
@@ -126,7 +126,6 @@ function readMajority(
 ): void {
   // The row may leave the overlay before the replies arrive.
   const pending = draft.overlay.pendingRow(rowKey);
-  if (pending !== undefined) draft.dependsOn = draft.index;
   const request = {
     rowKey,
     plan: lane.plans.of(rowKeySlot(rowKey)),

@@ -34,7 +34,7 @@ const tickEveryMs = 10;
 interface Outstanding {
   readonly index: number;
   readonly round: number;
-  readonly jobs: readonly Job[];
+  readonly jobs: Job[];
 }
 
 /** A question for the commit index. */
@@ -133,7 +133,11 @@ export class Leader implements ExecutorListener, ControlledLeader {
     // Its predecessor was lost or refused.
     else if (after !== 0 && job.previous === undefined && inherited === undefined)
       this.refuse(job, undefined);
-    else if (refusal !== undefined && attempt.hasReceipt) this.refuse(job, refusal);
+    else if (
+      refusal !== undefined &&
+      (attempt.hasReceipt || operation.operation === 'deliver' || operation.operation === 'lend')
+    )
+      this.refuse(job, refusal);
     else if (inherited?.status === 'returned') {
       job.fail(returnedFor('out-of-order'));
       this.executed(job);
@@ -185,7 +189,10 @@ export class Leader implements ExecutorListener, ControlledLeader {
     const isAppended = draft.seal();
     if (this.#executed.length === 0) return;
     // An entry that commits confirms the ballot too.
-    const [index, round] = isAppended ? [log.entries.last.index, 0] : [draft.dependsOn, log.confirm()];
+    const [index, round] = isAppended
+      ? [log.entries.last.index, 0]
+      : [Math.max(draft.dependsOn, draft.changedAt), log.confirm()];
+    draft.dependsOn = 0;
     this.#outstanding.push({ index, round, jobs: this.#executed });
     this.#executed = [];
   }
@@ -338,8 +345,12 @@ export class Leader implements ExecutorListener, ControlledLeader {
       new CodedError(refusal.code, 'unknown', refusal.message.replace('; nothing was written', '')),
     );
     for (const { jobs } of this.#outstanding.filter(({ index }) => index > this.#replica.log.commit))
-      for (const { session, number } of jobs)
-        if (!session.isAnswered(number)) this.#send(session, { number, status: 'failed', value });
+      for (const { session, number, operation } of jobs.splice(0)) {
+        const result: Result = operation.isReadOnly
+          ? { number, status: 'returned', value: RETURN_REASONS.indexOf('unavailable') }
+          : { number, status: 'failed', value };
+        this.#send(session, result);
+      }
   }
 
   /** Ends the leadership. The origins repeat their requests at the next leader, which has the receipts. */

@@ -13,13 +13,14 @@ import type { PendingRows } from '../../shared/collections.ts';
 import type { LoggedRow } from '../replica/entry.ts';
 
 export interface OverlayRow {
-  readonly rowKey: RowKey;
   row: Row;
+  /** Its entry, or the first of those that commit together. */
+  index: number;
   /** How many logged rows it stands for. */
   count: number;
   /**
    * Set if this leader derived the row from the key's latest version: `Replica.unloggedChanges` of its slot at that time,
-   * or -1. While that count stands, the stored row adds nothing.
+   * or -1. While that stands, the stored row adds nothing.
    */
   derivedAt: number | undefined;
 }
@@ -45,15 +46,16 @@ export class Overlay implements PendingRows {
     return this.#rows.keys();
   }
 
-  add({ rowKey, row }: LoggedRow, derivedAt?: number): void {
+  add({ rowKey, row }: LoggedRow, index: number, derivedAt?: number): void {
     const known = this.#rows.get(rowKey);
     if (known !== undefined) {
       known.row = derivedAt === undefined ? mergeRows(rowKey, known.row, row) : row;
       known.count++;
+      known.index = index;
       known.derivedAt = derivedAt;
       return;
     }
-    this.#rows.set(rowKey, { rowKey, row, count: 1, derivedAt });
+    this.#rows.set(rowKey, { row, index, count: 1, derivedAt });
     if (isHeadKey(rowKey)) return;
     const head = headOf(rowKey);
     this.#parts.set(head, (this.#parts.get(head) ?? new Set<RowKey>()).add(rowKey));

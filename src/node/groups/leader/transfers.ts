@@ -83,6 +83,7 @@ export class Transfers {
     for (const from of state.awaited) {
       if (!this.#isDue('release', from)) continue;
       this.#ask(from, { type: 'release', to: replica.group.id, epoch }, 0, () => {
+        draft.coverLocalRows();
         if (state.epoch === epoch) draft.change({ type: 'acquire', from });
       });
     }

@@ -45,6 +45,12 @@ export class LeaderSearch {
     return this.ballot === 0 ? undefined : this.group.members[ownerOf(this.ballot)];
   }
 
+  /** Like `find`, but also asks a known leader now and then, which may have stepped down without notice. */
+  verify(now: number): void {
+    if (this.leader === undefined) this.find(now);
+    else if (now >= this.#askAt + this.#patienceMs) this.#ask(this.leader, now);
+  }
+
   /** Starts or continues the search. */
   find(now: number): void {
     const { context } = this.#environment;

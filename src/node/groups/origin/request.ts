@@ -51,6 +51,10 @@ export class LogRequest {
   startedAt = 0;
   enteredAt = 0;
   resumeAt = 0;
+  /** `Replica.unloggedCount` when it entered its stream. */
+  unloggedCount = 0;
+  /** A later write of its connection may have been executed. */
+  isOvertaken = false;
   /** Since when leaders have been unable to run it. */
   failingSince: number = Number.POSITIVE_INFINITY;
   refusal: CodedError | undefined = undefined;

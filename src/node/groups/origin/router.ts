@@ -296,7 +296,8 @@ export class Router implements StreamListener, Scheduled {
       return;
     }
     if (replica === undefined || replica.applied < index) reply = undefined;
-    else if (transaction !== undefined) reply = runOnSnapshot(transaction, committedRows(replica, context));
+    else if (transaction !== undefined)
+      reply = runOnSnapshot(transaction, committedRows(replica, context, request.unloggedCount));
     else if (!request.isAdmitted && large.isActive && context.replica.sizeOf(rowKey) > LARGE_BYTES) {
       if (options.isSmallOnly === true) {
         this.#finish(request, ERROR_LARGE_ROW);
@@ -338,7 +339,9 @@ export class Router implements StreamListener, Scheduled {
     if (status === 'extended') this.extend(request, value as number);
     else if (status === 'refused' || status === 'script-unknown') {
       if (value !== null) this.#onRefused(request, errorOfValue(value));
-    } else if (status === 'unkept' && !request.operation.isReadOnly) {
+      // The leader does not know its predecessor, and will not be sent it.
+      else if (request.previous?.isInStream === false && !request.isInDoubt) this.#return(request);
+    } else if (status === 'unkept' && (!request.operation.isReadOnly || request.isOvertaken)) {
       const message = `the leader changed during the write, and its reply was not kept: it exceeds ${RECEIPT_BYTES_MAX} bytes`;
       this.#finish(request, new CodedError('deadline-exceeded', 'unknown', message));
     } else {

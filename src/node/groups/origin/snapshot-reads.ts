@@ -16,7 +16,6 @@ import { KeyState, TransactionView } from '../../requests/batches/transaction-vi
 import type { Transaction } from '../../requests/transaction.ts';
 import type { NodeContext } from '../../shared/context.ts';
 import { comparesReplicas } from '../leader/latest-rows.ts';
-import { isRowAfter } from '../replica/entry.ts';
 import type { GroupReplica } from '../replica/group-replica.ts';
 
 /** Returns a row, undefined for none, or `unknown`. */
@@ -78,14 +77,18 @@ export function runOnSnapshot(transaction: Transaction, rowOf: RowSource): Updat
   }
 }
 
-/** Returns the local rows as a snapshot of the committed log. */
-export function committedRows(replica: GroupReplica, lane: NodeContext): RowSource {
+/**
+ * Returns the local rows as a snapshot of the committed log.
+ * @param unloggedCount `Replica.unloggedCount` before the commit index was requested
+ */
+export function committedRows(replica: GroupReplica, lane: NodeContext, unloggedCount: number): RowSource {
   return (rowKey) => {
     if (!replica.serves(lane, rowKeySlot(rowKey)) || lane.replica.wouldBlock(rowKey, 'value'))
       return 'unknown';
-    const row = lane.replica.current(rowKey);
     // Anti-entropy copies single rows ahead of the log, which would expose half of a transaction.
-    return row !== undefined && isRowAfter(row, replica.state.time) ? 'unknown' : row;
+    return lane.replica.unloggedChanges[rowKeySlot(rowKey)]! > unloggedCount
+      ? 'unknown'
+      : lane.replica.current(rowKey);
   };
 }
 

@@ -72,6 +72,10 @@ export class Stream implements Scheduled {
     request.phase = 'unsent';
     request.number = ++this.#number;
     request.enteredAt = now;
+    request.unloggedCount = this.#environment.context.replica.unloggedCount;
+    if (!request.operation.isReadOnly)
+      for (let read = request.previous; read?.operation.isReadOnly; read = read.previous)
+        read.isOvertaken = true;
     this.requests.set(request.number, request);
     this.#unsent.push(request);
     this.#environment.schedule(this);
@@ -172,7 +176,7 @@ export class Stream implements Scheduled {
         request.phase = 'unsent';
         isAnyRefused = true;
         this.#includesSources ||= result.status === 'script-unknown';
-        if (result.value !== null && ballot === this.#sentTo) this.#resumeAt = context.now() + pauseMs;
+        if (ballot === this.#sentTo && !this.#includesSources) this.#resumeAt = context.now() + pauseMs;
       } else if (request.operation.kind === 'control' && compareMarks(time, context.identity.hlc) > 0) {
         // A group that takes over a partition must write later timestamps than the one before it.
         result = { ...result, status: 'failed', value: valueOfError(clockDoubtedError(context, 'done')) };

@@ -64,7 +64,7 @@ export interface Receipts extends Answered {
 }
 
 export interface EntryContent {
-  /** No row that the entry writes is later, and the rows of all later entries are. */
+  /** No row of this or an earlier entry is later. */
   readonly time: HlcReading;
   readonly changes: readonly Change[];
   readonly receipts: readonly Receipts[];
@@ -196,8 +196,4 @@ export function timeOfRow(row: Row): HlcReading {
 
 export function timeOfMark(mark: Timestamp): HlcReading {
   return { time: timestampTime(mark), logical: timestampLogical(mark) };
-}
-
-export function isRowAfter(row: Row, { time, logical }: HlcReading): boolean {
-  return (rowTime(row) - time || rowLogical(row) - logical) > 0;
 }

@@ -210,6 +210,10 @@ export class GroupReplica implements LogHost<GroupEntry>, StoredWaiter {
     return this.#mayVote && !this.#environment.isSuspended;
   }
 
+  get canStore(): boolean {
+    return this.failure === undefined;
+  }
+
   get health(): number {
     const context = this.#context;
     const { links } = context;

@@ -36,11 +36,8 @@ export class Retention {
   }
 
   /** Returns the position up to which entries should be dropped now, if any. */
-  tick(
-    now: number,
-    { entries: { base, evicted }, common }: ReplicatedLog<GroupEntry>,
-    hasPeers: boolean,
-  ): Position | undefined {
+  tick(now: number, { entries, common }: ReplicatedLog<GroupEntry>, hasPeers: boolean): Position | undefined {
+    const { base, evicted } = entries;
     const environment = this.#environment;
     const { storage, context } = environment;
     if (evicted.index > (this.#segments.at(-1)?.end ?? base).index) {
@@ -62,10 +59,12 @@ export class Retention {
     for (let first = this.#segments[0]; first !== undefined; first = this.#segments[0]) {
       const isNeeded = first.end.index > common || now - first.commonAt < keepMs;
       if (isNeeded && now - first.at < absenceMsMax && environment.retainedBytes <= bytesMax) break;
+      const index = base.index + droppedEntriesMax;
+      const ballot = index < first.end.index ? entries.ballotAt(index) : undefined;
+      if (ballot !== undefined) return { index, ballot };
       environment.retainedBytes -= first.bytes;
       end = first.end;
       this.#segments.shift();
-      if (end.index - base.index >= droppedEntriesMax) break;
     }
     return end;
   }
