@@ -11,7 +11,7 @@ import { hasLargeClockJumps } from './faults.ts';
 import { UNDECIDED } from './linearizability/checker.ts';
 import { loadMutant, mutantNamed } from './mutants/load.ts';
 import type { Finding } from './oracles/oracle.ts';
-import { drawPlan, hasLoggedWrites, isLinearizablePlan, type Plan, type PlanBias } from './plan.ts';
+import { drawPlan, isLinearizablePlan, type Plan, type PlanBias } from './plan.ts';
 import { hasRenewals } from './renewals.ts';
 import { runPlan } from './run.ts';
 import { TARGETED_SEARCHES } from './targeted-search.ts';
@@ -46,17 +46,6 @@ const ordinarySearches: readonly Omit<MutantSearch, 'seedsMax'>[] = [
     mutant: 'expiry-deletes-renewal',
     oracle: 'P1',
     mayDetect: ({ notifications }) => notifications !== undefined,
-  },
-  {
-    mutant: 'row-dropped-before-record',
-    oracle: 'P4',
-    mayDetect: ({ eviction, transfers, nodes, churn }) =>
-      eviction !== undefined && transfers !== undefined && nodes <= 1 + (churn?.changes.length ?? 0),
-  },
-  {
-    mutant: 'mset-skips-loans',
-    oracle: 'P14',
-    mayDetect: (plan) => plan.transfers !== undefined && hasLoggedWrites(plan) && !isLinearizablePlan(plan),
   },
   { mutant: 'expiry-rewrites-value', oracle: 'P4', mayDetect: hasRenewals },
   { mutant: 'eviction-becomes-base', oracle: 'eviction', mayDetect: hasEvictedSiteCounters },

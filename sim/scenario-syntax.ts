@@ -1,7 +1,9 @@
 /** Shared parts of the scenario language: its error class, parsing helpers and link actions. */
 
 import type { CodedError } from '../src/base/errors.ts';
+import { ErrorReply } from '../src/resp/value.ts';
 import type { SimNetwork } from './network.ts';
+import type { Reply } from './resp.ts';
 
 /** A failed expectation or a syntax error in a scenario. */
 export class ScenarioError extends Error {
@@ -17,6 +19,12 @@ export interface ScenarioRequest {
 export function answerOnce(request: ScenarioRequest, error: CodedError | undefined, answer: string): void {
   if (request.answer !== undefined) throw new ScenarioError('a request was answered twice');
   request.answer = error === undefined ? answer : error.outcome === 'none' ? 'error' : error.outcome;
+}
+
+/** Formats replies as words, and an error as its outcome. */
+export function formatReply(reply: Reply): string {
+  if (reply instanceof ErrorReply) return reply.code === 'UNKNOWN' ? 'unknown' : 'fail';
+  return Array.isArray(reply) ? reply.map(formatReply).join(' ') : String(reply ?? 'nothing');
 }
 
 /** Removes `name` and the token after it, and returns that token. */

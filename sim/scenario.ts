@@ -11,8 +11,11 @@
  *                                 # news (a starting process fetches the topology from peers),
  *                                 # sites 80ms (node a is site a, and so on, with this round trip),
  *                                 # queue 8 (frames in the send queue of a connection)
+ *                                 # path log, path leaderless (the only path that the scenario is for),
+ *                                 # retention off (a replica that was away needs a checkpoint)
  * write k v1 at a -> ok           # a request and its expected result: ok, fail, unknown, error
  * read k at b r=1 -> v1           # the value, nothing or error
+ * send SET k 1 ; GET k at a -> OK 1 # a pipeline of Redis commands; incr k and setnx k v need no send
  * put k v1 at a                   # with policy siblings; also get k at b -> v1+v2, remove k at c
  *                                 # get … keep c1 saves the context; put or remove … with c1 uses it
  * begin write k v2 at a as second # starts a request without waiting
@@ -63,13 +66,14 @@ import { isSiblingsRow, versionsOfRow } from '../src/rows/siblings.ts';
 import { Cluster, type ClusterConfig, type Machine, type SimulatedNode } from './cluster.ts';
 import { DISK_PROFILE_IDLE, type DiskSnapshot } from './disk.ts';
 import { flushMarkOn, inspectHints, inspectHorizon, inspectOffset, isGone } from './inspection.ts';
-import { OPERATIONS } from './resp.ts';
+import { OPERATIONS, sendPipeline } from './resp.ts';
 import { NODE_FACTORY, simMembers, simTable } from './run.ts';
 import { ScenarioMembers } from './scenario-members.ts';
 import {
   answerOnce,
   countMismatch,
   durationMs,
+  formatReply,
   LINK_ACTIONS,
   ScenarioError,
   type ScenarioRequest,
@@ -80,12 +84,21 @@ import { Trace, type TraceSink } from './trace.ts';
 
 export { ScenarioError } from './scenario-syntax.ts';
 
+/** Whether requests use the log where their policy allows it, or all have the word `LEADERLESS`. */
+export type ScenarioPath = 'log' | 'leaderless';
+
+/** Returns the paths on which a scenario must hold: both, unless it names one. */
+export function pathsOf(text: string): readonly ScenarioPath[] {
+  const named = /^path (log|leaderless)$/m.exec(text)?.[1] as ScenarioPath | undefined;
+  return named === undefined ? ['log', 'leaderless'] : [named];
+}
+
 /**
  * Runs a scenario.
  * @throws ScenarioError that names the failing line
  */
-export function runScenario(text: string, sink?: TraceSink): void {
-  const scenario = new Scenario(sink);
+export function runScenario(text: string, path: ScenarioPath = pathsOf(text)[0]!, sink?: TraceSink): void {
+  const scenario = new Scenario(path, sink);
   text.split('\n').forEach((raw, index) => {
     const line = raw.replace(/#.*$/, '').trim();
     if (line === '') return;
@@ -123,6 +136,7 @@ function inSites(nodes: number): Layout {
 }
 
 class Scenario {
+  readonly #path: ScenarioPath;
   readonly #sink: TraceSink | undefined;
   readonly #schedule = new Schedule();
   readonly #settings = {
@@ -146,6 +160,7 @@ class Scenario {
     horizonMarginMs: 1000,
     clockOffsetMaxMs: NODE_LIMITS_DEFAULT.clockOffsetMaxMs,
     hintBytesMax: 1_000_000,
+    logBytesMax: undefined as number | undefined,
   };
   readonly #skews = new Map<string, number>();
   readonly #requests = new Map<string, ScenarioRequest>();
@@ -155,7 +170,8 @@ class Scenario {
   #cluster: Cluster | undefined;
   #members: ScenarioMembers | undefined;
 
-  constructor(sink: TraceSink | undefined) {
+  constructor(path: ScenarioPath, sink: TraceSink | undefined) {
+    this.#path = path;
     this.#sink = sink;
   }
 
@@ -183,7 +199,9 @@ class Scenario {
   /** Applies a cluster setting. Returns false if the line is not a setting. */
   #setUp(line: string): boolean {
     const [name, value, more] = line.split(/\s+/);
-    if (name === 'strict' || name === 'news') this.#settings[name] = true;
+    if (name === 'path') return value === this.#path;
+    if (line === 'retention off') this.#limits.logBytesMax = 0;
+    else if (name === 'strict' || name === 'news') this.#settings[name] = true;
     else if (name === 'durability') this.#settings.durability = value!;
     else if (name === 'hints') this.#limits.hintBytesMax = value === 'off' ? 1 : Number(value);
     else if (name === 'repair') this.#limits.repairIntervalMs = durationMs(value);
@@ -204,7 +222,12 @@ class Scenario {
     const { nodes, spares, zones, news, strict, timeout, durability, queue, roundTripMs } = this.#settings;
     const n = roundTripMs > 0 ? 1 : this.#settings.n || Math.min(nodes, 3);
     const majority = Math.floor(n / 2) + 1;
-    const policy = { r: this.#settings.r || majority, w: this.#settings.w || majority, strict };
+    const policy = {
+      r: this.#settings.r || majority,
+      w: this.#settings.w || majority,
+      strict,
+      leaderless: this.#path === 'leaderless',
+    };
     const { members, table } = roundTripMs > 0 ? inSites(nodes) : inZones(nodes, spares, n, zones);
     const wide = { ofNode: members.map(({ site }) => site ?? ''), delayUs: 500 * roundTripMs };
     const config: ClusterConfig = {
@@ -230,6 +253,7 @@ class Scenario {
         durability: durability === 'always' ? ('always' as const) : ('interval' as const),
         limits: { ...NODE_LIMITS_DEFAULT, ...this.#limits, requestTimeoutMs: timeout },
         updates: OPERATIONS,
+        crossSlot: 'atomic' as const,
       }),
       tickUs: 5000,
       iterationUs: 0,
@@ -320,7 +344,7 @@ class Scenario {
     request: ScenarioRequest,
   ): void {
     const [verb, key = '', value = ''] = tokens;
-    if (key !== '') this.#keys.add(key);
+    if (key !== '' && verb !== 'send') this.#keys.add(key);
     const done = (error: CodedError | undefined, answer: string) => answerOnce(request, error, answer);
     const wrote = (error: CodedError | undefined) => done(error, 'ok');
     switch (verb) {
@@ -334,13 +358,13 @@ class Scenario {
         node.read(key, options, (error, row) => done(error, row ? byteString(rowValue(row)) : 'nothing'));
         break;
       case 'setnx':
-        node.update(key, 'set', [value, 'N', '0'].map(bytesOf), options, (error, reply) =>
-          done(error, String(reply ?? 0)),
-        );
-        break;
       case 'incr':
-        node.update(key, 'incr', [bytesOf('1')], options, (error, reply) => done(error, String(reply)));
+      case 'send': {
+        const pipeline = tokens.slice(verb === 'send' ? 1 : 0).join(' ');
+        const commands = pipeline.split(' ; ').map((command) => command.split(' '));
+        sendPipeline(node, [{ commands, done: (replies) => done(undefined, formatReply(replies)) }], options);
         break;
+      }
       case 'flush':
         node.flush(options, wrote);
         break;
@@ -360,9 +384,9 @@ class Scenario {
     const given = new Map(tokens.map((token) => token.split('=') as [string, string]));
     const defaultPolicy = this.#cluster!.machines.find((machine) => machine.node)!.node!.policyOf('');
     const policy = {
+      ...defaultPolicy,
       r: Number(given.get('r') ?? defaultPolicy.r),
       w: Number(given.get('w') ?? defaultPolicy.w),
-      strict: defaultPolicy.strict,
     };
     const timeout = given.get('timeout');
     return {

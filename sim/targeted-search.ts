@@ -25,17 +25,9 @@ const STRICT: PlanBias = {
   ops: 300,
   opKinds: REGISTERS,
 };
-/** Adds INCR and SETNX, which expose two nodes acting as leader at once. */
-const UPDATES: PlanBias = { ...STRICT, opKinds: { read: 1, write: 0.5, setnx: 1, incr: 3 }, calm: false };
-/** Like `UPDATES`, with flushes and clock skew. */
-const FLUSHES: PlanBias = {
-  ...UPDATES,
-  opKinds: { read: 1, write: 0.5, setnx: 1, incr: 3, flush: 0.2 },
-  skewMs: 200,
-  faultKinds: ['cut', 'cut-one-way', 'slow'],
-  faults: [2, 6],
-};
-const SLOPPY: PlanBias = { ...STRICT, strict: false, keys: 4 };
+/** The same keys on plain quorums, which the log would otherwise bypass. */
+const QUORUM: PlanBias = { ...STRICT, leaderless: true };
+const SLOPPY: PlanBias = { ...QUORUM, strict: false, keys: 4 };
 /** N=1 on four nodes: while a key's replica is unavailable, a hint is the only copy. */
 const ONE_COPY: PlanBias = {
   ...SLOPPY,
@@ -59,6 +51,9 @@ const TRANSFERS: PlanBias = {
   skewMs: 200,
   transfers: true,
 };
+/** Like `TRANSFERS`, with slow links, and with leaders that change. */
+const SLOW_TRANSFERS: PlanBias = { ...TRANSFERS, calm: false, faultKinds: ['delay'], faults: [8, 14] };
+const CRASHING_TRANSFERS: PlanBias = { ...TRANSFERS, calm: false, faultKinds: ['crash'], faults: [4, 10] };
 /** Deletes whose tombstones are collected within the run. */
 const DELETES: PlanBias = {
   ...SLOPPY,
@@ -70,6 +65,7 @@ const DELETES: PlanBias = {
 const SIBLINGS: PlanBias = {
   ...SLOPPY,
   siblings: true,
+  leaderless: false,
   keys: 3,
   ops: 300,
   opKinds: { read: 3, write: 3, delete: 0.5 },
@@ -88,7 +84,7 @@ const COLLECTIONS: PlanBias = {
 const LINK_FAULTS = ['cut', 'cut-one-way', 'isolate', 'break'] as const;
 /** Topology changes with N=1: a row that rebalancing misses has no other copy. */
 const REBALANCING: PlanBias = {
-  ...STRICT,
+  ...QUORUM,
   n: 1,
   r: 1,
   w: 1,
@@ -100,6 +96,15 @@ const REBALANCING: PlanBias = {
   changes: [2, 4],
   changeKinds: ['join', 'leave'],
   faultsNearChanges: true,
+};
+/** The same changes under the log, with slow deliveries between the groups. */
+const HANDOVER: PlanBias = {
+  ...REBALANCING,
+  leaderless: false,
+  durationMs: 500,
+  opKinds: { incr: 1 },
+  faultKinds: ['delay'],
+  faults: [2, 4],
 };
 /**
  * N=1 with enough writes for memtable flushes and compactions: data that an engine loses has no other copy.
@@ -116,7 +121,14 @@ const ENGINE: PlanBias = {
   faults: [6, 12],
 };
 /** A cache beside protected keys. */
-const EVICTION: PlanBias = { ...SLOPPY, ops: 40, durationMs: 2000, calm: true, eviction: true };
+const EVICTION: PlanBias = {
+  ...SLOPPY,
+  leaderless: false,
+  ops: 40,
+  durationMs: 2000,
+  calm: true,
+  eviction: true,
+};
 /** Three sites of one node. */
 const SITES: PlanBias = {
   nodes: [3],
@@ -156,8 +168,6 @@ const EVICTION_WHILE_CUT_OFF: PlanBias = {
 };
 /** Disables hinted handoff and anti-entropy, so rows stay where they were written. */
 const NO_REPAIR = { hintBytesMax: 1, repairIntervalMs: 600_000 } as const;
-/** Without hints, a node that returns leads its slots with outdated rows. */
-const STALE_LEADER: PlanBias = { ...failover({ faultKinds: ['crash'] }), upkeep: { hintBytesMax: 1 } };
 
 /** Returns a bias for failover plans of three nodes under the default policy, with overlapping faults. */
 function failover(bias: FailoverBias): PlanBias {
@@ -167,88 +177,56 @@ function failover(bias: FailoverBias): PlanBias {
 }
 
 export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
-  { mutant: 'updates-not-led', bias: { ...UPDATES, faultKinds: LINK_FAULTS, faults: [4, 10] }, seedsMax: 60 },
+  { mutant: 'moving-rows-not-copied', bias: HANDOVER, seedsMax: 60 },
+  { mutant: 'served-before-acquired', bias: HANDOVER, seedsMax: 60 },
+  { mutant: 'released-before-delivery', bias: HANDOVER, seedsMax: 60 },
+  { mutant: 'lent-key-read-at-replicas', bias: TRANSFERS, seedsMax: 60 },
+  { mutant: 'loan-used-after-return', bias: TRANSFERS, seedsMax: 60 },
+  { mutant: 'undelivered-rows-unread', bias: TRANSFERS, seedsMax: 60 },
+  { mutant: 'groups-read-once', bias: SLOW_TRANSFERS, seedsMax: 60 },
+  { mutant: 'loan-granted-before-applied', bias: SLOW_TRANSFERS, seedsMax: 60 },
+  { mutant: 'loan-returned-before-delivery', bias: SLOW_TRANSFERS, seedsMax: 60 },
   {
-    mutant: 'record-applied-undecided',
-    bias: { ...UPDATES, faultKinds: LINK_FAULTS, faults: [8, 16] },
-    seedsMax: 150,
-  },
-  {
-    mutant: 'attempt-older-than-ballot',
-    bias: failover({ faultKinds: ['freeze', 'break'] }),
+    mutant: 'flush-around-log',
+    bias: {
+      ...STRICT,
+      nodes: [5],
+      opKinds: { read: 1, write: 1, incr: 1, flush: 0.2 },
+      skewMs: 200,
+      calm: true,
+    },
     seedsMax: 60,
   },
-  { mutant: 'receipts-for-one-record', bias: failover({ faultKinds: ['break'] }), seedsMax: 60 },
-  { mutant: 'receipts-only-at-leader', bias: failover({ faultKinds: ['crash'] }), seedsMax: 60 },
-  { mutant: 'bundle-accepted-in-part', bias: failover({ faultKinds: ['crash', 'freeze'] }), seedsMax: 60 },
+  {
+    mutant: 'piece-not-logged',
+    bias: {
+      ...STRICT,
+      keys: 1,
+      ops: 10,
+      calm: true,
+      collections: { families: ['set', 'list'], ops: 40, parts: smallParts(1, 60) },
+    },
+    seedsMax: 60,
+  },
   { mutant: 'request-id-ignored', bias: failover({ faultKinds: ['crash'], requestIds: true }), seedsMax: 60 },
   {
     mutant: 'request-id-reused-blindly',
     bias: failover({ faultKinds: ['freeze'], requestIds: true }),
     seedsMax: 60,
   },
-  { mutant: 'fallback-at-once', bias: failover({ faultKinds: ['crash'] }), seedsMax: 60 },
   {
     mutant: 'write-forwarded-again',
     bias: { ...ONE_COPY, n: 2, calm: false, faultKinds: ['break'], faults: [20, 40] },
     seedsMax: 60,
   },
-  { mutant: 'available-key-unvalidated', bias: STALE_LEADER, seedsMax: 60 },
-  {
-    mutant: 'unapplied-record-not-awaited',
-    bias: {
-      ...SLOPPY,
-      keys: 2,
-      ops: 600,
-      opKinds: { incr: 1, sum: 3 },
-      durationMs: 1500,
-      calm: false,
-      faultKinds: ['delay', 'slow'],
-      faults: [6, 12],
-    },
-    seedsMax: 60,
-  },
-  { mutant: 'record-half-merged', bias: UPDATES, seedsMax: 20 },
-  {
-    mutant: 'own-copy-believed',
-    bias: { ...UPDATES, faultKinds: [...LINK_FAULTS, 'crash'], faults: [4, 10] },
-    seedsMax: 60,
-  },
-  {
-    mutant: 'record-guards-ignored',
-    bias: { ...STALE_LEADER, ...failover({ preset: 'PC/EC', faultKinds: ['crash'] }) },
-    seedsMax: 60,
-  },
-  {
-    mutant: 'record-not-carried',
-    bias: { ...UPDATES, faultKinds: [...LINK_FAULTS, 'crash'], faults: [4, 10] },
-    seedsMax: 100,
-  },
-  {
-    mutant: 'open-record-unread',
-    bias: {
-      ...STRICT,
-      calm: false,
-      keys: 1,
-      opKinds: { read: 6, write: 1 },
-      faultKinds: ['delay'],
-      faults: [8, 14],
-    },
-    seedsMax: 100,
-  },
-  {
-    mutant: 'record-below-promise',
-    bias: { ...UPDATES, faultKinds: [...LINK_FAULTS, 'slow'], faults: [4, 10] },
-    seedsMax: 100,
-  },
   {
     mutant: 'quorum-write-one-short',
-    bias: { ...STRICT, r: 1, w: 3, faultKinds: [...LINK_FAULTS, 'slow'], faults: [4, 10] },
+    bias: { ...QUORUM, r: 1, w: 3, faultKinds: [...LINK_FAULTS, 'slow'], faults: [4, 10] },
     seedsMax: 60,
   },
   {
     mutant: 'quorum-read-one-short',
-    bias: { ...STRICT, faultKinds: [...LINK_FAULTS, 'slow'], faults: [4, 10] },
+    bias: { ...QUORUM, faultKinds: [...LINK_FAULTS, 'slow'], faults: [4, 10] },
     seedsMax: 60,
   },
   {
@@ -297,7 +275,7 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
   {
     mutant: 'repair-not-blocking',
     bias: {
-      ...STRICT,
+      ...QUORUM,
       r: 1,
       w: 3,
       keys: 1,
@@ -309,7 +287,7 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
   },
   {
     mutant: 'write-without-learning',
-    bias: { ...STRICT, skewMs: 200, faultKinds: ['cut', 'isolate'], faults: [0, 3] },
+    bias: { ...QUORUM, skewMs: 200, faultKinds: ['cut', 'isolate'], faults: [0, 3] },
     seedsMax: 60,
   },
   {
@@ -317,8 +295,6 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
     bias: { ...SLOPPY, faultKinds: [...LINK_FAULTS, 'crash'], faults: [5, 10] },
     seedsMax: 60,
   },
-  { mutant: 'record-before-flush', bias: FLUSHES, seedsMax: 60 },
-  { mutant: 'vote-during-flush', bias: FLUSHES, seedsMax: 60 },
   {
     mutant: 'floor-forgotten',
     bias: {
@@ -336,12 +312,12 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
   },
   {
     mutant: 'shared-read-stale',
-    bias: { ...STRICT, keys: 1, nodes: [3], faultKinds: ['slow'], faults: [2, 6], iterationUs: 0 },
+    bias: { ...QUORUM, keys: 1, nodes: [3], faultKinds: ['slow'], faults: [2, 6], iterationUs: 0 },
     seedsMax: 60,
   },
   {
     mutant: 'batched-read-unchecked',
-    bias: { ...STRICT, keys: 1, nodes: [3], faultKinds: ['slow'], faults: [2, 6], iterationUs: 0 },
+    bias: { ...QUORUM, keys: 1, nodes: [3], faultKinds: ['slow'], faults: [2, 6], iterationUs: 0 },
     seedsMax: 60,
   },
   {
@@ -352,10 +328,9 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
   {
     mutant: 'frame-sequence-unchecked',
     // A forwarded request that is duplicated executes twice.
-    bias: { ...STRICT, nodes: [5], faultKinds: ['double', 'reorder'], faults: [6, 12] },
+    bias: { ...QUORUM, nodes: [5], faultKinds: ['double', 'reorder'], faults: [6, 12] },
     seedsMax: 60,
   },
-  { mutant: 'available-precondition-ignored', bias: STALE_LEADER, seedsMax: 60 },
   {
     mutant: 'hint-deleted-unacknowledged',
     bias: { ...ONE_COPY, faultKinds: ['isolate', 'disk-full', 'crash'], faults: [10, 16] },
@@ -369,7 +344,7 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
   {
     mutant: 'strict-counts-hint',
     bias: {
-      ...STRICT,
+      ...QUORUM,
       nodes: [4],
       r: 1,
       w: 3,
@@ -379,18 +354,6 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
       faults: [12, 20],
     },
     seedsMax: 100,
-  },
-  {
-    mutant: 'amnesiac-answers',
-    bias: {
-      ...STRICT,
-      keys: 3,
-      ops: 600,
-      upkeep: { hintBytesMax: 1, repairIntervalMs: 600_000 },
-      faultKinds: ['wipe', 'isolate', 'slow'],
-      faults: [20, 30],
-    },
-    seedsMax: 60,
   },
   {
     mutant: 'actor-kept-after-loss',
@@ -534,14 +497,6 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
     seedsMax: 30,
   },
   {
-    mutant: 'piece-not-joined',
-    bias: {
-      ...{ ...STRICT, keys: 1, ops: 10, calm: false },
-      collections: { families: ['set', 'list'], ops: 80, parts: smallParts(1, 60) },
-    },
-    seedsMax: 30,
-  },
-  {
     mutant: 'scores-unordered',
     bias: { ...COLLECTIONS, collections: { families: ['sorted'], ops: 40 } },
     seedsMax: 30,
@@ -554,18 +509,6 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
       collections: { families: ['list', 'set', 'hash', 'stream'], ops: 40, isGrowing: true },
     },
     seedsMax: 150,
-  },
-  {
-    mutant: 'pop-answered-early',
-    bias: {
-      ...STRICT,
-      ops: 10,
-      calm: false,
-      faultKinds: ['cut', 'isolate', 'crash'],
-      faults: [4, 10],
-      collections: { families: ['list'], ops: 60 },
-    },
-    seedsMax: 30,
   },
   {
     mutant: 'list-position-reused',
@@ -610,23 +553,6 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
     bias: { ...REBALANCING, faultKinds: ['isolate', 'cut', 'delay'], faults: [3, 8] },
     seedsMax: 60,
   },
-  {
-    mutant: 'hint-of-gone-dropped',
-    // Many keys, because a lost write goes unnoticed if a later one overwrites it.
-    bias: {
-      ...REBALANCING,
-      nodes: [4],
-      strict: false,
-      keys: 120,
-      ops: 240,
-      opKinds: { write: 1 },
-      faultKinds: ['stop', 'isolate'],
-      faults: [6, 12],
-      changes: [1, 2],
-      changeKinds: ['leave'],
-    },
-    seedsMax: 60,
-  },
   { mutant: 'log-not-synced', bias: { ...ENGINE, faultKinds: ['power'] }, seedsMax: 60 },
   { mutant: 'names-not-synced', bias: { ...ENGINE, faultKinds: ['power'] }, seedsMax: 60 },
   { mutant: 'live-values-uncounted', bias: { ...ENGINE, faultKinds: ['crash'] }, seedsMax: 60 },
@@ -634,12 +560,10 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
   { mutant: 'cache-name-reused', bias: { ...ENGINE, faultKinds: ['crash'] }, seedsMax: 60 },
   { mutant: 'lent-slot-runs-updates', bias: TRANSFERS, seedsMax: 20 },
   { mutant: 'read-without-loan', bias: TRANSFERS, seedsMax: 20 },
-  { mutant: 'read-before-loan', bias: TRANSFERS, seedsMax: 30 },
   { mutant: 'slots-read-one-by-one', bias: TRANSFERS, seedsMax: 30 },
-  { mutant: 'reply-before-delivery', bias: TRANSFERS, seedsMax: 100 },
   {
     mutant: 'loan-forgotten-by-new-leader',
-    bias: { ...TRANSFERS, calm: false, faultKinds: ['crash'], faults: [4, 10] },
+    bias: CRASHING_TRANSFERS,
     seedsMax: 60,
   },
   { mutant: 'snapshot-without-hold', bias: BACKUPS, seedsMax: 60 },

@@ -81,7 +81,7 @@ export const COLLECTION_MUTANTS: readonly Mutant[] = [
     description: 'the head row of a new large collection commits although its parts were not stored',
     patches: [
       {
-        file: 'src/node/requests/batches/staged-parts.ts',
+        file: 'src/node/groups/leader/staged-parts.ts',
         original: 'for (let at = 0; at < parts.length && failure',
         mutated: 'for (let at = 1; at < parts.length && failure',
       },
@@ -107,18 +107,6 @@ export const COLLECTION_MUTANTS: readonly Mutant[] = [
         file: 'src/rows/siblings.ts',
         original: 'begunAt = Math.max(begunAt, expiryOf(sibling.value.value).begunAt);',
         mutated: '',
-      },
-    ],
-  },
-  {
-    name: 'pop-answered-early',
-    description: 'a write to a linearizable key is acknowledged before it is committed',
-    patches: [
-      {
-        file: 'src/node/requests/batches/leader-path.ts',
-        original: 'this.#propose(this.#leadership!, content, reads, (error, progress) => {',
-        mutated:
-          'this.#endCommit(undefined);\n    this.#propose(this.#leadership!, content, reads, (error, progress) => {\n      return;',
       },
     ],
   },

@@ -20,21 +20,7 @@ export const EVICTION_MUTANTS: readonly Mutant[] = [
   {
     name: 'evicted-without-tombstone',
     description: 'each replica drops rows by itself, so that an older version returns from another',
-    patches: [
-      { file: evictions, original: 'if (mayDropRow(this.#context, rowKey, header))', mutated: 'if (true)' },
-    ],
-  },
-  {
-    name: 'row-dropped-before-record',
-    description:
-      'a sole member drops a row while its journal has an older version, which returns after a crash',
-    patches: [
-      {
-        file: 'src/node/shared/droppable-rows.ts',
-        original: 'records.oldestPendingTime(slot, slot + 1) > time',
-        mutated: 'true',
-      },
-    ],
+    patches: [{ file: evictions, original: 'if (mayDropRow(this.#context, rowKey))', mutated: 'if (true)' }],
   },
   {
     name: 'evicted-with-new-timestamp',

@@ -9,16 +9,16 @@
 import { readFileSync } from 'node:fs';
 import { registerHooks } from 'node:module';
 import { AGREEMENT_MUTANTS } from './agreement.ts';
-import { BUNDLE_MUTANTS } from './bundles.ts';
 import { CLIENT_MUTANTS } from './client.ts';
 import { CLOCK_MUTANTS } from './clocks.ts';
 import { COLLECTION_MUTANTS } from './collections.ts';
 import { COMMAND_MUTANTS } from './commands.ts';
-import { CONSENSUS_MUTANTS } from './consensus.ts';
 import { CROSS_SLOT_MUTANTS } from './cross-slot.ts';
 import { ENGINE_MUTANTS } from './engine.ts';
 import { EVICTION_MUTANTS } from './eviction.ts';
+import { GROUP_MUTANTS } from './groups.ts';
 import { HINT_MUTANTS } from './hints.ts';
+import { LOG_MUTANTS } from './log.ts';
 import type { Mutant } from './mutant.ts';
 import { PUBSUB_MUTANTS } from './pubsub.ts';
 import { REPAIR_MUTANTS } from './repair.ts';
@@ -38,8 +38,8 @@ export const MUTANTS: readonly Mutant[] = [
   ...REQUEST_MUTANTS,
   ...SIBLING_MUTANTS,
   ...COLLECTION_MUTANTS,
-  ...CONSENSUS_MUTANTS,
-  ...BUNDLE_MUTANTS,
+  ...LOG_MUTANTS,
+  ...GROUP_MUTANTS,
   ...RETRY_MUTANTS,
   ...CROSS_SLOT_MUTANTS,
   ...HINT_MUTANTS,

@@ -21,19 +21,13 @@ export interface Patch {
   readonly mutated: string;
 }
 
-/**
- * Sends all keys down the leaderless quorum path that strict siblings use, so that they expose bugs
- * in that path.
- */
-export const DISABLE_CONSENSUS: Patch = {
-  file: 'src/node/consensus/slot-consensus.ts',
-  original: 'usesConsensus(policy: Policy, slot: number): boolean {',
-  mutated: 'usesConsensus() {\n    return false;',
-};
-
-/** Reads exactly R replicas, as strict siblings do. A search with R=1 needs it beside `DISABLE_CONSENSUS`. */
-export const READ_EXACTLY_R: Patch = {
-  file: 'src/node/requests/quorum/quorum-read.ts',
-  original: 'readQuorumOf(policyIn(plan, this.policy, length), this.#context.n)',
-  mutated: 'this.policy.r',
-};
+/** Returns a mutant with one patch. */
+export function mutant(
+  name: string,
+  description: string,
+  file: string,
+  original: string,
+  mutated: string,
+): Mutant {
+  return { name, description, patches: [{ file, original, mutated }] };
+}

@@ -1,14 +1,12 @@
 /** Mutants of reads and writes: quorums, read repair and reported outcomes. */
 
-import { DISABLE_CONSENSUS, type Mutant, READ_EXACTLY_R } from './mutant.ts';
+import type { Mutant } from './mutant.ts';
 
 export const REQUEST_MUTANTS: readonly Mutant[] = [
   {
     name: 'quorum-write-one-short',
     description: 'a write returns after W-1 acknowledgements',
     patches: [
-      DISABLE_CONSENSUS,
-      READ_EXACTLY_R,
       {
         file: 'src/node/requests/quorum/quorum-write.ts',
         original: '      needed,\n      quorumOf(',
@@ -28,23 +26,9 @@ export const REQUEST_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'guard-ignored',
-    description:
-      'a replica accepts a conditional write although it holds a newer row than its coordinator read',
-    patches: [
-      {
-        file: 'src/node/requests/inserts/conditional-write-handler.ts',
-        original: 'if (!isOwn && !isSubsumed(timestamp, base)) return timestamp;',
-        mutated: '',
-      },
-    ],
-  },
-  {
     name: 'strict-counts-hint',
     description: 'a write with a strict quorum counts acknowledgements from fallback nodes',
     patches: [
-      DISABLE_CONSENSUS,
-      READ_EXACTLY_R,
       {
         file: 'src/node/requests/quorum/quorum-write.ts',
         original: 'this.#sloppy = !policy.strict;',
@@ -68,8 +52,6 @@ export const REQUEST_MUTANTS: readonly Mutant[] = [
     name: 'repair-not-blocking',
     description: 'a linearizable read returns before its result is stored on enough replicas',
     patches: [
-      DISABLE_CONSENSUS,
-      READ_EXACTLY_R,
       {
         file: 'src/node/requests/quorum/quorum-read.ts',
         original: 'const linearizable = hasStrictQuorumOverlap(this.policy, context.n) && !this.#isRepair;',
@@ -81,7 +63,6 @@ export const REQUEST_MUTANTS: readonly Mutant[] = [
     name: 'write-without-learning',
     description: 'a linearizable write does not first query the greatest timestamp',
     patches: [
-      DISABLE_CONSENSUS,
       {
         file: 'src/node/requests/quorum/quorum-write.ts',
         original: 'const needsTimestampRead = !hasRead && (isStrict || isOutside);',

@@ -3,7 +3,7 @@
 import type { Mutant } from './mutant.ts';
 
 const counter = 'src/rows/counter.ts';
-const routedRequest = 'src/node/requests/routed-request.ts';
+const router = 'src/node/groups/origin/router.ts';
 const shareCounts = '({ since }: Share): boolean => isCountable && compareReadings(since, baseAt) >= 0';
 
 export const SITE_MUTANTS: readonly Mutant[] = [
@@ -129,48 +129,20 @@ export const SITE_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'held-update-starts-early',
-    description: 'while the first site is named, a held update starts after half of its timeout',
-    patches: [
-      {
-        file: 'src/node/site-lane.ts',
-        original: 'this.#held.push({ start, until });',
-        mutated:
-          'this.#held.push({ start, until: Math.min(until, now() + this.context.limits.requestTimeoutMs / 2) });',
-      },
-    ],
-  },
-  {
     name: 'deadline-not-extended-between-sites',
     description:
       'a linearizable request between sites ends at its first deadline, although a majority is live',
     patches: [
       {
-        file: routedRequest,
-        original: 'return isLive && this.extendDeadline(',
-        mutated: 'return false && this.extendDeadline(',
+        file: router,
+        original: 'if (mayExtend &&',
+        mutated: 'if (false &&',
       },
     ],
   },
   {
     name: 'deadline-extended-after-overflow',
     description: 'a request between sites is retried although a send queue has overflowed',
-    patches: [{ file: routedRequest, original: 'links.overflowedAt >= this.#startedAt', mutated: 'false' }],
-  },
-  {
-    name: 'deadline-extended-for-lost-reply',
-    description: 'a write between sites is retried although its receipt has no reply',
-    patches: [{ file: routedRequest, original: ' && !isFinal && ', mutated: ' && ' }],
-  },
-  {
-    name: 'ballot-ends-with-epoch',
-    description: 'between sites, every epoch ends the ballots',
-    patches: [
-      {
-        file: 'src/node/consensus/slot-consensus.ts',
-        original: '!this.#keepsBallots || !before.hasSites',
-        mutated: 'true',
-      },
-    ],
+    patches: [{ file: router, original: 'links.overflowedAt < request.startedAt', mutated: 'true' }],
   },
 ];

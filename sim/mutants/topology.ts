@@ -1,6 +1,6 @@
 /** Mutants of topology changes: rebalancing, voting on epochs, and joint quorums. */
 
-import { DISABLE_CONSENSUS, type Mutant } from './mutant.ts';
+import type { Mutant } from './mutant.ts';
 
 export const TOPOLOGY_MUTANTS: readonly Mutant[] = [
   {
@@ -8,7 +8,6 @@ export const TOPOLOGY_MUTANTS: readonly Mutant[] = [
     description:
       'during a topology change, a write waits for a quorum of only the replica set that serves reads',
     patches: [
-      DISABLE_CONSENSUS,
       {
         file: 'src/node/requests/quorum/quorum-write.ts',
         original: 'quorumOf(policyIn(plan, this.#policy, otherLength).w, otherLength)',
@@ -32,7 +31,6 @@ export const TOPOLOGY_MUTANTS: readonly Mutant[] = [
     name: 'flight-not-replanned',
     description: 'an in-flight request keeps using the replica set of an old epoch',
     patches: [
-      DISABLE_CONSENSUS,
       {
         file: 'src/node/requests/quorum/quorum-read.ts',
         original: 'if (hasSameReplicaSets(plan, this.#plan)) {',

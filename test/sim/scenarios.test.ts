@@ -1,10 +1,10 @@
-/** Tells every story of `test/scenarios`, and some wrong ones that must be noticed. */
+/** Runs the scenarios of `test/scenarios`, on the original code and on the mutants that they detect. */
 
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync } from 'node:fs';
 import { describe, it } from 'node:test';
 import { loadMutant } from '../../sim/mutants/load.ts';
-import { runScenario, ScenarioError } from '../../sim/scenario.ts';
+import { pathsOf, runScenario, ScenarioError } from '../../sim/scenario.ts';
 
 const folder = new URL('../scenarios/', import.meta.url);
 
@@ -12,9 +12,9 @@ describe('scenarios', () => {
   const names = readdirSync(folder).filter((name) => name.endsWith('.txt'));
   assert.ok(names.length >= 8);
   for (const name of names) {
-    it(name.replace('.txt', ''), () => {
-      runScenario(readFileSync(new URL(name, folder), 'utf8'));
-    });
+    const text = readFileSync(new URL(name, folder), 'utf8');
+    for (const path of pathsOf(text))
+      it(`${name.replace('.txt', '')} (${path})`, () => runScenario(text, path));
   }
 
   it('fails a story that goes otherwise than told', () => {
@@ -73,28 +73,44 @@ describe('scenarios', () => {
     ['siblings-after-restored-copy', 'sibling-not-noted'],
     ['siblings-written-aside', 'sibling-actor-unproved'],
     ['siblings-of-an-old-copy', 'sibling-settled-returns'],
-    ['write-under-way', 'flight-not-replanned'],
     ['one-epoch-behind', 'read-old-owners'],
     ['orphaned-row-comes-late', 'stray-dropped-early'],
     ['hints-of-gone', 'hint-of-gone-dropped'],
     ['most-are-lost', 'epoch-majority-of-next'],
     ['last-epoch-noted-late', 'leaver-goes-at-once'],
-    ['amnesia', 'vote-while-forgetful'],
-    ['flush-unheard-by-leader', 'record-before-flush'],
-    ['reply-to-earlier-attempt', 'earlier-attempt-answers'],
-    ['receipt-of-uncommitted-record', 'receipt-answered-without-quorum'],
+    ['amnesia', 'vote-after-data-loss'],
+    ['amnesia', 'amnesiac-answers'],
     ['in-doubt-without-majority', 'fallback-in-doubt'],
-    ['first-site-holds-updates', 'held-update-starts-early'],
+    ['receipt-outlasts-leader', 'receipts-not-inherited'],
+    ['receipt-outlasts-leader', 'receipt-only-for-write'],
+    ['receipt-outlasts-connection', 'retry-executed-again'],
+    ['uncommitted-entry-replaced', 'reply-before-commit'],
+    ['uncommitted-entry-replaced', 'uncommitted-entry-applied'],
+    ['uncommitted-entry-replaced', 'position-not-confirmed'],
+    ['deposed-leader-asked', 'result-not-confirmed'],
+    ['deposed-leader-of-five', 'asker-always-confirms'],
+    ['read-of-uncommitted-entry', 'uncommitted-row-read'],
+    ['follower-behind-commit', 'position-not-awaited'],
+    ['incomplete-replica', 'checkpoint-leaves-complete'],
+    ['incomplete-replica', 'incompleteness-not-stored'],
+    ['incomplete-replica', 'incomplete-replica-reads'],
+    ['incomplete-replica', 'complete-without-comparison'],
+    ['incomplete-leader', 'incomplete-leader-executes'],
+    ['damaged-row-at-leader', 'pipeline-reordered'],
+    ['successor-with-slow-clock', 'log-time-ignored'],
+    ['update-waits-for-majority', 'fallback-at-once'],
+    ['strict-read-without-leader', 'strict-falls-back'],
+    ['updates-count', 'overlay-ignored'],
     ['deadline-extended-between-sites', 'deadline-not-extended-between-sites'],
     ['overflow-ends-extension', 'deadline-extended-after-overflow'],
-    ['receipt-without-reply-between-sites', 'deadline-extended-for-lost-reply'],
-    ['ballot-outlasts-epoch', 'ballot-ends-with-epoch'],
     ['rebuild-from-damaged-row', 'horizon-adopted-despite-damage'],
   ] as const) {
-    it(`${name} goes otherwise with the mutant ${bug}`, async () => {
+    it(`${name} fails with the mutant ${bug}`, async () => {
       const broken = await loadMutant<typeof import('../../sim/scenario.ts')>(bug, 'sim/scenario.ts');
       const story = readFileSync(new URL(`${name}.txt`, folder), 'utf8');
-      assert.throws(() => broken.runScenario(story), broken.ScenarioError);
+      assert.throws(() => {
+        for (const path of pathsOf(story)) broken.runScenario(story, path);
+      }, broken.ScenarioError);
     });
   }
 });

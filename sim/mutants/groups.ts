@@ -1,0 +1,159 @@
+/** Mutants of the code around the log: applying entries, incomplete replicas, reads, handover and flushes. */
+
+import { type Mutant, mutant } from './mutant.ts';
+
+const leader = 'src/node/groups/leader/leader.ts';
+const replica = 'src/node/groups/replica/group-replica.ts';
+const router = 'src/node/groups/origin/router.ts';
+const draft = 'src/node/groups/leader/draft.ts';
+const control = 'src/node/groups/leader/control.ts';
+const transfers = 'src/node/groups/leader/transfers.ts';
+const latestRows = 'src/node/groups/leader/latest-rows.ts';
+
+export const GROUP_MUTANTS: readonly Mutant[] = [
+  mutant(
+    'reply-before-commit',
+    'a leader answers before the entry is committed',
+    leader,
+    'index > commit || ',
+    '',
+  ),
+  mutant(
+    'uncommitted-entry-applied',
+    'a replica applies an entry before it is committed',
+    replica,
+    'target = this.isSole ?',
+    'target = true ?',
+  ),
+  mutant(
+    'overlay-ignored',
+    'a leader executes on its stored rows, without those of uncommitted entries',
+    latestRows,
+    'draft.overlay.get(rowKey)',
+    'undefined',
+  ),
+  mutant(
+    'piece-not-logged',
+    'a large write lacks its first continued entry',
+    draft,
+    'piece of pieces)',
+    'piece of pieces.slice(1))',
+  ),
+  {
+    name: 'log-time-ignored',
+    description: 'a new leader takes timestamps from its own clock alone',
+    patches: [
+      { file: draft, original: 'identity.hlc.observe(', mutated: 'now(' },
+      {
+        file: 'src/node/shared/context.ts',
+        original: 'export function observeTime(',
+        mutated: 'export const observeTime = () => true;\nfunction unused(',
+      },
+    ],
+  },
+  mutant(
+    'checkpoint-leaves-complete',
+    'a replica counts as complete although it has skipped entries',
+    replica,
+    'clear();\n    this.markIncomplete();',
+    'clear();',
+  ),
+  mutant(
+    'incompleteness-not-stored',
+    'a restart makes an incomplete replica complete',
+    replica,
+    '!header.isComplete',
+    'false',
+  ),
+  mutant(
+    'incomplete-replica-reads',
+    'an incomplete replica reads its own rows',
+    replica,
+    '!this.isComplete || ',
+    '',
+  ),
+  mutant(
+    'incomplete-leader-executes',
+    'an incomplete leader executes on its own rows',
+    latestRows,
+    '!draft.replica.isComplete',
+    'false',
+  ),
+  mutant(
+    'complete-without-comparison',
+    'an incomplete replica becomes complete without fetching any rows',
+    'src/node/groups/replica/completion.ts',
+    '[...group.partitions]',
+    '[]',
+  ),
+  mutant(
+    'vote-after-data-loss',
+    'a replica that lost its disk votes without asking the other members',
+    replica,
+    '    log.recover();',
+    '',
+  ),
+  mutant(
+    'result-not-confirmed',
+    'a leader returns what it has read without confirming its ballot',
+    leader,
+    'log.confirm()]',
+    '0]',
+  ),
+  mutant(
+    'position-not-confirmed',
+    'a leader takes its own question for a confirmation of its ballot',
+    leader,
+    ' && from !== self',
+    '',
+  ),
+  mutant(
+    'asker-always-confirms',
+    'the question of one follower confirms a ballot in a group of five',
+    leader,
+    ' && quorum <= 2',
+    '',
+  ),
+  mutant(
+    'uncommitted-row-read',
+    'a leader returns a row whose entry is not committed',
+    leader,
+    '[draft.dependsOn,',
+    '[0,',
+  ),
+  mutant(
+    'position-not-awaited',
+    'a follower reads its rows before it has applied the commit index',
+    router,
+    'replica.applied < index',
+    'false',
+  ),
+  mutant(
+    'moving-rows-not-copied',
+    'a group does not deliver the new rows of a moving partition',
+    draft,
+    'this.#send(id, copies, true);',
+    '',
+  ),
+  mutant(
+    'served-before-acquired',
+    'a group serves a partition that the previous one has not released',
+    transfers,
+    'awaited = hasSwitched',
+    'awaited = false',
+  ),
+  mutant(
+    'released-before-delivery',
+    'a group releases a partition whose rows it has not delivered',
+    control,
+    'yield* delivered(draft, draft.index, control.to);',
+    '',
+  ),
+  mutant(
+    'flush-around-log',
+    'a flush is not ordered in the logs',
+    'src/node/groups/origin/flush.ts',
+    'const led = groups',
+    'const led = []',
+  ),
+];

@@ -1,0 +1,141 @@
+/** Mutants of the protocol in `src/log/`. `test/property/replicated-log.test.ts` detects them. */
+
+import { type Mutant, mutant } from './mutant.ts';
+
+const log = 'src/log/replicated-log.ts';
+
+export const LOG_MUTANTS: readonly Mutant[] = [
+  mutant(
+    'ballot-not-stored',
+    'a candidate uses a ballot before it is stored',
+    log,
+    'this.storedPromise !== this.promised',
+    'false',
+  ),
+  mutant(
+    'vote-not-stored',
+    'a replica votes before its promise is stored',
+    log,
+    ' && this.storedPromise === this.promised',
+    '',
+  ),
+  mutant(
+    'lower-ballot-accepted',
+    'a follower takes entries of a lower ballot than it has promised',
+    log,
+    'message.ballot < this.promised',
+    "message.ballot < this.promised && (message.type !== 'append' || this.role !== 'follower')",
+  ),
+  mutant(
+    'vote-for-lower-log',
+    'a replica votes for a log that is lower than its own',
+    log,
+    'if (this.#mayElect(last))',
+    'if (true)',
+  ),
+  mutant(
+    'served-before-first-commit',
+    'a leader serves before an entry of its own is committed',
+    log,
+    ' && this.commit >= this.#first',
+    '',
+  ),
+  mutant(
+    'predecessor-unchecked',
+    'a follower appends after an entry of another ballot',
+    log,
+    '!entries.has(previous)',
+    'previous.index > entries.last.index',
+  ),
+  mutant(
+    'unverified-entry-committed',
+    "a follower commits entries that it has not compared with the leader's",
+    log,
+    'message.commit, this.#verified',
+    'message.commit, this.entries.last.index',
+  ),
+  mutant(
+    'unstored-entry-acknowledged',
+    'a follower acknowledges entries before they are stored',
+    log,
+    'this.#verified, this.entries.stored',
+    'this.#verified',
+  ),
+  mutant(
+    'leader-counts-unstored',
+    'a leader counts its own entries before they are stored',
+    log,
+    'quorum, this.entries.stored',
+    'quorum, this.entries.last.index',
+  ),
+  mutant(
+    'earlier-ballot-committed',
+    'a leader commits an entry of an earlier ballot by counting its replicas',
+    log,
+    'stored >= this.#first',
+    'true',
+  ),
+  mutant(
+    'minority-commits',
+    'an entry commits with one replica too few',
+    log,
+    '#reached(quorum,',
+    '#reached(quorum - 1,',
+  ),
+  mutant(
+    'continued-entry-kept',
+    'a continued entry takes effect although its continuation was replaced',
+    log,
+    'entry.ballot !== ballot',
+    'false',
+  ),
+  mutant(
+    'stable-before-applied',
+    'an entry may be dropped before a majority has its rows',
+    log,
+    'this.appliedBy(quorum)',
+    'this.commit',
+  ),
+  mutant(
+    'recovery-asks-one',
+    'a replica that lost data asks only one member',
+    log,
+    'peers.every(',
+    'peers.some(',
+  ),
+  mutant(
+    'recovery-ignores-promises',
+    'a replica that lost data does not adopt the highest promise',
+    log,
+    'of statuses) this.#promise(promised)',
+    'of statuses)',
+  ),
+  mutant(
+    'recovery-ignores-logs',
+    'a replica that lost data votes for a log that lacks what it had acknowledged',
+    log,
+    'this.#required ?? own',
+    'own',
+  ),
+  mutant(
+    'earlier-round-confirms',
+    'a reply from before a read confirms the ballot',
+    log,
+    'this.#awaitedRound = this.#round + 1',
+    'this.#awaitedRound = this.confirmedRound',
+  ),
+  mutant(
+    'append-not-repeated',
+    'a leader does not repeat a lost message',
+    log,
+    'now - progress.sentAt >= waitMs',
+    'false',
+  ),
+  mutant(
+    'longest-log-wins',
+    'logs are compared by their length',
+    'src/log/messages.ts',
+    'a.ballot - b.ballot || ',
+    '',
+  ),
+];
