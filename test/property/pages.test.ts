@@ -1,5 +1,5 @@
 /**
- * Clients of a key under `PC/EC` while its owners change, at nodes that adopt the epochs of the topology one by one and
+ * Clients of a key under `PC/EC`, or its quorums without the log, while its owners change, at nodes that adopt the epochs of the topology one by one and
  * each when it likes, as long as no two of them are more than an epoch apart. Messages and disks take any order; some
  * nodes do not hear of others for a while, or never. Whatever happens, the key is one register: no read misses a write
  * that was acknowledged before it, and none goes back behind another.
@@ -16,6 +16,7 @@ import type { Operation } from '../../sim/linearizability/search.ts';
 import { Prng } from '../../src/base/prng.ts';
 import type { NodeId } from '../../src/ports/transport.ts';
 import { nodesWith } from '../support/bug-in-nodes.ts';
+import { STRICT_QUORUMS } from '../support/leaderless-policies.ts';
 import { type PumpedOptions, textOf } from '../support/pumped-cluster.ts';
 import { type Owners, TwoLists } from '../support/two-lists.ts';
 import type { Call } from '../support/watched-calls.ts';
@@ -53,10 +54,14 @@ class Run {
   #isCompared: boolean;
   /** Epochs are adopted while the run goes on; else some nodes are an epoch ahead of the others all the time. */
   readonly #turnsPages: boolean;
+  readonly #isLogged: boolean;
+  /** The new owners that have asked the old group whether they may copy, with its answer. */
+  readonly #mayCopy: Map<NodeId, boolean> = new Map();
   #now = 0;
 
   constructor(seed: number, options: PumpedOptions) {
     this.#prng = new Prng(seed);
+    this.#isLogged = options.policy === undefined;
     // Where nobody owns it on both sides, what is wrong shows soonest.
     this.#owners = this.#chance(50) ? shapes[0]! : this.#pick(shapes);
     const isMixed = this.#chance(60);
@@ -82,30 +87,58 @@ class Run {
       if (this.#chance(25)) this.#turnPage(this.#pick(this.#cluster.ids));
       else this.#bout();
     }
-    // Time stands still, so what was lost without a word is waited for in vain.
+    // Hardly any time passes, so what was lost without a word is waited for in vain.
     this.#cluster.abandon(...this.#requests.map(({ call }) => call));
     return this.#history();
   }
 
   /** A request, and no more messages than it takes to answer it; the others are lost, or come much later. */
   #bout(): void {
+    // Leaderless writes are ordered by their clocks.
+    this.#cluster.advanceClocks(1);
     const request = this.#request();
     // Some are given up half-way: what they have done by then stays, or comes to light late.
     const turns = this.#pick([0, 0, 20]);
     const movesMax = this.#chance(25) ? 4 + (this.#prng.u32() % 6) : 200;
-    for (let moves = 0; moves < movesMax; moves++) {
+    for (let moves = 0, ticks = 0; moves < movesMax; moves++) {
       this.#rest();
       if (request.call.isDone && !this.#chance(10)) break;
       if (this.#chance(turns)) this.#turnPage(this.#pick(this.#cluster.ids));
       const pipes = this.#waiting();
-      if (pipes.length === 0) break;
-      this.#cluster.deliver(...this.#pick(pipes));
+      if (pipes.length > 0) this.#cluster.deliver(...this.#pick(pipes));
+      else if (this.#isLogged && ticks++ < 8) this.#tickGroups();
+      else break;
     }
     for (const [from, to] of this.#waiting()) {
       if (this.#chance(20)) continue;
       this.#cluster.cut(from, to);
       this.#cluster.heal(from, to);
     }
+  }
+
+  /** A tick of the whole node would also advance the epochs. */
+  #tickGroups(): void {
+    this.#cluster.advanceClocks(20);
+    for (const { node, clock } of this.#cluster.seats.values()) {
+      node.groups.onTick(clock.monotonicMs);
+      node.groups.context.replica.submitDeferred();
+    }
+  }
+
+  /** Returns true once the logs have done their part of the epoch, which rebalancing and the topology's driver wait for. */
+  #areLogsSettled(epoch: number): boolean {
+    const nodes = this.#cluster.ids.map((id) => this.#cluster.node(id));
+    if (nodes.some(({ topology }) => topology.epoch > epoch)) return true;
+    if (epoch !== 2 || this.#isCompared) return nodes.every(({ groups }) => groups.isSettled);
+    for (const id of this.#owners.next.filter((each) => !this.#mayCopy.has(each))) {
+      this.#mayCopy.set(id, false);
+      this.#cluster
+        .node(id)
+        .groups.beforeCopy(0, (error) =>
+          error === undefined ? this.#mayCopy.set(id, true) : this.#mayCopy.delete(id),
+        );
+    }
+    return this.#owners.next.every((id) => this.#mayCopy.get(id));
   }
 
   /** Directions in which messages lie. */
@@ -155,6 +188,7 @@ class Run {
     // On the last epoch of all, who owns nothing is no member any more.
     const last = this.#owners.next.length < 3 ? 3 : 4;
     if (epoch === last || cluster.ids.some((each) => epochOf(each) < epoch)) return;
+    if (this.#isLogged && !this.#areLogsSettled(epoch)) return;
     if (epoch === 2 && !this.#isCompared) {
       this.#isCompared = true;
       // Where nobody new comes, those who stay take what those who go hold.
@@ -203,24 +237,29 @@ function judge(seed: number, options: PumpedOptions = {}): { answered: number; t
 }
 
 describe('a key whose owners change, epoch by epoch', () => {
-  test('is one register at nodes that are an epoch apart', () => {
-    let answered = 0;
-    const runs = 80;
-    fc.assert(
-      fc.property(fc.integer({ min: 1, max: 1_000_000 }), (seed) => {
-        const result = judge(seed);
-        answered += result.answered;
-        assert.equal(result.text, '');
-      }),
-      { numRuns: runs, endOnFailure: true },
-    );
-    assert.ok(answered > 12 * runs, `${answered} requests were answered, in ${runs} runs`);
-  });
+  for (const [name, options] of [
+    ['through the log', {}],
+    ['with joint quorums', { policy: STRICT_QUORUMS }],
+  ] as const) {
+    test(`is one register at nodes that are an epoch apart, ${name}`, () => {
+      let answered = 0;
+      const runs = 80;
+      fc.assert(
+        fc.property(fc.integer({ min: 1, max: 1_000_000 }), (seed) => {
+          const result = judge(seed, options);
+          answered += result.answered;
+          assert.equal(result.text, '');
+        }),
+        { numRuns: runs, endOnFailure: true },
+      );
+      assert.ok(answered > 12 * runs, `${answered} requests were answered, in ${runs} runs`);
+    });
+  }
 
   // The rarer bugs are found step by step in test/unit/node/two-lists.test.ts.
   for (const bug of ['joint-write-one-list', 'read-old-owners']) {
     test(`mutant ${bug} is seen`, async () => {
-      const broken = await nodesWith(bug);
+      const broken = { ...(await nodesWith(bug)), policy: STRICT_QUORUMS };
       let seed = 1;
       while (seed <= 150 && judge(seed, broken).text === '') seed++;
       assert.ok(seed <= 150, `no run of 150 showed ${bug}`);

@@ -148,7 +148,7 @@ describe('forwarding', () => {
 describe('updates', () => {
   test('increments from all nodes are all counted, in few rounds', () => {
     const cluster = new PumpedCluster({ nodes: 5 });
-    cluster.mustRead('n1', 'counter');
+    for (const id of cluster.ids) cluster.mustRead(id, 'counter');
     cluster.trace = [];
     const calls = Array.from({ length: 200 }, (_, i) =>
       cluster.update(cluster.ids[i % 5]!, 'counter', 'incr'),

@@ -193,6 +193,16 @@ describe('a transaction on keys of which some are linearizable', () => {
     },
   };
 
+  test('runs if the others are default keys', () => {
+    const rules = [{ prefix: '{t}lock', policy: strict }];
+    const cluster = new PumpedCluster({ updates: new Map([['two', two]]), rules });
+    const keys = ['{t}other', '{t}lock'];
+    cluster.update('n1', keys[0]!, 'two', keys);
+    cluster.pump();
+    for (const key of keys) assert.equal(cluster.mustRead('n2', key), key);
+    cluster.finish();
+  });
+
   test('is refused beside siblings, whichever comes first, also where that shows only when it runs', () => {
     const updates = new Map<string, UpdateFunction | TransactionFunction>([...UPDATES, ['two', two]]);
     const cluster = new PumpedCluster({
@@ -211,12 +221,6 @@ describe('a transaction on keys of which some are linearizable', () => {
         /cannot mix linearizable and other keys.*PC\/EC.*PA\/EC|PA\/EC.*PC\/EC/,
       );
       for (const key of keys) assert.equal(cluster.mustRead('n1', key), undefined);
-      const whole = cluster.update('n1', keys[0]!, 'two', keys, {
-        policy: { r: 1, w: 3, strict: true, conflicts: 'last-write-wins' },
-      });
-      cluster.pump();
-      assert.deepEqual([whole.isDone, whole.error], [true, undefined]);
-      for (const key of keys) cluster.mustWrite('n1', key, undefined);
     }
     cluster.finish();
   });

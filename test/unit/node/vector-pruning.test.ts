@@ -10,6 +10,7 @@ import { isTombstone } from '../../../src/rows/row.ts';
 import { versionsOfRow } from '../../../src/rows/siblings.ts';
 import { nodesWith } from '../../support/bug-in-nodes.ts';
 import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
+import { elect } from '../../support/pumped-logs.ts';
 
 /** Sets fields of a hash, and replies which there are. */
 const set: TransactionFunction = {
@@ -45,6 +46,7 @@ class Aging extends PumpedCluster {
     this.seat('n1').storage.entries.clear();
     this.restart('n1');
     this.advance(4000, 20);
+    elect(this, 'n1', this.key);
   }
 
   /** Of all rows of the key, at any node. */

@@ -1,4 +1,4 @@
-/** Without consensus, no limit and no frame boundary may leave a node with part of a transaction (P9, P12). */
+/** No limit and no frame boundary may leave a node with part of a transaction (P9, P12). */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -10,11 +10,12 @@ import { rowKeyOf } from '../../../src/rows/key.ts';
 import { encodeRow } from '../../../src/rows/row.ts';
 import { PumpedCluster, type PumpedOptions, textBody } from '../../support/pumped-cluster.ts';
 import { PumpedClient, shown } from '../../support/pumped-commands.ts';
+import { elect } from '../../support/pumped-logs.ts';
 
 const newCluster = (options: PumpedOptions) =>
   new PumpedCluster({ partitionCount: 16, updates: OPERATIONS, ...options });
 
-const oneCopy = { replicas: 1, policy: { r: 1, w: 1, strict: false } };
+const oneCopy = { replicas: 1, policy: { r: 1, w: 1, strict: false, leaderless: true } };
 
 describe('a transaction at the hint quota', () => {
   const [small, medium, large] = ['x', 'x'.repeat(200), 'x'.repeat(400)];
@@ -103,6 +104,21 @@ describe('a transaction on keys with different write quorums', () => {
     assert.equal(cluster.stored('n1', `most${tag}`), undefined);
     assert.match(client.askAndWait('MULTI', `SET most${tag} 1`, `GET all${tag}`, 'EXEC'), /OK/);
   });
+
+  it('is acknowledged only when the largest is reached', () => {
+    const cluster = newCluster({ rules: [{ prefix: 'all', policy: { r: 1, w: 3, strict: false } }] });
+    elect(cluster, 'n1', 't');
+    const client = new PumpedClient(cluster, 'n1');
+    cluster.hold('n1', 'n3');
+    client.ask('MULTI', 'SET most{t} 1', 'SET all{t} 1');
+    const answer = client.send('EXEC');
+    cluster.advance(50);
+    assert.ok(answer.pending);
+    cluster.releaseAll();
+    cluster.pump();
+    assert.match(shown(answer), /OK/);
+    assert.equal(cluster.mustRead('n3', 'all{t}'), '1');
+  });
 });
 
 describe('a transaction with a key that cannot be read', () => {
@@ -118,7 +134,7 @@ describe('a transaction with a key that cannot be read', () => {
       const client = new PumpedClient(cluster, 'n1');
       cluster.kill('n3');
       cluster.advance(100);
-      assert.match(client.askAndWait('MULTI', 'SET {t}other 1', 'SET {t}all 1', 'EXEC'), /TRYAGAIN/);
+      assert.match(client.askAndWait('MULTI', 'SET {t}other 1', 'INCR {t}all', 'EXEC'), /TRYAGAIN/);
       assert.equal(cluster.stored('n1', '{t}other'), undefined);
     });
   }

@@ -146,10 +146,12 @@ describe('an update without a majority', () => {
     });
   }
 
-  it('fails with nothing written if all disks are full', () => {
+  it('fails with nothing written once all disks are known to be full', () => {
     const { cluster, key } = begin({ policy: 'PC/EC' });
     for (const id of ['n1', 'n2', 'n3'])
       cluster.seat(id).storage.writeError = new CodedError('storage-full', 'fail', 'full');
+    // The first entry reveals it, and is stored once there is room.
+    assert.equal(outcomeOf(cluster, cluster.update('n4', `{${key}}first`, 'incr')), 'unknown');
     assert.equal(outcomeOf(cluster, cluster.update('n4', key, 'incr')), 'fail');
     cluster.finish();
     assert.equal(cluster.mustRead('n3', key), '1');

@@ -26,6 +26,7 @@ function writeNow(cluster: PumpedCluster, key: string, text: string, options = R
 describe('a write for which one node decides', () => {
   it('is stored and read before the turn ends, without a flight', () => {
     const cluster = instant();
+    cluster.advance(20);
     assert.deepEqual(writeNow(cluster, 'k', 'v'), stored);
     assert.ok(cluster.stored('n1', 'k') !== undefined);
     assert.ok(cluster.node('n1').readNow('k', REQUEST_DEFAULTS) instanceof Uint8Array);
@@ -52,13 +53,13 @@ describe('a write for which one node decides', () => {
     assert.deepEqual(writeNow(cluster, 'k', 'after'), stored);
     cluster.write('n1', 'k', 'strict', { policy: { r: 1, w: 1, strict: true } });
     assert.equal(writeNow(cluster, 'k', 'last'), undefined, 'the write is not stored yet');
-    assert.deepEqual(writeNow(cluster, 'other', 'v'), stored);
     cluster.pump();
+    assert.deepEqual(writeNow(cluster, 'other', 'v'), stored);
     assert.equal(cluster.mustRead('n1', 'k'), 'strict');
     cluster.update('n1', 'k', 'append', ['!']);
-    assert.deepEqual(writeNow(cluster, 'k', 'last'), stored, 'the update waits for the end of the turn');
+    assert.equal(writeNow(cluster, 'k', 'last'), undefined, 'it must not overtake the update');
     cluster.pump();
-    assert.equal(cluster.mustRead('n1', 'k'), 'last!');
+    assert.equal(cluster.mustRead('n1', 'k'), 'strict!');
     cluster.finish();
   });
 
