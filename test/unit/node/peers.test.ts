@@ -63,8 +63,6 @@ describe('a peer that lies', () => {
     const cluster = new PumpedCluster({ policy: STRICT_QUORUMS });
     const key = cluster.keyOf('n1', 'n2', 'n3');
     cluster.mustWrite('n1', key, 'v');
-    // The last word about the write goes with a tick.
-    cluster.advance(5);
     const { wallMs } = cluster.seat('n1').clock;
     const made = encodeTimestamp({ time: wallMs + 100, logical: 0, actor: 0x8000_0000_0009, counter: 9 });
     const read = cluster.read('n1', key);
@@ -87,8 +85,6 @@ describe('a peer that lies', () => {
     const key = cluster.keyOf('n1', 'n2', 'n3');
     cluster.mustWrite('n1', key, 'v');
     cluster.mustWrite('n1', 'another key', 'w');
-    // The last word about the write goes with a tick.
-    cluster.advance(5);
     const stamp = encodeTimestamp({
       time: cluster.seat('n1').clock.wallMs + 100,
       logical: 0,

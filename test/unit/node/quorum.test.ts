@@ -15,23 +15,15 @@ import { elect } from '../../support/pumped-logs.ts';
 
 const policies = ['PA/EL', 'PA/EC', 'PC/EL', 'PC/EC'] as const;
 
-/** `PC/EL` reads the local rows, and a follower applies an entry within two ticks. */
-function untilVisible(cluster: PumpedCluster, policy: string): void {
-  if (policy === 'PC/EL') cluster.advance(10);
-}
-
 describe('all nodes up', () => {
   for (const policy of policies) {
     test(`${policy}: what one node writes, all read; a delete hides it everywhere`, () => {
       const cluster = new PumpedCluster({ policy });
       cluster.mustWrite('n1', 'plum', 'blue');
-      untilVisible(cluster, policy);
       for (const id of cluster.ids) assert.equal(cluster.mustRead(id, 'plum'), 'blue');
       cluster.mustWrite('n2', 'plum', 'green');
-      untilVisible(cluster, policy);
       for (const id of cluster.ids) assert.equal(cluster.mustRead(id, 'plum'), 'green');
       cluster.mustWrite('n3', 'plum', undefined);
-      untilVisible(cluster, policy);
       for (const id of cluster.ids) assert.equal(cluster.mustRead(id, 'plum'), undefined);
       assert.equal(cluster.mustRead('n1', 'never written'), undefined);
       cluster.finish();
@@ -93,7 +85,6 @@ describe('one node down', () => {
       cluster.mustWrite('n1', 'plum', 'blue');
       cluster.kill('n3');
       cluster.mustWrite('n1', 'plum', 'green');
-      untilVisible(cluster, policy);
       for (const id of ['n1', 'n2']) assert.equal(cluster.mustRead(id, 'plum'), 'green');
       cluster.finish();
     });

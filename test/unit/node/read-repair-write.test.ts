@@ -35,11 +35,11 @@ describe('a row behind the fence that a replica lacks', () => {
       cluster.finish();
     });
 
-    test(`stalls a strict read at ${reader} where it is taken for a late message`, async () => {
+    test(`fails a strict read at ${reader} where it is taken for a late message`, async () => {
       const cluster = clusterBehindFence(await nodesWith('handed-row-refused'));
       const read = cluster.read(reader, 'k');
       cluster.pump();
-      assert.deepEqual([read.isDone, cluster.stored('n2', 'k')], [false, undefined]);
+      assert.deepEqual([read.error !== undefined, cluster.stored('n2', 'k')], [true, undefined]);
       cluster.finish();
     });
   }

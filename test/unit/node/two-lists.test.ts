@@ -384,7 +384,7 @@ describe('reads while a partition moves', () => {
     cluster.pump();
     assert.equal(textOf(read.value), 'old');
     // What was answered to the former question is nothing to the new one.
-    const asked = cluster.trace.filter((line) => line.startsWith('n1>'));
+    const asked = cluster.trace.filter((line) => line.startsWith('n1>') && !line.endsWith(' log'));
     assert.deepEqual(asked.sort(), ['n1>n2 read', 'n1>n3 read']);
     cluster.finish();
   });
@@ -402,7 +402,7 @@ describe('reads while a partition moves', () => {
     cluster.trace = [];
     cluster.node('n1').frame('n2', frame);
     cluster.pump();
-    answers.push(...cluster.trace);
+    answers.push(...cluster.trace.filter((line) => !line.endsWith(' log')));
     assert.deepEqual(answers, ['n1>n2 refused']);
     cluster.finish();
   });
