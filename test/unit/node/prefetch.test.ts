@@ -115,9 +115,9 @@ describe('a cold row on a slow disk', () => {
 
   test('requests fail at their deadline, with nothing written', () => {
     const { cluster, key, disks } = clusterWithColdKey(['n1']);
-    const options = { timeoutMs: 50 };
+    const options = { timeoutMs: 500 };
     const calls = [cluster.read('n1', key, options), cluster.update('n1', key, 'append', ['!'], options)];
-    cluster.advance(60);
+    cluster.advance(510);
     assert.deepEqual(
       calls.map(({ error }) => [error?.code, error?.outcome]),
       [
