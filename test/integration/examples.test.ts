@@ -146,19 +146,20 @@ describe('the experiments of docs/concepts/consistency.md', { concurrency: 2 }, 
   });
 });
 
-/** A round trip takes 80 ms. The quickest request waits for none or for one, however busy the machine. */
+/** A round trip takes 80 ms. The quickest request waits for a whole number of them, however busy the machine. */
 function checkLatencies(stdout: string): void {
   const row = (preset: string): number[] =>
     times(new RegExp(`^${preset}.*$`, 'm').exec(stdout)?.[0] ?? '', 'ms');
   const isLocal = (time: number): boolean => time < 40;
   const isTrip = (time: number): boolean => time >= 78 && time < 155;
+  const isTwoTrips = (time: number): boolean => isTrip(time - 80);
   for (const [preset, write, read] of [
     ['PA/EL', isLocal, isLocal],
     ['PA/EC', isTrip, isTrip],
     ['PC/EL', isTrip, isLocal],
     ['PC/EC', isTrip, isTrip],
-    ['R=1 W=3 SLOPPY', isTrip, isLocal],
-    ['R=1 W=3 STRICT', isTrip, isTrip],
+    ['R=1 W=3 SLOPPY', isTwoTrips, isLocal],
+    ['R=1 W=3 STRICT', isTwoTrips, isTrip],
   ] as const) {
     const [writeMs, , readMs] = row(preset) as [number, number, number, number];
     assert.ok(write(writeMs) && read(readMs), `${preset}: ${writeMs} ms, ${readMs} ms`);
