@@ -32,8 +32,6 @@ export interface Plan extends JointMasks {
   readonly others: readonly NodeId[];
   /** The recipients of writes: `replicas`, then `others`. */
   readonly targets: readonly NodeId[];
-  /** The same number for all plans of an epoch that have these targets, in any order. */
-  readonly targetSet: number;
   /** True if the targets lie in several sites. See `policyIn`. */
   readonly isStretched: boolean;
   /** True if this node is in `replicas`, and so may coordinate. */
@@ -125,7 +123,6 @@ export class PlanCache {
   readonly #plans: (Plan | undefined)[];
   /** Interns equal plans, so that the few plans of a small cluster stay in the CPU cache. */
   readonly #distinct: Map<string, Plan> = new Map();
-  readonly #targetSets: Map<string, number> = new Map();
   /** The number of invalidations so far. */
   changes = 0;
 
@@ -161,7 +158,6 @@ export class PlanCache {
   /** Switches to a new epoch. */
   setTopology(topology: Topology): void {
     this.#topology = topology;
-    this.#targetSets.clear();
     this.invalidate();
   }
 
@@ -188,7 +184,6 @@ export class PlanCache {
       replicas,
       others,
       targets,
-      targetSet: this.#targetSetOf(targets),
       isStretched,
       readMask: maskOf(replicas),
       otherMask: maskOf(second),
@@ -202,13 +197,6 @@ export class PlanCache {
       fallbacks: isStretched ? noNodes : read.fallbacks(slot).filter(maySubstitute),
       primary: replicas.find((id) => this.#isLive(id)),
     };
-  }
-
-  #targetSetOf(targets: readonly NodeId[]): number {
-    const name = JSON.stringify(targets.toSorted());
-    const number = this.#targetSets.get(name) ?? this.#targetSets.size;
-    this.#targetSets.set(name, number);
-    return number;
   }
 
   /** Returns false for a removed node, even if a replica set still lists it. */

@@ -136,18 +136,10 @@ export function isLoggedPolicy(policy: Policy, n: number): boolean {
 
 /**
  * Returns how many replicas a read needs. For a linearizable key they must intersect every majority, whatever its W:
- * a write in doubt is committed by the slot's next record, which may need no more than that.
+ * the log commits a write on a majority.
  */
 export function readQuorumOf(policy: Policy, n: number): number {
   return isLinearizablePolicy(policy, n) ? Math.max(policy.r, Math.ceil(n / 2)) : policy.r;
-}
-
-/**
- * Returns true if every write reaches a majority of N replicas, so that updates can go through a leader
- * without needing more replicas than the policy does.
- */
-export function isMajorityPolicy(policy: Policy, n: number): boolean {
-  return n > 1 && 2 * policy.w > n && policy.conflicts !== 'siblings';
 }
 
 /** Returns true if reads are ordered by the log too. With R+W≤N, the user has chosen the nearest rows instead. */

@@ -1,5 +1,5 @@
 /**
- * A bit set of a partition's replicas, for counting votes and replies. During rebalancing a partition has two
+ * A bit set of a partition's replicas, for counting replies. During rebalancing a partition has two
  * replica sets, and a joint quorum needs a quorum of each (`plan.ts`).
  */
 
@@ -34,28 +34,6 @@ export class ReplicaBits {
   get least(): number {
     return leastOf(this.#bits, this.#plan);
   }
-
-  /**
-   * Returns true if the set contains a majority, and at least `least`, of the replicas that serve reads; with
-   * `joint`, also of the second replica set.
-   * @param more further replicas to count, such as those whose reply is outstanding
-   */
-  isQuorum(least: number, joint: boolean, more?: ReplicaBits): boolean {
-    const bits = this.#bits | (more === undefined ? 0 : more.#bits);
-    return joint ? isJointQuorum(bits, this.#plan, least) : isEnough(bits, this.#plan.readMask, least);
-  }
-}
-
-/** Returns true if `bits` contain a majority, and at least `least`, of each replica set. */
-export function isJointQuorum(bits: number, { readMask, otherMask }: JointMasks, least: number): boolean {
-  return isEnough(bits, readMask, least) && (otherMask === 0 || isEnough(bits, otherMask, least));
-}
-
-function isEnough(bits: number, list: number, least: number): boolean {
-  const length = countOf(list);
-  return (
-    countOf(bits & list) >= Math.max(Math.min(least, length), length === 0 ? 0 : Math.floor(length / 2) + 1)
-  );
 }
 
 /** Returns the bit of a replica, or 0 for any other node. */

@@ -100,11 +100,6 @@ export class MetadataStore {
     return holder.writeBatch();
   }
 
-  /** Returns true if the batch has not been submitted to storage yet. */
-  isOpen(writeBatch: WriteBatch | undefined): boolean {
-    return writeBatch === this.#holder.writeBatch();
-  }
-
   /** Notifies `waiter` once the value that `get` returns is durable, synchronously if it already is. */
   whenDurable(key: ByteString, waiter: StoredWaiter): void {
     const writeBatch = this.#batchOf(key);

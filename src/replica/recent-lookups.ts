@@ -1,6 +1,6 @@
 /**
  * The results of lookups that precede a change of the row. A collection's row is merged, whatever its slot's mark
- * (`slot-marks.ts`). It would thus be looked up twice: when an update reads it or checks its precondition, and at the commit.
+ * (`slot-marks.ts`). It would thus be looked up twice: when an update reads it, and at the commit.
  *
  * Only the timestamps of durable rows are kept, and only for a few ticks, since each retains its row's buffer.
  */

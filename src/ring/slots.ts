@@ -11,7 +11,7 @@ import { crc16 } from '../base/crc16.ts';
 
 export const SLOT_COUNT = 16384;
 
-/** The slot whose leader also runs the transactions over several slots. See docs/internals/cross-slot.md. */
+/** The slot whose group also runs the transactions over several groups. See docs/internals/cross-slot.md. */
 export const WIDE_SLOT = 0;
 /** A key of `WIDE_SLOT`, by which requests without keys are routed there. */
 export const WIDE_KEY: ByteString = '';

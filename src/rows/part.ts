@@ -84,7 +84,7 @@ export class Part {
     return row === undefined ? this.bytes === 0 : this.hasTimestamp(rowTimestamp(row));
   }
 
-  /** Returns true if the loaded version was written after this one, as when a replica has not applied all of a record. */
+  /** Returns true if the loaded version was written after this one, as when a replica has not applied all parts of a write. */
   isLaterThan(row: Row): boolean {
     if (this.bytes === 0 || this.isVersion(row)) return false;
     const { timestamp } = this;

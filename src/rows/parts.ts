@@ -51,9 +51,9 @@ export interface PartLimits {
   readonly abbreviations?: AbbreviationOptions;
   /** The number of parts that are loaded per event-loop iteration. Simulations lower it. */
   readonly partsPerIteration?: number;
-  /** A new collection with more parts stores them ahead of its consensus record. Simulations lower it. */
+  /** A new collection with more parts stores them ahead of its log entry. Simulations lower it. */
   readonly unstagedPartsMax?: number;
-  /** See `ConsensusLog.pieceBytes`. Simulations lower it. */
+  /** Parts beyond so many bytes go ahead in continued log entries. Simulations lower it. */
   readonly recordPieceBytes?: number;
 }
 

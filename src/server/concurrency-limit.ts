@@ -4,7 +4,7 @@
  * resource is saturated: this node, a peer or a disk. See "Overload" in docs/internals/resp-server.md.
  */
 
-/** Fewer commands would leave bundles and write batches too small to be efficient. */
+/** Fewer commands would leave log entries and write batches too small to be efficient. */
 export const CONCURRENCY_MIN = 64;
 export const CONCURRENCY_INITIAL = 256;
 /** If the commands suddenly become expensive, this many must still finish within the request timeout. */

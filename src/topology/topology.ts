@@ -143,11 +143,6 @@ export class Topology {
     return this.read.sites.length > 0;
   }
 
-  /** True in the first epoch of a cluster's first site. See "The first site" in docs/internals/sites.md. */
-  get isNamingFirstSite(): boolean {
-    return this.phase === 'copy' && this.change?.kind === 'site' && this.change.nodes.length === 0;
-  }
-
   /** Returns the site of a member, or of a former member that a table still lists. */
   siteOf(id: string): string | undefined {
     return (this.member(id) ?? this.read.members[this.read.indexOf(id)])?.site;

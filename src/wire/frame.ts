@@ -38,7 +38,7 @@ export const FRAME_HEADER_BYTES = 23;
 
 /**
  * A larger frame indicates a broken or hostile peer, and closes the connection. The largest message is a
- * PROMISE, with a record for each of 16 slots.
+ * log entry or checkpoint with undelivered rows.
  */
 export const FRAME_BYTES_MAX: number = 256 * 1024 * 1024;
 

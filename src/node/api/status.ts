@@ -426,8 +426,7 @@ export interface NodeStatus {
    * True if this node has no outstanding work:
    * - No topology change is in progress.
    * - Every member is reachable and has confirmed this node's disk.
-   * - It holds no hints, no orphaned rows, and no linearizable write older than a second that another replica
-   *   may lack.
+   * - It holds no hints, no orphaned rows, and no log that is incomplete or stalled.
    * - It is authoritative for all its partitions, and every replica was equal when last compared.
    *
    * If all nodes are settled and `repair.roundAgeMs` is less than the time since the last write, the replicas

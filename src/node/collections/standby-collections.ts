@@ -7,7 +7,7 @@
  *
  * A restarted node has an empty cache, and lacks the parts that were written meanwhile. The interim coordinator
  * announces its collections to it. The restarted node prolongs its warm-up until it has caught up
- * (`isCatchingUp`), and redirects any update that reaches it while one of the slot's collections is loading (`redirectFor`).
+ * (`isCatchingUp`), and redirects any leaderless update that reaches it while one of the slot's collections is loading (`redirectFor`).
  */
 
 import type { ByteReader } from '../../base/bytes.ts';

@@ -107,12 +107,7 @@ export class RowRepairer {
     const deadline = now + repairTimeoutMs;
     const policy: Policy = { r: Math.max(1, others), w: Math.min(2, context.n), strict: true };
     const tolerated = this.#damagedCopiesTolerated(rowKey);
-    // Pending consensus records are merged into the repaired row. Other replicas may also have them pending,
-    // because their copy is damaged too.
-    const request = {
-      ...{ rowKey, plan, policy, deadline, isRepair: true, corruptTolerated: tolerated },
-      asLeader: true,
-    };
+    const request = { rowKey, plan, policy, deadline, isRepair: true, corruptTolerated: tolerated };
     new QuorumRead(context, request, onRead).start();
   }
 

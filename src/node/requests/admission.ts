@@ -18,7 +18,7 @@ import type { Path } from './transaction.ts';
 /** The lowest rate at which a large write is expected to reach the replicas' disks: 4 MiB/s. */
 const transferBytesPerMs = 4096;
 
-/** The default timeout allows so many more round trips between sites: new ballots and loans take several each. */
+/** The default timeout allows so many more round trips between sites: elections and loans take several each. */
 export const WIDE_TRIPS = 12;
 
 export class Admission {

@@ -209,7 +209,7 @@ export function quorumError(
   );
 }
 
-export function quorumMessage(
+function quorumMessage(
   { topology }: NodeContext,
   operation: 'read' | 'write',
   have: number,

@@ -316,9 +316,9 @@ export function drawActor(random: Random): number {
 }
 
 /**
- * Returns the separate actor under which a slot's leader changes collections.
+ * Returns the separate actor under which a group's leader changes collections.
  *
- * Followers receive a record while the leader is still storing it, so after a power failure they may hold
+ * Followers receive an entry while the leader is still storing it, so after a power failure they may hold
  * changes that the leader's disk lacks. Under the node's own actor, that would look like data loss. A leader
  * knows all committed writes, so peers need not track this actor.
  */

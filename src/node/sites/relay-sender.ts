@@ -39,8 +39,6 @@ export class RelaySender {
   readonly #missed: MissedRows;
   readonly #wake: () => void;
   readonly #windows: Map<PlanCache, Window> = new Map();
-  /** A consensus record repeats the pending rows of its predecessors. */
-  readonly #relayed: WeakSet<Row> = new WeakSet();
 
   /** @param context the context of the whole cluster */
   constructor(context: NodeContext, plans: SitePlans, missed: MissedRows, wake: () => void) {
@@ -52,8 +50,7 @@ export class RelaySender {
 
   /** See `Sites.relay`. */
   add(rowKey: RowKey, row: Row): void {
-    if (this.#plans.others.size === 0 || this.#relayed.has(row)) return;
-    this.#relayed.add(row);
+    if (this.#plans.others.size === 0) return;
     const relayed = { rowKey, row };
     for (const [site, plans] of this.#plans.others) this.#queue(this.#windowOf(site, plans), relayed, 1);
   }

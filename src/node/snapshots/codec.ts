@@ -7,7 +7,7 @@
  * | `ping` | starts to time the reader's round trip | empty |
  * | `open` | starts the snapshot, and holds back write batches for at most `holdMs` plus that round trip | empty |
  * | `resume` | lets write batches continue | `NodeView`, or empty if the hold had ended early |
- * | `read` | | a page of rows, hinted rows or consensus records |
+ * | `read` | | a page of rows, hinted rows or rows of log entries |
  * | `digest` | | the digest of a page of rows; empty if it has more than `limit` |
  * | `renew` | extends the lease | empty |
  * | `close` | ends the snapshot | empty |

@@ -1,6 +1,6 @@
 /**
  * Reads one partition of a snapshot as pages of merged rows. One replica sends a page, and the others a digest of
- * the same range, or their own rows if it differs. Hinted rows and the rows of consensus records are merged in.
+ * the same range, or their own rows if it differs. Hinted rows and the rows of log entries are merged in.
  */
 
 import { type ByteString, equalBytes } from '../../base/bytes.ts';

@@ -50,29 +50,17 @@ it('an update looks its row up once, unless it takes many ticks', (context) => {
     return get.mock.callCount();
   };
   const read = (): void => void replica.currentForUpdate(key);
-  const check = (): void => assert.ok(replica.holdsTimestampForUpdate(key, baseOf(1, 3)!));
   const readAndWait = (): void => {
     read();
     for (let ticks = 0; ticks < 8; ticks++) replica.tick(false);
   };
-  const counts = [lookupsOf(1, read), lookupsOf(2, read), lookupsOf(3, check), lookupsOf(4, readAndWait)];
-  assert.deepEqual(counts, [1, 1, 1, 2]);
+  const counts = [lookupsOf(1, read), lookupsOf(2, read), lookupsOf(3, readAndWait)];
+  assert.deepEqual(counts, [1, 1, 2]);
 });
 
 it('a replica stores the same with and without the lookups of updates', () => {
   const step = fc.record({
-    kind: fc.constantFrom(
-      'read',
-      'check',
-      'merge',
-      'merge',
-      'store',
-      'submit',
-      'complete',
-      'fail',
-      'drop',
-      'flush',
-    ),
+    kind: fc.constantFrom('read', 'merge', 'merge', 'store', 'submit', 'complete', 'fail', 'drop', 'flush'),
     actor: fc.integer({ min: 1, max: 2 }),
     count: fc.integer({ min: 1, max: 3 }),
   });
@@ -85,7 +73,6 @@ it('a replica stores the same with and without the lookups of updates', () => {
         const timestamp = rowTimestamp(row);
         if (kind === 'read')
           assert.deepEqual(other.replica.currentForUpdate(key), plain.replica.current(key));
-        if (kind === 'check') other.replica.holdsTimestampForUpdate(key, timestamp);
         for (const { replica, storage } of [plain, other]) {
           if (kind === 'merge' || kind === 'store')
             replica.merge(key, row, undefined, 'sync', baseOf(actor, count));

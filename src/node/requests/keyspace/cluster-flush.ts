@@ -276,7 +276,7 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
     const awaited = this.#waiting.length + (this.#storedHere === undefined ? 1 : 0);
     if (holders >= this.#needed) this.#hasQuorum = true;
     // Wait for the other live members too: one that lacks the mark may timestamp a write below it, unless the
-    // key is linearizable.
+    // write takes the log.
     if (this.#hasQuorum && this.#waiting.length === 0) this.#answer(undefined);
     else if (holders + awaited < this.#needed) {
       const message =
