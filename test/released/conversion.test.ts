@@ -170,6 +170,20 @@ describe('the conversion', () => {
     assert.equal(old.cluster.mustRead('n2', 'k'), 'acknowledged');
   });
 
+  it('keeps the records until every member has stored their rows', () => {
+    const old = new OldCluster();
+    const { cluster } = old;
+    for (const id of ['n1', 'n2']) old.accept(id, 1, { k: 'acknowledged' });
+    old.start();
+    while (old.unsealed.has('n3')) cluster.advance(5);
+    cluster.seat('n3').storage.automatic = false;
+    cluster.advance(1000, 20);
+    assert.ok(cluster.seat('n1').events.includes('upgrade-merged'));
+    cluster.kill('n3');
+    cluster.restart('n3');
+    old.assertConverted({ k: 'acknowledged' });
+  });
+
   it('delivers the rows of slot 0 to their replicas, despite crashes and failed writes at any step', () => {
     const values = Object.fromEntries(Array.from({ length: 12 }, (_, i) => [`key${i}`, `value${i}`]));
     for (let seed = 1; seed <= 30; seed++) {
