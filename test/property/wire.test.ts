@@ -52,17 +52,6 @@ function message<A extends unknown[]>(
     .map((values) => ({ call: [name, ...values], write: (writer) => write(writer, ...(values as A)) }));
 }
 
-const attempt = fc.record(
-  {
-    origin: u48,
-    number: u48,
-    lowest: u48,
-    fence: u48,
-    isInDoubt: fc.boolean(),
-    scope: fc.constantFrom('slot', 'lent', 'wide'),
-  },
-  { noNullPrototype: true },
-);
 const forwardHead = fc.record(
   {
     id: u32,
@@ -73,11 +62,11 @@ const forwardHead = fc.record(
     siblings: fc.boolean(),
     siblingsError: fc.boolean(),
     isExtensible: fc.boolean(),
-    ignoresLoan: fc.boolean(),
+    leaderless: fc.boolean(),
     ttlMs: u48,
     kind: u8,
     key: text,
-    attempt: fc.option(attempt, { nil: undefined }),
+    path: fc.nat(2),
   },
   { noNullPrototype: true },
 );
@@ -87,11 +76,7 @@ const scanRow = fc.record(
 );
 
 const anyMessage: fc.Arbitrary<Sent> = fc.oneof(
-  message(
-    'read',
-    [u32, timeout, fc.boolean(), text, timestamp, fc.boolean(), fc.boolean(), fc.boolean()],
-    wire.writeRead,
-  ),
+  message('read', [u32, timeout, fc.boolean(), text, timestamp, fc.boolean(), fc.boolean()], wire.writeRead),
   message('readEqual', [u32], wire.writeReadEqual),
   message('readTimestamp', [u32, timestamp], wire.writeReadTimestamp),
   message('readRow', [u32, bytes, u48], wire.writeReadRow),

@@ -9,6 +9,7 @@ import { slotOf } from '../../../src/ring/slots.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { isRowLive } from '../../../src/rows/row.ts';
 import { updatesWithEdit } from '../../support/edit-hash.ts';
+import { SLOPPY_QUORUMS } from '../../support/leaderless-policies.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
 import { PumpedClient } from '../../support/pumped-commands.ts';
 import { OPERATIONS } from '../../support/scripts.ts';
@@ -80,7 +81,7 @@ class Replicas {
 
 for (const [setting, policy, nodes] of [
   ['R=1 W=1', single, 3],
-  ['a sloppy quorum with fallback nodes', quorum, 5],
+  ['a sloppy quorum with fallback nodes', SLOPPY_QUORUMS, 5],
 ] as const) {
   describe(`a key that only the last replica holds, in ${setting}`, () => {
     for (const [command, [operation, ...args]] of Object.entries(deletes)) {

@@ -8,8 +8,10 @@ import { describe, test } from 'node:test';
 import type { ByteString } from '../../../src/base/bytes.ts';
 import { nodesWith } from '../../support/bug-in-nodes.ts';
 import { PumpedCluster, type PumpedOptions, textOf } from '../../support/pumped-cluster.ts';
+import { outcomeOf } from '../../support/pumped-faults.ts';
+import { elect } from '../../support/pumped-logs.ts';
 
-const all = { policy: { r: 1, w: 3, strict: false }, timeoutMs: 30_000 };
+const all = { policy: { r: 1, w: 3, strict: false, leaderless: true }, timeoutMs: 30_000 };
 
 class Asking extends PumpedCluster {
   constructor(options: PumpedOptions = {}) {
@@ -61,6 +63,18 @@ describe('a member that did not tell yet what it remembers of a disk', () => {
       cluster.finish();
     });
   }
+
+  test('has its log entries ignored until it has told', () => {
+    const cluster = new Asking();
+    elect(cluster, 'n3', 'k');
+    cluster.startUnheard('n3', 'n1');
+    const write = cluster.write('n3', 'k', 'new', { policy: { r: 1, w: 3, strict: true } });
+    cluster.pump();
+    assert.deepEqual([write.isDone, textOf(cluster.stored('n1', 'k'))], [false, 'old']);
+    assert.equal(outcomeOf(cluster, write), 'ok');
+    assert.deepEqual([textOf(cluster.stored('n1', 'k')), cluster.unheard, cluster.losses], ['new', 0, 0]);
+    cluster.finish();
+  });
 
   /** How often an intact disk is taken for lost whose node is killed each time before it noted whom it heard. */
   function lossesOfIntact(options: PumpedOptions = {}): number {

@@ -3,10 +3,10 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { hintKey } from '../../../src/node/handoff/hint-keys.ts';
-import { slotOf } from '../../../src/ring/slots.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
-import { PumpedCluster, textOf } from '../../support/pumped-cluster.ts';
-import { advanceUntil, deliverAll } from '../../support/pumped-faults.ts';
+import { SLOPPY_QUORUMS } from '../../support/leaderless-policies.ts';
+import { PumpedCluster } from '../../support/pumped-cluster.ts';
+import { advanceUntil } from '../../support/pumped-faults.ts';
 
 const limits = { requestsMax: 32 };
 const share = limits.requestsMax / 16;
@@ -32,12 +32,9 @@ function damage(cluster: PumpedCluster, id: string, storageKey: string): void {
   entries.set(storageKey, bytes);
 }
 
-const holdsAll = (cluster: PumpedCluster, id: string, wanted: readonly string[]) => () =>
-  wanted.every((key) => textOf(cluster.stored(id, key)) === 'value');
-
 describe('requests in flight', () => {
   it('of row repair', () => {
-    const cluster = new PumpedCluster({ limits });
+    const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS, limits });
     for (const key of keys) cluster.mustWrite('n1', key, 'value');
     cluster.advance(10_000, 100);
     for (const key of keys) damage(cluster, 'n1', rowKeyOf(key));
@@ -60,7 +57,7 @@ describe('requests in flight', () => {
   });
 
   it('of hint repair', () => {
-    const cluster = new PumpedCluster({ limits, nodes: 4 });
+    const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS, limits, nodes: 4 });
     const tagged = keys.map((key) => `{${cluster.keyOf('n1', 'n2', 'n3')}}${key}`);
     cluster.kill('n3');
     cluster.advance(500, 50);
@@ -72,44 +69,5 @@ describe('requests in flight', () => {
       peakUntil(cluster, 'n4', () => cluster.node('n4').figures().hintBytes === 0),
       share,
     );
-  });
-
-  /** Returns keys of different slots that n1 leads. n2 has accepted a write of each, but no COMMIT. */
-  function uncommittedAtFollower() {
-    const cluster = new PumpedCluster({ limits, policy: 'PC/EC' });
-    const led = keys.filter((key) => cluster.table.preferenceList(slotOf(key))[0] === 'n1');
-    for (const key of led) cluster.mustWrite('n1', key, 'old');
-    assert.ok(led.length > 2 * share);
-    cluster.advance(500, 50);
-    for (const other of ['n2', 'n3']) cluster.hold('n1', other);
-    for (const key of led) cluster.write('n1', key, 'value');
-    deliverAll(cluster, 'n1', 'n2');
-    cluster.pump();
-    return { cluster, led };
-  }
-
-  it('that finish the records of a dead leader', () => {
-    const { cluster, led } = uncommittedAtFollower();
-    cluster.kill('n1');
-    assert.equal(peakUntil(cluster, 'n2', holdsAll(cluster, 'n2', led)), share);
-  });
-
-  it('that fetch superseded writes', () => {
-    const { cluster, led } = uncommittedAtFollower();
-    cluster.release('n1', 'n3');
-    cluster.advance(20);
-    cluster.cut('n1', 'n2');
-    cluster.heal('n1', 'n2');
-    cluster.release('n1', 'n2');
-    cluster.pump();
-    // Without n2's promise, the next records do not carry the writes.
-    cluster.hold('n2', 'n1');
-    for (const key of led) {
-      // After a pause, a record goes to both followers.
-      cluster.advanceClocks(25);
-      cluster.mustWrite('n1', `{${key}}-neighbour`, 'x');
-    }
-    cluster.kill('n1');
-    assert.equal(peakUntil(cluster, 'n2', holdsAll(cluster, 'n2', led)), share);
   });
 });

@@ -8,6 +8,7 @@ import { slotOf } from '../../../src/ring/slots.ts';
 import { META_PREFIX } from '../../../src/rows/key.ts';
 import { Topology } from '../../../src/topology/topology.ts';
 import { PumpedCluster, pumpedMember, textOf } from '../../support/pumped-cluster.ts';
+import { outcomeOf } from '../../support/pumped-faults.ts';
 import { TopologyCluster } from '../../support/topology-cluster.ts';
 
 /** The members n1, n2, ... with a table of their own. */
@@ -320,7 +321,7 @@ describe('a member that goes', () => {
     cluster.restart('n1');
     cluster.restart('n2');
     cluster.advance(5000);
-    cluster.mustWrite('n1', 'key', 'value');
+    assert.equal(outcomeOf(cluster, cluster.write('n1', 'key', 'value')), 'ok');
     const refused = cluster.read('n1', 'key', strict);
     cluster.advance(2000);
     assert.equal(refused.error?.code, 'quorum-unreachable', 'n3 might know more');

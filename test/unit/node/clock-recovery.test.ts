@@ -10,6 +10,7 @@ import { Requests } from '../../../src/node/requests/requests.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { updatesWithEdit } from '../../support/edit-hash.ts';
 import { PumpedCluster, type PumpedOptions, textBody } from '../../support/pumped-cluster.ts';
+import { elect } from '../../support/pumped-logs.ts';
 
 const dayMs = 86_400_000;
 /** Horizons rise within seconds. */
@@ -149,8 +150,10 @@ test('one node that wrote alone with a wrong clock recovers, and no key with a t
 test('a node whose clock jumps takes no timestamp from it, and needs no offset afterwards', () => {
   const cluster = clusterOf();
   const key = cluster.keyOf('n1');
+  elect(cluster, 'n1', key);
   shift(cluster, dayMs, ['n1']);
-  assert.equal(answered(cluster, cluster.update('n1', key, 'edit', [key, '+a'])).error?.code, 'clock-offset');
+  assert.equal(edit(cluster, key, '+a'), '1 a', 'another node takes over as the leader');
+  assert.equal(answered(cluster, cluster.update('n1', key, 'edit', [key, '+b'])).error?.code, 'clock-offset');
   assert.deepEqual(codesOf(cluster, 'n1'), ['clock-doubted']);
   assert.equal(isReady(cluster, 'n1'), false);
   shift(cluster, -dayMs, ['n1']);
@@ -196,6 +199,7 @@ test('with an offset, strings and collections expire by the wall clock', () => {
   const node = cluster.node('n1');
   const writtenAt = node.wall();
   node.write('s', { ...textBody('x'), expireAt: writtenAt + 10_000 }, {}, () => {});
+  cluster.pump();
   cluster.advance(9000, 50);
   assert.equal(
     cluster.mustRead('n2', 's'),

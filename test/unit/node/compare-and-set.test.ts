@@ -7,6 +7,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { byteString } from '../../../src/base/bytes.ts';
 import type { Versions } from '../../../src/node/api/api.ts';
+import { ConnectionOrder } from '../../../src/node/api/connection-order.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
 import { OPERATIONS as UPDATES } from '../../support/scripts.ts';
 
@@ -79,8 +80,9 @@ describe('compare-and-set by context', () => {
 
   test('one that failed its own limit changes nothing for the next of its round', () =>
     withKey((cluster, key, context) => {
-      const large = cluster.update('n1', key, 'putmatch', [context, 'x'.repeat(9 * 2 ** 20), '0']);
-      const small = cluster.update('n1', key, 'putmatch', [context, 'small', '0']);
+      const options = { order: new ConnectionOrder() };
+      const large = cluster.update('n1', key, 'putmatch', [context, 'x'.repeat(9 * 2 ** 20), '0'], options);
+      const small = cluster.update('n1', key, 'putmatch', [context, 'small', '0'], options);
       cluster.pump();
       assert.equal(large.error?.code, 'pair-too-large');
       assert.equal(small.reply, 1);

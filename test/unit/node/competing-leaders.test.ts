@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { messageNames, PumpedCluster, type PumpedOptions, textOf } from '../../support/pumped-cluster.ts';
+import { PumpedCluster, type PumpedOptions, textOf } from '../../support/pumped-cluster.ts';
 import {
   advanceUntil,
   cutBetween,
@@ -48,7 +48,7 @@ for (const policy of ['PA/EC', 'PC/EC'] as const) {
       ['at once', 0],
       ['after a pause', 60],
     ] as const) {
-      it(`if the leader drains with a record in flight, and the next replica takes over ${what}`, () =>
+      it(`if the leader drains with an entry in flight, and the next replica takes over ${what}`, () =>
         assertExact({ policy }, (cluster, increment) => {
           holdAll(cluster);
           increment('n1');
@@ -85,7 +85,7 @@ for (const policy of ['PA/EC', 'PC/EC'] as const) {
         for (let i = 0; i < 5; i++) replyOf(cluster, increment('n2'));
       }));
 
-    it('if the leader freezes with the acknowledgements of a record unread', () =>
+    it('if the leader freezes with the acknowledgements of an entry unread', () =>
       assertExact({ policy, durability: 'always' }, (cluster, increment) => {
         for (const id of ['n2', 'n3']) cluster.hold(id, 'n1');
         increment('n1');
@@ -103,7 +103,7 @@ for (const policy of ['PA/EC', 'PC/EC'] as const) {
         thaw();
       }));
 
-    it('if an origin cannot reach the primary, and both sides keep the slot busy', () =>
+    it('if an origin cannot reach the leader, and both sides keep the key busy', () =>
       assertExact({ policy }, (cluster, increment) => {
         cutBetween(cluster, 'n1', 'n2');
         // Each side always has a request in flight, so that neither leader is ever idle.
@@ -122,21 +122,17 @@ for (const policy of ['PA/EC', 'PC/EC'] as const) {
   });
 }
 
-describe('a candidate that has promised a higher ballot by the time it wins its own', () => {
-  it('backs off, so that the competitor can finish', () => {
-    const cluster = new PumpedCluster({ policy: 'PC/EC', nodes: 4 });
-    const key = cluster.keyOf('n1', 'n2', 'n3');
-    // n4 cannot reach n1, and so asks n2 to lead.
-    cutBetween(cluster, 'n4', 'n1');
-    cluster.advance(3000, 100);
-    holdAll(cluster);
-    const calls = [cluster.update('n1', key, 'incr'), cluster.update('n4', key, 'incr')];
-    deliver(cluster, 'n1>n3 n4>n2 n2>n1 n3>n1');
-    assert.deepEqual(cluster.waiting('n1', 'n3').flatMap(messageNames), []);
-    cluster.releaseAll();
-    assert.deepEqual(calls.map((call) => replyOf(cluster, call)).sort(), [1, 2]);
-    cluster.finish();
-  });
+describe('two candidates that start at the same time', () => {
+  it('agree on a leader, which serves both', () =>
+    assertExact({ policy: 'PC/EC' }, (cluster, increment) => {
+      holdAll(cluster);
+      for (const id of ['n2', 'n3']) {
+        for (const member of cluster.node(id).groups.members.values())
+          member.findLeader(id, member.replica.log.promised);
+        increment(id);
+      }
+      deliver(cluster, 'n2>n1 n3>n1 n1>n2 n1>n3 n2>n1 n3>n2 n1>n2');
+    }));
 });
 
 describe('an attempt that a frozen node reads late', () => {
@@ -147,7 +143,6 @@ describe('an attempt that a frozen node reads late', () => {
       if (hasLed) replyOf(cluster, cluster.update('n3', key, 'look'));
       const take = cluster.update('n3', key, 'take');
       const thaw = freeze(cluster, 'n1');
-      // The retry finds nothing to take, and so leaves no receipt.
       assert.equal(replyOf(cluster, take), null);
       replyOf(cluster, cluster.update('n2', key, 'append', ['job']));
       thaw();

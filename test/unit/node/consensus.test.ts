@@ -1,18 +1,18 @@
-/** Strict slots, in a cluster moved by hand: who leads, what is decided, and what is left behind. */
+/** Linearizable keys in a pumped cluster: what the log commits, and what it leaves on disk. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { byteString } from '../../../src/base/bytes.ts';
 import type { Policy } from '../../../src/coordinator/policy.ts';
-import { Node } from '../../../src/node/node.ts';
-import { decodeEntry, isRecordEntry } from '../../../src/replica/record-entries.ts';
+import { LOG_PREFIX } from '../../../src/node/groups/replica/log-store.ts';
 import { slotOf } from '../../../src/ring/slots.ts';
 import type { Topology } from '../../../src/topology/topology.ts';
-import { nodesWith } from '../../support/bug-in-nodes.ts';
 import { PumpedCluster, textOf } from '../../support/pumped-cluster.ts';
+import { freeze, outcomeOf, replyOf } from '../../support/pumped-faults.ts';
+import { elect, replicaOf } from '../../support/pumped-logs.ts';
+import { carryOut } from '../../support/topologies.ts';
 
 const strict: Policy = { r: 2, w: 2, strict: true };
-
-import { carryOut } from '../../support/topologies.ts';
 
 /** Plays on until the call is answered, and not a frame longer. Of what a node sends, the last node gets it first. */
 function until(cluster: PumpedCluster, isDone: () => boolean): void {
@@ -32,12 +32,10 @@ function keyThat(isSuch: (slot: number) => boolean): string {
   for (let at = 0; ; at++) if (isSuch(slotOf(`key-${at}`))) return `key-${at}`;
 }
 
-/** Whether a note of a record on the disk of a node holds rows. */
-function keepsRows(cluster: PumpedCluster, id: string): boolean {
+/** Returns true if a node's stored logs contain a value. */
+function isLogged(cluster: PumpedCluster, id: string, text: string): boolean {
   return [...cluster.seat(id).storage.entries].some(
-    ([name, note]) =>
-      isRecordEntry(name) &&
-      decodeEntry(name, note, () => undefined)!.some(([, { rows }]) => rows.length > 0),
+    ([name, record]) => name.startsWith(LOG_PREFIX) && byteString(record).includes(text),
   );
 }
 
@@ -64,7 +62,7 @@ describe('a strict counter', () => {
     cluster.finish();
   });
 
-  it('of five owners is read from others once while its slot is led by one node', () => {
+  it('of five owners is read only at its leader, also after a restart', () => {
     const cluster = new PumpedCluster({ policy: { r: 3, w: 3, strict: true }, nodes: 5, replicas: 5 });
     const key = cluster.keyOf('n1', 'n2', 'n3');
     const asksOthers = (): boolean => {
@@ -72,32 +70,28 @@ describe('a strict counter', () => {
       const call = cluster.update('n1', key, 'incr');
       cluster.advance(100, 10);
       assert.equal(call.error, undefined);
-      return cluster.trace.slice(from).some((line) => /^n1>n\d read$/.test(line));
+      return cluster.trace.slice(from).some((line) => / read$/.test(line));
     };
-    assert.deepEqual([asksOthers(), asksOthers(), asksOthers()], [true, false, false]);
+    assert.deepEqual([asksOthers(), asksOthers(), asksOthers()], [false, false, false]);
     cluster.advance(1000, 50);
     cluster.kill('n1');
     cluster.restart('n1');
     cluster.advance(3000, 100);
-    assert.equal(asksOthers(), true);
+    assert.equal(asksOthers(), false);
     assert.equal(cluster.mustRead('n2', key), '4');
     cluster.finish();
   });
 
-  it('shares its ballot with counters of the slots around it, also when one of them needs another', () => {
+  it('does not count an entry that only a dead leader held, even when that node returns', () => {
     const cluster = new PumpedCluster({ policy: strict });
     const key = cluster.keyOf('n1', 'n2', 'n3');
     const near = keyThat((slot) => slot === (slotOf(key) ^ 1));
-    const entriesOf = (id: string): string[] =>
-      [...cluster.seat(id).storage.entries.keys()].filter((name) => name.includes('promise'));
     const count = (id: string, one: string): unknown => {
       const call = cluster.update(id, one, 'incr');
       cluster.advance(300, 10);
       return call.error ?? call.reply;
     };
     assert.deepEqual([count('n1', key), count('n2', near), count('n3', key)], [1, 1, 2]);
-    for (const id of cluster.ids) assert.equal(entriesOf(id).length, 1);
-    // A record of one slot comes to nothing.
     cluster.hold('n1', 'n2');
     cluster.hold('n1', 'n3');
     const lost = cluster.update('n1', key, 'incr');
@@ -110,65 +104,49 @@ describe('a strict counter', () => {
     cluster.restart('n1');
     cluster.advance(3000, 100);
     assert.deepEqual([count('n1', near), count('n1', key)], [3, 4]);
-    for (const id of cluster.ids) assert.equal(entriesOf(id).length, 1);
     cluster.finish();
   });
 
-  for (const bug of [undefined, 'lead-not-confirmed']) {
-    it(`${bug === undefined ? 'is not' : `mutant ${bug}: is`} shown as it was by a node that led before`, async () => {
-      const { nodeClass = Node } = await nodesWith(bug);
-      const cluster = new PumpedCluster({ policy: strict, nodeClass, nodes: 4 });
-      const key = cluster.keyOf('n1', 'n2', 'n3');
-      // n4 reaches n3 alone, and so sends it what it is asked for; n1 hears nothing of n3.
-      for (const id of ['n1', 'n2'] as const) {
-        cluster.cut('n4', id);
-        cluster.cut(id, 'n4');
-      }
-      cluster.advance(3000, 100);
-      const first = cluster.update('n1', key, 'incr');
-      cluster.advance(400, 20);
-      assert.equal(first.reply, 1);
-      cluster.cut('n3', 'n1');
-      const second = cluster.update('n4', key, 'incr');
-      until(cluster, () => second.isDone);
-      assert.equal(second.reply, 2);
-      // n2 took the record and does not know yet that it is decided.
-      cluster.hold('n3', 'n2');
-      const look = cluster.update('n1', key, 'look');
-      cluster.advance(300, 5);
-      assert.equal(look.error ?? look.reply, bug === undefined ? '2' : '1');
-      cluster.healAll();
-      cluster.releaseAll();
-      cluster.advance(3000, 100);
-      cluster.finish();
-    });
-  }
+  it('is not shown with an old value by a former leader', () => {
+    const cluster = new PumpedCluster({ policy: strict });
+    const key = cluster.keyOf('n1');
+    assert.equal(replyOf(cluster, cluster.update('n1', key, 'incr')), 1);
+    const thaw = freeze(cluster, 'n1');
+    elect(cluster, 'n2', key);
+    assert.equal(replyOf(cluster, cluster.update('n2', key, 'incr')), 2);
+    thaw();
+    assert.equal(replicaOf(cluster, 'n1', key).log.role, 'leader');
+    const [read, look] = [cluster.read('n1', key), cluster.update('n1', key, 'look')];
+    assert.deepEqual(
+      [replyOf(cluster, look), outcomeOf(cluster, read), textOf(read.value)],
+      ['2', 'ok', '2'],
+    );
+    cluster.finish();
+  });
 });
 
 describe('a strict write', () => {
-  for (const bug of [undefined, 'taken-counted-as-merged']) {
-    it(`${bug === undefined ? 'stays' : `mutant ${bug}: does not stay`} in its record while one owner alone has merged it`, async () => {
-      const { nodeClass = Node } = await nodesWith(bug);
-      const cluster = new PumpedCluster({ policy: strict, nodeClass });
-      const key = cluster.keyOf('n1', 'n2', 'n3');
-      cluster.mustWrite('n1', key, 'old');
-      cluster.advance(1000, 50);
-      const { storage } = cluster.seat('n1');
-      storage.automatic = false;
-      const write = cluster.write('n1', key, 'new');
-      until(cluster, () => write.isDone);
-      // The leader's disk has the record only now, and the row not yet.
-      cluster.hold('n1', 'n3');
-      storage.complete();
-      cluster.advance(700, 50);
-      assert.deepEqual(
-        cluster.ids.map((id) => textOf(cluster.stored(id, key))),
-        ['old', 'new', 'old'],
-      );
-      assert.equal(keepsRows(cluster, 'n2'), bug === undefined);
-      cluster.finish();
-    });
-  }
+  it('stays in the log while only one replica has applied it', () => {
+    const cluster = new PumpedCluster({ policy: strict });
+    const key = cluster.keyOf('n1', 'n2', 'n3');
+    cluster.mustWrite('n1', key, 'old');
+    cluster.advance(1000, 50);
+    const { storage } = cluster.seat('n1');
+    storage.automatic = false;
+    const write = cluster.write('n1', key, 'new');
+    until(cluster, () => write.isDone);
+    // The leader's disk has the entry only now, and the row not yet.
+    cluster.hold('n1', 'n3');
+    storage.complete();
+    cluster.advance(300, 50);
+    assert.deepEqual(
+      cluster.ids.map((id) => textOf(cluster.stored(id, key))),
+      ['old', 'new', 'old'],
+    );
+    assert.ok(isLogged(cluster, 'n2', 'new'));
+    assert.notEqual(replicaOf(cluster, 'n2', key).tail.length, 0);
+    cluster.finish();
+  });
 
   it('that its leader left half-way is finished, or gone, for good', () => {
     const cluster = new PumpedCluster({ policy: strict });
@@ -192,37 +170,6 @@ describe('a strict write', () => {
     cluster.finish();
   });
 
-  it('that another leader carried on is acknowledged by the one that it began with', () => {
-    const cluster = new PumpedCluster({ policy: strict, nodes: 4 });
-    const key = cluster.keyOf('n1', 'n2', 'n3');
-    // n4 reaches n3 alone, and so sends it what it is asked for.
-    for (const id of ['n1', 'n2'] as const) {
-      cluster.cut('n4', id);
-      cluster.cut(id, 'n4');
-    }
-    cluster.advance(3000, 100);
-    cluster.mustWrite('n1', `{${key}}other`, 'old');
-    cluster.advance(500, 50);
-    // The record reaches n2, which is not heard of any more.
-    cluster.hold('n2', 'n1');
-    cluster.hold('n1', 'n3');
-    const write = cluster.write('n1', key, 'new');
-    cluster.advance(100, 10);
-    const count = cluster.update('n4', `{${key}}count`, 'incr');
-    cluster.advance(100, 10);
-    assert.equal(count.reply, 1);
-    assert.equal(write.isDone, false);
-    cluster.cut('n1', 'n2');
-    cluster.releaseAll();
-    cluster.advance(100, 10);
-    assert.equal(write.isDone, true);
-    assert.equal(write.error, undefined);
-    cluster.healAll();
-    cluster.advance(3000, 100);
-    assert.equal(cluster.mustRead('n3', key), 'new');
-    cluster.finish();
-  });
-
   it('leaves nothing at a node whose slot went to others while it was down', () => {
     const cluster = new PumpedCluster({ policy: strict, nodes: 4 });
     const { topology } = cluster.node('n1');
@@ -233,10 +180,10 @@ describe('a strict write', () => {
     });
     cluster.mustWrite('n1', key, 'value');
     for (const id of cluster.ids) cluster.kill(id);
-    assert.ok(keepsRows(cluster, 'n1'));
+    assert.ok(isLogged(cluster, 'n1', 'value'));
     for (const id of cluster.ids) cluster.restart(id, undefined, moved);
-    cluster.advance(4000, 50);
-    for (const id of cluster.ids) assert.equal(keepsRows(cluster, id), false, id);
+    cluster.advance(15_000, 100);
+    for (const id of cluster.ids) assert.equal(isLogged(cluster, id, 'value'), false, id);
     assert.equal(cluster.mustRead('n1', key), 'value');
     cluster.finish();
   });
@@ -250,11 +197,11 @@ describe('a strict write', () => {
     const write = cluster.write('n1', key, 'value');
     until(cluster, () => write.isDone);
     cluster.endIteration('n1');
-    // The others are told to merge it, and their disks do not have it yet.
+    // It is committed, and no disk has its row yet.
     for (const id of ['n2', 'n3']) while (cluster.waiting('n1', id).length > 0) cluster.deliver('n1', id);
     assert.deepEqual(
       cluster.ids.map((id) => textOf(cluster.stored(id, key))),
-      ['value', undefined, undefined],
+      [undefined, undefined, undefined],
     );
     assert.ok(areSettled(), 'a write is no trouble');
     for (const { storage } of cluster.seats.values()) storage.automatic = false;
@@ -277,52 +224,42 @@ describe('a strict write', () => {
     cluster.finish();
   });
 
-  for (const { pauseMs, voters } of [
-    { pauseMs: 25, voters: ['n2', 'n3'] },
-    { pauseMs: 0, voters: ['n2'] },
-  ]) {
-    it(`is carried by the next records alone, however long its slot is busy, with ${voters.length} voters`, () => {
-      const cluster = new PumpedCluster({ policy: strict });
-      const tag = `{${cluster.keyOf('n1', 'n2', 'n3')}}`;
-      let longest = 0;
-      cluster.watch = (_from, to, frame) => {
-        // Without ticks, all records for a learner share one frame.
-        if (to === 'n1' || voters.includes(to)) longest = Math.max(longest, frame.length);
-      };
-      const writes = Array.from({ length: 100 }, (_, i) => {
-        cluster.advanceClocks(pauseMs);
-        const write = cluster.write('n1', `${tag}${i}`, 'x'.repeat(1000));
-        // Another one waits whenever a round ends.
-        for (let step = 0; step < 2; step++) {
-          cluster.endTurns();
-          for (const [from, to] of [
-            ['n1', 'n2'],
-            ['n2', 'n1'],
-            ['n1', 'n3'],
-            ['n3', 'n1'],
-          ] as const)
-            if (cluster.waiting(from, to).length > 0) cluster.deliver(from, to);
-        }
-        return write;
-      });
-      cluster.advance(1000, 50);
-      for (const { error, isDone } of writes) assert.deepEqual([isDone, error], [true, undefined]);
-      assert.ok(longest > 1000 && longest < 10_000, `a frame has ${longest} bytes`);
-      cluster.finish();
-    });
-  }
-
-  it('costs one round trip more than the read before it, and leaves no record behind', () => {
+  it('is sent once, however long its group is busy', () => {
     const cluster = new PumpedCluster({ policy: strict });
-    const key = cluster.keyOf('n1', 'n2', 'n3');
-    cluster.mustWrite('n1', key, 'one');
+    const tag = `{${cluster.keyOf('n1', 'n2', 'n3')}}`;
+    let longest = 0;
+    cluster.watch = (_from, _to, frame) => {
+      longest = Math.max(longest, frame.length);
+    };
+    elect(cluster, 'n1', tag);
+    const writes = Array.from({ length: 100 }, (_, i) => {
+      const write = cluster.write('n1', `${tag}${i}`, 'x'.repeat(1000));
+      // Another one waits whenever a round ends.
+      for (let step = 0; step < 2; step++) {
+        cluster.endTurns();
+        for (const [from, to] of [
+          ['n1', 'n2'],
+          ['n2', 'n1'],
+          ['n1', 'n3'],
+          ['n3', 'n1'],
+        ] as const)
+          if (cluster.waiting(from, to).length > 0) cluster.deliver(from, to);
+      }
+      return write;
+    });
     cluster.advance(1000, 50);
-    for (const id of cluster.ids) {
-      assert.equal(textOf(cluster.stored(id, key)), 'one');
-      const notes = [...cluster.seat(id).storage.entries].filter(([name]) => isRecordEntry(name));
-      assert.equal(notes.length, 1);
-      assert.ok(notes[0]![1].length < 80, 'no row is kept in it');
-    }
+    for (const { error, isDone } of writes) assert.deepEqual([isDone, error], [true, undefined]);
+    assert.ok(longest > 1000 && longest < 10_000, `a frame has ${longest} bytes`);
+    cluster.finish();
+  });
+
+  it('leaves no entry behind', () => {
+    const cluster = new PumpedCluster({ policy: strict });
+    cluster.mustWrite('n1', 'key', 'value');
+    for (const id of cluster.ids) assert.ok(isLogged(cluster, id, 'value'));
+    cluster.advance(15_000, 100);
+    for (const id of cluster.ids)
+      assert.deepEqual([textOf(cluster.stored(id, 'key')), isLogged(cluster, id, 'value')], ['value', false]);
     cluster.finish();
   });
 });

@@ -5,41 +5,47 @@ import { describe, it } from 'node:test';
 import { bytesOf } from '../../../src/base/bytes.ts';
 import { CodedError } from '../../../src/base/errors.ts';
 import { CROSS_SLOT_METADATA_KEY } from '../../../src/node/api/options.ts';
-import { PIECE_PREFIX } from '../../../src/replica/record-entries.ts';
 import { slotOf, WIDE_SLOT } from '../../../src/ring/slots.ts';
-import { nodesWith } from '../../support/bug-in-nodes.ts';
 import { PumpedCluster, type PumpedOptions, textOf } from '../../support/pumped-cluster.ts';
 import { PumpedClient, shown } from '../../support/pumped-commands.ts';
 import { advanceUntil, deliverAll, deliverOne, freeze, holdAll } from '../../support/pumped-faults.ts';
+import { elect, leaderOf, replicaOf } from '../../support/pumped-logs.ts';
 import { OPERATIONS } from '../../support/scripts.ts';
+
+const names = Array.from({ length: 1000 }, (_, number) => `key${number}`);
 
 /** Five nodes. `near` has the replicas of the wide leader. `far` is led by the two other nodes, and `shared` has it too. */
 function begin(options: PumpedOptions = {}) {
   const cluster = new PumpedCluster({
-    ...{ nodes: 5, partitionCount: 1024, policy: 'PC/EC', updates: OPERATIONS, crossSlot: 'atomic' },
+    ...{ nodes: 5, policy: 'PC/EC', updates: OPERATIONS, crossSlot: 'atomic' },
     ...options,
   });
-  const [wide, second, shared] = cluster.table.preferenceList(WIDE_SLOT) as [string, string, string];
-  const [lender, follower] = cluster.ids.filter((id) => ![wide, second, shared].includes(id)) as [
-    string,
-    string,
-  ];
-  const [near, far] = [cluster.keyOf(wide, second, shared), cluster.keyOf(lender, follower, shared)];
+  const { layout, context } = cluster.node('n1').groups;
+  const candidatesOf = (slot: number) => layout.ownerOf(context.plans.of(slot))!.candidates;
+  /** Returns the keys of the group of these members. */
+  const keysOf = (...members: string[]) =>
+    names.filter((key) => candidatesOf(slotOf(key)).every((id) => members.includes(id)));
+  const [wide, second, shared] = candidatesOf(WIDE_SLOT) as [string, string, string];
+  const others = cluster.ids.filter((id) => ![wide, second, shared].includes(id));
+  const [near, far] = [keysOf(wide, second, shared)[0]!, keysOf(...others, shared)[0]!];
+  const [lender, follower] = candidatesOf(slotOf(far)).filter((id) => id !== shared) as [string, string];
+  cluster.advance(50, 50);
+  assert.deepEqual([leaderOf(cluster, near), leaderOf(cluster, far)], [wide, lender]);
   const at = (id: string) => new PumpedClient(cluster, id);
   const both = ['MULTI', `INCR ${near}`, `INCR ${far}`, 'EXEC'];
   const sendBoth = (id: string) => {
     const client = at(id);
     return both.map((line) => client.send(line)).at(-1)!;
   };
-  const borrowed = (id: string) => cluster.node(id).figures().slotsBorrowed;
-  return { cluster, wide, second, shared, lender, follower, near, far, at, both, sendBoth, borrowed };
+  /** Returns the number of partitions that a node has borrowed. */
+  const borrowed = (id: string) => cluster.node(id).figures().slotsBorrowed / cluster.table.slotsPerPartition;
+  return { cluster, wide, second, shared, lender, follower, near, far, at, both, sendBoth, borrowed, keysOf };
 }
 
 type Scene = ReturnType<typeof begin>;
 
-/** Runs a scenario on the product, and on each mutant in the list `bugs`, which must end differently. */
-function itCatches(
-  bugs: string,
+/** Tests the result of a scenario. */
+function itGives(
   name: string,
   expected: unknown,
   run: (scene: Scene) => unknown,
@@ -50,35 +56,24 @@ function itCatches(
     assert.deepEqual(run(scene), expected);
     scene.cluster.finish();
   });
-  for (const bug of bugs.split(' ')) {
-    it(`${name}, unlike the mutant ${bug}`, async () => {
-      assert.notDeepEqual(run(begin({ ...options, ...(await nodesWith(bug)) })), expected);
-    });
-  }
 }
 
 /** Increments both keys, and then commits a second increment whose row of `far` does not reach the two other nodes yet. */
 function commitUndelivered({ cluster, wide, lender, follower, near, at, both, sendBoth }: Scene): void {
   at(wide).askAndWait(...both);
-  const before = textOf(cluster.stored(wide, near));
-  holdAll(cluster);
-  sendBoth(wide);
-  cluster.pump();
-  while (textOf(cluster.stored(wide, near)) === before) assert.ok(deliverOne(cluster));
-  cluster.releaseAll();
+  cluster.advance(50);
+  const answer = sendBoth(wide);
+  while (answer.pending) assert.ok(deliverOne(cluster));
   for (const id of [lender, follower]) cluster.hold(wide, id);
   cluster.advance(20);
+  assert.equal(replicaOf(cluster, wide, near).state.undelivered.length, 1);
 }
 
-/** Increments both keys without the lender's knowledge, and waits until `far` is returned. */
-function updateBehindLender({ cluster, wide, lender, near, far, at, both, borrowed }: Scene): void {
+/** Increments `far` at its owner and then at the wide leader, and waits until it is returned. */
+function updateDuringLoan({ cluster, wide, lender, far, at, both, borrowed }: Scene): void {
   at(lender).askAndWait(`INCR ${far}`);
-  at(wide).askAndWait(`MGET ${near} ${far}`);
-  cluster.hold(wide, lender);
   at(wide).askAndWait(...both);
-  cluster.drop(wide, lender);
-  cluster.release(wide, lender);
-  advanceUntil(cluster, () => borrowed(wide) === 1);
+  advanceUntil(cluster, () => borrowed(wide) === 0);
   cluster.advance(30);
 }
 
@@ -93,9 +88,8 @@ const diskFull = new CodedError('storage-full', 'fail', 'the disk is full');
 const returning = { limits: { loanIdleMs: 300 } };
 
 describe('a transaction over several slots', () => {
-  it('is stored whole although a horizon passes its first timestamps while its record is sent in pieces', () => {
-    const { cluster, wide, second, near, far, at } = begin({
-      partitionCount: 64,
+  it('is stored whole although a horizon passes its first timestamps while its entries are uncommitted', () => {
+    const { cluster, wide, second, shared, near, far, at } = begin({
       limits: {
         ...{ horizonMarginMs: 2000, horizonIntervalMs: 500, requestTimeoutMs: 30_000, silenceMaxMs: 60_000 },
         parts: { headBytes: 40, partBytes: 60, standbyBytes: 100, recordPieceBytes: 1 },
@@ -106,9 +100,9 @@ describe('a transaction over several slots', () => {
     const elements = Array.from({ length: 40 }, (_, index) => `element-${index}`).join(' ');
     const lines = ['MULTI', `RPUSH {${near}}list ${elements}`, `DEL ${far}`, 'EXEC'];
     const answer = lines.map((line) => client.send(line)).at(-1)!;
-    const { entries } = cluster.seat(wide).storage;
-    while (![...entries.keys()].some((key) => key.startsWith(PIECE_PREFIX))) assert.ok(deliverOne(cluster));
-    cluster.hold(second, wide);
+    const { entries } = replicaOf(cluster, wide, near).log;
+    while (!entries.inMemory.some(({ isContinued }) => isContinued)) assert.ok(deliverOne(cluster));
+    for (const id of [second, shared]) cluster.hold(id, wide);
     cluster.advance(8000, 50);
     cluster.releaseAll();
     cluster.advance(1000, 50);
@@ -117,23 +111,18 @@ describe('a transaction over several slots', () => {
     cluster.finish();
   });
 
-  itCatches(
-    'lent-key-read-at-replicas',
-    'is not seen in part by successive reads',
-    ['$1|2|', '$1|2|'],
-    (scene) => {
-      const { cluster, second, lender, near, far, at } = scene;
-      commitUndelivered(scene);
-      const first = at(second).ask(`GET ${near}`);
-      const later = at(lender).send(`GET ${far}`);
-      cluster.pump();
-      cluster.releaseAll();
-      advanceUntil(cluster, () => !later.pending);
-      return [first, shown(later)];
-    },
-  );
+  itGives('is not seen in part by successive reads', ['$1|2|', '$1|2|'], (scene) => {
+    const { cluster, second, lender, near, far, at } = scene;
+    commitUndelivered(scene);
+    const first = at(second).ask(`GET ${near}`);
+    const later = at(lender).send(`GET ${far}`);
+    cluster.pump();
+    cluster.releaseAll();
+    advanceUntil(cluster, () => !later.pending);
+    return [first, shown(later)];
+  });
 
-  itCatches('undelivered-rows-dropped', 'is completed by the next wide leader', true, (scene) => {
+  itGives('is completed by the next wide leader', true, (scene) => {
     const { cluster, wide, second, lender, follower, near, far, at } = scene;
     commitUndelivered(scene);
     cluster.kill(wide);
@@ -142,63 +131,47 @@ describe('a transaction over several slots', () => {
     return [lender, follower].some((id) => textOf(cluster.stored(id, far)) === '2');
   });
 
-  itCatches(
-    'loan-granted-before-applied',
-    'sees an update that its slot has not applied',
-    '*2|:1|:4|',
-    (scene) => {
-      const { cluster, wide, shared, lender, follower, far, at, sendBoth } = scene;
-      const acceptWithoutCommit = (): void => {
-        for (const id of [follower, shared]) deliverAll(cluster, lender, id);
-        cluster.pump();
-        for (const id of [follower, shared]) cluster.drop(lender, id);
-      };
-      at(lender).askAndWait(`INCR ${far}`);
-      cluster.advance(50);
-      for (const id of [follower, shared]) cluster.hold(lender, id);
-      at(lender).send(`INCR ${far}`);
-      cluster.pump();
-      // This update shares a record with the loan.
-      const update = at(lender).send(`INCR ${far}`);
-      const transaction = sendBoth(wide);
-      cluster.pump();
-      cluster.hold(wide, lender);
-      for (const id of [follower, shared]) deliverAll(cluster, lender, id);
-      cluster.pump();
-      acceptWithoutCommit();
-      assert.equal(shown(update), ':3|');
-      cluster.kill(lender);
-      advanceUntil(cluster, () => !transaction.pending);
-      return shown(transaction);
-    },
-  );
+  itGives('sees an update that its group has not applied', '*2|:1|:4|', (scene) => {
+    const { cluster, wide, shared, lender, follower, far, at, sendBoth } = scene;
+    at(lender).askAndWait(`INCR ${far}`, `INCR ${far}`);
+    cluster.advance(50);
+    for (const id of [follower, shared]) cluster.hold(lender, id);
+    const update = at(lender).send(`INCR ${far}`);
+    const transaction = sendBoth(wide);
+    cluster.pump();
+    // The followers accept the update and the loan, and do not learn that they are committed.
+    for (const id of [follower, shared]) deliverAll(cluster, lender, id);
+    cluster.pump();
+    assert.equal(shown(update), ':3|');
+    cluster.kill(lender);
+    advanceUntil(cluster, () => !transaction.pending);
+    return shown(transaction);
+  });
 
-  itCatches(
-    'versions-cached-across-loans',
+  itGives(
     'is seen by the lender after the return',
     ':3|',
     (scene) => {
-      updateBehindLender(scene);
+      updateDuringLoan(scene);
       return scene.at(scene.lender).askAndWait(`INCR ${scene.far}`);
     },
     returning,
   );
 
-  itCatches(
-    'blind-write-after-loan',
+  itGives(
     'is overwritten by a later SET on a slower clock',
     '$3|new|',
     (scene) => {
       const { cluster, wide, lender, far, at } = scene;
       cluster.seat(wide).clock.wallMs += 450;
-      updateBehindLender(scene);
+      updateDuringLoan(scene);
       at(lender).askAndWait(`SET ${far} new`);
       return at(lender).askAndWait(`GET ${far}`);
     },
     returning,
   );
 
-  itCatches('loans-kept-across-ballots', 'borrows again after another wide leader', ':25|', (scene) => {
+  itGives('borrows again after another wide leader', ':25|', (scene) => {
     const { cluster, wide, second, lender, far, at, both } = scene;
     at(wide).askAndWait(...both);
     const thaw = freeze(cluster, wide);
@@ -209,6 +182,7 @@ describe('a transaction over several slots', () => {
     }
     thaw();
     cluster.advance(200);
+    elect(cluster, wide, scene.near);
     commitUndelivered(scene);
     const update = at(lender).send(`INCR ${far}`);
     cluster.advance(20);
@@ -217,8 +191,7 @@ describe('a transaction over several slots', () => {
     return shown(update);
   });
 
-  itCatches(
-    'loan-number-reused any-loan-number-returned',
+  itGives(
     'keeps its loan when a deposed leader returns an earlier one',
     '$1|4|',
     (scene) => {
@@ -226,7 +199,7 @@ describe('a transaction over several slots', () => {
       at(wide).askAndWait(...both);
       cluster.advance(250);
       cluster.hold(wide, lender);
-      advanceUntil(cluster, () => borrowed(wide) === 1);
+      advanceUntil(cluster, () => borrowed(wide) === 0);
       cluster.advance(30);
       for (const id of cluster.ids) if (id !== wide) cluster.hold(wide, id);
       at(second).askAndWait(...both);
@@ -240,38 +213,35 @@ describe('a transaction over several slots', () => {
 
   for (const form of ['MSET', 'a MULTI of SETs', 'DEL']) {
     /** Starts an INCR after each number of the write's messages in turn. Returns the results that no serial order gives. */
-    const lostWrites = ({ cluster, wide, second, at }: Scene): string[] => {
+    const lostWrites = ({ cluster, wide, shared, lender, follower, near, at, keysOf }: Scene): string[] => {
       const serial = form === 'DEL' ? [':6|$-1|', ':1|$1|1|'] : [':6|$3|100|', ':101|$3|101|'];
-      const keys = Array.from({ length: 1000 }, (_, number) => `key${number}`).filter(
-        (key) => `${cluster.table.preferenceList(slotOf(key)).slice(0, 2)}` === `${second},${wide}`,
-      );
-      return keys.slice(0, 12).flatMap((key, messages) => {
-        at(wide).askAndWait(`SET ${key} 5`);
-        const lines =
-          form === 'MSET'
-            ? [`MSET ${key} 100 other 100`]
-            : form === 'DEL'
-              ? [`DEL ${key} other`]
-              : ['MULTI', `SET ${key} 100`, 'SET other 100', 'EXEC'];
-        holdAll(cluster);
-        const writer = at(wide);
-        const write = lines.map((line) => writer.send(line)).at(-1)!;
-        cluster.pump();
-        for (let count = 0; count < messages; count++) deliverOne(cluster);
-        cluster.advanceClocks(1);
-        const increment = at(second).send(`INCR ${key}`);
-        cluster.releaseAll();
-        advanceUntil(cluster, () => !write.pending && !increment.pending);
-        const result = shown(increment) + at(wide).askAndWait(`GET ${key}`);
-        return serial.includes(result) ? [] : [result];
-      });
+      return keysOf(lender, follower, shared)
+        .slice(0, 24)
+        .flatMap((key, messages) => {
+          at(wide).askAndWait(`SET ${key} 5`);
+          const lines =
+            form === 'MSET'
+              ? [`MSET ${key} 100 ${near} 100`]
+              : form === 'DEL'
+                ? [`DEL ${key} ${near}`]
+                : ['MULTI', `SET ${key} 100`, `SET ${near} 100`, 'EXEC'];
+          holdAll(cluster);
+          const writer = at(wide);
+          const write = lines.map((line) => writer.send(line)).at(-1)!;
+          cluster.pump();
+          for (let count = 0; count < messages; count++) deliverOne(cluster);
+          cluster.advanceClocks(1);
+          const increment = at(lender).send(`INCR ${key}`);
+          cluster.releaseAll();
+          advanceUntil(cluster, () => !write.pending && !increment.pending);
+          const result = shown(increment) + at(wide).askAndWait(`GET ${key}`);
+          return serial.includes(result) ? [] : [result];
+        });
     };
-    const [name, options] = [`is isolated from an INCR as ${form}`, { policy: 'PA/EC' } as const];
-    if (form === 'DEL') it(name, () => assert.deepEqual(lostWrites(begin(options)), []));
-    else itCatches('mset-skips-loans', name, [], lostWrites, options);
+    itGives(`is isolated from an INCR as ${form}`, [], lostWrites, { policy: 'PA/EC' });
   }
 
-  itCatches('blind-write-by-borrower', 'overwrites an earlier SET on a faster clock', '$3|new|', (scene) => {
+  itGives('overwrites an earlier SET on a faster clock', '$3|new|', (scene) => {
     const { cluster, wide, lender, follower, near, far, at } = scene;
     for (const id of [lender, follower, scene.shared]) cluster.hold(id, wide);
     cluster.seat(lender).clock.wallMs += 450;
@@ -283,13 +253,13 @@ describe('a transaction over several slots', () => {
     return at(lender).askAndWait(`GET ${far}`);
   });
 
-  itCatches('loan-expires', 'keeps its loan however long it is unused', '$1|3|', (scene) => {
+  itGives('keeps its loan however long it is unused', '$1|3|', (scene) => {
     scene.at(scene.wide).askAndWait(...scene.both);
     scene.cluster.advance(600);
     return race(scene, scene.wide);
   });
 
-  itCatches('loan-from-own-copy', 'keeps its loan under a leader that missed it', '$1|4|', (scene) => {
+  itGives('keeps its loan under a leader that missed it', '$1|4|', (scene) => {
     const { cluster, wide, lender, follower, far, at, both } = scene;
     cluster.seat(follower).storage.writeError = diskFull;
     at(wide).askAndWait(...both);
@@ -302,13 +272,14 @@ describe('a transaction over several slots', () => {
     return at(wide).askAndWait(`GET ${far}`);
   });
 
-  itCatches('no-loan-for-reads', 'reads an update that its slot has not applied', '*2|$-1|$1|2|', (scene) => {
+  itGives('reads an update that its group has not applied', '*2|$-1|$1|2|', (scene) => {
     const { cluster, wide, shared, lender, follower, near, far, at } = scene;
     at(lender).askAndWait(`INCR ${far}`);
     cluster.advance(50);
     for (const id of [follower, shared, wide]) cluster.hold(lender, id);
     const update = at(lender).send(`INCR ${far}`);
-    while (update.pending) {
+    for (let round = 0; update.pending; round++) {
+      assert.ok(round < 100);
       for (const id of [follower, shared]) deliverAll(cluster, lender, id);
       cluster.pump();
     }
@@ -319,21 +290,20 @@ describe('a transaction over several slots', () => {
     return shown(read);
   });
 
-  itCatches(
-    'carried-row-wins carried-row-taken-as-latest',
+  itGives(
     'sees a SET that followed a row that the next wide leader recovers',
     '*2|:3|:11|',
     (scene) => {
-      const { cluster, wide, second, lender, far, at, both } = scene;
+      const { cluster, wide, second, far, at, both } = scene;
       commitUndelivered(scene);
-      at(lender).askAndWait(`SET ${far} 10`);
+      at(second).askAndWait(`SET ${far} 10`);
       cluster.kill(wide);
       return at(second).askAndWait(...both);
     },
     { policy: 'PA/EC' },
   );
 
-  itCatches('delivery-before-commit', 'leaves nothing if its record is lost', '*2|$1|1|$1|1|', (scene) => {
+  itGives('leaves nothing if its entry is lost', '*2|$1|1|$1|1|', (scene) => {
     const { cluster, wide, second, shared, near, far, at, both, sendBoth } = scene;
     at(wide).askAndWait(...both);
     cluster.advance(50);
@@ -345,14 +315,15 @@ describe('a transaction over several slots', () => {
     return at(second).askAndWait(`MGET ${near} ${far}`);
   });
 
-  itCatches('read-ignores-wide-record', 'is read at replicas that have not applied it', '$1|2|', (scene) => {
+  itGives('is read at replicas that have not applied it', '$1|2|', (scene) => {
     const { cluster, wide, second, shared, near, at } = scene;
-    const other = cluster.keyOf(second, wide, shared);
+    const other = scene.keysOf(second, wide, shared)[1]!;
     at(wide).askAndWait(`MSETNX ${near} 1 ${other} 1`);
     cluster.advance(50);
     for (const id of [second, shared]) cluster.hold(wide, id);
     const update = at(wide).send(`MSET ${near} 2 ${other} 2`);
-    while (update.pending) {
+    for (let round = 0; update.pending; round++) {
+      assert.ok(round < 100);
       for (const id of [second, shared]) deliverAll(cluster, wide, id);
       cluster.pump();
     }
@@ -364,15 +335,14 @@ describe('a transaction over several slots', () => {
     return shown(read);
   });
 
-  itCatches(
-    'borrowed-versions-cached-across-loans',
+  itGives(
     'sees an update that it missed between two loans',
     '*2|:2|:3|',
-    ({ cluster, wide, lender, follower, near, at, borrowed }) => {
-      const key = cluster.keyOf(lender, follower, wide);
+    ({ cluster, wide, lender, follower, near, at, borrowed, keysOf }) => {
+      const key = keysOf(lender, follower, wide)[0]!;
       const both = ['MULTI', `INCR ${near}`, `INCR ${key}`, 'EXEC'];
       at(wide).askAndWait(...both);
-      advanceUntil(cluster, () => borrowed(wide) === 1);
+      advanceUntil(cluster, () => borrowed(wide) === 0);
       cluster.advance(50);
       cluster.seat(wide).storage.writeError = diskFull;
       at(lender).askAndWait(`INCR ${key}`);
@@ -383,11 +353,10 @@ describe('a transaction over several slots', () => {
     returning,
   );
 
-  itCatches(
-    'slot-returned-before-delivery slot-returned-without-record',
+  itGives(
     'keeps a slot until its rows are delivered',
     '$1|2|',
-    ({ cluster, wide, second, shared, lender, follower, far, at, both, sendBoth, borrowed }) => {
+    ({ cluster, wide, second, shared, lender, follower, near, far, at, both, sendBoth }) => {
       const setError = (error: CodedError | undefined): void => {
         for (const id of [lender, follower]) cluster.seat(id).storage.writeError = error;
       };
@@ -398,8 +367,8 @@ describe('a transaction over several slots', () => {
       cluster.hold(second, wide);
       sendBoth(second);
       deliverAll(cluster, second, wide);
-      while (borrowed(wide) === 2) cluster.advance(5);
-      cluster.advance(5);
+      cluster.advance(700, 10);
+      assert.equal(replicaOf(cluster, wide, near).state.undelivered.length, 1);
       setError(undefined);
       cluster.advance(30);
       cluster.hold(shared, lender);
@@ -412,8 +381,7 @@ describe('a transaction over several slots', () => {
     returning,
   );
 
-  itCatches(
-    'loan-granted-beside-quorum-batch',
+  itGives(
     'waits for an update that runs without a leader',
     '$1|2|',
     ({ cluster, wide, lender, follower, shared, far, at, sendBoth }) => {
@@ -436,7 +404,7 @@ describe('a transaction over several slots', () => {
     const { cluster, wide, follower, at, both } = begin();
     at(wide).askAndWait(...both);
     const { loans } = cluster.node(wide).figures();
-    assert.equal(loans, 2);
+    assert.equal(loans, 1);
     cluster.kill(follower);
     cluster.advance(100);
     assert.equal(at(wide).askAndWait(...both), '*2|:2|:2|');
@@ -446,12 +414,12 @@ describe('a transaction over several slots', () => {
   it('returns a slot that is used only alone', () => {
     const { cluster, wide, lender, far, at, both, borrowed } = begin();
     at(lender).askAndWait(...both);
-    assert.equal(borrowed(wide), 2);
+    assert.equal(borrowed(wide), 1);
     for (let count = 2; count < 30; count++) {
       assert.equal(at(lender).askAndWait(`INCR ${far}`), `:${count}|`);
       cluster.advance(60);
     }
-    assert.equal(borrowed(wide), 1);
+    assert.equal(borrowed(wide), 0);
     cluster.finish();
   });
 

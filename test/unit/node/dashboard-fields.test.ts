@@ -19,10 +19,9 @@ it('INFO has every field of the dashboard', () => {
   const fields = `uptime_in_seconds connected_clients blocked_clients used_memory maxmemory keyspace_hits keyspace_misses
     total_net_input_bytes total_net_output_bytes expired_keys evicted_keys`;
   for (const name of fields.split(/\s+/)) assert.ok(fieldAt(cluster, 'n1', name) >= 0, name);
-  assert.match(
-    new PumpedClient(cluster, 'n1').ask('set k v ex 100', 'info all'),
-    /cmdstat_set:calls=1,usec=\d+.*db0:keys=1,expires=1,/,
-  );
+  const client = new PumpedClient(cluster, 'n1');
+  client.ask('set k v ex 100');
+  assert.match(client.ask('info all'), /cmdstat_set:calls=1,usec=\d+.*db0:keys=1,expires=1,/);
 });
 
 it('used_memory is 0 % of maxmemory on an empty node, and nearly 100 % when writes are refused', () => {

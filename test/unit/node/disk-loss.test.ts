@@ -8,22 +8,24 @@ import type { ByteString } from '../../../src/base/bytes.ts';
 import { byteString, bytesOf, readU48 } from '../../../src/base/bytes.ts';
 import type { TransactionFunction } from '../../../src/node/api/api.ts';
 import type { NodeStatus } from '../../../src/node/api/status.ts';
+import { LOG_PREFIX } from '../../../src/node/groups/replica/log-store.ts';
 import { expectedRecordsKey } from '../../../src/node/recovery/expected-records.ts';
 import { identityKey } from '../../../src/node/shared/identity.ts';
 import type { Storage } from '../../../src/ports/storage.ts';
 import { Horizons } from '../../../src/replica/horizons.ts';
 import { PartitionReadiness, readinessKey } from '../../../src/replica/partition-readiness.ts';
-import { CHECKPOINT_PREFIX, journalKey, SLOT_ENTRY_PREFIX } from '../../../src/replica/record-entries.ts';
 import { slotOf } from '../../../src/ring/slots.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { KIND_HASH } from '../../../src/rows/names.ts';
 import { compareRowTimestamps, rowActor, rowKind } from '../../../src/rows/row.ts';
 import { nodesWith } from '../../support/bug-in-nodes.ts';
+import { STRICT_QUORUMS } from '../../support/leaderless-policies.ts';
 import { PumpedCluster, type PumpedOptions, textOf, updatesForTests } from '../../support/pumped-cluster.ts';
-import { advanceUntil } from '../../support/pumped-faults.ts';
+import { advanceUntil, outcomeOf } from '../../support/pumped-faults.ts';
 import type { UpdateFunction } from '../../support/update-functions.ts';
 
 const strict = { policy: { r: 2, w: 2, strict: true } };
+const leaderless = { policy: STRICT_QUORUMS };
 const loose = { policy: { r: 2, w: 2, strict: false } };
 const one = { policy: { r: 1, w: 1, strict: false } };
 
@@ -156,6 +158,8 @@ describe('a founding cluster', () => {
     cluster.restart('n1');
     cluster.restart('n2');
     cluster.advance(waitMs);
+    // Only the first request of each node waits for an election.
+    for (const id of ['n1', 'n2']) assert.equal(outcomeOf(cluster, cluster.write(id, 'k', 'u', loose)), 'ok');
     cluster.mustWrite('n1', 'k', 'v', loose);
     assert.equal(cluster.mustRead('n2', 'k', loose), 'v');
     assert.equal(cluster.past('n1').state, 'new');
@@ -193,7 +197,10 @@ describe('an empty disk', () => {
     const cluster = amnesia();
     assert.equal(cluster.past('n1').state, 'lost');
     // n3 can reach it, and says why that does not help.
-    const refused = cluster.read('n3', 'k', strict);
+    const unled = cluster.read('n3', 'k', strict);
+    advanceUntil(cluster, () => unled.isDone);
+    assert.match(unled.error?.message ?? '', /no leader: too few are ready, because they .* have lost data/);
+    const refused = cluster.read('n3', 'k', leaderless);
     advanceUntil(cluster, () => refused.isDone);
     assert.match(
       refused.error?.message ?? '',
@@ -215,7 +222,7 @@ describe('an empty disk', () => {
     }
     cluster.healAll();
     cluster.untilWhole('n1');
-    assert.equal(cluster.mustRead('n1', 'k', strict), 'v');
+    assert.equal(cluster.outcome('n1', 'k', strict), 'v');
     cluster.advance(2500);
     assert.equal(
       cluster
@@ -228,7 +235,7 @@ describe('an empty disk', () => {
   });
 
   test('is counted by nodes with a bug, and the write is gone', async () => {
-    assert.equal(amnesia(await nodesWith('amnesiac-answers')).outcome('n3', 'k', strict), undefined);
+    assert.equal(amnesia(await nodesWith('amnesiac-answers')).outcome('n3', 'k', leaderless), undefined);
   });
 
   test('is made whole: rows equal, a new actor, its notes removed, the alarm and the end of it told', () => {
@@ -421,11 +428,11 @@ describe('an older copy of the disk', () => {
     cluster.kill('n1');
     cluster.restart('n1');
     cluster.advance(300);
-    cluster.mustWrite('n1', 'before', 'v');
+    cluster.mustWrite('n1', 'before', 'v', leaderless);
     const before = cluster.stored('n2', 'before')!;
     cluster.swap('n1', copy);
     cluster.advance(300);
-    cluster.mustWrite('n1', 'after', 'v');
+    cluster.mustWrite('n1', 'after', 'v', leaderless);
     const after = cluster.stored('n2', 'after')!;
     return (
       rowActor(before) === rowActor(after) &&
@@ -495,7 +502,8 @@ describe('a disk that knows of its loss', () => {
     cluster.finish();
   });
 
-  for (const [name, note, bytesMin] of [
+  const logRecord = (kind: string) => new RegExp(`^${LOG_PREFIX}.{6}${kind}`, 's');
+  for (const [name, pattern, bytesMin] of [
     ['identity', identityKey],
     ['clock', '\xffclock'],
     ['vouching', readinessKey],
@@ -503,15 +511,17 @@ describe('a disk that knows of its loss', () => {
     ['floor', '\xfffloor', 24],
     ['flushes', '\xffflushes', 324],
     ['horizon', '\xffhorizon\x00\x05', 16],
-    ['redo record', `${SLOT_ENTRY_PREFIX}\x00\x05`, 40],
-    ['journal', journalKey(5), 40],
-    ['checkpoint', `${CHECKPOINT_PREFIX}\x00\x05`, 40],
+    ['log header', logRecord('h')],
+    ['log checkpoint', logRecord('c')],
+    ['log entry', logRecord('e')],
   ] as const) {
     test(`a damaged ${name} note is a loss, once`, () => {
       const cluster = new Disks();
       cluster.mustWrite('n1', 'k', 'v');
       cluster.kill('n1');
       const { entries } = cluster.seat('n1').storage;
+      const note =
+        typeof pattern === 'string' ? pattern : [...entries.keys()].findLast((key) => pattern.test(key))!;
       const bytes = new Uint8Array(entries.get(note) ?? new Uint8Array(bytesMin ?? 20));
       bytes[1]! ^= 4;
       entries.set(note, bytes);
@@ -532,6 +542,7 @@ describe('a start without the others', () => {
   test('goes on after a bounded time, and answers what it holds', () => {
     const cluster = new Disks();
     cluster.mustWrite('n1', 'k', 'v');
+    cluster.advance(20);
     for (const id of cluster.ids) cluster.kill(id);
     cluster.restart('n1');
     const early = cluster.read('n1', 'k', one);
@@ -602,7 +613,7 @@ describe('a row that fails its checksum', () => {
   });
 });
 
-for (const [name, options] of Object.entries({ strict, loose })) {
+for (const [name, options] of Object.entries({ strict, loose, leaderless })) {
   test(`a disk that lost only the last write is found out by who coordinated it (${name})`, () => {
     const cluster = new Disks();
     const key = cluster.keyOf('n1');

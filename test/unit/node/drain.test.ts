@@ -4,7 +4,9 @@
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
+import { SLOPPY_QUORUMS } from '../../support/leaderless-policies.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
+import { elect, leaderOf } from '../../support/pumped-logs.ts';
 
 describe('a node that drains', () => {
   test('answers what is under way, and refuses what is new with the word that nothing was done', () => {
@@ -49,6 +51,17 @@ describe('a node that drains', () => {
     cluster.finish();
   });
 
+  test('hands over its leadership without waiting for a timeout', () => {
+    const cluster = new PumpedCluster();
+    elect(cluster, 'n1', 'count');
+    const calls = cluster.ids.map((id) => cluster.update(id, 'count', 'incr'));
+    cluster.node('n1').drain();
+    cluster.pump();
+    assert.match(leaderOf(cluster, 'count') ?? '', /^n[23]$/);
+    assert.deepEqual(calls.map(({ reply }) => reply).sort(), [1, 2, 3]);
+    cluster.finish();
+  });
+
   test('goes on holding its replicas: a write that needs all of them is acknowledged', () => {
     const cluster = new PumpedCluster({ policy: { r: 1, w: 3, strict: true } });
     cluster.node('n1').drain();
@@ -60,7 +73,7 @@ describe('a node that drains', () => {
 describe('a node that says goodbye', () => {
   /** A write at n2 that needs n1, which has it on its way to the disk as it says goodbye. */
   const underWay = () => {
-    const cluster = new PumpedCluster({ policy: { r: 1, w: 3, strict: false } });
+    const cluster = new PumpedCluster({ policy: { r: 1, w: 3, strict: false, leaderless: true } });
     const key = cluster.keyOf('n2', 'n1', 'n3');
     cluster.seat('n1').storage.automatic = false;
     const call = cluster.write('n2', key, 'v');
@@ -93,7 +106,7 @@ describe('a node that says goodbye', () => {
   test('is asked nothing new', () => {
     const { cluster, key } = underWay();
     cluster.trace.length = 0;
-    const next = cluster.write('n2', key, 'w', { policy: { r: 2, w: 2, strict: false } });
+    const next = cluster.write('n2', key, 'w', { policy: SLOPPY_QUORUMS });
     cluster.pump();
     assert.deepEqual([next.isDone, next.error], [true, undefined]);
     assert.deepEqual(

@@ -8,10 +8,11 @@ import { describe, test } from 'node:test';
 import { CodedError } from '../../../src/base/errors.ts';
 import { slotOf } from '../../../src/ring/slots.ts';
 import { nodesWith } from '../../support/bug-in-nodes.ts';
+import { SLOPPY_QUORUMS, STRICT_QUORUMS } from '../../support/leaderless-policies.ts';
 import { PumpedCluster, type PumpedOptions, textOf } from '../../support/pumped-cluster.ts';
 
-const options = { policy: { r: 2, w: 2, strict: true }, timeoutMs: 30_000 };
-const sloppy = { policy: { r: 2, w: 2, strict: false }, timeoutMs: 30_000 };
+const options = { policy: STRICT_QUORUMS, timeoutMs: 30_000 };
+const sloppy = { policy: SLOPPY_QUORUMS, timeoutMs: 30_000 };
 
 function clusterOf(more: PumpedOptions = {}): PumpedCluster {
   const cluster = new PumpedCluster({

@@ -15,6 +15,7 @@ import { isTombstone, rowTime } from '../../../src/rows/row.ts';
 import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
 import { PumpedClient } from '../../support/pumped-commands.ts';
 import { advanceUntil } from '../../support/pumped-faults.ts';
+import { elect } from '../../support/pumped-logs.ts';
 import { OPERATIONS } from '../../support/scripts.ts';
 
 const bytesMax = 100_000;
@@ -164,10 +165,10 @@ describe('without eviction', () => {
     assert.match(error, /^-OOM .* at n[2-5];/);
     assert.ok(stored.length <= 103, `${stored.length}`);
     cluster.advance(3000, 20);
-    assert.match(cache.ask(`SET {${tag}}x 1`), /^-OOM /);
+    assert.match(cache.ask(`SET {${tag}}extra ${value}`), /^-OOM /);
     for (const key of stored.slice(0, 5)) cache.ask(`DEL ${key}`);
     cluster.advance(20);
-    assert.equal(cache.ask(`SET {${tag}}x 1`), '+OK');
+    assert.equal(cache.ask(`SET {${tag}}extra ${value}`), '+OK');
   });
 });
 
@@ -341,6 +342,7 @@ describe('an eviction that only one replica knows of', () => {
     evictAtLast(cache, key);
     cluster.healAll();
     cluster.advance(500, 20);
+    elect(cluster, 'n3', key);
     assert.equal(cache.ask(`DEL ${key}`, 'n3'), ':0');
     cluster.advance(100);
     for (const id of cluster.ids) {

@@ -11,6 +11,7 @@ import { Policies } from '../../../src/node/requests/policies.ts';
 import { slotOf } from '../../../src/ring/slots.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
 import { outcomeOf } from '../../support/pumped-faults.ts';
+import { elect } from '../../support/pumped-logs.ts';
 
 const fast: Policy = { r: 1, w: 1, strict: false };
 const strict: Policy = { r: 2, w: 2, strict: true };
@@ -38,12 +39,10 @@ describe('FLUSHALL under policies of prefixes', () => {
     }
     cluster.pump();
     const read = cluster.read('n2', key);
-    cluster.pump();
-    assert.equal(read.isDone, true);
+    assert.equal(outcomeOf(cluster, read), 'ok');
     assert.ok(!flush.isDone || flush.error !== undefined || read.value === undefined, 'flushed, and read');
     cluster.releaseAll();
-    cluster.pump();
-    assert.deepEqual([flush.isDone, flush.error], [true, undefined]);
+    assert.equal(outcomeOf(cluster, flush), 'ok');
     for (const id of ['n1', 'n2', 'n3']) assert.equal(cluster.mustRead(id, key), undefined);
     cluster.finish();
   });
@@ -51,8 +50,9 @@ describe('FLUSHALL under policies of prefixes', () => {
   test('a slow clock that asks too few does not flush below what a prefix acknowledged', () => {
     const cluster = new PumpedCluster({ policy: all, rules: [{ prefix: 'money:', policy: strict }] });
     for (const id of ['n2', 'n3']) cluster.seat(id).clock.wallMs += 400;
-    cluster.hold('n2', 'n1');
     const key = keyOf(cluster, 'money:', 'n2', 'n3');
+    elect(cluster, 'n2', key);
+    cluster.hold('n2', 'n1');
     const write = cluster.write('n2', key, 'old');
     cluster.pump();
     assert.deepEqual([write.isDone, write.error], [true, undefined]);

@@ -7,7 +7,7 @@ import { ByteReader, ByteWriter } from '../../../src/base/bytes.ts';
 import {
   readReply,
   readUpdateCall,
-  writeAttemptReply,
+  writeReply,
   writeUpdateCall,
 } from '../../../src/node/requests/forward-codec.ts';
 import { ScriptRegistry } from '../../../src/node/shared/script-registry.ts';
@@ -30,10 +30,10 @@ it('consecutive updates with similar arguments decode to their own', () => {
   );
 });
 
-it('the reply to an attempt keeps numbers around the limits of its short form', () => {
+it('a reply keeps numbers around the limits of 32 bits', () => {
   for (const reply of [[0], [-0], [-1], [0.5], [2 ** 32 - 1], [2 ** 32], [1n], [1, 2], [null], [], 1]) {
     const writer = new ByteWriter();
-    writeAttemptReply(writer, reply);
+    writeReply(writer, reply);
     assert.deepEqual(readReply(new ByteReader(writer.view())), reply);
   }
 });

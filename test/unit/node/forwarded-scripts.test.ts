@@ -36,13 +36,9 @@ function begin() {
       reply = error?.message ?? answered;
     });
     let bytes = 0;
-    for (let trip = 0; trip < 2; trip++) {
-      cluster.endIteration('n2');
-      for (const frame of cluster.waiting('n2', 'n1')) bytes += frame.length;
-      cluster.deliver('n2', 'n1');
-      cluster.endIteration('n1');
-      cluster.deliver('n1', 'n2');
-    }
+    cluster.watch = (from, to, frame) => {
+      if (from === 'n2' && to === 'n1') bytes += frame.length;
+    };
     cluster.pump();
     return { reply, isSent: bytes > text.length };
   };

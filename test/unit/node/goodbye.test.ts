@@ -2,7 +2,9 @@
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
+import { SLOPPY_QUORUMS } from '../../support/leaderless-policies.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
+import { elect } from '../../support/pumped-logs.ts';
 
 it('knows when its goodbye was heard, and answers what was sent before it', () => {
   const cluster = new PumpedCluster({ policy: { r: 2, w: 2, strict: true } });
@@ -27,8 +29,23 @@ it('knows when its goodbye was heard, and answers what was sent before it', () =
   cluster.finish();
 });
 
-it('is waited for by who sent it a write, however long ago they connected', () => {
+it('leaves an unread update to the next leader, and does not run it again', () => {
   const cluster = new PumpedCluster();
+  elect(cluster, 'n1', 'count');
+  cluster.hold('n2', 'n1');
+  const call = cluster.update('n2', 'count', 'incr');
+  cluster.pump();
+  cluster.node('n1').stop();
+  cluster.advance(50);
+  assert.deepEqual([call.error, call.reply], [undefined, 1]);
+  cluster.releaseAll();
+  assert.equal(cluster.mustRead('n3', 'count'), '1');
+  cluster.kill('n1');
+  cluster.finish();
+});
+
+it('is waited for by who sent it a leaderless write, however long ago they connected', () => {
+  const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS });
   cluster.advance(5000, 50);
   cluster.hold('n2', 'n1');
   const call = cluster.update('n2', cluster.keyOf('n1'), 'incr');

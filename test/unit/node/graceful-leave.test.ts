@@ -13,6 +13,7 @@ import { TopologyCluster } from '../../support/topology-cluster.ts';
 
 /** One replica a key, linearizable: where a partition moves, its old owner and its new one are both needed. */
 const alone = { replicas: 1, policy: { r: 1, w: 1, strict: true } } as const;
+const leaderless = { policy: { ...alone.policy, leaderless: true } };
 const full = new CodedError('storage-full', 'fail', 'the disk is full');
 
 function stepUntil(cluster: TopologyCluster, what: string, isSo: () => boolean): void {
@@ -66,6 +67,7 @@ describe('who goes', () => {
     const cluster = lateCopy();
     const key = keyBetween(cluster, 'n4');
     cluster.seat('n2').storage.writeError = undefined;
+    cluster.mustWrite('n2', key, 'first', leaderless);
     cluster.mustWrite('n2', key, 'value');
     assert.equal(cluster.mustRead('n2', key), 'value');
     assert.equal(cluster.node('n2').topology.phase, 'switch');
@@ -81,14 +83,14 @@ describe('who goes', () => {
     cluster.finish();
   });
 
-  it('would leave a request waiting for an owner if it went at once', async () => {
+  it('would leave a leaderless write without an owner if it went at once', async () => {
     const cluster = lateCopy(await nodesWith('leaver-goes-at-once'));
     const key = keyBetween(cluster, 'n4');
     assert.equal(hasLeft(cluster, 'n4'), true);
     cluster.seat('n2').storage.writeError = undefined;
-    const write = cluster.write('n2', key, 'value');
+    const write = cluster.write('n2', key, 'value', leaderless);
     cluster.pump();
-    assert.equal(write.isDone, false);
+    assert.equal(write.error?.code, 'quorum-unreachable');
     cluster.advance(600);
     cluster.untilSteady();
     cluster.finish();

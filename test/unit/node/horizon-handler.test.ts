@@ -59,7 +59,10 @@ class Leader {
     const topology = (): Topology => this.topology;
     const context = {
       self,
-      logs: [{ oldestPendingTime: () => Number.POSITIVE_INFINITY }],
+      groups: {
+        oldestUnappliedTime: () => Number.POSITIVE_INFINITY,
+        oldestUndeliveredTime: Number.POSITIVE_INFINITY,
+      },
       get topology(): Topology {
         return topology();
       },

@@ -19,7 +19,7 @@ function begin() {
   const parts = { ...PART_LIMITS, standbyBytes: 1e9, partsPerIteration: 4, cachedBytesMax: 1, indexBytesMax };
   const cluster = new PumpedCluster({ updates: OPERATIONS, limits: { parts } });
   const client = new PumpedClient(cluster, 'n1');
-  const keyOf = (name: string): string => `{${cluster.keyOf('n1')}}${name}`;
+  const keyOf = (name: string): string => `set:${name}`;
   /** Returns how many members were added before the first error. */
   const fill = (name: string, count: number): number => {
     let added = 0;

@@ -15,6 +15,7 @@ import { isTombstone, type Row, TIMESTAMP_NONE } from '../../../src/rows/row.ts'
 import { versionsOfRow } from '../../../src/rows/siblings.ts';
 import { updatesWithEdit as updates } from '../../support/edit-hash.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
+import { elect } from '../../support/pumped-logs.ts';
 
 const limits = { parts: { headBytes: 150, partBytes: 200, standbyBytes: 1000 } };
 
@@ -69,6 +70,7 @@ for (const [name, policy] of Object.entries(policies)) {
     it('leaves nothing behind when it is deleted', () =>
       withKey((cluster, key, change) => {
         change('n1', ...names(60).map((one) => `+${one}`));
+        cluster.advance(20);
         assert.ok(partsOf(cluster, key).every((count) => count > 5));
         assert.equal(change('n2', '*', '+x'), '1 x');
         cluster.advance(1000);
@@ -149,6 +151,7 @@ for (const [name, policy] of Object.entries(policies)) {
         const failing: typeof storage.range = (_, done) =>
           done(new CodedError('corrupt', 'fail', 'damaged'), []);
         const range = t.mock.method(storage, 'range', failing);
+        elect(cluster, 'n1', key);
         const call = cluster.update('n1', key, 'edit', [key]);
         cluster.pump();
         assert.equal(call.error?.code, 'corrupt');
@@ -319,6 +322,7 @@ it('programs see with the parts what the head knows by then, so that they delete
   };
   // A quorum was asked before the second write came.
   const state = new KeyState('key', rowKey, policies.available!);
+  state.batch = {};
   state.row = write(1, names(20));
   const replica = { current: () => head, flushes: { of: () => TIMESTAMP_NONE } };
   const context = { replica, limits, collections: { getIfLoaded: () => undefined } };

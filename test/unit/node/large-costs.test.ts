@@ -85,6 +85,7 @@ it('streams of several slots are a map in RESP3', () => {
 
 it('a consumer that waits for entries does not wake itself', () => {
   assert.equal(ask('XGROUP CREATE quiet g $ MKSTREAM'.split(' ')), '+OK|');
+  cluster.advance(20);
   const answer = client.send('XREADGROUP GROUP g c BLOCK 0 STREAMS quiet >'.split(' '));
   const stored: Set<string> = new Set();
   for (let ms = 0; ms < 500; ms++) {

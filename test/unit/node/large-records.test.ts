@@ -1,12 +1,16 @@
-/** Records that rewrite many parts of a collection, and are therefore sent, stored and applied in pieces. */
+/** Writes that rewrite many parts of a collection, and are therefore sent, stored and applied in pieces. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { PIECE_PREFIX } from '../../../src/replica/record-entries.ts';
+import { LOG_PREFIX } from '../../../src/node/groups/replica/log-store.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
+import { PART_LIMITS } from '../../../src/rows/parts.ts';
 import { updatesWithEdit } from '../../support/edit-hash.ts';
 import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
+import { PumpedClient } from '../../support/pumped-commands.ts';
 import { deliverOne, replyOf } from '../../support/pumped-faults.ts';
+import { replicaOf } from '../../support/pumped-logs.ts';
+import { OPERATIONS } from '../../support/scripts.ts';
 
 const fields = Array.from({ length: 600 }, (_, at) => `field-${1000 + at}`);
 const kept = fields.filter((_, at) => at % 3 !== 0);
@@ -14,13 +18,12 @@ const removals = fields.filter((_, at) => at % 3 === 0).map((field) => `-${field
 const [before, after] = [fields, kept].map((names) => `${names.length} ${names.join(' ')}`);
 
 /** Returns a cluster in which n1 leads a hash of about 30 KB. Removing a third of its fields rewrites every part. */
-function begin(recordPieceBytes: number, options: PumpedOptions = {}) {
+function begin(recordPieceBytes: number) {
   const parts = { headBytes: 150, partBytes: 400, standbyBytes: 100, recordPieceBytes };
   const cluster = new PumpedCluster({
     updates: updatesWithEdit,
     partitionCount: 4,
-    ...options,
-    limits: { ...options.limits, parts },
+    limits: { parts },
   });
   const key = cluster.keyOf('n1', 'n2');
   const edit = (id: string, ...steps: string[]) => cluster.update(id, key, 'edit', [key, ...steps]);
@@ -34,17 +37,31 @@ function storedUnder(cluster: PumpedCluster, id: string, prefix: string) {
   return new Map([...cluster.seat(id).storage.entries].filter(([key]) => key.startsWith(prefix)));
 }
 
+/** Returns true if a node's log has a piece that is not applied everywhere. */
+function hasPiece(cluster: PumpedCluster, id: string, key: string): boolean {
+  return replicaOf(cluster, id, key).log.entries.inMemory.some(({ isContinued }) => isContinued);
+}
+
 function assertSettles(cluster: PumpedCluster, key: string): void {
   cluster.advance(15_000, 250);
   for (const id of cluster.ids) {
-    assert.deepEqual([...storedUnder(cluster, id, PIECE_PREFIX).keys()], []);
+    assert.equal(storedUnder(cluster, id, LOG_PREFIX).size, 2, 'only the header and the checkpoint remain');
     assert.deepEqual(storedUnder(cluster, id, rowKeyOf(key)), storedUnder(cluster, 'n1', rowKeyOf(key)));
   }
 }
 
-/** Returns the bytes of the largest frame and write batch of the removal, and of a change that follows at once. */
+/** Returns the bytes of the largest frame and write batch of a removal that rewrites 4 MB, and of the next change. */
 function largestOf(recordPieceBytes: number, options: PumpedOptions) {
-  const { cluster, key, edit } = begin(recordPieceBytes, options);
+  const parts = { ...PART_LIMITS, partBytes: 100_000, recordPieceBytes };
+  const cluster = new PumpedCluster({
+    ...options,
+    updates: OPERATIONS,
+    partitionCount: 4,
+    limits: { parts },
+  });
+  const [key, client] = ['hash', new PumpedClient(cluster, 'n1')];
+  client.askAndWait(['HSET', key, ...fields.flatMap((field) => [field, 'v'.repeat(10_000)])]);
+  cluster.advance(1000, 50);
   const largest = { frame: 0, batch: 0 };
   for (const id of cluster.ids) {
     const { storage } = cluster.seat(id);
@@ -57,43 +74,28 @@ function largestOf(recordPieceBytes: number, options: PumpedOptions) {
       write(batch, ...rest);
     };
   }
-  const calls = [edit('n1', ...removals)];
-  do {
-    while (cluster.endTurns());
-    for (const to of ['n2', 'n3'])
-      for (const frame of cluster.waiting('n1', to)) largest.frame = Math.max(largest.frame, frame.length);
-    if (calls.length === 1 && calls[0]!.isDone) calls.push(edit('n1', '-field-1001', '+field-1001'));
-  } while (deliverOne(cluster) || calls.length === 1);
-  for (const call of calls) assert.equal(replyOf(cluster, call), after);
+  cluster.watch = (_from, _to, frame) => {
+    largest.frame = Math.max(largest.frame, frame.length);
+  };
+  assert.equal(client.askAndWait(['HDEL', key, ...removals.map((step) => step.slice(1))]), ':200|');
+  assert.equal(client.askAndWait(`HDEL ${key} field-1001`, `HLEN ${key}`), ':399|');
   assertSettles(cluster, key);
   return largest;
 }
 
-describe('a large record', () => {
+describe('a large write', () => {
   for (const policy of ['PA/EC', 'PC/EC'] as const) {
     it(`is in no frame or write batch as a whole under ${policy}`, () => {
-      const [whole, pieces] = [largestOf(1e9, { policy }), largestOf(4000, { policy })];
-      assert.ok(whole.frame > 20_000 && whole.batch > 20_000, JSON.stringify(whole));
+      const [whole, pieces] = [largestOf(1e9, { policy }), largestOf(512 * 1024, { policy })];
+      assert.ok(whole.frame > 3_000_000 && whole.batch > 3_000_000, JSON.stringify(whole));
       assert.ok(pieces.frame < whole.frame / 2 && pieces.batch < whole.batch / 2, JSON.stringify(pieces));
     });
   }
 
-  it('does not let the next update time out while it is applied', () => {
-    const { cluster, edit } = begin(4000, { limits: { silenceMaxMs: 60_000 } });
-    const call = edit('n1', ...removals);
-    while (storedUnder(cluster, 'n2', PIECE_PREFIX).size < 2) assert.ok(deliverOne(cluster));
-    const next = edit('n1');
-    while (!call.isDone) assert.ok(deliverOne(cluster));
-    for (const id of ['n2', 'n3']) cluster.hold(id, 'n1');
-    cluster.advance(4000, 50);
-    cluster.releaseAll();
-    assert.equal(replyOf(cluster, next), after);
-  });
-
   it('reaches a follower that missed a piece', () => {
     const { cluster, key, edit } = begin(4000);
     const call = edit('n1', ...removals);
-    while (storedUnder(cluster, 'n2', PIECE_PREFIX).size < 2) assert.ok(deliverOne(cluster));
+    while (!hasPiece(cluster, 'n2', key)) assert.ok(deliverOne(cluster));
     cluster.kill('n2');
     cluster.restart('n2');
     cluster.kill('n3');

@@ -3,15 +3,19 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { policyFor } from '../../../src/coordinator/policy.ts';
+import { ConnectionOrder } from '../../../src/node/api/connection-order.ts';
 import { LARGE_BYTES } from '../../../src/node/api/large-values.ts';
+import { rowKeyOf } from '../../../src/rows/key.ts';
 import { fakeServer, showReply } from '../../support/fake-facts.ts';
+import { SLOPPY_QUORUMS } from '../../support/leaderless-policies.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
+import { OPERATIONS } from '../../support/scripts.ts';
 
 const large = 'x'.repeat(LARGE_BYTES + 1);
 
 describe('large requests', () => {
   it('take turns, and are overtaken by small requests for other keys only', () => {
-    const cluster = new PumpedCluster();
+    const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS });
     const calls = [
       cluster.write('n1', 'a', large),
       cluster.write('n1', 'b', large),
@@ -21,6 +25,25 @@ describe('large requests', () => {
     cluster.endIteration('n1');
     const isStored = (key: string): boolean => cluster.stored('n1', key) !== undefined;
     assert.deepEqual(['a', 'b', 'c'].map(isStored), [true, false, true]);
+    cluster.pump();
+    for (const call of calls) assert.deepEqual([call.isDone, call.error], [true, undefined]);
+    assert.equal(cluster.mustRead('n2', 'b'), 'later');
+    cluster.finish();
+  });
+
+  it('enter the log in turn, and are overtaken by small requests of other connections only', () => {
+    const cluster = new PumpedCluster();
+    cluster.mustWrite('n1', 'first', 'v');
+    const options = { order: new ConnectionOrder() };
+    const calls = [
+      cluster.write('n1', 'a', large),
+      cluster.write('n1', 'b', large, options),
+      cluster.write('n1', 'b', 'later', options),
+      cluster.write('n1', 'c', 'small'),
+    ];
+    cluster.endIteration('n1');
+    const isLogged = (key: string): boolean => cluster.node('n1').groups.hasUnappliedWrite(rowKeyOf(key));
+    assert.deepEqual(['a', 'b', 'c'].map(isLogged), [true, false, true]);
     cluster.pump();
     for (const call of calls) assert.deepEqual([call.isDone, call.error], [true, undefined]);
     assert.equal(cluster.mustRead('n2', 'b'), 'later');
@@ -58,7 +81,7 @@ describe('large requests', () => {
   });
 
   it('do not split a local MGET, which must be a snapshot', () => {
-    const cluster = new PumpedCluster({ policy: policyFor('PA/EL', 3) });
+    const cluster = new PumpedCluster({ policy: policyFor('PA/EL', 3), updates: OPERATIONS });
     const { client } = fakeServer(cluster.node('n1'));
     const keys = ['{t}a', '{t}b'];
     const other = fakeServer(cluster.node('n1')).client;

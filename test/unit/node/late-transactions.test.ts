@@ -4,7 +4,6 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import type { CodedError } from '../../../src/base/errors.ts';
 import { POLICY_PRESETS } from '../../../src/coordinator/policy.ts';
-import type { SlotConsensus } from '../../../src/node/consensus/slot-consensus.ts';
 import type { QueuedTransaction } from '../../../src/node/requests/batches/update-batch.ts';
 import { UpdateBatches } from '../../../src/node/requests/batches/update-batches.ts';
 import type { NodeContext } from '../../../src/node/shared/context.ts';
@@ -19,9 +18,9 @@ it('a client that reads as soon as its write failed hears of both once', () => {
     plans: { of: () => ({ primary: 'n2' }) },
   } as unknown as NodeContext;
   const policy = POLICY_PRESETS['PA/EL'];
-  const rounds = new UpdateBatches(context, {} as SlotConsensus, () => {});
+  const rounds = new UpdateBatches(context, () => {});
   const heard: string[] = [];
-  const program = (name: string, then: () => void, goesFirst: boolean): QueuedTransaction => ({
+  const program = (name: string, then: () => void): QueuedTransaction => ({
     keys: [name],
     policyOf: () => policy,
     run: () => null,
@@ -30,16 +29,12 @@ it('a client that reads as soon as its write failed hears of both once', () => {
       heard.push(`${name} ${error?.code}`);
       then();
     },
-    attempt: undefined,
-    goesFirst,
   });
-  const read = program('read', () => {}, true);
+  const read = program('read', () => {});
   for (const name of ['a', 'b']) {
     rounds.enqueue(
       7,
-      false,
-      policy,
-      program(name, () => rounds.enqueue(7, false, policy, read), false),
+      program(name, () => rounds.enqueue(7, read)),
     );
   }
   rounds.endIteration();

@@ -8,6 +8,7 @@ import { versionsOfRow } from '../../../src/rows/siblings.ts';
 import { updatesWithEdit } from '../../support/edit-hash.ts';
 import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
 import { deliverAll, holdAll, replyOf } from '../../support/pumped-faults.ts';
+import { elect } from '../../support/pumped-logs.ts';
 
 function begin(options: PumpedOptions = {}) {
   const cluster = new PumpedCluster({ durability: 'interval', updates: updatesWithEdit, ...options });
@@ -32,7 +33,7 @@ describe('a change of a small collection', () => {
     for (const id of ['n2', 'n3']) deliverAll(cluster, id, 'n1');
     assert.equal(call.reply, '2 b c');
     cluster.releaseAll();
-    cluster.pump();
+    cluster.advance(20);
     for (const id of cluster.ids) assert.deepEqual(fieldsAt(id), ['b', 'c'], id);
     assert.equal(setAt('n1').vector.length, 1);
     cluster.finish();
@@ -43,7 +44,7 @@ describe('a change of a small collection', () => {
     const { cluster, key, change } = begin({ limits });
     for (const steps of [Array.from({ length: 20 }, (_, i) => `+f${i}`), ['+g'], ['*', '+h']]) {
       change(...steps);
-      // A learner stores the rows within two ticks.
+      // A follower stores the rows within two ticks.
       cluster.advance(10);
       for (const id of ['n2', 'n3']) assert.deepEqual(cluster.stored(id, key), cluster.stored('n1', key));
     }
@@ -63,6 +64,7 @@ describe('a change of a small collection', () => {
     cluster.advance(200);
     assert.equal(cluster.stored('n1', key), undefined);
     assert.equal(replyOf(cluster, send('+b')), '2 a b');
+    cluster.advance(20);
     assert.deepEqual(fieldsAt('n3'), ['a', 'b']);
     cluster.healAll();
     cluster.advance(3000, 100);
@@ -103,14 +105,15 @@ describe('a change that its leader lacks outlives the next one', () => {
 });
 
 it('restarts of the leader do not lengthen a vector', () => {
-  const { cluster, change, setAt } = begin();
+  const { cluster, key, change, setAt } = begin();
   for (let run = 0; run < 4; run++) {
+    elect(cluster, 'n1', key);
     change(`+f${run}`);
     cluster.kill('n1');
     cluster.restart('n1');
   }
-  assert.deepEqual([setAt('n1').siblings.length, setAt('n1').vector.length], [4, 1]);
   cluster.finish();
+  assert.deepEqual([setAt('n1').siblings.length, setAt('n1').vector.length], [4, 1]);
 });
 
 describe("a batch without a leader, while the leader's batch on the same large collection validates its reads", () => {

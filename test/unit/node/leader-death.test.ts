@@ -5,6 +5,7 @@ import { describe, it } from 'node:test';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
 import { PumpedClient, shown } from '../../support/pumped-commands.ts';
 import { advanceUntil, deliverOne } from '../../support/pumped-faults.ts';
+import { elect, leaderOf } from '../../support/pumped-logs.ts';
 import { OPERATIONS } from '../../support/scripts.ts';
 
 interface Case {
@@ -36,13 +37,12 @@ const cases: Readonly<Record<string, Case>> = {
   },
 };
 
-for (const [policy, origin, role, voters] of [
-  ['PA/EC', 'n2', 'the next leader', 2],
-  ['PA/EC', 'n2', 'the next leader', 1],
-  ['PA/EC', 'n4', 'no replica', 2],
-  ['PC/EC', 'n3', 'a follower', 2],
+for (const [policy, origin, role] of [
+  ['PA/EC', 'n3', 'the next leader'],
+  ['PA/EC', 'n4', 'no replica'],
+  ['PC/EC', 'n2', 'a follower'],
 ] as const) {
-  describe(`under ${policy}, with ${voters} voters and an origin that is ${role}, the leader's death is invisible to`, () => {
+  describe(`under ${policy}, with an origin that is ${role}, the leader's death is invisible to`, () => {
     for (const [name, { given, commands, reply, effect, messages = 0 }] of Object.entries(cases)) {
       it(name, () => {
         const cluster = new PumpedCluster({ nodes: 4, policy, updates: OPERATIONS, durability: 'interval' });
@@ -57,10 +57,11 @@ for (const [policy, origin, role, voters] of [
               word.replace('@', `${tag}${frames}`),
             );
           const ask = (command: string): string => client.askAndWait(wordsOf(command));
-          // n1 becomes the leader, so that the command needs no prepare phase.
+          elect(cluster, 'n1', tag);
           ask('INCR @other');
           if (given !== undefined) ask(given);
-          if (voters === 2) cluster.advance(30);
+          cluster.advance(30);
+          assert.equal(leaderOf(cluster, tag), 'n1');
           const heard = subscriber.client.messages.length;
           const answer = commands.map((command) => client.send(wordsOf(command))).at(-1)!;
           for (let i = 0; i < frames; i++) deliverOne(cluster);
@@ -73,7 +74,7 @@ for (const [policy, origin, role, voters] of [
           assert.equal(ask(effect[0]), effect[1], step);
           assert.equal(subscriber.client.messages.length - heard, messages, step);
         }
-        assert.ok(frames > 3 + voters, 'the steps include FORWARD, ACCEPT, STORED and the reply');
+        assert.ok(frames > 4, 'the steps include the request, the entry, its acknowledgement and the reply');
         cluster.finish();
       });
     }

@@ -4,6 +4,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
+import { SLOPPY_QUORUMS } from '../../support/leaderless-policies.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
 
 describe('limits', () => {
@@ -38,7 +39,7 @@ describe('limits', () => {
   });
 
   test('answered writes whose slowest replica is late count as no requests, up to four times as many', () => {
-    const cluster = new PumpedCluster({ limits: { requestsMax: 3 }, policy: { r: 2, w: 2, strict: false } });
+    const cluster = new PumpedCluster({ limits: { requestsMax: 3 }, policy: SLOPPY_QUORUMS });
     const figures = () => cluster.node('n1').figures();
     cluster.hold('n3', 'n1');
     for (let i = 0; i < 12; i++) {

@@ -7,8 +7,9 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { CodedError } from '../../../src/base/errors.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
+import { SLOPPY_QUORUMS, STRICT_QUORUMS } from '../../support/leaderless-policies.ts';
 import { PumpedCluster, textOf } from '../../support/pumped-cluster.ts';
-import { advanceUntil } from '../../support/pumped-faults.ts';
+import { advanceUntil, outcomeOf } from '../../support/pumped-faults.ts';
 
 /** n1 alone holds `text`: its write to the others was lost. */
 function onlyAtFirst(cluster: PumpedCluster, key: string, text: string | undefined): void {
@@ -29,7 +30,7 @@ function damage(cluster: PumpedCluster, id: string, key: string): void {
 
 describe('repair', () => {
   test('blocking: the read answers after the write-back is stored, and not before', () => {
-    const cluster = new PumpedCluster({ policy: 'PC/EC' });
+    const cluster = new PumpedCluster({ policy: STRICT_QUORUMS });
     const key = cluster.keyOf('n1', 'n2', 'n3');
     cluster.mustWrite('n1', key, 'old');
     onlyAtFirst(cluster, key, 'new');
@@ -48,8 +49,8 @@ describe('repair', () => {
     cluster.finish();
   });
 
-  test('afterwards: under PA/EC the read answers first and then repairs', () => {
-    const cluster = new PumpedCluster({ policy: 'PA/EC' });
+  test('afterwards: under a sloppy quorum the read answers first and then repairs', () => {
+    const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS });
     const key = cluster.keyOf('n1', 'n2', 'n3');
     cluster.mustWrite('n1', key, 'old');
     onlyAtFirst(cluster, key, 'new');
@@ -70,7 +71,7 @@ describe('repair', () => {
   });
 
   test('a read never goes back: after one read saw the new row, every other does', () => {
-    const cluster = new PumpedCluster({ policy: 'PC/EC' });
+    const cluster = new PumpedCluster({ policy: STRICT_QUORUMS });
     const key = cluster.keyOf('n1', 'n2', 'n3');
     cluster.mustWrite('n1', key, 'old');
     onlyAtFirst(cluster, key, 'new');
@@ -82,7 +83,7 @@ describe('repair', () => {
   });
 
   test('a tombstone is written back like any row', () => {
-    const cluster = new PumpedCluster({ policy: 'PC/EC' });
+    const cluster = new PumpedCluster({ policy: STRICT_QUORUMS });
     const key = cluster.keyOf('n1', 'n2', 'n3');
     cluster.mustWrite('n1', key, 'old');
     onlyAtFirst(cluster, key, undefined);
@@ -93,7 +94,7 @@ describe('repair', () => {
   });
 
   test('a replica whose commit of the write-back fails does not count', () => {
-    const cluster = new PumpedCluster({ policy: 'PC/EC' });
+    const cluster = new PumpedCluster({ policy: STRICT_QUORUMS });
     const key = cluster.keyOf('n1', 'n2', 'n3');
     cluster.mustWrite('n1', key, 'old');
     onlyAtFirst(cluster, key, 'new');
@@ -110,7 +111,7 @@ describe('repair', () => {
   });
 
   test('nobody can store the write-back: the read fails rather than show what may go away', () => {
-    const cluster = new PumpedCluster({ policy: 'PC/EC' });
+    const cluster = new PumpedCluster({ policy: STRICT_QUORUMS });
     const key = cluster.keyOf('n1', 'n2', 'n3');
     cluster.mustWrite('n1', key, 'old');
     onlyAtFirst(cluster, key, 'new');
@@ -124,7 +125,7 @@ describe('repair', () => {
   });
 
   test('our own replica got the row by another way meanwhile: its acknowledgement within the call counts', () => {
-    const cluster = new PumpedCluster({ policy: 'PC/EC' });
+    const cluster = new PumpedCluster({ policy: STRICT_QUORUMS });
     const key = cluster.keyOf('n2', 'n1', 'n3');
     cluster.mustWrite('n2', key, 'old');
     cluster.kill('n3');
@@ -149,7 +150,7 @@ describe('repair', () => {
   test('acknowledgements of a write-back are for the winner that was handed out', () => {
     // n1 has a newer row in its write batch, which its slow disk makes durable while an older winner is being
     // written back. The STORED of the older one must not count for the newer one.
-    const cluster = new PumpedCluster({ policy: 'PC/EC' });
+    const cluster = new PumpedCluster({ policy: STRICT_QUORUMS });
     const key = cluster.keyOf('n1', 'n2', 'n3');
     cluster.mustWrite('n1', key, 'oldest');
     // n2 alone holds `old`.
@@ -161,7 +162,9 @@ describe('repair', () => {
     // n1 has `new` under way to its disk; its messages to the others are lost.
     cluster.advance(5);
     cluster.seat('n1').storage.automatic = false;
-    const write = cluster.write('n1', key, 'new', { policy: { r: 1, w: 3, strict: false } });
+    const write = cluster.write('n1', key, 'new', {
+      policy: { r: 1, w: 3, strict: false, leaderless: true },
+    });
     cluster.endIteration('n1');
     for (const other of ['n2', 'n3']) cluster.drop('n1', other);
     // The read asks n2; the hedge asks n3; both answer before n1's own disk does.
@@ -229,6 +232,7 @@ describe('flush', () => {
     for (const way of ['read', 'heartbeat'] as const) {
       const cluster = new PumpedCluster({ policy: 'PC/EC' });
       cluster.mustWrite('n1', 'plum', 'old');
+      cluster.advance(20);
       cluster.isolate('n3');
       const flush = cluster.flush('n1');
       cluster.pump();
@@ -272,25 +276,39 @@ describe('flush', () => {
     cluster.finish();
   });
 
-  test('a floor that is not durable yet is not shown: a crash would bring the row back', () => {
-    const cluster = new PumpedCluster({ policy: 'PC/EC' });
-    cluster.mustWrite('n1', 'plum', 'v');
-    for (const { storage } of cluster.seats.values()) storage.automatic = false;
-    const flush = cluster.flush('n1');
-    cluster.pump();
-    const read = cluster.read('n2', 'plum');
-    cluster.pump();
-    assert.equal(read.isDone, false, 'whoever answered would answer by a floor a crash may take away');
-    for (const { storage } of cluster.seats.values()) {
-      storage.automatic = true;
-      while (storage.pending.length > 0) storage.complete();
-    }
-    cluster.pump();
-    assert.equal(flush.error, undefined);
-    assert.equal(read.error, undefined);
-    assert.equal(textOf(read.value), undefined);
-    cluster.finish();
-  });
+  for (const [name, policy] of [
+    ['the log', 'PC/EC'],
+    ['strict quorums', STRICT_QUORUMS],
+  ] as const) {
+    test(`with ${name}, a crash of all nodes does not undo a flush that a read has shown`, () => {
+      for (let writes = 0, isShown = false; !isShown; writes++) {
+        assert.ok(writes < 50, 'the flush takes effect');
+        const cluster = new PumpedCluster({ policy });
+        cluster.mustWrite('n1', 'plum', 'v');
+        cluster.advance(100);
+        for (const { storage } of cluster.seats.values()) storage.automatic = false;
+        cluster.flush('n1');
+        cluster.pump();
+        for (let at = 0; at < writes; at++) {
+          const { storage } = cluster.seat(cluster.ids[at % 3]!);
+          if (storage.pending.length > 0) storage.complete();
+          cluster.pump();
+        }
+        const reads = cluster.ids.map((id) => cluster.read(id, 'plum'));
+        cluster.pump();
+        isShown = reads.some(
+          ({ isDone, error, value }) => isDone && error === undefined && value === undefined,
+        );
+        if (!isShown) continue;
+        for (const id of cluster.ids) cluster.kill(id);
+        for (const id of cluster.ids) cluster.restart(id);
+        for (const id of cluster.ids) {
+          const read = cluster.read(id, 'plum');
+          assert.deepEqual([outcomeOf(cluster, read), read.value], ['ok', undefined]);
+        }
+      }
+    });
+  }
 });
 
 describe('damage', () => {
@@ -347,8 +365,12 @@ describe('damage', () => {
   });
 
   test('what stand-ins do not know takes no damaged row away that a strict write counts on', () => {
-    const strict = { policy: { r: 2, w: 2, strict: true } };
-    const cluster = new PumpedCluster({ nodes: 4, limits: { repairIntervalMs: 3_600_000 } });
+    const strict = { policy: STRICT_QUORUMS };
+    const cluster = new PumpedCluster({
+      nodes: 4,
+      policy: SLOPPY_QUORUMS,
+      limits: { repairIntervalMs: 3_600_000 },
+    });
     const key = cluster.keyOf('n1', 'n2', 'n3');
     cluster.hold('n1', 'n3');
     cluster.mustWrite('n1', key, 'kept', strict);
@@ -368,11 +390,11 @@ describe('damage', () => {
   });
 
   test('a strict read that writes back mends the own row too', () => {
-    const cluster = new PumpedCluster({ policy: 'PC/EC' });
+    const cluster = new PumpedCluster({ policy: STRICT_QUORUMS });
     const key = cluster.keyOf('n1', 'n2', 'n3');
     cluster.mustWrite('n1', key, 'old');
     cluster.hold('n1', 'n3');
-    cluster.mustWrite('n1', key, 'new', { policy: { r: 2, w: 2, strict: false } });
+    cluster.mustWrite('n1', key, 'new', { policy: SLOPPY_QUORUMS });
     cluster.drop('n1', 'n3');
     cluster.releaseAll();
     damage(cluster, 'n1', key);

@@ -7,20 +7,23 @@ import { type TransactionFunction, WouldBlock } from '../../../src/node/api/api.
 import { isHeadKey, rowKeyOf } from '../../../src/rows/key.ts';
 import { isTombstone } from '../../../src/rows/row.ts';
 import { updatesWithEdit } from '../../support/edit-hash.ts';
+import { SLOPPY_QUORUMS } from '../../support/leaderless-policies.ts';
 import { PumpedCluster, type PumpedOptions, textBody } from '../../support/pumped-cluster.ts';
-import { advanceUntil, deliverOne, outcomeOf, replyOf } from '../../support/pumped-faults.ts';
+import { advanceUntil, deliverAll, deliverOne, outcomeOf, replyOf } from '../../support/pumped-faults.ts';
 
 /** A cluster with `slow`: an increment that waits for `release` between its read and its write. */
 function begin(options: PumpedOptions = {}) {
-  const state = { runs: 0, isOpen: false, waiting: [] as (() => void)[], abandoned: 0 };
+  const state = { pauses: 0, isOpen: false, waiting: [] as (() => void)[], writes: 0 };
   const slow: TransactionFunction = {
     keysOf: (_, key) => [key],
     *run(view, _, key) {
-      state.runs++;
       const next = Number(byteString(view.get(key)?.value ?? bytesOf('0'))) + 1;
-      state.abandoned++;
-      if (!state.isOpen) yield (resume) => void state.waiting.push(resume);
-      state.abandoned--;
+      if (!state.isOpen)
+        yield (resume) => {
+          state.pauses++;
+          state.waiting.push(resume);
+        };
+      state.writes++;
       view.put(key, textBody(String(next)), false);
       return next;
     },
@@ -60,6 +63,7 @@ function largeBytes(length: number): Uint8Array {
 const setups: Record<string, PumpedOptions> = {
   'the default policy': {},
   'PC/EC': { policy: 'PC/EC' },
+  LEADERLESS: { policy: SLOPPY_QUORUMS },
   'a single node': { nodes: 1 },
 };
 
@@ -78,7 +82,7 @@ for (const [name, options] of Object.entries(setups)) {
         calls.map((call) => replyOf(cluster, call)).sort(),
         calls.map((_, at) => at + 1),
       );
-      assert.equal(state.runs, 1);
+      assert.deepEqual([state.pauses, state.writes], [1, 1]);
       cluster.finish();
     });
 
@@ -88,6 +92,15 @@ for (const [name, options] of Object.entries(setups)) {
       assert.equal(outcomeOf(cluster, call), 'fail');
       release();
       assert.equal(cluster.mustRead('n1', key), undefined);
+      cluster.finish();
+    });
+
+    it('lets an update behind it time out without effect', () => {
+      const { cluster, key, release, start } = begin(options);
+      const call = start('n1');
+      assert.equal(outcomeOf(cluster, cluster.update('n1', key, 'incr', [], { timeoutMs: 500 })), 'fail');
+      release();
+      assert.deepEqual([replyOf(cluster, call), cluster.mustRead('n1', key)], [1, '1']);
       cluster.finish();
     });
 
@@ -140,7 +153,7 @@ for (const [name, options] of Object.entries(setups)) {
       const { cluster, state, start } = begin(options);
       const call = start('n1');
       cluster.node('n1').stop();
-      assert.deepEqual([call.isDone, call.error?.outcome, state.abandoned], [true, 'fail', 1]);
+      assert.deepEqual([call.isDone, call.error?.outcome, state.writes], [true, 'fail', 0]);
     });
   });
 }
@@ -153,11 +166,11 @@ describe('a paused transaction', () => {
     cluster.kill('n1');
     cluster.advance(5000, 20);
     release();
-    assert.deepEqual([replyOf(cluster, call), cluster.mustRead('n2', key), state.runs], [1, '1', 2]);
+    assert.deepEqual([replyOf(cluster, call), cluster.mustRead('n2', key), state.pauses], [1, '1', 2]);
   });
 
-  it('whose key is overwritten during every run fails in the end, and says that nothing was written', () => {
-    const { cluster, key, release, start } = begin();
+  it('whose leaderless key is overwritten during every run fails in the end, and says that nothing was written', () => {
+    const { cluster, key, release, start } = begin({ policy: SLOPPY_QUORUMS });
     const call = start('n2');
     for (let round = 0; round < 50 && !call.isDone; round++) {
       cluster.advance(500, 20);
@@ -182,7 +195,7 @@ describe('a paused transaction', () => {
 
 describe('transactions that pause briefly', () => {
   /** Returns a cluster with `steps`, an increment in as many steps as its argument, each of which takes 1 ms. */
-  function stepping() {
+  function stepping(options: PumpedOptions = {}) {
     const steps: TransactionFunction = {
       keysOf: (_, key) => [key],
       *run(view, args, key) {
@@ -196,7 +209,7 @@ describe('transactions that pause briefly', () => {
       },
     };
     const updates = new Map([...updatesWithEdit, ['steps', steps]]);
-    const cluster = new PumpedCluster({ updates, limits: { stepsPerSlice: 1 } });
+    const cluster = new PumpedCluster({ updates, limits: { stepsPerSlice: 1 }, ...options });
     const key = cluster.keyOf('n1');
     replyOf(cluster, cluster.update('n1', key, 'incr'));
     const start = (count: number) => cluster.update('n1', key, 'steps', [String(count)]);
@@ -208,15 +221,25 @@ describe('transactions that pause briefly', () => {
     return { cluster, key, start, repliesAtFirstCommit };
   }
 
-  it('share one commit', () => {
+  it('do not wait for the commits of each other', () => {
     const { cluster, start, repliesAtFirstCommit } = stepping();
+    for (const id of ['n2', 'n3']) cluster.hold(id, 'n1');
+    const calls = [start(3), start(3), start(0), start(3)];
+    cluster.pump();
+    deliverAll(cluster, 'n2', 'n1');
+    assert.deepEqual(repliesAtFirstCommit(calls).sort(), [2, 3, 4, 5]);
+    cluster.finish();
+  });
+
+  it('share one commit without a leader', () => {
+    const { cluster, start, repliesAtFirstCommit } = stepping({ policy: SLOPPY_QUORUMS });
     assert.deepEqual(repliesAtFirstCommit([start(3), start(3), start(0), start(3)]), [2, 3, 4, 5]);
     cluster.finish();
   });
 
   for (const position of ['before', 'after']) {
-    it(`commit nothing of an update ${position} them that times out during a pause`, () => {
-      const { cluster, key, start } = stepping();
+    it(`write nothing of a leaderless update ${position} them that times out during a pause`, () => {
+      const { cluster, key, start } = stepping({ policy: 'PA/EL' });
       const hurry = () => cluster.update('n1', key, 'incr', [], { timeoutMs: 3 });
       const early = position === 'before' ? hurry() : undefined;
       const paused = start(12);

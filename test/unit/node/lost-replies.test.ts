@@ -2,18 +2,15 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { ByteWriter } from '../../../src/base/bytes.ts';
 import type { ScanPage } from '../../../src/node/api/api.ts';
-import { StateTransfer } from '../../../src/node/consensus/state-transfer.ts';
-import type { NodeContext } from '../../../src/node/shared/context.ts';
-import { InFlightRequests } from '../../../src/node/shared/in-flight-requests.ts';
-import type { ConsensusLog } from '../../../src/replica/consensus-log.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
+import { elect } from '../../support/pumped-logs.ts';
 
 /** Returns a cluster with one key, in which the frames from n2 to n1 wait. */
-function clusterWithKey(isThirdDown = true) {
+function clusterWithKey(isThirdDown = true, leader = 'n1') {
   const cluster = new PumpedCluster();
   const key = cluster.keyOf('n2');
+  elect(cluster, leader, key);
   cluster.mustWrite('n1', key, 'value');
   if (isThirdDown) cluster.kill('n3');
   cluster.advance(20);
@@ -64,25 +61,17 @@ describe('after a lost reply', () => {
     });
   }
 
-  for (const [peer, code] of [
-    ['n2', 'unavailable'],
-    ['n3', undefined],
+  for (const [what, leader] of [
+    ['its result', 'n2'],
+    ['the acknowledgement of its entry', 'n1'],
   ] as const) {
-    it(`of ${peer}, a state transfer from n2 ${code ? 'fails although its end arrives' : 'succeeds'}`, () => {
-      const inFlight = new InFlightRequests(1);
-      const context = {
-        inFlight,
-        now: () => 0,
-        links: { writerTo: () => new ByteWriter() },
-      } as unknown as NodeContext;
-      const codes: unknown[] = [];
-      const transfer = new StateTransfer(context, {} as ConsensusLog, 0, 'n2', (error) =>
-        codes.push(error?.code),
-      );
-      transfer.start();
-      inFlight.framesLost(peer);
-      transfer.fetchedAll();
-      assert.deepEqual(codes, [code]);
+    it(`an update gets ${what} again, and runs once`, () => {
+      const { cluster } = clusterWithKey(leader === 'n1', leader);
+      const count = cluster.update('n1', 'count', 'incr');
+      loseReplies(cluster);
+      assert.deepEqual([count.isDone, count.error, count.reply], [true, undefined, 1]);
+      assert.equal(cluster.mustRead('n2', 'count'), '1');
+      cluster.finish();
     });
   }
 });
