@@ -24,6 +24,7 @@ import { rowKeyOf } from '../../src/rows/key.ts';
 import { encodeRow } from '../../src/rows/row.ts';
 import { checkFrame, openFrame, sealFrame } from '../../src/wire/frame.ts';
 import * as wire from '../../src/wire/messages.ts';
+import { SLOPPY_QUORUMS, STRICT_QUORUMS } from '../support/leaderless-policies.ts';
 import { PumpedCluster, textBody, textOf } from '../support/pumped-cluster.ts';
 
 const u8 = fc.integer({ min: 0, max: 255 });
@@ -364,7 +365,7 @@ class Hostile {
 
 test('a hostile peer: the node never throws, answers every request once, and leaves nothing over', () => {
   for (let seed = 1; seed <= 30; seed++) {
-    const policy = (['PA/EL', 'PA/EC', 'PC/EC'] as const)[seed % 3]!;
+    const policy = (['PA/EL', 'PA/EC', 'PC/EC', SLOPPY_QUORUMS, STRICT_QUORUMS] as const)[seed % 5]!;
     const cluster = new PumpedCluster({ nodes: seed % 2 === 0 ? 3 : 5, policy });
     const hostile = new Hostile(seed);
     const far = seed % 2 === 0 ? 'plum' : cluster.keyNotAt('n1');
@@ -391,7 +392,7 @@ test('a hostile peer: the node never throws, answers every request once, and lea
     // Resets lost frames in both directions. The test network numbers frames on delivery, so add the gaps that show it.
     cluster.forge('n2', 'n1', () => {});
     cluster.forge('n1', 'n2', () => {});
-    // The node's own requests, such as those that finish a record, have the default timeout.
+    // The node's own requests have the default timeout.
     cluster.advance(NODE_LIMITS_DEFAULT.requestTimeoutMs + 100, 100);
     const { framesDamaged, requestsInFlight } = cluster.node('n1').figures();
     assert.ok(framesDamaged > 0, 'damage is counted');

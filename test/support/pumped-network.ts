@@ -57,22 +57,13 @@ function newPipe(): Pipe {
 }
 
 /** Messages that come and go by themselves: not traced. */
-const background: ReadonlySet<string> = new Set([
-  'ping',
-  'pong',
-  'past',
-  'interest',
-  'any-changed',
-  'answered',
-]);
+const background: ReadonlySet<string> = new Set(['ping', 'pong', 'past', 'interest', 'any-changed']);
 
 export abstract class PumpedNetwork {
   readonly #ids: NodeId[] = [];
   readonly #pipes: Map<string, Pipe> = new Map();
   /** Whom a node takes for members; one that is not named here knows everybody. */
   readonly #peers: Map<NodeId, ReadonlySet<NodeId>> = new Map();
-  /** Nodes that speak this older protocol version: pipes from and to them do. Takes effect as pipes are opened. */
-  readonly versions: Map<NodeId, number> = new Map();
   /** Told of each frame as it is delivered. */
   watch: ((from: NodeId, to: NodeId, frame: Uint8Array) => void) | undefined = undefined;
   /** Messages delivered, as `n1>n2 write`. Heartbeats and the like are left out. */
@@ -171,7 +162,7 @@ export abstract class PumpedNetwork {
       if (pipe.up || pipe.cut || handler === undefined || this.handlerOf(to) === undefined) continue;
       pipe.up = true;
       connected = true;
-      handler.peerUp(to, this.versions.get(from) ?? this.versions.get(to));
+      handler.peerUp(to);
     }
     return connected;
   }

@@ -222,7 +222,7 @@ describe('an empty disk', () => {
     }
     cluster.healAll();
     cluster.untilWhole('n1');
-    assert.equal(cluster.outcome('n1', 'k', strict), 'v');
+    assert.equal(cluster.mustRead('n1', 'k', strict), 'v');
     cluster.advance(2500);
     assert.equal(
       cluster

@@ -20,16 +20,17 @@ it('a client that reads as soon as its write failed hears of both once', () => {
   const policy = POLICY_PRESETS['PA/EL'];
   const rounds = new UpdateBatches(context, () => {});
   const heard: string[] = [];
-  const program = (name: string, then: () => void): QueuedTransaction => ({
-    keys: [name],
-    policyOf: () => policy,
-    run: () => null,
-    deadline: 10,
-    done: (error: CodedError | undefined) => {
-      heard.push(`${name} ${error?.code}`);
-      then();
-    },
-  });
+  const program = (name: string, then: () => void): QueuedTransaction =>
+    ({
+      keys: [name],
+      policyOf: () => policy,
+      run: () => null,
+      deadline: 10,
+      done: (error: CodedError | undefined) => {
+        heard.push(`${name} ${error?.code}`);
+        then();
+      },
+    }) as unknown as QueuedTransaction;
   const read = program('read', () => {});
   for (const name of ['a', 'b']) {
     rounds.enqueue(

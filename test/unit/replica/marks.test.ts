@@ -104,6 +104,7 @@ describe('slot marks', () => {
     const cluster = new PumpedCluster({ policy: 'PA/EC' });
     for (let i = 0; i < 30; i++) {
       cluster.mustWrite(`n${(i % 3) + 1}`, `key${i % 7}`, `value ${i}`);
+      cluster.advance(20);
       for (const id of ['n1', 'n2', 'n3']) {
         const mark = clockMark(cluster.seat(id).storage);
         assert.ok(mark !== undefined);
