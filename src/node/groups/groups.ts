@@ -3,25 +3,31 @@
  * It passes messages, ticks and epochs to them. docs/internals/consensus.md describes the whole.
  */
 
-import type { ByteReader, } from '../../base/bytes.ts';
+import type { ByteReader, ByteString } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
+import type { Policy } from '../../coordinator/policy.ts';
 import type { Ballot } from '../../log/messages.ts';
 import { ownerOf } from '../../log/messages.ts';
 import type { Random } from '../../ports/random.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { NodeId } from '../../ports/transport.ts';
-import { slotOf } from '../../ring/slots.ts';
+import { SLOT_COUNT, slotOf } from '../../ring/slots.ts';
+import type { RowKey } from '../../rows/key.ts';
 import { rowKeySlot } from '../../rows/key.ts';
 import type { Timestamp } from '../../rows/row.ts';
 import { rowTime } from '../../rows/row.ts';
 import { FAMILY_GROUPS } from '../../wire/messages.ts';
+import type { FlushDone, RequestOptions, UpdateDone } from '../api/api.ts';
+import type { ReadOptions } from '../api/large-values.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
+import type { Link } from '../peers/link.ts';
 import type { NodeContext } from '../shared/context.ts';
-import type { GroupsApi, } from '../shared/groups.ts';
-import type { Environment, Scheduled } from './environment.ts';
+import type { GroupsApi, LogTail, Operation } from '../shared/groups.ts';
+import type { Control, ControlOptions, Environment, Scheduled } from './environment.ts';
 import { liveCountOf } from './environment.ts';
 import { GroupMember } from './group-member.ts';
 import { receivePiece, sendLargeResults } from './large-results.ts';
+import type { Group } from './layout.ts';
 import { GroupLayout, unitOf } from './layout.ts';
 import type { Answer, RequestBatch } from './messages.ts';
 import {
@@ -290,9 +296,24 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
     this.#slowTickAt = now + slowTickMs;
     for (const member of this.members.values()) {
       member.tick(now);
-if (member.leader !== undefined) continue;
-if (member.needsLeader) this.#router.streamOf(member.replica.group).search.verify(now);
-else if (member.wantsLeader) this.#router.streamOf(member.replica.group).search.find(now);
+      if (member.leader !== undefined) continue;
+      if (member.needsLeader) this.#router.streamOf(member.replica.group).search.verify(now);
+      else if (member.wantsLeader) this.#router.streamOf(member.replica.group).search.find(now);
+    }
+  }
+
+  get isQuiet(): boolean {
+    return this.#active.size + this.#router.count + this.#waits.length === 0;
+  }
+
+  get isWarm(): boolean {
+    return this.#warmUp.isOver;
+  }
+
+  // Messages.
+
+  message(link: Link, type: number, _id: number, frame: ByteReader): void {
+    const id = frame.u48();
     const reader = frame.blobReader();
     const from = link.member.id;
     if (type === LOG) {
@@ -333,9 +354,10 @@ else if (member.wantsLeader) this.#router.streamOf(member.replica.group).search.
       this.#router.extend(request, this.context.limits.requestTimeoutMs);
   }
 
-  sendFind(to: NodeId, { id }: Group, suspected: Ballot): void 
+  sendFind(to: NodeId, { id }: Group, suspected: Ballot): void {
     if (to === this.context.self) this.#onFind(to, id, suspected);
     else sendMessage(this.context.links.writerTo(to), FIND_LEADER, id, (writer) => writer.f64(suspected));
+  }
 
   sendRequests(to: NodeId, { id }: Group, batch: RequestBatch): void {
     const { self, links, scripts, counters } = this.context;
@@ -358,24 +380,27 @@ else if (member.wantsLeader) this.#router.streamOf(member.replica.group).search.
   }
 
   /** The frames may have held requests as well as answers. */
-  framesLost(link: Link): void 
-    sendMessage(this.context.links.oneWayWriter(link), FRAMES_LOST, 0, () => );
+  framesLost(link: Link): void {
+    sendMessage(this.context.links.oneWayWriter(link), FRAMES_LOST, 0, () => {});
     this.#resendTo(link.member.id);
+  }
 
   #resendTo(peer: NodeId): void {
     for (const stream of this.#router.streams.values()) if (stream.search.leader === peer) stream.resend();
   }
 
   /** Its disk may have lost what it acknowledged. If all members of a group have, so are the group's loans. */
-  peerRestarted({ member: { id } }: Link): void 
+  peerRestarted({ member: { id } }: Link): void {
     for (const { replica, leader } of this.members.values()) {
       if (replica.group.members.includes(id)) replica.log.forget(replica.group.members.indexOf(id));
       leader?.executor.loans.distrust(id);
     }
+  }
 
-  livenessChanged(): void 
+  livenessChanged(): void {
     this.#slowTickAt = 0;
     this.#router.livenessChanged();
+  }
 
   // `GroupsApi`.
 
@@ -385,19 +410,22 @@ else if (member.wantsLeader) this.#router.streamOf(member.replica.group).search.
     options: ReadOptions,
     done: UpdateDone,
     deadline?: number,
-  ): void 
+  ): void {
     this.#router.submit(this.lane(isSiteLane), operation, options, done, deadline);
+  }
 
-  control(group: Group, control: Control, done: UpdateDone, options?: ControlOptions): void 
+  control(group: Group, control: Control, done: UpdateDone, options?: ControlOptions): void {
     this.#router.control(group, control, done, options);
+  }
 
   flush(
     database: number | undefined,
     deadline: number,
     onMark: (mark: Timestamp) => void,
     done: FlushDone,
-  ): void 
+  ): void {
     flushGroups(this, database, deadline, onMark, done);
+  }
 
   mayReadLocally(
     isSiteLane: boolean,
@@ -413,13 +441,15 @@ else if (member.wantsLeader) this.#router.streamOf(member.replica.group).search.
     return replica !== undefined && (replica.isSole || !strict) && replica.serves(context, slot);
   }
 
-  get mayWriteLocally(): boolean 
+  get mayWriteLocally(): boolean {
     return this.#router.count === 0 && this.context.topology.members.length === 1;
+  }
 
-  isLent(isSiteLane: boolean, slot: number): boolean 
+  isLent(isSiteLane: boolean, slot: number): boolean {
     return (
       this.#replicaOf(isSiteLane, slot)?.state.loans.has(unitOf(this.lane(isSiteLane).context, slot)) === true
     );
+  }
 
   leadersOf(isSiteLane: boolean, slot: number): readonly NodeId[] {
     const replica = this.#replicaOf(isSiteLane, slot);
@@ -473,13 +503,14 @@ else if (member.wantsLeader) this.#router.streamOf(member.replica.group).search.
     }
   }
 
-  *#unappliedRows(partition: number): Generator<LoggedRow> 
+  *#unappliedRows(partition: number): Generator<LoggedRow> {
     for (const {
       replica: { group, log },
     } of this.members.values())
       if (log.storedApplied < log.entries.last.index && group.partitions.has(partition))
         for (const entry of log.entries.inMemory)
           if (entry.index > log.storedApplied) yield* entry.content.rows;
+  }
 
   hasUnappliedWrite(rowKey: RowKey): boolean {
     const partition = this.context.topology.read.partitionOfSlot(rowKeySlot(rowKey));
@@ -487,18 +518,21 @@ else if (member.wantsLeader) this.#router.streamOf(member.replica.group).search.
     return false;
   }
 
-  oldestUnappliedTime(partition: number): number 
+  oldestUnappliedTime(partition: number): number {
     return oldestTimeOf(this.#unappliedRows(partition));
+  }
 
-  get oldestUndeliveredTime(): number 
+  get oldestUndeliveredTime(): number {
     return oldestTimeOf(this.#replicas.flatMap(undeliveredRowsOf));
+  }
 
-  tails(): readonly LogTail[] 
+  tails(): readonly LogTail[] {
     return this.#replicas.map((replica) => ({
       group: replica.group.id,
       last: replica.log.entries.last,
       rows: [...replica.tail.flatMap(({ content }) => content.rows), ...undeliveredRowsOf(replica)],
     }));
+  }
 
   get slotsBorrowed(): number {
     let count = 0;

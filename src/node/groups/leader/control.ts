@@ -18,6 +18,7 @@ import { liveCountOf } from '../environment.ts';
 import { unitOf } from '../layout.ts';
 import type { Delivery } from '../replica/entry.ts';
 import { parseObject, readRows, timeOfMark, timeOfRow } from '../replica/entry.ts';
+import type { GroupState } from '../replica/group-state.ts';
 import type { Batch } from './batch.ts';
 import type { Draft } from './draft.ts';
 import type { Executor } from './executor.ts';

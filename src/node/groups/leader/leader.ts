@@ -11,7 +11,7 @@ import type { NodeId } from '../../../ports/transport.ts';
 import { LARGE_BYTES } from '../../api/large-values.ts';
 import { ERROR_LARGE_ROW } from '../../requests/reads.ts';
 import { clockDoubtedError } from '../../shared/context.ts';
-import { returnedFor } from '../../shared/returned-request.ts';
+import { RETURN_REASONS, returnedFor } from '../../shared/returned-request.ts';
 import type { Environment } from '../environment.ts';
 import type { Attempt, RequestBatch, Result, ResultStatus } from '../messages.ts';
 import { readResult, valueOfError } from '../messages.ts';
