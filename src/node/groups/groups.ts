@@ -540,6 +540,10 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
     return count * this.context.topology.read.slotsPerPartition;
   }
 
+  lagMs(peer: NodeId): number {
+    return Math.max(0, ...this.#replicas.map((each) => each.lagMsOf(each.group.members.indexOf(peer))));
+  }
+
   get isCatchingUp(): boolean {
     const isStalled = ({ group, log }: GroupReplica): boolean =>
       log.stable < log.entries.last.index &&

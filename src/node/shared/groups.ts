@@ -109,6 +109,8 @@ export interface GroupsApi {
   readonly slotsBorrowed: number;
   /** While the node drains, the groups that it leads and another member could take over. */
   readonly leadershipsToTransfer: number;
+  /** Returns the age of the oldest entry that a peer lacks in the groups that this node leads, in milliseconds. */
+  lagMs(peer: NodeId): number;
   /** True while a replica is incomplete, or has entries that nobody commits. */
   readonly isCatchingUp: boolean;
 }

@@ -140,6 +140,7 @@ export class NodeReporter {
   status(node: NodeApi): NodeStatus {
     const { context, storage, hints, repair, horizon, diskLoss, policies } = this.#sources;
     const { links, replica, siblings, unsafeUpdates, limits } = context;
+    const lagMs = (peer: string): number => Math.max(repair.lagMs(peer), context.groups.lagMs(peer));
     return nodeStatus({
       node,
       uptimeMs: context.now() - this.#startedAt,
@@ -157,13 +158,13 @@ export class NodeReporter {
       diskLoss: diskLoss.stats(),
       repair: repair.status(),
       horizon: horizon.status,
-      differenceAgeMs: (member) => repair.lagMs(member.id),
+      differenceAgeMs: (member) => lagMs(member.id),
       horizonAlarmMs: limits.horizonAlarmMs,
       siblings: siblings.status(context),
       unsafeUpdates: unsafeUpdates.status((key) => policies.policyOf(key), context.n),
       policies: policies.status(),
       wideShare: this.#wideShare,
-      sites: sitesStatus(context, { ...this.#sources, differenceAgeMs: (peer) => repair.lagMs(peer) }),
+      sites: sitesStatus(context, { ...this.#sources, differenceAgeMs: lagMs }),
     });
   }
 

@@ -44,10 +44,7 @@ export interface StatusSources extends VerdictContext {
   readonly isLogCatchingUp: boolean;
   /** Returns a member's clock minus ours in milliseconds, or null if unknown. */
   readonly clockOffsetOf: (id: NodeId) => number | null;
-  /**
-   * Returns the age of the oldest unrepaired difference that anti-entropy found with a member, in
-   * milliseconds.
-   */
+  /** Returns the age of the oldest row that a log or anti-entropy has to bring to a member, in milliseconds. */
   readonly differenceAgeMs: (member: MemberView) => number;
   readonly hints?: HintsStatus;
   readonly repair?: RepairStatus;

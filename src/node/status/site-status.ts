@@ -7,7 +7,7 @@ import { type NodeContext, timestampNow } from '../shared/context.ts';
 export interface SiteSources {
   /** Returns the timestamp time of the oldest row that this node has not relayed to a site; Infinity for none. */
   readonly oldestUndelivered: (site: string) => number;
-  /** Returns the age of the oldest row that anti-entropy has to bring to a peer, in milliseconds. */
+  /** Returns the age of the oldest row that a log or anti-entropy has to bring to a peer, in milliseconds. */
   readonly differenceAgeMs: (peer: NodeId) => number;
 }
 

@@ -452,6 +452,13 @@ export class GroupReplica implements LogHost<GroupEntry>, StoredWaiter {
     entries.evictUpTo(end);
   }
 
+  /** Returns the age of the oldest stable entry that a member lacks, in milliseconds. Only the leader knows any. */
+  lagMsOf(member: Member): number {
+    const { followers, entries } = this.log;
+    const match = followers.get(member)?.match ?? entries.last.index;
+    return Math.max(0, this.#context.now() - this.#retention.missingSince(match, entries.base));
+  }
+
   /** True if `tick` has nothing to do. */
   get isIdle(): boolean {
     const { entries, isQuiescent } = this.log;

@@ -30,6 +30,8 @@ export class Retention {
   #segments: Segment[] = [];
   /** The bytes stored since the last segment. */
   newBytes = 0;
+  /** The time of the oldest dropped segment that some member still lacks. */
+  #missedAt: number = Number.POSITIVE_INFINITY;
 
   constructor(environment: Environment) {
     this.#environment = environment;
@@ -55,6 +57,7 @@ export class Retention {
     const keepMs = storage.durable && hasPeers && !context.replica.waitsForDisk ? syncMs : 0;
     for (const segment of this.#segments)
       if (segment.end.index <= common) segment.commonAt = Math.min(segment.commonAt, now);
+    if (base.index <= common) this.#missedAt = Number.POSITIVE_INFINITY;
     let end: Position | undefined;
     for (let first = this.#segments[0]; first !== undefined; first = this.#segments[0]) {
       const isNeeded = first.end.index > common || now - first.commonAt < keepMs;
@@ -64,9 +67,16 @@ export class Retention {
       if (ballot !== undefined) return { index, ballot };
       environment.retainedBytes -= first.bytes;
       end = first.end;
+      if (end.index > common) this.#missedAt = Math.min(this.#missedAt, first.at);
       this.#segments.shift();
     }
     return end;
+  }
+
+  /** Returns since when a member that has the entries up to `match` lacks a stable one; infinity if it lacks none. */
+  missingSince(match: number, base: Position): number {
+    const first = this.#segments.find(({ end }) => end.index > match)?.at ?? Number.POSITIVE_INFINITY;
+    return match < base.index ? Math.min(first, this.#missedAt) : first;
   }
 
   /** Call it when the log is discarded. */
