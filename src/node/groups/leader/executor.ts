@@ -60,6 +60,7 @@ export class Executor implements BatchOwner {
 
   /** True if `run` would execute a job. */
   get hasWork(): boolean {
+    if (this.#continuations.length > 0) return true;
     return (
       this.queue.length > 0 &&
       this.#isOpen &&
