@@ -166,7 +166,7 @@ export class Stream implements Scheduled {
   #receiveResults({ results, commit, time, ballot }: Answer): void {
     const { context } = this.#environment;
     const progress = new LogProgress(this.#environment, this.search, commit);
-    let isAnyRefused = false;
+    let isAnyRepeated = false;
     for (let result of results) {
       const request = this.requests.get(result.number);
       if (result.status === 'position') this.#onPosition(result.number, result.value as number);
@@ -174,16 +174,17 @@ export class Stream implements Scheduled {
       if (result.status === 'refused' || result.status === 'script-unknown') {
         request.attempts--;
         request.phase = 'unsent';
-        isAnyRefused = true;
         this.#includesSources ||= result.status === 'script-unknown';
-        if (ballot === this.#sentTo && !this.#includesSources) this.#resumeAt = context.now() + pauseMs;
       } else if (request.operation.kind === 'control' && compareMarks(time, context.identity.hlc) > 0) {
         // A group that takes over a partition must write later timestamps than the one before it.
         result = { ...result, status: 'failed', value: valueOfError(clockDoubtedError(context, 'done')) };
       }
       this.#listener.onResult(request, result, progress);
+      isAnyRepeated ||= request.phase === 'unsent';
     }
-    if (isAnyRefused) this.#collectUnsent();
+    if (!isAnyRepeated) return;
+    if (ballot === this.#sentTo && !this.#includesSources) this.#resumeAt = context.now() + pauseMs;
+    this.#collectUnsent();
   }
 
   #onPosition(readsUpTo: number, index: number): void {
