@@ -225,6 +225,7 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
   }
 
   stop(): void {
+    for (const { leader } of this.members.values()) leader?.stop();
     this.#router.stop();
   }
 

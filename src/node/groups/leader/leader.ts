@@ -353,11 +353,21 @@ export class Leader implements ExecutorListener, ControlledLeader {
       }
   }
 
+  #refusePending(): void {
+    for (const job of [...this.executor.pending, ...this.#controls])
+      if (job.phase === 'pending') this.refuse(job, undefined);
+  }
+
+  /** Call it when the node stops, so that requests which have not run do not end in doubt. */
+  stop(): void {
+    this.#refusePending();
+    this.#sendAnswers(true);
+  }
+
   /** Ends the leadership. The origins repeat their requests at the next leader, which has the receipts. */
   end(): void {
     const environment = this.#environment;
-    for (const job of [...this.executor.pending, ...this.#controls])
-      if (job.phase === 'pending') this.refuse(job, undefined);
+    this.#refusePending();
     this.executor.end();
     // A cached index may include uncommitted changes.
     const isCommitted = this.draft.index === this.#replica.log.commit;
