@@ -146,8 +146,9 @@ export class ExpiryWatcher {
   /** Tracks the row's expiry, if it has one at or after `since`. */
   #track(rowKey: RowKey, row: Row | undefined, since = 0): void {
     if (isReceiptKey(rowKey, 2)) return;
-    // A delete of the expired value does not cancel its event.
-    if (row !== undefined && rowExpireAt(row) === this.#times.get(rowKey)) return;
+    // A delete of the expired value does not cancel its event, nor the retry of a read that has found that delete.
+    const [kept, dueAt] = [row === undefined ? 0 : rowExpireAt(row), this.#times.get(rowKey) ?? 0];
+    if (kept !== 0 && (isTombstone(row!) ? kept <= dueAt : kept === dueAt)) return;
     const expireAt = row === undefined || isTombstone(row) ? 0 : rowExpireAt(row);
     if (expireAt <= this.#since || expireAt >= this.#until) this.#times.delete(rowKey);
     else if (expireAt >= since) this.#remember(rowKey, expireAt);
