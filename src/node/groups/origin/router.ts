@@ -328,6 +328,7 @@ export class Router implements StreamListener, Scheduled {
     request.phase = 'elsewhere';
     request.mayReadLocally = false;
     readAcrossGroups(transaction, read, (error, reply) => {
+      if (error?.code === 'quorum-unreachable') lane.context.counters.crossSlotWithoutMajority++;
       if (error === undefined && reply === undefined) this.#retry(request);
       else this.#finish(request, error, reply);
     });
