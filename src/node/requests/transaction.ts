@@ -77,6 +77,10 @@ export class Transaction implements KeyPolicies {
     return this.#path === 'log';
   }
 
+  get isPlainRead(): boolean {
+    return this.#operation.kind === 'read';
+  }
+
   get mayCrossSlots(): boolean {
     return this.#operation.spansSlots || this.context.crossSlot === 'atomic';
   }

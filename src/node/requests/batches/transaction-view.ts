@@ -259,6 +259,8 @@ export interface KeyPolicies {
   readonly mayCrossSlots: boolean;
   /** Its writes are committed by a log, and not by a quorum for each key. */
   readonly isLogged: boolean;
+  /** Its origin records the access, unless the command does not count as one. */
+  readonly isPlainRead?: boolean;
 }
 
 export class TransactionView implements KeysView {
@@ -613,7 +615,7 @@ export class TransactionView implements KeysView {
       const { uncommitted, opened } = state;
       state.uncommitted = state.opened = undefined;
       const exists = state.row !== undefined && !isTombstone(state.row);
-      if (uncommitted === undefined && exists) accesses.touch(state.rowKey);
+      if (uncommitted === undefined && exists && !this.#policies.isPlainRead) accesses.touch(state.rowKey);
       if (uncommitted !== undefined) {
         accesses.written(state.rowKey, exists);
         this.hasWritten = true;
