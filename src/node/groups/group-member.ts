@@ -23,6 +23,9 @@ export class GroupMember implements ReplicaListener, Scheduled {
   readonly replica: GroupReplica;
   leader: Leader | undefined = undefined;
   isScheduled = false;
+  /** Since when the log has had unstable entries, and none has become stable. */
+  stalledSince: number = Number.POSITIVE_INFINITY;
+  #stable = 0;
   readonly #environment: Environment;
   /** The origins that wait for the result of an election, each with the ballot that it has given up. */
   readonly #askers: Map<NodeId, Ballot> = new Map();
@@ -240,5 +243,9 @@ export class GroupMember implements ReplicaListener, Scheduled {
       (!leader.draft.isEmpty || !leader.executor.mayExecute || now >= this.#balanceAt);
     if (!isIdle || isLeaderDue || replica.health !== this.#health) this.schedule();
     this.#health = replica.health;
+    const { stable, entries } = replica.log;
+    const isStalled = stable === this.#stable && stable < entries.last.index;
+    this.stalledSince = isStalled ? Math.min(this.stalledSince, now) : Number.POSITIVE_INFINITY;
+    this.#stable = stable;
   }
 }

@@ -54,8 +54,8 @@ import { WarmUp } from './warm-up.ts';
 
 /** Members without work in progress get a tick only so often, in milliseconds. */
 const slowTickMs = 50;
-/** A status is not settled once a log has had unstable entries, and no leader, for so many milliseconds. */
-const stalledMs = 2000;
+/** A status is not settled once a log has had unstable entries, and no progress, for so many milliseconds. */
+const stalledMs = 1000;
 
 export interface GroupsDependencies
   extends Pick<Environment, 'context' | 'storage' | 'random' | 'lane' | 'compare'> {
@@ -546,10 +546,8 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
   }
 
   get isCatchingUp(): boolean {
-    const isStalled = ({ group, log }: GroupReplica): boolean =>
-      log.stable < log.entries.last.index &&
-      this.#router.streamOf(group).search.searchingSince < this.context.now() - stalledMs;
-    return this.#replicas.some((replica) => !replica.isComplete || isStalled(replica));
+    const since = this.context.now() - stalledMs;
+    return [...this.members.values()].some((each) => !each.replica.isComplete || each.stalledSince < since);
   }
 }
 
