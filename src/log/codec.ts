@@ -65,6 +65,7 @@ export function writeMessage(writer: ByteWriter, message: Message<Entry>): void 
       writer.u48(message.round);
       writer.f64(message.promised);
       writePosition(writer, message.last);
+      writePosition(writer, message.required);
       writer.u8(Number(message.isVoter));
       writer.u8(Number(message.hasLeader));
       return;
@@ -122,6 +123,7 @@ export function readMessage<E extends Entry>(
         round: reader.u48(),
         promised: reader.f64(),
         last: readPosition(reader),
+        required: readPosition(reader),
         isVoter: reader.u8() === 1,
         hasLeader: reader.u8() === 1,
       };

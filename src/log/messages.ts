@@ -50,6 +50,8 @@ export interface Status {
   readonly round: number;
   readonly promised: Ballot;
   readonly last: Position;
+  /** The sender votes for no lower log. After data loss it may be above `last`. */
+  readonly required: Position;
   readonly isVoter: boolean;
   /** The sender considers the owner of `promised` live. */
   readonly hasLeader: boolean;

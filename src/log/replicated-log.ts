@@ -240,8 +240,11 @@ export class ReplicatedLog<E extends Entry> {
     const host = this.#host;
     this.#retryAt = this.#now + host.retryMs;
     const poll: Poll = { type: 'poll', round: this.#round, hasLostData: this.role === 'recovering' };
-    for (const peer of host.peers)
-      if (this.#statuses.get(peer)?.isVoter !== true) host.send(peer, poll, false);
+    for (const peer of host.peers) {
+      const status = this.#statuses.get(peer);
+      if (!status?.isVoter || comparePositions(status.last, status.required) < 0)
+        host.send(peer, poll, false);
+    }
     this.#countStatuses();
   }
 
@@ -256,11 +259,9 @@ export class ReplicatedLog<E extends Entry> {
     const owner = ownerOf(promised);
     const hasLeader =
       owner === this.#host.self ? role === 'leader' || role === 'candidate' : this.#host.isLive(owner);
-    this.#host.send(
-      to,
-      { type: 'status', round, promised, last: this.entries.last, isVoter, hasLeader },
-      false,
-    );
+    const { last } = this.entries;
+    const required = this.#required ?? last;
+    this.#host.send(to, { type: 'status', round, promised, last, required, isVoter, hasLeader }, false);
   }
 
   #onStatus(from: Member, status: Status): void {
@@ -306,7 +307,9 @@ export class ReplicatedLog<E extends Entry> {
       if (comparePositions(last, highest) > 0) [best, highest] = [member, last];
     // A leader that answers is asked to hand over. Under load, an election against it would find the voters ahead.
     if (this.#statuses.get(ownerOf(ballot))?.hasLeader && ballot > 0) best = ownerOf(ballot);
-    if (!isLed && !this.#mayElect(highest)) return;
+    // A voter that has lost data may require the log of a member that has not answered yet.
+    const votes = voters.filter(([, { required }]) => comparePositions(highest, required) >= 0).length;
+    if (!isLed && (1 + votes < host.quorum || !this.#mayElect(highest))) return;
     this.#promise(ballot);
     this.#become('follower');
     if (isLed) return;
