@@ -253,8 +253,11 @@ export class GroupReplica implements LogHost<GroupEntry>, StoredWaiter {
     const from = this.group.members.indexOf(link.member.id);
     let message = readMessage(reader, decodeEntry);
     if (message === undefined || from < 0 || link.withheld !== undefined) return;
-    if (message.type === 'append' && message.ballot >= log.promised && !this.#observe(message))
-      message = { ...message, entries: [], checkpoint: undefined };
+    if (message.type === 'append' && message.ballot >= log.promised && !this.#observe(message)) {
+      // A rejection would bring the same checkpoint again at once.
+      if (message.checkpoint !== undefined) return;
+      message = { ...message, entries: [] };
+    }
     log.step(from, message);
     if (
       message.type === 'appended' &&
