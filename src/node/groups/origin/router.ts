@@ -505,9 +505,11 @@ export class Router implements StreamListener, Scheduled {
       ? 2 * context.limits.silenceMaxMs + WIDE_TRIPS * roundTripMsOf(context, search.group)
       : context.limits.silenceMaxMs;
     const graceMs = mayWait ? Math.min(patienceMs, (request.deadline - request.startedAt) / 2) : 0;
+    const mayBeSent =
+      search.leader !== undefined || liveCountOf(context, search.group) >= search.group.quorum;
     if (refusal instanceof ReturnedRequest || now - Math.max(since, this.#resumedAt) >= graceMs)
       this.#giveUp(request);
-    else if (!isLive && request.phase === 'unsent' && search.leader !== undefined) {
+    else if (!isLive && request.phase === 'unsent' && mayBeSent) {
       request.resumeAt = now + pauseMs;
       this.#recall(request, 'waiting');
       this.#timed.add(request);
