@@ -106,9 +106,11 @@ function fetchRow(
     });
   if (!isOwn || !lane.replica.wouldBlock(rowKey, 'value')) readQuorum();
   else
-    new Prefetch(lane, deadline, () =>
-      readAtOnce(draft, lane, state, true, false) ? done() : readQuorum(),
-    ).start(rowKey, 'value');
+    new Prefetch(lane, deadline, (error) => {
+      state.error = error && errorOfFetch(error);
+      if (error !== undefined || readAtOnce(draft, lane, state, true, false)) done();
+      else readQuorum();
+    }).start(rowKey, 'value');
 }
 
 function majorityPolicy({ n }: NodeContext, r: number): Policy {
