@@ -7,6 +7,7 @@ import { assert } from '../../../base/assert.ts';
 import { ByteReader } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import { YOUNG_COPY_EVERY_MS, youngCopy } from '../../../base/young-map.ts';
+import { readsThroughLog } from '../../../coordinator/policy.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { LARGE_BYTES } from '../../api/large-values.ts';
 import { ERROR_LARGE_ROW } from '../../requests/reads.ts';
@@ -188,6 +189,10 @@ export class Leader implements ExecutorListener, ControlledLeader {
     if (this.#controls.length > 0) this.#controls = this.#controls.filter((job) => !this.#runControl(job));
     const isAppended = draft.seal();
     if (this.#executed.length === 0) return;
+    // Reads of the nearest rows would otherwise miss even their client's own write for two ticks.
+    const { n } = this.#environment.lane(true).context;
+    if (this.#executed.some((job) => job.status === 'wrote' && !readsThroughLog(job.operation.policy, n)))
+      log.expedite();
     // An entry that commits confirms the ballot too.
     const [index, round] = isAppended
       ? [log.entries.last.index, 0]
