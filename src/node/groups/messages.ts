@@ -97,6 +97,7 @@ export interface RequestBatch extends Answered {
  * - `script-unknown`: likewise, and it must be repeated with the sources of its scripts.
  * - `extended`: the request has so many more milliseconds.
  * - `position`: the value is the commit index for `readsUpTo`.
+ * - `wrote-larger-w`: like `wrote`, but a key's W exceeds the request's and a majority. The origin waits for all live members.
  */
 const statuses = [
   'read',
@@ -108,6 +109,7 @@ const statuses = [
   'script-unknown',
   'extended',
   'position',
+  'wrote-larger-w',
 ] as const;
 
 export type ResultStatus = (typeof statuses)[number];

@@ -191,6 +191,8 @@ export class Batch implements BatchKeys, RunningBatch {
     }
     job.batch = this;
     job.status = view.hasWritten ? 'wrote' : 'read';
+    if (view.largestW > Math.max(job.operation.policy.w, (this.lane.n >> 1) + 1))
+      job.status = 'wrote-larger-w';
     job.value = reply;
     if (error instanceof CodedError) job.fail(error);
     this.jobs.push(job);

@@ -348,6 +348,7 @@ export class Router implements StreamListener, Scheduled {
     } else {
       request.attempts = 0;
       if (status === 'wrote') this.#onWritten(request, value, progress);
+      else if (status === 'wrote-larger-w') this.#onWritten(request, value, progress, true);
       else if (status === 'returned') this.#onReturned(request, RETURN_REASONS[value as number]);
       else if (status === 'failed') this.#finish(request, errorOfValue(value));
       // Without receipts, the previous read may be repeated and then see more than this one did.
@@ -365,7 +366,7 @@ export class Router implements StreamListener, Scheduled {
   }
 
   /** W may exceed a majority, and reads that take no log must find the rows at their owners. */
-  #onWritten(request: LogRequest, reply: UpdateReply, progress: LogProgress): void {
+  #onWritten(request: LogRequest, reply: UpdateReply, progress: LogProgress, hasLargerW = false): void {
     const {
       lane: { context },
       operation: { policy },
@@ -373,7 +374,8 @@ export class Router implements StreamListener, Scheduled {
       deadline,
       done,
     } = request;
-    const needed = quorumOf(policy.w, group!.members.length);
+    const w = hasLargerW ? Math.max(policy.w + 1, group!.quorum + 1, liveCountOf(context, group!)) : policy.w;
+    const needed = quorumOf(w, group!.members.length);
     const isDelivered =
       readsThroughLog(policy, context.n) ||
       (!request.mayBorrow && this.#ownerOf(request, request.slot) === group);

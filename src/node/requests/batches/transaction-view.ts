@@ -48,6 +48,7 @@ import {
 } from '../../api/api.ts';
 import { newestOf, type PendingRows } from '../../shared/collections.ts';
 import { isTooFarAhead, type NodeContext, quorumError } from '../../shared/context.ts';
+import { returnedFor } from '../../shared/returned-request.ts';
 import { pairError } from '../size-limit.ts';
 import { isSiblingsPolicy, visibleRow, visibleVersions, withDefaultExpiry } from '../visible-value.ts';
 import { stringCounterOf, visibleString } from './string-counter.ts';
@@ -279,6 +280,8 @@ export class TransactionView implements KeysView {
   bytesWritten = 0;
   /** Valid after `commit`. */
   hasWritten = false;
+  /** The largest W of the written keys if their quorums differ, or else 0. Valid after `commit`. */
+  largestW = 0;
 
   constructor(context: NodeContext, keys: BatchKeys, policies: KeyPolicies) {
     this.#context = context;
@@ -550,11 +553,16 @@ export class TransactionView implements KeysView {
       isMixed ||= policy.w !== first.w || policy.strict !== first.strict;
     }
     if (!isMixed) return;
-    const plan = this.#context.plans.of(rowKeySlot(this.touched[0]!.rowKey));
     for (const state of this.touched) {
       const { opened, uncommitted } = state;
       if (uncommitted === undefined && (opened === undefined || !isChanged(opened))) continue;
       const { w, strict } = state.policy;
+      const plan = this.#context.plans.of(rowKeySlot(state.rowKey));
+      this.largestW = Math.max(this.largestW, w);
+      if (this.#policies.isLogged) {
+        if (reachableNodes(plan, false) < quorumOf(w, plan.replicas.length)) throw returnedFor('unavailable');
+        continue;
+      }
       for (const [reachable, needed] of [
         [reachableNodes(plan, !strict), quorumOf(w, plan.replicas.length)],
         [reachableOthers(plan, !strict), quorumOf(w, plan.otherLength)],
@@ -607,7 +615,7 @@ export class TransactionView implements KeysView {
    */
   commit(): void {
     const { capacity, accesses } = this.#context;
-    if (this.touched.length > 1 && !this.#policies.isLogged) this.#checkWriteQuorums();
+    if (this.touched.length > 1) this.#checkWriteQuorums();
     if (capacity.isLimited) this.#checkCapacity();
     if (this.deletedUnseen !== undefined)
       for (const state of this.deletedUnseen) state.isDeletedUnseen = true;
