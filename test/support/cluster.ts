@@ -44,6 +44,7 @@ export class TestCluster {
   readonly #flags: readonly string[];
   /** Nodes that were started again, beside the children of `dure dev`. */
   readonly #restarted: Map<number, Started> = new Map();
+  readonly #started: Started[] = [];
   dev: Started;
 
   private constructor(directory: string, port: number, options: ClusterOptions) {
@@ -67,9 +68,15 @@ export class TestCluster {
     return cluster;
   }
 
+  #start(argv: readonly string[]): Started {
+    const started = new Started(argv);
+    this.#started.push(started);
+    return started;
+  }
+
   #startDev(): Started {
     const own = ['--nodes', String(this.count), '--port', String(this.port), '--data-dir', this.directory];
-    return new Started([...DURE, 'dev', ...own, '--log-format', 'pretty', ...this.#flags]);
+    return this.#start([...DURE, 'dev', ...own, '--log-format', 'pretty', ...this.#flags]);
   }
 
   async ready(): Promise<void> {
@@ -105,7 +112,7 @@ export class TestCluster {
 
   /** Starts a killed node again, by its own command line, and waits until it is ready. */
   async restart(index: number, flags: readonly string[] = []): Promise<Started> {
-    const started = new Started([...this.node(index).argv, '--log-format', 'json', ...flags]);
+    const started = this.#start([...this.node(index).argv, '--log-format', 'json', ...flags]);
     this.#restarted.set(index, started);
     await started.says(/node-ready/);
     return started;
@@ -124,10 +131,14 @@ export class TestCluster {
     await this.dev.end('SIGTERM');
   }
 
-  /** Ends everything and removes the data. */
+  /** Ends everything and removes the data. Fails with its log if a node has crashed, which the other nodes would hide. */
   async close(): Promise<void> {
     try {
       await this.stop();
+      for (const { stdout, stderr } of this.#started) {
+        const crash = /^.*\bcrashed\b[\s\S]{0,2000}/m.exec(stdout + stderr);
+        if (crash !== null) throw new Error(`a node has crashed: ${crash[0]}`);
+      }
     } finally {
       rmSync(this.directory, { recursive: true, force: true, maxRetries: 3 });
     }
