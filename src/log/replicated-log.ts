@@ -185,7 +185,8 @@ export class ReplicatedLog<E extends Entry> {
       }
     } else if (now >= this.#retryAt) {
       if (this.role !== 'candidate') this.#poll();
-      else if ([...this.#votes.values()].includes(false)) this.#become('follower');
+      else if (this.#host.canStore === false || [...this.#votes.values()].includes(false))
+        this.#become('follower');
     }
   }
 

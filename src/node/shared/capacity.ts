@@ -64,6 +64,13 @@ export class Capacity {
     return this.#size.liveBytes + this.#size.reservedBytes - this.limit.bytesMax;
   }
 
+  /** True if the writes of one tick may decide whether the next is refused. */
+  get isNearlyFull(): boolean {
+    return (
+      this.limit.bytesMax > 0 && (!this.evicts || this.isExhausted) && this.excessBytes > -overshootBytes
+    );
+  }
+
   get isEvictionOverdue(): boolean {
     return this.evicts && this.excessBytes > this.limit.bytesMax * overdueShare;
   }

@@ -350,8 +350,8 @@ export class Leader implements ExecutorListener, ControlledLeader {
       new CodedError(refusal.code, 'unknown', refusal.message.replace('; nothing was written', '')),
     );
     for (const { jobs } of this.#outstanding.filter(({ index }) => index > this.#replica.log.commit))
-      for (const { session, number, operation } of jobs.splice(0)) {
-        const result: Result = operation.isReadOnly
+      for (const { session, number, attempt } of jobs.splice(0)) {
+        const result: Result = !attempt.hasReceipt
           ? { number, status: 'returned', value: RETURN_REASONS.indexOf('unavailable') }
           : { number, status: 'failed', value };
         this.#send(session, result);
