@@ -129,7 +129,7 @@ export function collectionRead(key: number, node: number, deed: 'read' | 'drain'
   };
 }
 
-/** Returns limits that split even small collections. With an even seed, their first parts are always staged. With two in five, records are sent in pieces. */
+/** Returns limits that split even small collections. With an even seed, their first parts are always staged. With two in five, parts go ahead in continued entries. */
 export function smallParts(seed: number, partBytes: number): PartLimits {
   const pieces = [1, 2].includes(seed % 5) ? { recordPieceBytes: 1 } : {};
   const parts = { headBytes: 40, partBytes, standbyBytes: 100, partsPerIteration: 1, ...pieces };

@@ -3,7 +3,7 @@
  * update must then run exactly once (`oracles/exactly-once.ts`), and a single fault must be invisible (`oracles/failover.ts`).
  *
  * Clients use counters, locks and a list, which only updates change, and one register with blind writes. Bursts on
- * further counters make leaders bundle their records.
+ * further counters put several keys into one entry.
  */
 
 import type { Prng } from '../src/base/prng.ts';

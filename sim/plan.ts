@@ -60,9 +60,9 @@ function advanced(prng: Prng): Prng {
 }
 
 /**
- * Puts eight rows in a piece where its round trip is slow, and the oracles expect requests to succeed. With one, the workload
+ * Puts 8 KiB in a continued entry where its round trip is slow, and the oracles expect requests to succeed. With one row, the workload
  * would exceed the leader's capacity. Between sites, a plan with single faults has no pieces: they wait for a frozen
- * acceptor, and its clients would give up.
+ * follower, and its clients would give up.
  */
 function withAffordablePieces(plan: Plan): Plan {
   if (plan.parts?.recordPieceBytes === undefined) return plan;

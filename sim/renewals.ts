@@ -24,7 +24,7 @@ function ageMsOf(plan: Plan): number {
   return 2 * windowMsOf(plan) + CLOCK_UNCERTAINTY_MS;
 }
 
-/** Returns true if the plan has this workload. Within one site, any update can overwrite a plain SET that it races with. */
+/** Returns true if the plan has this workload. */
 export function hasRenewals(plan: Plan): boolean {
   if (plan.hasOverwrites !== true || new Set(plan.sites?.ofNode).size < 2) return false;
   const isLongEnough = lastRequestMsOf(plan) > ageMsOf(plan) + windowMsOf(plan);

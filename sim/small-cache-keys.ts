@@ -75,7 +75,7 @@ export class SmallCacheKeys {
     for (const key of quotas)
       client.send(machine, [['SET', key, '100', 'PX', CACHE_TTL_MS]], DEFAULT_TIMEOUT_MS);
     client.call(machine, ['MSET', ...group.flatMap((key) => [key, 'deleted'])]);
-    // A DEL of a lent key is in a later wide record. A blind delete is not, but is certain to be later only on a single clock.
+    // A blind delete takes another path than DEL, but is certain to be later only on a single clock.
     const isBlind = client.cluster.present.length === 1 && this.#plan.seed % 4 !== 0;
     for (const key of group)
       this.#deletes.set(

@@ -118,8 +118,8 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
     'uncommitted-row-read',
     'a leader returns a row whose entry is not committed',
     leader,
-    '[draft.dependsOn,',
-    '[0,',
+    'draft.dependsOn,',
+    '0,',
   ),
   mutant(
     'position-not-awaited',

@@ -31,7 +31,7 @@ export function timestampsFollowTime(plan: Plan): boolean {
 }
 
 /**
- * Returns true if a write's only known timestamp may be that of a record that was never committed, such as a deposed
+ * Returns true if a write's only known timestamp may be that of an entry that was never committed, such as a deposed
  * leader's. The attempt that succeeded left none if a concurrent write replaced it within their batch.
  */
 export function mayBeAbandonedAttempt({ witness, history }: RunRecord, op: OpRecord): boolean {
@@ -86,7 +86,7 @@ function timestampedWritesByKey(run: RunRecord): Map<number, TimestampedWrite[]>
   const byKey = new Map<number, TimestampedWrite[]>();
   for (const op of run.history) {
     const timestamp = run.witness.timestamps.get(op.id);
-    // A deposed leader may assign a low timestamp, but its record is never committed and the request does not
+    // A deposed leader may assign a low timestamp, but its entry is never committed and the request does not
     // succeed.
     if (timestamp === undefined || (op.outcome !== 'ok' && !run.witness.merged.has(op.id))) continue;
     if (mayBeAbandonedAttempt(run, op)) continue;

@@ -160,7 +160,7 @@ describe('failures', async () => {
   it('shrink to few changes of the members, and to machines that are there', async () => {
     const bug = 'epoch-skips-adoption';
     const run = await mutantRunner(bug);
-    const plans = [1, 2, 3, 4, 5, 6, 7, 8, 9, 10].map((one) => drawPlan(one, mutantSearchOf(bug).bias));
+    const plans = Array.from({ length: 100 }, (_, at) => drawPlan(at + 1, mutantSearchOf(bug).bias));
     const plan = plans.find((one) => one.churn!.changes.length > 2 && run(one).findings.length > 0)!;
     const { plan: small } = shrinkPlan(plan, run, 40);
     assert.ok(small.churn !== undefined && small.churn.changes.length < plan.churn!.changes.length);

@@ -5,8 +5,12 @@
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
+import { crc32 } from 'node:zlib';
 import { MUTANT_SEARCHES, mutantSearchOf, recordedSeeds, runMutantSearch } from '../../sim/mutant-search.ts';
 import { mutantNamed } from '../../sim/mutants/load.ts';
+import { accelerateCrc32 } from '../../src/base/crc32.ts';
+
+accelerateCrc32((bytes, seed) => crc32(bytes, seed));
 
 for (const search of process.env.DURE_TEST_MUTANTS?.split(',').map(mutantSearchOf) ?? MUTANT_SEARCHES) {
   const { mutant, seedsMax } = search;
