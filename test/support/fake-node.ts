@@ -618,7 +618,7 @@ export class FakeNode implements NodeApi {
       storage: { engine: 'memory', durable: false },
       failure: undefined,
       clockDoubted: false,
-      hasOpenRecords: false,
+      isLogCatchingUp: false,
       clockOffsetOf: () => 0,
       differenceAgeMs: () => 0,
       horizonAlarmMs: 3 * 3_600_000,
