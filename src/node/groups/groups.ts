@@ -15,7 +15,6 @@ import { SLOT_COUNT, slotOf } from '../../ring/slots.ts';
 import type { RowKey } from '../../rows/key.ts';
 import { rowKeySlot } from '../../rows/key.ts';
 import type { Timestamp } from '../../rows/row.ts';
-import { rowTime } from '../../rows/row.ts';
 import { FAMILY_GROUPS } from '../../wire/messages.ts';
 import type { FlushDone, RequestOptions, UpdateDone } from '../api/api.ts';
 import type { ReadOptions } from '../api/large-values.ts';
@@ -24,7 +23,6 @@ import type { Link } from '../peers/link.ts';
 import type { NodeContext } from '../shared/context.ts';
 import type { GroupsApi, LogTail, Operation } from '../shared/groups.ts';
 import type { Control, ControlOptions, Environment, Scheduled } from './environment.ts';
-import { liveCountOf } from './environment.ts';
 import { GroupMember } from './group-member.ts';
 import { receivePiece, sendLargeResults } from './large-results.ts';
 import type { Group } from './layout.ts';
@@ -47,9 +45,9 @@ import {
 import { flushGroups } from './origin/flush.ts';
 import { Router } from './origin/router.ts';
 import type { Stream } from './origin/stream.ts';
-import type { LoggedRow } from './replica/entry.ts';
 import type { GroupReplica } from './replica/group-replica.ts';
 import { deleteUnusedRecords } from './replica/log-store.ts';
+import { ApplyBarriers, oldestTimeOf, unappliedRowsOf, undeliveredRowsOf } from './unapplied.ts';
 import { WarmUp } from './warm-up.ts';
 
 /** Members without work in progress get a tick only so often, in milliseconds. */
@@ -84,7 +82,7 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
   #sending: Scheduled[] = [];
   #isEndingIteration = false;
   readonly #active: Set<GroupMember> = new Set();
-  #waits: { readonly isOver: () => boolean; readonly proceed: () => void }[] = [];
+  readonly #barriers: ApplyBarriers = new ApplyBarriers(this);
   #slowTickAt = 0;
   #isLoaded = false;
 
@@ -276,7 +274,7 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
       if (part instanceof GroupMember && this.members.get(part.replica.group.id) === part)
         this.#active.add(part);
     }
-    if (this.#waits.length > 0) this.#endWaits();
+    this.#barriers.check();
     this.#runOrigin();
     this.#isEndingIteration = false;
     if (this.#scheduled.length > 0) this.#wake();
@@ -286,7 +284,7 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
   onTick(now: number): void {
     this.#warmUp.tick(now);
     this.#router.tick(now);
-    if (this.#waits.length > 0) this.#endWaits();
+    this.#barriers.check();
     if (now < this.#slowTickAt) {
       for (const member of this.#active) {
         if (member.isActive) member.tick(now);
@@ -304,7 +302,7 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
   }
 
   get isQuiet(): boolean {
-    return this.#active.size + this.#router.count + this.#waits.length === 0;
+    return this.#active.size + this.#router.count + this.#barriers.count === 0;
   }
 
   get isWarm(): boolean {
@@ -462,65 +460,17 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
   }
 
   afterApplied(proceed: () => void, slotFirst = 0, slotEnd: number = SLOT_COUNT): void {
-    const { context } = this;
-    const { read } = context.topology;
-    const includes = (partition: number): boolean =>
-      read.partitionOfSlot(slotFirst) <= partition && read.firstSlotOf(partition) < slotEnd;
-    const replicas = this.#replicas.filter(
-      ({ group, log, applied, state }) =>
-        (applied < log.entries.last.index || state.needsLeader) && [...group.partitions].some(includes),
-    );
-    const until = context.now() + context.limits.requestTimeoutMs / 2;
-    const waitForEntries = (): void => {
-      const ends = replicas.map((replica) => ({ replica, end: replica.log.entries.last.index }));
-      const isApplied = ({ replica: { applied, log, group, state }, end }: (typeof ends)[number]): boolean =>
-        (applied >= Math.min(end, log.entries.last.index) && state.awaited.length === 0) ||
-        liveCountOf(context, group) < group.quorum;
-      const isOver = (): boolean =>
-        ends.every(isApplied) || context.now() >= until || context.inFlight.closed;
-      this.#waits.push({ isOver, proceed: () => context.replica.afterWrites(proceed) });
-      this.#endWaits();
-    };
-    // Other groups may hold acknowledged rows for this node.
-    const senders = new Set(
-      replicas.flatMap(({ state }) =>
-        [...state.loans].flatMap(([unit, { to }]) => (includes(unit >> 1) ? [to] : [])),
-      ),
-    );
-    let left = senders.size + 1;
-    const settled = (): void => void (--left === 0 && waitForEntries());
-    for (const id of senders) {
-      const group = this.layout.groups.get(id);
-      if (group === undefined) settled();
-      else this.control(group, { type: 'settle', count: 1 }, settled, { timeoutMs: until - context.now() });
-    }
-    settled();
-  }
-
-  #endWaits(): void {
-    for (const wait of this.#waits.splice(0)) {
-      if (wait.isOver()) wait.proceed();
-      else this.#waits.push(wait);
-    }
-  }
-
-  *#unappliedRows(partition: number): Generator<LoggedRow> {
-    for (const {
-      replica: { group, log },
-    } of this.members.values())
-      if (log.storedApplied < log.entries.last.index && group.partitions.has(partition))
-        for (const entry of log.entries.inMemory)
-          if (entry.index > log.storedApplied) yield* entry.content.rows;
+    this.#barriers.add(this.#replicas, slotFirst, slotEnd, proceed);
   }
 
   hasUnappliedWrite(rowKey: RowKey): boolean {
     const partition = this.context.topology.read.partitionOfSlot(rowKeySlot(rowKey));
-    for (const each of this.#unappliedRows(partition)) if (each.rowKey === rowKey) return true;
+    for (const each of unappliedRowsOf(this.#replicas, partition)) if (each.rowKey === rowKey) return true;
     return false;
   }
 
   oldestUnappliedTime(partition: number): number {
-    return oldestTimeOf(this.#unappliedRows(partition));
+    return oldestTimeOf(unappliedRowsOf(this.#replicas, partition));
   }
 
   get oldestUndeliveredTime(): number {
@@ -549,15 +499,4 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
     const since = this.context.now() - stalledMs;
     return [...this.members.values()].some((each) => !each.replica.isComplete || each.stalledSince < since);
   }
-}
-
-function undeliveredRowsOf({ state, tail }: GroupReplica): readonly LoggedRow[] {
-  const changes = [...state.undelivered, ...tail.flatMap(({ content }) => content.changes)];
-  return changes.flatMap((change) => (change.type === 'send' ? change.rows : []));
-}
-
-function oldestTimeOf(rows: Iterable<LoggedRow>): number {
-  let oldest = Number.POSITIVE_INFINITY;
-  for (const { row } of rows) oldest = Math.min(oldest, rowTime(row));
-  return oldest;
 }

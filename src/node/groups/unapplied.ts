@@ -1,0 +1,99 @@
+/**
+ * Acknowledged writes may be in a log but not yet among the stored rows. Whatever reads storage directly (scans, backups,
+ * eviction, the purge of tombstones) must look at those writes, or wait for them.
+ */
+
+import { rowTime } from '../../rows/row.ts';
+import type { Environment } from './environment.ts';
+import { liveCountOf } from './environment.ts';
+import type { LoggedRow } from './replica/entry.ts';
+import type { GroupReplica } from './replica/group-replica.ts';
+
+interface Wait {
+  readonly isOver: () => boolean;
+  readonly proceed: () => void;
+}
+
+export class ApplyBarriers {
+  readonly #environment: Environment;
+  readonly #waits: Wait[] = [];
+
+  constructor(environment: Environment) {
+    this.#environment = environment;
+  }
+
+  get count(): number {
+    return this.#waits.length;
+  }
+
+  /** See `GroupsApi.afterApplied`. */
+  add(all: readonly GroupReplica[], slotFirst: number, slotEnd: number, proceed: () => void): void {
+    const { context, layout } = this.#environment;
+    const { read } = context.topology;
+    const includes = (partition: number): boolean =>
+      read.partitionOfSlot(slotFirst) <= partition && read.firstSlotOf(partition) < slotEnd;
+    const replicas = all.filter(
+      ({ group, log, applied, state }) =>
+        (applied < log.entries.last.index || state.needsLeader) && [...group.partitions].some(includes),
+    );
+    const timeoutMs = context.limits.requestTimeoutMs / 2;
+    const until = context.now() + timeoutMs;
+    // A borrower may hold acknowledged rows for this node.
+    const borrowers = new Set(
+      replicas.flatMap(({ state }) =>
+        [...state.loans].flatMap(([unit, { to }]) => (includes(unit >> 1) ? [to] : [])),
+      ),
+    );
+    let left = borrowers.size + 1;
+    const settled = (): void => {
+      if (--left === 0) this.#waitForEntries(replicas, until, proceed);
+    };
+    for (const id of borrowers) {
+      const group = layout.groups.get(id);
+      if (group === undefined) settled();
+      else this.#environment.control(group, { type: 'settle', count: 1 }, settled, { timeoutMs });
+    }
+    settled();
+  }
+
+  #waitForEntries(replicas: readonly GroupReplica[], until: number, proceed: () => void): void {
+    const { context } = this.#environment;
+    const ends = replicas.map(({ log }) => log.entries.last.index);
+    const isApplied = ({ applied, log, group, state }: GroupReplica, at: number): boolean =>
+      (applied >= Math.min(ends[at]!, log.entries.last.index) && state.awaited.length === 0) ||
+      liveCountOf(context, group) < group.quorum;
+    this.#waits.push({
+      isOver: () => replicas.every(isApplied) || context.now() >= until || context.inFlight.closed,
+      proceed: () => context.replica.afterWrites(proceed),
+    });
+    this.check();
+  }
+
+  /** Call it after entries are applied, and on every tick. */
+  check(): void {
+    if (this.#waits.length === 0) return;
+    for (const wait of this.#waits.splice(0)) {
+      if (wait.isOver()) wait.proceed();
+      else this.#waits.push(wait);
+    }
+  }
+}
+
+/** Yields the unapplied rows of the groups that hold a partition. */
+export function* unappliedRowsOf(replicas: readonly GroupReplica[], partition: number): Generator<LoggedRow> {
+  for (const { group, log } of replicas) {
+    if (log.storedApplied >= log.entries.last.index || !group.partitions.has(partition)) continue;
+    for (const entry of log.entries.inMemory) if (entry.index > log.storedApplied) yield* entry.content.rows;
+  }
+}
+
+export function undeliveredRowsOf({ state, tail }: GroupReplica): readonly LoggedRow[] {
+  const changes = [...state.undelivered, ...tail.flatMap(({ content }) => content.changes)];
+  return changes.flatMap((change) => (change.type === 'send' ? change.rows : []));
+}
+
+export function oldestTimeOf(rows: Iterable<LoggedRow>): number {
+  let oldest = Number.POSITIVE_INFINITY;
+  for (const { row } of rows) oldest = Math.min(oldest, rowTime(row));
+  return oldest;
+}
