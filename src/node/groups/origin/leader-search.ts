@@ -14,6 +14,8 @@ import type { Answer } from '../messages.ts';
 const askEveryMs = 40;
 /** A leader or candidate may be silent for this share of `limits.silenceMaxMs`. */
 const patienceShare = 0.5;
+/** The backoff outlasts a search, because the election that a timeout has started may depose the leader just found. */
+const backoffKeptMs = 10_000;
 
 export class LeaderSearch {
   group: Group;
@@ -30,6 +32,7 @@ export class LeaderSearch {
   #targetSince = 0;
   #askAt = 0;
   #timeouts = 0;
+  #timedOutAt = 0;
 
   constructor(environment: Environment, group: Group) {
     this.#environment = environment;
@@ -64,12 +67,14 @@ export class LeaderSearch {
       return;
     }
     this.searchingSince = Math.min(this.searchingSince, now);
+    if (now - this.#timedOutAt > backoffKeptMs) this.#timeouts = 0;
     // Slow disks may need longer for an election, and another would interrupt it.
     if (
       this.#target !== undefined &&
       now - this.#targetSince > this.#patienceMs * 2 ** Math.min(this.#timeouts, 2)
     ) {
       this.#timeouts++;
+      this.#timedOutAt = now;
       this.#suspected = this.ballot;
       this.#skip(this.#target);
     }
@@ -125,7 +130,7 @@ export class LeaderSearch {
       this.leader = from;
       this.ballot = ballot;
       this.searchingSince = Number.POSITIVE_INFINITY;
-      this.#suspected = this.#timeouts = this.#askAt = 0;
+      this.#suspected = this.#askAt = 0;
       this.#target = undefined;
       this.#failed = [];
     } else if (from === this.leader) {
