@@ -18,7 +18,7 @@ describe('scenarios', () => {
   }
 
   it('fails a story that goes otherwise than told', () => {
-    const story = 'nodes 3\nwrite k v1 at a -> ok\n';
+    const story = 'nodes 3\nwrite k v1 at a -> ok\nadvance 100ms\n';
     for (const wrong of [
       'read k at b -> v2',
       'expect a holds k v9',
@@ -122,6 +122,7 @@ describe('scenarios', () => {
     ['strict-write-without-fallback', 'strict-counts-hint'],
     ['delete-while-site-is-away', 'horizon-per-site'],
     ['damaged-row-between-sites', 'read-quorum-of-one-site'],
+    ['transaction-never-committed', 'delivery-before-commit'],
     ['rebuild-from-damaged-row', 'horizon-adopted-despite-damage'],
   ] as const) {
     it(`${name} fails with the mutant ${bug}`, async () => {
