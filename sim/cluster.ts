@@ -85,6 +85,8 @@ export class Machine {
   /** The topology received on joining; undefined for a bootstrap node. */
   joinedWith: Topology | undefined = undefined;
   topologySeen: Topology | undefined = undefined;
+  /** The latest epoch that it knows to be decided. It may adopt that later. */
+  epochLearned = 0;
   /** CPU time per input, in microseconds; 0 unless the machine is slow. */
   slowUs = 0;
   /** When a slow machine will have processed its backlog. */
@@ -536,6 +538,7 @@ export class Cluster {
   }
 
   #log(machine: Machine, level: LogLevel, event: string, fields: LogFields | undefined): void {
+    if (event === 'topology-learned') machine.epochLearned = Number(fields!.epoch);
     if (event === 'deadline-extended') this.extensions.push(this.#schedule.now);
     this.#trace.add(this.#schedule.now, EVENT.log, machine.index, event.length, 0);
     this.#trace.log(

@@ -72,6 +72,8 @@ export function requestOf(plan: Plan, op: PlanOp, record: OpRecord, context: str
  */
 export function deadlinesOf({ kind, command, collection }: PlanOp): number {
   if (kind === 'exists' || command === 'MGET') return 10;
+  // Without a majority, the keys of an MSET are written one after the other.
+  if (command === 'MSET') return 3;
   // A client that has nothing to re-add reads instead.
   const readsCollection =
     collection?.looks === false && (collection.deed === 'read' || collection.deed === 'again');

@@ -45,6 +45,7 @@
  * expect a sees b                 # a considers b alive; the opposite is expect a misses b
  * expect steady                   # all members run at the latest epoch; no change or orphaned row
  * expect epoch 4                  # at all processes; expect phase copy, expect members a+b+d
+ * expect a learned 4              # a knows that this epoch is decided
  * expect a owns k                 # in the latest epoch; expect a disowns k, expect c gone
  * within 3s c holds k v1          # waits up to 3 s for an expectation to hold
  * ```
@@ -535,6 +536,10 @@ class Scenario {
     if (ofMembers !== null) return ofMembers;
     const machine = this.#machine(first);
     if (verb === 'hints') return countMismatch(`hints at ${first}`, [inspectHints(machine)], third);
+    if (verb === 'learned')
+      return machine.epochLearned >= Number(third)
+        ? undefined
+        : `${first} knows epoch ${machine.epochLearned}`;
     if (verb === 'sees' || verb === 'misses') {
       const live = machine.node?.members().find(({ id }) => id === third)?.live;
       return live === (verb === 'sees') ? undefined : `${first} ${live ? 'sees' : 'misses'} ${third}`;

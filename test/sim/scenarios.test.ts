@@ -24,7 +24,7 @@ describe('scenarios', () => {
       'expect a holds k v9',
       'write k v2 at a -> fail',
       'expect a writes 5',
-      'crash c\nwrite k v2 at a -> ok\nexpect replicas equal',
+      'crash c\nwrite k v2 at a -> ok\nadvance 100ms\nexpect replicas equal',
       'rot b k 99\nexpect b holds k v1',
       'within 1s c holds k v2',
       'expect hints 1',
