@@ -15,6 +15,8 @@ export function collectByGrowth(): void {
   if (!process.versions.v8.startsWith(versionKnown)) return;
   setFlagsFromString('--external-memory-accounted-in-global-limit');
   setFlagsFromString(`--heap-growing-percent=${growthPercent}`);
+  // For the storage engine's thread, whose heap hardly grows. It starts later.
+  setFlagsFromString('--expose-gc');
 }
 
 /** The shares of the memory budget at which eager collection begins and ends. */
