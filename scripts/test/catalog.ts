@@ -25,7 +25,7 @@ export const ALWAYS_IN_CI: readonly string[] = [
   ...under('integration', 'differential nemesis'),
   ...under('released', 'conversion upgrade'),
   ...under('sim', 'hot-readers'),
-  ...under('property', 'context-hostile followed-collections paxos replicated-log splice topology'),
+  ...under('property', 'context-hostile followed-collections paxos splice topology'),
   ...under('unit/adapters', 'peer-tls tcp-transport'),
   ...under('unit', 'client/collections commands/dumps embed/embed node/*'),
   ...under('unit/http', 'api-keys api-values'),
@@ -34,7 +34,10 @@ export const ALWAYS_IN_CI: readonly string[] = [
 
 /** In-process tests that take more than about five seconds. */
 export const SLOW_IN_PROCESS: readonly string[] = [
-  ...under('property', 'backups http large-collections lists pages repair ring version-set wire'),
+  ...under(
+    'property',
+    'backups http large-collections lists pages repair replicated-log ring version-set wire',
+  ),
   ...under('sim', 'caches memory-cache overload scale scenarios simulation'),
   ...under('unit/adapters', 'leveldb lua thread-worker'),
   ...under('unit/commands', 'garbage load many-arguments multi-key multi-key-limits'),

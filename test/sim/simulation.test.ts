@@ -39,7 +39,7 @@ describe('plans', () => {
     );
     assert.equal(
       kindsOf(plans.filter(({ strict }) => !strict)),
-      'check collection del delete expire flush incr open read renew setnx sum versions write',
+      'check collection del delete exists expire flush incr locate open place read rename renew setnx sum touch versions write',
     );
   });
 
