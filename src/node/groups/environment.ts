@@ -27,6 +27,8 @@ export type Control =
   | { readonly type: 'deliver'; readonly isCopy: boolean }
   /** Waits until the group has stopped serving the partitions that go to another, and has delivered their rows. */
   | { readonly type: 'release'; readonly to: number; readonly epoch: number }
+  /** Waits until the group is not paused, so that overlapping flushes cannot starve its requests. */
+  | { readonly type: 'await-resume' }
   | { readonly type: 'pause'; readonly id: number; readonly timeoutMs: number }
   /** Ends a pause, and logs the mark if there is one. Replies 1 if the pause had lasted. */
   | {

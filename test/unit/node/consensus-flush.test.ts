@@ -86,6 +86,22 @@ describe('a write that comes between the pause of a flush and its mark', () => {
     cluster.finish();
   });
 
+  it('does not also wait for a flush that begins meanwhile', () => {
+    const { cluster, key, flush } = halfway();
+    const count = cluster.update('n1', key, 'incr');
+    const next = cluster.flush('n2');
+    cluster.release('n4', 'n2');
+    cluster.release('n4', 'n3');
+    cluster.advance(20, 5);
+    cluster.releaseAll();
+    assert.deepEqual(
+      [outcomeOf(cluster, flush), outcomeOf(cluster, next), replyOf(cluster, count)],
+      ['ok', 'ok', 1],
+    );
+    assert.equal(cluster.mustRead('n3', key), undefined);
+    cluster.finish();
+  });
+
   it('succeeds if the node dies with its flush', () => {
     const { cluster, key, flush } = halfway();
     const count = cluster.update('n1', key, 'incr');

@@ -76,6 +76,9 @@ export function* runControl(
       draft.coverLocalRows();
       yield* delivered(draft, draft.index, control.to);
       return null;
+    case 'await-resume':
+      yield () => state.pauses.size === 0;
+      return null;
     case 'pause':
       draft.coverLocalRows();
       draft.change({ ...control, time: state.time });

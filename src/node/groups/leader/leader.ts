@@ -221,8 +221,8 @@ export class Leader implements ExecutorListener, ControlledLeader {
       if (!(error instanceof CodedError)) throw error;
       job.fail(error);
     }
-    // What members have applied stays true under any later leader.
-    if (job.operation.operation === 'settle' || job.operation.operation === 'deliver') {
+    // These results stay true under any later leader, or are only advice.
+    if (['settle', 'deliver', 'await-resume'].includes(job.operation.operation)) {
       job.phase = 'answered';
       this.#send(job.session, job);
     } else {

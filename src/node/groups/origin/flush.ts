@@ -90,7 +90,7 @@ export function flushGroups(
       (partition === undefined || group.partitions.has(partition) || group.partitions.has(0)),
   );
   // No group is paused while another elects its leader. One that cannot has no writes to order.
-  askAll(groups, { type: 'settle', index: 0, count: 1 }, (replies) => {
+  askAll(groups, { type: 'await-resume' }, (replies) => {
     const led = groups.filter(
       (group) => (replies.get(group) as CodedError | undefined)?.code !== 'quorum-unreachable',
     );
