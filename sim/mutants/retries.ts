@@ -38,9 +38,9 @@ export const RETRY_MUTANTS: readonly Mutant[] = [
   mutant(
     'fallback-at-once',
     'an update falls back as soon as no majority is live',
-    router,
-    'graceMs = mayWait',
-    'graceMs = isLive',
+    'src/node/groups/origin/outage.ts',
+    '&& !operation.policy.strict && options.needsMajority !== true && !isUpdate',
+    '',
   ),
   mutant(
     'fallback-in-doubt',
@@ -52,7 +52,7 @@ export const RETRY_MUTANTS: readonly Mutant[] = [
   mutant(
     'strict-falls-back',
     'a linearizable request falls back to plain quorums',
-    router,
+    'src/node/groups/origin/outage.ts',
     'isStrict ||',
     '',
   ),

@@ -91,6 +91,11 @@ export class LogRequest {
     return this.attempts > 0 && !this.operation.isReadOnly;
   }
 
+  /** True for a read-modify-write. */
+  get isUpdate(): boolean {
+    return this.operation.kind === 'update' && !this.operation.isReadOnly;
+  }
+
   get verb(): 'read' | 'write' {
     return this.operation.isReadOnly ? 'read' : 'write';
   }

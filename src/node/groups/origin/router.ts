@@ -8,7 +8,7 @@ import type { ByteString } from '../../../base/bytes.ts';
 import { BYTES_EMPTY, bytesOf } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import type { Policy } from '../../../coordinator/policy.ts';
-import { isLinearizablePolicy, quorumOf, readsThroughLog } from '../../../coordinator/policy.ts';
+import { quorumOf, readsThroughLog } from '../../../coordinator/policy.ts';
 import type { Ballot } from '../../../log/messages.ts';
 import { slotOf, WIDE_SLOT } from '../../../ring/slots.ts';
 import type { RowKey } from '../../../rows/key.ts';
@@ -39,6 +39,7 @@ import type { Result } from '../messages.ts';
 import { errorOfValue } from '../messages.ts';
 import type { GroupReplica } from '../replica/group-replica.ts';
 import type { LogProgress } from './log-progress.ts';
+import { graceMsOf, mayFallBack, outageError } from './outage.ts';
 import type { RequestMode } from './request.ts';
 import { LogRequest } from './request.ts';
 import { committedRows, readAcrossGroups, runOnSnapshot } from './snapshot-reads.ts';
@@ -484,12 +485,9 @@ export class Router implements StreamListener, Scheduled {
     return group !== undefined && liveCountOf(this.#context, group) >= request.quorumIn(group);
   }
 
-  /**
-   * Gives up on the log once an outage is older than a restart or an election. A GET or SET that may fall back does not
-   * wait for members that are down. A write in doubt never gives up, because it might then run twice.
-   */
+  /** A write in doubt never gives up on the log, because it might then run twice. */
   #checkOutage(request: LogRequest, now: number): void {
-    const { operation, options, previous, refusal } = request;
+    const { previous, refusal } = request;
     if (request.isInDoubt || previous !== undefined) return;
     const context = this.#context;
     const { search } = this.streamOf(request.group!);
@@ -497,16 +495,7 @@ export class Router implements StreamListener, Scheduled {
     const since = isLive
       ? Math.min(Math.max(search.searchingSince, this.#changedAt), request.failingSince)
       : this.#changedAt;
-    const mayWait =
-      isLive ||
-      operation.policy.strict ||
-      options.needsMajority === true ||
-      (operation.kind === 'update' && !operation.isReadOnly);
-    // A live replica that has just restarted votes only after waiting a second for the members that are down.
-    const patienceMs = isLive
-      ? 2 * context.limits.silenceMaxMs + WIDE_TRIPS * roundTripMsOf(context, search.group)
-      : context.limits.silenceMaxMs;
-    const graceMs = mayWait ? Math.min(patienceMs, (request.deadline - request.startedAt) / 2) : 0;
+    const graceMs = graceMsOf(request, roundTripMsOf(context, search.group), isLive);
     const mayBeSent =
       search.leader !== undefined || liveCountOf(context, search.group) >= search.group.quorum;
     if (refusal instanceof ReturnedRequest || now - Math.max(since, this.#resumedAt) >= graceMs)
@@ -529,25 +518,16 @@ export class Router implements StreamListener, Scheduled {
 
   /** Continues in another site or without a leader, or fails. */
   #giveUp(request: LogRequest): void {
-    const { lane, operation, options, refusal } = request;
+    const { lane, operation, options, refusal, isUpdate } = request;
     const { context } = lane;
-    const { counters, links } = context;
-    const { key, policy, kind, isReadOnly } = operation;
-    const isUpdate = kind === 'update' && !isReadOnly;
+    const { counters } = context;
+    const { key, policy, kind } = operation;
     const hasSiblings = refusal instanceof ReturnedRequest;
     const plans = hasSiblings || kind === 'control' ? request.plans : plansFor(context, key, kind, policy);
     const changesSite = plans !== request.plans && ++request.siteChanges <= siteChangesMax;
-    const isStrict =
-      isReadOnly && kind !== 'control' ? isLinearizablePolicy(policy, context.n) : policy.strict;
-    // W is above 1, so a node without peers could store nothing.
-    const mustFail =
-      isStrict ||
-      options.needsMajority === true ||
-      options.spansSlots === true ||
-      (isUpdate && !links.hasLivePeer);
-    if (!changesSite && !hasSiblings && (mustFail || refusal?.code === 'clock-offset')) {
+    if (!changesSite && !hasSiblings && !mayFallBack(request)) {
       if (options.spansSlots === true) counters.crossSlotWithoutMajority++;
-      this.#finish(request, this.#outageError(request));
+      this.#finish(request, outageError(request, this.#isLive(request)));
       return;
     }
     if (!hasSiblings) counters[isUpdate ? 'updatesWithoutMajority' : 'requestsWithoutMajority']++;
@@ -562,21 +542,6 @@ export class Router implements StreamListener, Scheduled {
         hasSiblings ? 'siblings' : 'fallback',
         (...result) => this.#finish(request, ...result),
       );
-  }
-
-  #outageError(request: LogRequest): CodedError {
-    const {
-      group,
-      verb,
-      refusal,
-      lane: { context },
-    } = request;
-    if (group !== undefined && !this.#isLive(request))
-      return quorumError(context, verb, liveCountOf(context, group), request.quorumIn(group), 'fail');
-    context.counters.failuresQuorum++;
-    const message =
-      'the replicas of this key have no leader: too few are ready, because they are starting or have lost data; nothing was written';
-    return refusal ?? new CodedError('quorum-unreachable', 'fail', message);
   }
 
   #expire(request: LogRequest, now: number): void {
@@ -595,7 +560,7 @@ export class Router implements StreamListener, Scheduled {
       if (request.phase === 'unsent') this.streamOf(request.group!).resend();
       else if (request.phase === 'waiting') this.#retry(request);
     } else if (request.isInDoubt && !inFlight.closed && !this.#isLive(request))
-      this.#finish(request, this.#outageError(request));
+      this.#finish(request, outageError(request, false));
     else this.#finish(request, deadlineError(context, request.verb, 'fail'));
   }
 

@@ -1,0 +1,43 @@
+/** The rules for a request whose group cannot run it. See "Without a majority" in docs/internals/consensus.md. */
+
+import { CodedError } from '../../../base/errors.ts';
+import { isLinearizablePolicy } from '../../../coordinator/policy.ts';
+import { WIDE_TRIPS } from '../../requests/admission.ts';
+import { quorumError } from '../../shared/context.ts';
+import { liveCountOf } from '../environment.ts';
+import type { LogRequest } from './request.ts';
+
+/**
+ * Returns how old an outage must be before a request gives up on the log: older than a restart or an election. A GET or
+ * SET that may fall back does not wait for members that are down.
+ * @param isLive enough members are live
+ */
+export function graceMsOf(request: LogRequest, roundTripMs: number, isLive: boolean): number {
+  const { lane, operation, options, isUpdate } = request;
+  const { silenceMaxMs } = lane.context.limits;
+  if (!isLive && !operation.policy.strict && options.needsMajority !== true && !isUpdate) return 0;
+  // A live replica that has just restarted votes only after waiting a second for the members that are down.
+  const patienceMs = isLive ? 2 * silenceMaxMs + WIDE_TRIPS * roundTripMs : silenceMaxMs;
+  return Math.min(patienceMs, (request.deadline - request.startedAt) / 2);
+}
+
+/** Returns true if the request may continue on plain quorums. */
+export function mayFallBack({ lane, operation, options, refusal, isUpdate }: LogRequest): boolean {
+  const { policy, kind, isReadOnly } = operation;
+  const isStrict =
+    isReadOnly && kind !== 'control' ? isLinearizablePolicy(policy, lane.context.n) : policy.strict;
+  if (isStrict || options.needsMajority === true || options.spansSlots === true) return false;
+  // W is above 1, so a node without peers could store nothing.
+  return refusal?.code !== 'clock-offset' && (!isUpdate || lane.context.links.hasLivePeer);
+}
+
+export function outageError(request: LogRequest, isLive: boolean): CodedError {
+  const { group, verb, refusal } = request;
+  const { context } = request.lane;
+  if (group !== undefined && !isLive)
+    return quorumError(context, verb, liveCountOf(context, group), request.quorumIn(group), 'fail');
+  context.counters.failuresQuorum++;
+  const message =
+    'the replicas of this key have no leader: too few are ready, because they are starting or have lost data; nothing was written';
+  return refusal ?? new CodedError('quorum-unreachable', 'fail', message);
+}
