@@ -88,7 +88,6 @@ describe('the page of a node', { skip: skipWithoutBrowser }, () => {
     await cluster.kill(2);
     await node('n3').getByText('down', { exact: true }).waitFor();
     for (let i = 0; i < 20; i++) await client.ask(['SET', `while-away:${i}`, 'v']);
-    client.end();
     await node('n3')
       .getByText(/\d+ hints pending/)
       .waitFor();
@@ -97,6 +96,8 @@ describe('the page of a node', { skip: skipWithoutBrowser }, () => {
     await treat('n3', 'revive');
     await node('n3').getByText(/^up /).waitFor();
     await node('n3').getByText('no hints pending').waitFor();
+    await client.ask(['DURE.POLICY', 'UNSET', 'while-away:']);
+    client.end();
   });
 
   test('shows where a key lies', async () => {
