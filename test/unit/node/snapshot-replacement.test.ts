@@ -111,6 +111,8 @@ describe('a snapshot during an import that replaces a key', () => {
   it('fails if a replica has forgotten the old value, until the load ends', async () => {
     const world = newWorld();
     const loader = await halfReplaced(world);
+    // Until n3 has stored the rows, it would find the old value when it applies the entry again.
+    world.cluster.advance(50, 5);
     world.cluster.kill('n3');
     world.cluster.restart('n3');
     world.cluster.advance(3000, 50);

@@ -94,6 +94,8 @@ export class LogStore {
     const header = readHeader(new ByteReader(headerBody));
     const checkpoint = decodeCheckpoint(checkpointBody);
     this.written(header);
+    // A write that drops entries also stores a checkpoint, so one write is lost.
+    if (checkpoint.position.index < header.base.index) return 'damaged';
     const start = checkpoint.position.index < header.evicted.index ? checkpoint.position : header.evicted;
     const entries: GroupEntry[] = [];
     for (let index = start.index + 1; index <= header.last; index++) {
