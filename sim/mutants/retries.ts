@@ -39,7 +39,7 @@ export const RETRY_MUTANTS: readonly Mutant[] = [
     'fallback-at-once',
     'an update falls back as soon as no majority is live',
     'src/node/groups/origin/outage.ts',
-    '&& !operation.policy.strict && options.needsMajority !== true && !isUpdate',
+    '&& !needsLog && !isUpdate',
     '',
   ),
   mutant(

@@ -15,7 +15,8 @@ import type { LogRequest } from './request.ts';
 export function graceMsOf(request: LogRequest, roundTripMs: number, isLive: boolean): number {
   const { lane, operation, options, isUpdate } = request;
   const { silenceMaxMs } = lane.context.limits;
-  if (!isLive && !operation.policy.strict && options.needsMajority !== true && !isUpdate) return 0;
+  const needsLog = operation.policy.strict || options.needsMajority === true || options.spansSlots === true;
+  if (!isLive && !needsLog && !isUpdate) return 0;
   // A live replica that has just restarted votes only after waiting a second for the members that are down.
   const patienceMs = isLive ? 2 * silenceMaxMs + WIDE_TRIPS * roundTripMs : silenceMaxMs;
   return Math.min(patienceMs, (request.deadline - request.startedAt) / 2);
