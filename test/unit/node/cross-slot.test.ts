@@ -509,6 +509,22 @@ describe('without a majority of the wide leader', () => {
     });
   }
 
+  it('a read waits for a replica that restarts, and is not split', () => {
+    const cluster = new PumpedCluster({ updates: OPERATIONS, crossSlot: 'atomic' });
+    const client = new PumpedClient(cluster, 'n1');
+    client.askAndWait('MSET a 1 b 2');
+    cluster.kill('n2');
+    cluster.kill('n3');
+    cluster.advance(50);
+    const read = client.send('EXISTS a b');
+    cluster.advance(200, 20);
+    cluster.restart('n2');
+    cluster.restart('n3');
+    advanceUntil(cluster, () => !read.pending);
+    assert.equal(shown(read), ':2|');
+    assert.equal(cluster.node('n1').figures().crossSlotWithoutMajority, 0);
+  });
+
   it('a command whose node was frozen past its deadline is not split', () => {
     const { cluster, lender, near, far, at } = withoutMajority('PA/EC');
     const write = at(lender).send(`MSET ${near} 5 ${far} 6`);
