@@ -333,6 +333,13 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
   }
 
   #onRequests(from: NodeId, id: number, batch: RequestBatch): void {
+    const { self, counters } = this.context;
+    // A forwarded request counts at both nodes, so that a node's load is its requests less its forwards.
+    for (const { operation } of from === self ? [] : batch.attempts) {
+      if (operation?.kind === 'read') counters.reads++;
+      else if (operation?.kind === 'write') counters.writes++;
+      else if (operation?.kind !== 'control') counters.updates++;
+    }
     const member = this.members.get(id);
     if (member === undefined) this.sendAnswer(from, id, refusalOf(0, false, batch));
     else member.receive(from, batch);
@@ -364,7 +371,7 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
       this.#onRequests(to, id, batch);
       return;
     }
-    counters.forwards += batch.attempts.length;
+    for (const { operation } of batch.attempts) if (operation?.kind !== 'control') counters.forwards++;
     sendMessage(links.writerTo(to), REQUESTS, id, (writer) => writeRequestBatch(writer, batch, scripts));
   }
 
