@@ -417,7 +417,7 @@ describe('a transaction over several slots', () => {
     assert.equal(borrowed(wide), 1);
     for (let count = 2; count < 30; count++) {
       assert.equal(at(lender).askAndWait(`INCR ${far}`), `:${count}|`);
-      cluster.advance(60);
+      cluster.advance(400, 50);
     }
     assert.equal(borrowed(wide), 0);
     cluster.finish();

@@ -21,7 +21,7 @@ import type { Draft } from './draft.ts';
 import type { Condition, Job } from './job.ts';
 
 /** A loan that no request across groups has used for so many milliseconds is given up when its owner asks. */
-const idleMsDefault = 1000;
+const idleMsByMode = { atomic: 10_000, split: 1000 };
 /** The limit on undelivered rows. Writes for a group that exceeds its share are refused. */
 const backlogBytesMax = 64 * 1024 * 1024;
 /** What a delivery counts besides its rows. */
@@ -147,7 +147,8 @@ export class Borrower {
     const loan = this.#loans.get(unit);
     if (loan === undefined) return true;
     const idleMs =
-      (context.limits.loanIdleMs ?? idleMsDefault) + WIDE_TRIPS * roundTripMsOf(context, loan.owner);
+      (context.limits.loanIdleMs ?? idleMsByMode[context.crossSlot]) +
+      WIDE_TRIPS * roundTripMsOf(context, loan.owner);
     return loan.phase === 'held' && this.#now - loan.usedAt >= idleMs && this.#loans.delete(unit);
   }
 
