@@ -352,10 +352,9 @@ const RUN_LENGTHS: Compression = {
   decompress(packed, length, into) {
     const bytes = into.subarray(0, length);
     let at = 0;
-    for (let i = 0; i < packed.length; i += 2) {
-      bytes.fill(packed[i + 1]!, at, at + packed[i]!);
-      at += packed[i]!;
-    }
+    // Most runs are too short for `fill` to pay.
+    for (let i = 0; i < packed.length; i += 2)
+      for (const end = at + packed[i]!; at < end; at++) bytes[at] = packed[i + 1]!;
     if (at !== length) throw new RangeError('decompressed length does not match');
     return bytes;
   },
