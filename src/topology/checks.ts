@@ -8,7 +8,7 @@ import { checkSiteName } from '../ring/sites.ts';
 import { type RingMember, type Table, WEIGHT_MAX } from '../ring/table.ts';
 import { EPOCH_MAX, hasTwoTables, type TopologyContent, type TopologyMember } from './topology.ts';
 
-const idPattern = /^[A-Za-z0-9._-]{1,64}$/;
+const idPattern = /^[A-Za-z0-9._-]{1,64}(~[1-9][0-9]{0,2})?$/;
 const hostPattern = /^[!-~]{1,253}$/;
 const zoneLengthMax = 64;
 const portMax = 0xffff;
