@@ -49,8 +49,8 @@ export const CROSS_SLOT_MUTANTS: readonly Mutant[] = [
     'loan-used-after-return',
     'the wide leader goes on using a loan that it has returned',
     borrower,
-    ' && this.#loans.delete(unit)',
-    '',
+    "this.#loans.delete(unit);\n    return 'returned';",
+    "return 'returned';",
   ),
   mutant(
     'loan-returned-before-delivery',

@@ -17,10 +17,11 @@ export type Control =
   /** Waits until `count` members have applied the entry, or the last one. Replies how many have. */
   | { readonly type: 'settle'; readonly index?: number; readonly count: number; readonly epoch?: number }
   | { readonly type: 'lend'; readonly units: readonly number[]; readonly to: number; readonly epoch: number }
-  /** Replies with the units that the borrower has given up. */
+  /** `requests` has the owner's count for each unit. Replies with one of `RECALLED` for each. */
   | {
       readonly type: 'recall';
       readonly units: readonly number[];
+      readonly requests: readonly number[];
       readonly owner: number;
       readonly epoch: number;
     }

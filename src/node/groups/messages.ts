@@ -82,6 +82,8 @@ export interface RequestBatch extends Answered {
   readonly ballot: Ballot;
   /** If not 0, asks for the commit index on behalf of the local reads up to this number. */
   readonly readsUpTo: number;
+  /** The units (`unitOf`) of those reads, if there are several groups. They count against loans. */
+  readonly readUnits: readonly number[];
   /** The sender is a member, and has promised no higher ballot. */
   readonly isConfirmation: boolean;
   readonly includesSources: boolean;
@@ -178,6 +180,8 @@ export function writeRequestBatch(writer: ByteWriter, batch: RequestBatch, scrip
   writer.u48(batch.origin);
   writer.f64(batch.ballot);
   writer.u48(batch.readsUpTo);
+  writer.u32(batch.readUnits.length);
+  for (const unit of batch.readUnits) writer.u16(unit);
   writer.u8(Number(batch.isConfirmation));
   writeAnswered(writer, batch);
   writer.u32(batch.attempts.length);
@@ -217,6 +221,7 @@ export function readRequestBatch(reader: ByteReader, scripts: ScriptRegistry): R
     origin: reader.u48(),
     ballot: reader.f64(),
     readsUpTo: reader.u48(),
+    readUnits: readUnits(reader),
     isConfirmation: reader.u8() === 1,
     floor: reader.u48(),
     open: readOpenNumbers(reader),
@@ -239,6 +244,12 @@ export function readRequestBatch(reader: ByteReader, scripts: ScriptRegistry): R
     });
   }
   return batch;
+}
+
+function readUnits(reader: ByteReader): readonly number[] {
+  const units: number[] = [];
+  for (let left = reader.u32(); left > 0; left--) units.push(reader.u16());
+  return units;
 }
 
 /** A leader runs nothing under `siblings`. */

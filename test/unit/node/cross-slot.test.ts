@@ -423,6 +423,37 @@ describe('a transaction over several slots', () => {
     cluster.finish();
   });
 
+  for (const single of ['GET', 'INCR']) {
+    it(`leaves ${single} at its own group if most requests for the partition are such`, () => {
+      const { cluster, wide, lender, follower, far, at, both, borrowed } = begin();
+      const requestsAt = (id: string) =>
+        cluster.node(id).figures().reads + cluster.node(id).figures().updates;
+      let count = 0;
+      for (let round = 0; round < 5; round++) {
+        for (let each = 0; each < 3; each++) at(follower).askAndWait(`${single} ${far}`);
+        at(lender).askAndWait(...both);
+        count += single === 'GET' ? 1 : 5;
+        const before = requestsAt(wide);
+        assert.match(at(follower).askAndWait(`${single} ${far}`), new RegExp(`[:|]${count}\\|$`));
+        assert.equal(requestsAt(wide), before);
+        assert.equal(borrowed(wide), 0);
+      }
+      cluster.finish();
+    });
+  }
+
+  it('keeps a loan while most requests for the partition span groups', () => {
+    const { cluster, wide, follower, far, at, both } = begin();
+    for (let round = 1; round <= 10; round++) {
+      at(follower).askAndWait(...both);
+      at(follower).askAndWait(...both);
+      assert.equal(at(follower).askAndWait(`INCR ${far}`), `:${3 * round}|`);
+      cluster.advance(300, 50);
+    }
+    assert.equal(cluster.node(wide).figures().loans, 1);
+    cluster.finish();
+  });
+
   it('may be a script that finds its keys as it runs', () => {
     const { cluster, follower, near, far, at } = begin();
     const script = "return redis.call('INCR', redis.call('GET', KEYS[1]))";

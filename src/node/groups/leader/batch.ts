@@ -197,8 +197,7 @@ export class Batch implements BatchKeys, RunningBatch {
     if (error instanceof CodedError) job.fail(error);
     this.jobs.push(job);
     this.#bytes += view.bytesWritten + bytesOfReply(reply);
-    if (job.attempt.mayBorrow)
-      for (const { rowKey } of view.touched) this.#owner.loans.used(this.lane, rowKeySlot(rowKey));
+    this.#owner.loans.used(this.lane, job, view.touched);
     return 'ended';
   }
 

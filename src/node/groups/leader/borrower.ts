@@ -19,6 +19,7 @@ import { unitOf } from '../layout.ts';
 import { bytesOfRows } from '../replica/entry.ts';
 import type { Draft } from './draft.ts';
 import type { Condition, Job } from './job.ts';
+import { BALANCE_MAX, Lender } from './lender.ts';
 
 /** A loan that no request across groups has used for so many milliseconds is given up when its owner asks. */
 const idleMsByMode = { atomic: 10_000, split: 1000 };
@@ -27,16 +28,25 @@ const backlogBytesMax = 64 * 1024 * 1024;
 /** What a delivery counts besides its rows. */
 const deliveryBytes = 2048;
 
+/** The answers to a recall, indexed by their number on the wire. A `busy` loan can soon be recalled again. */
+export const RECALLED = ['returned', 'kept', 'busy'] as const;
+type Recalled = (typeof RECALLED)[number];
+
 interface Loan {
   readonly owner: Group;
   phase: 'wanted' | 'requested' | 'held' | 'refused';
   usedAt: number;
+  /** The jobs that have waited for it. It stays until they have run, or two loans could take turns for ever. */
+  jobs: Job[];
 }
 
 export class Borrower {
+  readonly lender: Lender;
   readonly #draft: Draft;
   /** By unit. */
   readonly #loans: Map<number, Loan> = new Map();
+  /** By unit: its recent requests that spanned groups, less the others. */
+  readonly #balances: Map<number, number> = new Map();
   #wanted: number[] = [];
   /** The groups that take their rows too slowly. */
   #congested: readonly number[] = [];
@@ -44,6 +54,7 @@ export class Borrower {
 
   constructor(draft: Draft) {
     this.#draft = draft;
+    this.lender = new Lender(draft);
     this.#now = draft.environment.context.now();
   }
 
@@ -70,14 +81,18 @@ export class Borrower {
     if (this.#congested.length > 0 && !job.operation.isReadOnly)
       this.#checkBacklog(owner === group ? layout.mirrorOf(plan) : owner);
     const isRouted = key === job.operation.key;
+    const unit = unitOf(lane, slot);
     if (owner === group) {
       const access = state.accessTo(lane, slot, group, layout);
-      if (access === 'lent') throw returnedFor(isRouted ? 'lent' : 'cross-group');
+      if (access === 'lent') {
+        const isDecided = this.lender.awaitReturn(unit);
+        if (isDecided === undefined) throw returnedFor(isRouted ? 'lent' : 'cross-group');
+        return isDecided;
+      }
       if (access === 'awaited') return () => state.accessTo(lane, slot, group, layout) !== 'awaited';
       // Updates of a leaderless key stay away only from a lent partition, so the group borrows it from itself.
       if (isLoggedPolicy(policy, lane.n) || job.operation.isReadOnly) return 'own';
     }
-    const unit = unitOf(lane, slot);
     let loan = this.#loans.get(unit);
     if (loan?.phase === 'held') return owner === group ? 'own' : 'borrowed';
     if (loan?.phase === 'refused') throw returnedFor('unavailable');
@@ -85,11 +100,12 @@ export class Borrower {
       const isWide = layout.ownerOf(lane.plans.of(WIDE_SLOT)) === group;
       if (owner === undefined || !isWide || !job.attempt.mayBorrow)
         throw returnedFor(isRouted && owner !== group ? 'moved' : 'cross-group');
-      loan = { owner, phase: 'wanted', usedAt: this.#now };
+      loan = { owner, phase: 'wanted', usedAt: this.#now, jobs: [] };
       this.#loans.set(unit, loan);
       this.#wanted.push(unit);
     }
     const awaited = loan;
+    if (loan.jobs.at(-1) !== job) loan.jobs.push(job);
     return () => awaited.phase === 'held' || awaited.phase === 'refused';
   }
 
@@ -99,9 +115,26 @@ export class Borrower {
     throw new CodedError('overloaded', 'fail', message);
   }
 
-  used(lane: NodeContext, slot: number): void {
-    const loan = this.#loans.get(unitOf(lane, slot));
-    if (loan !== undefined) loan.usedAt = this.#now;
+  /** Counts a job that has run, for the partitions of its keys. */
+  used(lane: NodeContext, { attempt }: Job, keys: readonly KeyState[]): void {
+    if (this.#loans.size === 0) {
+      for (const { rowKey } of keys) this.lender.count(unitOf(lane, rowKeySlot(rowKey)));
+      return;
+    }
+    const units = keys.map(({ rowKey }) => unitOf(lane, rowKeySlot(rowKey)));
+    const loans = units.map((unit) => this.#loans.get(unit));
+    const spansGroups = attempt.mayBorrow || loans.some((loan) => loan?.owner !== loans[0]?.owner);
+    for (const [at, loan] of loans.entries()) {
+      if (loan === undefined) this.lender.count(units[at]!);
+      else this.#addToBalance(units[at]!, spansGroups ? 1 : -1);
+      if (loan !== undefined && spansGroups) loan.usedAt = this.#now;
+    }
+  }
+
+  #addToBalance(unit: number, count: number): number {
+    const balance = Math.max(-BALANCE_MAX, Math.min(BALANCE_MAX, (this.#balances.get(unit) ?? 0) + count));
+    this.#balances.set(unit, balance);
+    return balance;
   }
 
   /** @throws ReturnedRequest if the owner should rather serve a large collection, which it need not fetch */
@@ -141,15 +174,27 @@ export class Borrower {
     this.#wanted = [];
   }
 
-  /** Gives up a loan unless it is in use. Returns true if this leader does not have it. */
-  giveUp(unit: number): boolean {
-    const { context } = this.#draft.environment;
+  /**
+   * Gives up a loan, unless most requests for its partition span groups.
+   * @param requests how many the owner has had since its last recall
+   * @param isLocked a running batch uses the partition
+   */
+  recall(unit: number, requests: number, isLocked: boolean): Recalled {
+    const { environment, replica } = this.#draft;
+    const { context } = environment;
     const loan = this.#loans.get(unit);
-    if (loan === undefined) return true;
+    const balance = this.#addToBalance(unit, -requests);
+    if (loan === undefined) return isLocked ? 'busy' : 'returned';
+    loan.jobs = loan.jobs.filter(({ phase }) => phase === 'pending');
     const idleMs =
       (context.limits.loanIdleMs ?? idleMsByMode[context.crossSlot]) +
       WIDE_TRIPS * roundTripMsOf(context, loan.owner);
-    return loan.phase === 'held' && this.#now - loan.usedAt >= idleMs && this.#loans.delete(unit);
+    // A loan from this group itself moves no request to another leader.
+    const isWanted = balance > 0 || loan.owner.id === replica.group.id;
+    if (isWanted && this.#now - loan.usedAt < idleMs) return 'kept';
+    if (isLocked || loan.phase !== 'held' || loan.jobs.length > 0) return 'busy';
+    this.#loans.delete(unit);
+    return 'returned';
   }
 
   /** Borrows a member's partitions again before their next use. */

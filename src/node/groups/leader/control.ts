@@ -20,17 +20,16 @@ import type { Delivery } from '../replica/entry.ts';
 import { parseObject, readRows, timeOfMark, timeOfRow } from '../replica/entry.ts';
 import type { GroupState } from '../replica/group-state.ts';
 import type { Batch } from './batch.ts';
+import { RECALLED } from './borrower.ts';
 import type { Draft } from './draft.ts';
 import type { Executor } from './executor.ts';
 import type { Condition } from './job.ts';
-import type { Transfers } from './transfers.ts';
 
 type ControlSteps<T = UpdateReply> = Generator<Condition, T, void>;
 
 export interface ControlledLeader {
   readonly draft: Draft;
   readonly executor: Executor;
-  readonly transfers: Transfers;
 }
 
 /** @throws CodedError */
@@ -57,9 +56,11 @@ export function* runControl(
       return yield* lend(leader, control);
     case 'recall': {
       const used = unitsUsedBy(leader.executor.running);
-      const units = control.units.filter((unit) => !used.has(unit) && leader.executor.loans.giveUp(unit));
-      if (units.length > 0) yield* delivered(draft, draft.index, control.owner);
-      return units;
+      const answers = control.units.map((unit, at) =>
+        leader.executor.loans.recall(unit, control.requests[at]!, used.has(unit)),
+      );
+      if (answers.includes('returned')) yield* delivered(draft, draft.index, control.owner);
+      return answers.map((answer) => RECALLED.indexOf(answer));
     }
     case 'deliver': {
       const received = readRows(new ByteReader(rows));
@@ -151,7 +152,7 @@ function* settle(draft: Draft, index: number, count: number): ControlSteps {
 }
 
 function* lend(
-  { draft, executor, transfers }: ControlledLeader,
+  { draft, executor }: ControlledLeader,
   loan: Extract<Control, { type: 'lend' }>,
 ): ControlSteps {
   const { state, replica, environment } = draft;
@@ -180,7 +181,7 @@ function* lend(
     !(loan.units.some(isAwaited) || usersOf().some(({ mode }) => mode === 'alone'));
   requireEpoch(state, loan.epoch);
   for (const batch of usersOf()) batch.isStale = true;
-  for (const unit of loan.units) transfers.recalled.delete(unit);
+  for (const unit of loan.units) executor.loans.lender.recalled.delete(unit);
   draft.coverLocalRows();
   draft.change(loan);
   // The borrower reads a majority. Any live replica may be coordinating updates of leaderless keys until it has applied the loan.

@@ -107,6 +107,7 @@ export class Leader implements ExecutorListener, ControlledLeader {
     session.node = from;
     session.advance(batch);
     if (batch.readsUpTo > 0) {
+      for (const unit of batch.readUnits) this.executor.loans.lender.count(unit);
       const round = batch.isConfirmation && from !== self && quorum <= 2 ? 0 : log.confirm();
       this.#positions.push({
         session,

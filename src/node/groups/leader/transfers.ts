@@ -11,6 +11,7 @@ import type { Control } from '../environment.ts';
 import type { Delivery } from '../replica/entry.ts';
 import { timeOfMark, writeRows } from '../replica/entry.ts';
 import { flushesBeyond } from '../replica/group-state.ts';
+import { RECALLED } from './borrower.ts';
 import type { Draft } from './draft.ts';
 import type { Executor } from './executor.ts';
 
@@ -19,8 +20,6 @@ const retryMs = 20;
 const deliveryBytesMax = 1024 * 1024;
 
 export class Transfers {
-  /** The units whose recall is in flight. Lending one again removes it, which voids the reply. */
-  readonly recalled: Set<number> = new Set();
   readonly #draft: Draft;
   readonly #executor: Executor;
   readonly #wake: () => void;
@@ -29,6 +28,8 @@ export class Transfers {
   /** What the replies have made due. It is logged by the next `run`, which a former leader does not get. */
   readonly #due: (() => void)[] = [];
   readonly #pausedAt: Map<number, number> = new Map();
+  #recalledAt = Number.NEGATIVE_INFINITY;
+  #isRecallDue = false;
 
   constructor(draft: Draft, executor: Executor, wake: () => void) {
     this.#draft = draft;
@@ -71,7 +72,7 @@ export class Transfers {
   }
 
   recallSoon(): void {
-    for (const [name, at] of this.#nextAt) if (at !== Number.POSITIVE_INFINITY) this.#nextAt.delete(name);
+    this.#isRecallDue = true;
   }
 
   /** Sends the requests that are due. */
@@ -82,14 +83,14 @@ export class Transfers {
     if (!state.needsLeader || epoch !== replica.epoch) return;
     for (const from of state.awaited) {
       if (!this.#isDue('release', from)) continue;
-      this.#ask(from, { type: 'release', to: replica.group.id, epoch }, 0, () => {
+      this.#ask(from, { type: 'release', to: replica.group.id, epoch }, () => {
         draft.coverLocalRows();
         if (state.epoch === epoch) draft.change({ type: 'acquire', from });
       });
     }
     for (const [to, queue] of state.deliveries)
       if (queue[0]!.index <= replica.log.commit && this.#isDue('deliver', to)) this.#deliver(to, queue);
-    if (state.loans.size > 0 && this.#isDue('recall', 0)) this.#recall();
+    if (state.loans.size > 0) this.#recall();
   }
 
   #deliver(to: number, queue: readonly Delivery[]): void {
@@ -111,21 +112,31 @@ export class Transfers {
       draft.change({ type: 'delivered', to, count: sent.length });
       if (!isCopy) for (const { rows } of sent) draft.overlay.remove(rows);
     };
-    this.#ask(to, { type: 'deliver', isCopy }, 0, delivered, writer.view());
+    this.#ask(to, { type: 'deliver', isCopy }, delivered, writer.view());
   }
 
   #recall(): void {
     const draft = this.#draft;
+    const { lender } = this.#executor.loans;
     const { loans, epoch } = draft.state;
-    const hasOldLoans = [...loans.values()].some((loan) => loan.epoch < epoch);
-    this.#nextAt.set('recall 0', draft.environment.context.now() + (hasOldLoans ? 0 : recallEveryMs));
+    const now = draft.environment.context.now();
+    const intervalMs = lender.checkWaits(now) ? 1 : this.#isRecallDue ? retryMs : recallEveryMs;
+    if (now < this.#recalledAt + intervalMs) return;
     for (const [to, units] of Map.groupBy(loans.keys(), (unit) => loans.get(unit)!.to)) {
       if (!this.#isDue('recall', to)) continue;
-      for (const unit of units) this.recalled.add(unit);
-      this.#ask(to, { type: 'recall', units, owner: draft.replica.group.id, epoch }, retryMs, (reply) => {
-        const returned = ((reply ?? units) as readonly number[]).filter(
-          (unit) => loans.get(unit)?.to === to && this.recalled.delete(unit),
-        );
+      this.#recalledAt = now;
+      this.#isRecallDue = [...loans.values()].some((loan) => loan.epoch < epoch);
+      for (const unit of units) lender.recalled.add(unit);
+      const requests = units.map((unit) => lender.takeCount(unit));
+      this.#ask(to, { type: 'recall', units, requests, owner: draft.replica.group.id, epoch }, (reply) => {
+        const returned: number[] = [];
+        for (const [at, unit] of units.entries()) {
+          if (loans.get(unit)?.to !== to || !lender.recalled.delete(unit)) continue;
+          const answer = reply === null ? 'returned' : RECALLED[(reply as readonly number[])[at]!];
+          if (answer === 'kept') lender.kept(unit);
+          else if (answer === 'returned') returned.push(unit);
+        }
+        for (const unit of returned) lender.returned(unit);
         if (returned.length > 0) draft.change({ type: 'reclaim', units: returned });
       });
     }
@@ -136,18 +147,12 @@ export class Transfers {
   }
 
   /** A group that is retired, or whose members were all removed, serves nothing. It counts as having replied null. */
-  #ask(
-    to: number,
-    control: Control,
-    pauseMs: number,
-    succeeded: (reply: UpdateReply) => void,
-    rows?: Uint8Array,
-  ): void {
+  #ask(to: number, control: Control, succeeded: (reply: UpdateReply) => void, rows?: Uint8Array): void {
     const { environment } = this.#draft;
     const name = `${control.type} ${to}`;
     const done = (error: CodedError | undefined, reply: UpdateReply): void => {
       this.#due.push(() => {
-        this.#nextAt.set(name, environment.context.now() + (error === undefined ? pauseMs : retryMs));
+        this.#nextAt.set(name, error === undefined ? 0 : environment.context.now() + retryMs);
         if (error === undefined) succeeded(reply);
       });
       this.#wake();

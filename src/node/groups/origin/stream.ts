@@ -11,6 +11,7 @@ import { clockDoubtedError, observeTime } from '../../shared/context.ts';
 import { compareMarks } from '../../shared/identity.ts';
 import type { Environment, Scheduled } from '../environment.ts';
 import type { Group } from '../layout.ts';
+import { unitOf } from '../layout.ts';
 import { RECEIPTS_KEPT_MS } from '../leader/leader.ts';
 import type { Answer, Attempt, Result } from '../messages.ts';
 import { valueOfError } from '../messages.ts';
@@ -113,6 +114,7 @@ export class Stream implements Scheduled {
     const { leader, ballot, group } = this.search;
     if (leader === undefined) return unsent.length;
     const attempts: Attempt[] = [];
+    const readUnits: number[] = [];
     let readsUpTo = 0;
     let at = first;
     for (let bytes = 0; at < unsent.length && bytes < messageBytesMax; at++) {
@@ -125,6 +127,8 @@ export class Stream implements Scheduled {
       if (request.mode === 'local') {
         readsUpTo = Math.max(readsUpTo, request.number);
         this.#reads.push(request.number);
+        if (this.#environment.layout.groups.size > 1)
+          readUnits.push(unitOf(request.lane.context, request.slot));
       } else {
         request.attempts++;
         bytes += request.bytes;
@@ -145,6 +149,7 @@ export class Stream implements Scheduled {
       origin,
       ballot,
       readsUpTo,
+      readUnits,
       isConfirmation,
       floor,
       open,
