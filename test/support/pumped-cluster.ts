@@ -76,6 +76,8 @@ export interface Seat {
 
 export interface PumpedOptions {
   readonly nodes?: number;
+  /** Instead of `nodes`, which are named n1, n2 and so on. */
+  readonly ids?: readonly NodeId[];
   readonly replicas?: number;
   readonly partitionCount?: number;
   readonly policy?: Policy | PolicyPreset;
@@ -115,8 +117,8 @@ export class PumpedCluster extends PumpedNetwork {
   readonly #prng: Prng = new Prng(20_240_607);
 
   constructor(options: PumpedOptions = {}) {
-    const count = options.nodes ?? 3;
-    super(Array.from({ length: count }, (_, i) => `n${i + 1}`));
+    const count = options.ids?.length ?? options.nodes ?? 3;
+    super(options.ids ?? Array.from({ length: count }, (_, i) => `n${i + 1}`));
     this.#options = options;
     this.#members = this.ids.map((id, i) => ({
       ...pumpedMember(id, options.zones?.[i]),

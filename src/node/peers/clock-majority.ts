@@ -1,7 +1,7 @@
 /**
  * Decides by majority whether the local wall clock is wrong.
  *
- * Every member that answers heartbeats is a witness (`peer-clock.ts`). Doubting the local clock takes a
+ * One member of every other machine is a witness (`peer-clock.ts`). Doubting the local clock takes a
  * majority of the live peers. Confirming it takes a majority of all peers, so that an isolated node does
  * nothing irreversible based on its own clock alone.
  *

@@ -21,6 +21,7 @@ import type { Log } from '../../ports/log.ts';
 import type { Random } from '../../ports/random.ts';
 import type { NodeId, Transport } from '../../ports/transport.ts';
 import { FlushMarks } from '../../replica/flush-marks.ts';
+import { machineCountOf, machineOf } from '../../ring/machines.ts';
 import { writeTimestampOffset } from '../../wire/clock-messages.ts';
 import { isFrameEmpty, openFrame, PROTOCOL_VERSION, sealFrameInPlace } from '../../wire/frame.ts';
 import { writeGossipHeard, writeGossipProbe } from '../../wire/gossip-messages.ts';
@@ -74,6 +75,8 @@ export class Links implements Liveness, MembershipActions {
   readonly #events: LinkEvents;
   readonly #wake: () => void;
   readonly #majority: ClockMajority;
+  /** One member of each other machine, because a machine has one clock. */
+  #clockWitnesses: readonly Link[] = [];
   readonly #offset: TimestampOffset;
   #dirty: Link[] = [];
   #pingSequence = 0;
@@ -147,7 +150,10 @@ export class Links implements Liveness, MembershipActions {
     this.#majority.setPeerCount(this.#links.size);
     const { site } = this.#self;
     this.#majority.judgingSite =
-      members.filter((member) => member.site === site).length >= 3 ? site : undefined;
+      machineCountOf(members.filter((member) => member.site === site)) >= 3 ? site : undefined;
+    const machines = Map.groupBy(this.#links.values(), ({ member }) => machineOf(member.id));
+    machines.delete(machineOf(this.#self.id));
+    this.#clockWitnesses = [...machines.values()].map(([first]) => first!);
   }
 
   #drop(link: Link): void {
@@ -512,7 +518,7 @@ export class Links implements Liveness, MembershipActions {
     this.#membership.answered(link.number, now);
     link.clock.pongReceived(sequence, peerWall, now);
     link.isNewMember = false;
-    this.#majority.decide(this.#links.values(), now, wall);
+    this.#majority.decide(this.#clockWitnesses, now, wall);
   }
 
   /** See `ClockMajority.doubted`. */
@@ -531,13 +537,13 @@ export class Links implements Liveness, MembershipActions {
    */
   isClockDoubted(now: number, wall: number): boolean {
     const majority = this.#majority;
-    if (majority.isOutdated(now, wall)) majority.decide(this.#links.values(), now, wall);
+    if (majority.isOutdated(now, wall)) majority.decide(this.#clockWitnesses, now, wall);
     return majority.doubted;
   }
 
   /** See `ClockMajority.isConfirmed`. */
   isClockConfirmed(now: number, wall: number): boolean {
-    return this.#majority.isConfirmed(this.#links.values(), now, wall);
+    return this.#majority.isConfirmed(this.#clockWitnesses, now, wall);
   }
 
   /** Returns a member's clock minus ours in milliseconds, or null if the sample is too old. */

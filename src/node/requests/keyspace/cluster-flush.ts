@@ -11,6 +11,8 @@
  *    includes one. W is the greatest among the policies with R+W>N. Other live members are awaited until the
  *    deadline; unavailable ones learn the mark from heartbeats and reads.
  *
+ * These counts are of machines, since no replica set has two members on one. A machine counts once all its members do.
+ *
  * Between the phases, the groups order the flush in their logs (`src/node/groups/origin/flush.ts`).
  *
  * A node whose clock disagrees with most peers, or was set back, refuses to flush. Its peers would reject a
@@ -22,6 +24,7 @@ import { CodedError as Coded } from '../../../base/errors.ts';
 import { quorumOf } from '../../../coordinator/policy.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { StoredWaiter } from '../../../replica/replica.ts';
+import { machineCountOf } from '../../../ring/machines.ts';
 import type { Timestamp } from '../../../rows/row.ts';
 import { TIMESTAMP_NONE } from '../../../rows/row.ts';
 import { writeFlushedUpTo } from '../../../wire/messages.ts';
@@ -33,12 +36,18 @@ import { InFlightRequest } from '../../shared/in-flight-requests.ts';
 
 /** Returns true if the members that are down suffice to have acknowledged a write. */
 function mayMissWrites({ links, n }: NodeContext, wLeast: number): boolean {
-  return [...links.all()].filter((link) => !link.live).length >= quorumOf(wLeast, n);
+  const down = [...links.all()].filter((link) => !link.live).map(({ member }) => member);
+  return machineCountOf(down) >= quorumOf(wLeast, n);
+}
+
+/** Returns the number of machines whose members are all among `ids`. */
+function machinesAmong({ topology: { members } }: NodeContext, ids: readonly NodeId[]): number {
+  return machineCountOf(members) - machineCountOf(members.filter(({ id }) => !ids.includes(id)));
 }
 
 export class ClusterFlush extends InFlightRequest implements StoredWaiter {
   readonly #context: NodeContext;
-  /** The number of members that must hold the mark. */
+  /** The number of machines that must hold the mark. */
   #needed: number;
   #done: FlushDone | undefined;
   #waiting: NodeId[] = [];
@@ -54,10 +63,10 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
   readonly #database: number | undefined;
   /** True in phase 1. */
   #isCollectingClocks = true;
-  /** The number of clocks collected, including this node's. */
-  #clocks = 1;
+  /** The members whose clocks have been collected, including this one. */
+  #clocksOf: NodeId[] = [];
   /**
-   * All members but the smallest W minus 1, so that every acknowledged write is on one that answered; and at
+   * All machines but the smallest W minus 1, so that every acknowledged write is on one that answered; and at
    * least `#needed`.
    */
   #clocksNeeded = 1;
@@ -91,13 +100,12 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
   }
 
   /**
-   * Returns how many members must hold the mark under the current topology, so that every read quorum
+   * Returns how many machines must hold the mark under the current topology, so that every read quorum
    * includes one.
    */
   #neededNow(): number {
     const { topology } = this.#context;
     const { read, other } = topology;
-    const members = topology.members.length;
     let tolerated = Number.POSITIVE_INFINITY;
     // R and W refer to a site. A witness has no clients.
     const tables = (other === undefined ? [read] : [read, other]).flatMap((table) => {
@@ -107,7 +115,7 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
     for (const { listLength } of tables) {
       tolerated = Math.min(tolerated, listLength - quorumOf(this.#wMost, listLength));
     }
-    return Math.max(1, members - tolerated);
+    return Math.max(1, machineCountOf(topology.members) - tolerated);
   }
 
   start(): void {
@@ -128,17 +136,19 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
   #collectClocks(): void {
     const context = this.#context;
     const live = [...context.links.all()].filter((link) => link.live);
-    if (1 + live.length < this.#needed) {
-      const have = 1 + live.length;
-      const message = `only ${have} of ${context.topology.members.length} nodes can be reached and a flush needs ${this.#needed}; nothing was flushed`;
+    const machines = machineCountOf(context.topology.members);
+    const have = machinesAmong(context, [context.self, ...live.map(({ member }) => member.id)]);
+    if (have < this.#needed) {
+      const message = `only ${have} of ${machines} nodes can be reached and a flush needs ${this.#needed}; nothing was flushed`;
       this.#refuse(new Coded('quorum-unreachable', 'fail', message));
       return;
     }
     this.#isAwaitingOffset = context.now() < this.#offsetPassedAt && mayMissWrites(context, this.#wLeast);
     if (this.#isAwaitingOffset) return;
     const least = quorumOf(this.#wLeast, context.n) - 1;
-    const wanted = Math.max(this.#needed, context.topology.members.length - least);
-    this.#clocksNeeded = Math.min(wanted, 1 + live.length);
+    const wanted = Math.max(this.#needed, machines - least);
+    this.#clocksNeeded = Math.min(wanted, have);
+    this.#clocksOf = [context.self];
     for (const link of live) {
       const writer = context.links.writer(link);
       if (writer === undefined) continue;
@@ -154,7 +164,6 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
     const { links, topology } = context;
     if (this.#isCollectingClocks) {
       this.#waiting = [];
-      this.#clocks = 1;
       this.#needed = this.#neededNow();
       this.#collectClocks();
       return;
@@ -177,13 +186,13 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
   override readTimestamp(link: Link, timestamp: Timestamp): void {
     if (!this.#isCollectingClocks || !this.#stopWaitingFor(link.member.id)) return;
     observeTimestamp(this.#context, timestamp);
-    this.#clocks++;
+    this.#clocksOf.push(link.member.id);
     this.#advanceCollection();
   }
 
   #advanceCollection(): void {
     if (!this.#isCollectingClocks) return;
-    if (this.#clocks >= this.#clocksNeeded) {
+    if (machinesAmong(this.#context, this.#clocksOf) >= this.#clocksNeeded) {
       this.#isCollectingClocks = false;
       this.#waiting = [];
       this.#context.groups.flush(
@@ -196,7 +205,7 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
           else this.#refuse(error);
         },
       );
-    } else if (this.#clocks + this.#waiting.length < this.#clocksNeeded) {
+    } else if (machinesAmong(this.#context, [...this.#clocksOf, ...this.#waiting]) < this.#clocksNeeded) {
       const message =
         'too many nodes became unreachable while the flush was reading their clocks; nothing was flushed';
       this.#refuse(new Coded('quorum-unreachable', 'fail', message));
@@ -272,18 +281,19 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
 
   #advance(): void {
     if (!this.#isLogged) return;
-    const holders = this.#storedBy.length + (this.#storedHere === true ? 1 : 0);
-    const awaited = this.#waiting.length + (this.#storedHere === undefined ? 1 : 0);
-    if (holders >= this.#needed) this.#hasQuorum = true;
+    const context = this.#context;
+    const holders = this.#storedHere === true ? [...this.#storedBy, context.self] : this.#storedBy;
+    const awaited = this.#storedHere === undefined ? [...this.#waiting, context.self] : this.#waiting;
+    if (machinesAmong(context, holders) >= this.#needed) this.#hasQuorum = true;
     // Wait for the other live members too: one that lacks the mark may timestamp a write below it, unless the
     // write takes the log.
     if (this.#hasQuorum && this.#waiting.length === 0) this.#answer(undefined);
-    else if (holders + awaited < this.#needed) {
+    else if (machinesAmong(context, [...holders, ...awaited]) < this.#needed) {
       const message =
         'too many nodes became unreachable or timed out during the flush; it may take effect, possibly in part; flush again';
       this.#answer(new Coded('quorum-unreachable', 'unknown', message));
     }
-    if (awaited === 0) this.#context.inFlight.remove(this);
+    if (awaited.length === 0) context.inFlight.remove(this);
   }
 
   override expire(): void {
