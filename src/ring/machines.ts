@@ -18,3 +18,8 @@ export function machineOf(id: string): string {
 export function machineCountOf(members: readonly { readonly id: string }[]): number {
   return new Set(members.map(({ id }) => machineOf(id))).size;
 }
+
+/** Returns the first of the given members of each machine, in order. */
+export function onePerMachine<Member extends { readonly id: string }>(members: readonly Member[]): Member[] {
+  return [...Map.groupBy(members, ({ id }) => machineOf(id)).values()].map(([first]) => first!);
+}

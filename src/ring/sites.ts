@@ -1,6 +1,7 @@
 /** Sites: the data centers of a cluster. Each has its own replicas of every partition. See docs/internals/sites.md. */
 
 import { CodedError } from '../base/errors.ts';
+import { machineCountOf } from './machines.ts';
 
 /** A `full` site has N replicas of each partition, a `witness` one, and a `new` site none. */
 export type SiteRole = 'full' | 'witness' | 'new';
@@ -26,7 +27,7 @@ export function checkSiteName(name: string): void {
     );
 }
 
-/** Returns how many replicas of a partition a site has once it has enough members. */
+/** Returns how many replicas of a partition a site has once it has enough machines. */
 export function replicaCountOf({ role }: Site, n: number): number {
   return role === 'full' ? n : role === 'witness' ? 1 : 0;
 }
@@ -34,12 +35,12 @@ export function replicaCountOf({ role }: Site, n: number): number {
 /** Returns the length of each site's part of a preference list. Without sites there is one part. */
 export function listLengthsOf(
   sites: readonly Site[],
-  members: readonly { readonly site?: string }[],
+  members: readonly { readonly id: string; readonly site?: string }[],
   n: number,
 ): number[] {
-  if (sites.length === 0) return [Math.min(n, members.length)];
+  if (sites.length === 0) return [Math.min(n, machineCountOf(members))];
   return sites.map((site) =>
-    Math.min(replicaCountOf(site, n), members.filter((member) => member.site === site.name).length),
+    Math.min(replicaCountOf(site, n), machineCountOf(members.filter((member) => member.site === site.name))),
   );
 }
 

@@ -14,6 +14,7 @@
 import { byteString, utf8Bytes } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import { murmur3 } from '../base/murmur3.ts';
+import { machineOf, onePerMachine } from './machines.ts';
 import { checkSiteName, listLengthsOf, replicaCountOf, type Site } from './sites.ts';
 import { SLOT_COUNT } from './slots.ts';
 
@@ -80,7 +81,7 @@ export class Table {
   readonly slotsPerPartition: number;
   /** N, the replication factor. */
   readonly replicaCount: number;
-  /** The number of replicas a list has: N, or the number of members if that is less. With sites, the sum of those. */
+  /** The number of replicas a list has: N, or the number of machines if that is less. With sites, the sum of those. */
   readonly listLength: number;
   /** The longest part of a list that lies in one site. R and W refer to it. */
   readonly siteListLength: number;
@@ -174,21 +175,21 @@ export class Table {
   }
 
   /**
-   * Returns a slot's fallback nodes, best first: all members outside its preference list, in the order of a
-   * clockwise ring walk (Dynamo, section 4.6). Members that are the primary of no partition come last. Cached
-   * per partition.
+   * Returns a slot's fallback nodes, best first: one member of each machine outside its preference list, in the
+   * order of a clockwise ring walk (Dynamo, section 4.6). Members that are the primary of no partition come last.
+   * Cached per partition.
    */
   fallbacks(slot: number): readonly string[] {
     const partition = slot >>> this.#shift;
     const known = this.#fallbacks[partition];
     if (known) return known;
     const seen = new Set<number>(this.replicaIndices(partition));
-    const listed = seen.size;
     for (let step = 1; step < this.partitionCount && seen.size < this.members.length; step++) {
       seen.add(this.owners[(partition + step) & (this.partitionCount - 1)]!);
     }
     for (let index = 0; index < this.members.length; index++) seen.add(index);
-    const walk = Object.freeze([...seen].slice(listed).map((index) => this.members[index]!.id));
+    const members = onePerMachine([...seen].map((index) => this.members[index]!));
+    const walk = Object.freeze(members.slice(this.listLength).map(({ id }) => id));
     this.#fallbacks[partition] = walk;
     return walk;
   }
@@ -319,6 +320,7 @@ function checkContent(content: TableContent): void {
     throw invalid('members are not sorted by id');
   const siteOfPlace = checkSites(content);
   const listLength = listLengthOf(content);
+  const machines = members.map(({ id }) => machineOf(id));
   if (lists.length !== partitionCount * listLength) throw invalid('lists has the wrong length');
   for (let partition = 0; partition < partitionCount; partition++) {
     const list = lists.subarray(partition * listLength, (partition + 1) * listLength);
@@ -326,9 +328,9 @@ function checkContent(content: TableContent): void {
       if (list[place]! >= members.length) throw invalid(`list of partition ${partition} names no member`);
       if (members[list[place]!]!.site !== siteOfPlace[place])
         throw invalid(`list of partition ${partition} names a member of the wrong site`);
-      if (list.indexOf(list[place]!) !== place) {
-        throw invalid(`list of partition ${partition} names a member twice`);
-      }
+      for (let earlier = 0; earlier < place; earlier++)
+        if (machines[list[earlier]!] === machines[list[place]!])
+          throw invalid(`list of partition ${partition} names a member twice, or two of one machine`);
     }
   }
 }

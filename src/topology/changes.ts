@@ -16,9 +16,10 @@
 import { assert } from '../base/assert.ts';
 import { CodedError } from '../base/errors.ts';
 import { formatDuration, plural } from '../base/format.ts';
+import { machineCountOf, machineOf } from '../ring/machines.ts';
 import { place } from '../ring/placement.ts';
 import { checkSiteName, type Site } from '../ring/sites.ts';
-import { checkListLength, listLengthOf, type RingMember, ringMemberOf, Table } from '../ring/table.ts';
+import { checkListLength, listLengthOf, Table } from '../ring/table.ts';
 import { checkAddresses, checkMember, checkWeight, invalidRequest, ringMember } from './checks.ts';
 import type { TopologyRequest } from './request.ts';
 import {
@@ -309,8 +310,15 @@ function startSiteChange(topology: Topology, site: Site, origin: ChangeOrigin): 
 function withFirstSite(topology: Topology, name: string, origin: ChangeOrigin): Topology {
   const epoch = epochAfter(topology);
   const members = topology.members.map((member) => ({ ...member, site: name }));
-  const renamed = new Map(topology.read.members.map((member) => [member.id, { ...member, site: name }]));
-  const read = tableWith(topology.read, epoch, renamed, [{ name, role: 'full' }]);
+  const { partitionCount, replicaCount, owners } = topology.read;
+  const read = new Table({
+    epoch,
+    partitionCount,
+    replicaCount,
+    members: topology.read.members.map((member) => ({ ...member, site: name })),
+    sites: [{ name, role: 'full' }],
+    lists: Uint16Array.from([...owners.keys()].flatMap((at) => [...topology.read.replicaIndices(at)])),
+  });
   const change = {
     kind: 'site',
     id: origin.id,
@@ -425,11 +433,8 @@ function rollBack(topology: Topology, gone: readonly string[], epoch: number): T
  */
 function finishEnrol(topology: Topology, change: TopologyChange, epoch: number): Topology {
   const { members, read, lost } = topology;
-  const renamed = new Map<string, TopologyMember>();
-  if (change.kind === 'replace') renamed.set(lost[0]!.id, topology.member(change.nodes[0]!)!);
-  const other = place(tableWith(read, epoch - 1, renamed), members, {
-    changedSite: topology.siteOf(change.nodes[0]!),
-  });
+  const successors = new Map(change.kind === 'replace' ? [[lost[0]!.id, change.nodes[0]!]] : []);
+  const other = place(read, members, { epoch, successors });
   return new Topology({ epoch, phase: 'copy', members, read, other, change, lost });
 }
 
@@ -456,7 +461,7 @@ function startChange(
     phase: isEnrolling ? 'enrol' : 'copy',
     members,
     read,
-    other: isEnrolling ? undefined : place(tableWith(read, epoch - 1), owners, { sites }),
+    other: isEnrolling ? undefined : place(read, owners, { epoch, sites }),
     change: {
       kind,
       id: origin.id,
@@ -469,32 +474,6 @@ function startChange(
     lost,
   });
   return { topology: next, warnings: replicationWarnings(next) };
-}
-
-/**
- * Returns a copy of the table for another epoch, in which the `renamed` members are replaced by their
- * successors.
- */
-function tableWith(
-  table: Table,
-  epoch: number,
-  renamed: ReadonlyMap<string, RingMember> = new Map(),
-  sites: readonly Site[] = table.sites,
-): Table {
-  if (table.epoch === epoch && renamed.size === 0) return table;
-  const named = table.members.map((member) => renamed.get(member.id) ?? member);
-  const members = named.map(ringMemberOf).sort((a, b) => (a.id < b.id ? -1 : 1));
-  const placeOf = new Map(members.map(({ id }, index) => [id, index]));
-  const indexNow = named.map(({ id }) => placeOf.get(id)!);
-  const { partitionCount, replicaCount, listLength } = table;
-  const lists = new Uint16Array(partitionCount * listLength);
-  for (let partition = 0; partition < partitionCount; partition++) {
-    const old = table.replicaIndices(partition);
-    for (let place = 0; place < listLength; place++) {
-      lists[partition * listLength + place] = indexNow[old[place]!]!;
-    }
-  }
-  return new Table({ epoch, partitionCount, replicaCount, members, sites, lists });
 }
 
 /** Returns true if the member is in the table after the change in progress, or now if there is none. */
@@ -540,10 +519,13 @@ function checkJoiningNode(topology: Topology, member: TopologyMember, gone: read
   if (topology.ghosts.includes(member.id)) {
     throw unavailable(`${member.id} is being removed: wait until that completes, or use another ID`);
   }
-  checkAddresses(
-    member,
-    topology.members.filter(({ id }) => !gone.includes(id)),
-  );
+  const others = topology.members.filter(({ id }) => !gone.includes(id));
+  const sibling = others.find(({ id }) => machineOf(id) === machineOf(member.id));
+  if (sibling !== undefined && (sibling.zone !== member.zone || sibling.site !== member.site))
+    throw invalidRequest(
+      `${member.id} must have the zone and site of ${sibling.id}, whose machine it shares`,
+    );
+  checkAddresses(member, others);
 }
 
 function checkKnown(topology: Topology, ids: readonly string[]): void {
@@ -580,8 +562,9 @@ function replicationWarnings(topology: Topology): string[] {
   const { old, next } = topology;
   if (old === undefined || next.siteListLength >= old.siteListLength) return [];
   const { siteListLength: listLength, replicaCount } = next;
+  const unit = machineCountOf(next.members) < next.members.length ? 'machine' : 'member';
   return [
-    `Only ${plural(listLength, 'member')} will be left: keys have ${plural(listLength, 'replica')} ` +
+    `Only ${plural(listLength, unit)} will be left: keys have ${plural(listLength, 'replica')} ` +
       `instead of ${replicaCount} until others join.`,
   ];
 }

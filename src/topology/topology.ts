@@ -19,6 +19,7 @@
  */
 
 import { assert } from '../base/assert.ts';
+import { onePerMachine } from '../ring/machines.ts';
 import type { Site } from '../ring/sites.ts';
 import type { RingMember, Table } from '../ring/table.ts';
 
@@ -124,13 +125,14 @@ export class Topology {
   /**
    * The members that choose the next epoch: those that serve reads. So neither a joining node that never
    * starts nor a member that has handed over its reads can block it. All members if none serves reads (after
-   * `force`). With several sites they are the replicas of partition 0, so that a large site has no more votes than a small one.
+   * `force`). A machine has one vote, however many processes it runs. With several sites the voters are the replicas of
+   * partition 0, so that a large site has no more votes than a small one.
    */
   get voters(): readonly TopologyMember[] {
     const readers = this.members.filter(({ id }) => this.read.has(id));
     const replicas = this.read.isStretched ? this.read.preferenceListOfPartition(0) : [];
     if (replicas.some((id) => this.has(id))) return readers.filter(({ id }) => replicas.includes(id));
-    return readers.length > 0 ? readers : this.members;
+    return onePerMachine(readers.length > 0 ? readers : this.members);
   }
 
   /** The joining members, which serve no reads yet; empty except in `enrol` and `copy`. */

@@ -24,6 +24,8 @@ export class Group {
   readonly partitions: Set<number> = new Set();
   /** The groups that have the second replica set of a partition that this one owns. */
   readonly mirrors: Set<Group> = new Set();
+  /** The members that are first in one of its lists. A compact table with enough members has one. */
+  readonly primaries: Set<NodeId> = new Set();
   isOwner = false;
   isMirror = false;
 
@@ -76,20 +78,22 @@ export class GroupLayout {
     this.#byName.set(name, group);
     this.groups.set(group.id, group);
     group.partitions.add(partition);
+    group.primaries.add(list[0]!);
     return group;
   }
 
-  /** Gives each group the least loaded member of its first site as the preferred leader. */
+  /** Makes each group's least loaded primary its preferred leader. Groups with the least choice come first. */
   #spreadLeaders(): void {
     const { topology, shares } = this;
-    const shareOf = (id: NodeId): number => shares.get(id) ?? 0;
-    for (const group of this.groups.values()) {
-      const near = group.candidates.filter(
-        (id) => topology.siteOf(id) === topology.siteOf(group.candidates[0]!),
-      );
-      const [leader] = near.sort((a, b) => shareOf(a) - shareOf(b));
+    const led = new Map<NodeId, number>();
+    for (const group of [...this.groups.values()].sort((a, b) => a.primaries.size - b.primaries.size)) {
+      const ledWith = (id: NodeId): number => (led.get(id) ?? 0) + group.partitions.size;
+      const loadOf = (id: NodeId): number => ledWith(id) / topology.member(id)!.weight;
+      const primaries = group.candidates.filter((id) => group.primaries.has(id));
+      const [leader = group.candidates[0]] = primaries.sort((a, b) => loadOf(a) - loadOf(b));
       if (leader === undefined) continue;
-      shares.set(leader, shareOf(leader) + 1);
+      led.set(leader, ledWith(leader));
+      shares.set(leader, (shares.get(leader) ?? 0) + 1);
       group.candidates = [leader, ...group.candidates.filter((id) => id !== leader)];
     }
   }
