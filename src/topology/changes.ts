@@ -21,6 +21,7 @@ import { place } from '../ring/placement.ts';
 import { checkSiteName, type Site } from '../ring/sites.ts';
 import { checkListLength, listLengthOf, Table } from '../ring/table.ts';
 import { checkAddresses, checkMember, checkWeight, invalidRequest, ringMember } from './checks.ts';
+import { membersNamed } from './processes.ts';
 import type { TopologyRequest } from './request.ts';
 import {
   type ChangeKind,
@@ -249,9 +250,10 @@ function startLeave(topology: Topology, id: string, origin: ChangeOrigin): Trans
   if (isDone) return { topology, warnings: [] };
   checkKnown(topology, [id]);
   checkSteady(topology, origin.wall);
-  if (members.length === 1)
+  const nodes = idsNamed(topology, id);
+  if (members.length === nodes.length)
     throw invalidRequest(`${id} is the last member: no other node can take over its data`);
-  return startChange(topology, origin, { kind: 'leave', nodes: [id], leaving: [id] });
+  return startChange(topology, origin, { kind: 'leave', nodes, leaving: nodes });
 }
 
 function startWeightChange(topology: Topology, id: string, weight: number, origin: ChangeOrigin): Transition {
@@ -259,8 +261,9 @@ function startWeightChange(topology: Topology, id: string, weight: number, origi
   checkKnown(topology, [id]);
   if (ringMember(topology.next, id)?.weight === weight) return { topology, warnings: [] };
   checkSteady(topology, origin.wall);
-  const members = topology.members.map((member) => (member.id === id ? { ...member, weight } : member));
-  return startChange(topology, origin, { kind: 'weight', nodes: [id], members });
+  const nodes = idsNamed(topology, id);
+  const members = topology.members.map((each) => (nodes.includes(each.id) ? { ...each, weight } : each));
+  return startChange(topology, origin, { kind: 'weight', nodes, members });
 }
 
 /**
@@ -374,13 +377,14 @@ function startReplace(
   checkKnown(topology, [id]);
   checkSteady(topology, origin.wall);
   if (topology.has(member.id)) throw invalidRequest(`${member.id} is already a member, not a new node`);
-  checkJoiningNode(topology, member, [id]);
-  const empty = partitionsOnlyOf(topology, [id]);
+  const gone = idsNamed(topology, id);
+  checkJoiningNode(topology, member, gone);
+  const empty = partitionsOnlyOf(topology, gone);
   if (empty > 0) {
     throw invalidRequest(`${plural(empty, 'partition')} would lose the last replica: only ${id} holds it`);
   }
-  const members = [...topology.members.filter((other) => other.id !== id), member];
-  return startChange(topology, origin, { kind: 'replace', nodes: [member.id], gone: [id], members });
+  const members = [...topology.members.filter((other) => !gone.includes(other.id)), member];
+  return startChange(topology, origin, { kind: 'replace', nodes: [member.id], gone, members });
 }
 
 /** Starts the change that removes permanently lost members from a steady table. */
@@ -481,6 +485,11 @@ function willOwn(topology: Topology, id: string): boolean {
   return topology.has(id) && (topology.phase === 'enrol' || topology.next.has(id));
 }
 
+/** A request that names a machine applies to all its processes. The first process comes first. */
+function idsNamed({ members }: Topology, name: string): string[] {
+  return membersNamed(members, name).map(({ id }) => id);
+}
+
 /**
  * Returns those of `ids` that are still members.
  *
@@ -496,7 +505,7 @@ function lostAmong(topology: Topology, ids: readonly string[]): string[] {
     topology,
     distinct.filter((id) => !isGone(id)),
   );
-  const lost = distinct.filter((id) => topology.has(id));
+  const lost = [...new Set(distinct.flatMap((id) => idsNamed(topology, id)))];
   if (lost.length === topology.members.length) {
     throw invalidRequest('at least one member must remain, and these are all the members');
   }

@@ -4,6 +4,7 @@
  */
 
 import { CodedError } from '../base/errors.ts';
+import { machineCountOf } from '../ring/machines.ts';
 import { checkSiteName } from '../ring/sites.ts';
 import { type RingMember, type Table, WEIGHT_MAX } from '../ring/table.ts';
 import { EPOCH_MAX, hasTwoTables, type TopologyContent, type TopologyMember } from './topology.ts';
@@ -113,8 +114,8 @@ function checkMembership(content: TopologyContent, tables: readonly Table[]): vo
   }
   if ((phase === 'steady' || phase === 'switch') && lost.length > 0)
     throw invalid('lost members are listed outside enrol and copy');
-  if (phase === 'enrol' && change?.kind === 'replace' && lost.length !== 1)
-    throw invalid('a replacement needs exactly one lost member');
+  if (phase === 'enrol' && change?.kind === 'replace' && machineCountOf(lost) !== 1)
+    throw invalid('a replacement needs exactly one lost member, or those of one machine');
   for (const { id } of lost) {
     const isGone = !ids.has(id) && change!.gone.includes(id) && read.has(id);
     if (!isGone) throw invalid(`${id} is not listed as gone`);

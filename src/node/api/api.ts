@@ -278,6 +278,7 @@ export type FlushDone = (error: CodedError | undefined) => void;
 export interface MemberView {
   readonly id: NodeId;
   readonly host: string;
+  /** It leads to this member alone, also on a machine with several processes. */
   readonly respPort: number;
   readonly peerPort: number;
   readonly httpPort: number;

@@ -8,6 +8,9 @@
 import { type ByteReader, type ByteString, byteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { NodeId } from '../../ports/transport.ts';
+import { machineOf } from '../../ring/machines.ts';
+import type { Table } from '../../ring/table.ts';
+import { membersNamed } from '../../topology/processes.ts';
 import {
   ACCESS_QUERY,
   ACCESS_REPLY,
@@ -96,6 +99,9 @@ export class Evictor implements FamilyHandler {
   #refusedAt = Number.NEGATIVE_INFINITY;
   #announced: FullReason | undefined = undefined;
   #renewAt = 0;
+  /** What the limit was last derived from. */
+  #metadata: ReadonlyMap<ByteString, Uint8Array> = new Map();
+  #table: Table | undefined = undefined;
   /** When each peer's FULL expires. */
   readonly #leases: Map<NodeId, number> = new Map();
 
@@ -112,14 +118,17 @@ export class Evictor implements FamilyHandler {
 
   /** Also called when only the policies of prefixes have changed. */
   #configure(metadata: ReadonlyMap<ByteString, Uint8Array>): void {
-    const { capacity, accesses } = this.#context;
+    const { capacity, accesses, topology, self } = this.#context;
     const { configured } = this.#deps;
+    [this.#metadata, this.#table] = [metadata, topology.read];
+    // The limit is that of the machine, so its processes that hold data divide it.
+    const processes = membersNamed(topology.read.members, machineOf(self)).length || 1;
     const [bytes, policy] = [MAXMEMORY_METADATA_KEY, MAXMEMORY_POLICY_METADATA_KEY].map((name) => {
       const entry = metadata.get(name);
       return entry === undefined ? undefined : byteString(entry);
     });
     capacity.use({
-      bytesMax: bytes === undefined ? configured.bytesMax : Number(bytes) || 0,
+      bytesMax: Math.ceil((bytes === undefined ? configured.bytesMax : Number(bytes) || 0) / processes),
       policy: EVICTION_POLICIES.find((name) => name === (policy ?? configured.policy)) ?? 'noeviction',
     });
     accesses.use(capacity.limit.policy);
@@ -164,6 +173,7 @@ export class Evictor implements FamilyHandler {
     if (accesses.isShared) this.accessSharing.tick(now);
     if (this.#leases.size > 0) this.#expireLeases(now);
     if (capacity.limit.bytesMax === 0 && this.#announced === undefined) return;
+    if (this.#context.topology.read !== this.#table) this.#configure(this.#metadata);
     capacity.tick();
     this.#evictions.tick(now);
     if (replica.size.isCounting) this.#deps.wake();

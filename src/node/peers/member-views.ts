@@ -1,5 +1,6 @@
 /** Builds this node's view of each member from the topology and the links. */
 
+import { withOwnPorts } from '../../topology/processes.ts';
 import type { MemberView } from '../api/api.ts';
 import type { Member } from '../api/options.ts';
 import type { Links } from './links.ts';
@@ -16,7 +17,7 @@ export function memberViews(
   now: number,
   own: OwnState,
 ): readonly MemberView[] {
-  return members.map((member) => {
+  return withOwnPorts(members).map((member) => {
     const link = links.get(member.id);
     if (link === undefined) return selfView(member, links.incarnation, own);
     const view = links.view(link, now);
