@@ -20,6 +20,8 @@ export interface CallOptions {
   readonly deadlineMs?: number | undefined;
 }
 
+export type Spread = 'replicas' | 'nodes';
+
 /** A command, its routing and retry properties, and the parser for its reply. */
 export interface Operation<T> {
   readonly args: readonly Argument[];
@@ -28,8 +30,8 @@ export interface Operation<T> {
   readonly isWrite: boolean;
   /** True if it may be retried even when an earlier attempt may have been applied. */
   readonly isRepeatable: boolean;
-  /** It goes to a random node, whatever the routing. */
-  readonly isSpread?: boolean;
+  /** A read may go to a random one of its replicas or of all nodes, instead of the leader. */
+  readonly spread?: Spread | undefined;
   /** True if it is sent with a request id, which makes a retry safe. */
   readonly takesId?: boolean;
   /**

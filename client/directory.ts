@@ -1,8 +1,8 @@
 /**
  * The client's view of the cluster: known nodes, the links to them, the slot map and the policies.
  *
- * The slot map is fetched from the nodes periodically, when a connection is made or lost, and after a
- * retryable error. A node missing from the map keeps its link for a while if the link works: in a network
+ * The slot map is fetched from the nodes periodically, when a node reports a change, when a connection is made or lost, and
+ * after a retryable error. A node missing from the map keeps its link for a while if the link works: in a network
  * partition each side omits the other, and the client may reach both.
  *
  * A node's map lists only its own site. The client uses one site at a time, and stays connected to the seeds of the others.
@@ -14,7 +14,7 @@ import type { Emitter } from './events.ts';
 import { Link, type LinkOptions } from './link.ts';
 import type { ClientCounters } from './metrics.ts';
 import { type Policies, readPolicies } from './policies.ts';
-import { readTopology, type Topology } from './topology.ts';
+import { readTopology, type Topology, textOf } from './topology.ts';
 
 export interface DirectoryOptions {
   /** A list for each site, in order of preference. */
@@ -67,6 +67,7 @@ export class Directory {
   #refreshedAt = -Infinity;
   #refreshTimer: NodeJS.Timeout | undefined;
   #isRefreshing = false;
+  #isOutdated = false;
   #fetchesPolicies = true;
   #closed = false;
 
@@ -96,6 +97,8 @@ export class Directory {
 
   /** Schedules a rate-limited fetch of the slot map. */
   refresh(): void {
+    // The reply that is on its way may be older than the reason for this call.
+    this.#isOutdated = true;
     if (this.#closed || this.#isRefreshing || this.#refreshTimer !== undefined) return;
     const waitMs = Math.max(0, this.#refreshedAt + refreshIntervalMsMin - performance.now());
     if (waitMs === 0) {
@@ -142,7 +145,8 @@ export class Directory {
     const link = new Link(address, this.#options.link, {
       ready: () => this.#onReady(address),
       lost: (lost, reason, code, wasReady) => this.#onLost(lost, reason, code, wasReady),
-      pushed: (message) => this.#events.pushed(message),
+      pushed: (message) =>
+        textOf(message.items[0]) === 'slots-changed' ? this.refresh() : this.#events.pushed(message),
     });
     this.#links.set(address, link);
     this.#siteOf.set(link, site);
@@ -193,7 +197,7 @@ export class Directory {
       this.#draining.add(link);
     }
     this.#openSeeds();
-    if (time - this.#refreshedAt > this.#options.topologyRefreshMs) this.refresh();
+    if (this.#isOutdated || time - this.#refreshedAt > this.#options.topologyRefreshMs) this.refresh();
   }
 
   /**
@@ -210,6 +214,7 @@ export class Directory {
     if (chosen === undefined) return;
     const { link, connection } = chosen;
     this.#refreshedAt = performance.now();
+    this.#isOutdated = false;
     const done = (): void => {
       this.#isRefreshing = false;
     };

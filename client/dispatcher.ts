@@ -1,9 +1,9 @@
 /**
  * The dispatcher routes each call to a node, retries it when that is safe, and enforces its deadline.
  *
- * A call goes to the first replica of its key that is connected, has not just failed it, and is not cooling
- * down (`cooldowns.ts`). If there is none, it goes to any node. If no node is connected, it waits until its
- * deadline.
+ * A call goes to the leader of its key, or a read to a random replica (`spreadOf`). The other replicas, and then any node,
+ * replace one that is not connected, has just failed the call, or is cooling down (`cooldowns.ts`). If no node is connected,
+ * the call waits until its deadline.
  *
  * Retry rules:
  * - A request that was never sent is retried at once, without using the retry budget.
@@ -16,10 +16,11 @@
  */
 
 import { ErrorReply, NULL_ARRAY, type PushReply, type RespValue } from '../src/resp/value.ts';
+import { SLOT_COUNT } from '../src/ring/slots.ts';
 import { RETRYABLE_CODES, RetryBudget, type RetryBudgetOptions, retryDelayMs } from './backoff.ts';
 import { blockOn } from './blocking-attempt.ts';
 import { BlockingCommands, type WaitHandle } from './blocking-commands.ts';
-import { Call, type CallHost, type CallOptions, type Operation } from './call.ts';
+import { Call, type CallHost, type CallOptions, type Operation, type Spread } from './call.ts';
 import type { Connection } from './connection.ts';
 import { Cooldowns } from './cooldowns.ts';
 import { deadlineMsMax } from './deadlines.ts';
@@ -36,6 +37,8 @@ import { slotOfText } from './topology.ts';
 export interface DispatcherOptions {
   readonly directory: DirectoryOptions;
   readonly deadlineMs: number;
+  /** The consistency of every connection. */
+  readonly consistency: ConsistencyArgs;
   /** Maximum number of calls in flight or waiting for a node. Further calls are rejected. */
   readonly callsMax: number;
   readonly retryBudget: RetryBudgetOptions;
@@ -95,6 +98,8 @@ export class Dispatcher implements CallHost {
   /** Called when the last in-flight call settles during `close`. */
   #onIdle: (() => void) | undefined;
   readonly #hotSlots: HotSlots = new HotSlots();
+  /** By slot. */
+  readonly #writesInFlight: Uint32Array = new Uint32Array(SLOT_COUNT);
 
   constructor(options: DispatcherOptions) {
     this.#options = options;
@@ -123,11 +128,17 @@ export class Dispatcher implements CallHost {
     return this.#directory.policies?.isStrict(key) === true;
   }
 
-  /** Counts a GET, and returns true if it should go to any node instead of the first replica. */
-  isHot(consistency: ConsistencyArgs, key: string, slot: number): boolean {
-    const isEventual =
-      consistency.length === 0 ? this.#directory.policies?.isEventual(key) : consistency.join() === 'PA/EL';
-    return isEventual === true && this.#hotSlots.read(slot, now());
+  /**
+   * Counts a read, and returns where it may go instead of the leader. Under a weaker policy than `EC`, only the node that took
+   * the last write is sure to have it. A read also follows this client's unanswered writes, so that it sees them.
+   */
+  spreadOf(consistency: ConsistencyArgs, key: string, slot: number): Spread | undefined {
+    const override = consistency.length === 0 ? this.#options.consistency : consistency;
+    const preset = override.length === 0 ? this.#directory.policies?.presetOf(key) : override.join();
+    if (preset === 'PA/EL') return this.#hotSlots.read(slot, now()) ? 'nodes' : undefined;
+    return (preset === 'PA/EC' || preset === 'PC/EC') && this.#writesInFlight[slot] === 0
+      ? 'replicas'
+      : undefined;
   }
 
   get callsInFlight(): number {
@@ -180,8 +191,13 @@ export class Dispatcher implements CallHost {
 
   #start(call: Call<unknown>): void {
     this.#calls.add(call);
+    this.#countWrite(call.operation, 1);
     this.#watchDeadlines();
     this.#dispatch(call);
+  }
+
+  #countWrite({ isWrite, slot }: Operation<unknown>, change: number): void {
+    if (isWrite && slot >= 0) this.#writesInFlight[slot]! += change;
   }
 
   #acquireId(keySlot: number): RequestId | undefined {
@@ -254,7 +270,7 @@ export class Dispatcher implements CallHost {
   }
 
   settled(call: Call<unknown>, error: DureError | undefined): void {
-    this.#calls.delete(call);
+    if (this.#calls.delete(call)) this.#countWrite(call.operation, -1);
     this.#waiting.delete(call);
     this.#releaseId(call);
     if (error !== undefined) this.counters.failures += 1;
@@ -345,14 +361,16 @@ export class Dispatcher implements CallHost {
     );
   }
 
-  /** Tries the replicas in preference order, then any node. */
+  /** Tries the replicas, then any node. */
   #sendToAny(call: Call<unknown>, isEligible: ((node: string) => boolean) | undefined): boolean {
-    const { slot: keySlot } = call.operation;
+    const { slot: keySlot, spread } = call.operation;
     const slot = keySlot < 0 ? keySlot : (this.#options.slot ?? keySlot);
     const directory = this.#directory;
     const replicas = slot < 0 ? noNodes : (directory.topology?.nodesOf(slot) ?? noNodes);
-    if (this.#options.routing === 'replicas' && call.operation.isSpread !== true) {
-      for (const address of replicas) {
+    if (this.#options.routing === 'replicas' && spread !== 'nodes') {
+      const first = spread === undefined ? 0 : Math.floor(this.#options.random() * replicas.length);
+      for (let i = 0; i < replicas.length; i++) {
+        const address = replicas[(first + i) % replicas.length]!;
         if (isEligible?.(address) === false) continue;
         if (this.#send(call, directory.link(address), true)) return true;
       }

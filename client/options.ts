@@ -68,8 +68,8 @@ export interface ConnectOptions<T> {
   /** Enables an in-process cache for `get`. Default: disabled. */
   readonly nearCache?: NearCacheOptions | undefined;
   /**
-   * `replicas` sends each request to a replica of its key. `any` sends it to a random node, as a load
-   * balancer would. Default `replicas`.
+   * `replicas` sends writes to the leader of their key, and spreads reads over its replicas. `any` picks a random
+   * node, as a load balancer would. Default `replicas`.
    */
   readonly routing?: 'replicas' | 'any' | undefined;
   /** Number of shared connections to each node, from 1 to 64. Default 1. */
@@ -184,6 +184,7 @@ export function dispatcherOptionsOf<T>(options: ConnectOptions<T>): DispatcherOp
     deadlineMs: checkMilliseconds('deadlineMs', options.deadlineMs ?? 5000),
     callsMax: checkInteger('callsMax', options.callsMax ?? 16_384, 1, 2 ** 20),
     retryBudget: retryBudgetOf(options.retryBudget),
+    consistency: options.consistency === undefined ? [] : consistencyArgs(options.consistency),
     requestIds: options.requestIds !== false,
     routing,
     random,

@@ -1,18 +1,18 @@
 /**
- * The client's copy of the cluster's policies, reduced to which prefixes use a strict quorum or `PA/EL`. For strict keys,
+ * The client's copy of the cluster's policies, reduced to the preset of each prefix and whether it is strict. For strict keys,
  * a write with an unknown outcome is retried only with a request id, and reads bypass the near cache.
  *
  * Policies are refreshed with the slot map. If the nodes lack or deny the command, no prefix is considered
  * strict.
  */
 
-import { utf8Text } from '../src/base/bytes.ts';
 import { MapReply, type RespValue } from '../src/resp/value.ts';
+import { textOf } from './topology.ts';
 
 interface Rule {
   readonly prefix: string;
   readonly isStrict: boolean;
-  readonly isEventual?: boolean;
+  readonly preset?: string | undefined;
 }
 
 /** Sanity limit: a Dure node never sends more rules. */
@@ -34,9 +34,9 @@ export class Policies {
     return this.#rules.find(({ prefix }) => key.startsWith(prefix))?.isStrict === true;
   }
 
-  /** Returns true if the key's policy is `PA/EL`. */
-  isEventual(key: string): boolean {
-    return this.#rules.find(({ prefix }) => key.startsWith(prefix))?.isEventual === true;
+  /** Returns the first word of the key's policy, which is its preset if it has one. */
+  presetOf(key: string): string | undefined {
+    return this.#rules.find(({ prefix }) => key.startsWith(prefix))?.preset;
   }
 }
 
@@ -50,12 +50,7 @@ export function readPolicies(reply: RespValue): Policies {
     const [prefix, policy = ''] = [fields.get('prefix'), fields.get('policy')];
     // Matches `PC/EC` or `R=1 W=3 STRICT`, for example.
     const isStrict = /^PC\/|\bSTRICT\b/.test(policy);
-    if (prefix !== undefined) rules.push({ prefix, isStrict, isEventual: policy.startsWith('PA/EL') });
+    if (prefix !== undefined) rules.push({ prefix, isStrict, preset: policy.split(' ')[0] });
   }
   return new Policies(rules);
-}
-
-function textOf(value: RespValue): string {
-  if (value instanceof Uint8Array) return utf8Text(value);
-  return typeof value === 'string' ? value : '';
 }

@@ -56,8 +56,8 @@ export class RemoteStore implements Store {
     const limits = sharedDeadline(options, this.deadlineMs);
     try {
       const operation = getOperation(consistency, key);
-      const isSpread = this.#dispatcher.isHot(consistency, key, operation.slot);
-      return await this.#dispatcher.call(isSpread ? { ...operation, isSpread } : operation, options);
+      const spread = this.#dispatcher.spreadOf(consistency, key, operation.slot);
+      return await this.#dispatcher.call({ ...operation, spread }, options);
     } catch (error) {
       if (!(error instanceof DureError) || error.code !== 'WRONGTYPE') throw error;
       // The key holds a collection, which DURE.GET returns as JSON.
@@ -70,7 +70,9 @@ export class RemoteStore implements Store {
     key: string,
     options: CallOptions | undefined,
   ): Promise<RawVersions> {
-    return this.#dispatcher.call(getVersionsOperation(consistency, key), options);
+    const operation = getVersionsOperation(consistency, key);
+    const spread = this.#dispatcher.spreadOf(consistency, key, operation.slot);
+    return this.#dispatcher.call(spread === 'replicas' ? { ...operation, spread } : operation, options);
   }
 
   put(

@@ -1,5 +1,5 @@
 /**
- * The slot map from `CLUSTER SLOTS`: the replicas of each slot, in preference order.
+ * The slot map from `CLUSTER SLOTS`: the replicas of each slot, the leader first.
  *
  * It is only a routing hint. Any node serves any key at the cost of an extra hop, so a stale map affects
  * latency but never correctness.
@@ -41,7 +41,7 @@ export class Topology {
     this.nodes = [...new Set(lists.flat())].sort();
   }
 
-  /** Returns the replicas of a slot in preference order, or none if the map omits the slot. */
+  /** Returns the replicas of a slot, the leader first, or none if the map omits the slot. */
   nodesOf(slot: number): readonly string[] {
     return this.#lists[this.#listOf[slot]!]!;
   }
@@ -54,7 +54,7 @@ export class Topology {
   }
 }
 
-function textOf(value: RespValue | undefined): string {
+export function textOf(value: RespValue | undefined): string {
   if (value instanceof Uint8Array) return utf8Text(value);
   return typeof value === 'string' ? value : '';
 }

@@ -1,6 +1,6 @@
 /**
  * Clients of Redis Cluster, each as its users have it by default, while a node joins and another leaves: no call fails,
- * and the maps that nodes show (CLUSTER SLOTS, SHARDS, NODES) are those of the topology.
+ * and the maps that nodes show (CLUSTER SLOTS, SHARDS, NODES) have the replicas of the topology.
  */
 
 import assert from 'node:assert/strict';
@@ -44,8 +44,11 @@ function ioredisCluster(ports: readonly number[]): Driven {
   };
 }
 
-async function nodeRedisCluster(ports: readonly number[]): Promise<Driven> {
-  const client = createCluster({ rootNodes: ports.map((port) => ({ url: `redis://${host}:${port}` })) });
+async function nodeRedisCluster(ports: readonly number[], refreshMs = 5000): Promise<Driven> {
+  const client = createCluster({
+    rootNodes: ports.map((port) => ({ url: `redis://${host}:${port}` })),
+    topologyRefreshOnReconnectionAttemptStrategy: refreshMs,
+  });
   client.on('error', () => {});
   await client.connect();
   return {
@@ -113,22 +116,24 @@ class Load {
   }
 }
 
-/** RESP ports of the owners of each slot, the master first. */
+/** The RESP ports of the replicas of each slot, sorted. The last slots are left out: a node that leads nothing has one. */
 type Map16 = readonly (readonly number[])[];
 
 function mapOfTopology({ lists, members }: TopologyResponse): Map16 {
   const { ids, read } = lists!;
   const portOf = new Map(members.map(({ id, respPort }) => [id, respPort!]));
   const slotsEach = slotCount / read.length;
-  return Array.from({ length: slotCount }, (_, slot) =>
-    read[Math.floor(slot / slotsEach)]!.map((index) => portOf.get(ids[index]!)!),
+  return Array.from({ length: slotCount - 8 }, (_, slot) =>
+    read[Math.floor(slot / slotsEach)]!.map((index) => portOf.get(ids[index]!)!).sort(),
   );
 }
 
-/** What CLUSTER SLOTS, SHARDS and NODES of a node say; they must say the same. */
+/** What CLUSTER SLOTS, SHARDS and NODES of a node say at one moment; they must say the same. */
 async function mapOfClients(client: Redis): Promise<Map16> {
   const map: number[][] = new Array(slotCount);
-  const slots = (await client.cluster('SLOTS')) as unknown as readonly (readonly unknown[])[];
+  const names = ['SLOTS', 'SHARDS', 'NODES'];
+  const replies = await client.pipeline(names.map((name) => ['cluster', name])).exec();
+  const [slots, shards, text] = replies!.map(([, reply]) => reply) as [unknown[][], unknown[][], string];
   for (const [from, to, ...nodes] of slots) {
     const ports = nodes.map((node) => Number((node as readonly unknown[])[1]));
     for (let slot = Number(from); slot <= Number(to); slot++) map[slot] = ports;
@@ -136,23 +141,20 @@ async function mapOfClients(client: Redis): Promise<Map16> {
   // Slot 0 lists all nodes, beginning with the replicas of its partition.
   assert.deepEqual(new Set(map[0]), new Set(map.flat()));
   map[0] = map[0]!.slice(0, map[1]!.length);
-  const shards = (await client.call('CLUSTER', 'SHARDS')) as readonly (readonly unknown[])[];
   for (const shard of shards) {
-    const [, ranges, , nodes] = shard as readonly [string, readonly number[], string, readonly unknown[][]];
+    const [, ranges, , nodes] = shard as [string, readonly number[], string, readonly unknown[][]];
     const ports = nodes.map((node) => Number(node[node.indexOf('port') + 1]));
     for (let i = 0; i < ranges.length; i += 2) {
       assert.deepEqual(map[ranges[i]!], ports, `SHARDS and SLOTS of slot ${ranges[i]}`);
     }
   }
-  const lines = String(await client.cluster('NODES'))
-    .trim()
-    .split('\n');
+  const lines = text.trim().split('\n');
   for (const line of lines) {
     const [, address, , , , , , , ...ranges] = line.split(' ') as [string, string, ...string[]];
     const port = Number(/:(\d+)@/.exec(address)![1]);
     for (const range of ranges) assert.equal(map[Number(range.split('-')[0])]![0], port, `NODES: ${line}`);
   }
-  return map;
+  return map.slice(0, slotCount - 8).map((ports) => ports.toSorted());
 }
 
 /** Waits until everybody knows a steady epoch of so many members, and checks the maps as soon as they do. */
@@ -299,5 +301,21 @@ describe('clients of Redis Cluster while nodes come and go', () => {
     await ended;
     assert.equal(complained, '');
     assert.deepEqual(cluster.crashes, []);
+  });
+
+  it('ioredis Cluster and node-redis cluster go on when the leader of three nodes, their only seed, dies', async (test) => {
+    const client = new Redis({ host, port: cluster.nodes[0]!.respPort });
+    const [[, , [, port]]] = (await client.cluster('SLOTS')) as unknown as [[0, 0, [string, number]]];
+    client.disconnect();
+    const leader = cluster.nodes.find(({ respPort }) => respPort === port)!;
+    const clients = [ioredisCluster([port]), await nodeRedisCluster([port], 100)];
+    test.after(() => Promise.all(clients.map((each) => each.close())));
+    for (const each of clients) await each.set(each.name, 'before');
+    await cluster.kill(leader);
+    for (const each of clients)
+      await until(
+        async () => (await each.get(each.name).catch(() => null)) === 'before',
+        `${each.name} reads`,
+      );
   });
 });

@@ -25,6 +25,7 @@ import {
   type PolicyEntry,
   type ReadDone,
   type RequestOptions,
+  type Routes,
   type ScanDone,
   type TopologyDone,
   type TopologyRequest,
@@ -328,6 +329,13 @@ export class FakeNode implements NodeApi {
     this.#put(key, body);
     return this.progress();
   }
+
+  /** The first replica of each partition leads. A new object each time, because tests change `dead` at will. */
+  routesOf(table: Table): Routes {
+    return Array.from({ length: table.partitionCount }, (_, at) => table.preferenceListOfPartition(at));
+  }
+
+  onRoutesChanged(): void {}
 
   groupOf(): number {
     return -1;

@@ -125,6 +125,13 @@ export class FakeNode {
     if (server !== undefined) await new Promise<void>((resolve) => server.close(() => resolve()));
   }
 
+  /** Sends a message to all connections. */
+  push(message: RespValue): void {
+    const writer = new ByteWriter(64);
+    encodeReply(writer, message, 3);
+    for (const socket of this.#sockets) socket.write(writer.view());
+  }
+
   /** Breaks all connections, and goes on listening. */
   cut(): void {
     for (const socket of this.#sockets) socket.destroy();

@@ -7,6 +7,7 @@
 import assert from 'node:assert/strict';
 import type { ByteReader } from '../../src/base/bytes.ts';
 import { ByteWriter } from '../../src/base/bytes.ts';
+import { ROLES } from '../../src/node/groups/messages.ts';
 import type { NodeId, TransportHandler } from '../../src/ports/transport.ts';
 import { TIMESTAMP_BYTES } from '../../src/rows/row.ts';
 import {
@@ -57,7 +58,7 @@ function newPipe(): Pipe {
 }
 
 /** Messages that come and go by themselves: not traced. */
-const background: ReadonlySet<string> = new Set(['ping', 'pong', 'past', 'interest', 'any-changed']);
+const background: ReadonlySet<string> = new Set(['ping', 'pong', 'past', 'interest', 'any-changed', 'roles']);
 
 export abstract class PumpedNetwork {
   readonly #ids: NodeId[] = [];
@@ -340,7 +341,7 @@ function skipFamily(type: number, reader: ByteReader): string {
   if (Math.floor(type / 10) === FAMILY_GROUPS) {
     reader.u48();
     reader.blobReader();
-    return 'log';
+    return type === ROLES ? 'roles' : 'log';
   }
   if (type === READ_BATCH) {
     for (let left = reader.u8(); left > 0; left--) {

@@ -17,12 +17,14 @@ const topicBytesMax = 256;
 
 const advertised: WeakMap<PubSubApi, Map<string, Advertisement>> = new WeakMap();
 
-function topicOf({ session }: Call): string {
+type Caller = Pick<Call, 'node' | 'session'>;
+
+function topicOf({ session }: Caller): string {
   return `cluster-client ${applicationOf(session)}`.slice(0, topicBytesMax);
 }
 
 /** Records that the caller's application is a cluster client, until this node restarts. */
-export function recordClusterApplication(call: Call): void {
+export function recordClusterApplication(call: Caller): void {
   const { node } = call;
   const own = advertised.get(node.pubsub) ?? new Map<string, Advertisement>();
   advertised.set(node.pubsub, own);
@@ -37,10 +39,10 @@ export function recordClusterApplication(call: Call): void {
   }
 }
 
-export function isClusterApplication(call: Call): boolean {
+export function isClusterApplication(call: Caller): boolean {
   const { node, session } = call;
   // The node that the client fetched its map from may have restarted since.
-  if (session.routing.kind === 'cluster') recordClusterApplication(call);
+  if (session.routing === 'cluster') recordClusterApplication(call);
   const topic = topicOf(call);
   return advertised.get(node.pubsub)?.has(topic) === true || node.pubsub.subscribedNodes(topic).length > 0;
 }

@@ -1,106 +1,32 @@
-/**
- * CLUSTER: presents the ring in Redis Cluster's terms, so that cluster-aware clients connect directly to a
- * replica of the key.
- *
- * Redis has a master and its replicas for each slot range, whereas Dure has a preference list. The first
- * *live* node of the list is reported as the master and the other live nodes as replicas, so a node is the
- * master of some slots and a replica of others. The map is only a routing hint: any node serves any key, and
- * only a draining or decommissioned node sends ASK or MOVED (`src/commands/core/redirect.ts`).
- */
+/** CLUSTER: presents the cluster in Redis Cluster's terms, so that cluster clients connect directly to the leader of a key. */
 
 import { bytesOf, utf8Text } from '../../base/bytes.ts';
-import type { MemberView, NodeApi } from '../../node/api/api.ts';
+import type { MemberView } from '../../node/api/api.ts';
 import { nodeIdHex } from '../../node/shared/id-hex.ts';
 import { partitionsWithoutQuorum } from '../../node/status/availability.ts';
-import type { NodeId } from '../../ports/transport.ts';
 import { cacheEncoding } from '../../resp/encoder.ts';
 import { MapReply, type RespValue, VerbatimReply } from '../../resp/value.ts';
 import { SLOT_COUNT, slotOf } from '../../ring/slots.ts';
-import type { Table } from '../../ring/table.ts';
 import { refuse } from '../core/arguments.ts';
 import type { Call, HandlerTable } from '../core/command.ts';
 import { errorReply } from '../core/error-replies.ts';
-import { siteMembersOf, siteTableOf } from '../core/own-site.ts';
+import { siteMembersOf } from '../core/own-site.ts';
 import { recordClusterApplication } from './cluster-applications.ts';
 import { asksAnotherForKeys, isGlide, recordSlotMap } from './glide.ts';
+import { type SlotMap, type SlotRange, slotMapOf } from './slot-map.ts';
 
 /** A node's additional names and addresses (a map in RESP3, an array in RESP2). Always empty. */
 const noMetadata = new MapReply([]);
 
-/** Slots `from` to `to` inclusive, and the nodes that serve them, in order of preference. */
-interface SlotRange {
-  readonly from: number;
-  readonly to: number;
-  readonly nodes: readonly MemberView[];
-}
-
-/**
- * Returns the nodes to advertise for a partition: its live replicas that have a Redis port, if there are any.
- */
-function servingNodesOf(
-  listed: readonly MemberView[],
-  members: ReadonlyMap<string, MemberView>,
-): readonly MemberView[] {
-  const withPort = listed.filter((member) => member.respPort > 0);
-  const live = withPort.filter((member) => member.live);
-  if (live.length > 0) return live;
-  if (withPort.length > 0) return withPort;
-  // Embedded replicas without a Redis port are reached through any node that has one.
-  const others = [...members.values()].filter((member) => member.live && member.respPort > 0);
-  return others.length > 0 ? others : listed;
-}
-
-/**
- * Returns the members as advertised to clients. A draining node reports itself as down, so that clients move
- * away.
- */
-function advertisedMembers({ node, context }: Call): readonly MemberView[] {
-  const members = siteMembersOf(node);
-  if (!context.server.isDraining) return members;
-  return members.map((member) => (member.id === node.id ? { ...member, live: false } : member));
-}
-
-/** Returns the node that is advertised as the master of a slot. */
-export function primaryOf(call: Call, slot: number): NodeId | undefined {
-  const members = new Map(advertisedMembers(call).map((member) => [member.id, member]));
-  const listed = siteTableOf(call.node)
-    .preferenceList(slot)
-    .flatMap((id) => members.get(id) ?? []);
-  return servingNodesOf(listed, members)[0]?.id;
-}
+/** The encoded replies to CLUSTER SLOTS. */
+const withReplicas: WeakMap<SlotMap, readonly RespValue[]> = new WeakMap();
+const withoutReplicas: WeakMap<SlotMap, readonly RespValue[]> = new WeakMap();
 
 /** Returns true if DBSIZE, KEYS and SCAN must reply as if this node had no keys (`glide.ts`). */
 export function isKeylessFor(call: Call): boolean {
-  return isGlide(call.session) && asksAnotherForKeys(call, primaryOf(call, 0) === call.node.id);
-}
-
-/**
- * The cached slot map and the ring it was built from. Cluster clients poll it every few seconds, and all at
- * once after a failure.
- */
-interface SlotMap {
-  readonly table: Table;
-  readonly members: string;
-  readonly ranges: readonly SlotRange[];
-  /** The reply to CLUSTER SLOTS. */
-  readonly slots: readonly RespValue[];
-  /** The same reply without replicas, built on first use. */
-  primaries?: readonly RespValue[];
-}
-const slotMaps: WeakMap<NodeApi, SlotMap> = new WeakMap();
-
-function slotMapOf(call: Call): SlotMap {
-  const table = siteTableOf(call.node);
-  const advertised = advertisedMembers(call);
-  const members = advertised
-    .map(({ id, live, host, respPort }) => `${id} ${live} ${host} ${respPort}`)
-    .join();
-  const last = slotMaps.get(call.node);
-  if (last?.table === table && last.members === members) return last;
-  const ranges = rangesOf(table, advertised);
-  const slotMap = { table, members, ranges, slots: cacheEncoding(withOnePrimary(ranges).map(slotsReply)) };
-  slotMaps.set(call.node, slotMap);
-  return slotMap;
+  return (
+    isGlide(call.session) && asksAnotherForKeys(call, slotMapOf(call.context).stableMaster === call.node.id)
+  );
 }
 
 /**
@@ -121,16 +47,17 @@ function withOnePrimary(ranges: readonly SlotRange[]): readonly SlotRange[] {
 
 function slots(call: Call): void {
   recordClusterApplication(call);
-  const slotMap = slotMapOf(call);
-  if (!isGlide(call.session)) {
-    call.reply(slotMap.slots);
-    return;
+  const map = slotMapOf(call.context);
+  const hidesReplicas = isGlide(call.session);
+  if (hidesReplicas) recordSlotMap(call.session, map.stableMaster === call.node.id);
+  const replies = hidesReplicas ? withoutReplicas : withReplicas;
+  if (!replies.has(map)) {
+    const ranges = hidesReplicas
+      ? map.ranges.map((range) => ({ ...range, nodes: range.nodes.slice(0, 1) }))
+      : withOnePrimary(map.ranges);
+    replies.set(map, cacheEncoding(ranges.map(slotsReply)));
   }
-  recordSlotMap(call.session, slotMap.ranges[0]!.nodes[0]!.id === call.node.id);
-  slotMap.primaries ??= cacheEncoding(
-    slotMap.ranges.map((range) => slotsReply({ ...range, nodes: range.nodes.slice(0, 1) })),
-  );
-  call.reply(slotMap.primaries);
+  call.reply(replies.get(map)!);
 }
 
 function slotsReply({ from, to, nodes }: SlotRange): RespValue {
@@ -140,30 +67,11 @@ function slotsReply({ from, to, nodes }: SlotRange): RespValue {
   return [from, to, ...advertised];
 }
 
-/** Returns the slot ranges of the ring, merging adjacent partitions that are served by the same nodes. */
-function rangesOf(table: Table, advertised: readonly MemberView[]): readonly SlotRange[] {
-  const members = new Map(advertised.map((member) => [member.id, member]));
-  const ranges: SlotRange[] = [];
-  let previous = '';
-  for (let partition = 0; partition < table.partitionCount; partition++) {
-    const from = table.firstSlotOf(partition);
-    const listed = table.preferenceListOfPartition(partition).flatMap((id) => members.get(id) ?? []);
-    const nodes = servingNodesOf(listed, members);
-    const ids = nodes.map((member) => member.id).join(' ');
-    const to = from + table.slotsPerPartition - 1;
-    const last = ranges.at(-1);
-    if (last !== undefined && ids === previous) ranges[ranges.length - 1] = { ...last, to };
-    else ranges.push({ from, to, nodes });
-    previous = ids;
-  }
-  return ranges;
-}
-
 /** CLUSTER SHARDS. Slots with the same node list form a shard, whose first node is the master. */
 function shards(call: Call): void {
   recordClusterApplication(call);
   const shardsByIds = new Map<string, { readonly slots: number[]; readonly nodes: readonly MemberView[] }>();
-  for (const { from, to, nodes } of slotMapOf(call).ranges) {
+  for (const { from, to, nodes } of slotMapOf(call.context).ranges) {
     const ids = nodes.map((member) => member.id).join(' ');
     const shard = shardsByIds.get(ids) ?? { slots: [], nodes };
     shardsByIds.set(ids, shard);
@@ -200,7 +108,7 @@ function nodes(call: Call): void {
   recordClusterApplication(call);
   const { node } = call;
   const slotsOf = new Map<string, string[]>();
-  for (const range of slotMapOf(call).ranges) {
+  for (const range of slotMapOf(call.context).ranges) {
     const id = range.nodes[0]!.id;
     const list = slotsOf.get(id) ?? [];
     slotsOf.set(id, list);
@@ -239,7 +147,7 @@ function info(call: Call): void {
   const members = siteMembersOf(node);
   const partitions = node.table.partitionCount;
   const served = (partitions - partitionsWithoutQuorum(node)) * (SLOT_COUNT / partitions);
-  const primaries = new Set(slotMapOf(call).ranges.map((range) => range.nodes[0]!.id));
+  const primaries = new Set(slotMapOf(call.context).ranges.map((range) => range.nodes[0]!.id));
   const fields: readonly (readonly [string, string | number])[] = [
     ['cluster_state', served > 0 ? 'ok' : 'fail'],
     ['cluster_slots_assigned', SLOT_COUNT],

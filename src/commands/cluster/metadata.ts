@@ -33,7 +33,7 @@ export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
         syntax: '',
         order: 'free',
         differs:
-          'The first live node of a preference list is reported as the master and the other live nodes as replicas (Valkey GLIDE is shown no replicas). Slot 0 lists all other nodes as replicas, so that redis-py sees one primary. Any node serves any key: only a decommissioned node sends `MOVED`, and only a draining node sends `ASK`, both only to a connection that has asked for the slot map or routes its keys by it.',
+          'The master is the leader of the slot, and the replicas are its live, complete followers (Valkey GLIDE is shown none). A node that leads nothing is the master of one of the last slots. Slot 0 lists all other nodes as replicas, so that redis-py sees one primary. Any node serves any key: only a decommissioned node sends `MOVED`, and only a draining node sends `ASK`, both only to cluster clients.',
       },
       {
         name: 'shards',
@@ -48,7 +48,7 @@ export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
         syntax: '',
         order: 'free',
         differs:
-          'As `CLUSTER SLOTS`. Slots with the same preference list form a shard, so a node belongs to several shards.',
+          'As `CLUSTER SLOTS`. Slots with the same nodes form a shard, so a node belongs to several shards.',
       },
       {
         name: 'nodes',
@@ -62,7 +62,7 @@ export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
         complexity: 'O(N) where N is the number of partitions',
         syntax: '',
         order: 'free',
-        differs: 'Every node is a master, of the slots whose preference list it heads.',
+        differs: 'Every node is a master, as in `CLUSTER SLOTS`.',
       },
       {
         name: 'info',

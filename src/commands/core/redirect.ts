@@ -32,14 +32,12 @@ export function redirectionOf(call: Call): ErrorReply | undefined {
   return new ErrorReply(isMember ? 'ASK' : 'MOVED', `${slot} ${other.host}:${other.respPort}`);
 }
 
-/** Returns the first other replica of a slot that accepts Redis clients, preferring a live one. */
+/** Returns another replica of a slot that accepts Redis clients: the leader, or else a live one, or else any. */
 function otherReplica({ node }: Call, slot: number): MemberView | undefined {
+  const table = siteTableOf(node);
   const members = new Map(node.members().map((member) => [member.id, member]));
-  const others = siteTableOf(node)
-    .preferenceList(slot)
-    .flatMap((id) => {
-      const member = id === node.id ? undefined : members.get(id);
-      return member === undefined || member.respPort === 0 ? [] : [member];
-    });
+  const others = [...node.routesOf(table)[table.partitionOfSlot(slot)]!, ...table.preferenceList(slot)]
+    .flatMap((id) => members.get(id) ?? [])
+    .filter(({ id, respPort }) => id !== node.id && respPort > 0);
   return others.find(({ live }) => live) ?? others[0];
 }

@@ -10,7 +10,7 @@ import { matchesGlob, PATTERN_CHARS_MAX } from '../../base/glob.ts';
 import { TOPIC_CHANNEL, TOPIC_PATTERN, TOPIC_SHARD, type TopicKind } from '../../node/api/pubsub.ts';
 import { type ErrorReply, PushReply, Replies, type RespValue } from '../../resp/value.ts';
 import { slotOf } from '../../ring/slots.ts';
-import { primaryOf } from '../cluster/commands.ts';
+import { masterOf, slotMapOf } from '../cluster/slot-map.ts';
 import { refuse } from '../core/arguments.ts';
 import type { Call, Command, HandlerTable } from '../core/command.ts';
 import { errorReply, replyOfError } from '../core/error-replies.ts';
@@ -172,7 +172,8 @@ function counting(kind: TopicKind): (call: Call) => void {
       call,
       names,
       (name, _, done) => {
-        if (kind === TOPIC_SHARD && primaryOf(call, slotOf(name)) !== node.id) done(undefined, 0);
+        if (kind === TOPIC_SHARD && masterOf(slotMapOf(call.context), slotOf(name)) !== node.id)
+          done(undefined, 0);
         else node.pubsub.count(kind, name, (subscribers) => done(undefined, subscribers));
       },
       (counts) => call.reply(names.flatMap((name, at): RespValue[] => [bytesOf(name), counts[at]!])),

@@ -316,6 +316,12 @@ export interface MemberView {
   readonly settledEpoch: number;
 }
 
+/**
+ * For each partition, its live and complete replicas, or all if there are none. The first is the leader, or else the one that
+ * is preferred as the next.
+ */
+export type Routes = readonly (readonly NodeId[])[];
+
 /** Hinted handoff statistics (`src/node/handoff/`): counters since startup, and gauges. */
 export interface HintStats {
   /** Number of hints stored for other members, and the total size of their keys and rows. */
@@ -534,6 +540,10 @@ export interface NodeApi extends KeysApi {
   writeNow(key: ByteString, body: RowBody, options: RequestOptions): WriteProgress | undefined;
   /** Returns a number that is equal for the keys of one group; -1 if some requests for the key bypass its log. */
   groupOf(key: ByteString, options: RequestOptions): number;
+  /** Returns the same object until a leader, liveness or the topology changes. */
+  routesOf(table: Table): Routes;
+  /** Sets the function that is called when the last result of `routesOf` may have become outdated. */
+  onRoutesChanged(listener: () => void): void;
   /**
    * Lists the cluster's live keys in pages of about `count`. Start with cursor 0 and continue until it is 0
    * again.

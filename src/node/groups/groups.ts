@@ -27,6 +27,7 @@ import { GroupMember } from './group-member.ts';
 import { receivePiece, sendLargeResults } from './large-results.ts';
 import type { Group } from './layout.ts';
 import { GroupLayout, unitOf } from './layout.ts';
+import { LeaderDirectory } from './leader-directory.ts';
 import type { Answer, RequestBatch } from './messages.ts';
 import {
   ANSWER,
@@ -35,6 +36,7 @@ import {
   LOG,
   REPLY_PIECE,
   REQUESTS,
+  ROLES,
   readAnswer,
   readRequestBatch,
   refusalOf,
@@ -69,6 +71,7 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
   readonly lane: Environment['lane'];
   readonly compare: Environment['compare'];
   readonly members: Map<number, GroupMember> = new Map();
+  readonly directory: LeaderDirectory = new LeaderDirectory(this);
   layout: GroupLayout;
   /** While it is set, this node neither votes nor takes entries. */
   isSuspended = false;
@@ -180,6 +183,7 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
     // A disk that has lost epochs has also lost the partitions that it gained in them.
     if (this.context.readiness.reason === 'lost') this.markIncomplete();
     this.#router.topologyChanged();
+    this.directory.invalidate();
     this.#scheduleAll();
     this.#slowTickAt = 0;
   }
@@ -274,6 +278,7 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
       if (part instanceof GroupMember && this.members.get(part.replica.group.id) === part)
         this.#active.add(part);
     }
+    if (this.leaderships !== this.directory.leaderships) this.directory.update(this.members.values());
     this.#barriers.check();
     this.#runOrigin();
     this.#isEndingIteration = false;
@@ -293,6 +298,7 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
       return;
     }
     this.#slowTickAt = now + slowTickMs;
+    this.directory.update(this.members.values());
     for (const member of this.members.values()) {
       member.tick(now);
       if (member.leader !== undefined) continue;
@@ -323,7 +329,8 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
     else if (type === ANSWER) this.#onAnswer(from, id, readAnswer(reader));
     else if (type === FIND_LEADER) this.#onFind(from, id, reader.f64());
     else if (type === REPLY_PIECE) this.#onPiece(from, id, reader);
-    else if (type === FRAMES_LOST) this.#resendTo(from);
+    else if (type === FRAMES_LOST) this.#resendTo(link);
+    else if (type === ROLES) this.directory.receive(from, reader);
   }
 
   #onFind(from: NodeId, id: number, suspected: Ballot): void {
@@ -388,10 +395,12 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
   /** The frames may have held requests as well as answers. */
   framesLost(link: Link): void {
     sendMessage(this.context.links.oneWayWriter(link), FRAMES_LOST, 0, () => {});
-    this.#resendTo(link.member.id);
+    this.#resendTo(link);
   }
 
-  #resendTo(peer: NodeId): void {
+  #resendTo(link: Link): void {
+    const peer = link.member.id;
+    this.directory.sendTo(link);
     for (const stream of this.#router.streams.values()) if (stream.search.leader === peer) stream.resend();
   }
 
@@ -403,7 +412,9 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
     }
   }
 
-  livenessChanged(): void {
+  livenessChanged(link: Link): void {
+    if (link.live) this.directory.sendTo(link);
+    this.directory.invalidate();
     this.#slowTickAt = 0;
     this.#router.livenessChanged();
   }

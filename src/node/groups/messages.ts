@@ -35,6 +35,8 @@ export const ANSWER: number = LOG + 3;
 export const REPLY_PIECE: number = LOG + 4;
 /** Tells a peer that some of its frames did not arrive. It has no group. */
 export const FRAMES_LOST: number = LOG + 5;
+/** See `leader-directory.ts`. It has no group. */
+export const ROLES: number = LOG + 6;
 
 /** Returns false if there is no connection. */
 export function sendMessage(

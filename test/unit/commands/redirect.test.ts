@@ -137,6 +137,21 @@ describe('the evidence that a client follows redirections', () => {
     assert.equal(follows.indexOf(true) + 1, 13);
   });
 
+  test('is the slot map of its application, for a library that fails calls on a closed connection', () => {
+    const { dispatcher, facts } = fakeServer(new FakeNode(3));
+    const connect = (library: string, line: string): boolean => {
+      const client = new FakeClient(dispatcher, facts);
+      client.ask(`client setinfo lib-name ${library}`);
+      client.ask(line);
+      return client.session.followsRedirections;
+    };
+    const libraries = ['node-redis', 'GlideJS', 'ioredis'];
+    const follow = (line: string): boolean[] => libraries.map((library) => connect(library, line));
+    assert.deepEqual(follow('get k'), [false, false, false]);
+    follow('cluster slots');
+    assert.deepEqual(follow('get k'), [true, true, false]);
+  });
+
   test('is not one slot used many times, nor a run after a key of another primary', () => {
     const node = new FakeNode(3);
     const { client, dispatcher, facts } = fakeServer(node);

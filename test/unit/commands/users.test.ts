@@ -107,7 +107,7 @@ describe('a user with keys of one prefix', () => {
   it('is not told where a key lies that is not theirs', () => {
     const { node, bob, facts } = scene();
     facts.isDraining = true;
-    bob.session.routing.kind = 'cluster';
+    bob.session.routing = 'cluster';
     const gone = (): CodedError => new CodedError('unavailable', 'fail', 'this node is draining');
     node.failures.push(gone());
     assert.match(bob.ask('get app:1'), /^-ASK \d+ /);

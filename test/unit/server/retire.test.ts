@@ -76,7 +76,7 @@ test('a blocked client is closed without a reply', async (context) => {
 
 test('a client that follows redirections stays connected', async (context) => {
   const { server, client, session } = await connected(context);
-  session.routing.kind = 'cluster';
+  session.routing = 'cluster';
   server.closeRetiredConnections();
   client.send('ECHO b\r\n');
   await client.expect('$1\r\nb\r\n');
