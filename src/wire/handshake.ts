@@ -53,6 +53,15 @@ export interface Welcome {
   readonly kind: 'welcome';
   readonly nodeId: NodeId;
   readonly bootId: number;
+  /** See `firstTableInUse`. */
+  readonly firstTable?: FirstTable | undefined;
+}
+
+/** A node's table of epoch 1, which it derives from its configuration. */
+export interface FirstTable {
+  /** True if it is that of releases up to 0.3.0. */
+  readonly isReleased: boolean;
+  readonly hash: number;
 }
 
 /** Rejects the connection, with a reason. */
@@ -82,6 +91,9 @@ export function encodeHandshake(message: Handshake): Uint8Array {
       writer.u8(kindWelcome);
       writer.text(message.nodeId);
       writer.u32(message.bootId);
+      if (message.firstTable === undefined) break;
+      writer.u8(Number(message.firstTable.isReleased));
+      writer.u32(message.firstTable.hash);
       break;
     case 'refusal':
       writer.u8(kindRefusal);
@@ -131,8 +143,11 @@ function readBody(reader: ByteReader): Handshake {
         nodeIdExpected: reader.text(),
         bootId: reader.u32(),
       };
-    case kindWelcome:
-      return { kind: 'welcome', nodeId: reader.text(), bootId: reader.u32() };
+    case kindWelcome: {
+      const welcome: Welcome = { kind: 'welcome', nodeId: reader.text(), bootId: reader.u32() };
+      if (reader.remaining === 0) return welcome;
+      return { ...welcome, firstTable: { isReleased: reader.u8() === 1, hash: reader.u32() } };
+    }
     case kindRefusal:
       return { kind: 'refusal', reason: utf8Text(reader.blob()) };
     default:
@@ -152,6 +167,27 @@ export interface HandshakeIdentity {
   readonly memberIds: ReadonlySet<NodeId>;
   /** The topology epoch of `memberIds`. */
   readonly epoch: number;
+  readonly firstTable?: FirstTable | undefined;
+}
+
+/**
+ * Returns a node's first table while a peer with the other one could take it for its own. A node serves while it is one
+ * epoch behind, so the released table counts up to epoch 2.
+ */
+export function firstTableInUse({ firstTable, epoch }: HandshakeIdentity): FirstTable | undefined {
+  return epoch <= (firstTable?.isReleased ? 2 : 1) ? firstTable : undefined;
+}
+
+/** Returns the reason why the dialing node must send nothing to the peer that welcomed it, or undefined. */
+export function checkWelcome(local: HandshakeIdentity, { nodeId, firstTable }: Welcome): string | undefined {
+  const own = firstTableInUse(local);
+  if (own === undefined || firstTable === undefined) return undefined;
+  if (own.isReleased === firstTable.isReleased || own.hash === firstTable.hash) return undefined;
+  const [released, other] = own.isReleased ? [local.nodeId, nodeId] : [nodeId, local.nodeId];
+  return (
+    `different rings: "${released}" has the ring of release 0.3.0 or earlier, and "${other}" that of a new cluster. ` +
+    `If "${other}" has no data, it adopts the earlier ring by itself; otherwise empty the data directory that does not belong to this cluster`
+  );
 }
 
 const versionRefusal = 'wrong protocol version';

@@ -16,7 +16,13 @@ import type { Log, LogLevel } from '../../ports/log.ts';
 import { GONE_MS, type NodeId } from '../../ports/transport.ts';
 import { FRAME_BYTES_MAX } from '../../wire/frame.ts';
 import { FrameSplitter } from '../../wire/frame-splitter.ts';
-import { decodeHandshake, encodeHandshake, HANDSHAKE_BYTES_MAX, type Hello } from '../../wire/handshake.ts';
+import {
+  decodeHandshake,
+  encodeHandshake,
+  type FirstTable,
+  HANDSHAKE_BYTES_MAX,
+  type Hello,
+} from '../../wire/handshake.ts';
 import { TLS_HANDSHAKE_BYTE } from './tls-detection.ts';
 
 /** Passes each chunk from `socket` to `take`. The chunk's memory is valid only during the call. */
@@ -27,6 +33,7 @@ const slab = new Slab();
 export interface InboundHost {
   readonly nodeId: NodeId;
   readonly bootId: number;
+  readonly firstTable: () => FirstTable | undefined;
   readonly handshakeTimeoutMs: number;
   readonly log: Log;
   readonly readFrom: ReadFrom;
@@ -158,8 +165,7 @@ export class InboundConnection {
     }
     this.#hello = hello;
     this.#splitter.frameBytesMax = FRAME_BYTES_MAX;
-    this.#socket.write(
-      encodeHandshake({ kind: 'welcome', nodeId: this.#host.nodeId, bootId: this.#host.bootId }),
-    );
+    const { nodeId, bootId, firstTable } = this.#host;
+    this.#socket.write(encodeHandshake({ kind: 'welcome', nodeId, bootId, firstTable: firstTable() }));
   }
 }

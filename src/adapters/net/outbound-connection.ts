@@ -20,6 +20,7 @@ import type { Random } from '../../ports/random.ts';
 import { GONE_MS, type NodeId } from '../../ports/transport.ts';
 import { FrameSplitter } from '../../wire/frame-splitter.ts';
 import {
+  checkWelcome,
   decodeHandshake,
   encodeHandshake,
   explainRefusal,
@@ -65,6 +66,8 @@ export interface OutboundOptions {
   /** @param version the connection's protocol version */
   readonly onUp: (version: number) => void;
   readonly onDown: (reason: string) => void;
+  /** Called if the peer has the released first table, and this node has not. */
+  readonly onReleasedPeer?: (() => void) | undefined;
 }
 
 /** In `finishing`, only frames already queued are written. */
@@ -303,6 +306,12 @@ export class OutboundConnection {
     }
     if (answer.kind !== 'welcome' || answer.nodeId !== peer) {
       throw new CodedError('protocol', 'none', `the answer to the hello is not a welcome from "${peer}"`);
+    }
+    const mismatch = checkWelcome(this.#options.identity(), answer);
+    if (mismatch !== undefined) {
+      this.#fail(`refused: ${mismatch}`, true);
+      if (answer.firstTable?.isReleased) this.#options.onReleasedPeer?.();
+      return;
     }
     clearTimeout(this.#timer);
     this.#bootIdOfPeer = answer.bootId;

@@ -16,7 +16,13 @@ import type { Log, LogLevel } from '../../ports/log.ts';
 import type { Random } from '../../ports/random.ts';
 import type { NodeId, PeerAddress, Transport, TransportHandler } from '../../ports/transport.ts';
 import { FRAME_BYTES_MAX, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN } from '../../wire/frame.ts';
-import { checkHello, type HandshakeIdentity, type Hello } from '../../wire/handshake.ts';
+import {
+  checkHello,
+  type FirstTable,
+  firstTableInUse,
+  type HandshakeIdentity,
+  type Hello,
+} from '../../wire/handshake.ts';
 import { InboundConnection, type ReadFrom } from './inbound-connection.ts';
 import {
   DISTANT_HANDSHAKE_MS,
@@ -60,6 +66,9 @@ export interface TcpTransportOptions {
   readonly members: readonly PeerAddress[];
   /** The topology epoch of `members`. Defaults to 1, the bootstrap epoch. */
   readonly epoch?: number | undefined;
+  readonly firstTable?: FirstTable;
+  /** See `OutboundOptions`. */
+  readonly onReleasedPeer?: () => void;
   /** Where to listen for peers. */
   readonly bind: DialTarget;
   /** A random u32 that identifies this process. */
@@ -114,11 +123,11 @@ export class TcpTransport implements Transport {
     this.#distant = distantAmong(options.members, options.nodeId);
     this.#options = options;
     this.#times = { ...TRANSPORT_TIMES_DEFAULT, ...options.times };
-    const { clusterName, nodeId, bootId, members, epoch = 1 } = options;
+    const { clusterName, nodeId, bootId, members, epoch = 1, firstTable } = options;
     const { protocolVersion = PROTOCOL_VERSION, protocolVersionLeast = PROTOCOL_VERSION_MIN } = options;
     const memberIds = new Set(members.map(({ id }) => id));
     const versions = { protocolVersion, protocolVersionLeast };
-    this.#identity = { ...versions, clusterName, nodeId, bootId, memberIds, epoch };
+    this.#identity = { ...versions, clusterName, nodeId, bootId, memberIds, epoch, firstTable };
     const { tls } = options;
     this.#server = createServer((socket) => {
       if (this.rejectsConnections) socket.destroy();
@@ -238,6 +247,7 @@ export class TcpTransport implements Transport {
       directWriteTo: this.#options.directWriteTo,
       onUp: (version) => this.#handler?.peerUp(peer, version),
       onDown: (reason) => this.#handler?.peerDown(peer, reason),
+      onReleasedPeer: this.#options.onReleasedPeer,
     });
   }
 
@@ -261,6 +271,7 @@ export class TcpTransport implements Transport {
     const connection = new InboundConnection(socket, {
       nodeId: this.#identity.nodeId,
       bootId: this.#identity.bootId,
+      firstTable: () => firstTableInUse(this.#identity),
       handshakeTimeoutMs:
         this.#times.handshakeTimeoutMs + (this.#distant.size > 0 ? DISTANT_HANDSHAKE_MS : 0),
       log,

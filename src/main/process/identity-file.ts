@@ -49,6 +49,8 @@ export interface IdentityFile {
   readonly replicas: number;
   /** `id weight zone` of each member, sorted: the inputs of placement. */
   readonly members: readonly string[];
+  /** See `first-table.ts`. Absent before 0.4.0. */
+  readonly firstTable?: 'released' | 'compact';
   /** The release that created the directory. Absent before 0.3.0. */
   readonly createdBy?: string;
 }
@@ -172,7 +174,7 @@ export function ensureIdentity(config: NodeConfig, topology: Topology | undefine
     partitions: topology?.partitionCount ?? config.partitions,
     replicas: topology?.read.replicaCount ?? config.replicas,
     members: placedBy(config),
-    ...(isNew ? { createdBy: VERSION } : {}),
+    ...(isNew ? { firstTable: 'compact', createdBy: VERSION } : {}),
   });
 }
 
