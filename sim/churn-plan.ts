@@ -6,7 +6,16 @@ import type { SiteRole } from '../src/ring/sites.ts';
 /** A topology change. It is requested repeatedly until it starts or the fault phase ends. */
 export interface PlanChange {
   readonly atMs: number;
-  readonly kind: 'join' | 'leave' | 'remove' | 'replace' | 'weight' | 'cancel' | 'site' | 'remove-site';
+  readonly kind:
+    | 'join'
+    | 'leave'
+    | 'remove'
+    | 'replace'
+    | 'weight'
+    | 'cancel'
+    | 'rebalance'
+    | 'site'
+    | 'remove-site';
   /** The node that joins, leaves, is removed or changes weight. For `replace`, the joining node. */
   readonly node: number;
   /** For `replace`: the permanently lost node. */
@@ -23,6 +32,8 @@ export interface ChurnPlan {
   /** Number of spare machines that may join. They are numbered after the bootstrap nodes. */
   readonly spares: number;
   readonly zones: number;
+  /** True if the cluster starts with the scattered table of earlier releases. */
+  readonly isScattered?: boolean;
   readonly changes: readonly PlanChange[];
 }
 
@@ -80,5 +91,11 @@ export function drawChurn(prng: Prng, { nodes, w, durationMs, kinds, count }: Ch
       weight: prng.pick([0.5, 2, 3]),
     });
   }
-  return { spares, zones: prng.pick([1, 1, 2, 3]), changes: changes.sort((a, b) => a.atMs - b.atMs) };
+  const zones = prng.pick([1, 1, 2, 3]);
+  const isScattered = prng.chance(0.4);
+  if (isScattered && kinds === undefined && prng.chance(0.7)) {
+    const [atMs, through] = [prng.below(durationMs), prng.below(nodes)];
+    changes.push({ atMs, kind: 'rebalance', node: 0, lost: 0, through, weight: 1 });
+  }
+  return { spares, zones, isScattered, changes: changes.sort((a, b) => a.atMs - b.atMs) };
 }

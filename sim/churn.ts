@@ -252,6 +252,7 @@ export class Churn {
         return { kind, name: this.#plan.sites!.ofNode[node]!, role: role! };
       case 'remove-site':
         return { kind: 'remove', ids: this.#lostBy(change).map((index) => this.#id(index)) };
+      case 'rebalance':
       case 'cancel':
         return { kind };
     }

@@ -18,7 +18,7 @@ import { eventClassesOf } from '../src/node/api/events.ts';
 import { NO_SIZE_LIMIT } from '../src/node/api/eviction.ts';
 import { type Member, NODE_LIMITS_DEFAULT, type NodeOptions } from '../src/node/api/options.ts';
 import { Node } from '../src/node/node.ts';
-import { place } from '../src/ring/placement.ts';
+import { type PlacementOptions, place } from '../src/ring/placement.ts';
 import { SLOT_COUNT } from '../src/ring/slots.ts';
 import type { Table } from '../src/ring/table.ts';
 import { Backups } from './backups.ts';
@@ -114,14 +114,11 @@ export function simMembers(count: number, zones = 1): Member[] {
   }));
 }
 
-/** Returns the partition table for equally weighted members, cached across runs. */
-export function simTable(nodes: number, n: number, zones = 1): Table {
-  const name = `${nodes}/${n}/${zones}`;
-  let table = tables.get(name);
-  if (table === undefined) {
-    table = place(undefined, simMembers(nodes, zones), { partitionCount: 32, replicaCount: n });
-    tables.set(name, table);
-  }
+/** Returns an initial table with few partitions, cached across runs. */
+export function simTable(members: readonly Member[], options: PlacementOptions): Table {
+  const name = JSON.stringify([members, options]);
+  const table = tables.get(name) ?? place(undefined, members, { partitionCount: 32, ...options });
+  tables.set(name, table);
   return table;
 }
 
@@ -135,15 +132,12 @@ function membersOf(plan: Plan): Member[] {
 }
 
 function tableOf(plan: Plan): Table {
-  const { nodes, n, sites } = plan;
-  if (sites === undefined || sites.isNamedLater) return simTable(nodes, n, zonesOf(plan));
-  const members = membersOf(plan).slice(0, nodes);
-  const name = JSON.stringify([members, n, sites.sites]);
-  const table =
-    tables.get(name) ??
-    place(undefined, members, { partitionCount: 32, replicaCount: n, sites: sites.sites });
-  tables.set(name, table);
-  return table;
+  const { nodes, n, sites, churn } = plan;
+  return simTable(membersOf(plan).slice(0, nodes), {
+    replicaCount: n,
+    sites: sites === undefined || sites.isNamedLater ? [] : sites.sites,
+    style: churn?.isScattered ? 'released' : undefined,
+  });
 }
 
 /** Returns a node's options for a plan. */
@@ -597,8 +591,7 @@ class Run {
   }
 
   #states(): KeyState[] {
-    const table =
-      this.#cluster.topology?.read ?? simTable(this.#plan.nodes, this.#plan.n, zonesOf(this.#plan));
+    const table = this.#cluster.topology?.read ?? tableOf(this.#plan);
     return inspectKeys(this.#cluster, table, this.#keys);
   }
 

@@ -58,7 +58,6 @@ import { PolicyTable } from '../src/coordinator/policy.ts';
 import type { RequestOptions } from '../src/node/api/api.ts';
 import { type Member, NODE_LIMITS_DEFAULT } from '../src/node/api/options.ts';
 import { hintKey } from '../src/node/handoff/hint-keys.ts';
-import { place } from '../src/ring/placement.ts';
 import { slotOf } from '../src/ring/slots.ts';
 import type { Table } from '../src/ring/table.ts';
 import { rowKeyOf } from '../src/rows/key.ts';
@@ -126,14 +125,17 @@ interface Layout {
 }
 
 function inZones(nodes: number, spares: number, n: number, zones: number): Layout {
-  return { members: simMembers(nodes + spares, zones), table: simTable(nodes, n, zones) };
+  return {
+    members: simMembers(nodes + spares, zones),
+    table: simTable(simMembers(nodes, zones), { replicaCount: n }),
+  };
 }
 
 /** Each node is a site with N=1. */
 function inSites(nodes: number): Layout {
   const members = simMembers(nodes).map((member) => ({ ...member, site: member.id }));
   const sites = members.map(({ id }) => ({ name: id, role: 'full' as const }));
-  return { members, table: place(undefined, members, { partitionCount: 32, replicaCount: 1, sites }) };
+  return { members, table: simTable(members, { replicaCount: 1, sites }) };
 }
 
 class Scenario {

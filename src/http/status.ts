@@ -98,7 +98,7 @@ export const STATUS_SCHEMA: object = objectSchema(
   },
   {
     change: objectSchema({
-      kind: enumSchema('join', 'leave', 'remove', 'replace', 'weight'),
+      kind: enumSchema('join', 'leave', 'remove', 'replace', 'weight', 'site', 'rebalance'),
       nodes: listSchema(STRING),
       gone: listSchema(STRING),
       cancelled: BOOLEAN,

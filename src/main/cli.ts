@@ -27,6 +27,7 @@ import {
   type ParsedOptions,
   seedOptionsOf,
 } from './cli/options.ts';
+import { rebalanceCommand } from './cli/rebalance-command.ts';
 import { restoreCommand } from './cli/restore-command.ts';
 import { siteCommand } from './cli/site-commands.ts';
 import { EXIT } from './common/exit-codes.ts';
@@ -361,6 +362,7 @@ async function main(): Promise<void> {
     .addCommand(tuned(exportCommand()))
     .addCommand(nodeCommand())
     .addCommand(siteCommand())
+    .addCommand(rebalanceCommand())
     .addCommand(ringCommand())
     .addCommand(autoscaleCommand())
     .addCommand(podStopCommand())

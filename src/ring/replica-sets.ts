@@ -33,7 +33,7 @@ const duplicateCost = 1;
 /** The weight of the imbalance of primaries, relative to that of replicas. */
 const primaryWeight = 0.3;
 /** Bounds the time of `resize` in a large cluster. */
-const pairsMax = 2 ** 22;
+const stepsMax = 2 ** 23;
 
 /** Returns a key that is equal for lists with the same members. */
 export function nameOf(list: List): string {
@@ -166,7 +166,8 @@ class Search {
       for (const member of set.members) cost += this.#replicas.add(member, by);
       return cost;
     };
-    for (let pairs = 0, hasMoved = true; hasMoved && pairs < pairsMax; pairs += sets.length * sets.length) {
+    const stepsPerPass = sets.length * sets.length * this.#domains.listLength;
+    for (let steps = stepsPerPass, hasMoved = true; hasMoved && steps <= stepsMax; steps += stepsPerPass) {
       hasMoved = false;
       for (const from of sets) {
         for (const to of sets) {

@@ -17,7 +17,7 @@ import { assert } from '../base/assert.ts';
 import { CodedError } from '../base/errors.ts';
 import { formatDuration, plural } from '../base/format.ts';
 import { machineCountOf, machineOf } from '../ring/machines.ts';
-import { place } from '../ring/placement.ts';
+import { isCompact, place } from '../ring/placement.ts';
 import { checkSiteName, type Site } from '../ring/sites.ts';
 import { checkListLength, listLengthOf, Table } from '../ring/table.ts';
 import { checkAddresses, checkMember, checkWeight, invalidRequest, ringMember } from './checks.ts';
@@ -91,6 +91,8 @@ export function applyRequest(
       return startWeightChange(topology, request.id, request.weight, origin);
     case 'site':
       return startSiteChange(topology, { name: request.name, role: request.role }, origin);
+    case 'rebalance':
+      return startRebalance(topology, origin);
     case 'cancel':
       return cancelChange(topology);
     case 'force':
@@ -264,6 +266,12 @@ function startWeightChange(topology: Topology, id: string, weight: number, origi
   const nodes = idsNamed(topology, id);
   const members = topology.members.map((each) => (nodes.includes(each.id) ? { ...each, weight } : each));
   return startChange(topology, origin, { kind: 'weight', nodes, members });
+}
+
+function startRebalance(topology: Topology, origin: ChangeOrigin): Transition {
+  if (isCompact(topology.next)) return { topology, warnings: [] };
+  checkSteady(topology, origin.wall);
+  return startChange(topology, origin, { kind: 'rebalance', nodes: [] });
 }
 
 /**
@@ -458,6 +466,7 @@ function startChange(
   if (!owners.some(holdsData)) throw invalidRequest('at least one member must remain to hold the data');
   const isEnrolling = members.some(({ id }) => !read.has(id));
   const lost = topology.members.filter(({ id }) => gone.includes(id));
+  const style = kind === 'rebalance' ? 'compact' : undefined;
   // Refuse now a join that would fail when its placement is computed.
   if (isEnrolling) checkListLength(listLengthOf({ ...read, members }));
   const next = new Topology({
@@ -465,7 +474,7 @@ function startChange(
     phase: isEnrolling ? 'enrol' : 'copy',
     members,
     read,
-    other: isEnrolling ? undefined : place(read, owners, { epoch, sites }),
+    other: isEnrolling ? undefined : place(read, owners, { epoch, sites, style }),
     change: {
       kind,
       id: origin.id,
@@ -553,7 +562,7 @@ function checkSteady(topology: Topology, wall: number): void {
   const since = formatDuration(wall - beganAt);
   const advice = phase === 'switch' ? 'wait for it' : 'wait for it, or cancel it';
   throw unavailable(
-    `another change is in progress: ${kind} ${nodes.join(', ')} (change ${id}, phase ${phase}, started ${since} ago); ${advice}`,
+    `another change is in progress: ${`${kind} ${nodes.join(', ')}`.trim()} (change ${id}, phase ${phase}, started ${since} ago); ${advice}`,
   );
 }
 

@@ -43,6 +43,7 @@ const kinds: readonly (ChangeKind | undefined)[] = [
   'replace',
   'weight',
   'site',
+  'rebalance',
 ];
 
 export function encodeTopology(topology: Topology): Uint8Array {

@@ -34,7 +34,7 @@ export interface TopologyMember extends RingMember {
 
 export type TopologyPhase = 'steady' | 'enrol' | 'copy' | 'switch';
 
-export type ChangeKind = 'join' | 'leave' | 'remove' | 'replace' | 'weight' | 'site';
+export type ChangeKind = 'join' | 'leave' | 'remove' | 'replace' | 'weight' | 'site' | 'rebalance';
 
 /** A change of members or weights: the one in progress, or the one that led to this epoch. */
 export interface TopologyChange {

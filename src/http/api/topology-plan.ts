@@ -5,6 +5,7 @@
 
 import type { TopologyRequest } from '../../node/api/api.ts';
 import { difference } from '../../ring/difference.ts';
+import { setCountOf } from '../../ring/placement.ts';
 import type { Shares } from '../../ring/table.ts';
 import { advanceEpoch, applyRequest } from '../../topology/changes.ts';
 import type { UserNode } from './user-node.ts';
@@ -22,6 +23,9 @@ export interface TopologyPlan {
   /** The responding node. */
   readonly node: string;
   readonly partitions: number;
+  /** The number of distinct replica sets, now and after the change. */
+  readonly sets: number;
+  readonly setsNext: number;
   /** Partition replicas that would be copied in total. */
   readonly copies: number;
   /** Their size in bytes, estimated from this node's data. */
@@ -52,6 +56,8 @@ export function planOf(node: UserNode, request: TopologyRequest): TopologyPlan {
   return {
     node: node.id,
     partitions: next.partitionCount,
+    sets: setCountOf(before),
+    setsNext: setCountOf(next),
     copies: replicasMoved,
     bytes: Math.round(replicasMoved * bytesPerReplica),
     msLeast: bytesPerMs > 0 ? Math.round((copiesMax * bytesPerReplica) / bytesPerMs) : 0,

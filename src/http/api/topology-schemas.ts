@@ -108,7 +108,7 @@ const memberJson = z.object({
 });
 
 const change = z.object({
-  kind: z.enum(['join', 'leave', 'remove', 'replace', 'weight', 'site']),
+  kind: z.enum(['join', 'leave', 'remove', 'replace', 'weight', 'site', 'rebalance']),
   id: z.int().meta({ description: 'Chosen at random by the node that proposed the change.' }),
   nodes: z
     .array(z.string())
@@ -140,6 +140,8 @@ const moves = z.object({
 const plan = z.object({
   node: z.string(),
   partitions: count,
+  sets: count.meta({ description: 'Distinct replica sets now.' }),
+  setsNext: count.meta({ description: 'Distinct replica sets after the change.' }),
   copies: count.meta({ description: 'Partition replicas that would be copied.' }),
   bytes: count.meta({ description: 'Their size, estimated from the data on this node.' }),
   msLeast: count.meta({ description: 'Lower bound on the duration, in milliseconds.' }),
@@ -307,6 +309,15 @@ export function topologyPaths(problems: Problems, coordinatorErrors: readonly Pr
         errorResponses,
         'TopologyForce',
         'Send this to one node only. Data that only the lost members held is lost.',
+      ),
+    },
+    '/v1/topology/rebalance': {
+      post: changeOperation(
+        'rebalance',
+        'Move the data onto few replica sets',
+        errorResponses,
+        undefined,
+        'For a cluster created by release 0.3.0 or earlier. Nothing changes if it already has few.',
       ),
     },
     '/v1/topology/sites': {

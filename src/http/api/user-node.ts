@@ -397,6 +397,7 @@ function idsOf(request: TopologyRequest): string {
       return request.gone.join(' ');
     case 'site':
       return `${request.name} ${request.role}`;
+    case 'rebalance':
     case 'cancel':
       return '';
     default:

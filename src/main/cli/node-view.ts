@@ -30,6 +30,8 @@ export function changeName({
       return `weight change of ${ids}`;
     case 'site':
       return ids === '' ? 'naming of the first site' : `change of the site of ${ids}`;
+    case 'rebalance':
+      return kind;
     default:
       return `${kind} of ${ids}`;
   }
@@ -70,10 +72,11 @@ export function changeLine(answer: TopologyResponse, progress: RebalanceProgress
 }
 
 /** Formats the output of `--plan`. */
-export function formatPlan({ copies, bytes, msLeast, partitions, members, warnings }: TopologyPlan): string {
+export function formatPlan(plan: TopologyPlan): string {
+  const { copies, bytes, msLeast, partitions, sets, setsNext, members, warnings } = plan;
   const share = (replicas: number): string => `${Math.round((replicas / partitions) * 100)} %`;
   const lines = members
-    .filter(({ replicas, next }) => replicas !== next.replicas)
+    .filter(({ replicas, next }) => share(replicas) !== share(next.replicas))
     .map(
       ({ id, replicas, next }) => `  ${id} holds ${share(next.replicas)} of the keys, not ${share(replicas)}`,
     );
@@ -81,6 +84,7 @@ export function formatPlan({ copies, bytes, msLeast, partitions, members, warnin
     copies === 0
       ? 'Nothing would be copied.'
       : `${plural(copies, 'copy', 'copies')} of partitions would move, about ${formatBytes(bytes)}: ${formatDuration(msLeast)} at least.`;
+  if (sets !== setsNext) lines.push(`There would be ${plural(setsNext, 'replica set')}, not ${sets}.`);
   return `${[moved, ...lines, ...warnings, 'Nothing was changed.'].join('\n')}\n`;
 }
 
@@ -122,7 +126,7 @@ export function changeOutcome(
   { change, members }: Pick<TopologyResponse, 'change' | 'members'>,
 ): ChangeOutcome {
   if (watched === undefined || change?.id === watched.id) return change?.cancelled ? 'cancelled' : 'done';
-  if (watched.kind === 'weight' || watched.kind === 'site') return 'unknown';
+  if (['weight', 'site', 'rebalance'].includes(watched.kind)) return 'unknown';
   const isIn = (id: string): boolean => {
     const state = members.find((member) => member.id === id)?.state;
     return state === 'owning' || state === 'leaving';
