@@ -3,11 +3,13 @@
  * The `dure` executable. It is plain JavaScript, so that a Node.js too old to run TypeScript can still report
  * that, or delegate to a Node.js that npm installed with this package.
  *
- * It also limits V8's young generation, which can be configured only at process start.
+ * It also limits V8's young generation, which can be configured only at process start, and enables the compile cache.
  */
 
 import { spawn } from 'node:child_process';
-import { existsSync } from 'node:fs';
+import { existsSync, mkdirSync } from 'node:fs';
+import module from 'node:module';
+import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 const [major, minor] = process.versions.node.split('.').map(Number);
@@ -22,6 +24,16 @@ const { NODE_OPTIONS: given = '' } = process.env;
 const isChosen = [given, ...process.execArgv].some((flags) => /max.semi.space.size/.test(flags));
 // Child processes inherit the flag through the environment.
 if (!isChosen) process.env.NODE_OPTIONS = `${given} ${young}`.trim();
+// The default directory of Node.js is below /tmp, where another account could plant code.
+const { HOME: home, XDG_CACHE_HOME: caches = home && join(home, '.cache') } = process.env;
+try {
+  // One level at a time, because a recursive mkdir never returns below /proc, which is the home of some accounts.
+  for (const folder of [caches, join(caches, 'dure')]) if (!existsSync(folder)) mkdirSync(folder, 0o700);
+  process.env.NODE_COMPILE_CACHE ??= join(caches, 'dure');
+} catch {
+  // The command only starts more slowly.
+}
+if (process.env.NODE_COMPILE_CACHE) module.enableCompileCache?.();
 const movesData = ['start', 'backup', 'restore', 'import', 'export'].includes(process.argv[2]);
 /** These commands re-execute themselves to apply the flag, unless that would lose an IPC channel to the parent. */
 const beginsAgain = !isChosen && movesData && process.channel === undefined && process.platform !== 'win32';

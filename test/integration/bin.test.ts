@@ -1,7 +1,7 @@
 /** `dure start` restarts itself once with a V8 flag (`src/main/bin.mjs`): it must keep its environment and never loop. */
 
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
@@ -62,5 +62,21 @@ describe('the restart of dure start', { skip: process.platform === 'win32' }, ()
     const program = `import('${lock}').then(({ lockDirectory }) => lockDirectory('data')())`;
     const { code, stderr } = await run([node, '--eval', program], { cwd: directory });
     assert.deepEqual({ code, stderr }, { code: 0, stderr: '' });
+  });
+});
+
+describe('the compile cache', { skip: process.platform !== 'linux' }, () => {
+  const home = mkdtempSync(join(tmpdir(), 'dure-home-'));
+  after(() => rmSync(home, { recursive: true, maxRetries: 3 }));
+  const versionAt = (path: string) =>
+    run(['env', '-i', `HOME=${path}`, process.execPath, bin, '--version'], { cwd: home });
+
+  it('is kept in the home directory', async () => {
+    assert.equal((await versionAt(home)).code, 0);
+    assert.equal(readdirSync(join(home, '.cache', 'dure')).length, 1);
+  });
+
+  it('is omitted where no directory can be created', async () => {
+    assert.equal((await versionAt('/proc')).code, 0);
   });
 });
