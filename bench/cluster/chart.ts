@@ -78,7 +78,7 @@ const percentiles: readonly Percentile[] = [
   },
 ];
 
-const style = `
+export const style: string = `
 text { font: 12px system-ui, sans-serif; fill: #57606a; } .title { font-size: 16px; font-weight: 600; fill: #1f2328; }
 .work { font-weight: 600; fill: #1f2328; } .end { text-anchor: end; } .middle { text-anchor: middle; } .axis { stroke: #d0d7de; }
 .dure { fill: #0969da; stroke: #0969da; } .redis { fill: #cf222e; stroke: #cf222e; } .etcd { fill: #1a7f37; stroke: #1a7f37; }

@@ -50,6 +50,9 @@ const commands: Readonly<Record<Operation, (value: string) => readonly (readonly
   zadd: () => [['ZADD', `zst:${key}`, member, `member${member}`]],
   hgetall: () => [['HGETALL', `all:${key}`]],
   mget: () => [['MGET', ...Array.from({ length: mgetKeys }, () => `key:${key}`)]],
+  'mget-2': () => [['MGET', `key:${key}`, `key:${key}`]],
+  'mset-2': () => [['MSET', `two:${key}`, small, `two:${key}`, small]],
+  'del-2': () => [['DEL', `two:${key}`, `two:${key}`]],
   multi: () => [['MULTI'], ['INCR', `num:${key}`], ['INCR', `num:${key}`], ['EXEC']],
   'fill-hash': () => [['HSET', `all:${key}`, ...wholeFields]],
 };
@@ -66,6 +69,9 @@ const replyTypes: Readonly<Record<Operation, string>> = {
   zadd: ':',
   hgetall: `*${'$'.repeat(wholeFields.length)}`,
   mget: `*${'$'.repeat(mgetKeys)}`,
+  'mget-2': '*$$',
+  'mset-2': '+',
+  'del-2': ':',
   multi: '+++*::',
   'fill-hash': ':',
 };
@@ -86,12 +92,12 @@ export function replyShapeOf({ operation, valueBytes }: LoadJob): ReplyShape {
 
 /** Returns true if each key of the operation is drawn separately. Any other operation names one key. */
 export function spansSlots(operation: Operation): boolean {
-  return operation === 'mget' || operation === 'multi';
+  return operation === 'mget' || operation === 'multi' || operation.endsWith('-2');
 }
 
 /** What writes the keys that an operation reads; undefined for one that needs none. */
 export function fillingOf(operation: Operation): Operation | undefined {
-  if (operation === 'get' || operation === 'mget') return 'set';
+  if (operation === 'get' || operation.startsWith('mget')) return 'set';
   return operation === 'hgetall' ? 'fill-hash' : undefined;
 }
 

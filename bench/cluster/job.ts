@@ -15,7 +15,7 @@ export type Protocol = 'resp' | 'etcd';
 
 /**
  * `eval`: a script that reads a key and writes it. `push-pop`: LPUSH and RPOP together. `fill-hash` writes what `hgetall`
- * reads, 20 fields. `mget` reads ten keys, and `multi` is a transaction of two INCRs.
+ * reads, 20 fields. `mget` reads ten keys, `…-2` has two, and `multi` is a transaction of two INCRs.
  */
 export type Operation =
   | 'set'
@@ -28,6 +28,9 @@ export type Operation =
   | 'zadd'
   | 'hgetall'
   | 'mget'
+  | 'mget-2'
+  | 'mset-2'
+  | 'del-2'
   | 'multi'
   | 'fill-hash';
 
@@ -35,9 +38,11 @@ export interface LoadJob {
   readonly protocol: Protocol;
   /** Connections are dealt out to these in turn. */
   readonly targets: readonly Target[];
-  /** A connection asks only for keys that its node coordinates (`routes.ts`); otherwise for any. */
+  /** A connection asks only for keys of which its node is the master (`routes.ts`); otherwise for any. */
   readonly isRouted: boolean;
   readonly operation: Operation;
+  /** Each pipeline has a random one of these instead. Those of a single key must have the keys of `operation`. */
+  readonly mix?: readonly Operation[];
   /** Each key once, and done; otherwise random keys for the time given. */
   readonly isOnce: boolean;
   /**

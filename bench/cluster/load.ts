@@ -10,8 +10,8 @@
  */
 
 import { connect, type Socket } from 'node:net';
-import { repliesOf, replyShapeOf, waitOf } from './commands.ts';
-import type { LoadJob, LoadMessage, LoadResult, Target } from './job.ts';
+import { repliesOf, replyShapeOf, spansSlots, waitOf } from './commands.ts';
+import type { LoadJob, LoadMessage, LoadResult, Operation, Target } from './job.ts';
 import { Latencies } from './latency.ts';
 import { EtcdReplies, type ReplyReader, RespReplies } from './replies.ts';
 import { frame, frameType, Random32, Requests, values } from './requests.ts';
@@ -91,22 +91,34 @@ async function lanesOf({ job, keyOf }: Run): Promise<Lane[]> {
   return routes.map(({ target, keys }) => ({ target, keyOf: (random) => keys[random % keys.length]! }));
 }
 
+/** What a connection needs for one operation of its job. */
+interface Exchange {
+  readonly requests: Requests;
+  readonly replies: ReplyReader;
+  readonly keyOf: Lane['keyOf'];
+}
+
 class Connection {
   readonly #run: Run;
-  readonly #keyOf: Lane['keyOf'];
-  readonly #requests: Requests;
+  readonly #random: Random32;
+  readonly #mix: readonly Exchange[];
+  #exchange: Exchange;
   readonly #socket: Socket;
-  readonly #replies: ReplyReader;
   readonly #etcd: EtcdReplies | undefined;
   #stream = 1;
   #sentAt = 0;
   #pending = 0;
   #blocked = false;
 
-  constructor(run: Run, { target, keyOf }: Lane, requests: Requests, opened: () => void) {
-    this.#keyOf = keyOf;
+  constructor(
+    run: Run,
+    { target, keyOf }: Lane,
+    values: readonly Buffer[],
+    random: Random32,
+    opened: () => void,
+  ) {
     this.#run = run;
-    this.#requests = requests;
+    this.#random = random;
     const onReply = (error: string | undefined) => this.#reply(error);
     this.#etcd =
       run.job.protocol === 'etcd'
@@ -116,9 +128,18 @@ class Connection {
             () => this.#unblock(),
           )
         : undefined;
-    this.#replies =
-      this.#etcd ??
-      new RespReplies(waitOf(run.job), onReply, repliesOf(run.job.operation), replyShapeOf(run.job));
+    const { mix = [run.job.operation] } = run.job;
+    const exchanges = new Map<Operation, Exchange>();
+    for (const operation of new Set(mix)) {
+      const job = { ...run.job, operation };
+      exchanges.set(operation, {
+        requests: new Requests(job, values, random, `${target.host}:${target.port}`),
+        replies: this.#etcd ?? new RespReplies(waitOf(job), onReply, repliesOf(operation), replyShapeOf(job)),
+        keyOf: spansSlots(operation) ? run.keyOf : keyOf,
+      });
+    }
+    this.#mix = mix.map((operation) => exchanges.get(operation)!);
+    this.#exchange = this.#mix[0]!;
     this.#socket = connect({
       host: target.host,
       port: target.port,
@@ -127,7 +148,7 @@ class Connection {
         buffer: Buffer.allocUnsafeSlow(receiveBytes),
         callback: (length, buffer) => {
           try {
-            this.#replies.read(buffer as Buffer, length);
+            this.#exchange.replies.read(buffer as Buffer, length);
           } catch (error) {
             run.fail(error as Error);
           }
@@ -170,15 +191,17 @@ class Connection {
       this.#run.ended();
       return;
     }
+    if (this.#mix.length > 1) this.#exchange = this.#mix[this.#random.next() % this.#mix.length]!;
+    const { requests, keyOf } = this.#exchange;
     if (this.#etcd !== undefined) {
-      const needed = count * this.#requests.flowBytes;
+      const needed = count * requests.flowBytes;
       if (this.#etcd.windowBytes < needed) {
         this.#blocked = true;
         return;
       }
       this.#etcd.windowBytes -= needed;
     }
-    const bytes = this.#requests.next(count, this.#keyOf, this.#stream);
+    const bytes = requests.next(count, keyOf, this.#stream);
     this.#stream += 2 * count;
     this.#pending = count;
     this.#sentAt = performance.now();
@@ -211,10 +234,8 @@ async function open(run: Run, valuesShared: readonly Buffer[]): Promise<Connecti
     };
     for (let index = 0; index < count; index += 1) {
       const lane = lanes[index % lanes.length]!;
-      const { target } = lane;
       const random = new Random32(seed * 7919 + index * 104_729 + 1);
-      const requests = new Requests(run.job, valuesShared, random, `${target.host}:${target.port}`);
-      all.push(new Connection(run, lane, requests, opened));
+      all.push(new Connection(run, lane, valuesShared, random, opened));
     }
   });
 }

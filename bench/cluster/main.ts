@@ -79,7 +79,7 @@ const usage = `npm run bench -- [options]
                        compiles for about a minute, and later workloads share most of that code
   --nodes N            nodes of Dure on disk (default 3, or 5 in row 12)
   --connections N      (default 64)
-  --routed             each request goes to the node of Dure that coordinates its key, as with a
+  --routed             each request goes to the node of Dure that leads its key, as with a
                        client of Redis Cluster (default: to any node)
   --keys N             distinct keys (default 100000)
   --value-bytes N      (default 1024)

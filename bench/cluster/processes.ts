@@ -21,6 +21,26 @@ export interface Started {
   readonly logFile: string;
 }
 
+/** A process whose CPU time can be read. */
+interface Running {
+  readonly child: { readonly pid?: number | undefined };
+}
+
+/** Returns the processes, and the children that they have now. @throws where there is no /proc */
+export function withChildren(processes: readonly Running[]): Running[] {
+  const parents = new Set(processes.map(({ child }) => child.pid));
+  const pids = readdirSync('/proc').map(Number).filter(Number.isInteger);
+  const isChild = (pid: number): boolean => {
+    try {
+      return parents.has(statFields(`/proc/${pid}/stat`)[1]);
+    } catch {
+      // It has just ended.
+      return false;
+    }
+  };
+  return [...processes, ...pids.filter(isChild).map((pid) => ({ child: { pid } }))];
+}
+
 /** Time on a core, in milliseconds, since a process began. */
 export interface CpuTime {
   readonly userMs: number;
@@ -149,14 +169,18 @@ export function versionOf(command: string, ...args: readonly string[]): string |
 
 const tickMs = 10; // Linux counts processor time for /proc in hundredths of a second.
 
-/** User and system time of a `stat` file of proc(5), with that of waited-for children where asked. */
-function statTime(path: string, children: boolean): CpuTime {
+/** Returns the fields of a `stat` file of proc(5) from the third. They follow the name, which may hold blanks. */
+function statFields(path: string): number[] {
   const stat = readFileSync(path, 'latin1');
-  // The name in parentheses may hold blanks; what follows it begins with field 3.
-  const fields = stat
+  return stat
     .slice(stat.lastIndexOf(')') + 2)
     .split(' ')
     .map(Number);
+}
+
+/** User and system time, with that of waited-for children where asked. */
+function statTime(path: string, children: boolean): CpuTime {
+  const fields = statFields(path);
   const [user, system] = [fields[11]!, fields[12]!];
   const [userOfChildren, systemOfChildren] = children ? [fields[13]!, fields[14]!] : [0, 0];
   return { userMs: (user + userOfChildren) * tickMs, systemMs: (system + systemOfChildren) * tickMs };
@@ -166,7 +190,7 @@ function statTime(path: string, children: boolean): CpuTime {
  * Processor time of all threads of the processes, and of children they have waited for (Redis rewrites
  * its log in one). @returns undefined where there is no /proc
  */
-export function cpuTime(processes: readonly Started[]): CpuTime | undefined {
+export function cpuTime(processes: readonly Running[]): CpuTime | undefined {
   try {
     const times = processes.map(({ child }) => statTime(`/proc/${child.pid}/stat`, true));
     return {
@@ -179,14 +203,14 @@ export function cpuTime(processes: readonly Started[]): CpuTime | undefined {
 }
 
 /** Returns the user and system time of each process in milliseconds, or NaN where there is no /proc. */
-export function cpuMsOfEach(processes: readonly Started[]): number[] {
+export function cpuMsOfEach(processes: readonly Running[]): number[] {
   return processes
     .map((one) => cpuTime([one]))
     .map((time) => (time ? time.userMs + time.systemMs : Number.NaN));
 }
 
 /** Waits for 100 ms in which no process takes over a fifth of a core, but no longer than `timeoutMs`. */
-export async function untilQuiet(processes: readonly Started[], timeoutMs: number): Promise<void> {
+export async function untilQuiet(processes: readonly Running[], timeoutMs: number): Promise<void> {
   const windowMs = 100;
   for (let waitedMs = 0; waitedMs < timeoutMs; waitedMs += windowMs) {
     const before = cpuMsOfEach(processes);

@@ -1,0 +1,225 @@
+/**
+ * `npm run bench:capacity`: capacity against the number of nodes, beside Valkey and Kvrocks.
+ *
+ * All processes share this machine's cores, so throughput cannot grow here. *Capacity* is the throughput that a core for each
+ * process would allow: the inverse of the busiest process's CPU time for each operation of the cluster. The clusters run one
+ * after the other. Connections, keys, warm-up and measured time are the same for each process, whatever the size.
+ */
+
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { dirname, join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { parseArgs } from 'node:util';
+import { type Capacity, capacityPlot, capacityTable, MIXED, SPANNING } from './capacity-report.ts';
+import { requireRunnable } from './dure-nodes.ts';
+import type { LoadJob, Operation } from './job.ts';
+import { LoadGenerator } from './load-generator.ts';
+import {
+  ask,
+  cpuMsOfEach,
+  endAll,
+  endStarted,
+  until,
+  untilQuiet,
+  versionOf,
+  withChildren,
+} from './processes.ts';
+import { type System, target } from './system.ts';
+import { startDure } from './system-dure.ts';
+import { startKvrocks } from './system-kvrocks.ts';
+import { redisVersion, startRedis } from './system-redis.ts';
+
+const usage = `npm run bench:capacity -- [options]     after npm run build
+  --sizes 3,6,12,3x2,valkey,kvrocks   nodes of Dure; 3x2 is three machines with two processes each. The
+                                      others have three processes, and are taken from the PATH
+  --works GET,SET,INCR,mix            mix runs on size 6: GET and SET, without and with requests across groups
+  --clients cluster,plain             a cluster client routes by CLUSTER SLOTS
+  --plot FILE                         default bench/results/capacity.svg
+ for each process:
+  --warm-up 12                        CPU-seconds of load, on average, before the first round
+  --seconds 0.25                      of each of the two rounds of a workload
+  --connections 24
+  --keys 10000`;
+
+const { values: options } = parseArgs({
+  options: {
+    sizes: { type: 'string', default: '3,6,12,3x2,valkey,kvrocks' },
+    works: { type: 'string', default: 'GET,SET,INCR,mix' },
+    clients: { type: 'string', default: 'cluster,plain' },
+    plot: { type: 'string', default: fileURLToPath(new URL('../results/capacity.svg', import.meta.url)) },
+    'warm-up': { type: 'string', default: '12' },
+    seconds: { type: 'string', default: '0.25' },
+    connections: { type: 'string', default: '24' },
+    keys: { type: 'string', default: '10000' },
+    help: { type: 'boolean', default: false },
+  },
+});
+
+function listOf(name: 'sizes' | 'works' | 'clients', valid: RegExp): string[] {
+  const list = options[name].split(',');
+  if (list.every((each) => valid.test(each))) return list;
+  throw new Error(`--${name} does not take ${options[name]}\n${usage}`);
+}
+
+function numberOf(name: 'warm-up' | 'seconds' | 'connections' | 'keys'): number {
+  if (Number(options[name]) > 0) return Number(options[name]);
+  throw new Error(`--${name} takes a number above 0, not ${options[name]}`);
+}
+
+const times = (count: number, ...operations: Operation[]): Operation[] =>
+  Array.from({ length: count }, () => operations).flat();
+
+const workloads: Readonly<Record<string, readonly Operation[]>> = {
+  GET: ['get'],
+  SET: ['set'],
+  INCR: ['incr'],
+  [MIXED]: ['get', 'set'],
+  // 6 % have two random keys, which on six nodes are in different groups five times out of six.
+  [SPANNING]: [...times(94, 'get', 'set'), ...times(3, 'mset-2', 'del-2', 'multi', 'mget-2')],
+};
+
+const load = new LoadGenerator();
+const directory = mkdtempSync(join(tmpdir(), 'dure-bench-'));
+const sum = (numbers: readonly number[]): number => numbers.reduce((a, b) => a + b, 0);
+
+/** Starts a cluster. Each process of Dure is a target, at its own port. */
+async function start(size: string): Promise<{ system: System; count: number }> {
+  const [nodes = 3, each = 1] = /^\d/.test(size) ? size.split('x').map(Number) : [];
+  const own = mkdtempSync(join(directory, size));
+  const dureFlags = each === 1 ? [] : ['--processes', String(each)];
+  const starter = { valkey: startRedis, kvrocks: startKvrocks }[size] ?? startDure;
+  const system = await starter({
+    ...{ durability: 'interval', isRead: false, profile: false, isBuilt: true },
+    ...{ nodes, dureFlags, directory: own },
+  });
+  const count = nodes * each;
+  if (system.name !== 'dure') return { system, count };
+  let ports: number[] = [];
+  await until(system.processes, async () => {
+    const lines = await ask(system.targets[0]!.port, 'CLUSTER', 'NODES');
+    ports = [...lines.matchAll(/:(\d+)@.* connected \d/g)].map(([, port]) => Number(port));
+    return ports.length === count;
+  });
+  return { system: { ...system, targets: ports.map(target) }, count };
+}
+
+async function measure(
+  size: string,
+  works: readonly string[],
+  clients: readonly string[],
+): Promise<Capacity[]> {
+  const { system, count } = await start(size);
+  const { protocol, targets, waitReplicas } = system;
+  const isDure = system.name === 'dure';
+  const processes = withChildren(system.processes);
+  const totalMs = (): number => sum(cpuMsOfEach(processes));
+  let seed = 0;
+
+  /** Returns the operations, and the CPU time of each process until it has finished its background work. */
+  const run = async (work: string, client: string, changes?: Partial<LoadJob>) => {
+    const mix = workloads[work]!;
+    const job: LoadJob = {
+      ...{ protocol, targets, waitReplicas, operation: mix[0]!, mix, pipeline: 1, valueBytes: 100 },
+      ...{
+        isRouted: isDure && client === 'cluster',
+        isOnce: false,
+        isDrained: true,
+        warmUpMs: 0,
+        seed: ++seed,
+      },
+      connections: count * numberOf('connections'),
+      keys: count * numberOf('keys'),
+      measureMs: count * numberOf('seconds') * 1000,
+      ...changes,
+    };
+    let before: number[] = [];
+    const { operations, errors, firstError } = await load.perform(job, () => {
+      before = cpuMsOfEach(processes);
+    });
+    if (errors > 0) throw new Error(`${work}, ${client}: ${errors} errors, the first: ${firstError}`);
+    await untilQuiet(processes, 500);
+    return { operations, cpuMs: cpuMsOfEach(processes).map((ms, at) => ms - before[at]!) };
+  };
+
+  /** Runs the workloads in turn, at least once, until the processes have used so much CPU time, and then measures them in both orders. */
+  const stage = async (names: readonly string[], untilMs: number): Promise<Capacity[]> => {
+    const cells = names.flatMap((work) => clients.map((client) => ({ size, work, client })));
+    if (cells.length === 0) return [];
+    for (let at = 0; at < cells.length || (isDure && totalMs() < untilMs); at++)
+      await run(cells[at % cells.length]!.work, cells[at % cells.length]!.client);
+    console.log(`${size}: warm, after ${(totalMs() / count / 1000).toFixed(1)} CPU-seconds for each process`);
+    const rounds = [];
+    for (const cell of [...cells, ...cells.toReversed()]) rounds.push(await run(cell.work, cell.client));
+    return cells.map((cell, at) => {
+      const [first, second] = [rounds[at]!, rounds.at(-1 - at)!];
+      const operations = first.operations + second.operations;
+      const us = first.cpuMs.map((ms, each) => ((ms + second.cpuMs[each]!) * 1000) / operations);
+      const busiest = [first, second].map((round) => (Math.max(...round.cpuMs) * 1000) / round.operations);
+      const fixed = (numbers: number[]): string => numbers.map((each) => each.toFixed(1)).join(' ');
+      console.log(
+        `${size}, ${cell.work}, ${cell.client}: ${operations} operations; µs at the busiest, by round: ${fixed(busiest)}; by process: ${fixed(us)}`,
+      );
+      return { ...cell, perSecond: 1e6 / Math.max(...us) };
+    });
+  };
+
+  const warmUpMs = count * numberOf('warm-up') * 1000;
+  const untilMs = totalMs() + warmUpMs;
+  await run('SET', 'plain', { isOnce: true, pipeline: 4 });
+  const single = await stage(
+    works.filter((work) => work !== 'mix'),
+    untilMs,
+  );
+  if (size !== '6' || !works.includes('mix')) return single;
+  // Loans change the path of other requests, so they come late. The unmeasured pass of the last stage returns them.
+  const spanning = await stage([SPANNING], Math.max(untilMs, totalMs() + warmUpMs / 4));
+  return [...single, ...(await stage([MIXED], 0)), ...spanning];
+}
+
+async function main(): Promise<void> {
+  const sizes = listOf('sizes', /^([1-9]\d*(x[1-9]\d*)?|valkey|kvrocks)$/);
+  const works = listOf('works', /^(GET|SET|INCR|mix)$/);
+  const clients = listOf('clients', /^(cluster|plain)$/);
+  requireRunnable(true);
+  const versions = { valkey: redisVersion(), kvrocks: versionOf('kvrocks', '--version') };
+  const all: Capacity[] = [];
+  for (const size of sizes) {
+    try {
+      if (size !== 'valkey' && size !== 'kvrocks') all.push(...(await measure(size, works, clients)));
+      else if (versions[size] === undefined) console.log(`${size} is not installed: left out`);
+      else {
+        console.log(versions[size]);
+        // Every kind of client sends everything to the master.
+        const figures = await measure(size, works, ['plain']);
+        all.push(...figures.flatMap((each) => clients.map((client) => ({ ...each, client }))));
+      }
+    } catch (error) {
+      // One failure must not cost the figures of the other sizes.
+      console.error(`FAILED ${size}: ${(error as Error).message}`);
+      process.exitCode = 1;
+    }
+    await endStarted();
+  }
+  mkdirSync(dirname(options.plot), { recursive: true });
+  writeFileSync(options.plot, capacityPlot(all));
+  console.log(`\n${capacityTable(all)}\n\n${Math.round(process.uptime())} s; drawn in ${options.plot}`);
+}
+
+async function end(): Promise<void> {
+  load.end();
+  await endAll();
+  rmSync(directory, { recursive: true, force: true });
+}
+
+for (const signal of ['SIGINT', 'SIGTERM'])
+  process.once(signal, () => void end().then(() => process.exit(130)));
+
+try {
+  if (options.help) console.log(usage);
+  else await main();
+} catch (error) {
+  console.error((error as Error).message);
+  process.exitCode = 1;
+}
+await end();
