@@ -22,6 +22,7 @@ export const FEATURE_SHARES = {
   siblings: 0.4,
   flushes: 0.3,
   leaderless: 0.2,
+  processes: 0.4,
 } as const;
 
 export type Feature = keyof typeof FEATURE_SHARES;
@@ -36,6 +37,8 @@ export const EXCLUSIONS: readonly (readonly [kept: Feature, dropped: Feature, re
   ['backups', 'flushes', 'a flush would delete the transactions that a snapshot must contain'],
   ['failover', 'leaderless', 'P13 needs the log'],
   ['siblings', 'leaderless', 'siblings never use the log'],
+  ['churn', 'processes', 'a planned change names one node, but its request would apply to the whole machine'],
+  ['sites', 'processes', 'the layout of sites counts nodes'],
 ];
 
 /** @param forced features that the plan has whatever its seed draws */
@@ -67,6 +70,7 @@ export function ordinaryBias(seed: number, forced: readonly Feature[] = []): Pla
     backups: features.has('backups'),
     expiry: features.has('expiry'),
     partialOutage: features.has('partialOutage'),
+    processes: features.has('processes'),
     siblings: features.has('siblings'),
     leaderless: features.has('leaderless'),
     flushes: features.has('flushes'),

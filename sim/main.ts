@@ -131,6 +131,7 @@ function describe(result: RunResult): string {
     `seed ${plan.seed}: ${plan.nodes} nodes, ${quorum}, ${plan.durability}, ${plan.faults.length} faults, ` +
     (plan.failover === undefined ? '' : `failover (${plan.failover}), `) +
     (plan.sites === undefined ? '' : `${describeSites(plan.sites)}, `) +
+    (plan.pairs === undefined ? '' : `${plan.nodes - plan.pairs} machines, `) +
     (plan.transfers === undefined ? '' : 'transfers, ') +
     (plan.eviction === undefined ? '' : `${plan.eviction.limit.policy}, `) +
     (plan.backups === undefined ? '' : 'backups, ') +

@@ -60,6 +60,8 @@ export interface PlanBias {
   readonly sites?: SiteLayout;
   /** Makes the plan a failover plan. */
   readonly failover?: FailoverBias;
+  /** If true, nodes beyond N share machines with others. */
+  readonly processes?: boolean;
   /** If true, the run ends with an outage of some nodes (`partial-outage.ts`). */
   readonly partialOutage?: boolean;
   /** If true, the plan also gets the variations and small workloads that suit it, as ordinary plans do. */

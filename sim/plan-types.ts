@@ -215,6 +215,8 @@ export interface Plan {
   readonly sites?: SitesPlan;
   /** If true, the workload of `overwrites.ts` runs. */
   readonly hasOverwrites?: boolean;
+  /** So many of the first machines have two nodes (`process-plan.ts`). */
+  readonly pairs?: number;
   /** If true, the run ends with the phase of `partial-outage.ts`. */
   readonly hasPartialOutage?: boolean;
   readonly durability: 'always' | 'interval';

@@ -29,6 +29,7 @@ import { ordinaryBias } from './features.ts';
 import type { NetworkProfile } from './network.ts';
 import type { PlanBias } from './plan-bias.ts';
 import type { Maintenance, OpKind, Plan, PlanOp, SiblingsPlan } from './plan-types.ts';
+import { withProcesses } from './process-plan.ts';
 import { mayInterruptRepair, withInterruptedRepair } from './repair-plan.ts';
 import { mayReadStale, withSessions } from './session-plan.ts';
 import { withSites } from './site-plan.ts';
@@ -47,6 +48,7 @@ export function drawPlan(seed: number, bias: PlanBias = ordinaryBias(seed)): Pla
   if (bias.eviction) plan = withEviction(new Prng(seed ^ 0xe71c), plan, bias);
   if (bias.transfers) plan = withTransfers(advanced(new Prng(seed ^ 0x7a5f)), plan);
   if (sites !== undefined) plan = withSites(new Prng(seed ^ 0x517f), plan, sites);
+  if (bias.processes) plan = withProcesses(new Prng(seed ^ 0x9c05), plan);
   // Requests that wait for a lost majority would otherwise leave no room for the others.
   if (bias.partialOutage) plan = { ...plan, hasPartialOutage: true, requestsMax: 20_000 };
   if (isVaried && plan.siblings === undefined) plan = { ...plan, hasOverwrites: true };

@@ -46,6 +46,7 @@ import { OVERWRITTEN_KEYS, Overwrites } from './overwrites.ts';
 import { checkPartialOutage } from './partial-outage.ts';
 import { type Plan, type PlanOp, policyOfPlan } from './plan.ts';
 import { CLOCK_OFFSET_MAX_MS, startMsOf } from './plan-types.ts';
+import { idOfNode } from './process-plan.ts';
 import { Recovery } from './recovery.ts';
 import { hasRenewals, RENEWED_KEYS, Renewals } from './renewals.ts';
 import { overLimits } from './resource-limits.ts';
@@ -102,9 +103,9 @@ const boundsEveryUs = 100_000;
 const tables = new Map<string, Table>();
 
 /** Returns the members `a`, `b`, … of a simulated cluster. */
-export function simMembers(count: number, zones = 1): Member[] {
+export function simMembers(count: number, zones = 1, pairs = 0): Member[] {
   return Array.from({ length: count }, (_, i) => ({
-    id: String.fromCharCode(0x61 + i),
+    id: idOfNode(i, pairs),
     host: '127.0.0.1',
     respPort: 6371 + i,
     peerPort: 7371 + i,
@@ -124,7 +125,7 @@ export function simTable(members: readonly Member[], options: PlacementOptions):
 
 /** Returns the members of a plan, with its spares. */
 function membersOf(plan: Plan): Member[] {
-  const members = simMembers(plan.nodes + (plan.churn?.spares ?? 0), zonesOf(plan));
+  const members = simMembers(plan.nodes + (plan.churn?.spares ?? 0), zonesOf(plan), plan.pairs);
   const { sites } = plan;
   return sites === undefined || sites.isNamedLater
     ? members
@@ -231,7 +232,7 @@ class Run {
     this.#trace = new Trace(options.sink);
     const config: ClusterConfig = {
       seed: plan.seed,
-      ids: simMembers(plan.nodes + (plan.churn?.spares ?? 0)).map((member) => member.id),
+      ids: membersOf(plan).map((member) => member.id),
       bootstrapNodes: plan.nodes,
       clocks: plan.clocks,
       network: plan.network,

@@ -9,10 +9,12 @@
  * A node whose process ended while it was leaving may answer `TRYAGAIN`.
  */
 
+import { machineOf } from '../../src/ring/machines.ts';
 import { faultEndMs, REJOIN_MS } from '../failover-plan.ts';
 import type { Fallback } from '../fallbacks.ts';
 import type { OpRecord } from '../history.ts';
 import { type Plan, startMsOf } from '../plan-types.ts';
+import { idOfNode } from '../process-plan.ts';
 import { isReadOnly } from '../workload.ts';
 import { describeOp, type Finding, type RunRecord } from './oracle.ts';
 
@@ -75,12 +77,15 @@ function isJustified(plan: Plan, { after, until }: Fallback): boolean {
   );
 }
 
-/** Returns true if, at some time in the interval, more than N-W nodes were faulty or had not rejoined yet. */
-function mayLackMajority({ faults, n, w }: Plan, fromMs: number, untilMs: number): boolean {
+/** Returns true if, at some time in the interval, more than N-W machines were faulty or had not rejoined yet. */
+function mayLackMajority({ faults, n, w, pairs }: Plan, fromMs: number, untilMs: number): boolean {
   const onsets = faults.map(({ atMs }) => atMs).filter((atMs) => fromMs < atMs && atMs <= untilMs);
   return [fromMs, ...onsets].some((timeMs) => {
     const active = faults.filter((fault) => fault.atMs <= timeMs && timeMs <= faultEndMs(fault) + REJOIN_MS);
     // A broken connection takes away one node, but which one depends on the observer.
-    return new Set(active.map((fault) => (fault.kind === 'break' ? fault : fault.node))).size > n - w;
+    const lost = active.map((fault) =>
+      fault.kind === 'break' ? fault : machineOf(idOfNode(fault.node, pairs)),
+    );
+    return new Set(lost).size > n - w;
   });
 }

@@ -18,6 +18,7 @@ const isIn: Readonly<Record<Feature, (plan: Plan) => boolean>> = {
   partialOutage: ({ hasPartialOutage }) => hasPartialOutage === true,
   siblings: ({ siblings }) => siblings !== undefined,
   leaderless: ({ leaderless }) => leaderless === true,
+  processes: ({ pairs }) => pairs !== undefined,
   flushes: ({ ops }) => ops.some(({ kind }) => kind === 'flush'),
 };
 
