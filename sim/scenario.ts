@@ -124,10 +124,11 @@ interface Layout {
   readonly table: Table;
 }
 
+/** Scenarios name the replicas of their keys, so they start from the table that never changes. */
 function inZones(nodes: number, spares: number, n: number, zones: number): Layout {
   return {
     members: simMembers(nodes + spares, zones),
-    table: simTable(simMembers(nodes, zones), { replicaCount: n }),
+    table: simTable(simMembers(nodes, zones), { replicaCount: n, style: 'released' }),
   };
 }
 
