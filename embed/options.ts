@@ -193,6 +193,11 @@ export function resolveOptions<T>(options: NodeOptions<T>): ResolvedOptions<T> {
   if ((memory === true) === (dataDir !== undefined)) {
     errors.push('expected either dataDir: a directory, or memory: true');
   }
+  if (Object.hasOwn(settings, 'processes')) {
+    errors.push(
+      'processes: an embedded node runs in the process of its application; use "dure start" for several',
+    );
+  }
   const isSingleNode = members === undefined || members.length === 0;
   const { config, problems } = loadConfig({
     values: {

@@ -6,6 +6,7 @@ import { useState } from 'preact/hooks';
 import { formatBytes, formatDuration } from '../src/base/format.ts';
 import type { TopologyResponse } from '../src/http/api/topology-json.ts';
 import type { TopologyPlan } from '../src/http/api/topology-plan.ts';
+import { machineOf } from '../src/ring/machines.ts';
 import { ChangePreview, type ChangeRequest, Field, send } from './change-preview.ts';
 import { describeError } from './key-api.ts';
 import type { MessageId, Say } from './messages.ts';
@@ -25,9 +26,14 @@ export function Members(props: ViewProps): VNode {
   const [intent, setIntent] = useState<ChangeDraft | undefined>(undefined);
   const [message, setMessage] = useState('');
   if (topology === undefined) return html`<p class="dim">${say('loading')}</p>`;
-  const { phase, members, partitions } = topology;
+  const { phase, partitions } = topology;
+  const members = [...Map.groupBy(topology.members, ({ id }) => machineOf(id)).values()].map((processes) => ({
+    ...processes[0]!,
+    replicas: processes.reduce((sum, { replicas }) => sum + replicas, 0),
+  }));
   const mayChange = look.locked === undefined;
-  const away = new Set(look.nodes.filter(({ own }) => own === undefined).map(({ id }) => id));
+  const away = new Set(look.nodes.map(({ id }) => id));
+  for (const { id, own } of look.nodes) if (own !== undefined) away.delete(machineOf(id));
   const end = (text: string): void => {
     setMessage(text);
     setIntent(undefined);

@@ -160,6 +160,7 @@ const messages = {
   leaving: ['leaving', '탈퇴 중'],
   memory: ['Memory', '메모리'],
   disk: ['Disk', '디스크'],
+  processes: ['Processes', '프로세스'],
   processor: ['CPU', '프로세서'],
   requests: ['Requests', '요청'],
   perSecond: ['{0}/s', '{0}/초'],

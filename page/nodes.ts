@@ -1,10 +1,11 @@
-/** One card per node, grouped by site or zone: its state, resource usage and pending hints. */
+/** One card per machine, grouped by site or zone: its state, resource usage and pending hints. */
 
 import { html } from 'htm/preact';
 import type { VNode } from 'preact';
 import { formatBytes, formatCount, formatDuration } from '../src/base/format.ts';
 import type { SiteView } from '../src/main/cli/site-view.ts';
 import type { ClusterOverview, PageNode } from '../src/main/process/cluster-overview.ts';
+import { machineOf } from '../src/ring/machines.ts';
 import type { Say } from './messages.ts';
 import type { Rates } from './rates.ts';
 import { SiteHeading } from './sites.ts';
@@ -23,7 +24,9 @@ type Tone = 'good' | 'warn' | 'bad';
 
 export function Nodes({ look, rates, say, more, moreOfSite }: NodesProps): VNode {
   const cards = (nodes: readonly PageNode[]): VNode =>
-    html`<ul>${nodes.map((node) => html`<${NodeCard} key=${node.id} ...${{ node, look, rates, say, more }} />`)}</ul>`;
+    html`<ul>${[...Map.groupBy(nodes, ({ id }) => machineOf(id))].map(
+      ([id, processes]) => html`<${NodeCard} key=${id} ...${{ processes, look, rates, say, more }} />`,
+    )}</ul>`;
   const zones = [...new Set(look.nodes.map(({ zone }) => zone))].sort();
   const ofSite = (site: SiteView): VNode => {
     const nodes = look.nodes.filter((node) => node.site === site.name);
@@ -39,33 +42,59 @@ export function Nodes({ look, rates, say, more, moreOfSite }: NodesProps): VNode
   return html`<section class="nodes" aria-label=${say('nodes')}>${look.sites?.map(ofSite) ?? zones.map(ofZone)}</section>`;
 }
 
-function NodeCard({ node, look, rates, say, more }: NodesProps & { readonly node: PageNode }): VNode {
-  const { id, own, activity, others, address } = node;
-  const [state, tone] = stateOf(node, say);
-  const rate = rates?.nodes.get(id);
+function NodeCard({
+  processes,
+  look,
+  rates,
+  say,
+  more,
+}: NodesProps & { readonly processes: readonly PageNode[] }): VNode {
+  const node = processes[0]!;
+  const { id, own, address } = node;
+  const states = processes.map((each) => stateOf(each, say));
+  const [state, tone] = states.find(([, each]) => each !== 'good') ?? states[0]!;
+  const sum = (read: (each: PageNode) => number | undefined): number =>
+    processes.reduce((total, each) => total + (read(each) ?? 0), 0);
+  const hasRates = rates?.nodes.has(id) === true;
   const stats: [string, string][] = [];
-  if (rate !== undefined) stats.push([say('requests'), say('perSecond', formatCount(rate.requests))]);
-  if (activity !== undefined) stats.push([say('memory'), formatBytes(activity.memoryBytes)]);
-  else if (own !== undefined) stats.push([say('memory'), formatBytes(own.storage.bytesMemory)]);
-  if (own?.storage.durable) stats.push([say('disk'), formatBytes(own.storage.bytesDisk)]);
-  if (rate !== undefined) stats.push([say('processor'), `${Math.round(rate.processor * 100)} %`]);
-  const limit = own?.storage.limit;
-  if (limit !== undefined) {
-    const percent = String(Math.round((100 * limit.bytes) / limit.bytesMax));
-    stats.push([say('sizeLimit'), say('shareOf', percent, formatBytes(limit.bytesMax))]);
+  if (processes.length > 1)
+    stats.push([say('processes'), `${sum((each) => each.own && 1)}/${processes.length}`]);
+  if (hasRates) {
+    const requests = sum((each) => rates?.nodes.get(each.id)?.requests);
+    stats.push([say('requests'), say('perSecond', formatCount(requests))]);
   }
-  const warning = own === undefined || own.storage.state === 'ok' ? undefined : say(own.storage.state);
+  if (own !== undefined) {
+    const bytes = sum((each) => each.activity?.memoryBytes ?? each.own?.storage.bytesMemory);
+    stats.push([say('memory'), formatBytes(bytes)]);
+  }
+  if (own?.storage.durable)
+    stats.push([say('disk'), formatBytes(sum((each) => each.own?.storage.bytesDisk))]);
+  if (hasRates)
+    stats.push([
+      say('processor'),
+      `${Math.round(sum((each) => rates?.nodes.get(each.id)?.processor) * 100)} %`,
+    ]);
+  const bytesMax = sum((each) => each.own?.storage.limit?.bytesMax);
+  if (bytesMax > 0) {
+    const percent = String(Math.round((100 * sum((each) => each.own?.storage.limit?.bytes)) / bytesMax));
+    stats.push([say('sizeLimit'), say('shareOf', percent, formatBytes(bytesMax))]);
+  }
+  const storage = processes.map((each) => each.own?.storage.state ?? 'ok').find((each) => each !== 'ok');
+  const warning = storage && say(storage);
+  const hints = sum(({ others }) => others.hints);
+  const lagMs = Math.max(...processes.map(({ others }) => others.lagMs));
+  const isThis = id === machineOf(look.node);
   return html`<li class="node ${tone}" data-node=${id}>
     <header>
       <i class="dot"></i>
-      ${id === look.node || own === undefined ? html`<b>${id}</b>` : html`<a href=${`http://${address}/`}><b>${id}</b></a>`}
+      ${isThis || own === undefined ? html`<b>${id}</b>` : html`<a href=${`http://${address}/`}><b>${id}</b></a>`}
       <span class="state">${state}</span>
-      ${id === look.node ? html`<small>${say('thisNode')}</small>` : ''}
+      ${isThis ? html`<small>${say('thisNode')}</small>` : ''}
     </header>
     <dl>${stats.map(([name, value]) => html`<div key=${name}><dt>${name}</dt><dd>${value}</dd></div>`)}</dl>
-    <p class=${others.hints > 0 ? 'waits' : 'dim'}>
-      ${others.hints > 0 ? say('waiting', formatCount(others.hints)) : say('nothingWaits')}
-      ${others.lagMs > 0 ? `, ${say('behind', formatDuration(others.lagMs))}` : ''}
+    <p class=${hints > 0 ? 'waits' : 'dim'}>
+      ${hints > 0 ? say('waiting', formatCount(hints)) : say('nothingWaits')}
+      ${lagMs > 0 ? `, ${say('behind', formatDuration(lagMs))}` : ''}
     </p>
     ${warning !== undefined && html`<p class="waits">${warning}</p>`} ${more?.(node)}
   </li>`;

@@ -35,7 +35,7 @@ groups:
         annotations:
           summary: The storage of {{ $labels.instance }} failed, or is full and rejects writes
       - alert: DureHintsFilling
-        expr: dure_hints_bytes / on (cluster, namespace, job, instance) group_left () dure_hints_bytes_max > 0.8
+        expr: dure_hints_bytes / on (cluster, namespace, job, instance, process) group_left () dure_hints_bytes_max > 0.8
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.instance }} has used over 80 % of its hint storage for {{ $labels.peer }}"
@@ -46,7 +46,7 @@ groups:
         annotations:
           summary: Hints that {{ $labels.instance }} stores for other nodes fail their checksum
       - alert: DureTwoNodesDown
-        expr: count by (cluster, namespace, job) (max by (cluster, namespace, job, peer) (dure_peer_status{status="down"}) == 1) >= 2
+        expr: count by (cluster, namespace, job) (max by (cluster, namespace, job, peer) (dure_peer_status{status="down",peer!~".+~.+"}) == 1) >= 2
         labels: { severity: page }
         annotations:
           summary: "{{ $value }} nodes are down: one more failure may lose quorum"
@@ -73,7 +73,7 @@ groups:
       # The live nodes are the peers that one node sees alive, and that node itself.
       - alert: DureTargetMissing
         expr: >-
-          max by (cluster, namespace, job) (sum by (cluster, namespace, job, instance) (dure_peer_status{status="alive"}) + 1)
+          max by (cluster, namespace, job) (sum by (cluster, namespace, job, instance) (dure_peer_status{status="alive",peer!~".+~.+",process=~"|1"}) + 1)
           - count by (cluster, namespace, job) (up) > 0
         for: 5m
         labels: { severity: ticket }

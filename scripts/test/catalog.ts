@@ -67,6 +67,7 @@ export const ALONE: readonly string[] = [
   'integration/kubernetes',
   'integration/kubernetes-restarts',
   'integration/lost-disk',
+  'integration/machines',
   'integration/nemesis',
   'integration/overload',
   'integration/sites',
@@ -267,9 +268,12 @@ export const AREAS: readonly Area[] = [
     ],
   },
   {
-    paths: under('src/main', 'bin.mjs cli common config dev process'),
+    paths: under('src/main', 'bin.mjs cli common config dev machine process'),
     tests: [
-      ...under('integration', 'bin cold-start completion dev drain grow private-files sentinel start status'),
+      ...under(
+        'integration',
+        'bin cold-start completion dev drain grow machines private-files sentinel start status',
+      ),
       'compat/failover',
       'released/*-release',
     ],

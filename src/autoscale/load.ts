@@ -14,7 +14,7 @@ export interface NodeLoad {
   readonly zone: string;
   /** Operations coordinated per second. */
   readonly operations: number | undefined;
-  /** Cores in use: CPU seconds per second. A saturated node counts as one core, even if it waits for its disk. */
+  /** Cores in use by each process: CPU seconds per second. A saturated node counts as one core, even if it waits for its disk. */
   readonly cpu: number | undefined;
   /** p99 command latency; 0 if there were no commands. */
   readonly p99Ms: number | undefined;

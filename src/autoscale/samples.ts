@@ -6,6 +6,7 @@
  * uptime, so a delayed response does not distort rates.
  */
 
+import { machineOf } from '../ring/machines.ts';
 import type { NodeLoad } from './load.ts';
 
 /** A cumulative histogram bucket: the number of observations at or below `bound`. */
@@ -37,7 +38,7 @@ const storedNames: readonly string[] = ['dure_storage_disk_bytes', 'dure_storage
 /** `name{labels} value`; anything after the value is ignored. */
 const linePattern = /^([a-zA-Z_:][a-zA-Z0-9_:]*)(?:\{([^}]*)\})? (\S+)/;
 
-/** Parses the Prometheus text format, skipping unknown metrics. */
+/** Parses the Prometheus text format, skipping unknown metrics. Of a machine's several processes, it reads the first. */
 export function readMetrics(page: string): Reading {
   const values = new Map<string, number>();
   const latency: Bucket[] = [];
@@ -46,10 +47,11 @@ export function readMetrics(page: string): Reading {
     if (match === null) continue;
     const [, name, labels, text] = match;
     const value = Number(text);
+    if (labels !== undefined && /^process="(?!1")/.test(labels)) continue;
     if (name === latencyBucket) {
       const bound = /le="([^"]*)"/.exec(labels ?? '')?.[1];
       if (bound !== undefined) latency.push({ bound: boundOf(bound), count: value });
-    } else if (labels === undefined) values.set(name!, value);
+    } else if (labels === undefined || labels === 'process="1"') values.set(name!, value);
   }
   latency.sort((a, b) => a.bound - b.bound);
   return {
@@ -90,7 +92,7 @@ export class LoadSampler {
   #last: Map<string, Reading> = new Map();
 
   /**
-   * Returns each member's load since its previous reading.
+   * Returns each machine's load since its previous reading.
    *
    * @param members all current members; readings of other nodes are dropped
    * @param readings from the members that responded
@@ -101,14 +103,34 @@ export class LoadSampler {
   ): NodeLoad[] {
     const last = this.#last;
     this.#last = new Map();
-    return members.map(({ id, zone }) => {
+    const loads = members.map(({ id, zone }) => {
       const reading = readings.get(id);
       const before = last.get(id);
       if (reading === undefined) return { id, zone, ...unknownLoad };
       this.#last.set(id, reading);
       return { id, zone, ...loadBetween(before, reading) };
     });
+    return [...Map.groupBy(loads, ({ id }) => machineOf(id))].map(([id, processes]) =>
+      machineLoadOf(id, processes),
+    );
   }
+}
+
+/** A value is unknown unless every process has reported it. */
+function machineLoadOf(id: string, processes: readonly NodeLoad[]): NodeLoad {
+  const of = (name: keyof Load, combine: (values: number[]) => number): number | undefined => {
+    const values = processes.flatMap((load) => load[name] ?? []);
+    return values.length < processes.length ? undefined : combine(values);
+  };
+  const sum = (values: number[]): number => values.reduce((a, b) => a + b);
+  return {
+    id,
+    zone: processes[0]!.zone,
+    operations: of('operations', sum),
+    cpu: of('cpu', (values) => sum(values) / values.length),
+    p99Ms: of('p99Ms', (values) => Math.max(...values)),
+    diskBytes: of('diskBytes', sum),
+  };
 }
 
 type Load = Omit<NodeLoad, 'id' | 'zone'>;

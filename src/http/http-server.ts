@@ -42,9 +42,10 @@ import type { AccessContext } from './api/user-node.ts';
 import { withCertificates } from './certificate.ts';
 import { ClientErrorHandler } from './client-errors.ts';
 import { withClientLimits } from './client-limits.ts';
-import { readinessOf, rebuiltReadinessOf } from './health.ts';
+import { type Readiness, readinessOf, rebuiltReadinessOf } from './health.ts';
 import { withoutKeyNames } from './key-names.ts';
 import { KEEP_ALIVE_MS_DEFAULT } from './limits.ts';
+import { Machine, type Siblings } from './machine.ts';
 import { Metrics, type MetricsSources } from './metrics.ts';
 import { addFaultInjectionRoutes, type FaultInjector } from './page/fault-injection.ts';
 import { addPageRoutes, siteHeaders } from './page/page.ts';
@@ -92,6 +93,8 @@ export interface HttpSources extends MetricsSources {
   readonly overview?: (authorization: string | undefined) => Promise<object>;
   /** Injects faults into nodes. If omitted, the fault injection routes are not served. */
   readonly faultInjector?: FaultInjector | undefined;
+  /** Omitted if the machine has one process. */
+  readonly siblings?: Siblings | undefined;
   /** Source of Redis client activity. */
   readonly activity?: ActivitySources;
 }
@@ -158,6 +161,7 @@ export class HttpServer {
   readonly #sources: HttpSources;
   readonly #log: Log;
   readonly #metrics: Metrics;
+  readonly #machine: Machine;
   readonly #app: FastifyInstance;
   readonly #clientErrors: ClientErrorHandler;
   readonly #authenticator: Authenticator;
@@ -167,6 +171,12 @@ export class HttpServer {
     this.#sources = sources;
     this.#log = log;
     this.#metrics = new Metrics(sources);
+    const own = {
+      readiness: (mustBeRebuilt: boolean) => this.#readiness(mustBeRebuilt),
+      metrics: () => this.#metrics.scrape(),
+      drain: (graceMs: number) => sources.drain(graceMs),
+    };
+    this.#machine = new Machine(sources.node, own, sources.siblings);
     this.#authenticator = new Authenticator(sources.node, options.commands);
     const arrivalMsMax = options.arrivalMsMax ?? arrivalMsMaxDefault;
     this.#clientErrors = new ClientErrorHandler({ headerBytesMax, arrivalMsMax });
@@ -295,12 +305,19 @@ export class HttpServer {
       log: this.#log,
       version,
       limits: { ...DATA_API_LIMITS_DEFAULT, ...limits },
-      drain: (graceMs) => this.#sources.drain(graceMs),
+      drain: (graceMs) => this.#machine.drain(graceMs),
       peers: this.#sources.peers,
       activity: this.#sources.activity,
     });
     const { faultInjector } = this.#sources;
     if (faultInjector !== undefined) addFaultInjectionRoutes(this.#app, node, authenticator, faultInjector);
+  }
+
+  #readiness(mustBeRebuilt: boolean): Readiness {
+    const { node, respServer } = this.#sources;
+    const status = withClientLimits(node.status(), respServer.statistics);
+    const serving = readinessOf(node, this.#sources.fault(), status);
+    return mustBeRebuilt ? rebuiltReadinessOf(serving, status) : serving;
   }
 
   #addRoutes(): void {
@@ -312,16 +329,14 @@ export class HttpServer {
     app.get(
       '/health/ready',
       { schema: { response: { 200: readinessSchema, 503: readinessSchema } } },
-      (request, reply) => {
-        const status = withClientLimits(node.status(), this.#sources.respServer.statistics);
-        const serving = readinessOf(node, this.#sources.fault(), status);
+      async (request, reply) => {
         const { rebuilt } = request.query as { readonly rebuilt?: unknown };
-        const readiness = rebuilt === 'true' ? rebuiltReadinessOf(serving, status) : serving;
-        reply.code(readiness.ready ? 200 : 503).send(readiness);
+        const readiness = await this.#machine.readiness(rebuilt === 'true');
+        return reply.code(readiness.ready ? 200 : 503).send(readiness);
       },
     );
     app.get('/metrics', async (_request, reply) => {
-      const page = await this.#metrics.scrape();
+      const page = await this.#machine.metrics();
       return reply.type(this.#metrics.registry.contentType).send(page);
     });
     app.get('/members', { schema: { response: { 200: membersSchema } } }, () => ({

@@ -95,7 +95,7 @@ function unknownArguments(command: Command): ConfigProblem[] {
 }
 
 function startCommand(): Command {
-  const command = new Command('start').description('run one node in this process').addOption(configOption());
+  const command = new Command('start').description('run one node').addOption(configOption());
   command.option(
     '--accept-storage-loss',
     'start even though storage lost acknowledged data (use once, after reading the error message)',
@@ -109,6 +109,14 @@ function startCommand(): Command {
       problems: unknownArguments(command),
       acceptStorageLoss: options.acceptStorageLoss === true,
     });
+  });
+}
+
+/** Not for operators: `dure start` runs it for each of several processes. The argument names the member in `ps`. */
+function processCommand(): Command {
+  return new Command('process').argument('<id>').action(async () => {
+    const { runProcess } = await import('./process/start.ts');
+    await runProcess();
   });
 }
 
@@ -288,10 +296,10 @@ function configCommand(): Command {
       process.exitCode = EXIT.config;
       return;
     }
-    const { nodeId, clusterName, members, storage, dataDir } = config;
+    const { nodeId, clusterName, members, storage, dataDir, processes } = config;
     const count = members.length === 1 ? '1 member' : `${members.length} members`;
     process.stdout.write(
-      `The configuration is valid: node ${nodeId} of cluster ${clusterName}, ${count}, ${storage.engine} ` +
+      `The configuration is valid: node ${nodeId}${processes > 1 ? ` with ${processes} processes` : ''} of cluster ${clusterName}, ${count}, ${storage.engine} ` +
         `in ${dataDir}.\n`,
     );
   });
@@ -353,6 +361,7 @@ async function main(): Promise<void> {
     .showHelpAfterError('(dure --help lists the commands)')
     .addCommand(devCommand())
     .addCommand(startCommand())
+    .addCommand(processCommand(), { hidden: true })
     .addCommand(statusCommand())
     .addCommand(repairCommand())
     .addCommand(policyCommand())

@@ -24,6 +24,8 @@ export interface RespServerOptions {
   readonly host: string;
   /** 0 for any free port. */
   readonly port: number;
+  /** Client ids begin after this one. Defaults to 0. */
+  readonly idsFrom?: number;
   /** The initial limits. CONFIG SET replaces `RespServer.limits`. */
   readonly limits: ServerLimits;
   /** True if a new connection must authenticate. Read for each connection. */
@@ -72,7 +74,7 @@ export class RespServer implements ConnectionHost {
   #dirty: Connection[] = [];
   #dirtySpare: Connection[] = [];
   #bufferedBytes = 0;
-  #lastId = 0;
+  #lastId: number;
   #port = 0;
   #sweeper: NodeJS.Timeout | undefined;
   #whenEmpty: (() => void) | undefined;
@@ -85,6 +87,7 @@ export class RespServer implements ConnectionHost {
   constructor(options: RespServerOptions, executor: Executor, log: Log, eventLoop: EventLoop) {
     this.#options = options;
     this.limits = options.limits;
+    this.#lastId = options.idsFrom ?? 0;
     this.executor = executor;
     this.log = log;
     this.#eventLoop = eventLoop;
@@ -142,6 +145,12 @@ export class RespServer implements ConnectionHost {
         resolve(this.#port);
       });
     });
+  }
+
+  /** Serves a connection that another process has accepted. */
+  adopt(socket: Socket): void {
+    socket.allowHalfOpen = true;
+    this.#server.emit('connection', socket.setNoDelay(true).setKeepAlive(true, keepAliveMs));
   }
 
   /** Stops accepting connections but keeps serving open ones. Resolves when they have closed. */

@@ -1,6 +1,6 @@
 /**
  * Mutual TLS between nodes. Each end presents a certificate that the cluster's CA signed and that contains
- * its node id: a peer claiming to be `n4` must present n4's certificate.
+ * its node id: a peer claiming to be `n4`, or its process `n4~2`, must present n4's certificate.
  *
  * The TLS handshake admits everyone, and `faultOf` verifies the peer afterwards. Both ends can therefore
  * report why a peer was rejected, and a cluster migrating to TLS knows which members still lack a
@@ -19,6 +19,7 @@ import {
   TLSSocket,
 } from 'node:tls';
 import type { Log } from '../../ports/log.ts';
+import { machineOf } from '../../ring/machines.ts';
 import { expiredIssuer, expiryOf } from './certificate-chain.ts';
 import type { Certificates } from './certificates.ts';
 import { detectTls } from './tls-detection.ts';
@@ -147,7 +148,7 @@ export class PeerTls {
       return `presents a certificate that ${faults[code] ?? `this cluster's CA did not sign (${code})`}`;
     }
     const names = namesIn(certificate.subjectAltName);
-    if (names.includes(nodeId)) return undefined;
+    if (names.includes(machineOf(nodeId))) return undefined;
     return `presents the certificate of ${names.length === 0 ? 'nobody' : names.map((name) => `"${name}"`).join(', ')}`;
   }
 

@@ -23,7 +23,7 @@ const ownNames = new RegExp(
   `^(${[
     'store(-before-.+|-of-commit-\\d+)?|damaged-.+|rows|durable-sequence|trial',
     '(identity|members|cluster)\\.json|loss|machine|left|peers|lock(\\.db|\\.\\d+)?',
-    'n\\d{1,3}',
+    'n\\d{1,3}|process-\\d+(-removed-\\d+)?',
   ].join('|')})(\\.new)?$`,
 );
 /** Entries that do not make a directory a shared one. */

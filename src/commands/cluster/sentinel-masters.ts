@@ -10,6 +10,7 @@
 
 import { crc32Text } from '../../base/crc32.ts';
 import type { MemberView, NodeApi } from '../../node/api/api.ts';
+import { machineOf } from '../../ring/machines.ts';
 import type { ServerContext } from '../core/server-context.ts';
 import type { Session } from '../core/session.ts';
 import {
@@ -49,6 +50,8 @@ export type MasterAnswer = MemberView | undefined | 'pending';
 export class SentinelMasters {
   readonly members: SentinelMembers;
   readonly #node: NodeApi;
+  /** The id of this node's machine. */
+  readonly #self: string;
   readonly #server: Pick<ServerContext, 'sessions'>;
   readonly #applications: Map<string, Application> = new Map();
   #sweepAt = 0;
@@ -57,6 +60,7 @@ export class SentinelMasters {
 
   constructor(node: NodeApi, server: Pick<ServerContext, 'sessions'>) {
     this.#node = node;
+    this.#self = machineOf(node.id);
     this.#server = server;
     this.members = new SentinelMembers(node);
   }
@@ -67,7 +71,7 @@ export class SentinelMasters {
     const application = this.#applicationNamed(sentinelApplicationOf(session));
     if (usesReplicas) application.traits = { ...application.traits, usesReplicas };
     // Without an assignment, this node names itself: it still serves the keys whose policy needs no other node.
-    const self = view.stateOf(this.#node.id) === 'lost' ? undefined : view.members.get(this.#node.id);
+    const self = view.stateOf(this.#self) === 'lost' ? undefined : view.members.get(this.#self);
     const master = this.#resolve(application, view) ?? self;
     this.#name(application, master);
     return master;
@@ -76,14 +80,14 @@ export class SentinelMasters {
   /** Returns the master of a connection's application, if that application takes this node for a replica. */
   masterOfReplica(session: Session): MemberView | undefined {
     const assignment = advertisedAssignments(this.#node).get(sentinelApplicationOf(session));
-    if (assignment?.usesReplicas !== true || assignment.master === this.#node.id) return undefined;
+    if (assignment?.usesReplicas !== true || assignment.master === this.#self) return undefined;
     const view = this.members.view();
     return view.stateOf(assignment.master) === 'lost' ? undefined : view.members.get(assignment.master);
   }
 
   /** True if this node is the master of any application. */
   get isMaster(): boolean {
-    return [...advertisedAssignments(this.#node).values()].some(({ master }) => master === this.#node.id);
+    return [...advertisedAssignments(this.#node).values()].some(({ master }) => master === this.#self);
   }
 
   tick(): void {
@@ -174,7 +178,7 @@ export class SentinelMasters {
    * which spreads the applications over them.
    */
   #choose({ name, named }: Application, { candidates, members }: SentinelView): MemberView | undefined {
-    const self = members.get(this.#node.id);
+    const self = members.get(this.#self);
     const rankOf = (member: MemberView): number => {
       if (member.id === named?.id) return -1;
       const group = member.id === self?.id ? 2 : member.zone === self?.zone ? 0 : 1;

@@ -1,8 +1,13 @@
-/** A Sentinel's view of the members of its site: which of them may be named as a master, and which are lost. */
+/**
+ * A Sentinel's view of the members of its site: which of them may be named as a master, and which are lost.
+ *
+ * A machine with several processes appears as one member, at its shared port, in the best state of any of them.
+ */
 
 import type { MemberView, NodeApi } from '../../node/api/api.ts';
 import { partitionsWithoutQuorum } from '../../node/status/availability.ts';
 import type { NodeId } from '../../ports/transport.ts';
+import { machineCountOf, machineOf } from '../../ring/machines.ts';
 import { Advertisement } from './sentinel-assignments.ts';
 
 /** Advertised from when a node can serve clients until it begins to drain. */
@@ -32,7 +37,8 @@ const pauseMsMin = 500;
  * - `doubtful`: it has just gone down.
  * - `lost`: it is drained, no longer a member, or down for this node and for half of the other Sentinels.
  */
-export type MemberState = 'serving' | 'retiring' | 'doubtful' | 'lost';
+export type MemberState = (typeof statesBestFirst)[number];
+const statesBestFirst = ['serving', 'retiring', 'doubtful', 'lost'] as const;
 
 /**
  * `no` if this node reaches half of the members or can serve every key, and `perhaps` just after it has ceased to. An
@@ -54,6 +60,13 @@ interface Outage {
   /** The monotonic time from which this node takes the member for lost, and advertises that. */
   readonly lostAt: number;
   advertisement: Advertisement | undefined;
+}
+
+/** @param processes the members of one machine, in order */
+export function machineViewOf({ topology }: NodeApi, processes: readonly MemberView[]): MemberView {
+  const first = processes[0]!;
+  const { respPort } = topology.member(first.id) ?? first;
+  return { ...first, respPort, live: processes.some(({ live }) => live) };
 }
 
 export class SentinelMembers {
@@ -80,10 +93,10 @@ export class SentinelMembers {
     }
   }
 
-  /** Advertises that this node executes no more commands. Returns true once its peers know. */
+  /** Advertises that this node executes no more commands. Returns true once its peers know, and its machine has not only begun to drain. */
   advertiseDrained(): boolean {
     this.#drained ??= new Advertisement(this.#node, drainedTopic);
-    return this.#drained.isConfirmed;
+    return this.#drained.isConfirmed && this.view().stateOf(machineOf(this.#node.id)) !== 'retiring';
   }
 
   /** Must be called at least every `SENTINEL_TICK_MS`, since it also measures how long members have been down. */
@@ -109,12 +122,24 @@ export class SentinelMembers {
       if (outage !== undefined && (isStale || now < outage.lostAt + agreementMs)) return 'doubtful';
       return serving.has(id) || (isStale && id !== self) ? 'serving' : 'retiring';
     };
-    const states = new Map(members.map((member) => [member.id, stateOf(member)]));
-    const isIsolated = 2 * live.length < members.length && partitionsWithoutQuorum(this.#node) > 0;
+    const machines = new Map<NodeId, MemberView>();
+    const states = new Map<NodeId, MemberState | undefined>();
+    const candidates: MemberView[] = [];
+    for (const [id, processes] of Map.groupBy(members, (member) => machineOf(member.id))) {
+      const machine = machineViewOf(this.#node, processes);
+      machines.set(id, machine);
+      states.set(
+        id,
+        statesBestFirst.find((state) => processes.some((each) => stateOf(each) === state)),
+      );
+      if (processes.some((each) => each.live && serving.has(each.id) && stateOf(each) === 'serving'))
+        candidates.push(machine);
+    }
+    const isIsolated = 2 * machineCountOf(live) < machines.size && partitionsWithoutQuorum(this.#node) > 0;
     return {
-      members: new Map(members.map((member) => [member.id, member])),
+      members: machines,
       stateOf: (id) => states.get(id) ?? 'lost',
-      candidates: live.filter(({ id }) => serving.has(id) && states.get(id) === 'serving'),
+      candidates,
       isolation: !isIsolated ? 'no' : isStale || now < this.#isolatedAt ? 'perhaps' : 'yes',
     };
   }

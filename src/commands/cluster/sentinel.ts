@@ -11,16 +11,25 @@ import type { MemberView } from '../../node/api/api.ts';
 import { nodeIdHex } from '../../node/shared/id-hex.ts';
 import { partitionsWithoutQuorum } from '../../node/status/availability.ts';
 import { MapReply, NULL_ARRAY, type RespValue, SimpleString } from '../../resp/value.ts';
+import { machineOf } from '../../ring/machines.ts';
 import { refuse } from '../core/arguments.ts';
 import type { Call, Handler, HandlerTable } from '../core/command.ts';
 import { errorReply } from '../core/error-replies.ts';
 import { siteMembersOf } from '../core/own-site.ts';
+import { machineViewOf } from './sentinel-members.ts';
 
 const errorName = errorReply('ERR No such master with that name');
 
-/** Returns the members that have a Redis port, including this node. */
+/** Returns the machines that have a Redis port, including this one. */
 function reachable({ node }: Call): readonly MemberView[] {
-  return siteMembersOf(node).filter(({ respPort }) => respPort > 0);
+  const members = siteMembersOf(node).filter(({ respPort }) => respPort > 0);
+  return [...Map.groupBy(members, ({ id }) => machineOf(id)).values()].map((each) =>
+    machineViewOf(node, each),
+  );
+}
+
+function otherSentinels(call: Call): readonly MemberView[] {
+  return reachable(call).filter(({ id }) => id !== machineOf(call.node.id));
 }
 
 /** Replies once the master of the caller's application is known, which can take a round trip or a failure detection. */
@@ -67,7 +76,7 @@ function masterInstance(call: Call, master: MemberView): MapReply {
     'role-reported': 'master',
     'config-epoch': node.topology.epoch,
     'num-slaves': replicasOf(call, master).length,
-    'num-other-sentinels': reachable(call).filter(({ id }) => id !== node.id).length,
+    'num-other-sentinels': otherSentinels(call).length,
     quorum: 1,
   });
 }
@@ -113,9 +122,7 @@ function replicas(call: Call): void {
 }
 
 function others(call: Call): RespValue {
-  return reachable(call)
-    .filter(({ id }) => id !== call.node.id)
-    .map((member) => instance(member, member.id, 'sentinel'));
+  return otherSentinels(call).map((member) => instance(member, member.id, 'sentinel'));
 }
 
 function quorum(call: Call): RespValue {
@@ -133,5 +140,5 @@ export const SENTINEL_HANDLERS: HandlerTable = {
   'sentinel|replicas': withMasterName(replicas),
   'sentinel|slaves': withMasterName(replicas),
   'sentinel|ckquorum': withMasterName((call) => call.reply(quorum(call))),
-  'sentinel|myid': (call) => call.reply(call.node.idHex),
+  'sentinel|myid': (call) => call.reply(nodeIdHex(machineOf(call.node.id))),
 };

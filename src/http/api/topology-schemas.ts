@@ -25,14 +25,18 @@ export const CHANGE_QUERY: z.ZodType<{ readonly plan?: boolean | undefined }> = 
 
 /** The same syntax as `NAME` in the configuration. */
 const namePattern = /^[A-Za-z0-9._-]{1,64}$/;
-const memberId = z.string().regex(namePattern, 'expected 1 to 64 chars of A-Z a-z 0-9 . _ -');
+const nameSyntax = 'expected 1 to 64 chars of A-Z a-z 0-9 . _ -';
+const name = z.string().regex(namePattern, nameSyntax);
+/** A further process of a machine adds its number: `n1~2`. */
+const idPattern = /^[A-Za-z0-9._-]{1,64}(~[1-9][0-9]?)?$/;
+const memberId = z.string().regex(idPattern, nameSyntax);
 const port = (least: 0 | 1): z.ZodInt => z.int().min(least).max(65_535);
 const weight = z
   .number()
   .min(0.001)
   .max(1_000_000)
   .meta({ description: 'Its share of the data, relative to the others.' });
-const zone = memberId.meta({ description: 'Its failure domain, such as a rack or availability zone.' });
+const zone = name.meta({ description: 'Its failure domain, such as a rack or availability zone.' });
 const site = z.string().regex(SITE_NAME_PATTERN, `expected ${SITE_NAME_SYNTAX}`);
 const role = z
   .enum(SITE_ROLES)
@@ -64,7 +68,7 @@ export const MEMBER_ID: z.ZodType<string> = memberId;
 export const SITE: z.ZodType<Site> = z.strictObject({ name: site, role });
 export const JOIN: z.ZodType<Join> = z.strictObject({
   ...memberFields,
-  cluster: memberId
+  cluster: name
     .optional()
     .meta({ description: 'The name of the cluster to join. Any other cluster rejects the request.' }),
 });
@@ -214,7 +218,7 @@ export const ID_PARAMETER: Json = {
   in: 'path',
   required: true,
   description: 'The id of a member.',
-  schema: { type: 'string', pattern: namePattern.source },
+  schema: { type: 'string', pattern: idPattern.source },
 };
 
 function refTo(name: keyof TopologySchemas): Json {

@@ -8,6 +8,7 @@
 
 import type { FastifyInstance, FastifyRequest } from 'fastify';
 import type { TopologyRequest } from '../../node/api/api.ts';
+import { machineOf } from '../../ring/machines.ts';
 import { encodeTopology } from '../../topology/codec.ts';
 import type { Authenticator } from './authentication.ts';
 import { memberIdOf, parseBody } from './body.ts';
@@ -50,7 +51,7 @@ const changes: readonly (readonly [
   [
     'post',
     '/nodes/:id/leave',
-    (request) => ({ kind: 'leave', id: memberIdOf(request), ...parseBody(EMPTY_BODY, request) }),
+    (request) => ({ kind: 'leave', id: machineIdOf(request), ...parseBody(EMPTY_BODY, request) }),
   ],
   [
     'post',
@@ -63,12 +64,12 @@ const changes: readonly (readonly [
   [
     'post',
     '/nodes/:id/replace',
-    (request) => ({ kind: 'replace', id: memberIdOf(request), ...parseBody(REPLACE, request) }),
+    (request) => ({ kind: 'replace', id: machineIdOf(request), ...parseBody(REPLACE, request) }),
   ],
   [
     'put',
     '/nodes/:id/weight',
-    (request) => ({ kind: 'weight', id: memberIdOf(request), ...parseBody(WEIGHT, request) }),
+    (request) => ({ kind: 'weight', id: machineIdOf(request), ...parseBody(WEIGHT, request) }),
   ],
   ['post', '/topology/cancel', (request) => ({ kind: 'cancel', ...parseBody(EMPTY_BODY, request) })],
   ['post', '/topology/sites', (request) => ({ kind: 'site', ...parseBody(SITE, request) })],
@@ -127,6 +128,14 @@ async function change(
       else resolve({ ...topologyResponse(node), ...(warnings.length > 0 ? { warnings } : {}) });
     });
   });
+}
+
+function machineIdOf(request: FastifyRequest): string {
+  const id = memberIdOf(request);
+  const machine = machineOf(id);
+  if (id === machine) return id;
+  const advice = `name ${machine}, or restart it with fewer processes`;
+  throw new Problem('invalid', `${id} is one process of ${machine}: ${advice}; nothing was done`, 'fail');
 }
 
 function joinOf(request: FastifyRequest, node: UserNode): TopologyRequest {

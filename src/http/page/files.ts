@@ -39,7 +39,7 @@ const javascript = 'text/javascript; charset=utf-8';
 const css = 'text/css; charset=utf-8';
 
 /** The paths that may be served: the page's own folder, and the modules that it shares with the server. */
-const served = /^(?:page\/[\w-]+|src\/base\/[\w-]+|src\/ring\/slots)\.(?:ts|js|css)$/;
+const served = /^(?:page\/[\w-]+|src\/base\/[\w-]+|src\/ring\/(?:machines|slots))\.(?:ts|js|css)$/;
 
 /** Cached with the source file's modification time, so that edits take effect without a restart. */
 const cache = new Map<string, { readonly changedAt: number; readonly file: PageFile }>();

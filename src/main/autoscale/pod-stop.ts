@@ -15,6 +15,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { partitionsToRebuild } from '../../http/health.ts';
 import type { StatusResponse } from '../../http/status.ts';
+import { machineCountOf, machineOf } from '../../ring/machines.ts';
 import { findSeeds, loginOf, type Output, type SeedOptions } from '../cli/cluster-seeds.ts';
 import { fetchClusterStatus, type NodeReport } from '../cli/status-fetch.ts';
 import { EXIT } from '../common/exit-codes.ts';
@@ -189,19 +190,20 @@ function waitOf(
 function waitOfReplacement(pod: Pod, own: StatusResponse, nodes: readonly NodeReport[]): Wait | undefined {
   const site = own.members.find(({ id }) => id === pod.id)?.site;
   const peers = own.members.filter(
-    (each) => each.id !== pod.id && each.site === site && each.state !== 'gone',
+    (each) => machineOf(each.id) !== pod.id && each.site === site && each.state !== 'gone',
   );
   const statusOf = (id: string): StatusResponse | undefined => nodes.find((node) => node.id === id)?.answer;
   const down = peers.filter(({ id, reachable }) => !reachable || statusOf(id)?.fault !== '');
   const rebuilding = peers.filter((peer) => !down.includes(peer) && isRebuilding(statusOf(peer.id)!));
   const isEphemeral = pod.dataLostOn === 'stop';
   if (down.length + rebuilding.length === 0) {
-    const hasHints = own.hints !== undefined && own.hints.count > own.hints.unreadable;
+    const hints = nodes.flatMap(({ id, answer }) => (machineOf(id) === pod.id ? (answer?.hints ?? []) : []));
+    const hasHints = hints.some(({ count, unreadable }) => count > unreadable);
     return isEphemeral && hasHints ? { reason: 'delivering hints', limitMs: pod.waitMs } : undefined;
   }
   const reason = `waiting for ${down.length > 0 ? `${idsOf(down)} to return` : `${idsOf(rebuilding)} to rebuild`}`;
-  const otherReplicas = Math.min(own.replicas - 1, peers.length);
-  if (isEphemeral && (rebuilding.length > 0 || (otherReplicas > 0 && down.length >= otherReplicas)))
+  const otherReplicas = Math.min(own.replicas - 1, machineCountOf(peers));
+  if (isEphemeral && (rebuilding.length > 0 || (otherReplicas > 0 && machineCountOf(down) >= otherReplicas)))
     return { reason: `${reason}: ${pod.id} may hold the last copy of some keys` };
   return { reason, limitMs: pod.waitMs };
 }

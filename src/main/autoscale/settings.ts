@@ -47,7 +47,7 @@ const definitions: Readonly<Record<keyof AutoscaleConfig, Definition>> = {
   cpuTarget: [
     'target-cpu',
     number(0, 1024, false),
-    'target CPU use per node in cores, on average (0.7: 70 % of one core); 0: ignored',
+    'target CPU use per process in cores, on average (0.7: 70 % of one core); 0: ignored',
   ],
   p99TargetMs: [
     'target-p99',

@@ -9,6 +9,7 @@ import type {
   TopologyResponse,
 } from '../../http/api/topology-json.ts';
 import type { TopologyPlan } from '../../http/api/topology-plan.ts';
+import { machineCountOf, machineOf } from '../../ring/machines.ts';
 import { formatAddress } from '../common/http-call.ts';
 import { bar } from './progress-line.ts';
 import type { RebalanceProgress } from './topology-fetch.ts';
@@ -19,13 +20,13 @@ export function changeName({
   nodes,
   gone,
 }: Pick<TopologyChangeJson, 'kind' | 'nodes' | 'gone'>): string {
-  const ids = nodes.join(', ');
+  const ids = namesOf(nodes);
   switch (kind) {
     case 'replace':
       // `gone` is empty once the replacement has been cancelled.
-      return gone.length === 0 ? `replacement by ${ids}` : `replacement of ${gone.join(', ')} by ${ids}`;
+      return gone.length === 0 ? `replacement by ${ids}` : `replacement of ${namesOf(gone)} by ${ids}`;
     case 'remove':
-      return `removal of ${gone.join(', ') || ids}`;
+      return `removal of ${namesOf(gone) || ids}`;
     case 'weight':
       return `weight change of ${ids}`;
     case 'site':
@@ -35,6 +36,11 @@ export function changeName({
     default:
       return `${kind} of ${ids}`;
   }
+}
+
+/** A machine stands for all its processes. */
+function namesOf(ids: readonly string[]): string {
+  return ids.filter((id) => id === machineOf(id) || !ids.includes(machineOf(id))).join(', ');
 }
 
 /** Formats a change's progress: `join of n4 [████────] 42 % · 210 of 500 partitions · 12 MiB · …`. */
@@ -166,9 +172,9 @@ export function formatReplicas(replicas: number, nodes: number): string {
   return `N=${replicas}${nodes < replicas ? ` (only ${nodes}: too few nodes)` : ''}`;
 }
 
-/** Counts the members that currently hold data. */
+/** Counts the machines that currently hold data. */
 function ownerCount({ members }: TopologyResponse): number {
-  return members.filter(({ replicas }) => replicas > 0).length;
+  return machineCountOf(members.filter(({ replicas }) => replicas > 0));
 }
 
 const titles = ['NODE', 'STATE', 'ZONE', 'WEIGHT', 'PRIMARIES', 'REPLICAS', 'ADDRESS', ''] as const;

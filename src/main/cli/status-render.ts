@@ -8,6 +8,7 @@
 import { formatBytes, formatCount, formatDuration, plural } from '../../base/format.ts';
 import type { StatusResponse } from '../../http/status.ts';
 import type { FileStats } from '../../ports/storage.ts';
+import { machineCountOf, machineOf } from '../../ring/machines.ts';
 import type { MemberState } from '../../topology/member-state.ts';
 import { formatReplicas } from './node-view.ts';
 import { siteLines } from './site-view.ts';
@@ -33,8 +34,13 @@ interface Column {
   readonly right: boolean;
   /** Columns with the lowest priority are dropped first. */
   readonly priority: number;
-  readonly cell: (node: NodeView, view: ClusterView) => Cell;
+  readonly cell: (row: Row) => Cell;
 }
+
+/** The processes of a machine, or a single one. */
+type Row = readonly NodeView[];
+
+const tonesWorstFirst: readonly Tone[] = ['bad', 'warn', 'dim'];
 
 const codes: Readonly<Record<Tone, string>> = {
   plain: '',
@@ -59,22 +65,25 @@ const nodeColumn: Column = {
   title: 'NODE',
   right: false,
   priority: 100,
-  cell: ({ id }) => ({ text: id, tone: 'bold' }),
+  cell: ([first]) => ({ text: first!.id, tone: 'bold' }),
 };
+
+const processesColumn: Column = { title: 'PROCESSES', right: true, priority: 95, cell: processesCell };
 
 const clusterColumns: readonly Column[] = [
   nodeColumn,
-  { title: 'ZONE', right: false, priority: 10, cell: ({ zone }) => ({ text: zone, tone: 'plain' }) },
-  { title: 'STATE', right: false, priority: 99, cell: stateCell },
-  { title: 'PEER VIEW', right: false, priority: 90, cell: ({ others }) => peerViewCell(others) },
-  { title: 'PHI', right: true, priority: 30, cell: ({ others }) => phiCell(others) },
-  { title: 'HINTS HELD', right: true, priority: 70, cell: hintsHeldCell },
-  { title: 'HINTS PENDING', right: true, priority: 80, cell: ({ others }) => hintsPendingCell(others) },
-  { title: 'LAG', right: true, priority: 85, cell: ({ others }) => lagCell(others) },
-  { title: 'REPAIR', right: false, priority: 60, cell: repairCell },
-  { title: 'HORIZON', right: true, priority: 40, cell: horizonCell },
-  { title: 'REBUILT', right: false, priority: 75, cell: rebuiltCell },
-  { title: 'P95', right: true, priority: 20, cell: ({ others }) => p95Cell(others) },
+  processesColumn,
+  { title: 'ZONE', right: false, priority: 10, cell: worstOf(({ zone }) => ({ text: zone, tone: 'plain' })) },
+  { title: 'STATE', right: false, priority: 99, cell: worstOf(stateCell) },
+  { title: 'PEER VIEW', right: false, priority: 90, cell: worstOf(({ others }) => peerViewCell(others)) },
+  { title: 'PHI', right: true, priority: 30, cell: worstOf(({ others }) => phiCell(others)) },
+  hintsColumn('HINTS HELD', 70, ({ answer }) => answer?.hints?.count),
+  hintsColumn('HINTS PENDING', 80, ({ others }) => (others.voices === 0 ? undefined : others.hints)),
+  { title: 'LAG', right: true, priority: 85, cell: worstOf(({ others }) => lagCell(others)) },
+  { title: 'REPAIR', right: false, priority: 60, cell: worstOf(repairCell) },
+  { title: 'HORIZON', right: true, priority: 40, cell: worstOf(horizonCell) },
+  { title: 'REBUILT', right: false, priority: 75, cell: worstOf(rebuiltCell) },
+  { title: 'P95', right: true, priority: 20, cell: worstOf(({ others }) => p95Cell(others)) },
   { title: 'STORAGE', right: false, priority: 50, cell: storageCell },
 ];
 
@@ -108,8 +117,8 @@ function filesColumn(
   priority: number,
   textOf: (files: FileStats) => string | undefined,
 ): Column {
-  const cell = ({ answer }: NodeView): Cell => {
-    const files = answer?.storage.files;
+  const cell = ([node]: Row): Cell => {
+    const files = node!.answer?.storage.files;
     const text = files && textOf(files);
     return text === undefined ? none : { text, tone: 'plain' };
   };
@@ -118,10 +127,16 @@ function filesColumn(
 
 /** Renders the full output, with a trailing newline. */
 export function renderCluster(view: ClusterView, options: RenderOptions): string {
-  const [columns, legend] = options.storage
-    ? [storageColumns, storageLegend]
-    : [clusterColumns, clusterLegend];
-  const visible = columnsFor(view, columns, options.width);
+  const machines = [...Map.groupBy(view.nodes, ({ id }) => machineOf(id)).values()];
+  const hasProcesses = machines.length < view.nodes.length;
+  const [rows, columns, legend] = options.storage
+    ? [machines.flat().map((node) => [node]), storageColumns, storageLegend]
+    : [
+        machines,
+        clusterColumns.filter((column) => hasProcesses || column !== processesColumn),
+        clusterLegend,
+      ];
+  const visible = columnsFor(rows, columns, options.width);
   const paint = options.color ? painted : unpainted;
   const textWidth = Math.max(textWidthMin, Math.min(textWidthMax, options.width));
   const lines = wrapped(headline(view), textWidth);
@@ -129,7 +144,7 @@ export function renderCluster(view: ClusterView, options: RenderOptions): string
     const { ageMs, id } = view.backup;
     lines.push(...wrapped(`Last backup: ${formatDuration(ageMs)} ago (${id})`, textWidth));
   }
-  lines.push('', ...tableLines(view, visible, paint), '');
+  lines.push('', ...tableLines(rows, visible, paint), '');
   if (view.sites !== undefined) lines.push(...siteLines(view.sites), '');
   lines.push(...wrapped(verdictLine(view), textWidth).map((line) => paint(line, verdictTones[view.verdict])));
   for (const reason of view.reasons.slice(0, reasonsMax)) {
@@ -165,33 +180,43 @@ function headline(view: ClusterView): string {
   const answering = nodes.filter(({ answer }) => answer !== undefined).length;
   const count = answering === nodes.length ? '' : `, ${answering} answer`;
   const version = versions.length === 1 ? `Dure ${versions[0]}` : `versions ${versions.join(' and ')}`;
+  const machines = machineCountOf(nodes);
+  const processes = machines < nodes.length ? ` with ${nodes.length} processes` : '';
   return (
-    `Cluster ${cluster}: ${plural(nodes.length, 'node')}${count}, ${formatReplicas(replicas, nodes.length)}, ` +
+    `Cluster ${cluster}: ${plural(machines, 'node')}${processes}${count}, ${formatReplicas(replicas, machines)}, ` +
     `epoch ${epoch}, ${version}`
   );
 }
 
 // The table.
 
-function columnsFor(view: ClusterView, columns: readonly Column[], width: number): readonly Column[] {
+function columnsFor(rows: readonly Row[], columns: readonly Column[], width: number): readonly Column[] {
   let visible = columns;
-  while (visible.length > 2 && widthOf(view, visible) > width) {
+  while (visible.length > 2 && widthOf(rows, visible) > width) {
     const least = visible.reduce((one, other) => (other.priority < one.priority ? other : one));
     visible = visible.filter((column) => column !== least);
   }
   return visible;
 }
 
-function widthOf(view: ClusterView, visible: readonly Column[]): number {
-  return indent + visible.reduce((sum, column) => sum + columnWidth(view, column) + gap, -gap);
+function widthOf(rows: readonly Row[], visible: readonly Column[]): number {
+  return indent + visible.reduce((sum, column) => sum + columnWidth(rows, column) + gap, -gap);
 }
 
-function columnWidth(view: ClusterView, { title, cell }: Column): number {
-  return Math.max(title.length, ...view.nodes.map((node) => cell(node, view).text.length));
+function columnWidth(rows: readonly Row[], column: Column): number {
+  return Math.max(column.title.length, ...rows.map((row) => column.cell(row).text.length));
 }
 
-function tableLines(view: ClusterView, visible: readonly Column[], paint: Paint): string[] {
-  const widths = visible.map((column) => columnWidth(view, column));
+/** Shows a machine as its process in the worst state. */
+function worstOf(cellOf: (node: NodeView) => Cell): Column['cell'] {
+  return (row) => {
+    const cells = row.map(cellOf);
+    return tonesWorstFirst.flatMap((tone) => cells.filter((each) => each.tone === tone))[0] ?? cells[0]!;
+  };
+}
+
+function tableLines(rows: readonly Row[], visible: readonly Column[], paint: Paint): string[] {
+  const widths = visible.map((column) => columnWidth(rows, column));
   const lineOf = (cells: readonly Cell[]): string =>
     ' '.repeat(indent) +
     cells
@@ -202,7 +227,7 @@ function tableLines(view: ClusterView, visible: readonly Column[], paint: Paint)
       .join(' '.repeat(gap));
   return [
     lineOf(visible.map(({ title }) => ({ text: title, tone: 'dim' }))),
-    ...view.nodes.map((node) => lineOf(visible.map(({ cell }) => cell(node, view)))),
+    ...rows.map((row) => lineOf(visible.map((column) => column.cell(row)))),
   ];
 }
 
@@ -238,14 +263,23 @@ function phiCell({ voices, phiMax }: PeerObservations): Cell {
   return { text, tone: phiMax > phiWarn ? 'warn' : 'plain' };
 }
 
-function hintsHeldCell({ answer }: NodeView): Cell {
-  const count = answer?.hints?.count;
-  if (count === undefined) return none;
-  return { text: formatCount(count), tone: count > 0 ? 'warn' : 'plain' };
+function processesCell(row: Row): Cell {
+  const answering = row.filter(({ answer }) => answer !== undefined).length;
+  return { text: `${answering}/${row.length}`, tone: answering < row.length ? 'warn' : 'plain' };
 }
 
-function hintsPendingCell({ voices, hints }: PeerObservations): Cell {
-  return voices === 0 ? none : { text: formatCount(hints), tone: hints > 0 ? 'warn' : 'plain' };
+/** Creates a column of the hints of all processes. @param countOf returns undefined if the number is unknown */
+function hintsColumn(
+  title: string,
+  priority: number,
+  countOf: (node: NodeView) => number | undefined,
+): Column {
+  const cell = (row: Row): Cell => {
+    const counts = row.flatMap((node) => countOf(node) ?? []);
+    const sum = counts.reduce((a, b) => a + b, 0);
+    return counts.length === 0 ? none : { text: formatCount(sum), tone: sum > 0 ? 'warn' : 'plain' };
+  };
+  return { title, right: true, priority, cell };
 }
 
 function lagCell({ voices, lagMs, rebuildingMs }: PeerObservations): Cell {
@@ -295,12 +329,14 @@ function p95Cell({ voices, replyP95Ms }: PeerObservations): Cell {
   return { text: replyP95Ms < 10 ? `${replyP95Ms.toFixed(1)}ms` : formatDuration(replyP95Ms), tone: 'plain' };
 }
 
-function storageCell({ answer }: NodeView): Cell {
-  const storage = answer?.storage;
-  if (storage === undefined) return none;
-  const { state, bytesDisk, bytesMemory, durable, rowsDamaged } = storage;
+function storageCell(row: Row): Cell {
+  const all = row.flatMap(({ answer }) => answer?.storage ?? []);
+  const worst = all.find(({ state }) => state !== 'ok') ?? all[0];
+  if (worst === undefined) return none;
+  const { state, durable } = worst;
   if (state !== 'ok') return { text: state, tone: 'bad' };
-  const size = formatBytes(durable ? bytesDisk : bytesMemory);
+  const size = formatBytes(all.reduce((sum, each) => sum + (durable ? each.bytesDisk : each.bytesMemory), 0));
+  const rowsDamaged = all.reduce((sum, each) => sum + each.rowsDamaged, 0);
   if (rowsDamaged > 0) return { text: `${size}, ${plural(rowsDamaged, 'corrupt row')}`, tone: 'warn' };
   return { text: durable ? size : `${size} in memory`, tone: 'plain' };
 }
@@ -328,7 +364,8 @@ function reasonLines(reason: SharedReason, width: number, paint: Paint): string[
   const tone: Tone = severity === 'critical' ? 'bad' : 'warn';
   const mark = severity === 'critical' ? '!!' : '!';
   const named = (id: string): boolean => id === subject || what.startsWith(`${id} `);
-  const others = code === 'member-unreachable' ? [] : saidBy.filter((id) => !named(id));
+  const others =
+    code === 'member-unreachable' ? [] : [...new Set(saidBy.map(machineOf))].filter((id) => !named(id));
   const say = others.length === 1 ? 'says' : 'say';
   const attribution = others.length === 0 ? '' : ` (${namesOf(others)} ${say})`;
   return [

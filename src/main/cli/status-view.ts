@@ -16,6 +16,7 @@ import type {
   UpdateFamily,
   Verdict,
 } from '../../node/api/status.ts';
+import { machineOf } from '../../ring/machines.ts';
 import { differencesOf } from './policy-view.ts';
 import { type SiteView, siteViewsOf } from './site-view.ts';
 import type { ClusterReport, NodeReport } from './status-fetch.ts';
@@ -100,11 +101,12 @@ export function clusterView({ nodes }: ClusterReport): ClusterView {
   const answers = nodes.flatMap(({ answer }) => (answer === undefined ? [] : [answer]));
   const first = answers[0];
   const views = nodes.map((report) => nodeView(report, answers));
-  const reasons = mergeMutual([
+  const found = mergeMutual([
     ...sharedReasons(answers),
     ...views.flatMap(externalFindings),
     ...policyFindings(answers),
   ]);
+  const reasons = found.filter((reason) => !isSaidOfMachine(reason, found));
   const sorted = [
     ...reasons.filter(({ severity }) => severity === 'critical'),
     ...reasons.filter(({ severity }) => severity !== 'critical'),
@@ -117,7 +119,7 @@ export function clusterView({ nodes }: ClusterReport): ClusterView {
     versions: [...new Set(answers.map(({ version }) => version))].sort(),
     verdict: sorted[0]?.severity ?? 'well',
     settled: answers.length === nodes.length && answers.every(({ settled }) => settled),
-    reasons: sorted.map((reason) => withHints(reason, views)),
+    reasons: sorted.map((reason) => withDownDetails(reason, views)),
     advice: adviceOf(answers),
     backup: answers.flatMap(({ backup }) => backup ?? []).sort((a, b) => b.time - a.time)[0] ?? null,
     nodes: views,
@@ -286,10 +288,37 @@ function externalFindings({ id, address, answer, problem, others }: NodeView): r
   ];
 }
 
-/** Adds the cluster-wide count of pending hints to a `member-down` reason. */
-function withHints(reason: SharedReason, views: readonly NodeView[]): SharedReason {
+/** Reasons that say that a member is unavailable. */
+const outageCodes: ReadonlySet<string> = new Set<SharedReason['code']>([
+  'member-down',
+  'member-suspect',
+  'member-unreachable',
+  'no-answer',
+  'not-serving',
+]);
+
+/** Returns true if a reason only repeats, for a further process, what another says of its machine. */
+function isSaidOfMachine({ code, subject, saidBy }: SharedReason, reasons: readonly SharedReason[]): boolean {
+  if (!outageCodes.has(code)) return false;
+  const machine = machineOf(subject);
+  const ofMachine = reasons.filter((other) => outageCodes.has(other.code) && other.subject === machine);
+  if (machine !== subject) return ofMachine.length > 0;
+  const [reporter = ''] = code === 'member-unreachable' ? saidBy : [];
+  return (
+    reporter !== machineOf(reporter) && ofMachine.some((other) => other.saidBy[0] === machineOf(reporter))
+  );
+}
+
+/** Adds to a `member-down` reason whether its machine runs, or else the cluster-wide count of pending hints. */
+function withDownDetails(reason: SharedReason, views: readonly NodeView[]): SharedReason {
   if (reason.code !== 'member-down') return reason;
-  const rows = views.find(({ id }) => id === reason.subject)?.others.hints ?? 0;
+  const processes = views.filter(({ id }) => machineOf(id) === machineOf(reason.subject));
+  if (processes.some(({ id, answer }) => id !== reason.subject && answer !== undefined))
+    return {
+      ...reason,
+      action: 'nothing: its machine runs, and restarts it; if this lasts, read the log there',
+    };
+  const rows = processes.reduce((sum, { others }) => sum + others.hints, 0);
   if (rows === 0) return reason;
   const waiting = `${plural(rows, 'hint is', 'hints are')} pending for it on other nodes`;
   return { ...reason, meaning: `${reason.meaning}; ${waiting}` };

@@ -13,13 +13,15 @@ export class StartError extends Error {
   }
 }
 
+export type PortName = 'respPort' | 'peerPort' | 'httpPort';
+
+export function listenPortOf(config: NodeConfig, name: PortName): number {
+  return name === 'respPort' ? config.respListenPort : config.self[name];
+}
+
 /** Converts a failure to bind a port into a `StartError`. */
-export function portError(
-  error: NodeJS.ErrnoException,
-  config: NodeConfig,
-  which: 'respPort' | 'peerPort' | 'httpPort',
-): StartError {
-  const address = `${config.bind}:${config.self[which]}`;
+export function portError(error: NodeJS.ErrnoException, config: NodeConfig, which: PortName): StartError {
+  const address = `${config.bind}:${listenPortOf(config, which)}`;
   const explanations: Readonly<Record<string, string>> = {
     EADDRINUSE: 'is in use by another process; stop it, or set another port',
     EACCES: 'may not be used by this user; choose a port above 1023',

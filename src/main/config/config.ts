@@ -16,7 +16,8 @@ import { databasePrefix } from '../../ring/databases.ts';
 import type { Site } from '../../ring/sites.ts';
 import { formatAddress } from '../common/http-call.ts';
 import { type JoinToken, readToken } from '../pki/join-token.ts';
-import { budgetWarning, withinBudget } from './memory-budget.ts';
+import { budgetWarning, machineBudgetOf, withinBudget } from './memory-budget.ts';
+import { processCountOf, processesProblem, processesWarnings } from './processes.ts';
 import {
   type HttpConfig,
   type Issue,
@@ -45,6 +46,10 @@ export interface NodeConfig {
   readonly bind: string;
   /** This node's entry in `members`. */
   readonly self: MemberConfig;
+  /** The configured number of processes of the machine. */
+  readonly processes: number;
+  /** `self.respPort`, except for the first of several processes, whose supervisor listens there. */
+  readonly respListenPort: number;
   /** The bootstrap members, including this node. Superseded once a topology is stored. */
   readonly members: readonly MemberConfig[];
   /**
@@ -66,7 +71,7 @@ export interface NodeConfig {
   /** Keyspace event classes; see `src/node/api/events.ts`. */
   readonly notifyKeyspaceEvents: number;
   readonly crossSlot: RawConfig['crossSlot'];
-  /** `limits.memoryBudgetBytes`, or its default. It has been applied to the sizes in `storage` and `limits`. */
+  /** One process's share of `limits.memoryBudgetBytes`. It has been applied to the sizes in `storage` and `limits`. */
   readonly memoryBudgetBytes: number;
   readonly storage: StorageConfig;
   readonly limits: LimitsConfig;
@@ -90,8 +95,11 @@ export interface LoadedConfig {
   readonly warnings: readonly string[];
 }
 
-/** Loads a configuration. Never throws and starts nothing. */
-export function loadConfig(sources: Sources): LoadedConfig {
+/**
+ * Loads a configuration. Never throws and starts nothing.
+ * @param runningOf returns the number of processes that divide the memory, if that may exceed `processes`
+ */
+export function loadConfig(sources: Sources, runningOf?: (config: NodeConfig) => number): LoadedConfig {
   const merged = mergeSources(sources);
   const { values: read, issues } = readTree(merged.tree);
   const { values, token } = withToken(read, merged);
@@ -108,13 +116,23 @@ export function loadConfig(sources: Sources): LoadedConfig {
   const empty = emptySecuritySettings(merged, sources.file);
   // Report only the empty value: other problems at the same location follow from it.
   const all = [...empty, ...problems.filter(({ where }) => !empty.some((each) => each.where === where))];
-  const config =
-    all.length === 0
-      ? { ...complete({ ...(values as RawConfig), password }, members!, merged, sources), joinToken: token }
-      : undefined;
-  const overBudget = config && budgetWarning(config);
+  if (all.length > 0) return { config: undefined, problems: all, warnings };
+  const raw = { ...(values as RawConfig), password };
+  const whole = { ...complete(raw, members!, merged, sources), joinToken: token };
+  const message = processesProblem(whole.processes, whole.self, whole.members);
+  if (message !== undefined)
+    return { config: undefined, problems: [{ where: merged.whereOf(['processes']), message }], warnings };
+  const isGiven = (section: string, name: string): boolean =>
+    (Object(merged.tree[section])[name] ?? undefined) !== undefined;
+  const running = runningOf?.(whole) ?? whole.processes;
+  const config = { ...whole, ...withinBudget(raw.storage, raw.limits, isGiven, running) };
+  const overBudget = budgetWarning(config, running);
   if (overBudget !== undefined) warnings.push(overBudget);
-  return { config, problems: all, warnings };
+  return {
+    config,
+    problems: [],
+    warnings: [...warnings, ...processesWarnings(config.processes, config.memoryBudgetBytes)],
+  };
 }
 
 /** Expands a join token into its member addresses, and takes the default cluster name from it. */
@@ -389,6 +407,7 @@ function complete(
 ): Omit<NodeConfig, 'joinToken'> {
   const self = members.find((member) => member.id === values.nodeId)!;
   const n = values.replicas;
+  const memoryBudgetBytes = machineBudgetOf(values.limits);
   // A relative path is resolved against the configuration file's directory or, if it came from a flag or a
   // variable, against the working directory.
   const fromFile = sources.file !== undefined && !merged.isOverridden('dataDir');
@@ -399,6 +418,8 @@ function complete(
     dataDir: resolve(base, values.dataDir),
     bind: values.bind ?? self.host,
     self,
+    processes: processCountOf(values.processes, memoryBudgetBytes),
+    respListenPort: self.respPort,
     members,
     join: values.join,
     partitions: values.partitions,
@@ -413,10 +434,9 @@ function complete(
     })),
     policySpec: values.policy,
     policyRuleSpecs: values.policies,
-    ...withinBudget(values.storage, values.limits, (section, name) => {
-      const given = merged.tree[section] as Readonly<Record<string, unknown>> | null | undefined;
-      return (given?.[name] ?? undefined) !== undefined;
-    }),
+    memoryBudgetBytes,
+    storage: values.storage,
+    limits: values.limits,
     http: values.http,
     tls: tlsFilesOf(values.tls, sources.file),
     peers: peerFilesOf(values.peers, sources.file),

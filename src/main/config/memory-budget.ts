@@ -21,26 +21,33 @@ export interface BudgetedConfig {
   readonly limits: LimitsConfig;
 }
 
+export function machineBudgetOf({ memoryBudgetBytes }: LimitsConfig): number {
+  return memoryBudgetBytes ?? availableMemory();
+}
+
 /** Scales a size that suits `fullBudgetBytes` to a smaller budget, in whole MiB. */
 export function scaledToBudget(bytes: number, budgetBytes: number): number {
   return Math.min(bytes, MiB * Math.ceil(((bytes / MiB) * budgetBytes) / fullBudgetBytes));
 }
 
 /**
- * Applies the budget to the sizes that were left at their defaults.
+ * Returns the budget and sizes of one process. It gets its share of those that were set, and the defaults follow its budget.
  * @param isGiven returns true if the user has set a setting
  */
 export function withinBudget(
   storage: StorageConfig,
   limits: LimitsConfig,
   isGiven: (section: 'storage' | 'limits', name: string) => boolean,
+  processes = 1,
 ): BudgetedConfig {
-  const { memoryBudgetBytes = availableMemory() } = limits;
+  const shareOf = (bytes: number): number =>
+    bytes <= MiB ? bytes : Math.max(MiB, Math.floor(bytes / processes));
+  const memoryBudgetBytes = shareOf(machineBudgetOf(limits));
   const sizeOf = (name: 'cacheBytes' | 'hotBytesMax' | 'writeBufferBytes'): number =>
-    isGiven('storage', name) ? storage[name] : scaledToBudget(storage[name], memoryBudgetBytes);
+    isGiven('storage', name) ? shareOf(storage[name]) : scaledToBudget(storage[name], memoryBudgetBytes);
   // The longest reply must fit, or its connection would be closed.
   const bufferedBytesMax = isGiven('limits', 'bufferedBytesMax')
-    ? limits.bufferedBytesMax
+    ? shareOf(limits.bufferedBytesMax)
     : Math.max(LONG_REPLY_BYTES_MAX, scaledToBudget(limits.bufferedBytesMax, memoryBudgetBytes));
   return {
     memoryBudgetBytes,
@@ -55,11 +62,14 @@ export function withinBudget(
 }
 
 /** Returns a warning if the engine alone may take more than the budget. */
-export function budgetWarning({ memoryBudgetBytes, storage }: BudgetedConfig): string | undefined {
+export function budgetWarning(
+  { memoryBudgetBytes, storage }: BudgetedConfig,
+  processes = 1,
+): string | undefined {
   const { engine, memoryBytesMax, cacheBytes, hotBytesMax, writeBufferBytes } = storage;
   const [bytes, settings] =
     engine === 'memory'
-      ? [memoryBytesMax, 'storage.memoryBytesMax']
+      ? [memoryBytesMax / processes, 'storage.memoryBytesMax']
       : [
           cacheBytes + hotBytesMax + writeBuffers * writeBufferBytes,
           'storage.cacheBytes, storage.hotBytesMax or storage.writeBufferBytes',

@@ -28,10 +28,10 @@ export function settingsOf(
   node: NodeApi,
   statistics: Statistics,
 ): readonly Setting[] {
-  const { storage, limits, self } = config;
+  const { storage, limits } = config;
   const durable = storage.engine !== 'memory';
   const fixed: Readonly<Record<string, string>> = {
-    port: String(self.respPort),
+    port: String(config.respListenPort),
     bind: config.bind,
     dir: config.dataDir,
     databases: String(DATABASE_COUNT),
@@ -56,7 +56,7 @@ export function settingsOf(
   return [
     eventsSetting(config, node),
     crossSlotSetting(node),
-    ...sizeLimitSettings(node),
+    ...sizeLimitSettings(config, node),
     ...logSettings(statistics),
     ...Object.entries(fixed).map(([name, value]) => fixedSetting(name, () => value)),
     fixedSetting('client-output-buffer-limit', () => {
@@ -141,7 +141,7 @@ function crossSlotSetting(node: NodeApi): Setting {
 }
 
 /** Cluster metadata too. */
-function sizeLimitSettings(node: NodeApi): readonly Setting[] {
+function sizeLimitSettings({ storage }: NodeConfig, node: NodeApi): readonly Setting[] {
   const setting = (
     name: string,
     get: () => string,
@@ -157,7 +157,8 @@ function sizeLimitSettings(node: NodeApi): readonly Setting[] {
   return [
     setting(
       MAXMEMORY_METADATA_KEY,
-      () => String(node.sizeLimit.bytesMax),
+      // That of the machine, of which `node.sizeLimit` is this process's share.
+      () => utf8Text(node.metadata.get(MAXMEMORY_METADATA_KEY) ?? bytesOf(String(storage.memoryBytesMax))),
       (value) => memoryBytesOf(value)?.toString(),
       'argument must be a memory value',
     ),

@@ -16,6 +16,7 @@ import { NODE_LIMITS_DEFAULT } from '../../node/api/options.ts';
 import { SCRIPT_LIMITS_DEFAULT } from '../../ports/scripts.ts';
 import { DATABASE_COUNT } from '../../ring/databases.ts';
 import { SERVER_LIMITS_DEFAULT } from '../../server/limits.ts';
+import { PROCESSES_MAX } from '../../topology/processes.ts';
 import { PROTOCOL_VERSION } from '../../wire/frame.ts';
 import { leadingName, mayHoldSecret } from './secrets.ts';
 import { PEERS_SECTION, type PeersConfig, TLS_SECTION, type TlsConfig } from './tls.ts';
@@ -199,7 +200,7 @@ const limits = z.strictObject({
   memoryBudgetBytes: optional(
     bytes(384 * MiB),
     "the control group's limit, else the machine's memory",
-    'memory of the node; bounds the indexes of large collections, and below 1792 MiB scales down the default caches and buffers',
+    'memory of the node, which its processes divide; bounds the indexes of large collections, and below 1792 MiB scales down the default caches and buffers',
   ),
   pairBytesMax: setting(
     bytes(64, 16 * MiB),
@@ -292,7 +293,11 @@ const limits = z.strictObject({
     SCRIPT_LIMITS_DEFAULT.memoryBytes,
     'memory limit for scripts',
   ),
-  clientsMax: setting(integer(1), serverDefaults.clientsMax, 'maximum concurrent Redis connections'),
+  clientsMax: setting(
+    integer(1),
+    serverDefaults.clientsMax,
+    'maximum concurrent Redis connections of each process',
+  ),
   idleTimeoutMs: setting(
     duration(0),
     serverDefaults.idleTimeoutMs,
@@ -434,7 +439,16 @@ const tree: { readonly [K in keyof RawConfig]: z.ZodType<RawConfig[K]> } = {
   weight: optional(
     number(0.001, 1_000_000, false),
     "the member's weight, else 1",
-    'its share of the data, relative to the others',
+    'the share of the data of each of its processes, relative to the others',
+  ),
+  processes: setting<number | 'auto'>(
+    {
+      expected: `a whole number from 1 to ${PROCESSES_MAX}, or auto`,
+      schema: { anyOf: [{ type: 'integer', minimum: 1, maximum: PROCESSES_MAX }, { enum: ['auto'] }] },
+      read: (value) => (value === 'auto' ? value : integer(1, PROCESSES_MAX).read(value)),
+    },
+    1,
+    'processes of this node, each of which uses about one core; auto: one for each core and 512 MiB',
   ),
   members: list(member, {
     description: 'the initial members of the cluster, including this node; none: a single node',
@@ -662,6 +676,7 @@ export interface RawConfig {
   readonly primarySite: string | undefined;
   readonly witnessSite: string | undefined;
   readonly weight: number | undefined;
+  readonly processes: number | 'auto';
   readonly members: readonly MemberConfig[];
   readonly join: readonly string[];
   readonly partitions: number;

@@ -68,6 +68,7 @@ export const DEV_OWN_SETTINGS: ReadonlySet<string> = new Set([
   'zone',
   'site',
   'weight',
+  'processes',
   'join',
 ]);
 

@@ -13,8 +13,8 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
-import { fileURLToPath } from 'node:url';
 import { EXIT } from '../common/exit-codes.ts';
+import { CLI_SCRIPT, describeExit, type NodeReport, terminate } from '../common/node-child.ts';
 import { lockOwner } from '../process/directory-lock.ts';
 import { type Child, ManagedChild } from './child-process.ts';
 import { commandOf, restartCommand } from './command-hints.ts';
@@ -26,9 +26,7 @@ import { claimRestartRequest, finishRestartRequest } from './restart.ts';
 export type { Child } from './child-process.ts';
 
 /** An IPC message from a node to `dure dev`. */
-interface NodeMessage {
-  readonly ready?: true;
-  readonly departed?: 'left' | 'removed';
+interface NodeMessage extends NodeReport {
   readonly treat?: FaultRequest;
 }
 
@@ -38,14 +36,11 @@ const linkFaults = {
   slow: { isCut: false, delayMs: 100 },
   mend: { isCut: false, delayMs: 0 },
 } as const;
-const killAfterMs = 10_000;
 /** How many times a crashing joining node is started, and the pause between attempts in milliseconds. */
 const startsMax = 5;
 const restartDelayMs = 1000;
 /** Interval between checks for restart requests and externally started nodes, in milliseconds. */
 const pollIntervalMs = 250;
-/** The CLI entry point: TypeScript in a checkout, JavaScript in the package. */
-const script = fileURLToPath(import.meta.url).replace(/dev[\\/]supervisor(\.[jt]s)$/, 'cli$1');
 
 export interface SupervisorOptions {
   /** The delay in each direction between two sites, in milliseconds. */
@@ -136,7 +131,7 @@ export class Supervisor {
     const { dataDir, settings } = this.#options;
     const file = writeNodeConfig(dataDir, spec, specs, settings);
     finishRestartRequest(dataDir, spec.member.id);
-    const argv = [process.execPath, script, 'start', '--config', file];
+    const argv = [process.execPath, CLI_SCRIPT, 'start', '--config', file];
     const child = new ManagedChild(spec, nodeOf(spec, file, argv), isNew);
     this.#children.push(child);
     this.#run(child);
@@ -181,18 +176,10 @@ export class Supervisor {
     return subprocess;
   }
 
-  /** Sends SIGTERM, and SIGKILL if the process does not exit in time. */
   #terminate(child: ManagedChild): void {
     const { pid, node } = child;
-    this.#signal(child, 'SIGTERM');
-    // It may have been frozen.
-    this.#signal(child, 'SIGCONT');
-    const timer = setTimeout(() => {
-      if (child.hasExited || child.pid !== pid) return;
-      process.stderr.write(`dure: ${node.id} did not stop within ${killAfterMs / 1000} s and is killed\n`);
-      this.#signal(child, 'SIGKILL');
-    }, killAfterMs);
-    timer.unref();
+    const isRunning = (): boolean => !child.hasExited && child.pid === pid;
+    terminate(node.id, (signal) => this.#signal(child, signal), isRunning);
   }
 
   #signal({ subprocess, pid, node }: ManagedChild, signal: NodeJS.Signals): void {
@@ -377,10 +364,6 @@ export class Supervisor {
       process.stderr.write(`dure: cluster.json was not written: ${(error as Error).message}\n`);
     }
   }
-}
-
-function describeExit(code: number | null, signal: string | null): string {
-  return signal === null ? `exited with code ${code}` : `was killed by ${signal}`;
 }
 
 export function formatRemoved(dataDir: string, id: string): string {

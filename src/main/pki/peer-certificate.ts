@@ -18,6 +18,7 @@ import type { PeerCertificateView } from '../../http/certificate.ts';
 import type { NodeApi } from '../../node/api/api.ts';
 import type { Log } from '../../ports/log.ts';
 import type { PeerAddress } from '../../ports/transport.ts';
+import { machineOf } from '../../ring/machines.ts';
 import { decodeTopology } from '../../topology/codec.ts';
 import type { CallTls } from '../common/call-tls.ts';
 import { EXIT } from '../common/exit-codes.ts';
@@ -92,7 +93,7 @@ export class PeerCertificate {
   checkName(): void {
     const { config, files } = this.#deps;
     const names = namesIn(new X509Certificate(this.certificates.now.cert).subjectAltName);
-    if (!this.tls.isRequired || names.includes(config.nodeId)) return;
+    if (!this.tls.isRequired || names.includes(machineOf(config.nodeId))) return;
     throw new StartError(
       EXIT.config,
       `The certificate in ${files.certificateFile} lacks the DNS name "${config.nodeId}" (nodeId), so the members would reject this node. It has not joined.`,

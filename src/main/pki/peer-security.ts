@@ -19,10 +19,12 @@ import { storeDirectory } from '../../adapters/storage/disk-storage.ts';
 import { hasLevelDb } from '../../adapters/storage/leveldb/database.ts';
 import { isLoopback } from '../../base/loopback.ts';
 import type { Log } from '../../ports/log.ts';
+import { processOf } from '../../topology/processes.ts';
 import { EXIT } from '../common/exit-codes.ts';
 import { formatAddress } from '../common/http-call.ts';
 import { StartError } from '../common/start-error.ts';
 import type { NodeConfig } from '../config/config.ts';
+import { machineDirectoryOf } from '../machine/process-config.ts';
 import { readIdentity } from '../process/identity-file.ts';
 import { queryTopology } from '../process/joining.ts';
 import type { PeerCertificate } from './peer-certificate.ts';
@@ -44,9 +46,15 @@ export interface PeerSecurityDependencies {
 export async function securePeers(deps: PeerSecurityDependencies): Promise<PeerCertificate | undefined> {
   const { config, log, hasDirectory } = deps;
   if (config.self.peerPort === 0) return undefined;
-  const files = peerFilePathsOf(config);
+  const files = peerFilePathsOf({ ...config, dataDir: machineDirectoryOf(config) });
   const given = config.peers?.own;
-  if (given === undefined && !(await usesClusterCa(deps, files))) return undefined;
+  // The first process of a machine obtains and renews the certificate. The others start after it, and only read the files.
+  const isFirst = processOf(config.nodeId) === 1;
+  if (
+    given === undefined &&
+    !(isFirst ? await usesClusterCa(deps, files) : existsSync(files.certificateFile))
+  )
+    return undefined;
   const { PeerCertificate } = await import('./peer-certificate.ts');
   const own = given === undefined ? files : undefined;
   if (own !== undefined && !hasDirectory) {
@@ -59,7 +67,7 @@ export async function securePeers(deps: PeerSecurityDependencies): Promise<PeerC
     return await PeerCertificate.open({
       config,
       files: { ...files, ...given },
-      isClusterIssued: given === undefined,
+      isClusterIssued: given === undefined && isFirst,
       log,
     });
   } catch (error) {

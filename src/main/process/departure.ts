@@ -5,13 +5,15 @@
  * Members do not talk to a node that they have removed, so they cannot notify it. A node therefore fetches
  * the topology over HTTP from members that are silent: promptly if all are, and occasionally otherwise.
  *
- * For a joining node, it also logs the members that block the join (`join-wait.ts`).
+ * For a joining node, it also logs the members that block the join (`join-wait.ts`). For a process beyond the machine's
+ * `processes`, it requests the decommissioning.
  */
 
 import type { NodeApi } from '../../node/api/api.ts';
 import type { Log } from '../../ports/log.ts';
 import type { Topology } from '../../topology/topology.ts';
 import type { NodeConfig } from '../config/config.ts';
+import { isSurplus } from '../machine/process-config.ts';
 import { writeMembersFile } from './identity-file.ts';
 import { JoinWait } from './join-wait.ts';
 import { httpAddresses, type JoinConfig, queryTopology } from './joining.ts';
@@ -81,6 +83,7 @@ export function watchTopology(
       if (isDue || silent.length === 0) checksSinceFetch = 0;
       if (isDue && silent.length > 0)
         void refreshTopology(config, node, silent, isIsolated ? config.join : [], log);
+      if (isSurplus(config) && silent.length === 0) requestLeave(node, log);
       [checkedAt, wasIsolated] = [performance.now(), isIsolated && !wasIsolated];
     }
     const { topology } = node;
@@ -94,6 +97,14 @@ export function watchTopology(
   const timer = setInterval(poll, pollIntervalMs);
   timer.unref();
   return { departed: promise, stop: () => clearInterval(timer) };
+}
+
+/** Call it until the node has left: only one change runs at a time. */
+function requestLeave(node: NodeApi, log: Log): void {
+  if (node.topology.phase !== 'steady' || !node.topology.has(node.id)) return;
+  node.changeTopology({ kind: 'leave', id: node.id }, (error) => {
+    log.write('info', 'process-leaving', { reason: 'processes was lowered', waitsBecause: error?.message });
+  });
 }
 
 /** Returns the IDs of the peers that are not live. */

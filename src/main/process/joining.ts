@@ -14,13 +14,16 @@ import { PEERS_HEADER } from '../../http/api/join-tokens.ts';
 import type { ProblemBody } from '../../http/api/problem.ts';
 import type { TopologyResponse } from '../../http/api/topology-json.ts';
 import type { Log } from '../../ports/log.ts';
+import { machineCountOf, machineOf } from '../../ring/machines.ts';
 import { decodeTopology } from '../../topology/codec.ts';
+import { membersNamed, processOf } from '../../topology/processes.ts';
 import type { Topology } from '../../topology/topology.ts';
 import { type CallTls, callTlsOf } from '../common/call-tls.ts';
 import { EXIT } from '../common/exit-codes.ts';
 import { describeCallError, formatAddress, httpCall, readBodyText } from '../common/http-call.ts';
 import { StartError } from '../common/start-error.ts';
 import type { NodeConfig } from '../config/config.ts';
+import { isSurplus } from '../machine/process-config.ts';
 
 /** Timeout of a topology request, in milliseconds. */
 const requestTimeoutMs = 1500;
@@ -31,6 +34,8 @@ const joinTimeoutMs = 20_000;
 /** Bounds of the exponential backoff between join attempts, in milliseconds. */
 const pauseMsMin = 250;
 const pauseMsMax = 5000;
+/** The further processes of all machines join one after another, so each tries again sooner. */
+const processPauseMsMax = 500;
 /**
  * Give up if no member has responded for this many milliseconds. A process supervisor can restart the node.
  */
@@ -167,6 +172,7 @@ function topologyLostMessage(
  */
 export async function joinCluster(config: JoinConfig, log: Log, times: JoinOptions = {}): Promise<Topology> {
   const addresses = new Set(others(config, config.join));
+  const isFurther = machineOf(config.nodeId) !== config.nodeId;
   const beganAt = performance.now();
   let answeredAt = beganAt;
   let pauseMs = pauseMsMin;
@@ -215,7 +221,7 @@ export async function joinCluster(config: JoinConfig, log: Log, times: JoinOptio
       logAt = now + logIntervalMs;
     }
     await delay(pauseMs);
-    pauseMs = Math.min(pauseMs * 1.6, times.pauseMsMax ?? pauseMsMax);
+    pauseMs = Math.min(pauseMs * 1.6, times.pauseMsMax ?? (isFurther ? processPauseMsMax : pauseMsMax));
   }
 }
 
@@ -246,9 +252,14 @@ class JoinDeferredError extends Error {
  * @throws JoinDeferredError if it should be retried; StartError if that is pointless; or a system error
  */
 async function requestJoin(config: JoinConfig, address: string, tlsMode: PeerTlsMode): Promise<Topology> {
-  const { id, host, respPort, peerPort, httpPort, zone, site, weight } = config.self;
+  const { id, host, respPort, peerPort, httpPort } = config.self;
   const before = await topologyOf(config, address);
   if (!before.has(id)) {
+    const machine = machineOf(id);
+    if (machine !== id && !before.has(machine)) throw new JoinDeferredError(`${machine} has not joined yet`);
+    if (isSurplus(config)) throw notMember(config, before);
+    // The topology takes precedence over the configuration, also for the machine's further processes.
+    const { zone, site, weight } = before.member(machine) ?? config.self;
     const body = { id, host, respPort, peerPort, httpPort, zone, site, weight, cluster: config.clusterName };
     await config.beforeJoin?.();
     const headers = tlsMode === undefined ? {} : { [PEERS_HEADER]: tlsMode };
@@ -370,8 +381,13 @@ export function checkAddress({ self, nodeId, dataDir }: NodeConfig, topology: To
  * Returns warnings for harmless differences between the configuration and the topology, which takes
  * precedence.
  */
-export function topologyWarnings({ self, members, join }: NodeConfig, topology: Topology): string[] {
+export function topologyWarnings(
+  { self, members, join, processes }: NodeConfig,
+  topology: Topology,
+): string[] {
   const warnings: string[] = [];
+  // The first process warns for its machine.
+  if (machineOf(self.id) !== self.id) return warnings;
   const known = topology.member(self.id)!;
   for (const field of ['zone', 'site', 'weight'] as const) {
     if (known[field] === self[field] || self[field] === undefined) continue;
@@ -381,12 +397,19 @@ export function topologyWarnings({ self, members, join }: NodeConfig, topology: 
         `which takes precedence${advice}`,
     );
   }
+  const surplus = membersNamed(topology.members, self.id).filter(({ id }) => processOf(id) > processes);
+  if (surplus.length > 0) {
+    warnings.push(
+      `processes is ${processes}, so the members ${surplus.map(({ id }) => id).join(', ')} will be decommissioned; ` +
+        'if they are not running, as after a disk loss, restart this node once more',
+    );
+  }
   const gone = members.filter(({ id }) => !topology.has(id)).map(({ id }) => id);
   if (gone.length > 0 && join.length === 0) {
     warnings.push(`members lists ${gone.join(', ')}, not in the cluster; the topology takes precedence`);
   }
   const others =
-    topology.members.length > 1 && members.every(({ id }) => id === self.id || !topology.has(id));
+    machineCountOf(topology.members) > 1 && members.every(({ id }) => id === self.id || !topology.has(id));
   if (others && join.length === 0) {
     warnings.push(
       'the configuration names no other member of the cluster: set join, so that after a disk loss this ' +

@@ -7,11 +7,10 @@
 
 import { once } from 'node:events';
 import { createServer, type Server } from 'node:net';
-import { portError } from '../common/start-error.ts';
+import { listenPortOf, type PortName, portError } from '../common/start-error.ts';
 import type { NodeConfig } from '../config/config.ts';
 
 const portNames = ['peerPort', 'httpPort', 'respPort'] as const;
-type PortName = (typeof portNames)[number];
 
 export class PortReservation {
   readonly #config: NodeConfig;
@@ -25,7 +24,7 @@ export class PortReservation {
   async reserve(): Promise<void> {
     const config = this.#config;
     for (const name of portNames) {
-      const port = config.self[name];
+      const port = listenPortOf(config, name);
       if (port === 0 || this.#held.has(name)) continue;
       const server = createServer((socket) => socket.destroy());
       server.listen({ host: config.bind, port });

@@ -1,33 +1,15 @@
-/**
- * `dure start`: runs one node in this process, from loading its configuration to its exit code.
- *
- * A node started by `dure dev` has an IPC channel to its parent. It reports readiness there, and stops when
- * the channel closes, so that no node outlives a killed parent.
- */
+/** `dure start`: loads the configuration, and runs its node in this process, or supervises several processes. */
 
 import { SystemClock } from '../../adapters/clock.ts';
 import { DeduplicatingLog } from '../../adapters/deduplicating-log.ts';
 import { withFormerEventNames } from '../../adapters/former-event-names.ts';
 import { PinoLog } from '../../adapters/pino-log.ts';
-import { PREFETCHES } from '../../adapters/storage/prefetch-queue.ts';
-import { callTlsOf } from '../common/call-tls.ts';
 import { EXIT } from '../common/exit-codes.ts';
 import { StartError } from '../common/start-error.ts';
 import { formatProblems, loadConfig, type NodeConfig } from '../config/config.ts';
 import type { ConfigProblem, Sources } from '../config/sources.ts';
-import { onLinkFault, parentFaultInjector } from '../dev/fault-injection.ts';
-import type { Departure } from './departure.ts';
-import { type NodeProcess, startNode } from './node-process.ts';
-import { collectByGrowth, collectEagerlyNear, disablePretenuring, retainOptimizedCode } from './v8-tuning.ts';
-
-/** Shutdown is aborted after this many milliseconds plus the drain grace period. */
-const stopMaxMs = 8000;
-
-/** How long a node that is no longer a member redirects clients before it stops, in milliseconds. */
-const redirectMs = 2000;
-
-/** Maximum wait for peer connections before reporting readiness to the parent, in milliseconds. */
-const linkedMaxMs = 5000;
+import { MachineSupervisor, processesToRun } from '../machine/supervisor.ts';
+import { SupervisorLink } from '../machine/supervisor-link.ts';
 
 export interface StartOptions {
   readonly sources: Sources;
@@ -36,101 +18,55 @@ export interface StartOptions {
   readonly acceptStorageLoss: boolean;
 }
 
-/**
- * Starts the node. Sets `process.exitCode` if that fails; otherwise the process exits when the node stops.
- */
-export async function runStart(options: StartOptions): Promise<void> {
-  const loaded = loadConfig(options.sources);
+/** Sets `process.exitCode` if the start fails. Otherwise the process exits when the node stops. */
+export async function runStart({ sources, acceptStorageLoss, ...options }: StartOptions): Promise<void> {
+  const loaded = loadConfig(sources, (config) => processesToRun(config).length);
   const problems = [...options.problems, ...loaded.problems];
-  if (loaded.config === undefined || problems.length > 0) {
+  const { config } = loaded;
+  if (config === undefined || problems.length > 0) {
     process.stderr.write(`dure: ${formatProblems(problems)}\n`);
     process.exitCode = EXIT.config;
     process.disconnect?.();
     return;
   }
-  const { config } = loaded;
-  PREFETCHES.poolThreads = Number(process.env.UV_THREADPOOL_SIZE) || PREFETCHES.poolThreads;
-  disablePretenuring();
-  retainOptimizedCode();
-  if (config.storage.engine !== 'memory') {
-    collectByGrowth();
-    collectEagerlyNear(config.memoryBudgetBytes);
-  }
   const log = await openLog(config);
   for (const warning of loaded.warnings) log.write('warn', 'config-warning', { warning });
-  exitOnUncaughtError(log);
-  const started = exitOnSignalDuringStart();
-  let node: NodeProcess;
+  const processes = processesToRun(config);
+  await reportingFailure(log, async () => {
+    if (processes.length > 1) {
+      const exitCode = await new MachineSupervisor(config, processes, acceptStorageLoss, log).run();
+      log.flush();
+      process.exit(exitCode);
+    }
+    // Imported only here, so that a supervisor does not load the node's code.
+    const { runNode } = await import('./run-node.ts');
+    await runNode(config, { log, acceptStorageLoss });
+  });
+}
+
+/** `dure process`: one of several processes, started by their supervisor. */
+export async function runProcess(): Promise<void> {
+  if (process.send === undefined) {
+    process.stderr.write('dure: this command is internal; use "dure start --processes"\n');
+    process.exit(EXIT.config);
+  }
+  const supervisor = new SupervisorLink();
+  const { runNode } = await import('./run-node.ts');
+  const { config, acceptStorageLoss } = await supervisor.started;
+  const log = await openLog(config);
+  await reportingFailure(log, () => runNode(config, { log, acceptStorageLoss, supervisor }));
+}
+
+async function reportingFailure(log: DeduplicatingLog, start: () => Promise<void>): Promise<void> {
   try {
-    node = await startNode(config, {
-      log,
-      acceptStorageLoss: options.acceptStorageLoss,
-      faultInjector: parentFaultInjector(callTlsOf(config.tls)),
-      onLinks: onLinkFault,
-    });
+    await start();
   } catch (error) {
     if (!(error instanceof StartError)) throw error;
     log.write('error', 'start-failed', { reason: error.message.split('\n')[0] });
     process.stderr.write(`dure: ${error.message}\n`);
     process.exitCode = error.exitCode;
-    started();
     process.disconnect?.();
-    return;
   }
-  // Install the new signal handlers before removing the old ones, or a signal in between could be lost.
-  const stop = stopOnSignal(node, log, stopMaxMs + config.limits.drainGraceMs);
-  started();
-  node.departed.then((departure) => depart(departure, config, log, stop));
-  node.failed.then((reason) => {
-    log.write('alarm', 'storage-failed-exit', {
-      reason,
-      meaning: 'this node exits; after a restart it verifies its data and rebuilds from its peers',
-    });
-    stop('its storage failed', EXIT.storageFailed);
-  });
-  // The parent expects requests to succeed once the node is ready, so wait for the peers first.
-  if (process.send !== undefined) {
-    await node.linked(linkedMaxMs);
-    if (process.connected) process.send({ ready: true });
-  }
-}
-
-/**
- * Exits immediately on a signal during startup. A join may take long, and there is nothing to save yet. As
- * PID 1 in a container, the process would otherwise ignore the signal.
- *
- * @returns a function that removes the handlers
- */
-function exitOnSignalDuringStart(): () => void {
-  const ends = [
-    ['disconnect', () => process.exit(EXIT.failed)],
-    ['SIGTERM', () => process.exit(0)],
-    ['SIGINT', () => process.exit(0)],
-    ['SIGHUP', () => process.exit(0)],
-  ] as const;
-  for (const [event, end] of ends) process.on(event, end);
-  return () => {
-    for (const [event, end] of ends) process.off(event, end);
-  };
-}
-
-/** Stops a node that is no longer a member of its cluster. */
-function depart(
-  { kind, epoch }: Departure,
-  { dataDir }: NodeConfig,
-  log: DeduplicatingLog,
-  stop: Stop,
-): void {
-  const meaning =
-    kind === 'left'
-      ? `this node has left the cluster and transferred its data; ${dataDir} may be deleted`
-      : `the cluster continues without this node; ${dataDir} is left unchanged and is no longer used`;
-  log.write(kind === 'left' ? 'info' : 'alarm', `node-${kind}`, { epoch, meaning });
-  // Notify the parent, which might otherwise restart the node.
-  if (process.connected) process.send?.({ departed: kind });
-  const [reason, code] =
-    kind === 'left' ? ['it has left the cluster', 0] : ['it was removed', EXIT.notMember];
-  setTimeout(() => stop(reason, code), redirectMs);
 }
 
 async function openLog(config: NodeConfig): Promise<DeduplicatingLog> {
@@ -143,53 +79,4 @@ async function openLog(config: NodeConfig): Promise<DeduplicatingLog> {
     ...(colors === undefined ? {} : { colors: colors !== '0' }),
   });
   return new DeduplicatingLog(log.isPretty ? log : withFormerEventNames(log), new SystemClock());
-}
-
-/**
- * Exits on any uncaught error, since corrupt in-memory state could otherwise reach the disk and the peers.
- */
-function exitOnUncaughtError(log: DeduplicatingLog): void {
-  const crash = (error: unknown): void => {
-    const { message, stack } = error instanceof Error ? error : new Error(String(error));
-    log.write('alarm', 'crashed', { reason: message, stack });
-    log.flush();
-    process.exit(EXIT.bug);
-  };
-  process.on('uncaughtException', crash);
-  process.on('unhandledRejection', crash);
-}
-
-type Stop = (reason: string, exitCode: number) => void;
-
-/** Installs the signal handlers. Returns a function that stops the node for other reasons. */
-function stopOnSignal(node: NodeProcess, log: DeduplicatingLog, maxMs: number): Stop {
-  let stopping = false;
-  const stop = (reason: string, exitCode = 0): void => {
-    if (stopping) return;
-    stopping = true;
-    log.write('info', 'node-stopping', { reason });
-    const timer = setTimeout(() => {
-      log.write('error', 'stop-timed-out', { afterMs: maxMs });
-      process.exit(EXIT.failed);
-    }, maxMs);
-    timer.unref();
-    node.stop().then(
-      () => {
-        log.write('info', 'node-stopped');
-        log.flush();
-        process.exit(exitCode);
-      },
-      (error: unknown) => {
-        // A failed storage is expected to fail on close too.
-        if (exitCode === 0) log.write('alarm', 'stop-failed', { reason: String(error) });
-        log.flush();
-        process.exit(exitCode === 0 ? EXIT.failed : exitCode);
-      },
-    );
-  };
-  process.on('SIGTERM', () => stop('SIGTERM'));
-  process.on('SIGINT', () => stop('SIGINT'));
-  process.on('SIGHUP', () => stop('SIGHUP'));
-  process.on('disconnect', () => stop('the parent process exited'));
-  return stop;
 }

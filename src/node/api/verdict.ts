@@ -5,6 +5,7 @@
 
 import { formatBytes, formatDuration, plural } from '../../base/format.ts';
 import type { NodeId } from '../../ports/transport.ts';
+import { machineCountOf } from '../../ring/machines.ts';
 import { VECTOR_ENTRIES_MAX } from '../../rows/causal-context.ts';
 import type { ChangeStatus, MemberStatus, NodeStatus, ReasonCode, StatusReason, Verdict } from './status.ts';
 
@@ -184,9 +185,9 @@ function quorumReason({ partitions, past }: Findings, reasons: StatusReason[]): 
  * Reports a cluster of fewer than N nodes, which has less redundancy than configured even if all are healthy.
  */
 function replicaCountReason({ members, replicas }: Findings, reasons: StatusReason[]): void {
-  const owners = members.filter(({ state }) => state === 'owning' || state === 'leaving').length;
+  const owners = machineCountOf(members.filter(({ state }) => state === 'owning' || state === 'leaving'));
   // Joining nodes are counted here, since the change in progress reports on them.
-  const missing = replicas - members.length;
+  const missing = replicas - machineCountOf(members);
   if (owners === 0 || missing <= 0) return;
   reasons.push(
     reason('degraded', 'copies-few', '', [

@@ -10,6 +10,7 @@ import {
   type Policy,
   quorumOf,
 } from '../../coordinator/policy.ts';
+import { machineOf } from '../../ring/machines.ts';
 import type { Topology } from '../../topology/topology.ts';
 import type { NodeApi } from '../api/api.ts';
 
@@ -67,7 +68,7 @@ class AvailabilityChecker {
   readonly #isLinearizable: boolean;
   readonly #live: Set<string> = new Set();
   readonly #rebuilding: Set<string> = new Set();
-  /** Candidate fallback nodes: the live members that hold replicas and are not leaving. */
+  /** The machines of the candidate fallback nodes: the live members that hold replicas and are not leaving. */
   readonly #fallbacks: readonly string[];
 
   constructor(node: NodeApi, topology: Topology) {
@@ -81,7 +82,9 @@ class AvailabilityChecker {
       if (rebuildingSince > 0 && id !== node.id) this.#rebuilding.add(id);
     }
     const owners = topology.read.members.map(({ id }) => id);
-    this.#fallbacks = owners.filter((id) => this.#live.has(id) && topology.next.has(id));
+    this.#fallbacks = [
+      ...new Set(owners.filter((id) => this.#live.has(id) && topology.next.has(id)).map(machineOf)),
+    ];
   }
 
   /** Returns a partition's availability. */
@@ -122,9 +125,8 @@ class AvailabilityChecker {
   }
 
   #fallbacksOf(list: readonly string[], second: readonly string[] | undefined): number {
-    let count = 0;
-    for (const id of this.#fallbacks) if (!list.includes(id) && second?.includes(id) !== true) count++;
-    return count;
+    const taken = new Set([...list, ...(second ?? [])].map(machineOf));
+    return this.#fallbacks.filter((machine) => !taken.has(machine)).length;
   }
 }
 

@@ -66,6 +66,19 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{- toYaml $config -}}
 {{- end -}}
 
+{{- /* The ports of the single processes, for a network policy. Takes a list of the root and the names of ports. */ -}}
+{{- define "dure.processPorts" -}}
+{{- $values := (first .).Values -}}
+{{- $processes := toString (default 1 ($values.config).processes) -}}
+{{- if ne $processes "1" -}}
+{{- range $name := rest . -}}
+{{- range until (int (ternary 64 $processes (eq $processes "auto"))) }}
+        - port: {{ add (get $values.ports $name) (mul 10 (add1 .)) }}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
 {{- /* Not empty if clients must use the certificate of tls.secretName. */ -}}
 {{- define "dure.tlsRequired" -}}
 {{- if and (.Values.tls).secretName ((.Values.config).tls).required -}}true{{- end -}}

@@ -22,9 +22,11 @@ spec:
         - port: resp
         - port: peer
         - port: http
+        {{- include "dure.processPorts" (list . "resp" "peer" "http") }}
     - ports:
         - port: resp
         - port: http
+        {{- include "dure.processPorts" (list . "resp" "http") }}
       {{- with .Values.networkPolicy.clients }}
       from:
         {{- toYaml . | nindent 8 }}

@@ -1,0 +1,40 @@
+/** The IPC messages between a machine's supervisor and its processes. */
+
+import type { Question } from '../../http/machine.ts';
+import type { NodeReport } from '../common/node-child.ts';
+import type { NodeConfig } from '../config/config.ts';
+
+/** A question from one process to another, or its answer. The supervisor only forwards it. */
+export interface Call {
+  readonly id: number;
+  readonly from: string;
+  readonly to: string;
+  /** Absent in an answer. */
+  readonly question?: Question;
+  /** Absent if the process is not running, or is still starting. */
+  readonly answer?: unknown;
+}
+
+export function replyTo({ id, from, to }: Call, answer: unknown): Call {
+  return { id, from: to, to: from, answer };
+}
+
+/** When a process takes connections of the shared port. One that drains takes them as a last resort, as a single process would. */
+export type Acceptance = 'always' | 'last-resort' | 'never';
+
+export interface ToSupervisor extends NodeReport {
+  /** The process has locked its directory, and has its peer certificate if it needs one. */
+  readonly secured?: true;
+  readonly accepts?: Acceptance;
+  /** It has received the oldest connection that it had not confirmed. */
+  readonly received?: true;
+  readonly call?: Call;
+}
+
+export interface ToProcess {
+  /** The first message. A restarted process thus runs the same configuration, whatever has happened to the file. */
+  readonly start?: { readonly config: NodeConfig; readonly acceptStorageLoss: boolean };
+  /** The message carries a client's socket. */
+  readonly connection?: true;
+  readonly call?: Call;
+}

@@ -1,0 +1,152 @@
+/**
+ * Runs one node in this process, from its configuration to its exit code.
+ *
+ * A node started by a supervisor has an IPC channel to it. It reports readiness there, and stops when the channel closes, so
+ * that no node outlives a killed supervisor.
+ */
+
+import type { DeduplicatingLog } from '../../adapters/deduplicating-log.ts';
+import { PREFETCHES } from '../../adapters/storage/prefetch-queue.ts';
+import { callTlsOf } from '../common/call-tls.ts';
+import { EXIT } from '../common/exit-codes.ts';
+import { STOP_MAX_MS } from '../common/node-child.ts';
+import type { NodeConfig } from '../config/config.ts';
+import { onLinkFault, parentFaultInjector } from '../dev/fault-injection.ts';
+import type { Departure } from './departure.ts';
+import { type NodeProcess, type NodeProcessOptions, startNode } from './node-process.ts';
+import { collectByGrowth, collectEagerlyNear, disablePretenuring, retainOptimizedCode } from './v8-tuning.ts';
+
+/** How long a node that is no longer a member redirects clients before it stops, in milliseconds. */
+const redirectMs = 2000;
+
+/** Maximum wait for peer connections before reporting readiness to the parent, in milliseconds. */
+const linkedMaxMs = 5000;
+
+/** Starts the node. The process exits when it stops. @throws StartError */
+export async function runNode(
+  config: NodeConfig,
+  options: NodeProcessOptions & { readonly log: DeduplicatingLog },
+): Promise<void> {
+  const { log } = options;
+  PREFETCHES.poolThreads = Number(process.env.UV_THREADPOOL_SIZE) || PREFETCHES.poolThreads;
+  disablePretenuring();
+  retainOptimizedCode();
+  if (config.storage.engine !== 'memory') {
+    collectByGrowth();
+    collectEagerlyNear(config.memoryBudgetBytes);
+  }
+  exitOnUncaughtError(log);
+  const started = exitOnSignalDuringStart();
+  const faults = options.supervisor === undefined && {
+    faultInjector: parentFaultInjector(callTlsOf(config.tls)),
+    onLinks: onLinkFault,
+  };
+  const node = await startNode(config, { ...options, ...faults }).catch((error: unknown) => {
+    started();
+    throw error;
+  });
+  // Install the new signal handlers before removing the old ones, or a signal in between could be lost.
+  const stop = stopOnSignal(node, log, STOP_MAX_MS + config.limits.drainGraceMs);
+  started();
+  node.departed.then((departure) => depart(departure, config, log, stop));
+  node.failed.then((reason) => {
+    log.write('alarm', 'storage-failed-exit', {
+      reason,
+      meaning: 'this node exits; after a restart it verifies its data and rebuilds from its peers',
+    });
+    stop('its storage failed', EXIT.storageFailed);
+  });
+  // The parent expects requests to succeed once the node is ready, so wait for the peers first.
+  if (process.send !== undefined) {
+    await node.linked(linkedMaxMs);
+    if (process.connected) process.send({ ready: true });
+  }
+}
+
+/**
+ * Exits immediately on a signal during startup. A join may take long, and there is nothing to save yet. As
+ * PID 1 in a container, the process would otherwise ignore the signal.
+ *
+ * @returns a function that removes the handlers
+ */
+function exitOnSignalDuringStart(): () => void {
+  const ends = [
+    ['disconnect', () => process.exit(EXIT.failed)],
+    ['SIGTERM', () => process.exit(0)],
+    ['SIGINT', () => process.exit(0)],
+    ['SIGHUP', () => process.exit(0)],
+  ] as const;
+  for (const [event, end] of ends) process.on(event, end);
+  if (process.send !== undefined && !process.connected) process.exit(EXIT.failed);
+  return () => {
+    for (const [event, end] of ends) process.off(event, end);
+  };
+}
+
+/** Stops a node that is no longer a member of its cluster. */
+function depart(
+  { kind, epoch }: Departure,
+  { dataDir }: NodeConfig,
+  log: DeduplicatingLog,
+  stop: Stop,
+): void {
+  const meaning =
+    kind === 'left'
+      ? `this node has left the cluster and transferred its data; ${dataDir} may be deleted`
+      : `the cluster continues without this node; ${dataDir} is left unchanged and is no longer used`;
+  log.write(kind === 'left' ? 'info' : 'alarm', `node-${kind}`, { epoch, meaning });
+  // Notify the parent, which might otherwise restart the node.
+  if (process.connected) process.send?.({ departed: kind });
+  const [reason, code] =
+    kind === 'left' ? ['it has left the cluster', 0] : ['it was removed', EXIT.notMember];
+  setTimeout(() => stop(reason, code), redirectMs);
+}
+
+/**
+ * Exits on any uncaught error, since corrupt in-memory state could otherwise reach the disk and the peers.
+ */
+function exitOnUncaughtError(log: DeduplicatingLog): void {
+  const crash = (error: unknown): void => {
+    const { message, stack } = error instanceof Error ? error : new Error(String(error));
+    log.write('alarm', 'crashed', { reason: message, stack });
+    log.flush();
+    process.exit(EXIT.bug);
+  };
+  process.on('uncaughtException', crash);
+  process.on('unhandledRejection', crash);
+}
+
+type Stop = (reason: string, exitCode: number) => void;
+
+/** Installs the signal handlers. Returns a function that stops the node for other reasons. */
+function stopOnSignal(node: NodeProcess, log: DeduplicatingLog, maxMs: number): Stop {
+  let stopping = false;
+  const stop = (reason: string, exitCode = 0): void => {
+    if (stopping) return;
+    stopping = true;
+    log.write('info', 'node-stopping', { reason });
+    const timer = setTimeout(() => {
+      log.write('error', 'stop-timed-out', { afterMs: maxMs });
+      process.exit(EXIT.failed);
+    }, maxMs);
+    timer.unref();
+    node.stop().then(
+      () => {
+        log.write('info', 'node-stopped');
+        log.flush();
+        process.exit(exitCode);
+      },
+      (error: unknown) => {
+        // A failed storage is expected to fail on close too.
+        if (exitCode === 0) log.write('alarm', 'stop-failed', { reason: String(error) });
+        log.flush();
+        process.exit(exitCode === 0 ? EXIT.failed : exitCode);
+      },
+    );
+  };
+  process.on('SIGTERM', () => stop('SIGTERM'));
+  process.on('SIGINT', () => stop('SIGINT'));
+  process.on('SIGHUP', () => stop('SIGHUP'));
+  process.on('disconnect', () => stop('the parent process exited'));
+  return stop;
+}
