@@ -265,16 +265,11 @@ export class Lab {
     });
   }
 
-  /** The replicas of a key in the order of the ring, by number, as `CLUSTER SLOTS` tells any Redis client. */
+  /** The replicas of a key in the order of the ring, by number. The slot map would follow the leader, and omit some. */
   async replicasOf(key: string): Promise<number[]> {
-    const { reply } = await this.ask(1, 'CLUSTER', 'SLOTS');
-    const slot = Number((await this.ask(1, 'CLUSTER', 'KEYSLOT', key)).reply);
-    for (const range of reply as [number, number, ...[unknown, number][]][]) {
-      const [from, to, ...nodes] = range;
-      if (slot < from || slot > to) continue;
-      return nodes.map(([, port]) => 1 + this.cluster.nodes.findIndex(({ respPort }) => respPort === port));
-    }
-    throw new Error(`no node has slot ${slot}`);
+    const fields = (await this.ask(1, 'DURE.TOPOLOGY', 'KEY', key)).reply as RespValue[];
+    const owners = fields[fields.findIndex((field) => replyText(field) === 'owners') + 1] as RespValue[];
+    return owners.map((id) => 1 + this.cluster.nodes.findIndex(({ name }) => name === replyText(id)));
   }
 
   async close(): Promise<void> {
