@@ -148,7 +148,9 @@ async function measure(
     if (cells.length === 0) return [];
     for (let at = 0; at < cells.length || (isDure && totalMs() < untilMs); at++)
       await run(cells[at % cells.length]!.work, cells[at % cells.length]!.client);
-    console.log(`${size}: warm, after ${(totalMs() / count / 1000).toFixed(1)} CPU-seconds for each process`);
+    console.log(
+      `${size}: warm, after ${(totalMs() / count / 1000).toFixed(1)} CPU-seconds each, start-up included`,
+    );
     const rounds = [];
     for (const cell of [...cells, ...cells.toReversed()]) rounds.push(await run(cell.work, cell.client));
     return cells.map((cell, at) => {
