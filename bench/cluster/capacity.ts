@@ -151,7 +151,7 @@ async function measure(
     console.log(
       `${size}: warm, after ${(totalMs() / count / 1000).toFixed(1)} CPU-seconds each, start-up included`,
     );
-    const rounds = [];
+    const rounds: Awaited<ReturnType<typeof run>>[] = [];
     for (const cell of [...cells, ...cells.toReversed()]) rounds.push(await run(cell.work, cell.client));
     return cells.map((cell, at) => {
       const [first, second] = [rounds[at]!, rounds.at(-1 - at)!];
