@@ -142,8 +142,11 @@ function listsOf(
 
 /** Returns true if a table has no more replica sets than its members should lead, in each site and over all sites. */
 export function isCompact(table: Table): boolean {
-  const parts = siteTablesOf(table);
-  const limits = parts.map((part) => setCountsOf(domainsOf(part)).reduce((sum, count) => sum + count));
+  const parts =
+    table.sites.length === 0 ? [table] : table.sites.flatMap(({ name }) => table.ofSite(name) ?? []);
+  const limits = parts.map(({ members, partitionCount, replicaCount }) =>
+    setCountsOf(new Domains(members, partitionCount, replicaCount)).reduce((sum, count) => sum + count),
+  );
   return (
     parts.every((part, at) => setCountOf(part) <= limits[at]!) &&
     setCountOf(table) <= limits.reduce((sum, limit) => sum + limit)
@@ -154,28 +157,4 @@ export function isCompact(table: Table): boolean {
 export function setCountOf(table: Table): number {
   return new Set(Array.from(table.owners.keys(), (partition) => nameOf([...table.replicaIndices(partition)])))
     .size;
-}
-
-/** Returns the fair shares of a table's members in partitions, by member index. Only the first site has primaries. */
-export function fairSharesOf(table: Table): {
-  readonly replicas: readonly number[];
-  readonly primaries: readonly number[];
-} {
-  const [replicas, primaries] = [table.members.map(() => 0), table.members.map(() => 0)];
-  for (const [position, part] of siteTablesOf(table).entries()) {
-    const { replicaShares, primaryShares } = domainsOf(part);
-    for (const [at, { id }] of part.members.entries()) {
-      replicas[table.indexOf(id)] = replicaShares[at]!;
-      if (position === 0) primaries[table.indexOf(id)] = primaryShares[at]!;
-    }
-  }
-  return { replicas, primaries };
-}
-
-function siteTablesOf(table: Table): Table[] {
-  return table.sites.length === 0 ? [table] : table.sites.flatMap(({ name }) => table.ofSite(name) ?? []);
-}
-
-function domainsOf({ members, partitionCount, replicaCount }: Table): Domains {
-  return new Domains(members, partitionCount, replicaCount);
 }

@@ -68,24 +68,33 @@ export function nearestLists(domains: Domains, previous: readonly List[]): List[
   return sets.map(({ members }) => members);
 }
 
-/** Returns the sets, possibly with vacancies, with sizes in proportion to their leaders' shares. */
+/** Returns the sets, possibly with vacancies. Those of each leader divide its share of primaries. */
 function inheritedSets(domains: Domains, previous: readonly List[]): ReplicaSet[] {
   const byLeader = Map.groupBy(previous, ([leader]) => leader);
-  const sets = setCountsOf(domains).flatMap((count, leader) => {
+  const totals = roundedShares(domains, (leader) => byLeader.get(leader)?.length ?? 0);
+  return setCountsOf(domains).flatMap((count, leader) => {
     const led = [...Map.groupBy(byLeader.get(leader) ?? [], nameOf).values()];
     led.sort((a, b) => b.length - a.length);
-    const share = domains.primaryShares[leader]! / count;
-    const size = Math.floor(share);
-    return Array.from({ length: count }, (_, at) => ({
+    return Array.from({ length: Math.min(count, totals[leader]!) }, (_, at) => ({
       members: domains.survivorsOf(led[at]?.[0] ?? [leader]),
-      size,
-      // The remaining partitions go first to sets that have them already.
-      claim: share - size + Number((led[at]?.length ?? 0) > size),
+      size: Math.ceil((totals[leader]! - at) / count),
     }));
   });
-  const remaining = sets.reduce((rest, { size }) => rest - size, domains.partitionCount);
-  for (const set of sets.toSorted((a, b) => b.claim - a.claim).slice(0, remaining)) set.size++;
-  return sets.filter(({ size }) => size > 0);
+}
+
+/** Rounds the shares of primaries to whole partitions. Members that have more already are the first to round up. */
+function roundedShares(
+  { primaryShares, partitionCount }: Domains,
+  countOf: (member: number) => number,
+): number[] {
+  const totals = primaryShares.map(Math.floor);
+  const claims = totals.map(
+    (total, member) => primaryShares[member]! - total + Number(countOf(member) > total),
+  );
+  const remaining = totals.reduce((rest, total) => rest - total, partitionCount);
+  for (const member of [...totals.keys()].sort((a, b) => claims[b]! - claims[a]!).slice(0, remaining))
+    totals[member]!++;
+  return totals;
 }
 
 /** One kind of count, replicas or primaries, of all members. */

@@ -6,34 +6,42 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { balanceOf, movementOf } from '../../src/ring/balance.ts';
 import { difference } from '../../src/ring/difference.ts';
-import { place } from '../../src/ring/placement.ts';
+import { machineCountOf, machineOf, memberIdOf, onePerMachine } from '../../src/ring/machines.ts';
+import { isCompact, place } from '../../src/ring/placement.ts';
 import type { RingMember, Table } from '../../src/ring/table.ts';
+import { fairSharesOf } from '../support/ring-balance.ts';
 
-const PARTITION_COUNT = 256;
-
-const memberArbitrary = fc.record({
-  id: fc.string({ minLength: 1, maxLength: 12 }),
+const machineArbitrary = fc.record({
+  id: fc.string({ minLength: 1, maxLength: 12 }).map(machineOf).filter(Boolean),
+  processes: fc.constantFrom(1, 1, 1, 2, 4),
   weight: fc.constantFrom(1, 2, 4),
   zone: fc.constantFrom('a', 'b', 'c', 'd', 'e'),
 });
 
-const membersArbitrary = fc.uniqueArray(memberArbitrary, {
-  selector: (member) => member.id,
-  minLength: 1,
-  maxLength: 24,
-});
+const membersArbitrary = fc
+  .uniqueArray(machineArbitrary, { selector: ({ id }) => id, minLength: 1, maxLength: 20, size: 'max' })
+  .map((machines) =>
+    machines.flatMap(({ id, processes, ...rest }) =>
+      Array.from({ length: processes }, (_, at): RingMember => ({ id: memberIdOf(id, at + 1), ...rest })),
+    ),
+  );
 
-const replicaCountArbitrary = fc.integer({ min: 1, max: 5 });
+const optionsArbitrary = fc.record({
+  partitionCount: fc.constantFrom(1, 4, 32, 256, 256),
+  replicaCount: fc.oneof(fc.integer({ min: 1, max: 5 }), fc.integer({ min: 1, max: 15 })),
+});
 
 /** Members now and members next: some leave, some join. */
 const changeArbitrary = fc
   .tuple(membersArbitrary, membersArbitrary, fc.integer({ min: 0, max: 24 }))
   .map(([now, others, gone]) => {
     const staying = now.slice(Math.min(gone, now.length - 1));
-    const known = new Set(now.map((member) => member.id));
-    return { now, next: [...staying, ...others.filter((member) => !known.has(member.id)).slice(0, 3)] };
+    const known = new Set(now.map(({ id }) => machineOf(id)));
+    return {
+      now,
+      next: [...staying, ...others.filter((member) => !known.has(machineOf(member.id))).slice(0, 3)],
+    };
   });
 
 function assertLists(table: Table): void {
@@ -41,23 +49,25 @@ function assertLists(table: Table): void {
   const zoneCount = new Set(zoneOf.values()).size;
   for (let partition = 0; partition < table.partitionCount; partition++) {
     const list = table.preferenceListOfPartition(partition);
-    assert.equal(list.length, Math.min(table.replicaCount, table.members.length));
-    assert.equal(new Set(list).size, list.length);
+    assert.equal(list.length, Math.min(table.replicaCount, machineCountOf(table.members)));
+    assert.equal(new Set(list.map(machineOf)).size, list.length);
     const zones = new Set(list.map((id) => zoneOf.get(id)));
     assert.equal(zones.size, Math.min(zoneCount, list.length));
   }
 }
 
-/** Nobody holds more than its fair share of replicas rounded up. */
+/** The bound holds for any mix of weights, zones and machines. test/unit/ring/placement.test.ts has those of regular clusters. */
 function assertEven(table: Table): void {
-  const { replicas } = balanceOf(table);
-  assert.ok(replicas.surplusMax < 1, `replicas ${replicas.surplusMax} above the share`);
+  const counts = table.replicaCounts();
+  for (const [at, share] of fairSharesOf(table).replicas.entries())
+    assert.ok(counts[at]! <= 1.5 * share + 3, `${counts[at]} replicas for a share of ${share}`);
 }
 
-test('lists name distinct nodes in as many zones as there can be; replicas are even', () => {
+test('few lists name distinct machines in as many zones as there can be; replicas are even', () => {
   fc.assert(
-    fc.property(membersArbitrary, replicaCountArbitrary, (members, replicaCount) => {
-      const table = place(undefined, members, { partitionCount: PARTITION_COUNT, replicaCount });
+    fc.property(membersArbitrary, optionsArbitrary, (members, options) => {
+      const table = place(undefined, members, options);
+      assert.ok(isCompact(table));
       assertLists(table);
       assertEven(table);
     }),
@@ -67,11 +77,11 @@ test('lists name distinct nodes in as many zones as there can be; replicas are e
 
 test('so they are after any change, and the table does not depend on the order of members', () => {
   fc.assert(
-    fc.property(changeArbitrary, replicaCountArbitrary, ({ now, next }, replicaCount) => {
-      const options = { partitionCount: PARTITION_COUNT, replicaCount };
+    fc.property(changeArbitrary, optionsArbitrary, ({ now, next }, options) => {
       const before = place(undefined, now, options);
       assert.ok(before.equals(place(undefined, now.toReversed(), options)));
       const after = place(before, next);
+      assert.ok(isCompact(after));
       assertLists(after);
       assertEven(after);
       assert.ok(after.equals(place(before, next.toReversed())));
@@ -80,28 +90,19 @@ test('so they are after any change, and the table does not depend on the order o
   );
 });
 
-test('with equal weights and one zone any history of joins and leaves moves the minimum', () => {
-  const steps = fc.array(fc.tuple(fc.boolean(), fc.nat()), { minLength: 1, maxLength: 8 });
+test('a released table remains valid and even after any change, and can then be converted', () => {
   fc.assert(
-    fc.property(fc.integer({ min: 3, max: 40 }), steps, (size, history) => {
-      let next = 0;
-      const newcomer = (): RingMember => ({ id: `n${next++}`, weight: 1, zone: 'z' });
-      let members = Array.from({ length: size }, newcomer);
-      let table = place(undefined, members);
-      for (const [joins, pick] of history) {
-        if (joins || members.length <= 3) members = [...members, newcomer()];
-        else members = members.toSpliced(pick % members.length, 1);
-        const after = place(table, members);
-        const moved = movementOf(table, after);
-        const slack = (least: number): number => Math.max(1, 0.05 * least);
-        assert.ok(moved.replicasMoved <= moved.replicasMovedMin + slack(moved.replicasMovedMin));
-        assert.ok(moved.primariesMoved <= moved.primariesMovedMin + slack(moved.primariesMovedMin));
-        const { primaries, replicas } = balanceOf(after);
-        assert.ok(primaries.surplusMax < 1 && replicas.surplusMax < 1);
-        table = after;
+    fc.property(changeArbitrary, optionsArbitrary, ({ now, next }, options) => {
+      const released = place(undefined, onePerMachine(now), { ...options, style: 'released' });
+      const changed = place(released, next);
+      const converted = place(changed, next, { style: 'compact' });
+      assert.ok(isCompact(converted));
+      for (const table of [changed, converted]) {
+        assertLists(table);
+        assertEven(table);
       }
     }),
-    { numRuns: 60 },
+    { numRuns: 40 },
   );
 });
 

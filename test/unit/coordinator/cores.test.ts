@@ -250,7 +250,7 @@ describe('PlanCache', () => {
     const plans = book('n1', new Set());
     const plan = plans.of(0);
     assert.equal(plans.of(255), plan);
-    assert.notEqual(plans.of(256), plan);
+    assert.notEqual(plans.of(16_383), plan);
     plans.invalidate();
     assert.notEqual(plans.of(0), plan);
   });

@@ -1,19 +1,20 @@
 /**
- * The figures placement promises (docs/internals/ring.md), at the sizes it promises them for, with equal
- * weights and 1:2:4. Fair shares are worked out here in another way than the placement does it.
+ * The figures that placement promises (docs/internals/ring.md). Fair shares are worked out here in another way than
+ * placement does it.
  */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { movementOf } from '../../../src/ring/balance.ts';
-import { place } from '../../../src/ring/placement.ts';
+import { GroupLayout } from '../../../src/node/groups/layout.ts';
+import { machineOf, memberIdOf } from '../../../src/ring/machines.ts';
+import { isCompact, place, setCountOf } from '../../../src/ring/placement.ts';
 import { fairShares, zoneBounds } from '../../../src/ring/shares.ts';
+import type { Site } from '../../../src/ring/sites.ts';
 import type { RingMember, Table } from '../../../src/ring/table.ts';
+import { Topology } from '../../../src/topology/topology.ts';
+import { movementOf } from '../../support/ring-balance.ts';
 
-const SIZES = [3, 5, 10, 30, 100];
-const MIXES = [[1], [1, 2, 4]];
-
-function cluster(size: number, weights: readonly number[], zoneCount = 1): RingMember[] {
+function cluster(size: number, weights: readonly number[] = [1], zoneCount = 1): RingMember[] {
   return Array.from({ length: size }, (_, n) => ({
     id: `node-${n}`,
     weight: weights[n % weights.length]!,
@@ -21,7 +22,34 @@ function cluster(size: number, weights: readonly number[], zoneCount = 1): RingM
   }));
 }
 
-/** Shares by weight with nobody above `cap`: who would be is set to it, and the rest shared again. */
+/** Machines `m0`, `m1`, … with the given numbers of processes. */
+function machines(...processes: readonly number[]): RingMember[] {
+  return processes.flatMap((count, machine) =>
+    Array.from({ length: count }, (_, at) => ({
+      id: memberIdOf(`m${machine}`, at + 1),
+      weight: 1,
+      zone: 'z',
+    })),
+  );
+}
+
+function topologyOf(table: Table): Topology {
+  const address = { host: 'h', respPort: 0, peerPort: 0, httpPort: 0 };
+  return Topology.bootstrap(
+    table.members.map((member) => ({ ...member, ...address })),
+    table,
+  );
+}
+
+/** The partitions of the groups that prefer each member as their leader. */
+function ledCounts(table: Table): number[] {
+  const counts = table.members.map(() => 0);
+  for (const { candidates, partitions } of new GroupLayout(topologyOf(table)).groups.values())
+    counts[table.indexOf(candidates[0]!)]! += partitions.size;
+  return counts;
+}
+
+/** Shares by weight, none above `cap`. */
 function cappedShares(weights: readonly number[], total: number, cap: number): number[] {
   const full = new Set<number>();
   for (;;) {
@@ -35,114 +63,166 @@ function cappedShares(weights: readonly number[], total: number, cap: number): n
   }
 }
 
-function assertEven(counts: readonly number[], shares: readonly number[], ratio: number, what: string): void {
-  counts.forEach((count, n) => {
-    const share = shares[n]!;
-    const ok = count <= share * ratio || count - share < 1;
-    assert.ok(ok, `${what}: node ${n} has ${count}, its share is ${share}`);
-  });
-}
-
-function assertBalanced(table: Table, what: string): void {
-  const weights = table.members.map((member) => member.weight);
+/** Asserts that no member exceeds its share by these ratios and one partition. */
+function assertBalanced(table: Table, replicasRatio: number, leadersRatio: number): void {
+  const weights = table.members.map(({ weight }) => weight);
   const { partitionCount, listLength } = table;
-  const replicas = cappedShares(weights, partitionCount * listLength, partitionCount);
-  assertEven(table.replicaCounts(), replicas, 1.05, `${what}, replicas`);
-  assertEven(
-    table.primaryCounts(),
-    cappedShares(weights, partitionCount, partitionCount),
-    1.02,
-    `${what}, primaries`,
-  );
-}
-
-/** A share is whole partitions: one more than the minimum is allowed where 5% of it is less than one. */
-function assertLittle(moved: number, least: number, what: string): void {
-  assert.ok(moved <= 1.05 * least || moved - least <= 1, `${what}: ${moved} moved, ${least} would do`);
-}
-
-for (const weights of MIXES) {
-  for (const size of SIZES) {
-    test(`${size} nodes ${weights.join(':')}: balance, and what joins and leaves move`, () => {
-      const members = cluster(size, weights);
-      const table = place(undefined, members);
-      assertBalanced(table, 'founded');
-      for (const weight of weights) {
-        const joined = place(table, [...members, { id: 'new', weight, zone: 'zone-0' }]);
-        assertBalanced(joined, `joined by ${weight}`);
-        const moved = movementOf(table, joined);
-        const newcomer = joined.indexOf('new');
-        const least = [joined.replicaCounts()[newcomer]!, joined.primaryCounts()[newcomer]!];
-        assertLittle(moved.replicasMoved, least[0]!, `replicas, joined by ${weight}`);
-        assertLittle(moved.primariesMoved, least[1]!, `primaries, joined by ${weight}`);
-      }
-      for (let leaver = 0; leaver < weights.length; leaver++) {
-        const left = place(table, members.toSpliced(leaver, 1));
-        assertBalanced(left, `left by ${leaver}`);
-        const moved = movementOf(table, left);
-        const held = table.replicaCounts()[table.indexOf(members[leaver]!.id)]!;
-        const primaries = table.primaryCounts()[table.indexOf(members[leaver]!.id)]!;
-        const surplus = table.partitionCount * (table.listLength - left.listLength);
-        assertLittle(moved.replicasMoved, held - surplus, `replicas, left by ${leaver}`);
-        assertLittle(moved.primariesMoved, primaries, `primaries, left by ${leaver}`);
-      }
-    });
+  for (const [what, counts, places, ratio] of [
+    ['replicas', table.replicaCounts(), listLength, replicasRatio],
+    ['leaders', ledCounts(table), 1, leadersRatio],
+  ] as const) {
+    for (const [n, share] of cappedShares(weights, places * partitionCount, partitionCount).entries())
+      assert.ok(counts[n]! < share * ratio + 1, `${what} of ${weights.length}: ${counts[n]} for ${share}`);
   }
 }
 
-test('wear does not show: thirty equal nodes reached by joins, and back to five by leaves', () => {
-  const members = cluster(30, [1]);
-  let table = place(undefined, members.slice(0, 3));
-  const sizes = [
-    ...Array.from({ length: 27 }, (_, n) => n + 4),
-    ...Array.from({ length: 25 }, (_, n) => 29 - n),
+function assertMoves(before: Table, after: Table, ratio: number): void {
+  const { replicasMoved, replicasMovedMin } = movementOf(before, after);
+  assert.ok(
+    replicasMoved <= ratio * replicasMovedMin,
+    `${replicasMoved} moved, ${replicasMovedMin} would do`,
+  );
+}
+
+test('three nodes have one replica set', () => {
+  assert.equal(setCountOf(place(undefined, cluster(3))), 1);
+  assert.equal(setCountOf(place(place(undefined, cluster(4)), cluster(3))), 1);
+});
+
+test('equal members lead one set each, also in equal zones and on equal machines', () => {
+  const clusters = [
+    ...[4, 5, 6, 7, 12, 30, 100].map((size) => cluster(size)),
+    ...[6, 9, 12, 30].map((size) => cluster(size, [1], 3)),
+    ...[machines(2, 2, 2), machines(4, 4, 4), machines(4, 4, 4, 4, 4)],
   ];
-  for (const size of sizes) {
-    const next = place(table, members.slice(0, size));
-    assertBalanced(next, `${size} nodes`);
-    const moved = movementOf(table, next);
-    assertLittle(moved.replicasMoved, moved.replicasMovedMin, `replicas at ${size}`);
-    assertLittle(moved.primariesMoved, moved.primariesMovedMin, `primaries at ${size}`);
+  for (const members of clusters) {
+    const table = place(undefined, members);
+    assert.equal(setCountOf(table), members.length);
+    assertBalanced(table, 1.02, 1);
+    assert.deepEqual(ledCounts(table), table.primaryCounts());
+  }
+});
+
+test('weights of 1, 2 and 4 decide the shares', () => {
+  for (const size of [9, 30, 100]) {
+    const table = place(undefined, cluster(size, [1, 2, 4]));
+    assert.ok(setCountOf(table) <= 2.4 * size);
+    assertBalanced(table, 1.06, 1.15);
+  }
+});
+
+test('a cluster stays balanced from 4 to 20 nodes and back, and moves at most twice the minimum', () => {
+  let table = place(undefined, cluster(4));
+  for (let step = 1; step <= 32; step++) {
+    const members = step <= 16 ? cluster(4 + step) : table.members.toSpliced(step % table.members.length, 1);
+    const next = place(table, members);
+    assert.equal(setCountOf(next), members.length);
+    assertBalanced(next, 1.05, 1.1);
+    assertMoves(table, next, 2.1);
     table = next;
   }
 });
 
-test('a node that takes the place of another takes what it held', () => {
+test('a successor takes exactly the replicas of the member that it replaces', () => {
   const members = cluster(10, [1], 5);
-  const table = place(undefined, members);
-  const after = place(table, members.with(4, { ...members[4]!, id: 'substitute' }));
-  const held = table.partitionsOf('node-4');
-  assert.equal(movementOf(table, after).replicasMoved, held.length);
-  assert.deepEqual(after.partitionsOf('substitute'), held);
+  for (const style of [undefined, 'released'] as const) {
+    const table = place(undefined, members, { style });
+    const successors = new Map([['node-4', 'substitute']]);
+    const after = place(table, members.with(4, { ...members[4]!, id: 'substitute' }), { successors });
+    const held = table.partitionsOf('node-4');
+    assert.equal(movementOf(table, after).replicasMoved, held.length);
+    assert.deepEqual(after.partitionsOf('substitute'), held);
+  }
 });
 
 test('with N or more zones each list spans N of them; a new zone is used at once', () => {
-  const spans = (table: Table): number[] => {
-    const zoneOf = new Map(table.members.map((member) => [member.id, member.zone]));
-    return Array.from(
-      { length: table.partitionCount },
-      (_, partition) => new Set(table.preferenceListOfPartition(partition).map((id) => zoneOf.get(id))).size,
+  const spans = (table: Table): number[] =>
+    [...table.owners.keys()].map(
+      (partition) =>
+        new Set(Array.from(table.replicaIndices(partition), (at) => table.members[at]!.zone)).size,
     );
-  };
   const two = place(undefined, cluster(9, [1], 2));
   assert.ok(spans(two).every((span) => span === 2));
   const three = place(two, [...cluster(9, [1], 2), { id: 'far', weight: 1, zone: 'zone-2' }]);
   assert.ok(spans(three).every((span) => span === 3));
   assert.equal(three.partitionsOf('far').length, 1024);
-  assertLittle(movementOf(two, three).replicasMoved, 1024, 'replicas, a third zone');
-  const back = place(three, cluster(9, [1], 2));
-  assert.ok(spans(back).every((span) => span === 2));
+  assert.ok(spans(place(three, cluster(9, [1], 2))).every((span) => span === 2));
+});
+
+test('a machine has one replica of a partition, one fallback node and one vote', () => {
+  const table = place(undefined, machines(4, 1, 2, 3, 1));
+  for (let slot = 0; slot < 16_384; slot += 16) {
+    const all = [...table.preferenceList(slot), ...table.fallbacks(slot)];
+    assert.deepEqual(all.map(machineOf).sort(), ['m0', 'm1', 'm2', 'm3', 'm4']);
+  }
+  const { voters } = topologyOf(place(undefined, machines(8, 1, 2)));
+  assert.deepEqual(
+    voters.map(({ id }) => id),
+    ['m0', 'm1', 'm2'],
+  );
+});
+
+test('lists have as many replicas as there are machines, up to N', () => {
+  const alone = place(undefined, machines(4));
+  assert.deepEqual(
+    [alone.listLength, alone.replicaCounts(), alone.fallbacks(0)],
+    [1, [256, 256, 256, 256], []],
+  );
+  const two = place(alone, machines(4, 1));
+  assert.deepEqual([two.listLength, two.sharesOf('m1').replicas], [2, 1024]);
 });
 
 test('N may grow and shrink', () => {
-  const members = cluster(8, [1, 2]);
-  const three = place(undefined, members);
-  const five = place(three, members, { replicaCount: 5 });
-  assertBalanced(five, 'N = 5');
-  assert.ok(movementOf(three, five).replicasMoved <= 2 * 1024 * 1.05);
-  const two = place(five, members, { replicaCount: 2 });
-  assertBalanced(two, 'N = 2');
-  assert.ok(movementOf(five, two).replicasMoved <= 1024 * 0.05);
+  const five = place(place(undefined, cluster(8)), cluster(8), { replicaCount: 5 });
+  assertBalanced(five, 1.05, 1.1);
+  assertBalanced(place(five, cluster(8), { replicaCount: 2 }), 1.05, 1.1);
+});
+
+test('a scattered table stays so in ordinary changes, which move little, until it is converted', () => {
+  const released = place(undefined, cluster(12), { style: 'released' });
+  assertBalanced(released, 1, 1.05);
+  const joined = place(released, cluster(13));
+  const left = place(joined, cluster(13).slice(1));
+  assertMoves(released, joined, 1.2);
+  assertMoves(joined, left, 1.05);
+  for (const table of [joined, left]) assertBalanced(table, 1.02, 1.1);
+  const converted = place(left, left.members, { style: 'compact' });
+  assert.deepEqual([released, joined, left, converted].map(isCompact), [false, false, false, true]);
+  assert.equal(setCountOf(converted), 12);
+  assertBalanced(converted, 1.02, 1.02);
+  assert.ok(movementOf(left, converted).replicasMoved < 0.4 * 3 * 1024);
+});
+
+test('the sets of three sites stay aligned while the sites grow and shrink in turns', () => {
+  const sites = ['a', 'b', 'c'].map((name): Site => ({ name, role: 'full' }));
+  const membersOf = (sizes: readonly number[]): RingMember[] =>
+    sites.flatMap(({ name }, at) =>
+      cluster(sizes[at]!).map((member) => ({ ...member, id: name + member.id, site: name })),
+    );
+  assert.equal(setCountOf(place(undefined, membersOf([10, 10, 10]), { sites })), 10);
+  assert.ok(setCountOf(place(undefined, membersOf([12, 7, 5]), { sites })) <= 22);
+  const sizes = [3, 3, 3];
+  let table = place(undefined, membersOf(sizes), { sites });
+  for (let step = 0; step < 30; step++) {
+    sizes[step % 3]! += step < 21 ? 1 : -1;
+    const next = place(table, membersOf(sizes));
+    assert.ok(setCountOf(next) <= 3 * Math.max(...sizes), `${setCountOf(next)} sets for ${sizes}`);
+    assertMoves(table, next, 3);
+    table = next;
+  }
+  const released = place(undefined, membersOf([4, 4, 4]), { sites, style: 'released' });
+  assert.ok(!isCompact(released));
+  assert.ok(setCountOf(place(released, released.members, { style: 'compact' })) <= 10);
+});
+
+test('the time of a placement is bounded at the largest size', () => {
+  const costOf = (size: number): number => {
+    const before = process.cpuUsage();
+    place(place(undefined, cluster(size, [1], 3)), cluster(size - 1, [1], 3));
+    return process.cpuUsage(before).user / 1000;
+  };
+  assert.ok(costOf(100) < 1000);
+  assert.ok(costOf(1024) < 10_000);
 });
 
 test('zone bounds are as even as zone sizes allow', () => {
@@ -167,12 +247,4 @@ test('fair shares pour over full nodes and full zones', () => {
   const zones = { zoneOf: [0, 1, 1, 2], zoneLow: [0, 0, 0], zoneHigh: [100, 100, 100] };
   near(fairShares({ ...zones, weights: [1, 1, 1, 1], caps, total: 200 }), [50, 50, 50, 50]);
   near(fairShares({ ...zones, weights: [1, 1, 1, 1], caps, total: 300 }), [100, 50, 50, 100]);
-});
-
-test('a placement of a hundred nodes and 4096 partitions is quick', () => {
-  const members = cluster(100, [1, 2, 4], 5);
-  const started = performance.now();
-  const table = place(undefined, members, { partitionCount: 4096 });
-  place(table, members.slice(1));
-  assert.ok(performance.now() - started < 4000);
 });

@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { CodedError, type ErrorCode } from '../../../src/base/errors.ts';
 import { difference } from '../../../src/ring/difference.ts';
+import { place, setCountOf } from '../../../src/ring/placement.ts';
 import {
   advanceEpoch,
   applyRequest,
@@ -14,6 +15,7 @@ import {
   removeGhosts,
 } from '../../../src/topology/changes.ts';
 import { checkTopology } from '../../../src/topology/checks.ts';
+import { decodeTopology, encodeTopology } from '../../../src/topology/codec.ts';
 import { memberState } from '../../../src/topology/member-state.ts';
 import type { TopologyRequest } from '../../../src/topology/request.ts';
 import { EPOCH_MAX, Topology } from '../../../src/topology/topology.ts';
@@ -240,7 +242,7 @@ describe('members that are gone', () => {
   test('are refused when nobody else holds what they hold', () => {
     refuses(
       five,
-      { kind: 'remove', ids: ['n1', 'n2', 'n3'] },
+      { kind: 'remove', ids: five.read.preferenceList(0) },
       'invalid',
       /partitions? would lose .* last replica/,
     );
@@ -358,7 +360,7 @@ describe('a weight', () => {
     const five = foundingOfCount(5, 1, 1024);
     const steady = carryOut(five, { kind: 'weight', id: 'n1', weight: 0.5 });
     const counts = steady.read.replicaCounts();
-    assert.ok(Math.abs(counts[0]! / counts[1]! - 0.5) < 0.02, `${counts}`);
+    assert.ok(Math.abs(counts[0]! / (3 * 1024) - 0.5 / 4.5) < 0.01, `${counts}`);
     isSo(steady, { kind: 'weight', id: 'n1', weight: 0.5 });
     isSo(begin(five, { kind: 'weight', id: 'n1', weight: 2 }), { kind: 'weight', id: 'n1', weight: 2 });
     refuses(five, { kind: 'weight', id: 'n1', weight: -1 }, 'invalid', /above 0/);
@@ -366,19 +368,40 @@ describe('a weight', () => {
   });
 });
 
+describe('a rebalance', () => {
+  const members = [1, 2, 3, 4, 5, 6].map((number) => memberOf(number));
+  const released = Topology.bootstrap(members, place(undefined, members, { style: 'released' }));
+
+  test('converts a scattered table once, and can be cancelled', () => {
+    const copy = begin(released, { kind: 'rebalance' });
+    assert.deepEqual([copy.phase, setCountOf(copy.read), setCountOf(copy.next)], ['copy', 20, 6]);
+    assert.deepEqual(decodeTopology(encodeTopology(copy)).change, copy.change);
+    isSo(copy, { kind: 'rebalance' });
+    isSo(carryOut(released, { kind: 'rebalance' }), { kind: 'rebalance' });
+    isSo(foundingOf(members), { kind: 'rebalance' });
+    assert.equal(begin(copy, { kind: 'cancel' }).read, released.read);
+  });
+
+  test('waits for another change, which does not convert', () => {
+    const leaving = begin(released, { kind: 'leave', id: 'n1' });
+    refuses(leaving, { kind: 'rebalance' }, 'unavailable', /another change is in progress: leave n1/);
+  });
+});
+
 describe('force', () => {
   test('goes on a thousand epochs later, without those that are lost', () => {
     const five = foundingOfCount(5);
-    const { topology, warnings } = forceRemove(five, ['n1', 'n2', 'n3'], 3, 0);
+    const gone = five.read.preferenceList(0);
+    const { topology, warnings } = forceRemove(five, gone, 3, 0);
     assert.equal(topology.epoch, 1 + FORCED_EPOCHS);
-    assert.deepEqual([topology.phase, ids(topology)], ['copy', ['n4', 'n5']]);
+    assert.deepEqual([topology.phase, ids(topology)], ['copy', ids(five).filter((id) => !gone.includes(id))]);
     assert.match(
       warnings[0]!,
       /partitions had no other replica: data that only the removed members held is lost/,
     );
     assert.match(warnings[1]!, /Only 2 members will be left/);
     checkTopology(topology);
-    isSo(topology, { kind: 'force', gone: ['n1', 'n2', 'n3'] });
+    isSo(topology, { kind: 'force', gone });
     refuses(five, { kind: 'force', gone: ids(five) }, 'invalid', /at least one member must remain/);
   });
 

@@ -2,13 +2,14 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { fairSharesOf, place } from '../../../src/ring/placement.ts';
+import { place } from '../../../src/ring/placement.ts';
 import type { Site } from '../../../src/ring/sites.ts';
 import { advanceEpoch, applyRequest } from '../../../src/topology/changes.ts';
 import { decodeTopology, encodeTopology } from '../../../src/topology/codec.ts';
 import type { TopologyRequest } from '../../../src/topology/request.ts';
 import { Topology } from '../../../src/topology/topology.ts';
 import { pumpedMember } from '../../support/pumped-cluster.ts';
+import { fairSharesOf } from '../../support/ring-balance.ts';
 
 /** A member's site is its id without the digits. */
 const member = (id: string) => ({ ...pumpedMember(id), site: id.replace(/\d+$/, '') });

@@ -4,8 +4,10 @@ import fc from 'fast-check';
 import { CodedError } from '../../../src/base/errors.ts';
 import {
   checkHello,
+  checkWelcome,
   decodeHandshake,
   encodeHandshake,
+  firstTableInUse,
   HANDSHAKE_BYTES_MAX,
   type HandshakeIdentity,
   type Hello,
@@ -36,6 +38,7 @@ describe('handshake codec', () => {
     for (const message of [
       hello,
       { kind: 'welcome', nodeId: 'n1', bootId: 0xffffffff },
+      { kind: 'welcome', nodeId: 'n1', bootId: 1, firstTable: { isReleased: true, hash: 0xffffffff } },
       { kind: 'refusal', reason: 'wrong cluster: “x”' },
     ] as const) {
       assert.deepEqual(decodeHandshake(encodeHandshake(message)), message);
@@ -60,6 +63,33 @@ describe('handshake codec', () => {
     for (let end = 0; end < frame.length; end++) {
       assert.throws(() => decodeHandshake(frame.subarray(0, end)), CodedError);
     }
+  });
+});
+
+describe('checkWelcome', () => {
+  /** Returns true if either node refuses the other. Each is given by its first table, that table's hash, and its epoch. */
+  function isRefused(...nodes: readonly (readonly ['released' | 'new', number, number])[]): boolean {
+    const [a, b] = nodes.map(([kind, hash, epoch]) => ({
+      ...mine,
+      epoch,
+      firstTable: { isReleased: kind === 'released', hash },
+    }));
+    const [one, other] = [
+      [a!, b!],
+      [b!, a!],
+    ].map(([local, peer]) =>
+      checkWelcome(local!, { kind: 'welcome', nodeId: 'n2', bootId: 1, firstTable: firstTableInUse(peer!) }),
+    );
+    assert.equal(one === undefined, other === undefined);
+    return one !== undefined;
+  }
+
+  it('keeps nodes with different first tables apart while one could serve with the wrong table', () => {
+    assert.ok(isRefused(['new', 1, 1], ['released', 2, 1]));
+    assert.ok(isRefused(['new', 1, 1], ['released', 2, 2]));
+    assert.ok(!isRefused(['new', 1, 1], ['released', 2, 3]));
+    assert.ok(!isRefused(['new', 1, 2], ['released', 2, 1]));
+    assert.ok(!isRefused(['new', 1, 1], ['released', 1, 1]));
   });
 });
 

@@ -1,14 +1,14 @@
 /**
  * Measures how balanced a table is, and how much a change moves compared with the minimum.
  *
- * Each node is compared with its own weighted fair share (`shares.ts`), so 1.00 is exact for any weight.
+ * Each node is compared with its own weighted fair share (`src/ring/shares.ts`), so 1.00 is exact for any weight.
  * Partitions are indivisible: a node with a share of 10.24 may hold 11, which is 1.07 and still within one
  * partition of its share.
  */
 
-import { difference } from './difference.ts';
-import { fairSharesOf } from './placement.ts';
-import type { Table } from './table.ts';
+import { difference } from '../../src/ring/difference.ts';
+import { Domains } from '../../src/ring/domains.ts';
+import type { Table } from '../../src/ring/table.ts';
 
 /** The balance of one kind of count: primaries or replicas. */
 export interface Evenness {
@@ -31,6 +31,28 @@ export interface Movement {
   readonly replicasMovedMin: number;
   readonly primariesMoved: number;
   readonly primariesMovedMin: number;
+}
+
+/** Returns the fair shares of a table's members in partitions, by member index. Only the first site has primaries. */
+export function fairSharesOf(table: Table): {
+  readonly replicas: readonly number[];
+  readonly primaries: readonly number[];
+} {
+  const [replicas, primaries] = [table.members.map(() => 0), table.members.map(() => 0)];
+  const parts =
+    table.sites.length === 0 ? [table] : table.sites.flatMap(({ name }) => table.ofSite(name) ?? []);
+  for (const [position, part] of parts.entries()) {
+    const { replicaShares, primaryShares } = new Domains(
+      part.members,
+      part.partitionCount,
+      part.replicaCount,
+    );
+    for (const [at, { id }] of part.members.entries()) {
+      replicas[table.indexOf(id)] = replicaShares[at]!;
+      if (position === 0) primaries[table.indexOf(id)] = primaryShares[at]!;
+    }
+  }
+  return { replicas, primaries };
 }
 
 export function balanceOf(table: Table): Balance {
