@@ -192,8 +192,8 @@ export const AREAS: readonly Area[] = [
       ...under('integration', 'churn grow one-becomes-three zones cluster-clients'),
       ...under('unit/node', 'rebalancing topology-failures two-lists'),
       'property/ring',
-      'released/halfway',
-      'sim/scenarios',
+      ...under('released', 'halfway rebalance'),
+      ...under('sim', 'scale scenarios'),
     ],
   },
   {
