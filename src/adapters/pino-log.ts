@@ -17,6 +17,8 @@ export interface PinoLogOptions {
   readonly format: LogFormat;
   /** Included in every JSON line as `node`. */
   readonly nodeId: string;
+  /** True if pretty lines name the node too, because several processes share the output. */
+  readonly isShared?: boolean;
   /** File descriptor to write to. Defaults to 1 (standard output). */
   readonly descriptor?: number;
   /** Whether pretty lines are colored. Defaults to true on a terminal. */
@@ -43,11 +45,11 @@ export class PinoLog implements Log {
     // The reader of the output may exit first, which must not crash this process.
     file.on('error', () => {});
     const stream = pretty ? await prettyStream(file, options.colors ?? terminal) : file;
-    const base = pretty ? undefined : { node: options.nodeId };
+    const prettyBase = options.isShared === true ? { name: options.nodeId } : null;
     const logger = pino(
       {
         level: options.level,
-        base: base ?? null,
+        base: pretty ? prettyBase : { node: options.nodeId },
         messageKey: 'event',
         timestamp: stdTimeFunctions.isoTime,
         formatters: { level: (label) => ({ level: label }) },

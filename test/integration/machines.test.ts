@@ -146,6 +146,8 @@ test('killing a machine loses nothing, and gives the clients of the others no er
   const { stdout } = await run([...DURE, 'status', '--node', httpOf(1)]);
   assert.match(stdout, /3 nodes with 6 processes/);
   assert.doesNotMatch(stdout, /n3~2|Critical/);
+  const backup = await run([...DURE, 'backup', join(directory, 'backup'), '--node', httpOf(1)]);
+  assert.equal(backup.code, 0, backup.stdout + backup.stderr);
 });
 
 test('lowering the number is an online change too, and deletes the data that was handed over', async () => {

@@ -49,9 +49,9 @@ export class SentinelCluster extends PumpedCluster {
     this.#servers.get(id)!.isServing = false;
   }
 
-  /** The step of a drain after the last command. */
-  drained(id: string): void {
-    this.#servers.get(id)!.dispatcher.context.masters.members.advertiseDrained();
+  /** The step of a drain after the last command. Returns true if the node may close its connections. */
+  drained(id: string): boolean {
+    return this.#servers.get(id)!.dispatcher.context.masters.members.advertiseDrained();
   }
 
   /** Opens a connection of the application with this library name. */

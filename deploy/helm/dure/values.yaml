@@ -93,7 +93,7 @@ persistence:
 # (config.storage: cacheBytes, hotBytesMax, and six times writeBufferBytes: five memtables and the one being
 # flushed), for client buffers (config.limits.bufferedBytesMax), and 300Mi for the process, its storage thread and the
 # preStop hook. Indexes and filters add about 6 bytes per row. With a lower limit, down to 512Mi, the defaults of
-# those settings shrink in proportion.
+# those settings shrink in proportion. With config.processes, multiply all of this by their number.
 resources:
   requests:
     cpu: "1"

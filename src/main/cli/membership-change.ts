@@ -127,7 +127,7 @@ function printProblems(problems: readonly string[], streams: Streams): number {
 function deduplicate(problems: readonly string[]): string[] {
   const seen = new Set<string>();
   return problems.filter((problem) => {
-    const normalized = problem.replace(/^\S+ \(\S+\): /, '').replace(/begun \S+ ago/, '');
+    const normalized = problem.replace(/^\S+ \(\S+\): /, '').replace(/started \S+ ago/, '');
     return !seen.has(normalized) && seen.add(normalized);
   });
 }

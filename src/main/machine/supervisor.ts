@@ -117,14 +117,13 @@ export class MachineSupervisor {
     });
     [member.child, member.report] = [child, {}];
     const startedAt = performance.now();
-    const onExit = (code: number | null, signal: string | null): void => {
+    // Unlike `exit`, this follows the last message, and also comes if the process could not be created.
+    child.once('close', (code, signal) => {
       member.child = undefined;
       this.#port.onExit(child);
       if (performance.now() - startedAt > restartMsMax) member.restartMs = restartMsMin;
       this.#onExit(member, code, signal);
-    };
-    // Unlike `exit`, this follows the last message, and also comes if the process could not be created.
-    child.once('close', onExit);
+    });
     child.on('error', ({ message }) => this.#log.write('error', 'process-failed', { reason: message }));
     child.on('message', (message: ToSupervisor) => this.#onMessage(member, child, message));
     const start = { config, acceptStorageLoss: this.#acceptStorageLoss && !member.wasReady };
@@ -160,16 +159,16 @@ export class MachineSupervisor {
       code === EXIT.config ||
       code === EXIT.storageLost ||
       (code === EXIT.failed && isFirst && !member.wasReady);
-    if (this.#exitCode !== undefined) {
+    if (hasDeparted && !isFirst) void this.#firstReady.promise.then(() => this.#onDeparted(member));
+    else if (this.#exitCode !== undefined) {
       // A process that is still starting has no signal handlers yet, and nothing to save.
-      if (!hasDeparted && member.report.ready) this.#exitCode ||= code ?? EXIT.failed;
-      this.#endIfStopped();
-    } else if (hasDeparted ? isFirst : cannotStart) this.#stop(how, code ?? EXIT.failed);
-    else if (hasDeparted) void this.#firstReady.promise.then(() => this.#onDeparted(member));
+      if (member.report.ready) this.#exitCode ||= code ?? EXIT.failed;
+    } else if (hasDeparted || cannotStart) this.#stop(how, code ?? EXIT.failed);
     else {
       this.#log.write('alarm', 'process-exited', { reason: how, restartInMs: member.restartMs });
       this.#restart(member);
     }
+    this.#endIfStopped();
   }
 
   #restart(member: Member): void {
@@ -208,7 +207,8 @@ export class MachineSupervisor {
   }
 
   #endIfStopped(): void {
-    if (this.#members.every(({ child }) => child === undefined)) this.#ended.resolve(this.#exitCode ?? 0);
+    const isRunning = this.#members.some(({ child }) => child !== undefined);
+    if (this.#exitCode !== undefined && !isRunning) this.#ended.resolve(this.#exitCode);
   }
 }
 

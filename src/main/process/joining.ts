@@ -35,7 +35,7 @@ const joinTimeoutMs = 20_000;
 const pauseMsMin = 250;
 const pauseMsMax = 5000;
 /** The further processes of all machines join one after another, so each tries again sooner. */
-const processPauseMsMax = 500;
+const processPauseMsMax = 1000;
 /**
  * Give up if no member has responded for this many milliseconds. A process supervisor can restart the node.
  */
@@ -199,6 +199,8 @@ export async function joinCluster(config: JoinConfig, log: Log, times: JoinOptio
           if (addresses.size < addressesMax) addresses.add(more);
         }
         problems.push(`${address}: ${describeCallError(error, requestTimeoutMs)}`);
+        // Many processes may be waiting for their turn, so each asks only one member.
+        if (isFurther && error instanceof JoinDeferredError) break;
       }
     }
     const now = performance.now();
@@ -207,7 +209,7 @@ export async function joinCluster(config: JoinConfig, log: Log, times: JoinOptio
     }
     const message = problems.join('; ');
     // Ignore elapsed times when comparing messages.
-    const summary = message.replaceAll(/begun \S+ ago/g, '');
+    const summary = message.replaceAll(/started \S+ ago/g, '');
     if (summary !== lastSummary || now > logAt) {
       const action = wrongCluster === undefined ? {} : { action: wrongClusterAdvice(config, wrongCluster) };
       const elapsedMs = Math.round(now - beganAt);
@@ -256,8 +258,7 @@ async function requestJoin(config: JoinConfig, address: string, tlsMode: PeerTls
   const before = await topologyOf(config, address);
   if (!before.has(id)) {
     const machine = machineOf(id);
-    if (machine !== id && !before.has(machine)) throw new JoinDeferredError(`${machine} has not joined yet`);
-    if (isSurplus(config)) throw notMember(config, before);
+    if (machine !== id) checkTurn(config, before);
     // The topology takes precedence over the configuration, also for the machine's further processes.
     const { zone, site, weight } = before.member(machine) ?? config.self;
     const body = { id, host, respPort, peerPort, httpPort, zone, site, weight, cluster: config.clusterName };
@@ -287,6 +288,14 @@ async function requestJoin(config: JoinConfig, address: string, tlsMode: PeerTls
   }
   checkAddress(config, now);
   return now;
+}
+
+/** Checks that a further process may ask to join now. @throws JoinDeferredError; StartError if it is surplus */
+function checkTurn(config: NodeConfig, topology: Topology): void {
+  const machine = machineOf(config.nodeId);
+  if (!topology.has(machine)) throw new JoinDeferredError(`${machine} has not joined yet`);
+  if (isSurplus(config)) throw notMember(config, topology);
+  if (topology.phase !== 'steady') throw new JoinDeferredError('waiting for another membership change');
 }
 
 function problemIn(text: string): Partial<ProblemBody> | undefined {

@@ -38,7 +38,7 @@ export async function runStart({ sources, acceptStorageLoss, ...options }: Start
       log.flush();
       process.exit(exitCode);
     }
-    // Imported only here, so that a supervisor does not load the node's code.
+    // Imported only here, since a supervisor does not need it.
     const { runNode } = await import('./run-node.ts');
     await runNode(config, { log, acceptStorageLoss });
   });
@@ -53,7 +53,7 @@ export async function runProcess(): Promise<void> {
   const supervisor = new SupervisorLink();
   const { runNode } = await import('./run-node.ts');
   const { config, acceptStorageLoss } = await supervisor.started;
-  const log = await openLog(config);
+  const log = await openLog(config, true);
   await reportingFailure(log, () => runNode(config, { log, acceptStorageLoss, supervisor }));
 }
 
@@ -69,13 +69,14 @@ async function reportingFailure(log: DeduplicatingLog, start: () => Promise<void
   }
 }
 
-async function openLog(config: NodeConfig): Promise<DeduplicatingLog> {
+async function openLog(config: NodeConfig, isShared = false): Promise<DeduplicatingLog> {
   const { level, format } = config.log;
   const colors = process.env.FORCE_COLOR;
   const log = await PinoLog.open({
     level,
     format,
     nodeId: config.nodeId,
+    isShared,
     ...(colors === undefined ? {} : { colors: colors !== '0' }),
   });
   return new DeduplicatingLog(log.isPretty ? log : withFormerEventNames(log), new SystemClock());

@@ -43,6 +43,33 @@ function reading(more: Partial<Reading>): Reading {
 }
 
 describe('samples', () => {
+  test('of the page of a machine, only the first process is read', () => {
+    const labelled = (process: number, text: string): string =>
+      text.replace(
+        /^(\w+)(?:\{(.*)\})? /gm,
+        (_, name, labels) => `${name}{process="${process}"${labels ? `,${labels}` : ''}} `,
+      );
+    const machine = labelled(1, page) + labelled(12, page.replaceAll(/ \d+$/gm, ' 7'));
+    assert.deepEqual(readMetrics(machine), readMetrics(page));
+  });
+
+  test('the processes of a machine make one load', () => {
+    const processes = ['n1', 'n1~2'].map((id) => ({ id, zone: 'a' }));
+    const sampler = new LoadSampler();
+    const after = (cpuSeconds: number) => reading({ uptimeSeconds: 70, operations: 212, cpuSeconds });
+    sampler.read(processes, new Map(processes.map(({ id }) => [id, reading({})])));
+    assert.deepEqual(
+      sampler.read(
+        processes,
+        new Map([
+          ['n1', after(11.75)],
+          ['n1~2', after(6.75)],
+        ]),
+      ),
+      [{ id: 'n1', zone: 'a', operations: 20, cpu: 0.75, p99Ms: 0, diskBytes: 8192 }],
+    );
+  });
+
   test('a page is read', () => {
     assert.deepEqual(readMetrics(page), {
       uptimeSeconds: 60,

@@ -64,6 +64,36 @@ describe('SENTINEL', () => {
   });
 });
 
+describe('machines with several processes', () => {
+  const machines = () => new SentinelCluster({ ids: ['n1', 'n2', 'n3', 'n1~2', 'n2~2', 'n3~2'] });
+
+  it('keep their applications while any process serves', () => {
+    const { cluster, master, third, subscriber } = connected(goRedis, machines());
+    assert.deepEqual(cluster.mastersAt(['n1~2', `${third}~2`], 'app'), [master, master]);
+    assert.match(cluster.askAll(['n1~2'], 'app', `sentinel sentinels ${cluster.masterName}`)[0]!, /^\*2\|/);
+    cluster.kill(master);
+    cluster.run(1500);
+    assert.deepEqual([cluster.masterAt('n1', 'app'), ...switchesOf(subscriber)], [master]);
+    cluster.kill(`${master}~2`);
+    cluster.run(1500);
+    const next = cluster.masterAt(third, 'app');
+    assert.notEqual(next, master);
+    assert.deepEqual(switchesOf(subscriber), [next]);
+  });
+
+  it('release their clients only once all processes have drained', () => {
+    const { cluster, master, third, subscriber } = connected(goRedis, machines());
+    const processes = [master, `${master}~2`];
+    for (const id of processes) cluster.stopServing(id);
+    cluster.drained(master);
+    cluster.run(500);
+    assert.deepEqual([cluster.drained(master), ...switchesOf(subscriber)], [false]);
+    cluster.drained(`${master}~2`);
+    cluster.run(500);
+    assert.deepEqual([cluster.drained(master), ...switchesOf(subscriber)], [true, third]);
+  });
+});
+
 describe('the master of a new application', () => {
   it('is another node than the Sentinel, and applications are spread over them', () => {
     const cluster = new SentinelCluster({ nodes: 5 });

@@ -167,6 +167,16 @@ describe('the Helm chart', { skip: skipWithout('helm') }, () => {
       assert.ok(kinds.includes(kind), kind);
   });
 
+  test('the network policy opens the ports of every process, and its peer ports only to nodes', () => {
+    const values = { networkPolicy: { enabled: true }, config: { processes: 2 } };
+    type Ingress = { spec: { ingress: { ports: { port: number | string }[] }[] } };
+    const { ingress } = one<Ingress>(render(values), 'NetworkPolicy').spec;
+    assert.deepEqual(
+      ingress.map(({ ports }) => ports.map(({ port }) => port).join(' ')),
+      ['resp peer http 6381 6391 7381 7391 8381 8391', 'resp http 6381 6391 8381 8391'],
+    );
+  });
+
   test('the checks find a wrong field, a wrong type and a wrong word', () => {
     const set = one<Manifest>(render(), 'StatefulSet');
     const broken = (change: (spec: Record<string, unknown>) => void): string => {

@@ -170,6 +170,27 @@ describe('monitoring, evaluated by promtool', { skip: skipWithout('promtool') },
 
   test('the rules are valid', () => promtool('check', 'rules', pathOf('alerts.yaml')));
 
+  test('the processes of a machine count as one node', () => {
+    const machines = ['n1', 'n2', 'n3'];
+    const input = machines.flatMap((instance) => [
+      series('up', { ...shop, instance }, '1x30'),
+      ...['1', '2'].flatMap((process) => {
+        const target = { ...shop, instance, process };
+        const self = process === '1' ? instance : `${instance}~2`;
+        const peers = machines.flatMap((id) => [id, `${id}~2`]).filter((id) => id !== self);
+        return [
+          series('dure_verdict', target, '0x30'),
+          series('dure_hints_bytes', { ...target, peer: 'n9' }, self === 'n1~2' ? '9x30' : '0x30'),
+          series('dure_hints_bytes_max', target, '10x30'),
+          ...peers.map((peer) => series('dure_peer_status', { ...target, peer, status: 'alive' }, '1x30')),
+        ];
+      }),
+    ]);
+    assertFiring(input, [
+      { alertname: 'DureHintsFilling', ...shop, instance: 'n1', process: '2', peer: 'n9' },
+    ]);
+  });
+
   test('healthy clusters with different policies, and a failed target of another job, raise no alert', () => {
     const policies = others.map((labels, i) =>
       series('dure_policy_fingerprint', { ...labels, instance: 'n1' }, `${i}x30`),

@@ -269,6 +269,14 @@ test('servers listen where a port is given, and only there', async () => {
   await assert.rejects(dial(base), /ECONNREFUSED/);
 });
 
+test('several processes are refused', async () => {
+  const options = { nodeId: 'n1', memory: true, processes: 2 } as const;
+  await assert.rejects(
+    createNode(options),
+    /processes: an embedded node runs in the process of its application/,
+  );
+});
+
 function dial(port: number): Promise<void> {
   return new Promise((resolve, reject) => {
     const socket = createConnection({ host: '127.0.0.1', port });

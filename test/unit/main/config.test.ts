@@ -160,6 +160,7 @@ limits: {requestTimeoutMs: 250ms, pairBytesMax: 1MiB}
       join: 'http://10.0.0.1:8371, n2.farm:8372/,http://[::1]:08373',
       zone: 'default',
       weight: '1',
+      processes: '1',
       'storage.spaceAmplification': '2',
       'limits.memoryBudgetBytes': '2GiB',
       'limits.hedgeShareMax': '0.5',
