@@ -8,6 +8,8 @@ export type Ballot = number;
 
 const membersMax = 64;
 const ballotsPerEpoch = membersMax * 2 ** 20;
+/** Keeps ballots below 2^53, above which a number loses their owner. */
+const epochMax = 2 ** 26;
 
 export function ownerOf(ballot: Ballot): Member {
   return ballot % membersMax;
@@ -15,7 +17,8 @@ export function ownerOf(ballot: Ballot): Member {
 
 /** @param epoch the topology's. A replica set that is formed again thus outbids what remains of its former log */
 export function ballotAfter(ballot: Ballot, owner: Member, epoch: number): Ballot {
-  return Math.max(ballot - ownerOf(ballot), epoch * ballotsPerEpoch) + membersMax + owner;
+  const least = Math.min(epoch, epochMax) * ballotsPerEpoch;
+  return Math.max(ballot - ownerOf(ballot), least) + membersMax + owner;
 }
 
 /** Identifies an entry, and with it all entries before it. */
