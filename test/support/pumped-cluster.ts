@@ -23,7 +23,7 @@ import { Node } from '../../src/node/node.ts';
 import type { Clock } from '../../src/ports/clock.ts';
 import type { Durability } from '../../src/ports/storage.ts';
 import type { NodeId, Transport } from '../../src/ports/transport.ts';
-import { place } from '../../src/ring/placement.ts';
+import { type PlacementOptions, place } from '../../src/ring/placement.ts';
 import { slotOf } from '../../src/ring/slots.ts';
 import type { Table } from '../../src/ring/table.ts';
 import { rowKeyOf } from '../../src/rows/key.ts';
@@ -80,6 +80,8 @@ export interface PumpedOptions {
   readonly ids?: readonly NodeId[];
   readonly replicas?: number;
   readonly partitionCount?: number;
+  /** The released table has every combination of a few nodes, for a test that names the replicas of its key. */
+  readonly style?: PlacementOptions['style'];
   readonly policy?: Policy | PolicyPreset;
   readonly rules?: readonly PolicyRule[];
   readonly limits?: Partial<NodeLimits>;
@@ -129,6 +131,7 @@ export class PumpedCluster extends PumpedNetwork {
     this.table = place(undefined, this.#members, {
       partitionCount: options.partitionCount ?? 64,
       replicaCount,
+      style: options.style,
       sites: [...new Set(options.sites)].map((name) => ({
         name,
         role: name === options.witness ? 'witness' : 'full',

@@ -25,7 +25,7 @@ function begin(options: PumpedOptions = {}) {
   /** Returns the keys of the group of these members. */
   const keysOf = (...members: string[]) =>
     names.filter((key) => candidatesOf(slotOf(key)).every((id) => members.includes(id)));
-  const [wide, second, shared] = candidatesOf(WIDE_SLOT) as [string, string, string];
+  const [wide, shared, second] = candidatesOf(WIDE_SLOT) as [string, string, string];
   const others = cluster.ids.filter((id) => ![wide, second, shared].includes(id));
   const [near, far] = [keysOf(wide, second, shared)[0]!, keysOf(...others, shared)[0]!];
   const [lender, follower] = candidatesOf(slotOf(far)).filter((id) => id !== shared) as [string, string];

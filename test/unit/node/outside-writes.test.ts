@@ -10,7 +10,7 @@ import { advanceUntil, cutBetween, deliverOne, freeze, outcomeOf } from '../../s
 const replicas = ['n1', 'n2', 'n3'];
 
 function begin(policy: Policy = SLOPPY_QUORUMS) {
-  const cluster = new PumpedCluster({ nodes: 5, policy, limits: { repairShareMax: 0 } });
+  const cluster = new PumpedCluster({ nodes: 5, style: 'released', policy, limits: { repairShareMax: 0 } });
   const key = cluster.keyOf('n2', 'n1', 'n3');
   const stored = (id: string) => textOf(cluster.stored(id, key));
   return { cluster, key, stored };

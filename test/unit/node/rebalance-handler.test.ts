@@ -190,7 +190,12 @@ describe('the plan of what moves', () => {
     const firsts = new Map<string, number>();
     for (const { peers } of moves) firsts.set(peers[0]!, (firsts.get(peers[0]!) ?? 0) + 1);
     for (const id of ['a', 'b', 'c', 'd']) assert.ok((firsts.get(id) ?? 0) > 3, `${id} gives its share`);
-    for (const id of ['a', 'b', 'c', 'd']) assert.deepEqual(movesTo(id, joining, zoneless), []);
+    for (const self of ['a', 'b', 'c', 'd']) {
+      const own = movesTo(self, joining, zoneless).flatMap(({ partition, peers }) =>
+        peers.map((id) => `${partition} ${id}`),
+      );
+      assert.deepEqual(own.toSorted(), pairsOf(joining, self).toSorted());
+    }
   });
 
   it('asks the own zone first', () => {
