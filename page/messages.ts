@@ -177,6 +177,7 @@ const messages = {
   remove: ['{0} is removed', '{0} 제거'],
   replace: ['{0} replaces another', '{0}(으)로 교체'],
   weight: ['{0} changes weight', '{0} 가중치 변경'],
+  rebalance: ['Rebalancing', '재분배'],
   enrol: ['announcing to all members', '모두에게 알리는 중'],
   copy: ['copying data', '데이터 복사 중'],
   switch: ['switching replica sets', '소유자 전환 중'],
