@@ -2,8 +2,11 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { CodedError } from '../../../src/base/errors.ts';
 import type { CountDone, ScanPage } from '../../../src/node/api/api.ts';
 import { slotOf, WIDE_SLOT } from '../../../src/ring/slots.ts';
+import { rowKeyOf } from '../../../src/rows/key.ts';
+import { writeWrite } from '../../../src/wire/messages.ts';
 import { PumpedCluster, type PumpedOptions, textOf } from '../../support/pumped-cluster.ts';
 import { PumpedClient } from '../../support/pumped-commands.ts';
 import {
@@ -193,5 +196,32 @@ describe('an unapplied entry of a key under `siblings`', () => {
     cluster.kill('n1');
     cluster.advance(5000, 50);
     for (const id of ['n2', 'n3']) assert.equal(textOf(cluster.stored(id, key)), '1');
+  });
+});
+
+describe('a row that arrives ahead of its entry', () => {
+  it('is applied from the log if the write batch that holds it fails', () => {
+    const cluster = new PumpedCluster({ policy: 'PC/EC' });
+    elect(cluster, 'n1', 'key');
+    cluster.mustWrite('n1', 'key', 'old');
+    cluster.advance(50);
+    cluster.hold('n1', 'n2');
+    cluster.mustWrite('n1', 'key', 'new');
+    cluster.advance(50);
+    const { node, storage } = cluster.seat('n2');
+    storage.automatic = false;
+    const row = cluster.stored('n3', 'key')!;
+    node.frame(
+      'n3',
+      cluster.forge('n3', 'n2', (writer) => writeWrite(writer, 0, rowKeyOf('key'), row)),
+    );
+    cluster.pump();
+    cluster.releaseAll();
+    cluster.pump();
+    storage.automatic = true;
+    storage.complete(new CodedError('storage-full', 'fail', 'the disk is full'));
+    cluster.advance(50);
+    assert.equal(cluster.mustRead('n2', 'key'), 'new');
+    cluster.finish();
   });
 });

@@ -347,13 +347,22 @@ export class GroupReplica implements LogHost<GroupEntry>, StoredWaiter {
       if (!this.#joinBatch()) return;
       while (this.applied < target && this.#batchBytes < batchBytesMax) {
         for (const { rowKey, row, base } of log.entries.at(++this.applied).content.rows) {
-          replica.merge(rowKey, row, undefined, 'log', base);
+          replica.merge(rowKey, row, replica.isInFlight(rowKey) ? this.#rowWaiter : undefined, 'log', base);
           this.#batchBytes += row.length;
         }
       }
     });
     if (this.applied < target) replica.submitDeferred();
   }
+
+  /** A merge adds nothing if the batch in flight has the row already. That batch may fail without this replica in it. */
+  readonly #rowWaiter: StoredWaiter = {
+    stored: (error) => {
+      if (error === undefined) return;
+      this.applied = Math.max(this.log.storedApplied, this.log.entries.evicted.index);
+      this.#listener.schedule();
+    },
+  };
 
   /** Has the next write batch store what has changed. */
   save(): void {
