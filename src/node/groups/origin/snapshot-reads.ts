@@ -83,10 +83,11 @@ export function runOnSnapshot(transaction: Transaction, rowOf: RowSource): Updat
  */
 export function committedRows(replica: GroupReplica, lane: NodeContext, unloggedCount: number): RowSource {
   return (rowKey) => {
-    if (!replica.serves(lane, rowKeySlot(rowKey)) || lane.replica.wouldBlock(rowKey, 'value'))
-      return 'unknown';
-    // Anti-entropy copies single rows ahead of the log, which would expose half of a transaction.
-    return lane.replica.unloggedChanges[rowKeySlot(rowKey)]! > unloggedCount
+    const slot = rowKeySlot(rowKey);
+    if (!replica.serves(lane, slot) || lane.replica.wouldBlock(rowKey, 'value')) return 'unknown';
+    // Anti-entropy copies single rows ahead of the log, which would expose half of a transaction. So does the log of the
+    // other replica set of a moving partition.
+    return lane.replica.unloggedChanges[slot]! > unloggedCount || lane.plans.of(slot).otherMask !== 0
       ? 'unknown'
       : lane.replica.current(rowKey);
   };
