@@ -608,7 +608,8 @@ export class Router implements StreamListener, Scheduled {
       stream.lent.clear();
       for (const request of [...stream.requests.values()].reverse()) {
         // A request that no leader has seen need not wait for a group that no longer owns its key.
-        if (!request.isInStream || (group !== undefined && (request.phase === 'sent' || request.isInDoubt)))
+        const needsReceipt = request.isInDoubt || (request.isOvertaken && request.attempts > 0);
+        if (!request.isInStream || (group !== undefined && (request.phase === 'sent' || needsReceipt)))
           continue;
         if (!request.isInDoubt) this.#return(request);
         else
