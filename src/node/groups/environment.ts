@@ -17,11 +17,12 @@ export type Control =
   /** Waits until `count` members have applied the entry, or the last one. Replies how many have. */
   | { readonly type: 'settle'; readonly index?: number; readonly count: number; readonly epoch?: number }
   | { readonly type: 'lend'; readonly units: readonly number[]; readonly to: number; readonly epoch: number }
-  /** `requests` has the owner's count for each unit. Replies with one of `RECALLED` for each. */
+  /** For each unit, `requests` has the owner's count and `epochs` that of the loan. Replies with one of `RECALLED` for each. */
   | {
       readonly type: 'recall';
       readonly units: readonly number[];
       readonly requests: readonly number[];
+      readonly epochs: readonly number[];
       readonly owner: number;
       readonly epoch: number;
     }

@@ -177,14 +177,16 @@ export class Borrower {
   /**
    * Gives up a loan, unless most requests for its partition span groups.
    * @param requests how many the owner has had since its last recall
+   * @param epoch the loan's. This leader uses none of an earlier epoch. It may have asked for the partition again, but that
+   *   request can be waiting for a handover, which waits for this recall
    * @param isLocked a running batch uses the partition
    */
-  recall(unit: number, requests: number, isLocked: boolean): Recalled {
-    const { environment, replica } = this.#draft;
+  recall(unit: number, requests: number, epoch: number, isLocked: boolean): Recalled {
+    const { environment, replica, state } = this.#draft;
     const { context } = environment;
     const loan = this.#loans.get(unit);
     const balance = this.#addToBalance(unit, -requests);
-    if (loan === undefined) return isLocked ? 'busy' : 'returned';
+    if (loan === undefined || epoch < state.epoch) return isLocked ? 'busy' : 'returned';
     loan.jobs = loan.jobs.filter(({ phase }) => phase === 'pending');
     const idleMs =
       (context.limits.loanIdleMs ?? idleMsByMode[context.crossSlot]) +

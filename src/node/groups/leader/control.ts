@@ -57,7 +57,7 @@ export function* runControl(
     case 'recall': {
       const used = unitsUsedBy(leader.executor.running);
       const answers = control.units.map((unit, at) =>
-        leader.executor.loans.recall(unit, control.requests[at]!, used.has(unit)),
+        leader.executor.loans.recall(unit, control.requests[at]!, control.epochs[at]!, used.has(unit)),
       );
       if (answers.includes('returned')) yield* delivered(draft, draft.index, control.owner);
       return answers.map((answer) => RECALLED.indexOf(answer));

@@ -128,7 +128,9 @@ export class Transfers {
       this.#isRecallDue = [...loans.values()].some((loan) => loan.epoch < epoch);
       for (const unit of units) lender.recalled.add(unit);
       const requests = units.map((unit) => lender.takeCount(unit));
-      this.#ask(to, { type: 'recall', units, requests, owner: draft.replica.group.id, epoch }, (reply) => {
+      const epochs = units.map((unit) => loans.get(unit)!.epoch);
+      const owner = draft.replica.group.id;
+      this.#ask(to, { type: 'recall', units, requests, epochs, owner, epoch }, (reply) => {
         const returned: number[] = [];
         for (const [at, unit] of units.entries()) {
           if (loans.get(unit)?.to !== to || !lender.recalled.delete(unit)) continue;
