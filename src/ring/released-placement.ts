@@ -30,14 +30,15 @@ export function releasedLists(domains: Domains): List[] {
   const replicas: Places = new Places(partitionCount, domains.listLength, {
     shares: domains.replicaShares,
     candidates: () => all,
-    admits: (list, member) => domains.admits(list, member),
+    mayMove: (list, from, to) =>
+      from === none ? domains.admits(list, to) : maySwap(domains, list, from, to),
     isPrimary: (partition, member) => primaries.has(partition, member),
     tie: (partition, member) => murmur3(ids[member]!, partition),
   });
   const primaries: Places = new Places(partitionCount, 1, {
     shares: domains.primaryShares,
     candidates: (partition) => replicas.lists[partition]!,
-    admits: (list) => list.length === 0,
+    mayMove: () => true,
     isPrimary: () => false,
     tie: (partition, member) => murmur3(ids[member]!, partition + partitionCount),
   });
@@ -58,6 +59,13 @@ export function releasedLists(domains: Domains): List[] {
     const primary = primaries.lists[partition]![0]!;
     return list.with(list.indexOf(primary), list[0]!).with(0, primary);
   });
+}
+
+/** Unlike `Domains.admits`, this does not count on a vacancy to make up for a zone's loss. */
+function maySwap({ zoneOf, zoneLow, zoneHigh }: Domains, list: List, from: number, to: number): boolean {
+  const [loses, gains] = [zoneOf[from]!, zoneOf[to]!];
+  const countIn = (zone: number): number => list.filter((member) => zoneOf[member] === zone).length;
+  return loses === gains || (countIn(loses) > zoneLow[loses]! && countIn(gains) < zoneHigh[gains]!);
 }
 
 /** Gives each partition its first replica, which is also its primary. */
@@ -95,7 +103,8 @@ function handOverPrimary(partition: number, replicas: Places, primaries: Places)
 interface Rules {
   readonly shares: readonly number[];
   readonly candidates: (partition: number) => List;
-  readonly admits: (list: List, member: number) => boolean;
+  /** Returns true if `to` may take the place of `from` in a list, which is given without its vacancies. */
+  readonly mayMove: (list: List, from: number, to: number) => boolean;
   readonly isPrimary: (partition: number, member: number) => boolean;
   /** The greater value wins. */
   readonly tie: (partition: number, member: number) => number;
@@ -153,8 +162,9 @@ class Places {
   }
 
   #mayMove(partition: number, from: number, to: number): boolean {
-    const others = this.lists[partition]!.filter((member) => member !== none && member !== from);
-    return to !== from && this.#rules.admits(others, to);
+    if (this.has(partition, to)) return false;
+    const holders = this.lists[partition]!.filter((member) => member !== none);
+    return this.#rules.mayMove(holders, from, to);
   }
 
   /** Returns true if `a` is in need and `b` is not, or else if it is further below its share. */

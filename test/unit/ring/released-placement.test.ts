@@ -62,3 +62,24 @@ test('neither does the released table of sites', () => {
   ] as const;
   assert.equal(place(undefined, members, { sites, style: 'released' }).hash, 3757001635);
 });
+
+test('nor does that of irregular clusters, which needs chains of moves through incomplete lists', () => {
+  const cases = [
+    ['1 1 1 1 1 1 1 1 1 1 7 1 7 1 1 1 1 1 7 1 1 1 1 7 1', '0010100111000011001000011', 8, 3719392714],
+    [
+      '.3 1.5 .3 10 1.5 10 1 100 1.5 10 .3 100 10 .3 1.5 1.5 1.5 1.5 1 1 .3 1 .3',
+      '02011022101220201200102',
+      7,
+      2480947070,
+    ],
+  ] as const;
+  for (const [weights, zones, replicaCount, hash] of cases) {
+    const members = weights
+      .split(' ')
+      .map((weight, at) => ({ id: `n${at + 1}`, weight: Number(weight), zone: `z${zones[at]}` }));
+    assert.equal(
+      place(undefined, members, { partitionCount: 128, replicaCount, style: 'released' }).hash,
+      hash,
+    );
+  }
+});
