@@ -29,6 +29,7 @@ const MEMBER_VERBS: ReadonlySet<string> = new Set([
   'remove',
   'replace',
   'weight',
+  'rebalance',
   'cancel',
   'site',
 ]);
@@ -77,7 +78,7 @@ export class ScenarioMembers {
 
   /**
    * Sends a request such as `join d at a`, `leave c at a`, `remove c b at a`, `replace c by d at a`,
-   * `weight b 2 at a`, `site eu at a` or `cancel at a`.
+   * `weight b 2 at a`, `site eu at a`, `rebalance at a` or `cancel at a`.
    */
   send(tokens: readonly string[], machine: Machine): ScenarioRequest {
     const request: ScenarioRequest = { answer: undefined };
@@ -99,6 +100,8 @@ export class ScenarioMembers {
         return { kind: 'leave', id: this.#member(first).id };
       case 'weight':
         return { kind: 'weight', id: this.#member(first).id, weight: Number(second) };
+      case 'rebalance':
+        return { kind: 'rebalance' };
       case 'site':
         return { kind: 'site', name: first!, role: 'full' };
       case 'remove':

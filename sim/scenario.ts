@@ -22,7 +22,7 @@
  * await second -> unknown         # waits for it; expect second waiting, expect second answered
  * repeat 9 5ms incr k* at a as all # starts a request every 5 ms, on k0 to k8; await all -> ok if none fails
  * join d at a -> ok               # starts a topology change; also leave c at a, weight b 2 at a,
- *                                 # cancel at a, remove b c at a, replace c by d at a,
+ *                                 # cancel at a, rebalance at a, remove b c at a, replace c by d at a,
  *                                 # site eu at a (names the first site)
  *                                 # (remove and replace first power off the lost nodes)
  * lose c                          # powers c off permanently

@@ -76,17 +76,16 @@ export function place(
   }
   const members = sortedMembers(unsorted);
   const sites = sitesOf(members, options.sites ?? previous?.sites ?? []);
-  const parts = (sites.length === 0 ? [undefined] : sites.filter(({ role }) => role !== 'new')).map(
-    (site) => {
-      const own = members.filter((member) => member.site === site?.name);
-      const domains = new Domains(
-        own,
-        partitionCount,
-        site ? replicaCountOf(site, replicaCount) : replicaCount,
-      );
-      return partOf(domains, site ? previous?.ofSite(site.name) : previous, options);
-    },
-  );
+  const holding = sites.length === 0 ? [undefined] : sites.filter(({ role }) => role !== 'new');
+  const parts = holding.map((site) => {
+    const own = members.filter((member) => member.site === site?.name);
+    const n = site ? replicaCountOf(site, replicaCount) : replicaCount;
+    return partOf(
+      new Domains(own, partitionCount, n),
+      site ? previous?.ofSite(site.name) : previous,
+      options,
+    );
+  });
   const partitions = Array.from({ length: partitionCount }, (_, partition) => partition);
   for (const part of parts) {
     const classOf = (partition: number): string =>
@@ -155,6 +154,6 @@ export function isCompact(table: Table): boolean {
 
 /** Returns the number of distinct replica sets. With sites, a set has the replicas of all sites. */
 export function setCountOf(table: Table): number {
-  return new Set(Array.from(table.owners.keys(), (partition) => nameOf([...table.replicaIndices(partition)])))
-    .size;
+  const names = Array.from(table.owners.keys(), (partition) => nameOf([...table.replicaIndices(partition)]));
+  return new Set(names).size;
 }

@@ -185,7 +185,8 @@ export class Table {
     if (known) return known;
     const seen = new Set<number>(this.replicaIndices(partition));
     for (let step = 1; step < this.partitionCount && seen.size < this.members.length; step++) {
-      seen.add(this.owners[(partition + step) & (this.partitionCount - 1)]!);
+      const at = (partition + step) & (this.partitionCount - 1);
+      if (this.owners[at] !== this.owners[at - 1]) seen.add(this.owners[at]!);
     }
     for (let index = 0; index < this.members.length; index++) seen.add(index);
     const members = onePerMachine([...seen].map((index) => this.members[index]!));
