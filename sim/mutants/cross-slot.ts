@@ -6,6 +6,7 @@ const replica = 'src/node/groups/replica/group-replica.ts';
 const control = 'src/node/groups/leader/control.ts';
 const transfers = 'src/node/groups/leader/transfers.ts';
 const borrower = 'src/node/groups/leader/borrower.ts';
+const batch = 'src/node/groups/leader/batch.ts';
 const state = 'src/node/groups/replica/group-state.ts';
 const latestRows = 'src/node/groups/leader/latest-rows.ts';
 
@@ -66,6 +67,13 @@ export const CROSS_SLOT_MUTANTS: readonly Mutant[] = [
     latestRows,
     'draft.overlay.pendingRow(rowKey)',
     'undefined',
+  ),
+  mutant(
+    'borrowed-row-cached-stale',
+    'the wide leader does not update its cache when it writes a borrowed row',
+    batch,
+    'owner.loans.cacheOf(this.lane, rowKey)?.set(rowKey, row);',
+    ';',
   ),
   {
     name: 'delivery-before-commit',

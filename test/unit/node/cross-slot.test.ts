@@ -5,6 +5,7 @@ import { describe, it } from 'node:test';
 import { bytesOf } from '../../../src/base/bytes.ts';
 import { CodedError } from '../../../src/base/errors.ts';
 import { CROSS_SLOT_METADATA_KEY } from '../../../src/node/api/options.ts';
+import { TransactionView } from '../../../src/node/requests/batches/transaction-view.ts';
 import { slotOf, WIDE_SLOT } from '../../../src/ring/slots.ts';
 import { PumpedCluster, type PumpedOptions, textOf } from '../../support/pumped-cluster.ts';
 import { PumpedClient, shown } from '../../support/pumped-commands.ts';
@@ -451,6 +452,37 @@ describe('a transaction over several slots', () => {
       cluster.advance(300, 50);
     }
     assert.equal(cluster.node(wide).figures().loans, 1);
+    cluster.finish();
+  });
+
+  it('fetches a borrowed key once, and again when a write around the log may have changed it', (t) => {
+    const { cluster, wide, lender, far, at, both } = begin({ policy: 'PA/EC' });
+    const fetches = t.mock.method(cluster.node(wide).groups.lane(false).reads, 'startQuorumRead');
+    for (let count = 1; count <= 6; count++) {
+      assert.equal(at(wide).askAndWait(...both), `*2|:${count}|:${count}|`);
+      cluster.advance(30);
+    }
+    // The cache may have been replaced once.
+    assert.ok(fetches.mock.callCount() <= 2);
+    assert.equal(at(lender).askAndWait(`DURE.WITH LEADERLESS DO SET ${far} 10`), '+OK|');
+    cluster.advance(300, 50);
+    assert.equal(at(wide).askAndWait(...both), '*2|:7|:11|');
+    cluster.finish();
+  });
+
+  it('runs a script again only if a key that it took for absent exists', (t) => {
+    const { cluster, wide, near, far, at, both } = begin();
+    at(wide).askAndWait(...both);
+    const runs = t.mock.method(TransactionView.prototype, 'commit');
+    const increment = (key: string) => {
+      runs.mock.resetCalls();
+      const reply = at(wide).askAndWait(['EVAL', "return redis.call('INCR', ARGV[1])", '2', near, far, key]);
+      return [reply, runs.mock.callCount()];
+    };
+    assert.deepEqual(increment(`{${far}}new`), [':1|', 1]);
+    cluster.advance(300, 50);
+    at(wide).askAndWait(...both);
+    assert.deepEqual(increment(`{${far}}new`), [':2|', 2]);
     cluster.finish();
   });
 

@@ -11,7 +11,7 @@ import { CodedError } from '../../../base/errors.ts';
 import type { Steps, Wait } from '../../../base/steps.ts';
 import { isSteps } from '../../../base/steps.ts';
 import type { Policy } from '../../../coordinator/policy.ts';
-import { rowKeyOf, rowKeySlot } from '../../../rows/key.ts';
+import { isHeadKey, rowKeyOf, rowKeySlot } from '../../../rows/key.ts';
 import { rowTime } from '../../../rows/row.ts';
 import type { ListingRequests, UpdateReply } from '../../api/api.ts';
 import { KeyNotLoaded, WouldBlock } from '../../api/api.ts';
@@ -64,6 +64,8 @@ export class Batch implements BatchKeys, RunningBatch {
   /** The large collections that must be loaded. */
   #unopened: KeyState[] = [];
   #bytes = 0;
+  /** A job has stopped at a key that it could not guess. */
+  #isUnfinished = false;
   #hasUnloggedRows = false;
   #isComputing = false;
   #waitingSince = 0;
@@ -79,6 +81,7 @@ export class Batch implements BatchKeys, RunningBatch {
     this.wall = this.lane.wall();
     this.jobs = [];
     this.#bytes = 0;
+    this.#isUnfinished = false;
     let at = first;
     for (; at < jobs.length; at++) {
       if (at > first && (this.#bytes > BATCH_BYTES_MAX || !this.#owner.hasRoom)) break;
@@ -189,6 +192,7 @@ export class Batch implements BatchKeys, RunningBatch {
       this.#owner.handBack(job);
       return 'ended';
     }
+    this.#isUnfinished ||= error !== undefined && !(error instanceof CodedError);
     job.batch = this;
     job.status = view.hasWritten ? 'wrote' : 'read';
     if (view.largestW > Math.max(job.operation.policy.w, (this.lane.n >> 1) + 1))
@@ -221,7 +225,7 @@ export class Batch implements BatchKeys, RunningBatch {
   // The keys.
 
   get states(): readonly KeyState[] {
-    return [...this.#states.values()];
+    return [...this.#states.values(), ...this.#guesses.values()];
   }
 
   get listings(): ListingRequests {
@@ -235,7 +239,7 @@ export class Batch implements BatchKeys, RunningBatch {
   }
 
   find(key: ByteString): KeyState | undefined {
-    const state = this.#states.get(key);
+    const state = this.#states.get(key) ?? this.#guesses.get(key);
     return state?.isBlind && !this.#job!.transaction!.isBlind ? undefined : state;
   }
 
@@ -248,7 +252,7 @@ export class Batch implements BatchKeys, RunningBatch {
 
   /** The slot of each key that the batch has accessed. */
   get slots(): readonly number[] {
-    return [...this.#states.values(), ...this.#guesses.values()].map(({ rowKey }) => rowKeySlot(rowKey));
+    return this.states.map(({ rowKey }) => rowKeySlot(rowKey));
   }
 
   /** @throws CodedError if the key is not for this leader */
@@ -267,7 +271,8 @@ export class Batch implements BatchKeys, RunningBatch {
       return isDeclared ? undefined : state;
     }
     state.isBlind = isBlind;
-    if (isBlind || readAtOnce(draft, this.lane, state, access === 'own', isDeclared))
+    const cache = access === 'own' ? undefined : loans.cacheOf(this.lane, state.rowKey);
+    if (isBlind || readAtOnce(draft, this.lane, state, access === 'own', isDeclared, cache))
       this.#states.set(key, state);
     else if (this.mode === 'immediate') return this.#require('fetching');
     else {
@@ -353,6 +358,9 @@ export class Batch implements BatchKeys, RunningBatch {
     if (this.jobs.length === 0) this.end();
     else if (this.#guesses.size > 0) {
       const states = [...this.#guesses.values()].map(({ key, policy }) => this.#newState(key, policy));
+      // A loan may end and begin again meanwhile.
+      const caches = states.map(({ rowKey }) => this.#owner.loans.cacheOf(this.lane, rowKey));
+      this.#isUnfinished ||= this.#unopened.length > 0;
       this.#lock();
       this.#unopened = [];
       fetchRows(
@@ -360,7 +368,11 @@ export class Batch implements BatchKeys, RunningBatch {
         this.lane,
         states,
         () => this.deadline,
-        () => this.#runAgain(states),
+        () => {
+          for (const [at, { rowKey, row, error }] of states.entries())
+            if (error === undefined) caches[at]?.set(rowKey, row);
+          this.#resume(states);
+        },
       );
     } else if (this.#unopened.length > 0) {
       const [state] = this.#unopened as [KeyState];
@@ -371,22 +383,39 @@ export class Batch implements BatchKeys, RunningBatch {
         this.lane,
         state,
         () => this.deadline,
-        () => this.#runAgain([]),
+        () => this.#resume([]),
       );
     } else this.#commit();
   }
 
-  #runAgain(fetched: readonly KeyState[]): void {
+  /** The results stand if every guess was right, as for the keys of a new job in a queue. Otherwise the jobs run again. */
+  #resume(fetched: readonly KeyState[]): void {
+    const isAbsent = ({ rowKey, row, error }: KeyState): boolean =>
+      error === undefined && (row === undefined || this.lane.replica.isFlushed(rowKey, row));
     this.#owner.later(this, () => {
-      if (this.isStale || !this.#owner.mayExecute) return this.#restart();
-      const { jobs } = this;
-      this.#guesses.clear();
-      this.#unopened = [];
-      for (const state of this.#states.values()) state.reset();
-      for (const state of fetched) this.#states.set(state.key, state);
-      for (const job of jobs) job.batch = undefined;
-      for (const job of jobs.slice(this.run(jobs))) this.#owner.handBack(job);
+      if (this.isStale || !this.#owner.mayExecute) this.#restart();
+      else if (this.#isUnfinished || fetched.length === 0 || !fetched.every(isAbsent))
+        this.#runAgain(fetched);
+      else {
+        for (const { key, timestamp } of fetched) {
+          const guess = this.#guesses.get(key)!;
+          guess.timestamp = timestamp;
+          this.#states.set(key, guess);
+        }
+        this.#guesses.clear();
+        this.#commit();
+      }
     });
+  }
+
+  #runAgain(fetched: readonly KeyState[]): void {
+    const { jobs } = this;
+    this.#guesses.clear();
+    this.#unopened = [];
+    for (const state of this.#states.values()) state.reset();
+    for (const state of fetched) this.#states.set(state.key, state);
+    for (const job of jobs) job.batch = undefined;
+    for (const job of jobs.slice(this.run(jobs))) this.#owner.handBack(job);
   }
 
   // The end.
@@ -422,6 +451,8 @@ export class Batch implements BatchKeys, RunningBatch {
       return;
     } else {
       owner.draft.write(rows, hasWaited ? 'executed' : 'fresh');
+      for (const { rowKey, row } of rows)
+        if (isHeadKey(rowKey)) owner.loans.cacheOf(this.lane, rowKey)?.set(rowKey, row);
       this.#hasUnloggedRows = false;
       for (const state of this.#states.values()) if (state.isDeletedUnseen) this.#deferDelete(state);
     }

@@ -17,6 +17,8 @@ import { roundTripMsOf } from '../environment.ts';
 import type { Group } from '../layout.ts';
 import { unitOf } from '../layout.ts';
 import { bytesOfRows } from '../replica/entry.ts';
+import type { CacheBudget } from './borrowed-rows.ts';
+import { BorrowedRows } from './borrowed-rows.ts';
 import type { Draft } from './draft.ts';
 import type { Condition, Job } from './job.ts';
 import { BALANCE_MAX, Lender } from './lender.ts';
@@ -27,6 +29,9 @@ const idleMsByMode = { atomic: 10_000, split: 1000 };
 const backlogBytesMax = 64 * 1024 * 1024;
 /** What a delivery counts besides its rows. */
 const deliveryBytes = 2048;
+/** The limits of the cached rows. A write around the log may go unseen for so many milliseconds. */
+const cacheBytesMax = 8 * 1024 * 1024;
+const cacheMsMax = 250;
 
 /** The answers to a recall, indexed by their number on the wire. A `busy` loan can soon be recalled again. */
 export const RECALLED = ['returned', 'kept', 'busy'] as const;
@@ -38,6 +43,7 @@ interface Loan {
   usedAt: number;
   /** The jobs that have waited for it. It stays until they have run, or two loans could take turns for ever. */
   jobs: Job[];
+  cache?: BorrowedRows | undefined;
 }
 
 export class Borrower {
@@ -51,6 +57,8 @@ export class Borrower {
   /** The groups that take their rows too slowly. */
   #congested: readonly number[] = [];
   #now: number;
+  #cacheBudget: CacheBudget = { bytes: cacheBytesMax };
+  #cachedSince = 0;
 
   constructor(draft: Draft) {
     this.#draft = draft;
@@ -107,6 +115,14 @@ export class Borrower {
     const awaited = loan;
     if (loan.jobs.at(-1) !== job) loan.jobs.push(job);
     return () => awaited.phase === 'held' || awaited.phase === 'refused';
+  }
+
+  /** Returns the cache for a row, if that is borrowed. */
+  cacheOf(lane: NodeContext, rowKey: RowKey): BorrowedRows | undefined {
+    const loan = this.#loans.size === 0 ? undefined : this.#loans.get(unitOf(lane, rowKeySlot(rowKey)));
+    if (loan?.phase !== 'held' || loan.owner.id === this.#draft.replica.group.id) return undefined;
+    loan.cache ??= new BorrowedRows(this.#cacheBudget);
+    return loan.cache;
   }
 
   #checkBacklog(recipient: Group | undefined): void {
@@ -216,6 +232,11 @@ export class Borrower {
     for (const [unit, { phase, usedAt }] of this.#loans)
       if (phase === 'refused' && usedAt < this.#now) this.#loans.delete(unit);
     this.#now = now;
+    if (now - this.#cachedSince >= cacheMsMax || this.#draft.environment.context.unseenWrites.mayExist) {
+      for (const loan of this.#loans.values()) loan.cache = undefined;
+      this.#cacheBudget = { bytes: cacheBytesMax };
+      this.#cachedSince = now;
+    }
     const queues = [...this.#draft.state.deliveries].map(([to, queue]) => ({
       to,
       bytes: queue.reduce((sum, { rows }) => sum + deliveryBytes + bytesOfRows(rows), 0),

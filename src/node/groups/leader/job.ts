@@ -26,7 +26,7 @@ export class Job implements Result {
   /** The request of its connection that runs first. */
   previous: Job | undefined = undefined;
   /** The kind of batch that can run it. */
-  mode: BatchMode = 'immediate';
+  mode: BatchMode;
   /** The batch that has run it so far. */
   batch: RunningBatch | undefined = undefined;
   waitsFor: Condition | undefined = undefined;
@@ -43,6 +43,8 @@ export class Job implements Result {
     this.number = attempt.number;
     this.attempt = attempt;
     this.deadline = deadline;
+    // A script would otherwise run once only to find that it must fetch a borrowed key.
+    this.mode = attempt.mayBorrow ? 'fetching' : 'immediate';
   }
 
   get operation(): Operation {

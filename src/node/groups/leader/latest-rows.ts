@@ -18,6 +18,7 @@ import type { NodeContext } from '../../shared/context.ts';
 import { InternalRedirect } from '../../shared/internal-redirect.ts';
 import { Prefetch } from '../../shared/prefetch.ts';
 import { returnedFor } from '../../shared/returned-request.ts';
+import type { BorrowedRows } from './borrowed-rows.ts';
 import type { Draft } from './draft.ts';
 
 const parallelReadsMax = 256;
@@ -48,6 +49,7 @@ export function readAtOnce(
   state: KeyState,
   isOwn: boolean,
   mayPrefetch: boolean,
+  cache?: BorrowedRows,
 ): boolean {
   const { replica } = lane;
   const { rowKey, policy } = state;
@@ -57,7 +59,10 @@ export function readAtOnce(
   let stored: Row | undefined;
   if (!isOwn || !draft.replica.isComplete) {
     const hasOtherWriters = !isLoggedPolicy(policy, lane.n) || lane.sites?.hasOthers === true;
-    if (pending?.derivedAt === undefined || hasOtherWriters) return false;
+    const cached = cache?.get(rowKey);
+    if ((pending?.derivedAt === undefined && cached === undefined) || hasOtherWriters) return false;
+    if (pending?.derivedAt === undefined)
+      stored = withPending(replica, rowKey, undefined, cached ?? undefined);
   } else if (pending === undefined || pending.derivedAt !== replica.unloggedChanges[rowKeySlot(rowKey)]) {
     if (mayPrefetch && replica.wouldBlock(rowKey, 'value')) return false;
     try {
