@@ -11,6 +11,7 @@ import { CodedError } from '../../../base/errors.ts';
 import type { Steps, Wait } from '../../../base/steps.ts';
 import { isSteps } from '../../../base/steps.ts';
 import type { Policy } from '../../../coordinator/policy.ts';
+import type { RowKey } from '../../../rows/key.ts';
 import { isHeadKey, rowKeyOf, rowKeySlot } from '../../../rows/key.ts';
 import { rowTime } from '../../../rows/row.ts';
 import type { ListingRequests, UpdateReply } from '../../api/api.ts';
@@ -40,8 +41,13 @@ export interface BatchOwner {
   readonly mayExecute: boolean;
   handBack(job: Job): void;
   finish(job: Job): void;
-  /** Runs the continuation of a batch at the end of the iteration, unless the leader has been deposed. */
-  later(batch: Batch, proceed: () => void): void;
+  /** Runs the continuation of a batch at the end of an iteration, unless the leader has been deposed. */
+  later(batch: Batch, proceed: () => void, isDue?: Condition): void;
+}
+
+interface UnborrowedKey {
+  readonly rowKey: RowKey;
+  readonly isAnswered: Condition;
 }
 
 /** The deadline of a job that has had to start again more often is not extended. */
@@ -58,6 +64,8 @@ export class Batch implements BatchKeys, RunningBatch {
   readonly #states: Map<ByteString, KeyState> = new Map();
   /** The keys that are assumed absent until they have been fetched, so that one run finds many of them. */
   readonly #guesses: Map<ByteString, KeyState> = new Map();
+  /** Those of them whose partitions have been requested. */
+  readonly #unborrowed: UnborrowedKey[] = [];
   /** The job that is running, and why it cannot finish in this run. */
   #job: Job | undefined = undefined;
   #obstacle: 'none' | 'wait' | 'next-batch' = 'none';
@@ -267,7 +275,11 @@ export class Batch implements BatchKeys, RunningBatch {
     const state = this.#newState(key, policy);
     const access = loans.access(this.lane, this.#job!, state);
     if (typeof access === 'function') {
-      this.#await(access);
+      if (isDeclared || this.mode === 'immediate' || !loans.isExpected(this.lane, state.rowKey)) this.#await(access);
+      else {
+        this.#guesses.set(key, state);
+        this.#unborrowed.push({ rowKey: state.rowKey, isAnswered: access });
+      }
       return isDeclared ? undefined : state;
     }
     state.isBlind = isBlind;
@@ -357,23 +369,11 @@ export class Batch implements BatchKeys, RunningBatch {
   #afterRun(): void {
     if (this.jobs.length === 0) this.end();
     else if (this.#guesses.size > 0) {
-      const states = [...this.#guesses.values()].map(({ key, policy }) => this.#newState(key, policy));
-      // A loan may end and begin again meanwhile.
-      const caches = states.map(({ rowKey }) => this.#owner.loans.cacheOf(this.lane, rowKey));
       this.#isUnfinished ||= this.#unopened.length > 0;
       this.#lock();
       this.#unopened = [];
-      fetchRows(
-        this.#owner.draft,
-        this.lane,
-        states,
-        () => this.deadline,
-        () => {
-          for (const [at, { rowKey, row, error }] of states.entries())
-            if (error === undefined) caches[at]?.set(rowKey, row);
-          this.#resume(states);
-        },
-      );
+      if (this.#unborrowed.length > 0) this.#awaitLoans();
+      else this.#fetchGuesses();
     } else if (this.#unopened.length > 0) {
       const [state] = this.#unopened as [KeyState];
       this.#lock();
@@ -386,6 +386,34 @@ export class Batch implements BatchKeys, RunningBatch {
         () => this.#resume([]),
       );
     } else this.#commit();
+  }
+
+  /**
+   * Keeps the keys locked meanwhile. Otherwise the scripts of a queue would all find the same next job, and all but one would
+   * then need the loan for the job after it.
+   */
+  #awaitLoans(): void {
+    const { loans } = this.#owner;
+    const awaited = this.#unborrowed.splice(0);
+    const isHeld = ({ rowKey }: UnborrowedKey): boolean => loans.cacheOf(this.lane, rowKey) !== undefined;
+    this.#owner.later(
+      this,
+      () => (this.isStale || !awaited.every(isHeld) ? this.#restart() : this.#fetchGuesses()),
+      () => this.isStale || awaited.every(({ isAnswered }) => isAnswered()),
+    );
+  }
+
+  #fetchGuesses(): void {
+    const { draft, loans } = this.#owner;
+    const states = [...this.#guesses.values()].map(({ key, policy }) => this.#newState(key, policy));
+    // A loan may end and begin again meanwhile.
+    const caches = states.map(({ rowKey }) => loans.cacheOf(this.lane, rowKey));
+    const done = (): void => {
+      for (const [at, { rowKey, row, error }] of states.entries())
+        if (error === undefined) caches[at]?.set(rowKey, row);
+      this.#resume(states);
+    };
+    fetchRows(draft, this.lane, states, () => this.deadline, done);
   }
 
   /** The results stand if every guess was right, as for the keys of a new job in a queue. Otherwise the jobs run again. */

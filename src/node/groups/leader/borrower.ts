@@ -13,7 +13,7 @@ import { WIDE_TRIPS } from '../../requests/admission.ts';
 import type { KeyState } from '../../requests/batches/transaction-view.ts';
 import type { NodeContext } from '../../shared/context.ts';
 import { returnedFor } from '../../shared/returned-request.ts';
-import { roundTripMsOf } from '../environment.ts';
+import { liveCountOf, roundTripMsOf } from '../environment.ts';
 import type { Group } from '../layout.ts';
 import { unitOf } from '../layout.ts';
 import { bytesOfRows } from '../replica/entry.ts';
@@ -115,6 +115,12 @@ export class Borrower {
     const awaited = loan;
     if (loan.jobs.at(-1) !== job) loan.jobs.push(job);
     return () => awaited.phase === 'held' || awaited.phase === 'refused';
+  }
+
+  /** Returns true if a row's partition has been requested from another group, and that has a live majority. */
+  isExpected(lane: NodeContext, rowKey: RowKey): boolean {
+    const owner = this.#loans.get(unitOf(lane, rowKeySlot(rowKey)))?.owner;
+    return owner !== undefined && owner.id !== this.#draft.replica.group.id && liveCountOf(lane, owner) >= owner.quorum;
   }
 
   /** Returns the cache for a row, if that is borrowed. */

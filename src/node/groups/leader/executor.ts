@@ -8,7 +8,7 @@ import type { BatchOwner } from './batch.ts';
 import { Batch } from './batch.ts';
 import { Borrower } from './borrower.ts';
 import type { Draft } from './draft.ts';
-import type { BatchMode, Job } from './job.ts';
+import type { BatchMode, Condition, Job } from './job.ts';
 
 /** An iteration executes jobs for so many milliseconds at most. */
 const runMsMax = 20;
@@ -30,7 +30,7 @@ export class Executor implements BatchOwner {
   /** The pending jobs that are in no batch. */
   queue: Job[] = [];
   readonly #listener: ExecutorListener;
-  #continuations: { readonly batch: Batch; readonly proceed: () => void }[] = [];
+  #continuations: { readonly batch: Batch; readonly proceed: () => void; readonly isDue: Condition }[] = [];
   #cutoffAt = 0;
   #isEnded = false;
 
@@ -60,7 +60,7 @@ export class Executor implements BatchOwner {
 
   /** True if `run` would execute a job. */
   get hasWork(): boolean {
-    if (this.#continuations.length > 0) return true;
+    if (this.#continuations.some(({ isDue }) => isDue())) return true;
     return (
       this.queue.length > 0 &&
       this.#isOpen &&
@@ -75,7 +75,10 @@ export class Executor implements BatchOwner {
   run(): void {
     if (this.queue.length + this.#continuations.length === 0) return;
     this.#cutoffAt = this.draft.environment.context.now() + runMsMax;
-    for (const { proceed } of this.#continuations.splice(0)) proceed();
+    for (const each of this.#continuations.splice(0)) {
+      if (each.isDue()) each.proceed();
+      else this.#continuations.push(each);
+    }
     if (this.#isOpen) {
       this.#runBatches('immediate');
       if (this.queue.length > 0) this.#runBatches('fetching');
@@ -144,9 +147,9 @@ export class Executor implements BatchOwner {
     this.#listener.executed(job);
   }
 
-  later(batch: Batch, proceed: () => void): void {
+  later(batch: Batch, proceed: () => void, isDue: Condition = () => true): void {
     if (this.#isEnded) batch.end();
-    else this.#continuations.push({ batch, proceed });
+    else this.#continuations.push({ batch, proceed, isDue });
     this.#listener.wake();
   }
 
