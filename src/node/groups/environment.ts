@@ -12,17 +12,21 @@ import type { NodeContext } from '../shared/context.ts';
 import type { Group, GroupLayout } from './layout.ts';
 import type { Answer, RequestBatch } from './messages.ts';
 
+/**
+ * What an owner reports of a lent unit: the epoch of the loan, its requests since the last report, and a number that changes
+ * whenever one of its rows arrives around the log.
+ */
+export type LoanReport = readonly [unit: number, epoch: number, requests: number, unloggedChange: number];
+
 /** The requests that groups and origins send to a leader. `leader/control.ts` executes them. */
 export type Control =
   /** Waits until `count` members have applied the entry, or the last one. Replies how many have. */
   | { readonly type: 'settle'; readonly index?: number; readonly count: number; readonly epoch?: number }
   | { readonly type: 'lend'; readonly units: readonly number[]; readonly to: number; readonly epoch: number }
-  /** For each unit, `requests` has the owner's count and `epochs` that of the loan. Replies with one of `RECALLED` for each. */
+  /** Replies with one of `RECALLED` for each loan. */
   | {
       readonly type: 'recall';
-      readonly units: readonly number[];
-      readonly requests: readonly number[];
-      readonly epochs: readonly number[];
+      readonly loans: readonly LoanReport[];
       readonly owner: number;
       readonly epoch: number;
     }

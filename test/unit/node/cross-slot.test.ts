@@ -455,15 +455,14 @@ describe('a transaction over several slots', () => {
     cluster.finish();
   });
 
-  it('fetches a borrowed key once, and again when a write around the log may have changed it', (t) => {
+  it('fetches a borrowed key once, and again after a write around the log', (t) => {
     const { cluster, wide, lender, far, at, both } = begin({ policy: 'PA/EC' });
     const fetches = t.mock.method(cluster.node(wide).groups.lane(false).reads, 'startQuorumRead');
     for (let count = 1; count <= 6; count++) {
       assert.equal(at(wide).askAndWait(...both), `*2|:${count}|:${count}|`);
-      cluster.advance(30);
+      cluster.advance(100, 20);
     }
-    // The cache may have been replaced once.
-    assert.ok(fetches.mock.callCount() <= 2);
+    assert.equal(fetches.mock.callCount(), 1);
     assert.equal(at(lender).askAndWait(`DURE.WITH LEADERLESS DO SET ${far} 10`), '+OK|');
     cluster.advance(300, 50);
     assert.equal(at(wide).askAndWait(...both), '*2|:7|:11|');
@@ -472,7 +471,7 @@ describe('a transaction over several slots', () => {
 
   it('runs a script again only if a key that it took for absent exists', (t) => {
     const { cluster, wide, near, far, at, both } = begin();
-    at(wide).askAndWait(...both);
+    at(wide).askAndWait(`SET {${far}}old 1`, ...both, ...both);
     const runs = t.mock.method(TransactionView.prototype, 'commit');
     const increment = (key: string) => {
       runs.mock.resetCalls();
@@ -480,9 +479,25 @@ describe('a transaction over several slots', () => {
       return [reply, runs.mock.callCount()];
     };
     assert.deepEqual(increment(`{${far}}new`), [':1|', 1]);
-    cluster.advance(300, 50);
+    assert.deepEqual(increment(`{${far}}old`), [':2|', 2]);
+    cluster.finish();
+  });
+
+  it('runs scripts that take the next key of a sequence once each, although their partitions are not lent', (t) => {
+    const { cluster, wide, near, far, at, both } = begin();
     at(wide).askAndWait(...both);
-    assert.deepEqual(increment(`{${far}}new`), [':2|', 2]);
+    const ends = [
+      t.mock.method(TransactionView.prototype, 'commit'),
+      t.mock.method(TransactionView.prototype, 'rollBack'),
+    ];
+    const script = "return redis.call('INCR', 'job' .. redis.call('INCR', KEYS[1]))";
+    const answers = Array.from({ length: 10 }, () => at(wide).send(['EVAL', script, '2', near, far]));
+    advanceUntil(cluster, () => answers.every(({ pending }) => !pending));
+    assert.deepEqual(answers.map(shown), new Array(10).fill(':1|'));
+    assert.deepEqual(
+      ends.map(({ mock }) => mock.callCount()),
+      [10, 0],
+    );
     cluster.finish();
   });
 

@@ -258,9 +258,10 @@ export class Batch implements BatchKeys, RunningBatch {
     return undefined;
   }
 
-  /** The slot of each key that the batch has accessed. */
+  /** The slot of each key that the batch has accessed. A loan that it still awaits may depend on the recall of an earlier one. */
   get slots(): readonly number[] {
-    return this.states.map(({ rowKey }) => rowKeySlot(rowKey));
+    const unborrowed = new Set(this.#unborrowed.map(({ rowKey }) => rowKey));
+    return this.states.flatMap(({ rowKey }) => (unborrowed.has(rowKey) ? [] : rowKeySlot(rowKey)));
   }
 
   /** @throws CodedError if the key is not for this leader */
@@ -275,7 +276,8 @@ export class Batch implements BatchKeys, RunningBatch {
     const state = this.#newState(key, policy);
     const access = loans.access(this.lane, this.#job!, state);
     if (typeof access === 'function') {
-      if (isDeclared || this.mode === 'immediate' || !loans.isExpected(this.lane, state.rowKey)) this.#await(access);
+      if (isDeclared || this.mode === 'immediate' || !loans.isExpected(this.lane, state.rowKey))
+        this.#await(access);
       else {
         this.#guesses.set(key, state);
         this.#unborrowed.push({ rowKey: state.rowKey, isAnswered: access });
@@ -394,11 +396,11 @@ export class Batch implements BatchKeys, RunningBatch {
    */
   #awaitLoans(): void {
     const { loans } = this.#owner;
-    const awaited = this.#unborrowed.splice(0);
+    const awaited = this.#unborrowed;
     const isHeld = ({ rowKey }: UnborrowedKey): boolean => loans.cacheOf(this.lane, rowKey) !== undefined;
     this.#owner.later(
       this,
-      () => (this.isStale || !awaited.every(isHeld) ? this.#restart() : this.#fetchGuesses()),
+      () => (this.isStale || !awaited.splice(0).every(isHeld) ? this.#restart() : this.#fetchGuesses()),
       () => this.isStale || awaited.every(({ isAnswered }) => isAnswered()),
     );
   }

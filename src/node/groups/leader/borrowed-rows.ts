@@ -1,6 +1,6 @@
 /**
  * The wide leader's cache of the rows of one loan, so that a queue's keys are not fetched for every transaction. No logged
- * request can change them elsewhere. Writes around the log can, so the borrower replaces its caches several times a second.
+ * request can change them elsewhere. Writes around the log can, so the cache is dropped when the owner reports one.
  */
 
 import type { RowKey } from '../../../rows/key.ts';
@@ -27,10 +27,12 @@ export class BorrowedRows {
     return this.#rows.get(rowKey);
   }
 
-  /** Call it with every version that the leader fetches or writes. */
+  /** Call it with every version that the leader fetches or writes. It copies the row, which would retain its whole frame. */
   set(rowKey: RowKey, row: Row | undefined): void {
-    this.#budget.bytes -= entryBytes + rowKey.length + (row?.length ?? 0);
+    const known = this.#rows.get(rowKey);
+    this.#budget.bytes -=
+      (row?.length ?? 0) - (known?.length ?? 0) + (known === undefined ? entryBytes + rowKey.length : 0);
     if (this.#budget.bytes < 0) this.#rows.delete(rowKey);
-    else this.#rows.set(rowKey, row ?? null);
+    else this.#rows.set(rowKey, row === undefined ? null : new Uint8Array(row));
   }
 }

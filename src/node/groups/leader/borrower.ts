@@ -13,6 +13,7 @@ import { WIDE_TRIPS } from '../../requests/admission.ts';
 import type { KeyState } from '../../requests/batches/transaction-view.ts';
 import type { NodeContext } from '../../shared/context.ts';
 import { returnedFor } from '../../shared/returned-request.ts';
+import type { LoanReport } from '../environment.ts';
 import { liveCountOf, roundTripMsOf } from '../environment.ts';
 import type { Group } from '../layout.ts';
 import { unitOf } from '../layout.ts';
@@ -29,9 +30,8 @@ const idleMsByMode = { atomic: 10_000, split: 1000 };
 const backlogBytesMax = 64 * 1024 * 1024;
 /** What a delivery counts besides its rows. */
 const deliveryBytes = 2048;
-/** The limits of the cached rows. A write around the log may go unseen for so many milliseconds. */
+/** All caches are dropped once so many bytes have been added to them. */
 const cacheBytesMax = 8 * 1024 * 1024;
-const cacheMsMax = 250;
 
 /** The answers to a recall, indexed by their number on the wire. A `busy` loan can soon be recalled again. */
 export const RECALLED = ['returned', 'kept', 'busy'] as const;
@@ -43,7 +43,9 @@ interface Loan {
   usedAt: number;
   /** The jobs that have waited for it. It stays until they have run, or two loans could take turns for ever. */
   jobs: Job[];
-  cache?: BorrowedRows | undefined;
+  cache: BorrowedRows | undefined;
+  /** That of the owner's last `LoanReport`. */
+  unloggedChange: number;
 }
 
 export class Borrower {
@@ -58,7 +60,6 @@ export class Borrower {
   #congested: readonly number[] = [];
   #now: number;
   #cacheBudget: CacheBudget = { bytes: cacheBytesMax };
-  #cachedSince = 0;
 
   constructor(draft: Draft) {
     this.#draft = draft;
@@ -108,7 +109,7 @@ export class Borrower {
       const isWide = layout.ownerOf(lane.plans.of(WIDE_SLOT)) === group;
       if (owner === undefined || !isWide || !job.attempt.mayBorrow)
         throw returnedFor(isRouted && owner !== group ? 'moved' : 'cross-group');
-      loan = { owner, phase: 'wanted', usedAt: this.#now, jobs: [] };
+      loan = { owner, phase: 'wanted', usedAt: this.#now, jobs: [], cache: undefined, unloggedChange: 0 };
       this.#loans.set(unit, loan);
       this.#wanted.push(unit);
     }
@@ -120,7 +121,11 @@ export class Borrower {
   /** Returns true if a row's partition has been requested from another group, and that has a live majority. */
   isExpected(lane: NodeContext, rowKey: RowKey): boolean {
     const owner = this.#loans.get(unitOf(lane, rowKeySlot(rowKey)))?.owner;
-    return owner !== undefined && owner.id !== this.#draft.replica.group.id && liveCountOf(lane, owner) >= owner.quorum;
+    return (
+      owner !== undefined &&
+      owner.id !== this.#draft.replica.group.id &&
+      liveCountOf(lane, owner) >= owner.quorum
+    );
   }
 
   /** Returns the cache for a row, if that is borrowed. */
@@ -197,18 +202,18 @@ export class Borrower {
   }
 
   /**
-   * Gives up a loan, unless most requests for its partition span groups.
-   * @param requests how many the owner has had since its last recall
-   * @param epoch the loan's. This leader uses none of an earlier epoch. It may have asked for the partition again, but that
-   *   request can be waiting for a handover, which waits for this recall
+   * Gives up a loan, unless most requests for its partition span groups. This leader uses no loan of an earlier epoch. It may
+   * have asked for the partition again, but that request can be waiting for a handover, which waits for this recall.
    * @param isLocked a running batch uses the partition
    */
-  recall(unit: number, requests: number, epoch: number, isLocked: boolean): Recalled {
+  recall([unit, epoch, requests, unloggedChange]: LoanReport, isLocked: boolean): Recalled {
     const { environment, replica, state } = this.#draft;
     const { context } = environment;
     const loan = this.#loans.get(unit);
     const balance = this.#addToBalance(unit, -requests);
     if (loan === undefined || epoch < state.epoch) return isLocked ? 'busy' : 'returned';
+    if (loan.unloggedChange !== unloggedChange) loan.cache = undefined;
+    loan.unloggedChange = unloggedChange;
     loan.jobs = loan.jobs.filter(({ phase }) => phase === 'pending');
     const idleMs =
       (context.limits.loanIdleMs ?? idleMsByMode[context.crossSlot]) +
@@ -238,10 +243,10 @@ export class Borrower {
     for (const [unit, { phase, usedAt }] of this.#loans)
       if (phase === 'refused' && usedAt < this.#now) this.#loans.delete(unit);
     this.#now = now;
-    if (now - this.#cachedSince >= cacheMsMax || this.#draft.environment.context.unseenWrites.mayExist) {
+    // In an outage, an owner may be unable to report the writes that fall back.
+    if (this.#cacheBudget.bytes < 0 || this.#draft.environment.context.unseenWrites.mayExist) {
       for (const loan of this.#loans.values()) loan.cache = undefined;
       this.#cacheBudget = { bytes: cacheBytesMax };
-      this.#cachedSince = now;
     }
     const queues = [...this.#draft.state.deliveries].map(([to, queue]) => ({
       to,

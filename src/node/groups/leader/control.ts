@@ -56,8 +56,8 @@ export function* runControl(
       return yield* lend(leader, control);
     case 'recall': {
       const used = unitsUsedBy(leader.executor.running);
-      const answers = control.units.map((unit, at) =>
-        leader.executor.loans.recall(unit, control.requests[at]!, control.epochs[at]!, used.has(unit)),
+      const answers = control.loans.map((report) =>
+        leader.executor.loans.recall(report, used.has(report[0])),
       );
       if (answers.includes('returned')) yield* delivered(draft, draft.index, control.owner);
       return answers.map((answer) => RECALLED.indexOf(answer));

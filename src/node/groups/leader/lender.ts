@@ -3,6 +3,7 @@
  * the wide leader decides whether to keep a loan, and makes requests for a lent partition wait for that decision.
  */
 
+import type { LoanReport } from '../environment.ts';
 import type { Draft } from './draft.ts';
 import type { Condition } from './job.ts';
 
@@ -29,10 +30,14 @@ export class Lender {
     if (this.#requests[unit]! < BALANCE_MAX) this.#requests[unit]!++;
   }
 
-  takeCount(unit: number): number {
-    const count = this.#requests[unit]!;
+  /** Begins the recall of a loan. */
+  recall(unit: number, epoch: number): LoanReport {
+    const { topology, replica } = this.#draft.environment.context;
+    const [first, requests] = [topology.read.firstSlotOf(unit >> 1), this.#requests[unit]!];
+    const changes = replica.unloggedChanges.subarray(first, first + topology.read.slotsPerPartition);
     this.#requests[unit] = 0;
-    return count;
+    this.recalled.add(unit);
+    return [unit, epoch, requests, changes.reduce((a, b) => Math.max(a, b))];
   }
 
   /** Returns what a request for a lent unit waits for, or undefined if it should go to the wide leader. */

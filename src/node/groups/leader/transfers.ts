@@ -126,11 +126,8 @@ export class Transfers {
       if (!this.#isDue('recall', to)) continue;
       this.#recalledAt = now;
       this.#isRecallDue = [...loans.values()].some((loan) => loan.epoch < epoch);
-      for (const unit of units) lender.recalled.add(unit);
-      const requests = units.map((unit) => lender.takeCount(unit));
-      const epochs = units.map((unit) => loans.get(unit)!.epoch);
-      const owner = draft.replica.group.id;
-      this.#ask(to, { type: 'recall', units, requests, epochs, owner, epoch }, (reply) => {
+      const reports = units.map((unit) => lender.recall(unit, loans.get(unit)!.epoch));
+      this.#ask(to, { type: 'recall', loans: reports, owner: draft.replica.group.id, epoch }, (reply) => {
         const returned: number[] = [];
         for (const [at, unit] of units.entries()) {
           if (loans.get(unit)?.to !== to || !lender.recalled.delete(unit)) continue;
