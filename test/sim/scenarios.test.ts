@@ -108,7 +108,7 @@ describe('scenarios', () => {
     ['loan-returned', 'loan-used-after-return'],
     ['loan-returned', 'loan-returned-before-delivery'],
     ['loan-returned', 'loan-never-recalled'],
-    ['loan-returned', 'borrowed-row-cached-stale'],
+    ['loan-kept', 'borrowed-row-cached-stale'],
     ['loan-behind-update', 'loan-granted-before-applied'],
     ['read-across-groups', 'groups-read-once'],
     ['handover-under-load', 'moving-rows-not-copied'],

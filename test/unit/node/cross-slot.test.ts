@@ -463,7 +463,7 @@ describe('a transaction over several slots', () => {
       cluster.advance(100, 20);
     }
     assert.equal(fetches.mock.callCount(), 1);
-    assert.equal(at(lender).askAndWait(`DURE.WITH LEADERLESS DO SET ${far} 10`), '+OK|');
+    assert.equal(at(lender).askAndWait(`DURE.WITH PA/EC LEADERLESS DO SET ${far} 10`), '+OK|');
     cluster.advance(300, 50);
     assert.equal(at(wide).askAndWait(...both), '*2|:7|:11|');
     cluster.finish();
