@@ -25,6 +25,7 @@ import {
   versionOf,
   withChildren,
 } from './processes.ts';
+import { median } from './report.ts';
 import { type System, target } from './system.ts';
 import { startDure } from './system-dure.ts';
 import { startKvrocks } from './system-kvrocks.ts';
@@ -35,10 +36,11 @@ const usage = `npm run bench:capacity -- [options]     after npm run build
                                       others have three processes, and are taken from the PATH
   --works GET,SET,INCR,mix            mix runs on size 6: GET and SET, without and with requests across groups
   --clients cluster,plain             a cluster client routes by CLUSTER SLOTS
+  --rounds 5                          of each workload. Its figure is their median
   --plot FILE                         default bench/results/capacity.svg
  for each process:
   --warm-up 12                        CPU-seconds of load, on average, before the first round
-  --seconds 0.25                      of each of the two rounds of a workload
+  --seconds 0.14                      of each round
   --connections 24
   --keys 10000`;
 
@@ -49,7 +51,8 @@ const { values: options } = parseArgs({
     clients: { type: 'string', default: 'cluster,plain' },
     plot: { type: 'string', default: fileURLToPath(new URL('../results/capacity.svg', import.meta.url)) },
     'warm-up': { type: 'string', default: '12' },
-    seconds: { type: 'string', default: '0.25' },
+    rounds: { type: 'string', default: '5' },
+    seconds: { type: 'string', default: '0.14' },
     connections: { type: 'string', default: '24' },
     keys: { type: 'string', default: '10000' },
     help: { type: 'boolean', default: false },
@@ -62,7 +65,7 @@ function listOf(name: 'sizes' | 'works' | 'clients', valid: RegExp): string[] {
   throw new Error(`--${name} does not take ${options[name]}\n${usage}`);
 }
 
-function numberOf(name: 'warm-up' | 'seconds' | 'connections' | 'keys'): number {
+function numberOf(name: 'warm-up' | 'rounds' | 'seconds' | 'connections' | 'keys'): number {
   if (Number(options[name]) > 0) return Number(options[name]);
   throw new Error(`--${name} takes a number above 0, not ${options[name]}`);
 }
@@ -142,7 +145,7 @@ async function measure(
     return { operations, cpuMs: cpuMsOfEach(processes).map((ms, at) => ms - before[at]!) };
   };
 
-  /** Runs the workloads in turn, at least once, until the processes have used so much CPU time, and then measures them in both orders. */
+  /** Runs the workloads in turn, at least once, until the processes have used so much CPU time, and then measures them. */
   const stage = async (names: readonly string[], untilMs: number): Promise<Capacity[]> => {
     const cells = names.flatMap((work) => clients.map((client) => ({ size, work, client })));
     if (cells.length === 0) return [];
@@ -151,32 +154,31 @@ async function measure(
     console.log(
       `${size}: warm, after ${(totalMs() / count / 1000).toFixed(1)} CPU-seconds each, start-up included`,
     );
-    const rounds: Awaited<ReturnType<typeof run>>[] = [];
-    for (const cell of [...cells, ...cells.toReversed()]) rounds.push(await run(cell.work, cell.client));
-    return cells.map((cell, at) => {
-      const [first, second] = [rounds[at]!, rounds.at(-1 - at)!];
-      const operations = first.operations + second.operations;
-      const us = first.cpuMs.map((ms, each) => ((ms + second.cpuMs[each]!) * 1000) / operations);
-      const busiest = [first, second].map((round) => (Math.max(...round.cpuMs) * 1000) / round.operations);
-      const fixed = (numbers: number[]): string => numbers.map((each) => each.toFixed(1)).join(' ');
-      console.log(
-        `${size}, ${cell.work}, ${cell.client}: ${operations} operations; µs at the busiest, by round: ${fixed(busiest)}; by process: ${fixed(us)}`,
-      );
-      return { ...cell, perSecond: 1e6 / Math.max(...us) };
+    const busiestUs = new Map(cells.map((cell) => [cell, [] as number[]]));
+    for (let round = 0; round < numberOf('rounds'); round++) {
+      for (const cell of round % 2 === 0 ? cells : cells.toReversed()) {
+        const { operations, cpuMs } = await run(cell.work, cell.client);
+        busiestUs.get(cell)!.push((Math.max(...cpuMs) * 1000) / operations);
+      }
+    }
+    return [...busiestUs].map(([cell, us]) => {
+      const rounds = us.map((each) => each.toFixed(1)).join(' ');
+      console.log(`${size}, ${cell.work}, ${cell.client}: µs at the busiest, by round: ${rounds}`);
+      return { ...cell, perSecond: 1e6 / median(us) };
     });
   };
 
   const warmUpMs = count * numberOf('warm-up') * 1000;
   const untilMs = totalMs() + warmUpMs;
-  await run('SET', 'plain', { isOnce: true, pipeline: 4 });
+  // Kvrocks reorders the replies of pipelined WAITs.
+  await run('SET', 'plain', { isOnce: true, pipeline: isDure ? 4 : 1 });
   const single = await stage(
     works.filter((work) => work !== 'mix'),
     untilMs,
   );
   if (size !== '6' || !works.includes('mix')) return single;
-  // Loans change the path of other requests, so they come late. The unmeasured pass of the last stage returns them.
-  const spanning = await stage([SPANNING], Math.max(untilMs, totalMs() + warmUpMs / 4));
-  return [...single, ...(await stage([MIXED], 0)), ...spanning];
+  // Requests across groups run code that the other workloads have not warmed up.
+  return [...single, ...(await stage([SPANNING, MIXED], Math.max(untilMs, totalMs() + warmUpMs)))];
 }
 
 async function main(): Promise<void> {
