@@ -35,6 +35,8 @@ export interface WriteBatch {
   /** All its changes can wait. See `Replica.deferring`. */
   isDeferred: boolean;
   hasSkippedTick: boolean;
+  /** Set if a logged row could not be merged. The batch then fails, because it may hold a part of that row's entry. */
+  failure: CodedError | undefined;
 }
 
 export function emptyBatch(): WriteBatch {
@@ -48,6 +50,7 @@ export function emptyBatch(): WriteBatch {
     isSynced: false,
     isDeferred: false,
     hasSkippedTick: false,
+    failure: undefined,
   };
 }
 

@@ -225,3 +225,28 @@ describe('a row that arrives ahead of its entry', () => {
     cluster.finish();
   });
 });
+
+describe('an entry whose row cannot be merged, because the stored one is unreadable', () => {
+  for (const code of ['unavailable', 'storage-failed'] as const)
+    it(`does not count as applied after the error ${code}`, () => {
+      const cluster = new PumpedCluster({ policy: 'PC/EC', updates: OPERATIONS });
+      elect(cluster, 'n1', 'key');
+      const [writer, reader] = [new PumpedClient(cluster, 'n1'), new PumpedClient(cluster, 'n2')];
+      writer.askAndWait('HSET key a 1');
+      cluster.advance(50);
+      const { storage } = cluster.seat('n2');
+      storage.getError = new CodedError(code, 'none', 'a read has failed');
+      writer.askAndWait('HSET key b 2');
+      cluster.advance(50);
+      storage.getError = undefined;
+      const reply = reader.askAndWait('HGET key b');
+      if (code === 'unavailable') assert.equal(reply, '$1|2|');
+      else {
+        assert.match(reply, /the storage of this node failed/);
+        cluster.kill('n2');
+        cluster.restart('n2');
+      }
+      cluster.advance(300);
+      assert.deepEqual(cluster.stored('n2', 'key'), cluster.stored('n1', 'key'));
+    });
+});

@@ -346,10 +346,12 @@ export class GroupReplica implements LogHost<GroupEntry>, StoredWaiter {
     replica.deferring(() => {
       if (!this.#joinBatch()) return;
       while (this.applied < target && this.#batchBytes < batchBytesMax) {
-        for (const { rowKey, row, base } of log.entries.at(++this.applied).content.rows) {
+        for (const { rowKey, row, base } of log.entries.at(this.applied + 1).content.rows) {
           replica.merge(rowKey, row, replica.isInFlight(rowKey) ? this.#rowWaiter : undefined, 'log', base);
           this.#batchBytes += row.length;
         }
+        if (this.#batch?.failure !== undefined) return;
+        this.applied++;
       }
     });
     if (this.applied < target) replica.submitDeferred();
