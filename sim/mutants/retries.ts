@@ -46,7 +46,7 @@ export const RETRY_MUTANTS: readonly Mutant[] = [
     'fallback-in-doubt',
     'an update that may have been committed falls back, and runs again',
     router,
-    'request.isInDoubt || previous',
+    'request.needsReceipt || previous',
     'previous',
   ),
   mutant(

@@ -91,6 +91,11 @@ export class LogRequest {
     return this.attempts > 0 && !this.operation.isReadOnly;
   }
 
+  /** True if only its receipt can answer it: a write would run twice, and a read would see a later write of its connection. */
+  get needsReceipt(): boolean {
+    return this.attempts > 0 && (!this.operation.isReadOnly || this.isOvertaken);
+  }
+
   /** True for a read-modify-write. */
   get isUpdate(): boolean {
     return this.operation.kind === 'update' && !this.operation.isReadOnly;

@@ -343,7 +343,7 @@ export class Router implements StreamListener, Scheduled {
       if (value !== null) this.#onRefused(request, errorOfValue(value));
       // The leader does not know its predecessor, and will not be sent it.
       else if (request.previous?.isInStream === false && !request.isInDoubt) this.#return(request);
-    } else if (status === 'unkept' && (!request.operation.isReadOnly || request.isOvertaken)) {
+    } else if (status === 'unkept' && request.needsReceipt) {
       const message = `the leader changed during the write, and its reply was not kept: it exceeds ${RECEIPT_BYTES_MAX} bytes`;
       this.#finish(request, new CodedError('deadline-exceeded', 'unknown', message));
     } else {
@@ -485,10 +485,9 @@ export class Router implements StreamListener, Scheduled {
     return group !== undefined && liveCountOf(this.#context, group) >= request.quorumIn(group);
   }
 
-  /** A write in doubt never gives up on the log, because it might then run twice. */
   #checkOutage(request: LogRequest, now: number): void {
     const { previous, refusal } = request;
-    if (request.isInDoubt || previous !== undefined) return;
+    if (request.needsReceipt || previous !== undefined) return;
     const context = this.#context;
     const { search } = this.streamOf(request.group!);
     const isLive = this.#isLive(request);
@@ -559,7 +558,7 @@ export class Router implements StreamListener, Scheduled {
       this.extend(request, WIDE_TRIPS * wideRoundTripMs);
       if (request.phase === 'unsent') this.streamOf(request.group!).resend();
       else if (request.phase === 'waiting') this.#retry(request);
-    } else if (request.isInDoubt && !inFlight.closed && !this.#isLive(request))
+    } else if (request.needsReceipt && !inFlight.closed && !this.#isLive(request))
       this.#finish(request, outageError(request, false));
     else this.#finish(request, deadlineError(context, request.verb, 'fail'));
   }
@@ -608,17 +607,17 @@ export class Router implements StreamListener, Scheduled {
       stream.lent.clear();
       for (const request of [...stream.requests.values()].reverse()) {
         // A request that no leader has seen need not wait for a group that no longer owns its key.
-        const needsReceipt = request.isInDoubt || (request.isOvertaken && request.attempts > 0);
+        const { needsReceipt, verb } = request;
         if (!request.isInStream || (group !== undefined && (request.phase === 'sent' || needsReceipt)))
           continue;
-        if (!request.isInDoubt) this.#return(request);
+        if (!needsReceipt) this.#return(request);
         else
           this.#finish(
             request,
             new CodedError(
               'quorum-unreachable',
               'unknown',
-              'the replicas of this key were replaced during the write',
+              `the replicas of this key were replaced during the ${verb}`,
             ),
           );
       }

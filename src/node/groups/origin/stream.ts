@@ -121,7 +121,7 @@ export class Stream implements Scheduled {
       const request = unsent[at]!;
       // Its receipt may be gone by now.
       const isLate =
-        now >= request.deadline || (request.isInDoubt && now - request.enteredAt > RECEIPTS_KEPT_MS / 2);
+        now >= request.deadline || (request.needsReceipt && now - request.enteredAt > RECEIPTS_KEPT_MS / 2);
       if (request.phase !== 'unsent' || request.group?.id !== group.id || isLate) continue;
       request.phase = 'sent';
       if (request.mode === 'local') {
