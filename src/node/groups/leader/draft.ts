@@ -70,6 +70,7 @@ export class Draft {
   change(change: Change): void {
     this.state.change(change);
     this.#changes.push(change);
+    if (change.type === 'epoch') this.overlay.clearDerivations();
   }
 
   /** Raises the log's time above the rows that came around it, for another node that is about to write later ones. */

@@ -20,7 +20,8 @@ export interface OverlayRow {
   count: number;
   /**
    * Set if this leader derived the row from the key's latest version: `Replica.unloggedChanges` of its slot at that time,
-   * or -1. While that stands, the stored row adds nothing.
+   * or -1. While that stands, the stored row adds nothing. It is cleared once another group may write the key, because a
+   * stalled disk keeps rows here for any length of time.
    */
   derivedAt: number | undefined;
 }
@@ -62,14 +63,21 @@ export class Overlay implements PendingRows {
   }
 
   remove(rows: readonly LoggedRow[]): void {
-    for (const { rowKey } of rows) {
+    for (const { rowKey, row } of rows) {
       const known = this.#rows.get(rowKey);
       assert(known !== undefined, 'every row that a majority may lack is in the overlay');
+      // A borrowed row has been delivered, so its loan may end.
+      if (known.row === row) known.derivedAt = undefined;
       if (--known.count > 0) continue;
       this.#rows.delete(rowKey);
       const parts = isHeadKey(rowKey) ? undefined : this.#parts.get(headOf(rowKey));
       if (parts?.delete(rowKey) && parts.size === 0) this.#parts.delete(headOf(rowKey));
     }
+  }
+
+  /** Call it with each epoch, which may give the rows' partitions to other groups. */
+  clearDerivations(): void {
+    for (const known of this.#rows.values()) known.derivedAt = undefined;
   }
 
   /** See `young-map.ts`. */
