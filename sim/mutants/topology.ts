@@ -105,7 +105,7 @@ export const TOPOLOGY_MUTANTS: readonly Mutant[] = [
       },
       {
         file: 'src/node/topology/topology-driver.ts',
-        original: "if (topology.phase !== 'steady' && (this.#areSettled || this.#cannotFinish(topology))) {",
+        original: "if (topology.phase !== 'steady' && (this.#areSettled || this.#rollsBackAtOnce(topology))) {",
         mutated: "if (topology.phase !== 'steady') {",
       },
     ],

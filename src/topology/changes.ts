@@ -110,7 +110,8 @@ export function advanceEpoch(topology: Topology): Topology {
   assert(phase !== 'steady' && change !== undefined, 'a change is in progress');
   const epoch = epochAfter(topology);
   const isRollback = mustRollBack(topology);
-  if (isRollback && phase !== 'switch') return rollBack(topology, change.gone, epoch);
+  if (isRollback && phase !== 'switch')
+    return rollBack(topology, change.isCancelled ? [] : change.gone, epoch);
   if (other === undefined) return finishEnrol(topology, change, epoch);
   if (isRollback || phase === 'copy') {
     return new Topology({
@@ -127,12 +128,12 @@ export function advanceEpoch(topology: Topology): Topology {
 }
 
 /**
- * Returns true if the change in progress cannot finish: the joining node is lost, or all new replicas of a
- * partition are lost while an old one still holds it. Nothing needs copying then, and the next epoch is due
- * once all members know this one.
+ * Returns true if the change in progress cannot finish: it is cancelled, the joining node is lost, or all new
+ * replicas of a partition are lost while an old one still holds it. Nothing needs copying then.
  */
 export function mustRollBack(topology: Topology): boolean {
   const { phase, read, old, next, change } = topology;
+  if (phase === 'copy' && change?.isCancelled && topology.members.some(({ id }) => read.has(id))) return true;
   if (phase === 'steady' || change === undefined || change.gone.length === 0) return false;
   const isLost = (id: string): boolean => !topology.has(id);
   if (phase !== 'switch' && change.nodes.some((id) => isLost(id) && !read.has(id))) return true;
@@ -162,12 +163,13 @@ export function isReturningFromSwitch(topology: Topology): boolean {
 }
 
 /**
- * Returns the next epoch, with the table and members from before the change.
+ * Returns the next epoch, with the table and members from before the change. If the new groups may have served, they must
+ * first deliver their rows back. The next epoch then only marks the change as cancelled.
  *
  * @throws CodedError `invalid` if there is nothing to cancel, `unavailable` if it is too late
  */
 export function cancelChange(topology: Topology): Transition {
-  const { phase, change } = topology;
+  const { phase, members, read, other, change, lost } = topology;
   if (phase === 'steady') {
     if (change?.isCancelled) return { topology, warnings: [] };
     throw invalidRequest('there is no change in progress to cancel');
@@ -177,10 +179,15 @@ export function cancelChange(topology: Topology): Transition {
       'the change in progress has finished copying: it can no longer be cancelled, and completes soon',
     );
   }
-  if (!topology.members.some(({ id }) => topology.read.has(id))) {
+  if (!members.some(({ id }) => read.has(id))) {
     throw invalidRequest('none of the members from before the change is left: it cannot be cancelled');
   }
-  return { topology: rollBack(topology, [], epochAfter(topology)), warnings: [] };
+  const epoch = epochAfter(topology);
+  const next =
+    mayFollowSwitch(topology) && !mustRollBack(topology)
+      ? new Topology({ epoch, phase, members, read, other, change: { ...change!, isCancelled: true }, lost })
+      : rollBack(topology, [], epoch);
+  return { topology: next, warnings: [] };
 }
 
 /**
@@ -357,7 +364,7 @@ function removeMembers(topology: Topology, ids: readonly string[], origin: Chang
     return { topology: next, warnings: replicationWarnings(next) };
   }
   const without = markGone(topology, lost, epoch);
-  if (without.phase === 'switch' || !mustRollBack(without) || isReturningFromSwitch(topology))
+  if (without.phase === 'switch' || !mustRollBack(without) || mayFollowSwitch(topology))
     return { topology: without, warnings: [] };
   // All members know the previous epoch, so this one can roll back immediately. A member that was being
   // replaced is reinstated, and can be replaced again.

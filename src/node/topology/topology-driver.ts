@@ -100,8 +100,8 @@ export class TopologyDriver {
   /** Since when the next epoch has been due. It is not proposed before `#nextAt`. */
   #dueSince: number | undefined = undefined;
   #nextAt = 0;
-  /** Cached result of `cannotFinish` for the topology checked last. */
-  #checked: { readonly of: Topology; readonly cannotFinish: boolean } | undefined = undefined;
+  /** Cached result of `#rollsBackAtOnce` for the topology checked last. */
+  #checked: { readonly of: Topology; readonly result: boolean } | undefined = undefined;
 
   constructor(context: NodeContext, random: Random, actions: DriverActions) {
     this.#context = context;
@@ -245,13 +245,15 @@ export class TopologyDriver {
     // A return to the former replica sets is also compatible with the previous epoch, so members may skip the
     // current one.
     if (request.kind === 'cancel' && next.phase === 'steady' && !mayFollowSwitch(topology)) return true;
-    if (
-      request.kind === 'cancel' &&
-      isReturningFromSwitch(topology) &&
-      !this.#areSettled &&
-      now < queued.confirmUntil
-    )
+    if (request.kind === 'cancel' && isReturningFromSwitch(topology) && !this.#areSettled) {
+      const unsettled = topology.members.map(({ id }) => id).filter((id) => !this.#isSettled(id));
+      const message =
+        'the change is being rolled back, and ends once the old replicas have all writes, which is not confirmed for ' +
+        `${unsettled.join(', ')}: wait for it, or remove it if it will not come back`;
+      if (now >= queued.confirmUntil)
+        this.#answer(queued, new CodedError('quorum-unreachable', 'unknown', message));
       return false;
+    }
     // Replica sets do not change in `enrol`, so a joining node, which may never start, need not know the
     // epoch.
     const expected = topology.phase === 'enrol' ? topology.joiningNodes : [];
@@ -358,7 +360,7 @@ export class TopologyDriver {
     const isUrgent =
       phase === 'steady' ||
       this.#actions.mustRenew() ||
-      (!hasNoDepartedReplicas && this.#cannotFinish(topology) && !isReturningFromSwitch(topology));
+      (!hasNoDepartedReplicas && this.#rollsBackAtOnce(topology));
     return isUrgent && doAllKnowEpoch(this.#context);
   }
 
@@ -386,16 +388,16 @@ export class TopologyDriver {
     }
   }
 
-  /** Returns true if the change cannot finish. Cached per epoch, since it examines all partitions. */
-  #cannotFinish(topology: Topology): boolean {
+  /** Returns true if the change cannot finish, and the epoch need not settle. Cached, since it examines all partitions. */
+  #rollsBackAtOnce(topology: Topology): boolean {
     if (this.#checked?.of !== topology)
-      this.#checked = { of: topology, cannotFinish: mustRollBack(topology) };
-    return this.#checked.cannotFinish;
+      this.#checked = { of: topology, result: mustRollBack(topology) && !isReturningFromSwitch(topology) };
+    return this.#checked.result;
   }
 
   #nextEpoch(): Topology | undefined {
     const { topology, wall } = this.#context;
-    if (topology.phase !== 'steady' && (this.#areSettled || this.#cannotFinish(topology))) {
+    if (topology.phase !== 'steady' && (this.#areSettled || this.#rollsBackAtOnce(topology))) {
       return advanceEpoch(topology);
     }
     const next = removeGhosts(topology, this.#randomId(), wall());

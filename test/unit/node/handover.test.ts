@@ -2,11 +2,19 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { REQUEST_DEFAULTS } from '../../../src/node/api/api.ts';
+import { ConnectionOrder } from '../../../src/node/api/connection-order.ts';
+import { Overlay } from '../../../src/node/groups/leader/overlay.ts';
 import { slotOf, WIDE_SLOT } from '../../../src/ring/slots.ts';
+import { rowKeyOf } from '../../../src/rows/key.ts';
+import { forceRemove } from '../../../src/topology/changes.ts';
+import { encodeTopology } from '../../../src/topology/codec.ts';
+import type { TopologyRequest } from '../../../src/topology/request.ts';
 import type { Topology } from '../../../src/topology/topology.ts';
-import { PumpedCluster } from '../../support/pumped-cluster.ts';
+import { writeTopology } from '../../../src/wire/topology-messages.ts';
+import { PumpedCluster, textOf } from '../../support/pumped-cluster.ts';
 import { PumpedClient, shown } from '../../support/pumped-commands.ts';
-import { advanceUntil, deliverOne } from '../../support/pumped-faults.ts';
+import { advanceUntil, cutBetween, deliverOne } from '../../support/pumped-faults.ts';
 import { elect, leaderOf } from '../../support/pumped-logs.ts';
 import { OPERATIONS } from '../../support/scripts.ts';
 import { beginCopy } from '../../support/topologies.ts';
@@ -69,6 +77,116 @@ describe('a moving partition', () => {
     assert.match(shown(read), /^\*2\|\$1\|(\d)\|\$1\|\1\|$/);
     cluster.finish();
   });
+
+  it('is not updated from the overlay of its former leader, which borrows it while its disk is stalled', () => {
+    const { cluster, keys, wide } = copying();
+    const near = keys.find(({ from, to }) => from === wide && to === undefined)!.key;
+    const leader = leaderOf(cluster, near)!;
+    const moving = keys.find(({ from, to }) => from === wide && to && to.candidates[0] !== leader)!;
+    const [key, owner] = [moving.key, moving.to!.candidates[0]!];
+    const [client, other] = [new PumpedClient(cluster, leader), new PumpedClient(cluster, owner)];
+    // The disk stores the epoch `switch`, and nothing after it.
+    const { storage, events } = cluster.seat(leader);
+    events.push = (event) => {
+      storage.automatic &&= event !== 'topology-learned';
+      return 0;
+    };
+    advanceUntil(cluster, () => !storage.automatic);
+    assert.equal(client.askAndWait(`INCR ${key}`), ':1|');
+    storage.complete();
+    assert.equal(other.askAndWait(`GET ${key}`), '$1|1|');
+    advanceUntil(cluster, () => cluster.ids.every((id) => cluster.node(id).topology.phase === 'switch'));
+    cluster.advance(100);
+    cluster.hold(leader, owner);
+    const exec = ['MULTI', `INCR ${near}`, `INCR ${key}`, 'EXEC'].map((line) => client.send(line)).at(-1)!;
+    cluster.pump();
+    const { length } = cluster.waiting(leader, owner);
+    // The copy of the increment queues behind that of another key.
+    assert.equal(other.ask(`SET {${key}}other 1`), '+OK|');
+    assert.equal(other.ask(`INCR ${key}`), ':2|');
+    for (let left = length; left > 0; left--) cluster.deliver(leader, owner);
+    cluster.advance(150);
+    storage.automatic = true;
+    storage.complete();
+    cluster.releaseAll();
+    advanceUntil(cluster, () => !exec.pending);
+    assert.equal(shown(exec), '*2|:1|:3|');
+  });
+});
+
+describe('a borrowed row that an older one keeps in the overlay', () => {
+  it('no longer counts as the latest version once it is delivered', () => {
+    const overlay = new Overlay();
+    const rowKey = rowKeyOf('key');
+    const rowOf = (byte: number) => ({ rowKey, row: Uint8Array.of(byte), base: undefined, isSiteRow: false });
+    const [own, first, second] = [rowOf(1), rowOf(2), rowOf(3)];
+    for (const row of [own, first, second]) overlay.add(row, 1, -1);
+    overlay.remove([first]);
+    assert.equal(overlay.get(rowKey)!.derivedAt, -1);
+    overlay.remove([second]);
+    assert.equal(overlay.get(rowKey)!.derivedAt, undefined);
+  });
+});
+
+describe('a change that is forced back to `copy` while others are in `switch`', () => {
+  const [old, next] = [
+    ['n1', 'n2', 'n3'],
+    ['n4', 'n5', 'n6'],
+  ];
+
+  /** n4 has acknowledged a write that the old group lacks, and cannot deliver it. */
+  function forced(): TwoLists {
+    const cluster = new TwoLists(3, options, { old, next, members: [...old, ...next, 'n7'] });
+    cluster.kill('n7');
+    const client = new PumpedClient(cluster, 'n4');
+    assert.equal(client.askAndWait('SET key old'), '+OK|');
+    cluster.advance(50);
+    for (const from of next) for (const to of old) cluster.hold(from, to);
+    assert.equal(client.askAndWait('SET key new'), '+OK|');
+    const value = encodeTopology(forceRemove(cluster.epochs[1]!, ['n7'], 2, 0).topology);
+    for (const id of [...old, ...next]) {
+      for (const to of old) if (next.includes(id)) cluster.drop(id, to);
+      cluster.node(id).frame(
+        'n7',
+        cluster.forge('n7', id, (writer) => writeTopology(writer, value)),
+      );
+    }
+    cluster.pump();
+    for (const from of ['n5', 'n6']) for (const to of old) cluster.release(from, to);
+    return cluster;
+  }
+
+  function ask(cluster: TwoLists, request: TopologyRequest) {
+    const call = cluster.call<never>(request.kind);
+    cluster.node('n5').changeTopology(request, call.done);
+    return call;
+  }
+
+  it('can be cancelled', () => {
+    const cluster = forced();
+    const cancel = ask(cluster, { kind: 'cancel' });
+    cluster.advance(300, 10);
+    for (const to of old) cluster.drop('n4', to);
+    cluster.releaseAll();
+    advanceUntil(cluster, () => cancel.isDone);
+    assert.equal(cancel.error, undefined);
+    const { phase, read } = cancel.value as Topology;
+    assert.deepEqual([phase, read.preferenceListOfPartition(0)], ['steady', old]);
+    assert.equal(new PumpedClient(cluster, 'n1').askAndWait('GET key'), '$3|new|');
+  });
+
+  it('stays in `copy` after a cancel until the new group has delivered its rows back', () => {
+    const cluster = forced();
+    for (const id of ['n4', 'n6']) cluster.kill(id);
+    const cancel = ask(cluster, { kind: 'cancel' });
+    advanceUntil(cluster, () => cancel.isDone);
+    assert.match(cancel.error!.message, /is being rolled back/);
+    assert.equal(cluster.node('n5').topology.phase, 'copy');
+    cluster.releaseAll();
+    for (const id of ['n4', 'n6']) cluster.restart(id, undefined, cluster.node('n5').topology);
+    advanceUntil(cluster, () => cluster.node('n1').topology.phase === 'steady', 10_000);
+    assert.equal(new PumpedClient(cluster, 'n1').askAndWait('GET key'), '$3|new|');
+  });
 });
 
 describe('a read between two writes of a pipeline', () => {
@@ -90,5 +208,25 @@ describe('a read between two writes of a pipeline', () => {
     cluster.releaseAll();
     advanceUntil(cluster, () => answers.every(({ pending }) => !pending));
     assert.deepEqual(answers.map(shown), ['+OK|', '$1|1|', '+OK|']);
+  });
+
+  it('does not fall back to plain quorums, which may have the second', () => {
+    const cluster = new TwoLists(1, { ...options, policy: 'PA/EC' });
+    elect(cluster, 'n1', 'key');
+    cluster.mustWrite('n4', 'key', '0');
+    const ordered = { ...REQUEST_DEFAULTS, order: new ConnectionOrder() };
+    cluster.hold('n1', 'n4');
+    const first = cluster.write('n4', 'key', '1', ordered);
+    cluster.pump();
+    const read = cluster.read('n4', 'key', ordered);
+    const second = cluster.write('n4', 'key', '2', ordered);
+    cluster.advance(50);
+    while (!first.isDone) cluster.deliver('n1', 'n4');
+    cutBetween(cluster, 'n4', 'n1', 'n2');
+    cluster.advance(100);
+    cluster.releaseAll();
+    cluster.healAll();
+    advanceUntil(cluster, () => read.isDone && second.isDone);
+    assert.deepEqual([textOf(read.value), second.error], ['1', undefined]);
   });
 });

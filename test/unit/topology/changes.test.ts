@@ -11,6 +11,7 @@ import {
   cancelChange,
   FORCED_EPOCHS,
   forceRemove,
+  isReturningFromSwitch,
   mustRollBack,
   removeGhosts,
 } from '../../../src/topology/changes.ts';
@@ -453,6 +454,12 @@ test('a newcomer that is lost by force is not waited for', () => {
     assert.deepEqual([back.phase, ids(back), back.ghosts], ['steady', ['n1', 'n2', 'n3'], []]);
     assert.equal(back.change!.isCancelled, true);
   }
+});
+
+test('the loss of a joining node does not end a forced `copy` at once, since others may be in `switch`', () => {
+  const copy = advanceEpoch(begin(foundingOfCount(4), { kind: 'join', member: memberOf(5) }));
+  const without = begin(forceRemove(copy, ['n1'], 3, 0).topology, { kind: 'remove', ids: ['n5'] });
+  assert.deepEqual([without.phase, isReturningFromSwitch(without)], ['copy', true]);
 });
 
 test('a newcomer goes on alone when all the others are lost by force', () => {
