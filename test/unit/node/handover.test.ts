@@ -230,3 +230,25 @@ describe('a read between two writes of a pipeline', () => {
     assert.deepEqual([textOf(read.value), second.error], ['1', undefined]);
   });
 });
+
+describe('requests that wait for those of an earlier epoch', () => {
+  it('are not overtaken by one that the failure of the first sets off', () => {
+    const cluster = new TwoLists(1, options);
+    elect(cluster, 'n1', 'key');
+    cluster.mustWrite('n4', 'key', '0');
+    const ordered = { ...REQUEST_DEFAULTS, order: new ConnectionOrder() };
+    cluster.hold('n1', 'n4');
+    cluster.write('n4', 'key', '1', ordered);
+    cluster.pump();
+    cluster.learn(2);
+    const late = cluster.call<never>('late read', () => cluster.write('n4', 'key', '3', ordered));
+    cluster.node('n4').read('key', { ...ordered, timeoutMs: 1 }, late.done);
+    cluster.write('n4', 'key', '2', ordered);
+    cluster.advanceClocks(2);
+    cluster.releaseAll();
+    cluster.pump();
+    cluster.finish();
+    assert.equal(late.error?.code, 'deadline-exceeded');
+    assert.equal(cluster.mustRead('n4', 'key'), '3');
+  });
+});

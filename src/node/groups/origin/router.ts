@@ -107,7 +107,8 @@ export class Router implements StreamListener, Scheduled {
     this.#context.inFlight.sharedCount++;
     request.isCounted = true;
     if (order?.requests === 0) order.epoch = this.#context.topology.epoch;
-    if (order === undefined || order.epoch === this.#context.topology.epoch) this.#begin(request);
+    if (order === undefined || order.epoch === this.#context.topology.epoch)
+      this.#dispatch(this.#linked(request));
     else order.later.push(request);
     if (request.phase === 'waiting' && request.deadline < Number.POSITIVE_INFINITY) this.#timed.add(request);
   }
@@ -148,7 +149,8 @@ export class Router implements StreamListener, Scheduled {
     request.deadline = now + lane.admission.timeoutMs(options, bytes, operation.args.length);
   }
 
-  #begin(request: LogRequest): void {
+  /** Gives a request its place among those of its connection. */
+  #linked(request: LogRequest): LogRequest {
     const { lane, operation, options } = request;
     const home = this.#ownerOf(request, request.slot);
     const maySpan = options.spansSlots === true && this.#environment.layout.groups.size > 1;
@@ -165,7 +167,7 @@ export class Router implements StreamListener, Scheduled {
       request.mayReadLocally = keys.length > 1 && keys.length <= snapshotKeysMax;
     }
     if (options.order !== undefined) request.link(options.order, request.mayBorrow ? 0 : (home?.number ?? 0));
-    this.#dispatch(request);
+    return request;
   }
 
   #ownerOf({ plans }: LogRequest, slot: number): Group | undefined {
@@ -471,8 +473,9 @@ export class Router implements StreamListener, Scheduled {
       if (next?.phase === 'waiting') this.#retry(next);
       if (order.requests === 0 && order.later.length > 0) {
         order.epoch = this.#context.topology.epoch;
+        // One that failed at once could set off a new request, ahead of the rest.
         for (const later of order.later.splice(0) as LogRequest[])
-          if (later.phase === 'waiting') this.#begin(later);
+          if (later.phase === 'waiting') this.#retry(this.#linked(later));
       }
     }
     request.done(error && withOutcome(error, operation.isReadOnly, request.isInDoubt), reply, progress);
