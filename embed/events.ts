@@ -5,7 +5,7 @@ import type { Log, LogFields, LogLevel } from '../src/ports/log.ts';
 
 /** The events of an embedded node and their payloads. */
 export interface NodeEvents {
-  /** The node's storage failed. All calls are rejected from now on, and the node shuts down. Emitted once. */
+  /** The node's storage failed, or it must be created again. It rejects all calls from now on, and shuts down. */
   failed: { readonly reason: string };
   /** A member became reachable (`live` is true) or unreachable from this node. */
   member: { readonly id: string; readonly live: boolean; readonly reason: string };

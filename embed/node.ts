@@ -72,6 +72,10 @@ export class EmbeddedNode<T> extends LocalSpace<T> {
     this.#messages = new LocalMessages(running.node.pubsub);
     this.#defaults = options;
     running.failed.then((reason) => this.#onStorageFailure(reason));
+    running.mustRestart.then((reason) => {
+      this.#closing ??= this.#close(0, reason).catch(() => {});
+      this.#emitter.emit('failed', { reason });
+    });
     running.departed.then(({ kind }) => {
       this.#closing ??= this.#close(1000, kind === 'left' ? 'it has left the cluster' : 'it was removed');
     });

@@ -12,10 +12,8 @@ export const EXIT = {
    * proceed.
    */
   storageLost: 3,
-  /**
-   * Storage failed at run time (an I/O or fsync error). Restart the node: it verifies its data on startup.
-   */
-  storageFailed: 4,
+  /** Start the node again: its storage failed at run time (an I/O or fsync error), or it has adopted its peers' ring. */
+  restart: 4,
   /** The node was decommissioned or removed from its cluster. Restarting it does not help. */
   notMember: 5,
   /** A bug in Dure. */

@@ -16,7 +16,10 @@ import { readIdentity, writeIdentity } from './identity-file.ts';
 /** The node must start again, with the released table. */
 export class ReleasedClusterError extends Error {
   constructor() {
-    super("its empty storage was set up for a new cluster, but its peers have an earlier release's ring");
+    super(
+      "this node assumed a new cluster, but its peers have an earlier release's ring; no data is lost or damaged; " +
+        'start it again, and it uses their ring',
+    );
   }
 }
 

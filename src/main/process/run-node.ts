@@ -54,7 +54,11 @@ export async function runNode(
       reason,
       meaning: 'this node exits; after a restart it verifies its data and rebuilds from its peers',
     });
-    stop('its storage failed', EXIT.storageFailed);
+    stop('its storage failed', EXIT.restart);
+  });
+  node.mustRestart.then((reason) => {
+    log.write('warn', 'restart-needed', { reason });
+    stop('it must be started again', EXIT.restart);
   });
   // The parent expects requests to succeed once the node is ready, so wait for the peers first.
   if (process.send !== undefined) {
