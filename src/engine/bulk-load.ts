@@ -62,8 +62,11 @@ export function* bulkLoad(options: BulkLoadOptions): Job {
 
 /** Returns the key at which to resume an earlier load. */
 function resumeKey(tree: LsmTree): ByteString {
-  const last = tree.state.runs[0]?.cursor('\xff\xff', 'backward').key;
-  return last === undefined ? '' : successorOf(last);
+  const [run] = tree.state.runs;
+  let last = run?.tables.at(-1)?.firstKey;
+  if (run === undefined || last === undefined) return '';
+  for (const cursor = run.cursor(last, true); cursor.key !== undefined; cursor.next()) last = cursor.key;
+  return successorOf(last);
 }
 
 /** Loads one chunk. Returns the start key of the next one, or undefined at the end. */

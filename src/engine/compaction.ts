@@ -33,10 +33,10 @@ export function* compact(context: JobContext, { first, count }: CompactionWindow
   const isResumed = from !== '';
   const tables = isResumed ? runs[afterInputs]!.tables : [];
   const older = runs.slice(isResumed ? afterInputs + 1 : afterInputs);
-  const cursors = inputs.map((run) => run.cursor(from, 'forward', true));
+  const cursors = inputs.map((run) => run.cursor(from, true));
   let writer: SSTableWriter | undefined;
   let rows = 0;
-  let next = nextCursor(cursors, 'forward');
+  let next = nextCursor(cursors);
   while (next !== undefined && (writer === undefined || writer.bytes < tableBytes)) {
     // A deletion marker can be dropped if there is no older run.
     if (!next.row.isDeleted || older.length > 0) {
@@ -44,7 +44,7 @@ export function* compact(context: JobContext, { first, count }: CompactionWindow
       writer.copy(next.key!, next.row);
     }
     next.next();
-    next = nextCursor(cursors, 'forward');
+    next = nextCursor(cursors);
     if (++rows % rowsPerYield !== 0) continue;
     yield rowsPerYield;
     if (writer !== undefined) yield* writer.drain();

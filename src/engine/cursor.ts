@@ -2,8 +2,6 @@
 
 import type { ByteString } from '../base/bytes.ts';
 
-export type Direction = 'forward' | 'backward';
-
 export interface Cursor {
   /** The current key; undefined once the cursor is exhausted. */
   readonly key: ByteString | undefined;
@@ -15,13 +13,13 @@ export interface Cursor {
  * first cursor wins and the others are advanced, so with cursors ordered newest first, newer rows shadow
  * older ones.
  */
-export function nextCursor<C extends Cursor>(cursors: readonly C[], direction: Direction): C | undefined {
+export function nextCursor<C extends Cursor>(cursors: readonly C[]): C | undefined {
   let best: C | undefined;
   let bestKey = '';
   for (const cursor of cursors) {
     const key = cursor.key;
     if (key === undefined) continue;
-    if (best === undefined || (direction === 'forward' ? key < bestKey : key > bestKey)) {
+    if (best === undefined || key < bestKey) {
       best = cursor;
       bestKey = key;
     } else if (key === bestKey) cursor.next();

@@ -48,7 +48,7 @@ export function* flushMemtable(
   const find = sequentialFinder(yield* context.tables.open(tree.runs), host.store);
   let rows = 0;
   let reads = host.fileReads;
-  for (const cursor = memtable.cursor('', 'forward'); cursor.key !== undefined; cursor.next()) {
+  for (const cursor = memtable.cursor(''); cursor.key !== undefined; cursor.next()) {
     const { key, row, value } = cursor;
     const old = find(key);
     if (old !== undefined) accounting.drop(key, old);

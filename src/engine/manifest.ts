@@ -80,21 +80,14 @@ const stepCost = 200;
 /** The manifest is read before the store id is known. */
 const salt = saltOf(0, 1);
 
-export function isManifestName(name: string): boolean {
-  return (fileNames as readonly string[]).includes(name);
-}
-
 export class ManifestFiles {
   /** The newest intact version, if any. */
   readonly found: Manifest | undefined;
-  /** True if a manifest file existed, intact or not. */
-  readonly existed: boolean;
   readonly #files: readonly DiskFile[];
 
   /** Opens or creates both files. */
   constructor(disk: Disk) {
     const names = disk.list();
-    this.existed = names.some(isManifestName);
     this.#files = fileNames.map((name) => (names.includes(name) ? disk.open(name) : disk.create(name)));
     for (const file of this.#files) {
       // Leftovers of an older, longer version come after both copies, so the first frame is the newest.

@@ -10,7 +10,7 @@
 import { type ByteString, byteString, isTextAt } from '../base/bytes.ts';
 import type { PackedKey } from '../base/packed-key.ts';
 import { RowIndex } from '../base/row-index.ts';
-import type { Cursor, Direction } from './cursor.ts';
+import type { Cursor } from './cursor.ts';
 import { type IsBefore, mergeRowsInto, sortRows } from './ordered-keys.ts';
 import { PackedRows } from './packed-rows.ts';
 import { prefixOf } from './prefix.ts';
@@ -230,17 +230,14 @@ export class Memtable {
     counts[2 * (prefix & 0xff) + 1]! += delta;
   }
 
-  /**
-   * Returns a cursor at the first key at or above `from`, or going `backward`, at the last key below it.
-   * Valid until a key is added.
-   */
-  cursor(from: ByteString, direction: Direction): MemtableCursor {
-    return new MemtableCursor(this, from, direction);
+  /** Returns a cursor at the first key at or above `from`. Valid until a key is added. */
+  cursor(from: ByteString): MemtableCursor {
+    return new MemtableCursor(this, from);
   }
 
   /** Returns the next prefix in use; see `PrefixSet`. */
-  nextPrefix(prefix: number, step: 1 | -1): number {
-    return this.#rows.prefixes.next(prefix, step);
+  nextPrefix(prefix: number): number {
+    return this.#rows.prefixes.next(prefix);
   }
 
   /** Returns the rows of a prefix in key order. */
@@ -266,19 +263,16 @@ export class MemtableCursor implements Cursor {
   /** The current row. */
   row = -1;
   readonly #table: Memtable;
-  readonly #step: 1 | -1;
   #prefix: number;
   #rows: readonly number[];
   #at: number;
 
-  constructor(table: Memtable, from: ByteString, direction: Direction) {
+  constructor(table: Memtable, from: ByteString) {
     this.#table = table;
-    this.#step = direction === 'forward' ? 1 : -1;
     this.#prefix = prefixOf(from);
     this.#rows = table.rowsOf(this.#prefix);
-    const below = this.#rowsBelow(from);
-    this.#at = direction === 'forward' ? below : below - 1;
-    this.#setCountDelta();
+    this.#at = this.#rowsBelow(from);
+    this.#settle();
   }
 
   /** Undefined for a deletion. */
@@ -287,8 +281,8 @@ export class MemtableCursor implements Cursor {
   }
 
   next(): void {
-    this.#at += this.#step;
-    this.#setCountDelta();
+    this.#at++;
+    this.#settle();
   }
 
   #rowsBelow(key: ByteString): number {
@@ -302,13 +296,13 @@ export class MemtableCursor implements Cursor {
     return low;
   }
 
-  #setCountDelta(): void {
-    if (this.#at < 0 || this.#at >= this.#rows.length) {
-      const prefix = this.#table.nextPrefix(this.#prefix + this.#step, this.#step);
+  #settle(): void {
+    if (this.#at >= this.#rows.length) {
+      const prefix = this.#table.nextPrefix(this.#prefix + 1);
       // Every prefix in the set has at least one row.
       this.#rows = prefix < 0 ? [] : this.#table.rowsOf(prefix);
       if (prefix >= 0) this.#prefix = prefix;
-      this.#at = this.#step > 0 ? 0 : this.#rows.length - 1;
+      this.#at = 0;
     }
     const row = this.#rows[this.#at];
     this.key = row === undefined ? undefined : this.#table.keyOf(row);

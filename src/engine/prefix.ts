@@ -22,18 +22,13 @@ export class PrefixSet {
     this.bits[prefix >>> 5]! |= 1 << (prefix & 31);
   }
 
-  /**
-   * Returns the first prefix at or above `prefix`, or with a step of -1 the last at or below it; -1 if there
-   * is none.
-   */
-  next(prefix: number, step: 1 | -1): number {
-    if (prefix < 0 || prefix > 0xffff) return -1;
-    const bit = prefix & 31;
-    let mask = step > 0 ? -1 << bit : -1 >>> (31 - bit);
-    for (let word = prefix >>> 5; word >= 0 && word < wordCount; word += step) {
+  /** Returns the first prefix at or above `prefix`, or -1. */
+  next(prefix: number): number {
+    let mask = -1 << (prefix & 31);
+    for (let word = prefix >>> 5; word < wordCount; word++) {
       const found = this.bits[word]! & mask;
       mask = -1;
-      if (found !== 0) return word * 32 + 31 - Math.clz32(step > 0 ? found & -found : found);
+      if (found !== 0) return word * 32 + 31 - Math.clz32(found & -found);
     }
     return -1;
   }
@@ -66,8 +61,8 @@ export class PrefixCounts {
 
   /** Returns the first prefix at or above `prefix` that has rows, or -1. */
   next(prefix: number): number {
-    let next = this.used.next(prefix, 1);
-    while (next >= 0 && this.numbers[next] === 0) next = this.used.next(next + 1, 1);
+    let next = this.used.next(prefix);
+    while (next >= 0 && this.numbers[next] === 0) next = this.used.next(next + 1);
     return next;
   }
 }

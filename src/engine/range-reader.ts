@@ -3,14 +3,14 @@
 import { BYTES_EMPTY, type ByteString } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import type { RangeQuery, StorageEntry } from '../ports/storage.ts';
-import { type Direction, nextCursor } from './cursor.ts';
+import { nextCursor } from './cursor.ts';
 import type { LsmTree, TreeState } from './lsm-tree.ts';
 import { MemtableCursor, type OrderedMemtable } from './memtable.ts';
 import type { RunCursor } from './sorted-run.ts';
 
 /**
- * Returns the first entries of a range in key order, or going `backward`, the last ones. A damaged value is
- * returned empty, so that the caller can repair the row and still sees the others.
+ * Returns the first entries of a range in key order. A damaged value is returned empty, so that the caller
+ * can repair the row and still sees the others.
  * @param memtables newest first
  * @param state the tree's current state, or that of a snapshot
  */
@@ -19,20 +19,17 @@ export function readEntries(
   tree: LsmTree,
   state: TreeState,
   { from, to, limit, bytesMax = Number.POSITIVE_INFINITY, headsOnly = false }: RangeQuery,
-  direction: Direction,
 ): StorageEntry[] {
-  const isForward = direction === 'forward';
-  const start = isForward ? from : to;
   const cursors: (MemtableCursor | RunCursor)[] = [
-    ...memtables.map((memtable) => memtable.cursor(start, direction)),
-    ...state.runs.map((run) => run.cursor(start, direction)),
+    ...memtables.map((memtable) => memtable.cursor(from)),
+    ...state.runs.map((run) => run.cursor(from)),
   ];
   const entries: StorageEntry[] = [];
   let bytes = 0;
   while (entries.length < limit) {
-    const next = nextCursor(cursors, direction);
+    const next = nextCursor(cursors);
     const key = next?.key;
-    if (next === undefined || key === undefined || (isForward ? key >= to : key < from)) break;
+    if (next === undefined || key === undefined || key >= to) break;
     const value = valueAt(next, tree, state, headsOnly);
     if (value !== undefined) {
       const isHead = headsOnly && !(next instanceof MemtableCursor) && next.row.isSeparated;

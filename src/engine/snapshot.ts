@@ -34,7 +34,7 @@ export class EngineSnapshot implements StorageSnapshot {
     if (this.#failure !== undefined) throw this.#failure;
     const tree = this.#tree;
     const before = tree.damagedReadCount;
-    const entries = readEntries(this.#memtables, tree, this.#state, query, 'forward');
+    const entries = readEntries(this.#memtables, tree, this.#state, query);
     if (tree.damagedReadCount === before) return entries;
     this.fail(new CodedError('corrupt', 'none', 'an SSTable of the snapshot is damaged'));
     throw this.#failure;

@@ -5,7 +5,7 @@
 
 import type { ByteString } from '../base/bytes.ts';
 import { murmur3 } from '../base/murmur3.ts';
-import type { Cursor, Direction } from './cursor.ts';
+import type { Cursor } from './cursor.ts';
 import type { RunInfo } from './manifest.ts';
 import { FenceKeys } from './ordered-keys.ts';
 import { ScratchBlock } from './scratch-block.ts';
@@ -50,11 +50,11 @@ export class SortedRun {
   }
 
   /**
-   * Returns a cursor at the first key at or above `from`, or going `backward`, at the last key below it.
+   * Returns a cursor at the first key at or above `from`.
    * @param bypassCache do not cache blocks; a row is then valid only until the cursor advances
    */
-  cursor(from: ByteString, direction: Direction, bypassCache = false): RunCursor {
-    return new RunCursor(this, from, direction, bypassCache);
+  cursor(from: ByteString, bypassCache = false): RunCursor {
+    return new RunCursor(this, from, bypassCache);
   }
 }
 
@@ -82,7 +82,6 @@ export class RunCursor implements Cursor {
   key: ByteString | undefined;
   #row: SSTableRow | undefined;
   readonly #run: SortedRun;
-  readonly #isForward: boolean;
   readonly #scratch: ScratchBlock | undefined;
   #table: number;
   #block: number;
@@ -90,16 +89,14 @@ export class RunCursor implements Cursor {
   #count = 0;
   #at = 0;
 
-  constructor(run: SortedRun, from: ByteString, direction: Direction, bypassCache: boolean) {
+  constructor(run: SortedRun, from: ByteString, bypassCache: boolean) {
     this.#run = run;
-    this.#isForward = direction === 'forward';
     this.#scratch = bypassCache ? new ScratchBlock() : undefined;
-    const start = this.#isForward && from < run.from ? run.from : from;
+    const start = from < run.from ? run.from : from;
     this.#table = run.tableOf(start);
     this.#block = run.tables[this.#table]?.blockOf(start) ?? 0;
     this.#load();
-    const below = rowsBelow(this.#rows, start);
-    this.#at = this.#isForward ? below : below - 1;
+    this.#at = rowsBelow(this.#rows, start);
     this.#settle();
   }
 
@@ -109,7 +106,7 @@ export class RunCursor implements Cursor {
   }
 
   next(): void {
-    this.#at += this.#isForward ? 1 : -1;
+    this.#at++;
     this.#settle();
   }
 
@@ -119,12 +116,12 @@ export class RunCursor implements Cursor {
   }
 
   #settle(): void {
-    while (this.#at < 0 || this.#at >= this.#count) {
+    while (this.#at >= this.#count) {
       if (!this.#nextBlock()) {
         this.key = undefined;
         return;
       }
-      this.#at = this.#isForward ? 0 : this.#count - 1;
+      this.#at = 0;
     }
     this.#row = new SSTableRow(this.#rows, rowStart(this.#rows, this.#count, this.#at));
     const { key } = this.#row;
@@ -134,16 +131,11 @@ export class RunCursor implements Cursor {
   /** Moves to the next block. Returns false at the end of the run. */
   #nextBlock(): boolean {
     const { tables } = this.#run;
-    if (this.#isForward) {
-      if (++this.#block >= (tables[this.#table]?.blockCount ?? 0)) {
-        this.#block = 0;
-        this.#table++;
-      }
-    } else if (--this.#block < 0) {
-      this.#table--;
-      this.#block = (tables[this.#table]?.blockCount ?? 0) - 1;
+    if (++this.#block >= (tables[this.#table]?.blockCount ?? 0)) {
+      this.#block = 0;
+      this.#table++;
     }
-    if (tables[this.#table] === undefined || this.#block < 0) return false;
+    if (tables[this.#table] === undefined) return false;
     this.#load();
     return true;
   }

@@ -37,7 +37,6 @@ import {
   type SpaceTargets,
   spaceTargets,
 } from './compaction-policy.ts';
-import type { Direction } from './cursor.ts';
 import type { IsCounted } from './flush.ts';
 import { type Job, JobRunner } from './job.ts';
 import type { LsmTree } from './lsm-tree.ts';
@@ -70,12 +69,12 @@ export interface EngineOptions {
   readonly soon?: (run: () => void) => void;
   /** See `JobRunner`. */
   readonly clock?: () => number;
-  /** The size of a WAL file. Other file sizes derive from it. */
+  /** The size of a WAL file (default 32 MiB). Up to five may be in memory. Other file sizes derive from it. */
   readonly logBytes?: number;
   /** Live bytes above which the store counts as large; see `largeStoreWalFiles`. */
   readonly largeBytes?: number;
   readonly space?: SpacePolicy;
-  /** The sizes of the block cache and the row cache. */
+  /** The sizes of the block cache and the row cache (default 64 MiB each). */
   readonly blockCacheBytes?: number;
   readonly rowCacheBytes?: number;
   /** The maximum bytes of queued writes; further writes are rejected. */
@@ -338,14 +337,13 @@ export class EngineStorage implements Storage, Prefetcher {
 
   /**
    * Reads a range synchronously, ignoring batches that are still queued for the WAL.
-   * @param direction `backward` returns the last entries, in descending order
    * @throws CodedError
    */
-  readRange(query: RangeQuery, direction: Direction = 'forward'): StorageEntry[] {
+  readRange(query: RangeQuery): StorageEntry[] {
     assert(query.limit >= 1 && query.limit <= 10_000, 'a range asks for 1 to 10,000 entries');
     if (this.#failure !== undefined) throw this.#failure;
     const tree = this.#tree;
-    return this.#checkedRead(() => readEntries(this.#memtables(), tree, tree.state, query, direction));
+    return this.#checkedRead(() => readEntries(this.#memtables(), tree, tree.state, query));
   }
 
   snapshot(): StorageSnapshot {

@@ -104,7 +104,7 @@ export function* valueLogGc(
   const writer = new ValueLogWriter(files, isLarge ? compression : undefined, accounting, tableBytes);
   const { prefixes } = rows;
   let memory = new Uint8Array(valueBytes);
-  for (let prefix = prefixes.next(0, 1); prefix >= 0; prefix = prefixes.next(prefix + 1, 1)) {
+  for (let prefix = prefixes.next(0); prefix >= 0; prefix = prefixes.next(prefix + 1)) {
     const group = rows.rowsOf(prefix);
     const keys = group.map((row) => rows.keyOf(row));
     const order = group.map((_, i) => i);

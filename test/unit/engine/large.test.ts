@@ -21,7 +21,7 @@ function readsEach(largeBytes: number): number {
   world.end();
   const options = { compression: blockCompression, cacheBytes: 2 ** 20, onLoss: () => {} };
   const { tree } = openStore(world.volume.open(), world.prng, options);
-  const entries = readEntries([], tree, tree.state, { from: '', to: '\xff', limit: rows }, 'forward');
+  const entries = readEntries([], tree, tree.state, { from: '', to: '\xff', limit: rows });
   // The last ones written are in a log still.
   assert.ok(entries.length > 0.8 * rows, `${entries.length}`);
   for (const { key, value } of entries) {

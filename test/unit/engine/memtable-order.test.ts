@@ -11,8 +11,7 @@ import { mergeRowsInto } from '../../../src/engine/ordered-keys.ts';
 
 function keysOf(table: OrderedMemtable): string[] {
   const keys: string[] = [];
-  for (const cursor = table.cursor('', 'forward'); cursor.key !== undefined; cursor.next())
-    keys.push(cursor.key);
+  for (const cursor = table.cursor(''); cursor.key !== undefined; cursor.next()) keys.push(cursor.key);
   return keys;
 }
 

@@ -55,8 +55,6 @@ function check(world: EngineWorld, model: ReadonlyMap<ByteString, Uint8Array>): 
   const found = world.engine.readRange(all).map(({ key, value }) => [key, byteString(value)]);
   const expected = entriesOf(model);
   assert.deepEqual(found, expected);
-  const back = world.engine.readRange(all, 'backward').map(({ key, value }) => [key, byteString(value)]);
-  assert.deepEqual(back, expected.reverse());
 }
 
 describe('engine against a Map', () => {
