@@ -6,7 +6,7 @@
 import zlib from 'node:zlib';
 import { byteString, bytesOf } from '../../src/base/bytes.ts';
 import { accelerateCrc32, type Crc32, crc32Short } from '../../src/base/crc32.ts';
-import { elementRowKeyOf, rowKeyOf, rowKeyUserKey } from '../../src/rows/key.ts';
+import { rowKeyOf, rowKeyUserKey } from '../../src/rows/key.ts';
 import { mergeRows } from '../../src/rows/merge.ts';
 import {
   encodeRow,
@@ -103,6 +103,6 @@ export const benchmarks: MicroBenchmark[] = [
   { name: 'rows: merge, equal stamps and bytes', run: merge(0), bytesPerIteration },
   { name: 'rows: row key of a key', run: toRowKeys(keys, rowKeyOf) },
   { name: 'rows: row key of a key with a zero byte', run: toRowKeys(keysWithZeros, rowKeyOf) },
-  { name: 'rows: row key of an element', run: toRowKeys(keys, (each) => elementRowKeyOf(each, 'field')) },
+  { name: 'rows: row key of an element', run: toRowKeys(keys, (each) => `${rowKeyOf(each)}field`) },
   { name: 'rows: key of a row key', run: backToKeys(keys) },
 ];

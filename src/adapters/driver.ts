@@ -60,8 +60,6 @@ export class NodeDriver implements EventLoop {
   #loadedTicksLeft = 0;
   #tickAt = 0;
   #lateMs = 0;
-  #lagMs = 0;
-  #iterations = 0;
   /** Called with the delay of a tick that was at least `lateReportMs` late. */
   onLate: ((milliseconds: number) => void) | undefined;
 
@@ -75,16 +73,6 @@ export class NodeDriver implements EventLoop {
   /** Delay of the latest tick. */
   get lateMs(): number {
     return this.#lateMs;
-  }
-
-  /** Event-loop lag: a moving average of the delay over about 20 ticks. */
-  get lagMs(): number {
-    return this.#lagMs;
-  }
-
-  /** Number of iterations ended since startup. */
-  get iterations(): number {
-    return this.#iterations;
   }
 
   wake(): void {
@@ -122,7 +110,6 @@ export class NodeDriver implements EventLoop {
     // Cleared first, so that work caused by this iteration schedules the next one.
     this.#scheduled = false;
     if (this.#node === undefined || this.#stopped) return;
-    this.#iterations += 1;
     this.#isAboutToFlush = true;
     this.#node.endIteration();
     this.#isAboutToFlush = false;
@@ -148,7 +135,6 @@ export class NodeDriver implements EventLoop {
     const late = Math.max(0, now - this.#tickAt - this.#intervalMs);
     this.#tickAt = now;
     this.#lateMs = late;
-    this.#lagMs += (late - this.#lagMs) / 20;
     if (late >= lateReportMs) this.onLate?.(late);
   }
 

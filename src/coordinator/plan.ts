@@ -28,9 +28,7 @@ export interface Plan extends JointMasks {
   readonly epoch: number;
   /** The replicas that serve reads, in ring order: N, or all members if there are fewer. */
   readonly replicas: readonly NodeId[];
-  /** Nodes that are only in the second replica set; empty unless the partition is being rebalanced. */
-  readonly others: readonly NodeId[];
-  /** The recipients of writes: `replicas`, then `others`. */
+  /** The recipients of writes: `replicas`, then the nodes that are only in the second replica set. */
   readonly targets: readonly NodeId[];
   /** True if the targets lie in several sites. See `policyIn`. */
   readonly isStretched: boolean;
@@ -45,7 +43,7 @@ export interface Plan extends JointMasks {
   readonly remotesLive: readonly NodeId[];
   /** The remote replicas that are considered dead or have been removed. */
   readonly remotesDead: readonly NodeId[];
-  /** Like `remotesLive`, for `others`. */
+  /** Like `remotesLive`, for the nodes that are only in the second replica set. */
   readonly othersLive: readonly NodeId[];
   /** The number of live nodes in the second replica set, including this node. */
   readonly otherLiveCount: number;
@@ -182,7 +180,6 @@ export class PlanCache {
     return {
       epoch: topology.epoch,
       replicas,
-      others,
       targets,
       isStretched,
       readMask: maskOf(replicas),

@@ -16,23 +16,13 @@ import { ByteReader, ByteWriter, byteString, equalBytes } from '../base/bytes.ts
 import { verifiedBody, withChecksum } from '../base/checksummed-record.ts';
 import { CodedError } from '../base/errors.ts';
 import { murmur3 } from '../base/murmur3.ts';
-import type { PolicyDigest } from '../wire/policy-messages.ts';
+import type { PolicyDigest, WireRule } from '../wire/policy-messages.ts';
 import { readRules, writeRules } from '../wire/policy-messages.ts';
 import { mergeRegisters, versionsOf } from './multi-value-register.ts';
-import type { Policy } from './policy.ts';
 import { SCRIPT_ENTRY_PREFIX, SCRIPT_FLUSH_ENTRY, ScriptBudget } from './script-entries.ts';
 
 /** An entry of the document. `policy` is undefined if it was unset. */
-export interface TimestampedRule {
-  readonly prefix: ByteString;
-  readonly policy: Policy | undefined;
-  /** The content of a metadata entry. */
-  readonly metadata?: Uint8Array;
-  /** The HLC time of the change, and the node that accepted it. */
-  readonly time: number;
-  readonly logical: number;
-  readonly node: ByteString;
-}
+export type TimestampedRule = WireRule;
 
 /** The most entries in a document, including unset ones. A change that would add another is rejected. */
 export const POLICY_RULES_MAX = 1000;

@@ -14,20 +14,9 @@ export class ReplicaBits {
     this.#plan = plan;
   }
 
-  has(id: NodeId): boolean {
-    return (this.#bits & bitOf(this.#plan, id)) !== 0;
-  }
-
   /** Ignores nodes that are not replicas. */
   add(id: NodeId): void {
     this.#bits |= bitOf(this.#plan, id);
-  }
-
-  /** Returns true if the node was in the set. */
-  delete(id: NodeId): boolean {
-    const bit = bitOf(this.#plan, id) & this.#bits;
-    this.#bits &= ~bit;
-    return bit !== 0;
   }
 
   /** The smaller of the counts in the two replica sets. */

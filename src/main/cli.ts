@@ -24,6 +24,7 @@ import {
   addSeedOptions,
   configOption,
   exitOnBrokenPipe,
+  flagsOf,
   type ParsedOptions,
   seedOptionsOf,
 } from './cli/options.ts';
@@ -59,18 +60,6 @@ function addSettings(command: Command, settings: readonly SettingInfo[]): Comman
   }
   // `unknownArguments` reports these together with the other problems.
   return command.allowUnknownOption().allowExcessArguments();
-}
-
-/** Returns the settings given on the command line, by flag name. */
-function flagsOf(command: Command, settings: readonly SettingInfo[]): Map<string, string> {
-  const flags = new Map<string, string>();
-  const given = command.opts<Record<string, unknown>>();
-  for (const option of command.options) {
-    const name = option.name();
-    const value = given[option.attributeName()];
-    if (typeof value === 'string' && settings.some(({ flag }) => flag === name)) flags.set(name, value);
-  }
-  return flags;
 }
 
 /** Returns a problem for each unknown flag and unexpected argument. */

@@ -79,17 +79,6 @@ export class Phi {
     if (this.phi(now) > before) this.creditPause(now - this.#lastAt, now);
   }
 
-  /** Discards the samples, because a restarted process may have different timing. */
-  restart(now: number): void {
-    this.#intervals.fill(0);
-    this.#count = 0;
-    this.#next = 0;
-    this.#sum = 0;
-    this.#squares = 0;
-    this.#beatAt = now;
-    this.#lastAt = now;
-  }
-
   /** Mean interval between signs of life, milliseconds. */
   get meanMs(): number {
     const mean = this.#count === 0 ? 0 : this.#sum / this.#count;

@@ -126,11 +126,6 @@ export class MerkleForest {
     this.#slotLeaves.fill(0);
   }
 
-  /** The slot being hashed, or -1. */
-  get slot(): number {
-    return this.#slot;
-  }
-
   /** Adds a row's hash to the slot being hashed. */
   add(bucket: number, a: number, b: number): void {
     this.#slotLeaves[bucket * 2] = this.#slotLeaves[bucket * 2]! + a;

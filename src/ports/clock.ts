@@ -5,6 +5,4 @@ export interface Clock {
   wall(): number;
   /** Milliseconds since an arbitrary origin; never decreases. For deadlines, timeouts and rates. */
   monotonic(): number;
-  /** The last reading of `monotonic`, at most about one tick old. For ages measured in seconds. */
-  coarse?(): number;
 }

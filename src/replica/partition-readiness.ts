@@ -116,13 +116,10 @@ export class PartitionReadiness {
     return true;
   }
 
-  /**
-   * Sets whether the node still has to check with its peers. With only `strict` set, just linearizable reads
-   * wait for that.
-   */
-  setUnverified(unverified: boolean, strict: boolean): void {
-    this.#isUnverified = unverified;
-    this.#isUnverifiedForLinearizable = unverified || strict;
+  /** Ends the wait for the node's check with its peers. With `exceptLinearizable`, those reads still wait. */
+  setVerified(exceptLinearizable: boolean): void {
+    this.#isUnverified = false;
+    this.#isUnverifiedForLinearizable = exceptLinearizable;
     this.#changed();
   }
 
@@ -140,10 +137,6 @@ export class PartitionReadiness {
   /** True if every partition is at `full`. */
   get isFull(): boolean {
     return this.#counts[READY_FULL] === this.#levels.length;
-  }
-
-  get isUnverified(): boolean {
-    return this.#isUnverified;
   }
 
   /** Returns the number of partitions at a level. */

@@ -47,18 +47,14 @@ export function parseInteger(
 }
 
 /** Like `parseInteger`, but always returns a bigint, for exact 64-bit arithmetic. */
-export function parseInteger64(bytes: Uint8Array, start = 0, end: number = bytes.length): bigint | undefined {
-  const value = parseInteger(bytes, start, end);
+export function parseInteger64(bytes: Uint8Array): bigint | undefined {
+  const value = parseInteger(bytes);
   return value === undefined ? undefined : BigInt(value);
 }
 
 /** Like `parseInteger`, but returns `undefined` beyond the safe integer range. */
-export function parseSafeInteger(
-  bytes: Uint8Array,
-  start = 0,
-  end: number = bytes.length,
-): number | undefined {
-  const value = parseInteger(bytes, start, end);
+export function parseSafeInteger(bytes: Uint8Array): number | undefined {
+  const value = parseInteger(bytes);
   return typeof value === 'number' ? value : undefined;
 }
 

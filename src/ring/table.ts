@@ -8,7 +8,7 @@
  * With sites, a preference list is the concatenation of the sites' own lists.
  *
  * Members are sorted by id, so that nodes in the same epoch hold identical tables. `placement.ts` computes
- * tables, and `difference.ts` compares them.
+ * tables.
  */
 
 import { byteString, utf8Bytes } from '../base/bytes.ts';
@@ -207,17 +207,6 @@ export class Table {
   /** Returns true if a node is in a slot's preference list. */
   isReplica(slot: number, id: string): boolean {
     return this.preferenceList(slot).includes(id);
-  }
-
-  /** The partitions a node holds a replica of, ascending; none for an unknown id. */
-  partitionsOf(id: string): number[] {
-    const index = this.indexOf(id);
-    const held: number[] = [];
-    if (index < 0) return held;
-    for (let partition = 0; partition < this.partitionCount; partition++) {
-      if (this.replicaIndices(partition).includes(index)) held.push(partition);
-    }
-    return held;
   }
 
   /** How many partitions each member is the primary of, by member index. */

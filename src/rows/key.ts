@@ -70,11 +70,6 @@ function rowKeyOfAny(key: ByteString): RowKey {
   return slotPrefixes[slotOf(key)]! + escapeKey(key) + keyEnd;
 }
 
-/** Returns the row key of a collection's part row. */
-export function elementRowKeyOf(key: ByteString, element: ByteString): RowKey {
-  return rowKeyOf(key) + element;
-}
-
 /** Returns true if the row key has no element. */
 export function isHeadKey(rowKey: RowKey): boolean {
   // An element never ends with a zero byte.

@@ -14,6 +14,7 @@
 import type { Socket } from 'node:net';
 import { performance } from 'node:perf_hooks';
 import { type ByteWriter, WriterFull } from '../base/bytes.ts';
+import { isWord } from '../commands/core/arguments.ts';
 import { Session, type SessionLink, type SessionOptions } from '../commands/core/session.ts';
 import { LARGE_BYTES } from '../node/api/large-values.ts';
 import type { Log, LogFields, LogLevel } from '../ports/log.ts';
@@ -83,11 +84,6 @@ const inputBytesPause = 64 * 1024;
 
 /** Maximum length of the reply queue for a callback to be queued behind it. */
 const followersMax = 32_768;
-
-const letterMask = 0x20;
-const POST = [0x70, 0x6f, 0x73, 0x74];
-const HOST = [0x68, 0x6f, 0x73, 0x74, 0x3a];
-const QUIT = [0x71, 0x75, 0x69, 0x74];
 
 export class Connection implements SessionLink, ReplySink {
   readonly session: Session;
@@ -199,11 +195,6 @@ export class Connection implements SessionLink, ReplySink {
   countRejected(): void {
     this.#host.statistics.commandsRefused++;
     this.#host.statistics.commandRefusedAt = performance.now();
-  }
-
-  /** True if the connection accepts no more commands. */
-  get closing(): boolean {
-    return this.#closing;
   }
 
   close(when: 'after-replies' | 'at-once'): void {
@@ -371,13 +362,8 @@ export class Connection implements SessionLink, ReplySink {
   /** Executes one command. Returns true if it completed synchronously. */
   #dispatch(args: readonly Uint8Array[], arrivedAt: number): boolean {
     const name = args[0]!;
-    const length = name.length;
-    if (length === 4) {
-      if (isWord(name, POST)) return this.#failHttp();
-      if (isWord(name, QUIT)) this.#closing = true;
-    } else if (length === 5 && isWord(name, HOST)) {
-      return this.#failHttp();
-    }
+    if (isWord(name, 'POST') || isWord(name, 'HOST:')) return this.#failHttp();
+    if (isWord(name, 'QUIT')) this.#closing = true;
     const ticket = this.#replies.open();
     this.session.hasMoreInput = this.#parser.bufferedBytes > 0;
     this.#host.executor.execute(this.session, args, ticket.complete);
@@ -707,14 +693,4 @@ export class Connection implements SessionLink, ReplySink {
   #log(level: LogLevel, event: string, fields: LogFields): void {
     this.#host.log.write(level, event, { client: this.session.id, address: this.session.address, ...fields });
   }
-}
-
-/** Whether `bytes` is `word` (lower case) in any case. Both have the same length. */
-function isWord(bytes: Uint8Array, word: readonly number[]): boolean {
-  for (let i = 0; i < word.length; i++) {
-    const byte = bytes[i]!;
-    const lower = byte >= 0x41 && byte <= 0x5a ? byte | letterMask : byte;
-    if (lower !== word[i]) return false;
-  }
-  return true;
 }

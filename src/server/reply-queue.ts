@@ -54,15 +54,12 @@ export class Ticket {
   }
 }
 
-/** Free tickets of all connections of a server, at most `countMax`. */
+const freeTicketsMax = 8192;
+
+/** Free tickets of all connections of a server. */
 export class TicketPool {
   #first: Ticket | undefined;
   #count = 0;
-  readonly #countMax: number;
-
-  constructor(countMax = 8192) {
-    this.#countMax = countMax;
-  }
 
   acquire(): Ticket {
     const ticket = this.#first;
@@ -78,7 +75,7 @@ export class TicketPool {
     ticket.value = undefined;
     ticket.queue = undefined;
     ticket.next = undefined;
-    if (this.#count >= this.#countMax) return;
+    if (this.#count >= freeTicketsMax) return;
     ticket.next = this.#first;
     this.#first = ticket;
     this.#count++;

@@ -26,6 +26,7 @@ import type { RingMember, Table } from '../ring/table.ts';
 /** A member of the cluster. `host` is what clients and peers dial. */
 export interface TopologyMember extends RingMember {
   readonly host: string;
+  /** It leads to this member alone, also on a machine with several processes. */
   readonly respPort: number;
   readonly peerPort: number;
   /** 0 for none. */

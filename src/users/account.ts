@@ -16,8 +16,6 @@ export class Account {
   permissions: Permissions | undefined = undefined;
   /** One rule set per concurrent version of the user. An action is allowed only if all of them allow it. */
   rules: readonly UserRules[] = [];
-  /** True once the user has been deleted. */
-  isDeleted = false;
 
   constructor(name: ByteString, rules: readonly UserRules[] = []) {
     this.name = name;
@@ -38,9 +36,8 @@ export class Account {
       : new Permissions(this.name, rules);
   }
 
-  /** Marks the user as deleted, and revokes all permissions. */
+  /** Revokes all permissions of a deleted user. */
   markDeleted(): void {
-    this.isDeleted = true;
     this.rules = [];
     this.permissions = new Permissions(this.name, []);
   }

@@ -134,7 +134,7 @@ function selectorDenial(
   return at < 0 ? undefined : { reason: 'channel', object: names[at]!, at };
 }
 
-function displayText(text: ByteString): string {
+export function displayText(text: ByteString): string {
   return utf8Text(bytesOf(text));
 }
 

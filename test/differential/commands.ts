@@ -10,12 +10,8 @@ import { connect } from 'node:net';
 import { after, before, describe, it } from 'node:test';
 import { byteString } from '../../src/base/bytes.ts';
 import { Prng } from '../../src/base/prng.ts';
-import {
-  choiceSetting,
-  fixedSetting,
-  integerSetting,
-  memorySetting,
-} from '../../src/commands/server/config-parameters.ts';
+import type { Setting } from '../../src/commands/core/server-context.ts';
+import { fixedSetting, integerSetting, memoryBytesOf } from '../../src/commands/server/config-parameters.ts';
 import { ReplyParser } from '../../src/resp/reply-parser.ts';
 import { ErrorReply, MapReply, type RespValue, SetReply, VerbatimReply } from '../../src/resp/value.ts';
 import { encoded, FakeClient, fakeServer } from '../support/fake-facts.ts';
@@ -396,3 +392,37 @@ describe('random commands get the replies of redis-server', { skip }, () => {
       await compareKeyspace(redis, onCluster(clients, redis, 2));
     }));
 });
+
+/** Creates a parameter for a size in bytes. */
+function memorySetting(name: string, get: () => number, set: (bytes: number) => void): Setting {
+  return {
+    name,
+    get: () => String(get()),
+    problem: (value) => (memoryBytesOf(value) === undefined ? 'argument must be a memory value' : undefined),
+    set: (value, done) => {
+      set(memoryBytesOf(value)!);
+      done();
+    },
+  };
+}
+
+/** Creates a parameter whose value is one of `choices`. */
+function choiceSetting(
+  name: string,
+  choices: readonly string[],
+  get: () => string,
+  set: (value: string) => void,
+): Setting {
+  return {
+    name,
+    get,
+    problem: (value) =>
+      choices.includes(value.toLowerCase())
+        ? undefined
+        : `argument(s) must be one of the following: ${choices.join(', ')}`,
+    set: (value, done) => {
+      set(value.toLowerCase());
+      done();
+    },
+  };
+}

@@ -6,11 +6,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { difference } from '../../src/ring/difference.ts';
+import { copiesOf } from '../../src/http/api/topology-plan.ts';
 import { machineCountOf, machineOf, memberIdOf, onePerMachine } from '../../src/ring/machines.ts';
 import { isCompact, place } from '../../src/ring/placement.ts';
 import type { RingMember, Table } from '../../src/ring/table.ts';
-import { fairSharesOf } from '../support/ring-balance.ts';
+import { fairSharesOf, partitionsOf } from '../support/ring-balance.ts';
 
 const machineArbitrary = fc.record({
   id: fc.string({ minLength: 1, maxLength: 12 }).map(machineOf).filter(Boolean),
@@ -106,30 +106,16 @@ test('a released table remains valid and even after any change, and can then be 
   );
 });
 
-test('a difference, applied, leads from one table to the other', () => {
+test('a plan counts the partitions that each member gains', () => {
   fc.assert(
     fc.property(changeArbitrary, ({ now, next }) => {
       const before = place(undefined, now, { partitionCount: 64 });
       const after = place(before, next);
-      const found = difference(before, after);
-      const changes = new Map(found.nodes.map((node) => [node.id, node]));
-      const ids = new Set([...now, ...next].map((member) => member.id));
-      let gained = 0;
-      for (const id of ids) {
-        const change = changes.get(id);
-        const held = new Set(before.partitionsOf(id));
-        for (const partition of change?.lost ?? []) assert.ok(held.delete(partition));
-        for (const partition of change?.gained ?? []) {
-          assert.ok(!held.has(partition));
-          held.add(partition);
-          gained++;
-        }
-        assert.deepEqual(
-          [...held].sort((a, b) => a - b),
-          after.partitionsOf(id),
-        );
+      const copies = copiesOf(before, after);
+      for (const { id } of [...now, ...next]) {
+        const gained = new Set(partitionsOf(after, id)).difference(new Set(partitionsOf(before, id)));
+        assert.equal(copies.get(id) ?? 0, gained.size);
       }
-      assert.equal(gained, found.replicasMoved);
     }),
     { numRuns: 60 },
   );

@@ -10,7 +10,6 @@ import { type ByteString, byteString, bytesOf, compareBytes, writeU32 } from '..
 import { crc32Text } from '../../src/base/crc32.ts';
 import { slotOf } from '../../src/ring/slots.ts';
 import {
-  elementRowKeyOf,
   isRowKey,
   META_PREFIX,
   type RowKey,
@@ -388,4 +387,8 @@ describe('row key', () => {
 
 function stampOf(time: number): TimestampParts {
   return { time, logical: 1, actor: 2, counter: 3 };
+}
+
+function elementRowKeyOf(key: string, element: string): string {
+  return rowKeyOf(key) + element;
 }

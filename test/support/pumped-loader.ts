@@ -5,13 +5,13 @@ import { setImmediate } from 'node:timers/promises';
 import { byteString, bytesOf } from '../../src/base/bytes.ts';
 import type { KeyPiece } from '../../src/commands/dump/items.ts';
 import { RdbWriter } from '../../src/commands/dump/rdb.ts';
-import { splitValue } from '../../src/commands/dump/split-value.ts';
 import { Loader, type SkippedKey } from '../../src/main/transfer/loader.ts';
 import { type Argument, ConnectionError } from '../../src/main/transfer/resp-connection.ts';
 import type { LoadTarget } from '../../src/main/transfer/step-sender.ts';
 import { ErrorReply, type RespValue, SimpleString } from '../../src/resp/value.ts';
 import { type Answer, fakeServer } from './fake-facts.ts';
 import { PumpedCluster, type PumpedOptions } from './pumped-cluster.ts';
+import { splitValue } from './rdb-pieces.ts';
 import { OPERATIONS } from './scripts.ts';
 
 /** The RDB types of collections that are a count followed by strings. */

@@ -6,8 +6,9 @@ import { emptySet } from '../../src/causality/version-set.ts';
 import { RdbParser, type RdbParserOptions } from '../../src/commands/dump/file-parser.ts';
 import type { KeyPiece, RdbItem, ValuePiece } from '../../src/commands/dump/items.ts';
 import { listpackValues } from '../../src/commands/dump/listpack.ts';
-import { openDump, RdbReader } from '../../src/commands/dump/rdb.ts';
-import { splitValue } from '../../src/commands/dump/split-value.ts';
+import { openDump, RdbError, RdbReader } from '../../src/commands/dump/rdb.ts';
+import { scanPieces } from '../../src/commands/dump/split-value.ts';
+import { PIECE_BYTES } from '../../src/commands/dump/value-scanner.ts';
 import { readValue } from '../../src/commands/dump/values.ts';
 import { Collection } from '../../src/rows/collection.ts';
 import { KIND_LIST } from '../../src/rows/names.ts';
@@ -146,4 +147,18 @@ export function assertMatchesDumps(items: readonly RdbItem[], pieceBytes?: numbe
     assertPiecesOf(version, content, [...splitValue(version, content, pieceBytes)], `the dump of ${key}`);
   }
   return counts;
+}
+
+/**
+ * Yields the pieces of a value. Like RESTORE, it ignores bytes after the value.
+ * @param value the type byte and the value
+ * @throws RdbError if the value is malformed, too large, or of a type that Dure lacks
+ */
+export function* splitValue(
+  version: number,
+  value: Uint8Array,
+  pieceBytes: number = PIECE_BYTES,
+): Generator<ValuePiece> {
+  const problem = yield* scanPieces(version, value, pieceBytes);
+  if (problem !== undefined) throw new RdbError(problem.detail);
 }

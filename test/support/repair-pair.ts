@@ -189,7 +189,6 @@ export class Pair {
     let ended: { error: CodedError | undefined; outcomes: readonly PartitionOutcome[] } | undefined;
     const session = new RepairSession(
       {
-        self: from.id,
         peer: to.id,
         partitions: how.partitions ?? Array.from({ length: this.table.partitionCount }, (_, i) => i),
         wide: how.wide ?? false,

@@ -6,7 +6,6 @@
  * partition of its share.
  */
 
-import { difference } from '../../src/ring/difference.ts';
 import { Domains } from '../../src/ring/domains.ts';
 import type { Table } from '../../src/ring/table.ts';
 
@@ -78,7 +77,14 @@ function evenness(counts: readonly number[], shares: readonly number[]): Evennes
 
 /** Returns the movement between two tables, in partitions. */
 export function movementOf(before: Table, after: Table): Movement {
-  const { replicasMoved, primariesMoved } = difference(before, after);
+  let replicasMoved = 0;
+  let primariesMoved = 0;
+  for (let partition = 0; partition < after.partitionCount; partition++) {
+    const old = before.preferenceListOfPartition(partition);
+    const now = after.preferenceListOfPartition(partition);
+    replicasMoved += now.filter((id) => !old.includes(id)).length;
+    if (old[0] !== now[0]) primariesMoved++;
+  }
   const fair = fairSharesOf(after);
   return {
     replicasMoved,
@@ -108,4 +114,10 @@ function movedMin(
     lacking += Math.max(0, Math.floor(shares[index]!) - held);
   });
   return Math.max(lacking, placeCount * after.partitionCount - staying);
+}
+
+/** Returns the partitions of which a node is a replica, ascending. */
+export function partitionsOf(table: Table, id: string): number[] {
+  const all = Array.from({ length: table.partitionCount }, (_, partition) => partition);
+  return all.filter((partition) => table.preferenceListOfPartition(partition).includes(id));
 }

@@ -47,7 +47,6 @@ export interface LuaExports {
   luaL_loadbuffer(L: number, bytes: number, length: number, name: number): number;
   /** Pushes the source position of the function at that call level, such as `user_script:5:`. */
   luaL_where(L: number, level: number): void;
-  luaL_checkstack(L: number, count: number, message: number): void;
   luaL_ref(L: number, table: number): number;
   luaL_unref(L: number, table: number, reference: number): void;
   luaL_argerror(L: number, argument: number, message: number): number;
@@ -55,7 +54,6 @@ export interface LuaExports {
   lua_gettop(L: number): number;
   lua_settop(L: number, index: number): void;
   lua_insert(L: number, index: number): void;
-  lua_remove(L: number, index: number): void;
   lua_replace(L: number, index: number): void;
   lua_pushvalue(L: number, index: number): void;
   lua_checkstack(L: number, count: number): number;
@@ -63,14 +61,12 @@ export interface LuaExports {
   lua_type(L: number, index: number): number;
   lua_isnumber(L: number, index: number): number;
   lua_isstring(L: number, index: number): number;
-  lua_rawequal(L: number, a: number, b: number): number;
   lua_toboolean(L: number, index: number): number;
   lua_tonumber(L: number, index: number): number;
   /** Converts a number on the stack to a string in place. Writes the length to `length` unless that is 0. */
   lua_tolstring(L: number, index: number, length: number): number;
   lua_topointer(L: number, index: number): number;
   lua_tocfunction(L: number, index: number): number;
-  lua_objlen(L: number, index: number): number;
 
   lua_pushnil(L: number): void;
   lua_pushboolean(L: number, value: number): void;

@@ -266,9 +266,4 @@ export class LuaMachine {
     exports.setThrew(0, 0);
     return true;
   }
-
-  /** True if the memory has grown since the snapshot. */
-  get hasGrown(): boolean {
-    return this.bytes.length > this.#snapshotBytes;
-  }
 }

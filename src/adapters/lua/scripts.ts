@@ -58,9 +58,8 @@ interface Runtime {
    * library function.
    */
   readonly compiled: Map<string, number>;
-  /** Registry reference to the error handler, and the `lua_Debug` buffer that it uses. */
+  /** Registry reference to the error handler. */
   readonly handler: number;
-  readonly debug: number;
 }
 
 export class LuaScripts implements ScriptEngine<RespValue> {
@@ -176,7 +175,7 @@ export class LuaScripts implements ScriptEngine<RespValue> {
     lua.pushFunction(lua.main, (L) => this.#recordErrorLocation(lua, debug, L));
     const handler = lua.reference(lua.main);
     lua.snapshot();
-    return { lua, values, redis, json, sandbox, library, compiled: new Map(), handler, debug };
+    return { lua, values, redis, json, sandbox, library, compiled: new Map(), handler };
   }
 
   /**

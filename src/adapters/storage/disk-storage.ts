@@ -7,10 +7,7 @@
 
 import { join } from 'node:path';
 import type { CodedError } from '../../base/errors.ts';
-import type { SpacePolicy } from '../../engine/compaction-policy.ts';
-import { EngineStorage } from '../../engine/storage.ts';
-import type { Log } from '../../ports/log.ts';
-import type { Random } from '../../ports/random.ts';
+import { type EngineOptions, EngineStorage } from '../../engine/storage.ts';
 import type { Durability } from '../../ports/storage.ts';
 import { BootMarker } from './boot-marker.ts';
 import { syncPath } from './durable-file.ts';
@@ -19,21 +16,13 @@ import { clearLoss, type Loss, readLoss, writeLoss } from './loss-marker.ts';
 import { makePrivateDirectory } from './private-files.ts';
 import { ThreadWorker } from './thread-worker.ts';
 
-export interface DiskStorageOptions {
-  readonly random: Random;
-  readonly log: Log;
+type Tuning = 'logBytes' | 'space' | 'blockCacheBytes' | 'rowCacheBytes';
+
+export interface DiskStorageOptions extends Pick<EngineOptions, 'random' | 'log' | 'onFail' | Tuning> {
   /** The durability of most writes. */
   readonly durability: Durability;
   /** Unsynced commits are fsynced within this many milliseconds (default 1000). */
   readonly syncIntervalMs?: number;
-  /** The size of a WAL file (default 32 MiB). Up to five may be in memory. */
-  readonly logBytes?: number;
-  readonly space?: SpacePolicy;
-  /** The sizes of the block cache and the row cache (default 64 MiB each). */
-  readonly blockCacheBytes?: number;
-  readonly rowCacheBytes?: number;
-  /** Called with the reason when the engine fails permanently. */
-  readonly onFail?: (failure: string) => void;
 }
 
 /** Returns the directory of the engine's files. */

@@ -9,7 +9,7 @@
  * The default user exists without an entry. It has all permissions and the configured password.
  */
 
-import { type ByteString, bytesOf, equalBytes, utf8Text } from '../../base/bytes.ts';
+import { type ByteString, equalBytes } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import { packArguments, unpackArguments } from '../../base/packed-arguments.ts';
 import { versionsOf } from '../../coordinator/multi-value-register.ts';
@@ -18,6 +18,7 @@ import { TOPIC_PATTERN } from '../../node/api/pubsub.ts';
 import { Account, DEFAULT_USER } from '../../users/account.ts';
 import type { KnownCommands } from '../../users/known-command.ts';
 import { LoginThrottle } from '../../users/login-throttle.ts';
+import { displayText } from '../../users/permissions.ts';
 import { hasSpaces } from '../../users/selector.ts';
 import { mergedRules, UserRules } from '../../users/user-rules.ts';
 import { refuse } from '../core/arguments.ts';
@@ -198,10 +199,6 @@ export class UserRegistry {
     else this.#options.node.updateMetadataVersions(new Map(changes), done);
     return known.size;
   }
-}
-
-function displayText(text: ByteString): string {
-  return utf8Text(bytesOf(text));
 }
 
 /** Disconnects a client that is subscribed to a channel it may no longer access, as Redis does. */

@@ -1,7 +1,8 @@
 /** CLIENT TRACKING, CACHING, TRACKINGINFO and GETREDIR: invalidation messages for client-side caching. */
 
-import { type ByteString, byteString, bytesOf, utf8Text } from '../../base/bytes.ts';
+import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
 import { type ErrorReply, MapReply, OK, type RespValue, SetReply } from '../../resp/value.ts';
+import { displayText } from '../../users/permissions.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from '../core/arguments.ts';
 import type { Call, HandlerTable } from '../core/command.ts';
 import { errorReply } from '../core/error-replies.ts';
@@ -98,7 +99,6 @@ function overlapError(
 ): ErrorReply | undefined {
   const overlap = (one: ByteString, other: ByteString): boolean =>
     one.startsWith(other) || other.startsWith(one);
-  const displayText = (prefix: ByteString): string => utf8Text(bytesOf(prefix));
   const rule = 'Prefixes for a single client must not overlap.';
   const suspects = overlapping([...before, ...prefixes]);
   for (const [at, one] of prefixes.entries()) {

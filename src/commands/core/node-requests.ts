@@ -53,17 +53,13 @@ export function readRow(
 }
 
 /** Like `readRow`, for a string value. Replies WRONGTYPE for a key of another type. */
-export function readString(
-  call: Call,
-  then: (value: Uint8Array | undefined) => void,
-  options?: RequestOptions,
-): void {
+export function readString(call: Call, then: (value: Uint8Array | undefined) => void): void {
   const onRow = (row: Row | undefined): void => {
     if (row === undefined) then(undefined);
     else if (rowKind(row) !== KIND_STRING) call.reply(ERROR_WRONG_TYPE);
     else then(rowValue(row));
   };
-  readRow(call, onRow, options);
+  readRow(call, onRow);
 }
 
 /**
@@ -105,8 +101,8 @@ export function readContent(
 }
 
 /** Writes the first key blindly, and replies OK. */
-export function writeBody(call: Call, body: RowBody): void {
-  call.data.write(call.key, body, call.requestOptions, (error, progress) => {
+export function writeBody(call: Call, body: RowBody, options: RequestOptions = call.requestOptions): void {
+  call.data.write(call.key, body, options, (error, progress) => {
     if (error !== undefined) {
       call.fail(error);
       return;

@@ -201,3 +201,10 @@ export class ListpackWriter {
     return bytes;
   }
 }
+
+/** @throws RdbError if there is none */
+export function nextValue(values: Iterator<Uint8Array>): Uint8Array {
+  const { value, done } = values.next();
+  if (done === true) throw new RdbError('truncated');
+  return value;
+}

@@ -6,7 +6,7 @@
 
 import { parseInteger64 } from '../../resp/number.ts';
 import type { ValuePiece } from './items.ts';
-import { intsetValues, ListpackWriter, listpackValues, ziplistValues } from './listpack.ts';
+import { intsetValues, ListpackWriter, listpackValues, nextValue, ziplistValues } from './listpack.ts';
 import { RdbError, RdbReader, RdbWriter } from './rdb.ts';
 
 export interface RepackLimits {
@@ -18,12 +18,6 @@ export interface RepackLimits {
 }
 
 type Values = Iterator<Uint8Array>;
-
-function next(values: Values): Uint8Array {
-  const { value, done } = values.next();
-  if (done === true) throw new RdbError('truncated');
-  return value;
-}
 
 function integerOf(text: Uint8Array): bigint {
   const value = parseInteger64(text);
@@ -39,7 +33,7 @@ const set: Encoding = [2, list[1]];
 const sortedSet: Encoding = [
   3,
   (writer, member, rest) => {
-    const score = next(rest);
+    const score = nextValue(rest);
     if (score.length >= 253) throw new RdbError('invalid score');
     writer.string(member);
     writer.u8(score.length);
@@ -50,15 +44,15 @@ const hash: Encoding = [
   4,
   (writer, field, rest) => {
     writer.string(field);
-    writer.string(next(rest));
+    writer.string(nextValue(rest));
   },
 ];
 /** Each field follows its absolute expiry. */
 const expiringHash: Encoding = [
   22,
   (writer, field, rest) => {
-    const value = next(rest);
-    const expireAt = integerOf(next(rest));
+    const value = nextValue(rest);
+    const expireAt = integerOf(nextValue(rest));
     if (expireAt < 0n) throw new RdbError('invalid expiry time');
     writer.length(expireAt);
     writer.string(field);
@@ -145,10 +139,10 @@ const [flagDeleted, flagSameFields] = [1n, 2n];
  * fields and keeps the same first id, so the entries are copied unchanged.
  */
 function* streamListpacks(values: Values, limits: RepackLimits): Generator<Uint8Array> {
-  const integer = (): bigint => integerOf(next(values));
+  const integer = (): bigint => integerOf(nextValue(values));
   const texts = (count: bigint): Uint8Array[] => {
     const read: Uint8Array[] = [];
-    for (let left = count; left > 0n; left--) read.push(next(values));
+    for (let left = count; left > 0n; left--) read.push(nextValue(values));
     return read;
   };
   let left = integer() + integer();

@@ -25,7 +25,7 @@ function* scanValue(
 }
 
 /** Yields the pieces of a value, and returns why it was skipped if it was. */
-function* scan(
+export function* scanPieces(
   version: number,
   value: Uint8Array,
   pieceBytes: number,
@@ -42,20 +42,6 @@ function* scan(
     input.release();
   }
   throw new RdbError('truncated');
-}
-
-/**
- * Yields the pieces of a value. Like RESTORE, it ignores bytes after the value.
- * @param value the type byte and the value
- * @throws RdbError if the value is malformed, too large, or of a type that Dure lacks
- */
-export function* splitValue(
-  version: number,
-  value: Uint8Array,
-  pieceBytes: number = PIECE_BYTES,
-): Generator<ValuePiece> {
-  const problem = yield* scan(version, value, pieceBytes);
-  if (problem !== undefined) throw new RdbError(problem.detail);
 }
 
 /** Yields the pieces of a key from the reply of DUMP. A dump that cannot be read yields an `UnsupportedKey`. */
@@ -82,7 +68,7 @@ export function* piecesOfDump(
     return;
   }
   const { version, content } = opened;
-  const pieces = scan(version, content, PIECE_BYTES);
+  const pieces = scanPieces(version, content, PIECE_BYTES);
   try {
     let step = pieces.next();
     for (let index = 0; step.done !== true; index++, step = pieces.next())

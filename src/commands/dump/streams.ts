@@ -31,7 +31,7 @@ import {
   type StreamMetadata,
   type StreamRecord,
 } from '../streams/data-model.ts';
-import { listpackValues } from './listpack.ts';
+import { listpackValues, nextValue } from './listpack.ts';
 import { RdbError, RdbReader } from './rdb.ts';
 
 /** RDB types of streams in Redis 7.0, 7.2, 8.6 and 8.8. Redis 5 uses type 15. */
@@ -55,11 +55,7 @@ function* entriesOf(first: Uint8Array, pack: Uint8Array): Generator<readonly [St
   if (first.length !== idBytes) throw new RdbError('invalid id');
   const [firstTime, firstSequence] = idParts(byteString(first));
   const values = listpackValues(pack);
-  const text = (): Uint8Array => {
-    const { value, done } = values.next();
-    if (done === true) throw new RdbError('truncated');
-    return value;
-  };
+  const text = (): Uint8Array => nextValue(values);
   const integer = (): bigint => {
     const value = parseInteger64(text());
     if (value === undefined) throw new RdbError('invalid integer');

@@ -15,7 +15,7 @@ import { EXPIRE_AT_MAX } from '../core/arguments.ts';
 import { push } from '../lists/commands.ts';
 import { positionOfIndex } from '../lists/positions.ts';
 import { TYPES_WITH_INLINE_NAMES, templateHashStrings } from './hash-templates.ts';
-import { intsetValues, listpackValues, ziplistValues, zipmapValues } from './listpack.ts';
+import { intsetValues, listpackValues, nextValue, ziplistValues, zipmapValues } from './listpack.ts';
 import { isValkeyVersion, OPCODE_NO_EVICTION, RdbError, type RdbReader, TYPE_SHARED_MAX } from './rdb.ts';
 import { recordsOf, StreamDecoder, type StreamItem } from './streams.ts';
 
@@ -60,12 +60,6 @@ function* quicklistValues(reader: RdbReader, isVersion2: boolean): Generator<Uin
   }
 }
 
-function next(values: Iterator<Uint8Array>): Uint8Array {
-  const { value, done } = values.next();
-  if (done === true) throw new RdbError('truncated');
-  return value;
-}
-
 function time(value: bigint): number {
   if (value < 0n) throw new RdbError('invalid expiry time');
   return Number(value < BigInt(EXPIRE_AT_MAX) ? value : EXPIRE_AT_MAX);
@@ -77,7 +71,7 @@ function field(name: Uint8Array, value: Uint8Array, expireAt = 0): Element {
 
 /** Yields alternating members and scores, with the scores as text. */
 function* textScored(values: Generator<Uint8Array>): Generator<Element> {
-  for (const member of values) yield scored(member, parseDouble(byteString(next(values))) ?? Number.NaN);
+  for (const member of values) yield scored(member, parseDouble(byteString(nextValue(values))) ?? Number.NaN);
 }
 
 function scored(member: Uint8Array, score: number): Element {
@@ -86,7 +80,7 @@ function scored(member: Uint8Array, score: number): Element {
 }
 
 function* fields(values: Generator<Uint8Array>): Generator<Element> {
-  for (const name of values) yield field(name, next(values));
+  for (const name of values) yield field(name, nextValue(values));
 }
 
 /** Reads a score stored as length-prefixed text. Lengths 253 to 255 stand for NaN, +inf and -inf. */
@@ -108,8 +102,8 @@ function* expiringFields(reader: RdbReader, first: bigint): Generator<Element> {
 function* expiringListpack(reader: RdbReader): Generator<Element> {
   const values = listpackValues(reader.string());
   for (const name of values) {
-    const value = next(values);
-    const expireAt = parseInteger64(next(values));
+    const value = nextValue(values);
+    const expireAt = parseInteger64(nextValue(values));
     if (expireAt === undefined) throw new RdbError('invalid expiry time');
     yield field(name, value, time(expireAt));
   }

@@ -26,6 +26,7 @@ import {
 import type { Call, HandlerTable, RequestId } from '../core/command.ts';
 import { errorReply } from '../core/error-replies.ts';
 import { withSpan } from '../core/key-groups.ts';
+import { writeBody } from '../core/node-requests.ts';
 import { optionsOfSteps, receiptOf } from '../once/exec-steps.ts';
 import { performOnce } from '../once/perform.ts';
 import { type TransactOnceDone, transactOnce } from '../once/transactions.ts';
@@ -103,16 +104,7 @@ function writeWith(call: Call, body: RowBody, context: Uint8Array | undefined): 
     writeOnce(call, requestId, body);
     return;
   }
-  const options = context === undefined ? requestOptions : { ...requestOptions, context };
-  call.data.write(call.key, body, options, (error, progress) => {
-    if (error !== undefined) {
-      call.fail(error);
-      return;
-    }
-    if (progress !== undefined) call.session.recordWrite(progress);
-    call.reply(OK);
-  });
-  call.sent();
+  writeBody(call, body, context === undefined ? requestOptions : { ...requestOptions, context });
 }
 
 function setVersion(call: Call): void {

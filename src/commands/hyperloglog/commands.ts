@@ -77,7 +77,8 @@ function pfadd(call: Call, view: ValuesView): RespValue {
   return 1;
 }
 
-function readAll(call: Call, then: (read: readonly Versions[]) => void): void {
+/** Reads and merges the sketches of all keys. Replies with an error if one is invalid. */
+function readAll(call: Call, then: (read: readonly Versions[], registers: Registers) => void): void {
   const { data, keys, requestOptions } = call;
   const readKey = (
     key: ByteString,
@@ -93,12 +94,6 @@ function readAll(call: Call, then: (read: readonly Versions[]) => void): void {
         data.notifyKeyspaceEvent(keys[at]!, 'keymiss');
       }
     }
-    then(read);
-  });
-}
-
-function pfcount(call: Call): void {
-  readAll(call, (read) => {
     const registers: Registers = new Uint8Array(REGISTER_COUNT);
     for (const seen of read) {
       const problem = mergeAll(registers, seen);
@@ -106,6 +101,12 @@ function pfcount(call: Call): void {
       call.reply(errorReply(problem));
       return;
     }
+    then(read, registers);
+  });
+}
+
+function pfcount(call: Call): void {
+  readAll(call, (read, registers) => {
     const [only, ...others] = read.length === 1 ? read[0]!.versions : [];
     const known = only === undefined || others.length > 0 ? undefined : cachedEstimate(only.value);
     call.reply(known ?? estimateOf(registers));
@@ -114,13 +115,6 @@ function pfcount(call: Call): void {
 
 function pfmerge(call: Call): void {
   readAll(call, (read) => {
-    const registers: Registers = new Uint8Array(REGISTER_COUNT);
-    for (const seen of read) {
-      const problem = mergeAll(registers, seen);
-      if (problem === undefined) continue;
-      call.reply(errorReply(problem));
-      return;
-    }
     const values = read.slice(1).flatMap(({ versions }) => versions.map(({ value }) => value));
     updateKey(call, call.key, HYPERLOGLOG_TRANSACTION, [bytesOf(call.key), ...values], (error, result) => {
       if (error !== undefined) call.fail(error);

@@ -7,12 +7,6 @@ const sampleSize = 16;
 /** Approximate RESP framing overhead per value. */
 const frameBytes = 6;
 
-export function requestBytes(args: readonly Uint8Array[]): number {
-  let bytes = 0;
-  for (const arg of args) bytes += arg.length;
-  return bytes;
-}
-
 /** Estimates the encoded size of a reply, accurately enough to detect large ones. */
 export function replyBytes(reply: RespValue | undefined): number {
   if (reply === null || typeof reply !== 'object')

@@ -126,12 +126,6 @@ export class Statistics {
     return this.#latencies[index];
   }
 
-  /** Clears the latency histograms of the given commands, or of all commands. */
-  resetLatencies(indices?: readonly number[]): void {
-    if (indices === undefined) this.#latencies = [];
-    else for (const index of indices) this.#latencies[index] = undefined;
-  }
-
   /** Counts an error reply by its prefix. */
   recordError(code: string): void {
     this.errorReplies++;

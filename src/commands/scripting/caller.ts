@@ -38,7 +38,6 @@ export function writeCallerPermissions(writer: ByteWriter, { rules, client }: Ca
 export function readCallerPermissions(reader: ByteReader): CallerPermissions | undefined {
   if (reader.remaining === 0) return undefined;
   const rules = reader.blob();
-  if (reader.remaining === 0) return { rules, client: NO_CLIENT };
   const [id, createdAt] = [reader.u48(), reader.u48()];
   const [address, localAddress, name] = [reader.text(), reader.text(), reader.text()];
   return { rules, client: { id, createdAt, address, localAddress, name } };

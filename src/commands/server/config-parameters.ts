@@ -56,37 +56,3 @@ export function memoryBytesOf(text: string): number | undefined {
   const bytes = Number(match[1]) * unit;
   return Number.isSafeInteger(bytes) ? bytes : undefined;
 }
-
-/** Creates a parameter for a size in bytes. */
-export function memorySetting(name: string, get: () => number, set: (bytes: number) => void): Setting {
-  return {
-    name,
-    get: () => String(get()),
-    problem: (value) => (memoryBytesOf(value) === undefined ? 'argument must be a memory value' : undefined),
-    set: (value, done) => {
-      set(memoryBytesOf(value)!);
-      done();
-    },
-  };
-}
-
-/** Creates a parameter whose value is one of `choices`. */
-export function choiceSetting(
-  name: string,
-  choices: readonly string[],
-  get: () => string,
-  set: (value: string) => void,
-): Setting {
-  return {
-    name,
-    get,
-    problem: (value) =>
-      choices.includes(value.toLowerCase())
-        ? undefined
-        : `argument(s) must be one of the following: ${choices.join(', ')}`,
-    set: (value, done) => {
-      set(value.toLowerCase());
-      done();
-    },
-  };
-}

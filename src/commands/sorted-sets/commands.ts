@@ -217,7 +217,6 @@ function popHandler(isMax: boolean): Handler {
 
 /** The parsed arguments of ZMPOP, and of BZMPOP after its timeout. */
 export interface PopQuery {
-  readonly keyCount: number;
   readonly isMax: boolean;
   readonly count: number;
 }
@@ -231,12 +230,12 @@ export function popQueryOf(args: readonly Uint8Array[], at: number): PopQuery {
   const isMax = isWord(where, 'MAX');
   if (!isMax && !isWord(where, 'MIN')) syntaxError();
   const rest = args.slice(at + keyCount + 2);
-  if (rest.length === 0) return { keyCount, isMax, count: 1 };
+  if (rest.length === 0) return { isMax, count: 1 };
   if (rest.length === 1 || !isWord(rest[0]!, 'COUNT')) syntaxError();
   const count = clampedIntegerOf(rest[1]!, errorCount);
   if (count < 1) refuse(errorCount);
   if (rest.length > 2) syntaxError();
-  return { keyCount, isMax, count };
+  return { isMax, count };
 }
 
 /** Pops from the first non-empty key. Returns that key and the popped members, or a null array. */

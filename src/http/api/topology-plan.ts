@@ -4,9 +4,8 @@
  */
 
 import type { TopologyRequest } from '../../node/api/api.ts';
-import { difference } from '../../ring/difference.ts';
 import { setCountOf } from '../../ring/placement.ts';
-import type { Shares } from '../../ring/table.ts';
+import type { Shares, Table } from '../../ring/table.ts';
 import { advanceEpoch, applyRequest } from '../../topology/changes.ts';
 import type { UserNode } from './user-node.ts';
 
@@ -47,8 +46,8 @@ export function planOf(node: UserNode, request: TopologyRequest): TopologyPlan {
   // The new table is computed in the epoch after `enrol`, the phase that waits for joining nodes.
   const { next } = first.phase === 'enrol' && first !== topology ? advanceEpoch(first) : first;
   const before = topology.read;
-  const { nodes, replicasMoved } = difference(before, next);
-  const copies = new Map(nodes.map(({ id, gained }) => [id, gained.length]));
+  const copies = copiesOf(before, next);
+  const replicasMoved = [...copies.values()].reduce((sum, count) => sum + count, 0);
   const bytesPerReplica = node.bytesHeld / Math.max(1, before.sharesOf(node.id).replicas);
   const copiesMax = Math.max(0, ...copies.values());
   const bytesPerMs = node.rebalanceStats().bytesPerSecondMax / 1000;
@@ -69,4 +68,15 @@ export function planOf(node: UserNode, request: TopologyRequest): TopologyPlan {
     })),
     warnings,
   };
+}
+
+/** Counts, by member, the partitions of which it becomes a replica. */
+export function copiesOf(before: Table, after: Table): ReadonlyMap<string, number> {
+  const copies = new Map<string, number>();
+  for (let partition = 0; partition < after.partitionCount; partition++) {
+    const old = before.preferenceListOfPartition(partition);
+    for (const id of after.preferenceListOfPartition(partition))
+      if (!old.includes(id)) copies.set(id, (copies.get(id) ?? 0) + 1);
+  }
+  return copies;
 }

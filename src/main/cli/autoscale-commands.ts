@@ -7,7 +7,7 @@ import { AUTOSCALE_SETTINGS, loadAutoscale } from '../autoscale/settings.ts';
 import { EXIT } from '../common/exit-codes.ts';
 import type { ConfigProblem } from '../config/sources.ts';
 import { duration } from '../config/values.ts';
-import { addSeedOptions, exitOnBrokenPipe, type ParsedOptions, seedOptionsOf } from './options.ts';
+import { addSeedOptions, exitOnBrokenPipe, flagsOf, type ParsedOptions, seedOptionsOf } from './options.ts';
 
 /** Adds a flag for each autoscaler setting. */
 export function addAutoscaleSettings(command: Command): Command {
@@ -20,18 +20,6 @@ export function addAutoscaleSettings(command: Command): Command {
   );
 }
 
-/** Returns the autoscaler settings given on the command line, by flag name. */
-export function autoscaleFlagsOf(command: Command): Map<string, string> {
-  const given = command.opts<ParsedOptions>();
-  const flags = new Map<string, string>();
-  for (const option of command.options) {
-    const value = given[option.attributeName()];
-    const isSetting = AUTOSCALE_SETTINGS.some(({ flag }) => flag === option.name());
-    if (isSetting && typeof value === 'string') flags.set(option.name(), value);
-  }
-  return flags;
-}
-
 /**
  * Reads the autoscaling options of `dure dev`. `autoscale` is undefined if autoscaling is off or
  * misconfigured.
@@ -41,7 +29,7 @@ export function localAutoscaleOf(command: Command): {
   readonly problems: readonly ConfigProblem[];
 } {
   const { autoscale, autoscaleDryRun, autoscaleSettings } = command.opts<ParsedOptions>();
-  const flags = autoscaleFlagsOf(command);
+  const flags = flagsOf(command, AUTOSCALE_SETTINGS);
   if (autoscale !== true && autoscaleDryRun !== true) {
     const given = [...flags.keys(), ...(autoscaleSettings === undefined ? [] : ['autoscale-settings'])];
     const message = 'requires --autoscale';
@@ -78,7 +66,7 @@ export function autoscaleCommand(): Command {
       {
         ...seedOptionsOf({ ...options, node: options.through ?? options.node }),
         settings: text(options.autoscaleSettings),
-        flags: autoscaleFlagsOf(command),
+        flags: flagsOf(command, AUTOSCALE_SETTINGS),
         statefulSet: text(options.kubernetes),
         namespace: text(options.namespace),
         site: options.site === undefined ? undefined : String(options.site),

@@ -1,22 +1,14 @@
 /** The options of `dure backup` and its subcommands. */
 
-import { Command, InvalidArgumentError } from 'commander';
+import { Command } from 'commander';
 import { addStoreOptions, storeOptionsOf } from '../backup/store-options.ts';
-import { bytes, duration, integer, type ValueType } from '../config/values.ts';
+import { bytes, duration, integer } from '../config/values.ts';
 import { runTransfer } from '../transfer/errors.ts';
 import type * as Commands from './backup.ts';
-import { addSeedOptions, exitOnBrokenPipe, type ParsedOptions, seedOptionsOf } from './options.ts';
+import { addSeedOptions, exitOnBrokenPipe, type ParsedOptions, parser, seedOptionsOf } from './options.ts';
 
 /** The minimum rejects `30` and `6m`, which mean milliseconds and minutes, not days and months. */
 const retention = duration(3_600_000, Number.MAX_SAFE_INTEGER);
-
-function parser(type: ValueType<number>, expected: string): (text: string) => number {
-  return (text) => {
-    const value = type.read(text);
-    if (value === undefined) throw new InvalidArgumentError(`Expected ${expected}.`);
-    return value;
-  };
-}
 
 function repositoryCommand(name: string, description: string): Command {
   return addStoreOptions(new Command(name))

@@ -1,21 +1,11 @@
 /** The options of `dure export`. */
 
-import { Command, InvalidArgumentError } from 'commander';
-import { DATABASE_COUNT } from '../../ring/databases.ts';
+import { Command } from 'commander';
 import { bytes } from '../config/values.ts';
 import { runTransfer } from '../transfer/errors.ts';
-import { addSeedOptions, type ParsedOptions, seedOptionsOf } from './options.ts';
+import { addSeedOptions, type ParsedOptions, parseDatabase, parser, seedOptionsOf } from './options.ts';
 
-function parseDatabase(text: string): number {
-  if (/^\d+$/.test(text) && Number(text) < DATABASE_COUNT) return Number(text);
-  throw new InvalidArgumentError(`Expected a number from 0 to ${DATABASE_COUNT - 1}.`);
-}
-
-function parseRate(text: string): number {
-  const rate = bytes(1024).read(text);
-  if (rate !== undefined) return rate;
-  throw new InvalidArgumentError('Expected a size of at least 1KiB, such as 20MiB.');
-}
+const parseRate = parser(bytes(1024), 'a size of at least 1KiB, such as 20MiB');
 
 interface Flags {
   readonly for?: string;

@@ -1,6 +1,8 @@
 /** Command-line options shared by several commands, and their conversion to `SeedOptions`. */
 
-import { type Command, Option } from 'commander';
+import { type Command, InvalidArgumentError, Option } from 'commander';
+import { DATABASE_COUNT } from '../../ring/databases.ts';
+import type { ValueType } from '../config/values.ts';
 import type { SeedOptions } from './cluster-seeds.ts';
 
 export const configOption = (): Option =>
@@ -58,5 +60,33 @@ export function seedOptionsOf(given: ParsedOptions): SeedOptions {
       ...(tlsKeyFile ? { keyFile: String(tlsKeyFile) } : {}),
     },
     environment: process.env,
+  };
+}
+
+/** Returns the settings given on the command line, by flag name. */
+export function flagsOf(
+  command: Command,
+  settings: readonly { readonly flag: string }[],
+): Map<string, string> {
+  const flags = new Map<string, string>();
+  const given = command.opts<Record<string, unknown>>();
+  for (const option of command.options) {
+    const name = option.name();
+    const value = given[option.attributeName()];
+    if (typeof value === 'string' && settings.some(({ flag }) => flag === name)) flags.set(name, value);
+  }
+  return flags;
+}
+
+export function parseDatabase(text: string): number {
+  if (/^\d+$/.test(text) && Number(text) < DATABASE_COUNT) return Number(text);
+  throw new InvalidArgumentError(`Expected a number from 0 to ${DATABASE_COUNT - 1}.`);
+}
+
+export function parser(type: ValueType<number>, expected: string): (text: string) => number {
+  return (text) => {
+    const value = type.read(text);
+    if (value === undefined) throw new InvalidArgumentError(`Expected ${expected}.`);
+    return value;
   };
 }

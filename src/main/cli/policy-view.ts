@@ -145,9 +145,7 @@ export function formatPrefix(policy: PrefixJson): string {
   return `"${escaped}"`;
 }
 
-const namesMax = 8;
-
-export function namesOf(ids: readonly string[]): string {
+export function namesOf(ids: readonly string[], namesMax = 8): string {
   if (ids.length <= namesMax) return ids.join(', ');
   return `${ids.slice(0, namesMax - 1).join(', ')} and ${ids.length - namesMax + 1} more`;
 }

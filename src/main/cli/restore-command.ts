@@ -2,11 +2,10 @@
 
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { byteString, utf8Bytes } from '../../base/bytes.ts';
-import { DATABASE_COUNT } from '../../ring/databases.ts';
 import { addStoreOptions, storeOptionsOf } from '../backup/store-options.ts';
 import { type RestoreOptions, SECTIONS } from '../restore/options.ts';
 import { runTransfer } from '../transfer/errors.ts';
-import { addSeedOptions, type ParsedOptions, seedOptionsOf } from './options.ts';
+import { addSeedOptions, type ParsedOptions, parseDatabase, seedOptionsOf } from './options.ts';
 
 interface Flags {
   readonly backup?: string;
@@ -21,11 +20,6 @@ interface Flags {
   readonly resume?: true;
   readonly allowEviction?: true;
   readonly json?: true;
-}
-
-function parseDatabase(text: string): number {
-  if (/^\d+$/.test(text) && Number(text) < DATABASE_COUNT) return Number(text);
-  throw new InvalidArgumentError(`Expected a number from 0 to ${DATABASE_COUNT - 1}.`);
 }
 
 /** An unset shell variable must not select every key. */

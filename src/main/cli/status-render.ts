@@ -11,6 +11,7 @@ import type { FileStats } from '../../ports/storage.ts';
 import { machineCountOf, machineOf } from '../../ring/machines.ts';
 import type { MemberState } from '../../topology/member-state.ts';
 import { formatReplicas } from './node-view.ts';
+import { namesOf } from './policy-view.ts';
 import { siteLines } from './site-view.ts';
 import type { ClusterView, NodeView, PeerObservations, SharedReason } from './status-view.ts';
 
@@ -367,7 +368,7 @@ function reasonLines(reason: SharedReason, width: number, paint: Paint): string[
   const others =
     code === 'member-unreachable' ? [] : [...new Set(saidBy.map(machineOf))].filter((id) => !named(id));
   const say = others.length === 1 ? 'says' : 'say';
-  const attribution = others.length === 0 ? '' : ` (${namesOf(others)} ${say})`;
+  const attribution = others.length === 0 ? '' : ` (${namesOf(others, namesMax)} ${say})`;
   return [
     ...hanging(`${mark.padEnd(2)} `, what + attribution, width).map((line) => paint(line, tone)),
     ...hanging('   Means: ', `${meaning}.`, width),
@@ -376,11 +377,6 @@ function reasonLines(reason: SharedReason, width: number, paint: Paint): string[
 }
 
 const namesMax = 4;
-
-function namesOf(ids: readonly string[]): string {
-  if (ids.length <= namesMax) return ids.join(', ');
-  return `${ids.slice(0, namesMax - 1).join(', ')} and ${ids.length - namesMax + 1} more`;
-}
 
 function hanging(label: string, text: string, width: number): string[] {
   return wrapped(text, width - label.length).map((line, i) =>

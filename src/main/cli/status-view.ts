@@ -54,13 +54,8 @@ export interface NodeView {
 }
 
 /** A reason for the verdict, with the nodes that report it. */
-export interface SharedReason {
+export interface SharedReason extends Omit<StatusReason, 'code'> {
   readonly code: ReasonCode | 'no-answer' | 'not-serving' | 'policies-differ';
-  readonly severity: 'degraded' | 'critical';
-  readonly subject: string;
-  readonly what: string;
-  readonly meaning: string;
-  readonly action: string;
   /** IDs of the reporting nodes; empty if the CLI derived the reason itself. */
   readonly saidBy: readonly string[];
 }

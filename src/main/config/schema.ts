@@ -17,6 +17,7 @@ import { SCRIPT_LIMITS_DEFAULT } from '../../ports/scripts.ts';
 import { DATABASE_COUNT } from '../../ring/databases.ts';
 import { SERVER_LIMITS_DEFAULT } from '../../server/limits.ts';
 import { PROCESSES_MAX } from '../../topology/processes.ts';
+import type { TopologyMember } from '../../topology/topology.ts';
 import { PROTOCOL_VERSION } from '../../wire/frame.ts';
 import { leadingName, mayHoldSecret } from './secrets.ts';
 import { PEERS_SECTION, type PeersConfig, TLS_SECTION, type TlsConfig } from './tls.ts';
@@ -593,16 +594,7 @@ function listSettings(): readonly SettingInfo[] {
 /** All settings, in schema order. */
 export const SETTINGS: readonly SettingInfo[] = listSettings();
 
-export interface MemberConfig {
-  readonly id: string;
-  readonly host: string;
-  readonly respPort: number;
-  readonly peerPort: number;
-  readonly httpPort: number;
-  readonly zone: string;
-  readonly site?: string;
-  readonly weight: number;
-}
+export type MemberConfig = TopologyMember;
 
 export interface StorageConfig {
   readonly engine: 'disk' | 'memory';

@@ -17,13 +17,9 @@ import { tryKernelLock } from './kernel-lock.ts';
 
 /** The lock is held by a running process. */
 export class LockedError extends Error {
-  /** Undefined if the holder cannot be seen from here. */
-  readonly pid: number | undefined;
-
   constructor(directory: string, pid: number | undefined, hint = '') {
     const holder = pid === undefined ? 'another process, possibly in another container' : `process ${pid}`;
     super(`${directory} is in use by ${holder}${hint}`);
-    this.pid = pid;
   }
 }
 

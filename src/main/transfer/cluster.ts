@@ -49,16 +49,12 @@ export interface Cluster {
 
 /** The user lacks a permission. */
 export class PermissionError extends TransferError {
-  /** The ACL rule that grants it. */
-  readonly rule: string;
-
   constructor(denial: ErrorReply, user: string) {
     const command = /to run the '(.+)' command/.exec(denial.message)?.[1];
     // The transfer commands use several subcommands of these.
     const needed = command?.replace(/^(dure\.(?:load|snapshot|backup))\|.*/, '$1');
     const rule = needed === undefined ? '~*' : `+${needed}`;
     super(`${denial.message}. To grant it: ACL SETUSER ${user} ${rule}`);
-    this.rule = rule;
   }
 }
 

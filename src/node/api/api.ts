@@ -18,7 +18,7 @@ import type { Collection } from '../../rows/collection.ts';
 import type { Row, RowBody } from '../../rows/row.ts';
 import type { Values } from '../../rows/values.ts';
 import type { TopologyRequest } from '../../topology/request.ts';
-import type { Topology } from '../../topology/topology.ts';
+import type { Topology, TopologyMember } from '../../topology/topology.ts';
 import type { ConnectionOrder } from './connection-order.ts';
 import type { KeyAccess, SizeLimit } from './eviction.ts';
 import type { PubSubApi } from './pubsub.ts';
@@ -275,17 +275,7 @@ export type VersionsChange = (versions: readonly Uint8Array[]) => Uint8Array;
 export type FlushDone = (error: CodedError | undefined) => void;
 
 /** This node's current view of a member. */
-export interface MemberView {
-  readonly id: NodeId;
-  readonly host: string;
-  /** It leads to this member alone, also on a machine with several processes. */
-  readonly respPort: number;
-  readonly peerPort: number;
-  readonly httpPort: number;
-  readonly zone: string;
-  /** Absent in a cluster without sites. */
-  readonly site?: string;
-  readonly weight: number;
+export interface MemberView extends TopologyMember {
   /** Whether requests are sent to it. Always true for the node itself. */
   readonly live: boolean;
   /** Milliseconds since its last message; 0 for the node itself. */

@@ -79,11 +79,6 @@ export class CollectionCache {
     return this.#slow.all.values();
   }
 
-  /** The other collections, the most recently used last. */
-  get quick(): Iterable<CachedCollection> {
-    return this.#quick.all.values();
-  }
-
   /** True if there is room for another standby copy. */
   get hasRoom(): boolean {
     return this.#slow.bytes < this.#bytesMax / 3;

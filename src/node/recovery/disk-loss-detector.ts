@@ -300,7 +300,7 @@ export class DiskLossDetector implements FamilyHandler {
     const { size, unansweredCount } = this.#answers;
     this.#phase = size > 0 && unansweredCount === size ? 'alone' : 'answered';
     identity.isSettled = true;
-    readiness.setUnverified(false, false);
+    readiness.setVerified(false);
     identity.persist(replica, (error) => this.#finish(error));
   }
 
@@ -314,12 +314,12 @@ export class DiskLossDetector implements FamilyHandler {
   #onFirstContact(): void {
     this.#phase = 'reconnected';
     this.#reconnectedUntil = this.#context.now() + DISK_RECORD_WAIT_MS;
-    this.#context.readiness.setUnverified(false, true);
+    this.#context.readiness.setVerified(true);
   }
 
   #onFirstAnswer(): void {
     this.#phase = 'answered';
-    this.#context.readiness.setUnverified(false, false);
+    this.#context.readiness.setVerified(false);
   }
 
   // Ticks and membership changes.

@@ -51,18 +51,11 @@ export class RowRepairer {
   readonly #damaged: Map<RowKey, DamagedRow> = new Map();
   readonly #inProgress: Set<RowKey> = new Set();
   #tickAt = 0;
-  /** Rows repaired since startup. */
-  repaired = 0;
 
   /** @param policies give each key's W */
   constructor(context: NodeContext, policies: Policies) {
     this.#context = context;
     this.#policies = policies;
-  }
-
-  /** Number of rows awaiting repair. */
-  get waiting(): number {
-    return this.#damaged.size;
   }
 
   /** Queues a row that failed its checksum. @returns false if it is already queued. */
@@ -125,7 +118,6 @@ export class RowRepairer {
     const hasTimeoutPassed = afterMs > context.limits.requestTimeoutMs;
     const now = hasTimeoutPassed ? Number.POSITIVE_INFINITY : timestampNow(context);
     if (!context.replica.replaceDamaged(rowKey, row, now)) return;
-    this.repaired++;
     this.#damaged.delete(rowKey);
   }
 }

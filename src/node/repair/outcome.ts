@@ -4,7 +4,6 @@ import type { NodeId } from '../../ports/transport.ts';
 import type { LocalRows, RepairCall } from './ports.ts';
 
 export interface RepairSessionOptions {
-  readonly self: NodeId;
   readonly peer: NodeId;
   /** In ascending order. A wide session takes exactly one. */
   readonly partitions: readonly number[];

@@ -335,12 +335,6 @@ export class PeerRepairState {
     return isRepaired ? at : Number.POSITIVE_INFINITY;
   }
 
-  /** Discards all results, because either node has a new disk. */
-  forget(): void {
-    this.#states.fill(stateUnknown);
-    this.#completedAt.fill(Number.NEGATIVE_INFINITY);
-  }
-
   counts(): PairCounts {
     let equal = 0;
     let differing = 0;

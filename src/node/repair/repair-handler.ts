@@ -51,7 +51,6 @@ import type {
 import { defaultMode } from './repair-work.ts';
 import { Responder } from './responder.ts';
 import { RepairSession } from './session.ts';
-import { nodeFirst, nodeLevel, partitionRoot, slotsOfNode } from './tree.ts';
 
 /** Maximum concurrent sessions, in total and per peer. */
 const sessionsMax = 8;
@@ -84,7 +83,6 @@ export interface RepairHandlerOptions {
 export class RepairHandler implements FamilyHandler {
   readonly family: number = FAMILY_REPAIR;
   readonly #context: NodeContext;
-  readonly #forest: MerkleForest;
   readonly #random: Random;
   readonly #rows: RepairRows;
   readonly #responder: Responder;
@@ -105,7 +103,6 @@ export class RepairHandler implements FamilyHandler {
     const { limits } = context;
     this.#context = context;
     this.#counters = new RepairCounters(new Descents(context.topology.read.partitionCount));
-    this.#forest = forest;
     this.#random = random;
     this.#damaged = options.damaged;
     this.#rows = new RepairRows({ context, storage, forest, seed: random.u32() });
@@ -209,19 +206,6 @@ export class RepairHandler implements FamilyHandler {
   /** See `PeerRepairState.missed`. */
   missed(peer: NodeId, partition: number, time: number): void {
     this.#peers.get(peer)?.state.missed(partition, time, this.#context.now());
-  }
-
-  /**
-   * Returns a partition's cached Merkle root and whether it is current, for the simulation's oracles. Only a
-   * comparison refreshes it.
-   */
-  rootOf(partition: number): { readonly a: number; readonly b: number; readonly fresh: boolean } {
-    const root = partitionRoot(partition, this.#table.partitionCount);
-    const { a, b } = this.#rows.sum(nodeFirst(root), 2 ** nodeLevel(root));
-    const { first, end } = slotsOfNode(root);
-    let fresh = true;
-    for (let slot = first; slot < end; slot++) fresh &&= !this.#forest.isMarked(slot);
-    return { a, b, fresh };
   }
 
   livenessChanged(link: Link): void {
@@ -412,7 +396,6 @@ export class RepairHandler implements FamilyHandler {
     let outgoing: ActiveSession | undefined;
     const session = new RepairSession(
       {
-        self: this.#context.self,
         peer,
         partitions,
         wide: kind === 'wide',
@@ -438,7 +421,7 @@ export class RepairHandler implements FamilyHandler {
         ended(outgoing!, error, outcomes);
       },
     );
-    outgoing = { session, peer: work, kind, beganAt, partitions, bytes: 0 };
+    outgoing = { session, peer: work, kind, partitions, bytes: 0 };
     this.#sessions.add(outgoing);
     this.#countSession(work, mode, 1);
     session.start();

@@ -4,6 +4,7 @@
  */
 
 import type { CodedError } from '../../base/errors.ts';
+import type { PartitionOutcome } from './outcome.ts';
 import type { PeerRepairState } from './peer-state.ts';
 import type { RepairRun } from './repair-run.ts';
 import type { RepairSession } from './session.ts';
@@ -11,18 +12,16 @@ import type { RepairSession } from './session.ts';
 export const defaultMode: CompareMode = {};
 
 /** The result of comparing one partition with one peer. */
-export interface CompareResult {
-  /** Both had the same rows and horizon before anything was exchanged. */
-  readonly equal: boolean;
-  /** Rows that differed. */
-  readonly differing: number;
-  /** The lowest timestamp time among their winning versions; Infinity for none, 0 if one is unknown. */
-  readonly oldestDifferenceTime: number;
-  readonly rowsSent: number;
-  readonly rowsTaken: number;
-  readonly rowBytesTaken: number;
-  readonly horizonTheirs: number;
-}
+export type CompareResult = Pick<
+  PartitionOutcome,
+  | 'equal'
+  | 'differing'
+  | 'oldestDifferenceTime'
+  | 'rowsSent'
+  | 'rowsTaken'
+  | 'rowBytesTaken'
+  | 'horizonTheirs'
+>;
 
 /** The mode of a wide session: see `SessionOptions`. */
 export interface CompareMode {
@@ -62,7 +61,6 @@ export interface ActiveSession {
   readonly session: RepairSession;
   readonly peer: PeerWork;
   readonly kind: 'round' | 'soon' | 'demand' | 'wide';
-  readonly beganAt: number;
   readonly partitions: readonly number[];
   bytes: number;
 }

@@ -69,6 +69,7 @@ import {
   nodeLevel,
   partitionOfLeaf,
   partitionRoot,
+  rootHashOf,
   ShortHasher,
   slotsOfNode,
   slotsOfNodes,
@@ -211,7 +212,7 @@ export class Responder {
   ): void {
     const local = this.#local;
     const differs = requested.map((root) => {
-      const own = this.#rootOf(root.partition);
+      const own = rootHashOf(this.#local, root.partition);
       if (header.wide) {
         const same = own.a === root.a && own.b === root.b;
         return !same || local.horizonOf(root.partition) !== root.horizon;
@@ -229,7 +230,7 @@ export class Responder {
       requested.forEach(({ partition }, i) => {
         if (!differs[i]) return;
         writer.u48(local.horizonOf(partition));
-        if (header.wide) writeHash(writer, this.#rootOf(partition));
+        if (header.wide) writeHash(writer, rootHashOf(this.#local, partition));
       });
     });
   }
@@ -240,11 +241,6 @@ export class Responder {
    */
   #isOurs(leaf: number): boolean {
     return this.#local.isReplica(partitionOfLeaf(leaf, this.#local.partitionCount));
-  }
-
-  #rootOf(partition: number): { a: number; b: number } {
-    const root = partitionRoot(partition, this.#local.partitionCount);
-    return this.#local.sum(nodeFirst(root), 2 ** nodeLevel(root));
   }
 
   #nodes(header: RepairHeader, reader: ByteReader, answer: RepairReply): void {

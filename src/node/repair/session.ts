@@ -45,6 +45,7 @@ import {
   nodeLevel,
   partitionOfLeaf,
   partitionRoot,
+  rootHashOf,
   ShortHasher,
   slotsOfNodes,
   type TreeNode,
@@ -147,10 +148,6 @@ export class RepairSession {
     this.#finish(error);
   }
 
-  get isFinished(): boolean {
-    return this.#finished;
-  }
-
   #head(): RepairHeader {
     const { wide, urgent, rescan, salt } = this.options;
     return { wide, urgent, rescan, salt, ageMs: this.#local.now() - this.#since };
@@ -211,11 +208,6 @@ export class RepairSession {
     });
   }
 
-  #rootOf(partition: number): { a: number; b: number } {
-    const root = partitionRoot(partition, this.#local.partitionCount);
-    return this.#local.sum(nodeFirst(root), 2 ** nodeLevel(root));
-  }
-
   #sendRoots(): void {
     const local = this.#local;
     const requested = this.#roots.slice(0, ROOTS_MAX);
@@ -252,7 +244,7 @@ export class RepairSession {
   }
 
   #writeRoot(writer: ByteWriter, partition: number): void {
-    const root = this.#rootOf(partition);
+    const root = rootHashOf(this.#local, partition);
     const horizon = this.#local.horizonOf(partition);
     this.#outcomes.get(partition)!.horizonOurs = horizon;
     if (this.options.wide) {
@@ -293,7 +285,7 @@ export class RepairSession {
           mustRestart = true;
           continue;
         }
-        const own = this.#rootOf(partition);
+        const own = rootHashOf(this.#local, partition);
         sameRows = own.a === theirs.a && own.b === theirs.b;
       } else if (outcome.horizonTheirs !== outcome.horizonOurs) {
         // A separate wide session reconciles the horizons.
@@ -313,7 +305,7 @@ export class RepairSession {
    * remaining differences.
    */
   #beginBulk(partition: number): boolean {
-    const own = this.#rootOf(partition);
+    const own = rootHashOf(this.#local, partition);
     if (this.options.moves !== true || this.#isBulkDone || own.a !== 0 || own.b !== 0) return false;
     this.#isBulkDone = true;
     this.#isRestartDue = true;

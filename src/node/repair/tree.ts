@@ -7,8 +7,15 @@
  * levels as a binary tree.
  */
 
-import { BUCKET_BITS, BUCKETS_PER_SLOT, SLOT_BITS, type SlotRange } from '../../merkle/merkle-forest.ts';
+import {
+  BUCKET_BITS,
+  BUCKETS_PER_SLOT,
+  type NodeHash,
+  SLOT_BITS,
+  type SlotRange,
+} from '../../merkle/merkle-forest.ts';
 import type { RowHash } from '../../merkle/row-hash.ts';
+import type { LocalRows } from './ports.ts';
 
 const leafBits = SLOT_BITS + BUCKET_BITS;
 const leafMask = (1 << leafBits) - 1;
@@ -126,4 +133,9 @@ export class ShortHasher {
  */
 export function isInPart(keyFull: number, partsLog: number, part: number): boolean {
   return partsLog === 0 || keyFull >>> (32 - partsLog) === part;
+}
+
+export function rootHashOf(local: LocalRows, partition: number): NodeHash {
+  const root = partitionRoot(partition, local.partitionCount);
+  return local.sum(nodeFirst(root), 2 ** nodeLevel(root));
 }

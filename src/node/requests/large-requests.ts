@@ -46,8 +46,6 @@ class Waiter extends InFlightRequest {
   override expire(): void {
     this.#onExpire(this);
   }
-
-  override peerLost(): void {}
 }
 
 export class LargeRequests {

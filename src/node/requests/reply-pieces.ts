@@ -93,8 +93,6 @@ export class PieceSender extends InFlightRequest {
   override expire(): void {
     this.#context.inFlight.remove(this);
   }
-
-  override peerLost(): void {}
 }
 
 /** Reassembles the byte strings at the origin. */

@@ -40,7 +40,7 @@ export abstract class InFlightRequest {
   /** Called when the deadline has passed. Must answer the caller and leave the table. */
   abstract expire(): void;
   /** Called when a member is no longer live. */
-  abstract peerLost(peer: NodeId): void;
+  peerLost(_peer: NodeId): void {}
   /**
    * Called when a member has restarted. It may have lost its disk, so its acknowledgement counts only if it
    * is repeated.

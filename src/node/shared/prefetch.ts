@@ -44,6 +44,4 @@ export class Prefetch extends InFlightRequest {
   override expire(): void {
     this.#finish(deadlineError(this.#context, 'read', 'none'));
   }
-
-  override peerLost(): void {}
 }

@@ -31,8 +31,6 @@ class Task extends InFlightRequest {
   override expire(): void {
     this.#abort(this);
   }
-
-  override peerLost(): void {}
 }
 
 export class StepScheduler {

@@ -25,6 +25,7 @@ import {
   writeHorizon,
 } from '../../wire/horizon-messages.ts';
 import { FAMILY_HORIZON } from '../../wire/messages.ts';
+import type { HorizonView } from '../api/status.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/links.ts';
 import type { NodeContext } from '../shared/context.ts';
@@ -56,21 +57,7 @@ export interface HorizonDependencies {
 }
 
 /** For status, INFO and metrics. */
-export interface HorizonStatus {
-  /**
-   * Age of the oldest horizon among the partitions that this node leads, in milliseconds; the uptime if it
-   * never rose.
-   */
-  readonly ageMs: number;
-  /** Partitions this node leads whose horizon is older than `horizonAlarmMs`. */
-  readonly held: number;
-  /** The member that blocks the oldest horizon, and why; empty if none does. */
-  readonly heldBy: NodeId;
-  readonly reason: string;
-  /** Successful and aborted rounds since startup. */
-  readonly raised: number;
-  readonly abandoned: number;
-}
+export type HorizonStatus = Omit<HorizonView, 'alarmMs'>;
 
 /** Maximum concurrent rounds, and rounds started together. */
 const roundsMax = 8;

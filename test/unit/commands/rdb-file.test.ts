@@ -10,10 +10,10 @@ import { RdbParser } from '../../../src/commands/dump/file-parser.ts';
 import type { RdbItem } from '../../../src/commands/dump/items.ts';
 import { ListpackWriter } from '../../../src/commands/dump/listpack.ts';
 import { Crc64, RdbError, RdbReader, RdbWriter } from '../../../src/commands/dump/rdb.ts';
-import { piecesOfDump, splitValue } from '../../../src/commands/dump/split-value.ts';
+import { piecesOfDump } from '../../../src/commands/dump/split-value.ts';
 import { ValueDecoder } from '../../../src/commands/dump/values.ts';
 import { readRdb } from '../../../src/main/transfer/rdb-input.ts';
-import { assertMatchesDumps, parseRdb, piecesByKey } from '../../support/rdb-pieces.ts';
+import { assertMatchesDumps, parseRdb, piecesByKey, splitValue } from '../../support/rdb-pieces.ts';
 import { seed } from '../../support/seed.ts';
 
 const directory = new URL('../../fixtures/rdb/', import.meta.url);

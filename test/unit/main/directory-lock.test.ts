@@ -81,8 +81,7 @@ describe('lockDirectory', () => {
     const unlock = lockDirectory(directory);
     assert.throws(
       () => lockDirectory(directory),
-      (error) =>
-        error instanceof LockedError && error.pid === process.pid && /in use by process/.test(error.message),
+      (error) => error instanceof LockedError && error.message.includes(`in use by process ${process.pid}`),
     );
     unlock();
     assert.deepEqual(readdirSync(directory), ['lock.db']);

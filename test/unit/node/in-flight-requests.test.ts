@@ -9,7 +9,7 @@ it('a tick visits a request once, although the request takes a new id each time'
   class Retrying extends InFlightRequest {
     ticks = 0;
     expire(): void {}
-    peerLost(): void {}
+    override peerLost(): void {}
     override tick(): void {
       if (++this.ticks < 100) table.renumber(this);
     }

@@ -5,6 +5,7 @@ import { availabilityOf } from '../../../src/node/status/availability.ts';
 import { place } from '../../../src/ring/placement.ts';
 import { Topology } from '../../../src/topology/topology.ts';
 import { FakeNode } from '../../support/fake-node.ts';
+import { partitionsOf } from '../../support/ring-balance.ts';
 
 test('with as many nodes as replicas nobody can stand in', () => {
   const node = new FakeNode(3);
@@ -124,9 +125,9 @@ describe('while owners change', () => {
     const node = changing('copy', 3, ['n1', 'n2', 'n3', 'n4', 'n5']);
     node.policy = POLICY_PRESETS['PC/EC'];
     node.dead.add('n4').add('n5');
-    const both = node.topology.next
-      .partitionsOf('n4')
-      .filter((partition) => node.topology.next.preferenceListOfPartition(partition).includes('n5')).length;
+    const both = partitionsOf(node.topology.next, 'n4').filter((partition) =>
+      node.topology.next.preferenceListOfPartition(partition).includes('n5'),
+    ).length;
     assert.ok(both > 100, `${both} partitions are to move to both`);
     assert.deepEqual(availabilityOf(node), { withoutQuorum: both, onStandIns: 0, onRebuilding: 0 });
   });

@@ -15,6 +15,7 @@ import { nodesWith } from '../../support/bug-in-nodes.ts';
 import { STRICT_QUORUMS } from '../../support/leaderless-policies.ts';
 import type { PumpedOptions } from '../../support/pumped-cluster.ts';
 import { PumpedCluster, pumpedMember, textOf } from '../../support/pumped-cluster.ts';
+import { partitionsOf } from '../../support/ring-balance.ts';
 
 const rare: PumpedOptions = {
   nodes: 4,
@@ -233,9 +234,9 @@ describe('a member that is removed', () => {
     cluster.advance(8000);
     const unsure = (): number => {
       const { topology } = cluster.node('n4');
-      return topology.read
-        .partitionsOf('n4')
-        .filter((partition) => !cluster.node('n4').isReadyFor(partition, true)).length;
+      return partitionsOf(topology.read, 'n4').filter(
+        (partition) => !cluster.node('n4').isReadyFor(partition, true),
+      ).length;
     };
     assert.ok(unsure() > 10, 'what it shares with n3 may be with n3 alone');
     change(cluster, { kind: 'remove', ids: ['n3'] });

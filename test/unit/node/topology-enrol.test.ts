@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { REQUEST_DEFAULTS } from '../../../src/node/api/api.ts';
 import { pumpedMember } from '../../support/pumped-cluster.ts';
+import { partitionsOf } from '../../support/ring-balance.ts';
 import { TopologyCluster } from '../../support/topology-cluster.ts';
 
 const join = { kind: 'join', member: pumpedMember('n4') } as const;
@@ -147,10 +148,10 @@ describe('a member that is lost while a newcomer is waited for', () => {
     assert.deepEqual([topology.phase, topology.ghosts], ['enrol', ['n3']]);
     use(cluster, 2, 'n3');
     cluster.remove('n3');
-    const places = topology.read.partitionsOf('n3').length;
+    const places = partitionsOf(topology.read, 'n3').length;
     cluster.add('n5', topology);
     const steady = cluster.untilSteady();
-    assert.equal(steady.read.partitionsOf('n5').length, places);
+    assert.equal(partitionsOf(steady.read, 'n5').length, places);
     for (const name of names) assert.equal(cluster.mustRead('n5', name, strict), `2 of ${name}`);
     cluster.finish();
   });

@@ -5,6 +5,7 @@ import { describe, it } from 'node:test';
 import type { PartitionOutcome } from '../../../src/node/repair/outcome.ts';
 import { PeerRepairState } from '../../../src/node/repair/peer-state.ts';
 import { place } from '../../../src/ring/placement.ts';
+import { partitionsOf } from '../../support/ring-balance.ts';
 
 const members = ['a', 'b', 'c', 'd'].map((id) => ({ id, weight: 1, zone: 'z' }));
 const table = place(undefined, members, { partitionCount: 1024, replicaCount: 3 });
@@ -165,7 +166,7 @@ describe('a peer book when owners change', () => {
   it('keeps what is known of pairs that another table in force names', () => {
     const book = new PeerRepairState('a', 'b', table, intervalMs, 1e9);
     const next = without('d');
-    const gained = next.partitionsOf('a').find((partition) => !book.shared.includes(partition))!;
+    const gained = partitionsOf(next, 'a').find((partition) => !book.shared.includes(partition))!;
     book.setTable(table, pairOf(table, next), 100);
     book.record(outcome(gained), false, 110, 120);
     book.record(outcome(gained, { equal: false, differing: 3 }), false, 115, 120);

@@ -14,7 +14,7 @@ import { ManualStorage } from '../../support/manual-storage.ts';
 /** Sixteen partitions of 1024 slots, of a node that has heard the others. */
 function sure(): PartitionReadiness {
   const readiness = new PartitionReadiness(16);
-  readiness.setUnverified(false, false);
+  readiness.setVerified(false);
   return readiness;
 }
 
@@ -25,9 +25,9 @@ describe('partition readiness', () => {
       [readiness.servesAllReads, readiness.mayServeRead(5, false), readiness.mayList(0, 16_384)],
       [false, false, false],
     );
-    readiness.setUnverified(false, true);
+    readiness.setVerified(true);
     assert.deepEqual([readiness.mayServeRead(5, false), readiness.mayServeRead(5, true)], [true, false]);
-    readiness.setUnverified(false, false);
+    readiness.setVerified(false);
     assert.deepEqual([readiness.servesAllReads, readiness.mayServeRead(5, true)], [true, true]);
   });
 

@@ -12,7 +12,7 @@ import { fairShares, zoneBounds } from '../../../src/ring/shares.ts';
 import type { Site } from '../../../src/ring/sites.ts';
 import type { RingMember, Table } from '../../../src/ring/table.ts';
 import { Topology } from '../../../src/topology/topology.ts';
-import { movementOf } from '../../support/ring-balance.ts';
+import { movementOf, partitionsOf } from '../../support/ring-balance.ts';
 
 function cluster(size: number, weights: readonly number[] = [1], zoneCount = 1): RingMember[] {
   return Array.from({ length: size }, (_, n) => ({
@@ -129,9 +129,9 @@ test('a successor takes exactly the replicas of the member that it replaces', ()
     const table = place(undefined, members, { style });
     const successors = new Map([['node-4', 'substitute']]);
     const after = place(table, members.with(4, { ...members[4]!, id: 'substitute' }), { successors });
-    const held = table.partitionsOf('node-4');
+    const held = partitionsOf(table, 'node-4');
     assert.equal(movementOf(table, after).replicasMoved, held.length);
-    assert.deepEqual(after.partitionsOf('substitute'), held);
+    assert.deepEqual(partitionsOf(after, 'substitute'), held);
   }
 });
 
@@ -145,7 +145,7 @@ test('with N or more zones each list spans N of them; a new zone is used at once
   assert.ok(spans(two).every((span) => span === 2));
   const three = place(two, [...cluster(9, [1], 2), { id: 'far', weight: 1, zone: 'zone-2' }]);
   assert.ok(spans(three).every((span) => span === 3));
-  assert.equal(three.partitionsOf('far').length, 1024);
+  assert.equal(partitionsOf(three, 'far').length, 1024);
   assert.ok(spans(place(three, cluster(9, [1], 2))).every((span) => span === 2));
 });
 

@@ -2,10 +2,10 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { difference } from '../../../src/ring/difference.ts';
 import { place } from '../../../src/ring/placement.ts';
 import { SLOT_COUNT } from '../../../src/ring/slots.ts';
 import { type RingMember, Table, type TableContent } from '../../../src/ring/table.ts';
+import { movementOf, partitionsOf } from '../../support/ring-balance.ts';
 
 function members(count: number): RingMember[] {
   return Array.from({ length: count }, (_, n) => ({ id: `n${n}`, weight: 1, zone: 'z' }));
@@ -61,20 +61,10 @@ test('fewer members than N: every member in every list', () => {
   assert.equal(place(table, members(3)).listLength, 3);
 });
 
-test('partitionsOf agrees with the lists', () => {
-  const table = place(undefined, members(7), { partitionCount: 64 });
-  for (const { id } of table.members) {
-    const held = table.partitionsOf(id);
-    assert.equal(held.length, table.replicaCounts()[table.indexOf(id)]);
-    for (const partition of held) assert.ok(table.preferenceListOfPartition(partition).includes(id));
-  }
-  assert.deepEqual(table.partitionsOf('stranger'), []);
-});
-
 test('sharesOf counts what the lists say, and gives the same value each time', () => {
   const table = place(undefined, members(5), { partitionCount: 64 });
   for (const { id } of table.members) {
-    const lists = table.partitionsOf(id).map((partition) => table.preferenceListOfPartition(partition));
+    const lists = partitionsOf(table, id).map((partition) => table.preferenceListOfPartition(partition));
     const primaries = lists.filter(([first]) => first === id).length;
     assert.deepEqual(table.sharesOf(id), { primaries, replicas: lists.length });
     assert.equal(table.sharesOf(id), table.sharesOf(id));
@@ -142,30 +132,17 @@ test('placement refuses members and shapes it cannot use', () => {
   assert.throws(() => place(table, members(3), { partitionCount: 512 }), invalid);
 });
 
-test('the difference counts what a join moves, node by node', () => {
+test('a join moves only the share of the new member', () => {
   const before = place(undefined, members(3), { partitionCount: 8, replicaCount: 2 });
   const after = place(before, members(4));
-  const found = difference(before, after);
-  assert.deepEqual(found.membersJoined, ['n3']);
-  assert.deepEqual(found.membersLeft, []);
-  assert.equal(found.replicasMoved, 4);
-  assert.equal(found.replicasDropped, 4);
-  assert.equal(found.primariesMoved, 2);
-  const newcomer = found.nodes.find((node) => node.id === 'n3')!;
-  assert.deepEqual(newcomer.gained, after.partitionsOf('n3'));
-  assert.deepEqual(newcomer.lost, []);
-  assert.equal(newcomer.primariesGained.length, 2);
-  const lost = found.nodes.flatMap((node) => node.lost).sort((a, b) => a - b);
-  assert.deepEqual(lost, newcomer.gained);
-  assert.throws(() => difference(before, place(undefined, members(3), { partitionCount: 16 })), {
-    code: 'invalid',
-  });
+  const { replicasMoved, primariesMoved } = movementOf(before, after);
+  assert.deepEqual([replicasMoved, primariesMoved, partitionsOf(after, 'n3').length], [4, 2, 4]);
 });
 
-test('a table differs from itself in nothing, and placing the same members again moves nothing', () => {
+test('placing the same members again moves nothing', () => {
   const table = place(undefined, members(10));
   const again = place(table, members(10));
   assert.equal(again.epoch, 2);
-  assert.deepEqual(difference(table, table).nodes, []);
-  assert.deepEqual(difference(table, again).partitionsChanged, []);
+  for (let partition = 0; partition < table.partitionCount; partition++)
+    assert.deepEqual(again.preferenceListOfPartition(partition), table.preferenceListOfPartition(partition));
 });

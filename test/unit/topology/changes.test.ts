@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { CodedError, type ErrorCode } from '../../../src/base/errors.ts';
-import { difference } from '../../../src/ring/difference.ts';
+import { copiesOf } from '../../../src/http/api/topology-plan.ts';
 import { place, setCountOf } from '../../../src/ring/placement.ts';
 import {
   advanceEpoch,
@@ -20,6 +20,7 @@ import { decodeTopology, encodeTopology } from '../../../src/topology/codec.ts';
 import { memberState } from '../../../src/topology/member-state.ts';
 import type { TopologyRequest } from '../../../src/topology/request.ts';
 import { EPOCH_MAX, Topology } from '../../../src/topology/topology.ts';
+import { partitionsOf } from '../../support/ring-balance.ts';
 import {
   begin,
   beginCopy,
@@ -338,9 +339,7 @@ describe('a replace', () => {
     const copy = advanceEpoch(enrol);
     for (const topology of [enrol, copy]) checkTopology(topology);
     assert.deepEqual([enrol.ghosts, enrol.lost, copy.lost], [['n3'], [five.member('n3')], enrol.lost]);
-    const { nodes, replicasMoved } = difference(copy.read, copy.other!);
-    assert.deepEqual(nodes.map(({ id }) => id).sort(), ['n3', 'new']);
-    assert.equal(replicasMoved, five.read.partitionsOf('n3').length);
+    assert.deepEqual([...copiesOf(copy.read, copy.other!)], [['new', partitionsOf(five.read, 'n3').length]]);
     const steady = advanceEpoch(advanceEpoch(copy));
     for (const topology of [enrol, copy, advanceEpoch(copy), steady]) isSo(topology, request);
     const renamed = listsOf(five).map((list) => list.map((id) => (id === 'n3' ? 'new' : id)));
@@ -435,7 +434,7 @@ test('a change that would leave a partition to nobody goes back, epoch by epoch'
     assert.deepEqual(epochs, during.phase === 'copy' ? ['steady'] : ['copy', 'steady']);
     assert.deepEqual([ids(topology), topology.ghosts], [['n4'], ['n1', 'n2', 'n3']]);
     const end = advanceEpoch(advanceEpoch(removeGhosts(topology, 4, 0)!));
-    assert.deepEqual([ids(end), end.read.partitionsOf('n4').length], [['n4'], 64]);
+    assert.deepEqual([ids(end), partitionsOf(end.read, 'n4').length], [['n4'], 64]);
   }
   assert.equal(mustRollBack(copy), false);
   // Two members, of which one leaves and the other is lost: nothing is asked of a majority that could refuse.

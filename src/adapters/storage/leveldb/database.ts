@@ -64,7 +64,7 @@ export class LevelDbReader {
     // LevelDB would treat it as a new database and delete the tables.
     if (!names.includes('CURRENT') && names.some((name) => name.endsWith('.ldb')))
       throw damaged(directory, 'its file CURRENT is missing');
-    const { hole } = await scanLogs(directory);
+    const hole = await scanLogs(directory);
     const { ClassicLevel } = await loadLibrary(directory);
     const database: Database = new ClassicLevel(directory, {
       keyEncoding: 'buffer',

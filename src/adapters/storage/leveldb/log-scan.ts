@@ -41,16 +41,8 @@ export function masked(crc: number): number {
   return (((crc >>> 15) | (crc << 17)) + 0xa282ead8) >>> 0;
 }
 
-export interface LogScan {
-  /** Batches read. */
-  readonly batches: number;
-  /** A description of the first hole, if any. */
-  readonly hole: string | undefined;
-}
-
 /** Parses the logs in order, and checks that the intact batches have consecutive sequence numbers. */
 class LogScanner {
-  batches = 0;
   hole: string | undefined = undefined;
   #expected: number | undefined = undefined;
   /** The start of a damaged region. It becomes a hole if a valid batch follows. */
@@ -114,7 +106,6 @@ class LogScanner {
   }
 
   #batch(sequence: number, count: number): void {
-    this.batches++;
     if (this.#expected !== undefined && sequence > this.#expected) {
       const rows = sequence - this.#expected;
       this.hole ??= `${rows} rows are missing before row ${sequence} of ${this.#damage ?? this.#file}`;
@@ -129,8 +120,9 @@ class LogScanner {
 /**
  * Scans all logs of a LevelDB directory, which may be absent. Takes about 3 ms per MiB. Read-only, so it is
  * safe on a database that is open elsewhere.
+ * @returns a description of the first hole, if any
  */
-export async function scanLogs(directory: string): Promise<LogScan> {
+export async function scanLogs(directory: string): Promise<string | undefined> {
   const names = (await logNames(directory)).sort((a, b) => Number.parseInt(a, 10) - Number.parseInt(b, 10));
   const scanner = new LogScanner();
   const chunk = new Uint8Array(chunkBytes);
@@ -149,7 +141,7 @@ export async function scanLogs(directory: string): Promise<LogScan> {
       await handle.close();
     }
   }
-  return { batches: scanner.batches, hole: scanner.hole };
+  return scanner.hole;
 }
 
 /** Returns the names of the log files in a LevelDB directory, or none if it is absent. */

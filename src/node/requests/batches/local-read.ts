@@ -4,7 +4,6 @@
  */
 
 import type { CodedError } from '../../../base/errors.ts';
-import type { NodeId } from '../../../ports/transport.ts';
 import type { ReadWaiter } from '../../../replica/replica.ts';
 import type { RowKey } from '../../../rows/key.ts';
 import { type Row, TIMESTAMP_NONE, type Timestamp } from '../../../rows/row.ts';
@@ -40,6 +39,4 @@ export class LocalRead extends InFlightRequest implements ReadWaiter {
   override expire(): void {
     this.local(deadlineError(this.#context, 'read', 'none'), TIMESTAMP_NONE, undefined);
   }
-
-  override peerLost(_peer: NodeId): void {}
 }

@@ -24,6 +24,7 @@ import {
 } from '../../../rows/row.ts';
 import { isSiblingsRow, liveVersions, visibleKind } from '../../../rows/siblings.ts';
 import type { ScanRow } from '../../../wire/messages.ts';
+import type { CountDone } from '../../api/api.ts';
 import type { GroupsApi } from '../../shared/groups.ts';
 import { CACHED_ROWS_MAX, type Pass, type ScannedRow, SlotOrder, scanPositionOf } from './slot-order.ts';
 
@@ -289,11 +290,7 @@ export class LocalScans {
    * Small ranges are scanned. Large ones use storage's row counts, if it keeps them; those include recently
    * expired keys until they are swept.
    */
-  count(
-    ranges: readonly number[],
-    wanted: IsWanted,
-    done: (error: CodedError | undefined, count: number) => void,
-  ): void {
+  count(ranges: readonly number[], wanted: IsWanted, done: CountDone): void {
     const refusal = ranges.length === 0 ? undefined : this.#admitScan();
     if (ranges.length === 0 || refusal !== undefined) {
       done(refusal, 0);
@@ -305,11 +302,7 @@ export class LocalScans {
     });
   }
 
-  #count(
-    ranges: readonly number[],
-    wanted: IsWanted,
-    done: (error: CodedError | undefined, count: number) => void,
-  ): void {
+  #count(ranges: readonly number[], wanted: IsWanted, done: CountDone): void {
     if (ranges.length > 0 && ranges[0]! >= SLOT_COUNT) {
       this.#countDatabases(ranges, 0, wanted, done);
       return;
@@ -342,12 +335,7 @@ export class LocalScans {
    * Counts the live keys of each database in turn. For a large one, takes storage's row count of its slot and
    * subtracts the slot's few keys of database 0.
    */
-  #countDatabases(
-    ranges: readonly number[],
-    sum: number,
-    wanted: IsWanted,
-    done: (error: CodedError | undefined, count: number) => void,
-  ): void {
+  #countDatabases(ranges: readonly number[], sum: number, wanted: IsWanted, done: CountDone): void {
     const [countPosition = 0, end = 0, ...others] = ranges;
     if (ranges.length === 0) {
       done(undefined, sum);
@@ -374,13 +362,7 @@ export class LocalScans {
   }
 
   /** Counts the live keys between two row keys. */
-  #countBetween(
-    from: RowKey,
-    to: RowKey,
-    sum: number,
-    wanted: IsWanted,
-    done: (error: CodedError | undefined, count: number) => void,
-  ): void {
+  #countBetween(from: RowKey, to: RowKey, sum: number, wanted: IsWanted, done: CountDone): void {
     if (!wanted()) return;
     this.#storage.range({ from, to, limit: countEntries, headsOnly: true }, (error, entries) => {
       const found = error === undefined ? entries.filter((entry) => this.#isLiveKey(entry)).length : 0;
@@ -403,7 +385,7 @@ export class LocalScans {
     from: RowKey,
     sum: number,
     wanted: IsWanted,
-    done: (error: CodedError | undefined, count: number) => void,
+    done: CountDone,
   ): void {
     if (!wanted()) {
       this.#activeScans--;

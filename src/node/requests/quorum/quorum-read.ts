@@ -1,5 +1,5 @@
 /**
- * The coordinator's side of a quorum read, followed by its read-repair helpers. See "Quorum reads" in
+ * The coordinator's side of a quorum read. See "Quorum reads" in
  * docs/internals/requests.md.
  *
  * The coordinator reads its own row and sends its timestamp to R-1 other replicas. Each replies that it has
@@ -36,7 +36,7 @@ import {
 import { ReadCore } from '../../../coordinator/read-core.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { horizonOfRow, mergeReadRepair } from '../../../replica/read-repair-write.ts';
-import type { ReadWaiter, StoredWaiter } from '../../../replica/replica.ts';
+import type { ReadWaiter } from '../../../replica/replica.ts';
 import { databaseOf } from '../../../ring/databases.ts';
 import { isHeadKey, type RowKey, rowKeySlot } from '../../../rows/key.ts';
 import {
@@ -448,7 +448,7 @@ export class QuorumRead extends InFlightRequest implements ReadWaiter {
   }
 
   #isReplicatedIn(list: readonly NodeId[]): boolean {
-    return isReconciledRowReplicated(this.#core, this.#policyIn(list), list);
+    return this.#core.holders(list) >= holdersNeeded(this.#policyIn(list), list.length);
   }
 
   #repairAfter(): void {
@@ -459,19 +459,48 @@ export class QuorumRead extends InFlightRequest implements ReadWaiter {
     for (const peer of behind) this.#repair(peer, 0);
   }
 
-  /** Sends the reconciled row to a replica, possibly this node. Returns false if it cannot be delivered. */
+  /**
+   * Sends the reconciled row to a replica, possibly this node. Returns false if it cannot be delivered.
+   * @param id the request that awaits the acknowledgement; 0 for none
+   */
   #repair(peer: NodeId, id: number): boolean {
+    const { row, timestamp } = this.#core;
+    assert(
+      row !== undefined || !isDerivedTimestamp(timestamp),
+      'a read repair without a row is a flush mark',
+    );
+    if (peer === this.#context.self) return this.#repairLocally(id !== 0);
+    const writer = this.#context.links.writerTo(peer);
+    if (writer === undefined) return false;
+    if (row === undefined) writeFlushedUpTo(writer, id, timestamp, databaseOf(this.#rowKey, 2));
+    else if (this.#horizon === 0) writeWrite(writer, id, this.#rowKey, row);
+    else writeReadRepair(writer, id, this.#rowKey, row, this.#horizon);
+    return true;
+  }
+
+  /** Returns false if the timestamp is too far ahead. */
+  #repairLocally(isAwaited: boolean): boolean {
     const context = this.#context;
-    if (peer !== context.self)
-      return sendReadRepair(context, peer, id, this.#rowKey, this.#core, this.#horizon);
     const core = this.#core;
+    const { row, timestamp } = core;
+    if (isTooFarAhead(context, timestamp)) return false;
     const stored = (error?: CodedError): void => {
       // If the read has restarted, this acknowledgement may be for a different row.
       if (core !== this.#core) return;
-      if (error === undefined) this.storedBy(peer);
-      else this.refusedBy(peer, error.code);
+      if (error === undefined) this.storedBy(context.self);
+      else this.refusedBy(context.self, error.code);
     };
-    return applyReadRepair(context, this.#rowKey, core, this.#horizon, id === 0 ? undefined : { stored });
+    const waiter = isAwaited ? { stored } : undefined;
+    // Observe again: a timestamp that was too far ahead on arrival may be acceptable now, and every stored row
+    // must advance the HLC.
+    if (row === undefined) {
+      observeTimestamp(context, timestamp);
+      context.replica.flushUpTo(timestamp, waiter, databaseOf(this.#rowKey, 2));
+    } else {
+      observeRow(context, row);
+      mergeReadRepair(context.replica, this.#rowKey, row, this.#horizon, waiter);
+    }
+    return true;
   }
 
   #writeBack(): void {
@@ -575,8 +604,10 @@ export class QuorumRead extends InFlightRequest implements ReadWaiter {
   /** Fails the read if too few replicas of a set hold the reconciled row or may still acknowledge it. */
   #checkHolders(list: readonly NodeId[]): void {
     if (this.#finished) return;
-    const error = holdersError(this.#context, this.#core, this.#policyIn(list), list, this.#waiting);
-    if (error !== undefined) this.#fail(error);
+    const possible = this.#core.holders(list) + this.#waiting.filter((id) => list.includes(id)).length;
+    const needed = holdersNeeded(this.#policyIn(list), list.length);
+    // A replica that may not answer reads can still store the write-back, so none counts as not ready.
+    if (possible < needed) this.#fail(quorumError(this.#context, 'read', possible, needed, 'none', 0));
   }
 
   override expire(): void {
@@ -603,75 +634,8 @@ export class QuorumRead extends InFlightRequest implements ReadWaiter {
   }
 }
 
-/** Returns true if enough replicas of a set hold the reconciled row that every later read includes one. */
-export function isReconciledRowReplicated(core: ReadCore, policy: Policy, list: readonly NodeId[]): boolean {
-  return core.holders(list) >= holdersNeeded(policy, list.length);
-}
-
-/**
- * Returns an error if too few replicas of a set can still come to hold the reconciled row.
- * @param waiting the replicas whose acknowledgement is outstanding
- */
-export function holdersError(
-  context: NodeContext,
-  core: ReadCore,
-  policy: Policy,
-  list: readonly NodeId[],
-  waiting: readonly NodeId[],
-): CodedError | undefined {
-  const possible = core.holders(list) + waiting.filter((id) => list.includes(id)).length;
-  const needed = holdersNeeded(policy, list.length);
-  // A replica that may not answer reads can still store the write-back, so none counts as not ready.
-  return possible < needed ? quorumError(context, 'read', possible, needed, 'none', 0) : undefined;
-}
-
-/**
- * Sends a read-repair write with the reconciled row to a remote replica.
- * @param id the request that awaits the acknowledgement; 0 for none
- * @param horizon the tombstone horizon of a replica that held the row; 0 if unknown
- * @returns false if the replica is unreachable
- */
-export function sendReadRepair(
-  context: NodeContext,
-  peer: NodeId,
-  id: number,
-  rowKey: RowKey,
-  { row, timestamp }: ReadCore,
-  horizon: number,
-): boolean {
-  assert(row !== undefined || !isDerivedTimestamp(timestamp), 'a read repair without a row is a flush mark');
-  const writer = context.links.writerTo(peer);
-  if (writer === undefined) return false;
-  if (row === undefined) writeFlushedUpTo(writer, id, timestamp, databaseOf(rowKey, 2));
-  else if (horizon === 0) writeWrite(writer, id, rowKey, row);
-  else writeReadRepair(writer, id, rowKey, row, horizon);
-  return true;
-}
-
-/** Applies a read-repair write to the local replica. Returns false if the timestamp is too far ahead. */
-export function applyReadRepair(
-  context: NodeContext,
-  rowKey: RowKey,
-  { row, timestamp }: ReadCore,
-  horizon: number,
-  waiter: StoredWaiter | undefined,
-): boolean {
-  assert(row !== undefined || !isDerivedTimestamp(timestamp), 'a read repair without a row is a flush mark');
-  if (isTooFarAhead(context, timestamp)) return false;
-  // Observe again: a timestamp that was too far ahead on arrival may be acceptable now, and every stored row
-  // must advance the HLC.
-  if (row === undefined) {
-    observeTimestamp(context, timestamp);
-    context.replica.flushUpTo(timestamp, waiter, databaseOf(rowKey, 2));
-  } else {
-    observeRow(context, row);
-    mergeReadRepair(context.replica, rowKey, row, horizon, waiter);
-  }
-  return true;
-}
-
 /** Replaces a corrupt local row with the row reconciled from the other replicas. */
-export function replaceCorruptRow(
+function replaceCorruptRow(
   context: NodeContext,
   rowKey: RowKey,
   { row, timestamp }: ReadCore,

@@ -426,10 +426,24 @@ export class QuorumWrite extends InFlightRequest implements StoredWaiter, WriteP
       this.#onTargetFailed(context.self, error.code);
   }
 
-  /** Returns true if a later write of the key may contain this value despite the error. */
+  /**
+   * Returns true if a later write of the key, outside the failed write batch, may contain the value. Rows with
+   * siblings are built on the write batch's contents before those are durable.
+   */
   #isBuiltUpon(error: CodedError): boolean {
-    const { selfIsTarget } = this.#tracker.plan;
-    return isBuiltUpon(this.#context, this.#rowKey, error, selfIsTarget, this.#seen !== undefined);
+    if (error.code !== 'storage-full') return false;
+    const { replica } = this.#context;
+    const isDerived = this.#seen !== undefined;
+    if (!this.#tracker.plan.selfIsTarget) return isDerived;
+    if (!replica.hasUnpersistedChange(this.#rowKey)) return false;
+    if (isDerived) return true;
+    try {
+      const current = replica.current(this.#rowKey);
+      return current !== undefined && isSiblingsRow(current);
+    } catch (failure) {
+      if (!(failure instanceof CodedError)) throw failure;
+      return true;
+    }
   }
 
   // Remote copies.
@@ -601,41 +615,11 @@ export function checkedTimestampNow(context: NodeContext, consequence: string, d
 }
 
 /** Returns the number of live replicas in `list`, plus fallback nodes for the rest. */
-export function reachableIn(
-  context: NodeContext,
-  list: readonly NodeId[],
-  fallbacks: readonly NodeId[],
-): number {
+function reachableIn(context: NodeContext, list: readonly NodeId[], fallbacks: readonly NodeId[]): number {
   const { links } = context;
   let reachable = 0;
   for (const peer of list) if (links.isLive(peer)) reachable++;
   if (reachable === list.length) return reachable;
   for (const peer of fallbacks) if (links.isLive(peer)) reachable++;
   return Math.min(list.length, reachable);
-}
-
-/**
- * Returns true if a later write of the key, outside the failed write batch, may contain the value. Rows with
- * siblings are built on the write batch's contents before those are durable.
- * @param ofSiblings true if the row was derived from the previous one
- */
-export function isBuiltUpon(
-  context: NodeContext,
-  rowKey: RowKey,
-  error: CodedError,
-  selfHolds: boolean,
-  ofSiblings: boolean,
-): boolean {
-  if (error.code !== 'storage-full') return false;
-  const { replica } = context;
-  if (!selfHolds) return ofSiblings;
-  if (!replica.hasUnpersistedChange(rowKey)) return false;
-  if (ofSiblings) return true;
-  try {
-    const current = replica.current(rowKey);
-    return current !== undefined && isSiblingsRow(current);
-  } catch (failure) {
-    if (!(failure instanceof CodedError)) throw failure;
-    return true;
-  }
 }
