@@ -96,7 +96,7 @@ describe('a script that lists keys', () => {
 
   it('writes nothing if a partition cannot be listed', () => {
     const { cluster, client, run } = begin();
-    const key = cluster.keyOf('n2', 'n1');
+    const key = cluster.keyOf('n1');
     for (const id of ['n4', 'n5']) cluster.kill(id);
     const script = "redis.call('SET', KEYS[1], 1) return redis.pcall('KEYS', '*')";
     assert.match(
