@@ -36,7 +36,7 @@ const usage = `npm run bench:capacity -- [options]     after npm run build
                                       others have three processes, and are taken from the PATH
   --works GET,SET,INCR,mix            mix runs on size 6: GET and SET, without and with requests across groups
   --clients cluster,plain             a cluster client routes by CLUSTER SLOTS
-  --rounds 5                          of each workload. Its figure is their median
+  --rounds 5                          of each workload. Each process counts with its median
   --plot FILE                         default bench/results/capacity.svg
  for each process:
   --warm-up 12                        CPU-seconds of load, on average, before the first round
@@ -154,17 +154,22 @@ async function measure(
     console.log(
       `${size}: warm, after ${(totalMs() / count / 1000).toFixed(1)} CPU-seconds each, start-up included`,
     );
-    const busiestUs = new Map(cells.map((cell) => [cell, [] as number[]]));
+    const roundsOf = new Map(cells.map((cell) => [cell, [] as number[][]]));
     for (let round = 0; round < numberOf('rounds'); round++) {
       for (const cell of round % 2 === 0 ? cells : cells.toReversed()) {
         const { operations, cpuMs } = await run(cell.work, cell.client);
-        busiestUs.get(cell)!.push((Math.max(...cpuMs) * 1000) / operations);
+        roundsOf.get(cell)!.push(cpuMs.map((ms) => (ms * 1000) / operations));
       }
     }
-    return [...busiestUs].map(([cell, us]) => {
-      const rounds = us.map((each) => each.toFixed(1)).join(' ');
-      console.log(`${size}, ${cell.work}, ${cell.client}: µs at the busiest, by round: ${rounds}`);
-      return { ...cell, perSecond: 1e6 / median(us) };
+    // The medians come first. Among many processes, one is flushing its memtable in almost every round.
+    return [...roundsOf].map(([cell, rounds]) => {
+      const us = processes.map((_, at) => median(rounds.map((round) => round[at]!)));
+      const fixed = (numbers: number[]): string => numbers.map((each) => each.toFixed(1)).join(' ');
+      const busiest = fixed(rounds.map((round) => Math.max(...round)));
+      console.log(
+        `${size}, ${cell.work}, ${cell.client}: µs by process: ${fixed(us)}; highest by round: ${busiest}`,
+      );
+      return { ...cell, perSecond: 1e6 / Math.max(...us) };
     });
   };
 
