@@ -48,7 +48,7 @@ describe('four nodes of 0.3.0 with two replicas', () => {
     const { code, stdout } = await nodes.processes.get('n1')!.finished();
     assert.equal(code, 4);
     assert.match(stdout, /different rings/);
-    assert.match(stdout, /restart-needed.*no data is lost or damaged/);
+    assert.match(stdout, /no data is lost or damaged.*"event":"restart-needed"/);
     assert.doesNotMatch(stdout, /storage.failed/);
     nodes.terminals.get('n1')!.close();
     await nodes.start(['n1'], DURE);
