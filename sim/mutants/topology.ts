@@ -105,7 +105,8 @@ export const TOPOLOGY_MUTANTS: readonly Mutant[] = [
       },
       {
         file: 'src/node/topology/topology-driver.ts',
-        original: "if (topology.phase !== 'steady' && (this.#areSettled || this.#rollsBackAtOnce(topology))) {",
+        original:
+          "if (topology.phase !== 'steady' && (this.#areSettled || this.#rollsBackAtOnce(topology))) {",
         mutated: "if (topology.phase !== 'steady') {",
       },
     ],

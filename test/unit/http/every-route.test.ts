@@ -33,6 +33,7 @@ const commands: Readonly<Record<string, string>> = {
   replaceNode: ofMembers,
   weighNode: ofMembers,
   cancelChange: ofMembers,
+  rebalance: ofMembers,
   changeSite: ofMembers,
   forceTopology: ofMembers,
   drainNode: 'shutdown',
@@ -43,6 +44,7 @@ const planned: ReadonlySet<string> = new Set([
   'joinNode',
   'leaveNode',
   'weighNode',
+  'rebalance',
   'setPolicy',
   'unsetPolicy',
 ]);
