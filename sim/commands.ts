@@ -70,8 +70,11 @@ export function requestOf(plan: Plan, op: PlanOp, record: OpRecord, context: str
  * collection queries the replicas and then the coordinator. A snapshot whose transaction fails makes up to
  * four double collects (src/commands/core/snapshot.ts).
  */
-export function deadlinesOf({ kind, command, collection }: PlanOp): number {
+export function deadlinesOf(plan: Plan, { kind, key, command, collection }: PlanOp): number {
   if (kind === 'exists' || command === 'MGET') return 10;
+  // These are pipelines of two GETs.
+  if (kind === 'sum' ? hasTwins(plan) : kind === 'read' && command === undefined && key < (plan.twinned ?? 0))
+    return 2;
   // Without a majority, the keys of an MSET are written one after the other.
   if (command === 'MSET') return 3;
   // A client that has nothing to re-add reads instead.

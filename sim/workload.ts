@@ -121,7 +121,7 @@ export class Workload {
     if (machine === undefined) return [];
     let deadlines = 0;
     const records = ops.map((op) => {
-      deadlines += deadlinesOf(op);
+      deadlines += deadlinesOf(this.#plan, op);
       return this.#record(machine, op, deadlines, options);
     });
     if (ops.length === 1 && this.#trySendWithId(machine, ops[0]!, records[0]!)) return records;
