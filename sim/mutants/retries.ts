@@ -53,7 +53,7 @@ export const RETRY_MUTANTS: readonly Mutant[] = [
     'strict-falls-back',
     'a linearizable request falls back to plain quorums',
     'src/node/groups/origin/outage.ts',
-    'isStrict ||',
+    'needsLog ||',
     '',
   ),
   {

@@ -552,12 +552,17 @@ describe('a pipeline', () => {
 });
 
 describe('without a majority of the wide leader', () => {
-  function withoutMajority(policy: 'PA/EC' | 'PC/EC'): Scene {
+  function withoutMajority(policy: NonNullable<PumpedOptions['policy']>): Scene {
     const scene = begin({ policy });
     scene.at(scene.lender).askAndWait(...scene.both);
     for (const id of [scene.wide, scene.second]) scene.cluster.kill(id);
     return scene;
   }
+
+  it('an update of a lent key under a strict leaderless policy needs only its own quorum', () => {
+    const { lender, far, at } = withoutMajority({ r: 2, w: 2, strict: true, leaderless: true });
+    assert.match(at(lender).askAndWait(`INCR ${far}`), /^:/);
+  });
 
   it('available commands are split by slot, and others are refused', () => {
     const { cluster, lender, near, far, at, both } = withoutMajority('PA/EC');

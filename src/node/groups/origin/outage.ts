@@ -1,7 +1,7 @@
 /** The rules for a request whose group cannot run it. See "Without a majority" in docs/internals/consensus.md. */
 
 import { CodedError } from '../../../base/errors.ts';
-import { isLinearizablePolicy } from '../../../coordinator/policy.ts';
+import { isLinearizablePolicy, isLoggedPolicy } from '../../../coordinator/policy.ts';
 import { WIDE_TRIPS } from '../../requests/admission.ts';
 import { quorumError } from '../../shared/context.ts';
 import { liveCountOf } from '../environment.ts';
@@ -25,9 +25,11 @@ export function graceMsOf(request: LogRequest, roundTripMs: number, isLive: bool
 /** Returns true if the request may continue on plain quorums. */
 export function mayFallBack({ lane, operation, options, refusal, isUpdate }: LogRequest): boolean {
   const { policy, kind, isReadOnly } = operation;
-  const isStrict =
-    isReadOnly && kind !== 'control' ? isLinearizablePolicy(policy, lane.context.n) : policy.strict;
-  if (isStrict || options.needsMajority === true || options.spansSlots === true) return false;
+  const { n } = lane.context;
+  // An update of a leaderless key came here only because its partition is lent.
+  const needsLog = isReadOnly ? isLinearizablePolicy(policy, n) : policy.strict && isLoggedPolicy(policy, n);
+  if (needsLog || kind === 'control' || options.needsMajority === true || options.spansSlots === true)
+    return false;
   // W is above 1, so a node without peers could store nothing.
   return refusal?.code !== 'clock-offset' && (!isUpdate || lane.context.links.hasLivePeer);
 }
