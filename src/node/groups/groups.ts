@@ -455,7 +455,12 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
     if (this.context.topology.members.length === 1 && this.layout.groups.size === 1) return true;
     const slot = slotOf(key);
     const replica = this.#replicaOf(isSiteLane, slot);
-    return replica !== undefined && (replica.isSole || !strict) && replica.serves(context, slot);
+    if (replica === undefined || (strict && !replica.isSole)) return false;
+    // Of two replicas, W=2 is only a majority, so a write is acknowledged before the follower learns that it is committed.
+    const { group, log } = replica;
+    return (
+      (group.members.length !== 2 || log.commit === log.entries.last.index) && replica.serves(context, slot)
+    );
   }
 
   get mayWriteLocally(): boolean {

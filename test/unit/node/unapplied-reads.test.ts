@@ -17,7 +17,7 @@ import {
   outcomeOf,
   replyOf,
 } from '../../support/pumped-faults.ts';
-import { elect } from '../../support/pumped-logs.ts';
+import { elect, leaderOf } from '../../support/pumped-logs.ts';
 import { OPERATIONS } from '../../support/scripts.ts';
 import type { Call } from '../../support/watched-calls.ts';
 
@@ -131,6 +131,26 @@ describe('an acknowledged update that the followers have not applied', () => {
     while (storage.pending.length > 0) storage.complete();
     check();
     cluster.finish();
+  });
+
+  it('is not missed under R=1 W=2 of two replicas', () => {
+    const cluster = new PumpedCluster({ nodes: 2, policy: { r: 1, w: 2, strict: false } });
+    cluster.mustWrite('n1', 'k', 'old');
+    cluster.advance(50);
+    const leader = leaderOf(cluster, 'k')!;
+    const follower = cluster.ids.find((id) => id !== leader)!;
+    cluster.hold(follower, leader);
+    const write = cluster.write(leader, 'k', 'new');
+    cluster.pump();
+    // The follower does not learn that the entry is committed.
+    cluster.hold(leader, follower);
+    deliverAll(cluster, follower, leader);
+    cluster.pump();
+    assert.equal(outcomeOf(cluster, write), 'ok');
+    const read = cluster.read(follower, 'k');
+    cluster.releaseAll();
+    cluster.advance(50);
+    assert.equal(textOf(replyOf(cluster, read)), 'new');
   });
 
   it('does not exist under R=1 W=3, whose reads are local', () => {
