@@ -43,7 +43,8 @@ export class Lender {
   /** Returns what a request for a lent unit waits for, or undefined if it should go to the wide leader. */
   awaitReturn(unit: number): Condition | undefined {
     const { environment, replica } = this.#draft;
-    if (this.#kept.has(unit)) return undefined;
+    // Between sites, a recall takes more round trips than it saves.
+    if (this.#kept.has(unit) || replica.group.isStretched) return undefined;
     if (!this.#awaited.has(unit)) this.#awaited.set(unit, environment.context.now() + replica.retryMs);
     return () => !this.#awaited.has(unit);
   }
