@@ -164,7 +164,8 @@ export class FakeNode {
     args: readonly Uint8Array[],
     answer: FakeAnswer,
   ): Promise<void> {
-    if (answer === 'silence') return;
+    // The client would take a later reply, such as a slot map, for this one.
+    if (answer === 'silence') await new Promise(() => {});
     if (answer === 'close') {
       socket.destroy();
       return;
