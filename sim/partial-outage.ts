@@ -89,8 +89,9 @@ export function checkPartialOutage(client: Client, plan: Plan, coverage: Coverag
   client.settle(required.map(({ call }) => call));
   const findings: Finding[] = [];
   for (const { call } of required) {
-    // Each blind write adds a sibling, and their limit applies without faults too.
-    if (call.outcome === 'ok' || call.error?.code === 'SIBLINGS') continue;
+    // Each blind write adds a sibling, and their limit applies without faults too. An MSET may meet it with one key.
+    const isFull = call.error?.code === 'SIBLINGS' || call.error?.text.includes('the key is full') === true;
+    if (call.outcome === 'ok' || isFull) continue;
     const without = failed.map(({ id }) => id).join(', ');
     const result = call.error === undefined ? 'no reply' : `${call.error.code} ${call.error.text}`;
     findings.push({
