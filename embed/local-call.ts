@@ -12,7 +12,7 @@ import { RETRYABLE_CODES, retryDelayMs } from '../client/backoff.ts';
 import { DureError } from '../client/errors.ts';
 import type { Outcome } from '../src/base/errors.ts';
 import { CodedError } from '../src/base/errors.ts';
-import { ERROR_DESCRIPTIONS, replyOfError } from '../src/commands/core/error-replies.ts';
+import { ERROR_DESCRIPTIONS, replyOfError } from '../src/commands/error-replies.ts';
 import type { QueuedCall } from './call-queue.ts';
 
 /** A call that waits is refused when this much of its deadline is left, or half of it. In milliseconds. */

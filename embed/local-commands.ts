@@ -11,24 +11,24 @@ import { unreachable } from '../src/base/assert.ts';
 import { utf8Bytes } from '../src/base/bytes.ts';
 import { CodedError, type Outcome } from '../src/base/errors.ts';
 import type { UserRegistry } from '../src/commands/acl/user-registry.ts';
+import { BlockedClients } from '../src/commands/blocking/blocked-clients.ts';
 import type { SentinelMasters } from '../src/commands/cluster/sentinel-masters.ts';
-import { BlockedClients } from '../src/commands/core/blocked-clients.ts';
+import { CommandError } from '../src/commands/error-replies.ts';
+import { HANDLERS } from '../src/commands/handlers.ts';
+import { COMMANDS } from '../src/commands/metadata.ts';
+import { Statistics } from '../src/commands/monitoring/statistics.ts';
+import type { ScriptsContext } from '../src/commands/scripting/scripts-context.ts';
+import type { ServerContext } from '../src/commands/server/server-context.ts';
+import { Session } from '../src/commands/session/session.ts';
 import {
   Call,
   type CallRunner,
   type Command,
   type CommandContext,
   findSubcommand,
-} from '../src/commands/core/command.ts';
-import { CommandTable } from '../src/commands/core/command-lookup.ts';
-import { CommandError } from '../src/commands/core/error-replies.ts';
-import { storedKeysOf } from '../src/commands/core/key-specs.ts';
-import type { ScriptsContext } from '../src/commands/core/scripts-context.ts';
-import type { ServerContext } from '../src/commands/core/server-context.ts';
-import { Session } from '../src/commands/core/session.ts';
-import { HANDLERS } from '../src/commands/handlers.ts';
-import { COMMANDS } from '../src/commands/metadata.ts';
-import { Statistics } from '../src/commands/monitoring/statistics.ts';
+} from '../src/commands/table/command.ts';
+import { CommandTable } from '../src/commands/table/command-lookup.ts';
+import { storedKeysOf } from '../src/commands/table/key-specs.ts';
 import type { NodeApi, RequestOptions } from '../src/node/api/api.ts';
 import { ErrorReply, NULL_ARRAY, PackedMapReply, type RespValue } from '../src/resp/value.ts';
 import { type Done, errorOf } from './local-call.ts';

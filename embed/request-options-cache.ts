@@ -2,9 +2,9 @@
 
 import type { ConsistencyArgs } from '../client/operations.ts';
 import { CodedError } from '../src/base/errors.ts';
-import type { Policy } from '../src/coordinator/policy.ts';
-import { requestPolicyFromText } from '../src/coordinator/policy-text.ts';
 import { type NodeApi, REQUEST_DEFAULTS, type RequestOptions } from '../src/node/api/api.ts';
+import type { Policy } from '../src/policy/policy.ts';
+import { requestPolicyFromText } from '../src/policy/policy-text.ts';
 import { errorOf } from './local-call.ts';
 
 /** Cache size. The oldest entry is evicted first. */

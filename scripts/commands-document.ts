@@ -2,11 +2,11 @@
  * Generates docs/reference/commands.md from the command table, so that the reference matches the code.
  */
 
-import type { CommandSpec } from '../src/commands/core/command.ts';
-import { ERROR_DESCRIPTIONS } from '../src/commands/core/error-replies.ts';
-import { formatSyntax } from '../src/commands/core/syntax.ts';
-import { REDIS_VERSION } from '../src/commands/core/versions.ts';
+import { ERROR_DESCRIPTIONS } from '../src/commands/error-replies.ts';
 import { COMMANDS } from '../src/commands/metadata.ts';
+import { REDIS_VERSION } from '../src/commands/server/versions.ts';
+import type { CommandSpec } from '../src/commands/table/command.ts';
+import { formatSyntax } from '../src/commands/table/syntax.ts';
 
 const groups: readonly (readonly [group: string, title: string])[] = [
   ['string', 'Strings'],

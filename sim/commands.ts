@@ -1,7 +1,7 @@
 /** The Redis commands for each request of a plan, and what a client records from their replies. */
 
 import { assert } from '../src/base/assert.ts';
-import type { Policy } from '../src/coordinator/policy.ts';
+import type { Policy } from '../src/policy/policy.ts';
 import { ErrorReply } from '../src/resp/value.ts';
 import { collectionCommands, collectionResultOf } from './collections.ts';
 import { idIn, type OpRecord, requestText } from './history.ts';
@@ -68,7 +68,7 @@ export function requestOf(plan: Plan, op: PlanOp, record: OpRecord, context: str
 /**
  * Returns how many sequential node requests a command may make, each with its own deadline. A read of a large
  * collection queries the replicas and then the coordinator. A snapshot whose transaction fails makes up to
- * four double collects (src/commands/core/snapshot.ts).
+ * four double collects (src/commands/execution/snapshot.ts).
  */
 export function deadlinesOf(plan: Plan, { kind, key, command, collection }: PlanOp): number {
   if (kind === 'exists' || command === 'MGET') return 10;

@@ -7,7 +7,7 @@
  */
 
 import type { Prng } from '../src/base/prng.ts';
-import { type PolicyPreset, policyFor } from '../src/coordinator/policy.ts';
+import { type PolicyPreset, policyFor } from '../src/policy/policy.ts';
 import { type ChurnPlan, drawChurn } from './churn-plan.ts';
 import { drawCollectionOps, smallParts } from './collection-plan.ts';
 import { inTimeOrder } from './command-plan.ts';

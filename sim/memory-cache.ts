@@ -8,10 +8,10 @@
 
 import { MemoryStorage } from '../src/adapters/storage/memory-storage.ts';
 import { Prng } from '../src/base/prng.ts';
-import { PolicyTable, policyFor } from '../src/coordinator/policy.ts';
 import { EVICTION_POLICIES } from '../src/node/api/eviction.ts';
 import { NODE_LIMITS_DEFAULT, type NodeOptions } from '../src/node/api/options.ts';
 import { Node } from '../src/node/node.ts';
+import { PolicyTable, policyFor } from '../src/policy/policy.ts';
 import { ErrorReply } from '../src/resp/value.ts';
 import { Cluster, type NodeFactory } from './cluster.ts';
 import { smallParts } from './collection-plan.ts';

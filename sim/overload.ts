@@ -9,11 +9,11 @@
 import { bytesOf } from '../src/base/bytes.ts';
 import { Fifo } from '../src/base/fifo.ts';
 import { Prng } from '../src/base/prng.ts';
-import type { Session } from '../src/commands/core/session.ts';
 import { Dispatcher } from '../src/commands/dispatcher.ts';
-import { policyFor } from '../src/coordinator/policy.ts';
+import type { Session } from '../src/commands/session/session.ts';
 import { NODE_LIMITS_DEFAULT } from '../src/node/api/options.ts';
 import { Node } from '../src/node/node.ts';
+import { policyFor } from '../src/policy/policy.ts';
 import { ErrorReply, type RespValue } from '../src/resp/value.ts';
 import { ClientScheduler, Flow } from '../src/server/client-scheduler.ts';
 import { SERVER_LIMITS_DEFAULT } from '../src/server/limits.ts';

@@ -8,7 +8,7 @@
  */
 
 import { Prng } from '../src/base/prng.ts';
-import type { Policy } from '../src/coordinator/policy.ts';
+import type { Policy } from '../src/policy/policy.ts';
 import { withBackups } from './backup-plan.ts';
 import { type ChurnPlan, drawChurn, type PlanChange } from './churn-plan.ts';
 import { withWrongDate } from './clock-plan.ts';

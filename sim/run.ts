@@ -12,12 +12,12 @@
 
 import { ABBREVIATIONS } from '../src/adapters/abbreviations.ts';
 import type { CodedError } from '../src/base/errors.ts';
-import { writeAsUpdate } from '../src/commands/core/write-if.ts';
-import { PolicyTable } from '../src/coordinator/policy.ts';
+import { writeAsUpdate } from '../src/commands/execution/write-if.ts';
 import { eventClassesOf } from '../src/node/api/events.ts';
 import { NO_SIZE_LIMIT } from '../src/node/api/eviction.ts';
 import { type Member, NODE_LIMITS_DEFAULT, type NodeOptions } from '../src/node/api/options.ts';
 import { Node } from '../src/node/node.ts';
+import { PolicyTable } from '../src/policy/policy.ts';
 import { type PlacementOptions, place } from '../src/ring/placement.ts';
 import { SLOT_COUNT } from '../src/ring/slots.ts';
 import type { Table } from '../src/ring/table.ts';

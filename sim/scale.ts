@@ -5,10 +5,10 @@
  * `node sim/scale.ts 3 12 100` prints it for so many nodes, and `node sim/scale.ts --sites 9 30` for three sites.
  */
 
-import { PolicyTable, policyFor } from '../src/coordinator/policy.ts';
 import { ReplicatedLog } from '../src/log/replicated-log.ts';
 import { type Member, NODE_LIMITS_DEFAULT, type NodeOptions } from '../src/node/api/options.ts';
 import { Node } from '../src/node/node.ts';
+import { PolicyTable, policyFor } from '../src/policy/policy.ts';
 import { ErrorReply } from '../src/resp/value.ts';
 import { type PlacementOptions, place } from '../src/ring/placement.ts';
 import { slotOf } from '../src/ring/slots.ts';

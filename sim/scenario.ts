@@ -54,10 +54,10 @@
 import { byteString, bytesOf, equalBytes } from '../src/base/bytes.ts';
 import type { CodedError } from '../src/base/errors.ts';
 import { versionsOf } from '../src/causality/version-set.ts';
-import { PolicyTable } from '../src/coordinator/policy.ts';
 import type { RequestOptions } from '../src/node/api/api.ts';
 import { type Member, NODE_LIMITS_DEFAULT } from '../src/node/api/options.ts';
 import { hintKey } from '../src/node/handoff/hint-keys.ts';
+import { PolicyTable } from '../src/policy/policy.ts';
 import { slotOf } from '../src/ring/slots.ts';
 import type { Table } from '../src/ring/table.ts';
 import { rowKeyOf } from '../src/rows/key.ts';

@@ -7,8 +7,8 @@
 
 import { decodeBase64Url } from '../src/base/base64.ts';
 import { bytesOf } from '../src/base/bytes.ts';
-import { replyOfError } from '../src/commands/core/error-replies.ts';
-import type { Policy } from '../src/coordinator/policy.ts';
+import { replyOfError } from '../src/commands/error-replies.ts';
+import type { Policy } from '../src/policy/policy.ts';
 import { ErrorReply } from '../src/resp/value.ts';
 import { KIND_TOMBSTONE } from '../src/rows/row.ts';
 import type { Cluster, Machine, SimulatedNode } from './cluster.ts';

@@ -69,8 +69,8 @@ async function clusterOf(source: string): Promise<Run> {
   const { Node } = (await load('src/node/node.ts')) as typeof import('../../src/node/node.ts');
   const { place } = (await load('src/ring/placement.ts')) as typeof import('../../src/ring/placement.ts');
   const { PolicyTable, policyFor } = (await load(
-    'src/coordinator/policy.ts',
-  )) as typeof import('../../src/coordinator/policy.ts');
+    'src/policy/policy.ts',
+  )) as typeof import('../../src/policy/policy.ts');
   const { NODE_LIMITS_DEFAULT } = (await load(
     'src/node/api/options.ts',
   )) as typeof import('../../src/node/api/options.ts');

@@ -87,8 +87,8 @@ export const AREAS: readonly Area[] = [
   // Requests and consensus
   {
     paths: [
-      ...under('src', 'coordinator log replica wire node/node.ts'),
-      ...under('src/node', 'api groups requests shared'),
+      ...under('src', 'quorum policy log replica wire node/node.ts'),
+      ...under('src/node', 'api capacity conflicts context groups identity interfaces requests scheduling'),
     ],
     tests: [
       ...under('integration', 'failover flush kill* presets registers transactions examples overload'),
@@ -117,7 +117,10 @@ export const AREAS: readonly Area[] = [
   {
     paths: [
       'src/node/collections',
-      ...under('src/commands', 'bitmaps core geo hashes hyperloglog lists sets sorted-sets streams'),
+      ...under(
+        'src/commands',
+        'bitmaps collections execution geo hashes hyperloglog lists sets sorted-sets streams',
+      ),
     ],
     tests: [
       ...under('integration', 'collection-memory differential-moves jobs long-commands streams'),
@@ -251,7 +254,7 @@ export const AREAS: readonly Area[] = [
   { paths: ['client', 'embed'], tests: under('released', 'embedded guides') },
   // Tools
   {
-    paths: under('src', 'node/snapshots main/backup main/restore main/transfer'),
+    paths: under('src', 'node/snapshots transfer'),
     tests: [
       ...under('integration', 'backup* restore* import-capacity disaster-recovery transfer-chain'),
       ...under('released', 'backup last-backup'),
@@ -259,7 +262,7 @@ export const AREAS: readonly Area[] = [
     ],
   },
   {
-    paths: under('src', 'commands/dump main/import main/export main/transfer'),
+    paths: under('src', 'commands/dump rdb transfer'),
     tests: [
       ...under(
         'integration',

@@ -45,7 +45,7 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
     patches: [
       { file: draft, original: 'identity.hlc.observe(', mutated: 'now(' },
       {
-        file: 'src/node/shared/context.ts',
+        file: 'src/node/context/context.ts',
         original: 'export function observeTime(',
         mutated: 'export const observeTime = () => true;\nfunction unused(',
       },

@@ -69,12 +69,12 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
     description: 'the clock and the dot counter are reset on restart',
     patches: [
       {
-        file: 'src/node/shared/identity.ts',
+        file: 'src/node/identity/identity.ts',
         original: 'this.#counter = reserved + blocksSkipped * reservationSize;',
         mutated: 'this.#counter = 0;',
       },
       {
-        file: 'src/node/shared/identity.ts',
+        file: 'src/node/identity/identity.ts',
         original: 'this.hlc.observe(clock.mark.time, clock.mark.logical);',
         mutated: '',
       },
@@ -85,7 +85,7 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
     description: 'a node restored from an old disk image keeps writing with its old actor id',
     patches: [
       {
-        file: 'src/node/shared/identity.ts',
+        file: 'src/node/identity/identity.ts',
         original: 'const blocksSkipped = reserved === 0 ? 0 :',
         mutated: 'const blocksSkipped = true ? 0 :',
       },
@@ -97,7 +97,7 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
     description: 'timestamps from other nodes do not advance the hybrid logical clock',
     patches: [
       {
-        file: 'src/node/shared/context.ts',
+        file: 'src/node/context/context.ts',
         original: 'if (isTooFarAhead(context, timestamp)) return;',
         mutated: 'return;',
       },
@@ -153,7 +153,7 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
       'a node acknowledges writes to a peer before that peer has reported what it knows of the disk',
     patches: [
       {
-        file: 'src/node/shared/pending-acknowledgement.ts',
+        file: 'src/node/context/pending-acknowledgement.ts',
         original: 'if (error === undefined && this.#link.withheld !== undefined) {',
         mutated: 'if (false) {',
       },

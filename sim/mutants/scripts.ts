@@ -8,7 +8,7 @@ export const SCRIPT_MUTANTS: readonly Mutant[] = [
     description: 'a node that missed a flush passes its older scripts on to the others',
     patches: [
       {
-        file: 'src/coordinator/policy-document.ts',
+        file: 'src/policy/policy-document.ts',
         original: 'return mark !== undefined && compareRules(rule, mark) < 0;',
         mutated: 'return mark !== undefined && compareRules(rule, mark) < 0 && rule.node === mark.node;',
       },

@@ -21,9 +21,7 @@ export const SITE_MUTANTS: readonly Mutant[] = [
   {
     name: 'read-quorum-of-one-site',
     description: 'a linearizable read asks only R replicas, although a write needs a majority of all sites',
-    patches: [
-      { file: 'src/coordinator/plan.ts', original: '!isStretched || !policy.strict', mutated: 'true' },
-    ],
+    patches: [{ file: 'src/quorum/plan.ts', original: '!isStretched || !policy.strict', mutated: 'true' }],
   },
   {
     name: 'horizon-per-site',

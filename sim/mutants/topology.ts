@@ -48,7 +48,7 @@ export const TOPOLOGY_MUTANTS: readonly Mutant[] = [
     description: 'reads use the old replicas although some nodes may write only to the new ones',
     patches: [
       {
-        file: 'src/coordinator/plan.ts',
+        file: 'src/quorum/plan.ts',
         original: 'const { phase, read, other } = topology;',
         mutated: `const { phase } = topology;
     const [read, other] =

@@ -8,7 +8,7 @@ export const USER_MUTANTS: readonly Mutant[] = [
     description: 'of two concurrent changes to a user, only the later one takes effect',
     patches: [
       {
-        file: 'src/coordinator/policy-document.ts',
+        file: 'src/policy/policy-document.ts',
         original:
           'if (!isMultiValue(rule) || known.metadata === undefined || rule.metadata === undefined) return later;',
         mutated: 'if (rule !== known) return later;',

@@ -7,7 +7,6 @@ import { CLUSTER_HANDLERS } from './cluster/commands.ts';
 import { SENTINEL_HANDLERS } from './cluster/sentinel.ts';
 import { CLIENT_HANDLERS } from './connection/client.ts';
 import { CONNECTION_HANDLERS } from './connection/commands.ts';
-import type { FastPathHandler, Handler, HandlerTable } from './core/command.ts';
 import { DUMP_HANDLERS } from './dump/commands.ts';
 import { SNAPSHOT_HANDLERS } from './dump/snapshot-command.ts';
 import { DURE_HANDLERS } from './dure/commands.ts';
@@ -44,6 +43,7 @@ import { STREAM_READS_HANDLERS } from './streams/reads.ts';
 import { getFastPath, STRINGS_HANDLERS, setFastPath } from './strings/commands.ts';
 import { LCS_HANDLERS } from './strings/lcs.ts';
 import { STRING_UPDATE_HANDLERS } from './strings/updates.ts';
+import type { FastPathHandler, Handler, HandlerTable } from './table/command.ts';
 import { TRANSACTIONS_HANDLERS } from './transactions/commands.ts';
 
 const families: readonly HandlerTable[] = [

@@ -5,7 +5,6 @@ import { BLOCKING_COMMANDS } from './blocking/metadata.ts';
 import { CLUSTER_COMMANDS } from './cluster/metadata.ts';
 import { SENTINEL_COMMANDS } from './cluster/sentinel-metadata.ts';
 import { CONNECTION_COMMANDS } from './connection/metadata.ts';
-import type { CommandSpec } from './core/command.ts';
 import { DUMP_COMMANDS } from './dump/metadata.ts';
 import { SNAPSHOT_COMMANDS } from './dump/snapshot-command.ts';
 import { DURE_COMMANDS } from './dure/metadata.ts';
@@ -26,6 +25,7 @@ import { SETS_COMMANDS } from './sets/metadata.ts';
 import { SORTED_SETS_COMMANDS } from './sorted-sets/metadata.ts';
 import { STREAMS_COMMANDS } from './streams/metadata.ts';
 import { STRINGS_COMMANDS } from './strings/metadata.ts';
+import type { CommandSpec } from './table/command.ts';
 import { TRANSACTIONS_COMMANDS } from './transactions/metadata.ts';
 
 export const COMMANDS: readonly CommandSpec[] = [

@@ -6,13 +6,13 @@
  * and the same handler runs there on a view.
  *
  * Where no transaction can span slots, the handler runs here, key by key. MGET, MSET, EXISTS and DEL treat each key
- * independently, so they are first divided into the groups of `src/commands/core/key-groups.ts`.
+ * independently, so they are first divided into the groups of `src/commands/execution/key-groups.ts`.
  */
 
 import type { ByteString } from '../base/bytes.ts';
 import type { CodedError } from '../base/errors.ts';
 import { ErrorReply, OK, type RespValue } from '../resp/value.ts';
-import type { Call, Command, CommandSpec, Handler } from './core/command.ts';
+import { mayNeedSteps } from './dump/restore-steps.ts';
 import {
   areInOneSlot,
   GROUP_KEYS_MAX,
@@ -24,11 +24,11 @@ import {
   mixesDatabases,
   needsAtomicity,
   policyOf,
-} from './core/key-groups.ts';
-import { gather, performWith, replyValuesBytesMax, tooManyValuesError } from './core/node-requests.ts';
-import { readSnapshot, readsSnapshotOfSlots } from './core/snapshot.ts';
-import { mayNeedSteps } from './dump/restore-steps.ts';
+} from './execution/key-groups.ts';
+import { gather, performWith, replyValuesBytesMax, tooManyValuesError } from './execution/node-requests.ts';
+import { readSnapshot, readsSnapshotOfSlots } from './execution/snapshot.ts';
 import { replyBytes } from './monitoring/call-size.ts';
+import type { Call, Command, CommandSpec, Handler } from './table/command.ts';
 import { executeBatch, sendTransaction } from './transactions/commands.ts';
 
 /** The command groups that operate on the values of their keys. */

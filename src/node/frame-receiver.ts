@@ -9,10 +9,10 @@ import { CodedError } from '../base/errors.ts';
 import type { NodeId, Transport } from '../ports/transport.ts';
 import { checkFrame, frameEpoch } from '../wire/frame.ts';
 import { decodeMessages } from '../wire/messages.ts';
+import type { NodeContext } from './context/context.ts';
 import type { FamilyHandler } from './peers/handler.ts';
 import type { Link } from './peers/links.ts';
 import type { PeerHandler } from './requests/peer-handler.ts';
-import type { NodeContext } from './shared/context.ts';
 import type { TopologyHandler } from './topology/topology-handler.ts';
 
 /** The recipients of frames and their header events. */

@@ -14,8 +14,8 @@
 import type { Socket } from 'node:net';
 import { performance } from 'node:perf_hooks';
 import { type ByteWriter, WriterFull } from '../base/bytes.ts';
-import { isWord } from '../commands/core/arguments.ts';
-import { Session, type SessionLink, type SessionOptions } from '../commands/core/session.ts';
+import { isWord } from '../commands/arguments.ts';
+import { Session, type SessionLink, type SessionOptions } from '../commands/session/session.ts';
 import { LARGE_BYTES } from '../node/api/large-values.ts';
 import type { Log, LogFields, LogLevel } from '../ports/log.ts';
 import { encodeReply, writeError } from '../resp/encoder.ts';

@@ -5,8 +5,8 @@
 
 import { createHash } from 'node:crypto';
 import { totalmem } from 'node:os';
-import type { ServerContext, ServerStats, Setting } from '../commands/core/server-context.ts';
-import type { Session } from '../commands/core/session.ts';
+import type { ServerContext, ServerStats, Setting } from '../commands/server/server-context.ts';
+import type { Session } from '../commands/session/session.ts';
 import type { Random } from '../ports/random.ts';
 import type { ServerStatistics } from './statistics.ts';
 

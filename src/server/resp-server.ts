@@ -10,7 +10,7 @@
 import { createServer, type Server, type Socket } from 'node:net';
 import { performance } from 'node:perf_hooks';
 import { ByteWriter } from '../base/bytes.ts';
-import type { Session } from '../commands/core/session.ts';
+import type { Session } from '../commands/session/session.ts';
 import type { EventLoop } from '../ports/event-loop.ts';
 import type { Log } from '../ports/log.ts';
 import type { Account } from '../users/account.ts';

@@ -28,7 +28,7 @@ export const POLICY_REFUSED: number = FAMILY_POLICY * 10 + 2;
 export const POLICY_DIGEST: number = FAMILY_POLICY * 10 + 3;
 export const POLICY_RULES: number = FAMILY_POLICY * 10 + 4;
 
-/** The wire form of `Policy` (`src/coordinator/policy.ts`). */
+/** The wire form of `Policy` (`src/policy/policy.ts`). */
 export interface WirePolicy {
   readonly r: number;
   readonly w: number;

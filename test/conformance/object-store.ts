@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { createCipheriv } from 'node:crypto';
 import { it } from 'node:test';
-import { concatenated, MissingObject, type ObjectStore } from '../../src/main/backup/store.ts';
+import { concatenated, MissingObject, type ObjectStore } from '../../src/transfer/backup/store.ts';
 
 const mebibyte = 1024 * 1024;
 

@@ -7,7 +7,7 @@ import assert from 'node:assert/strict';
 import { readFile } from 'node:fs/promises';
 import { after, before, describe, it } from 'node:test';
 import { Prng } from '../../src/base/prng.ts';
-import type { Command } from '../../src/commands/core/command.ts';
+import type { Command } from '../../src/commands/table/command.ts';
 import { ReplyParser } from '../../src/resp/reply-parser.ts';
 import type { RespValue } from '../../src/resp/value.ts';
 import { encoded, FakeClient, fakeServer } from '../support/fake-facts.ts';

@@ -2,8 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { OVERLAP_MAX } from '../../src/main/backup/reuse.ts';
-import { verifyBackups } from '../../src/main/backup/verify.ts';
+import { OVERLAP_MAX } from '../../src/transfer/backup/reuse.ts';
+import { verifyBackups } from '../../src/transfer/backup/verify.ts';
 import { backUp, keys, MemoryStore, pruneTo, readBack } from '../support/backups.ts';
 
 describe('a series of backups', () => {

@@ -8,7 +8,7 @@ import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { Prng } from '../../src/base/prng.ts';
-import { RdbParser } from '../../src/commands/dump/file-parser.ts';
+import { RdbParser } from '../../src/rdb/file-parser.ts';
 import { ErrorReply } from '../../src/resp/value.ts';
 import { TestCluster } from '../support/cluster.ts';
 import { DUMPED_VALUES } from '../support/dumped-values.ts';

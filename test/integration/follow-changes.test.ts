@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { after, afterEach, before, describe, it } from 'node:test';
 import { inspect, isDeepStrictEqual } from 'node:util';
-import type { Argument, RespConnection } from '../../src/main/transfer/resp-connection.ts';
+import type { Argument, RespConnection } from '../../src/transfer/resp-connection.ts';
 import { TestCluster } from '../support/cluster.ts';
 import { contentsOf } from '../support/follow-workload.ts';
 import { textOf } from '../support/guide.ts';

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { after, afterEach, before, beforeEach, describe, it } from 'node:test';
 import { Prng } from '../../src/base/prng.ts';
-import type { RespConnection } from '../../src/main/transfer/resp-connection.ts';
+import type { RespConnection } from '../../src/transfer/resp-connection.ts';
 import { TestCluster } from '../support/cluster.ts';
 import { contentsOf, randomOperation, WORKLOAD_DATABASES } from '../support/follow-workload.ts';
 import type { RedisServer } from '../support/redis-server.ts';

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { after, before, beforeEach, describe, it } from 'node:test';
 import { gzipSync } from 'node:zlib';
 import { Prng } from '../../src/base/prng.ts';
-import { RdbWriter } from '../../src/commands/dump/rdb.ts';
+import { RdbWriter } from '../../src/rdb/rdb.ts';
 import { TestCluster } from '../support/cluster.ts';
 import { ask, LIBRARY, randomKeys, send, writeKeys } from '../support/import-data.ts';
 import { ImportRun } from '../support/import-run.ts';

@@ -2,9 +2,9 @@
 
 import assert from 'node:assert/strict';
 import { after, before, describe, it, type TestContext } from 'node:test';
-import { linearizableCluster } from '../../src/main/import/linearizable-cluster.ts';
-import { Target } from '../../src/main/import/target.ts';
-import { ConnectionError, type RespConnection } from '../../src/main/transfer/resp-connection.ts';
+import { linearizableCluster } from '../../src/transfer/import/linearizable-cluster.ts';
+import { Target } from '../../src/transfer/import/target.ts';
+import { ConnectionError, type RespConnection } from '../../src/transfer/resp-connection.ts';
 import { TestCluster } from '../support/cluster.ts';
 import { ask, send } from '../support/import-data.ts';
 import { openTestCluster } from '../support/transfer.ts';

@@ -2,13 +2,13 @@
 
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
-import type { KeyPiece } from '../../src/commands/dump/items.ts';
-import { piecesOfDump } from '../../src/commands/dump/split-value.ts';
-import type { Cluster } from '../../src/main/transfer/cluster.ts';
-import { Loader, type SkippedKey } from '../../src/main/transfer/loader.ts';
-import type { Argument, RespConnection } from '../../src/main/transfer/resp-connection.ts';
+import type { KeyPiece } from '../../src/rdb/items.ts';
+import { piecesOfDump } from '../../src/rdb/split-value.ts';
 import { ErrorReply } from '../../src/resp/value.ts';
 import { slotOf } from '../../src/ring/slots.ts';
+import type { Cluster } from '../../src/transfer/cluster.ts';
+import { Loader, type SkippedKey } from '../../src/transfer/loader.ts';
+import type { Argument, RespConnection } from '../../src/transfer/resp-connection.ts';
 import { TestCluster } from '../support/cluster.ts';
 import { numbered, piecesOf, rdbValue } from '../support/pumped-loader.ts';
 import type { RedisServer } from '../support/redis-server.ts';

@@ -15,7 +15,7 @@ import {
   type Situation,
 } from '../../scripts/presets/measure.ts';
 import { presetTables } from '../../scripts/presets/table.ts';
-import { policyFromText } from '../../src/coordinator/policy-text.ts';
+import { policyFromText } from '../../src/policy/policy-text.ts';
 import { closeHttp } from '../nemesis/http.ts';
 
 const n = 3;

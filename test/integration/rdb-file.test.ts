@@ -8,7 +8,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, it, type TestContext } from 'node:test';
 import { utf8Text } from '../../src/base/bytes.ts';
-import { RdbParser } from '../../src/commands/dump/file-parser.ts';
+import { RdbParser } from '../../src/rdb/file-parser.ts';
 import { ErrorReply } from '../../src/resp/value.ts';
 import { assertMatchesDumps, parseRdb } from '../support/rdb-pieces.ts';
 import { RedisClient } from '../support/redis-client.ts';

@@ -5,7 +5,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
-import type { RespConnection } from '../../src/main/transfer/resp-connection.ts';
+import type { RespConnection } from '../../src/transfer/resp-connection.ts';
 import { Authority, writeSigned } from '../support/certificates.ts';
 import { textOf } from '../support/guide.ts';
 import { freePortBase } from '../support/ports.ts';

@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import type { RestoreSummary } from '../../src/main/cli/restore-view.ts';
-import type { Argument, RespConnection } from '../../src/main/transfer/resp-connection.ts';
+import type { Argument, RespConnection } from '../../src/transfer/resp-connection.ts';
 import { TestCluster } from '../support/cluster.ts';
 import type { Finished } from '../support/process.ts';
 import {

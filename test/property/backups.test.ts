@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import fc from 'fast-check';
-import { type Manifest, objectsOf } from '../../src/main/backup/manifest.ts';
+import { type Manifest, objectsOf } from '../../src/transfer/backup/manifest.ts';
 import { backUp, type Contents, MemoryStore, pruneTo, readBack } from '../support/backups.ts';
 
 /** Small limits give several files per backup, and a file of its own to the longest value. */

@@ -11,7 +11,7 @@ import { crc32 } from '../../src/base/crc32.ts';
 import { CodedError } from '../../src/base/errors.ts';
 import { murmur3 } from '../../src/base/murmur3.ts';
 import { entryOf, type WriteEvent } from '../../src/causality/version-set.ts';
-import type { Policy } from '../../src/coordinator/policy.ts';
+import type { Policy } from '../../src/policy/policy.ts';
 import { CONTEXT_BYTES_MAX, decodeContext, encodeContext } from '../../src/rows/causal-context.ts';
 import { rowKeyOf } from '../../src/rows/key.ts';
 import { KIND_STRING } from '../../src/rows/row.ts';

@@ -12,7 +12,7 @@ import {
   type VersionId,
   versionsOf,
   writeRegister,
-} from '../../src/coordinator/multi-value-register.ts';
+} from '../../src/policy/multi-value-register.ts';
 
 const nodes = ['a', 'b', 'c'];
 

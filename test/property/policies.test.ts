@@ -5,15 +5,15 @@ import { describe, test } from 'node:test';
 import fc from 'fast-check';
 import { ByteReader, ByteWriter } from '../../src/base/bytes.ts';
 import { CodedError } from '../../src/base/errors.ts';
-import type { Policy } from '../../src/coordinator/policy.ts';
-import { PolicyDocument, type TimestampedRule } from '../../src/coordinator/policy-document.ts';
+import type { Policy } from '../../src/policy/policy.ts';
+import { PolicyDocument, type TimestampedRule } from '../../src/policy/policy-document.ts';
 import {
   POLICY_TTL_MS_MAX,
   policyFromText,
   policyFromValue,
   policyText,
   policyView,
-} from '../../src/coordinator/policy-text.ts';
+} from '../../src/policy/policy-text.ts';
 import { readPolicyRules, writePolicyRules } from '../../src/wire/policy-messages.ts';
 
 const replicas = fc.integer({ min: 1, max: 9 });

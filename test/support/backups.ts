@@ -2,11 +2,12 @@
 
 import assert from 'node:assert/strict';
 import { type ByteString, byteString, bytesOf } from '../../src/base/bytes.ts';
-import { RdbReader } from '../../src/commands/dump/rdb.ts';
-import { type BackupSource, type CreateOptions, createBackup } from '../../src/main/backup/create.ts';
-import type { Manifest } from '../../src/main/backup/manifest.ts';
-import { type PruneOptions, type PruneResult, prune } from '../../src/main/backup/prune.ts';
-import { openBackup } from '../../src/main/backup/repository.ts';
+import type { SnapshotKey } from '../../src/node/api/snapshot.ts';
+import { RdbReader } from '../../src/rdb/rdb.ts';
+import { type BackupSource, type CreateOptions, createBackup } from '../../src/transfer/backup/create.ts';
+import type { Manifest } from '../../src/transfer/backup/manifest.ts';
+import { type PruneOptions, type PruneResult, prune } from '../../src/transfer/backup/prune.ts';
+import { openBackup } from '../../src/transfer/backup/repository.ts';
 import {
   type Chunks,
   concatenated,
@@ -15,9 +16,8 @@ import {
   pathOf,
   type StoredObject,
   type UnfinishedWrite,
-} from '../../src/main/backup/store.ts';
-import type { Snapshot } from '../../src/main/transfer/snapshot.ts';
-import type { SnapshotKey } from '../../src/node/api/snapshot.ts';
+} from '../../src/transfer/backup/store.ts';
+import type { Snapshot } from '../../src/transfer/snapshot.ts';
 
 export class MemoryStore implements ObjectStore {
   readonly location = 'memory';

@@ -6,9 +6,9 @@
 import { createHash } from 'node:crypto';
 import { ByteWriter, byteString, utf8Bytes } from '../../src/base/bytes.ts';
 import { Prng } from '../../src/base/prng.ts';
-import type { ServerContext, ServerStats, Setting } from '../../src/commands/core/server-context.ts';
-import { Session } from '../../src/commands/core/session.ts';
 import { Dispatcher } from '../../src/commands/dispatcher.ts';
+import type { ServerContext, ServerStats, Setting } from '../../src/commands/server/server-context.ts';
+import { Session } from '../../src/commands/session/session.ts';
 import type { NodeApi } from '../../src/node/api/api.ts';
 import { encodeReply } from '../../src/resp/encoder.ts';
 import type { RespValue } from '../../src/resp/value.ts';

@@ -10,9 +10,6 @@ import { murmur3 } from '../../src/base/murmur3.ts';
 import { runToEnd, type Steps } from '../../src/base/steps.ts';
 import { Hlc } from '../../src/causality/hlc.ts';
 import { TimestampOffset } from '../../src/causality/timestamp-offset.ts';
-import { versionsOf, writeRegister } from '../../src/coordinator/multi-value-register.ts';
-import { POLICY_PRESETS, type Policy, PolicyTable } from '../../src/coordinator/policy.ts';
-import { SCRIPT_ENTRY_PREFIX, SCRIPT_FLUSH_ENTRY } from '../../src/coordinator/script-entries.ts';
 import {
   type CollectionDone,
   type CountDone,
@@ -44,18 +41,21 @@ import { NO_REBALANCING } from '../../src/node/api/rebalance-stats.ts';
 import type { RepairDone, RepairProgress, RepairRequest } from '../../src/node/api/repair.ts';
 import type { SnapshotDone, SnapshotReplyDone } from '../../src/node/api/snapshot.ts';
 import type { NodeStatus } from '../../src/node/api/status.ts';
+import type { NodeContext } from '../../src/node/context/context.ts';
+import { ScriptRegistry } from '../../src/node/context/script-registry.ts';
+import { nodeIdHex } from '../../src/node/identity/id-hex.ts';
+import { updateOperation } from '../../src/node/interfaces/groups.ts';
 import { PubSubHandler } from '../../src/node/pubsub/pubsub-handler.ts';
 import { KeyState, TransactionView } from '../../src/node/requests/batches/transaction-view.ts';
 import { Policies } from '../../src/node/requests/policies.ts';
 import { Transaction } from '../../src/node/requests/transaction.ts';
 import { ScriptHandler } from '../../src/node/scripts/script-handler.ts';
-import type { NodeContext } from '../../src/node/shared/context.ts';
-import { updateOperation } from '../../src/node/shared/groups.ts';
-import { nodeIdHex } from '../../src/node/shared/id-hex.ts';
-import { ScriptRegistry } from '../../src/node/shared/script-registry.ts';
 import { availabilityOf } from '../../src/node/status/availability.ts';
 import { nodeStatus, type StatusSources } from '../../src/node/status/node-status.ts';
 import { TrackingHandler } from '../../src/node/tracking/tracking-handler.ts';
+import { versionsOf, writeRegister } from '../../src/policy/multi-value-register.ts';
+import { POLICY_PRESETS, type Policy, PolicyTable } from '../../src/policy/policy.ts';
+import { SCRIPT_ENTRY_PREFIX, SCRIPT_FLUSH_ENTRY } from '../../src/policy/script-entries.ts';
 import { databaseOf } from '../../src/ring/databases.ts';
 import { place } from '../../src/ring/placement.ts';
 import { slotOf } from '../../src/ring/slots.ts';

@@ -1,7 +1,7 @@
 /** Random writes of all types for a followed import, and a way to read a database that does not depend on the importer. */
 
 import type { Prng } from '../../src/base/prng.ts';
-import type { Argument, RespConnection } from '../../src/main/transfer/resp-connection.ts';
+import type { Argument, RespConnection } from '../../src/transfer/resp-connection.ts';
 import { ask, askAll, type PlainReply } from './transfer.ts';
 
 export const WORKLOAD_DATABASES: readonly number[] = [0, 1, 7];

@@ -1,7 +1,7 @@
 /** Seeded random data of every type and encoding in a real Redis, and a comparison of two servers that shares no code with `dure import`. */
 
 import type { Prng } from '../../src/base/prng.ts';
-import type { Argument } from '../../src/main/transfer/resp-connection.ts';
+import type { Argument } from '../../src/transfer/resp-connection.ts';
 import { show } from './redis-client.ts';
 import { type Commands, send } from './transfer.ts';
 

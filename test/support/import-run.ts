@@ -4,8 +4,8 @@ import assert from 'node:assert/strict';
 import { EventEmitter } from 'node:events';
 import { importCommand, importOptionsOf } from '../../src/main/cli/import-command.ts';
 import type { ParsedOptions } from '../../src/main/cli/options.ts';
-import { type ImportProcess, runImport } from '../../src/main/import/import.ts';
-import { TransferError } from '../../src/main/transfer/errors.ts';
+import { TransferError } from '../../src/transfer/errors.ts';
+import { type ImportProcess, runImport } from '../../src/transfer/import/import.ts';
 import type { Finished } from './process.ts';
 import { until } from './wait.ts';
 

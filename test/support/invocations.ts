@@ -1,8 +1,8 @@
 /** Commands as their line of syntax allows them, and as a slip of the hand spoils them: those get past the first checks, which noise does not. */
 
 import type { Prng } from '../../src/base/prng.ts';
-import type { Command } from '../../src/commands/core/command.ts';
-import { type Argument, parseSyntax } from '../../src/commands/core/syntax.ts';
+import type { Command } from '../../src/commands/table/command.ts';
+import { type Argument, parseSyntax } from '../../src/commands/table/syntax.ts';
 
 export type Words = readonly string[];
 

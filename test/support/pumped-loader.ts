@@ -3,12 +3,12 @@
 import assert from 'node:assert/strict';
 import { setImmediate } from 'node:timers/promises';
 import { byteString, bytesOf } from '../../src/base/bytes.ts';
-import type { KeyPiece } from '../../src/commands/dump/items.ts';
-import { RdbWriter } from '../../src/commands/dump/rdb.ts';
-import { Loader, type SkippedKey } from '../../src/main/transfer/loader.ts';
-import { type Argument, ConnectionError } from '../../src/main/transfer/resp-connection.ts';
-import type { LoadTarget } from '../../src/main/transfer/step-sender.ts';
+import type { KeyPiece } from '../../src/rdb/items.ts';
+import { RdbWriter } from '../../src/rdb/rdb.ts';
 import { ErrorReply, type RespValue, SimpleString } from '../../src/resp/value.ts';
+import { Loader, type SkippedKey } from '../../src/transfer/loader.ts';
+import { type Argument, ConnectionError } from '../../src/transfer/resp-connection.ts';
+import type { LoadTarget } from '../../src/transfer/step-sender.ts';
 import { type Answer, fakeServer } from './fake-facts.ts';
 import { PumpedCluster, type PumpedOptions } from './pumped-cluster.ts';
 import { splitValue } from './rdb-pieces.ts';

@@ -5,7 +5,7 @@
 
 import { connect, type Socket } from 'node:net';
 import { byteString } from '../../src/base/bytes.ts';
-import type { Session } from '../../src/commands/core/session.ts';
+import type { Session } from '../../src/commands/session/session.ts';
 import type { Log, LogFields, LogLevel } from '../../src/ports/log.ts';
 import { ErrorReply, MapReply, OK, SimpleString } from '../../src/resp/value.ts';
 import type { Executor } from '../../src/server/connection.ts';

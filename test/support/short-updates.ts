@@ -5,7 +5,7 @@
 
 import { byteString, bytesOf } from '../../src/base/bytes.ts';
 import { runToEnd } from '../../src/base/steps.ts';
-import { type WriteCondition, writeIf } from '../../src/commands/core/write-if.ts';
+import { type WriteCondition, writeIf } from '../../src/commands/execution/write-if.ts';
 import {
   decodeReplies,
   EXEC_TRANSACTION,

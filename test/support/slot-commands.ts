@@ -4,7 +4,7 @@
 
 import { utf8Bytes } from '../../src/base/bytes.ts';
 import type { Prng } from '../../src/base/prng.ts';
-import { keysOf } from '../../src/commands/core/key-specs.ts';
+import { keysOf } from '../../src/commands/table/key-specs.ts';
 import { slotOf } from '../../src/ring/slots.ts';
 import { fakeServer } from './fake-facts.ts';
 import { FakeNode } from './fake-node.ts';

@@ -1,17 +1,17 @@
 /** A follower in the test's own process, with the real loader and key copier, and with hooks for faults. */
 
-import { Findings } from '../../src/main/import/findings.ts';
-import { Follower } from '../../src/main/import/follower.ts';
-import { DumpCopier } from '../../src/main/import/key-copier.ts';
-import { idOf } from '../../src/main/import/key-ledger.ts';
-import { LibraryCopier } from '../../src/main/import/library-copier.ts';
-import { linearizableCluster } from '../../src/main/import/linearizable-cluster.ts';
-import { Source } from '../../src/main/import/source.ts';
-import { DATABASES, Target } from '../../src/main/import/target.ts';
-import type { Cluster } from '../../src/main/transfer/cluster.ts';
-import { Loader, type SkippedKey } from '../../src/main/transfer/loader.ts';
-import { readRdb } from '../../src/main/transfer/rdb-input.ts';
-import { ConnectionError } from '../../src/main/transfer/resp-connection.ts';
+import type { Cluster } from '../../src/transfer/cluster.ts';
+import { Findings } from '../../src/transfer/import/findings.ts';
+import { Follower } from '../../src/transfer/import/follower.ts';
+import { DumpCopier } from '../../src/transfer/import/key-copier.ts';
+import { idOf } from '../../src/transfer/import/key-ledger.ts';
+import { LibraryCopier } from '../../src/transfer/import/library-copier.ts';
+import { linearizableCluster } from '../../src/transfer/import/linearizable-cluster.ts';
+import { Source } from '../../src/transfer/import/source.ts';
+import { DATABASES, Target } from '../../src/transfer/import/target.ts';
+import { Loader, type SkippedKey } from '../../src/transfer/loader.ts';
+import { readRdb } from '../../src/transfer/rdb-input.ts';
+import { ConnectionError } from '../../src/transfer/resp-connection.ts';
 import type { TestCluster } from './cluster.ts';
 import { openTestCluster } from './transfer.ts';
 import { until } from './wait.ts';

@@ -6,7 +6,7 @@
 import { spawnSync } from 'node:child_process';
 import { homedir } from 'node:os';
 import { join } from 'node:path';
-import { REDIS_VERSION } from '../../src/commands/core/versions.ts';
+import { REDIS_VERSION } from '../../src/commands/server/versions.ts';
 
 /** Where `scripts/ensure-tools.ts` installs programs. It is outside the checkout, so it survives `npm ci` and clones share it. */
 export const TOOLS_CACHE: string =

@@ -1,9 +1,9 @@
 /** Helpers for the process tests of `dure backup`, `restore`, `import` and `export`. */
 
 import assert from 'node:assert/strict';
-import { type Cluster, openCluster } from '../../src/main/transfer/cluster.ts';
-import { type Argument, RespConnection } from '../../src/main/transfer/resp-connection.ts';
 import { ErrorReply, type RespValue, SimpleString } from '../../src/resp/value.ts';
+import { type Cluster, openCluster } from '../../src/transfer/cluster.ts';
+import { type Argument, RespConnection } from '../../src/transfer/resp-connection.ts';
 import type { TestCluster } from './cluster.ts';
 import { DURE, type Finished, type RunOptions, Started } from './process.ts';
 import { show } from './redis-client.ts';

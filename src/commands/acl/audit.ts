@@ -12,8 +12,8 @@
 import { byteString, bytesOf, utf8Text } from '../../base/bytes.ts';
 import type { Log } from '../../ports/log.ts';
 import { ErrorReply, type RespValue } from '../../resp/value.ts';
-import type { AuditLog, Command, Requester } from '../core/command.ts';
-import { keysOf } from '../core/key-specs.ts';
+import type { AuditLog, Command, Requester } from '../table/command.ts';
+import { keysOf } from '../table/key-specs.ts';
 
 export const AUDIT_LEVELS = ['off', 'changes', 'writes', 'all'] as const;
 export type AuditLevel = (typeof AUDIT_LEVELS)[number];

@@ -17,15 +17,15 @@ import {
   replyOfDenial,
 } from '../../users/permissions.ts';
 import { describeSession } from '../connection/client.ts';
+import type { Session } from '../session/session.ts';
 import {
   type Call,
   type Command,
   type CommandContext,
   type CommandLookup,
   findSubcommand,
-} from '../core/command.ts';
-import { keysOf } from '../core/key-specs.ts';
-import type { Session } from '../core/session.ts';
+} from '../table/command.ts';
+import { keysOf } from '../table/key-specs.ts';
 import type { Step } from '../transactions/conditional-batch.ts';
 import type { DenialContext } from './denial-log.ts';
 

@@ -9,9 +9,9 @@ import type { PolicyChange } from '../../node/api/api.ts';
 import { ErrorReply, MapReply, OK, type RespValue, SetReply, SimpleString } from '../../resp/value.ts';
 import { formatDenial } from '../../users/permissions.ts';
 import { categoriesOfCommand, type Selector } from '../../users/selector.ts';
-import { clampedIntegerOf, isWord, refuse } from '../core/arguments.ts';
-import { type Call, findSubcommand, type HandlerTable } from '../core/command.ts';
-import { errorReply } from '../core/error-replies.ts';
+import { clampedIntegerOf, isWord, refuse } from '../arguments.ts';
+import { errorReply } from '../error-replies.ts';
+import { type Call, findSubcommand, type HandlerTable } from '../table/command.ts';
 import { accessRequestsOf, firstDenial, mayReadAll } from './authorization.ts';
 
 const errorPassword = errorReply(

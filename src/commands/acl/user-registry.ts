@@ -12,19 +12,19 @@
 import { type ByteString, equalBytes } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import { packArguments, unpackArguments } from '../../base/packed-arguments.ts';
-import { versionsOf } from '../../coordinator/multi-value-register.ts';
 import type { NodeApi, PolicyDone, VersionsChange } from '../../node/api/api.ts';
 import { TOPIC_PATTERN } from '../../node/api/pubsub.ts';
+import { versionsOf } from '../../policy/multi-value-register.ts';
 import { Account, DEFAULT_USER } from '../../users/account.ts';
 import type { KnownCommands } from '../../users/known-command.ts';
 import { LoginThrottle } from '../../users/login-throttle.ts';
 import { displayText } from '../../users/permissions.ts';
 import { hasSpaces } from '../../users/selector.ts';
 import { mergedRules, UserRules } from '../../users/user-rules.ts';
-import { refuse } from '../core/arguments.ts';
-import { errorReply } from '../core/error-replies.ts';
-import type { ServerContext } from '../core/server-context.ts';
-import type { Session } from '../core/session.ts';
+import { refuse } from '../arguments.ts';
+import { errorReply } from '../error-replies.ts';
+import type { ServerContext } from '../server/server-context.ts';
+import type { Session } from '../session/session.ts';
 
 /** Name prefix of the metadata entries that hold users. */
 const entryPrefix: ByteString = '+user ';

@@ -9,11 +9,11 @@ import type { ValuesView } from '../../node/api/api.ts';
 import { parseSafeInteger } from '../../resp/number.ts';
 import type { RespValue } from '../../resp/value.ts';
 import { BODY_TOMBSTONE, KIND_STRING, type Row, rowKind, rowValue } from '../../rows/row.ts';
-import { clampedIntegerOf, integerOf, isWord, refuse, syntaxError } from '../core/arguments.ts';
-import type { Call, HandlerTable } from '../core/command.ts';
-import { CommandError, errorReply } from '../core/error-replies.ts';
-import { ERROR_WRONG_TYPE, gather, readString, writeKeyIf } from '../core/node-requests.ts';
-import { changeString, currentString, emit, updating } from '../core/updates.ts';
+import { clampedIntegerOf, integerOf, isWord, refuse, syntaxError } from '../arguments.ts';
+import { CommandError, errorReply } from '../error-replies.ts';
+import { ERROR_WRONG_TYPE, gather, readString, writeKeyIf } from '../execution/node-requests.ts';
+import { changeString, currentString, emit, updating } from '../execution/updates.ts';
+import type { Call, HandlerTable } from '../table/command.ts';
 import { executeUpdate } from '../transactions/commands.ts';
 import { applyOperation, bitAt, type FieldOperation, lengthNeeded } from './fields.ts';
 

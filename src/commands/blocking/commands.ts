@@ -2,7 +2,7 @@
  * Blocking commands on lists and sorted sets: BLPOP, BLMOVE, BZPOPMIN and their variants.
  *
  * Each retries a non-blocking command (LMPOP, LMOVE, ZMPOP) until that returns an element;
- * `src/commands/core/blocked-clients.ts` schedules the retries. Keys that no transaction can access together are tried
+ * `src/commands/blocking/blocked-clients.ts` schedules the retries. Keys that no transaction can access together are tried
  * slot by slot, in argument order. As in Redis, a command in a transaction or script never blocks. Nor does a retry
  * with a request id, which only settles the outcome of the earlier attempt.
  */
@@ -16,17 +16,17 @@ import { type DoubleReply, EncodedReply, ErrorReply, NULL_ARRAY, type RespValue 
 import { slotOf } from '../../ring/slots.ts';
 import { KIND_LIST, KIND_SORTED_SET, KIND_STREAM } from '../../rows/names.ts';
 import { permissionError } from '../acl/authorization.ts';
-import { refuse } from '../core/arguments.ts';
-import { checkKeyCount } from '../core/collections.ts';
-import type { Call, Handler, HandlerTable } from '../core/command.ts';
-import { errorReply } from '../core/error-replies.ts';
-import { maySpanSlots } from '../core/key-groups.ts';
-import { storedKeysOf } from '../core/key-specs.ts';
-import { performWith } from '../core/node-requests.ts';
+import { refuse } from '../arguments.ts';
+import { checkKeyCount } from '../collections/collections.ts';
+import { errorReply } from '../error-replies.ts';
+import { maySpanSlots } from '../execution/key-groups.ts';
+import { performWith } from '../execution/node-requests.ts';
 import { mpopOf, popFirst, sideOf } from '../lists/commands.ts';
 import type { Side } from '../lists/positions.ts';
 import { performOnce } from '../once/perform.ts';
 import { popFirstMembers, popQueryOf } from '../sorted-sets/commands.ts';
+import type { Call, Handler, HandlerTable } from '../table/command.ts';
+import { storedKeysOf } from '../table/key-specs.ts';
 
 const errorTimeout = errorReply('ERR timeout is not a float or out of range');
 const errorTimeoutLarge = errorReply('ERR timeout is out of range');

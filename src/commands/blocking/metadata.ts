@@ -1,6 +1,6 @@
-/** Metadata of the blocking commands. The fields are described in `src/commands/core/command.ts`. */
+/** Metadata of the blocking commands. The fields are described in `src/commands/table/command.ts`. */
 
-import type { CommandSpec } from '../core/command.ts';
+import type { CommandSpec } from '../table/command.ts';
 
 const wakeUp =
   'A blocked client is served shortly after the write that adds an element, not atomically with it, so the next command of the writer may still see that element. The timeout must be decimal, not hexadecimal.';

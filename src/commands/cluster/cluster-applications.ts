@@ -8,7 +8,7 @@
 
 import type { PubSubApi } from '../../node/api/pubsub.ts';
 import { applicationOf } from '../connection/client-application.ts';
-import type { Call } from '../core/command.ts';
+import type { Call } from '../table/command.ts';
 import { Advertisement } from './sentinel-assignments.ts';
 
 /** Together these limit a node's advertisements to 64 KiB. Those that were recorded longest ago are withdrawn first. */

@@ -10,8 +10,8 @@
 import { ByteWriter, bytesOf } from '../../base/bytes.ts';
 import { encodeReply } from '../../resp/encoder.ts';
 import { PushReply } from '../../resp/value.ts';
-import type { CommandContext } from '../core/command.ts';
-import { DURE_CLIENT_NAME, type Session } from '../core/session.ts';
+import { DURE_CLIENT_NAME, type Session } from '../session/session.ts';
+import type { CommandContext } from '../table/command.ts';
 import { isClusterApplication } from './cluster-applications.ts';
 import { masterOf, slotMapOf } from './slot-map.ts';
 

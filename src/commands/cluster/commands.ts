@@ -2,17 +2,17 @@
 
 import { bytesOf, utf8Text } from '../../base/bytes.ts';
 import type { MemberView } from '../../node/api/api.ts';
-import { nodeIdHex } from '../../node/shared/id-hex.ts';
+import { nodeIdHex } from '../../node/identity/id-hex.ts';
 import { partitionsWithoutQuorum } from '../../node/status/availability.ts';
 import { cacheEncoding } from '../../resp/encoder.ts';
 import { MapReply, type RespValue, VerbatimReply } from '../../resp/value.ts';
 import { SLOT_COUNT, slotOf } from '../../ring/slots.ts';
-import { refuse } from '../core/arguments.ts';
-import type { Call, HandlerTable } from '../core/command.ts';
-import { errorReply } from '../core/error-replies.ts';
-import { siteMembersOf } from '../core/own-site.ts';
+import { refuse } from '../arguments.ts';
+import { errorReply } from '../error-replies.ts';
+import type { Call, HandlerTable } from '../table/command.ts';
 import { recordClusterApplication } from './cluster-applications.ts';
 import { asksAnotherForKeys, isGlide, recordSlotMap } from './glide.ts';
+import { siteMembersOf } from './own-site.ts';
 import { type SlotMap, type SlotRange, slotMapOf } from './slot-map.ts';
 
 /** A node's additional names and addresses (a map in RESP3, an array in RESP2). Always empty. */

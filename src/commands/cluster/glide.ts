@@ -12,8 +12,8 @@
  */
 
 import { applicationOf } from '../connection/client-application.ts';
-import type { Call } from '../core/command.ts';
-import type { Session } from '../core/session.ts';
+import type { Session } from '../session/session.ts';
+import type { Call } from '../table/command.ts';
 
 const managementName = 'glide_management_connection';
 

@@ -1,12 +1,12 @@
 /**
  * Metadata of the cluster commands, which cluster-aware clients use to discover nodes.
  *
- * Names, arities, flags and categories match Redis, because tools read them. `src/commands/core/command.ts`
+ * Names, arities, flags and categories match Redis, because tools read them. `src/commands/table/command.ts`
  * documents the fields.
  */
 
-import type { CommandSpec } from '../core/command.ts';
 import { UNSUPPORTED_CLUSTER_SUBCOMMANDS } from '../server/unsupported-metadata.ts';
+import type { CommandSpec } from '../table/command.ts';
 
 export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
   {

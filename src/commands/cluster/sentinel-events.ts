@@ -10,8 +10,8 @@ import { matchesGlob } from '../../base/glob.ts';
 import type { MemberView } from '../../node/api/api.ts';
 import { Message, TOPIC_CHANNEL, TOPIC_PATTERN } from '../../node/api/pubsub.ts';
 import { applicationOf } from '../connection/client-application.ts';
-import type { Session } from '../core/session.ts';
-import type { Subscriptions } from '../core/subscriptions.ts';
+import type { Session } from '../session/session.ts';
+import type { Subscriptions } from '../session/subscriptions.ts';
 
 /** The second channel of go-redis, from version 9 on and before. */
 const goRedisChannels = ['+replica-reconf-done', '+slave-reconf-done'];

@@ -11,8 +11,8 @@
 import { crc32Text } from '../../base/crc32.ts';
 import type { MemberView, NodeApi } from '../../node/api/api.ts';
 import { machineOf } from '../../ring/machines.ts';
-import type { ServerContext } from '../core/server-context.ts';
-import type { Session } from '../core/session.ts';
+import type { ServerContext } from '../server/server-context.ts';
+import type { Session } from '../session/session.ts';
 import {
   Advertisement,
   type Assignment,

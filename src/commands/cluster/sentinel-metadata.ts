@@ -2,7 +2,7 @@
  * Metadata of the Sentinel commands, which non-cluster clients use to find a live node. See `sentinel.ts`.
  */
 
-import type { CommandSpec } from '../core/command.ts';
+import type { CommandSpec } from '../table/command.ts';
 
 export const SENTINEL_COMMANDS: readonly CommandSpec[] = [
   {

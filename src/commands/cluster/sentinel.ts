@@ -8,14 +8,14 @@
  */
 
 import type { MemberView } from '../../node/api/api.ts';
-import { nodeIdHex } from '../../node/shared/id-hex.ts';
+import { nodeIdHex } from '../../node/identity/id-hex.ts';
 import { partitionsWithoutQuorum } from '../../node/status/availability.ts';
 import { MapReply, NULL_ARRAY, type RespValue, SimpleString } from '../../resp/value.ts';
 import { machineOf } from '../../ring/machines.ts';
-import { refuse } from '../core/arguments.ts';
-import type { Call, Handler, HandlerTable } from '../core/command.ts';
-import { errorReply } from '../core/error-replies.ts';
-import { siteMembersOf } from '../core/own-site.ts';
+import { refuse } from '../arguments.ts';
+import { errorReply } from '../error-replies.ts';
+import type { Call, Handler, HandlerTable } from '../table/command.ts';
+import { siteMembersOf } from './own-site.ts';
 import { machineViewOf } from './sentinel-members.ts';
 
 const errorName = errorReply('ERR No such master with that name');

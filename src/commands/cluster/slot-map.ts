@@ -1,16 +1,16 @@
 /**
  * The slot map that CLUSTER SLOTS, SHARDS and NODES report. The master of a slot is the leader of its group, and its replicas
  * are the live, complete followers, so a node is the master of some slots and a replica of others. The map is only a routing
- * hint: any node serves any key, and only a draining or decommissioned node redirects (`src/commands/core/redirect.ts`).
+ * hint: any node serves any key, and only a draining or decommissioned node redirects (`src/commands/session/redirect.ts`).
  */
 
-import { isLoggedPolicy } from '../../coordinator/policy.ts';
 import type { MemberView, NodeApi, Routes } from '../../node/api/api.ts';
+import { isLoggedPolicy } from '../../policy/policy.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { SLOT_COUNT } from '../../ring/slots.ts';
 import type { Table } from '../../ring/table.ts';
-import type { CommandContext } from '../core/command.ts';
-import { siteMembersOf, siteTableOf } from '../core/own-site.ts';
+import type { CommandContext } from '../table/command.ts';
+import { siteMembersOf, siteTableOf } from './own-site.ts';
 
 /** Slots `from` to `to` inclusive, and the nodes that serve them, the master first. */
 export interface SlotRange {

@@ -1,6 +1,6 @@
 /** Groups connections by the application that opened them, as far as a server can tell. */
 
-import type { Session } from '../core/session.ts';
+import type { Session } from '../session/session.ts';
 
 /** Returns an id that is equal for connections from the same host with the same client library name. */
 export function applicationOf({ address, libraryName }: Session): string {

@@ -3,11 +3,11 @@
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
 import { type ErrorReply, MapReply, OK, type RespValue, SetReply } from '../../resp/value.ts';
 import { displayText } from '../../users/permissions.ts';
-import { clampedIntegerOf, isWord, refuse, syntaxError } from '../core/arguments.ts';
-import type { Call, HandlerTable } from '../core/command.ts';
-import { errorReply } from '../core/error-replies.ts';
-import type { Session } from '../core/session.ts';
-import { Tracking, type TrackingOptions } from '../core/tracking.ts';
+import { clampedIntegerOf, isWord, refuse, syntaxError } from '../arguments.ts';
+import { errorReply } from '../error-replies.ts';
+import type { Session } from '../session/session.ts';
+import { Tracking, type TrackingOptions } from '../session/tracking.ts';
+import type { Call, HandlerTable } from '../table/command.ts';
 
 const errorOneRedirect = errorReply('ERR A client can only redirect to a single other client');
 const errorNoRedirect = errorReply('ERR The client ID you want redirect to does not exist');

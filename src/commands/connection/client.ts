@@ -5,10 +5,10 @@ import { memoized } from '../../base/memoized.ts';
 import { TOPIC_CHANNEL, TOPIC_PATTERN, TOPIC_SHARD, type TopicKind } from '../../node/api/pubsub.ts';
 import { parseSafeInteger } from '../../resp/number.ts';
 import { OK, VerbatimReply } from '../../resp/value.ts';
-import { clampedIntegerOf, isWord, refuse, syntaxError } from '../core/arguments.ts';
-import type { Call, CommandContext, HandlerTable } from '../core/command.ts';
-import { errorReply } from '../core/error-replies.ts';
-import type { Session } from '../core/session.ts';
+import { clampedIntegerOf, isWord, refuse, syntaxError } from '../arguments.ts';
+import { errorReply } from '../error-replies.ts';
+import type { Session } from '../session/session.ts';
+import type { Call, CommandContext, HandlerTable } from '../table/command.ts';
 import { CLIENT_TRACKING_HANDLERS, trackingRedirectOf } from './client-tracking.ts';
 
 const errorName = errorReply('ERR Client names cannot contain spaces, newlines or special characters.');

@@ -7,18 +7,18 @@ import { type ErrorReply, MapReply, OK, PONG, RESET, type RespValue } from '../.
 import { DATABASE_COUNT } from '../../ring/databases.ts';
 import { DEFAULT_USER } from '../../users/account.ts';
 import { recordDenial } from '../acl/authorization.ts';
-import { clampedIntegerOf, integer32Of, isWord, refuse, syntaxError } from '../core/arguments.ts';
-import type { Call, HandlerTable } from '../core/command.ts';
+import { clampedIntegerOf, integer32Of, isWord, refuse, syntaxError } from '../arguments.ts';
 import {
   CommandError,
   ERROR_DB_INDEX,
   ERROR_PROTOCOL_VERSION,
   ERROR_WRONG_PASSWORD,
   errorReply,
-} from '../core/error-replies.ts';
-import type { Session } from '../core/session.ts';
-import { REDIS_VERSION } from '../core/versions.ts';
+} from '../error-replies.ts';
 import { isInSubscribedMode } from '../pubsub/commands.ts';
+import { REDIS_VERSION } from '../server/versions.ts';
+import type { Session } from '../session/session.ts';
+import type { Call, HandlerTable } from '../table/command.ts';
 import { checkName, setName } from './client.ts';
 
 const errorVersionText = errorReply('ERR Protocol version is not an integer or out of range');

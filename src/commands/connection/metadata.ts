@@ -1,12 +1,12 @@
 /**
  * Metadata of the connection commands.
  *
- * Names, arities, flags and categories match Redis, because tools read them. `src/commands/core/command.ts`
+ * Names, arities, flags and categories match Redis, because tools read them. `src/commands/table/command.ts`
  * documents the fields.
  */
 
-import type { CommandSpec } from '../core/command.ts';
 import { UNSUPPORTED_CLIENT_SUBCOMMANDS } from '../server/unsupported-metadata.ts';
+import type { CommandSpec } from '../table/command.ts';
 
 export const CONNECTION_COMMANDS: readonly CommandSpec[] = [
   {

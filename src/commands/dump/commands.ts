@@ -5,21 +5,24 @@
 
 import type { CodedError } from '../../base/errors.ts';
 import type { Stepwise } from '../../base/steps.ts';
+import { openDump, RdbError, RdbReader } from '../../rdb/rdb.ts';
+import { ANY_SERVER, type DumpTarget, dumpTargetOf } from '../../rdb/target.ts';
+import { dumpOfCollection, dumpOfString } from '../../rdb/value-writer.ts';
+import { readValue } from '../../rdb/values.ts';
 import type { RespValue } from '../../resp/value.ts';
 import { OK } from '../../resp/value.ts';
 import type { Collection } from '../../rows/collection.ts';
 import { KIND_STRING } from '../../rows/row.ts';
-import { clampedIntegerOf, EXPIRE_AT_MAX, isWord, refuse, syntaxError } from '../core/arguments.ts';
-import { writingAny } from '../core/collections.ts';
-import type { Call, HandlerTable } from '../core/command.ts';
-import { errorReply } from '../core/error-replies.ts';
-import { afterSteps, bulkReply, replyAfterSteps } from '../core/long-commands.ts';
-import { readContent, silent } from '../core/node-requests.ts';
+import { clampedIntegerOf, EXPIRE_AT_MAX, isWord, refuse, syntaxError } from '../arguments.ts';
+import { writingAny } from '../collections/collections.ts';
+import { afterSteps, bulkReply, replyAfterSteps } from '../collections/long-commands.ts';
+import { errorReply } from '../error-replies.ts';
+import { readContent, silent } from '../execution/node-requests.ts';
 import { replaceAll } from '../sets/commands.ts';
+import type { Call, HandlerTable } from '../table/command.ts';
 import { executeBatch } from '../transactions/commands.ts';
 import { LOAD_HANDLERS } from './load-command.ts';
 import { LOAD_PROBE_HANDLERS } from './load-probes.ts';
-import { openDump, RdbError, RdbReader } from './rdb.ts';
 import {
   ERROR_BUSY_KEY,
   ERROR_DATA_FORMAT,
@@ -27,9 +30,6 @@ import {
   type RestoreRequest,
   restoreInSteps,
 } from './restore-steps.ts';
-import { ANY_SERVER, type DumpTarget, dumpTargetOf } from './target.ts';
-import { dumpOfCollection, dumpOfString } from './value-writer.ts';
-import { readValue } from './values.ts';
 
 const errorTtl = errorReply('ERR Invalid TTL value, must be >= 0');
 const errorIdleTime = errorReply('ERR Invalid IDLETIME value, must be >= 0');

@@ -6,18 +6,19 @@
 
 import { type ByteString, bytesOf, writeU48 } from '../../base/bytes.ts';
 import { CodedError, type ErrorCode } from '../../base/errors.ts';
-import type { Policy } from '../../coordinator/policy.ts';
 import type { RequestOptions } from '../../node/api/api.ts';
+import type { Policy } from '../../policy/policy.ts';
+import type { Element } from '../../rdb/values.ts';
 import { ErrorReply, type RespValue } from '../../resp/value.ts';
 import { databasePrefix } from '../../ring/databases.ts';
 import { slotOf } from '../../ring/slots.ts';
 import { COLLECTION_BYTES_MAX } from '../../rows/collection.ts';
 import { BODY_TOMBSTONE, KIND_STRING } from '../../rows/row.ts';
-import { clampedIntegerOf, EXPIRE_AT_MAX, refuse, syntaxError } from '../core/arguments.ts';
-import type { Call, HandlerTable } from '../core/command.ts';
-import { errorReply, replyOfError } from '../core/error-replies.ts';
-import { policyOf } from '../core/key-groups.ts';
-import { gather } from '../core/node-requests.ts';
+import { clampedIntegerOf, EXPIRE_AT_MAX, refuse, syntaxError } from '../arguments.ts';
+import { errorReply, replyOfError } from '../error-replies.ts';
+import { policyOf } from '../execution/key-groups.ts';
+import { gather } from '../execution/node-requests.ts';
+import type { Call, HandlerTable } from '../table/command.ts';
 import {
   encodeStep,
   markRetry,
@@ -30,7 +31,6 @@ import {
 } from './load-step.ts';
 import { ERROR_LATE_STEP, isExpired, LOAD_TRANSACTION } from './load-transaction.ts';
 import type { LoadLimits } from './step-encoder.ts';
-import type { Element } from './values.ts';
 
 /** Bounds the duration of a request, on which tombstone horizons rely. */
 const timeoutMsMax = 10_000;

@@ -6,10 +6,10 @@
 import type { ByteString } from '../../base/bytes.ts';
 import type { CountDone } from '../../node/api/api.ts';
 import { DATABASE_COUNT, databasePrefix } from '../../ring/databases.ts';
-import { clampedIntegerOf, refuse } from '../core/arguments.ts';
-import type { Call, HandlerTable } from '../core/command.ts';
-import { ERROR_DB_INDEX } from '../core/error-replies.ts';
-import { gather } from '../core/node-requests.ts';
+import { clampedIntegerOf, refuse } from '../arguments.ts';
+import { ERROR_DB_INDEX } from '../error-replies.ts';
+import { gather } from '../execution/node-requests.ts';
+import type { Call, HandlerTable } from '../table/command.ts';
 
 function databaseArgument({ args }: Call): number {
   const database = clampedIntegerOf(args[2]!);

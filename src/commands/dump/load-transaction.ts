@@ -15,6 +15,7 @@
 import { type ByteString, byteString, equalBytes, readU48 } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { KeysView, PreparedTransaction, TransactionFunction } from '../../node/api/api.ts';
+import type { Element } from '../../rdb/values.ts';
 import type { Collection } from '../../rows/collection.ts';
 import { isLoadMark, LOAD_MARK_COUNT, LOAD_MARK_FIRST } from '../../rows/load-mark.ts';
 import { KIND_LIST } from '../../rows/names.ts';
@@ -32,7 +33,6 @@ import {
   STEP_RETRY,
   type Step,
 } from './load-step.ts';
-import type { Element } from './values.ts';
 
 /** The transaction's name in the peer protocol, since version 7. */
 export const LOAD_TRANSACTION = 'load';

@@ -1,9 +1,9 @@
 /**
- * Metadata of the commands that move values between servers. `src/commands/core/command.ts` documents the
+ * Metadata of the commands that move values between servers. `src/commands/table/command.ts` documents the
  * fields.
  */
 
-import type { CommandSpec } from '../core/command.ts';
+import type { CommandSpec } from '../table/command.ts';
 
 const restore = {
   arity: -4,

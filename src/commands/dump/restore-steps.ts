@@ -4,11 +4,12 @@
  */
 
 import { CodedError } from '../../base/errors.ts';
+import { type DumpPayload, RdbError } from '../../rdb/rdb.ts';
 import { ErrorReply, OK } from '../../resp/value.ts';
 import { keyInDatabase } from '../../ring/databases.ts';
-import type { Call, Handler } from '../core/command.ts';
-import { CommandError, errorReply, replyOfError } from '../core/error-replies.ts';
-import { performWith } from '../core/node-requests.ts';
+import { CommandError, errorReply, replyOfError } from '../error-replies.ts';
+import { performWith } from '../execution/node-requests.ts';
+import type { Call, Handler } from '../table/command.ts';
 import { loadLimitsOf, notifyRestored, sendSteps } from './load-command.ts';
 import {
   markRetry,
@@ -18,7 +19,6 @@ import {
   STEP_EXCLUSIVE,
   STEP_REPLACE,
 } from './load-step.ts';
-import { type DumpPayload, RdbError } from './rdb.ts';
 import { type EncodedStep, type LoadLimits, StepEncoder } from './step-encoder.ts';
 
 export const ERROR_BUSY_KEY: ErrorReply = errorReply('BUSYKEY Target key name already exists.');

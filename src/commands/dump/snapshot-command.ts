@@ -3,8 +3,8 @@
 import { isOpenRequest } from '../../node/snapshots/codec.ts';
 import { ErrorReply } from '../../resp/value.ts';
 import { mayReadAll } from '../acl/authorization.ts';
-import { refuse } from '../core/arguments.ts';
-import type { Call, CommandSpec, HandlerTable } from '../core/command.ts';
+import { refuse } from '../arguments.ts';
+import type { Call, CommandSpec, HandlerTable } from '../table/command.ts';
 
 const errorKeys = new ErrorReply('NOPERM', 'a snapshot needs read access to all keys (%R~*)');
 

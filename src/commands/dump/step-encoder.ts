@@ -2,14 +2,14 @@
 
 import type { ByteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
+import type { KeyPiece } from '../../rdb/items.ts';
+import { RdbError, RdbReader } from '../../rdb/rdb.ts';
+import { type Element, ValueDecoder } from '../../rdb/values.ts';
 import { databasePrefix } from '../../ring/databases.ts';
 import { bytesOfEntry } from '../../rows/parts.ts';
 import { KIND_STRING } from '../../rows/row.ts';
-import { EXPIRE_AT_MAX } from '../core/arguments.ts';
-import type { KeyPiece } from './items.ts';
+import { EXPIRE_AT_MAX } from '../arguments.ts';
 import { bytesOfElement, encodeStep, STEP_ABORT, STEP_LAST } from './load-step.ts';
-import { RdbError, RdbReader } from './rdb.ts';
-import { type Element, ValueDecoder } from './values.ts';
 
 /** What a cluster can store, in bytes. */
 export interface LoadLimits {

@@ -3,9 +3,9 @@
 import { bytesOf } from '../../base/bytes.ts';
 import { BACKUP_AHEAD_MS_MAX, lastBackupOf, recordBackup } from '../../node/api/last-backup.ts';
 import { MapReply, OK } from '../../resp/value.ts';
-import { clampedIntegerOf, refuse } from '../core/arguments.ts';
-import type { Call, HandlerTable } from '../core/command.ts';
-import { errorReply } from '../core/error-replies.ts';
+import { clampedIntegerOf, refuse } from '../arguments.ts';
+import { errorReply } from '../error-replies.ts';
+import type { Call, HandlerTable } from '../table/command.ts';
 
 const locationBytesMax = 4096;
 /** `dure status` prints the id, so it has no control characters. */

@@ -8,12 +8,11 @@ import { decodeBase64Url, encodeBase64Url } from '../../base/base64.ts';
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import { unpackArguments } from '../../base/packed-arguments.ts';
-import { policyText, requestPolicyFromText } from '../../coordinator/policy-text.ts';
+import { policyText, requestPolicyFromText } from '../../policy/policy-text.ts';
 import { ErrorReply, MapReply, OK, SimpleString } from '../../resp/value.ts';
 import { CONTEXT_BYTES_MAX } from '../../rows/causal-context.ts';
 import type { RowBody } from '../../rows/row.ts';
 import { BODY_TOMBSTONE, KIND_STRING } from '../../rows/row.ts';
-import { readVersionsAsJson } from '../collection-json.ts';
 import {
   EXPIRE_UNITS,
   expireTimeError,
@@ -22,14 +21,15 @@ import {
   positiveExpireAt,
   refuse,
   syntaxError,
-} from '../core/arguments.ts';
-import type { Call, HandlerTable, RequestId } from '../core/command.ts';
-import { errorReply } from '../core/error-replies.ts';
-import { withSpan } from '../core/key-groups.ts';
-import { writeBody } from '../core/node-requests.ts';
+} from '../arguments.ts';
+import { readVersionsAsJson } from '../collection-json.ts';
+import { errorReply } from '../error-replies.ts';
+import { withSpan } from '../execution/key-groups.ts';
+import { writeBody } from '../execution/node-requests.ts';
 import { optionsOfSteps, receiptOf } from '../once/exec-steps.ts';
 import { performOnce } from '../once/perform.ts';
 import { type TransactOnceDone, transactOnce } from '../once/transactions.ts';
+import type { Call, HandlerTable, RequestId } from '../table/command.ts';
 import { COLLECTION_COMMANDS, STEP_NAMES, type Step, transact } from '../transactions/conditional-batch.ts';
 import { BACKUP_HANDLERS } from './backup.ts';
 

@@ -3,7 +3,7 @@
  * per connection, command or key prefix.
  */
 
-import type { CommandSpec } from '../core/command.ts';
+import type { CommandSpec } from '../table/command.ts';
 
 export const DURE_COMMANDS: readonly CommandSpec[] = [
   {

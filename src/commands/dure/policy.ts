@@ -5,12 +5,12 @@
 
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
-import type { Policy } from '../../coordinator/policy.ts';
-import { policyFromText, policyText } from '../../coordinator/policy-text.ts';
 import type { PolicyEntry } from '../../node/api/api.ts';
+import type { Policy } from '../../policy/policy.ts';
+import { policyFromText, policyText } from '../../policy/policy-text.ts';
 import { MapReply, type RespValue } from '../../resp/value.ts';
 import { databaseOf, databasePrefix, keyInDatabase } from '../../ring/databases.ts';
-import type { Call, HandlerTable } from '../core/command.ts';
+import type { Call, HandlerTable } from '../table/command.ts';
 
 function entryReply(call: Call, { prefix, policy, origin, time }: PolicyEntry): RespValue {
   return new MapReply([

@@ -7,8 +7,8 @@ import { MapReply, type RespValue } from '../../resp/value.ts';
 import { databasePrefix } from '../../ring/databases.ts';
 import { slotOf } from '../../ring/slots.ts';
 import { memberState } from '../../topology/member-state.ts';
-import { isWord, syntaxError } from '../core/arguments.ts';
-import type { Call, HandlerTable } from '../core/command.ts';
+import { isWord, syntaxError } from '../arguments.ts';
+import type { Call, HandlerTable } from '../table/command.ts';
 
 function membersReply(call: Call): RespValue {
   const { node } = call;

@@ -5,12 +5,12 @@ import { mapInSteps } from '../../base/steps.ts';
 import { DoubleReply, NULL_ARRAY, type RespValue } from '../../resp/value.ts';
 import type { Collection } from '../../rows/collection.ts';
 import { KIND_SORTED_SET } from '../../rows/names.ts';
-import { isWord, syntaxError } from '../core/arguments.ts';
-import { expectKind, reading, readingAny, writingAny } from '../core/collections.ts';
-import type { Call, Handler, HandlerTable } from '../core/command.ts';
-import { listReply } from '../core/long-commands.ts';
+import { isWord, syntaxError } from '../arguments.ts';
+import { expectKind, reading, readingAny, writingAny } from '../collections/collections.ts';
+import { listReply } from '../collections/long-commands.ts';
 import { type AddRequest, addMembers, storeScored } from '../sorted-sets/commands.ts';
 import { scoreOf } from '../sorted-sets/score-order.ts';
+import type { Call, Handler, HandlerTable } from '../table/command.ts';
 import {
   distanceBetween,
   geohashOfScore,

@@ -1,6 +1,6 @@
-/** Metadata of the geospatial commands. The fields are described in `src/commands/core/command.ts`. */
+/** Metadata of the geospatial commands. The fields are described in `src/commands/table/command.ts`. */
 
-import type { CommandSpec, KeySpec } from '../core/command.ts';
+import type { CommandSpec, KeySpec } from '../table/command.ts';
 
 const order =
   'Without `ASC` or `DESC` members are returned in score order, and `ANY` returns the first matches in that order.';

@@ -7,10 +7,10 @@ import { byteString } from '../../base/bytes.ts';
 import { STEP_ITEMS, type Steps, sortInSteps } from '../../base/steps.ts';
 import { formatDouble, parseDouble } from '../../resp/number.ts';
 import type { Collection } from '../../rows/collection.ts';
-import { clampedIntegerOf, isWord, refuse, syntaxError } from '../core/arguments.ts';
-import type { Call } from '../core/command.ts';
-import { errorReply } from '../core/error-replies.ts';
+import { clampedIntegerOf, isWord, refuse, syntaxError } from '../arguments.ts';
+import { errorReply } from '../error-replies.ts';
 import { countWhile, type ScoredMember, scoredBetween, scoreOf } from '../sorted-sets/score-order.ts';
+import type { Call } from '../table/command.ts';
 import {
   distanceBetween,
   distanceNorth,

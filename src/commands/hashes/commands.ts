@@ -13,7 +13,7 @@ import type { Collection } from '../../rows/collection.ts';
 import { EncodedValues } from '../../rows/encoded-values.ts';
 import { KIND_HASH } from '../../rows/names.ts';
 import type { Values } from '../../rows/values.ts';
-import { integerOf, refuse } from '../core/arguments.ts';
+import { integerOf, refuse } from '../arguments.ts';
 import {
   expectKind,
   expectWritable,
@@ -22,13 +22,18 @@ import {
   readingValues,
   writing,
   writingAny,
-} from '../core/collections.ts';
-import type { Call, HandlerTable } from '../core/command.ts';
-import { errorReply } from '../core/error-replies.ts';
-import { type ListShape, listReply } from '../core/long-commands.ts';
-import { addLongDoubles, formatLongDouble, LONG_DOUBLE_ZERO, parseLongDouble } from '../core/long-double.ts';
-import { pairCountOf, pickCounted, pickOne, randomOf } from '../core/pick-random.ts';
-import { scanHandler } from '../core/scan-collection.ts';
+} from '../collections/collections.ts';
+import { type ListShape, listReply } from '../collections/long-commands.ts';
+import { pairCountOf, pickCounted, pickOne, randomOf } from '../collections/pick-random.ts';
+import { scanHandler } from '../collections/scan-collection.ts';
+import { errorReply } from '../error-replies.ts';
+import {
+  addLongDoubles,
+  formatLongDouble,
+  LONG_DOUBLE_ZERO,
+  parseLongDouble,
+} from '../strings/long-double.ts';
+import type { Call, HandlerTable } from '../table/command.ts';
 
 const errorNotInteger = errorReply('ERR hash value is not an integer');
 const errorNotFloat = errorReply('ERR hash value is not a float');

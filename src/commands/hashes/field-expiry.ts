@@ -8,17 +8,10 @@ import { type ByteString, byteString } from '../../base/bytes.ts';
 import type { RespValue } from '../../resp/value.ts';
 import type { Collection } from '../../rows/collection.ts';
 import { KIND_HASH } from '../../rows/names.ts';
-import {
-  type ExpireUnit,
-  expireAtOf,
-  expireTimeError,
-  integerOf,
-  isWord,
-  refuse,
-} from '../core/arguments.ts';
-import { reading, writing } from '../core/collections.ts';
-import type { Call, HandlerTable } from '../core/command.ts';
-import { errorReply } from '../core/error-replies.ts';
+import { type ExpireUnit, expireAtOf, expireTimeError, integerOf, isWord, refuse } from '../arguments.ts';
+import { reading, writing } from '../collections/collections.ts';
+import { errorReply } from '../error-replies.ts';
+import type { Call, HandlerTable } from '../table/command.ts';
 
 const errorNoFields = errorReply('ERR Mandatory argument FIELDS is missing or not at the right position');
 const errorCount = errorReply('ERR Parameter `numFields` should be greater than 0');

@@ -19,10 +19,10 @@ import {
   type Registers,
 } from '../../rows/hyperloglog.ts';
 import { KIND_STRING } from '../../rows/row.ts';
-import type { Call, HandlerTable } from '../core/command.ts';
-import { errorReply } from '../core/error-replies.ts';
-import { ERROR_WRONG_TYPE, gather, updateKey } from '../core/node-requests.ts';
-import { emit, updating } from '../core/updates.ts';
+import { errorReply } from '../error-replies.ts';
+import { ERROR_WRONG_TYPE, gather, updateKey } from '../execution/node-requests.ts';
+import { emit, updating } from '../execution/updates.ts';
+import type { Call, HandlerTable } from '../table/command.ts';
 
 const notHyperLogLog = 'WRONGTYPE Key is not a valid HyperLogLog string value.';
 const corrupted = 'INVALIDOBJ Corrupted HLL object detected';

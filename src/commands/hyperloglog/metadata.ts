@@ -1,6 +1,6 @@
-/** Metadata of the HyperLogLog commands. The fields are described in `src/commands/core/command.ts`. */
+/** Metadata of the HyperLogLog commands. The fields are described in `src/commands/table/command.ts`. */
 
-import type { CommandSpec } from '../core/command.ts';
+import type { CommandSpec } from '../table/command.ts';
 
 /** Listed so that ACL rules written for Redis can name them. */
 const redisInternal = {

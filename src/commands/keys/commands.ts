@@ -5,12 +5,12 @@ import { byteString, utf8Text } from '../../base/bytes.ts';
 import type { RequestOptions, ValuesView } from '../../node/api/api.ts';
 import { type RespValue, SimpleString } from '../../resp/value.ts';
 import { BODY_DELETE_UNSEEN, BODY_TOMBSTONE, rowExpireAt, rowKind } from '../../rows/row.ts';
-import { type ExpireUnit, expireAtOf, refuse } from '../core/arguments.ts';
-import type { Call, Handler, HandlerTable } from '../core/command.ts';
-import { errorReply } from '../core/error-replies.ts';
-import { gather, readRow, untouched, writeKeyIf } from '../core/node-requests.ts';
-import { kindName } from '../core/type-names.ts';
-import { emit, updating } from '../core/updates.ts';
+import { type ExpireUnit, expireAtOf, refuse } from '../arguments.ts';
+import { errorReply } from '../error-replies.ts';
+import { gather, readRow, untouched, writeKeyIf } from '../execution/node-requests.ts';
+import { emit, updating } from '../execution/updates.ts';
+import type { Call, Handler, HandlerTable } from '../table/command.ts';
+import { kindName } from './type-names.ts';
 
 const typeNone = new SimpleString('none');
 const errorNxWithOther = errorReply('ERR NX and XX, GT or LT options at the same time are not compatible');

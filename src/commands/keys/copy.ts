@@ -24,11 +24,11 @@ import {
   rowKind,
   rowValue,
 } from '../../rows/row.ts';
-import { integer32Of, isWord, refuse, syntaxError } from '../core/arguments.ts';
-import type { Call, HandlerTable } from '../core/command.ts';
-import { ERROR_DB_INDEX, ERROR_NO_KEY, errorReply } from '../core/error-replies.ts';
-import { afterSteps } from '../core/long-commands.ts';
-import { readRow, silent, updateKey, writeKeyIf } from '../core/node-requests.ts';
+import { integer32Of, isWord, refuse, syntaxError } from '../arguments.ts';
+import { afterSteps } from '../collections/long-commands.ts';
+import { ERROR_DB_INDEX, ERROR_NO_KEY, errorReply } from '../error-replies.ts';
+import { readRow, silent, updateKey, writeKeyIf } from '../execution/node-requests.ts';
+import type { Call, HandlerTable } from '../table/command.ts';
 import { FILL_TRANSACTION, fillArguments } from './fill.ts';
 
 const errorSameKey = errorReply('ERR source and destination objects are the same');

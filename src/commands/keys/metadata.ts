@@ -1,11 +1,11 @@
 /**
  * Metadata of the generic key commands, which apply to any data type.
  *
- * Names, arities, flags and categories match Redis, because tools read them. `src/commands/core/command.ts`
+ * Names, arities, flags and categories match Redis, because tools read them. `src/commands/table/command.ts`
  * documents the fields.
  */
 
-import type { CommandSpec } from '../core/command.ts';
+import type { CommandSpec } from '../table/command.ts';
 
 export const KEYS_COMMANDS: readonly CommandSpec[] = [
   {

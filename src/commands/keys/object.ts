@@ -4,12 +4,12 @@ import type { KeyAccess } from '../../node/api/eviction.ts';
 import type { RespValue } from '../../resp/value.ts';
 import type { Collection } from '../../rows/collection.ts';
 import { ROW_HEADER_BYTES, type Row } from '../../rows/row.ts';
-import { clampedIntegerOf, isWord, syntaxError } from '../core/arguments.ts';
-import type { Call, HandlerTable } from '../core/command.ts';
-import { encodingOf } from '../core/encodings.ts';
-import { errorReply } from '../core/error-replies.ts';
-import { readContent, readRow, untouched } from '../core/node-requests.ts';
+import { clampedIntegerOf, isWord, syntaxError } from '../arguments.ts';
+import { errorReply } from '../error-replies.ts';
+import { readContent, readRow, untouched } from '../execution/node-requests.ts';
+import type { Call, HandlerTable } from '../table/command.ts';
 import { executeBatch } from '../transactions/commands.ts';
+import { encodingOf } from './encodings.ts';
 
 const errorNoFrequency = errorReply(
   'ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please note that when switching between policies at runtime LRU and LFU data will take some time to adjust.',

@@ -15,11 +15,11 @@ import type { CountDone, ScanDone, ScanEntry, ScanPage } from '../../node/api/ap
 import { parseSafeInteger } from '../../resp/number.ts';
 import { databaseSlot, keyInDatabase } from '../../ring/databases.ts';
 import { SLOT_COUNT, slotOf } from '../../ring/slots.ts';
+import { clampedIntegerOf, isWord, refuse, syntaxError } from '../arguments.ts';
 import { isKeylessFor } from '../cluster/commands.ts';
-import { clampedIntegerOf, isWord, refuse, syntaxError } from '../core/arguments.ts';
-import type { Call, HandlerTable } from '../core/command.ts';
-import { errorReply } from '../core/error-replies.ts';
-import { kindName } from '../core/type-names.ts';
+import { errorReply } from '../error-replies.ts';
+import type { Call, HandlerTable } from '../table/command.ts';
+import { kindName } from './type-names.ts';
 
 const errorCursor = errorReply('ERR invalid cursor');
 const errorPattern = errorReply(`ERR pattern is longer than ${PATTERN_CHARS_MAX} bytes`);

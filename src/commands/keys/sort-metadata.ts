@@ -1,6 +1,6 @@
-/** Metadata of SORT and SORT_RO. `src/commands/core/command.ts` documents the fields. */
+/** Metadata of SORT and SORT_RO. `src/commands/table/command.ts` documents the fields. */
 
-import type { CommandSpec } from '../core/command.ts';
+import type { CommandSpec } from '../table/command.ts';
 
 const complexity =
   'O(N+M*log(M)) where N is the number of elements and M the number returned, plus one read for each key that a pattern refers to';

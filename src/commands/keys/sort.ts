@@ -15,15 +15,15 @@ import type { Collection } from '../../rows/collection.ts';
 import { KIND_HASH, KIND_LIST, KIND_SET, KIND_SORTED_SET } from '../../rows/names.ts';
 import { KIND_STRING, rowKind, rowValue } from '../../rows/row.ts';
 import { mayReadAll } from '../acl/authorization.ts';
-import { clampedIntegerOf, isWord, refuse, syntaxError } from '../core/arguments.ts';
-import type { Call, HandlerTable } from '../core/command.ts';
-import { errorReply } from '../core/error-replies.ts';
-import { areInOneSlot, GROUP_KEYS_MAX, maySpanSlots, needsAtomicity } from '../core/key-groups.ts';
-import { validateKey } from '../core/key-specs.ts';
-import { afterSteps, listReply, replyAfterSteps } from '../core/long-commands.ts';
-import { ERROR_WRONG_TYPE, gatherValues, updateKey } from '../core/node-requests.ts';
+import { clampedIntegerOf, isWord, refuse, syntaxError } from '../arguments.ts';
+import { afterSteps, listReply, replyAfterSteps } from '../collections/long-commands.ts';
+import { errorReply } from '../error-replies.ts';
+import { areInOneSlot, GROUP_KEYS_MAX, maySpanSlots, needsAtomicity } from '../execution/key-groups.ts';
+import { ERROR_WRONG_TYPE, gatherValues, updateKey } from '../execution/node-requests.ts';
 import { push } from '../lists/commands.ts';
 import { replaceAll } from '../sets/commands.ts';
+import type { Call, HandlerTable } from '../table/command.ts';
+import { validateKey } from '../table/key-specs.ts';
 import { executeBatch, sendTransaction } from '../transactions/commands.ts';
 
 const errorNumber = errorReply("ERR One or more scores can't be converted into double");
@@ -259,7 +259,7 @@ function sort(call: Call): void {
 
 /**
  * Returns true if a failed transaction may be retried key by key. `invalid` means that it mixes linearizable
- * and other keys (`src/commands/core/key-groups.ts`), or that its reply is too large.
+ * and other keys (`src/commands/execution/key-groups.ts`), or that its reply is too large.
  */
 function mayFallBack(call: Call, { store }: Options, error: CodedError): boolean {
   if (error.outcome === 'unknown' && store !== undefined) return false;

@@ -10,12 +10,19 @@ import { afterEach, STEP_ITEMS, type Steps, thenInSteps } from '../../base/steps
 import { NULL_ARRAY, OK, type RespValue } from '../../resp/value.ts';
 import type { Collection } from '../../rows/collection.ts';
 import { KIND_LIST } from '../../rows/names.ts';
-import { clampedIntegerOf, isWord, refuse, syntaxError } from '../core/arguments.ts';
-import { expectKind, reading, readingAny, readingValues, writing, writingAny } from '../core/collections.ts';
-import type { Call, Handler, HandlerTable } from '../core/command.ts';
-import { ERROR_NO_KEY, errorReply } from '../core/error-replies.ts';
-import { listReply } from '../core/long-commands.ts';
-import { signedCountOf } from '../core/pick-random.ts';
+import { clampedIntegerOf, isWord, refuse, syntaxError } from '../arguments.ts';
+import {
+  expectKind,
+  reading,
+  readingAny,
+  readingValues,
+  writing,
+  writingAny,
+} from '../collections/collections.ts';
+import { listReply } from '../collections/long-commands.ts';
+import { signedCountOf } from '../collections/pick-random.ts';
+import { ERROR_NO_KEY, errorReply } from '../error-replies.ts';
+import type { Call, Handler, HandlerTable } from '../table/command.ts';
 import { positionAtEnd, positionBetween, type Side } from './positions.ts';
 
 const errorNotPositive = errorReply('ERR value is out of range, must be positive');

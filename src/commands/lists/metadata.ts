@@ -1,8 +1,8 @@
-/** Metadata of the list commands. The fields are described in `src/commands/core/command.ts`. */
+/** Metadata of the list commands. The fields are described in `src/commands/table/command.ts`. */
 
-import { isWord } from '../core/arguments.ts';
-import type { CommandSpec } from '../core/command.ts';
-import { argumentAfterKeys } from '../core/key-specs.ts';
+import { isWord } from '../arguments.ts';
+import type { CommandSpec } from '../table/command.ts';
+import { argumentAfterKeys } from '../table/key-specs.ts';
 
 const popEvent = (side: Uint8Array): string => (isWord(side, 'LEFT') ? 'lpop' : 'rpop');
 const pushEvent = (side: Uint8Array): string => (isWord(side, 'LEFT') ? 'lpush' : 'rpush');

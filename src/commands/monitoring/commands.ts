@@ -8,9 +8,9 @@ import { type ErrorReply, MapReply, OK, type RespValue, VerbatimReply } from '..
 import { keyInDatabase } from '../../ring/databases.ts';
 import { SLOT_COUNT } from '../../ring/slots.ts';
 import { mayReadAll } from '../acl/authorization.ts';
-import { clampedIntegerOf, isWord, refuse, syntaxError } from '../core/arguments.ts';
-import type { Call, Command, HandlerTable } from '../core/command.ts';
-import { errorReply } from '../core/error-replies.ts';
+import { clampedIntegerOf, isWord, refuse, syntaxError } from '../arguments.ts';
+import { errorReply } from '../error-replies.ts';
+import type { Call, Command, HandlerTable } from '../table/command.ts';
 import { KeyUsage, type KeyUsageOptions, type Usage } from './key-usage.ts';
 import type { CallLog } from './slow-log.ts';
 import type { Statistics } from './statistics.ts';

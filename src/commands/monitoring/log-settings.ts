@@ -1,7 +1,7 @@
 /** The per-node CONFIG parameters that control SLOWLOG, COMMANDLOG and LATENCY. */
 
-import type { Setting } from '../core/server-context.ts';
 import { integerSetting } from '../server/config-parameters.ts';
+import type { Setting } from '../server/server-context.ts';
 import type { CallLog } from './slow-log.ts';
 import type { Statistics } from './statistics.ts';
 

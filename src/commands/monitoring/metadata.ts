@@ -1,9 +1,9 @@
 /**
  * Metadata of MONITOR, LATENCY, SLOWLOG, COMMANDLOG (from Valkey) and HOTKEYS (from Redis).
- * `src/commands/core/command.ts` documents the fields.
+ * `src/commands/table/command.ts` documents the fields.
  */
 
-import type { CommandSpec } from '../core/command.ts';
+import type { CommandSpec } from '../table/command.ts';
 
 const common = { group: 'server', complexity: 'O(1)', order: 'free' } as const;
 const adminCommand = { ...common, flags: 'admin noscript loading stale', categories: 'admin slow dangerous' };

@@ -1,8 +1,8 @@
 /** MONITOR: sends the commands that this node receives to the connections that have asked for them. */
 
 import { bytesOf } from '../../base/bytes.ts';
-import type { Call, Command } from '../core/command.ts';
-import type { Session } from '../core/session.ts';
+import type { Session } from '../session/session.ts';
+import type { Call, Command } from '../table/command.ts';
 
 /** The most bytes of arguments that one line shows. */
 const shownBytesMax = 64 * 1024;

@@ -5,9 +5,9 @@
  */
 
 import { Histogram } from '../../base/histogram.ts';
-import type { Session } from '../core/session.ts';
 import { KeyspaceCache, OtherDatabases } from '../server/info-keyspace.ts';
 import { KeyCount } from '../server/key-count.ts';
+import type { Session } from '../session/session.ts';
 import { Activity } from './activity.ts';
 import type { KeyUsage } from './key-usage.ts';
 import { LatencyEvents } from './latency-events.ts';

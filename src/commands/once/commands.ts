@@ -8,12 +8,12 @@
 import { byteString } from '../../base/bytes.ts';
 import { parseSafeInteger } from '../../resp/number.ts';
 import type { ErrorReply } from '../../resp/value.ts';
-import { isWord } from '../core/arguments.ts';
-import type { Call, Command, Handler, RequestId } from '../core/command.ts';
-import { errorReply } from '../core/error-replies.ts';
-import { isOneGroup, maySpanSlots, policyOf } from '../core/key-groups.ts';
+import { isWord } from '../arguments.ts';
 import { mayNeedSteps } from '../dump/restore-steps.ts';
+import { errorReply } from '../error-replies.ts';
+import { isOneGroup, maySpanSlots, policyOf } from '../execution/key-groups.ts';
 import { isDivisible, VALUE_GROUPS } from '../multi-key.ts';
+import type { Call, Command, Handler, RequestId } from '../table/command.ts';
 import { executeBatch } from '../transactions/commands.ts';
 import { noIdError, supportsReceipts } from './receipts.ts';
 

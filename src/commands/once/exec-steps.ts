@@ -9,8 +9,8 @@ import { bytesOf, equalBytes } from '../../base/bytes.ts';
 import { type Steps, type Stepwise, stepsOf } from '../../base/steps.ts';
 import type { KeysView, RequestOptions } from '../../node/api/api.ts';
 import { ErrorReply, NULL_ARRAY, type RespValue } from '../../resp/value.ts';
-import type { Call } from '../core/command.ts';
-import { policyOf } from '../core/key-groups.ts';
+import { policyOf } from '../execution/key-groups.ts';
+import type { Call } from '../table/command.ts';
 import { decodeReplies, encodeReplies } from '../transactions/codec.ts';
 import {
   decodeReceipt,

@@ -1,9 +1,9 @@
 /** Lets a handler run another command under the request id of its call. */
 
 import type { RespValue } from '../../resp/value.ts';
-import type { Call, Handler, RequestId } from '../core/command.ts';
-import { storedKeysOf } from '../core/key-specs.ts';
-import { performWith } from '../core/node-requests.ts';
+import { performWith } from '../execution/node-requests.ts';
+import type { Call, Handler, RequestId } from '../table/command.ts';
+import { storedKeysOf } from '../table/key-specs.ts';
 import { executeBatch } from '../transactions/commands.ts';
 
 /**

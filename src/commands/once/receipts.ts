@@ -8,8 +8,8 @@
  */
 
 import { ByteReader, type ByteString, byteString, bytesOf, transientWriter } from '../../base/bytes.ts';
-import { isLinearizablePolicy, isLoggedPolicy, type Policy } from '../../coordinator/policy.ts';
 import type { KeysView } from '../../node/api/api.ts';
+import { isLinearizablePolicy, isLoggedPolicy, type Policy } from '../../policy/policy.ts';
 import { ErrorReply } from '../../resp/value.ts';
 import { receiptKeyOf } from '../../ring/receipt-keys.ts';
 import type { Table } from '../../ring/table.ts';

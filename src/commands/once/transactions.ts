@@ -16,7 +16,7 @@ import {
 } from '../../node/api/api.ts';
 import { readReply, writeReply } from '../../node/requests/forward-codec.ts';
 import { ErrorReply } from '../../resp/value.ts';
-import { errorReply } from '../core/error-replies.ts';
+import { errorReply } from '../error-replies.ts';
 import { type Step, type TransactResult, transact } from '../transactions/conditional-batch.ts';
 import { decodeReceipt, encodeReceipt, type Receipt, readReceipt, writeReceipt } from './receipts.ts';
 

@@ -10,14 +10,14 @@ import { matchesGlob, PATTERN_CHARS_MAX } from '../../base/glob.ts';
 import { TOPIC_CHANNEL, TOPIC_PATTERN, TOPIC_SHARD, type TopicKind } from '../../node/api/pubsub.ts';
 import { type ErrorReply, PushReply, Replies, type RespValue } from '../../resp/value.ts';
 import { slotOf } from '../../ring/slots.ts';
+import { refuse } from '../arguments.ts';
 import { masterOf, slotMapOf } from '../cluster/slot-map.ts';
-import { refuse } from '../core/arguments.ts';
-import type { Call, Command, HandlerTable } from '../core/command.ts';
-import { errorReply, replyOfError } from '../core/error-replies.ts';
-import { gather } from '../core/node-requests.ts';
-import type { QueuedCommand } from '../core/queued-commands.ts';
-import type { Session } from '../core/session.ts';
-import { Subscriptions } from '../core/subscriptions.ts';
+import { errorReply, replyOfError } from '../error-replies.ts';
+import { gather } from '../execution/node-requests.ts';
+import type { QueuedCommand } from '../session/queued-commands.ts';
+import type { Session } from '../session/session.ts';
+import { Subscriptions } from '../session/subscriptions.ts';
+import type { Call, Command, HandlerTable } from '../table/command.ts';
 
 /** The longest channel name that fits in a peer message. */
 const nameBytesMax = 65_000;

@@ -1,6 +1,6 @@
 /** Metadata of the Pub/Sub commands. See `commands.ts`. */
 
-import type { CommandSpec } from '../core/command.ts';
+import type { CommandSpec } from '../table/command.ts';
 
 export const PUBSUB_COMMANDS: readonly CommandSpec[] = [
   {

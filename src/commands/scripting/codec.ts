@@ -18,7 +18,7 @@ import { CodedError } from '../../base/errors.ts';
 import type { Script } from '../../ports/scripts.ts';
 import type { RespValue } from '../../resp/value.ts';
 import { DATABASE_COUNT } from '../../ring/databases.ts';
-import { decodeOutboxMessage, encodeOutboxMessage, type OutboxMessage } from '../core/outbox.ts';
+import { decodeOutboxMessage, encodeOutboxMessage, type OutboxMessage } from '../execution/outbox.ts';
 import { decodeReplies, encodeReplies } from '../transactions/codec.ts';
 import { type CallerPermissions, readCallerPermissions, writeCallerPermissions } from './caller.ts';
 

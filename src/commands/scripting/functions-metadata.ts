@@ -1,6 +1,6 @@
 /** Metadata of FCALL and FUNCTION. See `functions.ts`. */
 
-import type { CommandSpec, KeySpec } from '../core/command.ts';
+import type { CommandSpec, KeySpec } from '../table/command.ts';
 
 const keysCounted = (flags: string): KeySpec => ({ first: 0, last: 0, step: 0, countAt: 2, flags });
 const complexity = 'Depends on the function that is executed.';

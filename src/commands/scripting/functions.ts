@@ -7,12 +7,12 @@
 
 import { type ByteString, byteString, bytesOf, equalBytes } from '../../base/bytes.ts';
 import { matchesGlob } from '../../base/glob.ts';
+import { dumpOfLibraries, sourcesOf } from '../../rdb/functions.ts';
 import { ErrorReply, MapReply, OK, type RespValue, SetReply, SimpleString } from '../../resp/value.ts';
+import { isWord, refuse } from '../arguments.ts';
 import { isClusterApplication } from '../cluster/cluster-applications.ts';
-import { isWord, refuse } from '../core/arguments.ts';
-import type { Call, HandlerTable } from '../core/command.ts';
-import { errorReply } from '../core/error-replies.ts';
-import { dumpOfLibraries, sourcesOf } from '../dump/functions.ts';
+import { errorReply } from '../error-replies.ts';
+import type { Call, HandlerTable } from '../table/command.ts';
 import { checkKeys, killScript, runScriptOf } from './commands.ts';
 import {
   encodeLibrary,

@@ -10,8 +10,8 @@ import { ByteReader, type ByteString, ByteWriter, byteString, bytesOf } from '..
 import { type LibraryFunction, SCRIPT_FLAGS, type Script, type ScriptEngine } from '../../ports/scripts.ts';
 import { splitInline } from '../../resp/inline.ts';
 import { ErrorReply } from '../../resp/value.ts';
-import { refuse } from '../core/arguments.ts';
-import { errorReply } from '../core/error-replies.ts';
+import { refuse } from '../arguments.ts';
+import { errorReply } from '../error-replies.ts';
 
 /** Name prefix of the metadata entries that hold libraries. */
 export const LIBRARY_PREFIX: ByteString = 'function ';

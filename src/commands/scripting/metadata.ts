@@ -1,6 +1,6 @@
 /** Metadata of EVAL, its variants and SCRIPT. See `commands.ts`. */
 
-import type { CommandSpec, KeySpec } from '../core/command.ts';
+import type { CommandSpec, KeySpec } from '../table/command.ts';
 
 const keysCounted = (flags: string): KeySpec => ({ first: 0, last: 0, step: 0, countAt: 2, flags });
 const updated: KeySpec = keysCounted('RW access update');

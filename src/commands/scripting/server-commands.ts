@@ -6,10 +6,10 @@
 import { byteString } from '../../base/bytes.ts';
 import { TOPIC_CHANNEL, TOPIC_SHARD, type TopicKind } from '../../node/api/pubsub.ts';
 import type { RespValue } from '../../resp/value.ts';
-import { clampedIntegerOf, isWord, refuse } from '../core/arguments.ts';
-import type { Call, Command, Handler } from '../core/command.ts';
-import { errorReply } from '../core/error-replies.ts';
+import { clampedIntegerOf, isWord, refuse } from '../arguments.ts';
+import { errorReply } from '../error-replies.ts';
 import { waitTimeoutOf } from '../server/commands.ts';
+import type { Call, Command, Handler } from '../table/command.ts';
 
 const errorKeyspace = errorReply(
   'ERR INFO KEYSPACE is not allowed from script: it operates on all keys, which are spread over the cluster',

@@ -10,8 +10,8 @@ import { byteString } from '../../base/bytes.ts';
 import { SCRIPT_FLAGS } from '../../ports/scripts.ts';
 import { splitInline } from '../../resp/inline.ts';
 import { ErrorReply } from '../../resp/value.ts';
-import { refuse } from '../core/arguments.ts';
-import { errorReply } from '../core/error-replies.ts';
+import { refuse } from '../arguments.ts';
+import { errorReply } from '../error-replies.ts';
 
 export interface Shebang {
   /** The source from the end of the shebang line on, which preserves line numbers. */

@@ -1,9 +1,9 @@
 /** Server commands: TIME, ROLE, WAIT, WAITAOF, FLUSHDB and FLUSHALL, and the handlers of `sync.ts`. */
 
 import { OK, type RespValue } from '../../resp/value.ts';
-import { clampedIntegerOf, isWord, refuse, syntaxError } from '../core/arguments.ts';
-import type { Call, HandlerTable } from '../core/command.ts';
-import { errorReply } from '../core/error-replies.ts';
+import { clampedIntegerOf, isWord, refuse, syntaxError } from '../arguments.ts';
+import { errorReply } from '../error-replies.ts';
+import type { Call, HandlerTable } from '../table/command.ts';
 import { SYNC_HANDLERS } from './sync.ts';
 
 const errorTimeout = errorReply('ERR timeout is not an integer or out of range');

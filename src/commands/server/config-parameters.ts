@@ -3,7 +3,7 @@
  * and their effects.
  */
 
-import type { Setting } from '../core/server-context.ts';
+import type { Setting } from './server-context.ts';
 
 /** Creates a parameter that cannot be changed at run time. */
 export function fixedSetting(name: string, get: () => string, readOnlyHint?: string): Setting {

@@ -7,10 +7,10 @@
 import { byteString, utf8Text } from '../../base/bytes.ts';
 import { matchesAll, matchesGlob, PATTERN_CHARS_MAX } from '../../base/glob.ts';
 import { type ErrorReply, MapReply, OK, type RespValue } from '../../resp/value.ts';
-import { refuse, syntaxError } from '../core/arguments.ts';
-import type { Call, HandlerTable } from '../core/command.ts';
-import { errorReply } from '../core/error-replies.ts';
-import type { Setting } from '../core/server-context.ts';
+import { refuse, syntaxError } from '../arguments.ts';
+import { errorReply } from '../error-replies.ts';
+import type { Call, HandlerTable } from '../table/command.ts';
+import type { Setting } from './server-context.ts';
 
 function get(call: Call): void {
   const { settings } = call.context.server;

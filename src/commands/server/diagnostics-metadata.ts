@@ -1,9 +1,9 @@
 /**
- * Metadata of ACL, MODULE, DEBUG, LOLWUT and the MEMORY diagnostics. `src/commands/core/command.ts` documents
+ * Metadata of ACL, MODULE, DEBUG, LOLWUT and the MEMORY diagnostics. `src/commands/table/command.ts` documents
  * the fields.
  */
 
-import type { CommandSpec } from '../core/command.ts';
+import type { CommandSpec } from '../table/command.ts';
 import { UNSUPPORTED_ACL_SUBCOMMANDS, UNSUPPORTED_MODULE_SUBCOMMANDS } from './unsupported-metadata.ts';
 
 const common = { group: 'server', complexity: 'O(1)', order: 'free' } as const;

@@ -6,15 +6,15 @@
 import { byteString } from '../../base/bytes.ts';
 import { MapReply, OK, type RespValue, SimpleString, VerbatimReply } from '../../resp/value.ts';
 import { databasePrefix } from '../../ring/databases.ts';
-import { isWord, refuse } from '../core/arguments.ts';
-import type { Call, HandlerTable } from '../core/command.ts';
-import { encodingOf } from '../core/encodings.ts';
-import { ERROR_NO_KEY, errorReply } from '../core/error-replies.ts';
-import { validateKey } from '../core/key-specs.ts';
-import { afterSteps } from '../core/long-commands.ts';
-import { readContent } from '../core/node-requests.ts';
-import { REDIS_VERSION } from '../core/versions.ts';
+import { isWord, refuse } from '../arguments.ts';
+import { afterSteps } from '../collections/long-commands.ts';
 import { dumpOf } from '../dump/commands.ts';
+import { ERROR_NO_KEY, errorReply } from '../error-replies.ts';
+import { readContent } from '../execution/node-requests.ts';
+import { encodingOf } from '../keys/encodings.ts';
+import type { Call, HandlerTable } from '../table/command.ts';
+import { validateKey } from '../table/key-specs.ts';
+import { REDIS_VERSION } from './versions.ts';
 
 const errorDebug = errorReply('ERR DEBUG command not allowed. Only DEBUG OBJECT is supported');
 const errorKeyDenied = errorReply('NOPERM No permissions to access a key');

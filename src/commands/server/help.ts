@@ -3,8 +3,8 @@
  */
 
 import { type RespValue, SimpleString } from '../../resp/value.ts';
-import type { Call, HandlerTable } from '../core/command.ts';
-import { formatSyntax } from '../core/syntax.ts';
+import type { Call, HandlerTable } from '../table/command.ts';
+import { formatSyntax } from '../table/syntax.ts';
 
 function help(call: Call): void {
   const container = call.context.table.findFull(call.command.fullName.split('|')[0]!)!;

@@ -5,8 +5,8 @@
 
 import type { MemberView } from '../../node/api/api.ts';
 import type { MemberStatus, NodeStatus } from '../../node/api/status.ts';
-import type { CommandContext } from '../core/command.ts';
-import type { Session } from '../core/session.ts';
+import type { Session } from '../session/session.ts';
+import type { CommandContext } from '../table/command.ts';
 
 export type Field = readonly [name: string, value: string | number];
 

@@ -12,10 +12,8 @@ import { lastBackupOf } from '../../node/api/last-backup.ts';
 import type { NodeStatus } from '../../node/api/status.ts';
 import { VerbatimReply } from '../../resp/value.ts';
 import { recordInfoCall } from '../cluster/glide.ts';
-import type { Call, CommandContext, HandlerTable } from '../core/command.ts';
-import type { ServerStats } from '../core/server-context.ts';
-import type { Session } from '../core/session.ts';
-import { REDIS_VERSION } from '../core/versions.ts';
+import type { Session } from '../session/session.ts';
+import type { Call, CommandContext, HandlerTable } from '../table/command.ts';
 import { type Keyspace, keyspaceFields } from './info-keyspace.ts';
 import {
   type Field,
@@ -27,6 +25,8 @@ import {
   siblingsFields,
 } from './info-status.ts';
 import type { KeyStats } from './key-sample.ts';
+import type { ServerStats } from './server-context.ts';
+import { REDIS_VERSION } from './versions.ts';
 
 /**
  * Statistics shared by several sections, computed lazily and once per call, because reconnecting clients all

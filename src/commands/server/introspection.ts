@@ -8,7 +8,10 @@ import { matchesGlob, PATTERN_CHARS_MAX } from '../../base/glob.ts';
 import { memoized } from '../../base/memoized.ts';
 import { cacheEncoding } from '../../resp/encoder.ts';
 import { MapReply, NULL_ARRAY, type RespValue, SetReply, SimpleString } from '../../resp/value.ts';
-import { isWord, refuse, syntaxError } from '../core/arguments.ts';
+import { isWord, refuse, syntaxError } from '../arguments.ts';
+import { errorReply } from '../error-replies.ts';
+import { ONCE_COMMAND_AT } from '../once/commands.ts';
+import { commandAtOf } from '../session/policy-prefix.ts';
 import {
   type Call,
   type Command,
@@ -17,12 +20,9 @@ import {
   findSubcommand,
   type HandlerTable,
   type KeySpec,
-} from '../core/command.ts';
-import { errorReply } from '../core/error-replies.ts';
-import { keysOf } from '../core/key-specs.ts';
-import { commandAtOf } from '../core/policy-prefix.ts';
-import { type Argument, parseSyntax } from '../core/syntax.ts';
-import { ONCE_COMMAND_AT } from '../once/commands.ts';
+} from '../table/command.ts';
+import { keysOf } from '../table/key-specs.ts';
+import { type Argument, parseSyntax } from '../table/syntax.ts';
 
 const errorNoCommand = errorReply('ERR Invalid command specified');
 const errorNoKeys = errorReply('ERR The command has no key arguments');

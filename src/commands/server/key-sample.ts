@@ -9,7 +9,7 @@ import { type NodeApi, REQUEST_DEFAULTS, type ScanDone } from '../../node/api/ap
 import { databaseSlot } from '../../ring/databases.ts';
 import { SLOT_COUNT } from '../../ring/slots.ts';
 import { rowExpireAt } from '../../rows/row.ts';
-import type { ServerContext } from '../core/server-context.ts';
+import type { ServerContext } from './server-context.ts';
 
 /** The parts of the command context that counting needs. */
 export interface KeySources {

@@ -1,11 +1,11 @@
 /**
  * Metadata of the server commands.
  *
- * Names, arities, flags and categories match Redis, because tools read them. `src/commands/core/command.ts`
+ * Names, arities, flags and categories match Redis, because tools read them. `src/commands/table/command.ts`
  * documents the fields.
  */
 
-import type { CommandSpec } from '../core/command.ts';
+import type { CommandSpec } from '../table/command.ts';
 import { MEMORY_DIAGNOSTICS } from './diagnostics-metadata.ts';
 import { UNSUPPORTED_CONFIG_SUBCOMMANDS } from './unsupported-metadata.ts';
 

@@ -14,19 +14,19 @@
 import { bytesOf } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { SnapshotReader } from '../../node/api/snapshot.ts';
-import { type ErrorReply, OK } from '../../resp/value.ts';
-import { replyOfDenial } from '../../users/permissions.ts';
-import { recordDenial } from '../acl/authorization.ts';
-import { refuse, syntaxError } from '../core/arguments.ts';
-import type { Call, HandlerTable } from '../core/command.ts';
-import { CommandError, errorReply, replyOfError } from '../core/error-replies.ts';
-import type { Session } from '../core/session.ts';
 import {
   COMMON_FORMAT,
   describeMismatch,
   ExportEncoder,
   type ExportOptions,
-} from '../dump/export-encoder.ts';
+} from '../../rdb/export-encoder.ts';
+import { type ErrorReply, OK } from '../../resp/value.ts';
+import { replyOfDenial } from '../../users/permissions.ts';
+import { recordDenial } from '../acl/authorization.ts';
+import { refuse, syntaxError } from '../arguments.ts';
+import { CommandError, errorReply, replyOfError } from '../error-replies.ts';
+import type { Session } from '../session/session.ts';
+import type { Call, HandlerTable } from '../table/command.ts';
 import { REPLICA_REFUSAL } from './unsupported-metadata.ts';
 
 /** Encoding pauses while the client has this much output unread. */

@@ -3,7 +3,7 @@
  * explains why.
  */
 
-import type { CommandSpec } from '../core/command.ts';
+import type { CommandSpec } from '../table/command.ts';
 
 type Row = readonly [
   name: string,

@@ -14,13 +14,20 @@ import type { RespValue } from '../../resp/value.ts';
 import type { Collection } from '../../rows/collection.ts';
 import { KIND_SET } from '../../rows/names.ts';
 import type { Values } from '../../rows/values.ts';
-import { clampedIntegerOf, isWord, refuse, syntaxError } from '../core/arguments.ts';
-import { expectKind, reading, readingAny, readingValues, writing, writingAny } from '../core/collections.ts';
-import type { Call, Handler, HandlerTable } from '../core/command.ts';
-import { errorReply } from '../core/error-replies.ts';
-import { listReply } from '../core/long-commands.ts';
-import { pickCounted, pickDistinct, pickOne, randomOf, signedCountOf } from '../core/pick-random.ts';
-import { scanHandler } from '../core/scan-collection.ts';
+import { clampedIntegerOf, isWord, refuse, syntaxError } from '../arguments.ts';
+import {
+  expectKind,
+  reading,
+  readingAny,
+  readingValues,
+  writing,
+  writingAny,
+} from '../collections/collections.ts';
+import { listReply } from '../collections/long-commands.ts';
+import { pickCounted, pickDistinct, pickOne, randomOf, signedCountOf } from '../collections/pick-random.ts';
+import { scanHandler } from '../collections/scan-collection.ts';
+import { errorReply } from '../error-replies.ts';
+import type { Call, Handler, HandlerTable } from '../table/command.ts';
 
 const errorNotPositive = errorReply('ERR value is out of range, must be positive');
 const errorKeyCount = errorReply('ERR numkeys should be greater than 0');

@@ -1,8 +1,8 @@
-/** Metadata of the sorted-set commands. The fields are described in `src/commands/core/command.ts`. */
+/** Metadata of the sorted-set commands. The fields are described in `src/commands/table/command.ts`. */
 
-import { isWord } from '../core/arguments.ts';
-import type { CommandSpec } from '../core/command.ts';
-import { argumentAfterKeys } from '../core/key-specs.ts';
+import { isWord } from '../arguments.ts';
+import type { CommandSpec } from '../table/command.ts';
+import { argumentAfterKeys } from '../table/key-specs.ts';
 
 /** ZADD with the INCR option emits the event of ZINCRBY. The options precede the first score. */
 function zaddEvent(args: readonly Uint8Array[]): string {

@@ -9,8 +9,8 @@ import { type Steps, type Stepwise, stepsOf } from '../../base/steps.ts';
 import { parseDouble } from '../../resp/number.ts';
 import type { Collection } from '../../rows/collection.ts';
 import type { Entry } from '../../rows/part.ts';
-import { clampedIntegerOf, isWord, refuse, syntaxError } from '../core/arguments.ts';
-import { errorReply } from '../core/error-replies.ts';
+import { clampedIntegerOf, isWord, refuse, syntaxError } from '../arguments.ts';
+import { errorReply } from '../error-replies.ts';
 import { countWhile, type ScoredMember, scoredInSteps } from './score-order.ts';
 
 const errorScore = errorReply('ERR min or max is not a float');

@@ -9,12 +9,12 @@ import { parseDouble } from '../../resp/number.ts';
 import type { RespValue } from '../../resp/value.ts';
 import type { Collection } from '../../rows/collection.ts';
 import { KIND_SET, KIND_SORTED_SET } from '../../rows/names.ts';
-import { clampedIntegerOf, isWord, refuse, syntaxError } from '../core/arguments.ts';
-import { checkDuplicateKeys, readingAny, writingAny } from '../core/collections.ts';
-import type { Call, Handler, HandlerTable } from '../core/command.ts';
-import { errorReply } from '../core/error-replies.ts';
-import { ERROR_WRONG_TYPE } from '../core/node-requests.ts';
+import { clampedIntegerOf, isWord, refuse, syntaxError } from '../arguments.ts';
+import { checkDuplicateKeys, readingAny, writingAny } from '../collections/collections.ts';
+import { errorReply } from '../error-replies.ts';
+import { ERROR_WRONG_TYPE } from '../execution/node-requests.ts';
 import { cardinalityLimitOf, difference as namesOnlyInFirst } from '../sets/commands.ts';
+import type { Call, Handler, HandlerTable } from '../table/command.ts';
 import { replyOfScored, storeScored } from './commands.ts';
 import { compareScored, type ScoredMember, scoreOf } from './score-order.ts';
 

@@ -10,11 +10,11 @@ import { forEachInSteps, STEP_ITEMS, type Steps, type Stepwise } from '../../bas
 import { ErrorReply, MapReply, NULL_ARRAY, OK, type RespValue } from '../../resp/value.ts';
 import type { Collection } from '../../rows/collection.ts';
 import { KIND_STREAM } from '../../rows/names.ts';
-import { clampedIntegerOf, integerOf, isWord, refuse, syntaxError } from '../core/arguments.ts';
-import { reading, readingAny, writing, writingAny } from '../core/collections.ts';
-import type { Call, Handler, HandlerTable } from '../core/command.ts';
-import { ERROR_NO_KEY, errorReply } from '../core/error-replies.ts';
-import { listReply } from '../core/long-commands.ts';
+import { clampedIntegerOf, integerOf, isWord, refuse, syntaxError } from '../arguments.ts';
+import { reading, readingAny, writing, writingAny } from '../collections/collections.ts';
+import { listReply } from '../collections/long-commands.ts';
+import { ERROR_NO_KEY, errorReply } from '../error-replies.ts';
+import type { Call, Handler, HandlerTable } from '../table/command.ts';
 import {
   boundOf,
   entriesReply,

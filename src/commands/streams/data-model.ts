@@ -22,8 +22,8 @@ import { forEachInSteps, type Steps } from '../../base/steps.ts';
 import type { ErrorReply } from '../../resp/value.ts';
 import type { Collection } from '../../rows/collection.ts';
 import { type Grouping, groupingBy } from '../../rows/entry-index.ts';
-import { refuse } from '../core/arguments.ts';
-import { errorReply } from '../core/error-replies.ts';
+import { refuse } from '../arguments.ts';
+import { errorReply } from '../error-replies.ts';
 
 /** Milliseconds and a sequence number, 8 bytes each. */
 export type StreamId = ByteString;

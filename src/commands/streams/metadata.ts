@@ -1,6 +1,6 @@
-/** Metadata of the stream commands. The fields are described in `src/commands/core/command.ts`. */
+/** Metadata of the stream commands. The fields are described in `src/commands/table/command.ts`. */
 
-import type { CommandSpec } from '../core/command.ts';
+import type { CommandSpec } from '../table/command.ts';
 
 export const STREAMS_COMMANDS: readonly CommandSpec[] = [
   {

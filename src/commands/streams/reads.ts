@@ -7,11 +7,11 @@
 import { byteString, bytesOf } from '../../base/bytes.ts';
 import { ErrorReply, MapReply, type RespValue } from '../../resp/value.ts';
 import { block, perform } from '../blocking/commands.ts';
-import { checkDuplicateKeys, checkKeyCount } from '../core/collections.ts';
-import type { Call, Handler, HandlerTable } from '../core/command.ts';
-import { areInOneSlot } from '../core/key-groups.ts';
-import { ERROR_WRONG_TYPE, gather } from '../core/node-requests.ts';
-import { readSnapshot, readsSnapshotOfSlots } from '../core/snapshot.ts';
+import { checkDuplicateKeys, checkKeyCount } from '../collections/collections.ts';
+import { areInOneSlot } from '../execution/key-groups.ts';
+import { ERROR_WRONG_TYPE, gather } from '../execution/node-requests.ts';
+import { readSnapshot, readsSnapshotOfSlots } from '../execution/snapshot.ts';
+import type { Call, Handler, HandlerTable } from '../table/command.ts';
 import { READ, type ReadOptions, readOptionsOf, streamsReply } from './commands.ts';
 import { READ_GROUP } from './consumer-groups.ts';
 

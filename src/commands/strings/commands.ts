@@ -24,9 +24,8 @@ import {
   positiveExpireAt,
   refuse,
   syntaxError,
-} from '../core/arguments.ts';
-import type { Call, CommandContext, HandlerTable } from '../core/command.ts';
-import { errorReply } from '../core/error-replies.ts';
+} from '../arguments.ts';
+import { errorReply } from '../error-replies.ts';
 import {
   checkPairBytes,
   gather,
@@ -36,9 +35,10 @@ import {
   silent,
   writeBody,
   writeKeyIf,
-} from '../core/node-requests.ts';
-import type { Session } from '../core/session.ts';
-import { currentString, emit, updating } from '../core/updates.ts';
+} from '../execution/node-requests.ts';
+import { currentString, emit, updating } from '../execution/updates.ts';
+import type { Session } from '../session/session.ts';
+import type { Call, CommandContext, HandlerTable } from '../table/command.ts';
 import { executeUpdate } from '../transactions/commands.ts';
 
 const noBytes = new Uint8Array(0);

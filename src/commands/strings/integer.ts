@@ -2,7 +2,7 @@
 
 import { fitsInteger64, parseInteger } from '../../resp/number.ts';
 import type { ErrorReply } from '../../resp/value.ts';
-import { ERROR_NOT_INTEGER, errorReply } from '../core/error-replies.ts';
+import { ERROR_NOT_INTEGER, errorReply } from '../error-replies.ts';
 
 const errorOverflow = errorReply('ERR increment or decrement would overflow');
 

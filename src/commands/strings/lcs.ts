@@ -5,10 +5,10 @@
 import type { CodedError } from '../../base/errors.ts';
 import { MapReply, type RespValue } from '../../resp/value.ts';
 import { KIND_STRING, type Row, rowKind, rowValue } from '../../rows/row.ts';
-import { clampedIntegerOf, isWord, refuse, syntaxError } from '../core/arguments.ts';
-import type { Call, HandlerTable } from '../core/command.ts';
-import { CommandError, errorReply } from '../core/error-replies.ts';
-import { gather } from '../core/node-requests.ts';
+import { clampedIntegerOf, isWord, refuse, syntaxError } from '../arguments.ts';
+import { CommandError, errorReply } from '../error-replies.ts';
+import { gather } from '../execution/node-requests.ts';
+import type { Call, HandlerTable } from '../table/command.ts';
 
 const errorKind = errorReply('ERR The specified keys must contain string values');
 const errorBoth = errorReply('ERR If you want both the length and indexes, please just use IDX.');

@@ -2,10 +2,10 @@
  * Metadata of the string commands.
  *
  * Names, arities, flags and categories match Redis, because tools read them. The fields are described in
- * `src/commands/core/command.ts`.
+ * `src/commands/table/command.ts`.
  */
 
-import type { CommandSpec } from '../core/command.ts';
+import type { CommandSpec } from '../table/command.ts';
 
 export const STRINGS_COMMANDS: readonly CommandSpec[] = [
   {

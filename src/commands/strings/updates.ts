@@ -3,13 +3,13 @@
 import { byteString, bytesOf, transientBytesOf } from '../../base/bytes.ts';
 import type { ValuesView } from '../../node/api/api.ts';
 import { ErrorReply, type RespValue } from '../../resp/value.ts';
-import { clampedIntegerOf, integerOf, refuse } from '../core/arguments.ts';
-import type { Call, Handler, HandlerTable } from '../core/command.ts';
-import { errorReply } from '../core/error-replies.ts';
-import { addLongDoubles, formatLongDouble, LONG_DOUBLE_ZERO, parseLongDouble } from '../core/long-double.ts';
-import { checkPairBytes } from '../core/node-requests.ts';
-import { changeString, currentString, emit, updating } from '../core/updates.ts';
+import { clampedIntegerOf, integerOf, refuse } from '../arguments.ts';
+import { errorReply } from '../error-replies.ts';
+import { checkPairBytes } from '../execution/node-requests.ts';
+import { changeString, currentString, emit, updating } from '../execution/updates.ts';
+import type { Call, Handler, HandlerTable } from '../table/command.ts';
 import { incremented } from './integer.ts';
+import { addLongDoubles, formatLongDouble, LONG_DOUBLE_ZERO, parseLongDouble } from './long-double.ts';
 
 /** Redis' `proto-max-bulk-len`. */
 const stringBytesMax = 512 * 1024 * 1024;

@@ -12,16 +12,15 @@
 
 import type { ByteString } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
-import { isSamePolicy } from '../../coordinator/policy.ts';
 import type { Versions } from '../../node/api/api.ts';
+import { isSamePolicy } from '../../policy/policy.ts';
 import { flattened } from '../../resp/long-reply.ts';
 import { EncodedReply, NULL_ARRAY, OK, type RespValue } from '../../resp/value.ts';
 import { databaseOf } from '../../ring/databases.ts';
 import { slotOf, WIDE_KEY, WIDE_SLOT } from '../../ring/slots.ts';
 import { permissionErrorInTransaction } from '../acl/authorization.ts';
-import { refuse } from '../core/arguments.ts';
-import { Call, type CallRunner, type HandlerTable } from '../core/command.ts';
-import { CommandError, crossSlotError, errorReply, replyOfError } from '../core/error-replies.ts';
+import { refuse } from '../arguments.ts';
+import { CommandError, crossSlotError, errorReply, replyOfError } from '../error-replies.ts';
 import {
   areInOneSlot,
   isTooLarge,
@@ -30,13 +29,14 @@ import {
   mixesDatabases,
   policyOf,
   withSpan,
-} from '../core/key-groups.ts';
-import { gather } from '../core/node-requests.ts';
-import { decodeOutboxMessage, publishAll } from '../core/outbox.ts';
-import type { SentStage } from '../core/pipeline-order.ts';
-import type { QueuedCommand } from '../core/queued-commands.ts';
+} from '../execution/key-groups.ts';
+import { gather } from '../execution/node-requests.ts';
+import { decodeOutboxMessage, publishAll } from '../execution/outbox.ts';
 import { encodeStep, optionsOfSteps } from '../once/exec-steps.ts';
 import { callerPermissionsOf, inlineSources } from '../scripting/commands.ts';
+import type { SentStage } from '../session/pipeline-order.ts';
+import type { QueuedCommand } from '../session/queued-commands.ts';
+import { Call, type CallRunner, type HandlerTable } from '../table/command.ts';
 import {
   decodeReplies,
   EXEC_TRANSACTION,

@@ -38,8 +38,8 @@ import { ErrorReply, type RespValue } from '../../resp/value.ts';
 import { slotOf } from '../../ring/slots.ts';
 import type { Collection } from '../../rows/collection.ts';
 import { BODY_DELETE_UNSEEN, BODY_TOMBSTONE, KIND_STRING, type RowBody } from '../../rows/row.ts';
-import { EXPIRE_AT_MAX } from '../core/arguments.ts';
-import { TRANSACTION_BYTES_MAX } from '../core/queued-commands.ts';
+import { EXPIRE_AT_MAX } from '../arguments.ts';
+import { TRANSACTION_BYTES_MAX } from '../session/queued-commands.ts';
 import { incremented } from '../strings/integer.ts';
 import { readOnlyOptions } from './read-only.ts';
 

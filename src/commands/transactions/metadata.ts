@@ -1,6 +1,6 @@
 /** Metadata of the transaction commands. See `commands.ts`. */
 
-import type { CommandSpec } from '../core/command.ts';
+import type { CommandSpec } from '../table/command.ts';
 
 export const TRANSACTIONS_COMMANDS: readonly CommandSpec[] = [
   {

@@ -5,11 +5,11 @@
 
 import { CodedError } from '../../base/errors.ts';
 import type { RequestOptions } from '../../node/api/api.ts';
-import type { Command } from '../core/command.ts';
-import { CommandError } from '../core/error-replies.ts';
-import { keysOf } from '../core/key-specs.ts';
+import { CommandError } from '../error-replies.ts';
 import { isPackedReadOnly } from '../scripting/libraries.ts';
 import { readScript } from '../scripting/shebang.ts';
+import type { Command } from '../table/command.ts';
+import { keysOf } from '../table/key-specs.ts';
 
 /** @param args the command as it is sent to the coordinator, with the source of its script inlined */
 export function isReadOnly(command: Command, args: readonly Uint8Array[]): boolean {

@@ -25,7 +25,7 @@ import type {
 import { EVENTS_NEW, eventClassOf } from '../../node/api/events.ts';
 import { KIND_TOMBSTONE, type RowBody, rowOfBody } from '../../rows/row.ts';
 import { checkBitfield } from '../bitmaps/increments.ts';
-import { KEY_EVENT, type OutboxMessage } from '../core/outbox.ts';
+import { KEY_EVENT, type OutboxMessage } from '../execution/outbox.ts';
 
 /**
  * These follow from a command's arguments or the key's content, like WRONGTYPE. A temporary failure is never among

@@ -8,8 +8,8 @@
 
 import type { FastifyInstance } from 'fastify';
 import { type ByteString, bytesOf, utf8Text } from '../../base/bytes.ts';
-import type { CommandLookup } from '../../commands/core/command.ts';
 import type { Statistics } from '../../commands/monitoring/statistics.ts';
+import type { CommandLookup } from '../../commands/table/command.ts';
 import type { NodeApi } from '../../node/api/api.ts';
 import { databaseOf, keyInDatabase } from '../../ring/databases.ts';
 import type { Authenticator } from './authentication.ts';

@@ -12,7 +12,7 @@
 import type { Socket } from 'node:net';
 import type { FastifyRequest } from 'fastify';
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
-import type { Requester } from '../../commands/core/command.ts';
+import type { Requester } from '../../commands/table/command.ts';
 import type { NodeApi } from '../../node/api/api.ts';
 import { Account, DEFAULT_USER, OWNER } from '../../users/account.ts';
 import { Problem } from './problem.ts';

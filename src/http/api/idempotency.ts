@@ -19,8 +19,8 @@ import {
 } from '../../commands/once/receipts.ts';
 import { CLAIM_TRANSACTION, transactOnce } from '../../commands/once/transactions.ts';
 import type { Step, TransactResult } from '../../commands/transactions/conditional-batch.ts';
-import { type Policy, policyFor } from '../../coordinator/policy.ts';
 import { type NodeApi, type RequestOptions, UpdateError } from '../../node/api/api.ts';
+import { type Policy, policyFor } from '../../policy/policy.ts';
 import { ErrorReply } from '../../resp/value.ts';
 import { Problem } from './problem.ts';
 

@@ -10,9 +10,9 @@
 import type { ByteString } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
 import { readVersionsAsJson } from '../../commands/collection-json.ts';
-import type { WriteCondition } from '../../commands/core/write-if.ts';
-import type { Policy } from '../../coordinator/policy.ts';
+import type { WriteCondition } from '../../commands/execution/write-if.ts';
 import type { RequestOptions, Versions } from '../../node/api/api.ts';
+import type { Policy } from '../../policy/policy.ts';
 import { decodeContext } from '../../rows/causal-context.ts';
 import { rowKeyOf } from '../../rows/key.ts';
 import { BODY_TOMBSTONE, KIND_STRING, type RowBody } from '../../rows/row.ts';

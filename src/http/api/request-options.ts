@@ -1,9 +1,9 @@
 /** Converts query parameters into request options: policy, timeout and TTL. */
 
 import type { ByteString } from '../../base/bytes.ts';
-import { checkPolicy, type Policy } from '../../coordinator/policy.ts';
-import { POLICY_TTL_MS_MAX, requestPolicyFromText, timeMs } from '../../coordinator/policy-text.ts';
 import type { RequestOptions } from '../../node/api/api.ts';
+import { checkPolicy, type Policy } from '../../policy/policy.ts';
+import { POLICY_TTL_MS_MAX, requestPolicyFromText, timeMs } from '../../policy/policy-text.ts';
 import { Problem } from './problem.ts';
 import { type ConsistencyQuery, TIMEOUT_MS_MAX } from './schemas.ts';
 import type { UserNode } from './user-node.ts';

@@ -14,7 +14,7 @@
 
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { BYTES_EMPTY } from '../../base/bytes.ts';
-import { kindName } from '../../commands/core/type-names.ts';
+import { kindName } from '../../commands/keys/type-names.ts';
 import type { Version, Versions } from '../../node/api/api.ts';
 import type { Authenticator } from './authentication.ts';
 import { addVary } from './cors.ts';

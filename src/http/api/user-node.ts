@@ -8,17 +8,15 @@ import type { FastifyRequest } from 'fastify';
 import { assert } from '../../base/assert.ts';
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
 import { accessRequestsOf, firstDenial } from '../../commands/acl/authorization.ts';
-import type { CommandContext, Requester } from '../../commands/core/command.ts';
-import { mayReceive } from '../../commands/core/subscriptions.ts';
-import type { WriteCondition, WriteIfDone } from '../../commands/core/write-if.ts';
-import { writeIf } from '../../commands/core/write-if.ts';
+import type { WriteCondition, WriteIfDone } from '../../commands/execution/write-if.ts';
+import { writeIf } from '../../commands/execution/write-if.ts';
+import { mayReceive } from '../../commands/session/subscriptions.ts';
+import type { CommandContext, Requester } from '../../commands/table/command.ts';
 import {
   CONDITIONAL_BATCH_TRANSACTION,
   type Step,
   type TransactResult,
 } from '../../commands/transactions/conditional-batch.ts';
-import type { Policy } from '../../coordinator/policy.ts';
-import { policyText } from '../../coordinator/policy-text.ts';
 import type {
   CollectionDone,
   NodeApi,
@@ -34,6 +32,8 @@ import type {
 } from '../../node/api/api.ts';
 import { type Message, type PubSubApi, type Subscriber, TOPIC_PATTERN } from '../../node/api/pubsub.ts';
 import type { NodeStatus } from '../../node/api/status.ts';
+import type { Policy } from '../../policy/policy.ts';
+import { policyText } from '../../policy/policy-text.ts';
 import { ErrorReply } from '../../resp/value.ts';
 import { keyInDatabase } from '../../ring/databases.ts';
 import { KIND_TOMBSTONE, type RowBody } from '../../rows/row.ts';

@@ -1,9 +1,9 @@
 /** The options of `dure backup` and its subcommands. */
 
 import { Command } from 'commander';
-import { addStoreOptions, storeOptionsOf } from '../backup/store-options.ts';
+import { addStoreOptions, storeOptionsOf } from '../../transfer/backup/store-options.ts';
+import { runTransfer } from '../../transfer/errors.ts';
 import { bytes, duration, integer } from '../config/values.ts';
-import { runTransfer } from '../transfer/errors.ts';
 import type * as Commands from './backup.ts';
 import { addSeedOptions, exitOnBrokenPipe, type ParsedOptions, parser, seedOptionsOf } from './options.ts';
 

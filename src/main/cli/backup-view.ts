@@ -1,10 +1,10 @@
 /** Formats the results of `dure backup` and its subcommands as lines of text. */
 
 import { formatBytes, formatCount, formatDuration, plural } from '../../base/format.ts';
-import type { BackupSummary } from '../backup/catalog.ts';
-import { LEASE_MS } from '../backup/lease.ts';
-import type { PruneResult } from '../backup/prune.ts';
-import type { Verification } from '../backup/verify.ts';
+import type { BackupSummary } from '../../transfer/backup/catalog.ts';
+import { LEASE_MS } from '../../transfer/backup/lease.ts';
+import type { PruneResult } from '../../transfer/backup/prune.ts';
+import type { Verification } from '../../transfer/backup/verify.ts';
 
 /** A backup with a damaged manifest has only an ID and problems. */
 export type ListEntry = Partial<BackupSummary> & {

@@ -1,8 +1,8 @@
 /** The options of `dure import`. */
 
 import { Command, Option } from 'commander';
-import type { ImportOptions } from '../import/import.ts';
-import { runTransfer } from '../transfer/errors.ts';
+import { runTransfer } from '../../transfer/errors.ts';
+import type { ImportOptions } from '../../transfer/import/import.ts';
 import { addSeedOptions, type ParsedOptions, seedOptionsOf } from './options.ts';
 
 const notes = `
@@ -50,7 +50,7 @@ export function importCommand(): Command {
   return addSeedOptions(command)
     .addHelpText('after', notes)
     .action(async (source: string, given: ParsedOptions) => {
-      const { runImport } = await import('../import/import.ts');
+      const { runImport } = await import('../../transfer/import/import.ts');
       await runTransfer(() => runImport(importOptionsOf(source, given, process.env), process));
       // After a failure, a replication link or a retry may still be pending.
       setTimeout(() => process.exit(), 1000).unref();

@@ -2,9 +2,9 @@
 
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { byteString, utf8Bytes } from '../../base/bytes.ts';
-import { addStoreOptions, storeOptionsOf } from '../backup/store-options.ts';
-import { type RestoreOptions, SECTIONS } from '../restore/options.ts';
-import { runTransfer } from '../transfer/errors.ts';
+import { addStoreOptions, storeOptionsOf } from '../../transfer/backup/store-options.ts';
+import { runTransfer } from '../../transfer/errors.ts';
+import { type RestoreOptions, SECTIONS } from '../../transfer/restore/options.ts';
 import { addSeedOptions, type ParsedOptions, parseDatabase, seedOptionsOf } from './options.ts';
 
 interface Flags {

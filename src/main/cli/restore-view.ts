@@ -4,12 +4,12 @@ import { bytesOf } from '../../base/bytes.ts';
 import { formatBytes, formatCount, formatDuration, plural } from '../../base/format.ts';
 import { strictUtf8Text } from '../../base/json.ts';
 import { quotedKey } from '../../base/quoted-key.ts';
-import type { Backup } from '../backup/repository.ts';
-import type { KeyName } from '../restore/existing-keys.ts';
-import { type RestoreOptions, SECTIONS, type Section } from '../restore/options.ts';
-import type { KeyCounts, RestoreProgress, RestoreResult } from '../restore/restore.ts';
-import { EVICTION_ADVICE } from '../transfer/capacity.ts';
-import type { SkippedKey } from '../transfer/loader.ts';
+import type { Backup } from '../../transfer/backup/repository.ts';
+import { EVICTION_ADVICE } from '../../transfer/capacity.ts';
+import type { SkippedKey } from '../../transfer/loader.ts';
+import type { KeyName } from '../../transfer/restore/existing-keys.ts';
+import { type RestoreOptions, SECTIONS, type Section } from '../../transfer/restore/options.ts';
+import type { KeyCounts, RestoreProgress, RestoreResult } from '../../transfer/restore/restore.ts';
 import { bar } from './progress-line.ts';
 
 /** The output of `--json`. */

@@ -1,13 +1,13 @@
 /** `dure restore`. The summary goes to stdout, progress and warnings to stderr. */
 
-import { type Backup, openRepository, type Repository } from '../backup/repository.ts';
-import type { StoreOptions } from '../backup/store-options.ts';
+import { type Backup, openRepository, type Repository } from '../../transfer/backup/repository.ts';
+import type { StoreOptions } from '../../transfer/backup/store-options.ts';
+import { type Cluster, openCluster } from '../../transfer/cluster.ts';
+import { TransferError } from '../../transfer/errors.ts';
+import type { SkippedKey } from '../../transfer/loader.ts';
+import type { RestoreOptions } from '../../transfer/restore/options.ts';
+import { KeysExist, type RestoreListener, restoreBackup } from '../../transfer/restore/restore.ts';
 import { EXIT } from '../common/exit-codes.ts';
-import type { RestoreOptions } from '../restore/options.ts';
-import { KeysExist, type RestoreListener, restoreBackup } from '../restore/restore.ts';
-import { type Cluster, openCluster } from '../transfer/cluster.ts';
-import { TransferError } from '../transfer/errors.ts';
-import type { SkippedKey } from '../transfer/loader.ts';
 import type { SeedOptions } from './cluster-seeds.ts';
 import { ProgressLine } from './progress-line.ts';
 import {

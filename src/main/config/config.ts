@@ -9,9 +9,9 @@
 import { readFileSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { type ByteString, byteString, utf8Bytes } from '../../base/bytes.ts';
-import { type Policy, type PolicyRule, PolicyTable } from '../../coordinator/policy.ts';
-import { type PolicySpec, resolvePolicy } from '../../coordinator/policy-text.ts';
 import { eventClassesOf } from '../../node/api/events.ts';
+import { type Policy, type PolicyRule, PolicyTable } from '../../policy/policy.ts';
+import { type PolicySpec, resolvePolicy } from '../../policy/policy-text.ts';
 import { databasePrefix } from '../../ring/databases.ts';
 import type { Site } from '../../ring/sites.ts';
 import { formatAddress } from '../common/http-call.ts';

@@ -4,11 +4,10 @@
  */
 
 import { bytesOf, utf8Text } from '../../base/bytes.ts';
-import type { Setting } from '../../commands/core/server-context.ts';
 import { logSettings } from '../../commands/monitoring/log-settings.ts';
 import type { Statistics } from '../../commands/monitoring/statistics.ts';
 import { fixedSetting, integerSetting, memoryBytesOf } from '../../commands/server/config-parameters.ts';
-import { policyText } from '../../coordinator/policy-text.ts';
+import type { Setting } from '../../commands/server/server-context.ts';
 import type { NodeApi } from '../../node/api/api.ts';
 import { EVENTS_METADATA_KEY, eventClassesOf, formatEventClasses } from '../../node/api/events.ts';
 import {
@@ -17,6 +16,7 @@ import {
   MAXMEMORY_POLICY_METADATA_KEY,
 } from '../../node/api/eviction.ts';
 import { CROSS_SLOT_METADATA_KEY } from '../../node/api/options.ts';
+import { policyText } from '../../policy/policy-text.ts';
 import { DATABASE_COUNT } from '../../ring/databases.ts';
 import type { RespServer } from '../../server/resp-server.ts';
 import type { NodeConfig } from './config.ts';

@@ -6,13 +6,13 @@
 import { domainToASCII } from 'node:url';
 import { z } from 'zod';
 import { CodedError } from '../../base/errors.ts';
-import { POLICY_PRESETS } from '../../coordinator/policy.ts';
-import { POLICY_FIELDS, type PolicySpec, policySpecFromValue } from '../../coordinator/policy-text.ts';
 import { SPACE_POLICY_DEFAULT } from '../../engine/compaction-policy.ts';
 import { KEEP_ALIVE_MS_DEFAULT } from '../../http/limits.ts';
 import { eventClassesOf } from '../../node/api/events.ts';
 import { EVICTION_POLICIES, type EvictionPolicy } from '../../node/api/eviction.ts';
 import { NODE_LIMITS_DEFAULT } from '../../node/api/options.ts';
+import { POLICY_PRESETS } from '../../policy/policy.ts';
+import { POLICY_FIELDS, type PolicySpec, policySpecFromValue } from '../../policy/policy-text.ts';
 import { SCRIPT_LIMITS_DEFAULT } from '../../ports/scripts.ts';
 import { DATABASE_COUNT } from '../../ring/databases.ts';
 import { SERVER_LIMITS_DEFAULT } from '../../server/limits.ts';

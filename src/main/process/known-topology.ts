@@ -16,7 +16,7 @@
 import { existsSync } from 'node:fs';
 import { storeDirectory } from '../../adapters/storage/disk-storage.ts';
 import { hasLevelDb } from '../../adapters/storage/leveldb/database.ts';
-import { identityKey } from '../../node/shared/identity.ts';
+import { identityKey } from '../../node/identity/identity.ts';
 import { storedTopology } from '../../node/topology/topology-storage.ts';
 import type { Log } from '../../ports/log.ts';
 import type { Storage } from '../../ports/storage.ts';
@@ -153,7 +153,7 @@ function restoreIdentity(config: NodeConfig, storage: Storage, stored: Topology 
   const copy = copiedIdentity(storage);
   if (copy !== undefined && !(copy.format <= DATA_FORMAT)) throw laterFormatError(config, copy.format);
   const mismatches = identityMismatches(config, copy);
-  // A node stores a record for every peer but none for itself (`src/node/shared/peer-records.ts`).
+  // A node stores a record for every peer but none for itself (`src/node/identity/peer-records.ts`).
   if (storage.get(`${META_PREFIX}peer${config.nodeId}`) !== undefined) {
     mismatches.push(`nodeId is now "${config.nodeId}", which this data records as a different member`);
   }

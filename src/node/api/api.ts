@@ -10,7 +10,7 @@
 import type { ByteString } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
 import type { Steps, Stepwise } from '../../base/steps.ts';
-import type { Policy } from '../../coordinator/policy.ts';
+import type { Policy } from '../../policy/policy.ts';
 import type { StorageStats } from '../../ports/storage.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { Table } from '../../ring/table.ts';
@@ -499,7 +499,7 @@ export interface NodeApi extends KeysApi {
   setMetadata(entries: ReadonlyMap<ByteString, Uint8Array | undefined>, done: PolicyDone): void;
   /**
    * Like `setMetadata`, for multi-version entries, which preserve concurrent changes. Their names begin with
-   * `+`, and `versionsOf` (`src/coordinator/multi-value-register.ts`) reads them. An empty version deletes the entry.
+   * `+`, and `versionsOf` (`src/policy/multi-value-register.ts`) reads them. An empty version deletes the entry.
    */
   updateMetadataVersions(changes: ReadonlyMap<ByteString, VersionsChange>, done: PolicyDone): void;
   /**

@@ -1,13 +1,13 @@
 /**
  * The record of the last good backup, in the cluster metadata.
  *
- * It is a multi-value entry (`src/coordinator/multi-value-register.ts`), and readers take the version with the
+ * It is a multi-value entry (`src/policy/multi-value-register.ts`), and readers take the version with the
  * latest backup. With a last-write-wins entry, a node that had missed a record could replace it with an older
  * one.
  */
 
 import { ByteReader, type ByteString, ByteWriter } from '../../base/bytes.ts';
-import { versionsOf } from '../../coordinator/multi-value-register.ts';
+import { versionsOf } from '../../policy/multi-value-register.ts';
 import type { NodeApi, PolicyDone } from './api.ts';
 
 const entryName: ByteString = '+backup';

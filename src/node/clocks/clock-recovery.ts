@@ -13,9 +13,9 @@ import { CodedError } from '../../base/errors.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { TIMESTAMP_OFFSET } from '../../wire/clock-messages.ts';
 import { FAMILY_CLOCKS } from '../../wire/messages.ts';
+import { clockSetBackMs, type NodeContext, timestampNow } from '../context/context.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/links.ts';
-import { clockSetBackMs, type NodeContext, timestampNow } from '../shared/context.ts';
 
 /**
  * Delay before the offset is raised, in milliseconds. It lets a small step pass, and lets a node that just

@@ -12,7 +12,7 @@ import type { RowKey } from '../../rows/key.ts';
 import type { IsAlive } from '../../rows/layout.ts';
 import { PART_LIMITS, type PartLimits } from '../../rows/parts.ts';
 import { type Row, rowTimestamp, type Timestamp } from '../../rows/row.ts';
-import type { PendingRows } from '../shared/collections.ts';
+import type { PendingRows } from '../interfaces/collections.ts';
 
 const cachedBytesDefault = 600_000_000;
 /** The minimum weight of a collection, in bytes, to account for its head row. */

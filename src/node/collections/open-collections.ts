@@ -27,7 +27,7 @@ import {
 } from '../../rows/row.ts';
 import { FAMILY_PARTS, writeRefused } from '../../wire/messages.ts';
 import { CACHED, LIST, LIST_REPLY, readListed, writeListed } from '../../wire/part-messages.ts';
-import type { Link } from '../peers/links.ts';
+import type { NodeContext } from '../context/context.ts';
 import {
   type Collections,
   type Head,
@@ -35,9 +35,9 @@ import {
   type PartReader,
   type PendingRows,
   withPending,
-} from '../shared/collections.ts';
-import type { NodeContext } from '../shared/context.ts';
-import type { InternalRedirect } from '../shared/internal-redirect.ts';
+} from '../interfaces/collections.ts';
+import type { InternalRedirect } from '../interfaces/internal-redirect.ts';
+import type { Link } from '../peers/links.ts';
 import { CachedCollection, CollectionCache } from './collection-cache.ts';
 import { IndexBudget } from './index-budget.ts';
 import { PartFetch } from './part-fetch.ts';

@@ -6,16 +6,16 @@
 
 import type { ByteString } from '../../base/bytes.ts';
 import { CodedError, type ErrorCode } from '../../base/errors.ts';
-import { type Plan, policyIn } from '../../coordinator/plan.ts';
-import { hasStrictQuorumOverlap, quorumOf } from '../../coordinator/policy.ts';
-import { ReplicaBits } from '../../coordinator/replica-bits.ts';
+import { hasStrictQuorumOverlap, quorumOf } from '../../policy/policy.ts';
 import type { NodeId } from '../../ports/transport.ts';
+import { type Plan, policyIn } from '../../quorum/plan.ts';
+import { ReplicaBits } from '../../quorum/replica-bits.ts';
 import { rowKeySlot } from '../../rows/key.ts';
 import type { Timestamp } from '../../rows/row.ts';
 import { writeList } from '../../wire/part-messages.ts';
-import type { Collections, Head, PartReader, PendingRows } from '../shared/collections.ts';
-import { deadlineError, type NodeContext, quorumError } from '../shared/context.ts';
-import { backgroundConcurrency, InFlightRequest } from '../shared/in-flight-requests.ts';
+import { deadlineError, type NodeContext, quorumError } from '../context/context.ts';
+import type { Collections, Head, PartReader, PendingRows } from '../interfaces/collections.ts';
+import { backgroundConcurrency, InFlightRequest } from '../scheduling/in-flight-requests.ts';
 import type { CachedCollection } from './collection-cache.ts';
 
 const concurrentReadsMax = 64;

@@ -18,10 +18,10 @@ import { isAliveInPart } from '../../rows/parts.ts';
 import { versionsOfRow } from '../../rows/siblings.ts';
 import { markLane } from '../../wire/messages.ts';
 import { writeCached } from '../../wire/part-messages.ts';
+import type { NodeContext } from '../context/context.ts';
+import { type Head, newestOf, type PendingRows } from '../interfaces/collections.ts';
+import { InternalRedirect } from '../interfaces/internal-redirect.ts';
 import type { Link } from '../peers/links.ts';
-import { type Head, newestOf, type PendingRows } from '../shared/collections.ts';
-import type { NodeContext } from '../shared/context.ts';
-import { InternalRedirect } from '../shared/internal-redirect.ts';
 import type { CachedCollection, CollectionCache } from './collection-cache.ts';
 
 /** How often a collection is announced, and for how long after its last use, in milliseconds. */

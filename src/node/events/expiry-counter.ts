@@ -11,7 +11,7 @@ import { Prng } from '../../base/prng.ts';
 import { isReceiptKey } from '../../ring/receipt-keys.ts';
 import { isHeadKey, type RowKey, rowKeySlot } from '../../rows/key.ts';
 import { isTombstone, type Row, rowExpireAt } from '../../rows/row.ts';
-import type { NodeContext } from '../shared/context.ts';
+import type { NodeContext } from '../context/context.ts';
 import { sweptBytesOf } from '../tombstones/sweep.ts';
 
 const checkIntervalMs = 250;

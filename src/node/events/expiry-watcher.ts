@@ -22,9 +22,9 @@ import { encodeContext } from '../../rows/causal-context.ts';
 import { isHeadKey, type RowKey, rowKeySlot, rowKeyUserKey, slotStart } from '../../rows/key.ts';
 import { isTombstone, type Row, rowExpireAt } from '../../rows/row.ts';
 import { versionsOfRow } from '../../rows/siblings.ts';
+import type { NodeContext } from '../context/context.ts';
 import type { Reads } from '../requests/reads.ts';
-import type { NodeContext } from '../shared/context.ts';
-import { backgroundConcurrency } from '../shared/in-flight-requests.ts';
+import { backgroundConcurrency } from '../scheduling/in-flight-requests.ts';
 
 /** Interval between checks for due keys. */
 const checkIntervalMs = 100;

@@ -27,10 +27,10 @@ import {
 } from '../api/events.ts';
 import type { NodeOptions } from '../api/options.ts';
 import { type PubSubApi, TOPIC_CHANNEL } from '../api/pubsub.ts';
+import type { NodeContext } from '../context/context.ts';
 import type { Policies } from '../requests/policies.ts';
 import type { Requests } from '../requests/requests.ts';
 import { isSiblingsPolicy } from '../requests/visible-value.ts';
-import type { NodeContext } from '../shared/context.ts';
 import { ExpiryWatcher } from './expiry-watcher.ts';
 
 export interface KeyEventsDependencies {

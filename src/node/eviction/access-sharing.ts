@@ -9,10 +9,10 @@ import { type RowKey, rowKeySlot } from '../../rows/key.ts';
 import { ACCESS_QUERY, ACCESS_REPLY, ACCESSES } from '../../wire/eviction-messages.ts';
 import { writeFamilyHeader } from '../../wire/messages.ts';
 import type { KeyAccess } from '../api/eviction.ts';
+import type { Access } from '../capacity/access-table.ts';
+import type { NodeContext } from '../context/context.ts';
 import type { Link } from '../peers/links.ts';
-import type { Access } from '../shared/access-table.ts';
-import type { NodeContext } from '../shared/context.ts';
-import { InFlightRequest } from '../shared/in-flight-requests.ts';
+import { InFlightRequest } from '../scheduling/in-flight-requests.ts';
 
 const shareIntervalMs = 20;
 const accessesPerMessage = 0xffff;

@@ -7,8 +7,8 @@
 
 import { type ByteReader, type ByteString, bytesOf } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
-import { reachableNodes } from '../../coordinator/plan.ts';
-import { isLinearizablePolicy, type Policy, quorumOf } from '../../coordinator/policy.ts';
+import { isLinearizablePolicy, type Policy, quorumOf } from '../../policy/policy.ts';
+import { reachableNodes } from '../../quorum/plan.ts';
 import { isReceiptKey } from '../../ring/receipt-keys.ts';
 import { evictionTombstone } from '../../rows/eviction-tombstone.ts';
 import {
@@ -34,13 +34,13 @@ import { isDerivedTimestamp } from '../../rows/siblings.ts';
 import { EVICT } from '../../wire/eviction-messages.ts';
 import { writeFamilyHeader } from '../../wire/messages.ts';
 import type { RequestOptions } from '../api/api.ts';
+import { isTooFarAhead, type NodeContext, observeRow } from '../context/context.ts';
 import { EVICT_KEY_NAME, evictKeyArguments } from '../requests/evict-key.ts';
 import type { Policies } from '../requests/policies.ts';
 import type { Updates } from '../requests/updates.ts';
 import { isSiblingsPolicy } from '../requests/visible-value.ts';
-import { isTooFarAhead, type NodeContext, observeRow } from '../shared/context.ts';
-import { mayDropRow } from '../shared/droppable-rows.ts';
-import { backgroundConcurrency } from '../shared/in-flight-requests.ts';
+import { backgroundConcurrency } from '../scheduling/in-flight-requests.ts';
+import { mayDropRow } from './droppable-rows.ts';
 import { isExpiredVictim, type Victim } from './victim-sweep.ts';
 
 const transactionsMax = 512;

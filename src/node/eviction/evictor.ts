@@ -27,9 +27,9 @@ import {
   MAXMEMORY_POLICY_METADATA_KEY,
   type SizeLimit,
 } from '../api/eviction.ts';
+import { type NodeContext, timestampNow } from '../context/context.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/links.ts';
-import { type NodeContext, timestampNow } from '../shared/context.ts';
 import { AccessSharing } from './access-sharing.ts';
 import { Evictions, type EvictionsDependencies } from './evictions.ts';
 import { TombstoneFlush, type TombstoneFlushDependencies } from './tombstone-flush.ts';

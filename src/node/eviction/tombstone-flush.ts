@@ -7,8 +7,8 @@
 
 import type { Timestamp } from '../../rows/row.ts';
 import type { FlushDone } from '../api/api.ts';
+import type { NodeContext } from '../context/context.ts';
 import type { Policies } from '../requests/policies.ts';
-import type { NodeContext } from '../shared/context.ts';
 
 /** The flush begins at this share of the tombstones' limit, so that no write is refused meanwhile. */
 const flushShare = 0.8;

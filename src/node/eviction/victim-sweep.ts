@@ -23,11 +23,11 @@ import {
   rowTimestamp,
   type Timestamp,
 } from '../../rows/row.ts';
+import { ACCESS_TICK_MS } from '../capacity/access-table.ts';
+import { isSoleMember, type NodeContext } from '../context/context.ts';
 import type { Policies } from '../requests/policies.ts';
-import { ACCESS_TICK_MS } from '../shared/access-table.ts';
-import { isSoleMember, type NodeContext } from '../shared/context.ts';
-import { mayDropRow } from '../shared/droppable-rows.ts';
 import { EXPIRED_UNDER_PRESSURE_MS } from '../tombstones/sweep.ts';
+import { mayDropRow } from './droppable-rows.ts';
 import { SweepCursor } from './sweep-cursor.ts';
 
 const sampleSize = 256;

@@ -7,8 +7,8 @@ import type { Random } from '../../ports/random.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { UpdateDone } from '../api/api.ts';
+import type { NodeContext } from '../context/context.ts';
 import type { Requests } from '../requests/requests.ts';
-import type { NodeContext } from '../shared/context.ts';
 import type { Group, GroupLayout } from './layout.ts';
 import type { Answer, RequestBatch } from './messages.ts';
 

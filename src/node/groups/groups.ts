@@ -5,9 +5,9 @@
 
 import type { ByteReader, ByteString } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
-import type { Policy } from '../../coordinator/policy.ts';
 import type { Ballot } from '../../log/messages.ts';
 import { ownerOf } from '../../log/messages.ts';
+import type { Policy } from '../../policy/policy.ts';
 import type { Random } from '../../ports/random.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { NodeId } from '../../ports/transport.ts';
@@ -18,10 +18,10 @@ import type { Timestamp } from '../../rows/row.ts';
 import { FAMILY_GROUPS } from '../../wire/messages.ts';
 import type { FlushDone, RequestOptions, UpdateDone } from '../api/api.ts';
 import type { ReadOptions } from '../api/large-values.ts';
+import type { NodeContext } from '../context/context.ts';
+import type { GroupsApi, LogTail, Operation } from '../interfaces/groups.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/link.ts';
-import type { NodeContext } from '../shared/context.ts';
-import type { GroupsApi, LogTail, Operation } from '../shared/groups.ts';
 import type { Control, ControlOptions, Environment, Scheduled } from './environment.ts';
 import { GroupMember } from './group-member.ts';
 import { receivePiece, sendLargeResults } from './large-results.ts';

@@ -8,10 +8,10 @@
 
 import type { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import { LARGE_BYTES } from '../api/large-values.ts';
+import type { NodeContext } from '../context/context.ts';
 import type { Link } from '../peers/link.ts';
 import { bytesOfReply } from '../requests/forward-codec.ts';
 import { PIECE_BYTES_MIN, PieceSender, ReceivedPieces, stringsAheadOf } from '../requests/reply-pieces.ts';
-import type { NodeContext } from '../shared/context.ts';
 import type { Answer } from './messages.ts';
 import { REPLY_PIECE, readAnswer, sendMessage, writeAnswer } from './messages.ts';
 

@@ -2,12 +2,12 @@
 
 import { assert } from '../../base/assert.ts';
 import { murmur3 } from '../../base/murmur3.ts';
-import type { Plan } from '../../coordinator/plan.ts';
-import { secondReplicaSetOf } from '../../coordinator/plan.ts';
 import type { NodeId } from '../../ports/transport.ts';
+import type { Plan } from '../../quorum/plan.ts';
+import { secondReplicaSetOf } from '../../quorum/plan.ts';
 import type { Table } from '../../ring/table.ts';
 import type { Topology } from '../../topology/topology.ts';
-import type { NodeContext } from '../shared/context.ts';
+import type { NodeContext } from '../context/context.ts';
 
 export class Group {
   /** A hash of the members, so the same in every epoch. */

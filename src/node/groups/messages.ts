@@ -9,10 +9,13 @@ import { BYTES_EMPTY, utf8Bytes, utf8Text } from '../../base/bytes.ts';
 import type { ErrorCode, Outcome } from '../../base/errors.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { HlcReading } from '../../causality/hlc.ts';
-import type { Policy } from '../../coordinator/policy.ts';
 import type { Ballot } from '../../log/messages.ts';
+import type { Policy } from '../../policy/policy.ts';
 import { FAMILY_GROUPS, writeFamilyHeader } from '../../wire/messages.ts';
 import type { UpdateReply } from '../api/api.ts';
+import type { ScriptRegistry } from '../context/script-registry.ts';
+import type { Operation } from '../interfaces/groups.ts';
+import { readOperation, writeOperation } from '../interfaces/groups.ts';
 import {
   readReply,
   readUpdateCall,
@@ -21,9 +24,6 @@ import {
   writeUpdateCall,
   writeWriteCall,
 } from '../requests/forward-codec.ts';
-import type { Operation } from '../shared/groups.ts';
-import { readOperation, writeOperation } from '../shared/groups.ts';
-import type { ScriptRegistry } from '../shared/script-registry.ts';
 
 /** A message of `src/log/`. */
 export const LOG: number = FAMILY_GROUPS * 10;

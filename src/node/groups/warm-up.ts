@@ -3,7 +3,7 @@
  * collections, all at once. As a follower it delays no write, because the other replicas form a majority.
  */
 
-import type { NodeContext } from '../shared/context.ts';
+import type { NodeContext } from '../context/context.ts';
 
 /** A longer interval between ticks shows that the event loop is busy, in milliseconds. */
 const tickIntervalMaxMs = 100;

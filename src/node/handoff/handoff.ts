@@ -13,7 +13,7 @@ import type { Storage } from '../../ports/storage.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { RowKey } from '../../rows/key.ts';
 import type { Row } from '../../rows/row.ts';
-import type { Budget } from '../shared/throttle.ts';
+import type { Budget } from '../scheduling/throttle.ts';
 import { hintKey, hintRowKey, hintsEndOf } from './hint-keys.ts';
 import type { HintRegistry } from './hint-registry.ts';
 

@@ -25,7 +25,7 @@ import type { RowKey } from '../../rows/key.ts';
 import { rowKeySlot } from '../../rows/key.ts';
 import type { Row } from '../../rows/row.ts';
 import { rowTime } from '../../rows/row.ts';
-import type { HintWaiter } from '../shared/hints.ts';
+import type { HintWaiter } from '../interfaces/hints.ts';
 import { hintKey, hintRowKey, hintsEndOf } from './hint-keys.ts';
 import type { HintRegistry } from './hint-registry.ts';
 import type { HintTarget } from './hint-target.ts';

@@ -24,7 +24,7 @@ import { mergeRows } from '../../rows/merge.ts';
 import type { Row, Timestamp } from '../../rows/row.ts';
 import { compareRowTimestamps, isRowIntact, rowTime, rowTimestamp, TIMESTAMP_NONE } from '../../rows/row.ts';
 import { isSiblingsRow, rowOldestTime } from '../../rows/siblings.ts';
-import type { HintReader, HintWaiter } from '../shared/hints.ts';
+import type { HintReader, HintWaiter } from '../interfaces/hints.ts';
 import { HINTS_END, HINTS_FIRST, hintKey, hintRowKey, hintSlot, hintTarget } from './hint-keys.ts';
 import type { HintStore } from './hint-store.ts';
 import { HintTarget, type TargetRole, UNREADABLE_MAX, UnreadableHint } from './hint-target.ts';

@@ -12,15 +12,15 @@
  * alarm and the count of damaged hints remain.
  */
 
-import type { Policy } from '../../coordinator/policy.ts';
+import type { Policy } from '../../policy/policy.ts';
 import type { RowKey } from '../../rows/key.ts';
 import { rowKeySlot } from '../../rows/key.ts';
 import type { Row, Timestamp } from '../../rows/row.ts';
 import { compareTimestamps, timestampTime } from '../../rows/row.ts';
+import type { NodeContext } from '../context/context.ts';
+import { isTooFarAhead, timestampNow } from '../context/context.ts';
 import { QuorumRead } from '../requests/quorum/quorum-read.ts';
-import type { NodeContext } from '../shared/context.ts';
-import { isTooFarAhead, timestampNow } from '../shared/context.ts';
-import { backgroundConcurrency } from '../shared/in-flight-requests.ts';
+import { backgroundConcurrency } from '../scheduling/in-flight-requests.ts';
 import type { HintRegistry } from './hint-registry.ts';
 import type { HintTarget, UnreadableHint } from './hint-target.ts';
 

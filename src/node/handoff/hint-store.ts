@@ -4,7 +4,7 @@ import type { ByteString } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
 import type { RowKey } from '../../rows/key.ts';
 import type { Row } from '../../rows/row.ts';
-import type { HintReader, HintWaiter } from '../shared/hints.ts';
+import type { HintReader, HintWaiter } from '../interfaces/hints.ts';
 
 /** The parts of the replica (`src/replica/`) that hints need: its metadata records, flush marks and rows. */
 export interface HintStore {

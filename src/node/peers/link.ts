@@ -7,7 +7,7 @@
  */
 
 import { ByteWriter } from '../../base/bytes.ts';
-import { ReplyTime } from '../../coordinator/hedge.ts';
+import { ReplyTime } from '../../quorum/hedge.ts';
 import type { StoredWaiter } from '../../replica/write-batch.ts';
 import { FrameOrder } from '../../wire/frame.ts';
 import type { Member } from '../api/options.ts';

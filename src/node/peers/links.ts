@@ -13,13 +13,13 @@
 import { assert } from '../../base/assert.ts';
 import type { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import type { TimestampOffset } from '../../causality/timestamp-offset.ts';
-import type { Liveness } from '../../coordinator/plan.ts';
 import type { ReportedState } from '../../membership/entry.ts';
 import { Membership, type MembershipActions, type PeerView } from '../../membership/membership.ts';
 import { membershipTimes } from '../../membership/times.ts';
 import type { Log } from '../../ports/log.ts';
 import type { Random } from '../../ports/random.ts';
 import type { NodeId, Transport } from '../../ports/transport.ts';
+import type { Liveness } from '../../quorum/plan.ts';
 import { FlushMarks } from '../../replica/flush-marks.ts';
 import { machineCountOf, machineOf } from '../../ring/machines.ts';
 import { writeTimestampOffset } from '../../wire/clock-messages.ts';

@@ -6,7 +6,7 @@
  * live peer; if the digests differ, both exchange and merge all their rules. No digests are sent until
  * something has been set at run time.
  *
- * `src/coordinator/policy-document.ts` explains why the nodes converge, and docs/internals/policies.md why
+ * `src/policy/policy-document.ts` explains why the nodes converge, and docs/internals/policies.md why
  * this needs no consensus.
  */
 
@@ -14,10 +14,10 @@ import type { ByteReader, ByteString } from '../../base/bytes.ts';
 import type { ErrorCode } from '../../base/errors.ts';
 import { CodedError } from '../../base/errors.ts';
 import { Hlc } from '../../causality/hlc.ts';
-import { type VersionId, versionsOf, writeRegister } from '../../coordinator/multi-value-register.ts';
-import type { Policy } from '../../coordinator/policy.ts';
-import { checkPolicy } from '../../coordinator/policy.ts';
-import type { TimestampedRule } from '../../coordinator/policy-document.ts';
+import { type VersionId, versionsOf, writeRegister } from '../../policy/multi-value-register.ts';
+import type { Policy } from '../../policy/policy.ts';
+import { checkPolicy } from '../../policy/policy.ts';
+import type { TimestampedRule } from '../../policy/policy-document.ts';
 import {
   compareRules,
   isDropped,
@@ -27,7 +27,7 @@ import {
   MULTI_VALUE_ENTRIES_MAX,
   POLICY_RULES_MAX,
   PolicyDocument,
-} from '../../coordinator/policy-document.ts';
+} from '../../policy/policy-document.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { readMetadata } from '../../replica/stored-bytes.ts';
@@ -52,11 +52,11 @@ import {
   writePolicyStored,
 } from '../../wire/policy-messages.ts';
 import type { PolicyDone, VersionsChange } from '../api/api.ts';
+import type { NodeContext } from '../context/context.ts';
+import { timestampNow } from '../context/context.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/links.ts';
 import type { Policies } from '../requests/policies.ts';
-import type { NodeContext } from '../shared/context.ts';
-import { timestampNow } from '../shared/context.ts';
 
 export const policiesKey: ByteString = `${META_PREFIX}policies`;
 

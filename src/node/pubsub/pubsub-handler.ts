@@ -46,9 +46,9 @@ import {
   type TopicKind,
   topicOfKey,
 } from '../api/pubsub.ts';
+import type { GroupsApi } from '../interfaces/groups.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link, Links } from '../peers/links.ts';
-import type { GroupsApi } from '../shared/groups.ts';
 import { DeliveryQueue } from './delivery-queue.ts';
 import { Interest, type PeerInterest } from './interest.ts';
 import { SubscriptionTable } from './subscription-table.ts';

@@ -22,9 +22,9 @@ import type { NodeId } from '../../ports/transport.ts';
 import { damagedStored, peekStored } from '../../replica/stored-bytes.ts';
 import { type RowKey, rowKeySlot, slotStart } from '../../rows/key.ts';
 import { compareRowTimestamps, ROW_HEADER_BYTES } from '../../rows/row.ts';
+import type { NodeContext } from '../context/context.ts';
+import { doAllKnowEpoch } from '../context/known-epoch.ts';
 import type { OrphanMarks } from '../repair/orphan-marks.ts';
-import type { NodeContext } from '../shared/context.ts';
-import { doAllKnowEpoch } from '../shared/known-epoch.ts';
 
 /**
  * Partitions cleaned up concurrently, and rows deleted per write batch. Clients are served between batches.

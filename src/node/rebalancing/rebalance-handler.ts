@@ -9,11 +9,11 @@ import type { Storage } from '../../ports/storage.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { isReturningFromSwitch } from '../../topology/changes.ts';
 import type { RebalanceStats } from '../api/rebalance-stats.ts';
+import type { NodeContext } from '../context/context.ts';
+import { knowsEpoch } from '../context/known-epoch.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Rebuild } from '../recovery/rebuild.ts';
 import type { OrphanMarks } from '../repair/orphan-marks.ts';
-import type { NodeContext } from '../shared/context.ts';
-import { knowsEpoch } from '../shared/known-epoch.ts';
 import { OrphanedRows, type OrphanReceivers } from './orphaned-rows.ts';
 
 /** Sampling interval for the transfer rate, in milliseconds. */

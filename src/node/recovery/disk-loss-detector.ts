@@ -35,11 +35,11 @@ import {
   writeDiskRecordRequest,
 } from '../../wire/disk-record-messages.ts';
 import { FAMILY_DISK_RECORDS } from '../../wire/messages.ts';
+import type { NodeContext } from '../context/context.ts';
+import { isTooFarAhead } from '../context/context.ts';
+import type { Identity } from '../identity/identity.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/links.ts';
-import type { NodeContext } from '../shared/context.ts';
-import { isTooFarAhead } from '../shared/context.ts';
-import type { Identity } from '../shared/identity.ts';
 import { DiskLoss } from './disk-loss.ts';
 import { describeEmptyDisk, describeLoss, isReplacedDisk } from './expected-records.ts';
 import { type PeerAnswer, PeerAnswers } from './peer-answers.ts';

@@ -15,7 +15,7 @@ import { readMetadata } from '../../replica/stored-bytes.ts';
 import { META_PREFIX } from '../../rows/key.ts';
 import type { DiskRecord } from '../../wire/disk-record-messages.ts';
 import { readDiskRecord, writeDiskRecord } from '../../wire/disk-record-messages.ts';
-import { compareMarks } from '../shared/identity.ts';
+import { compareMarks } from '../identity/identity.ts';
 
 export const expectedRecordsKey: ByteString = `${META_PREFIX}baselines`;
 

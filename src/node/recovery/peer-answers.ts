@@ -14,8 +14,8 @@ import type { Storage } from '../../ports/storage.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { Replica } from '../../replica/replica.ts';
 import type { DiskRecord } from '../../wire/disk-record-messages.ts';
+import { compareMarks } from '../identity/identity.ts';
 import type { Link } from '../peers/links.ts';
-import { compareMarks } from '../shared/identity.ts';
 import { encodeExpected, expectedRecordsKey, readExpected } from './expected-records.ts';
 
 /** Interval at which an unchanged progress report is repeated, in milliseconds. */

@@ -20,8 +20,8 @@ import type { CodedError } from '../../base/errors.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { READY_FULL, READY_LOOSE, READY_NONE, readinessKey } from '../../replica/partition-readiness.ts';
 import type { Topology } from '../../topology/topology.ts';
-import type { NodeContext } from '../shared/context.ts';
-import { doAllKnowEpoch } from '../shared/known-epoch.ts';
+import type { NodeContext } from '../context/context.ts';
+import { doAllKnowEpoch } from '../context/known-epoch.ts';
 import { movesTo } from './move-plan.ts';
 
 /** The rebuild's interface to anti-entropy. */

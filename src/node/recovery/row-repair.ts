@@ -19,15 +19,15 @@
  * request timeout and accepts that result.
  */
 
-import type { Policy } from '../../coordinator/policy.ts';
+import type { Policy } from '../../policy/policy.ts';
 import type { RowKey } from '../../rows/key.ts';
 import { rowKeySlot, rowKeyUserKey } from '../../rows/key.ts';
 import type { Row, Timestamp } from '../../rows/row.ts';
+import type { NodeContext } from '../context/context.ts';
+import { isTooFarAhead, observeTimestamp, timestampNow } from '../context/context.ts';
 import type { Policies } from '../requests/policies.ts';
 import { QuorumRead } from '../requests/quorum/quorum-read.ts';
-import type { NodeContext } from '../shared/context.ts';
-import { isTooFarAhead, observeTimestamp, timestampNow } from '../shared/context.ts';
-import { backgroundConcurrency } from '../shared/in-flight-requests.ts';
+import { backgroundConcurrency } from '../scheduling/in-flight-requests.ts';
 
 /** Maximum queued keys. */
 const keysMax = 10_000;

@@ -11,7 +11,7 @@ import type { NodeId } from '../../ports/transport.ts';
 import type { RowKey } from '../../rows/key.ts';
 import type { Row, Timestamp } from '../../rows/row.ts';
 import type { RepairHeader } from '../../wire/repair-messages.ts';
-import type { Throttle } from '../shared/throttle.ts';
+import type { Throttle } from '../scheduling/throttle.ts';
 
 /** The freshness and priority required of a storage scan. */
 export interface ScanOptions {

@@ -19,8 +19,8 @@ import {
   REPAIR_ROOTS,
   writeRepairHeader,
 } from '../../wire/repair-messages.ts';
+import type { NodeContext } from '../context/context.ts';
 import type { Link } from '../peers/links.ts';
-import type { NodeContext } from '../shared/context.ts';
 import type { RepairCall } from './ports.ts';
 import type { Responder } from './responder.ts';
 

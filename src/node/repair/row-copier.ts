@@ -12,7 +12,7 @@ import { isPageFull, PAGE_BYTES } from '../../ports/storage.ts';
 import type { Replica } from '../../replica/replica.ts';
 import { type RowKey, slotStart } from '../../rows/key.ts';
 import { isRowIntact, ROW_HEADER_BYTES, type Row } from '../../rows/row.ts';
-import type { Throttle } from '../shared/throttle.ts';
+import type { Throttle } from '../scheduling/throttle.ts';
 import type { CopiedRow, PageDone } from './ports.ts';
 
 /** Rows per storage read. It is small, so that little is wasted when large rows fill the page. */

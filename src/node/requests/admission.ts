@@ -5,14 +5,14 @@
 
 import type { ByteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
-import type { Policy } from '../../coordinator/policy.ts';
+import type { Policy } from '../../policy/policy.ts';
 import { KEY_BYTES_MAX, type RequestOptions } from '../api/api.ts';
 import { LARGE_BYTES } from '../api/large-values.ts';
-import { clockDoubtedError, type NodeContext } from '../shared/context.ts';
-import type { Requester } from '../shared/requester.ts';
+import { clockDoubtedError, type NodeContext } from '../context/context.ts';
 import type { UpdateBatches } from './batches/update-batches.ts';
 import type { LargeRequests } from './large-requests.ts';
 import type { Policies } from './policies.ts';
+import type { Requester } from './requester.ts';
 import type { Path } from './transaction.ts';
 
 /** The lowest rate at which a large write is expected to reach the replicas' disks: 4 MiB/s. */

@@ -8,7 +8,7 @@ import type { RowBody } from '../../rows/row.ts';
 import { KIND_STRING, KIND_TOMBSTONE, ROW_HEADER_BYTES } from '../../rows/row.ts';
 import type { UpdateReply } from '../api/api.ts';
 import { UpdateError } from '../api/api.ts';
-import type { ScriptRegistry } from '../shared/script-registry.ts';
+import type { ScriptRegistry } from '../context/script-registry.ts';
 
 /** The status of a FORWARD_REPLY, which determines the layout of its body. */
 export const STATUS_NONE = 0;

@@ -5,13 +5,13 @@
  */
 
 import type { ByteString } from '../../base/bytes.ts';
-import type { Policy } from '../../coordinator/policy.ts';
+import type { Policy } from '../../policy/policy.ts';
 import { slotOf } from '../../ring/slots.ts';
 import { rowKeyOf } from '../../rows/key.ts';
 import type { Row } from '../../rows/row.ts';
 import { writeWatch } from '../../wire/tracking-messages.ts';
 import type { ReadDone } from '../api/api.ts';
-import type { NodeContext } from '../shared/context.ts';
+import type { NodeContext } from '../context/context.ts';
 
 /** A copy is served for this long after its read was sent, and refreshed earlier. Milliseconds. */
 export const COPY_AGE_MAX_MS = 50;

@@ -9,8 +9,8 @@
 import type { ByteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { RequestOptions } from '../api/api.ts';
-import type { NodeContext } from '../shared/context.ts';
-import { InFlightRequest } from '../shared/in-flight-requests.ts';
+import type { NodeContext } from '../context/context.ts';
+import { InFlightRequest } from '../scheduling/in-flight-requests.ts';
 
 /** No large request starts while this many bytes are in flight, or are queued for one peer. */
 const inFlightBytesMax = 16 * 1024 * 1024;

@@ -16,7 +16,7 @@
 import type { ByteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import { changeIn, contextOf } from '../../causality/version-set.ts';
-import type { Policy } from '../../coordinator/policy.ts';
+import type { Policy } from '../../policy/policy.ts';
 import type { Storage, StorageEntry } from '../../ports/storage.ts';
 import { isPageFull, PAGE_BYTES } from '../../ports/storage.ts';
 import type { Collection } from '../../rows/collection.ts';
@@ -27,9 +27,9 @@ import { seriesOf } from '../../rows/part.ts';
 import { elementsOf, isAliveInPart, seriesIn } from '../../rows/parts.ts';
 import { BODY_TOMBSTONE, isRowIntact, isTombstone, type Row, rowTime } from '../../rows/row.ts';
 import { liveSet, rowOfVersions, versionsOfRow } from '../../rows/siblings.ts';
-import { isBeingLoaded } from '../shared/active-loads.ts';
-import type { NodeContext } from '../shared/context.ts';
-import { backgroundConcurrency } from '../shared/in-flight-requests.ts';
+import { isBeingLoaded } from '../context/active-loads.ts';
+import type { NodeContext } from '../context/context.ts';
+import { backgroundConcurrency } from '../scheduling/in-flight-requests.ts';
 import { QuorumRead } from './quorum/quorum-read.ts';
 import { nextTimestamp, QuorumWrite } from './quorum/quorum-write.ts';
 

@@ -6,10 +6,10 @@
 import type { ByteReader, ByteString } from '../../base/bytes.ts';
 import type { ErrorCode } from '../../base/errors.ts';
 import { CodedError } from '../../base/errors.ts';
-import type { Plan } from '../../coordinator/plan.ts';
-import type { Policy } from '../../coordinator/policy.ts';
-import { ReadCore } from '../../coordinator/read-core.ts';
+import type { Policy } from '../../policy/policy.ts';
 import type { ReadExtent } from '../../ports/storage.ts';
+import type { Plan } from '../../quorum/plan.ts';
+import { ReadCore } from '../../quorum/read-core.ts';
 import { mayListAll } from '../../replica/partition-readiness.ts';
 import { horizonOfRow, mergeReadRepair } from '../../replica/read-repair-write.ts';
 import type { ReadWaiter, StoredWaiter } from '../../replica/replica.ts';
@@ -38,18 +38,18 @@ import {
   writeRefused,
   writeScanReply,
 } from '../../wire/messages.ts';
-import type { FamilyHandler } from '../peers/handler.ts';
-import type { Link } from '../peers/links.ts';
-import type { NodeContext } from '../shared/context.ts';
+import type { NodeContext } from '../context/context.ts';
 import {
   isRowTooFarAhead,
   isTooFarAhead,
   losesToFuture,
   observeRow,
   observeTimestamp,
-} from '../shared/context.ts';
-import { PendingAcknowledgement } from '../shared/pending-acknowledgement.ts';
-import { Prefetch } from '../shared/prefetch.ts';
+} from '../context/context.ts';
+import { PendingAcknowledgement } from '../context/pending-acknowledgement.ts';
+import { Prefetch } from '../context/prefetch.ts';
+import type { FamilyHandler } from '../peers/handler.ts';
+import type { Link } from '../peers/links.ts';
 import type { ForwardedOptions } from './admission.ts';
 import {
   readReadCall,

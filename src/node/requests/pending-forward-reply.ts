@@ -4,10 +4,9 @@ import type { ByteWriter } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
 import { type ForwardHeader, writeError, writeForwardReplyHeader } from '../../wire/messages.ts';
 import type { UpdateReply, WriteProgress } from '../api/api.ts';
+import type { NodeContext } from '../context/context.ts';
+import { ReturnedRequest } from '../interfaces/returned-request.ts';
 import type { Link } from '../peers/links.ts';
-import type { NodeContext } from '../shared/context.ts';
-import type { Requester } from '../shared/requester.ts';
-import { ReturnedRequest } from '../shared/returned-request.ts';
 import {
   STATUS_ERROR,
   STATUS_EXTENDED,
@@ -19,6 +18,7 @@ import {
   writeReply,
 } from './forward-codec.ts';
 import { PIECE_BYTES_MIN, PieceSender, stringsAheadOf } from './reply-pieces.ts';
+import type { Requester } from './requester.ts';
 
 export class PendingForwardReply implements Requester {
   readonly #context: NodeContext;

@@ -7,10 +7,10 @@
 
 import type { ByteString } from '../../base/bytes.ts';
 import { murmur3 } from '../../base/murmur3.ts';
-import type { Policy, PolicyRule } from '../../coordinator/policy.ts';
-import { hasStrictQuorumOverlap, PolicyTable } from '../../coordinator/policy.ts';
-import { METADATA_ENTRY_PREFIX, PolicyDocument } from '../../coordinator/policy-document.ts';
-import { policyText } from '../../coordinator/policy-text.ts';
+import type { Policy, PolicyRule } from '../../policy/policy.ts';
+import { hasStrictQuorumOverlap, PolicyTable } from '../../policy/policy.ts';
+import { METADATA_ENTRY_PREFIX, PolicyDocument } from '../../policy/policy-document.ts';
+import { policyText } from '../../policy/policy-text.ts';
 import type { PolicyDigest } from '../../wire/policy-messages.ts';
 import type { PolicyEntry } from '../api/api.ts';
 import type { PoliciesStatus } from '../api/status.ts';

@@ -6,9 +6,9 @@
 
 import type { ByteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
-import type { Plan } from '../../coordinator/plan.ts';
-import type { Policy } from '../../coordinator/policy.ts';
-import { hasStrictQuorumOverlap, readsThroughLog } from '../../coordinator/policy.ts';
+import type { Policy } from '../../policy/policy.ts';
+import { hasStrictQuorumOverlap, readsThroughLog } from '../../policy/policy.ts';
+import type { Plan } from '../../quorum/plan.ts';
 import { Collection } from '../../rows/collection.ts';
 import type { RowKey } from '../../rows/key.ts';
 import { makeRowKey, rowKeyOf, rowKeySlot } from '../../rows/key.ts';
@@ -19,9 +19,9 @@ import { valuesOfRow } from '../../rows/values.ts';
 import type { CollectionDone, ReadDone, RequestOptions, ValuesDone, VersionsDone } from '../api/api.ts';
 import { REQUEST_DEFAULTS } from '../api/api.ts';
 import { LARGE_BYTES, type ReadOptions } from '../api/large-values.ts';
-import type { NodeContext } from '../shared/context.ts';
-import { readOperation } from '../shared/groups.ts';
-import { Prefetch } from '../shared/prefetch.ts';
+import type { NodeContext } from '../context/context.ts';
+import { Prefetch } from '../context/prefetch.ts';
+import { readOperation } from '../interfaces/groups.ts';
 import type { RequestDependencies } from './admission.ts';
 import { type Admission, type ForwardedOptions, notAReplica } from './admission.ts';
 import {

@@ -11,9 +11,9 @@ import type { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { UpdateReply } from '../api/api.ts';
 import { LARGE_BYTES } from '../api/large-values.ts';
+import type { NodeContext } from '../context/context.ts';
 import type { Link } from '../peers/links.ts';
-import type { NodeContext } from '../shared/context.ts';
-import { InFlightRequest } from '../shared/in-flight-requests.ts';
+import { InFlightRequest } from '../scheduling/in-flight-requests.ts';
 import { bytesOfReply } from './forward-codec.ts';
 
 /** Shorter byte strings stay in the reply. */

@@ -6,10 +6,10 @@
 
 import type { ByteReader, ByteString, ByteWriter } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
-import type { PlanCache } from '../../coordinator/plan.ts';
-import { reachableNodes } from '../../coordinator/plan.ts';
-import type { Policy } from '../../coordinator/policy.ts';
+import type { Policy } from '../../policy/policy.ts';
 import type { NodeId } from '../../ports/transport.ts';
+import type { PlanCache } from '../../quorum/plan.ts';
+import { reachableNodes } from '../../quorum/plan.ts';
 import { slotOf } from '../../ring/slots.ts';
 import {
   FORWARD_READ,
@@ -20,11 +20,10 @@ import {
   writeForwardHeader,
 } from '../../wire/messages.ts';
 import type { UpdateReply, WriteProgress } from '../api/api.ts';
-import type { NodeContext } from '../shared/context.ts';
-import { deadlineError, quorumError } from '../shared/context.ts';
-import { InFlightRequest } from '../shared/in-flight-requests.ts';
-import type { Requester } from '../shared/requester.ts';
-import { ReturnedRequest, returnedFor } from '../shared/returned-request.ts';
+import type { NodeContext } from '../context/context.ts';
+import { deadlineError, quorumError } from '../context/context.ts';
+import { ReturnedRequest, returnedFor } from '../interfaces/returned-request.ts';
+import { InFlightRequest } from '../scheduling/in-flight-requests.ts';
 import {
   readReply,
   readRowReply,
@@ -37,6 +36,7 @@ import {
   STATUS_SCRIPT_UNKNOWN,
 } from './forward-codec.ts';
 import { ReceivedPieces } from './reply-pieces.ts';
+import type { Requester } from './requester.ts';
 import type { Route } from './routing.ts';
 import { coordinatorOf, NONE_TRIED, plansFor } from './routing.ts';
 import type { Path } from './transaction.ts';

@@ -1,10 +1,10 @@
 /** Decides where a request without a leader runs. See "Routing" in docs/internals/requests.md. */
 
 import type { ByteString } from '../../base/bytes.ts';
-import { type Plan, type PlanCache, reachableNodes } from '../../coordinator/plan.ts';
-import { type Policy, quorumOf } from '../../coordinator/policy.ts';
+import { type Policy, quorumOf } from '../../policy/policy.ts';
 import type { NodeId } from '../../ports/transport.ts';
-import type { NodeContext } from '../shared/context.ts';
+import { type Plan, type PlanCache, reachableNodes } from '../../quorum/plan.ts';
+import type { NodeContext } from '../context/context.ts';
 
 /**
  * What a request needs of its coordinator:

@@ -5,19 +5,19 @@
 
 import type { ByteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
-import { isLoggedPolicy } from '../../coordinator/policy.ts';
+import { isLoggedPolicy } from '../../policy/policy.ts';
 import { slotOf } from '../../ring/slots.ts';
 import type { RequestOptions, TransactionFunction, UpdateDone } from '../api/api.ts';
 import { LARGE_BYTES } from '../api/large-values.ts';
-import type { Operation } from '../shared/groups.ts';
-import { updateOperation } from '../shared/groups.ts';
-import type { Requester } from '../shared/requester.ts';
-import { ReturnedRequest } from '../shared/returned-request.ts';
+import type { Operation } from '../interfaces/groups.ts';
+import { updateOperation } from '../interfaces/groups.ts';
+import { ReturnedRequest } from '../interfaces/returned-request.ts';
 import type { ForwardedOptions, RequestDependencies } from './admission.ts';
 import { notAReplica } from './admission.ts';
 import { EVICT_KEY, EVICT_KEY_NAME } from './evict-key.ts';
 import { FETCH_COLLECTION, FETCH_COLLECTION_NAME } from './fetch-collection.ts';
 import { writeUpdateCall } from './forward-codec.ts';
+import type { Requester } from './requester.ts';
 import type { Routable } from './routed-request.ts';
 import { RoutedRequest, withOutcome } from './routed-request.ts';
 import { mayCoordinate } from './routing.ts';

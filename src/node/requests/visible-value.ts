@@ -4,14 +4,14 @@
  */
 
 import { CodedError } from '../../base/errors.ts';
-import { isLinearizablePolicy, type Policy } from '../../coordinator/policy.ts';
+import { isLinearizablePolicy, type Policy } from '../../policy/policy.ts';
 import { encodeContext } from '../../rows/causal-context.ts';
 import type { RowKey } from '../../rows/key.ts';
 import type { Row, RowBody, Timestamp } from '../../rows/row.ts';
 import { encodeRow, isRowLive, KIND_TOMBSTONE, TIMESTAMP_NONE } from '../../rows/row.ts';
 import { isSiblingsRow, liveVersions, versionsOfRow } from '../../rows/siblings.ts';
 import type { Versions } from '../api/api.ts';
-import type { NodeContext } from '../shared/context.ts';
+import type { NodeContext } from '../context/context.ts';
 
 export function isSiblingsPolicy(policy: Policy): boolean {
   return policy.conflicts === 'siblings';

@@ -14,10 +14,10 @@ import {
   ScriptBudget,
   STORED_SCRIPT_BYTES_MAX,
   STORED_SCRIPTS_MAX,
-} from '../../coordinator/script-entries.ts';
+} from '../../policy/script-entries.ts';
 import type { Script } from '../../ports/scripts.ts';
 import type { NodeApi } from '../api/api.ts';
-import type { NodeContext } from '../shared/context.ts';
+import type { NodeContext } from '../context/context.ts';
 
 const retryMs = 1000;
 

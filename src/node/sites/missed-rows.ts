@@ -8,7 +8,7 @@ import { CodedError } from '../../base/errors.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { markLane } from '../../wire/messages.ts';
 import { readMissed, SITE_LANE, writeMissed } from '../../wire/site-messages.ts';
-import type { NodeContext } from '../shared/context.ts';
+import type { NodeContext } from '../context/context.ts';
 
 const reportEveryMs = 200;
 

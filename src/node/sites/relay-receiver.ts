@@ -1,16 +1,16 @@
 /** Writes the rows of a RELAY to the replicas in this node's site, and acknowledges once a majority of them holds each. */
 
 import { CodedError, type ErrorCode } from '../../base/errors.ts';
-import { reachableNodes } from '../../coordinator/plan.ts';
+import { reachableNodes } from '../../quorum/plan.ts';
 import { AllStored } from '../../replica/all-stored.ts';
 import { isRowKey, rowKeySlot } from '../../rows/key.ts';
 import { BODY_TOMBSTONE, isRowIntact, ROW_HEADER_BYTES } from '../../rows/row.ts';
 import { writeRefused } from '../../wire/messages.ts';
 import type { RelayedRow } from '../../wire/site-messages.ts';
+import { isRowTooFarAhead, type NodeContext, observeRow } from '../context/context.ts';
+import { PendingAcknowledgement } from '../context/pending-acknowledgement.ts';
 import type { Link } from '../peers/links.ts';
 import { QuorumWrite } from '../requests/quorum/quorum-write.ts';
-import { isRowTooFarAhead, type NodeContext, observeRow } from '../shared/context.ts';
-import { PendingAcknowledgement } from '../shared/pending-acknowledgement.ts';
 
 /** @param context the context of the site lane */
 export function receiveRelay(

@@ -5,14 +5,14 @@
  * anti-entropy, so an outage takes no space here.
  */
 
-import type { PlanCache } from '../../coordinator/plan.ts';
 import type { NodeId } from '../../ports/transport.ts';
+import type { PlanCache } from '../../quorum/plan.ts';
 import { type RowKey, rowKeySlot } from '../../rows/key.ts';
 import { type Row, rowTime } from '../../rows/row.ts';
 import { markLane } from '../../wire/messages.ts';
 import { type RelayedRow, SITE_LANE, writeRelay } from '../../wire/site-messages.ts';
-import type { NodeContext } from '../shared/context.ts';
-import { InFlightRequest } from '../shared/in-flight-requests.ts';
+import type { NodeContext } from '../context/context.ts';
+import { InFlightRequest } from '../scheduling/in-flight-requests.ts';
 import type { MissedRows } from './missed-rows.ts';
 import type { SitePlans } from './site-plans.ts';
 

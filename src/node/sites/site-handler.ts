@@ -2,17 +2,17 @@
 
 import type { ByteReader, ByteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
-import type { PlanCache } from '../../coordinator/plan.ts';
-import type { Policy } from '../../coordinator/policy.ts';
+import type { Policy } from '../../policy/policy.ts';
+import type { PlanCache } from '../../quorum/plan.ts';
 import type { RowKey } from '../../rows/key.ts';
 import type { Row } from '../../rows/row.ts';
 import { FAMILY_SITES } from '../../wire/messages.ts';
 import { MISSED, RELAY, readRelay } from '../../wire/site-messages.ts';
+import type { NodeContext } from '../context/context.ts';
+import type { Sites } from '../interfaces/sites.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/links.ts';
 import type { Policies } from '../requests/policies.ts';
-import type { NodeContext } from '../shared/context.ts';
-import type { Sites } from '../shared/sites.ts';
 import { type CompareLater, MissedRows } from './missed-rows.ts';
 import { receiveRelay } from './relay-receiver.ts';
 import { RelaySender } from './relay-sender.ts';

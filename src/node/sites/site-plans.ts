@@ -1,12 +1,12 @@
 /** The plans of each site, and the choice of the site that runs a request. See "Routing" in docs/internals/sites.md. */
 
 import type { ByteString } from '../../base/bytes.ts';
-import { PlanCache, reachableNodes } from '../../coordinator/plan.ts';
-import { isLinearizablePolicy, type Policy, quorumOf } from '../../coordinator/policy.ts';
+import { isLinearizablePolicy, type Policy, quorumOf } from '../../policy/policy.ts';
+import { PlanCache, reachableNodes } from '../../quorum/plan.ts';
 import { slotOf } from '../../ring/slots.ts';
 import type { Topology } from '../../topology/topology.ts';
+import type { NodeContext } from '../context/context.ts';
 import type { Policies } from '../requests/policies.ts';
-import type { NodeContext } from '../shared/context.ts';
 
 export class SitePlans {
   /** The plans of this node's site. They follow `ownTopology`. */

@@ -15,7 +15,7 @@ import { isAliveInPart } from '../../rows/parts.ts';
 import { isRowLive, KIND_STRING, type Row, rowExpireAt, rowTime, rowValue } from '../../rows/row.ts';
 import { isSiblingsRow, liveVersions, versionsOfRow } from '../../rows/siblings.ts';
 import { type SnapshotKey, SnapshotOutdated } from '../api/snapshot.ts';
-import { LOAD_IDLE_MS } from '../shared/active-loads.ts';
+import { LOAD_IDLE_MS } from '../context/active-loads.ts';
 import type { PartStore } from './external-sort.ts';
 import { SortedCollection } from './sorted-collection.ts';
 

@@ -10,9 +10,9 @@ import { DATABASE_COUNT, databasePrefix } from '../../ring/databases.ts';
 import { SLOT_COUNT } from '../../ring/slots.ts';
 import { rowKeyOf, slotStart } from '../../rows/key.ts';
 import type { SnapshotReplyDone } from '../api/snapshot.ts';
+import type { NodeContext } from '../context/context.ts';
 import { HINTS_FIRST } from '../handoff/hint-keys.ts';
 import type { HintRegistry } from '../handoff/hint-registry.ts';
-import type { NodeContext } from '../shared/context.ts';
 import {
   decodeRequest,
   digestOf,

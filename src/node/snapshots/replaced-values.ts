@@ -16,7 +16,7 @@ import { seriesOf } from '../../rows/part.ts';
 import { seriesIn } from '../../rows/parts.ts';
 import { isRowIntact, type Row, rowKind, rowTime } from '../../rows/row.ts';
 import { isSiblingsRow, versionsOfRow } from '../../rows/siblings.ts';
-import { hasLoadMark, LOAD_IDLE_MS } from '../shared/active-loads.ts';
+import { hasLoadMark, LOAD_IDLE_MS } from '../context/active-loads.ts';
 
 const bytesMax = 32 * 1024 * 1024;
 const entryOverheadBytes = 200;

@@ -15,11 +15,11 @@ import {
   writeSnapshotMessage,
 } from '../../wire/snapshot-messages.ts';
 import type { SnapshotDone, SnapshotReplyDone } from '../api/snapshot.ts';
+import type { NodeContext } from '../context/context.ts';
 import type { HintRegistry } from '../handoff/hint-registry.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/links.ts';
-import type { NodeContext } from '../shared/context.ts';
-import { InFlightRequest } from '../shared/in-flight-requests.ts';
+import { InFlightRequest } from '../scheduling/in-flight-requests.ts';
 import { ClusterSnapshot, RENEW_INTERVAL_MS } from './cluster-snapshot.ts';
 import { MemoryPartStore } from './key-assembler.ts';
 import { LocalSnapshots } from './local-snapshots.ts';

@@ -3,13 +3,8 @@
  * write. The health check, the metrics and CLUSTER INFO all report this result.
  */
 
-import { policyIn } from '../../coordinator/plan.ts';
-import {
-  hasStrictQuorumOverlap,
-  isLinearizablePolicy,
-  type Policy,
-  quorumOf,
-} from '../../coordinator/policy.ts';
+import { hasStrictQuorumOverlap, isLinearizablePolicy, type Policy, quorumOf } from '../../policy/policy.ts';
+import { policyIn } from '../../quorum/plan.ts';
 import { machineOf } from '../../ring/machines.ts';
 import type { Topology } from '../../topology/topology.ts';
 import type { NodeApi } from '../api/api.ts';

@@ -5,7 +5,7 @@
  * quorum later does not return to it.
  */
 
-import { quorumOf } from '../../coordinator/policy.ts';
+import { quorumOf } from '../../policy/policy.ts';
 import type { NodeApi } from '../api/api.ts';
 import { DISK_RECORD_WAIT_MS } from '../recovery/disk-loss-detector.ts';
 import { partitionsWithoutQuorum } from './availability.ts';

@@ -2,7 +2,7 @@
 
 import type { NodeId } from '../../ports/transport.ts';
 import type { SiteStatus } from '../api/status.ts';
-import { type NodeContext, timestampNow } from '../shared/context.ts';
+import { type NodeContext, timestampNow } from '../context/context.ts';
 
 export interface SiteSources {
   /** Returns the timestamp time of the oldest row that this node has not relayed to a site; Infinity for none. */

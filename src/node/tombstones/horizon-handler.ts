@@ -26,10 +26,10 @@ import {
 } from '../../wire/horizon-messages.ts';
 import { FAMILY_HORIZON } from '../../wire/messages.ts';
 import type { HorizonView } from '../api/status.ts';
+import type { NodeContext } from '../context/context.ts';
+import { timestampNow } from '../context/context.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/links.ts';
-import type { NodeContext } from '../shared/context.ts';
-import { timestampNow } from '../shared/context.ts';
 import { HorizonRound } from './horizon-round.ts';
 
 /** The result of comparing one partition with one peer. */

@@ -13,7 +13,7 @@ import { isPageFull, PAGE_BYTES, type Storage, type StorageEntry } from '../../p
 import { SLOT_COUNT } from '../../ring/slots.ts';
 import { type RowKey, slotStart } from '../../rows/key.ts';
 import { isRowIntact, isRowLive, isTombstone, type Row } from '../../rows/row.ts';
-import type { NodeContext } from '../shared/context.ts';
+import type { NodeContext } from '../context/context.ts';
 
 const scanPerDeadByte = 4;
 const scanPerReclaimedByte = 8;

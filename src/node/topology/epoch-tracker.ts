@@ -5,8 +5,8 @@
  */
 
 import { writeAsk, writeTopology } from '../../wire/topology-messages.ts';
+import type { NodeContext } from '../context/context.ts';
 import type { Link } from '../peers/links.ts';
-import type { NodeContext } from '../shared/context.ts';
 
 /** Interval between requests to a member that is ahead, in milliseconds. */
 const requestEveryMs = 200;

@@ -8,8 +8,8 @@
  */
 
 import type { Topology } from '../../topology/topology.ts';
+import type { NodeContext } from '../context/context.ts';
 import type { Link } from '../peers/links.ts';
-import type { NodeContext } from '../shared/context.ts';
 import type { EpochTracker } from './epoch-tracker.ts';
 
 /**

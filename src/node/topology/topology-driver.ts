@@ -30,8 +30,8 @@ import { decodeTopology, encodeTopology } from '../../topology/codec.ts';
 import type { TopologyRequest } from '../../topology/request.ts';
 import type { Topology } from '../../topology/topology.ts';
 import type { TopologyDone } from '../api/api.ts';
-import type { NodeContext } from '../shared/context.ts';
-import { doAllKnowEpoch, knowsEpoch } from '../shared/known-epoch.ts';
+import type { NodeContext } from '../context/context.ts';
+import { doAllKnowEpoch, knowsEpoch } from '../context/known-epoch.ts';
 import { TopologyProposal } from './topology-proposal.ts';
 
 /** Request timeout, in milliseconds. */

@@ -44,10 +44,10 @@ import {
   writePrepare,
 } from '../../wire/topology-messages.ts';
 import type { TopologyDone } from '../api/api.ts';
+import type { NodeContext } from '../context/context.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/links.ts';
 import { DISK_RECORD_WAIT_MS } from '../recovery/disk-loss-detector.ts';
-import type { NodeContext } from '../shared/context.ts';
 import { EpochTracker } from './epoch-tracker.ts';
 import { GracefulLeave, type PendingEpoch } from './graceful-leave.ts';
 import { TopologyDriver } from './topology-driver.ts';

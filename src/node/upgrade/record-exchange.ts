@@ -14,8 +14,8 @@ import { rowKeySlot } from '../../rows/key.ts';
 import { TIMESTAMP_BYTES, type Timestamp } from '../../rows/row.ts';
 import { writeFamilyHeader } from '../../wire/messages.ts';
 import { UPGRADE_FETCH, UPGRADE_PAGE } from '../../wire/upgrade-messages.ts';
+import { type NodeContext, observeTimestamp } from '../context/context.ts';
 import type { Link } from '../peers/links.ts';
-import { type NodeContext, observeTimestamp } from '../shared/context.ts';
 import { ENTRY_RANGES, EntryDecoder, type SlotRecord, supersedes } from './slot-records.ts';
 
 const pageEntriesMax = 4096;

@@ -28,9 +28,9 @@ import {
 } from '../../wire/upgrade-messages.ts';
 import type { NodeOptions } from '../api/options.ts';
 import { upgradeReason } from '../api/verdict.ts';
+import { type NodeContext, observeRow } from '../context/context.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/links.ts';
-import { type NodeContext, observeRow } from '../shared/context.ts';
 import { RecordExchange } from './record-exchange.ts';
 
 const stageKey: ByteString = `${META_PREFIX}upgrade`;

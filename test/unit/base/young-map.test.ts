@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { it } from 'node:test';
 
-const flights = new URL('../../../src/node/shared/in-flight-requests.ts', import.meta.url);
+const flights = new URL('../../../src/node/scheduling/in-flight-requests.ts', import.meta.url);
 
 /** MiB by which the old generation grows while 30,000 flights of 800 bytes come and go, in a process of its own. */
 function growth(ticks: boolean): number {

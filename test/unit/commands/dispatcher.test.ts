@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { utf8Bytes, utf8Text } from '../../../src/base/bytes.ts';
 import { CodedError } from '../../../src/base/errors.ts';
-import { POLICY_PRESETS } from '../../../src/coordinator/policy.ts';
+import { POLICY_PRESETS } from '../../../src/policy/policy.ts';
 import { slotOf } from '../../../src/ring/slots.ts';
 import { FakeClient, fakeServer, showReply } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';

@@ -8,7 +8,7 @@
 import assert from 'node:assert/strict';
 import { before, describe, it } from 'node:test';
 import { bytesOf } from '../../../src/base/bytes.ts';
-import type { Command } from '../../../src/commands/core/command.ts';
+import type { Command } from '../../../src/commands/table/command.ts';
 import { hasKeys, keyAccessOf } from '../../../src/users/key-access.ts';
 import { ACCESS_WRITE } from '../../../src/users/selector.ts';
 import { FakeClient, fakeServer } from '../../support/fake-facts.ts';

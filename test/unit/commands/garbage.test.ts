@@ -3,7 +3,7 @@ import { describe, it } from 'node:test';
 import { utf8Bytes } from '../../../src/base/bytes.ts';
 import { CodedError } from '../../../src/base/errors.ts';
 import { Prng } from '../../../src/base/prng.ts';
-import type { Command } from '../../../src/commands/core/command.ts';
+import type { Command } from '../../../src/commands/table/command.ts';
 import { encoded, FakeClient, fakeServer, showReply } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 import { cutsOf, invocationsOf, optionsOf, slipsOf, type Words } from '../../support/invocations.ts';

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { POLICY_PRESETS } from '../../../src/coordinator/policy.ts';
+import { POLICY_PRESETS } from '../../../src/policy/policy.ts';
 import { fakeServer } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 

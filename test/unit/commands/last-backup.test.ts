@@ -2,8 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { mergeRegisters } from '../../../src/coordinator/multi-value-register.ts';
 import { STATUS_METRICS } from '../../../src/http/status-metrics.ts';
+import { mergeRegisters } from '../../../src/policy/multi-value-register.ts';
 import { fakeServer } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 

@@ -8,14 +8,14 @@ import { CodedError } from '../../../src/base/errors.ts';
 import { Prng } from '../../../src/base/prng.ts';
 import { decodeStep, encodeStep, STEP_LAST } from '../../../src/commands/dump/load-step.ts';
 import { LOAD, LOAD_TRANSACTION } from '../../../src/commands/dump/load-transaction.ts';
-import { openDump, RdbWriter } from '../../../src/commands/dump/rdb.ts';
 import { STEP_ELEMENTS_MAX } from '../../../src/commands/dump/step-encoder.ts';
-import { policyFor } from '../../../src/coordinator/policy.ts';
-import { problemOfPiece } from '../../../src/main/transfer/load-limits.ts';
 import type { TransactionFunction } from '../../../src/node/api/api.ts';
+import { policyFor } from '../../../src/policy/policy.ts';
+import { openDump, RdbWriter } from '../../../src/rdb/rdb.ts';
 import { slotOf } from '../../../src/ring/slots.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { KIND_LIST, KIND_SORTED_SET, KIND_STREAM } from '../../../src/rows/names.ts';
+import { problemOfPiece } from '../../../src/transfer/load-limits.ts';
 import type { PumpedOptions } from '../../support/pumped-cluster.ts';
 import {
   dumpOfValue,

@@ -3,7 +3,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { addLongDoubles, formatLongDouble, parseLongDouble } from '../../../src/commands/core/long-double.ts';
+import {
+  addLongDoubles,
+  formatLongDouble,
+  parseLongDouble,
+} from '../../../src/commands/strings/long-double.ts';
 
 /** What INCRBYFLOAT answers. */
 function sum(a: string, b: string): string {

@@ -1,7 +1,11 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
-import { addLongDoubles, formatLongDouble, parseLongDouble } from '../../../src/commands/core/long-double.ts';
+import {
+  addLongDoubles,
+  formatLongDouble,
+  parseLongDouble,
+} from '../../../src/commands/strings/long-double.ts';
 
 function sum(a: string, b: string): string {
   const total = addLongDoubles(parseLongDouble(a)!, parseLongDouble(b)!);

@@ -3,8 +3,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { LocalCommands } from '../../../embed/local-commands.ts';
-import { GROUP_KEYS_MAX } from '../../../src/commands/core/key-groups.ts';
-import { POLICY_PRESETS } from '../../../src/coordinator/policy.ts';
+import { GROUP_KEYS_MAX } from '../../../src/commands/execution/key-groups.ts';
+import { POLICY_PRESETS } from '../../../src/policy/policy.ts';
 import { showReply } from '../../support/fake-facts.ts';
 import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
 import { PumpedClient, shown } from '../../support/pumped-commands.ts';

@@ -8,10 +8,10 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { loadMutant } from '../../../sim/mutants/load.ts';
-import type { CommandSpec } from '../../../src/commands/core/command.ts';
 import type { Dispatcher } from '../../../src/commands/dispatcher.ts';
 import { COMMANDS } from '../../../src/commands/metadata.ts';
-import type { PolicyPreset } from '../../../src/coordinator/policy.ts';
+import type { CommandSpec } from '../../../src/commands/table/command.ts';
+import type { PolicyPreset } from '../../../src/policy/policy.ts';
 import { MULTI_KEY_SAMPLES, SCRIPTS_TO_LOAD, type States } from '../../support/multi-key-commands.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
 import { PumpedClient, shown } from '../../support/pumped-commands.ts';

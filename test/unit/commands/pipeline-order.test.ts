@@ -8,7 +8,7 @@ import {
   PipelineOrder,
   type Stage,
   type WriteRank,
-} from '../../../src/commands/core/pipeline-order.ts';
+} from '../../../src/commands/session/pipeline-order.ts';
 
 class Car implements Footprint {
   started = false;

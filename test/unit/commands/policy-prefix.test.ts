@@ -5,7 +5,6 @@ import { describe, it } from 'node:test';
 import fc from 'fast-check';
 import { utf8Bytes } from '../../../src/base/bytes.ts';
 import { CodedError } from '../../../src/base/errors.ts';
-import type { Policy } from '../../../src/coordinator/policy.ts';
 import type {
   FlushDone,
   ReadDone,
@@ -16,6 +15,7 @@ import type {
   WriteDone,
   WriteProgress,
 } from '../../../src/node/api/api.ts';
+import type { Policy } from '../../../src/policy/policy.ts';
 import { ErrorReply, type RespValue } from '../../../src/resp/value.ts';
 import type { Row, RowBody } from '../../../src/rows/row.ts';
 import { FakeClient, fakeServer } from '../../support/fake-facts.ts';

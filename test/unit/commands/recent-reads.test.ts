@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { RecentReads } from '../../../src/commands/core/recent-reads.ts';
+import { RecentReads } from '../../../src/commands/session/recent-reads.ts';
 
 const keysOf = (count: number): string[] => Array.from({ length: count }, (_, at) => `k${at}`);
 const threeSweeps = (reads: RecentReads) => [reads.sweep(), reads.sweep(), reads.sweep()];

@@ -3,11 +3,11 @@ import { readFileSync } from 'node:fs';
 import { describe, it } from 'node:test';
 import { commandsDocument } from '../../../scripts/commands-document.ts';
 import { utf8Bytes } from '../../../src/base/bytes.ts';
-import type { CommandSpec } from '../../../src/commands/core/command.ts';
-import { CommandTable } from '../../../src/commands/core/command-lookup.ts';
-import { formatSyntax, parseSyntax } from '../../../src/commands/core/syntax.ts';
 import { FAST_PATHS, HANDLERS } from '../../../src/commands/handlers.ts';
 import { COMMANDS } from '../../../src/commands/metadata.ts';
+import type { CommandSpec } from '../../../src/commands/table/command.ts';
+import { CommandTable } from '../../../src/commands/table/command-lookup.ts';
+import { formatSyntax, parseSyntax } from '../../../src/commands/table/syntax.ts';
 
 /** The commands that must be there. */
 const required =

@@ -8,7 +8,7 @@ import { Prng } from '../../../src/base/prng.ts';
 import { type Delivery, Handoff } from '../../../src/node/handoff/handoff.ts';
 import { HintForwarder } from '../../../src/node/handoff/hint-forwarder.ts';
 import { HINTS_FIRST, hintKey, hintRowKey } from '../../../src/node/handoff/hint-keys.ts';
-import { Budget } from '../../../src/node/shared/throttle.ts';
+import { Budget } from '../../../src/node/scheduling/throttle.ts';
 import { LOG_SILENT } from '../../../src/ports/log.ts';
 import { rowKeyOf, rowKeySlot } from '../../../src/rows/key.ts';
 import { ROW_HEADER_BYTES, type Row, rowTime } from '../../../src/rows/row.ts';

@@ -11,7 +11,7 @@ import { loadConfig, type NodeConfig } from '../../../src/main/config/config.ts'
 import { departureOf, watchTopology } from '../../../src/main/process/departure.ts';
 import { readMembersFile } from '../../../src/main/process/identity-file.ts';
 import { checkIdentity, findTopology, replicasBeforeOpen } from '../../../src/main/process/known-topology.ts';
-import { identityKey } from '../../../src/node/shared/identity.ts';
+import { identityKey } from '../../../src/node/identity/identity.ts';
 import { encodeTopologyRecord, topologyKey } from '../../../src/node/topology/topology-storage.ts';
 import type { Log } from '../../../src/ports/log.ts';
 import type { Storage } from '../../../src/ports/storage.ts';

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { byteString, bytesOf } from '../../../src/base/bytes.ts';
 import { EXEC_TRANSACTION, encodeTransaction } from '../../../src/commands/transactions/codec.ts';
-import type { Policy } from '../../../src/coordinator/policy.ts';
+import type { Policy } from '../../../src/policy/policy.ts';
 import { slotOf } from '../../../src/ring/slots.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { isRowLive } from '../../../src/rows/row.ts';

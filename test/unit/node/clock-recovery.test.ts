@@ -3,10 +3,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { byteString } from '../../../src/base/bytes.ts';
-import { policyFor } from '../../../src/coordinator/policy.ts';
 import { readinessOf } from '../../../src/http/health.ts';
 import type { TransactionFunction } from '../../../src/node/api/api.ts';
 import { Requests } from '../../../src/node/requests/requests.ts';
+import { policyFor } from '../../../src/policy/policy.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { updatesWithEdit } from '../../support/edit-hash.ts';
 import { PumpedCluster, type PumpedOptions, textBody } from '../../support/pumped-cluster.ts';

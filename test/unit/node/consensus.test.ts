@@ -3,8 +3,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { byteString } from '../../../src/base/bytes.ts';
-import type { Policy } from '../../../src/coordinator/policy.ts';
 import { LOG_PREFIX } from '../../../src/node/groups/replica/log-store.ts';
+import type { Policy } from '../../../src/policy/policy.ts';
 import { slotOf } from '../../../src/ring/slots.ts';
 import type { Topology } from '../../../src/topology/topology.ts';
 import { PumpedCluster, textOf } from '../../support/pumped-cluster.ts';

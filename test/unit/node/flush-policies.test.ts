@@ -5,9 +5,9 @@
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { type Policy, PolicyTable } from '../../../src/coordinator/policy.ts';
-import { PolicyDocument } from '../../../src/coordinator/policy-document.ts';
 import { Policies } from '../../../src/node/requests/policies.ts';
+import { type Policy, PolicyTable } from '../../../src/policy/policy.ts';
+import { PolicyDocument } from '../../../src/policy/policy-document.ts';
 import { slotOf } from '../../../src/ring/slots.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
 import { outcomeOf } from '../../support/pumped-faults.ts';

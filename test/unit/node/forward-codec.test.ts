@@ -4,13 +4,13 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import fc from 'fast-check';
 import { ByteReader, ByteWriter } from '../../../src/base/bytes.ts';
+import { ScriptRegistry } from '../../../src/node/context/script-registry.ts';
 import {
   readReply,
   readUpdateCall,
   writeReply,
   writeUpdateCall,
 } from '../../../src/node/requests/forward-codec.ts';
-import { ScriptRegistry } from '../../../src/node/shared/script-registry.ts';
 
 it('consecutive updates with similar arguments decode to their own', () => {
   const scripts = new ScriptRegistry();

@@ -6,11 +6,11 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { byteString, bytesOf } from '../../../src/base/bytes.ts';
-import type { Policy } from '../../../src/coordinator/policy.ts';
 import { EVENTS_METADATA_KEY, eventClassesOf, formatEventClasses } from '../../../src/node/api/events.ts';
 import { type Message, TOPIC_PATTERN } from '../../../src/node/api/pubsub.ts';
 import { ExpiryWatcher } from '../../../src/node/events/expiry-watcher.ts';
 import type { Reads } from '../../../src/node/requests/reads.ts';
+import type { Policy } from '../../../src/policy/policy.ts';
 import type { Storage } from '../../../src/ports/storage.ts';
 import { slotOf } from '../../../src/ring/slots.ts';
 import { encodeContext } from '../../../src/rows/causal-context.ts';

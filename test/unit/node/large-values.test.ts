@@ -2,9 +2,9 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { policyFor } from '../../../src/coordinator/policy.ts';
 import { ConnectionOrder } from '../../../src/node/api/connection-order.ts';
 import { LARGE_BYTES } from '../../../src/node/api/large-values.ts';
+import { policyFor } from '../../../src/policy/policy.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { fakeServer, showReply } from '../../support/fake-facts.ts';
 import { SLOPPY_QUORUMS } from '../../support/leaderless-policies.ts';

@@ -3,10 +3,10 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import type { CodedError } from '../../../src/base/errors.ts';
-import { POLICY_PRESETS } from '../../../src/coordinator/policy.ts';
+import type { NodeContext } from '../../../src/node/context/context.ts';
 import type { QueuedTransaction } from '../../../src/node/requests/batches/update-batch.ts';
 import { UpdateBatches } from '../../../src/node/requests/batches/update-batches.ts';
-import type { NodeContext } from '../../../src/node/shared/context.ts';
+import { POLICY_PRESETS } from '../../../src/policy/policy.ts';
 
 it('a client that reads as soon as its write failed hears of both once', () => {
   const context = {

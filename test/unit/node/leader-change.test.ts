@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { Policy } from '../../../src/coordinator/policy.ts';
+import type { Policy } from '../../../src/policy/policy.ts';
 import { PumpedCluster, textOf } from '../../support/pumped-cluster.ts';
 import { advanceUntil, cutBetween, outcomeOf } from '../../support/pumped-faults.ts';
 import { elect } from '../../support/pumped-logs.ts';

@@ -2,8 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { policyFromText } from '../../../src/coordinator/policy-text.ts';
 import { Loading } from '../../../src/node/status/loading.ts';
+import { policyFromText } from '../../../src/policy/policy-text.ts';
 import { fakeServer } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';

@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { CodedError } from '../../../src/base/errors.ts';
 import { NODE_LIMITS_DEFAULT } from '../../../src/node/api/options.ts';
 import { LocalScans } from '../../../src/node/requests/keyspace/local-scans.ts';
-import { Throttle } from '../../../src/node/shared/throttle.ts';
+import { Throttle } from '../../../src/node/scheduling/throttle.ts';
 import { Sweep } from '../../../src/node/tombstones/sweep.ts';
 import { LOG_SILENT } from '../../../src/ports/log.ts';
 import { Replica } from '../../../src/replica/replica.ts';

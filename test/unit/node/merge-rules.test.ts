@@ -6,7 +6,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { describe, it } from 'node:test';
-import type { PolicyPreset } from '../../../src/coordinator/policy.ts';
+import type { PolicyPreset } from '../../../src/policy/policy.ts';
 import { isHeadKey, rowKeyOf } from '../../../src/rows/key.ts';
 import { PART_LIMITS } from '../../../src/rows/parts.ts';
 import { fakeServer, showReply } from '../../support/fake-facts.ts';

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { type Policy, policyFor } from '../../../src/coordinator/policy.ts';
+import { type Policy, policyFor } from '../../../src/policy/policy.ts';
 import { SLOPPY_QUORUMS } from '../../support/leaderless-policies.ts';
 import { PumpedCluster, textOf } from '../../support/pumped-cluster.ts';
 import { advanceUntil, cutBetween, deliverOne, freeze, outcomeOf } from '../../support/pumped-faults.ts';

@@ -6,9 +6,9 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { CodedError } from '../../../src/base/errors.ts';
 import { TimestampOffset } from '../../../src/causality/timestamp-offset.ts';
-import type { Policy } from '../../../src/coordinator/policy.ts';
 import type { PolicyChange } from '../../../src/node/api/api.ts';
 import { policiesKey } from '../../../src/node/policies/policy-handler.ts';
+import type { Policy } from '../../../src/policy/policy.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
 
 const fast: Policy = { r: 1, w: 1, strict: false };

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { POLICY_PRESETS } from '../../../src/coordinator/policy.ts';
 import { availabilityOf } from '../../../src/node/status/availability.ts';
+import { POLICY_PRESETS } from '../../../src/policy/policy.ts';
 import { place } from '../../../src/ring/placement.ts';
 import { Topology } from '../../../src/topology/topology.ts';
 import { FakeNode } from '../../support/fake-node.ts';

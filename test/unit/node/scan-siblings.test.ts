@@ -5,7 +5,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { Policy } from '../../../src/coordinator/policy.ts';
+import type { Policy } from '../../../src/policy/policy.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
 

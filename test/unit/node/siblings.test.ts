@@ -7,8 +7,8 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { byteString, bytesOf } from '../../../src/base/bytes.ts';
 import type { CodedError } from '../../../src/base/errors.ts';
-import type { Policy } from '../../../src/coordinator/policy.ts';
 import type { Versions } from '../../../src/node/api/api.ts';
+import type { Policy } from '../../../src/policy/policy.ts';
 import { BODY_TOMBSTONE, KIND_STRING } from '../../../src/rows/row.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
 

@@ -6,7 +6,7 @@ import { byteString, bytesOf } from '../../../src/base/bytes.ts';
 import type { CodedError } from '../../../src/base/errors.ts';
 import { Prng } from '../../../src/base/prng.ts';
 import { SnapshotOutdated, type SnapshotReader } from '../../../src/node/api/snapshot.ts';
-import { LOAD_IDLE_MS } from '../../../src/node/shared/active-loads.ts';
+import { LOAD_IDLE_MS } from '../../../src/node/context/active-loads.ts';
 import { ClusterSnapshot } from '../../../src/node/snapshots/cluster-snapshot.ts';
 import { MemoryPartStore } from '../../../src/node/snapshots/key-assembler.ts';
 import { openSnapshot } from '../../../src/node/snapshots/opening.ts';

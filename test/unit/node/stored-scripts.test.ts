@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { describe, it } from 'node:test';
 import { CodedError } from '../../../src/base/errors.ts';
-import { STORED_SCRIPT_BYTES_MAX, STORED_SCRIPTS_MAX } from '../../../src/coordinator/script-entries.ts';
+import { STORED_SCRIPT_BYTES_MAX, STORED_SCRIPTS_MAX } from '../../../src/policy/script-entries.ts';
 import { nodesWith } from '../../support/bug-in-nodes.ts';
 import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
 import { PumpedClient, shown } from '../../support/pumped-commands.ts';

@@ -6,8 +6,8 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { CodedError } from '../../../src/base/errors.ts';
-import type { Policy } from '../../../src/coordinator/policy.ts';
 import type { RequestOptions, ScanPage } from '../../../src/node/api/api.ts';
+import type { Policy } from '../../../src/policy/policy.ts';
 import type { NodeId } from '../../../src/ports/transport.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { TIMESTAMP_NONE } from '../../../src/rows/row.ts';

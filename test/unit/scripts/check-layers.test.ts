@@ -229,7 +229,7 @@ describe('the layer checker', () => {
       ['src/rows/a.ts', 'src/rows/b.ts'],
       ['src/rows/deep/a.ts', 'src/rows/b.ts'],
       ['src/main/a.ts', 'src/base/b.ts'],
-      ['src/node/a.ts', 'src/coordinator/b.ts'],
+      ['src/node/a.ts', 'src/quorum/b.ts'],
       ['src/node/a.ts', 'src/node/repair/b.ts'],
       ['src/node/repair/a.ts', 'src/node/peers/b.ts'],
       ['src/node/peers/a.ts', 'src/topology/b.ts'],

@@ -101,7 +101,7 @@ describe('the selection for CI', () => {
   });
 
   it('keeps a share for unaffected tests when many folders have changed', () => {
-    const changed = ['src/coordinator/new.ts', 'src/main/backup/new.ts', 'src/main/import/new.ts'];
+    const changed = ['src/quorum/new.ts', 'src/transfer/new.ts'];
     const affected = AREAS.filter(({ paths }) =>
       changed.some((file) => paths.some((it) => file.startsWith(it))),
     );

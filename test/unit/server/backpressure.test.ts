@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it, type TestContext } from 'node:test';
-import type { Session } from '../../../src/commands/core/session.ts';
+import type { Session } from '../../../src/commands/session/session.ts';
 import { CONCURRENCY_INITIAL } from '../../../src/server/concurrency-limit.ts';
 import { ServerStatistics } from '../../../src/server/statistics.ts';
 import { command, startServer } from '../../support/resp-server.ts';

@@ -4,15 +4,15 @@
  */
 
 import { CodedError } from '../../../base/errors.ts';
-import { isLoggedPolicy } from '../../../coordinator/policy.ts';
+import { isLoggedPolicy } from '../../../policy/policy.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { WIDE_SLOT } from '../../../ring/slots.ts';
 import type { RowKey } from '../../../rows/key.ts';
 import { rowKeySlot } from '../../../rows/key.ts';
+import type { NodeContext } from '../../context/context.ts';
+import { returnedFor } from '../../interfaces/returned-request.ts';
 import { WIDE_TRIPS } from '../../requests/admission.ts';
 import type { KeyState } from '../../requests/batches/transaction-view.ts';
-import type { NodeContext } from '../../shared/context.ts';
-import { returnedFor } from '../../shared/returned-request.ts';
 import type { LoanReport } from '../environment.ts';
 import { liveCountOf, roundTripMsOf } from '../environment.ts';
 import type { Group } from '../layout.ts';

@@ -1,9 +1,9 @@
 /** Queues a leader's jobs, and gives each to the fastest kind of batch that can run it. */
 
 import { CodedError } from '../../../base/errors.ts';
-import { isLinearizablePolicy } from '../../../coordinator/policy.ts';
+import { isLinearizablePolicy } from '../../../policy/policy.ts';
+import { returnedFor } from '../../interfaces/returned-request.ts';
 import { BATCH_BYTES_MAX } from '../../requests/batches/update-batch.ts';
-import { returnedFor } from '../../shared/returned-request.ts';
 import type { BatchOwner } from './batch.ts';
 import { Batch } from './batch.ts';
 import { Borrower } from './borrower.ts';

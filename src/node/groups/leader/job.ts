@@ -4,9 +4,9 @@ import { assert } from '../../../base/assert.ts';
 import type { CodedError } from '../../../base/errors.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { UpdateReply } from '../../api/api.ts';
+import type { Operation } from '../../interfaces/groups.ts';
+import { RETURN_REASONS, ReturnedRequest } from '../../interfaces/returned-request.ts';
 import type { Transaction } from '../../requests/transaction.ts';
-import type { Operation } from '../../shared/groups.ts';
-import { RETURN_REASONS, ReturnedRequest } from '../../shared/returned-request.ts';
 import type { Answered, Attempt, Result, ResultStatus } from '../messages.ts';
 import { valueOfError } from '../messages.ts';
 

@@ -4,20 +4,20 @@
  */
 
 import { CodedError } from '../../../base/errors.ts';
-import type { Policy } from '../../../coordinator/policy.ts';
-import { isLoggedPolicy } from '../../../coordinator/policy.ts';
+import type { Policy } from '../../../policy/policy.ts';
+import { isLoggedPolicy } from '../../../policy/policy.ts';
 import type { RowKey } from '../../../rows/key.ts';
 import { rowKeySlot } from '../../../rows/key.ts';
 import type { Row } from '../../../rows/row.ts';
 import { rowTimestamp } from '../../../rows/row.ts';
 import type { ReadDone } from '../../api/api.ts';
+import type { NodeContext } from '../../context/context.ts';
+import { Prefetch } from '../../context/prefetch.ts';
+import type { PartReader } from '../../interfaces/collections.ts';
+import { withPending } from '../../interfaces/collections.ts';
+import { InternalRedirect } from '../../interfaces/internal-redirect.ts';
+import { returnedFor } from '../../interfaces/returned-request.ts';
 import type { KeyState } from '../../requests/batches/transaction-view.ts';
-import type { PartReader } from '../../shared/collections.ts';
-import { withPending } from '../../shared/collections.ts';
-import type { NodeContext } from '../../shared/context.ts';
-import { InternalRedirect } from '../../shared/internal-redirect.ts';
-import { Prefetch } from '../../shared/prefetch.ts';
-import { returnedFor } from '../../shared/returned-request.ts';
 import type { BorrowedRows } from './borrowed-rows.ts';
 import type { Draft } from './draft.ts';
 

@@ -9,7 +9,7 @@ import type { RowKey } from '../../../rows/key.ts';
 import { isHeadKey, rowKeyElement } from '../../../rows/key.ts';
 import { mergeRows } from '../../../rows/merge.ts';
 import type { Row } from '../../../rows/row.ts';
-import type { PendingRows } from '../../shared/collections.ts';
+import type { PendingRows } from '../../interfaces/collections.ts';
 import type { LoggedRow } from '../replica/entry.ts';
 
 export interface OverlayRow {

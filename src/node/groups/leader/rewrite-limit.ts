@@ -1,7 +1,7 @@
 /** The limit on the rows of collections that one command rewrites. Every replica holds them in memory until they are applied. */
 
 import { CodedError } from '../../../base/errors.ts';
-import type { NodeContext } from '../../shared/context.ts';
+import type { NodeContext } from '../../context/context.ts';
 
 /** The higher limit needs enough memory. */
 const bytesMax = { lower: 32 * 1024 * 1024, higher: 64 * 1024 * 1024 } as const;

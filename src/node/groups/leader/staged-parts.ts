@@ -11,9 +11,9 @@ import { CodedError } from '../../../base/errors.ts';
 import type { Steps } from '../../../base/steps.ts';
 import { rowKeySlot } from '../../../rows/key.ts';
 import { BODY_TOMBSTONE } from '../../../rows/row.ts';
+import type { NodeContext } from '../../context/context.ts';
 import { QuorumWrite } from '../../requests/quorum/quorum-write.ts';
-import type { NodeContext } from '../../shared/context.ts';
-import { backgroundConcurrency } from '../../shared/in-flight-requests.ts';
+import { backgroundConcurrency } from '../../scheduling/in-flight-requests.ts';
 import type { LoggedRow } from '../replica/entry.ts';
 
 /** The most parts, and about the most bytes, in flight. */

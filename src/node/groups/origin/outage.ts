@@ -1,9 +1,9 @@
 /** The rules for a request whose group cannot run it. See "Without a majority" in docs/internals/consensus.md. */
 
 import { CodedError } from '../../../base/errors.ts';
-import { isLinearizablePolicy, isLoggedPolicy } from '../../../coordinator/policy.ts';
+import { isLinearizablePolicy, isLoggedPolicy } from '../../../policy/policy.ts';
+import { quorumError } from '../../context/context.ts';
 import { WIDE_TRIPS } from '../../requests/admission.ts';
-import { quorumError } from '../../shared/context.ts';
 import { liveCountOf } from '../environment.ts';
 import type { LogRequest } from './request.ts';
 

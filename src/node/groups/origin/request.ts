@@ -1,16 +1,16 @@
 /** A request at its origin, the node that received it from the client. */
 
 import type { CodedError } from '../../../base/errors.ts';
-import type { PlanCache } from '../../../coordinator/plan.ts';
-import { quorumOf } from '../../../coordinator/policy.ts';
+import { quorumOf } from '../../../policy/policy.ts';
+import type { PlanCache } from '../../../quorum/plan.ts';
 import { slotOf } from '../../../ring/slots.ts';
 import type { UpdateDone } from '../../api/api.ts';
 import type { ConnectionOrder } from '../../api/connection-order.ts';
 import type { ReadOptions } from '../../api/large-values.ts';
+import type { Operation } from '../../interfaces/groups.ts';
 import type { Requests } from '../../requests/requests.ts';
 import type { Transaction } from '../../requests/transaction.ts';
 import { bytesOfArguments } from '../../requests/updates.ts';
-import type { Operation } from '../../shared/groups.ts';
 import type { ResultTransfer } from '../large-results.ts';
 import type { Group } from '../layout.ts';
 

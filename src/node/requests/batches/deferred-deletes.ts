@@ -11,7 +11,7 @@
  */
 
 import { CodedError } from '../../../base/errors.ts';
-import type { Policy } from '../../../coordinator/policy.ts';
+import type { Policy } from '../../../policy/policy.ts';
 import { type RowKey, rowKeySlot } from '../../../rows/key.ts';
 import {
   BODY_TOMBSTONE,
@@ -23,8 +23,8 @@ import {
   type TimestampParts,
 } from '../../../rows/row.ts';
 import { isSiblingsRow } from '../../../rows/siblings.ts';
-import { type NodeContext, timestampNow } from '../../shared/context.ts';
-import { backgroundConcurrency } from '../../shared/in-flight-requests.ts';
+import { type NodeContext, timestampNow } from '../../context/context.ts';
+import { backgroundConcurrency } from '../../scheduling/in-flight-requests.ts';
 import { nextTimestamp, QuorumWrite } from '../quorum/quorum-write.ts';
 
 const bytesMax = 16 * 1024 * 1024;

@@ -7,8 +7,8 @@ import type { CodedError } from '../../../base/errors.ts';
 import type { ReadWaiter } from '../../../replica/replica.ts';
 import type { RowKey } from '../../../rows/key.ts';
 import { type Row, TIMESTAMP_NONE, type Timestamp } from '../../../rows/row.ts';
-import { deadlineError, type NodeContext } from '../../shared/context.ts';
-import { InFlightRequest } from '../../shared/in-flight-requests.ts';
+import { deadlineError, type NodeContext } from '../../context/context.ts';
+import { InFlightRequest } from '../../scheduling/in-flight-requests.ts';
 import type { QuorumReadDone } from '../quorum/quorum-read.ts';
 
 /** Any error other than `deadline-exceeded` means that the local row is unusable. */

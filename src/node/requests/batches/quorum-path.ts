@@ -4,14 +4,14 @@
 
 import { CodedError } from '../../../base/errors.ts';
 import { contextOf } from '../../../causality/version-set.ts';
-import type { Plan } from '../../../coordinator/plan.ts';
-import { quorumOf } from '../../../coordinator/policy.ts';
+import { quorumOf } from '../../../policy/policy.ts';
+import type { Plan } from '../../../quorum/plan.ts';
 import { Collection } from '../../../rows/collection.ts';
 import { BODY_TOMBSTONE, rowTimestamp } from '../../../rows/row.ts';
 import type { WriteProgress } from '../../api/api.ts';
-import type { PartReader } from '../../shared/collections.ts';
-import type { NodeContext } from '../../shared/context.ts';
-import type { ChangedRows, CollectionChange } from '../../shared/sibling-composer.ts';
+import type { ChangedRows, CollectionChange } from '../../conflicts/sibling-composer.ts';
+import type { NodeContext } from '../../context/context.ts';
+import type { PartReader } from '../../interfaces/collections.ts';
 import { QuorumRead } from '../quorum/quorum-read.ts';
 import { nextTimestamp, QuorumWrite } from '../quorum/quorum-write.ts';
 import { vectorPruner } from '../quorum/vector-pruning.ts';

@@ -10,8 +10,8 @@ import type { ByteString } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import { appended } from '../../../base/short-list.ts';
 import { type CausalContext, contextOf } from '../../../causality/version-set.ts';
-import { reachableNodes, reachableOthers } from '../../../coordinator/plan.ts';
-import { isLinearizablePolicy, type Policy, quorumOf } from '../../../coordinator/policy.ts';
+import { isLinearizablePolicy, type Policy, quorumOf } from '../../../policy/policy.ts';
+import { reachableNodes, reachableOthers } from '../../../quorum/plan.ts';
 import type { Replica } from '../../../replica/replica.ts';
 import { isReceiptKey } from '../../../ring/receipt-keys.ts';
 import { Collection, type NameReader, type WriterMark } from '../../../rows/collection.ts';
@@ -46,9 +46,9 @@ import {
   type Versions,
   type WriteProgress,
 } from '../../api/api.ts';
-import { newestOf, type PendingRows } from '../../shared/collections.ts';
-import { isTooFarAhead, type NodeContext, quorumError } from '../../shared/context.ts';
-import { returnedFor } from '../../shared/returned-request.ts';
+import { isTooFarAhead, type NodeContext, quorumError } from '../../context/context.ts';
+import { newestOf, type PendingRows } from '../../interfaces/collections.ts';
+import { returnedFor } from '../../interfaces/returned-request.ts';
 import { pairError } from '../size-limit.ts';
 import { isSiblingsPolicy, visibleRow, visibleVersions, withDefaultExpiry } from '../visible-value.ts';
 import { stringCounterOf, visibleString } from './string-counter.ts';

@@ -8,15 +8,15 @@
  * (`deferred-deletes.ts`).
  */
 
-import { isLinearizablePolicy, quorumOf } from '../../../coordinator/policy.ts';
+import { isLinearizablePolicy, quorumOf } from '../../../policy/policy.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { rowKeySlot } from '../../../rows/key.ts';
 import { mergeRows } from '../../../rows/merge.ts';
 import { isRowIntact, isRowLive, type Row, rowTimestamp, TIMESTAMP_NONE } from '../../../rows/row.ts';
 import { markLane, writeRead } from '../../../wire/messages.ts';
+import { type NodeContext, observeTimestamp } from '../../context/context.ts';
 import type { Link } from '../../peers/links.ts';
-import { type NodeContext, observeTimestamp } from '../../shared/context.ts';
-import { InFlightRequest } from '../../shared/in-flight-requests.ts';
+import { InFlightRequest } from '../../scheduling/in-flight-requests.ts';
 import { isSiblingsPolicy } from '../visible-value.ts';
 import type { KeyState } from './transaction-view.ts';
 

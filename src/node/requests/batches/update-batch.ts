@@ -7,7 +7,7 @@ import type { ByteString } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import { appended } from '../../../base/short-list.ts';
 import { isSteps, type Steps, type Wait } from '../../../base/steps.ts';
-import type { Policy } from '../../../coordinator/policy.ts';
+import type { Policy } from '../../../policy/policy.ts';
 import { type FlushMark, NO_FLUSHES } from '../../../replica/flush-marks.ts';
 import { type RowKey, rowKeyOf, rowKeyUserKey } from '../../../rows/key.ts';
 import type { ListingRequests } from '../../api/api.ts';
@@ -18,10 +18,10 @@ import {
   WouldBlock,
   type WriteProgress,
 } from '../../api/api.ts';
-import { deadlineError, type NodeContext } from '../../shared/context.ts';
-import { InternalRedirect } from '../../shared/internal-redirect.ts';
-import { Prefetch } from '../../shared/prefetch.ts';
-import type { Requester } from '../../shared/requester.ts';
+import { deadlineError, type NodeContext } from '../../context/context.ts';
+import { Prefetch } from '../../context/prefetch.ts';
+import { InternalRedirect } from '../../interfaces/internal-redirect.ts';
+import type { Requester } from '../requester.ts';
 import type { Transaction } from '../transaction.ts';
 import type { DeferredDeletes } from './deferred-deletes.ts';
 import type { PathListener } from './quorum-path.ts';

@@ -13,9 +13,9 @@ import type { ByteString } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import { appended } from '../../../base/short-list.ts';
 import { YOUNG_COPY_EVERY_MS, youngCopy } from '../../../base/young-map.ts';
-import type { Policy } from '../../../coordinator/policy.ts';
+import type { Policy } from '../../../policy/policy.ts';
 import { type RowKey, rowKeyOf, rowKeySlot } from '../../../rows/key.ts';
-import { deadlineError, type NodeContext } from '../../shared/context.ts';
+import { deadlineError, type NodeContext } from '../../context/context.ts';
 import { DeferredDeletes } from './deferred-deletes.ts';
 import { type BatchOwner, type QueuedTransaction, UpdateBatch } from './update-batch.ts';
 

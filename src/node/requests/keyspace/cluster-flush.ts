@@ -21,7 +21,7 @@
 
 import type { CodedError, ErrorCode } from '../../../base/errors.ts';
 import { CodedError as Coded } from '../../../base/errors.ts';
-import { quorumOf } from '../../../coordinator/policy.ts';
+import { quorumOf } from '../../../policy/policy.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { StoredWaiter } from '../../../replica/replica.ts';
 import { machineCountOf } from '../../../ring/machines.ts';
@@ -29,10 +29,10 @@ import type { Timestamp } from '../../../rows/row.ts';
 import { TIMESTAMP_NONE } from '../../../rows/row.ts';
 import { writeFlushedUpTo } from '../../../wire/messages.ts';
 import type { FlushDone } from '../../api/api.ts';
+import type { NodeContext } from '../../context/context.ts';
+import { clockDoubtedError, deadlineError, observeTimestamp } from '../../context/context.ts';
 import type { Link } from '../../peers/links.ts';
-import type { NodeContext } from '../../shared/context.ts';
-import { clockDoubtedError, deadlineError, observeTimestamp } from '../../shared/context.ts';
-import { InFlightRequest } from '../../shared/in-flight-requests.ts';
+import { InFlightRequest } from '../../scheduling/in-flight-requests.ts';
 
 /** Returns true if the members that are down suffice to have acknowledged a write. */
 function mayMissWrites({ links, n }: NodeContext, wLeast: number): boolean {

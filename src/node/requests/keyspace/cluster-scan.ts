@@ -14,7 +14,7 @@
 import { assert } from '../../../base/assert.ts';
 import type { ByteString } from '../../../base/bytes.ts';
 import type { CodedError, ErrorCode } from '../../../base/errors.ts';
-import { quorumOf } from '../../../coordinator/policy.ts';
+import { quorumOf } from '../../../policy/policy.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { mayListAll } from '../../../replica/partition-readiness.ts';
 import { databaseOf, databaseSlot, slotOfCountPosition } from '../../../ring/databases.ts';
@@ -25,9 +25,9 @@ import { isDerivedTimestamp } from '../../../rows/siblings.ts';
 import type { ScanRow } from '../../../wire/messages.ts';
 import { writeCount, writeScan } from '../../../wire/messages.ts';
 import type { CountDone, ScanDone, ScanEntry } from '../../api/api.ts';
-import type { NodeContext } from '../../shared/context.ts';
-import { deadlineError, quorumError } from '../../shared/context.ts';
-import { InFlightRequest } from '../../shared/in-flight-requests.ts';
+import type { NodeContext } from '../../context/context.ts';
+import { deadlineError, quorumError } from '../../context/context.ts';
+import { InFlightRequest } from '../../scheduling/in-flight-requests.ts';
 import type { LocalScans } from './local-scans.ts';
 
 const hashSpan = 0x1_0000_0000;

@@ -5,11 +5,11 @@
 
 import type { ByteString } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
-import type { Policy } from '../../../coordinator/policy.ts';
+import type { Policy } from '../../../policy/policy.ts';
 import { SLOT_COUNT } from '../../../ring/slots.ts';
 import type { CountDone, FlushDone, RequestOptions, ScanDone } from '../../api/api.ts';
-import type { NodeContext } from '../../shared/context.ts';
-import { backgroundConcurrency } from '../../shared/in-flight-requests.ts';
+import type { NodeContext } from '../../context/context.ts';
+import { backgroundConcurrency } from '../../scheduling/in-flight-requests.ts';
 import type { Admission } from '../admission.ts';
 import { flushWOf, type Policies } from '../policies.ts';
 import type { Requests } from '../requests.ts';

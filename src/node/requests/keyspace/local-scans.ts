@@ -25,7 +25,7 @@ import {
 import { isSiblingsRow, liveVersions, visibleKind } from '../../../rows/siblings.ts';
 import type { ScanRow } from '../../../wire/messages.ts';
 import type { CountDone } from '../../api/api.ts';
-import type { GroupsApi } from '../../shared/groups.ts';
+import type { GroupsApi } from '../../interfaces/groups.ts';
 import { CACHED_ROWS_MAX, type Pass, type ScannedRow, SlotOrder, scanPositionOf } from './slot-order.ts';
 
 const hashSpan = 0x1_0000_0000;

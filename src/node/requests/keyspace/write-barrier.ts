@@ -8,8 +8,8 @@
 
 import type { NodeId } from '../../../ports/transport.ts';
 import { writeCount } from '../../../wire/messages.ts';
-import type { NodeContext } from '../../shared/context.ts';
-import { InFlightRequest } from '../../shared/in-flight-requests.ts';
+import type { NodeContext } from '../../context/context.ts';
+import { InFlightRequest } from '../../scheduling/in-flight-requests.ts';
 
 export class WriteBarrier extends InFlightRequest {
   readonly #context: NodeContext;

@@ -18,23 +18,23 @@
 
 import { assert } from '../../../base/assert.ts';
 import { CodedError, type ErrorCode } from '../../../base/errors.ts';
-import { hedgeDelayMs } from '../../../coordinator/hedge.ts';
-import {
-  hasSameReplicaSets,
-  type Plan,
-  policyIn,
-  reachableNodes,
-  secondReplicaSetOf,
-} from '../../../coordinator/plan.ts';
 import {
   hasStrictQuorumOverlap,
   holdersNeeded,
   type Policy,
   quorumOf,
   readQuorumOf,
-} from '../../../coordinator/policy.ts';
-import { ReadCore } from '../../../coordinator/read-core.ts';
+} from '../../../policy/policy.ts';
 import type { NodeId } from '../../../ports/transport.ts';
+import { hedgeDelayMs } from '../../../quorum/hedge.ts';
+import {
+  hasSameReplicaSets,
+  type Plan,
+  policyIn,
+  reachableNodes,
+  secondReplicaSetOf,
+} from '../../../quorum/plan.ts';
+import { ReadCore } from '../../../quorum/read-core.ts';
 import { horizonOfRow, mergeReadRepair } from '../../../replica/read-repair-write.ts';
 import type { ReadWaiter } from '../../../replica/replica.ts';
 import { databaseOf } from '../../../ring/databases.ts';
@@ -54,7 +54,6 @@ import {
   writeReadRepair,
   writeWrite,
 } from '../../../wire/messages.ts';
-import type { Link } from '../../peers/links.ts';
 import {
   deadlineError,
   isTooFarAhead,
@@ -63,8 +62,9 @@ import {
   observeTimestamp,
   quorumError,
   timestampNow,
-} from '../../shared/context.ts';
-import { InFlightRequest } from '../../shared/in-flight-requests.ts';
+} from '../../context/context.ts';
+import type { Link } from '../../peers/links.ts';
+import { InFlightRequest } from '../../scheduling/in-flight-requests.ts';
 
 /** Receives the reconciled row, live or not, and its timestamp. The row is undefined if there is none. */
 export type QuorumReadDone = (

@@ -22,19 +22,19 @@
 import type { ByteWriter } from '../../../base/bytes.ts';
 import { CodedError, type ErrorCode } from '../../../base/errors.ts';
 import type { CausalContext } from '../../../causality/version-set.ts';
-import { AcknowledgementTracker } from '../../../coordinator/acknowledgement-tracker.ts';
-import type { Plan } from '../../../coordinator/plan.ts';
+import type { Policy } from '../../../policy/policy.ts';
+import { hasStrictQuorumOverlap, quorumOf } from '../../../policy/policy.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import { AcknowledgementTracker } from '../../../quorum/acknowledgement-tracker.ts';
+import type { Plan } from '../../../quorum/plan.ts';
 import {
   hasSameReplicaSets,
   policyIn,
   reachableNodes,
   reachableOthers,
   secondReplicaSetOf,
-} from '../../../coordinator/plan.ts';
-import type { Policy } from '../../../coordinator/policy.ts';
-import { hasStrictQuorumOverlap, quorumOf } from '../../../coordinator/policy.ts';
-import type { WriteState } from '../../../coordinator/write-core.ts';
-import type { NodeId } from '../../../ports/transport.ts';
+} from '../../../quorum/plan.ts';
+import type { WriteState } from '../../../quorum/write-core.ts';
 import type { StoredWaiter } from '../../../replica/replica.ts';
 import type { RowKey } from '../../../rows/key.ts';
 import { rowKeySlot } from '../../../rows/key.ts';
@@ -44,16 +44,16 @@ import { isSiblingsRow } from '../../../rows/siblings.ts';
 import { writeHint } from '../../../wire/hint-messages.ts';
 import { writeOver, writeWrite } from '../../../wire/messages.ts';
 import type { WriteDone, WriteProgress } from '../../api/api.ts';
-import type { NodeContext } from '../../shared/context.ts';
+import type { NodeContext } from '../../context/context.ts';
 import {
   clockDoubtedError,
   clockSetBackMs,
   deadlineError,
   isTooFarAhead,
   quorumError,
-} from '../../shared/context.ts';
-import { InFlightRequest } from '../../shared/in-flight-requests.ts';
-import { hintMissedRow } from '../../shared/missed-rows.ts';
+} from '../../context/context.ts';
+import { InFlightRequest } from '../../scheduling/in-flight-requests.ts';
+import { hintMissedRow } from '../missed-rows.ts';
 import type { QuorumReadDone } from './quorum-read.ts';
 import { QuorumRead } from './quorum-read.ts';
 import { vectorPruner } from './vector-pruning.ts';

@@ -8,9 +8,9 @@
 
 import type { ByteReader } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
-import { hedgeDelayMs } from '../../../coordinator/hedge.ts';
-import { hasStrictQuorumOverlap, holdersNeeded, type Policy } from '../../../coordinator/policy.ts';
+import { hasStrictQuorumOverlap, holdersNeeded, type Policy } from '../../../policy/policy.ts';
 import type { NodeId } from '../../../ports/transport.ts';
+import { hedgeDelayMs } from '../../../quorum/hedge.ts';
 import { isRowKey, type RowKey, rowKeySlot } from '../../../rows/key.ts';
 import {
   compareTimestamps,
@@ -22,10 +22,10 @@ import {
 } from '../../../rows/row.ts';
 import { FAMILY_READ_BATCHES, markLane, writeFamilyHeader } from '../../../wire/messages.ts';
 import { READ_BATCH, READ_BATCH_KEYS_MAX, READ_BATCH_REPLY } from '../../../wire/read-batch-messages.ts';
+import { deadlineError, type NodeContext } from '../../context/context.ts';
 import type { FamilyHandler } from '../../peers/handler.ts';
 import type { Link } from '../../peers/links.ts';
-import { deadlineError, type NodeContext } from '../../shared/context.ts';
-import { InFlightRequest } from '../../shared/in-flight-requests.ts';
+import { InFlightRequest } from '../../scheduling/in-flight-requests.ts';
 import { QuorumRead, type QuorumReadDone, type ReadRequest } from './quorum-read.ts';
 
 /** Reads share a deadline only if their own are this close, in milliseconds. */

@@ -9,7 +9,7 @@ import { covers, withHorizon } from '../../../causality/version-set.ts';
 import type { Prune } from '../../../rows/collection.ts';
 import { type RowKey, rowKeySlot } from '../../../rows/key.ts';
 import { type RowVersions, versionsOfRow } from '../../../rows/siblings.ts';
-import type { NodeContext } from '../../shared/context.ts';
+import type { NodeContext } from '../../context/context.ts';
 
 /** Vectors up to this length are not pruned, which covers clusters with stable membership. */
 const vectorEntriesKept = 8;

@@ -1,0 +1,263 @@
+/**
+ * The clients that are blocked on keys (BLPOP, XREAD and similar), queued in order of arrival at this node.
+ *
+ * Writers do not hand elements to blocked clients. Instead the client at the head of a queue retries its pop
+ * as a non-blocking command: on arrival, and whenever any node announces a change of the key. After a success
+ * the next client tries, and each further success wakes two more. So a burst of elements is consumed in a few
+ * round trips, and a single element causes no thundering herd. Notifications may be lost, so each key is also
+ * retried about once a second, and when a node fails, returns, joins or leaves.
+ *
+ * A key has one queue for each kind of request: that one client found no list says nothing about a client
+ * that waits for a sorted set.
+ */
+
+import type { ByteString } from '../../base/bytes.ts';
+import type { NodeApi } from '../../node/api/api.ts';
+import { type Message, type Subscriber, TOPIC_NODES, topicOfKey } from '../../node/api/pubsub.ts';
+import type { ServerContext } from '../server/server-context.ts';
+import type { Session } from '../session/session.ts';
+
+/** The interval at which a key is retried without a notification, in milliseconds. */
+const retryMs = 1000;
+/** The most queues retried in one interval. With more queues, each is retried less often. */
+const retriesMax = 500;
+
+/** A blocked command. */
+export interface Waiter {
+  readonly session: Session;
+  readonly keys: readonly ByteString[];
+  /**
+   * Identifies the request: if one waiter finds nothing at a key, so would every waiter with the same
+   * `queueKey`.
+   */
+  readonly queueKey: string;
+  /** Monotonic milliseconds; Infinity for never. */
+  readonly deadline: number;
+  /**
+   * Tries the keys in order. `done` receives a function that sends the reply, or undefined if nothing was
+   * found.
+   */
+  attempt(done: (answer: (() => void) | undefined) => void): void;
+  /**
+   * Sends the timeout reply.
+   * @param isError send an error instead, for CLIENT UNBLOCK … ERROR
+   */
+  giveUp(isError: boolean): void;
+}
+
+interface WaitEntry {
+  readonly waiter: Waiter;
+  /** The topics on which changes of its keys are announced. */
+  readonly topics: readonly ByteString[];
+  isTrying: boolean;
+  /** A notification arrived during the attempt, which may have missed that change. */
+  isNotified: boolean;
+  /** The attempt was triggered by the departure of the waiter ahead. */
+  isSuccessor: boolean;
+  /** Set once the wait has ended, by timeout or with an error. */
+  end: 'nothing' | 'error' | undefined;
+}
+
+/** The waiters of one key. */
+interface KeyWaiters {
+  /** By `Waiter.queueKey`. No queue is empty. */
+  readonly queues: Map<string, Set<WaitEntry>>;
+  /** Whether this node is subscribed to changes of the key. */
+  subscribed: 'no' | 'soon' | 'yes';
+}
+
+export class BlockedClients implements Subscriber {
+  readonly #node: Pick<NodeApi, 'pubsub' | 'monotonic'>;
+  readonly #server: Pick<ServerContext, 'poll'>;
+  readonly #byTopic: Map<ByteString, KeyWaiters> = new Map();
+  readonly #entries: Set<WaitEntry> = new Set();
+  #isPolling = false;
+  /** The monotonic time of the next deadline or periodic retry. */
+  #pollAt = 0;
+  #retryAt = 0;
+  /** `pubsub.viewChanges` at the last periodic retry. */
+  #viewChanges = 0;
+
+  constructor(node: Pick<NodeApi, 'pubsub' | 'monotonic'>, server: Pick<ServerContext, 'poll'>) {
+    this.#node = node;
+    this.#server = server;
+  }
+
+  enter(waiter: Waiter): void {
+    const topics = [...new Set(waiter.keys.map(topicOfKey))];
+    const entry: WaitEntry = {
+      waiter,
+      topics,
+      isTrying: false,
+      isNotified: false,
+      isSuccessor: false,
+      end: undefined,
+    };
+    const { session, deadline, queueKey } = waiter;
+    session.blocked = true;
+    session.unblock = (isError) => this.#end(entry, isError ? 'error' : 'nothing');
+    this.#entries.add(entry);
+    let isFirst = false;
+    for (const name of topics) {
+      const waiters: KeyWaiters = this.#byTopic.get(name) ?? { queues: new Map(), subscribed: 'no' };
+      this.#byTopic.set(name, waiters);
+      const queue = waiters.queues.get(queueKey) ?? new Set();
+      waiters.queues.set(queueKey, queue.add(entry));
+      if (queue.size === 1) isFirst = true;
+    }
+    this.#pollAt = Math.min(this.#pollAt, deadline);
+    if (!this.#isPolling) {
+      this.#isPolling = true;
+      this.#viewChanges = this.#node.pubsub.viewChanges;
+      this.#retryAt = this.#node.monotonic() + retryMs;
+      this.#pollAt = Math.min(this.#retryAt, deadline);
+      this.#server.poll(() => this.#poll());
+    }
+    if (isFirst) this.#try(entry);
+  }
+
+  /** Handles the notification that a key has changed. */
+  take({ name }: Message): void {
+    this.#wakeHeads([name]);
+  }
+
+  /** Wakes the head of each queue of these keys. */
+  #wakeHeads(topics: readonly ByteString[]): void {
+    const queues = topics.flatMap((name) => [...(this.#byTopic.get(name)?.queues.values() ?? [])]);
+    this.#wake(queues, 1, true);
+  }
+
+  /** Wakes `count` waiters in each queue that a waiter has left. */
+  #wakeNext({ topics, waiter }: WaitEntry, count: number): void {
+    const queues = topics.map((name) => this.#byTopic.get(name)?.queues.get(waiter.queueKey) ?? []);
+    this.#wake(queues, count, false);
+  }
+
+  /**
+   * Wakes the first `count` waiters of each queue.
+   * @param isKeyChange if true, a waiter with an attempt in flight tries again, because it may have read
+   *   stale data; if false, it is skipped
+   */
+  #wake(queues: readonly Iterable<WaitEntry>[], count: number, isKeyChange: boolean): void {
+    const woken = new Set<WaitEntry>();
+    for (const queue of queues) {
+      let remaining = count;
+      for (const entry of queue) {
+        if (remaining === 0) break;
+        if (entry.isTrying && !isKeyChange) continue;
+        woken.add(entry);
+        remaining--;
+      }
+    }
+    for (const entry of woken) {
+      if (entry.isTrying) entry.isNotified = true;
+      else {
+        entry.isSuccessor = !isKeyChange;
+        this.#try(entry);
+      }
+    }
+  }
+
+  #try(entry: WaitEntry): void {
+    const { waiter } = entry;
+    // Waking another waiter may have removed this one.
+    if (!this.#entries.has(entry)) return;
+    if (waiter.session.closed) {
+      this.#end(entry, 'nothing');
+      this.#wakeNext(entry, 1);
+      return;
+    }
+    entry.isTrying = true;
+    entry.isNotified = false;
+    waiter.attempt((answer) => {
+      entry.isTrying = false;
+      if (answer !== undefined) {
+        this.#remove(entry);
+        answer();
+        this.#wakeNext(entry, entry.isSuccessor ? 2 : 1);
+      } else if (entry.end !== undefined) this.#end(entry, entry.end);
+      else if (entry.isNotified) this.#try(entry);
+      else this.#subscribe(entry);
+    });
+  }
+
+  /**
+   * Subscribes to the waiter's keys, and then retries, because changes before the subscription were not
+   * announced.
+   */
+  #subscribe({ topics }: WaitEntry): void {
+    const unsubscribed = topics.filter((name) => this.#byTopic.get(name)?.subscribed === 'no');
+    if (unsubscribed.length === 0) return;
+    const keyWaiters = unsubscribed.map((name) => this.#byTopic.get(name)!);
+    for (const waiters of keyWaiters) waiters.subscribed = 'soon';
+    this.#node.pubsub.subscribe(TOPIC_NODES, unsubscribed, this, (error) => {
+      for (const waiters of keyWaiters) waiters.subscribed = error === undefined ? 'yes' : 'no';
+      if (error === undefined) this.#wakeHeads(unsubscribed);
+    });
+  }
+
+  /**
+   * Ends a wait. If an attempt is in flight the reply is deferred, because the attempt may have popped an
+   * element.
+   */
+  #end(entry: WaitEntry, end: 'nothing' | 'error'): void {
+    entry.end = end;
+    if (entry.isTrying) return;
+    this.#remove(entry);
+    entry.waiter.giveUp(end === 'error');
+  }
+
+  #remove(entry: WaitEntry): void {
+    const { session, queueKey } = entry.waiter;
+    this.#entries.delete(entry);
+    session.blocked = false;
+    session.unblock = undefined;
+    for (const name of entry.topics) {
+      const queues = this.#byTopic.get(name)?.queues;
+      const queue = queues?.get(queueKey);
+      if (queue?.delete(entry) && queue.size === 0) queues!.delete(queueKey);
+    }
+  }
+
+  /** Ends expired waits and runs the periodic retry. Returns true when polling can stop. */
+  #poll(): boolean {
+    const now = this.#node.monotonic();
+    if (this.#viewChanges !== this.#node.pubsub.viewChanges) this.#retryAt = now;
+    else if (now < this.#pollAt) return false;
+    for (const entry of this.#entries) {
+      const { session, deadline } = entry.waiter;
+      if (session.closed || now >= deadline) this.#end(entry, 'nothing');
+    }
+    if (now >= this.#retryAt) this.#retry(now);
+    this.#pollAt = this.#retryAt;
+    for (const { waiter, end } of this.#entries) {
+      if (end === undefined) this.#pollAt = Math.min(this.#pollAt, waiter.deadline);
+    }
+    this.#isPolling = this.#byTopic.size > 0;
+    return !this.#isPolling;
+  }
+
+  /** Retries the least recently tried keys, and drops the keys that have no waiters. */
+  #retry(now: number): void {
+    this.#retryAt = now + retryMs;
+    this.#viewChanges = this.#node.pubsub.viewChanges;
+    const topics: ByteString[] = [];
+    let tries = 0;
+    for (const [name, waiters] of this.#byTopic) {
+      if (waiters.queues.size > 0) {
+        if (tries < retriesMax) topics.push(name);
+        tries += waiters.queues.size;
+      } else if (waiters.subscribed !== 'soon') {
+        this.#byTopic.delete(name);
+        if (waiters.subscribed === 'yes') this.#node.pubsub.unsubscribe(TOPIC_NODES, [name], this);
+      }
+    }
+    for (const name of topics) {
+      // Move the key to the back, for round-robin order.
+      const waiters = this.#byTopic.get(name)!;
+      this.#byTopic.delete(name);
+      this.#byTopic.set(name, waiters);
+    }
+    this.#wakeHeads(topics);
+  }
+}

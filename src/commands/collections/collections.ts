@@ -1,0 +1,234 @@
+/**
+ * Builds handlers for commands on collections. Such a command is a function of the collections at its keys. A
+ * read-only command runs on the result of a read. A write runs at the slot's coordinator as a
+ * single-command transaction, and may be executed again on newer data.
+ */
+
+import type { ByteString } from '../../base/bytes.ts';
+import type { CodedError } from '../../base/errors.ts';
+import { isSteps, type Steps, type Stepwise } from '../../base/steps.ts';
+import type { CollectionDone } from '../../node/api/api.ts';
+import type { RespValue } from '../../resp/value.ts';
+import type { Collection } from '../../rows/collection.ts';
+import type { Values } from '../../rows/values.ts';
+import { refuse } from '../arguments.ts';
+import { CommandError, crossSlotError, errorReply } from '../error-replies.ts';
+import { areInOneSlot, maySpanSlots } from '../execution/key-groups.ts';
+import { ERROR_WRONG_TYPE, gather } from '../execution/node-requests.ts';
+import type { Call, Handler } from '../table/command.ts';
+import { executeBatch, executeUpdate } from '../transactions/commands.ts';
+import { type CollectionBefore, emitCollectionEvents } from './collection-events.ts';
+import { replyAfterSteps } from './long-commands.ts';
+
+/**
+ * The body of a command. If it throws a `CommandError`, its changes are rolled back. If its work grows with the size
+ * of a collection, it returns steps.
+ * @param collections one for each key of the call, in order
+ */
+export type CollectionRun = (call: Call, ...collections: readonly Collection[]) => Stepwise<RespValue>;
+
+const errorCrossSlot = crossSlotError('this command');
+
+/** Collections are passed as function arguments, so the stack limits their number. */
+const keysMax = 20_000;
+const errorManyKeys = errorReply(
+  `ERR a command on collections may name at most ${keysMax} keys; nothing was done`,
+);
+
+/** Rejects a command with too many keys. */
+export function checkKeyCount({ keys }: Call): void {
+  if (keys.length > keysMax) refuse(errorManyKeys);
+}
+
+const duplicatesMax = 16;
+const errorDuplicates = errorReply(
+  `ERR this command may name a key at most ${duplicatesMax} times; nothing was done`,
+);
+
+/**
+ * Rejects a command that names one key too often. Used where every occurrence is traversed, so that a short
+ * command cannot block the node for minutes.
+ */
+export function checkDuplicateKeys({ keys }: Call): void {
+  if (keys.length <= duplicatesMax) return;
+  for (const same of Map.groupBy(keys, (key) => key).values())
+    if (same.length > duplicatesMax) refuse(errorDuplicates);
+}
+
+/** Throws WRONGTYPE unless the key is missing or has the expected type. */
+export function expectKind({ kind }: Pick<Collection, 'kind'>, expected: number): void {
+  if (kind !== 0 && kind !== expected) refuse(ERROR_WRONG_TYPE);
+}
+
+/** Like `expectKind`, and makes the first write to a missing key create a collection of this type. */
+export function expectWritable(collection: Collection, kind: number): void {
+  expectKind(collection, kind);
+  collection.kindNew = kind;
+}
+
+/** Returns the handler of a read-only command on collections of one type. */
+export function reading(kind: number, run: CollectionRun): Handler {
+  return readingAny((call, ...collections) => {
+    for (const collection of collections) expectKind(collection, kind);
+    return run(call, ...collections);
+  });
+}
+
+/**
+ * Like `reading`, for a single-key command that needs only `Values` and never throws.
+ * @param runInParts used instead of `run` for a large collection
+ */
+export function readingValues(
+  kind: number,
+  run: (call: Call, values: Values) => RespValue,
+  runInParts: (call: Call, collection: Collection) => Stepwise<RespValue> = run,
+): Handler {
+  const ofCollection = reading(kind, (call, collection) =>
+    (collection!.hasParts ? runInParts : run)(call, collection!),
+  );
+  return (call) => {
+    const { data, key, requestOptions } = call;
+    if (data.readValues === undefined || isBeforeWrite(call)) {
+      ofCollection(call);
+      return;
+    }
+    data.readValues(key, requestOptions, (error, values) => {
+      if (values === undefined) call.fail(error!);
+      else if (values.isClosed) executeBatch([call]);
+      else {
+        countLookup(call, key, values.kind);
+        call.reply(values.kind === 0 || values.kind === kind ? run(call, values) : ERROR_WRONG_TYPE);
+      }
+    });
+  };
+}
+
+function countLookup({ context: { statistics }, data }: Call, key: ByteString, kind: number): void {
+  if (kind !== 0) statistics.keyspaceHits++;
+  else {
+    statistics.keyspaceMisses++;
+    data.notifyKeyspaceEvent(key, 'keymiss');
+  }
+}
+
+/**
+ * Like `reading`, for keys of any type. A command on a large collection is sent to the slot's coordinator,
+ * which has its contents.
+ */
+export function readingAny(run: CollectionRun): Handler {
+  return (call) => {
+    if (isBeforeWrite(call)) {
+      executeBatch([call]);
+      return;
+    }
+    withCollections(call, areInOneSlot(call.keys), (collections) => {
+      if (collections.some(({ isClosed }) => isClosed)) {
+        executeBatch([call]);
+        return;
+      }
+      for (const [at, { kind }] of collections.entries()) countLookup(call, call.keys[at]!, kind);
+      runAndReply(call, collections, run);
+    });
+  };
+}
+
+/** Returns true if a read should run as a transaction, which takes one request however large its collection is. */
+function isBeforeWrite(call: Call): boolean {
+  return call.keys.length === 1 && call.session.pipeline.isBeforeWrite(call);
+}
+
+/**
+ * Returns the handler of a command that modifies collections of one type. The first write to a missing key
+ * creates the collection.
+ */
+export function writing(kind: number, run: CollectionRun): Handler {
+  return writingAny((call, ...collections) => {
+    for (const collection of collections) expectWritable(collection, kind);
+    return run(call, ...collections);
+  });
+}
+
+/** Like `writing`, for keys of any type. */
+export function writingAny(run: CollectionRun): Handler {
+  return (call) => {
+    // A call without keys is invalid; it runs locally to produce its error.
+    if (call.isInTransaction || call.keys.length === 0) {
+      withCollections(call, false, (collections) => runAndReply(call, collections, run));
+      return;
+    }
+    checkKeyCount(call);
+    if (!areInOneSlot(call.keys) && !maySpanSlots(call)) refuse(errorCrossSlot);
+    executeUpdate(call);
+  };
+}
+
+function runAndReply(call: Call, collections: readonly Collection[], run: CollectionRun): void {
+  const before = collections.map(({ kind, changes }) => ({ kind, changes }));
+  let reply: Stepwise<RespValue>;
+  try {
+    reply = run(call, ...collections);
+  } catch (error) {
+    reply = rolledBack(collections, before, error);
+  }
+  if (isSteps(reply)) replyAfterSteps(call, completed(call, collections, before, reply));
+  else {
+    emitCollectionEvents(call, collections, before);
+    call.reply(reply);
+  }
+}
+
+function* completed(
+  call: Call,
+  collections: readonly Collection[],
+  before: readonly CollectionBefore[],
+  steps: Steps<RespValue>,
+): Steps<RespValue> {
+  let reply: RespValue;
+  try {
+    reply = yield* steps;
+  } catch (error) {
+    reply = rolledBack(collections, before, error);
+  }
+  emitCollectionEvents(call, collections, before);
+  return reply;
+}
+
+/** Rolls back a command that threw. Returns the reply of a `CommandError`, and rethrows anything else. */
+function rolledBack(
+  collections: readonly Collection[],
+  before: readonly CollectionBefore[],
+  error: unknown,
+): RespValue {
+  for (const [at, collection] of collections.entries()) collection.rollBack(before[at]!.changes);
+  if (!(error instanceof CommandError)) throw error;
+  return error.reply;
+}
+
+function withCollections(
+  call: Call,
+  mayBeClosed: boolean,
+  then: (collections: readonly Collection[]) => void,
+): void {
+  const { data, requestOptions, keys } = call;
+  checkKeyCount(call);
+  if (keys.length === 1) {
+    const found: CollectionDone = (error, one) => {
+      if (call.replied) return;
+      if (one === undefined) call.fail(error!);
+      else then([one]);
+    };
+    data.readCollection(call.key, requestOptions, found, mayBeClosed);
+    return;
+  }
+  const readKey = (
+    key: string,
+    _: number,
+    done: (error: CodedError | undefined, found: Collection) => void,
+  ): void => data.readCollection(key, requestOptions, (error, found) => done(error, found!), mayBeClosed);
+  // Read each key once, because a read may copy the whole collection.
+  const distinct = [...new Set(keys)];
+  gather<Collection>(call, distinct, readKey, (found) => {
+    const byKey = new Map(distinct.map((key, at) => [key, found[at]!]));
+    then(keys.map((key) => byKey.get(key)!));
+  });
+}

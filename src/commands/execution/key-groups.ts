@@ -1,0 +1,163 @@
+/**
+ * Groups a command's keys into sets that one transaction can access: keys of one slot, with linearizable keys apart from
+ * those under SIBLINGS, and in a cluster with sites from all others. In the mode `atomic`, one transaction can also access any keys of
+ * database 0 (`maySpanSlots`).
+ */
+
+import type { ByteString } from '../../base/bytes.ts';
+import type { CodedError } from '../../base/errors.ts';
+import type { RequestOptions } from '../../node/api/api.ts';
+import { isLinearizablePolicy, type Policy } from '../../policy/policy.ts';
+import { databaseOf } from '../../ring/databases.ts';
+import { SLOT_COUNT, slotOf } from '../../ring/slots.ts';
+import { GROUP_MIXED, GROUP_NONE, GROUP_SPLIT, GROUP_WIDE } from '../session/pipeline-order.ts';
+import type { Call } from '../table/command.ts';
+
+/**
+ * The most keys that MGET, MSET and similar commands pass to one transaction. A node is single-threaded, so a
+ * transaction delays all other requests.
+ */
+export const GROUP_KEYS_MAX = 5000;
+
+export function areInOneSlot(keys: readonly ByteString[]): boolean {
+  if (keys.length < 2) return true;
+  const slot = slotOf(keys[0]!);
+  return keys.every((key) => slotOf(key) === slot);
+}
+
+/** Returns the key's policy, with the overrides of `DURE.WITH` or `DURE.CONSISTENCY` applied. */
+export function policyOf({ node, requestOptions: { policy } }: Call, key: ByteString): Policy {
+  const own = node.policyOf(key);
+  return policy === undefined ? own : { ...own, ...policy };
+}
+
+function hasLinearizablePolicy(call: Call, key: ByteString): boolean {
+  return isLinearizablePolicy(policyOf(call, key), call.node.table.siteListLength);
+}
+
+/** Returns true if a log orders all reads and writes of the key, at least while it has a majority. */
+export function isOrdered({ node, requestOptions }: Call, key: ByteString): boolean {
+  return node.groupOf(key, requestOptions) !== GROUP_NONE;
+}
+
+/**
+ * Returns true if a command must be atomic for this key, even if that makes it fail.
+ * @param error the failure of its transaction, if it has tried one
+ */
+export function needsAtomicity(call: Call, key: ByteString, error?: CodedError): boolean {
+  return hasLinearizablePolicy(call, key) || (error?.code !== 'quorum-unreachable' && isOrdered(call, key));
+}
+
+/** Returns `Footprint.group` for a call with keys. */
+export function groupOfCall(call: Call): number {
+  const { node, keys, requestOptions } = call;
+  const first = node.groupOf(keys[0]!, requestOptions);
+  let isOne = true;
+  for (let at = 1; at < keys.length; at++) {
+    const group = node.groupOf(keys[at]!, requestOptions);
+    if (group === first) continue;
+    if (group === GROUP_NONE || first === GROUP_NONE) return GROUP_MIXED;
+    isOne = false;
+  }
+  if (isOne) return first;
+  return maySpanSlots(call) ? GROUP_WIDE : GROUP_SPLIT;
+}
+
+/** Returns a function whose result differs for two of these keys that no transaction in one slot may share. */
+function classifierOf(call: Call, keys: readonly ByteString[]): (key: ByteString) => number {
+  const { sites, members } = call.node.table;
+  const isLinearizable = (key: ByteString): boolean => members.length > 1 && hasLinearizablePolicy(call, key);
+  if (sites.length === 0) {
+    if (!keys.some(isLinearizable)) return () => 0;
+    return (key) => (policyOf(call, key).conflicts === 'siblings' ? 0 : 1);
+  }
+  return (key) => {
+    if (isLinearizable(key)) return 1;
+    const { home } = call.node.policyOf(key);
+    return home === undefined ? 0 : 3 + sites.findIndex(({ name }) => name === home);
+  };
+}
+
+function areOfOneClass(call: Call, keys: readonly ByteString[]): boolean {
+  if (keys.length < 2) return true;
+  const classOf = classifierOf(call, keys);
+  const first = classOf(keys[0]!);
+  return keys.every((key) => classOf(key) === first);
+}
+
+/** Returns true if a transaction over several slots may access these keys. Call it outside a transaction. */
+export function maySpanSlots(call: Call, keys: readonly ByteString[] = call.keys): boolean {
+  if (!call.node.mayCrossSlots) return false;
+  if (call.node.topology.hasSites && !areOfOneClass(call, keys)) return false;
+  return keys.every((key) => databaseOf(key) === 0 && policyOf(call, key).conflicts !== 'siblings');
+}
+
+/** Returns the options for a transaction of these commands, with `spansSlots` if it does. */
+export function withSpan(options: RequestOptions, commands: readonly Pick<Call, 'keys'>[]): RequestOptions {
+  if (commands.length === 1 && commands[0]!.keys.length < 2) return options;
+  return areInOneSlot(commands.flatMap(({ keys }) => keys)) ? options : { ...options, spansSlots: true };
+}
+
+/** Returns true if keys of two databases must not share a transaction even in one slot, because one may be lent. */
+export function mixesDatabases({ data }: Call, keys: readonly ByteString[]): boolean {
+  return data.mayCrossSlots && keys.some((key) => databaseOf(key) !== databaseOf(keys[0]!));
+}
+
+/**
+ * Returns true if a transaction over several slots wrote nothing for lack of a majority, and its keys are available
+ * without one. Its parts then run separately.
+ */
+export function lacksMajority(
+  call: Call,
+  keys: readonly ByteString[],
+  { code, outcome }: CodedError,
+): boolean {
+  if (code !== 'quorum-unreachable' || outcome === 'unknown') return false;
+  return !keys.some((key) => hasLinearizablePolicy(call, key));
+}
+
+/** Returns true if a transaction wrote nothing because it exceeds a size limit. */
+export function isTooLarge({ code, outcome }: CodedError): boolean {
+  return (code === 'invalid' || code === 'pair-too-large') && outcome !== 'unknown';
+}
+
+/** Returns true if one transaction in one slot can access all keys of a call. */
+export function isOneGroup(call: Call): boolean {
+  return areInOneSlot(call.keys) && areOfOneClass(call, call.keys);
+}
+
+/** Positions in `Call.keys`, ascending. */
+export interface KeyGroups {
+  /** Each has at least two keys. */
+  readonly groups: readonly (readonly number[])[];
+  readonly singles: readonly number[];
+}
+
+/**
+ * Divides the keys of a call into groups. In a cross-slot command, keys without a hash tag stay single: they
+ * share a slot by chance, and would make the command depend on that slot's coordinator.
+ * @param staysSingle selects keys that must not join a transaction
+ */
+export function groupsOf(call: Call, staysSingle?: (key: ByteString) => boolean): KeyGroups {
+  const { keys } = call;
+  const isOneSlot = areInOneSlot(keys);
+  const classOf = classifierOf(call, keys);
+  const byId: Map<number, number[]> = new Map();
+  const singles: number[] = [];
+  for (const [at, key] of keys.entries()) {
+    if ((!isOneSlot && !key.includes('{')) || staysSingle?.(key) === true) {
+      singles.push(at);
+      continue;
+    }
+    const id = (isOneSlot ? 0 : slotOf(key)) + classOf(key) * SLOT_COUNT;
+    const group = byId.get(id);
+    if (group === undefined) byId.set(id, [at]);
+    else group.push(at);
+  }
+  const groups: number[][] = [];
+  for (const group of byId.values()) {
+    if (group.length > 1) groups.push(group);
+    else singles.push(group[0]!);
+  }
+  return { groups, singles: groups.length === 0 ? singles : singles.sort((a, b) => a - b) };
+}

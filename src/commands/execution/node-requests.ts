@@ -1,0 +1,307 @@
+/**
+ * The node requests that most handlers share: read, write or update a key, or scatter requests over many keys
+ * and gather the results.
+ */
+
+import type { ByteString } from '../../base/bytes.ts';
+import { CodedError } from '../../base/errors.ts';
+import type { CollectionDone, RequestOptions, UpdateReply } from '../../node/api/api.ts';
+import { LARGE_BYTES } from '../../node/api/large-values.ts';
+import { ErrorReply, OK, type RespValue } from '../../resp/value.ts';
+import type { Collection } from '../../rows/collection.ts';
+import { KIND_STRING, type Row, type RowBody, rowKind, rowValue } from '../../rows/row.ts';
+import { CommandError, errorReply, replyOfError } from '../error-replies.ts';
+import { variantWith } from '../session/option-variants.ts';
+import { Call, type CallRunner, type Handler } from '../table/command.ts';
+import { type WriteCondition, writeIf } from './write-if.ts';
+
+export const ERROR_WRONG_TYPE: ErrorReply = errorReply(
+  'WRONGTYPE Operation against a key holding the wrong kind of value',
+);
+
+const smallOnlyOptions = variantWith({ isSmallOnly: true });
+const untouchedOptions = variantWith({ isUntouched: true });
+
+/**
+ * Reads the first key and passes its live row, or undefined, to `then`. Replies itself on an error. Large rows
+ * of a pipeline are read one at a time (`pipeline-order.ts`).
+ */
+export function readRow(
+  call: Call,
+  then: (row: Row | undefined) => void,
+  options: RequestOptions = call.requestOptions,
+): void {
+  const { statistics } = call.context;
+  const { pipeline } = call.session;
+  const mayDefer = pipeline.shouldDefer(call);
+  call.data.read(call.key, mayDefer ? smallOnlyOptions(options) : options, (error, row) => {
+    const isLarge = error?.code === 'pair-too-large' || (row !== undefined && row.length > LARGE_BYTES);
+    if (isLarge && call.stage !== 'waiting') pipeline.hasLargeRows = true;
+    if (isLarge && mayDefer) {
+      pipeline.defer(call, () => readRow(call, then, options));
+      return;
+    }
+    if (error !== undefined) {
+      call.fail(error);
+      return;
+    }
+    if (row === undefined) statistics.keyspaceMisses++;
+    else statistics.keyspaceHits++;
+    then(row);
+  });
+  if (!mayDefer && call.mode === 'read') call.sent();
+}
+
+/** Like `readRow`, for a string value. Replies WRONGTYPE for a key of another type. */
+export function readString(call: Call, then: (value: Uint8Array | undefined) => void): void {
+  const onRow = (row: Row | undefined): void => {
+    if (row === undefined) then(undefined);
+    else if (rowKind(row) !== KIND_STRING) call.reply(ERROR_WRONG_TYPE);
+    else then(rowValue(row));
+  };
+  readRow(call, onRow);
+}
+
+/**
+ * Reads a key and passes its string value, its collection or undefined to `then`.
+ * @param onLarge if given, is called instead for a large collection, which is then not transferred
+ */
+export function readContent(
+  call: Call,
+  then: (content: Uint8Array | Collection | undefined) => void,
+  key: ByteString = call.key,
+  onLarge?: () => void,
+  requestOptions: RequestOptions = call.requestOptions,
+): void {
+  const { data, context } = call;
+  call.readsAgain(true);
+  data.read(key, requestOptions, (error, row) => {
+    if (error !== undefined) call.fail(error);
+    else if (row === undefined) {
+      context.statistics.keyspaceMisses++;
+      then(undefined);
+    } else if (rowKind(row) === KIND_STRING) {
+      context.statistics.keyspaceHits++;
+      then(rowValue(row));
+    } else {
+      const found: CollectionDone = (failure, collection) => {
+        if (failure !== undefined) call.fail(failure);
+        else if (collection!.isClosed) onLarge!();
+        // The key changed type between the two reads.
+        else if (!collection!.isCollection) readContent(call, then, key, onLarge, requestOptions);
+        else {
+          context.statistics.keyspaceHits++;
+          then(collection);
+        }
+      };
+      call.readsAgain(true);
+      data.readCollection(key, requestOptions, found, onLarge !== undefined);
+    }
+  });
+}
+
+/** Writes the first key blindly, and replies OK. */
+export function writeBody(call: Call, body: RowBody, options: RequestOptions = call.requestOptions): void {
+  call.data.write(call.key, body, options, (error, progress) => {
+    if (error !== undefined) {
+      call.fail(error);
+      return;
+    }
+    if (progress !== undefined) call.session.recordWrite(progress);
+    call.reply(OK);
+  });
+  call.sent();
+}
+
+/** Checks the pair limit before any write, so that the command is not partially applied. */
+export function checkPairBytes(call: Call, bytes: number): void {
+  const { pairBytesMax } = call.data;
+  if (bytes <= pairBytesMax) return;
+  const message = `ERR key and value together are ${bytes} bytes, the limit is ${pairBytesMax}; nothing was written`;
+  throw new CommandError(errorReply(message));
+}
+
+/** Returns request options that suppress keyspace events, for one step of a command that emits its own. */
+export function silent({ requestOptions }: Call): RequestOptions {
+  return { ...requestOptions, isSilent: true };
+}
+
+/** Returns request options for a read that does not count as an access to the key. */
+export function untouched({ requestOptions }: Call): RequestOptions {
+  return untouchedOptions(requestOptions);
+}
+
+/**
+ * Runs a named transaction, routed by any key of the call.
+ * @param options defaults to the call's options
+ */
+export function updateKey(
+  call: Call,
+  key: ByteString,
+  operation: string,
+  args: readonly Uint8Array[],
+  done: (error: CodedError | undefined, reply: UpdateReply) => void,
+  options: RequestOptions = call.requestOptions,
+): void {
+  call.data.update(key, operation, args, options, (error, reply, progress) => {
+    if (progress !== undefined) call.session.recordWrite(progress);
+    done(error, reply);
+  });
+}
+
+/**
+ * Writes or deletes any key of the call if a condition holds.
+ * @param options defaults to the call's options
+ */
+export function writeKeyIf(
+  call: Call,
+  key: ByteString,
+  body: RowBody,
+  condition: WriteCondition,
+  done: (error: CodedError | undefined, isApplied: boolean) => void,
+  options: RequestOptions = call.requestOptions,
+): void {
+  writeIf(call.data, key, body, condition, options, (error, isApplied, progress) => {
+    if (progress !== undefined) call.session.recordWrite(progress);
+    done(error, isApplied);
+  });
+}
+
+/**
+ * Runs a handler on behalf of a call, and passes its reply to `done` instead of the client.
+ * @param own the command, arguments or keys, where they differ from those of the call. With `isPassedOn`, `done` does
+ *   not look inside the reply, so a long one stays encoded
+ */
+export function performWith(
+  call: Call,
+  handler: Handler,
+  done: (reply: RespValue) => void,
+  own: Partial<Pick<Call, 'command' | 'args' | 'keys'>> & { readonly isPassedOn?: boolean } = {},
+): void {
+  const { context, data, session } = call;
+  const { command = call.command, args = call.args, keys = call.keys } = own;
+  const finish = (finished: Call, reply: RespValue | undefined): void => {
+    finished.replied = true;
+    done(reply ?? null);
+  };
+  const longReplies = own.isPassedOn === true ? 'unchanged' : undefined;
+  const runner: CallRunner = { context, data, finish, longReplies, outer: call, run: () => {} };
+  const options = call.isOverridden ? call.requestOptions : undefined;
+  const inner = new Call(runner, session, command, args, keys, options, () => {});
+  try {
+    handler(inner);
+  } catch (error) {
+    if (inner.replied) throw error;
+    if (error instanceof CommandError) inner.reply(error.reply);
+    else if (error instanceof CodedError) inner.reply(replyOfError(error));
+    else throw error;
+  }
+}
+
+/**
+ * The most concurrent requests of one command, so that one client cannot exhaust the node's request limit.
+ */
+const partsMax = 256;
+/**
+ * The same for all commands of a node together, which backpressure counts as one each. Beyond it, a command keeps
+ * only `partsMin` in flight.
+ */
+const nodePartsMax = 512;
+const partsMin = 4;
+
+/**
+ * Runs `request` concurrently for each key, and passes the results to `then` in key order. After an error it
+ * starts no more requests, and replies with `errorOfParts`.
+ * @returns true if all requests have been made
+ */
+export function gather<T>(
+  call: Call,
+  keys: readonly ByteString[],
+  request: (key: ByteString, index: number, done: (error: CodedError | undefined, result: T) => void) => void,
+  then: (results: readonly T[]) => void,
+  inFlightMax: number = partsMax,
+): boolean {
+  const results: T[] = new Array(keys.length);
+  const errors: CodedError[] = [];
+  let begun = 0;
+  let ended = 0;
+  let beginning = false;
+  const { statistics } = call.context;
+  /** This command's share of `statistics.partsInFlight`. */
+  let counted = 0;
+  const begin = (): void => {
+    // A request may complete synchronously and re-enter here. The outer loop continues, so the stack does not
+    // grow.
+    if (beginning) return;
+    beginning = true;
+    const window = Math.min(
+      inFlightMax,
+      Math.max(partsMin, nodePartsMax - statistics.partsInFlight + counted),
+    );
+    while (begun < keys.length && begun - ended < window && errors.length === 0) {
+      const index = begun++;
+      call.readsAgain(false);
+      request(keys[index]!, index, (error, result) => {
+        if (error !== undefined) errors.push(error);
+        results[index] = result;
+        ended++;
+        begin();
+      });
+    }
+    beginning = false;
+    statistics.partsInFlight += begun - ended - counted;
+    counted = begun - ended;
+    if (ended < begun || call.replied) return;
+    // A read has applied nothing, however many of its parts succeeded.
+    if (errors.length > 0)
+      call.reply(errorOfParts(errors, call.mode === 'read' ? errors.length : ended, keys.length));
+    else if (ended === keys.length) then(results);
+  };
+  begin();
+  return begun === keys.length;
+}
+
+/** Bounds the memory of one multi-key read, which buffers all values before it replies. */
+const valuesBytesMax = 512 * 1024 * 1024;
+
+/** Returns the limit on the values of a read that replies with all of them. */
+export function replyValuesBytesMax({ session }: Call): number {
+  return Math.min(valuesBytesMax, session.link.replyBytesMax ?? valuesBytesMax);
+}
+
+export function tooManyValuesError(bytesMax: number): CodedError {
+  const message = `the values are more than ${bytesMax} bytes in total; request less data at a time`;
+  return new CodedError('invalid', 'none', message);
+}
+
+/** Like `gather`, for values or rows. Fails if they exceed `bytesMax` in total. */
+export function gatherValues<T extends Uint8Array | undefined>(
+  call: Call,
+  keys: readonly ByteString[],
+  request: Parameters<typeof gather<T>>[2],
+  then: (results: readonly T[]) => void,
+  bytesMax: number = valuesBytesMax,
+): boolean {
+  let bytes = 0;
+  const counting: typeof request = (key, index, done) =>
+    request(key, index, (error, value) => {
+      bytes += value?.length ?? 0;
+      done(bytes > bytesMax ? tooManyValuesError(bytesMax) : error, value);
+    });
+  return gather(call, keys, counting, then);
+}
+
+/**
+ * Returns the reply for a command of which some parts failed: their error if no part can have been applied,
+ * and otherwise `UNKNOWN`.
+ */
+export function errorOfParts(errors: readonly CodedError[], ended: number, partCount: number): ErrorReply {
+  const unknown = errors.find((error) => error.outcome === 'unknown');
+  const first = unknown ?? errors[0]!;
+  const applied = ended - errors.length;
+  if (first.outcome === 'none' || (unknown === undefined && applied === 0)) return replyOfError(first);
+  return new ErrorReply(
+    'UNKNOWN',
+    `${applied} of ${partCount} keys were applied, the others may or may not be: ${first.message}; read the keys to check`,
+  );
+}

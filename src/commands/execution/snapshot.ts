@@ -1,0 +1,136 @@
+/**
+ * Reads a consistent snapshot of several keys that one transaction can access.
+ *
+ * The command normally runs as a transaction at their coordinator, in the same queue as the transactions
+ * that change its keys. With R=1 a replica answers from its own rows instead: it stores a transaction in one
+ * write batch, so it holds all of it or none.
+ *
+ * If the transaction cannot run or fails, the keys are read one by one, so the command is as available as
+ * GET. For linearizable keys, and for other logged keys while they have a majority,
+ * that result counts only if their versions were the same before and after: a
+ * double collect (Afek et al. 1993).
+ */
+
+import { type ByteString, equalBytes } from '../../base/bytes.ts';
+import { CodedError } from '../../base/errors.ts';
+import { LARGE_BYTES, type ReadOptions } from '../../node/api/large-values.ts';
+import { ErrorReply, type RespValue } from '../../resp/value.ts';
+import { slotOf } from '../../ring/slots.ts';
+import type { Call, Handler } from '../table/command.ts';
+import { sendTransaction } from '../transactions/commands.ts';
+import {
+  areInOneSlot,
+  GROUP_KEYS_MAX,
+  isOneGroup,
+  isOrdered,
+  isTooLarge,
+  maySpanSlots,
+  needsAtomicity,
+  policyOf,
+} from './key-groups.ts';
+import { gather, performWith, silent } from './node-requests.ts';
+
+/** The most double collects before the command fails. */
+const attemptsMax = 4;
+const errorChanging = new CodedError(
+  'overloaded',
+  'none',
+  `the keys kept changing while they were read one by one, so there is no snapshot of them; name at most ${GROUP_KEYS_MAX} keys of one policy`,
+);
+
+/**
+ * Executes a read-only call whose keys are in one slot, or satisfy `maySpanSlots`.
+ * @param byKey the command's handler, which reads each key separately
+ */
+export function readSnapshot(call: Call, byKey: Handler): void {
+  const { keys, node } = call;
+  if (isLocalRead(call, keys)) byKey(call);
+  else if (keys.length > GROUP_KEYS_MAX || (areInOneSlot(keys) && !isOneGroup(call)))
+    readValidated(call, byKey);
+  else {
+    // A transaction does not report expiry times, and a client that caches the values must be notified when
+    // they expire.
+    if (call.session.tracking !== undefined) for (const key of keys) node.read(key, silent(call), () => {});
+    sendTransaction([call], (error, replies) => {
+      const [reply] = replies;
+      const isRefused = error !== undefined && error.code !== 'quorum-unreachable' && !isTooLarge(error);
+      if (isRefused && !areInOneSlot(keys)) call.fail(error);
+      else if (error !== undefined) readValidated(call, byKey, error);
+      else {
+        countLookups(call, reply!);
+        call.reply(reply!);
+      }
+    });
+  }
+}
+
+/** Returns true if a read of several slots is a snapshot. With R=1, the user has chosen the nearest rows instead. */
+export function readsSnapshotOfSlots(call: Call): boolean {
+  if (!maySpanSlots(call)) return false;
+  const isAlone = call.node.table.members.length === 1;
+  const needsQuorum = (key: ByteString): boolean =>
+    isAlone || call.node.replicas === 1 || policyOf(call, key).r > 1 || isOrdered(call, key);
+  return call.keys.some(needsQuorum);
+}
+
+/** Returns true if this node reads all keys synchronously from its own rows, so that no write can come between them. */
+export function isLocalRead(call: Call, keys: readonly ByteString[]): boolean {
+  const { node } = call;
+  const isAlone = node.table.members.length === 1;
+  // Reads of large rows take turns, so only the first would be synchronous.
+  const options: ReadOptions = { ...silent(call), isSmallOnly: true };
+  return keys.every((key) => {
+    if (!isAlone && (policyOf(call, key).r > 1 || isOrdered(call, key))) return false;
+    // Copies of hot keys differ in age.
+    if (!node.table.isReplica(slotOf(key), node.id)) return false;
+    let isAnswered = false;
+    node.read(key, options, (error, row) => {
+      isAnswered = error === undefined && (row?.length ?? 0) <= LARGE_BYTES;
+    });
+    return isAnswered;
+  });
+}
+
+/** Updates the keyspace statistics, which a transaction does not keep, from the reply of MGET or EXISTS. */
+function countLookups({ command, context: { statistics }, keys }: Call, reply: RespValue): void {
+  let hits: number;
+  if (command.fullName === 'mget' && Array.isArray(reply))
+    hits = reply.filter((value) => value !== null).length;
+  else if (command.spec.group === 'generic' && typeof reply === 'number') hits = reply;
+  else return;
+  statistics.keyspaceHits += hits;
+  statistics.keyspaceMisses += keys.length - hits;
+}
+
+/** Reads key by key, and retries until no key that `needsAtomicity` changed during the read. */
+function readValidated(call: Call, byKey: Handler, failure?: CodedError): void {
+  const validated = [...new Set(call.keys)].filter((key) => needsAtomicity(call, key, failure));
+  if (validated.length < 2) {
+    performWith(call, byKey, (reply) => call.reply(reply), { isPassedOn: true });
+    return;
+  }
+  const collect = (then: (contexts: readonly Uint8Array[]) => void): void => {
+    gather<Uint8Array>(
+      call,
+      validated,
+      (key, _, done) =>
+        call.data.readVersions(key, call.requestOptions, (error, read) =>
+          done(error, read?.context as Uint8Array),
+        ),
+      then,
+    );
+  };
+  const attempt = (before: readonly Uint8Array[], attemptsLeft: number): void =>
+    performWith(call, byKey, (reply) => {
+      if (reply instanceof ErrorReply) {
+        call.reply(reply);
+        return;
+      }
+      collect((after) => {
+        if (after.every((context, at) => equalBytes(context, before[at]!))) call.reply(reply);
+        else if (attemptsLeft > 1) attempt(after, attemptsLeft - 1);
+        else call.fail(errorChanging);
+      });
+    });
+  collect((before) => attempt(before, attemptsMax));
+}

@@ -1,0 +1,475 @@
+/**
+ * The types of the command layer: a command's metadata (`CommandSpec`), its prepared form (`Command`) and one
+ * invocation (`Call`).
+ *
+ * The metadata (name, arity, keys, arguments, complexity) is written once, in the metadata file of the
+ * command's folder. Lookup, validation, pipeline ordering, COMMAND, COMMAND DOCS and
+ * docs/reference/commands.md all derive from it. The behaviour is a handler, registered under the same name
+ * in `src/commands/handlers.ts`.
+ */
+
+import type { ByteString } from '../../base/bytes.ts';
+import { byteString } from '../../base/bytes.ts';
+import { CodedError } from '../../base/errors.ts';
+import type { Steps } from '../../base/steps.ts';
+import type { KeysApi, NodeApi, RequestOptions } from '../../node/api/api.ts';
+import { EVENTS_NEW } from '../../node/api/events.ts';
+import { decoded, inProtocol } from '../../resp/long-reply.ts';
+import { EncodedReply, type RespValue } from '../../resp/value.ts';
+import { slotOf } from '../../ring/slots.ts';
+import type { UserRegistry } from '../acl/user-registry.ts';
+import type { BlockedClients } from '../blocking/blocked-clients.ts';
+import { runsInOwnSite } from '../cluster/own-site.ts';
+import type { SentinelMasters } from '../cluster/sentinel-masters.ts';
+import { replyOfError } from '../error-replies.ts';
+import type { OutboxMessage } from '../execution/outbox.ts';
+import type { Statistics } from '../monitoring/statistics.ts';
+import type { ScriptsContext } from '../scripting/scripts-context.ts';
+import type { ServerContext } from '../server/server-context.ts';
+import {
+  type Footprint,
+  GROUP_NONE,
+  type KeyMode,
+  type SentStage,
+  type Stage,
+  type WriteRank,
+} from '../session/pipeline-order.ts';
+import type { Session } from '../session/session.ts';
+
+/**
+ * The positions of the keys among the arguments, as COMMAND INFO reports them. The command name is argument
+ * 0.
+ */
+export interface KeySpec {
+  readonly first: number;
+  /** A negative index counts from the end. */
+  readonly last: number;
+  readonly step: number;
+  /**
+   * The index of the `numkeys` argument. `first`, `last` and `step` are then 0, or describe one key before
+   * it.
+   */
+  readonly countAt?: number;
+  /** Keywords that introduce a second key, such as STORE in GEORADIUS. The last occurrence counts. */
+  readonly after?: { readonly words: readonly string[]; readonly from: number };
+  /**
+   * Only the first key has a fixed position; the others depend on its contents or may appear anywhere (SORT).
+   */
+  readonly isIncomplete?: true;
+  /** A keyword after which the first half of the arguments are keys, such as STREAMS in XREAD. */
+  readonly halfAfter?: { readonly word: string; readonly from: number };
+  /**
+   * The key flags of COMMAND INFO, such as `RW access update`. Keys that are used differently have one set
+   * each, separated by `; `.
+   */
+  readonly flags: string;
+}
+
+/** The metadata of a command or subcommand. */
+export interface CommandSpec {
+  /** Lower case. A subcommand omits the name of its container. */
+  readonly name: string;
+  /** The number of arguments, including the name. A negative arity is a minimum. */
+  readonly arity: number;
+  /** The flags of COMMAND INFO, as Redis names them, separated by spaces. */
+  readonly flags: string;
+  /**
+   * The tips of COMMAND INFO, separated by spaces; cluster clients route by them. The tip that sends a
+   * keyspace-wide command to all shards is omitted, because any node answers for the whole cluster.
+   */
+  readonly tips?: string;
+  readonly keys?: KeySpec;
+  /**
+   * Set if the arguments are channels: to publish to (the first argument only), to subscribe to, or patterns.
+   */
+  readonly channels?: 'publish' | 'subscribe' | 'pattern';
+  /** ACL categories without `@`, separated by spaces. */
+  readonly categories: string;
+  readonly group: string;
+  readonly since: string;
+  readonly summary: string;
+  readonly complexity: string;
+  /** The arguments in the notation of `syntax.ts`. */
+  readonly syntax: string;
+  /**
+   * How the command is ordered within a pipeline; see `pipeline-order.ts`. `plain-write` is a `write` with
+   * the minimum number of arguments, and an `update` with more. `after-writes` waits for all earlier writes.
+   * Omitted for a container.
+   */
+  readonly order?: KeyMode | 'plain-write' | 'after-writes' | 'free' | 'barrier';
+  /**
+   * The keyspace event for each collection that the command changes: a name, a function that returns one, or null for no event.
+   * Defaults to the command's name. The function is called only after a change, so its arguments are valid.
+   */
+  readonly event?: string | null | ((args: readonly Uint8Array[], keyIndex: number) => string);
+  /** How it differs from Redis, for docs/reference/commands.md. */
+  readonly differs?: string;
+  /** Why the command is unsupported. This is its only reply, and its entry in docs/reference/commands.md. */
+  readonly refusal?: string;
+  readonly subcommands?: readonly CommandSpec[];
+}
+
+/** The command table as handlers see it. Implemented in `command-lookup.ts`. */
+export interface CommandLookup {
+  /** Top-level commands. */
+  readonly commands: readonly Command[];
+  /** All commands and subcommands, by `index`. */
+  readonly all: readonly Command[];
+  /** Looks up a command by name, ignoring case. */
+  find(name: Uint8Array): Command | undefined;
+  /** Looks up a command by full name, such as `get` or `client|list`, ignoring case. */
+  findFull(fullName: string): Command | undefined;
+}
+
+/** The user and client address of a request. */
+export interface Requester {
+  readonly user: ByteString;
+  readonly from: string;
+}
+
+/** Records which user did what. Implemented in `src/commands/acl/audit.ts`. */
+export interface AuditLog {
+  /** True if commands on keys are logged too. */
+  readonly includesKeyCommands: boolean;
+  /**
+   * Records a completed command.
+   * @param args the command name and its arguments
+   */
+  logCommand(
+    requester: Requester,
+    command: Command,
+    args: readonly Uint8Array[],
+    reply: RespValue | undefined,
+  ): void;
+  /**
+   * Records an action.
+   * @param outcome `done`, or an error code
+   */
+  logAction(requester: Requester, action: string, detail: string, outcome: string): void;
+}
+
+/** The services available to every call. */
+export interface CommandContext {
+  readonly node: NodeApi;
+  readonly server: ServerContext;
+  readonly table: CommandLookup;
+  readonly statistics: Statistics;
+  readonly scripts: ScriptsContext;
+  readonly users: UserRegistry;
+  readonly masters: SentinelMasters;
+  /** Omitted inside a transaction or script, whose originating command is logged instead. */
+  readonly audit?: AuditLog;
+  /** Set inside a transaction or script: buffers published messages until the writes are acknowledged. */
+  readonly outbox?: OutboxMessage[];
+}
+
+/**
+ * Executes a call and invokes `call.reply` exactly once, now or later. May throw a `CommandError` before it
+ * replies.
+ */
+export type Handler = (call: Call) => void;
+
+/**
+ * The fast path of a single-key command: replies synchronously, without a `Call` or pipeline ordering, if no
+ * other node is needed. Returns undefined to fall back to the handler. The next write may overwrite the bytes
+ * of the reply.
+ */
+export type FastPathHandler = (
+  context: CommandContext,
+  session: Session,
+  options: RequestOptions,
+  key: ByteString,
+  args: readonly Uint8Array[],
+) => RespValue | undefined;
+
+/** A command prepared for execution. */
+export interface Command {
+  readonly spec: CommandSpec;
+  /** For example `get` or `client|list`. */
+  readonly fullName: string;
+  /** The index of the command in `Statistics`. */
+  readonly index: number;
+  /** Undefined for a container that only has subcommands. */
+  readonly handler: Handler | undefined;
+  /** Tried first if the connection has no command in flight. */
+  readonly fastPath: FastPathHandler | undefined;
+  readonly subcommands: ReadonlyMap<string, Command> | undefined;
+  readonly flags: ReadonlySet<string>;
+  readonly mode: KeyMode;
+  /** With more arguments than this, the command is an `update` regardless of `mode`. */
+  readonly plainArguments: number;
+  readonly barrier: boolean;
+  /** Waits for earlier writes, so that a client that it notifies can read them. */
+  readonly afterWrites: boolean;
+  /** See `pipeline-order.ts`. */
+  readonly rank: WriteRank;
+  /** Allowed before authentication. */
+  readonly beforeAuth: boolean;
+  /**
+   * May appear in SLOWLOG and COMMANDLOG. Blocking commands do not, because their wait is not slowness, nor do those that
+   * may contain a password (AUTH, HELLO, ACL, CONFIG).
+   */
+  readonly isLogged: boolean;
+  /** Changes the connection's database, so later commands wait for it. */
+  readonly selects: boolean;
+  /** One of its arguments names the database of its second key. */
+  readonly namesDatabase: boolean;
+  /** Accesses data, so it accepts a policy override. */
+  readonly takesPolicy: boolean;
+}
+
+/** Receives the reply, or `undefined` if none is to be sent (CLIENT REPLY OFF). */
+export type Complete = (reply: RespValue | undefined) => void;
+
+/** Runs calls and receives their replies. */
+export interface CallRunner {
+  readonly context: CommandContext;
+  /** The key space that calls operate on. */
+  readonly data: KeysApi;
+  run(call: Call): void;
+  /** See `Footprint`. Omitted if the calls are not in a pipeline. */
+  findGroup?(call: Call): number;
+  /** The call on whose behalf the calls run. */
+  readonly outer?: Call;
+  /** Omitted where commands must not block, as in a transaction. */
+  readonly blockedClients?: BlockedClients;
+  /** See `Call.takeSameCommand`. */
+  takeSameCommand?(call: Call): readonly Call[];
+  /**
+   * What `finish` gets for an `EncodedReply`: the same, or one in the client's protocol if the session takes it. By
+   * default it gets the decoded values.
+   */
+  readonly longReplies?: 'unchanged' | 'for-client' | undefined;
+  finish(call: Call, reply: RespValue | undefined): void;
+}
+
+/** The prefix `DURE.ONCE` of a command; see `src/commands/once/`. */
+export interface RequestId {
+  readonly name: ByteString;
+  /** See `Receipt`. */
+  readonly time: number;
+  /** An earlier attempt may have run. */
+  readonly isRetry: boolean;
+  /** See `Receipt`. */
+  readonly isTrial?: boolean;
+}
+
+/** See `Call.barrier`. */
+const concurrentKeysMax = 128;
+
+/** One invocation of a command. */
+export class Call implements Footprint {
+  readonly #runner: CallRunner;
+  readonly session: Session;
+  readonly command: Command;
+  readonly args: readonly Uint8Array[];
+  readonly keys: readonly ByteString[];
+  readonly mode: KeyMode;
+  /** The request options from `DURE.WITH`, if any. */
+  readonly #override: RequestOptions | undefined;
+  /**
+   * Receives the reply. Replaced when the call starts, if its connection has subscriptions
+   * (`message-order.ts`).
+   */
+  complete: Complete;
+  /** The monotonic start time in milliseconds, or 0 if the call is not timed. */
+  startedAt = 0;
+  /** For the slow log: the monotonic time at which an untimed call began to wait for its reply. */
+  waitingSince = 0;
+  /** The client disabled the reply with CLIENT REPLY. */
+  muted = false;
+  replied = false;
+  stage: Stage = 'waiting';
+  group: number = GROUP_NONE;
+  #overlaps: boolean | undefined;
+  requestId: RequestId | undefined;
+
+  constructor(
+    runner: CallRunner,
+    session: Session,
+    command: Command,
+    args: readonly Uint8Array[],
+    keys: readonly ByteString[],
+    override: RequestOptions | undefined,
+    complete: Complete,
+    requestId?: RequestId,
+  ) {
+    this.requestId = requestId;
+    this.#runner = runner;
+    this.session = session;
+    this.command = command;
+    this.args = args;
+    this.keys = keys;
+    // A blind write of several keys or with an id may run as a transaction, which later writes must not overtake.
+    const isTransaction = command.mode === 'write' && (keys.length > 1 || requestId !== undefined);
+    const isUpdate = args.length > command.plainArguments || isTransaction;
+    this.mode = isUpdate ? 'update' : command.mode;
+    this.#override = override;
+    this.complete = complete;
+  }
+
+  get context(): CommandContext {
+    return this.#runner.context;
+  }
+
+  /**
+   * True if the call must run alone in its pipeline. A command that declares zero keys may access any key. A
+   * command with many keys in one transaction runs alone too: a pipeline of such transactions would queue more work
+   * than the coordinator can finish before their deadlines.
+   */
+  get barrier(): boolean {
+    const { keys } = this;
+    const { barrier, spec } = this.command;
+    if (
+      keys.length > concurrentKeysMax &&
+      (this.data.mayCrossSlots || slotOf(keys[0]!) === slotOf(keys.at(-1)!))
+    )
+      return true;
+    return barrier || (keys.length === 0 && spec.keys?.countAt !== undefined);
+  }
+
+  get rank(): WriteRank {
+    return this.command.rank;
+  }
+
+  /** A read-only script may still publish. */
+  get isRepeatable(): boolean {
+    return this.mode === 'read' && this.command.spec.group !== 'scripting';
+  }
+
+  findGroup(): number {
+    return this.#runner.findGroup?.(this) ?? GROUP_NONE;
+  }
+
+  /** Reports that the call has made its last request of the node. Until then, or its reply, later writes of its group wait. */
+  sent(stage: SentStage = 'sent'): void {
+    this.session.pipeline.sent(this, stage);
+  }
+
+  /** See `PipelineOrder.readsAgain`. */
+  readsAgain(isAfresh: boolean): void {
+    const { outer } = this.#runner;
+    if (outer !== undefined) outer.readsAgain(false);
+    else if (this.mode === 'read') this.session.pipeline.readsAgain(this, isAfresh);
+  }
+
+  get afterWrites(): boolean {
+    return this.command.afterWrites;
+  }
+
+  /**
+   * True if this blind write may overlap with others to its leaderless keys. A replica timestamps a write synchronously,
+   * so two writes keep their order. That does not hold under a strict quorum, which contacts other nodes
+   * first, for a forwarded write, which may take either of two routes, or with `new` events, which turn some
+   * writes into updates.
+   */
+  get overlaps(): boolean {
+    this.#overlaps ??= this.mode === 'write' && this.#isTimestampedAtOnce();
+    return this.#overlaps;
+  }
+
+  #isTimestampedAtOnce(): boolean {
+    const { node } = this.context;
+    if ((node.eventClasses & EVENTS_NEW) !== 0) return false;
+    const { policy } = this.requestOptions;
+    for (const key of this.keys) {
+      if ((policy ?? node.policyOf(key)).strict || !node.table.isReplica(slotOf(key), node.id)) return false;
+      if (node.table.isStretched && !runsInOwnSite(node, key)) return false;
+    }
+    return true;
+  }
+
+  /** True if `DURE.WITH` set a policy for this command. */
+  get isOverridden(): boolean {
+    return this.#override !== undefined;
+  }
+
+  /** The request options from `DURE.WITH`, or else those of the connection. */
+  get requestOptions(): RequestOptions {
+    return this.#override ?? this.session.requestOptions;
+  }
+
+  get node(): NodeApi {
+    return this.context.node;
+  }
+
+  /**
+   * True inside a transaction or script, where the call operates on a view and has no access to
+   * the node.
+   */
+  get isInTransaction(): boolean {
+    return this.context.outbox !== undefined;
+  }
+
+  /** The key space of this call: the cluster's, or a transaction's view. */
+  get data(): KeysApi {
+    return this.#runner.data;
+  }
+
+  /** See `CallRunner.blockedClients`. */
+  get blockedClients(): BlockedClients | undefined {
+    return this.#runner.blockedClients;
+  }
+
+  /** The first key. The command must have one. */
+  get key(): ByteString {
+    return this.keys[0]!;
+  }
+
+  /** Returns an argument as a byte string. The command name is argument 0. */
+  text(index: number): ByteString {
+    return byteString(this.args[index]!);
+  }
+
+  start(): void {
+    this.#runner.run(this);
+  }
+
+  /**
+   * Dequeues the calls of the same command that follow in the pipeline. The caller must reply to them too,
+   * and can serve all with one request to other nodes.
+   */
+  takeSameCommand(): readonly Call[] {
+    return this.#runner.takeSameCommand?.(this) ?? [];
+  }
+
+  /** Sends the reply. Must be called exactly once. */
+  reply(value: RespValue): void {
+    if (!(value instanceof EncodedReply) || this.#runner.longReplies === 'unchanged')
+      this.#runner.finish(this, value);
+    else this.data.runSteps(this.#replyConverted(value));
+  }
+
+  *#replyConverted(long: EncodedReply): Steps<void> {
+    const { link, protocol } = this.session;
+    const isForClient = this.#runner.longReplies === 'for-client' && link.takesEncodedReplies === true;
+    let reply: RespValue;
+    try {
+      reply = yield* isForClient ? inProtocol(long, protocol) : decoded(long);
+    } catch (error) {
+      if (!(error instanceof CodedError) || this.isInTransaction) throw error;
+      // The node stops, and the command has already run.
+      const outcome = this.command.flags.has('readonly') ? 'none' : 'unknown';
+      reply = replyOfError(new CodedError(error.code, outcome, error.message));
+    }
+    this.#runner.finish(this, reply);
+  }
+
+  /** Completes without a reply (CLIENT REPLY OFF and SKIP). */
+  silent(): void {
+    this.#runner.finish(this, undefined);
+  }
+
+  /** Replies with an error that the node reported. */
+  fail(error: CodedError): void {
+    this.#runner.finish(this, replyOfError(error));
+  }
+}
+
+/** Looks up a subcommand by name, ignoring case. */
+export function findSubcommand(command: Command, name: Uint8Array): Command | undefined {
+  return command.subcommands?.get(byteString(name).toLowerCase());
+}
+
+/** The handlers of a command family, by full name. */
+export type HandlerTable = Readonly<Record<string, Handler>>;

@@ -1,0 +1,162 @@
+/**
+ * Encodes values in RDB format, for DUMP and for files (`file-writer.ts`). Uses the simplest RDB type of each data
+ * type, which Redis 5 can read. Streams and hashes with field expiry need later versions.
+ */
+
+import type { ByteString } from '../base/bytes.ts';
+import { CodedError } from '../base/errors.ts';
+import type { Steps } from '../base/steps.ts';
+import { refuse } from '../commands/arguments.ts';
+import { errorReply } from '../commands/error-replies.ts';
+import { LONG_REPLY_BYTES_MAX } from '../resp/long-reply.ts';
+import type { Collection, NamedValue } from '../rows/collection.ts';
+import { scoreOfValue } from '../rows/entry-index.ts';
+import { KIND_HASH, KIND_LIST, KIND_SET, KIND_SORTED_SET, KIND_STREAM } from '../rows/names.ts';
+import { RdbWriter, VERSION_VALKEY } from './rdb.ts';
+import { writeStream } from './stream-writer.ts';
+import { type DumpTarget, STEP_BYTES, STEP_ELEMENTS, type WriteOptions, type WriteSteps } from './target.ts';
+
+/** The RDB versions written: those of Redis 5 to 6.2, and of Redis 7.4. */
+const [versionPlain, versionFieldExpiry] = [9, 12];
+/** The RDB types written. */
+export const TYPE_STRING = 0;
+const [typeList, typeSet, typeHash, typeSortedSet, typeExpiringHash] = [1, 2, 4, 5, 24];
+/** A hash with field expiry in Valkey 9. Redis uses the same number for another type. */
+const typeExpiringHashOfValkey = 22;
+
+const errorNoFieldExpiry = errorReply(
+  'ERR the hash has fields that expire, which needs Redis 7.4 or Valkey 9.0; remove their expiry with HPERSIST first',
+);
+
+export function dumpOfString(value: Uint8Array): Uint8Array {
+  const writer = new RdbWriter(value.length + 10);
+  writer.u8(TYPE_STRING);
+  writer.string(value);
+  return writer.finish(versionPlain);
+}
+
+function tooLargeError(bytes: number, bytesMax: number): CodedError {
+  const message = `the collection is ${bytes} bytes and this node can serialize ${bytesMax} at once: read it in ranges, or use dure export`;
+  return new CodedError('invalid', 'fail', message);
+}
+
+/** Serializes a collection, which must exist. */
+export function* dumpOfCollection(collection: Collection, target: DumpTarget): Steps<Uint8Array> {
+  // Rows of short elements take a few times the bytes of their payload.
+  const bytesMax = Math.min(4 * LONG_REPLY_BYTES_MAX, collection.temporaryBytesMax);
+  if (collection.bytes > bytesMax) throw tooLargeError(collection.bytes, bytesMax);
+  const writer = new RdbWriter(collection.bytes);
+  const isScattered = collection.kind === KIND_HASH && collection.hasParts;
+  const valueAt = isScattered
+    ? yield* collection.valuesOf(yield* collection.namesByRank(), LONG_REPLY_BYTES_MAX)
+    : undefined;
+  const steps = writeCollection(writer, collection, {
+    target,
+    valueAt,
+    begin: (rdbType) => writer.u8(rdbType),
+    onMismatch: (mismatch) => {
+      if (mismatch === 'field-expiry') refuse(errorNoFieldExpiry);
+    },
+  });
+  let step = steps.next();
+  for (; step.done !== true; step = steps.next()) {
+    writer.updateChecksum();
+    yield;
+  }
+  return writer.finish(step.value);
+}
+
+/** Writes a collection, which must exist and must not change between the steps. */
+export function* writeCollection(
+  writer: RdbWriter,
+  collection: Collection,
+  options: WriteOptions,
+): WriteSteps {
+  switch (collection.kind) {
+    case KIND_LIST:
+      options.begin(typeList);
+      yield* writeElements(writer, collection, (_, { value }) => writer.string(value));
+      return versionPlain;
+    case KIND_SET:
+      options.begin(typeSet);
+      yield* writeElements(writer, collection, (member) => writer.text(member));
+      return versionPlain;
+    case KIND_SORTED_SET:
+      options.begin(typeSortedSet);
+      yield* writeElements(writer, collection, (member, value) => {
+        writer.text(member);
+        writer.f64(scoreOfValue(value));
+      });
+      return versionPlain;
+    case KIND_STREAM:
+      return yield* writeStream(writer, collection, options);
+    default:
+      return yield* writeHash(writer, collection, options);
+  }
+}
+
+type Visit = (name: ByteString, value: NamedValue) => void;
+
+/** Visits the elements by rank, in steps. */
+function* walk(
+  writer: RdbWriter,
+  collection: Collection,
+  visit: Visit,
+  valueAt?: WriteOptions['valueAt'],
+): Generator<void> {
+  for (let from = 0; from < collection.size; from += STEP_ELEMENTS) {
+    if (from > 0) yield;
+    let sizeBefore = writer.size;
+    for (let rank = from; rank < Math.min(from + STEP_ELEMENTS, collection.size); rank++) {
+      if (writer.size - sizeBefore >= STEP_BYTES) {
+        yield;
+        sizeBefore = writer.size;
+      }
+      const name = collection.nameAt(rank)!;
+      visit(name, valueAt?.(rank) ?? collection.get(name)!);
+    }
+  }
+}
+
+function writeElements(
+  writer: RdbWriter,
+  collection: Collection,
+  write: Visit,
+  valueAt?: WriteOptions['valueAt'],
+): Generator<void> {
+  writer.length(collection.size);
+  return walk(writer, collection, write, valueAt);
+}
+
+function* writeHash(writer: RdbWriter, hash: Collection, options: WriteOptions): WriteSteps {
+  // The RDB type depends on whether any field expires, so the fields may have to be read twice.
+  let first = Infinity;
+  if (hash.mayHaveExpiringValues) {
+    yield* walk(
+      writer,
+      hash,
+      (_, { expireAt }) => {
+        if (expireAt !== 0 && expireAt < first) first = expireAt;
+      },
+      options.valueAt,
+    );
+  }
+  const { fieldExpiry } = options.target;
+  if (first !== Infinity && fieldExpiry === undefined) options.onMismatch('field-expiry');
+  const expiry = first === Infinity ? 'none' : (fieldExpiry ?? 'none');
+  options.begin({ none: typeHash, redis: typeExpiringHash, valkey: typeExpiringHashOfValkey }[expiry]);
+  if (expiry === 'redis') writer.time(first);
+  yield* writeElements(
+    writer,
+    hash,
+    (field, { value, expireAt }) => {
+      // Relative to the earliest expiry, plus 1. Zero means no expiry.
+      if (expiry === 'redis') writer.length(expireAt === 0 ? 0 : expireAt - first + 1);
+      writer.text(field);
+      writer.string(value);
+      if (expiry === 'valkey') writer.time(expireAt === 0 ? -1 : expireAt);
+    },
+    options.valueAt,
+  );
+  return { none: versionPlain, redis: versionFieldExpiry, valkey: VERSION_VALKEY }[expiry];
+}

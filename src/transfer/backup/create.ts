@@ -1,0 +1,161 @@
+/**
+ * Creates a backup: takes a lease, stores the records that the previous backup lacks, and writes the manifest.
+ * A backup that fails deletes its files if it can; otherwise `prune` does.
+ */
+
+import { formatCount } from '../../base/format.ts';
+import { VERSION } from '../../main/version.ts';
+import { TransferError } from '../errors.ts';
+import type { ClusterMetadata } from '../metadata.ts';
+import type { Snapshot } from '../snapshot.ts';
+import { DataWriter, FILE_LIMITS, type FileLimits } from './data-writer.ts';
+import { knownProblems, listSizes } from './integrity.ts';
+import { fingerprintsName, manifestName, nextId, recordsName } from './layout.ts';
+import { Lease } from './lease.ts';
+import {
+  type FileUse,
+  listBackupIds,
+  type Manifest,
+  objectsOf,
+  readManifest,
+  writeManifest,
+} from './manifest.ts';
+import { ReusedFiles } from './reuse.ts';
+import { DamagedObject, MissingObject, type ObjectStore } from './store.ts';
+
+export interface BackupSource {
+  readonly cluster: string;
+  readonly metadata: ClusterMetadata;
+  /** See `Manifest.omissions`. */
+  readonly omissions: readonly string[];
+  /** Calls `use` with a snapshot, and again with another if the first is lost. */
+  withSnapshot<T>(use: (snapshot: Snapshot) => Promise<T>): Promise<T>;
+}
+
+export interface BackupProgress {
+  /** From 0 to 1. */
+  readonly share: number;
+  readonly keys: number;
+  /** The uncompressed size of those keys. */
+  readonly recordBytes: number;
+  /** The size of the new data files. */
+  readonly storedBytes: number;
+}
+
+export interface CreateOptions {
+  /** Whether to store every key again. */
+  readonly isFull: boolean;
+  /** Stops the backup, which then fails with the signal's reason. */
+  readonly signal: AbortSignal;
+  readonly limits?: FileLimits;
+  warn(message: string): void;
+  onProgress(progress: BackupProgress): void;
+}
+
+/** @throws TransferError */
+export async function createBackup(
+  store: ObjectStore,
+  source: BackupSource,
+  options: CreateOptions,
+): Promise<Manifest> {
+  const id = nextId((await listBackupIds(store))[0]);
+  const lease = await Lease.take(store, id);
+  const stems: string[] = [];
+  const nextStem = (): string => {
+    stems.push(`${id}-${stems.length}`);
+    return stems.at(-1)!;
+  };
+  const removeFiles = (unused: readonly string[]): Promise<void> =>
+    store.remove(unused.flatMap((stem) => [recordsName(stem), fingerprintsName(stem)]));
+  let mayHaveManifest = false;
+  try {
+    const previous = await previousManifest(store, source.cluster, options.warn);
+    const reusable = options.isFull ? [] : await presentFiles(store, previous?.files ?? [], options.warn);
+    const content = await source.withSnapshot(async (snapshot) => {
+      // These are the files of an earlier snapshot that was lost.
+      await removeFiles(stems);
+      const reused = new ReusedFiles(store, reusable, options.warn);
+      const { signal, limits = FILE_LIMITS } = options;
+      return writeData(snapshot, new DataWriter({ store, reused, limits, signal, nextStem }), options);
+    });
+    const { cluster, metadata, omissions } = source;
+    const manifest: Manifest = { id, cluster, version: VERSION, metadata, omissions, ...content };
+    lease.check();
+    await checkPresent(store, manifest);
+    options.signal.throwIfAborted();
+    mayHaveManifest = true;
+    await writeManifest(store, manifest);
+    await checkPresent(store, manifest);
+    return manifest;
+  } catch (error) {
+    try {
+      // A manifest whose write failed may still appear, so its files stay until a prune.
+      if (mayHaveManifest) await store.remove([manifestName(id)]);
+      else await removeFiles(stems);
+    } catch {
+      // The first error is the one to report.
+    }
+    throw error;
+  } finally {
+    await lease.release();
+  }
+}
+
+async function writeData(
+  snapshot: Snapshot,
+  writer: DataWriter,
+  { onProgress }: CreateOptions,
+): Promise<Pick<Manifest, 'time' | 'databases' | 'files'>> {
+  try {
+    for await (const batch of snapshot.batches()) {
+      await writer.add(batch);
+      const { keys, recordBytes, storedBytes } = writer;
+      onProgress({ share: snapshot.progress, keys, recordBytes, storedBytes });
+    }
+    return { time: snapshot.time, databases: writer.databases, files: await writer.finish() };
+  } finally {
+    await writer.settle();
+  }
+}
+
+/** Returns the latest readable manifest. @throws TransferError if it is of another cluster */
+async function previousManifest(
+  store: ObjectStore,
+  cluster: string,
+  warn: (message: string) => void,
+): Promise<Manifest | undefined> {
+  for (const id of await listBackupIds(store)) {
+    const manifest = await readManifest(store, id).catch((error: unknown) => {
+      if (error instanceof DamagedObject) warn(`${error.message}; that backup cannot be restored`);
+      else if (!(error instanceof MissingObject)) throw error;
+    });
+    if (manifest === undefined) continue;
+    if (manifest.cluster === cluster) return manifest;
+    // Otherwise a restore of the latest backup, and retention, would confuse the two clusters.
+    throw new TransferError(
+      `${store.location} holds backups of cluster ${manifest.cluster}; ` +
+        `give cluster ${cluster} its own directory or prefix`,
+    );
+  }
+  return undefined;
+}
+
+async function presentFiles(
+  store: ObjectStore,
+  files: readonly FileUse[],
+  warn: (message: string) => void,
+): Promise<FileUse[]> {
+  const sizes = await listSizes(store);
+  return files.filter((file) => {
+    const [problem] = knownProblems(store, sizes, objectsOf(file));
+    if (problem !== undefined) warn(`${problem}; the keys of that file are stored again`);
+    return problem === undefined;
+  });
+}
+
+async function checkPresent(store: ObjectStore, { files }: Manifest): Promise<void> {
+  const [problem, ...others] = knownProblems(store, await listSizes(store), files.flatMap(objectsOf));
+  if (problem === undefined) return;
+  const more = others.length === 0 ? '' : ` (and ${formatCount(others.length)} more)`;
+  throw new TransferError(`files changed while the backup ran: ${problem}${more}`);
+}

@@ -1,0 +1,108 @@
+/**
+ * Deletes old backups, and then the files that no backup needs.
+ *
+ * Manifests are deleted first, so an interrupted prune leaves only unused files. A file is deleted only if it was
+ * listed before a period in which the manifests were read, and at whose start and end no backup held a lease. Its
+ * writer had then finished, and a backup that starts later reuses only files of the manifests that were read.
+ */
+
+import { TransferError } from '../errors.ts';
+import { type BackupSummary, readCatalog, summaryOf } from './catalog.ts';
+import { DATA, damageMarkerName, LEASES, leaseName, MANIFESTS, manifestName, writerOf } from './layout.ts';
+import { listLeases } from './lease.ts';
+import { listBackupIds, type Manifest, objectsOf } from './manifest.ts';
+import type { ObjectStore, UnfinishedWrite } from './store.ts';
+
+export interface PruneOptions {
+  /** Keep this many of the newest good backups: those with no file known to be missing or damaged. At least 1. */
+  readonly keep: number;
+  /** Also keep every backup from this time on, in Unix milliseconds. */
+  readonly keepSince: number;
+  readonly isDryRun: boolean;
+  warn(message: string): void;
+}
+
+export interface PruneResult {
+  /** Newest first, like `deleted`. */
+  readonly kept: readonly BackupSummary[];
+  readonly deleted: readonly BackupSummary[];
+  /** The number and size of the deleted data files. */
+  readonly files: number;
+  readonly bytes: number;
+  /** The backups that hold a lease. If there are any, no data file was deleted. */
+  readonly running: readonly string[];
+}
+
+export async function prune(store: ObjectStore, options: PruneOptions): Promise<PruneResult> {
+  const kept: BackupSummary[] = [];
+  const deleted: BackupSummary[] = [];
+  let goodCount = 0;
+  for await (const { manifest, problems } of readableBackups(store, 'Nothing was deleted')) {
+    const isKept = goodCount < Math.max(1, options.keep) || manifest.time >= options.keepSince;
+    (isKept ? kept : deleted).push(summaryOf(manifest));
+    if (problems.length === 0) goodCount++;
+    else if (isKept) options.warn(`backup ${manifest.id} is damaged, so it is not counted: ${problems[0]}`);
+  }
+  const deletedIds = deleted.map(({ id }) => id);
+  if (!options.isDryRun) await store.remove(deletedIds.map(manifestName));
+  return { kept, deleted, ...(await deleteUnusedFiles(store, new Set(deletedIds), options)) };
+}
+
+async function deleteUnusedFiles(
+  store: ObjectStore,
+  deletedIds: ReadonlySet<string>,
+  { isDryRun, warn }: PruneOptions,
+): Promise<Pick<PruneResult, 'files' | 'bytes' | 'running'>> {
+  const own = (await store.list(DATA)).filter(({ name }) => writerOf(name) !== undefined);
+  const unused = new Map(own.map(({ name, bytes }) => [name, bytes]));
+  const unfinished = await listUnfinished(store, warn);
+  const before = await listLeases(store);
+  for await (const { manifest } of readableBackups(store, 'No data file was deleted')) {
+    if (deletedIds.has(manifest.id)) continue;
+    for (const { name } of manifest.files.flatMap(objectsOf)) {
+      unused.delete(name);
+      unused.delete(damageMarkerName(name));
+    }
+  }
+  const { live, expired } = await listLeases(store);
+  const running = [...new Set([...before.live, ...live])];
+  if (running.length > 0) return { files: 0, bytes: 0, running };
+  if (!isDryRun) {
+    await store.remove([...unused.keys(), ...expired.map(leaseName)]);
+    for (const { name, discard } of unfinished) {
+      // A backup that is just starting may be writing its first lease.
+      const writer = writerOf(name);
+      if (writer !== undefined && (name !== leaseName(writer) || expired.includes(writer))) await discard();
+    }
+  }
+  return { files: unused.size, bytes: [...unused.values()].reduce((sum, bytes) => sum + bytes, 0), running };
+}
+
+/** A failure is only a warning, because S3 requires a separate permission for this. */
+async function listUnfinished(store: ObjectStore, warn: PruneOptions['warn']): Promise<UnfinishedWrite[]> {
+  try {
+    return (
+      await Promise.all([DATA, MANIFESTS, LEASES].map((folder) => store.listUnfinished(folder)))
+    ).flat();
+  } catch (error) {
+    if (!(error instanceof TransferError)) throw error;
+    warn(error.message);
+    return [];
+  }
+}
+
+/** Reads all manifests, newest first. @throws TransferError at a damaged one, whose files are unknown */
+async function* readableBackups(
+  store: ObjectStore,
+  outcome: string,
+): AsyncGenerator<{ manifest: Manifest; problems: readonly string[] }> {
+  for await (const { manifest, problems } of readCatalog(store, await listBackupIds(store))) {
+    if (manifest === undefined) {
+      throw new TransferError(
+        `${problems[0]}. ${outcome}, because the files of that backup are unknown. ` +
+          'Replace the manifest with a good copy, or delete it to give up that backup.',
+      );
+    }
+    yield { manifest, problems };
+  }
+}

@@ -1,0 +1,135 @@
+/**
+ * The size limit (`maxmemory`) of the cluster that is loaded. A node that evicts acknowledges every write, so only its
+ * counter of evictions shows that keys were lost.
+ */
+
+import { setTimeout as sleep } from 'node:timers/promises';
+import { byteString } from '../base/bytes.ts';
+import { formatBytes, plural } from '../base/format.ts';
+import { type Cluster, isRetryable } from './cluster.ts';
+import { type Argument, ConnectionError, type RespConnection } from './resp-connection.ts';
+
+export interface NodeCapacity {
+  /** 0 without a limit. */
+  readonly bytesMax: number;
+  readonly usedBytes: number;
+  readonly evicts: boolean;
+  readonly isInMemory: boolean;
+  /** Counted since the start that `runId` identifies. */
+  readonly evictedKeys: number;
+  readonly runId: string;
+}
+
+export interface CapacitySource extends Pick<Cluster, 'nodes'> {
+  connection(node: string): Promise<Pick<RespConnection, 'call'>>;
+}
+
+/** `refused`: the node has release 0.3.0, and the user may not run INFO. */
+type Reading = NodeCapacity | 'unreachable' | 'refused';
+
+const callTimeoutMs = 10_000;
+const pollMs = 200;
+/** A node evicts shortly after a write has taken it above the limit. */
+const settleMsDefault = 10_000;
+
+async function readNode(cluster: CapacitySource, node: string): Promise<Reading> {
+  const call = async (...args: Argument[]) => (await cluster.connection(node)).call(args, callTimeoutMs);
+  try {
+    const limits = await call('DURE.LOAD', 'LIMITS');
+    const reply = (Array.isArray(limits) ? limits[3] : undefined) ?? (await call('INFO'));
+    if (!(reply instanceof Uint8Array)) return isRetryable(reply) ? 'unreachable' : 'refused';
+    const field = (name: string): string =>
+      new RegExp(`^${name}:(.*)`, 'm').exec(byteString(reply))?.[1] ?? '';
+    const bytesMax = Number(field('maxmemory'));
+    return {
+      bytesMax,
+      usedBytes: Number(field('used_memory')),
+      evicts: bytesMax > 0 && field('maxmemory_policy') !== 'noeviction',
+      isInMemory: field('dure_storage_engine') === 'memory',
+      evictedKeys: Number(field('evicted_keys')),
+      runId: field('run_id'),
+    };
+  } catch (error) {
+    if (error instanceof ConnectionError) return 'unreachable';
+    throw error;
+  }
+}
+
+async function readNodes(cluster: CapacitySource): Promise<Map<string, Reading>> {
+  return new Map(
+    await Promise.all(cluster.nodes.map(async (node) => [node, await readNode(cluster, node)] as const)),
+  );
+}
+
+function known(readings: ReadonlyMap<string, Reading>): NodeCapacity[] {
+  return [...readings.values()].filter((reading) => typeof reading !== 'string');
+}
+
+/** Returns the capacity of the nodes that have a limit and report it. */
+export async function readCapacities(cluster: CapacitySource): Promise<NodeCapacity[]> {
+  return known(await readNodes(cluster)).filter(({ bytesMax }) => bytesMax > 0);
+}
+
+/** Keys were evicted during a load, or that cannot be ruled out. */
+export interface Evictions {
+  /** The number that is certain. It includes keys that the cluster had before. */
+  readonly keys: number;
+  /** A sentence without its full stop. */
+  readonly message: string;
+}
+
+export const EVICTION_ADVICE =
+  'Raise maxmemory or add nodes, and load the keys again. To fill a cache with as many as fit, add --allow-eviction.';
+
+/** Call it before a load. The function that it returns reports the evictions since then. */
+export async function watchEvictions(
+  cluster: CapacitySource,
+  warn: (message: string) => void,
+  settleMs: number = settleMsDefault,
+): Promise<() => Promise<Evictions | undefined>> {
+  const before = await readNodes(cluster);
+  if ([...before.values()].includes('refused'))
+    warn('evictions cannot be detected at nodes of release 0.3.0 without the permission +info');
+  return async () => {
+    const deadline = performance.now() + settleMs;
+    for (let wasClear = false; ; await sleep(pollMs)) {
+      const after = await readNodes(cluster);
+      const evicting = [...known(after), ...known(before)].find(({ evicts }) => evicts);
+      const keys = evictedBetween(before, after);
+      const doubt = evicting && doubtOf(before, after);
+      // The second reading sees the replicas that were behind, and the evictions that were in flight.
+      const isSettled = doubt === undefined && (evicting === undefined || wasClear);
+      wasClear = doubt === undefined;
+      if (!isSettled && (wasClear || performance.now() < deadline)) continue;
+      const limit = evicting ? `maxmemory, ${formatBytes(evicting.bytesMax)} on each node` : 'maxmemory';
+      if (keys > 0)
+        return { keys, message: `The cluster evicted ${plural(keys, 'key')} to stay within ${limit}` };
+      return doubt === undefined
+        ? undefined
+        : { keys, message: `Keys may be evicted under ${limit}: ${doubt}` };
+    }
+  };
+}
+
+function evictedBetween(before: ReadonlyMap<string, Reading>, after: ReadonlyMap<string, Reading>): number {
+  const earlier = new Map(known(before).map(({ runId, evictedKeys }) => [runId, evictedKeys]));
+  return known(after).reduce(
+    (sum, { runId, evictedKeys }) => sum + evictedKeys - (earlier.get(runId) ?? 0),
+    0,
+  );
+}
+
+/** Returns why the counters of a cluster that evicts may miss evictions. */
+function doubtOf(
+  before: ReadonlyMap<string, Reading>,
+  after: ReadonlyMap<string, Reading>,
+): string | undefined {
+  for (const [node, now] of after) {
+    const old = before.get(node);
+    if (typeof now === 'object' && now.evicts && now.usedBytes > now.bytesMax)
+      return `${node} holds ${formatBytes(now.usedBytes)}`;
+    if (typeof old === 'object' && (typeof now === 'string' || now.runId !== old.runId))
+      return `${node} has stopped or restarted, so its count of evictions is lost`;
+  }
+  return undefined;
+}

@@ -1,0 +1,92 @@
+/**
+ * Reads a cluster's members and the replicas of its slots over HTTP. These routes need no login, so a user of
+ * `dure backup` or `dure restore` needs no permission for them.
+ */
+
+import { isLoopback } from '../base/loopback.ts';
+import type { TopologyResponse } from '../http/api/topology-json.ts';
+import type { StatusResponse } from '../http/status.ts';
+import { callNode } from '../main/cli/cluster-call.ts';
+import { formatAddress, type Login } from '../main/common/http-call.ts';
+
+export interface Member {
+  readonly id: string;
+  readonly host: string;
+  readonly respPort: number;
+  /** Its HTTP address or, if it has no HTTP port, that of the node that listed it. */
+  readonly httpAddress: string;
+  /** Whether the node that listed it can reach it. */
+  readonly isLive: boolean;
+}
+
+export interface ClusterLayout {
+  readonly name: string;
+  /** The replication factor N. */
+  readonly replicas: number;
+  /** The members that accept Redis clients. */
+  readonly members: ReadonlyMap<string, Member>;
+  /** The replicas of each partition, in slot order. Empty if the data API is disabled (`http.api`). */
+  readonly partitions: readonly (readonly string[])[];
+}
+
+const timeoutMs = 5000;
+
+/**
+ * Returns the layout according to the node that answers first.
+ *
+ * @param addresses HTTP addresses, as `host:port`
+ * @param name if given, nodes of other clusters are ignored
+ */
+export async function fetchLayout(
+  addresses: readonly string[],
+  login: Login | undefined,
+  name?: string,
+): Promise<ClusterLayout | { readonly problems: readonly string[] }> {
+  try {
+    return await Promise.any(addresses.map((address) => fetchLayoutAt(address, login, name)));
+  } catch (error) {
+    return { problems: (error as AggregateError).errors.map(({ message }: Error) => message) };
+  }
+}
+
+async function fetchLayoutAt(
+  address: string,
+  login: Login | undefined,
+  name: string | undefined,
+): Promise<ClusterLayout> {
+  // The credentials will be sent to the discovered addresses, so learn those over an equally secure connection.
+  const tls = typeof login === 'object' ? login.tls : undefined;
+  const call = { method: 'GET' as const, timeoutMs, isSecret: true };
+  const node = { id: 'the node', address };
+  const [status, topology] = await Promise.all([
+    callNode<Partial<StatusResponse> | null>(node, { ...call, path: '/status' }, { tls }),
+    callNode<TopologyResponse>(node, { ...call, path: '/v1/topology?lists=true' }, { tls }),
+  ]);
+  if (!('body' in status)) throw new Error(status.problem);
+  const { cluster, replicas = 0, members } = status.body ?? {};
+  if (typeof cluster !== 'string' || !Array.isArray(members)) {
+    throw new Error(`${address}: it is not a Dure node, or runs an incompatible version`);
+  }
+  if (name !== undefined && cluster !== name) throw new Error(`${address}: it is in cluster ${cluster}`);
+  const lists = 'body' in topology ? topology.body.lists : undefined;
+  return {
+    name: cluster,
+    replicas,
+    members: membersOf(status.body as StatusResponse, address),
+    partitions: lists?.read.map((list) => list.map((index) => lists.ids[index] ?? '')) ?? [],
+  };
+}
+
+function membersOf({ node, members }: StatusResponse, address: string): Map<string, Member> {
+  const seedHost = address.replace(/^\[?(.*?)\]?:\d+$/, '$1');
+  const result = new Map<string, Member>();
+  for (const { id, host, respPort, httpPort, state, reachable } of members) {
+    if (respPort === 0 || state === 'gone') continue;
+    // A single node on another machine may advertise a loopback address. In all other cases the advertised address is used,
+    // because the seed may be a load balancer.
+    const isAtSeed = id === node && (isLoopback(host) || host === 'localhost');
+    const httpAddress = isAtSeed || httpPort === 0 ? address : formatAddress(host, httpPort);
+    result.set(id, { id, host: isAtSeed ? seedHost : host, respPort, httpAddress, isLive: reachable });
+  }
+  return result;
+}

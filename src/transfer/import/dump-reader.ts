@@ -1,0 +1,144 @@
+/** Reads keys from a master with DUMP, in batches of bounded size. */
+
+import { type ByteString, bytesOf } from '../../base/bytes.ts';
+import type { KeyPiece, UnsupportedKey } from '../../rdb/items.ts';
+import { RdbError } from '../../rdb/rdb.ts';
+import { piecesOfDump } from '../../rdb/split-value.ts';
+import { ErrorReply, type RespValue } from '../../resp/value.ts';
+import { slotOf } from '../../ring/slots.ts';
+import { CommandRefused, infoField, listOf, type Request, textOf } from './session.ts';
+import type { Master } from './source.ts';
+
+export interface DumpedKey {
+  readonly database: number;
+  readonly key: ByteString;
+  /** Undefined if the key does not exist. */
+  readonly dump: Uint8Array | undefined;
+  readonly expireAt: number;
+  /** The master's replication offset when the key was read, or -1. */
+  readonly offset: number;
+}
+
+const batchBytesMax = 8 * 1024 * 1024;
+/** Assumed for each key if MEMORY USAGE is not permitted. */
+const keyBytesAssumed = 128 * 1024;
+
+/** Splits keys into batches whose values together take about `batchBytesMax` at most. A larger key is alone. */
+export function batchesBySize<T>(items: readonly T[], bytesOfItem: (item: T, at: number) => number): T[][] {
+  const batches: T[][] = [];
+  let bytes = Infinity;
+  for (const [at, item] of items.entries()) {
+    const size = bytesOfItem(item, at);
+    if (bytes + size > batchBytesMax) {
+      batches.push([]);
+      bytes = 0;
+    }
+    batches.at(-1)!.push(item);
+    bytes += size;
+  }
+  return batches;
+}
+
+/** @param withOffsets reads each key and the replication offset in one transaction, if the master permits that */
+export async function* readDumps(
+  master: Master,
+  database: number,
+  keys: readonly ByteString[],
+  withOffsets: boolean,
+): AsyncGenerator<DumpedKey[]> {
+  const sizes = await master.session.attempt(
+    database,
+    keys.map((key) => ['MEMORY', 'USAGE', bytesOf(key)]),
+  );
+  for (const batch of batchesBySize(keys, (_, at) =>
+    sizes[at] instanceof ErrorReply ? keyBytesAssumed : Number(sizes[at]),
+  )) {
+    const atomic = withOffsets ? await readAtomically(master, database, batch) : undefined;
+    yield atomic ??
+      dumpedKeys(master, database, batch, await master.session.run(database, requestsOf(master, batch)), -1);
+  }
+}
+
+function requestsOf({ hasExpireTime }: Master, keys: readonly ByteString[]): Request[] {
+  return keys.map(bytesOf).flatMap((key) => [
+    ['DUMP', key],
+    [hasExpireTime ? 'PEXPIRETIME' : 'PTTL', key],
+  ]);
+}
+
+async function readAtomically(
+  master: Master,
+  database: number,
+  keys: readonly ByteString[],
+): Promise<DumpedKey[] | undefined> {
+  // Redis Cluster confines a transaction to one slot.
+  const groups = [...Map.groupBy(keys, (key) => (master.slots === undefined ? 0 : slotOf(key))).values()];
+  const requests = groups.flatMap((group) => [
+    ['MULTI'],
+    ...requestsOf(master, group),
+    ['INFO', 'replication'],
+    ['EXEC'],
+  ]);
+  master.transactions.sent += groups.length;
+  const replies = await master.session
+    .attempt(database, requests)
+    .finally(() => (master.transactions.answered += groups.length));
+  if (replies.some((reply) => reply instanceof ErrorReply)) {
+    // If EXEC itself was refused, the connection may still be in the transaction.
+    master.session.release(database);
+    return undefined;
+  }
+  const results = replies.filter((_, at) => requests[at]![0] === 'EXEC').map(listOf);
+  return groups.flatMap((group, at) => {
+    const offset = Number(infoField(textOf(results[at]!.at(-1)), 'master_repl_offset') ?? -1);
+    return dumpedKeys(master, database, group, results[at]!, offset);
+  });
+}
+
+function dumpedKeys(
+  master: Master,
+  database: number,
+  keys: readonly ByteString[],
+  replies: readonly RespValue[],
+  offset: number,
+): DumpedKey[] {
+  const failure = replies.find((reply) => reply instanceof ErrorReply);
+  if (failure !== undefined) throw new CommandRefused(master.session.name, ['DUMP'], failure);
+  const now = Date.now();
+  return keys.map((key, at) => {
+    const [dump, expiry] = [replies[2 * at], Number(replies[2 * at + 1])];
+    // -2: the key expired or was deleted after its DUMP.
+    const exists = dump instanceof Uint8Array && expiry !== -2;
+    const expireAt = expiry < 0 ? 0 : master.hasExpireTime ? expiry : now + expiry;
+    return { database, key, dump: exists ? dump : undefined, expireAt, offset };
+  });
+}
+
+/** Yields the pieces of the keys that exist, in batches of about 1 MiB. */
+export function* piecesOfKeys(keys: readonly DumpedKey[]): Generator<(KeyPiece | UnsupportedKey)[]> {
+  let batch: (KeyPiece | UnsupportedKey)[] = [];
+  let bytes = 0;
+  for (const { database, key, expireAt, dump } of keys) {
+    if (dump === undefined) continue;
+    try {
+      for (const piece of piecesOfDump(database, key, expireAt, dump)) {
+        batch.push(piece);
+        bytes += piece.type === 'key' ? piece.payload.length : 0;
+        if (bytes < 1024 * 1024) continue;
+        yield batch;
+        batch = [];
+        bytes = 0;
+      }
+    } catch (error) {
+      if (!(error instanceof RdbError)) throw error;
+      batch.push({
+        type: 'unsupported',
+        database,
+        key,
+        reason: 'unsupported',
+        detail: `its DUMP payload cannot be read: ${error.message}`,
+      });
+    }
+  }
+  if (batch.length > 0) yield batch;
+}

@@ -1,0 +1,132 @@
+/** Takes the items of an RDB or of DUMP payloads: counts the keys by database and type, and passes on those that are to be imported. */
+
+import { type ByteString, byteString } from '../../base/bytes.ts';
+import { AUX_MODULE_DATA, type AuxiliaryField, type KeyPiece, type RdbItem } from '../../rdb/items.ts';
+import { DATABASE_COUNT } from '../../ring/databases.ts';
+import type { Findings } from './findings.ts';
+import { type KeyCount, type Master, ownsKey } from './source.ts';
+
+/** Writes keys and function libraries to Dure, or only checks them. */
+export interface Sink {
+  add(pieces: readonly KeyPiece[]): Promise<void>;
+  /** Gives up a key whose last piece will not come. */
+  abort(database: number, key: ByteString): void;
+  addLibrary(source: Uint8Array): Promise<void>;
+}
+
+export const TYPE_NAMES = ['string', 'list', 'hash', 'set', 'zset', 'stream', 'other'] as const;
+type TypeName = (typeof TYPE_NAMES)[number];
+
+/** The RDB types of hashes whose fields expire. */
+const expiringHashes: readonly number[] = [22, 23, 24, 25];
+const rdbTypes: Readonly<Record<TypeName, readonly number[]>> = {
+  string: [0],
+  list: [1, 10, 14, 18],
+  hash: [4, 9, 13, 16, ...expiringHashes],
+  set: [2, 11, 20],
+  zset: [3, 5, 12, 17],
+  stream: [15, 19, 21, 26, 27],
+  other: [],
+};
+const typeNames: ReadonlyMap<number, TypeName> = new Map(
+  TYPE_NAMES.flatMap((name) => rdbTypes[name].map((type) => [type, name] as const)),
+);
+
+const warningsMax = 20;
+
+export interface DatabaseTally extends KeyCount {
+  readonly byType: Record<TypeName, number>;
+}
+
+export class Intake {
+  /** Without the keys that have expired. */
+  readonly databases: Map<number, DatabaseTally> = new Map();
+  readonly libraries: Set<ByteString> = new Set();
+  /** What an RDB lacks or has beside its keys, and the import therefore misses. */
+  readonly warnings: Set<string> = new Set();
+  keys = 0;
+  expired = 0;
+  bytes = 0;
+  readonly #sink: Sink;
+  readonly #findings: Findings;
+  readonly #database: number | undefined;
+  /** The last piece passed on, if more of its key are to come. */
+  #unfinished: KeyPiece | undefined;
+
+  /** @param database the only database to import; undefined for all */
+  constructor(sink: Sink, findings: Findings, database: number | undefined) {
+    this.#sink = sink;
+    this.#findings = findings;
+    this.#database = database;
+  }
+
+  /** @param master the server that sent the items, if any */
+  async add(items: readonly RdbItem[], master?: Master): Promise<void> {
+    const pieces: KeyPiece[] = [];
+    const now = Date.now();
+    for (const item of items) {
+      if (item.type === 'aux') this.#noteField(item);
+      else if (item.type === 'function') {
+        // Every master of a cluster has the same libraries.
+        const text = byteString(item.source);
+        if (!this.libraries.has(text)) await this.#sink.addLibrary(item.source);
+        this.libraries.add(text);
+      } else if (this.#accepts(item, master, now) && item.type === 'key') {
+        pieces.push(item);
+        this.#unfinished = item.isLast ? undefined : item;
+      } else if (this.#unfinished !== undefined) {
+        await this.#sink.add(pieces.splice(0));
+        this.abortUnfinished();
+      }
+    }
+    if (pieces.length > 0) await this.#sink.add(pieces);
+  }
+
+  /** Removes the part of a collection whose rest cannot be read. */
+  abortUnfinished(): void {
+    if (this.#unfinished !== undefined) this.#sink.abort(this.#unfinished.database, this.#unfinished.key);
+    this.#unfinished = undefined;
+  }
+
+  #noteField({ name, value }: AuxiliaryField): void {
+    if (this.warnings.size >= warningsMax) return;
+    if (name === AUX_MODULE_DATA) {
+      const module = byteString(value);
+      this.warnings.add(`data of the module type ${module} outside values, such as indexes, is not imported`);
+    }
+  }
+
+  #accepts(item: Extract<RdbItem, { key: ByteString }>, master: Master | undefined, now: number): boolean {
+    const { database, key } = item;
+    if (this.#database !== undefined && database !== this.#database) return false;
+    const isLast = item.type !== 'key' || item.isLast;
+    const isExpired = item.type === 'key' && item.expireAt !== 0 && item.expireAt <= now;
+    if (item.type === 'key') this.bytes += item.payload.length;
+    if (isLast && isExpired) this.expired++;
+    else if (isLast) this.#count(item);
+    let problem = item.type === 'key' ? undefined : { reason: item.reason, detail: item.detail };
+    if (database >= DATABASE_COUNT)
+      problem = { reason: 'unsupported', detail: `Dure has only databases 0 to ${DATABASE_COUNT - 1}` };
+    else if (master !== undefined && !ownsKey(master, key))
+      problem = { reason: 'unsupported', detail: `a copy at ${master.name}, which does not own its slot` };
+    if (problem !== undefined && isLast && !isExpired) this.#findings.add({ database, key, ...problem });
+    return problem === undefined;
+  }
+
+  #count(item: Extract<RdbItem, { key: ByteString }>): void {
+    let tally = this.databases.get(item.database);
+    if (tally === undefined) {
+      tally = {
+        keys: 0,
+        expiring: 0,
+        byType: { string: 0, list: 0, hash: 0, set: 0, zset: 0, stream: 0, other: 0 },
+      };
+      this.databases.set(item.database, tally);
+    }
+    const rdbType = item.type === 'key' ? item.payload[0]! : -1;
+    this.keys++;
+    tally.keys++;
+    tally.byType[typeNames.get(rdbType) ?? 'other']++;
+    if (item.type === 'key' && (item.expireAt !== 0 || expiringHashes.includes(rdbType))) tally.expiring++;
+  }
+}

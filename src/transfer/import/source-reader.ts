@@ -1,0 +1,99 @@
+/** Reads all keys of a source once: from a file, or from each master by PSYNC or, where that is refused, by SCAN and DUMP. */
+
+import { type ByteString, bytesOf } from '../../base/bytes.ts';
+import { formatBytes, plural } from '../../base/format.ts';
+import { bar } from '../../main/cli/progress-line.ts';
+import type { FunctionLibrary } from '../../rdb/items.ts';
+import { ErrorReply } from '../../resp/value.ts';
+import { readRdb } from '../rdb-input.ts';
+import { type DumpedKey, piecesOfKeys, readDumps } from './dump-reader.ts';
+import type { FileSource } from './file-source.ts';
+import type { Intake } from './intake.ts';
+import { fetchRdb, ReplicationRefused } from './replication-link.ts';
+import { fieldOf, listOf, textOf } from './session.ts';
+import { keyCountsOf, type Master, type Source } from './source.ts';
+import type { Terminal } from './terminal.ts';
+
+/** SCAN repeats keys when a hash table shrinks, and does so in the pages that follow directly. */
+const recentKeyBytesMax = 2 * 1024 * 1024;
+
+function progressOf({ keys, bytes }: Intake, share: number): string {
+  return `${bar(Math.min(share, 1))} ${plural(keys, 'key')}, ${formatBytes(bytes)}`;
+}
+
+export async function readFile(file: FileSource, intake: Intake, terminal: Terminal): Promise<void> {
+  terminal.progress = () => progressOf(intake, file.share);
+  for await (const items of file.items()) await intake.add(items);
+}
+
+/** The masters are read in turn, so that only one of them forks at a time. */
+export async function readServer(source: Source, intake: Intake, terminal: Terminal): Promise<void> {
+  const total = [...(await source.keyCounts())].reduce(
+    (sum, [database, { keys }]) => sum + (source.includes(database) ? keys : 0),
+    1,
+  );
+  const progress = (): string => progressOf(intake, intake.keys / total);
+  let isScanning = false;
+  for (const master of source.masters) {
+    try {
+      terminal.progress = () => `Waiting for the snapshot of ${master.name}`;
+      const { chunks } = await fetchRdb(master.endpoint, () => {});
+      terminal.progress = progress;
+      await readSnapshot(master, chunks, intake);
+    } catch (error) {
+      if (!(error instanceof ReplicationRefused)) throw error;
+      if (!isScanning) {
+        terminal.warn(
+          `${error.message}\nReading the keys with SCAN and DUMP instead. That is no snapshot: writes during the copy may be missed, so stop the writers first.`,
+        );
+      }
+      isScanning = true;
+      terminal.progress = progress;
+      await intake.add(await librariesOf(master, (message) => terminal.warn(message)));
+      for await (const keys of scanMaster(source, master)) {
+        for (const items of piecesOfKeys(keys)) await intake.add(items, master);
+      }
+    }
+  }
+  await source.checkSlots();
+}
+
+export async function readSnapshot(
+  master: Master,
+  chunks: AsyncIterable<Uint8Array>,
+  intake: Intake,
+): Promise<void> {
+  for await (const items of readRdb(chunks, `the snapshot of ${master.name}`))
+    await intake.add(items, master);
+}
+
+export async function* scanMaster(source: Source, master: Master): AsyncGenerator<DumpedKey[]> {
+  for (const database of (await keyCountsOf(master)).keys()) {
+    if (!source.includes(database)) continue;
+    let [older, recent, recentBytes] = [new Set<ByteString>(), new Set<ByteString>(), 0];
+    for await (const page of master.session.scan(database)) {
+      const keys = [...new Set(page)].filter((key) => !recent.has(key) && !older.has(key));
+      if (recentBytes > recentKeyBytesMax) [older, recent, recentBytes] = [recent, new Set(), 0];
+      for (const key of keys) {
+        recent.add(key);
+        recentBytes += key.length + 50;
+      }
+      yield* readDumps(master, database, keys, false);
+    }
+  }
+}
+
+export async function librariesOf(
+  { name, session }: Master,
+  warn: (message: string) => void,
+): Promise<FunctionLibrary[]> {
+  const [reply] = await session.attempt(0, [['FUNCTION', 'LIST', 'WITHCODE']]);
+  if (reply instanceof ErrorReply && !/unknown command/i.test(reply.text))
+    warn(
+      `${name} refused FUNCTION LIST (${reply.text}), so its function libraries, if it has any, are not imported.`,
+    );
+  return listOf(reply).map((library) => ({
+    type: 'function',
+    source: bytesOf(textOf(fieldOf(library, 'library_code'))),
+  }));
+}

@@ -1,0 +1,51 @@
+/** Reads the selected keys of a backup as one sequence of batches. */
+
+import type { KeyPiece } from '../../rdb/items.ts';
+import type { Backup } from '../backup/repository.ts';
+import type { KeySelection } from './options.ts';
+
+export interface KeyBatch {
+  /** May be empty. */
+  readonly pieces: readonly KeyPiece[];
+  /** The share of the backup's keys that has been read, from 0 to 1. */
+  readonly share: number;
+}
+
+type Source = Pick<Backup, 'keys' | 'fileCount' | 'readFile'>;
+
+interface OpenFile {
+  readonly batches: AsyncIterator<readonly KeyPiece[]>;
+  readonly first: Promise<IteratorResult<readonly KeyPiece[]>>;
+}
+
+function openFile(backup: Source, index: number): OpenFile | undefined {
+  if (index >= backup.fileCount) return undefined;
+  const batches = backup.readFile(index)[Symbol.asyncIterator]();
+  const first = batches.next();
+  // A failure is thrown when the file's turn comes.
+  first.catch(() => {});
+  return { batches, first };
+}
+
+/** The next file is fetched while the current one is consumed, so that the consumer does not wait between files. */
+export async function* selectedKeys(
+  backup: Source,
+  { database, prefix }: KeySelection,
+): AsyncGenerator<KeyBatch> {
+  const isSelected = (piece: KeyPiece): boolean =>
+    (database === undefined || piece.database === database) && piece.key.startsWith(prefix);
+  let keys = 0;
+  let current = openFile(backup, 0);
+  let next: OpenFile | undefined;
+  try {
+    for (let index = 1; current !== undefined; index++, current = next) {
+      next = openFile(backup, index);
+      for (let batch = await current.first; batch.done !== true; batch = await current.batches.next()) {
+        for (const { isLast } of batch.value) if (isLast) keys++;
+        yield { pieces: batch.value.filter(isSelected), share: Math.min(1, keys / Math.max(1, backup.keys)) };
+      }
+    }
+  } finally {
+    await Promise.allSettled([current?.batches.return?.(), next?.batches.return?.()]);
+  }
+}

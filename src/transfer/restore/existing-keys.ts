@@ -1,0 +1,85 @@
+/** Finds keys of a backup that the cluster already has, so that a restore can refuse before it writes. */
+
+import { type ByteString, bytesOf } from '../../base/bytes.ts';
+import { ErrorReply, type RespValue } from '../../resp/value.ts';
+import { DATABASE_COUNT } from '../../ring/databases.ts';
+import type { Backup } from '../backup/repository.ts';
+import type { Cluster } from '../cluster.ts';
+import { TransferError } from '../errors.ts';
+import { selectedKeys } from './backup-keys.ts';
+import type { KeySelection } from './options.ts';
+
+export interface KeyName {
+  readonly database: number;
+  readonly key: ByteString;
+}
+
+/** The limits of one request. */
+const keysMax = 256;
+const keyBytesMax = 256 * 1024;
+const requestsInFlightMax = 4;
+
+/** Returns the first few existing keys; none only if no selected key exists. */
+export async function findExistingKeys(
+  cluster: Cluster,
+  backup: Backup,
+  selection: KeySelection,
+  onProgress: (share: number) => void,
+): Promise<KeyName[]> {
+  const databases = await occupiedDatabases(cluster, selection);
+  if (databases.size === 0) return [];
+  const inFlight: Promise<KeyName[]>[] = [];
+  for await (const [database, keys] of requestsOf(backup, selection, databases, onProgress)) {
+    const request = existingOf(cluster, database, keys);
+    // A failure is thrown when the request's turn comes.
+    request.catch(() => {});
+    if (inFlight.push(request) < requestsInFlightMax) continue;
+    const found = await inFlight.shift()!;
+    if (found.length > 0) return [...found, ...(await Promise.all(inFlight)).flat()];
+  }
+  return (await Promise.all(inFlight)).flat();
+}
+
+async function occupiedDatabases(cluster: Cluster, selection: KeySelection): Promise<Set<number>> {
+  const databases =
+    selection.database === undefined ? [...Array(DATABASE_COUNT).keys()] : [selection.database];
+  const replies = await cluster.pipeline(databases.map((database) => ['DURE.LOAD', 'ISEMPTY', database]));
+  return new Set(databases.filter((_, at) => replies[at] !== 1));
+}
+
+/** Groups the unexpired keys of the given databases into requests. */
+async function* requestsOf(
+  backup: Backup,
+  selection: KeySelection,
+  databases: ReadonlySet<number>,
+  onProgress: (share: number) => void,
+): AsyncGenerator<[database: number, keys: ByteString[]]> {
+  const groups = new Map(
+    [...databases].map((database) => [database, { keys: [] as ByteString[], bytes: 0 }]),
+  );
+  for await (const { pieces, share } of selectedKeys(backup, selection)) {
+    const now = Date.now();
+    for (const { database, key, index, expireAt } of pieces) {
+      const group = groups.get(database);
+      if (group === undefined || index > 0 || (expireAt !== 0 && expireAt <= now)) continue;
+      group.bytes += key.length;
+      if (group.keys.push(key) < keysMax && group.bytes < keyBytesMax) continue;
+      group.bytes = 0;
+      yield [database, group.keys.splice(0)];
+    }
+    onProgress(share);
+  }
+  for (const [database, { keys }] of groups) if (keys.length > 0) yield [database, keys];
+}
+
+async function existingOf(
+  cluster: Cluster,
+  database: number,
+  keys: readonly ByteString[],
+): Promise<KeyName[]> {
+  const reply: RespValue = await cluster.call(['DURE.LOAD', 'EXISTS', database, ...keys.map(bytesOf)]);
+  if (Array.isArray(reply)) return keys.filter((_, at) => reply[at] === 1).map((key) => ({ database, key }));
+  throw new TransferError(
+    `cannot check for existing keys: ${reply instanceof ErrorReply ? reply.text : 'unexpected reply'}`,
+  );
+}

@@ -1,0 +1,167 @@
+/**
+ * Restores a backup into a cluster.
+ *
+ * 1. Check, writing nothing: permissions, checksums, and existing keys.
+ * 2. Set the policies, under which the keys are then written, and load the function libraries.
+ * 3. Load the keys, and ask the nodes whether they have evicted any.
+ * 4. Set the users, last because that may revoke this restore's own permissions.
+ *
+ * No progress is recorded anywhere, so none can be stale after a flush, or lost with a container. To resume, the loader compares
+ * each key with the cluster: it leaves an equal key as it is, and completes a collection that an earlier run left unfinished.
+ */
+
+import type { Backup } from '../backup/repository.ts';
+import { type Evictions, watchEvictions } from '../capacity.ts';
+import type { Cluster } from '../cluster.ts';
+import { TransferError } from '../errors.ts';
+import { readLoadLimits } from '../load-limits.ts';
+import { Loader, type SkippedKey } from '../loader.ts';
+import { selectedKeys } from './backup-keys.ts';
+import { findExistingKeys, type KeyName } from './existing-keys.ts';
+import { applySection, type MetadataItem, planSection, type SectionResult } from './metadata-plan.ts';
+import type { KeySelection, RestoreOptions, Section } from './options.ts';
+import { keysLosingSiblings } from './siblings.ts';
+
+export interface KeyCounts {
+  /** Written, or equal already. */
+  readonly loaded: number;
+  /** The size of their values. */
+  readonly bytes: number;
+  /** Not written, because they have expired since the backup. */
+  readonly expired: number;
+  /** Not written, because they exist with another value. */
+  readonly skipped: number;
+  /** Not written for another reason, such as a size limit. */
+  readonly failed: number;
+}
+
+export type RestoreProgress =
+  | { readonly phase: 'verifying' | 'checking'; readonly share: number }
+  | { readonly phase: 'loading'; readonly share: number; readonly keys: KeyCounts };
+
+export interface RestoreListener {
+  onProgress(progress: RestoreProgress): void;
+  /** The checks have passed, and writing begins. */
+  onWriting(): void;
+  onSkipped(key: SkippedKey): void;
+  warn(message: string): void;
+}
+
+export interface RestoreResult {
+  readonly keys: KeyCounts;
+  readonly evictions: Evictions | undefined;
+  /** For the requested sections. */
+  readonly sections: Partial<Record<Section, SectionResult>>;
+}
+
+/** Some of the keys to restore exist. Nothing was written. */
+export class KeysExist extends Error {
+  readonly keys: readonly KeyName[];
+
+  constructor(keys: readonly KeyName[]) {
+    super('keys of the backup exist');
+    this.keys = keys;
+  }
+}
+
+const detailSiblings =
+  'it has siblings, which its policy here would discard; add --policies, or set a SIBLINGS policy';
+const noKeys: KeyCounts = { loaded: 0, bytes: 0, expired: 0, skipped: 0, failed: 0 };
+
+/** @throws KeysExist, TransferError */
+export async function restoreBackup(
+  cluster: Cluster,
+  backup: Backup,
+  options: RestoreOptions,
+  listener: RestoreListener,
+): Promise<RestoreResult> {
+  const { selection, existing } = options;
+  const replace = existing === 'replace';
+  const plans = await planMetadata(cluster, backup, options.sections, listener);
+  if (selection !== undefined) {
+    await readLoadLimits(cluster);
+    await backup.verify((share) => listener.onProgress({ phase: 'verifying', share }));
+    if (existing === 'refuse') await refuseExistingKeys(cluster, backup, selection, listener);
+  }
+
+  listener.onWriting();
+  const sections: RestoreResult['sections'] = {};
+  const apply = async (section: Section): Promise<void> => {
+    const items = plans.get(section);
+    if (items !== undefined) sections[section] = await applySection(cluster, items, replace);
+  };
+  await apply('policies');
+  await apply('functions');
+  const evictionsSince = selection && (await watchEvictions(cluster, listener.warn));
+  const keys =
+    selection === undefined ? noKeys : await loadKeys(cluster, backup, selection, replace, listener);
+  const evictions = await evictionsSince?.();
+  await apply('users');
+  return { keys, evictions, sections };
+}
+
+async function planMetadata(
+  cluster: Cluster,
+  { id, metadata }: Backup,
+  sections: readonly Section[],
+  { warn }: RestoreListener,
+): Promise<Map<Section, MetadataItem[]>> {
+  const plans = new Map<Section, MetadataItem[]>();
+  for (const section of sections) {
+    if (metadata[section] === null) {
+      throw new TransferError(
+        `backup ${id} has no ${section}, because the user who made it could not read them; omit --${section}`,
+      );
+    }
+    plans.set(section, await planSection(cluster, section, metadata, warn));
+  }
+  return plans;
+}
+
+async function refuseExistingKeys(
+  cluster: Cluster,
+  backup: Backup,
+  selection: KeySelection,
+  { onProgress }: RestoreListener,
+): Promise<void> {
+  const found = await findExistingKeys(cluster, backup, selection, (share) =>
+    onProgress({ phase: 'checking', share }),
+  );
+  if (found.length > 0) throw new KeysExist(found);
+}
+
+async function loadKeys(
+  cluster: Cluster,
+  backup: Backup,
+  selection: KeySelection,
+  replace: boolean,
+  listener: RestoreListener,
+): Promise<KeyCounts> {
+  let [skipped, failed] = [0, 0];
+  const onSkipped = (key: SkippedKey): void => {
+    if (key.reason === 'exists') skipped++;
+    else failed++;
+    listener.onSkipped(key);
+  };
+  const loader = new Loader(cluster, { replace, onSkipped });
+  const counts = (): KeyCounts => ({
+    loaded: loader.keys,
+    bytes: loader.bytes,
+    expired: loader.expired,
+    skipped,
+    failed,
+  });
+  try {
+    for await (const { pieces, share } of selectedKeys(backup, selection)) {
+      const losing = new Set(await keysLosingSiblings(cluster, pieces));
+      for (const { database, key } of losing)
+        onSkipped({ database, key, reason: 'unsupported', detail: detailSiblings });
+      await loader.add(losing.size === 0 ? pieces : pieces.filter((piece) => !losing.has(piece)));
+      listener.onProgress({ phase: 'loading', share, keys: counts() });
+    }
+  } finally {
+    // Also if a file cannot be read, so that no request is still being retried when the connections close.
+    await loader.flush();
+  }
+  return counts();
+}

@@ -1,0 +1,193 @@
+/** Reads a snapshot of a cluster over its Redis ports, for `dure backup` and `dure export`. The logic is in `src/node/snapshots/`. */
+
+import { setTimeout as sleep } from 'node:timers/promises';
+import { SecureRandom } from '../adapters/random.ts';
+import { CodedError } from '../base/errors.ts';
+import { type SnapshotKey, SnapshotOutdated } from '../node/api/snapshot.ts';
+import { ClusterSnapshot, RENEW_INTERVAL_MS } from '../node/snapshots/cluster-snapshot.ts';
+import { openSnapshot } from '../node/snapshots/opening.ts';
+import type { SnapshotSend } from '../node/snapshots/participants.ts';
+import { ErrorReply } from '../resp/value.ts';
+import type { Cluster } from './cluster.ts';
+import { TransferError } from './errors.ts';
+import { FilePartStore } from './file-part-store.ts';
+import { ConnectionError } from './resp-connection.ts';
+
+export interface Snapshot {
+  /** The instant of the snapshot, in Unix milliseconds. */
+  readonly time: number;
+  /** From 0 to 1, by slots. */
+  readonly progress: number;
+  /** Yields the keys in ascending `position`. A batch is valid until the next is requested. */
+  batches(): AsyncIterable<readonly SnapshotKey[]>;
+}
+
+export interface SnapshotOptions {
+  /** Limits the size of the rows read per second, counting each once. */
+  readonly bytesPerSecond?: number | undefined;
+  /** Makes the batches throw its reason, also while they wait for the rate limit. */
+  readonly signal?: AbortSignal;
+  warn(message: string): void;
+}
+
+const requestTimeoutMs = 10_000;
+const snapshotsMax = 4;
+/** Under a rate limit, small pages spread the nodes' work evenly, so that no client request waits behind a burst. */
+const limitedPageRows = 128;
+/** A node that has just started, or is overloaded, may take part a moment later. */
+const openingAttemptsMax = 5;
+const openingDelayMs = 1000;
+/** Nodes that do not confirm the end of a snapshot in this time end it with its lease. */
+const closeTimeoutMs = 1000;
+
+/**
+ * Opens a snapshot, runs `use`, and closes it. If a node fails in the middle of a slot whose replicas differed, the batches
+ * throw, and `use` is called again with a new snapshot. It must then start its output afresh.
+ *
+ * @throws TransferError
+ */
+export async function withSnapshot<T>(
+  cluster: Cluster,
+  options: SnapshotOptions,
+  use: (snapshot: Snapshot) => Promise<T>,
+): Promise<T> {
+  for (let attempt = 1; ; attempt++) {
+    const requests = new SnapshotRequests(cluster);
+    const reader = await open(
+      cluster,
+      requests,
+      options.bytesPerSecond === undefined ? undefined : limitedPageRows,
+    );
+    const renewal = setInterval(() => reader.renew(), RENEW_INTERVAL_MS);
+    try {
+      return await use({
+        time: reader.time,
+        get progress() {
+          return reader.progress;
+        },
+        batches: () => batchesOf(reader, options),
+      });
+    } catch (error) {
+      if (!(error instanceof CodedError)) throw error;
+      if (!(error instanceof SnapshotOutdated) || attempt === snapshotsMax) throw requests.failureOf(error);
+      options.warn(`${error.message}; starting again with a new snapshot`);
+    } finally {
+      clearInterval(renewal);
+      reader.close();
+      await requests.settled();
+    }
+  }
+}
+
+async function open(
+  cluster: Cluster,
+  requests: SnapshotRequests,
+  pageRows: number | undefined,
+): Promise<ClusterSnapshot> {
+  for (let attempt = 1; ; attempt++) {
+    const result = await new Promise<ClusterSnapshot | CodedError>((resolve) => {
+      openSnapshot(
+        { nodes: cluster.nodes, send: requests.send, random: new SecureRandom() },
+        (error, opened) => {
+          resolve(opened === undefined ? error! : new ClusterSnapshot(opened, new FilePartStore(), pageRows));
+        },
+      );
+    });
+    const failure = result instanceof CodedError ? result : result.failure;
+    if (result instanceof ClusterSnapshot) {
+      if (failure === undefined) return result;
+      result.close();
+    }
+    await requests.settled();
+    if (attempt === openingAttemptsMax || requests.refusal !== undefined) throw requests.failureOf(failure!);
+    await Promise.all([sleep(openingDelayMs), cluster.refresh()]);
+  }
+}
+
+async function* batchesOf(
+  reader: ClusterSnapshot,
+  { bytesPerSecond, signal, warn }: SnapshotOptions,
+): AsyncGenerator<readonly SnapshotKey[]> {
+  const reported = new Set<string>();
+  let dueAt = performance.now();
+  for (;;) {
+    signal?.throwIfAborted();
+    const bytesBefore = reader.bytesRead;
+    const keys = await new Promise<readonly SnapshotKey[] | undefined>((resolve, reject) => {
+      reader.next((error, batch) => (error === undefined ? resolve(batch) : reject(error)));
+    });
+    for (const [node, reason] of reader.missing) {
+      if (reported.has(node)) continue;
+      reported.add(node);
+      warn(
+        `continuing without ${node} (${reason}); the other replicas hold every write that a majority acknowledged`,
+      );
+    }
+    if (keys === undefined) return;
+    if (keys.length > 0) yield keys;
+    if (bytesPerSecond === undefined) continue;
+    // Time lost to a slow consumer is not made up in a burst.
+    const now = performance.now();
+    dueAt = Math.max(dueAt, now - 100) + ((reader.bytesRead - bytesBefore) * 1000) / bytesPerSecond;
+    if (dueAt > now) await sleep(dueAt - now, undefined, { signal }).catch(() => {});
+  }
+}
+
+/** Sends a reader's requests as DURE.SNAPSHOT. */
+class SnapshotRequests {
+  readonly #cluster: Cluster;
+  readonly #pending = new Set<Promise<void>>();
+  /** Set if a node rejected the login or the user's permissions, which no retry can help. */
+  refusal: TransferError | undefined = undefined;
+
+  constructor(cluster: Cluster) {
+    this.#cluster = cluster;
+  }
+
+  readonly send: SnapshotSend = (node, request, done) => {
+    const sending = this.#call(node, request).then((result) => {
+      this.#pending.delete(sending);
+      if (typeof result === 'string') done(new CodedError('unavailable', 'none', result), undefined);
+      else done(undefined, result);
+    });
+    this.#pending.add(sending);
+  };
+
+  /** Returns the reply, or the reason why there is none. A connection that breaks is reopened once. */
+  async #call(node: string, request: Uint8Array, mayRetry = true): Promise<Uint8Array | string> {
+    const startedAt = performance.now();
+    try {
+      const connection = await this.#cluster.connection(node);
+      const reply = await connection.call(['DURE.SNAPSHOT', node, request], requestTimeoutMs);
+      if (reply instanceof Uint8Array) return reply;
+      if (!(reply instanceof ErrorReply)) return 'an unexpected reply';
+      if (reply.code === 'NOPERM') {
+        const advice = `ACL SETUSER ${this.#cluster.user} +dure.snapshot %R~*`;
+        throw new TransferError(`${reply.message}. To grant it: ${advice}`);
+      }
+      return reply.message.startsWith('unknown command')
+        ? 'its release has no snapshots; upgrade it'
+        : reply.message;
+    } catch (error) {
+      if (error instanceof TransferError) this.refusal = error;
+      else if (!(error instanceof ConnectionError)) throw error;
+      else if (mayRetry && error.wasSent && performance.now() - startedAt < requestTimeoutMs)
+        return this.#call(node, request, false);
+      return error.message;
+    }
+  }
+
+  /** Waits briefly for the requests in flight, such as those that close a snapshot. */
+  async settled(): Promise<void> {
+    await Promise.race([Promise.all(this.#pending), sleep(closeTimeoutMs, undefined, { ref: false })]);
+  }
+
+  failureOf({ message }: CodedError): TransferError {
+    return (
+      this.refusal ??
+      new TransferError(
+        `${message}. The cluster's data is unchanged. Check it with "dure status", and try again`,
+      )
+    );
+  }
+}
