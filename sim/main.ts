@@ -11,6 +11,7 @@ import { availableParallelism } from 'node:os';
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { crc32 as platformCrc32 } from 'node:zlib';
 import { accelerateCrc32 } from '../src/base/crc32.ts';
+import { bundleSimulator } from './bundle.ts';
 import { ordinaryBias } from './features.ts';
 import { type Flags, readFlags, USAGE, UsageError } from './flags.ts';
 import {
@@ -159,8 +160,9 @@ async function sweep(from: number, count: number, workers: number): Promise<Swee
   if (workers <= 1) {
     for (const seed of seedRange(from, count)) stats.add(outcomeOf(seed));
   } else {
-    const argv = [new URL(import.meta.url).pathname, ...planFlags];
-    await sweepInWorkers(argv, from, count, workers, stats);
+    // Mutants patch the sources as they are loaded.
+    const script = flags.bug === undefined ? await bundleSimulator() : import.meta.filename;
+    await sweepInWorkers([script, ...planFlags], from, count, workers, stats);
   }
   // Most oracles do not apply to the narrow plans of a mutant, or to failover plans. Transfers exclude siblings.
   if (flags.bug === undefined && !flags.failover && !flags.transfers) stats.checkCoverage();

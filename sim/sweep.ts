@@ -75,8 +75,17 @@ export class SweepStats {
   }
 }
 
-/** Runs allocate many short-lived objects, so a larger young generation reduces garbage collection time. */
-const workerFlags = ['--max-semi-space-size=32'];
+/**
+ * Runs allocate many short-lived objects and buffers, so these flags make collections rarer. The last keeps optimized code
+ * for the features that only some plans have.
+ */
+const workerFlags = [
+  '--max-semi-space-size=32',
+  '--external-memory-accounted-in-global-limit',
+  '--initial-old-space-size=500',
+  '--no-allocation-site-pretenuring',
+  '--retain-maps-for-n-gc=1000',
+];
 
 /** Splits the seeds among processes started with `argv`, each of which prints one `SeedOutcome` per line. */
 export async function sweepInWorkers(
