@@ -121,10 +121,10 @@ export class Backups {
   }
 
   /** Returns the one-way delay that a node's site adds. `dure backup` runs in the first site. */
-  #wideDelayUs(id: string): Micros {
-    const { wide } = this.#plan.network;
+  #interSiteDelayUs(id: string): Micros {
+    const { interSite } = this.#plan.network;
     const index = this.#cluster.machines.findIndex((machine) => machine.id === id);
-    return wide === undefined || wide.ofNode[index] === wide.ofNode[0] ? 0 : wide.delayUs;
+    return interSite === undefined || interSite.ofNode[index] === interSite.ofNode[0] ? 0 : interSite.delayUs;
   }
 
   /** The connections of `dure backup`: slow and uneven, with a timeout. */
@@ -137,11 +137,11 @@ export class Backups {
       }
     };
     const slowShare = decodeRequest(request).request.type === 'open' ? 0.3 : 0.05;
-    const wideUs = this.#wideDelayUs(id);
+    const interSiteUs = this.#interSiteDelayUs(id);
     const delay = (): Micros =>
-      wideUs + this.#random.between(50, this.#random.chance(slowShare) ? 40_000 : 2000);
+      interSiteUs + this.#random.between(50, this.#random.chance(slowShare) ? 40_000 : 2000);
     const fail = (): void => answer(new CodedError('unavailable', 'none', 'no reply'), undefined);
-    this.#schedule.after(replyTimeoutUs + 2 * wideUs, fail);
+    this.#schedule.after(replyTimeoutUs + 2 * interSiteUs, fail);
     this.#schedule.after(delay(), () => {
       const machine = this.#cluster.machines.find((each) => each.id === id)!;
       if (!machine.ready) return fail();

@@ -15,7 +15,7 @@ export interface CollectionBias {
   /** Number of requests per collection. */
   readonly ops?: number;
   /** The only operations to use, besides reads. */
-  readonly deeds?: readonly CollectionOperation[];
+  readonly operations?: readonly CollectionOperation[];
   /** If true, collections only grow until they expire. */
   readonly isGrowing?: boolean;
   /** Fraction of set and sorted-set changes that get a concurrent re-add of an element. */
@@ -59,7 +59,7 @@ export function drawCollectionOps(prng: Prng, { nodes, durationMs, bias }: Colle
   const families = bias.families ?? [prng.pick(FAMILIES), ...(prng.chance(0.3) ? [prng.pick(FAMILIES)] : [])];
   const isCleared = prng.chance(0.2);
   const isExpiring = prng.chance(0.2);
-  const isGrowing = bias.isGrowing ?? (bias.deeds === undefined && prng.chance(0.2));
+  const isGrowing = bias.isGrowing ?? (bias.operations === undefined && prng.chance(0.2));
   const wholeKeyOperations: CollectionOperation[] = [
     ...(isCleared ? ['clear' as const] : []),
     ...(isExpiring ? ['expire' as const] : []),
@@ -67,12 +67,12 @@ export function drawCollectionOps(prng: Prng, { nodes, durationMs, bias }: Colle
   const bursts = prng.chance(0.5) ? prng.between(3, 10) : 0;
   const ops: PlanOp[] = [];
   for (const family of new Set(families)) {
-    const deeds = bias.deeds ?? operationsOf[family];
+    const operations = bias.operations ?? operationsOf[family];
     for (let left = bias.ops ?? prng.between(10, 35); left > 0; left--) {
       const isRare = wholeKeyOperations.length > 0 && prng.chance(0.08);
-      let deed = prng.chance(0.2) ? 'read' : prng.pick(isRare ? wholeKeyOperations : deeds);
+      let operation = prng.chance(0.2) ? 'read' : prng.pick(isRare ? wholeKeyOperations : operations);
       // In a grow-only collection, only expiry can explain a missing element.
-      if (isGrowing && deed !== 'read') deed = left === 1 ? 'expire' : 'add';
+      if (isGrowing && operation !== 'read') operation = left === 1 ? 'expire' : 'add';
       const atMs =
         bursts > 0
           ? Math.floor((prng.below(bursts) * durationMs) / bursts) + prng.below(8)
@@ -83,12 +83,13 @@ export function drawCollectionOps(prng: Prng, { nodes, durationMs, bias }: Colle
         kind: 'collection',
         key: collectionKey(family),
         collection: {
-          deed,
+          operation,
           name: `f${prng.below(namesMax)}`,
           choice: prng.below(1000),
           // A bulk removal reads first, so that the oracle knows which elements it removed.
-          looks: prng.chance(0.6) || deed === 'clear' || (family === 'stream' && deed === 'remove'),
-          ttlMs: deed === 'expire' ? prng.between(1, 1500) : 0,
+          readsFirst:
+            prng.chance(0.6) || operation === 'clear' || (family === 'stream' && operation === 'remove'),
+          ttlMs: operation === 'expire' ? prng.between(1, 1500) : 0,
         },
       });
     }
@@ -104,28 +105,33 @@ export function drawReAddOps(prng: Prng, ops: readonly PlanOp[], context: Collec
   const { nodes, durationMs, bias } = context;
   return ops.flatMap((op): PlanOp[] => {
     const family = familyOf(op.key);
-    if ((family !== 'set' && family !== 'sorted') || op.collection!.deed === 'read') return [];
+    if ((family !== 'set' && family !== 'sorted') || op.collection!.operation === 'read') return [];
     if (!prng.chance(bias.reAddShare ?? 0)) return [];
     const afterMs = prng.pick([4, 40, 400]) * (prng.unit() - 0.2);
     const atMs = Math.round(Math.min(durationMs, Math.max(0, op.atMs + afterMs)) * 1000) / 1000;
     const { name } = op.collection!;
-    const looks = prng.chance(0.6);
-    const collection = { deed: 'again', name, choice: prng.below(1000), looks, ttlMs: 0 } as const;
+    const readsFirst = prng.chance(0.6);
+    const collection = { operation: 're-add', name, choice: prng.below(1000), readsFirst, ttlMs: 0 } as const;
     return [{ ...op, atMs, node: prng.below(nodes), collection }];
   });
 }
 
 /**
  * Returns a read for the verification phase.
- * @param looks whether to read in a transaction
+ * @param readsFirst whether to read in a transaction
  */
-export function collectionRead(key: number, node: number, deed: 'read' | 'drain', looks: boolean): PlanOp {
+export function collectionRead(
+  key: number,
+  node: number,
+  operation: 'read' | 'drain',
+  readsFirst: boolean,
+): PlanOp {
   return {
     atMs: 0,
     node,
     kind: 'collection',
     key,
-    collection: { deed, name: '', choice: 0, looks, ttlMs: 0 },
+    collection: { operation, name: '', choice: 0, readsFirst, ttlMs: 0 },
   };
 }
 

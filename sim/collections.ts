@@ -44,16 +44,16 @@ type CollectionOp = Pick<OpRecord, 'id' | 'key' | 'target' | 'collection'>;
 
 /** Returns the command name and arguments, without the key. */
 function argumentsOf(family: Family, { id, target, collection }: CollectionOp): string[] {
-  const { deed, name, ttlMs } = collection!;
-  if (deed === 'read') return [sizeCommands[family]];
-  if (deed === 'clear') return ['DEL'];
-  if (deed === 'expire') return ['PEXPIRE', String(ttlMs)];
+  const { operation, name, ttlMs } = collection!;
+  if (operation === 'read') return [sizeCommands[family]];
+  if (operation === 'clear') return ['DEL'];
+  if (operation === 'expire') return ['PEXPIRE', String(ttlMs)];
   const [own, other] = [elementText(id), elementText(target)];
   const commands: Readonly<Record<Family, Partial<Record<CollectionOperation, string[]>>>> = {
     hash: { add: ['HSET', name, own], remove: ['HDEL', name] },
-    set: { add: ['SADD', own], again: ['SADD', other], remove: ['SREM', other], take: ['SPOP'] },
+    set: { add: ['SADD', own], 're-add': ['SADD', other], remove: ['SREM', other], take: ['SPOP'] },
     sorted: {
-      ...{ add: ['ZADD', String(id), name], again: ['ZADD', String(target), name] },
+      ...{ add: ['ZADD', String(id), name], 're-add': ['ZADD', String(target), name] },
       ...{ remove: ['ZREM', name], take: ['ZPOPMIN'] },
     },
     list: {
@@ -62,7 +62,7 @@ function argumentsOf(family: Family, { id, target, collection }: CollectionOp): 
     },
     stream: { add: ['XADD', '*', 'v', own], remove: ['XTRIM', 'MAXLEN', String(TRIM_LENGTH)] },
   };
-  return commands[family][deed]!;
+  return commands[family][operation]!;
 }
 
 /**
@@ -78,18 +78,18 @@ export function collectionCommands(
 }
 
 function commandsOf(key: ByteString, family: Family, op: CollectionOp): string[][] {
-  const { deed, looks: readsFirst } = op.collection!;
+  const { operation, readsFirst } = op.collection!;
   const withKey = ([name, ...args]: readonly string[]): string[] => [name!, key, ...args];
-  if (deed === 'read' && !readsFirst) return [withKey(readCommands[family])];
+  if (operation === 'read' && !readsFirst) return [withKey(readCommands[family])];
   const initialRead = readsFirst ? [withKey(readCommands[family])] : [];
-  if (family !== 'stream' || (deed !== 'take' && deed !== 'drain'))
+  if (family !== 'stream' || (operation !== 'take' && operation !== 'drain'))
     return [...initialRead, withKey(argumentsOf(family, op))];
   const create = ['XGROUP', 'CREATE', key, group, '0', 'MKSTREAM'];
-  const count = deed === 'take' ? GROUP_READ_COUNT : 1000;
+  const count = operation === 'take' ? GROUP_READ_COUNT : 1000;
   const read = ['XREADGROUP', 'GROUP', group, 'c', 'COUNT', String(count), 'STREAMS', key, '>'];
   const claim = ['XAUTOCLAIM', key, group, 'c', '0', '0', 'COUNT', '1000'];
   // Entries are never acknowledged, so XAUTOCLAIM returns every entry that was ever delivered.
-  return deed === 'take' ? [...initialRead, create, read] : [...initialRead, create, read, claim];
+  return operation === 'take' ? [...initialRead, create, read] : [...initialRead, create, read, claim];
 }
 
 /** Flattens a reply into strings. */
@@ -118,11 +118,11 @@ export function collectionResultOf(
   replies: readonly Reply[],
 ): CollectionResult {
   const family = familyOf(key);
-  const { deed, looks: readsFirst } = collection!;
-  const before = deed === 'read' || readsFirst ? elementsIn(family, replies[0]) : undefined;
-  if (deed === 'read' && !readsFirst) return { before, popped: [], count: before!.length };
+  const { operation, readsFirst } = collection!;
+  const before = operation === 'read' || readsFirst ? elementsIn(family, replies[0]) : undefined;
+  if (operation === 'read' && !readsFirst) return { before, popped: [], count: before!.length };
   const last = replies.at(-1);
-  const isPop = deed === 'take' || deed === 'take-last' || deed === 'drain';
+  const isPop = operation === 'take' || operation === 'take-last' || operation === 'drain';
   return {
     before,
     popped: isPop ? elementsIn(family, last) : [],

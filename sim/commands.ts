@@ -79,7 +79,8 @@ export function deadlinesOf(plan: Plan, { kind, key, command, collection }: Plan
   if (command === 'MSET') return 3;
   // A client that has nothing to re-add reads instead.
   const readsCollection =
-    collection?.looks === false && (collection.deed === 'read' || collection.deed === 'again');
+    collection?.readsFirst === false &&
+    (collection.operation === 'read' || collection.operation === 're-add');
   return readsCollection ? 2 : 1;
 }
 
@@ -127,7 +128,7 @@ function observeVersions([reply]: readonly Reply[]): Observation {
 }
 
 /**
- * Returns the value for the twin key. The witness does not recognize it, so each request still has one
+ * Returns the value for the twin key. The disk monitor does not recognize it, so each request still has one
  * timestamp.
  */
 const copyOf = (value: Reply | undefined): string | null => (value === null ? null : `copy of ${value}`);

@@ -28,7 +28,7 @@ export interface DiskProfile extends VolumeProfile {
    * Whether the machine has a boot id, as real ones do. With one, a node detects that a power loss may have
    * lost writes.
    */
-  readonly tellsBoots: boolean;
+  readonly hasBootId: boolean;
 }
 
 /** The profile of an idle machine, used by scenarios. */
@@ -37,7 +37,7 @@ export const DISK_PROFILE_IDLE: DiskProfile = {
   writeLaterShare: 0,
   logBytes: 16 * 1024,
   tickUs: 200_000,
-  tellsBoots: false,
+  hasBootId: false,
 };
 
 /** A disk's files at one point in time. */
@@ -131,7 +131,7 @@ export class SimDisk {
    */
   losePower(torn = false): void {
     this.volume.losePower(torn ? 0.5 : undefined);
-    if (this.mayHaveUnsyncedWrites && this.#profile.tellsBoots) this.loss = lossOfPower;
+    if (this.mayHaveUnsyncedWrites && this.#profile.hasBootId) this.loss = lossOfPower;
     this.mayHaveUnsyncedWrites = false;
     this.#ended();
   }

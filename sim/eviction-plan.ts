@@ -18,7 +18,7 @@ export function withEviction(prng: Prng, plan: Plan, { sites, isVaried }: PlanBi
   const eviction = {
     limit: { bytesMax, policy: prng.pick(policies) },
     // Long enough for horizons to pass some of the keys.
-    forMs: Math.max(plan.upkeep.lingerMs, ...plan.ops.map(({ atMs }) => atMs)),
+    forMs: Math.max(plan.maintenance.lingerMs, ...plan.ops.map(({ atMs }) => atMs)),
     keys: Math.ceil((prng.pick([40, 60]) * nodes) / plan.n),
     valueBytes: Math.floor(bytesMax / 12),
     ...(isVaried && prng.chance(0.7) ? { isSilent: true } : {}),
@@ -28,7 +28,7 @@ export function withEviction(prng: Prng, plan: Plan, { sites, isVaried }: PlanBi
   const disk = { ...plan.disk, logBytes: 64 * 1024 };
   const requestTimeoutMs = Math.max(plan.requestTimeoutMs, isFaultFree({ ...plan, disk }) ? 3000 : 0);
   const horizons = hasSmallKeys ? { horizonIntervalMs: 1000, horizonMarginMs: 1000 } : {};
-  const upkeep = { ...plan.upkeep, ...horizons, handoffBytesPerSecond: 10_000_000 };
+  const maintenance = { ...plan.maintenance, ...horizons, handoffBytesPerSecond: 10_000_000 };
   const parts = plan.parts ?? (prng.chance(0.5) ? smallParts(plan.seed, 200) : undefined);
   const ops = plan.ops.map((op) => (op.padBytes === undefined ? op : { ...op, padBytes: op.padBytes % 100 }));
   return {
@@ -36,7 +36,7 @@ export function withEviction(prng: Prng, plan: Plan, { sites, isVaried }: PlanBi
     ops,
     disk,
     requestTimeoutMs,
-    upkeep,
+    maintenance,
     ...(parts === undefined ? {} : { parts }),
     eviction,
   };

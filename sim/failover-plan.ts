@@ -140,10 +140,10 @@ const stringRequests: readonly Pick<PlanOp, 'kind' | 'key' | 'command'>[] = [
 ];
 
 function drawRequests(prng: Prng, base: Plan, { nodes, durationMs, faults }: RequestsContext): PlanOp[] {
-  const deeds = ['add', 'add', 'add-first', 'take', 'take', 'take-last'] as const;
-  const bias = { families: ['list'], ops: 50, deeds } as const;
+  const operations = ['add', 'add', 'add-first', 'take', 'take', 'take-last'] as const;
+  const bias = { families: ['list'], ops: 50, operations } as const;
   const list = drawCollectionOps(prng, { nodes, durationMs, bias }).filter(
-    ({ collection }) => collection!.deed !== 'expire',
+    ({ collection }) => collection!.operation !== 'expire',
   );
   const strings = Array.from({ length: 150 }, () => ({
     ...{ atMs: prng.below(durationMs), node: prng.below(nodes) },

@@ -42,9 +42,9 @@ export const FAULT_KINDS = [
   'corrupt',
   'break',
   'half-open',
-  // Drawn only by `repair-plan.ts`. `cut-in-repair` isolates the node as soon as it stores a part row;
+  // Drawn only by `repair-plan.ts`. `isolate-in-repair` isolates the node as soon as it stores a part row;
   // `outage` stops all processes.
-  'cut-in-repair',
+  'isolate-in-repair',
   'outage',
 ] as const;
 
@@ -91,8 +91,8 @@ export interface FaultsContext {
 }
 
 /** Returns true if anti-entropy runs often enough that replicas must converge during the recovery phase. */
-export function mustConverge(plan: { readonly upkeep: { readonly repairIntervalMs: number } }): boolean {
-  return plan.upkeep.repairIntervalMs <= 2000;
+export function mustConverge(plan: { readonly maintenance: { readonly repairIntervalMs: number } }): boolean {
+  return plan.maintenance.repairIntervalMs <= 2000;
 }
 
 /** Maximum skew in a plan without large clock jumps, in milliseconds. */
@@ -102,7 +102,7 @@ const skewMaxMs = 200;
 const kindShare = 0.25;
 
 /** Kinds that need a plan built around them. */
-const stagedKinds: ReadonlySet<FaultKind> = new Set(['cut-in-repair', 'outage']);
+const stagedKinds: ReadonlySet<FaultKind> = new Set(['isolate-in-repair', 'outage']);
 
 export function drawFaults(prng: Prng, context: FaultsContext): PlanFault[] {
   const allowed = FAULT_KINDS.filter((kind) => !stagedKinds.has(kind) && isAllowed(kind, context));

@@ -20,8 +20,8 @@ export const USAGE = `npm run sim -- [options]
   --sites                     sites in every plan
   --eviction                  a cache beside protected keys in every plan
                               (these five combine with each other and with the options above)
-  --seed 17 --bug NAME        run a mutant (sim/mutants/) on a plan of its search
-  --bugs [--bug NAME]         search for every mutant, or for one, and record the seed that catches it
+  --seed 17 --mutant NAME        run a mutant (sim/mutants/) on a plan of its search
+  --mutants [--mutant NAME]         search for every mutant, or for one, and record the seed that catches it
   --seeds 500 --ci            a sweep, and some of its seeds again in a second process
 
 Exit code: 0 passed; 1 a check failed; 2 invalid command line.`;
@@ -44,8 +44,8 @@ export interface Flags {
   readonly eviction: boolean;
   readonly sites: boolean;
   readonly shrink: boolean;
-  readonly bug?: string;
-  readonly bugs: boolean;
+  readonly mutant?: string;
+  readonly mutants: boolean;
   readonly ci: boolean;
   readonly workers?: string;
   readonly 'sweep-worker': boolean;
@@ -74,8 +74,8 @@ export function readFlags(argv: readonly string[]): Flags {
         sites: { type: 'boolean', default: false },
         trace: { type: 'boolean', default: false },
         shrink: { type: 'boolean', default: false },
-        bug: { type: 'string' },
-        bugs: { type: 'boolean', default: false },
+        mutant: { type: 'string' },
+        mutants: { type: 'boolean', default: false },
         ci: { type: 'boolean', default: false },
         workers: { type: 'string' },
         'sweep-worker': { type: 'boolean', default: false },

@@ -1,8 +1,8 @@
 /**
- * The history records each client request and its reply, in order. The witness records what the disks stored.
+ * The history records each client request and its reply, in order. The disk monitor records what the disks stored.
  *
- * Every written value is unique, so a value found anywhere identifies its request. The witness observes every
- * disk and records the timestamp of each value. The oracles work from the history, the witness and the final
+ * Every written value is unique, so a value found anywhere identifies its request. The disk monitor observes every
+ * disk and records the timestamp of each value. The oracles work from the history, the disk monitor and the final
  * state of the disks.
  */
 
@@ -41,9 +41,9 @@ import { loggedRows } from './stored-logs.ts';
 export type OpOutcome = 'pending' | 'ok' | Outcome;
 
 /**
- * The phase of the run that a request belongs to. All but `work` follow the fault phase.
- * - `work`: the workload
- * - `meet`: reads that discover damaged rows, and may fail on them
+ * The phase of the run that a request belongs to. All but `workload` follow the fault phase.
+ * - `workload`: the workload
+ * - `discover`: reads that discover damaged rows, and may fail on them
  * - `probe`: requests that test availability
  * - `quorum`: reads at R from every node
  * - `repair`: reads at R=N, which repair replicas
@@ -51,7 +51,7 @@ export type OpOutcome = 'pending' | 'ok' | Outcome;
  * - `restart`: reads at R=N after all processes were killed again
  * - `rewrite`: after wrong clocks, a final write and read of each register
  */
-export type Phase = 'work' | 'meet' | 'probe' | 'quorum' | 'repair' | 'drain' | 'restart' | 'rewrite';
+export type Phase = 'workload' | 'discover' | 'probe' | 'quorum' | 'repair' | 'drain' | 'restart' | 'rewrite';
 
 /** A collection element, identified by the request that added it. */
 export interface Element {
@@ -174,7 +174,7 @@ export function hintBytesOf(entries: readonly StorageWrite[], target?: string): 
 }
 
 /** Observes every write to every disk. Each sibling of a row is treated as a row of its own. */
-export class Witness {
+export class DiskMonitor {
   /**
    * The timestamp of each request's value. If a flush invalidated an uncommitted attempt, this is the latest
    * one. A row takes precedence over a log entry, which may have been abandoned before the request was

@@ -59,7 +59,7 @@ const repeatsMax = 12;
 async function main(): Promise<number> {
   accelerateCrc32((bytes, seed) => platformCrc32(bytes, seed));
   const from = Number(flags.from);
-  if (flags.bugs) return (await runMutantSearches()) === 0 ? 0 : 1;
+  if (flags.mutants) return (await runMutantSearches()) === 0 ? 0 : 1;
   if (flags.plan !== undefined)
     return runSingle(readPlan(readFileSync(flags.plan, 'utf8')), `--plan ${flags.plan}`);
   if (flags['hash-only']) return hashes(seedRange(from, Number(flags.seeds ?? 1)));
@@ -83,18 +83,18 @@ const forced = (['churn', 'failover', 'transfers', 'sites', 'eviction'] as const
 function planOf(seed: number): Plan {
   return drawPlan(
     seed,
-    flags.bug === undefined ? ordinaryBias(seed, forced) : mutantSearchOf(flags.bug).bias,
+    flags.mutant === undefined ? ordinaryBias(seed, forced) : mutantSearchOf(flags.mutant).bias,
   );
 }
 
 /** The flags that select plans and code, for child processes and replay commands. */
 const planFlags = [
-  ...(flags.bug === undefined ? [] : ['--bug', flags.bug]),
+  ...(flags.mutant === undefined ? [] : ['--mutant', flags.mutant]),
   ...forced.map((name) => `--${name}`),
 ];
 
-/** Runs a plan on the original code, or on the mutant given by `--bug`. */
-const run = flags.bug === undefined ? runPlan : await mutantRunner(flags.bug);
+/** Runs a plan on the original code, or on the mutant given by `--mutant`. */
+const run = flags.mutant === undefined ? runPlan : await mutantRunner(flags.mutant);
 
 /** Runs one plan, with tracing or shrinking if requested. */
 function runSingle(plan: Plan, how: string): number {
@@ -161,11 +161,11 @@ async function sweep(from: number, count: number, workers: number): Promise<Swee
     for (const seed of seedRange(from, count)) stats.add(outcomeOf(seed));
   } else {
     // Mutants patch the sources as they are loaded.
-    const script = flags.bug === undefined ? await bundleSimulator() : import.meta.filename;
+    const script = flags.mutant === undefined ? await bundleSimulator() : import.meta.filename;
     await sweepInWorkers([script, ...planFlags], from, count, workers, stats);
   }
   // Most oracles do not apply to the narrow plans of a mutant, or to failover plans. Transfers exclude siblings.
-  if (flags.bug === undefined && !flags.failover && !flags.transfers) stats.checkCoverage();
+  if (flags.mutant === undefined && !flags.failover && !flags.transfers) stats.checkCoverage();
   stats.end(count);
   return stats;
 }
@@ -205,10 +205,10 @@ function hashesOfChild(from: number, count: number): string[] {
   return child.stdout.trim().split('\n');
 }
 
-/** Runs the search for `--bug`, or every search, and records the seeds. Returns the number of searches that failed. */
+/** Runs the search for `--mutant`, or every search, and records the seeds. Returns the number of searches that failed. */
 async function runMutantSearches(): Promise<number> {
   let failed = 0;
-  for (const search of flags.bug === undefined ? MUTANT_SEARCHES : [mutantSearchOf(flags.bug)]) {
+  for (const search of flags.mutant === undefined ? MUTANT_SEARCHES : [mutantSearchOf(flags.mutant)]) {
     const { mutant, seedsMax } = search;
     const title = `${mutant} (${mutantNamed(mutant).description})`;
     const caught = await runMutantSearch(search);

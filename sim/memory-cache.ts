@@ -80,7 +80,7 @@ class MemoryCacheRun {
     const prng = new Prng(seed ^ 0x3ca5);
     const protection = prng.pick<Protection>(['nothing', 'nothing', 'prefix', 'volatile']);
     const { r, w, strict } = policyFor(prng.pick(['PA/EC', 'PC/EC'] as const), 3);
-    const plan = drawPlan(seed, { nodes: [3, 3, 5], n: 3, r, w, strict, calm: true });
+    const plan = drawPlan(seed, { nodes: [3, 3, 5], n: 3, r, w, strict, faultFree: true });
     const family = protection === 'volatile' ? 'volatile' : 'allkeys';
     const policy = prng.pick(EVICTION_POLICIES.filter((name) => name.startsWith(family)));
     const rules =

@@ -38,7 +38,7 @@ const ordinarySearches: readonly Omit<MutantSearch, 'seedsMax'>[] = [
   {
     mutant: 'parts-cleaned-by-timer',
     oracle: 'P5',
-    mayDetect: ({ faults }) => faults.some(({ kind }) => kind === 'cut-in-repair'),
+    mayDetect: ({ faults }) => faults.some(({ kind }) => kind === 'isolate-in-repair'),
   },
   {
     mutant: 'expiry-deletes-renewal',

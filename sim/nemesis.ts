@@ -190,7 +190,7 @@ export class Nemesis {
       case 'half-open':
         network.halfOpen(node, peer);
         return undefined;
-      case 'cut-in-repair':
+      case 'isolate-in-repair':
         this.#isolateDuringRepair(fault);
         return undefined;
       case 'flap':

@@ -35,7 +35,7 @@ export interface NetworkProfile {
   /** Capacity of a connection in frames. `send` rejects any more. */
   readonly queueFramesMax: number;
   /** The site of each node, and the additional latency between two of them. */
-  readonly wide?: { readonly ofNode: readonly string[]; readonly delayUs: number };
+  readonly interSite?: { readonly ofNode: readonly string[]; readonly delayUs: number };
 }
 
 /** The faults of one direction of a link: three probabilities per frame, and a delay for all frames. */
@@ -420,9 +420,10 @@ export class SimNetwork {
     let delay = profile.delayMinUs - profile.delayMeanUs * Math.log(1 - this.#prng.unit());
     if (profile.tailShare > 0 && !this.#healed && this.#prng.chance(profile.tailShare))
       delay += this.#prng.below(profile.delayTailUs);
-    const { wide } = profile;
-    const wideUs = wide?.ofNode[connection.from] === wide?.ofNode[connection.to] ? 0 : wide!.delayUs;
-    return Math.min(delay * connection.slowFactor + wideUs + connection.faults.delayUs, DELAY_MAX_US);
+    const { interSite } = profile;
+    const interSiteUs =
+      interSite?.ofNode[connection.from] === interSite?.ofNode[connection.to] ? 0 : interSite!.delayUs;
+    return Math.min(delay * connection.slowFactor + interSiteUs + connection.faults.delayUs, DELAY_MAX_US);
   }
 
   #arm(connection: Connection): void {

@@ -142,11 +142,11 @@ class OverloadRun {
   constructor(seed: number, hasBackpressure: boolean) {
     const prng = new Prng(seed ^ 0x0e71);
     const { r, w, strict } = policyFor(prng.pick(['PA/EC', 'PC/EC'] as const), 3);
-    const bias = { nodes: [3, 3, 5], n: 3, r, w, strict, calm: true, durability: 'interval' } as const;
+    const bias = { nodes: [3, 3, 5], n: 3, r, w, strict, faultFree: true, durability: 'interval' } as const;
     const { requestTimeoutMs, requestsMax, repairIntervalMs, horizonIntervalMs } = NODE_LIMITS_DEFAULT;
     const drawn = drawPlan(seed, bias);
-    const upkeep = { ...drawn.upkeep, repairIntervalMs, horizonIntervalMs, hintBytesMax: 2 ** 26 };
-    this.#plan = { ...drawn, requestTimeoutMs, requestsMax, upkeep };
+    const maintenance = { ...drawn.maintenance, repairIntervalMs, horizonIntervalMs, hintBytesMax: 2 ** 26 };
+    this.#plan = { ...drawn, requestTimeoutMs, requestsMax, maintenance };
     this.#prng = prng;
     this.#workload = prng.pick(Object.keys(workloads));
     const config = {

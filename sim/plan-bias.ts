@@ -26,7 +26,7 @@ export interface PlanBias {
   readonly faultKinds?: readonly FaultKind[];
   readonly faults?: readonly [number, number];
   readonly skewMs?: number;
-  readonly calm?: boolean;
+  readonly faultFree?: boolean;
   readonly tickMs?: number;
   readonly iterationUs?: number;
   readonly durationMs?: number;
@@ -34,7 +34,7 @@ export interface PlanBias {
   readonly largeClockJumps?: boolean;
   /** Number of request bursts; 0 spreads requests evenly. */
   readonly bursts?: number;
-  readonly upkeep?: Partial<Maintenance>;
+  readonly maintenance?: Partial<Maintenance>;
   /** If true, the topology changes. */
   readonly churn?: boolean;
   /** Kinds of change to draw from. */

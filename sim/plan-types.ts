@@ -15,13 +15,13 @@ import type { NetworkProfile } from './network.ts';
  * - `remove` on a stream trims it.
  * - `clear` is DEL.
  * - `drain` returns all pending and undelivered entries of the consumer group.
- * - `again` re-adds an earlier request's element to a set or sorted set, whether or not it is still there.
+ * - `re-add` re-adds an earlier request's element to a set or sorted set, whether or not it is still there.
  */
 export type CollectionOperation =
   | 'read'
   | 'add'
   | 'add-first'
-  | 'again'
+  | 're-add'
   | 'remove'
   | 'take'
   | 'take-last'
@@ -31,16 +31,16 @@ export type CollectionOperation =
 
 /** A planned request on a collection. */
 export interface CollectionRequest {
-  readonly deed: CollectionOperation;
+  readonly operation: CollectionOperation;
   /** The field or member of a hash or sorted set. */
   readonly name: string;
   /**
-   * For a removal from a set or list, and for `again`: an index into the elements added so far, modulo their
+   * For a removal from a set or list, and for `re-add`: an index into the elements added so far, modulo their
    * number.
    */
   readonly choice: number;
   /** If true, the request first reads the whole collection, in the same transaction as its operation. */
-  readonly looks: boolean;
+  readonly readsFirst: boolean;
   /** For `expire`. */
   readonly ttlMs: number;
 }
@@ -233,7 +233,7 @@ export interface Plan {
   readonly network: NetworkProfile;
   readonly disk: DiskProfile;
   readonly clocks: readonly ClockFaults[];
-  readonly upkeep: Maintenance;
+  readonly maintenance: Maintenance;
   readonly keys: number;
   /** Number of registers, from the first, that are always written together with a twin in their slot. */
   readonly twinned?: number;

@@ -108,7 +108,7 @@ function drawBasePlan(seed: number, bias: PlanBias): Plan {
   const n = Math.min(nodes, bias.n ?? prng.pick([1, 2, 3, 3, 3, 3, 3, 4, 5]));
   const strict = bias.strict ?? prng.chance(0.5);
   const [r, w] = drawQuorum(prng, n, strict, bias);
-  const calm = bias.calm ?? prng.chance(0.1);
+  const faultFree = bias.faultFree ?? prng.chance(0.1);
   const durability = bias.durability ?? (prng.chance(0.5) ? 'always' : 'interval');
   const durationMs = bias.durationMs ?? prng.pick([1500, 3000, 3000, 6000]);
   const keys = bias.keys ?? prng.pick([1, 2, 3, 5, 8, 12]);
@@ -150,20 +150,20 @@ function drawBasePlan(seed: number, bias: PlanBias): Plan {
       skewMs: skewMax === 0 ? 0 : skews.between(-skewMax, skewMax),
       driftPpm: skews.chance(0.3) ? skews.between(-2000, 2000) : 0,
     })),
-    upkeep: { ...drawMaintenance(prng.fork()), ...bias.upkeep },
+    maintenance: { ...drawMaintenance(prng.fork()), ...bias.maintenance },
     keys,
     ...(churn === undefined ? {} : { churn }),
     ...(siblings ? { siblings: { max: generator.pick([4, 32, 1000]) } } : {}),
     ops: withClients(
       drawOps(prng.fork(), {
-        ...{ nodes, keys, strict, calm, durationMs },
+        ...{ nodes, keys, strict, faultFree, durationMs },
         bias: hasUpdates ? { ...bias, opKinds: { read: 2, write: 1, setnx: 0.5, incr: 2, flush } } : bias,
       }),
       siblings,
       strict,
       generator,
     ),
-    faults: calm
+    faults: faultFree
       ? []
       : nearFaults(
           drawFaults(prng.fork(), {
@@ -236,7 +236,7 @@ function drawDisk(prng: Prng): DiskProfile {
     writeBackShare: prng.pick([0, 0.1]),
     logBytes: prng.pick([4, 16, 64]) * 1024,
     tickUs: prng.pick([50_000, 200_000, 1_000_000]),
-    tellsBoots: true,
+    hasBootId: true,
   };
 }
 
@@ -257,7 +257,7 @@ interface OpsContext {
   readonly nodes: number;
   readonly keys: number;
   readonly strict: boolean;
-  readonly calm: boolean;
+  readonly faultFree: boolean;
   readonly durationMs: number;
   readonly bias: PlanBias;
 }

@@ -30,9 +30,9 @@ export function mayInterruptRepair({ parts, faults, churn, n, w }: Plan): boolea
 export function withInterruptedRepair(prng: Prng, plan: Plan): Plan {
   const durationMs = Math.ceil(Math.max(...plan.ops.map(({ atMs }) => atMs)));
   const node = prng.below(plan.nodes);
-  const bias: CollectionBias = { families: [prng.pick(FAMILIES)], ops: 30, deeds: ['add'] };
+  const bias: CollectionBias = { families: [prng.pick(FAMILIES)], ops: 30, operations: ['add'] };
   const adds = drawCollectionOps(prng, { nodes: plan.nodes, durationMs, bias })
-    .filter(({ collection }) => collection!.deed === 'add')
+    .filter(({ collection }) => collection!.operation === 'add')
     .map((op) => (op.node === node ? { ...op, node: (node + 1) % plan.nodes } : op));
   // The other faults end first, since they restart processes.
   const outageAtMs = Math.max(
@@ -43,14 +43,14 @@ export function withInterruptedRepair(prng: Prng, plan: Plan): Plan {
   const faults: PlanFault[] = [
     { ...fault, kind: 'isolate', atMs: 0, forMs: durationMs },
     ...plan.faults,
-    { ...fault, kind: 'cut-in-repair', atMs: durationMs, forMs: 2 * outageMs },
+    { ...fault, kind: 'isolate-in-repair', atMs: durationMs, forMs: 2 * outageMs },
     { ...fault, kind: 'outage', atMs: outageAtMs, forMs: outageMs, amount: aloneMs },
   ];
   return {
     ...plan,
     // Drift would add up to seconds during the outage.
     clocks: plan.clocks.map((clock) => ({ ...clock, driftPpm: 0 })),
-    upkeep: { ...plan.upkeep, hintBytesMax: 1, repairMessageBytes: prng.pick([1, 400]) },
+    maintenance: { ...plan.maintenance, hintBytesMax: 1, repairMessageBytes: prng.pick([1, 400]) },
     faults: faults.sort((a, b) => a.atMs - b.atMs),
     ops: inTimeOrder([...plan.ops.filter(({ kind }) => kind !== 'collection'), ...adds]),
   };

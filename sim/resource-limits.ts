@@ -32,7 +32,7 @@ export function overLimits(machine: Machine, plan: Plan): string[] {
   const inFlightMax = (inFlightFactor + 4) * plan.requestsMax + COMPARISONS_MAX;
   check('requests and unsettled writes in flight', requestsInFlight + writesUnsettled, inFlightMax);
   // The rest of a transaction may exceed the quota, by no more than the hints of its write batch.
-  const hintBytesMax = plan.upkeep.hintBytesMax + machine.hintBatchBytesMax;
+  const hintBytesMax = plan.maintenance.hintBytesMax + machine.hintBatchBytesMax;
   // `status` is expensive, so call it only if the total of all hints exceeds the limit for one member.
   if (hintBytes <= hintBytesMax) return over;
   for (const { target, bytes } of node.status().hints?.targets ?? []) {

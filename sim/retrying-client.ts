@@ -38,7 +38,7 @@ export class RetryingClient {
   readonly #machineFrom: (index: number) => Machine | undefined;
   readonly #requests: Set<RetriedRequest> = new Set();
   readonly #freeIds: string[] = [];
-  readonly #wideUs: number;
+  readonly #interSiteUs: number;
   #latestTime = 0;
 
   /**
@@ -51,7 +51,7 @@ export class RetryingClient {
     machineFrom: (index: number) => Machine | undefined,
     roundTripMs: number,
   ) {
-    this.#wideUs = WIDE_TRIPS * roundTripMs * 1000;
+    this.#interSiteUs = WIDE_TRIPS * roundTripMs * 1000;
     this.#schedule = schedule;
     this.#cluster = cluster;
     this.#machineFrom = machineFrom;
@@ -62,7 +62,12 @@ export class RetryingClient {
     this.#latestTime = Math.max(this.#latestTime + 1, EPOCH_MS * 1000 + Math.floor(now));
     const request: RetriedRequest = {
       ...{ id: this.#freeIds.pop() ?? `id${this.#requests.size}`, time: this.#latestTime, command, done },
-      ...{ giveUpAt: now + retryForUs + this.#wideUs, attempts: 0, machine: undefined, isInDoubt: false },
+      ...{
+        giveUpAt: now + retryForUs + this.#interSiteUs,
+        attempts: 0,
+        machine: undefined,
+        isInDoubt: false,
+      },
     };
     this.#requests.add(request);
     this.#attempt(request, machine);
@@ -83,7 +88,7 @@ export class RetryingClient {
       if (reply instanceof ErrorReply && temporaryCodes.has(reply.code)) this.#retry(request, machine, reply);
       else this.#end(request, reply);
     };
-    this.#schedule.after(attemptUs + this.#wideUs, () => onReply(errorInDoubt));
+    this.#schedule.after(attemptUs + this.#interSiteUs, () => onReply(errorInDoubt));
     const exchange = {
       commands: [[...prefix, ...request.command]],
       done: ([reply]: readonly Reply[]) => onReply(reply!),

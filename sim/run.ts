@@ -30,7 +30,7 @@ import { Coverage, type KeyCounts } from './coverage.ts';
 import { CACHE_PREFIX, Eviction } from './eviction.ts';
 import { FallbackMonitor } from './fallbacks.ts';
 import { hasLargeClockJumps, type PlanFault } from './faults.ts';
-import { type Phase, Witness } from './history.ts';
+import { DiskMonitor, type Phase } from './history.ts';
 import {
   greatestFlushMark,
   inspectFlushMarks,
@@ -144,7 +144,7 @@ function tableOf(plan: Plan): Table {
 /** Returns a node's options for a plan. */
 export function simOptions(plan: Plan, index: number): NodeOptions {
   const members = membersOf(plan);
-  const { lingerMs: _, ...upkeep } = plan.upkeep;
+  const { lingerMs: _, ...maintenance } = plan.maintenance;
   const hasEvictedEvents = plan.eviction !== undefined && !plan.eviction.isSilent;
   return {
     id: members[index]!.id,
@@ -167,7 +167,7 @@ export function simOptions(plan: Plan, index: number): NodeOptions {
       logBytesMax: plan.logBytesMax,
       loanIdleMs: plan.transfers?.loanIdleMs,
       vectorEntriesKept: 2,
-      ...upkeep,
+      ...maintenance,
       // Two clocks with 200 ms of skew and some drift may be 450 ms apart.
       clockOffsetMaxMs: CLOCK_OFFSET_MAX_MS,
     },
@@ -205,7 +205,7 @@ class Run {
   readonly #schedule = new Schedule();
   readonly #trace: Trace;
   readonly #cluster: Cluster;
-  readonly #witness = new Witness();
+  readonly #diskMonitor = new DiskMonitor();
   readonly #workload: Workload;
   readonly #nemesis: Nemesis;
   readonly #recovery: Recovery;
@@ -244,14 +244,14 @@ class Run {
     this.#cluster = new Cluster(this.#schedule, this.#trace, config, options.nodes ?? NODE_FACTORY);
     for (const machine of this.#cluster.machines) {
       machine.disk.onEntry = (key, value) => {
-        this.#witness.entry(this.#schedule.now, key, value);
+        this.#diskMonitor.entry(this.#schedule.now, key, value);
         this.#eviction?.entry(key, value);
         this.#smallKeys?.entry(key, value);
       };
     }
     this.#workload = new Workload(this.#schedule, this.#trace, this.#cluster, plan);
-    this.#witness.reAdded = this.#workload.reAdded;
-    this.#witness.isStaging = plan.parts?.unstagedPartsMax !== undefined;
+    this.#diskMonitor.reAdded = this.#workload.reAdded;
+    this.#diskMonitor.isStaging = plan.parts?.unstagedPartsMax !== undefined;
     this.#nemesis = new Nemesis(this.#schedule, this.#trace, this.#cluster, plan);
     this.#churn = new Churn(this.#schedule, this.#trace, this.#cluster, plan, membersOf(plan));
     this.#backups =
@@ -306,7 +306,7 @@ class Run {
     this.#transfers?.settle();
     this.#client.settle();
     const leftovers = this.#recovery.await(this.#schedule.now);
-    this.#advance(plan.upkeep.lingerMs);
+    this.#advance(plan.maintenance.lingerMs);
     this.#detectDamage();
     // One anti-entropy session can fill a connection of eight frames, and a broken connection fails reads
     // that need every node. Recovery had to work under that limit, but from here on all requests must
@@ -357,7 +357,7 @@ class Run {
       history: this.#workload.history,
       transfers: this.#transfers?.history ?? [],
       overwrites: this.#overwrites?.history ?? [],
-      witness: this.#witness,
+      diskMonitor: this.#diskMonitor,
       expiryEvents,
       fallbacks: monitor.fallbacks,
       firstFallback: monitor.first,
@@ -451,7 +451,7 @@ class Run {
    */
   #detectDamage(): void {
     if (!this.#plan.faults.some(({ kind }) => kind === 'rot' || kind === 'decay')) return;
-    this.#readAll('meet');
+    this.#readAll('discover');
     const options = { timeoutMs: FINAL_TIMEOUT_MS, policy: { ...policyOfPlan(this.#plan), r: this.#plan.n } };
     this.#backups?.readKeys(options);
     this.#transfers?.readKeys(options);
@@ -505,7 +505,7 @@ class Run {
     const oneByOne = plan.requestsMax < 100 || plan.network.queueFramesMax < 100;
     const policy = { ...policyOfPlan(plan), r: plan.n };
     const options = { timeoutMs: FINAL_TIMEOUT_MS, phase, ...(phase === 'quorum' ? {} : { policy }) };
-    const everywhere = phase === 'quorum' || phase === 'meet';
+    const everywhere = phase === 'quorum' || phase === 'discover';
     for (const op of this.#finalReads(phase)) {
       const readers = everywhere ? this.#cluster.present.map(({ index }) => index) : [this.#readerOf(op.key)];
       for (const node of readers) {
@@ -520,7 +520,7 @@ class Run {
   /** Returns one read per key. Counters, tokens and sessions are read only in the phases that repair. */
   #finalReads(phase: Phase): PlanOp[] {
     const kind = this.#plan.siblings === undefined ? ('read' as const) : ('versions' as const);
-    const others = phase === 'repair' || phase === 'meet' ? this.#plan.ops : [];
+    const others = phase === 'repair' || phase === 'discover' ? this.#plan.ops : [];
     const readsOf = (written: PlanOp['kind'], read: PlanOp['kind']): PlanOp[] => {
       const keys = new Set(others.flatMap((op) => (op.kind === written ? op.key : [])));
       return [...keys].map((key) => ({ atMs: 0, node: 0, kind: read, key }));

@@ -164,7 +164,7 @@ function clusterOf(
   { nodes, hasSites, style }: ScaleOptions,
   received: { bytes: number },
 ): Cluster {
-  const plan = drawPlan(1, { nodes: [3], n: 3, r: 2, w: 2, calm: true, durability: 'interval' });
+  const plan = drawPlan(1, { nodes: [3], n: 3, r: 2, w: 2, faultFree: true, durability: 'interval' });
   const members = simMembers(nodes).map(
     (member, at): Member => ({
       ...member,
@@ -186,7 +186,7 @@ function clusterOf(
     policies,
     limits: NODE_LIMITS_DEFAULT,
   };
-  const wide = { ofNode: members.map(({ site }) => site!), delayUs: 500 * roundTripMs };
+  const interSite = { ofNode: members.map(({ site }) => site!), delayUs: 500 * roundTripMs };
   const config = {
     seed: 1,
     ids: members.map(({ id }) => id),
@@ -197,7 +197,7 @@ function clusterOf(
       tailShare: 0,
       delayTailUs: 0,
       queueFramesMax: 10_000,
-      ...(hasSites ? { wide } : {}),
+      ...(hasSites ? { interSite } : {}),
     },
     disk: { ...plan.disk, delayMeanUs: 200, logBytes: 4 * 1024 * 1024 },
     optionsOf: (index: number) => ({ ...options, id: members[index]!.id }),

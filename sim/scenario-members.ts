@@ -3,7 +3,7 @@
  *
  * An admitted machine is started with the latest topology, a process that learns it is no longer a member is
  * stopped, and a lost machine is powered off before its removal is requested. A starting process knows only
- * what is on its disk, unless the `news` setting lets it fetch the topology from its peers, as real nodes do
+ * what is on its disk, unless the `fetch-topology` setting lets it fetch the topology from its peers, as real nodes do
  * over HTTP.
  */
 

@@ -58,10 +58,10 @@ type LinkAction = (network: SimNetwork, from: number, to: number, amount: number
 /** The actions on one direction of a link. */
 export const LINK_ACTIONS: ReadonlyMap<string, LinkAction> = new Map<string, LinkAction>([
   ['cut', (network, from, to) => network.block(from, to)],
-  ['mend', (network, from, to) => network.unblock(from, to)],
+  ['reconnect', (network, from, to) => network.unblock(from, to)],
   ['slow', (network, from, to, amount) => network.slow(from, to, amount)],
   ['drop', (network, from, to, amount) => network.setLinkFaults(from, to, { drop: amount / 100 })],
-  ['double', (network, from, to, amount) => network.setLinkFaults(from, to, { double: amount / 100 })],
+  ['duplicate', (network, from, to, amount) => network.setLinkFaults(from, to, { double: amount / 100 })],
   ['reorder', (network, from, to, amount) => network.setLinkFaults(from, to, { reorder: amount / 100 })],
   ['delay', (network, from, to, amount) => network.setLinkFaults(from, to, { delayUs: amount * 1000 })],
   ['break', (network, from, to) => network.breakConnection(from, to)],

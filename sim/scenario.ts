@@ -8,7 +8,7 @@
  *                                 # repair 500ms, horizon 300ms (both hourly by default),
  *                                 # tolerance 10s (maximum clock offset; default 500ms),
  *                                 # spares 2 (machines that may join), zones 3 (round-robin),
- *                                 # news (a starting process fetches the topology from peers),
+ *                                 # fetch-topology (a starting process fetches the topology from peers),
  *                                 # sites 80ms (node a is site a, and so on, with this round trip),
  *                                 # queue 8 (frames in the send queue of a connection)
  *                                 # path log, path leaderless (the only path that the scenario is for),
@@ -26,9 +26,9 @@
  *                                 # site eu at a (names the first site)
  *                                 # (remove and replace first power off the lost nodes)
  * lose c                          # powers c off permanently
- * tell c                          # c fetches the topology from its peers
- * cut a b                         # a network partition; cut a > b, mend a b, isolate c, heal
- * drop a > b 30                   # percentage of frames (0 ends it); also double, reorder,
+ * refresh c                       # c fetches the topology from its peers
+ * cut a b                         # a network partition; cut a > b, reconnect a b, isolate c, heal
+ * drop a > b 30                   # percentage of frames (0 ends it); also duplicate, reorder,
  *                                 # delay a b 200 (milliseconds), corrupt a > b 3 (frames),
  *                                 # break a > b, half-open a > b
  * crash c                         # power c, torn c, wipe c, stop c, freeze c; start c, thaw c
@@ -38,7 +38,7 @@
  * disk c full                     # full, ok, slow 50, error
  * advance 2s                      # advances virtual time: ms or s
  * expect c holds k v1             # on disk: a value, v1+v2, nothing, tombstone, damaged
- * expect c forgot k               # no row on disk, not even a tombstone
+ * expect c lacks k                # no row on disk, not even a tombstone
  * expect a hedges 1               # a counter of the node is at least this value
  * expect replicas equal           # all replicas of every key are equal (also: roots equal)
  * expect hints 0                  # hints on all disks; expect a hints 2 for one node
@@ -147,7 +147,7 @@ class Scenario {
     nodes: 3,
     spares: 0,
     zones: 1,
-    news: false,
+    fetchesTopology: false,
     n: 0,
     r: 0,
     w: 0,
@@ -205,7 +205,8 @@ class Scenario {
     const [name, value, more] = line.split(/\s+/);
     if (name === 'path') return value === this.#path;
     if (line === 'retention off') this.#limits.logBytesMax = 0;
-    else if (name === 'strict' || name === 'news') this.#settings[name] = true;
+    else if (name === 'strict') this.#settings.strict = true;
+    else if (name === 'fetch-topology') this.#settings.fetchesTopology = true;
     else if (name === 'durability') this.#settings.durability = value!;
     else if (name === 'hints') this.#limits.hintBytesMax = value === 'off' ? 1 : Number(value);
     else if (name === 'repair') this.#limits.repairIntervalMs = durationMs(value);
@@ -223,7 +224,8 @@ class Scenario {
   }
 
   #bootstrap(): Cluster {
-    const { nodes, spares, zones, news, strict, timeout, durability, queue, roundTripMs } = this.#settings;
+    const { nodes, spares, zones, fetchesTopology, strict, timeout, durability, queue, roundTripMs } =
+      this.#settings;
     const n = roundTripMs > 0 ? 1 : this.#settings.n || Math.min(nodes, 3);
     const majority = Math.floor(n / 2) + 1;
     const policy = {
@@ -233,7 +235,7 @@ class Scenario {
       leaderless: this.#path === 'leaderless',
     };
     const { members, table } = roundTripMs > 0 ? inSites(nodes) : inZones(nodes, spares, n, zones);
-    const wide = { ofNode: members.map(({ site }) => site ?? ''), delayUs: 500 * roundTripMs };
+    const interSite = { ofNode: members.map(({ site }) => site ?? ''), delayUs: 500 * roundTripMs };
     const config: ClusterConfig = {
       seed: 1,
       bootstrapNodes: nodes,
@@ -245,7 +247,7 @@ class Scenario {
         tailShare: 0,
         delayTailUs: 0,
         queueFramesMax: queue,
-        ...(roundTripMs > 0 ? { wide } : {}),
+        ...(roundTripMs > 0 ? { interSite } : {}),
       },
       disk: DISK_PROFILE_IDLE,
       optionsOf: (index: number) => ({
@@ -263,7 +265,7 @@ class Scenario {
       iterationUs: 0,
     };
     const cluster = new Cluster(this.#schedule, new Trace(this.#sink), config, NODE_FACTORY);
-    this.#members = new ScenarioMembers(this.#schedule, cluster, members, table, news);
+    this.#members = new ScenarioMembers(this.#schedule, cluster, members, table, fetchesTopology);
     for (const machine of cluster.present) cluster.start(machine.index);
     this.#advance(500 + 6 * roundTripMs);
     return cluster;
@@ -423,7 +425,7 @@ class Scenario {
     else if (verb === 'disk') this.#disk(this.#machine(first), second, third);
     else if (verb === 'clock') this.#machine(first).clock.setSkew(Number(second));
     else if (verb === 'lose') this.#members!.lose(first);
-    else if (verb === 'tell') this.#members!.refreshTopology(this.#machine(first));
+    else if (verb === 'refresh') this.#members!.refreshTopology(this.#machine(first));
     else if (verb === 'isolate') this.#isolate(this.#machine(first));
     else if (verb === 'rot') this.#rot(this.#machine(first), tokens);
     else if (verb === 'busy') this.#cluster!.slowCpu(this.#machine(first).index, durationMs(second) * 1000);
@@ -547,7 +549,7 @@ class Scenario {
       const live = machine.node?.members().find(({ id }) => id === third)?.live;
       return live === (verb === 'sees') ? undefined : `${first} ${live ? 'sees' : 'misses'} ${third}`;
     }
-    if (verb === 'forgot') {
+    if (verb === 'lacks') {
       const row = machine.disk.peek(rowKeyOf(third!));
       return row === undefined
         ? undefined

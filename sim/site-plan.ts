@@ -82,11 +82,11 @@ export function withSites(prng: Prng, plan: Plan, layout: SiteLayout): Plan {
       ? {}
       : { transfers: { ...transfers, loanIdleMs: Math.max(transfers.loanIdleMs, 25 * drawn.roundTripMs) } }),
     sites: drawn,
-    network: { ...plan.network, wide: { ofNode: drawn.ofNode, delayUs: 500 * drawn.roundTripMs } },
+    network: { ...plan.network, interSite: { ofNode: drawn.ofNode, delayUs: 500 * drawn.roundTripMs } },
     faults: faults.sort((a, b) => a.atMs - b.atMs),
     // A request in a new ballot takes up to eight wide round trips.
     requestTimeoutMs: Math.max(plan.requestTimeoutMs, 12 * drawn.roundTripMs),
-    upkeep: { ...plan.upkeep, repairIntervalMs: Math.min(plan.upkeep.repairIntervalMs, 2000) },
+    maintenance: { ...plan.maintenance, repairIntervalMs: Math.min(plan.maintenance.repairIntervalMs, 2000) },
   };
 }
 

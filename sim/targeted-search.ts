@@ -40,7 +40,14 @@ const ONE_COPY: PlanBias = {
   opKinds: { read: 1, write: 2 },
 };
 /** Snapshots of transactions whose databases have different replicas. */
-const BACKUPS: PlanBias = { ...ONE_COPY, nodes: [5], ops: 20, durationMs: 1500, calm: true, backups: true };
+const BACKUPS: PlanBias = {
+  ...ONE_COPY,
+  nodes: [5],
+  ops: 20,
+  durationMs: 1500,
+  faultFree: true,
+  backups: true,
+};
 /** Transactions over slots with different replicas, beside updates of the same slots. */
 const TRANSFERS: PlanBias = {
   ...STRICT,
@@ -48,7 +55,7 @@ const TRANSFERS: PlanBias = {
   ops: 100,
   opKinds: { read: 1, write: 1, incr: 1 },
   durationMs: 1500,
-  calm: true,
+  faultFree: true,
   skewMs: 200,
   transfers: true,
 };
@@ -57,7 +64,7 @@ const DELETES: PlanBias = {
   ...SLOPPY,
   opKinds: { write: 1, delete: 1 },
   durationMs: 6000,
-  upkeep: { repairIntervalMs: 300, horizonIntervalMs: 100, horizonMarginMs: 100, lingerMs: 3000 },
+  maintenance: { repairIntervalMs: 300, horizonIntervalMs: 100, horizonMarginMs: 100, lingerMs: 3000 },
 };
 /** Keys under policy `siblings`, hot enough for concurrent writes. */
 const SIBLINGS: PlanBias = {
@@ -75,7 +82,7 @@ const COLLECTIONS: PlanBias = {
   w: 1,
   keys: 1,
   ops: 10,
-  calm: false,
+  faultFree: false,
   faultKinds: ['cut', 'isolate', 'split'],
   faults: [3, 8],
 };
@@ -89,7 +96,7 @@ const REBALANCING: PlanBias = {
   keys: 12,
   ops: 400,
   durationMs: 1500,
-  calm: false,
+  faultFree: false,
   churn: true,
   changes: [2, 4],
   changeKinds: ['join', 'leave'],
@@ -115,7 +122,7 @@ const EVICTION: PlanBias = {
   leaderless: false,
   ops: 40,
   durationMs: 2000,
-  calm: true,
+  faultFree: true,
   eviction: true,
 };
 /** Three sites of one node. */
@@ -141,9 +148,9 @@ const SITES_FAILOVER: PlanBias = {
   sites: { n: 3, sizes: [3, 3] },
 };
 /** A replica that is cut off evicts values that the others have replaced. */
-const EVICTION_WHILE_CUT_OFF: PlanBias = {
+const EVICTION_WHILE_ISOLATED: PlanBias = {
   ...EVICTION,
-  calm: false,
+  faultFree: false,
   faultKinds: ['isolate', 'cut-one-way', 'delay'],
   faults: [3, 6],
 };
@@ -154,7 +161,7 @@ const EVICTION_AT_SITES: PlanBias = {
   sites: { n: 1, sizes: [1, 1], roundTripMs: 80 },
   strict: false,
   ops: 10,
-  calm: true,
+  faultFree: true,
   eviction: true,
   isVaried: true,
 };
@@ -175,7 +182,7 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
       ...STRICT,
       keys: 1,
       ops: 10,
-      calm: true,
+      faultFree: true,
       collections: { families: ['set', 'list'], ops: 40, parts: smallParts(1, 60) },
     },
   },
@@ -186,7 +193,7 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
   },
   {
     mutant: 'write-forwarded-again',
-    bias: { ...ONE_COPY, n: 2, calm: false, faultKinds: ['break'], faults: [20, 40] },
+    bias: { ...ONE_COPY, n: 2, faultFree: false, faultKinds: ['break'], faults: [20, 40] },
   },
   {
     mutant: 'quorum-write-one-short',
@@ -230,7 +237,7 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
     // Disable hints and anti-entropy, which would mask the bug.
     bias: {
       ...SLOPPY,
-      upkeep: { hintBytesMax: 1, repairIntervalMs: 600_000 },
+      maintenance: { hintBytesMax: 1, repairIntervalMs: 600_000 },
       faultKinds: [...LINK_FAULTS, 'crash'],
       faults: [4, 8],
     },
@@ -248,7 +255,7 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
     },
   },
   {
-    mutant: 'write-without-learning',
+    mutant: 'write-without-timestamp-query',
     bias: { ...QUORUM, skewMs: 200, faultKinds: ['cut', 'isolate'], faults: [0, 3] },
   },
   {
@@ -256,7 +263,7 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
     bias: { ...SLOPPY, faultKinds: [...LINK_FAULTS, 'crash'], faults: [5, 10] },
   },
   {
-    mutant: 'floor-forgotten',
+    mutant: 'flush-mark-ignored',
     bias: {
       ...SLOPPY,
       opKinds: { read: 1, write: 2, flush: 0.05 },
@@ -298,7 +305,7 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
   },
   {
     mutant: 'sync-skips-older',
-    bias: { ...SLOPPY, upkeep: { hintBytesMax: 1 }, faultKinds: ['isolate', 'crash'], faults: [4, 8] },
+    bias: { ...SLOPPY, maintenance: { hintBytesMax: 1 }, faultKinds: ['isolate', 'crash'], faults: [4, 8] },
   },
   {
     mutant: 'tombstone-dropped-early',
@@ -325,7 +332,7 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
     bias: { ...SIBLINGS, faultKinds: [...LINK_FAULTS], faults: [1, 4] },
   },
   {
-    mutant: 'sibling-laid-blindly',
+    mutant: 'sibling-row-overwrites',
     bias: { ...SIBLINGS, faultKinds: [...LINK_FAULTS, 'slow'], faults: [3, 8] },
   },
   {
@@ -333,7 +340,7 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
     bias: { ...SIBLINGS, faultKinds: [...LINK_FAULTS], faults: [0, 3] },
   },
   {
-    mutant: 'sibling-stand-in-continues',
+    mutant: 'sibling-fallback-reuses-actor',
     bias: {
       ...SIBLINGS,
       nodes: [5],
@@ -349,8 +356,8 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
     },
   },
   {
-    mutant: 'collection-side-dropped',
-    bias: { ...COLLECTIONS, collections: { families: ['set'], ops: 60, deeds: ['add'] } },
+    mutant: 'concurrent-adds-dropped',
+    bias: { ...COLLECTIONS, collections: { families: ['set'], ops: 60, operations: ['add'] } },
   },
   {
     mutant: 'part-missed-by-load',
@@ -372,21 +379,21 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
     },
   },
   {
-    mutant: 'collection-returns',
+    mutant: 'removed-element-resurrected',
     bias: { ...COLLECTIONS, collections: { families: ['list'], ops: 40 } },
   },
   {
-    mutant: 'added-again-unwritten',
+    mutant: 're-add-not-written',
     bias: {
       ...COLLECTIONS,
       faults: [10, 16],
       durationMs: 6000,
-      collections: { families: ['set'], ops: 150, deeds: ['add', 'add', 'remove'], reAddShare: 1 },
+      collections: { families: ['set'], ops: 150, operations: ['add', 'add', 'remove'], reAddShare: 1 },
     },
   },
   {
     mutant: 'score-not-replaced',
-    bias: { ...COLLECTIONS, collections: { families: ['sorted'], ops: 40, deeds: ['add'] } },
+    bias: { ...COLLECTIONS, collections: { families: ['sorted'], ops: 40, operations: ['add'] } },
   },
   {
     mutant: 'parts-not-staged',
@@ -401,7 +408,11 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
   },
   {
     mutant: 'list-position-reused',
-    bias: { ...COLLECTIONS, durationMs: 300, collections: { families: ['list'], ops: 120, deeds: ['add'] } },
+    bias: {
+      ...COLLECTIONS,
+      durationMs: 300,
+      collections: { families: ['list'], ops: 120, operations: ['add'] },
+    },
   },
   {
     mutant: 'epoch-skips-adoption',
@@ -418,7 +429,13 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
   { mutant: 'snapshot-shares-memtable', bias: BACKUPS },
   {
     mutant: 'hint-quota-splits-transaction',
-    bias: { ...BACKUPS, calm: false, faultKinds: ['crash'], faults: [4, 8], upkeep: { hintBytesMax: 300 } },
+    bias: {
+      ...BACKUPS,
+      faultFree: false,
+      faultKinds: ['crash'],
+      faults: [4, 8],
+      maintenance: { hintBytesMax: 300 },
+    },
   },
   { mutant: 'majority-per-site', bias: SITES_LINEARIZABLE },
   { mutant: 'counter-latest-wins', bias: SITES_WITH_COUNTERS },
@@ -432,11 +449,11 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
   { mutant: 'counter-not-evicted', bias: EVICTION_AT_SITES, mayDetect: evictsOnlyVolatile },
   {
     mutant: 'evicted-with-new-timestamp',
-    bias: { ...EVICTION_WHILE_CUT_OFF, r: 1, w: 1, faults: [6, 10], faultKinds: ['isolate'] },
+    bias: { ...EVICTION_WHILE_ISOLATED, r: 1, w: 1, faults: [6, 10], faultKinds: ['isolate'] },
     mayDetect: evictsOnlyVolatile,
   },
   { mutant: 'protected-prefix-evicted', bias: EVICTION },
   { mutant: 'persistent-key-evicted', bias: EVICTION, mayDetect: evictsOnlyVolatile },
   { mutant: 'eviction-reported-by-all', bias: EVICTION, mayDetect: isFaultFree },
-  { mutant: 'evicted-without-tombstone', bias: EVICTION_WHILE_CUT_OFF },
+  { mutant: 'evicted-without-tombstone', bias: EVICTION_WHILE_ISOLATED },
 ];

@@ -54,7 +54,7 @@ export interface TransferRecord {
   readonly number: number;
   readonly node: number;
   /** A `lookup` is a single-key read, which only a linearizable policy orders. */
-  readonly kind: 'transfer' | 'note' | 'audit' | 'lookup' | 'pair';
+  readonly kind: 'transfer' | 'append' | 'audit' | 'lookup' | 'pair';
   readonly accesses: readonly Access[];
   readonly isFinal: boolean;
   readonly sentAt: Micros;
@@ -123,7 +123,7 @@ export class Transfers {
     const to = random.pick(this.#accounts.filter((account) => account !== from));
     const third = this.#accounts.filter((account) => account !== from && account !== to);
     if (random.chance(this.#plan.transfers!.singleShare)) {
-      if (random.chance(0.5)) this.#note(machine, from);
+      if (random.chance(0.5)) this.#append(machine, from);
       else this.#read(machine, 'lookup', [from]);
     } else if (random.chance(0.25))
       this.#read(machine, 'audit', random.chance(0.5) ? this.#accounts : [from, to]);
@@ -184,9 +184,9 @@ export class Transfers {
     return ['EVAL', listing + script, String(keys.length), ...keys, ...args];
   }
 
-  #note(machine: Machine, account: number): void {
+  #append(machine: Machine, account: number): void {
     const access = this.#access(account, '=');
-    this.#send(machine, 'note', [access], [this.#commandOf(access)], ([reply]) =>
+    this.#send(machine, 'append', [access], [this.#commandOf(access)], ([reply]) =>
       this.#observe(access, reply!),
     );
   }

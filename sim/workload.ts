@@ -37,7 +37,7 @@ const readOnlyKinds: ReadonlySet<PlanOp['kind']> = new Set(['exists', 'sum', 'lo
 
 /** Returns true if a request changes nothing. */
 export function isReadOnly({ kind, collection }: Pick<OpRecord, 'kind' | 'collection'>): boolean {
-  return isReadKind(kind) || readOnlyKinds.has(kind) || collection?.deed === 'read';
+  return isReadKind(kind) || readOnlyKinds.has(kind) || collection?.operation === 'read';
 }
 
 /** Options for requests that are not part of the plan. */
@@ -61,7 +61,7 @@ function pipelinesOf(ops: readonly PlanOp[]): PlanOp[][] {
 /** Formats the details of a request for the log. */
 function formatDetails({ client, plain, collection, command }: PlanOp): string {
   if (command !== undefined) return ` by ${command}`;
-  if (collection !== undefined) return ` ${collection.deed} ${collection.name}`;
+  if (collection !== undefined) return ` ${collection.operation} ${collection.name}`;
   if (plain) return ' plain';
   return client === undefined ? '' : ` of client ${client}`;
 }
@@ -136,7 +136,7 @@ export class Workload {
   #trySendWithId(machine: Machine, op: PlanOp, record: OpRecord): boolean {
     const plan = this.#plan;
     const isBlind = op.kind === 'write' || op.kind === 'expire';
-    if (!plan.usesRequestIds || record.phase !== 'work' || isReadOnly(record) || isBlind) return false;
+    if (!plan.usesRequestIds || record.phase !== 'workload' || isReadOnly(record) || isBlind) return false;
     const request = requestOf(plan, op, record, undefined);
     if (request.isTransaction || request.commands.length !== 1) return false;
     record.hasId = record.disturbed = true;
@@ -147,7 +147,7 @@ export class Workload {
   }
 
   #record(machine: Machine, op: PlanOp, deadlines: number, options: InvokeOptions): OpRecord {
-    const isReAdd = op.collection?.deed === 'again';
+    const isReAdd = op.collection?.operation === 're-add';
     const target = op.to ?? (isReAdd ? this.#reAddTarget(op) : this.#targetOf(op));
     // A client that has nothing to re-add reads instead.
     const isIdle = isReAdd && target === 0;
@@ -159,7 +159,7 @@ export class Workload {
       node: machine.index,
       invokedAt: this.#schedule.now,
       invokeOrder: this.#order++,
-      phase: options.phase ?? 'work',
+      phase: options.phase ?? 'workload',
       returnedAt: 0,
       returnOrder: Number.POSITIVE_INFINITY,
       outcome: 'pending',
@@ -171,7 +171,7 @@ export class Workload {
       basis: [],
       plain: op.plain === true,
       expireAt: 0,
-      collection: isIdle ? { ...op.collection!, deed: 'read' } : op.collection,
+      collection: isIdle ? { ...op.collection!, operation: 'read' } : op.collection,
       target,
       result: undefined,
       reply: 0,
@@ -192,8 +192,8 @@ export class Workload {
 
   /** Picks the element to remove from a set or list, among all adds sent so far. */
   #targetOf({ key, collection }: PlanOp): number {
-    if (collection?.deed !== 'remove') return 0;
-    const added = this.history.filter((op) => op.key === key && op.collection?.deed.startsWith('add'));
+    if (collection?.operation !== 'remove') return 0;
+    const added = this.history.filter((op) => op.key === key && op.collection?.operation.startsWith('add'));
     return added[collection.choice % added.length]?.id ?? 0;
   }
 
@@ -206,11 +206,11 @@ export class Workload {
     const isSet = familyOf(key) === 'set';
     const ops = this.history.filter((op) => op.kind === 'collection' && op.key === key);
     const added = ops
-      .filter((op) => op.collection!.deed === 'add' && op.outcome === 'ok')
+      .filter((op) => op.collection!.operation === 'add' && op.outcome === 'ok')
       .filter((op) => isSet || op.collection!.name === name)
       .map(({ id }) => id);
     const removed = ops
-      .map((op) => (op.collection!.deed === 'remove' ? op.target : op.result?.popped[0]?.id))
+      .map((op) => (op.collection!.operation === 'remove' ? op.target : op.result?.popped[0]?.id))
       .findLast((id) => id !== undefined && added.includes(id));
     const likely = isSet ? removed : added.at(-1);
     return (choice < 600 ? likely : undefined) ?? added[choice % added.length] ?? 0;
@@ -249,7 +249,7 @@ export class Workload {
   }
 
   /**
-   * Calls the node directly, because no command writes a tombstone with a value, which the witness needs to
+   * Calls the node directly, because no command writes a tombstone with a value, which the disk monitor needs to
    * identify the request.
    */
   #delete(

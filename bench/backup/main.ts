@@ -27,8 +27,8 @@ import {
   endAll,
   freePort,
   memoryOf,
-  type Started,
   start,
+  type TestProcess,
   until,
 } from '../cluster/processes.ts';
 import { count, median, ms } from '../cluster/report.ts';
@@ -93,7 +93,11 @@ const dureArguments = (nodes: Nodes, args: readonly string[]): string[] => [
 const dure = (nodes: Nodes, ...args: string[]): Promise<string> =>
   run(process.execPath, dureArguments(nodes, args));
 
-async function timed(name: string, servers: readonly Started[], work: () => Promise<unknown>): Promise<void> {
+async function timed(
+  name: string,
+  servers: readonly TestProcess[],
+  work: () => Promise<unknown>,
+): Promise<void> {
   const cpuMs = (): number => Object.values(cpuTime(servers) ?? {}).reduce((sum, part) => sum + part, 0);
   const [began, cpuBefore] = [performance.now(), cpuMs()];
   const note = await work();
@@ -107,7 +111,7 @@ async function timed(name: string, servers: readonly Started[], work: () => Prom
   );
 }
 
-async function stop(processes: readonly Started[]): Promise<void> {
+async function stop(processes: readonly TestProcess[]): Promise<void> {
   await Promise.all(processes.map(({ child }) => child.kill('SIGKILL') && once(child, 'exit')));
 }
 
@@ -190,7 +194,7 @@ async function measureImports(): Promise<void> {
     '--repl-diskless-sync-delay',
     '0',
   ];
-  const startRedis = async (): Promise<Started> => {
+  const startRedis = async (): Promise<TestProcess> => {
     const server = start(
       'redis',
       'redis-server',

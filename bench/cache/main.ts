@@ -22,8 +22,8 @@ import {
   endAll,
   endStarted,
   freePort,
-  type Started,
   start,
+  type TestProcess,
   until,
 } from '../cluster/processes.ts';
 import { median } from '../cluster/report.ts';
@@ -78,7 +78,7 @@ async function hitRatioOfRedis(directory: string): Promise<number> {
 class Cluster {
   readonly connections: readonly Redis[];
   readonly #nodes: Nodes;
-  readonly #processes: Started[];
+  readonly #processes: TestProcess[];
   readonly #workload = new CacheWorkload(10 * keysThatFit, valueBytes);
 
   constructor(nodes: Nodes) {

@@ -4,7 +4,7 @@ import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { ask, freePort, type Started, start, until } from './processes.ts';
+import { ask, freePort, start, type TestProcess, until } from './processes.ts';
 
 const checkout = fileURLToPath(new URL('../../', import.meta.url));
 const readyInARow = 20;
@@ -26,9 +26,9 @@ export interface NodesOptions {
 export interface Nodes {
   readonly respPorts: readonly number[];
   readonly httpPorts: readonly number[];
-  readonly processes: readonly Started[];
+  readonly processes: readonly TestProcess[];
   /** Starts one more node with the same settings, which joins the cluster. */
-  join(): Promise<Started>;
+  join(): Promise<TestProcess>;
 }
 
 /** Starts nodes and waits until each answers quorum writes, so all of them know of each other. */
@@ -40,7 +40,7 @@ export async function startNodes(options: NodesOptions): Promise<Nodes> {
     const [respPort, peerPort, httpPort] = [await freePort(), await freePort(), await freePort()];
     members.push({ id: `n${index}`, host: '127.0.0.1', respPort, peerPort, httpPort });
   }
-  const startNode = (id: string, membership: object): Started => {
+  const startNode = (id: string, membership: object): TestProcess => {
     const own = join(directory, id);
     mkdirSync(own, { recursive: true });
     const file = join(own, 'node.yaml');
@@ -60,7 +60,7 @@ export async function startNodes(options: NodesOptions): Promise<Nodes> {
     return start(`dure ${id}`, process.execPath, args, join(own, 'output.txt'));
   };
   const processes = members.map(({ id }) => startNode(id, { members }));
-  const joinOne = async (): Promise<Started> => {
+  const joinOne = async (): Promise<TestProcess> => {
     const ports = { resp: await freePort(), peer: await freePort(), http: await freePort() };
     return startNode(`joined${ports.resp}`, { ports, join: [`http://127.0.0.1:${members[0]!.httpPort}`] });
   };

@@ -10,12 +10,12 @@ import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
 import { closeSync, openSync, readdirSync, readFileSync } from 'node:fs';
 import { connect, createServer } from 'node:net';
 
-const startedAll = new Set<Started>();
+const startedAll = new Set<TestProcess>();
 const pollMs = 50;
 let ending = false;
 
 /** A process that was started, and where its output goes. */
-export interface Started {
+export interface TestProcess {
   readonly name: string;
   readonly child: ChildProcess;
   readonly logFile: string;
@@ -47,12 +47,12 @@ export interface CpuTime {
   readonly systemMs: number;
 }
 
-export function start(name: string, command: string, args: readonly string[], logFile: string): Started {
+export function start(name: string, command: string, args: readonly string[], logFile: string): TestProcess {
   if (ending) throw new Error('interrupted');
   const log = openSync(logFile, 'a');
   const child = spawn(command, args, { stdio: ['ignore', log, log] });
   closeSync(log);
-  const started: Started = { name, child, logFile };
+  const started: TestProcess = { name, child, logFile };
   child.on('error', () => startedAll.delete(started));
   startedAll.add(started);
   return started;
@@ -63,7 +63,7 @@ function hasEnded(child: ChildProcess): boolean {
 }
 
 /** Asks a process to end, and insists after `patienceMs`. */
-async function end(started: Started, patienceMs = 10_000): Promise<void> {
+async function end(started: TestProcess, patienceMs = 10_000): Promise<void> {
   const { child } = started;
   startedAll.delete(started);
   if (hasEnded(child)) return;
@@ -86,7 +86,7 @@ export async function endAll(): Promise<void> {
 }
 
 /** The last lines that a process wrote, for a message about its failure. */
-function lastWords(started: Started): string {
+function lastWords(started: TestProcess): string {
   return readFileSync(started.logFile, 'utf8').trimEnd().split('\n').slice(-8).join('\n');
 }
 
@@ -95,7 +95,7 @@ function lastWords(started: Started): string {
  * @throws when one of the processes has ended, or after `timeoutMs`; with the process's last words
  */
 export async function until(
-  processes: readonly Started[],
+  processes: readonly TestProcess[],
   ready: () => Promise<boolean>,
   timeoutMs = 120_000,
 ): Promise<void> {
@@ -220,7 +220,7 @@ export async function untilQuiet(processes: readonly Running[], timeoutMs: numbe
 }
 
 /** Resident memory of a process, now and at most since it began. @throws where there is no /proc */
-export function memoryOf({ child }: Started): { readonly bytes: number; readonly bytesMost: number } {
+export function memoryOf({ child }: TestProcess): { readonly bytes: number; readonly bytesMost: number } {
   const status = readFileSync(`/proc/${child.pid}/status`, 'latin1');
   const bytesOf = (name: string): number =>
     Number(new RegExp(`^${name}:\\s+(\\d+) kB`, 'm').exec(status)?.[1]) * 1024;
@@ -228,7 +228,7 @@ export function memoryOf({ child }: Started): { readonly bytes: number; readonly
 }
 
 /** Processor time of the processes by kind of thread, in milliseconds; empty where there is no /proc. */
-export function threadTimes(processes: readonly Started[]): Map<string, number> {
+export function threadTimes(processes: readonly TestProcess[]): Map<string, number> {
   const times = new Map<string, number>();
   for (const { child } of processes) {
     try {

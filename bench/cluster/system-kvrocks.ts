@@ -5,11 +5,11 @@
 
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { ask, freePort, type Started, start, until } from './processes.ts';
+import { ask, freePort, start, type TestProcess, until } from './processes.ts';
 import { loopback, type Starter, type SystemStart, target } from './system.ts';
 import { isReplicated } from './system-redis.ts';
 
-function startOne(port: number, options: SystemStart, name: string, extra: readonly string[]): Started {
+function startOne(port: number, options: SystemStart, name: string, extra: readonly string[]): TestProcess {
   const directory = join(options.directory, name);
   mkdirSync(directory, { recursive: true });
   const sync = options.durability === 'always' ? 'yes' : 'no';

@@ -7,10 +7,10 @@
 
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { ask, freePort, type Started, start, until, versionOf } from './processes.ts';
+import { ask, freePort, start, type TestProcess, until, versionOf } from './processes.ts';
 import { loopback, type Starter, type System, type SystemStart, target } from './system.ts';
 
-function startOne(port: number, options: SystemStart, name: string, extra: readonly string[]): Started {
+function startOne(port: number, options: SystemStart, name: string, extra: readonly string[]): TestProcess {
   const directory = join(options.directory, name.replace(' ', '-'));
   mkdirSync(directory, { recursive: true });
   const args = ['--port', String(port), '--bind', loopback, '--dir', directory, '--save', '', ...extra];
@@ -52,7 +52,7 @@ async function startReplicated(options: SystemStart): Promise<System> {
   const port = await freePort();
   const master = startOne(port, options, 'redis master', common);
   await until([master], async () => (await ask(port, 'PING')) === '+PONG');
-  const replicas: Started[] = [];
+  const replicas: TestProcess[] = [];
   for (const name of ['redis replica1', 'redis replica2']) {
     const extra = [...common, '--replicaof', `${loopback} ${port}`];
     replicas.push(startOne(await freePort(), options, name, extra));

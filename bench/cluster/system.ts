@@ -1,7 +1,7 @@
 /** A system under measurement: how it is started, where its clients connect, and which processes it is. */
 
 import type { Protocol, Target } from './job.ts';
-import type { Started } from './processes.ts';
+import type { TestProcess } from './processes.ts';
 
 /** When a write counts as done with respect to the disk. `memory`: there is no disk, one node only. */
 export type Durability = 'always' | 'interval' | 'memory';
@@ -17,7 +17,7 @@ export interface System {
   readonly targets: readonly Target[];
   /** The replicas that each SET waits for with WAIT. */
   readonly waitReplicas: number;
-  readonly processes: readonly Started[];
+  readonly processes: readonly TestProcess[];
   /** Makes a policy (`R=1 W=2`) that of all keys; absent where there is no such thing. */
   readonly setPolicy?: (policy: string) => Promise<void>;
 }

@@ -24,7 +24,7 @@ import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
 import { bytesCodec, connect } from '../../client/index.ts';
 import { createNode } from '../../embed/index.ts';
-import { ask, cpuTime, endAll, freePort, type Started, start, until } from '../cluster/processes.ts';
+import { ask, cpuTime, endAll, freePort, start, type TestProcess, until } from '../cluster/processes.ts';
 
 const { values: flags } = parseArgs({
   options: {
@@ -59,12 +59,12 @@ interface Run {
 const median = (values: readonly number[]): number =>
   [...values].sort((a, b) => a - b)[Math.floor(values.length / 2)]!;
 
-function cpuMs(started: Started): number {
+function cpuMs(started: TestProcess): number {
   const { userMs, systemMs } = cpuTime([started]) ?? { userMs: Number.NaN, systemMs: Number.NaN };
   return userMs + systemMs;
 }
 
-async function runWay({ keys, read }: Way, parallel: number, peer: Started): Promise<Run> {
+async function runWay({ keys, read }: Way, parallel: number, peer: TestProcess): Promise<Run> {
   const cpuBefore = process.cpuUsage();
   const peerBefore = cpuMs(peer);
   const startedAt = performance.now();

@@ -16,7 +16,7 @@ import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { startNodes } from '../cluster/dure-nodes.ts';
 import { Latencies } from '../cluster/latency.ts';
-import { ask, cpuTime, endAll, endStarted, type Started } from '../cluster/processes.ts';
+import { ask, cpuTime, endAll, endStarted, type TestProcess } from '../cluster/processes.ts';
 
 const keyCount = 10_000;
 
@@ -136,7 +136,7 @@ interface Run {
   readonly nodeUs: number;
 }
 
-async function measure(protocol: Protocol, port: number, node: Started, ms: number): Promise<Run> {
+async function measure(protocol: Protocol, port: number, node: TestProcess, ms: number): Promise<Run> {
   const seen = new Latencies();
   const before = cpuTime([node])!;
   const beganAt = performance.now();

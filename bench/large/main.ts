@@ -17,7 +17,7 @@ import { keyName } from '../cluster/commands.ts';
 import { startNodes } from '../cluster/dure-nodes.ts';
 import type { LoadJob } from '../cluster/job.ts';
 import { LoadGenerator } from '../cluster/load-generator.ts';
-import { ask, cpuTime, endAll, memoryOf, type Started, start, until } from '../cluster/processes.ts';
+import { ask, cpuTime, endAll, memoryOf, start, type TestProcess, until } from '../cluster/processes.ts';
 import { count, median, ms } from '../cluster/report.ts';
 import { target } from '../cluster/system.ts';
 
@@ -39,10 +39,10 @@ const reading: Work = { operation: 'get', isOnce: false, pipeline: 1 };
 
 class LargeNode {
   readonly #load: LoadGenerator;
-  readonly #node: Started;
+  readonly #node: TestProcess;
   readonly #port: number;
 
-  constructor(load: LoadGenerator, node: Started, port: number) {
+  constructor(load: LoadGenerator, node: TestProcess, port: number) {
     this.#load = load;
     this.#node = node;
     this.#port = port;

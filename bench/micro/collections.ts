@@ -19,7 +19,7 @@ import { utf8Bytes } from '../../src/base/bytes.ts';
 import { ReplyParser } from '../../src/resp/reply-parser.ts';
 import { ErrorReply, type RespValue } from '../../src/resp/value.ts';
 import { startNodes } from '../cluster/dure-nodes.ts';
-import { cpuTime, endStarted, type Started, until } from '../cluster/processes.ts';
+import { cpuTime, endStarted, type TestProcess, until } from '../cluster/processes.ts';
 
 const perFill = 500;
 /** Commands that are sent before the first one is answered. */
@@ -80,21 +80,21 @@ interface Watched {
   readonly afterCpuMs: number;
 }
 
-function cpuMs(nodes: readonly Started[]): number {
+function cpuMs(nodes: readonly TestProcess[]): number {
   const { userMs, systemMs } = cpuTime(nodes) ?? { userMs: 0, systemMs: 0 };
   return userMs + systemMs;
 }
 
 /** Finer than `cpuMs`, which counts hundredths of a second. */
-function mainThreadsUs(nodes: readonly Started[]): number {
-  const nanoseconds = ({ child }: Started): number =>
+function mainThreadsUs(nodes: readonly TestProcess[]): number {
+  const nanoseconds = ({ child }: TestProcess): number =>
     Number.parseInt(readFileSync(`/proc/${child.pid}/schedstat`, 'latin1'), 10);
   return nodes.reduce((sum, node) => sum + nanoseconds(node), 0) / 1000;
 }
 
 /** Begins or ends the watch of `turn-watch.ts`. @returns the longest turn of any node, microseconds */
-async function switchWatch(nodes: readonly Started[]): Promise<number> {
-  const told = ({ logFile }: Started): number[] =>
+async function switchWatch(nodes: readonly TestProcess[]): Promise<number> {
+  const told = ({ logFile }: TestProcess): number[] =>
     [...readFileSync(logFile, 'utf8').matchAll(/^longest turn: (\d+)\n/gm)].map(([, us]) => Number(us));
   const before = told(nodes[0]!).length;
   for (const { child } of nodes) child.kill('SIGUSR2');
@@ -203,7 +203,7 @@ async function askMany(
 
 async function measure(
   client: Client,
-  nodes: readonly Started[],
+  nodes: readonly TestProcess[],
   size: number,
   count: number,
   isChurned: boolean,
@@ -226,7 +226,7 @@ async function measure(
 /** The first changes nothing: it shows what the nodes do in any case. */
 async function measureRemoval(
   client: Client,
-  nodes: readonly Started[],
+  nodes: readonly TestProcess[],
   size: number,
   seconds: number,
 ): Promise<Watched[]> {
@@ -258,7 +258,7 @@ async function measureRemoval(
 }
 
 /** Does something that takes long, and tells how long. */
-async function timed(what: string, nodes: readonly Started[], work: () => Promise<void>): Promise<void> {
+async function timed(what: string, nodes: readonly TestProcess[], work: () => Promise<void>): Promise<void> {
   const [before, began] = [cpuMs(nodes), performance.now()];
   await work();
   console.log(

@@ -77,9 +77,9 @@ async function clusterOf(source: string): Promise<Run> {
   const { OPERATIONS, SCRIPTS } = (await load(
     'test/support/scripts.ts',
   )) as typeof import('../../test/support/scripts.ts');
-  const { encoded, FakeClient, FakeFacts } = (await load(
-    'test/support/fake-facts.ts',
-  )) as typeof import('../../test/support/fake-facts.ts');
+  const { encoded, FakeClient, FakeServerContext } = (await load(
+    'test/support/fake-server.ts',
+  )) as typeof import('../../test/support/fake-server.ts');
   const { Dispatcher } = (await load(
     'src/commands/dispatcher.ts',
   )) as typeof import('../../src/commands/dispatcher.ts');
@@ -135,11 +135,13 @@ async function clusterOf(source: string): Promise<Run> {
       nodes.get(id)!.endIteration();
     }
   };
-  const dispatchers = [...nodes.values()].map((node) => new Dispatcher(node, new FakeFacts(), SCRIPTS));
-  const facts = new FakeFacts();
+  const dispatchers = [...nodes.values()].map(
+    (node) => new Dispatcher(node, new FakeServerContext(), SCRIPTS),
+  );
+  const serverContext = new FakeServerContext();
   const clients = Array.from(
     { length: connections },
-    (_, at) => new FakeClient(dispatchers[at % ids.length]!, facts),
+    (_, at) => new FakeClient(dispatchers[at % ids.length]!, serverContext),
   );
   while (clients.some((client) => client.ask('EXISTS ready').includes('LOADING'))) turn();
 

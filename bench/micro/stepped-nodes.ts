@@ -17,7 +17,7 @@ import type { Log } from '../../src/ports/log.ts';
 import type { NodeId, Transport } from '../../src/ports/transport.ts';
 import { ErrorReply, type RespValue } from '../../src/resp/value.ts';
 import { place } from '../../src/ring/placement.ts';
-import { FakeClient, FakeFacts } from '../../test/support/fake-facts.ts';
+import { FakeClient, FakeServerContext } from '../../test/support/fake-server.ts';
 import { OPERATIONS, SCRIPTS } from '../../test/support/scripts.ts';
 
 const ids: readonly NodeId[] = ['n1', 'n2', 'n3'];
@@ -34,7 +34,7 @@ export class SteppedNodes {
   readonly #frames: { readonly from: NodeId; readonly to: NodeId; readonly frame: Uint8Array }[] = [];
   readonly #awake: Set<NodeId> = new Set();
   readonly #clients: FakeClient[] = [];
-  readonly #facts: FakeFacts = new FakeFacts();
+  readonly #serverContext: FakeServerContext = new FakeServerContext();
   readonly #dispatcher: Dispatcher;
   readonly #tickMs: number;
   #nowMs = 0;
@@ -74,7 +74,7 @@ export class SteppedNodes {
       this.#nodes.set(id, node);
     }
     for (const [id, node] of this.#nodes) for (const peer of ids) if (peer !== id) node.peerUp(peer);
-    this.#dispatcher = new Dispatcher(this.#nodes.get('n1')!, this.#facts, SCRIPTS);
+    this.#dispatcher = new Dispatcher(this.#nodes.get('n1')!, this.#serverContext, SCRIPTS);
   }
 
   #warn(event: string): void {
@@ -118,7 +118,7 @@ export class SteppedNodes {
   /** Sends commands to the first node, all at once and each by a client of its own. @throws if one fails */
   async ask(commands: readonly Command[]): Promise<RespValue[]> {
     const answers = commands.map((command, at) => {
-      this.#clients[at] ??= new FakeClient(this.#dispatcher, this.#facts);
+      this.#clients[at] ??= new FakeClient(this.#dispatcher, this.#serverContext);
       return this.#clients[at].send(command);
     });
     this.#settle();

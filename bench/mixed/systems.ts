@@ -4,7 +4,7 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Redis, type RedisOptions } from 'ioredis';
 import { startNodes } from '../cluster/dure-nodes.ts';
-import { ask, freePort, type Started, start, until } from '../cluster/processes.ts';
+import { ask, freePort, start, type TestProcess, until } from '../cluster/processes.ts';
 import { loopback } from '../cluster/system.ts';
 import { startRedis } from '../cluster/system-redis.ts';
 import type { Clients } from './workload.ts';
@@ -12,7 +12,7 @@ import type { Clients } from './workload.ts';
 export interface MixedSystem extends Clients {
   readonly label: string;
   /** The process to kill: the master, or any node. */
-  readonly victim: Started;
+  readonly victim: TestProcess;
 }
 
 export interface MixedOptions {
@@ -63,7 +63,7 @@ export async function startSentinel(options: MixedOptions): Promise<MixedSystem>
     dureFlags: [],
   });
   const sentinels: { host: string; port: number }[] = [];
-  const processes: Started[] = [];
+  const processes: TestProcess[] = [];
   for (const name of ['sentinel1', 'sentinel2', 'sentinel3']) {
     const [own, port] = [join(directory, name), await freePort()];
     const file = join(own, 'sentinel.conf');

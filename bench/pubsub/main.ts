@@ -21,8 +21,8 @@ import {
   endAll,
   endStarted,
   freePort,
-  type Started,
   start,
+  type TestProcess,
   until,
 } from '../cluster/processes.ts';
 
@@ -48,7 +48,7 @@ const messageBytes = command('message', 'channel', payload).length;
 interface System {
   readonly name: string;
   readonly ports: readonly number[];
-  readonly processes: readonly Started[];
+  readonly processes: readonly TestProcess[];
 }
 
 interface Run {

@@ -18,7 +18,7 @@ import { parseArgs } from 'node:util';
 import { Queue, Worker } from 'bullmq';
 import { Command, Redis } from 'ioredis';
 import { startNodes } from '../cluster/dure-nodes.ts';
-import { cpuTime, endAll, endStarted, type Started } from '../cluster/processes.ts';
+import { cpuTime, endAll, endStarted, type TestProcess } from '../cluster/processes.ts';
 import { median } from '../cluster/report.ts';
 import { startRedis } from '../cluster/system-redis.ts';
 
@@ -44,7 +44,7 @@ interface System {
   readonly name: string;
   readonly port: number;
   readonly db: number;
-  readonly processes: readonly Started[];
+  readonly processes: readonly TestProcess[];
   readonly isWaiting: boolean;
 }
 

@@ -15,7 +15,7 @@ import { parseArgs } from 'node:util';
 import { Prng } from '../../src/base/prng.ts';
 import { startNodes } from '../cluster/dure-nodes.ts';
 import { Latencies, type Latency } from '../cluster/latency.ts';
-import { endAll, memoryOf, type Started } from '../cluster/processes.ts';
+import { endAll, memoryOf, type TestProcess } from '../cluster/processes.ts';
 import { timeChart } from './chart.ts';
 
 const { values: flags } = parseArgs({
@@ -127,7 +127,7 @@ for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
   process.on(signal, () => cut.abort(new Error(`this benchmark was sent ${signal}`)));
 }
 
-function watch({ child, logFile }: Started): void {
+function watch({ child, logFile }: TestProcess): void {
   child.once('exit', (code, signal) => {
     const words = readFileSync(logFile, 'utf8').slice(-2000);
     cut.abort(new Error(`the node has ended with ${signal ?? `exit code ${code}`}\n${words}`));

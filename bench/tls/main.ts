@@ -16,7 +16,7 @@ import { join } from 'node:path';
 import { parseArgs, promisify } from 'node:util';
 import { makeAuthority, makeKey, signNode } from '../../src/adapters/net/certificate-authority.ts';
 import { startNodes } from '../cluster/dure-nodes.ts';
-import { cpuTime, endAll, endStarted, freePort, type Started, start } from '../cluster/processes.ts';
+import { cpuTime, endAll, endStarted, freePort, start, type TestProcess } from '../cluster/processes.ts';
 
 const { values: flags } = parseArgs({
   options: {
@@ -47,7 +47,7 @@ const keyFile = fileOf('server.key', key);
 interface Server {
   readonly name: string;
   readonly port: number;
-  readonly processes: readonly Started[];
+  readonly processes: readonly TestProcess[];
   readonly words: readonly string[];
 }
 

@@ -5,41 +5,41 @@
  * `npx node examples/consistency/02-partition.ts`
  */
 
-import { Lab } from '../../test/nemesis/lab.ts';
+import { Experiment } from '../../test/nemesis/experiment.ts';
 
 const policies = { 'cache:': 'PA/EL', 'session:': 'PA/EC', 'item:': 'PC/EL', 'seat:': 'PC/EC' };
 
-await Lab.run({ policies }, async (lab) => {
+await Experiment.run({ policies }, async (experiment) => {
   const write = (node: number, key: string, value: string): Promise<unknown> =>
-    lab.type(node, 'SET', key, value);
-  const read = (node: number, key: string): Promise<unknown> => lab.type(node, 'GET', key);
+    experiment.type(node, 'SET', key, value);
+  const read = (node: number, key: string): Promise<unknown> => experiment.type(node, 'GET', key);
 
-  lab.say('One key for each preset.');
+  experiment.explain('One key for each preset.');
   for (const key of ['cache:a', 'session:a', 'item:a', 'seat:a']) await write(1, key, 'before');
 
-  await lab.cut([1, 2], [3]);
-  lab.say('PC/EC: the majority side continues, and the minority side rejects requests.');
+  await experiment.partition([1, 2], [3]);
+  experiment.explain('PC/EC: the majority side continues, and the minority side rejects requests.');
   await write(1, 'seat:a', 'ann');
   await read(2, 'seat:a');
   await write(3, 'seat:a', 'bob');
   await read(3, 'seat:a');
 
-  lab.say('PC/EL: writes need a majority, but the minority side serves stale reads.');
+  experiment.explain('PC/EL: writes need a majority, but the minority side serves stale reads.');
   await write(1, 'item:a', 'price=2');
   await write(3, 'item:a', 'price=3');
   await read(3, 'item:a');
 
-  lab.say('PA/EL: both sides accept writes and diverge.');
+  experiment.explain('PA/EL: both sides accept writes and diverge.');
   await write(1, 'cache:a', 'left');
   await write(3, 'cache:a', 'right');
   await read(1, 'cache:a');
   await read(3, 'cache:a');
 
-  lab.say('PA/EC needs any two nodes, and n3 is alone.');
+  experiment.explain('PA/EC needs any two nodes, and n3 is alone.');
   await write(1, 'session:a', 'left');
   await write(3, 'session:a', 'right');
 
-  await lab.heal();
-  lab.say('Rejected writes never appear. For cache:a, the later write won.');
+  await experiment.heal();
+  experiment.explain('Rejected writes never appear. For cache:a, the later write won.');
   for (const key of ['seat:a', 'item:a', 'session:a', 'cache:a']) await read(3, key);
 });

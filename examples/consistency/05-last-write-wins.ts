@@ -5,38 +5,39 @@
  * `npx node examples/consistency/05-last-write-wins.ts`
  */
 
-import { Lab } from '../../test/nemesis/lab.ts';
+import { Experiment } from '../../test/nemesis/experiment.ts';
 
 const policies = { 'lww:': 'PA/EL', 'set:': 'PA/EL SIBLINGS', 'strict:': 'PC/EC' };
 
-await Lab.run({ policies }, async (lab) => {
-  const type = (node: number, command: string): Promise<unknown> => lab.type(node, ...command.split(' '));
+await Experiment.run({ policies }, async (experiment) => {
+  const type = (node: number, command: string): Promise<unknown> =>
+    experiment.type(node, ...command.split(' '));
 
-  lab.say('lww: is PA/EL, set: is PA/EL SIBLINGS, strict: is PC/EC.');
+  experiment.explain('lww: is PA/EL, set: is PA/EL SIBLINGS, strict: is PC/EC.');
   for (const prefix of ['lww', 'set', 'strict']) await type(1, `SET ${prefix}:name unknown`);
   await type(1, 'SET lww:counter 10');
-  const seen = await lab.typeGet(1, 'set:name');
+  const seen = await experiment.typeGet(1, 'set:name');
 
-  await lab.cut([1, 2], [3]);
-  lab.say('Both sides acknowledge every write.');
+  await experiment.partition([1, 2], [3]);
+  experiment.explain('Both sides acknowledge every write.');
   await type(1, 'SET lww:name ann');
   await type(3, 'SET lww:name bob');
   await type(1, 'INCR lww:counter');
   await type(3, 'INCR lww:counter');
   await type(1, 'SET lww:lock ann NX');
   await type(3, 'SET lww:lock bob NX');
-  lab.say('The same writes with siblings, and under PC/EC.');
-  await lab.type(1, 'DURE.SET', 'set:name', 'ann', 'CONTEXT', seen);
-  await lab.type(3, 'DURE.SET', 'set:name', 'bob', 'CONTEXT', seen);
+  experiment.explain('The same writes with siblings, and under PC/EC.');
+  await experiment.type(1, 'DURE.SET', 'set:name', 'ann', 'CONTEXT', seen);
+  await experiment.type(3, 'DURE.SET', 'set:name', 'bob', 'CONTEXT', seen);
   await type(1, 'SET strict:name ann');
   await type(3, 'SET strict:name bob');
 
-  await lab.heal();
-  lab.say('One name and one increment are lost, and both clients acquired the lock.');
+  await experiment.heal();
+  experiment.explain('One name and one increment are lost, and both clients acquired the lock.');
   await type(1, 'GET lww:name');
   await type(1, 'GET lww:counter');
   await type(1, 'GET lww:lock');
-  lab.say('Siblings kept both names. PC/EC accepted only one.');
-  await lab.typeGet(1, 'set:name');
+  experiment.explain('Siblings kept both names. PC/EC accepted only one.');
+  await experiment.typeGet(1, 'set:name');
   await type(1, 'GET strict:name');
 });

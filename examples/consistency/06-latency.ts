@@ -5,7 +5,7 @@
  * `npx node examples/consistency/06-latency.ts`
  */
 
-import { Lab } from '../../test/nemesis/lab.ts';
+import { Experiment } from '../../test/nemesis/experiment.ts';
 import type { Answer } from '../../test/nemesis/terminal.ts';
 
 /** One-way delay, in milliseconds. */
@@ -22,22 +22,22 @@ const policies: readonly (readonly [policy: string, r: number, w: number])[] = [
   ['R=1 W=3 STRICT', 1, 3],
 ];
 
-await Lab.run({}, async (lab) => {
-  lab.say(
+await Experiment.run({}, async (experiment) => {
+  experiment.explain(
     `A round trip between nodes now takes ${2 * linkMs} ms. ${repeats} requests each to n1, a replica of the key:`,
   );
   for (const from of [1, 2, 3]) {
-    for (const to of [1, 2, 3]) if (from !== to) lab.slow(from, to, linkMs);
+    for (const to of [1, 2, 3]) if (from !== to) experiment.slow(from, to, linkMs);
   }
-  lab.show('');
-  lab.show('policy          N,R,W   write: best   median   read: best   median');
+  experiment.print('');
+  experiment.print('policy          N,R,W   write: best   median   read: best   median');
   for (const [policy, r, w] of policies) {
-    const write = await timed((i) => lab.ask(1, ...`DURE.WITH ${policy} DO SET key ${i}`.split(' ')));
-    const read = await timed(() => lab.ask(1, ...`DURE.WITH ${policy} DO GET key`.split(' ')));
+    const write = await timed((i) => experiment.ask(1, ...`DURE.WITH ${policy} DO SET key ${i}`.split(' ')));
+    const read = await timed(() => experiment.ask(1, ...`DURE.WITH ${policy} DO GET key`.split(' ')));
     const times = [write.best, write.median, read.best, read.median].map(ms);
-    lab.show(`${policy.padEnd(14)}  3,${r},${w}   ${times.join('   ')}`);
+    experiment.print(`${policy.padEnd(14)}  3,${r},${w}   ${times.join('   ')}`);
   }
-  lab.say("n1 leads the key's group. At another node, a logged write also pays the hop to n1.");
+  experiment.explain("n1 leads the key's group. At another node, a logged write also pays the hop to n1.");
 });
 
 interface Times {

@@ -6,39 +6,40 @@
  */
 
 import { setTimeout as delay } from 'node:timers/promises';
-import { Lab } from '../../test/nemesis/lab.ts';
+import { Experiment } from '../../test/nemesis/experiment.ts';
 
 const policies = { 'any:': 'PA/EL', 'set:': 'PA/EL SIBLINGS' };
 const ttlMs = 2000;
 
-await Lab.run({ policies }, async (lab) => {
-  const type = (node: number, command: string): Promise<unknown> => lab.type(node, ...command.split(' '));
+await Experiment.run({ policies }, async (experiment) => {
+  const type = (node: number, command: string): Promise<unknown> =>
+    experiment.type(node, ...command.split(' '));
 
-  lab.say('any: is PA/EL, set: is PA/EL SIBLINGS.');
+  experiment.explain('any: is PA/EL, set: is PA/EL SIBLINGS.');
   for (const key of ['any:dead', 'any:raced', 'any:short', 'set:raced']) await type(1, `SET ${key} old`);
-  const seen = await lab.typeGet(1, 'set:raced');
+  const seen = await experiment.typeGet(1, 'set:raced');
 
-  await lab.cut([1, 2], [3]);
-  lab.say('The other side still serves a deleted key.');
+  await experiment.partition([1, 2], [3]);
+  experiment.explain('The other side still serves a deleted key.');
   await type(1, 'DEL any:dead');
   await type(1, 'GET any:dead');
   await type(3, 'GET any:dead');
-  lab.say('A delete on one side, then a write on the other.');
+  experiment.explain('A delete on one side, then a write on the other.');
   await type(1, 'DEL any:raced');
   await type(3, 'SET any:raced new');
-  await lab.type(1, 'DURE.DEL', 'set:raced', 'CONTEXT', seen);
-  await lab.type(3, 'DURE.SET', 'set:raced', 'new', 'CONTEXT', seen);
-  lab.say(`A TTL of ${ttlMs / 1000} s on one side.`);
+  await experiment.type(1, 'DURE.DEL', 'set:raced', 'CONTEXT', seen);
+  await experiment.type(3, 'DURE.SET', 'set:raced', 'new', 'CONTEXT', seen);
+  experiment.explain(`A TTL of ${ttlMs / 1000} s on one side.`);
   await type(1, `SET any:short new PX ${ttlMs}`);
 
-  await lab.heal();
-  lab.say('The tombstone reached n3.');
+  await experiment.heal();
+  experiment.explain('The tombstone reached n3.');
   for (const node of [1, 2, 3]) await type(node, 'GET any:dead');
-  lab.say('The write survives: it is later (any:), or the delete had not seen it (set:).');
+  experiment.explain('The write survives: it is later (any:), or the delete had not seen it (set:).');
   await type(2, 'GET any:raced');
-  await lab.typeGet(2, 'set:raced');
+  await experiment.typeGet(2, 'set:raced');
 
   await delay(ttlMs);
-  lab.say('The new value expired on every node, and the old one does not return.');
+  experiment.explain('The new value expired on every node, and the old one does not return.');
   for (const node of [1, 2, 3]) await type(node, 'GET any:short');
 });

@@ -5,33 +5,35 @@
  * `npx node examples/consistency/08-unknown.ts`
  */
 
-import { Lab } from '../../test/nemesis/lab.ts';
+import { Experiment } from '../../test/nemesis/experiment.ts';
 
 const policies = { 'session:': 'PA/EC LEADERLESS', 'item:': 'PC/EL LEADERLESS', 'seat:': 'PC/EC' };
 const keys = ['session:a', 'item:a', 'seat:a'];
 
-await Lab.run({ policies }, async (lab) => {
-  const read = (node: number, key: string): Promise<unknown> => lab.type(node, 'GET', key);
+await Experiment.run({ policies }, async (experiment) => {
+  const read = (node: number, key: string): Promise<unknown> => experiment.type(node, 'GET', key);
 
-  lab.say('session: is PA/EC LEADERLESS, item: is PC/EL LEADERLESS, seat: is PC/EC.');
-  for (const key of keys) await lab.type(1, 'SET', key, 'before');
+  experiment.explain('session: is PA/EC LEADERLESS, item: is PC/EL LEADERLESS, seat: is PC/EC.');
+  for (const key of keys) await experiment.type(1, 'SET', key, 'before');
 
-  await lab.cutSilently([1, 2], [3]);
-  lab.say('n3 has not detected the fault yet. It sends three concurrent writes, and nobody replies.');
-  await lab.typeAtOnce([3, 'SET session:a bob'], [3, 'SET item:a bob'], [3, 'SET seat:a bob']);
+  await experiment.partitionSilently([1, 2], [3]);
+  experiment.explain(
+    'n3 has not detected the fault yet. It sends three concurrent writes, and nobody replies.',
+  );
+  await experiment.typeAtOnce([3, 'SET session:a bob'], [3, 'SET item:a bob'], [3, 'SET seat:a bob']);
 
-  await lab.noticed([1, 2], [3]);
-  lab.say('Now n3 has detected it, and rejects writes at once.');
-  await lab.type(3, 'SET', 'session:a', 'eve');
+  await experiment.untilDetected([1, 2], [3]);
+  experiment.explain('Now n3 has detected it, and rejects writes at once.');
+  await experiment.type(3, 'SET', 'session:a', 'eve');
   for (const key of keys) await read(1, key);
 
-  lab.say('A read with R=1 sees the unacknowledged write.');
+  experiment.explain('A read with R=1 sees the unacknowledged write.');
   await read(3, 'item:a');
 
   // The link would otherwise deliver the requests that it has held back, and the leader would run the logged one.
-  for (const other of [0, 1]) lab.cluster.link(2, other).cut('reset');
-  await lab.heal();
-  lab.say(
+  for (const other of [0, 1]) experiment.cluster.link(2, other).cut('reset');
+  await experiment.heal();
+  experiment.explain(
     'The leaderless UNKNOWN writes took effect. The logged one reached no majority and did not, nor did the rejected one.',
   );
   for (const key of keys) {

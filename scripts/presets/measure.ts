@@ -9,7 +9,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { utf8Text } from '../../src/base/bytes.ts';
 import type { RespValue } from '../../src/resp/value.ts';
-import { Lab, type Side } from '../../test/nemesis/lab.ts';
+import { Experiment, type Side } from '../../test/nemesis/experiment.ts';
 import { replyText } from '../../test/nemesis/terminal.ts';
 
 /** The policies of the table: the presets, explicit quorums, and siblings. */
@@ -81,9 +81,9 @@ export async function measure(): Promise<Measured> {
   const measured = new Map<string, Map<string, Outcome>>(POLICIES.map((policy) => [policy, new Map()]));
   const policies = Object.fromEntries(POLICIES.map((policy, i) => [prefixOf(i), policy]));
   for (const nodes of new Set(SITUATIONS.map((situation) => situation.nodes))) {
-    await Lab.run({ nodes, policies, print: () => {} }, async (lab) => {
+    await Experiment.run({ nodes, policies, print: () => {} }, async (experiment) => {
       for (const situation of SITUATIONS.filter((each) => each.nodes === nodes)) {
-        await measureSituation(lab, situation, measured);
+        await measureSituation(experiment, situation, measured);
       }
     });
   }
@@ -104,39 +104,39 @@ interface Trial {
 }
 
 async function measureSituation(
-  lab: Lab,
+  experiment: Experiment,
   situation: Situation,
   measured: ReadonlyMap<string, Map<string, Outcome>>,
 ): Promise<void> {
   const trials: Trial[] = [];
   for (const [i, policy] of POLICIES.entries()) {
-    for (const key of await keysFor(lab, `${prefixOf(i)}${situation.name}:`, situation)) {
+    for (const key of await keysFor(experiment, `${prefixOf(i)}${situation.name}:`, situation)) {
       const isSiblings = policy.includes('SIBLINGS');
       trials.push({ policy, key, isSiblings, context: '', sides: [] });
     }
   }
   for (const trial of trials) {
-    const { text } = await lab.ask(1, 'SET', trial.key, 'old');
+    const { text } = await experiment.ask(1, 'SET', trial.key, 'old');
     if (text !== 'OK') throw new Error(`${trial.policy}: the write before the network partition: ${text}`);
   }
   await delay(pauseMs);
   for (const trial of trials) {
-    if (trial.isSiblings) trial.context = (await versionsAt(lab, 1, trial.key)).context;
+    if (trial.isSiblings) trial.context = (await versionsAt(experiment, 1, trial.key)).context;
   }
-  await lab.cut(...situation.sides);
+  await experiment.partition(...situation.sides);
   for (const [i, side] of situation.sides.entries()) {
     const value = `side ${i + 1}`;
     const writes: string[] = [];
-    for (const trial of trials) writes.push(await writeAt(lab, trial, side, value));
+    for (const trial of trials) writes.push(await writeAt(experiment, trial, side, value));
     await delay(pauseMs);
     for (const [t, trial] of trials.entries()) {
-      trial.sides.push({ write: writes[t]!, read: await readAt(lab, trial, side, value) });
+      trial.sides.push({ write: writes[t]!, read: await readAt(experiment, trial, side, value) });
     }
   }
-  await lab.heal();
+  await experiment.heal();
   for (const trial of trials) {
     const { policy, sides } = trial;
-    const outcome = { sides, healed: await healedOf(lab, trial) };
+    const outcome = { sides, healed: await healedOf(experiment, trial) };
     const known = measured.get(policy)!.get(situation.name);
     if (known !== undefined && JSON.stringify(known) !== JSON.stringify(outcome)) {
       const [a, b] = [JSON.stringify(known), JSON.stringify(outcome)];
@@ -147,11 +147,11 @@ async function measureSituation(
 }
 
 /** Finds keys that have the situation's number of replicas on each side. */
-async function keysFor(lab: Lab, prefix: string, situation: Situation): Promise<string[]> {
+async function keysFor(experiment: Experiment, prefix: string, situation: Situation): Promise<string[]> {
   const keys: string[] = [];
   for (let i = 0; i < candidatesMax && keys.length < keysPerPolicy; i++) {
     const key = `${prefix}${i}`;
-    const replicas = await lab.replicasOf(key);
+    const replicas = await experiment.replicasOf(key);
     const counts = situation.sides.map((side) => side.filter((node) => replicas.includes(node)).length);
     if (counts.every((count, side) => count === situation.replicas[side])) keys.push(key);
   }
@@ -160,29 +160,29 @@ async function keysFor(lab: Lab, prefix: string, situation: Situation): Promise<
 }
 
 /** Writes through the side's first node. */
-async function writeAt(lab: Lab, trial: Trial, side: Side, value: string): Promise<string> {
+async function writeAt(experiment: Experiment, trial: Trial, side: Side, value: string): Promise<string> {
   const { key, context } = trial;
   const { code } = trial.isSiblings
-    ? await lab.ask(side[0]!, 'DURE.SET', key, value, 'CONTEXT', context)
-    : await lab.ask(side[0]!, 'SET', key, value);
+    ? await experiment.ask(side[0]!, 'DURE.SET', key, value, 'CONTEXT', context)
+    : await experiment.ask(side[0]!, 'SET', key, value);
   return code === '' ? 'ok' : code;
 }
 
 /** Reads through each node of the side: they must agree. */
-async function readAt(lab: Lab, trial: Trial, side: Side, value: string): Promise<string> {
+async function readAt(experiment: Experiment, trial: Trial, side: Side, value: string): Promise<string> {
   const reads = new Set<string>();
   for (const node of side) {
-    const { code, text } = await lab.ask(node, 'GET', trial.key);
+    const { code, text } = await experiment.ask(node, 'GET', trial.key);
     reads.add(code !== '' ? code : text === value ? 'own' : text);
   }
   return [...reads].join(' or ');
 }
 
 /** Reads the final value, with all siblings, through each node. */
-async function healedOf(lab: Lab, trial: Trial): Promise<string> {
+async function healedOf(experiment: Experiment, trial: Trial): Promise<string> {
   const seen = new Set<string>();
-  for (const { index } of lab.cluster.nodes) {
-    const { values } = await versionsAt(lab, index + 1, trial.key);
+  for (const { index } of experiment.cluster.nodes) {
+    const { values } = await versionsAt(experiment, index + 1, trial.key);
     seen.add(values.toSorted().join(' + '));
   }
   return [...seen].join(' or ');
@@ -193,8 +193,8 @@ interface Versions {
   readonly context: string;
 }
 
-async function versionsAt(lab: Lab, node: number, key: string): Promise<Versions> {
-  const { reply } = await lab.ask(node, 'DURE.GET', key);
+async function versionsAt(experiment: Experiment, node: number, key: string): Promise<Versions> {
+  const { reply } = await experiment.ask(node, 'DURE.GET', key);
   // In RESP2 field names and values alternate: context, …, values, ….
   const [, context, , values] = Array.isArray(reply) ? (reply as RespValue[]) : [];
   if (!(context instanceof Uint8Array)) throw new Error(`DURE.GET ${key}: ${replyText(reply)}`);

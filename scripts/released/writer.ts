@@ -15,7 +15,7 @@ import {
   shown,
 } from '../../test/released/manifest.ts';
 import { freePortBase } from '../../test/support/ports.ts';
-import { Started } from '../../test/support/process.ts';
+import { TestProcess } from '../../test/support/process.ts';
 import { until } from '../../test/support/wait.ts';
 import { packData } from './archive.ts';
 
@@ -31,7 +31,7 @@ export class Writer {
   readonly #names: readonly string[];
   readonly #entries: Map<string, Entry> = new Map();
   readonly #command: readonly string[];
-  readonly #processes: Map<string, Started> = new Map();
+  readonly #processes: Map<string, TestProcess> = new Map();
   readonly #terminals: Map<string, Terminal> = new Map();
   /** The site of each node, if the cluster has sites. */
   readonly #sites: Readonly<Record<string, string>>;
@@ -81,9 +81,9 @@ export class Writer {
     const log = { level: 'debug', format: 'json' };
     const own = { nodeId: name, dataDir: join(this.directory, name), members, log };
     writeFileSync(file, JSON.stringify({ ...this.settings, ...own }));
-    const started = new Started([...this.#command, 'start', '--config', file]);
+    const started = new TestProcess([...this.#command, 'start', '--config', file]);
     this.#processes.set(name, started);
-    await started.says(/node-ready/, 60_000);
+    await started.waitForOutput(/node-ready/, 60_000);
     this.#terminals.set(name, await Terminal.open(this.port(name)));
   }
 

@@ -25,7 +25,7 @@ export const ALWAYS_IN_CI: readonly string[] = [
   ...under('integration', 'differential nemesis'),
   ...under('released', 'conversion upgrade'),
   ...under('sim', 'hot-readers'),
-  ...under('property', 'context-hostile followed-collections paxos splice topology'),
+  ...under('property', 'invalid-contexts cached-collections paxos splice topology'),
   ...under('unit/adapters', 'peer-tls tcp-transport'),
   ...under('unit', 'client/collections commands/dumps embed/embed node/*'),
   ...under('unit/http', 'api-keys api-values'),
@@ -36,7 +36,7 @@ export const ALWAYS_IN_CI: readonly string[] = [
 export const SLOW_IN_PROCESS: readonly string[] = [
   ...under(
     'property',
-    'backups http large-collections lists pages repair replicated-log ring version-set wire',
+    'backups http large-collections lists epoch-changes repair replicated-log ring version-set wire',
   ),
   ...under('sim', 'caches memory-cache overload scale scenarios simulation'),
   ...under('unit/adapters', 'leveldb lua thread-worker'),
@@ -47,7 +47,7 @@ export const SLOW_IN_PROCESS: readonly string[] = [
   ...under('unit/http', 'api-batch api-conditions api-problems broken-input openapi'),
   ...under('unit/node', 'eviction large-collections large-records leader-death long-names merge-rules'),
   ...under('unit/node', 'rebalancing repair-under-load siblings-limits site-counters sites sole-member'),
-  ...under('unit/node', 'topology-failures tracking two-lists vector-pruning'),
+  ...under('unit/node', 'topology-failures tracking joint-quorums vector-pruning'),
   ...under('unit', 'main/autoscale/pod-start membership/membership resp/fuzz scripts/membership-table'),
   'unit/sim/linearizability-search',
 ];
@@ -63,10 +63,10 @@ export const ALONE: readonly string[] = [
   'integration/eviction',
   'integration/examples',
   'integration/handoff',
-  'integration/kill-five',
+  'integration/kill-one-of-five',
   'integration/kubernetes',
   'integration/kubernetes-restarts',
-  'integration/lost-disk',
+  'integration/disk-loss',
   'integration/machines',
   'integration/nemesis',
   'integration/overload',
@@ -94,7 +94,7 @@ export const AREAS: readonly Area[] = [
       ...under('integration', 'failover flush kill* presets registers transactions examples overload'),
       ...under(
         'integration',
-        'client-registers client-request-ids differential-moves long-commands lost-disk',
+        'client-registers client-request-ids differential-churn long-commands disk-loss',
       ),
       ...under('sim', 'scenarios simulation overload'),
       ...under('released', 'data journal'),
@@ -123,7 +123,7 @@ export const AREAS: readonly Area[] = [
       ),
     ],
     tests: [
-      ...under('integration', 'collection-memory differential-moves jobs long-commands streams'),
+      ...under('integration', 'collection-memory differential-churn jobs long-commands streams'),
       ...under('unit/node', 'large-collections long-names'),
       ...under('property', 'large-collections lists'),
       'compat/queues',
@@ -134,7 +134,7 @@ export const AREAS: readonly Area[] = [
     tests: [
       ...under('integration', 'large-values transactions flush client-request-ids'),
       ...under('compat', 'batches libraries'),
-      'property/pages',
+      'property/epoch-changes',
     ],
   },
   { paths: ['src/commands'], tests: ['unit/commands/*'] },
@@ -164,7 +164,7 @@ export const AREAS: readonly Area[] = [
   {
     paths: under('src', 'base ports engine adapters/storage'),
     tests: [
-      ...under('integration', 'kill lost-disk storage-disk-full private-files'),
+      ...under('integration', 'kill disk-loss storage-disk-full private-files'),
       ...under('unit', 'adapters/leveldb adapters/thread-worker engine/*'),
       'released/data',
     ],
@@ -172,7 +172,7 @@ export const AREAS: readonly Area[] = [
   {
     paths: ['src/merkle', ...under('src/node', 'handoff recovery repair tombstones')],
     tests: [
-      ...under('integration', 'handoff lost-disk repair'),
+      ...under('integration', 'handoff disk-loss repair'),
       'property/repair',
       'unit/node/repair-under-load',
       'released/halfway',
@@ -192,8 +192,8 @@ export const AREAS: readonly Area[] = [
   {
     paths: under('src', 'paxos ring topology node/topology node/rebalancing'),
     tests: [
-      ...under('integration', 'churn grow one-becomes-three zones cluster-clients'),
-      ...under('unit/node', 'rebalancing topology-failures two-lists'),
+      ...under('integration', 'churn grow grow-from-one-node zones cluster-clients'),
+      ...under('unit/node', 'rebalancing topology-failures joint-quorums'),
       'property/ring',
       ...under('released', 'halfway rebalance'),
       ...under('sim', 'scale scenarios'),
@@ -202,7 +202,7 @@ export const AREAS: readonly Area[] = [
   {
     paths: under('src', 'membership node/peers adapters/net'),
     tests: [
-      ...under('integration', 'link-heal peer-tls client-partition'),
+      ...under('integration', 'reconnection peer-tls client-partition'),
       'sim/scale',
       ...under('unit', 'membership/* scripts/membership-table'),
     ],
@@ -224,7 +224,7 @@ export const AREAS: readonly Area[] = [
   {
     paths: under('src', 'resp server commands/connection commands/cluster'),
     tests: [
-      ...under('integration', 'cluster-clients cold-start drain one-address sentinel overload tls'),
+      ...under('integration', 'cluster-clients cold-start drain single-address sentinel overload tls'),
       ...under('compat', 'every-primary failover libraries workers'),
       'sim/overload',
       'unit/resp/fuzz',
@@ -242,7 +242,7 @@ export const AREAS: readonly Area[] = [
   {
     paths: under('src', 'users commands/acl main/pki'),
     tests: [
-      ...under('integration', 'users recommended-rights peer-tls tls-required restore-login'),
+      ...under('integration', 'users recommended-permissions peer-tls tls-required restore-login'),
       'released/to-tls',
     ],
   },
@@ -304,5 +304,8 @@ export const AREAS: readonly Area[] = [
     tests: [...under('integration', 'helm-upgrade kubernetes-restarts'), 'released/helm'],
   },
   { paths: ['docs/operating/migrating-from-redis.md'], tests: ['integration/migration-guide'] },
-  { paths: ['docs/operating/users.md'], tests: under('integration', 'recommended-rights restore-login') },
+  {
+    paths: ['docs/operating/users.md'],
+    tests: under('integration', 'recommended-permissions restore-login'),
+  },
 ];

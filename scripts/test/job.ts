@@ -62,7 +62,7 @@ function testCommand(files: readonly string[], directory: string): string[] {
   if (files.length > 1) writeFileSync(entry, imports.join(''));
   return [
     process.execPath,
-    ...['--import', './test/support/seed.ts', '--import', './test/support/end.ts'],
+    ...['--import', './test/support/seed.ts', '--import', './test/support/force-exit.ts'],
     ...[
       '--test',
       `--test-timeout=${testMaxMs}`,

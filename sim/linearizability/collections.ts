@@ -13,11 +13,11 @@ import type { KeyValue, Model } from './model.ts';
 /** A request and its result, which is undefined if the outcome is unknown. */
 export interface CollectionAction {
   readonly family: Family;
-  readonly deed: CollectionOperation;
+  readonly operation: CollectionOperation;
   readonly name: string;
   /** The id of the element to add. */
   readonly id: number;
-  /** The element to remove from a set or list, or to re-add (`again`). */
+  /** The element to remove from a set or list, or to re-add (`re-add`). */
   readonly target: number;
   readonly result: CollectionResult | undefined;
 }
@@ -60,11 +60,11 @@ function hasSameElements(family: Family, result: readonly Element[], elements: r
   );
 }
 
-function add(elements: readonly Element[], { family, deed, name, id }: CollectionAction): Outcome {
+function add(elements: readonly Element[], { family, operation, name, id }: CollectionAction): Outcome {
   const isNamed = family === 'hash' || family === 'sorted';
   const others = elements.filter((one) => (isNamed ? one.name !== name : one.id !== id));
   const own = { name: isNamed ? name : '', id };
-  const after = sorted(family, deed === 'add-first' ? [own, ...others] : [...others, own]);
+  const after = sorted(family, operation === 'add-first' ? [own, ...others] : [...others, own]);
   if (family === 'stream') return { after, given: [], count: undefined };
   return { after, given: [], count: family === 'list' ? after.length : after.length - elements.length };
 }
@@ -78,7 +78,7 @@ function remove(elements: readonly Element[], { family, name, target }: Collecti
   return { after, given: [], count: elements.length - after.length };
 }
 
-function pop(elements: readonly Element[], { family, deed, result }: CollectionAction): Outcome {
+function pop(elements: readonly Element[], { family, operation, result }: CollectionAction): Outcome {
   if (family === 'stream') {
     const given = elements.filter(({ name }) => name !== nameDelivered).slice(0, GROUP_READ_COUNT);
     const after = elements.map((one) => (given.includes(one) ? { ...one, name: nameDelivered } : one));
@@ -86,16 +86,16 @@ function pop(elements: readonly Element[], { family, deed, result }: CollectionA
   }
   // SPOP may return any member.
   const drawn = elements.findIndex(({ id }) => id === result?.popped[0]?.id);
-  const at = family === 'set' ? Math.max(0, drawn) : deed === 'take' ? 0 : elements.length - 1;
+  const at = family === 'set' ? Math.max(0, drawn) : operation === 'take' ? 0 : elements.length - 1;
   return { after: elements.filter((_, i) => i !== at), given: elements.slice(at, at + 1), count: undefined };
 }
 
 function outcomeOf(elements: readonly Element[], action: CollectionAction): Outcome {
-  switch (action.deed) {
+  switch (action.operation) {
     case 'add':
     case 'add-first':
       return add(elements, action);
-    case 'again':
+    case 're-add':
       return add(elements, { ...action, id: action.target });
     case 'remove':
       return remove(elements, action);
@@ -116,8 +116,8 @@ function outcomeOf(elements: readonly Element[], action: CollectionAction): Outc
 }
 
 /** Returns true if the result shows that the request left the elements as they were. */
-function changesNothing({ deed, result }: CollectionAction): boolean {
-  switch (deed) {
+function changesNothing({ operation, result }: CollectionAction): boolean {
+  switch (operation) {
     case 'read':
       return true;
     case 'take':
@@ -152,10 +152,10 @@ function listMayBecome(
 ): (later: readonly Element[]) => boolean {
   const removable = new Set<number>();
   let unknownRemovals = 0;
-  for (const { deed, target, result } of remaining) {
-    if (deed === 'remove') removable.add(target);
-    else if (deed === 'clear') unknownRemovals = Number.POSITIVE_INFINITY;
-    else if (deed.startsWith('take') && result === undefined) unknownRemovals++;
+  for (const { operation, target, result } of remaining) {
+    if (operation === 'remove') removable.add(target);
+    else if (operation === 'clear') unknownRemovals = Number.POSITIVE_INFINITY;
+    else if (operation.startsWith('take') && result === undefined) unknownRemovals++;
     for (const { id } of result?.popped ?? []) removable.add(id);
   }
   return (later) => {
@@ -174,7 +174,7 @@ function mayFitLater(
 ): (action: CollectionAction) => boolean {
   const now = elementsOf(state).map(({ id }) => id);
   const possible = new Set(now);
-  for (const { deed, id, target } of remaining) possible.add(deed === 'again' ? target : id);
+  for (const { operation, id, target } of remaining) possible.add(operation === 're-add' ? target : id);
   const isPossible = ({ id }: Element): boolean => possible.has(id);
   const isListPossible = remaining[0]?.family === 'list' ? listMayBecome(now, remaining) : () => true;
   return ({ family, result }) => {
@@ -201,8 +201,8 @@ export const COLLECTION: Model<KeyValue, CollectionAction> = {
   },
   isRead: changesNothing,
   mayFitLater,
-  text({ family, deed, name, id, target, result }) {
-    const what = target > 0 ? `${deed} #${target}` : `${deed} ${name}`.trim();
+  text({ family, operation, name, id, target, result }) {
+    const what = target > 0 ? `${operation} #${target}` : `${operation} ${name}`.trim();
     return `#${id} ${what} of a ${family}, ${result === undefined ? 'never answered' : formatResult(result)}`;
   },
 };

@@ -48,7 +48,7 @@ export const AGREEMENT_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'paxos-stranger-counted',
+    name: 'paxos-non-acceptor-counted',
     description: 'a reply from a node that is not an acceptor is counted',
     patches: [
       {
@@ -126,7 +126,7 @@ export const AGREEMENT_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'self-doubt-off',
+    name: 'own-pause-ignored',
     description: 'a node that was itself paused suspects its peers',
     patches: [
       {

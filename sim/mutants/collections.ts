@@ -4,7 +4,7 @@ import type { Mutant } from './mutant.ts';
 
 export const COLLECTION_MUTANTS: readonly Mutant[] = [
   {
-    name: 'collection-side-dropped',
+    name: 'concurrent-adds-dropped',
     description: 'merging two rows of a collection keeps the later one and drops concurrent adds',
     patches: [
       {
@@ -27,7 +27,7 @@ export const COLLECTION_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'collection-returns',
+    name: 'removed-element-resurrected',
     description: 'a removed element is resurrected by a replica that missed the removal',
     patches: [
       {
@@ -55,7 +55,7 @@ export const COLLECTION_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'added-again-unwritten',
+    name: 're-add-not-written',
     description: 're-adding an existing member writes nothing, so an earlier concurrent remove wins',
     patches: [
       {
@@ -122,7 +122,7 @@ export const COLLECTION_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'group-skips-other-side',
+    name: 'group-skips-concurrent-entries',
     description: 'a consumer group treats all entries below its greatest delivered id as delivered',
     patches: [
       {

@@ -59,7 +59,7 @@ export const ENGINE_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'worker-damage-untold',
+    name: 'worker-damage-unreported',
     description: 'the worker does not report damaged rows in an SSTable',
     patches: [
       {

@@ -108,7 +108,7 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
     '',
   ),
   mutant(
-    'asker-always-confirms',
+    'one-follower-confirms',
     'the question of one follower confirms a ballot in a group of five',
     leader,
     ' && quorum <= 2',
@@ -150,7 +150,7 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
     '',
   ),
   mutant(
-    'flush-around-log',
+    'flush-bypasses-log',
     'a flush is not ordered in the logs',
     'src/node/groups/origin/flush.ts',
     'const led = groups',

@@ -43,7 +43,7 @@ export const HINT_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'hint-floor-forgotten',
+    name: 'hint-watermark-not-stored',
     description:
       'after a restart, a node accepts hints older than the time up to which it reported having none',
     patches: [
@@ -55,7 +55,7 @@ export const HINT_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'hint-of-gone-dropped',
+    name: 'hint-not-forwarded',
     description:
       'hints for a member that will not own their rows are dropped instead of forwarded to the new replicas',
     patches: [

@@ -13,7 +13,7 @@ export const PUBSUB_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'interest-told-once',
+    name: 'subscriptions-not-resent',
     description: 'subscriptions are not resent to a node that reconnects',
     patches: [
       {
@@ -24,7 +24,7 @@ export const PUBSUB_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'stranger-wants-nothing',
+    name: 'unknown-subscriptions-skipped',
     description: 'a node whose subscriptions are not yet known receives no messages',
     patches: [
       {
@@ -35,7 +35,7 @@ export const PUBSUB_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'expiry-told-by-all',
+    name: 'expiry-reported-by-all',
     description: 'every replica publishes the expiry of a key',
     patches: [
       {
@@ -46,7 +46,7 @@ export const PUBSUB_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'event-of-failure',
+    name: 'failed-write-notifies',
     description: 'a failed write still publishes a keyspace notification',
     patches: [
       {

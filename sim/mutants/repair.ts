@@ -70,7 +70,7 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'fence-forgotten',
+    name: 'fence-not-stored',
     description: 'the tombstone fence is lost on restart, so older rows are accepted again',
     patches: [
       {
@@ -81,7 +81,7 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'straggler-taken',
+    name: 'late-row-accepted',
     description: 'a row older than the tombstone fence is accepted like any other',
     patches: [
       {
@@ -92,7 +92,7 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'handed-row-refused',
+    name: 'read-repair-row-fenced',
     description: 'a row older than the tombstone fence is rejected even in a read repair',
     patches: [
       {

@@ -26,7 +26,7 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'floor-forgotten',
+    name: 'flush-mark-ignored',
     description: 'rows written before a flush become visible if they arrive after it',
     patches: [
       {
@@ -54,7 +54,7 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'amnesiac-answers',
+    name: 'read-before-rebuild',
     description: 'a node that lost its disk serves reads before it is rebuilt',
     patches: [
       {
@@ -132,7 +132,7 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'earlier-run-counted',
+    name: 'previous-incarnation-counted',
     description: 'replies from before a peer restarted still count afterwards',
     patches: [
       {
@@ -148,7 +148,7 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'unheard-acknowledged',
+    name: 'ack-before-disk-check',
     description:
       'a node acknowledges writes to a peer before that peer has reported what it knows of the disk',
     patches: [

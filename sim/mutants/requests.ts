@@ -60,7 +60,7 @@ export const REQUEST_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'write-without-learning',
+    name: 'write-without-timestamp-query',
     description: 'a linearizable write does not first query the greatest timestamp',
     patches: [
       {

@@ -16,7 +16,7 @@ export const SIBLING_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'sibling-laid-blindly',
+    name: 'sibling-row-overwrites',
     description: 'a replica overwrites its row with a sibling row, as if it were last-write-wins',
     patches: [
       {
@@ -50,7 +50,7 @@ export const SIBLING_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'sibling-stand-in-continues',
+    name: 'sibling-fallback-reuses-actor',
     description: 'a fallback node reuses its actor id after its hint was handed off',
     patches: [
       {
@@ -61,7 +61,7 @@ export const SIBLING_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'sibling-actor-unproved',
+    name: 'sibling-actor-unverified',
     description: 'a node keeps its actor id although it may have lost writes made with that id',
     patches: [
       {
@@ -72,7 +72,7 @@ export const SIBLING_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'sibling-not-noted',
+    name: 'sibling-counters-untracked',
     description: 'nodes do not track the sibling counters of their peers, so a restored disk goes undetected',
     patches: [
       {
@@ -100,7 +100,7 @@ export const SIBLING_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'sibling-on-lost-ground',
+    name: 'sibling-written-after-data-loss',
     description: 'a replica that has lost data coordinates sibling writes based on its remaining rows',
     patches: [
       {
@@ -111,7 +111,7 @@ export const SIBLING_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'sibling-forgotten-early',
+    name: 'sibling-collected-early',
     description: 'a sibling row is collected at the first horizon that covers it',
     patches: [
       {
@@ -122,7 +122,7 @@ export const SIBLING_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'sibling-settled-returns',
+    name: 'old-sibling-resurrected',
     description: 'values overwritten before the horizon are resurrected from an old disk image',
     patches: [
       {

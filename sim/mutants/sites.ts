@@ -86,7 +86,7 @@ export const SITE_MUTANTS: readonly Mutant[] = [
     patches: [{ file: counter, original: shareCounts, mutated: '() => true' }],
   },
   {
-    name: 'counter-judged-by-last',
+    name: 'counter-compared-by-last-increment',
     description: 'a share counts if its last increment follows the base',
     patches: [
       { file: counter, original: shareCounts, mutated: '({ last }) => compareReadings(last, baseAt) >= 0' },

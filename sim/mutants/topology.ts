@@ -4,7 +4,7 @@ import type { Mutant } from './mutant.ts';
 
 export const TOPOLOGY_MUTANTS: readonly Mutant[] = [
   {
-    name: 'joint-write-one-list',
+    name: 'joint-write-one-set',
     description:
       'during a topology change, a write waits for a quorum of only the replica set that serves reads',
     patches: [
@@ -16,7 +16,7 @@ export const TOPOLOGY_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'joint-repair-one-list',
+    name: 'joint-repair-one-set',
     description:
       'during a topology change, a linearizable read returns once only one replica set holds its result',
     patches: [
@@ -28,7 +28,7 @@ export const TOPOLOGY_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'flight-not-replanned',
+    name: 'request-not-replanned',
     description: 'an in-flight request keeps using the replica set of an old epoch',
     patches: [
       {
@@ -79,7 +79,7 @@ export const TOPOLOGY_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'stray-dropped-early',
+    name: 'orphan-dropped-early',
     description: 'orphaned rows are dropped before their replicas are proven to hold them',
     patches: [
       {
@@ -123,7 +123,7 @@ export const TOPOLOGY_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'leaver-goes-at-once',
+    name: 'leaving-node-exits-early',
     description: 'a decommissioned member exits before its peers learn that it has left',
     patches: [
       {

@@ -18,12 +18,12 @@ export const TRACKING_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'changes-missed-in-silence',
+    name: 'missed-invalidations-lost',
     description: 'a node that missed invalidations while unreachable receives only later ones',
     patches: [{ file, original: 'if (writer !== undefined) writeAnyChanged(writer);', mutated: '' }],
   },
   {
-    name: 'coordinator-tells-alone',
+    name: 'only-coordinator-invalidates',
     description: 'a replica sends invalidations only for the writes that it coordinates',
     patches: [
       {
@@ -35,7 +35,7 @@ export const TRACKING_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'returned-replica-unsaid',
+    name: 'no-invalidation-on-return',
     description: 'caches are not invalidated when a replica returns after staler nodes served its reads',
     patches: [
       {

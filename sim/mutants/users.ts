@@ -16,7 +16,7 @@ export const USER_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'served-by-old-rights',
+    name: 'stale-permissions-served',
     description: 'a starting node serves clients before it has fetched the permission changes that it missed',
     patches: [
       {
@@ -27,7 +27,7 @@ export const USER_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'pipeline-asked-once',
+    name: 'pipeline-authorized-once',
     description: 'pipelined commands that are batched with an earlier one skip the permission check',
     patches: [
       {

@@ -37,7 +37,7 @@ export function checkAcknowledged(run: RunRecord): Finding[] {
   for (const op of run.history) {
     const isWrite = op.kind === 'write' || op.kind === 'expire' || op.kind === 'delete';
     if (op.outcome !== 'ok' || !(isWrite || (op.kind === 'setnx' && op.reply === 1))) continue;
-    const timestamp = run.witness.timestamps.get(op.id);
+    const timestamp = run.diskMonitor.timestamps.get(op.id);
     if (timestamp === undefined) {
       if (mayBeOverwrittenUnseen(run, op) || mayBeStoredAsDelete(run, op)) continue;
       findings.push({ oracle: 'P1', text: `${describeOp(op)} was acknowledged but no disk ever stored it` });
@@ -45,7 +45,7 @@ export function checkAcknowledged(run: RunRecord): Finding[] {
     }
     if (mayBeAbandonedAttempt(run, op)) continue;
     if (op.returnedAt <= run.chaosEndedAt) keepNewest(inChaos, op, timestamp);
-    if (op.phase === 'work') keepNewest(newest, op, timestamp);
+    if (op.phase === 'workload') keepNewest(newest, op, timestamp);
   }
   findings.push(...checkDisks(run, run.chaosEnded, inChaos, 'on no disk when the fault phase ended'));
   findings.push(...checkDisks(run, run.recovered, newest, "on no replica's disk after recovery"));
@@ -73,7 +73,7 @@ function readsSeeAll({ plan }: RunRecord): boolean {
  * collected.
  */
 function isCollected(run: RunRecord, state: KeyState, timestamp: Timestamp): boolean {
-  const dead = run.witness.deadMax.get(state.rowKey);
+  const dead = run.diskMonitor.deadMax.get(state.rowKey);
   return (
     dead !== undefined && compareTimestamps(dead, timestamp) >= 0 && timestampTime(dead) <= state.horizonMs
   );
@@ -92,7 +92,7 @@ function mayBeOverwrittenUnseen(run: RunRecord, op: OpRecord): boolean {
     if (other.id === op.id || other.kind === 'read' || other.invokeOrder > op.returnOrder) return false;
     if (other.kind === 'flush' || (other.kind === 'del' && other.key === op.key)) return true;
     if (other.key !== op.key) return false;
-    const timestamp = run.witness.timestamps.get(other.id);
+    const timestamp = run.diskMonitor.timestamps.get(other.id);
     return timestamp === undefined
       ? mayBeStoredAsDelete(run, other)
       : timestampTime(timestamp) >= earliestTime;
@@ -106,7 +106,7 @@ function mayBeOverwrittenUnseen(run: RunRecord, op: OpRecord): boolean {
 function mayBeStoredAsDelete(run: RunRecord, op: OpRecord): boolean {
   const latestTime = EPOCH_MS + op.returnedAt / 1000 + CLOCK_OFFSET_MAX_MS;
   if (op.kind !== 'expire' || op.expireAt > latestTime) return false;
-  const dead = run.witness.deadMax.get(rowKeyOf(keyOf(op.kind, op.key)));
+  const dead = run.diskMonitor.deadMax.get(rowKeyOf(keyOf(op.kind, op.key)));
   return dead !== undefined && timestampTime(dead) >= EPOCH_MS + op.invokedAt / 1000 - CLOCK_OFFSET_MAX_MS;
 }
 
@@ -131,15 +131,15 @@ function checkDisks(run: RunRecord, states: readonly KeyState[], newest: Newest,
 function checkReads(run: RunRecord, newest: Newest): Finding[] {
   const findings: Finding[] = [];
   for (const read of run.history) {
-    if (read.phase === 'work' || read.phase === 'probe' || read.kind !== 'read' || read.outcome !== 'ok')
+    if (read.phase === 'workload' || read.phase === 'probe' || read.kind !== 'read' || read.outcome !== 'ok')
       continue;
     const acknowledged = newest.get(read.key);
     if (acknowledged === undefined || compareTimestamps(acknowledged.timestamp, run.flushMark) <= 0) continue;
-    const seenTimestamp = run.witness.timestamps.get(read.seen);
+    const seenTimestamp = run.diskMonitor.timestamps.get(read.seen);
     if (seenTimestamp !== undefined) {
       if (compareTimestamps(seenTimestamp, acknowledged.timestamp) >= 0) continue;
     } else {
-      const dead = run.witness.deadMax.get(rowKeyOf(keyOf('read', read.key)));
+      const dead = run.diskMonitor.deadMax.get(rowKeyOf(keyOf('read', read.key)));
       if (dead !== undefined && compareTimestamps(dead, acknowledged.timestamp) >= 0) continue;
     }
     findings.push({

@@ -38,14 +38,14 @@ export function checkBounds(run: RunRecord): Finding[] {
   const report = (oracle: string, text: string) => findings.push({ oracle, text });
   for (const fault of run.faults) report('machine', fault);
   for (const leftover of run.leftovers) report('bounds', leftover);
-  for (const violation of run.witness.violations) report('dots', violation);
+  for (const violation of run.diskMonitor.violations) report('dots', violation);
   const slack = slackMs(run.plan);
   for (const op of run.history) {
     if (op.outcome === 'pending') report('bounds', `${describeOp(op)} was never answered`);
     if (op.answers > 1) report('bounds', `${describeOp(op)} was answered ${op.answers} times`);
     if (
-      op.phase !== 'work' &&
-      op.phase !== 'meet' &&
+      op.phase !== 'workload' &&
+      op.phase !== 'discover' &&
       op.outcome !== 'ok' &&
       op.outcome !== 'pending' &&
       op.code !== 'SIBLINGS'
@@ -57,10 +57,12 @@ export function checkBounds(run: RunRecord): Finding[] {
     const waitMs = op.kind === 'flush' && !isFaultFree(run.plan) ? CLOCK_OFFSET_MAX_MS : 0;
     if (
       !op.disturbed &&
-      op.phase === 'work' &&
+      op.phase === 'workload' &&
       op.outcome !== 'pending' &&
       tookMs >
-        (run.plan.requestTimeoutMs + slack + wideMs(run.plan)) * op.deadlines + waitMs + extendedMs(run, op)
+        (run.plan.requestTimeoutMs + slack + interSiteMs(run.plan)) * op.deadlines +
+          waitMs +
+          extendedMs(run, op)
     ) {
       report(
         'bounds',
@@ -99,7 +101,7 @@ function checkFaultFree(run: RunRecord): Finding[] {
     const isExcused = op.code === 'SIBLINGS' || isJoiningOrLeaving || isFlushWaiting(run.plan, op);
     if (op.outcome !== 'ok' && !isExcused) {
       findings.push({
-        oracle: 'calm',
+        oracle: 'fault-free',
         text: `in a fault-free run, ${describeOp(op)} returned ${op.outcome} ${op.code}`,
       });
     }
@@ -109,7 +111,7 @@ function checkFaultFree(run: RunRecord): Finding[] {
   if (run.firstFallback !== undefined && run.plan.churn === undefined) {
     const { node, until } = run.firstFallback;
     const text = `in a fault-free run, ${node} ran a request without a majority by ${until / 1000} ms`;
-    findings.push({ oracle: 'calm', text });
+    findings.push({ oracle: 'fault-free', text });
   }
   // When a key's primary changes, two nodes may briefly coordinate it (docs/concepts/guarantees.md).
   if (run.plan.churn !== undefined || run.history.some((op) => op.kind === 'flush')) return findings;
@@ -119,14 +121,14 @@ function checkFaultFree(run: RunRecord): Finding[] {
     const replies = new Set(ops.map((op) => op.reply));
     if (replies.size !== ops.length || Math.max(...replies) !== ops.length) {
       const text = `counter${key} was incremented ${ops.length} times but returned ${[...replies].join(' ')}`;
-      findings.push({ oracle: 'calm', text });
+      findings.push({ oracle: 'fault-free', text });
     }
   }
   return findings;
 }
 
 /** Returns how much longer a request may take that all sites decide together. A fault may lengthen the measured round trip. */
-function wideMs(plan: Plan): number {
+function interSiteMs(plan: Plan): number {
   if (plan.sites === undefined || !isLinearizablePlan(plan)) return 0;
   return WIDE_TRIPS * (isFaultFree(plan) ? plan.sites.roundTripMs + 50 : WIDE_ROUND_TRIP_MS_MAX);
 }

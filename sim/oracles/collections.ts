@@ -38,11 +38,11 @@ export function checkCollections(run: RunRecord): Finding[] {
 }
 
 const mayHaveApplied = ({ outcome }: OpRecord): boolean => outcome !== 'fail' && outcome !== 'none';
-const isAdd = ({ collection }: OpRecord): boolean => collection!.deed.startsWith('add');
-const isReAdd = ({ collection }: OpRecord): boolean => collection!.deed === 'again';
+const isAdd = ({ collection }: OpRecord): boolean => collection!.operation.startsWith('add');
+const isReAdd = ({ collection }: OpRecord): boolean => collection!.operation === 're-add';
 /** Returns the element that an add or re-add inserts. */
 const elementOf = (op: OpRecord): number => (isReAdd(op) ? op.target : op.id);
-const isPop = ({ collection }: OpRecord): boolean => collection!.deed.startsWith('take');
+const isPop = ({ collection }: OpRecord): boolean => collection!.operation.startsWith('take');
 const isFinalRead = ({ phase, outcome }: OpRecord): boolean =>
   outcome === 'ok' && (phase === 'quorum' || phase === 'repair' || phase === 'restart');
 
@@ -130,7 +130,7 @@ class CollectionChecker {
         seen.add(what);
       }
     }
-    if (op.collection!.deed === 'read' && count !== before.length)
+    if (op.collection!.operation === 'read' && count !== before.length)
       this.#report(`${describeOp(op)} returned size ${count} but the elements ${formatElements(before)}`);
   }
 
@@ -141,7 +141,7 @@ class CollectionChecker {
     );
     for (const op of this.#ops) {
       const before = isAdd(op) ? op.result?.before : undefined;
-      const isFirst = op.collection!.deed === 'add-first';
+      const isFirst = op.collection!.operation === 'add-first';
       for (const { id } of before ?? []) {
         const isWrong = positions.some((position) => {
           const [own, other] = [position.get(op.id), position.get(id)];
@@ -192,25 +192,26 @@ class CollectionChecker {
   #removedBy(op: OpRecord): readonly number[] {
     const { result, collection, target } = op;
     if (op.outcome !== 'ok' || result === undefined) return [];
-    const { deed, name } = collection!;
+    const { operation, name } = collection!;
     const ids = (elements: readonly Element[] | undefined): number[] => (elements ?? []).map(({ id }) => id);
     if (isPop(op)) return this.#isStream ? [] : ids(result.popped);
-    if (deed === 'clear') return ids(result.before);
-    if (this.#isNamed && deed === 'again')
+    if (operation === 'clear') return ids(result.before);
+    if (this.#isNamed && operation === 're-add')
       return ids(result.before?.filter((one) => one.name === name && one.id !== target));
-    if (this.#isNamed && (deed === 'add' || deed === 'remove'))
+    if (this.#isNamed && (operation === 'add' || operation === 'remove'))
       return ids(result.before?.filter((one) => one.name === name));
-    if (deed !== 'remove') return [];
+    if (operation !== 'remove') return [];
     if (this.#isStream) return ids(result.before?.slice(0, -TRIM_LENGTH));
     return result.count === 0 ? [] : [target];
   }
 
   /** Returns true if, judging by the replies, a change may have removed the element of `added`. */
   #mayRemove(op: OpRecord, added: OpRecord): boolean {
-    const { deed, name } = op.collection!;
-    if (op.id === added.id || !mayHaveApplied(op) || deed === 'read' || deed === 'drain') return false;
+    const { operation, name } = op.collection!;
+    if (op.id === added.id || !mayHaveApplied(op) || operation === 'read' || operation === 'drain')
+      return false;
     const isKnown = op.outcome === 'ok';
-    if (deed === 'expire') return !isKnown || op.result?.count !== 0;
+    if (operation === 'expire') return !isKnown || op.result?.count !== 0;
     if (isKnown && op.returnOrder < added.invokeOrder) return false;
     if (this.#removedBy(op).includes(elementOf(added))) return true;
     const before = isKnown ? op.result?.before : undefined;
@@ -218,11 +219,11 @@ class CollectionChecker {
     if (isPop(op)) return this.#isNamed && (!isKnown || this.#mayHide(op.result!.popped, added));
     if (this.#isNamed) {
       const own = added.collection!.name;
-      if (deed !== 'clear' && name !== own) return false;
+      if (operation !== 'clear' && name !== own) return false;
       return before === undefined || this.#mayHide(before, added);
     }
-    if (deed === 'clear') return before === undefined;
-    if (deed !== 'remove') return false;
+    if (operation === 'clear') return before === undefined;
+    if (operation !== 'remove') return false;
     if (this.#isStream) return before === undefined;
     return !isKnown && op.target === elementOf(added);
   }
@@ -255,16 +256,16 @@ class CollectionChecker {
       (op) =>
         op.outcome === 'ok' &&
         op.collection!.name === name &&
-        (isAdd(op) || isReAdd(op) || op.collection!.deed === 'remove') &&
+        (isAdd(op) || isReAdd(op) || op.collection!.operation === 'remove') &&
         adders.every(({ outcome, returnOrder }) => outcome === 'ok' && returnOrder < op.invokeOrder),
     );
   }
 
   /** Returns true if a flush may have deleted the element. */
   #mayBeFlushed(op: OpRecord): boolean {
-    const { history, witness, flushMark } = this.#run;
+    const { history, diskMonitor, flushMark } = this.#run;
     if (!history.some((other) => other.kind === 'flush' && mayHaveApplied(other))) return false;
-    const timestamp = witness.timestamps.get(elementOf(op));
+    const timestamp = diskMonitor.timestamps.get(elementOf(op));
     return timestamp === undefined || compareTimestamps(timestamp, flushMark) <= 0;
   }
 
@@ -295,9 +296,9 @@ class CollectionChecker {
 
   /** Checks that a grow-only collection with a single PEXPIRE keeps no element from before its expiry. */
   #checkExpired(reads: readonly OpRecord[]): void {
-    const changes = this.#ops.filter((op) => mayHaveApplied(op) && op.collection!.deed !== 'read');
+    const changes = this.#ops.filter((op) => mayHaveApplied(op) && op.collection!.operation !== 'read');
     const [expiry, ...more] = changes.filter((op) => !isAdd(op) && !isReAdd(op));
-    if (expiry?.collection?.deed !== 'expire' || more.length > 0 || expiry.result?.count !== 1) return;
+    if (expiry?.collection?.operation !== 'expire' || more.length > 0 || expiry.result?.count !== 1) return;
     // A flush also deletes the TTL, so a collection created after it does not expire.
     const isFlushed = ({ kind, returnOrder }: OpRecord): boolean =>
       kind === 'flush' && returnOrder > expiry.invokeOrder;
@@ -355,7 +356,7 @@ class CollectionChecker {
     const after = reads.find(({ phase }) => phase === 'restart')?.result?.before;
     if (before === undefined || after === undefined) return;
     const isOpen = this.#ops.some(
-      (op) => op.outcome === 'unknown' || (mayHaveApplied(op) && op.collection!.deed === 'expire'),
+      (op) => op.outcome === 'unknown' || (mayHaveApplied(op) && op.collection!.operation === 'expire'),
     );
     const gone = before.filter(({ id }) => !isOpen && !after.some((one) => one.id === id));
     const appeared = after.filter(
@@ -379,7 +380,7 @@ class CollectionChecker {
     if (drain === undefined) return;
     const given = new Set(drain.result!.popped.map(({ id }) => id));
     const missed = left.filter(({ id }) => !given.has(id));
-    const isExpiring = this.#ops.some((op) => mayHaveApplied(op) && op.collection!.deed === 'expire');
+    const isExpiring = this.#ops.some((op) => mayHaveApplied(op) && op.collection!.operation === 'expire');
     if (missed.length === 0 || isExpiring) return;
     this.#report(`the consumer group never received ${formatElements(missed)} of ${formatElements(left)}`);
   }

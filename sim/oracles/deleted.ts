@@ -1,6 +1,6 @@
 /**
  * P4: deleted and expired values never return. After an acknowledged delete and recovery, no read returns an
- * older value and no replica holds one live. The witness remembers tombstones, so this is checked even after
+ * older value and no replica holds one live. The disk monitor remembers tombstones, so this is checked even after
  * they are collected.
  */
 
@@ -68,7 +68,7 @@ function deletionsOf(run: RunRecord): Map<number, Deletion> {
   const deletions = new Map<number, Deletion>();
   for (const op of run.history) {
     if ((op.kind !== 'delete' && op.kind !== 'expire') || op.outcome !== 'ok') continue;
-    const timestamp = run.witness.timestamps.get(op.id);
+    const timestamp = run.diskMonitor.timestamps.get(op.id);
     const known = deletions.get(op.key);
     if (
       timestamp === undefined ||
@@ -83,8 +83,8 @@ function deletionsOf(run: RunRecord): Map<number, Deletion> {
 function checkReads(run: RunRecord, deletions: ReadonlyMap<number, Deletion>): Finding[] {
   const findings: Finding[] = [];
   for (const read of run.history) {
-    const seenTimestamp = run.witness.timestamps.get(read.seen);
-    if (read.phase === 'work' || read.kind !== 'read' || seenTimestamp === undefined) continue;
+    const seenTimestamp = run.diskMonitor.timestamps.get(read.seen);
+    if (read.phase === 'workload' || read.kind !== 'read' || seenTimestamp === undefined) continue;
     const deletion = deletions.get(read.key);
     if (deletion === undefined || compareTimestamps(seenTimestamp, deletion.timestamp) >= 0) continue;
     findings.push({

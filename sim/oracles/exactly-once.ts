@@ -70,7 +70,7 @@ function checkerOf(plan: Plan, ops: readonly OpRecord[]): typeof checkCounter | 
     return checkLock;
   // `linearizable.ts` checks the collections of linearizable plans, with all their reads.
   if (isLinearizablePlan(plan)) return undefined;
-  return isEvery(({ collection }) => collection !== undefined && collection.deed !== 'expire')
+  return isEvery(({ collection }) => collection !== undefined && collection.operation !== 'expire')
     ? checkCollection
     : undefined;
 }

@@ -42,7 +42,8 @@ export function checkFlush(run: RunRecord): Finding[] {
     }
   }
   for (const read of run.history) {
-    if (read.kind !== 'read' || read.phase === 'work' || read.outcome !== 'ok' || read.seen <= 0) continue;
+    if (read.kind !== 'read' || read.phase === 'workload' || read.outcome !== 'ok' || read.seen <= 0)
+      continue;
     const op = run.history[read.seen - 1];
     if (op === undefined || op.outcome !== 'ok' || op.returnOrder > last) continue;
     findings.push({
@@ -58,13 +59,15 @@ export function checkFlush(run: RunRecord): Finding[] {
  * the flush. Under other policies, a node that missed the flush may assign a lower one.
  */
 function checkLaterWrites(run: RunRecord): Finding[] {
-  const { plan, witness } = run;
+  const { plan, diskMonitor } = run;
   if (!plan.strict || !hasQuorumOverlap(plan)) return [];
   const findings: Finding[] = [];
   for (const flush of run.history) {
     if (flush.kind !== 'flush' || flush.outcome !== 'ok') continue;
     // The flush's mark was first stored while it was in flight, so the lowest such mark is a lower bound.
-    const flushMarks = witness.flushMarks.filter(({ at }) => at >= flush.invokedAt && at <= flush.returnedAt);
+    const flushMarks = diskMonitor.flushMarks.filter(
+      ({ at }) => at >= flush.invokedAt && at <= flush.returnedAt,
+    );
     const lowest = flushMarks.reduce<Timestamp | undefined>(
       (a, { timestamp }) => (a === undefined || compareTimestamps(timestamp, a) < 0 ? timestamp : a),
       undefined,
@@ -72,7 +75,7 @@ function checkLaterWrites(run: RunRecord): Finding[] {
     if (lowest === undefined) continue;
     for (const op of run.history) {
       if (op.kind !== 'write' || op.outcome !== 'ok' || op.invokeOrder < flush.returnOrder) continue;
-      const timestamp = witness.timestamps.get(op.id);
+      const timestamp = diskMonitor.timestamps.get(op.id);
       if (timestamp === undefined || compareTimestamps(timestamp, lowest) > 0) continue;
       findings.push({
         oracle: 'flush',

@@ -392,15 +392,15 @@ const unknownMax = 8;
 export function collectionOperations(ops: readonly OpRecord[]): Operation<CollectionAction>[] | undefined {
   const open = ops.filter(({ outcome }) => outcome === 'unknown');
   const family = familyOf(ops[0]!.key);
-  const hasUnknownPop = family === 'set' && open.some(({ collection }) => collection!.deed === 'take');
+  const hasUnknownPop = family === 'set' && open.some(({ collection }) => collection!.operation === 'take');
   const isExpiring = ops.some(
-    ({ collection, outcome }) => collection!.deed === 'expire' && outcome !== 'fail',
+    ({ collection, outcome }) => collection!.operation === 'expire' && outcome !== 'fail',
   );
   if (open.length > unknownMax || hasUnknownPop || isExpiring) return undefined;
   return ops.filter(mayHaveApplied).map((op) => {
     const { id, target, result } = op;
-    const { deed, name } = op.collection!;
-    return timed(op, { family, deed, name, id, target, result });
+    const { operation, name } = op.collection!;
+    return timed(op, { family, operation, name, id, target, result });
   });
 }
 
@@ -408,7 +408,7 @@ function checkCollection(name: string, ops: readonly OpRecord[], flushes: readon
   const actions = collectionOperations(ops);
   if (actions === undefined) return undefined;
   const family = familyOf(ops[0]!.key);
-  const clear = { family, deed: 'clear', name: '', target: 0, result: undefined } as const;
+  const clear = { family, operation: 'clear', name: '', target: 0, result: undefined } as const;
   for (const flush of flushes) actions.push(timed(flush, { ...clear, id: flush.id }));
   return findingsOf(name, checkKey(name, COLLECTION, actions, undefined, formatPosition));
 }

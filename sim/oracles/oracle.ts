@@ -8,7 +8,7 @@ import type { Topology } from '../../src/topology/topology.ts';
 import { EPOCH_MS } from '../clock.ts';
 import type { Coverage } from '../coverage.ts';
 import type { Fallback } from '../fallbacks.ts';
-import type { OpRecord, Witness } from '../history.ts';
+import type { DiskMonitor, OpRecord } from '../history.ts';
 import type { KeyState } from '../inspection.ts';
 import { keyOf } from '../keys.ts';
 import type { Overwrite } from '../overwrites.ts';
@@ -34,7 +34,7 @@ export interface RunRecord {
   readonly transfers: readonly TransferRecord[];
   /** The requests of `../overwrites.ts`, ending with a read of each key. */
   readonly overwrites: readonly Overwrite[];
-  readonly witness: Witness;
+  readonly diskMonitor: DiskMonitor;
   /** The `expired` events that the subscriber received. */
   readonly expiryEvents: readonly ExpiryEvent[];
   /** The times at which updates ran without a majority. */
@@ -94,6 +94,6 @@ export function mayHaveApplied({ outcome }: OpRecord): boolean {
 }
 
 export function describeOp(op: OpRecord): string {
-  const what = op.collection === undefined ? op.kind : `${op.collection.deed} ${op.collection.name} of`;
+  const what = op.collection === undefined ? op.kind : `${op.collection.operation} ${op.collection.name} of`;
   return `#${op.id} (${what} ${keyOf(op.kind, op.key)} at node ${op.node}, ${(op.invokedAt / 1000).toFixed(3)} ms)`;
 }

@@ -34,8 +34,8 @@ export function timestampsFollowTime(plan: Plan): boolean {
  * Returns true if a write's only known timestamp may be that of an entry that was never committed, such as a deposed
  * leader's. The attempt that succeeded left none if a concurrent write replaced it within their batch.
  */
-export function mayBeAbandonedAttempt({ witness, history }: RunRecord, op: OpRecord): boolean {
-  if (witness.merged.has(op.id)) return false;
+export function mayBeAbandonedAttempt({ diskMonitor, history }: RunRecord, op: OpRecord): boolean {
+  if (diskMonitor.merged.has(op.id)) return false;
   const isConcurrent = (other: OpRecord): boolean =>
     other.invokeOrder < op.returnOrder && other.returnOrder > op.invokeOrder;
   const name = keyOf(op.kind, op.key);
@@ -85,10 +85,10 @@ export function checkOrder(run: RunRecord): Finding[] {
 function timestampedWritesByKey(run: RunRecord): Map<number, TimestampedWrite[]> {
   const byKey = new Map<number, TimestampedWrite[]>();
   for (const op of run.history) {
-    const timestamp = run.witness.timestamps.get(op.id);
+    const timestamp = run.diskMonitor.timestamps.get(op.id);
     // A deposed leader may assign a low timestamp, but its entry is never committed and the request does not
     // succeed.
-    if (timestamp === undefined || (op.outcome !== 'ok' && !run.witness.merged.has(op.id))) continue;
+    if (timestamp === undefined || (op.outcome !== 'ok' && !run.diskMonitor.merged.has(op.id))) continue;
     if (mayBeAbandonedAttempt(run, op)) continue;
     const list = byKey.get(op.key);
     if (list === undefined) byKey.set(op.key, [{ op, timestamp }]);

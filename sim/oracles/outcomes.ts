@@ -30,9 +30,9 @@ export function checkOutcomes(run: RunRecord): Finding[] {
  * Returns true if a disk stored the write's value as a row (not only in a consensus record), and no flush has
  * deleted it.
  */
-function isAlive({ witness, flushMark }: RunRecord, { id }: OpRecord): boolean {
-  if (!witness.merged.has(id)) return false;
-  const timestamp = witness.timestamps.get(id);
+function isAlive({ diskMonitor, flushMark }: RunRecord, { id }: OpRecord): boolean {
+  if (!diskMonitor.merged.has(id)) return false;
+  const timestamp = diskMonitor.timestamps.get(id);
   return timestamp !== undefined && compareTimestamps(timestamp, flushMark) > 0;
 }
 

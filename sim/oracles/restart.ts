@@ -12,7 +12,7 @@ export function checkRestart(run: RunRecord): Finding[] {
   if (run.plan.siblings !== undefined) return [];
   run.coverage.count('restart', true, run.plan.keys);
   const findings: Finding[] = [];
-  const { timestamps } = run.witness;
+  const { timestamps } = run.diskMonitor;
   const reads = run.history.filter(({ kind }) => kind === 'read');
   const before = new Map(reads.filter((op) => op.phase === 'repair').map((op) => [op.key, op]));
   for (const after of reads) {

@@ -4,7 +4,7 @@
  * The oracle builds a causal graph from the clients' history alone. A write's parents are the values that its
  * client read together with the context it wrote with. A write without descendants must be present at the
  * end, and an ancestor of an acknowledged write must not. The oracle does not use dots or version vectors. It
- * consults the witness only where timestamps decide: flushes and `last-write-wins` (plain) writes.
+ * consults the disk monitor only where timestamps decide: flushes and `last-write-wins` (plain) writes.
  *
  * - No acknowledged value is lost unless a possibly applied write descends from it. This is checked on all
  *   disks when the fault phase ends, on the replicas after recovery, and in reads after healing. Strict reads
@@ -98,7 +98,7 @@ class CausalGraph {
   }
 
   timestamp(op: OpRecord): Timestamp | undefined {
-    return this.#run.witness.timestamps.get(op.id);
+    return this.#run.diskMonitor.timestamps.get(op.id);
   }
 
   /**
@@ -139,7 +139,7 @@ function contradictions(
   const findings: Finding[] = [];
   const report = (text: string): void => void findings.push({ oracle: 'P5', text });
   for (const op of graph.writes(key)) {
-    if (op.phase !== 'work') continue;
+    if (op.phase !== 'workload') continue;
     if (!visible.has(op.id) && graph.mustBePresent(op)) {
       report(
         `${describeOp(op)} was acknowledged and never overwritten, but is not ${where}: found [${[...visible]}]`,
@@ -212,7 +212,7 @@ function checkReads(run: RunRecord, graph: CausalGraph): Finding[] {
   if (plan.r + plan.w <= plan.n && !mustConverge(plan)) return [];
   return run.history.flatMap((read) => {
     if (read.kind !== 'versions' || read.outcome !== 'ok') return [];
-    if (read.phase === 'work' || read.phase === 'probe' || read.phase === 'meet') return [];
+    if (read.phase === 'workload' || read.phase === 'probe' || read.phase === 'discover') return [];
     const name = `in the result of a read of ${keyOf('read', read.key)} by node ${read.node} (#${read.id}, ${read.phase})`;
     const findings = contradictions(run, graph, read.key, new Set(read.seenAll), name);
     for (const id of read.seenAll) {
@@ -235,7 +235,7 @@ function checkStrictReads(run: RunRecord, graph: CausalGraph): Finding[] {
   if (!plan.strict || !hasQuorumOverlap(plan)) return [];
   const findings: Finding[] = [];
   for (const read of run.history) {
-    if (read.kind !== 'versions' || read.outcome !== 'ok' || read.phase !== 'work') continue;
+    if (read.kind !== 'versions' || read.outcome !== 'ok' || read.phase !== 'workload') continue;
     const visible = new Set(read.seenAll);
     for (const op of graph.writes(read.key)) {
       if (op.returnOrder > read.invokeOrder || visible.has(op.id)) continue;

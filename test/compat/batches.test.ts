@@ -11,7 +11,7 @@ import type { Keyv } from 'keyv';
 import { createClient } from 'redis';
 import { TestCluster } from '../support/cluster.ts';
 import { Link } from '../support/link.ts';
-import { Started } from '../support/process.ts';
+import { TestProcess } from '../support/process.ts';
 import { type Python, pythonWithDjango } from '../support/tools.ts';
 import { until } from '../support/wait.ts';
 
@@ -73,12 +73,12 @@ class KeyvBatches implements Work {
 
 /** A run of `python/batches.py`, and what it found. */
 class PythonBatches implements Work {
-  readonly #started: Started;
+  readonly #started: TestProcess;
   readonly #parts: number;
 
   /** @param parts kinds of rounds that are counted */
   constructor({ argv, env }: Python, library: string, port: number, parts: number) {
-    this.#started = new Started([...argv, program, library, String(port)], { env });
+    this.#started = new TestProcess([...argv, program, library, String(port)], { env });
     this.#parts = parts;
   }
 

@@ -16,7 +16,7 @@ describe('bee-queue', () => {
   const processed = new Set<number>();
 
   before(async () => {
-    cluster = await TestCluster.start({ isPatient: true });
+    cluster = await TestCluster.start({ hasLongTimeouts: true });
     queue = new BeeQueue('jobs', { redis: { host: '127.0.0.1', port: cluster.respPort(0) } });
     queue.on('error', () => {});
     queue.process(async ({ data }) => void processed.add(data));

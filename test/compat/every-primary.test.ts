@@ -43,7 +43,7 @@ describe('a cluster client of four nodes', () => {
   }
 
   before(async () => {
-    cluster = await TestCluster.start({ nodes: 4, isPatient: true });
+    cluster = await TestCluster.start({ nodes: 4, hasLongTimeouts: true });
     const client = plain(0);
     await until(
       async () => (await client.info('dure')).includes('dure_members_live:4'),

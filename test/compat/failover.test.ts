@@ -9,9 +9,9 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { Redis } from 'ioredis';
-import { untilLinked } from '../support/away.ts';
 import { TestCluster } from '../support/cluster.ts';
 import { freePortBase } from '../support/ports.ts';
+import { untilConnected } from '../support/reachability.ts';
 import { hasClient } from '../support/tools.ts';
 import { delay, until } from '../support/wait.ts';
 import { Application } from './failover/application.ts';
@@ -128,7 +128,7 @@ describe('the client setups of the manual', { skip }, () => {
       if (fault === 'freeze') process.kill(pids[victim]!, 'SIGCONT');
       else pids[victim] = (await cluster.restart(victim)).pid;
     }
-    await untilLinked(cluster.file().nodes.map(({ httpPort }) => httpPort));
+    await untilConnected(cluster.file().nodes.map(({ httpPort }) => httpPort));
     const returnedAt = performance.now();
     await untilAllWork(returnedAt);
 

@@ -14,7 +14,7 @@ const clients: OpenAPIClient[] = [];
 let turn = 0;
 
 before(async () => {
-  cluster = await TestCluster.start({ isPatient: true });
+  cluster = await TestCluster.start({ hasLongTimeouts: true });
   for (let i = 0; i < 3; i++) {
     const address = `http://127.0.0.1:${cluster.node(i).httpPort}`;
     const definition = (await (await fetch(`${address}/openapi.json`)).json()) as Document;

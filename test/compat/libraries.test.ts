@@ -99,7 +99,7 @@ describe('libraries for sessions and caches', () => {
   const closers: (() => unknown)[] = [];
 
   before(async () => {
-    cluster = await TestCluster.start({ flags: ['--partitions', '64'], isPatient: true });
+    cluster = await TestCluster.start({ flags: ['--partitions', '64'], hasLongTimeouts: true });
     balancer = await Link.open(cluster.respPort(0));
     const url = `redis://${host}:${balancer.port}`;
     const ports = [0, 1, 2].map((index) => cluster.respPort(index));

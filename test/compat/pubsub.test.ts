@@ -15,9 +15,9 @@ import { Cluster, Redis } from 'ioredis';
 import { createClient, createCluster } from 'redis';
 import { Server } from 'socket.io';
 import { io, type Socket } from 'socket.io-client';
-import { untilAway } from '../support/away.ts';
 import { TestCluster } from '../support/cluster.ts';
 import { Link } from '../support/link.ts';
+import { untilUnreachable } from '../support/reachability.ts';
 import { delay, until } from '../support/wait.ts';
 
 const host = '127.0.0.1';
@@ -98,7 +98,7 @@ describe('libraries for publish and subscribe', () => {
   };
 
   before(async () => {
-    cluster = await TestCluster.start({ flags: ['--partitions', '64'], isPatient: true });
+    cluster = await TestCluster.start({ flags: ['--partitions', '64'], hasLongTimeouts: true });
     balancer = await Link.open(cluster.respPort(0));
     nodes = [0, 1, 2].map((index) => ({ host, port: cluster.respPort(index) }));
   });
@@ -205,7 +205,7 @@ describe('libraries for publish and subscribe', () => {
       const { id } = cluster.node(0);
       await cluster.kill(0);
       balancer.retarget(cluster.respPort(1));
-      await untilAway(left, id);
+      await untilUnreachable(left, id);
       await untilTalking(chats);
       await untilTalking(sharded);
       await until(async () => {

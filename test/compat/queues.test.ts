@@ -14,7 +14,7 @@ import { Redis } from 'ioredis';
 import { TestCluster } from '../support/cluster.ts';
 import { Jobs } from '../support/jobs.ts';
 import { Link } from '../support/link.ts';
-import { Started } from '../support/process.ts';
+import { TestProcess } from '../support/process.ts';
 import { pythonWithCelery } from '../support/tools.ts';
 import { until } from '../support/wait.ts';
 
@@ -35,8 +35,8 @@ const python = pythonWithCelery();
  * Redis as well. So the node dies while the worker has its hands full and takes none.
  */
 class Celery {
-  readonly #worker: Started;
-  readonly #producer: Started;
+  readonly #worker: TestProcess;
+  readonly #producer: TestProcess;
   readonly #go: string;
   readonly #client: Redis;
   #count = 0;
@@ -47,15 +47,15 @@ class Celery {
     const env = { QUEUE_URL: url, QUEUE_GO: this.#go, PYTHONDONTWRITEBYTECODE: '1' };
     const cwd = fileURLToPath(new URL('python', import.meta.url));
     const words = ['--app', 'tasks', 'worker', '--concurrency', '1', '--prefetch-multiplier', '1'];
-    this.#worker = new Started([argv, '-m', 'celery', ...words], { cwd, env });
-    this.#producer = new Started([argv, 'tasks.py'], { cwd, env });
+    this.#worker = new TestProcess([argv, '-m', 'celery', ...words], { cwd, env });
+    this.#producer = new TestProcess([argv, 'tasks.py'], { cwd, env });
     this.#client = new Redis(url);
     this.#client.on('error', () => {});
   }
 
   async add(count: number): Promise<void> {
     for (let i = 0; i < count; i++) this.#producer.child.stdin!.write(`${++this.#count}\n`);
-    await this.#producer.says(new RegExp(`added ${this.#count}\n`), patienceMs);
+    await this.#producer.waitForOutput(new RegExp(`added ${this.#count}\n`), patienceMs);
   }
 
   /** Waits until the worker does one task, has noted that it holds another one, and leaves the others where they are. */
@@ -83,7 +83,7 @@ class Celery {
   }
 
   /** Tasks that were done several times. The one that the worker only held is given out again, as it says. */
-  get doubled(): string[] {
+  get duplicates(): string[] {
     const { stdout, stderr } = this.#worker;
     const done = [...(stdout + stderr).matchAll(/did (\d+)$/gm)].map(([, number]) => number!);
     return done.filter((number, at) => number !== '2' && done.indexOf(number) < at);
@@ -141,7 +141,7 @@ describe('libraries for queues', () => {
 
   before(async () => {
     const flags = ['--partitions', '64', '--limits-script-time-ms', '30s'];
-    cluster = await TestCluster.start({ flags, isPatient: true });
+    cluster = await TestCluster.start({ flags, hasLongTimeouts: true });
     balancer = await Link.open(cluster.respPort(0));
     const client = new Redis(`redis://${host}:${cluster.respPort(1)}/1`);
     await client.call('DURE.POLICY', 'SET', '', 'PC/EC');
@@ -176,7 +176,7 @@ describe('libraries for queues', () => {
   });
 
   it('carry out no job twice that they did not say had stalled', () => {
-    for (const { name, doubled } of all) assert.deepEqual(doubled, [], name);
+    for (const { name, duplicates } of all) assert.deepEqual(duplicates, [], name);
   });
 
   it('obliterate thousands of jobs, with scripts that are too long to block a node', async () => {
@@ -197,6 +197,6 @@ describe('libraries for queues', () => {
   }, async () => {
     await celery!.add(2);
     await celery!.finish();
-    assert.deepEqual(celery!.doubled, []);
+    assert.deepEqual(celery!.duplicates, []);
   });
 });

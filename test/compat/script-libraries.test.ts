@@ -17,7 +17,7 @@ import { RateLimiterRedis, RateLimiterRes } from 'rate-limiter-flexible';
 import { Mutex } from 'redis-semaphore';
 import { TestCluster } from '../support/cluster.ts';
 import { Link } from '../support/link.ts';
-import { Started } from '../support/process.ts';
+import { TestProcess } from '../support/process.ts';
 import { pythonWithRedis } from '../support/tools.ts';
 import { delay, until } from '../support/wait.ts';
 
@@ -96,7 +96,7 @@ describe('libraries that live by scripts', () => {
   let client: Cluster;
   let server: Server;
   let balancer: Link;
-  let locks: Started | undefined;
+  let locks: TestProcess | undefined;
   const works: Record<string, Work> = {};
 
   before(async () => {
@@ -163,7 +163,7 @@ describe('libraries that live by scripts', () => {
     balancer = await Link.open(cluster.respPort(0));
     if (python !== undefined) {
       const program = fileURLToPath(new URL('python/lock.py', import.meta.url));
-      locks = new Started([python, program, String(balancer.port)]);
+      locks = new TestProcess([python, program, String(balancer.port)]);
     }
   });
 

@@ -11,14 +11,14 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { untilLinked } from '../support/away.ts';
 import { TestCluster } from '../support/cluster.ts';
 import { leaderOf } from '../support/leader.ts';
 import { IS_LEVEL_ALL } from '../support/level.ts';
 import { freePortBase } from '../support/ports.ts';
-import { DURE, Started } from '../support/process.ts';
+import { DURE, TestProcess } from '../support/process.ts';
+import { untilConnected } from '../support/reachability.ts';
 import { hasPhpRedis, hasSidekiq, pythonWithCelery } from '../support/tools.ts';
-import { steadyTopology } from '../support/topology-look.ts';
+import { steadyTopology } from '../support/topology-polling.ts';
 import { delay, until } from '../support/wait.ts';
 
 /** Four kills cover both victims, with and without a freeze. */
@@ -70,8 +70,8 @@ class Application {
   readonly name: string;
   readonly #runsFile: string;
   readonly #complaint: RegExp;
-  readonly #workers: readonly Started[];
-  readonly #producers: readonly Started[];
+  readonly #workers: readonly TestProcess[];
+  readonly #producers: readonly TestProcess[];
 
   constructor(name: string, programs: Programs, url: string, directory: string) {
     this.name = name;
@@ -79,8 +79,8 @@ class Application {
     this.#complaint = programs.complaint;
     writeFileSync(this.#runsFile, '');
     const env = { REDIS_URL: url, RUNS_FILE: this.#runsFile, PYTHONDONTWRITEBYTECODE: '1' };
-    this.#workers = programs.workers.map((argv) => new Started(argv, { cwd, env }));
-    this.#producers = programs.producers.map((argv) => new Started(argv, { cwd, env }));
+    this.#workers = programs.workers.map((argv) => new TestProcess(argv, { cwd, env }));
+    this.#producers = programs.producers.map((argv) => new TestProcess(argv, { cwd, env }));
   }
 
   get runs(): string[] {
@@ -134,7 +134,7 @@ const sorted = (numbers: readonly string[]): number[] => numbers.map(Number).sor
 
 describe('applications connected to a node that survives', { skip }, () => {
   let cluster: TestCluster;
-  let joined: Started | undefined;
+  let joined: TestProcess | undefined;
   /** The indices of the nodes that are killed. The first leads at the start. */
   let victims: readonly number[] = [];
   const applications = new Map<string, Application>();
@@ -176,7 +176,7 @@ describe('applications connected to a node that survives', { skip }, () => {
       await cluster.kill(victim);
       await progress();
       pids[victim] = (await cluster.restart(victim)).pid;
-      await untilLinked(cluster.file().nodes.map(({ httpPort }) => httpPort));
+      await untilConnected(cluster.file().nodes.map(({ httpPort }) => httpPort));
       await progress();
     }
   });
@@ -184,12 +184,12 @@ describe('applications connected to a node that survives', { skip }, () => {
   it('go on while a node joins', async () => {
     const port = await freePortBase(1);
     const httpPorts = cluster.file().nodes.map(({ httpPort }) => httpPort);
-    joined = new Started([
+    joined = new TestProcess([
       ...[...DURE, 'start', '--node-id', 'n4', '--data-dir', join(cluster.directory, 'joined')],
       ...['--ports-resp', `${port}`, '--ports-peer', `${port + 1000}`, '--ports-http', `${port + 2000}`],
       ...['--join', `http://127.0.0.1:${httpPorts[0]}`],
     ]);
-    await joined.says(/node-ready/);
+    await joined.waitForOutput(/node-ready/);
     await steadyTopology([...httpPorts, port + 2000], ['n1', 'n2', 'n3', 'n4']);
     await progress();
   });

@@ -9,7 +9,7 @@ import { Prng } from '../../src/base/prng.ts';
 import type { RespValue } from '../../src/resp/value.ts';
 import { CollectionCommands } from '../support/collection-commands.ts';
 import { comparable, itemsOf } from '../support/comparable.ts';
-import { askOneMap } from '../support/one-map.ts';
+import { askFakeNode } from '../support/one-map.ts';
 import { RedisClient, show } from '../support/redis-client.ts';
 import { RedisServer } from '../support/redis-server.ts';
 import { scattered } from '../support/slot-commands.ts';
@@ -77,7 +77,7 @@ describe('collections answer as those of redis-server', { skip }, () => {
   for (const seed of seedsUpTo(4)) {
     for (const protocol of ['2', '3']) {
       it(`over one map, RESP${protocol}, seed ${seed}`, async () => {
-        const dure = askOneMap();
+        const dure = askFakeNode();
         // A run may leave a transaction open.
         await redis.ask(['RESET']);
         await redis.ask(['HELLO', protocol]);

@@ -14,8 +14,8 @@ import { fixedSetting, integerSetting, memoryBytesOf } from '../../src/commands/
 import type { Setting } from '../../src/commands/server/server-context.ts';
 import { ReplyParser } from '../../src/resp/reply-parser.ts';
 import { ErrorReply, MapReply, type RespValue, SetReply, VerbatimReply } from '../../src/resp/value.ts';
-import { encoded, FakeClient, fakeServer } from '../support/fake-facts.ts';
 import { FakeNode } from '../support/fake-node.ts';
+import { encoded, FakeClient, fakeServer } from '../support/fake-server.ts';
 import { RandomCommands } from '../support/random-commands.ts';
 import { RedisClient, show } from '../support/redis-client.ts';
 import { RedisServer } from '../support/redis-server.ts';
@@ -232,9 +232,9 @@ async function compareKeyspace(redis: RedisClient, dure: Ask): Promise<void> {
 /** The dispatcher over one map, on the clock of this machine. */
 function onOneMap(): Ask {
   const node = new FakeNode(3, 1024 ** 3);
-  node.idle = 0;
-  const { client, facts } = fakeServer(node);
-  facts.settings = [
+  node.idleSeconds = 0;
+  const { client, serverContext } = fakeServer(node);
+  serverContext.settings = [
     memorySetting(
       'auto-aof-rewrite-min-size',
       () => 0,
@@ -354,8 +354,8 @@ describe('random commands get the replies of redis-server', { skip }, () => {
   });
 
   it('MONITOR quotes arguments alike', async () => {
-    const { client, dispatcher, facts } = fakeServer(new FakeNode());
-    const ours = new FakeClient(dispatcher, facts);
+    const { client, dispatcher, serverContext } = fakeServer(new FakeNode());
+    const ours = new FakeClient(dispatcher, serverContext);
     const theirs = connect(server.port, '127.0.0.1').setEncoding('latin1');
     let received = '';
     theirs.on('data', (chunk) => {

@@ -7,7 +7,7 @@ import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { Prng } from '../../src/base/prng.ts';
 import { ErrorReply, type RespValue } from '../../src/resp/value.ts';
-import { type Ask, askOneMap } from '../support/one-map.ts';
+import { type Ask, askFakeNode } from '../support/one-map.ts';
 import { RedisClient, show } from '../support/redis-client.ts';
 import { RedisServer } from '../support/redis-server.ts';
 import { skipWithout } from '../support/tools.ts';
@@ -145,7 +145,7 @@ describe('DUMP and RESTORE between redis-server and Dure', { skip: skipWithout('
   for (const seed of seedsUpTo(3)) {
     it(`random values, there and back, seed ${seed}`, async () => {
       const values = new RandomValues(new Prng(seed));
-      const ours = askOneMap();
+      const ours = askFakeNode();
       const types = new Set<string>();
       await redis.ask(['FLUSHALL']);
       for (let i = 0; i < 60; i++) {
@@ -168,7 +168,7 @@ describe('DUMP and RESTORE between redis-server and Dure', { skip: skipWithout('
   }
 
   it('values at and around each length at which a listpack entry changes its form, there and back', async () => {
-    const ours = askOneMap();
+    const ours = askFakeNode();
     for (const boundary of [63, 125, 4095, 16_378]) {
       for (const length of [boundary - 1, boundary, boundary + 1]) {
         const text = 'x'.repeat(length);
@@ -200,7 +200,7 @@ describe('DUMP and RESTORE between redis-server and Dure', { skip: skipWithout('
 
   it('RESTORE with random options, many of them wrong', async () => {
     const prng = new Prng(1);
-    const ours = askOneMap();
+    const ours = askFakeNode();
     const dumps: Uint8Array[] = [];
     for (const command of [
       ['SET', 'a', 'x'],

@@ -8,7 +8,7 @@ import assert from 'node:assert/strict';
 import { readFile } from 'node:fs/promises';
 import { after, before, describe, it } from 'node:test';
 import { Prng } from '../../src/base/prng.ts';
-import { Hearer } from '../support/hearer.ts';
+import { EventSubscriber } from '../support/event-subscriber.ts';
 import { RandomCommands } from '../support/random-commands.ts';
 import { RedisClient, show } from '../support/redis-client.ts';
 import { RedisServer } from '../support/redis-server.ts';
@@ -44,17 +44,17 @@ function* steps(seed: number): Generator<readonly (readonly string[])[]> {
 describe('events of keys are those of redis-server', { skip }, () => {
   let server: RedisServer;
   let redis: RedisClient;
-  let theirs: Hearer;
+  let theirs: EventSubscriber;
   let clients: readonly RedisClient[] = [];
-  let ours: Hearer;
+  let ours: EventSubscriber;
 
   before(async () => {
     server = await RedisServer.start();
     redis = new RedisClient(server.port);
-    theirs = await Hearer.to(server.port, '__key*__:*');
+    theirs = await EventSubscriber.open(server.port, '__key*__:*');
     const cluster = await sharedCluster();
     clients = [0, 1, 2].map((index) => new RedisClient(cluster.respPort(index)));
-    ours = await Hearer.to(cluster.respPort(2), '__key*__:*');
+    ours = await EventSubscriber.open(cluster.respPort(2), '__key*__:*');
   });
 
   after(async () => {
@@ -90,8 +90,8 @@ describe('events of keys are those of redis-server', { skip }, () => {
       const isOnce = commands.some((args) => args.some((word) => /^mset/i.test(word)));
       const counted = (events: readonly string[]): readonly string[] =>
         isOnce ? [...new Set(events)] : events;
-      const expected = counted(await theirs.until(redis, `${at}`));
-      assert.deepEqual(counted(await ours.until(client, `${at}`)), expected, told);
+      const expected = counted(await theirs.takeUntilMarker(redis, `${at}`));
+      assert.deepEqual(counted(await ours.takeUntilMarker(client, `${at}`)), expected, told);
       heard += expected.length;
     }
     assert.ok(heard > count / 10, `${heard} events of ${count} commands`);
@@ -108,8 +108,8 @@ describe('events of keys are those of redis-server', { skip }, () => {
       for (const [at, line] of list.trim().split('\n').entries()) {
         for (const client of [redis, clients[0]!]) await client.ask(line.split(' '));
         const mark = `${classes}${at}`;
-        const expected = await theirs.until(redis, mark);
-        assert.deepEqual(await ours.until(clients[0]!, mark), expected, `${classes}: ${line}`);
+        const expected = await theirs.takeUntilMarker(redis, mark);
+        assert.deepEqual(await ours.takeUntilMarker(clients[0]!, mark), expected, `${classes}: ${line}`);
       }
     }
   });

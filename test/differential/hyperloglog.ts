@@ -6,7 +6,7 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { Prng } from '../../src/base/prng.ts';
-import { type Ask, askOneMap } from '../support/one-map.ts';
+import { type Ask, askFakeNode } from '../support/one-map.ts';
 import { RedisClient, show } from '../support/redis-client.ts';
 import { RedisServer } from '../support/redis-server.ts';
 import { skipWithout } from '../support/tools.ts';
@@ -88,7 +88,7 @@ describe('HyperLogLogs count as those of redis-server', { skip: skipWithout('red
     it(`seed ${seed}`, async () => {
       const prng = new Prng(seed);
       const commands = new HyperLogLogCommands(prng);
-      const dure = askOneMap();
+      const dure = askFakeNode();
       await redis.ask(['FLUSHALL']);
       const counted = new Set<string>();
       for (let i = 0; i < 1500; i++) {
@@ -112,7 +112,7 @@ describe('HyperLogLogs count as those of redis-server', { skip: skipWithout('red
   }
 
   it('damaged values', async () => {
-    const dure = askOneMap();
+    const dure = askFakeNode();
     for (const value of damaged) {
       for (const command of [
         ['PFCOUNT', 'x'],
@@ -127,7 +127,7 @@ describe('HyperLogLogs count as those of redis-server', { skip: skipWithout('red
   });
 
   it('from none to a million elements', async () => {
-    const dure = askOneMap();
+    const dure = askFakeNode();
     const both: readonly Ask[] = [(args) => redis.ask(args), dure];
     await redis.ask(['FLUSHALL']);
     let added = 0;

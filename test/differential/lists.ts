@@ -9,7 +9,7 @@ import { Prng } from '../../src/base/prng.ts';
 import type { RespValue } from '../../src/resp/value.ts';
 import { comparable } from '../support/comparable.ts';
 import { ListCommands } from '../support/list-commands.ts';
-import { askOneMap } from '../support/one-map.ts';
+import { askFakeNode } from '../support/one-map.ts';
 import { RedisClient } from '../support/redis-client.ts';
 import { RedisServer } from '../support/redis-server.ts';
 import { skipWithout } from '../support/tools.ts';
@@ -55,7 +55,7 @@ describe('lists get the replies of redis-server', { skip }, () => {
 
   for (const seed of seedsUpTo(5)) {
     it(`over one map, seed ${seed}`, async () => {
-      await compare((args) => redis.ask(args), askOneMap(), seed, 2000);
+      await compare((args) => redis.ask(args), askFakeNode(), seed, 2000);
     });
   }
 

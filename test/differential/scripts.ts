@@ -9,7 +9,7 @@ import { readFile } from 'node:fs/promises';
 import { after, before, describe, it } from 'node:test';
 import { Prng } from '../../src/base/prng.ts';
 import type { RespValue } from '../../src/resp/value.ts';
-import { askOneMap } from '../support/one-map.ts';
+import { askFakeNode } from '../support/one-map.ts';
 import { RandomScripts } from '../support/random-scripts.ts';
 import { RedisClient, show } from '../support/redis-client.ts';
 import { RedisServer } from '../support/redis-server.ts';
@@ -108,10 +108,11 @@ describe('scripts get the replies of redis-server', { skip }, () => {
   });
 
   const seeds = seedsUpTo(3);
-  for (const seed of seeds) it(`over one map, seed ${seed}`, () => compare(theirs, askOneMap(), seed, 1500));
+  for (const seed of seeds)
+    it(`over one map, seed ${seed}`, () => compare(theirs, askFakeNode(), seed, 1500));
 
   it('for each script of a list', async () => {
-    const ours = askOneMap();
+    const ours = askFakeNode();
     await theirs(['FLUSHALL']);
     const list = await readFile(new URL('../fixtures/scripts.txt', import.meta.url), 'latin1');
     for (const script of list.split('\n').filter((line) => line !== '')) {
@@ -121,7 +122,7 @@ describe('scripts get the replies of redis-server', { skip }, () => {
   });
 
   it('with functions, for each command of a list', async () => {
-    const ours = askOneMap();
+    const ours = askFakeNode();
     for (const ask of [theirs, ours])
       for (const what of ['FLUSHALL', 'FUNCTION FLUSH']) await ask(what.split(' '));
     const list = await readFile(new URL('../fixtures/functions.txt', import.meta.url), 'utf8');
@@ -134,7 +135,7 @@ describe('scripts get the replies of redis-server', { skip }, () => {
   it('with functions made of random scripts', async () => {
     for (const seed of seeds) {
       await theirs(['FUNCTION', 'FLUSH']);
-      await compareFunctions(theirs, askOneMap(), seed, 300);
+      await compareFunctions(theirs, askFakeNode(), seed, 300);
     }
   });
 

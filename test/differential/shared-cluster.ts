@@ -10,7 +10,7 @@ after(async () => (await started)?.close());
 
 /** Starts the cluster at the first call. */
 export function sharedCluster(): Promise<TestCluster> {
-  started ??= TestCluster.start({ isPatient: true });
+  started ??= TestCluster.start({ hasLongTimeouts: true });
   return started;
 }
 

@@ -7,7 +7,7 @@ import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { Prng } from '../../src/base/prng.ts';
 import type { RespValue } from '../../src/resp/value.ts';
-import { type Ask, askOneMap } from '../support/one-map.ts';
+import { type Ask, askFakeNode } from '../support/one-map.ts';
 import { RedisClient, show } from '../support/redis-client.ts';
 import { RedisServer } from '../support/redis-server.ts';
 import { skipWithout } from '../support/tools.ts';
@@ -140,7 +140,7 @@ describe('SORT and LCS answer as those of redis-server', { skip: skipWithout('re
   });
 
   for (const seed of seedsUpTo(4))
-    it(`over one map, seed ${seed}`, () => compare((args) => redis.ask(args), askOneMap(), seed, 3000));
+    it(`over one map, seed ${seed}`, () => compare((args) => redis.ask(args), askFakeNode(), seed, 3000));
 
   it('over three processes, with keys in all slots', () =>
     withNodes(async (clients) => {

@@ -7,7 +7,7 @@ import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { Prng } from '../../src/base/prng.ts';
 import { ErrorReply } from '../../src/resp/value.ts';
-import { askOneMap } from '../support/one-map.ts';
+import { askFakeNode } from '../support/one-map.ts';
 import { RedisClient } from '../support/redis-client.ts';
 import { RedisServer } from '../support/redis-server.ts';
 import { comparableOfStream, streamCommand } from '../support/stream-commands.ts';
@@ -33,7 +33,7 @@ describe('streams answer as those of redis-server', { skip }, () => {
   for (const seed of seedsUpTo(4)) {
     for (const protocol of ['2', '3']) {
       it(`RESP${protocol}, seed ${seed}`, async () => {
-        const ours = askOneMap();
+        const ours = askFakeNode();
         await ours(['HELLO', protocol]);
         await redis.ask(['HELLO', protocol]);
         await redis.ask(['FLUSHALL']);

@@ -9,8 +9,8 @@ import { Prng } from '../../src/base/prng.ts';
 import { ReplyParser } from '../../src/resp/reply-parser.ts';
 import type { RespValue } from '../../src/resp/value.ts';
 import { TestCluster } from '../support/cluster.ts';
-import { encoded, FakeClient, fakeServer } from '../support/fake-facts.ts';
 import { FakeNode } from '../support/fake-node.ts';
+import { encoded, FakeClient, fakeServer } from '../support/fake-server.ts';
 import { IS_LEVEL_ALL } from '../support/level.ts';
 import { RedisClient, show } from '../support/redis-client.ts';
 import { RedisServer } from '../support/redis-server.ts';
@@ -97,8 +97,8 @@ describe('transactions get the replies of redis-server', { skip }, () => {
   for (const seed of seedsUpTo(5)) {
     it(`over one map, seed ${seed}`, async () => {
       const node = new FakeNode(3, 1024 ** 3);
-      const { client, facts, dispatcher } = fakeServer(node);
-      const ours = [client, new FakeClient(dispatcher, facts)].map((one) => onDispatcher(one, node));
+      const { client, serverContext, dispatcher } = fakeServer(node);
+      const ours = [client, new FakeClient(dispatcher, serverContext)].map((one) => onDispatcher(one, node));
       await compare(redis.map(ask), ours, seed, 4000);
     });
   }
@@ -113,7 +113,7 @@ describe('transactions get the replies of redis-server', { skip }, () => {
 
   // With five nodes the slots have different replicas.
   it('over 5 processes, each connection at another, with keys of many slots', async () => {
-    const cluster = await TestCluster.start({ nodes: 5, isPatient: true });
+    const cluster = await TestCluster.start({ nodes: 5, hasLongTimeouts: true });
     const clients = [0, 1].map((index) => new RedisClient(cluster.port + index));
     try {
       await compare(redis.map(askScattered), clients.map(askScattered), 1, stepsOnCluster);

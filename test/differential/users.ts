@@ -10,8 +10,8 @@ import { Prng } from '../../src/base/prng.ts';
 import type { Command } from '../../src/commands/table/command.ts';
 import { ReplyParser } from '../../src/resp/reply-parser.ts';
 import type { RespValue } from '../../src/resp/value.ts';
-import { encoded, FakeClient, fakeServer } from '../support/fake-facts.ts';
 import { FakeNode } from '../support/fake-node.ts';
+import { encoded, FakeClient, fakeServer } from '../support/fake-server.ts';
 import { RedisClient, show } from '../support/redis-client.ts';
 import { RedisServer } from '../support/redis-server.ts';
 import { skipWithout } from '../support/tools.ts';
@@ -34,8 +34,8 @@ class OwnClients {
   }
 
   ask(name: string, args: readonly string[]): RespValue {
-    const { dispatcher, facts } = this.#server;
-    const client = this.#clients.get(name) ?? new FakeClient(dispatcher, facts);
+    const { dispatcher, serverContext } = this.#server;
+    const client = this.#clients.get(name) ?? new FakeClient(dispatcher, serverContext);
     this.#clients.set(name, client);
     const { reply, pending } = client.send(args);
     assert.ok(!pending, `no answer to ${args.join(' ')}`);

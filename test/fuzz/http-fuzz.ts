@@ -11,7 +11,7 @@ import { connect } from 'node:net';
 import fc from 'fast-check';
 import { problemIn, type RawAnswer } from '../support/http-raw.ts';
 
-export interface WildRequest {
+export interface RandomRequest {
   readonly method: string;
   readonly target: string;
   readonly headers: readonly (readonly [string, string])[];
@@ -225,7 +225,7 @@ const body = fc.oneof(
 );
 
 /** Requests that are sound in form. */
-export const wildRequest: fc.Arbitrary<WildRequest> = fc
+export const randomRequest: fc.Arbitrary<RandomRequest> = fc
   .record({ method, target, headers: fc.array(header, { maxLength: 4 }), body, chunked: fc.boolean() })
   .map((request) => {
     // Twice with other words, or not of this form, `Host` would make it another request; TRACE has no body.
@@ -247,7 +247,7 @@ export function requestText({
   headers,
   body: sent,
   chunked,
-}: WildRequest): string {
+}: RandomRequest): string {
   const lines = headers.map(([name, value]) => `${name}: ${value}\r\n`).join('');
   const host = headers.some(([name]) => name === 'host') ? '' : 'host: localhost\r\n';
   const head = `${verb} ${path} HTTP/1.1\r\n${host}${lines}`;
@@ -267,7 +267,7 @@ export const brokenBytes: fc.Arbitrary<string> = fc
       {
         weight: 5,
         arbitrary: fc
-          .array(wildRequest, { minLength: 1, maxLength: 3 })
+          .array(randomRequest, { minLength: 1, maxLength: 3 })
           .map((all) => all.map(requestText).join('')),
       },
       { weight: 1, arbitrary: latin1 },
@@ -323,7 +323,7 @@ export const brokenBytes: fc.Arbitrary<string> = fc
  * Sends bytes, and gives all that comes back until the connection is closed.
  * @param ends says that there are no more, upon which Node.js forgets what it has not answered
  */
-export function converse(port: number, text: string, timeoutMs: number, ends: boolean): Promise<string> {
+export function exchange(port: number, text: string, timeoutMs: number, ends: boolean): Promise<string> {
   return new Promise((resolve, reject) => {
     const parts: string[] = [];
     const socket = connect({ port, host: '127.0.0.1' }, () => {
@@ -382,14 +382,14 @@ export function checkAnswer(answer: RawAnswer): void {
 }
 
 /** A conversation that is sound in form: all of it is answered, or the server says why it closed. */
-export async function checkConversation(
+export async function checkPipeline(
   port: number,
-  requests: readonly WildRequest[],
+  requests: readonly RandomRequest[],
   timeoutMs: number,
 ): Promise<void> {
   const last = 'GET /health/live HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n';
   const text = requests.map(requestText).join('') + last;
-  const answers = answersIn(await converse(port, text, timeoutMs, false), [
+  const answers = answersIn(await exchange(port, text, timeoutMs, false), [
     ...requests.map((one) => one.method),
     'GET',
   ]);
@@ -406,7 +406,7 @@ export async function checkConversation(
 
 /** Bytes that may be anything: whatever is answered keeps the rules, and the connection is closed. */
 export async function checkBytes(port: number, text: string, timeoutMs: number): Promise<void> {
-  const received = await converse(port, text, timeoutMs, true);
+  const received = await exchange(port, text, timeoutMs, true);
   for (const [, status] of received.matchAll(/HTTP\/1\.1 (\d{3}) /g)) {
     assert.ok(
       Number(status) < 500 || status === '503' || status === '504',

@@ -13,7 +13,7 @@ import type { TopologyResponse } from '../../src/http/api/topology-json.ts';
 import { httpCall, readBodyText } from '../../src/main/common/http-call.ts';
 import { OpenLoop } from '../support/open-loop.ts';
 import { freePortBase } from '../support/ports.ts';
-import { DURE, Started } from '../support/process.ts';
+import { DURE, TestProcess } from '../support/process.ts';
 import { type ScaleChange, type ScalePoint, scaleChart } from '../support/scale-chart.ts';
 import { delay, until } from '../support/wait.ts';
 
@@ -119,11 +119,11 @@ test('a load that triples and falls back takes three nodes to six and back, with
   ];
   const times = ['--grow-after', '1500ms', '--shrink-after', '2s', '--cool-down', `${coolDownMs}ms`];
   const interval = ['--interval', `${intervalMs}ms`];
-  const dev = new Started([...DURE, 'dev', '--autoscale', ...own, ...targets, ...times, ...interval]);
+  const dev = new TestProcess([...DURE, 'dev', '--autoscale', ...own, ...targets, ...times, ...interval]);
   let load: OpenLoop | undefined;
   let witness: Witness | undefined;
   try {
-    await dev.says(/Stop: {2}Ctrl-C/);
+    await dev.waitForOutput(/Stop: {2}Ctrl-C/);
     load = new OpenLoop([port, port + 1, port + 2]);
     witness = new Witness(port + 2000, load);
     load.rate = calmRate;
@@ -156,7 +156,7 @@ test('a load that triples and falls back takes three nodes to six and back, with
   }
 });
 
-function told(dev: Started): string {
+function told(dev: TestProcess): string {
   return dev.stdout
     .split('\n')
     .filter((line) => line.includes('"autoscale-'))

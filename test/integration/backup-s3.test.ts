@@ -142,7 +142,7 @@ describe('backups in S3', { skip: skipWithout('weed') }, () => {
   });
 
   it('the commands back up a cluster, and explain what is wrong', async (t) => {
-    const cluster = await TestCluster.start({ nodes: 1, isPatient: true });
+    const cluster = await TestCluster.start({ nodes: 1, hasLongTimeouts: true });
     t.after(() => cluster.close());
     const connection = await connectTo(cluster.respPort(0));
     await ask(connection, 'SET', 'small', 'value');

@@ -24,7 +24,7 @@ import { openRepository } from '../../src/transfer/backup/repository.ts';
 import type { RespConnection } from '../../src/transfer/resp-connection.ts';
 import { noise, objectStoreTests } from '../conformance/object-store.ts';
 import { TestCluster } from '../support/cluster.ts';
-import { DURE, type Finished, run, type Started } from '../support/process.ts';
+import { DURE, type ProcessResult, run, type TestProcess } from '../support/process.ts';
 import { skipWithout } from '../support/tools.ts';
 import { ask, askAll, connectTo, runDure, runDureOk, startDure, startRedis } from '../support/transfer.ts';
 import { until } from '../support/wait.ts';
@@ -55,7 +55,7 @@ describe('dure backup', () => {
   let connection: RespConnection;
 
   before(async () => {
-    cluster = await TestCluster.start({ nodes: 3, isPatient: true });
+    cluster = await TestCluster.start({ nodes: 3, hasLongTimeouts: true });
     connection = await connectTo(cluster.respPort(0));
     const bytes = noise(fields * 1000);
     const value = (i: number): Buffer => bytes.subarray(i * 1000, (i + 1) * 1000);
@@ -86,7 +86,7 @@ describe('dure backup', () => {
     return JSON.parse(stdout) as BackupSummary;
   }
 
-  const subcommand = (...args: string[]): Promise<Finished> => run([...DURE, 'backup', ...args]);
+  const subcommand = (...args: string[]): Promise<ProcessResult> => run([...DURE, 'backup', ...args]);
 
   it('stores changes only; verify names damage, --full recovers, and prune keeps what is needed', async () => {
     const location = newLocation();
@@ -157,9 +157,9 @@ describe('dure backup', () => {
   it('is not listed if it is interrupted or killed, and prune deletes its files', async () => {
     const location = newLocation();
     const files = (): string[] => globSync('*/*', { cwd: location });
-    const start = async (rate: string): Promise<Started> => {
+    const start = async (rate: string): Promise<TestProcess> => {
       const started = startDure(cluster, ['backup', location, '--rate', rate]);
-      await started.says(/% /);
+      await started.waitForOutput(/% /);
       return started;
     };
     const interrupted = await (await start('16KiB')).end('SIGINT');
@@ -185,7 +185,7 @@ describe('dure backup', () => {
 
   it('needs its permission, and records the metadata that the user may not read', async () => {
     const location = newLocation();
-    const asUser = (): Promise<Finished> =>
+    const asUser = (): Promise<ProcessResult> =>
       runDure(cluster, ['backup', location, '--user', 'backup'], { env: { DURE_PASSWORD: 'secret' } });
     const setUser = async (...rules: string[]): Promise<void> => {
       await ask(connection, 'ACL', 'SETUSER', 'backup', ...rules);

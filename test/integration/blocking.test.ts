@@ -45,7 +45,7 @@ describe('waiting for work', () => {
     );
 
   before(async () => {
-    cluster = await TestCluster.start({ isPatient: true });
+    cluster = await TestCluster.start({ hasLongTimeouts: true });
   });
 
   after(async () => {

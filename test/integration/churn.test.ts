@@ -10,14 +10,14 @@ import { byteString, utf8Bytes } from '../../src/base/bytes.ts';
 import { slotOf } from '../../src/ring/slots.ts';
 import type { Table } from '../../src/ring/table.ts';
 import { decodeTopology } from '../../src/topology/codec.ts';
-import { CalmCluster } from '../nemesis/calm.ts';
+import { checkHistory } from '../nemesis/checker.ts';
 import type { Answer, Client } from '../nemesis/clients.ts';
 import type { NemesisCluster, NemesisNode } from '../nemesis/cluster.ts';
-import { errorWords, percentile } from '../nemesis/figures.ts';
+import { FaultFreeCluster } from '../nemesis/fault-free-cluster.ts';
 import { readAll } from '../nemesis/final-reads.ts';
 import type { Op } from '../nemesis/history.ts';
-import { judge } from '../nemesis/judge.ts';
-import { letLeave, topologyOf } from '../nemesis/members.ts';
+import { decommission, topologyOf } from '../nemesis/members.ts';
+import { errorSummary, percentile } from '../nemesis/statistics.ts';
 import { Workload } from '../nemesis/workload.ts';
 import { balanceOf, movementOf } from '../support/ring-balance.ts';
 import { delay, until } from '../support/wait.ts';
@@ -160,10 +160,10 @@ class Figures {
 
 it('3 -> 5 -> 3 nodes under load: nothing lost, no errors, little moved', async (test) => {
   const directory = process.env.DURE_CHURN_DIR;
-  const calm = await CalmCluster.open({ name: 'churn', nodes: 3, spares: 2, directory });
-  test.after(() => calm.close());
-  const { cluster } = calm;
-  const clients = await calm.clients();
+  const fixture = await FaultFreeCluster.open({ name: 'churn', nodes: 3, spares: 2, directory });
+  test.after(() => fixture.close());
+  const { cluster } = fixture;
+  const clients = await fixture.clients();
   const value = 'v'.repeat(valueBytes);
   await forAll(rows, async (i) => {
     const { outcome, code } = await ask(clients[3 + (i % 3)]!, ['SET', keyOf(i), value]);
@@ -205,7 +205,7 @@ it('3 -> 5 -> 3 nodes under load: nothing lost, no errors, little moved', async 
   for (const node of [fifth!, fourth!]) {
     await figures.change(`${node.name} leaves`, cluster.nodes.length - 1, async () => {
       const gone = (await topologyOf(node))!.moves.bytesTotal;
-      await letLeave(cluster, node, changeMaxMs);
+      await decommission(cluster, node, changeMaxMs);
       return gone;
     });
   }
@@ -213,9 +213,9 @@ it('3 -> 5 -> 3 nodes under load: nothing lost, no errors, little moved', async 
   await workload.end();
 
   const errors = workload.history.filter(({ outcome }) => outcome !== 'ok');
-  test.diagnostic(errorWords(workload.history));
-  const { broken, strictUnknown } = judge(workload.history, await readAll(cluster, workload));
-  assert.deepEqual(broken, []);
+  test.diagnostic(errorSummary(workload.history));
+  const { violations, strictUnknown } = checkHistory(workload.history, await readAll(cluster, workload));
+  assert.deepEqual(violations, []);
   assert.equal(strictUnknown, 0);
   let missing = 0;
   await forAll(rows, async (i) => {

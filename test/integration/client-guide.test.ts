@@ -24,7 +24,7 @@ describe('the guide of the client', () => {
   let cluster: TestCluster;
 
   before(async () => {
-    cluster = await TestCluster.start({ isPatient: true });
+    cluster = await TestCluster.start({ hasLongTimeouts: true });
   });
 
   after(async () => {

@@ -25,7 +25,7 @@ describe('a client that is told', () => {
   let two: Client<unknown>;
 
   before(async () => {
-    cluster = await TestCluster.start({ flags: ['--partitions', '64'], isPatient: true });
+    cluster = await TestCluster.start({ flags: ['--partitions', '64'], hasLongTimeouts: true });
     nodes = [0, 1, 2].map((at) => `127.0.0.1:${cluster.respPort(at)}`);
     one = await connect({ nodes, nearCache: { entriesMax: 1000, bytesMax: 1_000_000 } });
     two = await connect({ nodes });

@@ -7,8 +7,8 @@ import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { type Client, connect, DureError } from '../../client/index.ts';
 import { type Dial, dialTcp, type Transport } from '../../client/socket.ts';
+import { checkHistory } from '../nemesis/checker.ts';
 import type { Op } from '../nemesis/history.ts';
-import { judge } from '../nemesis/judge.ts';
 import { TestCluster } from '../support/cluster.ts';
 import { delay, until } from '../support/wait.ts';
 
@@ -128,7 +128,7 @@ describe('strict keys through the client', () => {
       } finally {
         await Promise.all([near.close(), far.close()]);
       }
-      assert.equal(judge(history, []).strictViolated, repeat ? 1 : 0);
+      assert.equal(checkHistory(history, []).strictViolated, repeat ? 1 : 0);
     });
   }
 
@@ -163,7 +163,7 @@ describe('strict keys through the client', () => {
       await Promise.all(working);
       await Promise.all(clients.map((client) => client.close()));
     }
-    const judgement = judge(history, []);
+    const judgement = checkHistory(history, []);
     const unknown = history.filter(({ outcome }) => outcome === 'unknown').length;
     console.log({ operations: judgement.strictOperations, unknown });
     assert.deepEqual([judgement.strictViolated, judgement.strictUnknown, judgement.strictKeys], [0, 0, 3]);

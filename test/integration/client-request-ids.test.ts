@@ -6,7 +6,7 @@ import { type Client, connect, type DureError, defineScript } from '../../client
 import { TestCluster } from '../support/cluster.ts';
 import { until } from '../support/wait.ts';
 
-const cluster = await TestCluster.start({ isPatient: true });
+const cluster = await TestCluster.start({ hasLongTimeouts: true });
 after(() => cluster.close());
 const nodes = [0, 1, 2].map((index) => `127.0.0.1:${cluster.respPort(index)}`);
 

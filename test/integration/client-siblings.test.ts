@@ -30,7 +30,7 @@ describe('siblings through the client', () => {
     const limits = ['--limits-siblings-max', String(siblingsMax)];
     cluster = await TestCluster.start({
       flags: ['--policies', JSON.stringify(policies), ...limits],
-      isPatient: true,
+      hasLongTimeouts: true,
     });
     const nodes = [0, 1, 2].map((index) => `127.0.0.1:${cluster.respPort(index)}`);
     [client, other] = [

@@ -32,7 +32,7 @@ describe('the cache of node-redis', () => {
   let writers: ReturnType<typeof plainClient>[];
 
   before(async () => {
-    cluster = await TestCluster.start({ flags: ['--partitions', '64'], isPatient: true });
+    cluster = await TestCluster.start({ flags: ['--partitions', '64'], hasLongTimeouts: true });
     caches = [0, 1, 2, 0, 1, 2].map((at) => cachingClient(cluster.respPort(at)));
     writers = [0, 1, 2].map((at) => plainClient(cluster.respPort(at)));
     for (const client of [...caches, ...writers]) {
@@ -258,7 +258,7 @@ describe('CLIENT TRACKING as redis-server does', { skip: skipWithout('redis-serv
   before(async () => {
     server = await RedisServer.start();
     ports.push(server.port);
-    cluster = await TestCluster.start({ nodes: 1, isPatient: true });
+    cluster = await TestCluster.start({ nodes: 1, hasLongTimeouts: true });
     ports.push(cluster.respPort(0));
   });
   after(async () => {

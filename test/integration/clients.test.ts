@@ -14,7 +14,7 @@ import { until } from '../support/wait.ts';
 describe('clients', () => {
   let cluster: TestCluster;
   before(async () => {
-    cluster = await TestCluster.start({ isPatient: true });
+    cluster = await TestCluster.start({ hasLongTimeouts: true });
   });
   after(() => cluster.close());
 

@@ -21,7 +21,7 @@ async function send(port: number, command: string, ...args: string[]) {
 test('writes resume and win after all nodes ran a day ahead, and keys expire by the right date', async () => {
   const { NODE_OPTIONS = '' } = process.env;
   process.env.NODE_OPTIONS = `${NODE_OPTIONS} --import=data:text/javascript,${encodeURIComponent(dayAhead)}`;
-  const cluster = await TestCluster.start({ isPatient: true }).finally(() => {
+  const cluster = await TestCluster.start({ hasLongTimeouts: true }).finally(() => {
     process.env.NODE_OPTIONS = NODE_OPTIONS;
   });
   try {
@@ -33,7 +33,7 @@ test('writes resume and win after all nodes ran a day ahead, and keys expire by 
       'a write of the wrong day',
     );
     await cluster.stop();
-    await cluster.startAgain();
+    await cluster.restartAll();
 
     for (const port of ports) {
       await until(

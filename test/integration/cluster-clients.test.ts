@@ -9,9 +9,9 @@ import { after, before, describe, it, type TestContext } from 'node:test';
 import { Cluster, Redis } from 'ioredis';
 import { createCluster } from 'redis';
 import type { TopologyResponse } from '../../src/http/api/topology-json.ts';
-import { CalmCluster } from '../nemesis/calm.ts';
 import type { NemesisCluster } from '../nemesis/cluster.ts';
-import { letLeave, topologyOf } from '../nemesis/members.ts';
+import { FaultFreeCluster } from '../nemesis/fault-free-cluster.ts';
+import { decommission, topologyOf } from '../nemesis/members.ts';
 import { skipWithout } from '../support/tools.ts';
 import { delay, until } from '../support/wait.ts';
 
@@ -204,16 +204,21 @@ function isClosed(error: string): boolean {
 }
 
 describe('clients of Redis Cluster while nodes come and go', () => {
-  let calm: CalmCluster | undefined;
+  let fixture: FaultFreeCluster | undefined;
   let cluster: NemesisCluster;
 
   before(async () => {
     // Few partitions, because comparing them takes most of the time of a change.
-    calm = await CalmCluster.open({ name: 'clients', nodes: 3, spares: 2, settings: { partitions: 128 } });
-    ({ cluster } = calm);
-    await fill(calm.ports[0]!);
+    fixture = await FaultFreeCluster.open({
+      name: 'clients',
+      nodes: 3,
+      spares: 2,
+      settings: { partitions: 128 },
+    });
+    ({ cluster } = fixture);
+    await fill(fixture.ports[0]!);
   });
-  after(() => calm?.close());
+  after(() => fixture?.close());
 
   it('ioredis Cluster and node-redis cluster see no error, though one of the nodes they know leaves', async (test) => {
     const ports = cluster.nodes.map(({ respPort }) => respPort);
@@ -233,7 +238,7 @@ describe('clients of Redis Cluster while nodes come and go', () => {
     await cluster.join();
     await steady(test, cluster, 4);
     await progress();
-    await letLeave(cluster, cluster.nodes[1]!, changeMaxMs);
+    await decommission(cluster, cluster.nodes[1]!, changeMaxMs);
     await steady(test, cluster, 3);
     await progress();
     for (const load of loads) await load.end();
@@ -293,7 +298,7 @@ describe('clients of Redis Cluster while nodes come and go', () => {
     await progress();
     const node = await cluster.join();
     await steady(test, cluster, 4);
-    await letLeave(cluster, node, changeMaxMs);
+    await decommission(cluster, node, changeMaxMs);
     await steady(test, cluster, 3);
     await progress();
     assert.equal(child.exitCode, null, complained);

@@ -18,7 +18,7 @@ const skip = process.platform !== 'linux' && 'it reads the peak memory from /pro
 
 async function start(test: TestContext, nodes: number) {
   const flags = ['--limits-memory-budget-bytes', `${budgetMiB}MiB`];
-  const cluster = await TestCluster.start({ nodes, flags, isPatient: given === undefined });
+  const cluster = await TestCluster.start({ nodes, flags, hasLongTimeouts: given === undefined });
   const indexes = [...Array(nodes).keys()];
   const clients = indexes.map((at) => new Redis(cluster.respPort(at), '127.0.0.1', { retryStrategy: null }));
   test.after(() => {

@@ -10,7 +10,7 @@ import { Redis } from 'ioredis';
 import { parse } from 'yaml';
 import { TestCluster } from '../support/cluster.ts';
 import { freePortBase } from '../support/ports.ts';
-import { DURE, isAlive, run, Started } from '../support/process.ts';
+import { DURE, isAlive, run, TestProcess } from '../support/process.ts';
 import { until } from '../support/wait.ts';
 
 /** Runs commands on a node, through a connection of their own. */
@@ -85,7 +85,7 @@ describe('dure dev', () => {
     assert.match(stdout, /Stopped\. The data stays in/);
     assert.deepEqual(pids.filter(isAlive), []);
     assert.equal(existsSync(join(one.directory, 'lock')), false);
-    await one.startAgain();
+    await one.restartAll();
     assert.equal(await withClient(one.respPort(1), (client) => client.get('stay')), 'here');
   });
 
@@ -93,7 +93,7 @@ describe('dure dev', () => {
     const directory = mkdtempSync(join(tmpdir(), 'dure-test-'));
     ends.push(() => rmSync(directory, { recursive: true, maxRetries: 5 }));
     const port = String(await freePortBase(1));
-    const dev = new Started([...DURE, 'dev', '--nodes', '1', '--port', port, '--data-dir', directory]);
+    const dev = new TestProcess([...DURE, 'dev', '--nodes', '1', '--port', port, '--data-dir', directory]);
     dev.child.stdout!.destroy();
     const { code, stderr } = await dev.finished(90_000);
     assert.deepEqual([code, stderr], [0, '']);
@@ -140,20 +140,22 @@ describe('dure dev', () => {
       run([...DURE, 'dev', 'restart', id, '--data-dir', one.directory], { timeoutMs: 90_000 });
     await withClient(one.respPort(0), (client) => client.set('before', '1'));
     await one.kill(1);
-    await one.dev.says(/n2 \(process \d+\) was killed by SIGKILL\. 2 of 3 nodes are still running/);
+    await one.dev.waitForOutput(/n2 \(process \d+\) was killed by SIGKILL\. 2 of 3 nodes are still running/);
     const command = /To start it again:\n {2}(.+)\n/.exec(one.dev.stderr)?.[1];
     assert.equal(command, one.node(1).argv.join(' '));
     await withClient(one.respPort(2), (client) => client.set('during', '2'));
-    const byHand = new Started([...one.node(1).argv]);
+    const byHand = new TestProcess([...one.node(1).argv]);
     ends.push(() => byHand.end('SIGKILL'));
-    await one.dev.says(new RegExp(`n2 was restarted, as process ${byHand.pid}`));
+    await one.dev.waitForOutput(new RegExp(`n2 was restarted, as process ${byHand.pid}`));
     assert.equal(one.node(1).pid, byHand.pid);
-    await byHand.says(/node-ready/);
+    await byHand.waitForOutput(/node-ready/);
     await withClient(one.respPort(1), async (client) => {
       assert.deepEqual(await client.mget('before', 'during'), ['1', '2']);
     });
     await one.kill(0);
-    await one.dev.says(/n1 .*2 of 3 nodes are still running[\s\S]*npx dure dev restart n1 --data-dir/);
+    await one.dev.waitForOutput(
+      /n1 .*2 of 3 nodes are still running[\s\S]*npx dure dev restart n1 --data-dir/,
+    );
     const back = await restart('n1');
     assert.equal(back.code, 0, back.stderr);
     assert.equal(back.stdout, `n1 is running again, as process ${one.node(0).pid}.\n`);
@@ -164,9 +166,9 @@ describe('dure dev', () => {
     assert.equal(strange.code, 1);
     assert.match(strange.stderr, /there is no node n9 .* there are n1, n2, n3/);
     await one.kill(2);
-    const last = new Started([...one.node(2).argv]);
+    const last = new TestProcess([...one.node(2).argv]);
     ends.push(() => last.end('SIGKILL'));
-    await one.dev.says(new RegExp(`n3 was restarted, as process ${last.pid}`));
+    await one.dev.waitForOutput(new RegExp(`n3 was restarted, as process ${last.pid}`));
     const pids = one.file().nodes.map(({ pid }) => pid);
     assert.match((await one.dev.end('SIGINT')).stdout, /Stopping 3 nodes/);
     await last.finished();
@@ -181,7 +183,7 @@ describe('dure dev', () => {
     await withClient(one.respPort(0), (client) => client.set('before', '1'));
     await one.kill(0);
     await one.kill(1);
-    await one.dev.says(/0 of 2 nodes are still running[\s\S]*npx dure dev restart n\d --data-dir/);
+    await one.dev.waitForOutput(/0 of 2 nodes are still running[\s\S]*npx dure dev restart n\d --data-dir/);
     // One at a time: the first has no quorum when its command returns.
     for (const id of ['n1', 'n2']) {
       const back = await run([...DURE, 'dev', 'restart', id, '--data-dir', one.directory], {
@@ -192,7 +194,7 @@ describe('dure dev', () => {
     assert.equal(await withClient(one.respPort(1), (client) => client.get('before')), '1');
     await one.kill(0);
     await one.kill(1);
-    await one.dev.says(/0 of 2 nodes[\s\S]*0 of 2 nodes/);
+    await one.dev.waitForOutput(/0 of 2 nodes[\s\S]*0 of 2 nodes/);
     const stopped = await one.dev.end('SIGINT');
     assert.equal(stopped.code, 0);
     assert.match(stopped.stdout, /Stopped\. The data stays in/);
@@ -213,14 +215,14 @@ describe('dure dev', () => {
     await withClient(one.respPort(0), (client) => client.set('kept', '1'));
     await one.dev.end('SIGKILL');
     await until(() => pids.every((pid) => !isAlive(pid)), 'the nodes have ended', 15_000);
-    await one.startAgain();
+    await one.restartAll();
     await one.kill(1);
-    const byHand = new Started([...one.node(1).argv]);
+    const byHand = new TestProcess([...one.node(1).argv]);
     ends.push(() => byHand.end('SIGKILL'));
-    await byHand.says(/node-ready/);
+    await byHand.waitForOutput(/node-ready/);
     // The next run starts at once, and waits for the nodes that are still exiting.
     await one.dev.end('SIGKILL');
-    await one.startAgain();
+    await one.restartAll();
     assert.match(
       one.dev.stdout,
       new RegExp(`n2 is still running from an earlier run, as process ${byHand.pid}`),
@@ -233,7 +235,7 @@ describe('dure dev', () => {
       damaged.push(`${id}/node.yaml`, `${id}/data/identity.json`, `${id}/data/members.json`);
     }
     for (const name of damaged) truncateSync(join(one.directory, name));
-    await one.startAgain();
+    await one.restartAll();
     assert.equal(await withClient(one.respPort(1), (client) => client.get('kept')), '1');
     assert.equal(one.file().nodes.length, 3);
     assert.equal(readFileSync(join(one.directory, '.gitignore'), 'utf8'), '*\n');
@@ -242,15 +244,15 @@ describe('dure dev', () => {
   it('lets go of a node that was removed while it did not run, and adds none for it', async () => {
     const one = await cluster(3);
     await one.kill(2);
-    await one.dev.says(/2 of 3 nodes are still running/);
+    await one.dev.waitForOutput(/2 of 3 nodes are still running/);
     const words = ['node', 'remove', 'n3', '--yes', '--data-dir', one.directory];
     const removed = await run([...DURE, ...words], { timeoutMs: 60_000 });
     assert.equal(removed.code, 0, removed.stderr);
     const before = one.file();
     await one.dev.end();
-    const again = new Started([...DURE, 'dev', '--data-dir', one.directory]);
+    const again = new TestProcess([...DURE, 'dev', '--data-dir', one.directory]);
     ends.push(() => again.end());
-    await again.says(/Stop: {2}Ctrl-C/);
+    await again.waitForOutput(/Stop: {2}Ctrl-C/);
     assert.match(again.stdout, /n3 was removed[\s\S]*Dure .*: 2 nodes/);
     assert.doesNotMatch(again.stdout, /Next:/);
     assert.deepEqual(

@@ -45,7 +45,7 @@ test('the disaster recovery drill', { skip: skipWithout('redis-cli') }, async (c
     }
     const [, nodes] = /^(?:rm -r \.dure && )?dure dev --nodes (\d+)\n$/.exec(block!) ?? assert.fail(block);
     await cluster?.close();
-    cluster = await TestCluster.start({ nodes: Number(nodes), isPatient: true });
+    cluster = await TestCluster.start({ nodes: Number(nodes), hasLongTimeouts: true });
     sizes.add(cluster.count);
     rmSync(join(directory, '.dure'), { force: true });
     symlinkSync(cluster.directory, join(directory, '.dure'));

@@ -6,12 +6,12 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { Redis } from 'ioredis';
-import { CalmCluster } from '../nemesis/calm.ts';
+import { checkHistory } from '../nemesis/checker.ts';
 import { nodeClients } from '../nemesis/clients.ts';
-import { errorWords } from '../nemesis/figures.ts';
+import { FaultFreeCluster } from '../nemesis/fault-free-cluster.ts';
 import { readAll } from '../nemesis/final-reads.ts';
 import { getJson } from '../nemesis/http.ts';
-import { judge } from '../nemesis/judge.ts';
+import { errorSummary } from '../nemesis/statistics.ts';
 import { Workload } from '../nemesis/workload.ts';
 import { DURE, run } from '../support/process.ts';
 import { delay, until } from '../support/wait.ts';
@@ -66,15 +66,15 @@ function resendingLoad(port: number): () => Promise<void> {
 
 it('a rolling restart under load: no error reply, nothing lost, and nothing executed without a reply', async (test) => {
   const settings = { limits: { requestTimeoutMs, silenceMaxMs: requestTimeoutMs } };
-  const calm = await CalmCluster.open({ name: 'drain', nodes: 3, settings });
-  test.after(() => calm.close());
-  const { cluster } = calm;
+  const fixture = await FaultFreeCluster.open({ name: 'drain', nodes: 3, settings });
+  test.after(() => fixture.close());
+  const { cluster } = fixture;
   // What a cluster client makes of it is for cluster-clients.test.ts.
-  const clients = await calm.clients(nodeClients);
+  const clients = await fixture.clients(nodeClients);
   const workload = new Workload({ seed: 11, clients, rate, deadlineMs: requestTimeoutMs + 2000 });
   test.after(() => workload.end());
   workload.begin();
-  const endResendingLoad = resendingLoad(calm.ports[1]!);
+  const endResendingLoad = resendingLoad(fixture.ports[1]!);
   await delay(1500);
   const stops: number[] = [];
   for (const node of cluster.nodes) {
@@ -90,7 +90,7 @@ it('a rolling restart under load: no error reply, nothing lost, and nothing exec
 
   const { history } = workload;
   test.diagnostic(
-    `${errorWords(history)}; stopping took ${stops.map((ms) => `${Math.round(ms)} ms`).join(', ')}`,
+    `${errorSummary(history)}; stopping took ${stops.map((ms) => `${Math.round(ms)} ms`).join(', ')}`,
   );
   const failed = history.filter(({ outcome, code }) => outcome !== 'ok' && !unsent.has(code));
   assert.deepEqual(
@@ -99,8 +99,8 @@ it('a rolling restart under load: no error reply, nothing lost, and nothing exec
   );
   // The checker reports a failed write whose value was ever read.
   for (const op of failed) op.outcome = 'fail';
-  const { broken, strictUnknown } = judge(history, await readAll(cluster, workload));
-  assert.deepEqual(broken, []);
+  const { violations, strictUnknown } = checkHistory(history, await readAll(cluster, workload));
+  assert.deepEqual(violations, []);
   assert.equal(strictUnknown, 0);
   assert.deepEqual(cluster.crashes, []);
   assert.ok(Math.max(...stops) < stopMaxMs, `a stop took ${Math.max(...stops)} ms`);

@@ -3,9 +3,9 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { utf8Bytes } from '../../src/base/bytes.ts';
-import { untilLinked } from '../support/away.ts';
 import { TestCluster } from '../support/cluster.ts';
-import { Hearer } from '../support/hearer.ts';
+import { EventSubscriber } from '../support/event-subscriber.ts';
+import { untilConnected } from '../support/reachability.ts';
 import { RedisClient, show } from '../support/redis-client.ts';
 import { command, RawClient } from '../support/resp-server.ts';
 import { until } from '../support/wait.ts';
@@ -15,13 +15,15 @@ const setting = 'notify-keyspace-events';
 describe('events of keys on three nodes', () => {
   let cluster: TestCluster;
   let clients: RedisClient[] = [];
-  let hearers: Hearer[] = [];
+  let hearers: EventSubscriber[] = [];
   const ask = async (at: number, ...args: string[]): Promise<string> => show(await clients[at]!.ask(args));
 
   before(async () => {
-    cluster = await TestCluster.start({ isPatient: true });
+    cluster = await TestCluster.start({ hasLongTimeouts: true });
     clients = [0, 1, 2].map((index) => new RedisClient(cluster.respPort(index)));
-    hearers = await Promise.all([0, 1].map((index) => Hearer.to(cluster.respPort(index), '__key*__:*')));
+    hearers = await Promise.all(
+      [0, 1].map((index) => EventSubscriber.open(cluster.respPort(index), '__key*__:*')),
+    );
   });
 
   after(async () => {
@@ -32,8 +34,8 @@ describe('events of keys on three nodes', () => {
   /** What each hearer heard since it was asked last. */
   async function heard(mark: string): Promise<readonly string[]> {
     const [first, second] = [
-      await hearers[0]!.until(clients[0]!, `${mark}0`),
-      await hearers[1]!.until(clients[0]!, `${mark}1`),
+      await hearers[0]!.takeUntilMarker(clients[0]!, `${mark}0`),
+      await hearers[1]!.takeUntilMarker(clients[0]!, `${mark}1`),
     ];
     const own = (events: readonly string[]): readonly string[] =>
       events.filter((event) => !event.startsWith('__keymark'));
@@ -101,7 +103,7 @@ describe('events of keys on three nodes', () => {
     await cluster.kill(2);
     await cluster.restart(2);
     // What it tells before it knows who listens is lost.
-    await untilLinked([0, 1, 2].map((index) => cluster.node(index).httpPort));
+    await untilConnected([0, 1, 2].map((index) => cluster.node(index).httpPort));
     clients[2]!.end();
     clients[2] = new RedisClient(cluster.respPort(2));
     assert.match(await ask(2, 'CONFIG', 'GET', setting), /"g\$xK"/);

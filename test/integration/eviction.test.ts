@@ -12,10 +12,10 @@ import type { Redis } from 'ioredis';
 import { CacheWorkload, infoNumber } from '../../bench/cache/workload.ts';
 import { TestCluster } from '../support/cluster.ts';
 import { plainRedis } from '../support/light-load.ts';
-import { DURE, run, Started } from '../support/process.ts';
+import { DURE, run, TestProcess } from '../support/process.ts';
 import { RedisServer } from '../support/redis-server.ts';
 import { skipWithout } from '../support/tools.ts';
-import { steadyTopology } from '../support/topology-look.ts';
+import { steadyTopology } from '../support/topology-polling.ts';
 import { until } from '../support/wait.ts';
 
 const limit = 4 * 1024 * 1024;
@@ -34,7 +34,7 @@ function connect(t: TestContext, ports: readonly number[], count = 8): Redis[] {
 
 async function startCluster(t: TestContext, engine: string): Promise<TestCluster> {
   const flags = ['--partitions', '64', '--engine', engine];
-  const cluster = await TestCluster.start({ nodes: 3, flags, isPatient: true });
+  const cluster = await TestCluster.start({ nodes: 3, flags, hasLongTimeouts: true });
   t.after(() => cluster.close());
   return cluster;
 }
@@ -50,7 +50,7 @@ async function hitRatioOfRedis(t: TestContext, policy: string): Promise<number> 
   return (await workload.run(connections, roundsMin * roundGets)).hitRatio;
 }
 
-function startFourth(t: TestContext, { port }: TestCluster, engine: string): Started {
+function startFourth(t: TestContext, { port }: TestCluster, engine: string): TestProcess {
   const directory = mkdtempSync(join(tmpdir(), 'dure-eviction-'));
   const flags = {
     '--node-id': 'n4',
@@ -63,7 +63,7 @@ function startFourth(t: TestContext, { port }: TestCluster, engine: string): Sta
     '--limits-request-timeout-ms': '20s',
     '--limits-silence-max-ms': '20s',
   };
-  const started = new Started([...DURE, 'start', ...Object.entries(flags).flat().map(String)]);
+  const started = new TestProcess([...DURE, 'start', ...Object.entries(flags).flat().map(String)]);
   t.after(async () => {
     await started.end('SIGKILL');
     rmSync(directory, { recursive: true, force: true });
@@ -97,7 +97,7 @@ describe('a cache beside protected keys', () => {
       const httpPorts = [0, 1, 2, 3].map((at) => cluster.port + 2000 + at);
       let isJoining = true;
       const joined = fourth
-        .says(/node-ready/)
+        .waitForOutput(/node-ready/)
         .then(() => steadyTopology(httpPorts, ['n1', 'n2', 'n3', 'n4']))
         .finally(() => {
           isJoining = false;
@@ -138,7 +138,7 @@ describe('a cluster whose limit is set at run time', () => {
     await until(isComplete, () => `each key exists or had one event: ${events.length} events`);
 
     await cluster.stop();
-    await cluster.startAgain();
+    await cluster.restartAll();
     const [restarted] = connect(t, ports, 1) as [Redis];
     assert.deepEqual(await restarted.call('CONFIG', 'GET', 'maxmemory'), ['maxmemory', '204800']);
     assert.equal(await restarted.exists(events), 0);

@@ -12,7 +12,7 @@ import { RdbParser } from '../../src/rdb/file-parser.ts';
 import { ErrorReply } from '../../src/resp/value.ts';
 import { TestCluster } from '../support/cluster.ts';
 import { DUMPED_VALUES } from '../support/dumped-values.ts';
-import { DURE, type Finished, run, Started } from '../support/process.ts';
+import { DURE, type ProcessResult, run, TestProcess } from '../support/process.ts';
 import { RedisClient, show } from '../support/redis-client.ts';
 import { RedisServer } from '../support/redis-server.ts';
 import { skipWithout } from '../support/tools.ts';
@@ -73,12 +73,12 @@ describe('exporting a cluster', { skip: skipWithout('redis-server') || skipWitho
   const filesLike = (name: string): string[] =>
     readdirSync(cluster.directory).filter((one) => one.startsWith(name));
   const exportArgs = (file: string): string[] => [...DURE, 'export', file, '--data-dir', cluster.directory];
-  const exportTo = (name: string, ...flags: string[]): Promise<Finished> =>
+  const exportTo = (name: string, ...flags: string[]): Promise<ProcessResult> =>
     run([...exportArgs(pathOf(name)), ...flags]);
-  const redisCli = (flag: string, name: string): Promise<Finished> =>
+  const redisCli = (flag: string, name: string): Promise<ProcessResult> =>
     run(['redis-cli', '-h', '127.0.0.1', '-p', String(cluster.respPort(1)), flag, pathOf(name)]);
 
-  function succeeded(result: Finished): Finished {
+  function succeeded(result: ProcessResult): ProcessResult {
     assert.equal(result.code, 0, result.stderr);
     return result;
   }
@@ -100,7 +100,7 @@ describe('exporting a cluster', { skip: skipWithout('redis-server') || skipWitho
   }
 
   before(async () => {
-    cluster = await TestCluster.start({ isPatient: true });
+    cluster = await TestCluster.start({ hasLongTimeouts: true });
     dure = new RedisClient(cluster.respPort(0));
     expected = await withRedis('none.rdb', async (redis) => {
       for (const words of dataCommands(new Prng(Number(process.env.DURE_TEST_SEED ?? 1))))
@@ -147,7 +147,7 @@ describe('exporting a cluster', { skip: skipWithout('redis-server') || skipWitho
   });
 
   it('leaves no file when it is interrupted', async () => {
-    const slow = new Started([...exportArgs(pathOf('slow.rdb')), '--rate', '1KiB']);
+    const slow = new TestProcess([...exportArgs(pathOf('slow.rdb')), '--rate', '1KiB']);
     try {
       await until(() => slow.ended || filesLike('slow.rdb').length > 0, 'a temporary file');
       assert.ok(!existsSync(pathOf('slow.rdb')));
@@ -182,7 +182,7 @@ describe('exporting a cluster', { skip: skipWithout('redis-server') || skipWitho
         /stream "boundary" in database 0 .*--for redis-7\.2/,
       );
       assert.equal((await redisCli('--rdb', 'boundary-sync.rdb')).code, 1);
-      await cluster.dev.says(/sync-failed.*\n.*boundary/);
+      await cluster.dev.waitForOutput(/sync-failed.*\n.*boundary/);
       succeeded(await exportTo('boundary.rdb', '--for', 'redis-7.2'));
       const entries = show(await dure.ask(['XRANGE', 'boundary', '-', '+']));
       assert.equal(

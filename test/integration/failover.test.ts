@@ -5,73 +5,73 @@
 
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
-import { CalmCluster } from '../nemesis/calm.ts';
 import type { NemesisNode } from '../nemesis/cluster.ts';
-import { untilAway, untilLinked } from '../support/away.ts';
+import { FaultFreeCluster } from '../nemesis/fault-free-cluster.ts';
 import { ExactLoad } from '../support/exact-load.ts';
 import { leaderOf } from '../support/leader.ts';
-import { steadyTopology } from '../support/topology-look.ts';
+import { untilConnected, untilUnreachable } from '../support/reachability.ts';
+import { steadyTopology } from '../support/topology-polling.ts';
 
 describe('counters, locks and queues', () => {
-  let calm: CalmCluster;
+  let fixture: FaultFreeCluster;
   let victim: NemesisNode;
   const load = new ExactLoad([
     ...['{a}', '{b}', '{c}', 'strict:{a}', 'strict:{b}'].map((prefix) => ({ database: 0, prefix })),
     { database: 1, prefix: '' },
   ]);
   const httpPorts = (except?: NemesisNode): number[] =>
-    calm.cluster.nodes.filter((node) => node !== except).map(({ httpPort }) => httpPort);
+    fixture.cluster.nodes.filter((node) => node !== except).map(({ httpPort }) => httpPort);
 
   before(async () => {
     // A busy machine may stall a node for a second, which would be a second fault.
     const settings = { partitions: 64, limits: { requestTimeoutMs: '10s', silenceMaxMs: '3s' } };
-    calm = await CalmCluster.open({ name: 'failover', nodes: 3, spares: 1, settings });
-    await untilLinked(httpPorts());
-    for (const port of calm.ports) load.attach(port);
+    fixture = await FaultFreeCluster.open({ name: 'failover', nodes: 3, spares: 1, settings });
+    await untilConnected(httpPorts());
+    for (const port of fixture.ports) load.attach(port);
     await load.progress();
   });
 
   after(async () => {
     await load.detachAll();
-    await calm?.close();
+    await fixture?.close();
   });
 
   /** Runs a fault and its recovery while the clients of the other nodes continue. */
   async function survive(fault: () => unknown, recover: () => unknown): Promise<void> {
-    victim = calm.cluster.nodes[await leaderOf(calm.cluster.nodes)]!;
+    victim = fixture.cluster.nodes[await leaderOf(fixture.cluster.nodes)]!;
     await load.detach(victim.respPort);
     await fault();
     try {
-      await untilAway(httpPorts(victim), victim.name);
+      await untilUnreachable(httpPorts(victim), victim.name);
       await load.progress();
     } finally {
       await recover();
     }
-    await untilLinked(httpPorts());
+    await untilConnected(httpPorts());
     load.attach(victim.respPort);
     await load.progress();
   }
 
   it('get no error through a graceful restart', () =>
     survive(
-      async () => assert.equal(await calm.cluster.stop(victim), 0),
-      () => calm.cluster.startNode(victim),
+      async () => assert.equal(await fixture.cluster.stop(victim), 0),
+      () => fixture.cluster.startNode(victim),
     ));
 
   it('get no error through a kill', () =>
     survive(
-      () => calm.cluster.kill(victim),
-      () => calm.cluster.startNode(victim),
+      () => fixture.cluster.kill(victim),
+      () => fixture.cluster.startNode(victim),
     ));
 
   it('get no error through a freeze', () =>
     survive(
-      () => calm.cluster.freeze(victim),
-      () => calm.cluster.thaw(victim),
+      () => fixture.cluster.freeze(victim),
+      () => fixture.cluster.thaw(victim),
     ));
 
   it('get no error through a join', async () => {
-    const joined = await calm.cluster.join();
+    const joined = await fixture.cluster.join();
     await steadyTopology(httpPorts(), ['n1', 'n2', 'n3', 'n4']);
     load.attach(joined.respPort);
     await load.progress();
@@ -79,7 +79,7 @@ describe('counters, locks and queues', () => {
 
   it('lose nothing, and do nothing twice', async (test) => {
     await load.detachAll();
-    test.diagnostic(await load.verify(calm.ports[0]!));
-    assert.deepEqual(calm.cluster.crashes, []);
+    test.diagnostic(await load.verify(fixture.ports[0]!));
+    assert.deepEqual(fixture.cluster.crashes, []);
   });
 });

@@ -8,7 +8,7 @@ import { TestCluster } from '../support/cluster.ts';
 import { contentsOf } from '../support/follow-workload.ts';
 import { textOf } from '../support/guide.ts';
 import { ImportRun } from '../support/import-run.ts';
-import type { Finished } from '../support/process.ts';
+import type { ProcessResult } from '../support/process.ts';
 import type { RedisServer } from '../support/redis-server.ts';
 import { skipWithout } from '../support/tools.ts';
 import { ask, askAll, connectTo, startRedis } from '../support/transfer.ts';
@@ -112,7 +112,7 @@ describe('a followed import', { skip: skipWithout('redis-server') }, () => {
     });
   }
 
-  async function ended(followed: ImportRun, code: number): Promise<Finished> {
+  async function ended(followed: ImportRun, code: number): Promise<ProcessResult> {
     const result = await followed.finished();
     assert.equal(result.code, code, result.stdout + result.stderr);
     return result;
@@ -166,7 +166,7 @@ describe('a followed import', { skip: skipWithout('redis-server') }, () => {
   }
 
   before(async () => {
-    cluster = await TestCluster.start({ isPatient: true });
+    cluster = await TestCluster.start({ hasLongTimeouts: true });
     dure = await connectTo(cluster.respPort(0));
     await ask(dure, 'DURE.CONSISTENCY', 'PC/EC');
     await ask(dure, 'ACL', 'SETUSER', 'writer', ...login, ...dureRules);
@@ -190,8 +190,8 @@ describe('a followed import', { skip: skipWithout('redis-server') }, () => {
     const [first, other, second, third] = (await startCluster(2)) as [Redis, Redis, Redis, Redis];
     const followed = await follow(other, ['--compare', 'full']);
     const moves = ({ server }: Redis) =>
-      followed.says(new RegExp(`:${server.port} is the master; following it`));
-    await followed.says(/Dure has caught up/);
+      followed.waitForOutput(new RegExp(`:${server.port} is the master; following it`));
+    await followed.waitForOutput(/Dure has caught up/);
 
     await underLoad('planned', [first, second, other], async () => {
       await failOver(first, second);
@@ -226,7 +226,7 @@ describe('a followed import', { skip: skipWithout('redis-server') }, () => {
   it('repeats its passes at a new master, and does not cut over after a resharding', async () => {
     const [first, other, second] = (await startCluster(1)) as [Redis, Redis, Redis];
     const passes = await follow(other, [], '-psync');
-    await passes.says(/Pass 1 took/);
+    await passes.waitForOutput(/Pass 1 took/);
     await failOver(first, second);
     await run(second, 'SET', `${lowTag}key`, 1);
     await until(async () => (await ask(dure, 'EXISTS', `${lowTag}key`)) === 1, 'a pass at the new master');
@@ -235,7 +235,7 @@ describe('a followed import', { skip: skipWithout('redis-server') }, () => {
 
     // The slot is empty, so Redis's streams do not show its move. Valkey replicates SETSLOT, and times out on the import.
     const followed = await follow(other, ['--replace']);
-    await followed.says(/Dure has caught up/);
+    await followed.waitForOutput(/Dure has caught up/);
     const id = await run(other, 'CLUSTER', 'MYID');
     for (const { connection } of [second, other])
       await connection.call(['CLUSTER', 'SETSLOT', 7, 'NODE', id]);
@@ -253,7 +253,7 @@ describe('a followed import', { skip: skipWithout('redis-server') }, () => {
     await ask(dure, 'FUNCTION', 'LOAD', libraryOf('own', 1));
     for (const name of ['kept', 'gone']) await run(redis, 'FUNCTION', 'LOAD', libraryOf(name, 2));
     const followed = await follow(redis);
-    await followed.says(/Dure has caught up/);
+    await followed.waitForOutput(/Dure has caught up/);
     await askAll(redis.connection, [
       ['MULTI'],
       ['CLIENT', 'KILL', 'TYPE', 'replica'],
@@ -277,7 +277,7 @@ describe('a followed import', { skip: skipWithout('redis-server') }, () => {
     await ask(dure, 'SET', 'counter', 10);
     await atEachNode((node) => ask(node, 'KEYS', '*'), ['counter']);
     const followed = await follow(redis, ['--replace']);
-    await followed.says(/Dure has caught up/);
+    await followed.waitForOutput(/Dure has caught up/);
     await run(redis, 'INCR', 'counter');
     followed.signal('SIGINT');
     assert.match((await ended(followed, 1)).stderr, /begun to use database 0.*save those keys/);

@@ -11,7 +11,7 @@ import { TestCluster } from '../support/cluster.ts';
 import { contentsOf } from '../support/follow-workload.ts';
 import { ImportRun } from '../support/import-run.ts';
 import { freePortBase } from '../support/ports.ts';
-import { type Finished, Started } from '../support/process.ts';
+import { type ProcessResult, TestProcess } from '../support/process.ts';
 import type { RedisServer } from '../support/redis-server.ts';
 import { reference, skipWithout } from '../support/tools.ts';
 import { ask, askAll, connectTo, startRedis } from '../support/transfer.ts';
@@ -60,9 +60,9 @@ describe('an import from a standalone server', { skip: skipWithout('redis-server
     // With a quorum of two it fails over only on request. It then waits until it takes the import for a dead replica.
     const monitor = `sentinel monitor shop 127.0.0.1 ${server.port} 2\nsentinel down-after-milliseconds shop 5000`;
     await writeFile(file, `port ${port}\nbind 127.0.0.1\ndir ${directory}\n${monitor}\n`);
-    const process = new Started([reference('redis-server'), file, '--sentinel']);
+    const process = new TestProcess([reference('redis-server'), file, '--sentinel']);
     t.after(() => process.end('SIGKILL').then(() => rm(directory, { recursive: true })));
-    await process.says(/\+slave/);
+    await process.waitForOutput(/\+slave/);
     const sentinel = { connection: await connectTo(port) };
     t.after(() => sentinel.connection.close());
     await shows(sentinel, 'SENTINEL REPLICAS shop', /flags,slave,.*master-link-status,ok/);
@@ -77,17 +77,17 @@ describe('an import from a standalone server', { skip: skipWithout('redis-server
 
   async function follow(source: Redis): Promise<ImportRun> {
     const followed = importFrom(source, '--follow');
-    await followed.says(/Dure has caught up/);
+    await followed.waitForOutput(/Dure has caught up/);
     return followed;
   }
 
-  async function ended(imported: ImportRun, code: number): Promise<Finished> {
+  async function ended(imported: ImportRun, code: number): Promise<ProcessResult> {
     const result = await imported.finished();
     assert.equal(result.code, code, result.stdout + result.stderr);
     return result;
   }
 
-  async function cutsOverTo(followed: ImportRun, master: Redis): Promise<Finished> {
+  async function cutsOverTo(followed: ImportRun, master: Redis): Promise<ProcessResult> {
     followed.signal('SIGINT');
     const result = await ended(followed, 0);
     assert.match(result.stdout, /Switch the clients/);
@@ -111,7 +111,7 @@ describe('an import from a standalone server', { skip: skipWithout('redis-server
     until(async () => (await ask(dure, 'EXISTS', key)) === 1, `the key ${key}`);
 
   before(async () => {
-    cluster = await TestCluster.start({ nodes: 1, isPatient: true });
+    cluster = await TestCluster.start({ nodes: 1, hasLongTimeouts: true });
     dure = await connectTo(cluster.respPort(0));
   });
 
@@ -157,7 +157,7 @@ describe('an import from a standalone server', { skip: skipWithout('redis-server
       await runLines(node, 'ACL SETUSER reader on >secret ~* +@all -psync -sync');
     const url = `redis://reader:secret@127.0.0.1:${old.server.port}`;
     const passes = new ImportRun([url, '--follow', '--data-dir', cluster.directory], {});
-    await passes.says(/Pass 1 took/);
+    await passes.waitForOutput(/Pass 1 took/);
     await runLines(promoted, 'REPLICAOF NO ONE', 'SET after 1');
     await runLines(old, 'CONFIG SET masterauth wrong', `REPLICAOF 127.0.0.1 ${promoted.server.port}`);
     await cutsOverTo(passes, promoted);
@@ -215,7 +215,7 @@ describe('an import from a standalone server', { skip: skipWithout('redis-server
     await run(master, 'SET', 'before', 1);
     const replica = await start('--masterauth', 'wrong', '--replicaof', '127.0.0.1', `${master.server.port}`);
     const imported = importFrom(replica);
-    await imported.says(/not yet received its master's data/);
+    await imported.waitForOutput(/not yet received its master's data/);
     await run(replica, 'CONFIG', 'SET', 'masterauth', '');
     await ended(imported, 0);
     assert.equal(await ask(dure, 'GET', 'before'), '1');

@@ -9,16 +9,16 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { httpCall, readBodyText } from '../../src/main/common/http-call.ts';
-import { SHORT_PATIENCE, TestCluster } from '../support/cluster.ts';
+import { FREEZE_TIMEOUT_FLAGS, TestCluster } from '../support/cluster.ts';
 import { LightLoad, withRedis } from '../support/light-load.ts';
 import { freePortBase } from '../support/ports.ts';
-import { DURE, isAlive, run, Started } from '../support/process.ts';
-import { steadyTopology, topologyAt } from '../support/topology-look.ts';
+import { DURE, isAlive, run, TestProcess } from '../support/process.ts';
+import { steadyTopology, topologyAt } from '../support/topology-polling.ts';
 import { until } from '../support/wait.ts';
 
 const changeMaxMs = 60_000;
 /** Few partitions: comparing them takes most of the time of a change. Who joins is told how many there are. */
-const flags: readonly string[] = ['--partitions', '128', ...SHORT_PATIENCE];
+const flags: readonly string[] = ['--partitions', '128', ...FREEZE_TIMEOUT_FLAGS];
 const keysMost = 3000;
 const keyOf = (i: number): string => `key:${i}`;
 
@@ -67,7 +67,7 @@ describe('a cluster of processes', () => {
   let cluster: TestCluster;
   let port: number;
   let http: number[];
-  let fifth: Started;
+  let fifth: TestProcess;
 
   before(async () => {
     cluster = await TestCluster.start({ nodes: 3, flags });
@@ -78,7 +78,11 @@ describe('a cluster of processes', () => {
   });
 
   /** A process of its own that joins, as an operator would start it. */
-  function starter(base: number, number: number, through: number): (words?: readonly string[]) => Started {
+  function starter(
+    base: number,
+    number: number,
+    through: number,
+  ): (words?: readonly string[]) => TestProcess {
     const data = mkdtempSync(join(tmpdir(), 'dure-grow-'));
     ends.push(() => rmSync(data, { recursive: true, force: true }));
     const own = {
@@ -92,7 +96,7 @@ describe('a cluster of processes', () => {
     };
     const flags = Object.entries(own).flatMap(([name, value]) => [name, String(value)]);
     return (words = []) => {
-      const started = new Started([...DURE, 'start', ...flags, ...SHORT_PATIENCE, ...words]);
+      const started = new TestProcess([...DURE, 'start', ...flags, ...FREEZE_TIMEOUT_FLAGS, ...words]);
       ends.push(() => (started.ended ? undefined : started.end('SIGKILL')));
       return started;
     };
@@ -110,7 +114,7 @@ describe('a cluster of processes', () => {
     ends.push(() => load.end());
     const start = starter(port, 4, http[2]!);
     const fourth = start();
-    await fourth.says(/node-ready/);
+    await fourth.waitForOutput(/node-ready/);
     assert.match(fourth.stdout, /"epoch":2,"members":4,"event":"joined"/);
     // While it fetches it forwards what it does not hold.
     await checkAll(port + 3);
@@ -142,7 +146,7 @@ describe('a cluster of processes', () => {
     assert.match(late.stderr, /n4 is no longer a member of cluster dure/);
     // What it did before it was told to stop is asked of every node alike.
     await cluster.stop();
-    await cluster.startAgain();
+    await cluster.restartAll();
     await steadyTopology(http, ['n1', 'n2', 'n3']);
     await checkAll(port + 1, second);
   });
@@ -155,13 +159,13 @@ describe('a cluster of processes', () => {
     await until(async () => (await topologyAt(http[0]!)).phase === 'copy', 'it is being taken in');
     await first.end('SIGKILL');
     const second = start(slow);
-    await second.says(/node-ready/);
+    await second.waitForOutput(/node-ready/);
     await cluster.stop();
     await second.end();
-    await cluster.startAgain();
+    await cluster.restartAll();
     await checkAll(port);
     fifth = start();
-    await fifth.says(/node-ready/);
+    await fifth.waitForOutput(/node-ready/);
     await steadyTopology([...http, port + 2004], ['n1', 'n2', 'n3', 'n5']);
     for (const at of [0, 4]) await checkAll(port + at);
   });
@@ -197,15 +201,15 @@ describe('a cluster of processes', () => {
 
 describe('dure dev', () => {
   const directory = mkdtempSync(join(tmpdir(), 'dure-dev-grow-'));
-  const running: Started[] = [];
+  const running: TestProcess[] = [];
   after(async () => {
     for (const each of running) if (!each.ended) await each.end('SIGINT');
     rmSync(directory, { recursive: true, force: true, maxRetries: 3 });
   });
 
-  function dev(...words: readonly string[]): Started {
+  function dev(...words: readonly string[]): TestProcess {
     const argv = [...DURE, 'dev', '--data-dir', directory, '--log-format', 'pretty', ...words];
-    const started = new Started(argv);
+    const started = new TestProcess(argv);
     running.push(started);
     return started;
   }
@@ -217,12 +221,12 @@ describe('dure dev', () => {
     const port = await freePortBase(6);
     const http = [0, 1, 2].map((i) => port + 2000 + i);
     const three = dev('--nodes', '3', '--port', String(port), ...flags);
-    await three.says(/Stop: {2}Ctrl-C/);
+    await three.waitForOutput(/Stop: {2}Ctrl-C/);
     await fill(port);
     await three.end('SIGINT');
 
     const five = dev('--nodes', '5', ...flags);
-    await five.says(/5 members in 1 zone/, 2 * changeMaxMs);
+    await five.waitForOutput(/5 members in 1 zone/, 2 * changeMaxMs);
     assert.match(five.stdout, /Next: {2}it grows to 5 while serving requests/);
     assert.match(five.stdout, /n4 joins, at port[\s\S]*n5 joins, at port/);
     assert.deepEqual(
@@ -238,14 +242,14 @@ describe('dure dev', () => {
     assert.equal(elsewhere.code, 1);
     assert.match(elsewhere.stderr, /first node is at port \d+, and --port is \d+/);
     const again = dev(...flags);
-    await again.says(/Stop: {2}Ctrl-C/);
+    await again.waitForOutput(/Stop: {2}Ctrl-C/);
     assert.match(again.stdout, /5 nodes, N=3/);
     await checkAll(port + 3);
     await again.end('SIGINT');
 
     const smaller = dev('--nodes', '3', ...flags);
-    await smaller.says(/n4 has left: its data directory was deleted/, 2 * changeMaxMs);
-    await smaller.says(/3 members in 1 zone/);
+    await smaller.waitForOutput(/n4 has left: its data directory was deleted/, 2 * changeMaxMs);
+    await smaller.waitForOutput(/3 members in 1 zone/);
     await steadyTopology(http, ['n1', 'n2', 'n3']);
     assert.deepEqual(
       nodesNoted().map(({ id }) => id),

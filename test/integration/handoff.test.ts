@@ -71,7 +71,7 @@ describe('handoff', () => {
     it(`of ${nodes} nodes one is away for ${rows} writes, and is brought all it missed`, async (t) => {
       const cluster = await TestCluster.start({
         nodes,
-        isPatient: true,
+        hasLongTimeouts: true,
         flags: ['--policy', 'PA/EC LEADERLESS'],
       });
       ends.push(() => cluster.close());

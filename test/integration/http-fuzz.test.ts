@@ -6,7 +6,7 @@
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import fc from 'fast-check';
-import { brokenBytes, checkBytes, checkConversation, wildRequest } from '../fuzz/http-fuzz.ts';
+import { brokenBytes, checkBytes, checkPipeline, randomRequest } from '../fuzz/http-fuzz.ts';
 import { TestCluster } from '../support/cluster.ts';
 import { sendRaw } from '../support/http-raw.ts';
 import { isAlive } from '../support/process.ts';
@@ -48,7 +48,7 @@ test('3,000 wild requests and 600 broken connections leave three real nodes as t
   try {
     await fc.assert(
       fc.asyncProperty(
-        fc.array(fc.array(wildRequest, { minLength: 1, maxLength: 40, size: 'max' }), {
+        fc.array(fc.array(randomRequest, { minLength: 1, maxLength: 40, size: 'max' }), {
           minLength: 3,
           maxLength: 3,
         }),
@@ -56,7 +56,7 @@ test('3,000 wild requests and 600 broken connections leave three real nodes as t
         async (conversations, bytes) => {
           count += conversations.flat().length;
           await Promise.all([
-            ...conversations.map((requests, i) => checkConversation(ports[i]!, requests, timeoutMs)),
+            ...conversations.map((requests, i) => checkPipeline(ports[i]!, requests, timeoutMs)),
             ...bytes.map((text, i) => checkBytes(ports[i % 3]!, text, timeoutMs)),
           ]);
         },

@@ -7,7 +7,7 @@ import assert from 'node:assert/strict';
 import { after, describe, it } from 'node:test';
 import { Redis } from 'ioredis';
 import { TestCluster } from '../support/cluster.ts';
-import { checkChangeIsTold, checkCounter, checkOneWins, type MatchedKey } from '../support/if-match.ts';
+import { checkChangeIsDetected, checkCounter, checkOneWins, type MatchedKey } from '../support/if-match.ts';
 import { delay, until } from '../support/wait.ts';
 
 type Json = Record<string, unknown>;
@@ -18,7 +18,10 @@ const JSON_TYPE = { 'content-type': 'application/json' };
 const shortLifeMs = 3000;
 
 describe('the data API of three nodes', async () => {
-  const cluster = await TestCluster.start({ isPatient: true, flags: ['--limits-pair-bytes-max', '256KiB'] });
+  const cluster = await TestCluster.start({
+    hasLongTimeouts: true,
+    flags: ['--limits-pair-bytes-max', '256KiB'],
+  });
   const redis = new Redis({ port: cluster.respPort(1), lazyConnect: false, maxRetriesPerRequest: 2 });
   redis.on('error', () => {});
   after(async () => {
@@ -155,7 +158,7 @@ describe('the data API of three nodes', async () => {
 
   it('If-Match: refused when somebody wrote in between, by any server', async () => {
     for (const query of ['', 'consistency=PC/EC', 'r=1&w=3', 'r=3&w=1']) {
-      await checkChangeIsTold(keyThroughAllNodes(`change:${query}`.replaceAll('&', ','), query));
+      await checkChangeIsDetected(keyThroughAllNodes(`change:${query}`.replaceAll('&', ','), query));
     }
     await put(0, 'doc', '1', JSON_TYPE);
     const tag = async (): Promise<string> => (await ask(1, '/keys/doc')).headers.get('etag')!;

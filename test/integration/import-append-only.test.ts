@@ -114,7 +114,7 @@ describe('dure import of append-only files', { skip: skipWithout('redis-server')
   }
 
   before(async () => {
-    cluster = await TestCluster.start({ nodes: 1, isPatient: true });
+    cluster = await TestCluster.start({ nodes: 1, hasLongTimeouts: true });
     dure = cluster.respPort(0);
   });
 

@@ -35,7 +35,7 @@ describe('a load beyond maxmemory', { skip: skipWithout('redis-server') }, () =>
   }
 
   before(async () => {
-    cluster = await TestCluster.start({ nodes: 1, isPatient: true });
+    cluster = await TestCluster.start({ nodes: 1, hasLongTimeouts: true });
     redis = await startRedis(['--dir', directory]);
     url = `redis://127.0.0.1:${redis.port}`;
     // 2 MB that take 30 kB in the file. They expire, so their count alone proves nothing.
@@ -77,7 +77,7 @@ describe('a load beyond maxmemory', { skip: skipWithout('redis-server') }, () =>
   it('does not tell a follower to switch the clients', async () => {
     await emptyWithLimit('1mb', 'allkeys-lru');
     const run = start(url, '--follow');
-    await run.says(/Dure has caught up/);
+    await run.waitForOutput(/Dure has caught up/);
     run.signal('SIGINT');
     const text = await output(run, 1);
     assert.match(text, /do not switch the clients.\nThe cluster evicted/);

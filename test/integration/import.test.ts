@@ -10,12 +10,12 @@ import { byteString } from '../../src/base/bytes.ts';
 import { Prng } from '../../src/base/prng.ts';
 import { slotOf } from '../../src/ring/slots.ts';
 import { COLLECTION_BYTES_MAX } from '../../src/rows/collection.ts';
-import { Authority, writeSigned } from '../support/certificates.ts';
+import { TestAuthority, writeCertificate } from '../support/certificates.ts';
 import { TestCluster } from '../support/cluster.ts';
 import { ask, contentsOf, LIBRARY, randomKeys, send, writeKeys } from '../support/import-data.ts';
 import { ImportRun } from '../support/import-run.ts';
 import { freePortBase } from '../support/ports.ts';
-import type { Finished, Started } from '../support/process.ts';
+import type { ProcessResult, TestProcess } from '../support/process.ts';
 import { RedisServer } from '../support/redis-server.ts';
 import { seed } from '../support/seed.ts';
 import { skipWithout } from '../support/tools.ts';
@@ -44,7 +44,7 @@ describe('dure import', { skip: skipWithout('redis-server') }, () => {
     return new ImportRun(['--data-dir', cluster.directory, ...words], environment);
   }
 
-  async function ended(started: ImportRun | Started, code: number): Promise<Finished> {
+  async function ended(started: ImportRun | TestProcess, code: number): Promise<ProcessResult> {
     const result = await started.finished();
     assert.equal(result.code, code, result.stdout + result.stderr);
     return result;
@@ -62,7 +62,10 @@ describe('dure import', { skip: skipWithout('redis-server') }, () => {
   }
 
   before(async () => {
-    cluster = await TestCluster.start({ isPatient: true, flags: ['--limits-pair-bytes-max', '100000'] });
+    cluster = await TestCluster.start({
+      hasLongTimeouts: true,
+      flags: ['--limits-pair-bytes-max', '100000'],
+    });
     dure = cluster.respPort(0);
     redis = await RedisServer.start([...noDelay, '--dir', directory]);
     for (const [database, keys] of databases) await writeKeys(redis.port, database, keys);
@@ -105,7 +108,7 @@ describe('dure import', { skip: skipWithout('redis-server') }, () => {
     const server = await startRedis(['--repl-diskless-sync-delay', '1000']);
     const started = startDure(cluster, ['import', urlOf(server), '--follow']);
     t.after(() => started.end('SIGKILL'));
-    await started.says(/Importing/);
+    await started.waitForOutput(/Importing/);
     await until(() => !started.child.kill('SIGINT'), 'the import has ended');
     const { stdout, stderr } = await ended(started, 1);
     assert.match(stdout, /Cutting over/);
@@ -157,10 +160,10 @@ describe('dure import', { skip: skipWithout('redis-server') }, () => {
   });
 
   it('imports one database over TLS with a client certificate, and verifies the server', async () => {
-    const authority = await Authority.make();
-    const { cert, key } = writeSigned(directory, await authority.sign());
+    const authority = await TestAuthority.make();
+    const { cert, key } = writeCertificate(directory, await authority.sign());
     const ca = join(directory, 'ca.crt');
-    writeFileSync(ca, authority.own.cert);
+    writeFileSync(ca, authority.certificate.cert);
     const port = await freePortBase(1);
     const server = await startRedis([
       '--tls-port',
@@ -239,7 +242,7 @@ describe('dure import', { skip: skipWithout('redis-server') }, () => {
       ['grows', 'shrinks', 'goes'].map((key) => ['SET', key, 'x'.repeat(100_001)]),
     );
     const started = start([urlOf(server), '--follow']);
-    await started.says(/Dure has caught up/);
+    await started.waitForOutput(/Dure has caught up/);
     await send(server.port, [
       ['APPEND', 'grows', 'y'],
       ['SET', 'shrinks', 'y'],
@@ -257,7 +260,7 @@ describe('dure import', { skip: skipWithout('redis-server') }, () => {
   it('fails if the source is written to during the import', async () => {
     const server = await startRedis(['--repl-diskless-sync-delay', '1000']);
     const started = start([urlOf(server), '--compare', 'none']);
-    await started.says(/Importing/);
+    await started.waitForOutput(/Importing/);
     await send(server.port, [
       ['SET', 'late', 1],
       ['CONFIG', 'SET', 'repl-diskless-sync-delay', 0],
@@ -284,7 +287,7 @@ describe('dure import', { skip: skipWithout('redis-server') }, () => {
     ];
     await send(server.port, [...data(''), ...data('same-'), ['MSET', 'expiry', 1, 'missing', 1, 'type', 1]]);
     const started = start([urlOf(server), '--follow', '--compare', 'full']);
-    await started.says(/Dure has caught up/);
+    await started.waitForOutput(/Dure has caught up/);
     await send(dure, [
       ['SET', 'string', 'b'],
       ['LMOVE', 'list', 'list', 'LEFT', 'RIGHT'],
@@ -322,7 +325,7 @@ describe('dure import', { skip: skipWithout('redis-server') }, () => {
     const refused = await ended(start([urlOf(server), '--follow']), 1);
     assert.match(refused.stderr, /already has keys in database 0, 5.*nothing was written/);
     const started = start([urlOf(server), '--follow', '--replace']);
-    await started.says(/Pass 2 took .*: 3 keys read, 0 written or deleted/);
+    await started.waitForOutput(/Pass 2 took .*: 3 keys read, 0 written or deleted/);
     await send(server.port, [
       ['INCR', 'changes'],
       ['DEL', 'goes'],
@@ -382,7 +385,7 @@ describe('dure import', { skip: skipWithout('redis-server') }, () => {
     await send(second, [['SET', 'c', 1]]);
     const following = startDure(cluster, ['import', urlOf(nodes[3]!), '--follow', '--replace']);
     t.after(() => following.end('SIGKILL'));
-    await following.says(/Dure has caught up/);
+    await following.waitForOutput(/Dure has caught up/);
     assert.equal(await ask(dure, ['EXISTS', 'c']), '1');
     following.child.kill('SIGSTOP');
     await send(second, [

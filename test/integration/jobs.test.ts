@@ -9,7 +9,7 @@ import { fileURLToPath } from 'node:url';
 import { type Client, connect, type DureError } from '../../client/index.ts';
 import { JobQueue } from '../../examples/jobs.ts';
 import { TestCluster } from '../support/cluster.ts';
-import { Started } from '../support/process.ts';
+import { TestProcess } from '../support/process.ts';
 import { until } from '../support/wait.ts';
 
 const program = fileURLToPath(new URL('../support/job-worker.ts', import.meta.url));
@@ -53,7 +53,7 @@ describe('collections of the client on three processes', () => {
 
   it('no job is lost, and none is done by two at once, while a worker and a node are killed', async () => {
     const workers = ['ann', 'bob', 'cid'].map(
-      (name) => new Started([process.execPath, program, name, ...nodes]),
+      (name) => new TestProcess([process.execPath, program, name, ...nodes]),
     );
     const told = (): Told[] =>
       workers.flatMap(({ stdout }) =>

@@ -98,7 +98,7 @@ describe('kill -9', () => {
       cluster.dev.child.kill('SIGKILL');
       await cluster.dev.finished();
       await load.stop();
-      await cluster.startAgain();
+      await cluster.restartAll();
       const again = clientOf(cluster, 1);
       ends.push(() => again.disconnect());
       await again.connect();

@@ -44,7 +44,7 @@ describe('an unanswered deletion', () => {
   }
 
   before(async () => {
-    cluster = await TestCluster.start({ nodes: 1, isPatient: true });
+    cluster = await TestCluster.start({ nodes: 1, hasLongTimeouts: true });
     dure = cluster.respPort(0);
   });
 

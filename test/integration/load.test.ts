@@ -38,7 +38,7 @@ describe('loading keys', { skip: skipWithout('redis-server') }, () => {
   let source: RespConnection;
 
   before(async () => {
-    [nodes, redis] = await Promise.all([TestCluster.start({ isPatient: true }), startRedis()]);
+    [nodes, redis] = await Promise.all([TestCluster.start({ hasLongTimeouts: true }), startRedis()]);
     [cluster, source] = await Promise.all([openTestCluster(nodes), connectTo(redis.port)]);
     await ask(source, 'EVAL', fillScript, 0, 20_000);
   });

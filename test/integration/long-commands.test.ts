@@ -117,7 +117,7 @@ describe('commands on large collections', () => {
 
   before(async () => {
     [cluster, redis, idle] = await Promise.all([
-      TestCluster.start({ isPatient: given === undefined }),
+      TestCluster.start({ hasLongTimeouts: given === undefined }),
       RedisServer.start(),
       RedisServer.start(),
     ]);

@@ -11,16 +11,16 @@ import { httpCall, readBodyText } from '../../src/main/common/http-call.ts';
 import { createCa, peerFilePathsOf } from '../../src/main/pki/peer-files.ts';
 import { lockOwner } from '../../src/main/process/directory-lock.ts';
 import type { RespValue } from '../../src/resp/value.ts';
-import { PATIENCE } from '../support/cluster.ts';
+import { LONG_TIMEOUT_FLAGS } from '../support/cluster.ts';
 import { ExactLoad } from '../support/exact-load.ts';
 import { freePortBase } from '../support/ports.ts';
-import { DURE, run, Started } from '../support/process.ts';
+import { DURE, run, TestProcess } from '../support/process.ts';
 import { RedisClient } from '../support/redis-client.ts';
 import { until } from '../support/wait.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'dure-test-'));
 const authority = peerFilePathsOf({ dataDir: directory, peers: undefined });
-const running: Map<number, Started> = new Map();
+const running: Map<number, TestProcess> = new Map();
 const load = new ExactLoad(['a', 'b', 'c', 'd'].map((prefix) => ({ database: 0, prefix })));
 const keys = Array.from({ length: 300 }, (_, at) => `key${at}`);
 const waitMs = 180_000;
@@ -32,13 +32,13 @@ const dataOf = (machine: number, process = 1): string =>
   join(directory, `n${machine}`, process === 1 ? '' : `process-${process}`);
 
 /** Peers use TLS, with a certificate for each machine. */
-function start(machine: number, processes: number): Started {
+function start(machine: number, processes: number): TestProcess {
   const members = [1, 2, 3].map((each) => {
     const respPort = portOf(each);
     return { id: `n${each}`, respPort, peerPort: respPort + 1000, httpPort: respPort + 2000 };
   });
-  const started = new Started([
-    ...[...DURE, 'start', '--node-id', `n${machine}`, '--data-dir', dataOf(machine), ...PATIENCE],
+  const started = new TestProcess([
+    ...[...DURE, 'start', '--node-id', `n${machine}`, '--data-dir', dataOf(machine), ...LONG_TIMEOUT_FLAGS],
     ...['--members', JSON.stringify(members), '--partitions', '32', '--processes', `${processes}`],
     ...['--peers-authority-file', authority.authorityFile],
     ...['--peers-authority-key-file', authority.authorityKeyFile],
@@ -86,7 +86,7 @@ const memberAt = async (port: number): Promise<string> =>
 before(async () => {
   base = await freePortBase(23);
   await createCa(authority, 'dure');
-  await Promise.all([start(1, 2), start(2, 2), start(3, 1)].map((each) => each.says(/node-ready/)));
+  await Promise.all([start(1, 2), start(2, 2), start(3, 1)].map((each) => each.waitForOutput(/node-ready/)));
   await steady('n1 n1~2 n2 n2~2 n3');
   await ask(portOf(1), 'MSET', ...keys.flatMap((key) => [key, key]));
 });
@@ -101,7 +101,7 @@ test('raising the number of processes is an online change', async () => {
   load.attach(portOf(1));
   load.attach(portOf(2));
   assert.equal((await running.get(3)!.end()).code, 0);
-  await start(3, 2).says(/machine-ready/);
+  await start(3, 2).waitForOutput(/machine-ready/);
   await steady('n1 n1~2 n2 n2~2 n3 n3~2');
   await load.progress();
   assert.deepEqual(await texts(portOf(3) + 20, 'MGET', ...keys), keys);
@@ -129,7 +129,7 @@ test('the processes share the Redis port, the limits and the HTTP port of their 
 
 test('a crashed process returns, and its machine is not ready until then', async () => {
   process.kill(lockOwner(dataOf(3, 2))!, 'SIGKILL');
-  await running.get(3)!.says(/n3~2 was killed by SIGKILL/);
+  await running.get(3)!.waitForOutput(/n3~2 was killed by SIGKILL/);
   const { status, text } = await get(3, '/health/ready');
   assert.equal(status, 503);
   assert.match(text, /n3~2: /);
@@ -151,7 +151,7 @@ test('killing a machine loses nothing, and gives the clients of the others no er
 });
 
 test('lowering the number is an online change too, and deletes the data that was handed over', async () => {
-  await start(3, 1).says(/process-ended/);
+  await start(3, 1).waitForOutput(/process-ended/);
   await steady('n1 n1~2 n2 n2~2 n3');
   assert.ok(!existsSync(dataOf(3, 2)));
   await load.progress();

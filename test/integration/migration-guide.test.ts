@@ -9,7 +9,7 @@ import { Prng } from '../../src/base/prng.ts';
 import { TestCluster } from '../support/cluster.ts';
 import { textOf } from '../support/guide.ts';
 import { ask, LIBRARY, randomKeys, send, writeKeys } from '../support/import-data.ts';
-import { DURE, Started } from '../support/process.ts';
+import { DURE, TestProcess } from '../support/process.ts';
 import { RedisServer } from '../support/redis-server.ts';
 import { seed } from '../support/seed.ts';
 import { skipWithout } from '../support/tools.ts';
@@ -27,19 +27,21 @@ it('the migration guide leads from Redis to Dure and back', { skip }, async (t) 
   const flags = ['--dir', directory, '--enable-debug-command', 'local'];
   const redis = await RedisServer.start([...flags, '--repl-diskless-sync-delay', '0']);
   t.after(() => redis.end());
-  const cluster = await TestCluster.start({ isPatient: true });
+  const cluster = await TestCluster.start({ hasLongTimeouts: true });
   t.after(() => cluster.close());
   symlinkSync(cluster.directory, join(directory, '.dure'));
 
-  const start = (line: string): Started => {
+  const start = (line: string): TestProcess => {
     const [program, ...words] = line
       .replace(/\b(6379|6371)\b/, (port) => String(port === '6379' ? redis.port : cluster.respPort(0)))
       .split(' ');
-    const started = new Started([...(program === 'dure' ? DURE : [program!]), ...words], { cwd: directory });
+    const started = new TestProcess([...(program === 'dure' ? DURE : [program!]), ...words], {
+      cwd: directory,
+    });
     t.after(() => started.end('SIGKILL'));
     return started;
   };
-  const succeeds = async (started: Started): Promise<string> => {
+  const succeeds = async (started: TestProcess): Promise<string> => {
     const { code, stdout, stderr } = await started.finished();
     assert.equal(code, 0, stdout + stderr);
     return stdout;
@@ -60,7 +62,7 @@ it('the migration guide leads from Redis to Dure and back', { skip }, async (t) 
     (quote) => new RegExp(quote.exec(guide)![1]!),
   );
   const following = start(follow!);
-  await following.says(caughtUp!);
+  await following.waitForOutput(caughtUp!);
   await send(
     redis.port,
     Array.from({ length: 100 }, () => ['INCR', 'visits']),

@@ -8,7 +8,7 @@ import { it } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import type { NemesisResult } from '../nemesis/run.ts';
 import { IS_LEVEL_ALL } from '../support/level.ts';
-import { Started } from '../support/process.ts';
+import { TestProcess } from '../support/process.ts';
 
 const main = fileURLToPath(new URL('../nemesis/main.ts', import.meta.url));
 const minutes = IS_LEVEL_ALL ? 1.75 : 0.75;
@@ -21,21 +21,21 @@ it(`a chaos test of ${minutes * 60} s violates no guarantee`, async (test) => {
   const html = join(directory, 'nemesis.html');
   const json = join(directory, 'nemesis.json');
   const options = ['--minutes', String(minutes), '--seed', '20', '--html', html, '--json', json];
-  const nemesis = new Started([process.execPath, main, ...options]);
+  const nemesis = new TestProcess([process.execPath, main, ...options]);
   // Should this test be ended, SIGTERM lets the nemesis end its nodes.
   test.signal.addEventListener('abort', () => nemesis.child.kill('SIGTERM'));
   const { code, stdout, stderr } = await nemesis.finished(300_000);
   assert.equal(code, 0, `${stdout}\n${stderr}`);
-  const { figures, judgement, updates, sets, skipped } = JSON.parse(
+  const { statistics, registers, updates, sets, skipped } = JSON.parse(
     readFileSync(json, 'utf8'),
   ) as NemesisResult;
   for (const line of stdout.split('\n')) if (line.trim() !== '') test.diagnostic(line);
   for (const line of skipped) test.diagnostic(line);
-  assert.ok(figures.requests > 20_000 * share, `${figures.requests} requests`);
-  assert.ok(figures.acknowledged > figures.requests / 2, `${figures.acknowledged} acknowledged`);
-  assert.ok(figures.faults.length >= Math.floor(8 * share), `${figures.faults.length} faults`);
-  assert.equal(judgement.strictKeys, 20);
-  assert.ok(judgement.strictOperations > 5000 * share, `${judgement.strictOperations} strict operations`);
+  assert.ok(statistics.requests > 20_000 * share, `${statistics.requests} requests`);
+  assert.ok(statistics.acknowledged > statistics.requests / 2, `${statistics.acknowledged} acknowledged`);
+  assert.ok(statistics.faults.length >= Math.floor(8 * share), `${statistics.faults.length} faults`);
+  assert.equal(registers.strictKeys, 20);
+  assert.ok(registers.strictOperations > 5000 * share, `${registers.strictOperations} strict operations`);
   assert.ok(updates.strict.increments > 200 * share, `${updates.strict.increments} strict increments`);
   assert.ok(updates.strict.holds > 40 * share, `${updates.strict.holds} strict locks`);
   assert.ok(

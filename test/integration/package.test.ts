@@ -21,7 +21,7 @@ import { fileURLToPath } from 'node:url';
 import { Redis } from 'ioredis';
 import { npmFolder } from '../support/npm.ts';
 import { freePortBase } from '../support/ports.ts';
-import { run, Started } from '../support/process.ts';
+import { run, TestProcess } from '../support/process.ts';
 
 const root = fileURLToPath(new URL('../..', import.meta.url));
 const own = join(root, 'node_modules');
@@ -217,9 +217,9 @@ describe('the package', {
     assert.match(version.stdout, /^\d+\.\d+\.\d+/);
     const port = await freePortBase(2);
     const words = ['dev', '--nodes', '2', '--port', String(port), '--data-dir', join(directory, 'data')];
-    const dev = new Started([...command, ...words, '--storage-engine', 'memory'], { cwd: directory });
+    const dev = new TestProcess([...command, ...words, '--storage-engine', 'memory'], { cwd: directory });
     try {
-      await dev.says(/Stop: {2}Ctrl-C/);
+      await dev.waitForOutput(/Stop: {2}Ctrl-C/);
       assert.doesNotMatch(dev.stdout, /not running/);
     } finally {
       assert.equal((await dev.end('SIGTERM')).code, 0);
@@ -229,12 +229,12 @@ describe('the package', {
   test('its bundled node runs scripts, serves the page, and flushes memtables in a thread', async () => {
     const port = await freePortBase(1);
     const words = ['start', '--ports-resp', String(port), '--data-dir', join(directory, 'disk')];
-    const node = new Started([process.execPath, join(installed, manifest.bin.dure!), ...words], {
+    const node = new TestProcess([process.execPath, join(installed, manifest.bin.dure!), ...words], {
       cwd: directory,
     });
     const redis = new Redis({ port, lazyConnect: true });
     try {
-      await node.says(/node-ready/);
+      await node.waitForOutput(/node-ready/);
       assert.equal(await redis.eval("return redis.call('INCRBY', KEYS[1], 7)", 1, 'counter'), 7);
       const long =
         "local t = os.clock() while os.clock() - t < 0.2 do end return redis.call('INCR', KEYS[1])";

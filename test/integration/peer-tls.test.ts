@@ -10,12 +10,12 @@ import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
 import { Redis } from 'ioredis';
 import { freePortBase } from '../support/ports.ts';
-import { DURE, run, Started } from '../support/process.ts';
+import { DURE, run, TestProcess } from '../support/process.ts';
 import { until } from '../support/wait.ts';
 
 describe('a cluster that makes its own certificates', () => {
   const folder = mkdtempSync(join(tmpdir(), 'dure-peer-tls-'));
-  const nodes = new Map<string, Started>();
+  const nodes = new Map<string, TestProcess>();
   let base = 0;
   after(async () => {
     await Promise.all([...nodes.values()].map((node) => node.end('SIGKILL')));
@@ -25,9 +25,9 @@ describe('a cluster that makes its own certificates', () => {
   const portOf = (id: string): number => base + Number(id.slice(1)) - 1;
   const http = (id: string): string => `127.0.0.1:${portOf(id) + 2000}`;
 
-  function start(id: string, ...flags: string[]): Started {
+  function start(id: string, ...flags: string[]): TestProcess {
     const own = ['--node-id', id, '--data-dir', join(folder, id), '--ports-resp', String(portOf(id))];
-    const node = new Started([...DURE, 'start', ...own, '--log-format', 'json', ...flags]);
+    const node = new TestProcess([...DURE, 'start', ...own, '--log-format', 'json', ...flags]);
     nodes.set(id, node);
     return node;
   }
@@ -38,7 +38,7 @@ describe('a cluster that makes its own certificates', () => {
     return stdout.trim();
   }
 
-  const ready = (id: string): Promise<unknown> => nodes.get(id)!.says(/node-ready/, 60_000);
+  const ready = (id: string): Promise<unknown> => nodes.get(id)!.waitForOutput(/node-ready/, 60_000);
 
   it('is founded by one node, and takes in another by a token alone', async () => {
     base = await freePortBase(4);

@@ -10,9 +10,9 @@ import { Redis } from 'ioredis';
 import { createClient } from 'redis';
 import { connect as connectDure } from '../../client/index.ts';
 import type { PoliciesStatus } from '../../src/node/api/status.ts';
-import { untilLinked } from '../support/away.ts';
-import { SHORT_PATIENCE, TestCluster } from '../support/cluster.ts';
+import { FREEZE_TIMEOUT_FLAGS, TestCluster } from '../support/cluster.ts';
 import { DURE } from '../support/process.ts';
+import { untilConnected } from '../support/reachability.ts';
 import { until } from '../support/wait.ts';
 
 type Pairs = Readonly<Record<string, unknown>>;
@@ -28,7 +28,7 @@ describe('policies at run time', () => {
   const clients: Redis[] = [];
 
   before(async () => {
-    cluster = await TestCluster.start({ flags: SHORT_PATIENCE });
+    cluster = await TestCluster.start({ flags: FREEZE_TIMEOUT_FLAGS });
     for (const index of [0, 1, 2]) await connect(index);
   });
   after(async () => {
@@ -325,7 +325,7 @@ describe('policies at run time', () => {
     await Promise.all(keys.map((key) => at(0).set(key, 'early')));
     await Promise.all([1, 2].map((index) => cluster.restart(index)));
     for (const index of [1, 2]) await connect(index);
-    await untilLinked([0, 1, 2].map((index) => cluster.node(index).httpPort));
+    await untilConnected([0, 1, 2].map((index) => cluster.node(index).httpPort));
     assert.deepEqual((await set(1, 'gap:', 'PC/EC')).missed, []);
     const repair = dure('repair');
     assert.equal(repair.code, 0, repair.complaints);

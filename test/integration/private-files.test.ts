@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { createNode } from '../../embed/index.ts';
 import { freePortBase } from '../support/ports.ts';
-import { DURE, Started } from '../support/process.ts';
+import { DURE, TestProcess } from '../support/process.ts';
 import { until } from '../support/wait.ts';
 
 function entriesOf(directory: string): string[] {
@@ -67,9 +67,9 @@ describe('file permissions', { skip: process.platform === 'win32' }, () => {
     const dataDir = join(root, 'dev');
     const flags = ['--nodes', '1', '--insecure', 'false', '--port', String(await freePortBase(1))];
     for (const round of ['new', 'existing']) {
-      const dev = new Started([...DURE, 'dev', '--data-dir', dataDir, ...flags]);
+      const dev = new TestProcess([...DURE, 'dev', '--data-dir', dataDir, ...flags]);
       try {
-        await dev.says(/redis-cli/);
+        await dev.waitForOutput(/redis-cli/);
         assert.deepEqual(exposedIn(dataDir), [], round);
       } finally {
         await dev.end();

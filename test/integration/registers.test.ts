@@ -9,12 +9,12 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
+import { checkHistory } from '../nemesis/checker.ts';
 import { SocketClient } from '../nemesis/clients.ts';
 import { NemesisCluster, type NemesisNode } from '../nemesis/cluster.ts';
+import { Experiment } from '../nemesis/experiment.ts';
 import type { Op } from '../nemesis/history.ts';
 import { closeHttp } from '../nemesis/http.ts';
-import { judge } from '../nemesis/judge.ts';
-import { Lab } from '../nemesis/lab.ts';
 import { RegisterLoad } from '../support/register-load.ts';
 import { delay, until } from '../support/wait.ts';
 
@@ -101,12 +101,12 @@ describe('registers on real processes', () => {
       const ops = load.history.filter(({ key }) => key.startsWith(prefix));
       const good = ops.filter(({ outcome }) => outcome === 'ok').length;
       test.diagnostic(`${policy}: ${ops.length} requests, ${good} ok`);
-      assert.deepEqual(judge(ops, []).broken, [], policy);
+      assert.deepEqual(checkHistory(ops, []).violations, [], policy);
       // Those that need all three replicas are answered between the faults only.
       const goodMin = policy === 'PC/EC' ? 200 : 40;
       assert.ok(good > goodMin, `${policy}: only ${good} of ${ops.length} requests were answered`);
     }
-    const control = judge(
+    const control = checkHistory(
       load.history.filter((op) => isOf(op, loose)),
       [],
     );
@@ -119,22 +119,28 @@ describe('registers on real processes', () => {
 
   it('sloppy with the same numbers: a stale read, made on purpose', async (test) => {
     const policies = { 'sloppy:': 'R=2 W=2 SLOPPY', 'strict:': 'R=2 W=2 STRICT' };
-    await Lab.run({ nodes: 5, policies, print: () => {} }, async (lab) => {
-      const clients = lab.cluster.nodes.map(({ index, respPort }) => new SocketClient(index, respPort));
+    await Experiment.run({ nodes: 5, policies, print: () => {} }, async (experiment) => {
+      const clients = experiment.cluster.nodes.map(
+        ({ index, respPort }) => new SocketClient(index, respPort),
+      );
       test.after(() => {
         for (const client of clients) client.close();
       });
       await until(() => clients.every((client) => client.isUp()), 'every client is connected');
       const sloppy = 'sloppy:{account}';
       const other = 'strict:{account}';
-      const owners = await lab.replicasOf(sloppy);
-      assert.deepEqual(await lab.replicasOf(other), owners, 'the tag puts both keys on the same nodes');
+      const owners = await experiment.replicasOf(sloppy);
+      assert.deepEqual(
+        await experiment.replicasOf(other),
+        owners,
+        'the tag puts both keys on the same nodes',
+      );
       const others = [1, 2, 3, 4, 5].filter((node) => !owners.includes(node));
       const [owner, standIn] = [clients[owners[0]! - 1]!, clients[others[0]! - 1]!];
       const load = new RegisterLoad(1, clients, [sloppy, other]);
       for (const key of [sloppy, other]) assert.equal((await load.request(owner, key, true)).outcome, 'ok');
 
-      await lab.cut(owners, others);
+      await experiment.partition(owners, others);
       const write = await load.request(standIn, sloppy, true);
       const read = await load.request(owner, sloppy, false);
       assert.equal(write.outcome, 'ok', 'two stand-ins acknowledge: W=2');
@@ -151,15 +157,15 @@ describe('registers on real processes', () => {
       );
       await load.request(owner, other, false);
 
-      await lab.heal();
+      await experiment.heal();
       const healed = await load.request(owner, sloppy, false);
       assert.equal(healed.seen, write.value, 'the hint was handed over: nothing acknowledged is lost');
       const byKey = (key: string): Op[] => load.history.filter((op) => op.key === key);
       assert.deepEqual(
-        judge(byKey(sloppy), []).broken.map(({ promise }) => promise),
+        checkHistory(byKey(sloppy), []).violations.map(({ guarantee }) => guarantee),
         ['a strict read went backwards', 'a strict key is not linearizable'],
       );
-      assert.deepEqual(judge(byKey(other), []).broken, []);
+      assert.deepEqual(checkHistory(byKey(other), []).violations, []);
     });
   });
 });

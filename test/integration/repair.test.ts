@@ -13,9 +13,9 @@ import type { RepairSum } from '../../src/main/cli/repair.ts';
 import { LOG_SILENT } from '../../src/ports/log.ts';
 import type { Storage, StorageEntry } from '../../src/ports/storage.ts';
 import { slotStart } from '../../src/rows/key.ts';
-import { untilLinked } from '../support/away.ts';
 import { TestCluster } from '../support/cluster.ts';
-import { DURE, type Finished, run } from '../support/process.ts';
+import { DURE, type ProcessResult, run } from '../support/process.ts';
+import { untilConnected } from '../support/reachability.ts';
 
 const rowsWritten = 600;
 
@@ -23,19 +23,19 @@ describe('dure repair', () => {
   let cluster: TestCluster;
 
   before(async () => {
-    cluster = await TestCluster.start({ nodes: 3, isPatient: true });
+    cluster = await TestCluster.start({ nodes: 3, hasLongTimeouts: true });
     const client = new Redis(cluster.respPort(0), '127.0.0.1');
     await Promise.all(Array.from({ length: rowsWritten }, (_, i) => client.set(`key-${i}`, `value ${i}`)));
     await client.quit();
   });
   after(() => cluster.close());
 
-  function repair(...words: readonly string[]): Promise<Finished> {
+  function repair(...words: readonly string[]): Promise<ProcessResult> {
     const argv = [...DURE, 'repair', '--data-dir', cluster.directory, ...words];
     return run(argv, { env: { NO_COLOR: '1' }, timeoutMs: 60_000 });
   }
 
-  const linked = (): Promise<void> => untilLinked(cluster.file().nodes.map(({ httpPort }) => httpPort));
+  const linked = (): Promise<void> => untilConnected(cluster.file().nodes.map(({ httpPort }) => httpPort));
 
   /** The disk of a node that is stopped. */
   async function disk<T>(index: number, look: (storage: Storage) => Promise<T>): Promise<T> {

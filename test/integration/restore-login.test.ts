@@ -6,10 +6,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import type { RespConnection } from '../../src/transfer/resp-connection.ts';
-import { Authority, writeSigned } from '../support/certificates.ts';
+import { TestAuthority, writeCertificate } from '../support/certificates.ts';
 import { textOf } from '../support/guide.ts';
 import { freePortBase } from '../support/ports.ts';
-import { DURE, type Finished, run, Started } from '../support/process.ts';
+import { DURE, type ProcessResult, run, TestProcess } from '../support/process.ts';
 import { ask, askAll, connectTo } from '../support/transfer.ts';
 
 const password = 'open-sesame';
@@ -28,12 +28,12 @@ describe('backup and restore of a cluster with a password and TLS', () => {
   const folder = mkdtempSync(join(tmpdir(), 'dure-restore-login-'));
   const authorityFile = join(folder, 'ca.crt');
   const metadataRules = ['policies', 'functions', 'users'].map(documentedRules);
-  let node: Started;
+  let node: TestProcess;
   let client: RespConnection;
   let address: string;
   let tlsFlags: string[];
 
-  async function dure(user: string, given: string, args: string[], flags = tlsFlags): Promise<Finished> {
+  async function dure(user: string, given: string, args: string[], flags = tlsFlags): Promise<ProcessResult> {
     const login = [...(user === '' ? [] : ['--user', user]), '--node', address, ...flags];
     const finished = await run([...DURE, ...args, ...login], { env: { DURE_PASSWORD: given }, cwd: folder });
     assert.ok(
@@ -43,7 +43,7 @@ describe('backup and restore of a cluster with a password and TLS', () => {
     return finished;
   }
 
-  async function succeeds(user: string, ...args: string[]): Promise<Finished> {
+  async function succeeds(user: string, ...args: string[]): Promise<ProcessResult> {
     const finished = await dure(user, `${user}-password`, args);
     assert.equal(finished.code, 0, finished.stdout + finished.stderr);
     return finished;
@@ -54,15 +54,15 @@ describe('backup and restore of a cluster with a password and TLS', () => {
   }
 
   before(async () => {
-    const authority = await Authority.make();
-    writeFileSync(authorityFile, authority.own.cert);
+    const authority = await TestAuthority.make();
+    writeFileSync(authorityFile, authority.certificate.cert);
     mkdirSync(join(folder, 'client'));
-    const own = writeSigned(folder, await authority.sign());
-    const { cert, key } = writeSigned(join(folder, 'client'), await authority.sign());
+    const own = writeCertificate(folder, await authority.sign());
+    const { cert, key } = writeCertificate(join(folder, 'client'), await authority.sign());
     tlsFlags = ['--tls-authority-file', authorityFile, '--tls-certificate-file', cert, '--tls-key-file', key];
     const port = await freePortBase(1);
     address = `127.0.0.1:${port + 2000}`;
-    node = new Started(
+    node = new TestProcess(
       [
         ...[
           ...DURE,
@@ -79,7 +79,7 @@ describe('backup and restore of a cluster with a password and TLS', () => {
       ],
       { env: { DURE_PASSWORD: password } },
     );
-    await node.says(/node-ready/);
+    await node.waitForOutput(/node-ready/);
     client = await connectTo(port, password);
     await askAll(client, [
       ['SET', 'a', 1],
@@ -119,7 +119,7 @@ describe('backup and restore of a cluster with a password and TLS', () => {
 
   it('says what is missing from a login or a backup', async () => {
     const restore = ['restore', 'keys', '--replace'];
-    const cases: [Promise<Finished>, RegExp][] = [
+    const cases: [Promise<ProcessResult>, RegExp][] = [
       [dure('', '', restore), /requires a password/],
       [dure('loader', 'a-wrong-password', restore), /rejected the login of user "loader"/],
       [dure('saver', 'saver-password', restore), /ACL SETUSER saver \+dure\.load\nNothing was written/],

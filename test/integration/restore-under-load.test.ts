@@ -46,7 +46,7 @@ function transfer({ accounts, usesScript }: Bank, round: number): Argument[][] {
 
 test('a backup under load, with kill -9 of a node, restores the right totals', async (context) => {
   const location = mkdtempSync(join(tmpdir(), 'dure-restore-load-'));
-  const source = await TestCluster.start({ isPatient: true });
+  const source = await TestCluster.start({ hasLongTimeouts: true });
   let target: TestCluster | undefined;
   context.after(async () => {
     await Promise.all([source.close(), target?.close()]);
@@ -98,7 +98,7 @@ test('a backup under load, with kill -9 of a node, restores the right totals', a
     for (;;) {
       acknowledged = structuredClone(receipts);
       const backup = startDure(source, ['backup', location, '--rate', '512KiB']);
-      await backup.says(/\d+% /);
+      await backup.waitForOutput(/\d+% /);
       if (backup.ended) continue;
       await source.kill(2);
       const { code, stderr } = await backup.finished();
@@ -112,7 +112,7 @@ test('a backup under load, with kill -9 of a node, restores the right totals', a
   }
   await source.stop();
 
-  target = await TestCluster.start({ nodes: 2, isPatient: true });
+  target = await TestCluster.start({ nodes: 2, hasLongTimeouts: true });
   await runDureOk(target, ['restore', location, '--policies']);
   const reader = await connectTo(target.port);
   context.after(() => reader.close());

@@ -8,7 +8,7 @@ import { after, before, describe, it } from 'node:test';
 import type { RestoreSummary } from '../../src/main/cli/restore-view.ts';
 import type { Argument, RespConnection } from '../../src/transfer/resp-connection.ts';
 import { TestCluster } from '../support/cluster.ts';
-import type { Finished } from '../support/process.ts';
+import type { ProcessResult } from '../support/process.ts';
 import {
   ask,
   askAll,
@@ -52,7 +52,7 @@ describe('dure restore', () => {
     ]);
   }
 
-  async function restore(location: string, ...flags: string[]): Promise<RestoreSummary & Finished> {
+  async function restore(location: string, ...flags: string[]): Promise<RestoreSummary & ProcessResult> {
     const finished = await runDure(cluster, ['restore', location, '--json', ...flags]);
     assert.notEqual(finished.stdout, '', finished.stderr);
     const summary = JSON.parse(finished.stdout) as RestoreSummary;
@@ -61,7 +61,7 @@ describe('dure restore', () => {
   }
 
   before(async () => {
-    cluster = await TestCluster.start({ isPatient: true });
+    cluster = await TestCluster.start({ hasLongTimeouts: true });
     client = await connectTo(cluster.port);
     await askAll(client, [
       ...names.map((name): Argument[] => ['SET', name, `value of ${name}`]),
@@ -135,7 +135,7 @@ describe('dure restore', () => {
     await until(async () => (await runDure(cluster, ['repair'])).code === 0, 'a repair completes');
     assert.deepEqual(await readAll(), original);
     await cluster.stop();
-    await cluster.startAgain();
+    await cluster.restartAll();
     client = await connectTo(cluster.respPort(2));
     assert.deepEqual(await readAll(), original);
   });
@@ -214,7 +214,7 @@ describe('dure restore', () => {
     let id: string;
 
     /** Stops a restore while the list is half loaded. It starts again if the signal came too late. */
-    async function interrupt(signal: NodeJS.Signals): Promise<Finished> {
+    async function interrupt(signal: NodeJS.Signals): Promise<ProcessResult> {
       for (;;) {
         await askAll(client, [['FLUSHALL'], ['SET', 'user:1', 'earlier']]);
         const started = startDure(cluster, ['restore', location, '--skip-existing']);

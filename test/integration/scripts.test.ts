@@ -3,8 +3,8 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { ErrorReply } from '../../src/resp/value.ts';
-import { untilLinked } from '../support/away.ts';
 import { TestCluster } from '../support/cluster.ts';
+import { untilConnected } from '../support/reachability.ts';
 import { RedisClient, show } from '../support/redis-client.ts';
 import { delay, until } from '../support/wait.ts';
 
@@ -15,11 +15,11 @@ describe('scripts on three nodes', () => {
   let clients: RedisClient[] = [];
   const ask = async (at: number, ...args: string[]): Promise<string> => show(await clients[at]!.ask(args));
   /** A node tells and asks only those that it reaches. */
-  const linked = (): Promise<void> => untilLinked([0, 1, 2].map((index) => cluster.node(index).httpPort));
+  const linked = (): Promise<void> => untilConnected([0, 1, 2].map((index) => cluster.node(index).httpPort));
 
   before(async () => {
     // Where much else runs, the processor time of a script takes its time.
-    cluster = await TestCluster.start({ isPatient: true, flags: ['--limits-script-time-ms', '1s'] });
+    cluster = await TestCluster.start({ hasLongTimeouts: true, flags: ['--limits-script-time-ms', '1s'] });
     clients = [0, 1, 2].map((index) => new RedisClient(cluster.respPort(index)));
   });
 

@@ -7,7 +7,7 @@ import assert from 'node:assert/strict';
 import { after, before, describe, it, type TestContext } from 'node:test';
 import { Redis } from 'ioredis';
 import { createSentinel } from 'redis';
-import { SHORT_PATIENCE, TestCluster } from '../support/cluster.ts';
+import { FREEZE_TIMEOUT_FLAGS, TestCluster } from '../support/cluster.ts';
 import { DURE, run } from '../support/process.ts';
 import { until } from '../support/wait.ts';
 
@@ -23,7 +23,7 @@ describe('clients in Sentinel mode', () => {
   let cluster: TestCluster;
   let sentinels: { host: string; port: number }[];
   before(async () => {
-    cluster = await TestCluster.start({ nodes: 4, flags: [...SHORT_PATIENCE, '--partitions', '128'] });
+    cluster = await TestCluster.start({ nodes: 4, flags: [...FREEZE_TIMEOUT_FLAGS, '--partitions', '128'] });
     sentinels = [0, 1, 2, 3].map((index) => ({ host, port: cluster.respPort(index) }));
   });
   after(() => cluster.close());

@@ -7,7 +7,7 @@ import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { freePortBase } from '../support/ports.ts';
-import { Started } from '../support/process.ts';
+import { TestProcess } from '../support/process.ts';
 import { until } from '../support/wait.ts';
 
 const script = fileURLToPath(new URL('../../examples/shared-cache.ts', import.meta.url));
@@ -26,14 +26,14 @@ interface Stats {
 }
 
 describe('three processes that share a cache', () => {
-  const processes: Started[] = [];
+  const processes: TestProcess[] = [];
   let port = 0;
 
   before(async () => {
     port = await freePortBase(20);
     for (const n of [1, 2, 3]) processes.push(start(n));
     for (const n of [1, 2, 3]) {
-      await processes[n - 1]!.says(/http:/);
+      await processes[n - 1]!.waitForOutput(/http:/);
       await until(async () => (await stats(n)).live.length === 3, `process ${n} sees all`);
     }
   });
@@ -42,8 +42,8 @@ describe('three processes that share a cache', () => {
     for (const started of processes) await started.end();
   });
 
-  function start(n: number): Started {
-    return new Started([process.execPath, script, '--process', String(n), '--port', String(port)]);
+  function start(n: number): TestProcess {
+    return new TestProcess([process.execPath, script, '--process', String(n), '--port', String(port)]);
   }
 
   async function ask<T>(n: number, path: string, method = 'GET'): Promise<T> {
@@ -113,7 +113,7 @@ describe('three processes that share a cache', () => {
     await until(() => reads() > readsAtKill + 500, 'the load goes on');
 
     processes[0] = start(1);
-    await processes[0].says(/http:/);
+    await processes[0].waitForOutput(/http:/);
     for (const n of [1, 2, 3]) {
       await until(async () => (await stats(n)).live.length === 3, `process ${n} sees all again`);
     }

@@ -36,7 +36,7 @@ describe('siblings on real processes', () => {
         ...['--limits-siblings-max', String(siblingsMax)],
         ...['--limits-repair-interval-ms', '1000', '--limits-repair-share-max', '0.5', '--partitions', '64'],
       ],
-      isPatient: true,
+      hasLongTimeouts: true,
     });
     clients = allNodes.map((i) => {
       const client = new Redis({
@@ -182,7 +182,7 @@ describe('siblings on real processes', () => {
 
   it('a restart of all nodes keeps them', async () => {
     await cluster.stop();
-    await cluster.startAgain();
+    await cluster.restartAll();
     await settled(allNodes);
     await allThere(allNodes, 'after the restart');
     // An actor that goes on after a restart hides nothing of what it wrote before.

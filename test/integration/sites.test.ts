@@ -13,8 +13,8 @@ import { TestCluster } from '../support/cluster.ts';
 import { ExactLoad } from '../support/exact-load.ts';
 import { withRedis } from '../support/light-load.ts';
 import { freePortBase } from '../support/ports.ts';
-import { DURE, type Finished, run, Started } from '../support/process.ts';
-import { topologyAt } from '../support/topology-look.ts';
+import { DURE, type ProcessResult, run, TestProcess } from '../support/process.ts';
+import { topologyAt } from '../support/topology-polling.ts';
 import { until } from '../support/wait.ts';
 
 const host = '127.0.0.1';
@@ -29,7 +29,7 @@ const readAll = (port: number): Promise<(string | null)[]> =>
 const untilRead = (port: number, value: string): Promise<void> =>
   until(async () => (await readAll(port)).every((each) => each === value), `port ${port} reads ${value}`);
 
-const dure = (httpPort: number, ...words: string[]): Promise<Finished> =>
+const dure = (httpPort: number, ...words: string[]): Promise<ProcessResult> =>
   run([...DURE, ...words, '--node', `${host}:${httpPort}`]);
 
 async function sitesAt(httpPort: number): Promise<SiteView[]> {
@@ -68,7 +68,7 @@ describe('dure dev --sites 3', () => {
   before(async () => {
     const policies = '[{prefix: "lock:", policy: PC/EC}, {prefix: "job:", policy: PA/EC HOME=b}]';
     const flags = ['--sites', '3', '--delay', '10ms', '--policies', policies];
-    cluster = await TestCluster.start({ nodes: 9, isPatient: true, flags });
+    cluster = await TestCluster.start({ nodes: 9, hasLongTimeouts: true, flags });
     const [nodes, ...fallbackSites] = [a, c, b].map((site) => addressesOf(site).slice(0, 1));
     client = await connect({ nodes: nodes!, fallbackSites, deadlineMs: 60_000, silenceMsMax: 30_000 });
     client.on('topology', (event) => {
@@ -185,7 +185,7 @@ describe('a cluster without sites', () => {
     { database: 0, prefix: 'lock:' },
     { database: 0, prefix: 'job:' },
   ]);
-  const processes: Started[] = [];
+  const processes: TestProcess[] = [];
   let base = 0;
   const http = (index: number): number => base + 2000 + index;
 
@@ -195,8 +195,8 @@ describe('a cluster without sites', () => {
     const policies = [{ prefix: 'lock:', policy: 'PC/EC' }];
     const common = { nodeId, dataDir: join(directory, nodeId), partitions: 64, limits, policies };
     writeFileSync(file, JSON.stringify({ ...common, log: { format: 'json' }, ...settings }));
-    processes[index] = new Started([...DURE, 'start', '--config', file]);
-    await processes[index].says(/node-ready/);
+    processes[index] = new TestProcess([...DURE, 'start', '--config', file]);
+    await processes[index].waitForOutput(/node-ready/);
   }
 
   async function joinIn(site: string, index: number): Promise<void> {
@@ -210,7 +210,7 @@ describe('a cluster without sites', () => {
     );
   }
 
-  async function change(through: number, ...words: string[]): Promise<Finished> {
+  async function change(through: number, ...words: string[]): Promise<ProcessResult> {
     const finished = await dure(http(through), 'site', ...words);
     assert.equal(finished.code, 0, finished.stdout + finished.stderr);
     return finished;

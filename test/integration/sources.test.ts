@@ -5,9 +5,9 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
-import { PATIENCE } from '../support/cluster.ts';
+import { LONG_TIMEOUT_FLAGS } from '../support/cluster.ts';
 import { freePortBase } from '../support/ports.ts';
-import { Started } from '../support/process.ts';
+import { TestProcess } from '../support/process.ts';
 import { RedisClient, show } from '../support/redis-client.ts';
 
 const root = join(import.meta.dirname, '..', '..');
@@ -22,9 +22,9 @@ describe('dure from its sources', () => {
     assert.equal(program, 'node');
     const port = await freePortBase(3);
     const own = ['--port', String(port), '--data-dir', join(directory, 'dev')];
-    const dev = new Started([process.execPath, ...words, ...own, ...PATIENCE], { cwd: root });
+    const dev = new TestProcess([process.execPath, ...words, ...own, ...LONG_TIMEOUT_FLAGS], { cwd: root });
     test.after(() => dev.end());
-    await dev.says(/Stop: {2}Ctrl-C/);
+    await dev.waitForOutput(/Stop: {2}Ctrl-C/);
     const [first, third] = [new RedisClient(port), new RedisClient(port + 2)];
     assert.equal(show(await first.ask(['SET', 'greeting', 'hello'])), '+OK');
     assert.equal(show(await third.ask(['GET', 'greeting'])), '"hello"');
@@ -62,9 +62,9 @@ describe('dure from its sources', () => {
     );
     const own = ['--ports-resp', String(port), '--data-dir', join(directory, 'alone')];
     const argv = [process.execPath, '--import', hook, 'src/main/cli.ts', 'start', ...own];
-    const started = new Started(argv, { cwd: root });
+    const started = new TestProcess(argv, { cwd: root });
     test.after(() => started.end('SIGKILL'));
-    await started.says(/node-ready/);
+    await started.waitForOutput(/node-ready/);
     const order = [...started.stderr.matchAll(/^(?:loads|creates|listens) .*$/gm)].map(([line]) => line);
     assert.deepEqual(order.slice(0, 2).sort(), ['loads http-server.ts', 'loads listeners.ts']);
     assert.deepEqual(order.slice(2, 4), ['creates its HTTP server', `listens ${port + 1000}`]);

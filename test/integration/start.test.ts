@@ -7,11 +7,11 @@ import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
 import { Redis } from 'ioredis';
 import { freePortBase } from '../support/ports.ts';
-import { DURE, run, Started } from '../support/process.ts';
+import { DURE, run, TestProcess } from '../support/process.ts';
 
 describe('dure start', () => {
   const directory = mkdtempSync(join(tmpdir(), 'dure-test-'));
-  const running: Started[] = [];
+  const running: TestProcess[] = [];
   let names = 0;
   after(async () => {
     for (const started of running) await started.end('SIGKILL');
@@ -29,10 +29,10 @@ describe('dure start', () => {
     return { path, port, data: join(directory, dataDir) };
   }
 
-  async function start(path: string, ...flags: string[]): Promise<Started> {
-    const started = new Started([...DURE, 'start', '--config', path, ...flags]);
+  async function start(path: string, ...flags: string[]): Promise<TestProcess> {
+    const started = new TestProcess([...DURE, 'start', '--config', path, ...flags]);
     running.push(started);
-    await started.says(/node-ready/);
+    await started.waitForOutput(/node-ready/);
     return started;
   }
 
@@ -94,11 +94,11 @@ describe('dure start', () => {
 
   it('runs one node alone, by file, variable and flag, and stops at SIGTERM', async () => {
     const { path, port } = await config();
-    const started = new Started([...DURE, 'start', '--limits-pair-bytes-max', '200'], {
+    const started = new TestProcess([...DURE, 'start', '--limits-pair-bytes-max', '200'], {
       env: { DURE_CONFIG: path, DURE_STORAGE_ENGINE: 'memory' },
     });
     running.push(started);
-    await started.says(/node-ready/);
+    await started.waitForOutput(/node-ready/);
     await withClient(port, async (client) => {
       assert.match(await client.info('server'), /redis_version/);
       assert.deepEqual(await client.config('GET', 'dure-storage-engine'), ['dure-storage-engine', 'memory']);
@@ -134,8 +134,8 @@ describe('dure start', () => {
 
   it('waits to be taken in, and ends at once when it is told to', async () => {
     const { path } = await config('join: http://127.0.0.1:1\n', 'joining');
-    const joining = new Started([...DURE, 'start', '--config', path]);
-    await joining.says(/nothing listens there.*"joining"/);
+    const joining = new TestProcess([...DURE, 'start', '--config', path]);
+    await joining.waitForOutput(/nothing listens there.*"joining"/);
     assert.equal((await joining.end()).code, 0);
   });
 

@@ -10,7 +10,7 @@ import type { StatusResponse } from '../../src/http/status.ts';
 import type { ClusterView, NodeView } from '../../src/main/cli/status-view.ts';
 import { TestCluster } from '../support/cluster.ts';
 import { freePortBase } from '../support/ports.ts';
-import { DURE, type Finished, run, Started } from '../support/process.ts';
+import { DURE, type ProcessResult, run, TestProcess } from '../support/process.ts';
 import { until } from '../support/wait.ts';
 
 interface Told extends Omit<ClusterView, 'nodes'> {
@@ -29,7 +29,7 @@ describe('dure status', () => {
   after(() => cluster.close());
 
   /** As from a shell, in the directory of the cluster. */
-  function status(...words: readonly string[]): Promise<Finished> {
+  function status(...words: readonly string[]): Promise<ProcessResult> {
     return run([...DURE, 'status', '--data-dir', cluster.directory, ...words], { env: { NO_COLOR: '1' } });
   }
 
@@ -174,7 +174,7 @@ describe('dure status', () => {
   });
 
   it('watches, line by line where there is no terminal', async () => {
-    const watching = new Started(
+    const watching = new TestProcess(
       [...DURE, 'status', '--data-dir', cluster.directory, '--json', '--watch', '0.2'],
       {},
     );

@@ -56,7 +56,7 @@ it('disk full: writes fail clearly, reads go on, and it recovers by itself', asy
 it('disk full: data of an earlier release is not converted, stays as it is, and is once there is space', async (context) => {
   const directory = await mkdtemp(join(tmpdir(), 'dure-full-'));
   context.after(() => rm(directory, { recursive: true, force: true }));
-  const script = join(import.meta.dirname, '../support/convert-full.ts');
+  const script = join(import.meta.dirname, '../support/convert-on-full-disk.ts');
   const output = onSmallDisk(directory, '"$1" "$2" "$0"', [process.execPath, script]);
   if (output === undefined) {
     context.skip('no small file system can be mounted here');

@@ -33,7 +33,7 @@ describe('streams', () => {
   };
 
   before(async () => {
-    cluster = await TestCluster.start({ isPatient: true });
+    cluster = await TestCluster.start({ hasLongTimeouts: true });
   });
 
   after(async () => {

@@ -12,10 +12,10 @@ import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { readToken, writeToken } from '../../src/main/pki/join-token.ts';
 import type { ClusterOverview } from '../../src/main/process/cluster-overview.ts';
-import { Authority, writeSigned } from '../support/certificates.ts';
+import { TestAuthority, writeCertificate } from '../support/certificates.ts';
 import { writePeerFiles } from '../support/peer-certificates.ts';
 import { freePortBase } from '../support/ports.ts';
-import { DURE, run, Started } from '../support/process.ts';
+import { DURE, run, TestProcess } from '../support/process.ts';
 import { type Relay, startRelay } from '../support/relay.ts';
 import { until } from '../support/wait.ts';
 
@@ -25,14 +25,14 @@ const patienceMs = 90_000;
 
 describe('a cluster that requires TLS', () => {
   const folder = mkdtempSync(join(tmpdir(), 'dure-tls-required-'));
-  const started: Started[] = [];
+  const started: TestProcess[] = [];
   let base = 0;
   let tls: Record<string, string>;
   let relay: Relay;
   /** Names the relay as the only member. */
   let token: string;
 
-  function start(id: string, flags: Record<string, string>): Started {
+  function start(id: string, flags: Record<string, string>): TestProcess {
     const port = String(base + Number(id.slice(1)) - 1);
     const all = {
       'node-id': id,
@@ -43,7 +43,7 @@ describe('a cluster that requires TLS', () => {
       ...flags,
     };
     const words = Object.entries(all).flatMap(([name, value]) => [`--${name}`, value]);
-    const node = new Started([...DURE, 'start', ...words], { env });
+    const node = new TestProcess([...DURE, 'start', ...words], { env });
     started.push(node);
     return node;
   }
@@ -59,7 +59,7 @@ describe('a cluster that requires TLS', () => {
     return (await (await fetch(`http://127.0.0.1:${base + 2000}${path}`, { headers })).json()) as T;
   }
 
-  async function assertNotJoined(node: Started, words: RegExp): Promise<void> {
+  async function assertNotJoined(node: TestProcess, words: RegExp): Promise<void> {
     assert.match((await node.finished(patienceMs)).stderr, words);
     assert.equal((await get<{ epoch: number }>('/v1/topology')).epoch, 1);
   }
@@ -71,10 +71,10 @@ describe('a cluster that requires TLS', () => {
 
   before(async () => {
     base = await freePortBase(3);
-    const { cert, key } = writeSigned(folder, await (await Authority.make()).sign());
+    const { cert, key } = writeCertificate(folder, await (await TestAuthority.make()).sign());
     tls = { 'tls-certificate-file': cert, 'tls-key-file': key, 'tls-required': 'true', insecure: 'false' };
     relay = await startRelay(base + 2000);
-    await start('n1', {}).says(/node-ready/, patienceMs);
+    await start('n1', {}).waitForOutput(/node-ready/, patienceMs);
   });
   after(async () => {
     relay.close();
@@ -119,8 +119,11 @@ describe('a cluster that requires TLS', () => {
 
   it('takes in a node over the peer port, which needs no trust in the HTTPS certificate', async () => {
     const unrelated = join(folder, 'unrelated.crt');
-    writeFileSync(unrelated, (await Authority.make()).own.cert);
-    await start('n2', { join: token, 'tls-authority-file': unrelated }).says(/node-ready/, patienceMs);
+    writeFileSync(unrelated, (await TestAuthority.make()).certificate.cert);
+    await start('n2', { join: token, 'tls-authority-file': unrelated }).waitForOutput(
+      /node-ready/,
+      patienceMs,
+    );
     assertNoSecretSeen();
   });
 

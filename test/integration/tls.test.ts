@@ -15,9 +15,9 @@ import { promisify } from 'node:util';
 import { Cluster, Redis } from 'ioredis';
 import { createCluster } from 'redis';
 import { connect } from '../../client/index.ts';
-import { Authority, writeSigned } from '../support/certificates.ts';
+import { TestAuthority, writeCertificate } from '../support/certificates.ts';
 import { TestCluster } from '../support/cluster.ts';
-import { Started } from '../support/process.ts';
+import { TestProcess } from '../support/process.ts';
 import { pythonWithDjango, skipWithout } from '../support/tools.ts';
 import { until } from '../support/wait.ts';
 
@@ -33,13 +33,13 @@ describe('TLS for clients', () => {
   let authority: string;
 
   before(async () => {
-    const made = await Authority.make();
-    authority = made.own.cert;
+    const made = await TestAuthority.make();
+    authority = made.certificate.cert;
     writeFileSync(ca, authority);
-    const { cert, key } = writeSigned(folder, await made.sign(10, 355));
+    const { cert, key } = writeCertificate(folder, await made.sign(10, 355));
     const own = ['--tls-certificate-file', cert, '--tls-key-file', key, '--tls-required', 'true'];
     const flags = [...own, '--insecure', 'false'];
-    cluster = await TestCluster.start({ flags, isPatient: true });
+    cluster = await TestCluster.start({ flags, hasLongTimeouts: true });
   });
   after(async () => {
     for (const close of closers) await close();
@@ -76,7 +76,7 @@ describe('TLS for clients', () => {
   });
 
   /** Writes with redis-py, and goes on when it is told to. */
-  function startPython(): Started | undefined {
+  function startPython(): TestProcess | undefined {
     // That of Debian cannot ask for the map of a cluster again: the one beside Django is newer.
     const python = pythonWithDjango();
     if (python === undefined) return undefined;
@@ -88,7 +88,7 @@ for round in ("1", "2"):
     print("round", round, flush=True)
     input()
 `;
-    return new Started([...python.argv, '-c', program], { env: python.env });
+    return new TestProcess([...python.argv, '-c', program], { env: python.env });
   }
 
   /** Lets clients in by this name alone, with the rights that libraries need. */
@@ -141,11 +141,11 @@ for round in ("1", "2"):
       assert.equal(await client.get('c7'), round);
     };
     await all(1);
-    await python?.says(/round 1/);
+    await python?.waitForOutput(/round 1/);
     await cluster.kill(0);
     python?.child.stdin?.write('\n');
     await all(2);
-    await python?.says(/round 2/);
+    await python?.waitForOutput(/round 2/);
     if (skipWithout('redis-cli') === false) {
       const words = [
         '-h',

@@ -89,7 +89,7 @@ describe('transactions without Redis', () => {
   let cluster: TestCluster;
 
   before(async () => {
-    cluster = await TestCluster.start({ isPatient: true });
+    cluster = await TestCluster.start({ hasLongTimeouts: true });
   });
 
   after(() => cluster.close());

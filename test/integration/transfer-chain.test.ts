@@ -81,14 +81,14 @@ it('import, backup, restore and export keep the digest of Redis', {
   }
 
   const backup = join(directory, 'backup');
-  const first = await TestCluster.start({ nodes: 3, isPatient: true });
+  const first = await TestCluster.start({ nodes: 3, hasLongTimeouts: true });
   try {
     await dure(t, first, ['import', `redis://127.0.0.1:${source.port}`]);
     await dure(t, first, ['backup', backup]);
   } finally {
     await first.close();
   }
-  const second = await TestCluster.start({ nodes: 4, isPatient: true });
+  const second = await TestCluster.start({ nodes: 4, hasLongTimeouts: true });
   try {
     await dure(t, second, ['restore', backup, '--functions']);
     await dure(t, second, ['export', join(directory, 'dump.rdb')]);

@@ -12,7 +12,7 @@ import { test } from 'node:test';
 import { TestCluster } from '../support/cluster.ts';
 import { textOf } from '../support/guide.ts';
 import { freePortBase } from '../support/ports.ts';
-import { DURE, run, Started } from '../support/process.ts';
+import { DURE, run, TestProcess } from '../support/process.ts';
 import { skipWithout } from '../support/tools.ts';
 
 const skip = skipWithout('redis-cli') || (spawnSync('curl', ['--version']).error && 'curl is not installed');
@@ -33,9 +33,9 @@ async function checkSession(block: string, cwd: string): Promise<void> {
 }
 
 test('the application of the tutorial survives a killed node', { skip }, async (context) => {
-  const cluster = await TestCluster.start({ isPatient: true });
+  const cluster = await TestCluster.start({ hasLongTimeouts: true });
   const directory = mkdtempSync(join(tmpdir(), 'dure-tutorial-'));
-  let application: Started | undefined;
+  let application: TestProcess | undefined;
   context.after(async () => {
     await application?.end();
     await cluster.close();
@@ -57,7 +57,7 @@ test('the application of the tutorial survives a killed node', { skip }, async (
     }
     const source = block!.replace("'ioredis'", JSON.stringify(import.meta.resolve('ioredis')));
     writeFileSync(join(directory, 'notes.mjs'), source);
-    application = new Started([process.execPath, 'notes.mjs'], { cwd: directory });
-    await application.says(/listening/);
+    application = new TestProcess([process.execPath, 'notes.mjs'], { cwd: directory });
+    await application.waitForOutput(/listening/);
   }
 });

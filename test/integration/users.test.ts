@@ -8,9 +8,9 @@ import { after, before, describe, it } from 'node:test';
 import { Redis } from 'ioredis';
 import { createClient } from 'redis';
 import { connect as connectDure } from '../../client/index.ts';
-import { untilLinked } from '../support/away.ts';
 import { TestCluster } from '../support/cluster.ts';
 import { DURE } from '../support/process.ts';
+import { untilConnected } from '../support/reachability.ts';
 import { pythonWithRedis, skipWithout } from '../support/tools.ts';
 import { until } from '../support/wait.ts';
 
@@ -31,7 +31,7 @@ describe('users of a cluster', () => {
   const clients: Redis[] = [];
 
   before(async () => {
-    cluster = await TestCluster.start({ flags: ['--password', 'root'], isPatient: true });
+    cluster = await TestCluster.start({ flags: ['--password', 'root'], hasLongTimeouts: true });
   });
   after(async () => {
     for (const client of clients) client.disconnect();
@@ -158,7 +158,7 @@ print(a.acl_setuser('py', enabled=True, nopass=True, keys=['p*'], commands=['+ge
 
   it('are there after a restart of all, and so is what was said of the default user', async () => {
     // Else the node that was away may still be missed.
-    await untilLinked([0, 1, 2].map((index) => cluster.node(index).httpPort));
+    await untilConnected([0, 1, 2].map((index) => cluster.node(index).httpPort));
     const admin = at(1);
     assert.equal(await admin.call('ACL', 'SETUSER', 'shop', ...rules), 'OK');
     assert.equal(await admin.call('ACL', 'SETUSER', 'default', '>more'), 'OK');

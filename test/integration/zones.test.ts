@@ -10,8 +10,8 @@ import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { Redis } from 'ioredis';
 import { freePortBase } from '../support/ports.ts';
-import { DURE, Started } from '../support/process.ts';
-import { topologyAt } from '../support/topology-look.ts';
+import { DURE, TestProcess } from '../support/process.ts';
+import { topologyAt } from '../support/topology-polling.ts';
 import { until } from '../support/wait.ts';
 
 const host = '127.0.0.1';
@@ -25,7 +25,7 @@ interface ZoneNode {
   readonly respPort: number;
   readonly peerPort: number;
   readonly httpPort: number;
-  process?: Started;
+  process?: TestProcess;
 }
 
 describe('three zones', () => {
@@ -69,8 +69,8 @@ describe('three zones', () => {
     // Seven nodes share the machine, and one may stand still for a second.
     const limits = { requestTimeoutMs: '20s', silenceMaxMs: '20s' };
     writeFileSync(file, JSON.stringify({ ...common, policy, limits, log: { format: 'json' }, ...settings }));
-    node.process = new Started([...DURE, 'start', '--config', file]);
-    await node.process.says(/node-ready/);
+    node.process = new TestProcess([...DURE, 'start', '--config', file]);
+    await node.process.waitForOutput(/node-ready/);
   }
 
   function clientOf(node: ZoneNode): Redis {

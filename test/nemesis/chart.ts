@@ -5,8 +5,8 @@
  * Colours are classes, so that the page's style decides them for light and dark.
  */
 
-import type { Figures, Step } from './figures.ts';
 import type { FaultKind } from './plan.ts';
+import type { RunStatistics, Step } from './statistics.ts';
 
 /** Sizes in units of the drawing. */
 export const CHART = { width: 1120, left: 56, right: 16, laneHeight: 22 } as const;
@@ -31,17 +31,17 @@ interface Panel {
 }
 
 interface Scene {
-  readonly figures: Figures;
+  readonly statistics: RunStatistics;
   readonly healedAtMs: number;
   readonly x: (ms: number) => number;
   readonly parts: string[];
 }
 
 /** The drawing. */
-export function chartOf(figures: Figures, healedAtMs: number, deadlineMs: number): string {
-  const x = (ms: number): number => CHART.left + (ms / figures.durationMs) * plotWidth;
-  const scene: Scene = { figures, healedAtMs, x, parts: [] };
-  const lanes = layLanes(figures, x);
+export function chartOf(statistics: RunStatistics, healedAtMs: number, deadlineMs: number): string {
+  const x = (ms: number): number => CHART.left + (ms / statistics.durationMs) * plotWidth;
+  const scene: Scene = { statistics, healedAtMs, x, parts: [] };
+  const lanes = layLanes(statistics, x);
   const lanesTop = titleHeight;
   let top = lanesTop + Math.max(1, lanes.rows) * CHART.laneHeight + 6;
   const next = (height: number): Panel => {
@@ -77,10 +77,10 @@ interface Lanes {
 }
 
 /** Puts bars and names into rows where they do not cover each other; numbers alone, if names need too many. */
-function layLanes(figures: Figures, x: (ms: number) => number): Lanes {
+function layLanes(statistics: RunStatistics, x: (ms: number) => number): Lanes {
   const lay = (labelOf: (name: string, index: number) => string): Lanes => {
     const ends: number[] = [];
-    const places = figures.faults.map((fault, i) => {
+    const places = statistics.faults.map((fault, i) => {
       const label = labelOf(fault.name, i);
       const from = x(fault.from);
       let row = ends.findIndex((end) => end < from);
@@ -95,20 +95,20 @@ function layLanes(figures: Figures, x: (ms: number) => number): Lanes {
 }
 
 function drawBands(scene: Scene, top: number, bottom: number): void {
-  const { figures, healedAtMs, x, parts } = scene;
-  for (const fault of figures.faults) {
+  const { statistics, healedAtMs, x, parts } = scene;
+  for (const fault of statistics.faults) {
     const width = Math.max(1, x(fault.to) - x(fault.from));
     const place = `x="${fix(x(fault.from))}" y="${top}" width="${fix(width)}" height="${bottom - top}"`;
     parts.push(`<rect class="band ${faultClass(fault.kind)}" ${place}/>`);
   }
-  const width = x(figures.durationMs) - x(healedAtMs);
+  const width = x(statistics.durationMs) - x(healedAtMs);
   const place = `x="${fix(x(healedAtMs))}" y="${top}" width="${fix(width)}" height="${bottom - top}"`;
   parts.push(`<rect class="band healed" ${place}/>`);
 }
 
-function drawLanes({ figures, x, parts, healedAtMs }: Scene, lanes: Lanes, top: number): void {
+function drawLanes({ statistics, x, parts, healedAtMs }: Scene, lanes: Lanes, top: number): void {
   lanes.places.forEach(({ row, label }, i) => {
-    const fault = figures.faults[i]!;
+    const fault = statistics.faults[i]!;
     const width = Math.max(3, x(fault.to) - x(fault.from));
     const y = top + row * CHART.laneHeight;
     const bar = `x="${fix(x(fault.from))}" y="${y + 4}" width="${fix(width)}" height="12" rx="2"`;
@@ -147,7 +147,7 @@ function grid(
 
 /** By step. The last is cut short by the end of the load: of less than half of one nothing can be said. */
 function perSecond(scene: Scene, count: (step: Step) => number): number[] {
-  const { stepMs, durationMs, steps } = scene.figures;
+  const { stepMs, durationMs, steps } = scene.statistics;
   const rates: number[] = [];
   for (const step of steps) {
     const length = Math.min(stepMs, durationMs - step.fromMs);
@@ -166,7 +166,7 @@ function drawRate(scene: Scene, panel: Panel): void {
   const base = panel.top + panel.height;
   const line = stairs(scene, ok, y);
   const last = ok.length;
-  const to = fix(scene.x(Math.min(scene.figures.durationMs, last * scene.figures.stepMs)));
+  const to = fix(scene.x(Math.min(scene.statistics.durationMs, last * scene.statistics.stepMs)));
   scene.parts.push(
     `<path class="ok-area" d="${line}V${base}L${to} ${base}H${CHART.left}Z"/>`,
     `<path class="ok-line" d="${line}"/>`,
@@ -181,7 +181,7 @@ function drawFailures(scene: Scene, panel: Panel): void {
   const y = (value: number): number => panel.top + panel.height * (1 - value / most);
   title(scene, 'Failures a second: certainly not applied, and not known', panel.top - titleHeight);
   grid(scene, panel, [0, most / 2, most], y, String);
-  const { steps, stepMs, durationMs } = scene.figures;
+  const { steps, stepMs, durationMs } = scene.statistics;
   fail.forEach((_, i) => {
     const { fromMs } = steps[i]!;
     const from = scene.x(fromMs);
@@ -197,7 +197,7 @@ function drawFailures(scene: Scene, panel: Panel): void {
 }
 
 function drawLatency(scene: Scene, panel: Panel, deadlineMs: number): void {
-  const { steps, stepMs } = scene.figures;
+  const { steps, stepMs } = scene.statistics;
   const most = Math.max(deadlineMs * 1.3, ...steps.map(({ max }) => max));
   const share = (ms: number): number =>
     Math.log(Math.max(ms, latencyMinMs) / latencyMinMs) / Math.log(most / latencyMinMs);
@@ -233,11 +233,11 @@ function drawLatency(scene: Scene, panel: Panel, deadlineMs: number): void {
   }
 }
 
-function drawTime({ figures, x, parts }: Scene, panels: readonly Panel[]): void {
+function drawTime({ statistics, x, parts }: Scene, panels: readonly Panel[]): void {
   const bottom = Math.max(...panels.map(({ top, height }) => top + height));
   const every =
-    [5, 10, 20, 30, 60, 120, 300, 600, 1800].find((s) => figures.durationMs / 1000 / s <= 14) ?? 3600;
-  for (let s = 0; s * 1000 <= figures.durationMs; s += every) {
+    [5, 10, 20, 30, 60, 120, 300, 600, 1800].find((s) => statistics.durationMs / 1000 / s <= 14) ?? 3600;
+  for (let s = 0; s * 1000 <= statistics.durationMs; s += every) {
     const at = fix(x(s * 1000));
     const text = every < 60 ? `${s} s` : `${s / 60} min`;
     parts.push(
@@ -251,7 +251,7 @@ function drawTime({ figures, x, parts }: Scene, panels: readonly Panel[]): void 
 
 /** A line of steps, each as wide as it lasts. */
 function stairs(scene: Scene, values: readonly number[], y: (value: number) => number): string {
-  const { stepMs, durationMs } = scene.figures;
+  const { stepMs, durationMs } = scene.statistics;
   let path = '';
   values.forEach((value, i) => {
     const to = scene.x(Math.min(durationMs, (i + 1) * stepMs));

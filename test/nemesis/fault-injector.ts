@@ -8,8 +8,8 @@
 
 import { setTimeout as delay } from 'node:timers/promises';
 import type { NemesisCluster, NemesisNode } from './cluster.ts';
+import type { LivenessMonitor } from './liveness-monitor.ts';
 import type { PlannedFault } from './plan.ts';
-import type { Watch } from './watch.ts';
 
 /** A fault as it happened; times on the clock of the history. */
 export interface FaultRecord {
@@ -29,7 +29,7 @@ const recoverMaxMs = 30_000;
 export class FaultInjector {
   readonly records: FaultRecord[] = [];
   readonly #cluster: NemesisCluster;
-  readonly #watch: Watch;
+  readonly #monitor: LivenessMonitor;
   readonly #now: () => number;
   readonly #say: (text: string) => void;
   readonly #observations: Promise<void>[] = [];
@@ -38,15 +38,20 @@ export class FaultInjector {
   #active = 0;
   #stopped = false;
 
-  constructor(cluster: NemesisCluster, watch: Watch, now: () => number, say: (text: string) => void) {
+  constructor(
+    cluster: NemesisCluster,
+    monitor: LivenessMonitor,
+    now: () => number,
+    say: (text: string) => void,
+  ) {
     this.#cluster = cluster;
-    this.#watch = watch;
+    this.#monitor = monitor;
     this.#now = now;
     this.#say = say;
   }
 
   /** Carries out the faults, each at its moment after `origin`. */
-  async carryOut(faults: readonly PlannedFault[], origin: number): Promise<void> {
+  async inject(faults: readonly PlannedFault[], origin: number): Promise<void> {
     await Promise.all(
       faults.map(async (fault) => {
         await delay(Math.max(0, origin + fault.atMs - this.#now()));
@@ -135,10 +140,10 @@ export class FaultInjector {
     }
     if (pairs.length === 0) return;
     const noticed = new Set<string>();
-    const at = await this.#watch.when(
+    const at = await this.#monitor.when(
       () => {
         for (const [observer, victim] of pairs) {
-          if (this.#watch.answers(observer) && !this.#watch.sees(observer, victim)) {
+          if (this.#monitor.answers(observer) && !this.#monitor.sees(observer, victim)) {
             noticed.add(`${observer} ${victim}`);
           }
         }
@@ -151,8 +156,8 @@ export class FaultInjector {
 
   async #observeRecovery(record: FaultRecord): Promise<void> {
     const all = this.#cluster.nodes.map(({ index }) => index);
-    const at = await this.#watch.when(
-      () => all.every((observer) => all.every((node) => this.#watch.sees(observer, node))),
+    const at = await this.#monitor.when(
+      () => all.every((observer) => all.every((node) => this.#monitor.sees(observer, node))),
       () => this.#active > 0 || this.#now() > record.to + recoverMaxMs,
     );
     if (at !== undefined) record.recoveredMs = at - record.to;

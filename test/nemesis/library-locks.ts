@@ -15,7 +15,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { Redis } from 'ioredis';
 import { Mutex } from 'redis-semaphore';
 import { Prng } from '../../src/base/prng.ts';
-import type { Hold, Promised } from './update-history.ts';
+import type { Hold, KeyPolicy } from './update-history.ts';
 import type { UpdaterOptions } from './updates.ts';
 
 interface RedlockLock {
@@ -98,11 +98,11 @@ export class LibraryLocks {
   begin(): void {
     const { ports, seed, deadlineMs } = this.#options;
     for (const [node, port] of ports.entries()) {
-      for (const promised of ['strict', 'loose'] as const) {
+      for (const policy of ['strict', 'loose'] as const) {
         for (const [library, takeBy] of Object.entries(libraries)) {
           const client = new Redis({
             port,
-            keyPrefix: `${promised}:`,
+            keyPrefix: `${policy}:`,
             commandTimeout: deadlineMs,
             connectTimeout: deadlineMs,
             maxRetriesPerRequest: 0,
@@ -113,7 +113,7 @@ export class LibraryLocks {
           client.on('error', () => {});
           const prng = new Prng(seed + 2000 + this.#running.length);
           const name = `${library} at n${node + 1}`;
-          const done = this.#run(name, promised, takeBy(client), prng);
+          const done = this.#run(name, policy, takeBy(client), prng);
           this.#running.push(done.finally(() => client.disconnect()));
         }
       }
@@ -125,16 +125,16 @@ export class LibraryLocks {
     await Promise.all(this.#running);
   }
 
-  async #run(client: string, promised: Promised, take: Take, prng: Prng): Promise<void> {
+  async #run(client: string, policy: KeyPolicy, take: Take, prng: Prng): Promise<void> {
     while (!this.#isEnding) {
       await delay(prng.between(0, pauseMaxMs));
       const holdMs = prng.between(1, holdMaxMs);
       const lock = await take('0').catch(() => undefined);
-      if (lock !== undefined) await this.#hold(client, promised, lock, holdMs);
+      if (lock !== undefined) await this.#hold(client, policy, lock, holdMs);
     }
   }
 
-  async #hold(client: string, promised: Promised, lock: Given, holdMs: number): Promise<void> {
+  async #hold(client: string, policy: KeyPolicy, lock: Given, holdMs: number): Promise<void> {
     const { now } = this.#options;
     const from = now();
     const goodUntil = (): number => now() + lock.expiration - Date.now();
@@ -155,8 +155,8 @@ export class LibraryLocks {
     if (from < until) {
       const library = client.split(' ')[0]!;
       this.#holds.push({
-        promised,
-        key: `${promised}:${library}`,
+        policy,
+        key: `${policy}:${library}`,
         token: lock.token,
         client,
         from,

@@ -17,7 +17,11 @@ export async function topologyOf(
 }
 
 /** Asks the first node to let one leave, and waits until its process ended in good order. */
-export async function letLeave(cluster: NemesisCluster, node: NemesisNode, timeoutMs: number): Promise<void> {
+export async function decommission(
+  cluster: NemesisCluster,
+  node: NemesisNode,
+  timeoutMs: number,
+): Promise<void> {
   node.isLeaving = true;
   const address = `127.0.0.1:${cluster.nodes[0]!.httpPort}`;
   const response = await fetch(`http://${address}/v1/nodes/${node.name}/leave`, { method: 'POST' });

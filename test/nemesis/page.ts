@@ -4,17 +4,17 @@
  */
 
 import { CHART, chartOf, faultClass, safeText } from './chart.ts';
-import type { FaultFigures } from './figures.ts';
 import { PAGE_SCRIPT, PAGE_STYLE } from './page-parts.ts';
 import { verdictOf } from './report.ts';
 import { DEADLINE_MS, type NemesisResult } from './run.ts';
+import type { FaultStatistics } from './statistics.ts';
 
 /** The page as HTML. */
 export function pageOf(result: NemesisResult): string {
-  const { options, figures, plan } = result;
-  const minutes = (figures.durationMs / 60_000).toFixed(1);
+  const { options, statistics, plan } = result;
+  const minutes = (statistics.durationMs / 60_000).toFixed(1);
   const good = result.faults.length === 0;
-  const counted = `${figures.faults.length} ${figures.faults.length === 1 ? 'fault' : 'faults'}`;
+  const counted = `${statistics.faults.length} ${statistics.faults.length === 1 ? 'fault' : 'faults'}`;
   return `<!doctype html>
 <html lang="en">
 <head>
@@ -33,12 +33,12 @@ with a deadline of ${DEADLINE_MS / 1000} s. Seed ${options.seed}.</p>
 ${tiles(result)}
 ${brokenPart(result)}
 <div class="card figure">
-${chartOf(figures, result.healedAtMs, DEADLINE_MS)}
+${chartOf(statistics, result.healedAtMs, DEADLINE_MS)}
 <div id="tip" role="status"></div>
 ${key()}
 </div>
 <h2>Faults</h2>
-${faultTable(figures.faults)}
+${faultTable(statistics.faults)}
 <p class="soft" style="margin-top:10px"><b>Noticed</b>: every node that can tell takes the victim for down; a
 dash where the fault was over first. <b>Recovered</b>: after the end of the fault, every node answers and sees
 every other; a dash where the next fault came first. <b>Gap</b>, <b>failed</b> and <b>p99</b> are what the
@@ -55,28 +55,28 @@ ${errorTable(result)}
 }
 
 function tiles(result: NemesisResult): string {
-  const { figures, judgement, updates } = result;
-  const share = (figures.failed + figures.unknown) / Math.max(1, figures.requests);
-  const returned = judgement.deletedReturned + judgement.expiredReturned;
-  const strictBad = judgement.strictViolated + judgement.strictUnknown;
+  const { statistics, registers, updates } = result;
+  const share = (statistics.failed + statistics.unknown) / Math.max(1, statistics.requests);
+  const returned = registers.deletedReturned + registers.expiredReturned;
+  const strictBad = registers.strictViolated + registers.strictUnknown;
   const { increments, holds, heldByTwo } = updates.strict;
   const miscounted = updates.strict.miscounted + updates.strict.numbersTwice + updates.strict.halvesSeen;
   const items: (readonly [string, string, boolean])[] = [
-    [whole(figures.requests), 'requests', false],
-    [whole(figures.acknowledged), 'acknowledged', false],
-    [whole(judgement.lost), 'acknowledged writes lost', judgement.lost > 0],
+    [whole(statistics.requests), 'requests', false],
+    [whole(statistics.acknowledged), 'acknowledged', false],
+    [whole(registers.lost), 'acknowledged writes lost', registers.lost > 0],
     [whole(returned), 'deleted keys returned', returned > 0],
-    [whole(judgement.readsBackwards), 'strict reads backwards', judgement.readsBackwards > 0],
+    [whole(registers.readsBackwards), 'strict reads backwards', registers.readsBackwards > 0],
     [
-      `${judgement.strictKeys - strictBad} of ${judgement.strictKeys}`,
+      `${registers.strictKeys - strictBad} of ${registers.strictKeys}`,
       'strict keys linearizable',
       strictBad > 0,
     ],
     [`${miscounted} of ${whole(increments)}`, 'strict increments miscounted', miscounted > 0],
     [`${heldByTwo} of ${whole(holds)}`, 'strict locks held by two', heldByTwo > 0],
     [`${(share * 100).toFixed(2)} %`, 'errors', false],
-    [ms(figures.worstGapMs), 'worst gap without an answer', false],
-    [`${ms(figures.p50Ms)} / ${ms(figures.p99Ms)}`, 'latency, median / p99', false],
+    [ms(statistics.worstGapMs), 'worst gap without an answer', false],
+    [`${ms(statistics.p50Ms)} / ${ms(statistics.p99Ms)}`, 'latency, median / p99', false],
     [ms(result.progressMs), 'until all clients were served, healed', result.progressMs === undefined],
   ];
   if (result.convergedMs !== undefined) {
@@ -117,8 +117,8 @@ function key(): string {
   return row('Faults', faults) + row('Clients', requests);
 }
 
-function faultTable(faults: readonly FaultFigures[]): string {
-  const row = (fault: FaultFigures, i: number): string => {
+function faultTable(faults: readonly FaultStatistics[]): string {
+  const row = (fault: FaultStatistics, i: number): string => {
     const cells = [
       String(i + 1),
       `${(fault.from / 1000).toFixed(1)} s`,
@@ -139,8 +139,8 @@ function faultTable(faults: readonly FaultFigures[]): string {
 <tbody>${faults.map(row).join('\n')}</tbody></table></div>`;
 }
 
-function errorTable({ figures }: NemesisResult): string {
-  const errors = Object.entries(figures.errors).sort((a, b) => b[1] - a[1]);
+function errorTable({ statistics }: NemesisResult): string {
+  const errors = Object.entries(statistics.errors).sort((a, b) => b[1] - a[1]);
   if (errors.length === 0) return '<p>None.</p>';
   const meaning: Readonly<Record<string, string>> = {
     fail: 'certainly not applied',
@@ -160,15 +160,15 @@ function commandOf({ options }: NemesisResult): string {
 }
 
 /** What the script needs, as JSON that cannot end the script. */
-function dataOf({ figures }: NemesisResult): string {
+function dataOf({ statistics }: NemesisResult): string {
   const round = (value: number): number => Math.round(value * 100) / 100;
   const data = {
     width: CHART.width,
     left: CHART.left,
     plotWidth: CHART.width - CHART.left - CHART.right,
-    stepMs: figures.stepMs,
-    durationMs: figures.durationMs,
-    steps: figures.steps.map((step) => [
+    stepMs: statistics.stepMs,
+    durationMs: statistics.durationMs,
+    steps: statistics.steps.map((step) => [
       step.ok,
       step.fail,
       step.unknown,
@@ -176,7 +176,7 @@ function dataOf({ figures }: NemesisResult): string {
       round(step.p99),
       round(step.max),
     ]),
-    faults: figures.faults.map(({ name, from, to }) => [safeText(name), round(from), round(to)]),
+    faults: statistics.faults.map(({ name, from, to }) => [safeText(name), round(from), round(to)]),
   };
   return JSON.stringify(data).replaceAll('<', '\\u003c');
 }

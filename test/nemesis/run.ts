@@ -5,31 +5,31 @@
  */
 
 import { setTimeout as delay } from 'node:timers/promises';
+import { checkHistory, type HistoryResult, type Violation } from './checker.ts';
 import { type Client, openClients } from './clients.ts';
 import { NemesisCluster } from './cluster.ts';
 import { FaultInjector } from './fault-injector.ts';
-import { type Figures, figuresOf } from './figures.ts';
 import { readAll, until } from './final-reads.ts';
 import type { Op } from './history.ts';
 import { closeHttp, getJson } from './http.ts';
-import { type Broken, type Judgement, judge } from './judge.ts';
-import { judgeUpdates, type UpdateJudgement } from './judge-updates.ts';
 import { LibraryLocks } from './library-locks.ts';
+import { LivenessMonitor } from './liveness-monitor.ts';
 import type { NemesisOptions } from './options.ts';
 import { drawPlan, type FaultPlan } from './plan.ts';
-import { judgeSets, SetClients, type SetJudgement } from './sets.ts';
+import { checkSets, SetClients, type SetResult } from './sets.ts';
+import { type RunStatistics, statisticsOf } from './statistics.ts';
+import { checkUpdates, type UpdateResult } from './update-checker.ts';
 import { Updaters } from './updates.ts';
-import { Watch } from './watch.ts';
 import { Workload } from './workload.ts';
 
 export interface NemesisResult {
   readonly options: NemesisOptions;
   readonly plan: FaultPlan;
-  readonly figures: Figures;
-  readonly judgement: Judgement;
+  readonly statistics: RunStatistics;
+  readonly registers: HistoryResult;
   /** Of counters, transactions and locks. */
-  readonly updates: UpdateJudgement;
-  readonly sets: SetJudgement;
+  readonly updates: UpdateResult;
+  readonly sets: SetResult;
   /** After healing: until every node saw every other, and until every client had an answer; milliseconds. */
   readonly linkedMs: number | undefined;
   readonly progressMs: number | undefined;
@@ -114,19 +114,19 @@ export async function runNemesis(options: NemesisOptions, context: RunContext): 
     const updaters = new Updaters(updaterOptions);
     const setClients = new SetClients(updaterOptions);
     const libraryLocks = new LibraryLocks(updaterOptions, updaters.history.holds);
-    const watch = new Watch(cluster.nodes, () => workload.now());
+    const monitor = new LivenessMonitor(cluster.nodes, () => workload.now());
     const injector = new FaultInjector(
       cluster,
-      watch,
+      monitor,
       () => workload.now(),
       (text) => say(`${seconds(workload.now())}  ${text}`),
     );
-    watch.begin();
+    monitor.begin();
     workload.begin();
     updaters.begin();
     setClients.begin();
     libraryLocks.begin();
-    await injector.carryOut(plan.faults, workload.now());
+    await injector.inject(plan.faults, workload.now());
     await delay(Math.max(0, plan.healAtMs - workload.now()));
     const healedAt = workload.now();
     say(`${seconds(healedAt)}  all is healed`);
@@ -144,15 +144,15 @@ export async function runNemesis(options: NemesisOptions, context: RunContext): 
     const finalCounts = await updaters.readAll();
     const finalSets = await setClients.readAll();
     await injector.settled();
-    await watch.end();
-    const judgement = judge(workload.history, final);
-    const updates = judgeUpdates(updaters.history, finalCounts);
-    const sets = judgeSets(setClients.members, finalSets);
-    const figures = figuresOf(workload.history, injector.records, durationMs);
+    await monitor.end();
+    const registers = checkHistory(workload.history, final);
+    const updates = checkUpdates(updaters.history, finalCounts);
+    const sets = checkSets(setClients.members, finalSets);
+    const statistics = statisticsOf(workload.history, injector.records, durationMs);
     const progressMs = progressAfter(workload.history, clients, healedAt, progressMaxMs + lateMs);
     const { crashes } = cluster;
-    const broken = [...judgement.broken, ...updates.broken, ...sets.broken];
-    const faults = faultsOf(broken, {
+    const violations = [...registers.violations, ...updates.violations, ...sets.violations];
+    const faults = faultsOf(violations, {
       lateMs,
       linkedMs,
       progressMs,
@@ -163,8 +163,8 @@ export async function runNemesis(options: NemesisOptions, context: RunContext): 
     return {
       options,
       plan,
-      figures,
-      judgement,
+      statistics,
+      registers,
       updates,
       sets,
       linkedMs,
@@ -214,9 +214,9 @@ interface Healing {
   readonly crashes: readonly string[];
 }
 
-function faultsOf(broken: readonly Broken[], healing: Healing): string[] {
-  const faults = broken.map(({ promise, count, examples }) => {
-    return `${promise} (${count}):\n${examples.map((each) => `  ${each}`).join('\n')}`;
+function faultsOf(violations: readonly Violation[], healing: Healing): string[] {
+  const faults = violations.map(({ guarantee, count, examples }) => {
+    return `${guarantee} (${count}):\n${examples.map((each) => `  ${each}`).join('\n')}`;
   });
   const bound = `within ${secondsOf(progressMaxMs + healing.lateMs)} s after healing`;
   if (healing.linkedMs === undefined) faults.push(`the nodes did not see each other ${bound}`);

@@ -6,10 +6,10 @@
 
 import { setTimeout as delay } from 'node:timers/promises';
 import { Prng } from '../../src/base/prng.ts';
-import { type Broken, examplesMax } from './judge.ts';
+import { examplesMax, type Violation } from './checker.ts';
 import { replyText } from './terminal.ts';
-import type { Promised } from './update-history.ts';
-import { Line, type UpdaterOptions } from './updates.ts';
+import type { KeyPolicy } from './update-history.ts';
+import { FailoverConnection, type UpdaterOptions } from './updates.ts';
 
 type Outcome = 'ok' | 'fail' | 'unknown';
 
@@ -21,10 +21,10 @@ export interface Member {
   removed: Outcome | undefined;
 }
 
-export interface SetJudgement {
+export interface SetResult {
   readonly added: number;
   readonly removed: number;
-  readonly broken: readonly Broken[];
+  readonly violations: readonly Violation[];
 }
 
 const clientCount = 3;
@@ -56,7 +56,11 @@ export class SetClients {
   begin(): void {
     const { seed, ports } = this.#options;
     this.#running = Array.from({ length: clientCount }, (_, i) =>
-      this.#run(`s${i + 1}`, new Prng(seed + 1000 + i), new Line(this.#options, i % ports.length)),
+      this.#run(
+        `s${i + 1}`,
+        new Prng(seed + 1000 + i),
+        new FailoverConnection(this.#options, i % ports.length),
+      ),
     );
   }
 
@@ -65,27 +69,27 @@ export class SetClients {
     await Promise.all(this.#running);
   }
 
-  async #run(name: string, prng: Prng, line: Line): Promise<void> {
+  async #run(name: string, prng: Prng, connection: FailoverConnection): Promise<void> {
     const own: Member[] = [];
     for (let turn = 0; !this.#isEnding; turn++) {
       await delay(prng.between(0, pauseMaxMs));
-      if (!(await line.open())) continue;
+      if (!(await connection.open())) continue;
       if (own.length > 0 && prng.chance(removeShare)) {
         const [member] = own.splice(prng.below(own.length), 1);
-        const { outcome, replies } = await line.ask(commandOf('remove', member!.key, member!.name));
+        const { outcome, replies } = await connection.ask(commandOf('remove', member!.key, member!.name));
         // Who is told that there is none was answered by replicas that had not heard of it: it stays.
         if (outcome !== 'ok' || replies[0]!.reply === 1) member!.removed = outcome;
         continue;
       }
-      const promised: Promised = prng.chance(0.5) ? 'strict' : 'loose';
-      const key = `${promised}:${prng.pick(['set', 'list'])}:${prng.below(setsOfPromise)}`;
+      const policy: KeyPolicy = prng.chance(0.5) ? 'strict' : 'loose';
+      const key = `${policy}:${prng.pick(['set', 'list'])}:${prng.below(setsOfPromise)}`;
       const member: Member = { key, name: `${name}.${turn}`, added: 'unknown', removed: undefined };
-      const { outcome } = await line.ask(commandOf('add', key, member.name));
+      const { outcome } = await connection.ask(commandOf('add', key, member.name));
       const known = { ...member, added: outcome };
       this.members.push(known);
       if (outcome === 'ok') own.push(known);
     }
-    line.leave();
+    connection.leave();
   }
 
   /** The members of each set through each node, at rest; undefined where there was no answer. */
@@ -101,9 +105,9 @@ export class SetClients {
 
   async #read(key: string, node: number): Promise<ReadonlySet<string> | undefined> {
     for (let attempt = 0; attempt < readsMax; attempt++) {
-      const line = new Line(this.#options, node);
-      const told = (await line.open()) ? await line.ask(commandOf('read', key)) : undefined;
-      line.leave();
+      const connection = new FailoverConnection(this.#options, node);
+      const told = (await connection.open()) ? await connection.ask(commandOf('read', key)) : undefined;
+      connection.leave();
       const reply = told?.replies[0]?.reply;
       if (told?.outcome === 'ok' && Array.isArray(reply))
         return new Set(reply.map((name) => replyText(name)));
@@ -114,13 +118,13 @@ export class SetClients {
 }
 
 /** @param seen what `readAll` gave */
-export function judgeSets(
+export function checkSets(
   members: readonly Member[],
   seen: ReadonlyMap<string, readonly (ReadonlySet<string> | undefined)[]>,
-): SetJudgement {
+): SetResult {
   const found = new Map<string, string[]>();
-  const find = (promise: string, text: string): void => {
-    found.set(promise, [...(found.get(promise) ?? []), text]);
+  const find = (guarantee: string, text: string): void => {
+    found.set(guarantee, [...(found.get(guarantee) ?? []), text]);
   };
   for (const [key, nodes] of seen) {
     for (const [node, names] of nodes.entries()) {
@@ -140,8 +144,8 @@ export function judgeSets(
   return {
     added: members.filter(({ added }) => added === 'ok').length,
     removed: members.filter(({ removed }) => removed === 'ok').length,
-    broken: [...found].map(([promise, examples]) => ({
-      promise,
+    violations: [...found].map(([guarantee, examples]) => ({
+      guarantee,
       count: examples.length,
       examples: examples.slice(0, examplesMax),
     })),

@@ -7,11 +7,11 @@
  */
 
 /** `strict:` keys are judged; of `loose:` ones, under the default policy, is told how often things went wrong. */
-export type Promised = 'strict' | 'loose';
+export type KeyPolicy = 'strict' | 'loose';
 
 /** A request that counts, or looks at the count. */
 export interface Count {
-  readonly promised: Promised;
+  readonly policy: KeyPolicy;
   readonly key: string;
   readonly kind: 'add' | 'read';
   readonly client: string;
@@ -28,7 +28,7 @@ export interface Count {
 
 /** A lock that a client was given. */
 export interface Hold {
-  readonly promised: Promised;
+  readonly policy: KeyPolicy;
   readonly key: string;
   readonly token: string;
   readonly client: string;

@@ -8,7 +8,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { Prng } from '../../src/base/prng.ts';
 import { NULL_ARRAY, type RespValue } from '../../src/resp/value.ts';
 import { type Answer, replyText, Terminal } from './terminal.ts';
-import type { Count, Promised, UpdateHistory } from './update-history.ts';
+import type { Count, KeyPolicy, UpdateHistory } from './update-history.ts';
 
 export interface UpdaterOptions {
   readonly seed: number;
@@ -46,7 +46,7 @@ interface Told {
 const lost: Told = { outcome: 'unknown', replies: [] };
 
 /** One connection at a time, to one node after the other. */
-export class Line {
+export class FailoverConnection {
   readonly #options: UpdaterOptions;
   #node: number;
   #terminal: Terminal | undefined = undefined;
@@ -121,7 +121,11 @@ export class Updaters {
   begin(): void {
     const { clients, seed, ports } = this.#options;
     this.#running = Array.from({ length: clients }, (_, i) =>
-      this.#run(`updater ${i + 1}`, new Prng(seed + i), new Line(this.#options, i % ports.length)),
+      this.#run(
+        `updater ${i + 1}`,
+        new Prng(seed + i),
+        new FailoverConnection(this.#options, i % ports.length),
+      ),
     );
   }
 
@@ -131,24 +135,24 @@ export class Updaters {
     await Promise.all(this.#running);
   }
 
-  async #run(name: string, prng: Prng, line: Line): Promise<void> {
+  async #run(name: string, prng: Prng, connection: FailoverConnection): Promise<void> {
     for (let turn = 0; !this.#isEnding; turn++) {
-      if (!(await line.open())) continue;
-      const promised: Promised = prng.chance(strictShare) ? 'strict' : 'loose';
+      if (!(await connection.open())) continue;
+      const policy: KeyPolicy = prng.chance(strictShare) ? 'strict' : 'loose';
       const draw = prng.unit();
       const index = prng.below(keysOfKind);
-      const client = `${name} at ${line.name}`;
-      if (draw < 0.3) await this.#increment(line, client, promised, `${promised}:count:${index}`);
-      else if (draw < 0.5) await this.#countByWatch(line, client, promised, `${promised}:count:${index}`);
-      else if (draw < 0.7) await this.#move(line, client, promised, pairOf(promised, index));
-      else if (draw < 0.8) await this.#look(line, client, promised, pairOf(promised, index));
+      const client = `${name} at ${connection.name}`;
+      if (draw < 0.3) await this.#increment(connection, client, policy, `${policy}:count:${index}`);
+      else if (draw < 0.5) await this.#countByWatch(connection, client, policy, `${policy}:count:${index}`);
+      else if (draw < 0.7) await this.#move(connection, client, policy, pairOf(policy, index));
+      else if (draw < 0.8) await this.#look(connection, client, policy, pairOf(policy, index));
       else {
         const hold = prng.between(1, holdMaxMs);
-        await this.#lock(line, client, promised, `${promised}:lock:${index}`, `${name}.${turn}`, hold);
+        await this.#lock(connection, client, policy, `${policy}:lock:${index}`, `${name}.${turn}`, hold);
       }
       await delay(prng.between(0, pauseMaxMs));
     }
-    line.leave();
+    connection.leave();
   }
 
   /** Writes down what a client was told. @returns whether it was served */
@@ -157,11 +161,16 @@ export class Updaters {
     return count.outcome === 'ok';
   }
 
-  async #increment(line: Line, client: string, promised: Promised, key: string): Promise<boolean> {
+  async #increment(
+    connection: FailoverConnection,
+    client: string,
+    policy: KeyPolicy,
+    key: string,
+  ): Promise<boolean> {
     const at = this.#options.now();
-    const { outcome, replies } = await line.ask(['INCR', key]);
+    const { outcome, replies } = await connection.ask(['INCR', key]);
     return this.#note({
-      promised,
+      policy,
       key,
       kind: 'add',
       client,
@@ -171,28 +180,43 @@ export class Updaters {
     });
   }
 
-  async #countByWatch(line: Line, client: string, promised: Promised, key: string): Promise<void> {
-    const seen = await line.watch(key);
+  async #countByWatch(
+    connection: FailoverConnection,
+    client: string,
+    policy: KeyPolicy,
+    key: string,
+  ): Promise<void> {
+    const seen = await connection.watch(key);
     if (seen === undefined) return;
     const next = (numberIn(seen.reply) ?? 0) + 1;
     const at = this.#options.now();
-    const { outcome, replies } = await line.ask(['MULTI'], ['SET', key, String(next)], ['EXEC']);
+    const { outcome, replies } = await connection.ask(['MULTI'], ['SET', key, String(next)], ['EXEC']);
     const isRefused = outcome === 'ok' && replies[2]!.reply === NULL_ARRAY;
     this.#note({
-      ...{ promised, key, kind: 'add', client: `${client} by WATCH`, at },
+      ...{ policy, key, kind: 'add', client: `${client} by WATCH`, at },
       ...(isRefused ? { outcome: 'fail', count: null } : { outcome, count: outcome === 'ok' ? next : null }),
     });
   }
 
-  async #move(line: Line, client: string, promised: Promised, pair: string): Promise<boolean> {
+  async #move(
+    connection: FailoverConnection,
+    client: string,
+    policy: KeyPolicy,
+    pair: string,
+  ): Promise<boolean> {
     const at = this.#options.now();
     const words = [['MULTI'], ['DECR', `${pair}:from`], ['INCR', `${pair}:to`], ['EXEC']];
-    return this.#notePair({ promised, key: pair, kind: 'add', client, at }, await line.ask(...words));
+    return this.#notePair({ policy, key: pair, kind: 'add', client, at }, await connection.ask(...words));
   }
 
-  async #look(line: Line, client: string, promised: Promised, pair: string): Promise<void> {
+  async #look(
+    connection: FailoverConnection,
+    client: string,
+    policy: KeyPolicy,
+    pair: string,
+  ): Promise<void> {
     const at = this.#options.now();
-    this.#notePair({ promised, key: pair, kind: 'read', client, at }, await line.ask(...lookAt(pair)));
+    this.#notePair({ policy, key: pair, kind: 'read', client, at }, await connection.ask(...lookAt(pair)));
   }
 
   #notePair(count: Omit<Count, 'end' | 'outcome' | 'count'>, told: Told): boolean {
@@ -204,16 +228,16 @@ export class Updaters {
    * @returns whether it was given the lock
    */
   async #lock(
-    line: Line,
+    connection: FailoverConnection,
     client: string,
-    promised: Promised,
+    policy: KeyPolicy,
     key: string,
     token: string,
     holdMs: number,
   ): Promise<boolean> {
     const { now } = this.#options;
     const at = now();
-    const { outcome, replies } = await line.ask(['SET', key, token, 'NX', 'PX', String(leaseMs)]);
+    const { outcome, replies } = await connection.ask(['SET', key, token, 'NX', 'PX', String(leaseMs)]);
     if (outcome !== 'ok' || replies[0]!.reply === null) return false;
     const from = now();
     await delay(holdMs);
@@ -222,18 +246,18 @@ export class Updaters {
     let found = '';
     // What gave no answer may have given the lock back: from then on whatever is there is right.
     for (let isOurs = true; now() < trustedUntil; await delay(redialMs)) {
-      const seen = (await line.open()) ? await line.watch(key) : undefined;
+      const seen = (await connection.open()) ? await connection.watch(key) : undefined;
       if (seen === undefined) continue;
       if (seen.text !== token) {
         if (isOurs && now() < trustedUntil) found = seen.text;
-        await line.ask(['UNWATCH']);
+        await connection.ask(['UNWATCH']);
         break;
       }
-      const release = await line.ask(['MULTI'], ['DEL', key], ['EXEC']);
+      const release = await connection.ask(['MULTI'], ['DEL', key], ['EXEC']);
       if (release.outcome === 'ok') break;
       if (release.outcome === 'unknown') isOurs = false;
     }
-    if (from < until) this.history.holds.push({ promised, key, token, client, from, until, found });
+    if (from < until) this.history.holds.push({ policy, key, token, client, from, until, found });
     return true;
   }
 
@@ -241,11 +265,11 @@ export class Updaters {
   async silentKeys(maxMs: number): Promise<string[]> {
     const { now } = this.#options;
     const deadline = now() + maxMs;
-    const line = new Line(this.#options, 0);
+    const connection = new FailoverConnection(this.#options, 0);
     const client = 'healed';
     const silent: string[] = [];
     const serves = async (key: string, attempt: (token: string) => Promise<boolean>): Promise<void> => {
-      for (let i = 0; !(await line.open()) || !(await attempt(`${client}.${i}`)); i++) {
+      for (let i = 0; !(await connection.open()) || !(await attempt(`${client}.${i}`)); i++) {
         if (now() > deadline) {
           silent.push(key);
           return;
@@ -259,11 +283,11 @@ export class Updaters {
         pairOf('strict', index),
         `strict:lock:${index}`,
       ];
-      await serves(counter, () => this.#increment(line, client, 'strict', counter));
-      await serves(pair, () => this.#move(line, client, 'strict', pair));
-      await serves(lock, (token) => this.#lock(line, client, 'strict', lock, token, 1));
+      await serves(counter, () => this.#increment(connection, client, 'strict', counter));
+      await serves(pair, () => this.#move(connection, client, 'strict', pair));
+      await serves(lock, (token) => this.#lock(connection, client, 'strict', lock, token, 1));
     }
-    line.leave();
+    connection.leave();
     return silent;
   }
 
@@ -271,21 +295,21 @@ export class Updaters {
   async readAll(): Promise<Count[]> {
     const { now, ports } = this.#options;
     const final: Count[] = [];
-    const keys = new Map(this.history.counts.map(({ key, promised }) => [key, promised]));
+    const keys = new Map(this.history.counts.map(({ key, policy }) => [key, policy]));
     for (let node = 0; node < ports.length; node++) {
-      for (const [key, promised] of keys) {
+      for (const [key, policy] of keys) {
         for (let attempt = 1; ; attempt++) {
-          const line = new Line(this.#options, node);
+          const connection = new FailoverConnection(this.#options, node);
           const at = now();
           const isPair = key.includes('{');
-          const told = (await line.open())
-            ? await line.ask(...(isPair ? lookAt(key) : [['GET', key]]))
+          const told = (await connection.open())
+            ? await connection.ask(...(isPair ? lookAt(key) : [['GET', key]]))
             : { outcome: 'fail' as const, replies: [] };
-          line.leave();
+          connection.leave();
           if (told.outcome !== 'ok' && attempt < readsMax) continue;
           const seen = isPair ? pairIn(told) : { count: numberIn(told.replies[0]?.reply) };
           const client = `n${node + 1} at the end`;
-          final.push({ promised, key, kind: 'read', client, at, end: now(), outcome: told.outcome, ...seen });
+          final.push({ policy, key, kind: 'read', client, at, end: now(), outcome: told.outcome, ...seen });
           break;
         }
       }
@@ -295,8 +319,8 @@ export class Updaters {
 }
 
 /** Two keys of one slot: this, with `:from` and `:to`. */
-function pairOf(promised: Promised, index: number): string {
-  return `${promised}:{pair${index}}`;
+function pairOf(policy: KeyPolicy, index: number): string {
+  return `${policy}:{pair${index}}`;
 }
 
 function lookAt(pair: string): Words[] {

@@ -107,7 +107,7 @@ describe('a counter that several sites change', () => {
     ['counter-greater-total', /is lost/],
     ['counter-tied-to-base', /is lost/],
     ['counter-outlives-set', /is undone/],
-    ['counter-judged-by-last', /is undone/],
+    ['counter-compared-by-last-increment', /is undone/],
   ] as const) {
     it(`does not with the mutant ${mutant}`, async () => {
       const mutated = await loadMutant<typeof sound>(mutant, 'src/node/requests/batches/string-counter.ts');

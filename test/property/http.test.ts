@@ -7,8 +7,8 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import { bytesOf } from '../../src/base/bytes.ts';
-import { brokenBytes, checkBytes, checkConversation, wildRequest } from '../fuzz/http-fuzz.ts';
-import { TurnTime } from '../support/cpu-time.ts';
+import { brokenBytes, checkBytes, checkPipeline, randomRequest } from '../fuzz/http-fuzz.ts';
+import { IterationCpuTime } from '../support/cpu-time.ts';
 import { FakeNode } from '../support/fake-node.ts';
 import { type HttpApi, putSiblings, withHttpApi } from '../support/http-api.ts';
 import { sendRaw } from '../support/http-raw.ts';
@@ -26,7 +26,7 @@ async function fuzz(run: (api: HttpApi) => Promise<void>): Promise<void> {
   ]);
   await withHttpApi(
     async (api) => {
-      const turns = new TurnTime();
+      const turns = new IterationCpuTime();
       await run(api).finally(() => turns.end());
       assert.ok(turns.longestMs < blockedMsMax, `the event loop stood still for ${turns.longestMs} ms`);
       assert.deepEqual(api.logged, [], 'no error that nobody expected');
@@ -41,12 +41,12 @@ async function fuzz(run: (api: HttpApi) => Promise<void>): Promise<void> {
 
 test('20,000 wild requests: each is answered, none with a failure', () =>
   fuzz(async (api) => {
-    const conversation = fc.array(wildRequest, { minLength: 40, maxLength: 40 });
+    const conversation = fc.array(randomRequest, { minLength: 40, maxLength: 40 });
     await fc.assert(
       fc.asyncProperty(conversation, async (requests) => {
         // A listing of many keys would be what takes the time.
         if (api.node.rows.size > 100) api.node.rows.clear();
-        await checkConversation(api.port, requests, timeoutMs);
+        await checkPipeline(api.port, requests, timeoutMs);
       }),
       { numRuns: 500 },
     );

@@ -9,8 +9,8 @@ import fc from 'fast-check';
 import { rowKeyOf } from '../../src/rows/key.ts';
 import { mergeRows } from '../../src/rows/merge.ts';
 import type { Row } from '../../src/rows/row.ts';
-import { type FakeClient, fakeServer } from '../support/fake-facts.ts';
 import { FakeNode } from '../support/fake-node.ts';
+import { type FakeClient, fakeServer } from '../support/fake-server.ts';
 
 type Merge = (a: Row, b: Row) => Row;
 const merge: Merge = (a, b) => mergeRows(rowKeyOf('l'), a, b);

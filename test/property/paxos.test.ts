@@ -57,7 +57,7 @@ describe('each way to get it wrong is seen', () => {
     'paxos-vote-unpersisted',
     'paxos-accept-below-promise',
     'paxos-majority-wrong',
-    'paxos-stranger-counted',
+    'paxos-non-acceptor-counted',
     'paxos-older-counted',
     'paxos-duplicate-counted',
     'paxos-lower-adopted',

@@ -14,7 +14,7 @@ import { decodeTopology, encodeTopology } from '../../src/topology/codec.ts';
 import type { TopologyRequest } from '../../src/topology/request.ts';
 import type { Topology } from '../../src/topology/topology.ts';
 import { balanceOf, movementOf } from '../support/ring-balance.ts';
-import { beginCopy, foundingOf, memberOf } from '../support/topologies.ts';
+import { beginCopy, bootstrapTopology, memberOf } from '../support/topologies.ts';
 
 /** What happens to a cluster: a request made of dice, and then steps of the change. */
 interface Event {
@@ -78,7 +78,7 @@ function epochsOf(
 ): [Topology, Topology][] {
   const { size, zoneCount, replicaCount, events } = history;
   const founders = Array.from({ length: size }, (_, at) => memberOf(at + 1, zones[at % zoneCount]!));
-  let topology = foundingOf(founders, 64, replicaCount);
+  let topology = bootstrapTopology(founders, 64, replicaCount);
   const epochs: [Topology, Topology][] = [[topology, topology]];
   let next = size + 1;
   for (const event of events) {
@@ -185,7 +185,7 @@ test('with equal weights and one zone a change stays balanced, and moves a bound
   });
   fc.assert(
     fc.property(fc.integer({ min: 4, max: 20 }), kinds, (size, steps) => {
-      let topology = foundingOf(
+      let topology = bootstrapTopology(
         Array.from({ length: size }, (_, at) => memberOf(at + 1)),
         1024,
       );

@@ -356,7 +356,7 @@ class Hostile {
     else if (head.kind === wire.FORWARD_WRITE)
       writeWriteCall(writer, textBody('v'), this.#bytes(prng.below(20)));
     else {
-      const call = { operation: prng.pick(['look', 'nope']), args: [this.#bytes(4)] };
+      const call = { operation: prng.pick(['get', 'nope']), args: [this.#bytes(4)] };
       writeUpdateCall(writer, call, new ScriptRegistry(), false);
     }
     writer.blobEnd(at);
@@ -373,7 +373,7 @@ test('a hostile peer: the node never throws, answers every request once, and lea
       const calls = [
         cluster.read('n1', round % 2 === 0 ? 'plum' : far, { timeoutMs: 20 }),
         cluster.write('n1', 'key-1', 'v', { timeoutMs: 20 }),
-        cluster.update('n1', 'key-2', 'look', [], { timeoutMs: 20 }),
+        cluster.update('n1', 'key-2', 'get', [], { timeoutMs: 20 }),
         cluster.scan('n1', 0, 10, { timeoutMs: 20 }),
         cluster.count('n1', { timeoutMs: 20 }),
       ];
@@ -381,7 +381,7 @@ test('a hostile peer: the node never throws, answers every request once, and lea
       cluster.endIteration('n1');
       for (const frame of cluster.waiting('n1', 'n2')) hostile.learn(frame);
       for (let i = 0; i < 10; i++) {
-        cluster.seat('n1').node.frame('n2', hostile.frame(cluster, 'n2', 'n1'));
+        cluster.machine('n1').node.frame('n2', hostile.frame(cluster, 'n2', 'n1'));
         if (i % 3 === 0) cluster.endIteration('n1');
       }
       cluster.advance(25);
@@ -396,7 +396,7 @@ test('a hostile peer: the node never throws, answers every request once, and lea
     cluster.advance(NODE_LIMITS_DEFAULT.requestTimeoutMs + 100, 100);
     const { framesDamaged, requestsInFlight } = cluster.node('n1').figures();
     assert.ok(framesDamaged > 0, 'damage is counted');
-    assert.equal(cluster.seat('n1').resets.length >= framesDamaged, true, 'and the pipe starts over');
+    assert.equal(cluster.machine('n1').resets.length >= framesDamaged, true, 'and the pipe starts over');
     assert.equal(requestsInFlight, 0);
     // n1 may have passed a forged request on to its leader, with a timeout of up to 16 bits.
     if (cluster.ids.some((id) => cluster.node(id).figures().requestsInFlight > 0))

@@ -6,7 +6,7 @@ import { before, describe, it } from 'node:test';
 import { DURE, run } from '../support/process.ts';
 import { readManifest } from './manifest.ts';
 import { THIRD_RELEASE, unpack } from './package.ts';
-import { list, readByRedis, replay, seePolicies, temporaryNodes } from './stored.ts';
+import { checkKeyListing, checkPolicies, readByRedis, replay, temporaryNodes } from './stored.ts';
 
 const { cluster, backups } = readManifest(THIRD_RELEASE);
 const { full, incremental, changes, reads } = backups!;
@@ -35,8 +35,8 @@ describe('the backups of 0.3.0', () => {
     const entries = [...unchanged, ...changes];
     await readByRedis(nodes, 'new', entries);
     await replay(nodes, 'new', reads);
-    await list(nodes, 'new', entries, cluster.collections!);
-    await seePolicies(nodes, 'new', cluster.policies);
+    await checkKeyListing(nodes, 'new', entries, cluster.collections!);
+    await checkPolicies(nodes, 'new', cluster.policies);
   });
 
   it('are restored: the full one, over the later data', async () => {

@@ -53,7 +53,7 @@ class OldCluster {
   }
 
   entries(id: string): Map<string, Uint8Array> {
-    return this.cluster.seat(id).storage.entries;
+    return this.cluster.machine(id).storage.entries;
   }
 
   /** Adds a record to a node's journal. It is truncated if there are no values. */
@@ -139,7 +139,7 @@ describe('the conversion', () => {
     old.entries('n3').delete(released.JOURNAL_MARKER.key);
     old.start();
     old.assertConverted({ k: 'acknowledged' });
-    assert.ok(old.cluster.seat('n1').events.includes('upgrade-record-damaged'));
+    assert.ok(old.cluster.machine('n1').events.includes('upgrade-record-damaged'));
   });
 
   it('ignores the records of an old disk that returns afterwards', () => {
@@ -176,9 +176,9 @@ describe('the conversion', () => {
     for (const id of ['n1', 'n2']) old.accept(id, 1, { k: 'acknowledged' });
     old.start();
     while (old.unsealed.has('n3')) cluster.advance(5);
-    cluster.seat('n3').storage.automatic = false;
+    cluster.machine('n3').storage.automatic = false;
     cluster.advance(1000, 20);
-    assert.ok(cluster.seat('n1').events.includes('upgrade-merged'));
+    assert.ok(cluster.machine('n1').events.includes('upgrade-merged'));
     cluster.kill('n3');
     cluster.restart('n3');
     old.assertConverted({ k: 'acknowledged' });
@@ -194,7 +194,7 @@ describe('the conversion', () => {
       old.accept('n2', 2, values, { slot: 0 });
       old.start();
       for (let step = 0; step < 12; step++) {
-        const { id, storage } = cluster.seat(cluster.ids[prng.u32() % 4]!);
+        const { id, storage } = cluster.machine(cluster.ids[prng.u32() % 4]!);
         const fault = prng.u32() % 6;
         if (fault === 0) storage.writeError = new CodedError('storage-full', 'fail', 'the disk is full');
         storage.automatic = fault > 2 || fault === 0;

@@ -14,31 +14,31 @@ import { until } from '../support/wait.ts';
 import { type Directories, type Entry, keyBytes, readManifest } from './manifest.ts';
 import { crossesSlots, RELEASES, type Release } from './package.ts';
 import {
-  isThere,
-  list,
-  opened,
+  checkKeyListing,
+  checkPolicies,
+  isLive,
+  nodesOnArchive,
   readByHttp,
   readByRedis,
   readUnapplied,
   replay,
-  seePolicies,
 } from './stored.ts';
 import { compareSurface, readSurface } from './surface.ts';
 
 function testLone(release: Release, stored: Directories): void {
   const { entries, policies, collections = [], reads = [], updates } = stored;
-  const nodes = opened(release, 'lone.tar.br', stored);
+  const nodes = nodesOnArchive(release, 'lone.tar.br', stored);
   before(() => nodes.settled());
 
   it('is read whole by Redis commands', async () => {
     await readByRedis(nodes, 'lone', entries);
     await replay(nodes, 'lone', reads);
-    await list(nodes, 'lone', entries, collections);
+    await checkKeyListing(nodes, 'lone', entries, collections);
   });
 
   it('is read whole by HTTP', () => readByHttp(nodes, 'lone', entries));
 
-  it('has the policies that were set while it ran', () => seePolicies(nodes, 'lone', policies));
+  it('has the policies that were set while it ran', () => checkPolicies(nodes, 'lone', policies));
 
   it('takes a context that a client has kept', async () => {
     const { key, context } = entries.find(({ siblings }) => siblings !== undefined)!;
@@ -58,7 +58,7 @@ function testLone(release: Release, stored: Directories): void {
     now.push({ key: 'new', value: 'by the present code' });
     await readByRedis(nodes, 'lone', now);
     await replay(nodes, 'lone', reads);
-    await list(nodes, 'lone', now, collections);
+    await checkKeyListing(nodes, 'lone', now, collections);
   });
 
   if (updates) it('is updated as the release updates it', () => replay(nodes, 'lone', updates));
@@ -66,7 +66,7 @@ function testLone(release: Release, stored: Directories): void {
 
 function testCluster(release: Release, stored: Directories): void {
   const { entries, policies, nodes: names, collections = [], reads = [], unapplied, updates } = stored;
-  const nodes = opened(release, 'cluster.tar.br', stored);
+  const nodes = nodesOnArchive(release, 'cluster.tar.br', stored);
 
   if (unapplied) {
     it('has the acknowledged write of an open redo record, from the first reply on', async () => {
@@ -82,7 +82,7 @@ function testCluster(release: Release, stored: Directories): void {
   });
 
   it('has the policies that were set, also those that a member missed', async () => {
-    for (const name of names) await seePolicies(nodes, name, policies);
+    for (const name of names) await checkPolicies(nodes, name, policies);
   });
 
   it('had rows for the member that was away, and hands them over', async () => {
@@ -100,10 +100,10 @@ function testCluster(release: Release, stored: Directories): void {
     await until(
       async () =>
         (await nodes.ask('n3', 'DBSIZE')) ===
-        `(integer) ${entries.filter(isThere).length + collections.length}`,
+        `(integer) ${entries.filter(isLive).length + collections.length}`,
       'every key is counted once',
     );
-    await list(nodes, 'n3', entries, collections);
+    await checkKeyListing(nodes, 'n3', entries, collections);
   });
 
   it('has nodes that show what those of the release did', () => compareSurface(readSurface(release), nodes));

@@ -14,7 +14,7 @@ import { until } from '../support/wait.ts';
 import { Nodes } from './nodes.ts';
 import { installReleased, THIRD_RELEASE } from './package.ts';
 
-const founders = ['n1', 'n2', 'n3'];
+const bootstrapNodes = ['n1', 'n2', 'n3'];
 const keys = Array.from({ length: 300 }, (_, i) => `key-${i}`);
 
 /** Starts three nodes of the release with some keys, before the tests of the enclosing suite. */
@@ -25,7 +25,7 @@ function oldCluster(names: readonly string[]) {
   const nodes = new Nodes(directory, names, { partitions: 16, limits });
 
   before(async () => {
-    await nodes.startAll(installed.command, founders);
+    await nodes.startAll(installed.command, bootstrapNodes);
     await nodes.settled();
     for (const key of keys) {
       const words = ['DURE.WITH', 'R=1', 'W=3', 'DO', 'SET', key, key.repeat(400)];
@@ -57,13 +57,13 @@ async function assertWhole(nodes: Nodes, name: string): Promise<void> {
 }
 
 describe('a node of 0.3.0 that was killed during a rebuild', () => {
-  const { installed, nodes } = oldCluster(founders);
+  const { installed, nodes } = oldCluster(bootstrapNodes);
 
   it('goes on winning back what its disk lost', async () => {
     await nodes.stop('n3');
     await nodes.stop('n2');
     rmSync(nodes.dataOf('n2'), { recursive: true });
-    nodes.spawn('n2', installed.command, founders);
+    nodes.spawn('n2', installed.command, bootstrapNodes);
     await nodes.ready('n2');
     // Without n3 it gets no further.
     await until(
@@ -73,7 +73,7 @@ describe('a node of 0.3.0 that was killed during a rebuild', () => {
     // What it knows is stored once a second.
     await until(async () => (await nodes.status('n2')).past!.sinceMs > 5000, 'that is stored');
     await nodes.stop('n2', 'SIGKILL');
-    nodes.spawn('n2', DURE, founders);
+    nodes.spawn('n2', DURE, bootstrapNodes);
     await nodes.ready('n2');
     const { past } = await nodes.status('n2');
     assert.deepEqual([past?.state, past?.generation, past?.vouchedLoosely], ['lost', 1, 16]);
@@ -86,10 +86,10 @@ describe('a node of 0.3.0 that was killed during a rebuild', () => {
 });
 
 describe('a node of 0.3.0 that was killed during its join', () => {
-  const { installed, limits, nodes } = oldCluster([...founders, 'n4']);
+  const { installed, limits, nodes } = oldCluster([...bootstrapNodes, 'n4']);
 
   it('goes on joining', async () => {
-    nodes.spawn('n4', installed.command, founders);
+    nodes.spawn('n4', installed.command, bootstrapNodes);
     await nodes.ready('n4');
     await until(
       async () => (await moves(nodes, 'n4')).moves.partitionsDone >= 3,
@@ -99,7 +99,7 @@ describe('a node of 0.3.0 that was killed during its join', () => {
     await nodes.stop('n4', 'SIGKILL');
     assert.equal((await moves(nodes, 'n1')).phase, 'copy');
     limits.moveBytesPerSecond = '8MiB';
-    await nodes.restartAll(DURE, founders);
+    await nodes.restartAll(DURE, bootstrapNodes);
     await until(async () => (await moves(nodes, 'n4')).phase === 'steady', 'the change has ended');
     await nodes.settled();
     await assertWhole(nodes, 'n4');

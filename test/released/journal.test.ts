@@ -12,13 +12,13 @@ import { DURE } from '../support/process.ts';
 import { deleteRecords } from './journal-entries.ts';
 import { readManifest } from './manifest.ts';
 import { installReleased, THIRD_RELEASE, unpack } from './package.ts';
-import { opened, readUnapplied, replay, temporaryNodes } from './stored.ts';
+import { nodesOnArchive, readUnapplied, replay, temporaryNodes } from './stored.ts';
 
 const stored = readManifest(THIRD_RELEASE).journal!;
 const { nodes: names, journaled, tallies, updates } = stored;
 
 describe('the data of four nodes of 0.3.0, killed under load', () => {
-  const nodes = opened(THIRD_RELEASE, 'journal.tar.br', stored);
+  const nodes = nodesOnArchive(THIRD_RELEASE, 'journal.tar.br', stored);
 
   it('has the writes that only the journals hold, from the first reply on', async () => {
     await nodes.connected();

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import type { NodeStatus } from '../../src/node/api/status.ts';
 import { Terminal } from '../nemesis/terminal.ts';
 import { freePortBase } from '../support/ports.ts';
-import { type Finished, Started } from '../support/process.ts';
+import { type ProcessResult, TestProcess } from '../support/process.ts';
 import { delay, until } from '../support/wait.ts';
 
 const startedMaxMs = 90_000;
@@ -15,11 +15,11 @@ const pollMs = 50;
 
 export class Nodes {
   readonly names: readonly string[];
-  readonly processes: Map<string, Started> = new Map();
+  readonly processes: Map<string, TestProcess> = new Map();
   /** Of the nodes that are there. */
   readonly terminals: Map<string, Terminal> = new Map();
   /** More settings, of those nodes that know them. */
-  readonly more: Map<string, Readonly<Record<string, unknown>>> = new Map();
+  readonly extraSettings: Map<string, Readonly<Record<string, unknown>>> = new Map();
   /** The site of each founder, if the cluster has sites. */
   sites: Readonly<Record<string, string>> = {};
   readonly #directory: string;
@@ -57,17 +57,17 @@ export class Nodes {
   }
 
   /** Writes the configuration of a node. @returns the words that start it */
-  configure(name: string, founders: readonly string[]): readonly string[] {
-    const members = founders.map((id) => {
+  configure(name: string, bootstrapNodes: readonly string[]): readonly string[] {
+    const members = bootstrapNodes.map((id) => {
       const respPort = this.redisPort(id);
       return { id, site: this.sites[id], respPort, peerPort: respPort + 1000, httpPort: respPort + 2000 };
     });
-    const isFounder = founders.includes(name);
+    const isBootstrapNode = bootstrapNodes.includes(name);
     const port = this.redisPort(name);
-    const own = isFounder
+    const own = isBootstrapNode
       ? { members }
       : {
-          join: founders.map((id) => `http://127.0.0.1:${this.httpPort(id)}`),
+          join: bootstrapNodes.map((id) => `http://127.0.0.1:${this.httpPort(id)}`),
           ports: { resp: port, peer: port + 1000, http: port + 2000 },
         };
     const log = { level: 'debug', format: 'json' };
@@ -76,7 +76,7 @@ export class Nodes {
       file,
       JSON.stringify({
         ...this.#settings,
-        ...this.more.get(name),
+        ...this.extraSettings.get(name),
         nodeId: name,
         dataDir: this.dataOf(name),
         log,
@@ -87,49 +87,58 @@ export class Nodes {
   }
 
   /** Starts a process, and does not wait. */
-  spawn(name: string, command: readonly string[], founders: readonly string[] = this.names): Started {
-    const started = new Started([...command, ...this.configure(name, founders)]);
+  spawn(
+    name: string,
+    command: readonly string[],
+    bootstrapNodes: readonly string[] = this.names,
+  ): TestProcess {
+    const started = new TestProcess([...command, ...this.configure(name, bootstrapNodes)]);
     this.processes.set(name, started);
     return started;
   }
 
   async ready(name: string): Promise<void> {
-    await this.processes.get(name)!.says(/node-ready/, startedMaxMs);
+    await this.processes.get(name)!.waitForOutput(/node-ready/, startedMaxMs);
     this.terminals.set(name, await Terminal.open(this.redisPort(name)));
   }
 
   /** Chooses the ports, starts the founders, and waits until each is ready. */
-  async startAll(command: readonly string[], founders: readonly string[] = this.names): Promise<void> {
+  async startAll(command: readonly string[], bootstrapNodes: readonly string[] = this.names): Promise<void> {
     await this.choosePorts();
-    await this.start(founders, command, founders);
+    await this.start(bootstrapNodes, command, bootstrapNodes);
   }
 
   /** Starts some nodes, and waits until each is ready. */
   async start(
     names: readonly string[],
     command: readonly string[],
-    founders: readonly string[] = this.names,
+    bootstrapNodes: readonly string[] = this.names,
   ): Promise<void> {
-    for (const name of names) this.spawn(name, command, founders);
+    for (const name of names) this.spawn(name, command, bootstrapNodes);
     for (const name of names) await this.ready(name);
   }
 
   /** Stops the running nodes together, and starts all with `command`. */
-  async restartAll(command: readonly string[], founders: readonly string[] = this.names): Promise<void> {
+  async restartAll(
+    command: readonly string[],
+    bootstrapNodes: readonly string[] = this.names,
+  ): Promise<void> {
     await Promise.all([...this.terminals.keys()].map((name) => this.stop(name)));
-    await this.start(this.names, command, founders);
+    await this.start(this.names, command, bootstrapNodes);
   }
 
   /** Waits until an upgraded node reports the members that it waits for. */
   async waitsFor(name: string, members: string): Promise<void> {
     const what = `the upgrade waits for ${members}`;
     await until(async () => (await this.status(name)).reasons[0]?.what === what, what, startedMaxMs);
-    await this.processes.get(name)!.says(/the upgrade waits for .*"event":"upgrade-waiting"/, startedMaxMs);
+    await this.processes
+      .get(name)!
+      .waitForOutput(/the upgrade waits for .*"event":"upgrade-waiting"/, startedMaxMs);
     assert.equal((await fetch(this.url(name, '/health/ready'))).status, 503);
   }
 
   /** Stops a node as an operator does. */
-  async stop(name: string, signal: NodeJS.Signals = 'SIGTERM'): Promise<Finished> {
+  async stop(name: string, signal: NodeJS.Signals = 'SIGTERM'): Promise<ProcessResult> {
     const terminal = this.terminals.get(name);
     this.terminals.delete(name);
     terminal?.close();

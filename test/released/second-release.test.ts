@@ -5,13 +5,13 @@ import { describe, it } from 'node:test';
 import { DURE } from '../support/process.ts';
 import { until } from '../support/wait.ts';
 import { SECOND_RELEASE } from './package.ts';
-import { FOUNDERS, testUpgrade } from './stop-all-upgrade.ts';
+import { BOOTSTRAP_NODES, testUpgrade } from './stop-all-upgrade.ts';
 
 describe('an upgrade from 0.2.0', () => {
   const nodes = testUpgrade(SECOND_RELEASE);
 
   it('splits commands by slot until it is switched, also at a member with new data', async () => {
-    await nodes.start(['n4'], DURE, FOUNDERS);
+    await nodes.start(['n4'], DURE, BOOTSTRAP_NODES);
     await nodes.settled();
     await nodes.ask('n1', 'RPUSH', 'from', 'a', 'b', 'c', 'd');
     const move = (name: string) => nodes.ask(name, 'LMOVE', 'from', 'to', 'LEFT', 'RIGHT');

@@ -11,14 +11,14 @@ import { describe, it } from 'node:test';
 import { deleteRecords } from './journal-entries.ts';
 import { type Probe, readManifest } from './manifest.ts';
 import { installReleased, THIRD_RELEASE, unpack } from './package.ts';
-import { converge, opened, readUnapplied, replay, seePolicies, temporaryNodes } from './stored.ts';
+import { checkPolicies, converge, nodesOnArchive, readUnapplied, replay, temporaryNodes } from './stored.ts';
 import { compareSurface, readSurface } from './surface.ts';
 
 const stored = readManifest(THIRD_RELEASE).multiSite!;
 const { nodes: names, policies, reads, journaled } = stored;
 
 describe('the data of two sites and a witness of 0.3.0', () => {
-  const nodes = opened(THIRD_RELEASE, 'sites.tar.br', stored);
+  const nodes = nodesOnArchive(THIRD_RELEASE, 'sites.tar.br', stored);
 
   it('has the linearizable writes in both sites, from the first reply on', async () => {
     const strict = [...journaled, ...reads].filter(({ words }) => words[1]!.startsWith('strict:'));
@@ -33,7 +33,7 @@ describe('the data of two sites and a witness of 0.3.0', () => {
   });
 
   it('has its policies', async () => {
-    for (const name of names) await seePolicies(nodes, name, policies);
+    for (const name of names) await checkPolicies(nodes, name, policies);
   });
 
   it('has nodes that show what those of the release did', () =>

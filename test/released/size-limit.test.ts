@@ -5,14 +5,14 @@ import { before, describe, it } from 'node:test';
 import { until } from '../support/wait.ts';
 import { readManifest } from './manifest.ts';
 import { THIRD_RELEASE } from './package.ts';
-import { opened, readByRedis, replay, seePolicies } from './stored.ts';
+import { checkPolicies, nodesOnArchive, readByRedis, replay } from './stored.ts';
 import { compareSurface, readSurface } from './surface.ts';
 
 const stored = readManifest(THIRD_RELEASE).sizeLimit!;
 const { nodes: names, bytesMax, policies, protectedKeys, reads } = stored;
 
 describe('the data of two nodes of 0.3.0 with a size limit', () => {
-  const nodes = opened(THIRD_RELEASE, 'size-limit.tar.br', stored);
+  const nodes = nodesOnArchive(THIRD_RELEASE, 'size-limit.tar.br', stored);
   before(() => nodes.settled());
 
   it('has the keys that were kept, and none that was evicted', async () => {
@@ -29,7 +29,7 @@ describe('the data of two nodes of 0.3.0 with a size limit', () => {
     for (const name of names) {
       assert.equal(await nodes.ask(name, 'CONFIG', 'GET', 'maxmemory'), `[maxmemory, ${bytesMax}]`);
       assert.match(await nodes.ask(name, 'CONFIG', 'GET', 'maxmemory-policy'), /allkeys-lru/);
-      await seePolicies(nodes, name, policies);
+      await checkPolicies(nodes, name, policies);
     }
   });
 

@@ -14,7 +14,7 @@ import { presentClient, releasedModules, useClient } from './programs.ts';
 import { temporaryNodes } from './stored.ts';
 import { UpdateLoad } from './update-load.ts';
 
-export const FOUNDERS: readonly string[] = ['n1', 'n2', 'n3'];
+export const BOOTSTRAP_NODES: readonly string[] = ['n1', 'n2', 'n3'];
 
 /** A node that rebuilt from its peers would hide that it could not read its data. */
 const damage =
@@ -41,17 +41,17 @@ export function testUpgrade(release: Release): Nodes {
   const limits = { requestTimeoutMs: '10s', silenceMaxMs: '3s', repairIntervalMs: '5s' };
   // A configuration may spell out the default of its release.
   const settings = { partitions: 16, limits, protocolVersionMax: release.protocol };
-  const { directory, nodes } = temporaryNodes({ nodes: [...FOUNDERS, 'n4'], settings });
+  const { directory, nodes } = temporaryNodes({ nodes: [...BOOTSTRAP_NODES, 'n4'], settings });
   const installed = installReleased(release, join(directory, 'program'));
   const updates = new UpdateLoad(nodes, crossesSlots(release));
-  const addresses = (): string[] => FOUNDERS.map((name) => `127.0.0.1:${nodes.redisPort(name)}`);
+  const addresses = (): string[] => BOOTSTRAP_NODES.map((name) => `127.0.0.1:${nodes.redisPort(name)}`);
   const start = (names: readonly string[], command: readonly string[]) =>
-    nodes.start(names, command, FOUNDERS);
+    nodes.start(names, command, BOOTSTRAP_NODES);
 
   before(async () => {
     const security = isFirst ? {} : peerTls(directory);
-    for (const name of nodes.names) nodes.more.set(name, security);
-    await nodes.startAll(installed.command, FOUNDERS);
+    for (const name of nodes.names) nodes.extraSettings.set(name, security);
+    await nodes.startAll(installed.command, BOOTSTRAP_NODES);
     await nodes.settled();
     load.addTerminals(nodes);
     if (!isFirst) load.work((i) => updates.round(i));
@@ -64,14 +64,14 @@ export function testUpgrade(release: Release): Nodes {
 
   it('refuses a single upgraded node, and both sides log the procedure', async () => {
     await nodes.stop('n1');
-    await nodes.spawn('n1', DURE, FOUNDERS).says(/node-ready/, 90_000);
+    await nodes.spawn('n1', DURE, BOOTSTRAP_NODES).waitForOutput(/node-ready/, 90_000);
     const advice = 'runs release 0.3.0 or earlier, .*stop all nodes, and start them with the new release';
     for (const [name, words] of [
       ['n1', `"reason":"wrong protocol version.*${advice}`],
       ['n1', `"reason":"refused: wrong protocol version.*${advice}`],
       ['n2', advice],
     ] as const)
-      await nodes.processes.get(name)!.says(new RegExp(`${words}.*"event":"peer-refused"`), 60_000);
+      await nodes.processes.get(name)!.waitForOutput(new RegExp(`${words}.*"event":"peer-refused"`), 60_000);
     assert.doesNotMatch(nodes.processes.get('n1')!.stdout, /"peer-up"/);
     await nodes.waitsFor('n1', 'n2, n3');
     await load.proceed();
@@ -102,7 +102,7 @@ export function testUpgrade(release: Release): Nodes {
   it('has every acknowledged write', async () => {
     assert.deepEqual(load.failures, []);
     assert.ok(load.acknowledged.size > 20);
-    for (const name of FOUNDERS)
+    for (const name of BOOTSTRAP_NODES)
       for (const [key, value] of load.acknowledged) assert.equal(await nodes.ask(name, 'GET', key), value);
     const { acknowledged, wrong } = await updates.verify('n1');
     // Release 0.2.0 itself loses increments under the default policy.
@@ -118,7 +118,7 @@ export function testUpgrade(release: Release): Nodes {
 
   it('has data that the release refuses, and restarts without waiting for all members', async () => {
     await Promise.all([nodes.stop('n1'), nodes.stop('n2')]);
-    const { code, stderr } = await nodes.spawn('n1', installed.command, FOUNDERS).finished(60_000);
+    const { code, stderr } = await nodes.spawn('n1', installed.command, BOOTSTRAP_NODES).finished(60_000);
     assert.equal(code, 1, stderr);
     assert.match(stderr, /a later release wrote it, and this one would misread it. Nothing was changed/);
     await start(['n1'], DURE);

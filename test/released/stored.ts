@@ -21,7 +21,7 @@ import {
 import { Nodes } from './nodes.ts';
 import { type Release, unpack } from './package.ts';
 
-export const isThere = ({ value }: Entry): boolean => value !== null;
+export const isLive = ({ value }: Entry): boolean => value !== null;
 const nameOf = ({ key }: Entry): string => JSON.stringify(key);
 
 /** Returns a new directory and nodes for it, which are removed after the enclosing suite. */
@@ -46,7 +46,7 @@ export function temporaryNodes({
 }
 
 /** Starts present nodes on the directories of an archive, before the tests of the enclosing suite. */
-export function opened(release: Release, archive: string, stored: StoredCluster): Nodes {
+export function nodesOnArchive(release: Release, archive: string, stored: StoredCluster): Nodes {
   const { directory, nodes } = temporaryNodes(stored);
   before(async () => {
     unpack(release, archive, directory);
@@ -133,7 +133,7 @@ export async function readByHttp(nodes: Nodes, name: string, entries: readonly E
 }
 
 /** Each key once, and no other. */
-export async function list(
+export async function checkKeyListing(
   nodes: Nodes,
   name: string,
   entries: readonly Entry[],
@@ -147,13 +147,13 @@ export async function list(
     cursor = Buffer.from(next).toString();
     found.push(...keys.map((key) => Buffer.from(key).toString('base64')));
   } while (cursor !== '0');
-  const names = [...entries.filter(isThere).map(({ key }) => key), ...collections];
+  const names = [...entries.filter(isLive).map(({ key }) => key), ...collections];
   const expected = names.map((key) => keyBytes(key).toString('base64'));
   assert.deepEqual(found.toSorted(), expected.toSorted());
   assert.equal(await nodes.ask(name, 'DBSIZE'), `(integer) ${expected.length}`);
 }
 
-export async function seePolicies(
+export async function checkPolicies(
   nodes: Nodes,
   name: string,
   policies: Directories['policies'],

@@ -23,10 +23,10 @@ import { DURE, run } from '../support/process.ts';
 import { guidePrograms, installReleased, RELEASES, type Release } from './package.ts';
 import { presentModules } from './programs.ts';
 import {
+  assertNothingLost,
   commandLineOf,
   exportsOf,
   missing,
-  nothingLost,
   presentCli,
   readSurface,
   type SettingSurface,
@@ -74,7 +74,7 @@ async function checkSettings(settings: Settings): Promise<void> {
   });
   assert.equal(code, 0, `a node with this configuration of the release would not start:\n${stderr}`);
   const strange = Object.keys(env).filter((name) => stderr.includes(`the variable ${name} is not a setting`));
-  nothingLost(strange, 'nodes would start without what these variables say');
+  assertNothingLost(strange, 'nodes would start without what these variables say');
 }
 
 function testSurface(release: Release): void {
@@ -102,12 +102,12 @@ function testSurface(release: Release): void {
   it('every command of the command line has its flags', () => {
     commandLine ??= commandLineOf(presentCli);
     const lost = missing(surface.commandLine, commandLine);
-    nothingLost(lost, 'scripts that say this on the command line would fail');
+    assertNothingLost(lost, 'scripts that say this on the command line would fail');
   });
 
   it('every export is there, and what it is', async () => {
     const lost = missing(surface.exports, exportsOf(await presentModules()));
-    nothingLost(lost, 'programs that import or call this would fail');
+    assertNothingLost(lost, 'programs that import or call this would fail');
   });
 }
 

@@ -65,7 +65,7 @@ export function missing(released: readonly string[], present: readonly string[])
 }
 
 /** Fails if there is anything, and names it. @param loss what it means for users */
-export function nothingLost(lost: readonly string[], loss: string): void {
+export function assertNothingLost(lost: readonly string[], loss: string): void {
   if (lost.length > 0) assert.fail(`${loss}:\n  ${lost.join('\n  ')}`);
 }
 
@@ -260,7 +260,7 @@ export async function compareSurface(released: LiveSurface, nodes: Nodes): Promi
     ['metrics', 'dashboards and alerts that are made of this would be empty'],
     ['http', 'programs that were written by the OpenAPI document would fail'],
   ] as const;
-  nothingLost(commandsLost(released.commands, present.commands), 'Redis clients would fail');
+  assertNothingLost(commandsLost(released.commands, present.commands), 'Redis clients would fail');
   // Some figures are there only once the nodes have known each other for a while.
   const isWhole = (): boolean =>
     groups.every(([group]) => missing(released[group], present[group]).length === 0);
@@ -268,7 +268,7 @@ export async function compareSurface(released: LiveSurface, nodes: Nodes): Promi
     await delay(500);
     present = await liveSurface(nodes);
   }
-  for (const [group, loss] of groups) nothingLost(missing(released[group], present[group]), loss);
+  for (const [group, loss] of groups) assertNothingLost(missing(released[group], present[group]), loss);
 }
 
 /** Reads the help of every command, each told by the help of the one above it, in one process. */

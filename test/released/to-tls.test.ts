@@ -55,7 +55,7 @@ describe('from 0.2.0 in plain text to TLS between nodes, one node at a time', ()
 
   async function restart(name: string, settings: Readonly<Record<string, unknown>>): Promise<void> {
     await nodes.stop(name);
-    nodes.more.set(name, settings);
+    nodes.extraSettings.set(name, settings);
     nodes.spawn(name, DURE);
     await nodes.ready(name);
     // Replicas that are compared while a busy machine writes on may differ each time.
@@ -95,7 +95,7 @@ describe('from 0.2.0 in plain text to TLS between nodes, one node at a time', ()
     for (const name of names) await restart(name, { peers });
     // One that comes as it was before is not let in any more.
     await nodes.stop('n3');
-    nodes.more.set('n3', { insecure: true });
+    nodes.extraSettings.set('n3', { insecure: true });
     rmSync(join(nodes.dataOf('n3'), 'peers'), { recursive: true });
     nodes.spawn('n3', DURE);
     await until(
@@ -104,7 +104,7 @@ describe('from 0.2.0 in plain text to TLS between nodes, one node at a time', ()
       60_000,
     );
     await nodes.processes.get('n3')!.end('SIGKILL');
-    nodes.more.set('n3', { peers });
+    nodes.extraSettings.set('n3', { peers });
     nodes.spawn('n3', DURE);
     await nodes.ready('n3');
     await load.pausedFor(() => nodes.settled());

@@ -41,7 +41,7 @@ describe('caches in simulated clusters', () => {
   }
 
   it('do not where a replica that learns late says nothing', async () => {
-    const run = await mutantRunner('coordinator-tells-alone');
+    const run = await mutantRunner('only-coordinator-invalidates');
     const seeds = Array.from({ length: 40 }, (_, at) => at + 1);
     assert.ok(seeds.some((seed) => judged(seed, oneAnswer, run).findings.length > 0));
   });

@@ -16,7 +16,7 @@ describe('mutants', () => {
       MUTANT_SEARCHES.length,
     );
     assert.throws(() => mutantNamed('nobody'), /unknown mutant nobody; known mutants: .*dot-reused/);
-    assert.throws(() => mutantSearchOf('fence-forgotten'), /no search for fence-forgotten/);
+    assert.throws(() => mutantSearchOf('fence-not-stored'), /no search for fence-not-stored/);
   });
 
   it('are searched for with the recorded seed first, then with every other seed of the budget', () => {

@@ -108,7 +108,7 @@ describe('membership changes without faults', () => {
         ...{
           strict: true,
           churn: true,
-          calm: true,
+          faultFree: true,
           durationMs: 1500,
           keys: 1 + (seed % 4),
           nodes: [3, 3, 4, 5],
@@ -127,7 +127,16 @@ describe('membership changes without faults', () => {
 
 describe('snapshots', () => {
   it('complete although a node is down', () => {
-    const bias = { nodes: [5], n: 3, r: 2, w: 2, ops: 20, opKinds: { write: 1 }, calm: false, backups: true };
+    const bias = {
+      nodes: [5],
+      n: 3,
+      r: 2,
+      w: 2,
+      ops: 20,
+      opKinds: { write: 1 },
+      faultFree: false,
+      backups: true,
+    };
     let withoutNode = 0;
     const sink = (line: string): void => {
       if (/without [1-9] nodes, has [1-9]/.test(line)) withoutNode++;
@@ -170,11 +179,11 @@ describe('failures', async () => {
   });
 
   it('end the command with code 1, and say how to see them again', () => {
-    const failed = sim('--seed', String(seed), '--bug', 'repair-skipped');
+    const failed = sim('--seed', String(seed), '--mutant', 'repair-skipped');
     assert.equal(failed.status, 1);
     assert.match(
       failed.stdout,
-      new RegExp(`replay: npm run sim -- --seed ${seed} --bug repair-skipped --trace`),
+      new RegExp(`replay: npm run sim -- --seed ${seed} --mutant repair-skipped --trace`),
     );
     const passed = sim('--seed', '1');
     assert.equal(passed.status, 0, passed.stdout);

@@ -19,6 +19,8 @@ for (const search of process.env.DURE_TEST_MUTANTS?.split(',').map(mutantSearchO
     assert.ok(caught, `not detected within ${seedsMax} seeds`);
     assert.ok(!caught.isFalsePositive, `seed ${caught.seed} also fails on the original code`);
     if (caught.seed !== recordedSeeds()[mutant])
-      context.diagnostic(`note: the seed of ${mutant} is outdated; npm run sim -- --bugs records new ones`);
+      context.diagnostic(
+        `note: the seed of ${mutant} is outdated; npm run sim -- --mutants records new ones`,
+      );
   });
 }

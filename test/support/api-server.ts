@@ -11,7 +11,7 @@ import { dirname, isAbsolute, join } from 'node:path';
 import { json } from 'node:stream/consumers';
 import { CHART } from './helm.ts';
 import { freePortBase } from './ports.ts';
-import { type Finished, run, Started } from './process.ts';
+import { type ProcessResult, run, TestProcess } from './process.ts';
 import { reference, skipWithout } from './tools.ts';
 import { until } from './wait.ts';
 
@@ -25,7 +25,7 @@ export function skipWithoutApiServer(): string | false {
 export class ApiServer {
   /** The working directory of commands. It has the chart at `deploy/helm/dure`, like a checkout. */
   readonly directory: string = mkdtempSync(join(tmpdir(), 'dure-api-server-'));
-  readonly #processes: Started[] = [];
+  readonly #processes: TestProcess[] = [];
   readonly #token: string = randomUUID();
   #port = 0;
 
@@ -41,7 +41,7 @@ export class ApiServer {
   }
 
   /** Runs a shell command in which `helm` and `kubectl` use this server, whatever the developer's own settings are. */
-  shell(command: string): Promise<Finished> {
+  shell(command: string): Promise<ProcessResult> {
     const inherited = Object.keys(process.env).filter((name) => /^HELM_|^KUBERNETES_|_PROXY$/i.test(name));
     const env = {
       PATH: `${this.#at('bin')}:${process.env.PATH}`,
@@ -55,7 +55,7 @@ export class ApiServer {
   /** Starts the controllers that a StatefulSet needs. Their program is in the API server's package. */
   async startControllers(): Promise<void> {
     const [server, name] = [reference('kube-apiserver'), 'kube-controller-manager'];
-    const manager = new Started([
+    const manager = new TestProcess([
       isAbsolute(server) ? join(dirname(server), name) : name,
       `--kubeconfig=${this.#at('kubeconfig')}`,
       '--controllers=statefulset,garbagecollector,pvc-protection',
@@ -63,7 +63,7 @@ export class ApiServer {
       '--secure-port=0',
     ]);
     this.#processes.push(manager);
-    await manager.says(/Starting stateful set controller/);
+    await manager.waitForOutput(/Starting stateful set controller/);
   }
 
   /** Calls the API as an administrator. A PATCH is a JSON merge patch. @throws Error unless it succeeds */
@@ -108,7 +108,7 @@ export class ApiServer {
     const [store, storePeers] = [1, 2].map((offset) => `http://127.0.0.1:${port + offset}`);
     this.#port = port;
     this.#writeFiles();
-    const etcd = new Started([
+    const etcd = new TestProcess([
       reference('etcd'),
       `--data-dir=${this.#at('etcd')}`,
       `--listen-client-urls=${store}`,
@@ -118,8 +118,8 @@ export class ApiServer {
       `--initial-cluster=default=${storePeers}`,
     ]);
     this.#processes.push(etcd);
-    await etcd.says(/ready to serve client requests/);
-    const api = new Started([
+    await etcd.waitForOutput(/ready to serve client requests/);
+    const api = new TestProcess([
       reference('kube-apiserver'),
       `--etcd-servers=${store}`,
       '--bind-address=127.0.0.1',
@@ -135,7 +135,7 @@ export class ApiServer {
       '--service-cluster-ip-range=10.96.0.0/24',
     ]);
     this.#processes.push(api);
-    await api.says(/Serving securely/);
+    await api.waitForOutput(/Serving securely/);
     await until(
       async () => (await this.shell('kubectl get --raw /readyz')).code === 0,
       () => `a ready API server:\n${api.stderr.slice(-2000)}`,

@@ -11,10 +11,10 @@ import type { PumpedCluster } from './pumped-cluster.ts';
 import { textOf } from './pumped-values.ts';
 
 export class PumpedCache implements CachingClient {
-  readonly kept: Map<ByteString, string | undefined> = new Map();
+  readonly entries: Map<ByteString, string | undefined> = new Map();
   /** What it was told, in order: `*` for all keys. */
-  readonly told: string[] = [];
-  isBegun = false;
+  readonly invalidations: string[] = [];
+  isTracking = false;
   readonly at: string;
   readonly #cluster: PumpedCluster;
   /** Reads under way, and whether what they bring is old already. */
@@ -25,27 +25,27 @@ export class PumpedCache implements CachingClient {
     this.at = at;
     cluster.node(at).tracking.begin(this, prefixes, (error) => {
       assert.equal(error, undefined);
-      this.isBegun = true;
+      this.isTracking = true;
     });
   }
 
   invalidate(key: ByteString | undefined): void {
-    this.told.push(key ?? '*');
-    if (key === undefined) this.kept.clear();
-    else this.kept.delete(key);
+    this.invalidations.push(key ?? '*');
+    if (key === undefined) this.entries.clear();
+    else this.entries.delete(key);
     for (const read of this.#reads) if (key === undefined || read.key === key) read.isOld = true;
   }
 
   /** Reads a key, if it is not kept. */
   get(key: ByteString, options: RequestOptions = REQUEST_DEFAULTS): void {
-    if (!this.isBegun || this.kept.has(key)) return;
+    if (!this.isTracking || this.entries.has(key)) return;
     const node = this.#cluster.node(this.at);
     const read = { key, isOld: false };
     this.#reads.add(read);
     node.tracking.track(this, key);
     node.read(key, options, (error, row) => {
       this.#reads.delete(read);
-      if (error === undefined && !read.isOld) this.kept.set(key, textOf(row));
+      if (error === undefined && !read.isOld) this.entries.set(key, textOf(row));
     });
   }
 }

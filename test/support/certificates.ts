@@ -4,25 +4,25 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { generate } from 'selfsigned';
 
-export interface Signed {
+export interface SignedCertificate {
   readonly cert: string;
   readonly key: string;
 }
 
 const dayMs = 24 * 3_600_000;
 
-export interface CertificateWish {
+export interface CertificateOptions {
   /** Until it expires; negative if it has. */
   readonly days: number;
   /** Since it became valid; 2 if left out. */
   readonly ageDays?: number;
   /** Self-signed if left out. */
-  readonly issuer?: Signed;
+  readonly issuer?: SignedCertificate;
   /** If left out, a self-signed certificate is an authority. */
   readonly isAuthority?: boolean;
 }
 
-export async function makeCertificate(name: string, wish: CertificateWish): Promise<Signed> {
+export async function makeCertificate(name: string, wish: CertificateOptions): Promise<SignedCertificate> {
   const { days, ageDays = 2, issuer: ca, isAuthority = ca === undefined } = wish;
   const { cert, private: key } = await generate([{ name: 'commonName', value: name }], {
     keyType: 'ec',
@@ -44,25 +44,28 @@ export async function makeCertificate(name: string, wish: CertificateWish): Prom
   return { cert, key };
 }
 
-export class Authority {
-  readonly own: Signed;
+export class TestAuthority {
+  readonly certificate: SignedCertificate;
 
-  private constructor(own: Signed) {
-    this.own = own;
+  private constructor(certificate: SignedCertificate) {
+    this.certificate = certificate;
   }
 
-  static async make(): Promise<Authority> {
-    return new Authority(await makeCertificate('Authority for tests', { days: 365 }));
+  static async make(): Promise<TestAuthority> {
+    return new TestAuthority(await makeCertificate('Authority for tests', { days: 365 }));
   }
 
   /** @param days until it expires; one day or more ago if negative */
-  sign(days = 365, ageDays = 2): Promise<Signed> {
-    return makeCertificate('localhost', { days, ageDays, issuer: this.own });
+  sign(days = 365, ageDays = 2): Promise<SignedCertificate> {
+    return makeCertificate('localhost', { days, ageDays, issuer: this.certificate });
   }
 }
 
 /** Writes what a node is configured with. @returns the paths */
-export function writeSigned(folder: string, { cert, key }: Signed): { cert: string; key: string } {
+export function writeCertificate(
+  folder: string,
+  { cert, key }: SignedCertificate,
+): { cert: string; key: string } {
   const paths = { cert: join(folder, 'node.crt'), key: join(folder, 'node.key') };
   writeFileSync(paths.cert, cert);
   writeFileSync(paths.key, key);

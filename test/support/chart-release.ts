@@ -11,7 +11,7 @@ import { ApiServer } from './api-server.ts';
 import { addressOf, FakeKubelet, NAMESPACE } from './fake-kubelet.ts';
 import type { Values } from './helm.ts';
 import { freePortBase } from './ports.ts';
-import type { Started } from './process.ts';
+import type { TestProcess } from './process.ts';
 import { until } from './wait.ts';
 
 const apps = `/apis/apps/v1/namespaces/${NAMESPACE}`;
@@ -41,7 +41,7 @@ export class ChartReleases {
   /** The working directory of `sh`. */
   readonly directory: string;
   readonly #server: ApiServer;
-  readonly #autoscalers: Started[] = [];
+  readonly #autoscalers: TestProcess[] = [];
 
   constructor(server: ApiServer, port: number) {
     this.#server = server;
@@ -127,7 +127,7 @@ export class ChartReleases {
   }
 
   /** Runs the pod of the autoscaler's Deployment, for which no controller runs. */
-  async startAutoscaler(release = 'shop'): Promise<Started> {
+  async startAutoscaler(release = 'shop'): Promise<TestProcess> {
     const name = `${release}-autoscaler`;
     const { spec } = await this.#server.call<V1Deployment>('GET', `${apps}/deployments/${name}`);
     this.#autoscalers.push(await this.kubelet.runTemplate(name, spec!.template.spec!));

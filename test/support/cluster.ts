@@ -8,7 +8,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { ClusterFile, ClusterNode } from '../../src/main/dev/files.ts';
 import { freePortBase } from './ports.ts';
-import { DURE, isAlive, Started } from './process.ts';
+import { DURE, isAlive, TestProcess } from './process.ts';
 import { until } from './wait.ts';
 
 export interface ClusterOptions {
@@ -19,11 +19,11 @@ export interface ClusterOptions {
    * Raises the timeouts, so that a node that a busy machine stalls for seconds causes no `UNKNOWN` or `TRYAGAIN`. For tests of
    * replies, not of timing. A killed node is still noticed at once, because its connections close.
    */
-  readonly isPatient?: boolean;
+  readonly hasLongTimeouts?: boolean;
 }
 
-/** The flags of `isPatient`. */
-export const PATIENCE: readonly string[] = [
+/** The flags of `hasLongTimeouts`. */
+export const LONG_TIMEOUT_FLAGS: readonly string[] = [
   '--limits-request-timeout-ms',
   '20s',
   '--limits-silence-max-ms',
@@ -31,7 +31,7 @@ export const PATIENCE: readonly string[] = [
 ];
 
 /** Flags for tests that freeze nodes: one that stands still for a second is waited for, and one that is frozen is given up soon. */
-export const SHORT_PATIENCE: readonly string[] = [
+export const FREEZE_TIMEOUT_FLAGS: readonly string[] = [
   ...['--limits-request-timeout-ms', '10s'],
   ...['--limits-silence-max-ms', '3s'],
 ];
@@ -43,15 +43,15 @@ export class TestCluster {
   readonly count: number;
   readonly #flags: readonly string[];
   /** Nodes that were started again, beside the children of `dure dev`. */
-  readonly #restarted: Map<number, Started> = new Map();
-  readonly #started: Started[] = [];
-  dev: Started;
+  readonly #restarted: Map<number, TestProcess> = new Map();
+  readonly #started: TestProcess[] = [];
+  dev: TestProcess;
 
   private constructor(directory: string, port: number, options: ClusterOptions) {
     this.directory = directory;
     this.port = port;
     this.count = options.nodes ?? 3;
-    this.#flags = [...(options.isPatient ? PATIENCE : []), ...(options.flags ?? [])];
+    this.#flags = [...(options.hasLongTimeouts ? LONG_TIMEOUT_FLAGS : []), ...(options.flags ?? [])];
     this.dev = this.#startDev();
   }
 
@@ -68,19 +68,19 @@ export class TestCluster {
     return cluster;
   }
 
-  #start(argv: readonly string[]): Started {
-    const started = new Started(argv);
+  #start(argv: readonly string[]): TestProcess {
+    const started = new TestProcess(argv);
     this.#started.push(started);
     return started;
   }
 
-  #startDev(): Started {
+  #startDev(): TestProcess {
     const own = ['--nodes', String(this.count), '--port', String(this.port), '--data-dir', this.directory];
     return this.#start([...DURE, 'dev', ...own, '--log-format', 'pretty', ...this.#flags]);
   }
 
   async ready(): Promise<void> {
-    await this.dev.says(/Stop: {2}Ctrl-C/);
+    await this.dev.waitForOutput(/Stop: {2}Ctrl-C/);
     const { stdout, stderr } = this.dev;
     if (stdout.includes('not running')) throw new Error(`a node did not start:\n${stdout}\n${stderr}`);
   }
@@ -111,15 +111,15 @@ export class TestCluster {
   }
 
   /** Starts a killed node again, by its own command line, and waits until it is ready. */
-  async restart(index: number, flags: readonly string[] = []): Promise<Started> {
+  async restart(index: number, flags: readonly string[] = []): Promise<TestProcess> {
     const started = this.#start([...this.node(index).argv, '--log-format', 'json', ...flags]);
     this.#restarted.set(index, started);
-    await started.says(/node-ready/);
+    await started.waitForOutput(/node-ready/);
     return started;
   }
 
   /** Starts the whole cluster again on the same data, after `dure dev` has ended. */
-  async startAgain(): Promise<void> {
+  async restartAll(): Promise<void> {
     this.dev = this.#startDev();
     await this.ready();
   }

@@ -2,7 +2,7 @@
  * How long one turn of this event loop keeps others waiting, in CPU time of its thread: a machine with other things to do
  * makes everything late, and this figure no greater.
  */
-export class TurnTime {
+export class IterationCpuTime {
   /** The longest so far, milliseconds, to the resolution of the watch. */
   longestMs = 0;
   #last: NodeJS.CpuUsage = process.threadCpuUsage();

@@ -22,7 +22,7 @@ import type {
 } from '@kubernetes/client-node';
 import { httpCall, readBodyText } from '../../src/main/common/http-call.ts';
 import type { ApiServer } from './api-server.ts';
-import { DURE, Started } from './process.ts';
+import { DURE, TestProcess } from './process.ts';
 import { delay } from './wait.ts';
 
 export const NAMESPACE = 'data';
@@ -85,7 +85,7 @@ export class FakeKubelet {
   }
 
   /** Starts the only container of a pod template once, outside the API server. */
-  async runTemplate(name: string, spec: V1PodSpec): Promise<Started> {
+  async runTemplate(name: string, spec: V1PodSpec): Promise<TestProcess> {
     const sandbox = new Sandbox(this.#server, this.#folder, { metadata: { name, uid: name }, spec });
     await sandbox.mount();
     return sandbox.exec(['dure', ...spec.containers[0]!.args!]);
@@ -177,9 +177,9 @@ class Sandbox {
   }
 
   /** Starts a process group, which ends with its first process. */
-  exec(command: readonly string[]): Started {
+  exec(command: readonly string[]): TestProcess {
     const argv = ['setsid', ...command.map((word) => this.#translate(word))];
-    const started = new Started(argv, { env: this.#env, cwd: this.#folder });
+    const started = new TestProcess(argv, { env: this.#env, cwd: this.#folder });
     const killGroup = (): void => {
       process.off('exit', killGroup);
       try {
@@ -236,9 +236,9 @@ export class PodWorker {
   readonly #server: ApiServer;
   readonly #sandbox: Sandbox;
   /** Containers and hooks, oldest first. */
-  readonly #processes: Started[] = [];
+  readonly #processes: TestProcess[] = [];
   readonly #life: Promise<void>;
-  #container: Started | undefined;
+  #container: TestProcess | undefined;
   /** Defined once the pod is deleted. */
   #graceSeconds: number | undefined;
   #isClosed = false;
@@ -353,7 +353,7 @@ export class PodWorker {
   }
 
   /** The hook and the time after SIGTERM share the grace period. The hook ends with its container. */
-  async #kill(container: Started, graceSeconds: number): Promise<void> {
+  async #kill(container: TestProcess, graceSeconds: number): Promise<void> {
     const deadline = performance.now() + graceSeconds * 1000;
     const hook = this.#exec(this.#sandbox.container.lifecycle!.preStop!.exec!.command!);
     await waitWhile(() => !hook.ended && !container.ended, deadline);
@@ -362,7 +362,7 @@ export class PodWorker {
     await Promise.all([container.end('SIGKILL'), hook.end('SIGKILL')]);
   }
 
-  #exec(command: readonly string[]): Started {
+  #exec(command: readonly string[]): TestProcess {
     const started = this.#sandbox.exec(command);
     this.#processes.push(started);
     return started;

@@ -18,7 +18,7 @@ export class FakeKubernetes {
   /** `GET`, `PUT 4`, with ` 409` and the like where it failed. */
   readonly calls: string[] = [];
   /** Runs before a PUT is looked at: somebody else's doing. */
-  meddle: (() => void) | undefined;
+  beforePut: (() => void) | undefined;
   readonly path: string;
   readonly #server: Server;
 
@@ -80,8 +80,8 @@ export class FakeKubernetes {
   }
 
   #put(request: IncomingMessage, response: ServerResponse, text: string): boolean {
-    this.meddle?.();
-    this.meddle = undefined;
+    this.beforePut?.();
+    this.beforePut = undefined;
     const body = JSON.parse(text) as {
       metadata: { resourceVersion?: string };
       spec: { replicas: number };

@@ -1,6 +1,6 @@
 /**
  * A node that is one map in memory: the requests of `NodeApi` without a cluster, for tests of what stands
- * above it. Time stands still until the test moves it. Answers come at once, or, with `holds`, when the
+ * above it. Time stands still until the test moves it. Answers come at once, or, with `holdsReplies`, when the
  * test lets them go.
  */
 
@@ -110,12 +110,12 @@ export class FakeNode implements NodeApi {
   /** Members that lost their data, and since when they are rebuilt. */
   readonly rebuilding: Map<string, number> = new Map();
   /** It lost its disk: it answers no read from its own rows. */
-  forgetful = false;
+  hasLostData = false;
   /** What the next writes will report; by default all replicas acknowledged. */
   progress: () => FakeProgress;
   policy: Policy = POLICY_PRESETS['PA/EC'];
   /** Answers wait in `held` for `release`. */
-  holds = false;
+  holdsReplies = false;
   readonly held: (() => void)[] = [];
   /** Requests as they came, for what a test wants to see: `read a`. */
   readonly log: string[] = [];
@@ -224,10 +224,10 @@ export class FakeNode implements NodeApi {
   }
 
   /** Set at run time, by prefix. */
-  readonly runTime: Map<ByteString, Policy> = new Map();
+  readonly runtimePolicies: Map<ByteString, Policy> = new Map();
 
   policies(): readonly PolicyEntry[] {
-    const set = [...this.runTime].map(([prefix, policy]) => ({ prefix, policy, time: this.now }));
+    const set = [...this.runtimePolicies].map(([prefix, policy]) => ({ prefix, policy, time: this.now }));
     return [
       { prefix: '', policy: this.policy, origin: 'default', time: 0 },
       ...set.map((entry): PolicyEntry => ({ ...entry, origin: 'run-time' })),
@@ -240,15 +240,15 @@ export class FakeNode implements NodeApi {
         done(error, undefined);
         return;
       }
-      if (policy === undefined) this.runTime.delete(prefix);
-      else this.runTime.set(prefix, policy);
+      if (policy === undefined) this.runtimePolicies.delete(prefix);
+      else this.runtimePolicies.set(prefix, policy);
       const missed = this.#members.filter((id) => this.dead.has(id));
       done(undefined, { acknowledged: this.#members.filter((id) => !this.dead.has(id)), missed });
     });
   }
 
   isReadyFor(): boolean {
-    return !this.forgetful;
+    return !this.hasLostData;
   }
 
   /** Lets held answers go, the oldest or the one at `index`. */
@@ -259,7 +259,7 @@ export class FakeNode implements NodeApi {
   #answer(what: string, act: (error: CodedError | undefined) => void): void {
     this.log.push(what);
     const failure = this.failures.shift();
-    if (this.holds) this.held.push(() => act(failure));
+    if (this.holdsReplies) this.held.push(() => act(failure));
     else act(failure);
   }
 
@@ -318,13 +318,13 @@ export class FakeNode implements NodeApi {
   }
 
   readNow(key: ByteString, _options: RequestOptions): Row | null | undefined {
-    if (this.holds || this.failures.length > 0) return undefined;
+    if (this.holdsReplies || this.failures.length > 0) return undefined;
     this.log.push(`read ${key}`);
     return this.#live(key) ?? null;
   }
 
   writeNow(key: ByteString, body: RowBody, _options: RequestOptions): WriteProgress | undefined {
-    if (this.holds || this.failures.length > 0) return undefined;
+    if (this.holdsReplies || this.failures.length > 0) return undefined;
     this.log.push(`write ${key}`);
     this.#put(key, body);
     return this.progress();
@@ -420,7 +420,7 @@ export class FakeNode implements NodeApi {
     const policies = new Transaction(context, table, operation, 'leaderless');
     let reply: UpdateReply | undefined;
     while (reply === undefined) {
-      this.programRuns++;
+      this.transactionRuns++;
       for (const state of states.values()) {
         state.isReading = false;
         state.reset();
@@ -468,7 +468,7 @@ export class FakeNode implements NodeApi {
   }
 
   /** How often programs were begun, also those that had to ask for more keys. */
-  programRuns = 0;
+  transactionRuns = 0;
 
   /** Live keys with their place, in the order of a scan. */
   #places(): { key: ByteString; place: number }[] {
@@ -634,11 +634,11 @@ export class FakeNode implements NodeApi {
     });
   }
 
-  idle: number | undefined = undefined;
-  uses: number | undefined = undefined;
+  idleSeconds: number | undefined = undefined;
+  accessFrequency: number | undefined = undefined;
 
   readAccess(_key: ByteString, _row: Row, done: (access: KeyAccess) => void): void {
-    done({ idleMs: 1000 * (this.idle ?? 0), frequency: this.uses });
+    done({ idleMs: 1000 * (this.idleSeconds ?? 0), frequency: this.accessFrequency });
   }
 
   readonly sizeLimit: SizeLimit = NO_SIZE_LIMIT;

@@ -20,7 +20,7 @@ export class FakeTopology {
   /** The site of each member. Only the members of the first site get load. */
   siteOf: Record<string, string> = {};
   /** Nobody answers. */
-  dark = false;
+  isUnreachable = false;
   readonly down: Set<string> = new Set();
   /** Nodes asked to leave, in order. */
   readonly leaves: string[] = [];
@@ -32,7 +32,7 @@ export class FakeTopology {
   }
 
   /** Time passes: the members work. */
-  pass(ms: number): void {
+  advance(ms: number): void {
     this.#now += ms;
     const loaded = this.members.filter((id) => this.siteOf[id] === this.siteOf[this.members[0]!]);
     for (const id of loaded) {
@@ -50,7 +50,7 @@ export class FakeTopology {
   }
 
   /** The next epoch of the change under way. */
-  advance(): void {
+  advanceEpoch(): void {
     const { change } = this;
     if (this.phase === 'steady' || change === undefined) return;
     this.epoch++;
@@ -72,7 +72,7 @@ export class FakeTopology {
   }
 
   poll(): Promise<ClusterSnapshot> {
-    if (this.dark) {
+    if (this.isUnreachable) {
       const problems = ['127.0.0.1:1: nothing listens there'];
       return Promise.resolve({ topology: undefined, topologies: new Map(), readings: new Map(), problems });
     }

@@ -10,11 +10,11 @@ import type { Log } from '../../src/ports/log.ts';
 import { rowKeyOf } from '../../src/rows/key.ts';
 import { KIND_STRING } from '../../src/rows/row.ts';
 import { type RowVersions, rowOfVersions } from '../../src/rows/siblings.ts';
-import { type FakeClient, fakeServer } from './fake-facts.ts';
 import { FakeNode } from './fake-node.ts';
+import { type FakeClient, fakeServer } from './fake-server.ts';
 
 /** A RESP server at which nothing happened. */
-export function quietServer(): RespServerView {
+export function idleRespServer(): RespServerView {
   const none = {
     connectionsReceived: 0,
     connectionsRejected: 0,
@@ -66,15 +66,15 @@ export async function withHttpApi(
   const log: Log = { write: (_level, event, fields) => logged.push(`${event} ${JSON.stringify(fields)}`) };
   const sources = {
     node,
-    respServer: quietServer(),
+    respServer: idleRespServer(),
     version: '1.2.3',
     fault: () => undefined,
     drain,
     peers,
     certificates: peers.certificates,
   };
-  const { dispatcher, facts, client } = fakeServer(node);
-  facts.password = password;
+  const { dispatcher, serverContext, client } = fakeServer(node);
+  serverContext.password = password;
   const commands = dispatcher.context;
   const server = new HttpServer({ port: 0, commands, ...options }, sources, log);
   const port = await server.listen();

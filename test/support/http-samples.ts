@@ -22,7 +22,7 @@ export const post = (body: object): RawRequest => ({
   headers: json,
   body: JSON.stringify(body),
 });
-export const newcomer: object = { id: 'n4', host: '10.0.0.4', peerPort: 7371 };
+export const joiningMember: object = { id: 'n4', host: '10.0.0.4', peerPort: 7371 };
 
 /** The plainest request of each operation. */
 export const plain: readonly Sample[] = [
@@ -39,12 +39,12 @@ export const plain: readonly Sample[] = [
   { operation: 'setPolicy', path: '/v1/policies/p', sent: { method: 'PUT', headers: json, body: '"PC/EC"' } },
   { operation: 'unsetPolicy', path: '/v1/policies/p', sent: { method: 'DELETE' } },
   { operation: 'getTopology', path: '/v1/topology', sent: {} },
-  { operation: 'joinNode', path: '/v1/nodes', sent: post(newcomer) },
+  { operation: 'joinNode', path: '/v1/nodes', sent: post(joiningMember) },
   { operation: 'makeJoinToken', path: '/v1/nodes/token', sent: post({}) },
   { operation: 'leaveNode', path: '/v1/nodes/n2/leave', sent: { method: 'POST' } },
   { operation: 'drainNode', path: '/v1/nodes/n1/drain', sent: post({ graceMs: 0 }) },
   { operation: 'removeNode', path: '/v1/nodes/n2/remove', sent: { method: 'POST' } },
-  { operation: 'replaceNode', path: '/v1/nodes/n2/replace', sent: post({ member: newcomer }) },
+  { operation: 'replaceNode', path: '/v1/nodes/n2/replace', sent: post({ member: joiningMember }) },
   { operation: 'weighNode', path: '/v1/nodes/n2/weight', sent: { ...post({ weight: 2 }), method: 'PUT' } },
   { operation: 'cancelChange', path: '/v1/topology/cancel', sent: { method: 'POST' } },
   { operation: 'rebalance', path: '/v1/topology/rebalance', sent: { method: 'POST' } },

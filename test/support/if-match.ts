@@ -33,7 +33,7 @@ export async function checkOneWins(
 }
 
 /** What was read is overwritten only while it is the newest: a write in between, even of the same bytes, is told. */
-export async function checkChangeIsTold(key: MatchedKey): Promise<void> {
+export async function checkChangeIsDetected(key: MatchedKey): Promise<void> {
   assert.equal(await key.put(0, 'first', {}), 204);
   const { etag: first } = await key.get();
   assert.equal(await key.put(0, 'second', { 'if-match': first }), 204, 'nobody wrote in between');

@@ -6,7 +6,7 @@ import { importCommand, importOptionsOf } from '../../src/main/cli/import-comman
 import type { ParsedOptions } from '../../src/main/cli/options.ts';
 import { TransferError } from '../../src/transfer/errors.ts';
 import { type ImportProcess, runImport } from '../../src/transfer/import/import.ts';
-import type { Finished } from './process.ts';
+import type { ProcessResult } from './process.ts';
 import { until } from './wait.ts';
 
 export class ImportRun {
@@ -38,7 +38,7 @@ export class ImportRun {
     this.#signals.emit(name);
   }
 
-  says(words: RegExp): Promise<void> {
+  waitForOutput(words: RegExp): Promise<void> {
     const output = (): string => this.#stdout + this.#stderr;
     const isSaid = (): boolean => {
       assert.ok(this.#code === undefined || words.test(output()), `ended without ${words}:\n${output()}`);
@@ -47,7 +47,7 @@ export class ImportRun {
     return until(isSaid, () => `${words} in\n${output()}`, 180_000);
   }
 
-  async finished(): Promise<Finished> {
+  async finished(): Promise<ProcessResult> {
     await until(
       () => this.#code !== undefined,
       () => `the end of\n${this.#stdout}${this.#stderr}`,

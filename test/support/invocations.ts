@@ -74,7 +74,7 @@ export function optionsOf({ spec }: Command): Words {
 }
 
 /** Cut off after every word, and before the first. */
-export function cutsOf(words: Words): Words[] {
+export function prefixesOf(words: Words): Words[] {
   return Array.from({ length: words.length + 1 }, (_, length) => words.slice(0, length));
 }
 
@@ -82,7 +82,7 @@ const hugeNumbers = ['2147483648', '4294967296', '9007199254740992', '9223372036
 const oddNumbers = ['0', '-1', '-2147483649', '-9223372036854775808', '18446744073709551615', '-inf', 'nan'];
 
 /** With each word dropped, doubled, and replaced by nothing, by an option and by numbers. */
-export function slipsOf(words: Words, options: Words, random: Prng): Words[] {
+export function mutationsOf(words: Words, options: Words, random: Prng): Words[] {
   return words.flatMap((word, at) => {
     const numbers = [[random.pick(hugeNumbers)], [random.pick(oddNumbers)]];
     const option = options.length === 0 ? [] : [[random.pick(options)]];

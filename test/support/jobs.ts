@@ -73,7 +73,7 @@ export class Jobs {
   }
 
   /** Those that were carried out several times, though the library did not say that it would. */
-  get doubled(): string[] {
+  get duplicates(): string[] {
     return [...this.#done].filter(([id, times]) => times > 1 && !this.#stalled.has(id)).map(([id]) => id);
   }
 }

@@ -7,7 +7,7 @@ import { writeU32, writeU48 } from '../../src/base/bytes.ts';
 import { crc32Short } from '../../src/base/crc32.ts';
 
 /** Writes what the file `durable-sequence` says. */
-export function promise(directory: string, commit: number): void {
+export function writeDurableSequence(directory: string, commit: number): void {
   const record = new Uint8Array(16);
   writeU32(record, 0, 0x4453_5131);
   writeU48(record, 4, commit);
@@ -38,7 +38,7 @@ export async function makeLevelDb(
     batch.put(Buffer.from(key, 'latin1'), value).put(Buffer.from('\xff\x00commit', 'latin1'), commit);
     await batch.write({ sync: i === rows.length - 1 });
   }
-  promise(live, rows.length);
+  writeDurableSequence(live, rows.length);
   if (isKilled) cpSync(live, directory, { recursive: true });
   await database.close();
 }

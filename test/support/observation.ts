@@ -4,7 +4,7 @@ import type { Observation } from '../../src/autoscale/load.ts';
 
 const node = { zone: 'z', cpu: 0.9, p99Ms: undefined, diskBytes: undefined, operations: undefined };
 
-export const busyThree: Observation = {
+export const BUSY_CLUSTER: Observation = {
   epoch: 1,
   nodes: ['n1', 'n2', 'n3'].map((id) => ({ id, ...node })),
   replicas: 3,

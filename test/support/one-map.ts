@@ -2,13 +2,13 @@
 
 import { ReplyParser } from '../../src/resp/reply-parser.ts';
 import type { RespValue } from '../../src/resp/value.ts';
-import { encoded, fakeServer } from './fake-facts.ts';
 import { FakeNode } from './fake-node.ts';
+import { encoded, fakeServer } from './fake-server.ts';
 
 export type Ask = (args: readonly (string | Uint8Array)[]) => RespValue | Promise<RespValue>;
 
 /** What it answers is encoded and read back, so that it comes through the same parser as what a server answers. */
-export function askOneMap(node: FakeNode = new FakeNode(3, 1024 ** 3)): Ask {
+export function askFakeNode(node: FakeNode = new FakeNode(3, 1024 ** 3)): Ask {
   const { client } = fakeServer(node);
   return (args) => {
     node.now = Date.now();

@@ -14,7 +14,7 @@ export const DURE: readonly string[] = [
 /** From SIGTERM to SIGKILL, for one that is late, milliseconds. */
 const graceMs = 5000;
 
-export interface Finished {
+export interface ProcessResult {
   readonly code: number | null;
   readonly signal: string | null;
   readonly stdout: string;
@@ -29,15 +29,15 @@ export interface RunOptions {
 }
 
 /** Runs a command to its end. */
-export async function run(argv: readonly string[], options: RunOptions = {}): Promise<Finished> {
-  const started = new Started(argv, options);
+export async function run(argv: readonly string[], options: RunOptions = {}): Promise<ProcessResult> {
+  const started = new TestProcess(argv, options);
   if (options.input !== undefined) started.child.stdin!.write(options.input);
   started.child.stdin!.end();
   return started.finished(options.timeoutMs ?? 120_000);
 }
 
 /** A process that was started and whose output is kept. */
-export class Started {
+export class TestProcess {
   readonly child: ChildProcess;
   stdout = '';
   stderr = '';
@@ -74,7 +74,7 @@ export class Started {
   }
 
   /** Waits for the end; ends it and fails when that does not come in time. */
-  async finished(timeoutMs = 120_000): Promise<Finished> {
+  async finished(timeoutMs = 120_000): Promise<ProcessResult> {
     if (!(await this.#endsWithin(timeoutMs))) {
       // SIGTERM first, so that it can end what it started itself. What it left behind may hold its output open.
       this.child.kill('SIGTERM');
@@ -95,7 +95,7 @@ export class Started {
   }
 
   /** Waits for words in the output; fails when the process ends without them. */
-  async says(words: RegExp, timeoutMs = 180_000): Promise<void> {
+  async waitForOutput(words: RegExp, timeoutMs = 180_000): Promise<void> {
     await until(
       () => {
         if (words.test(this.stdout) || words.test(this.stderr)) return true;
@@ -108,7 +108,7 @@ export class Started {
   }
 
   /** Ends it with `signal` and waits. */
-  async end(signal: NodeJS.Signals = 'SIGTERM'): Promise<Finished> {
+  async end(signal: NodeJS.Signals = 'SIGTERM'): Promise<ProcessResult> {
     if (!this.ended) this.child.kill(signal);
     return this.finished();
   }

@@ -56,7 +56,7 @@ export function pumpedMember(id: NodeId, zone = 'z', weight = 1): Member {
 }
 
 /** One node and its surroundings. */
-export interface Seat {
+export interface PumpedMachine {
   readonly id: NodeId;
   node: Node;
   storage: ManualStorage;
@@ -110,7 +110,7 @@ export interface PumpedOptions {
 export class PumpedCluster extends PumpedNetwork {
   /** Of the founding epoch: `keyOf` and `keyNotAt` go by it. */
   readonly table: Table;
-  readonly seats: Map<NodeId, Seat> = new Map();
+  readonly machines: Map<NodeId, PumpedMachine> = new Map();
   readonly #members: readonly Member[];
   #boots = 0;
   readonly #options: PumpedOptions;
@@ -142,14 +142,15 @@ export class PumpedCluster extends PumpedNetwork {
     const fallback = typeof policy === 'string' ? policyFor(policy, n) : policy;
     this.#policies = new PolicyTable(fallback, options.rules ?? [], n);
     const topology = options.topology?.(Topology.bootstrap(this.#members, this.table));
-    for (const id of this.ids) this.seats.set(id, this.#seat(id, topology));
+    for (const id of this.ids) this.machines.set(id, this.#machine(id, topology));
     for (const id of this.ids) this.#start(id);
     this.pump();
-    for (const seat of this.seats.values()) seat.storage.automatic = options.storageAutomatic ?? true;
+    for (const machine of this.machines.values())
+      machine.storage.automatic = options.storageAutomatic ?? true;
   }
 
-  #seat(id: NodeId, topology: Topology | undefined): Seat {
-    const seat: Seat = {
+  #machine(id: NodeId, topology: Topology | undefined): PumpedMachine {
+    const machine: PumpedMachine = {
       id,
       node: undefined as unknown as Node,
       storage: new ManualStorage(true),
@@ -161,11 +162,11 @@ export class PumpedCluster extends PumpedNetwork {
       events: [],
       resets: [],
     };
-    return seat;
+    return machine;
   }
 
   #start(id: NodeId): void {
-    const seat = this.seats.get(id)!;
+    const machine = this.machines.get(id)!;
     const transport: Transport = {
       bootId: ++this.#boots,
       send: (peer, frame) => this.send(id, peer, frame),
@@ -175,18 +176,18 @@ export class PumpedCluster extends PumpedNetwork {
           peers.map((peer) => peer.id),
         ),
       reset: (peer, reason) => {
-        seat.resets.push(reason);
+        machine.resets.push(reason);
         this.break(id, peer, reason);
       },
     };
     const { nodeClass = Node } = this.#options;
-    seat.node = new nodeClass(
+    machine.node = new nodeClass(
       {
         id,
         clusterName: 'test',
         members: this.#members,
         table: this.table,
-        ...(seat.topology === undefined ? {} : { topology: seat.topology }),
+        ...(machine.topology === undefined ? {} : { topology: machine.topology }),
         policies: this.#policies,
         crossSlot: this.#options.crossSlot ?? 'split',
         sizeLimit: this.#options.sizeLimit ?? NO_SIZE_LIMIT,
@@ -196,41 +197,41 @@ export class PumpedCluster extends PumpedNetwork {
         updates: asTransactions(this.#options.updates ?? updatesForTests),
       },
       {
-        clock: seat.clock,
+        clock: machine.clock,
         random: { u32: () => this.#prng.u32() },
         transport,
-        storage: seat.storage,
-        log: { write: (_level, event) => void seat.events.push(event) },
+        storage: machine.storage,
+        log: { write: (_level, event) => void machine.events.push(event) },
         eventLoop: {
           wake: () => {
-            seat.awake = true;
+            machine.awake = true;
           },
         },
       },
     );
-    transport.setPeers(seat.node.topology.members);
-    seat.running = true;
-    seat.started = this.call<() => void>(`start of ${id}`);
-    seat.node.start(seat.started.done);
+    transport.setPeers(machine.node.topology.members);
+    machine.running = true;
+    machine.started = this.call<() => void>(`start of ${id}`);
+    machine.node.start(machine.started.done);
   }
 
   protected override handlerOf(id: NodeId): Node | undefined {
-    const seat = this.seats.get(id);
-    return seat?.running ? seat.node : undefined;
+    const machine = this.machines.get(id);
+    return machine?.running ? machine.node : undefined;
   }
 
   /** Ends the turns that were asked for. */
-  endTurns(): boolean {
+  endIterations(): boolean {
     let any = false;
-    for (const seat of this.seats.values()) any = this.endIteration(seat.id) || any;
+    for (const machine of this.machines.values()) any = this.endIteration(machine.id) || any;
     return any;
   }
 
   endIteration(id: NodeId): boolean {
-    const seat = this.seats.get(id)!;
-    if (!seat.awake || !seat.running) return false;
-    seat.awake = false;
-    seat.node.endIteration();
+    const machine = this.machines.get(id)!;
+    if (!machine.awake || !machine.running) return false;
+    machine.awake = false;
+    machine.node.endIteration();
     return true;
   }
 
@@ -239,7 +240,7 @@ export class PumpedCluster extends PumpedNetwork {
     for (let round = 0; ; round++) {
       assert.ok(round < 20_000, 'the cluster comes to rest');
       let moved = this.connect();
-      moved = this.endTurns() || moved;
+      moved = this.endIterations() || moved;
       moved = this.deliverOneEach() || moved;
       if (!moved) return;
     }
@@ -248,10 +249,10 @@ export class PumpedCluster extends PumpedNetwork {
   /** Lets time pass on all clocks, with ticks, playing on after each. */
   advance(ms: number, stepMs = 5): void {
     for (let passed = 0; passed < ms; passed += stepMs) {
-      for (const seat of this.seats.values()) {
-        seat.clock.monotonicMs += stepMs;
-        seat.clock.wallMs += stepMs;
-        if (seat.running) seat.node.tick();
+      for (const machine of this.machines.values()) {
+        machine.clock.monotonicMs += stepMs;
+        machine.clock.wallMs += stepMs;
+        if (machine.running) machine.node.tick();
       }
       this.pump();
     }
@@ -259,7 +260,7 @@ export class PumpedCluster extends PumpedNetwork {
 
   /** Advances all clocks without a tick. */
   advanceClocks(ms: number): void {
-    for (const { clock } of this.seats.values()) {
+    for (const { clock } of this.machines.values()) {
       clock.monotonicMs += ms;
       clock.wallMs += ms;
     }
@@ -267,9 +268,9 @@ export class PumpedCluster extends PumpedNetwork {
 
   /** Kills a node: what storage was not told to complete is lost. */
   kill(id: NodeId): void {
-    const seat = this.seats.get(id)!;
-    seat.running = false;
-    seat.awake = false;
+    const machine = this.machines.get(id)!;
+    machine.running = false;
+    machine.awake = false;
     this.breakAll(id);
   }
 
@@ -278,44 +279,44 @@ export class PumpedCluster extends PumpedNetwork {
    * epoch it is told in place of the one before.
    */
   restart(id: NodeId, loss?: string, topology?: Topology): void {
-    const seat = this.seats.get(id)!;
-    if (topology !== undefined) seat.topology = topology;
-    seat.storage = new ManualStorage(true, seat.storage.entries);
-    seat.storage.loss = loss;
+    const machine = this.machines.get(id)!;
+    if (topology !== undefined) machine.topology = topology;
+    machine.storage = new ManualStorage(true, machine.storage.entries);
+    machine.storage.loss = loss;
     this.#start(id);
     this.pump();
-    seat.storage.automatic = this.#options.storageAutomatic ?? true;
+    machine.storage.automatic = this.#options.storageAutomatic ?? true;
   }
 
   /** Starts a node more, on an empty disk and with the clocks of the others: it is told `topology`, which names it. */
-  add(id: NodeId, topology: Topology): Seat {
+  add(id: NodeId, topology: Topology): PumpedMachine {
     assert.ok(topology.has(id), `${id} is a member of the topology it starts from`);
-    const other = this.seats.values().next().value?.clock;
+    const other = this.machines.values().next().value?.clock;
     this.addId(id);
-    const seat = this.#seat(id, topology);
-    this.seats.set(id, seat);
-    if (other !== undefined) Object.assign(seat.clock, other);
+    const machine = this.#machine(id, topology);
+    this.machines.set(id, machine);
+    if (other !== undefined) Object.assign(machine.clock, other);
     this.#start(id);
     this.pump();
-    seat.storage.automatic = this.#options.storageAutomatic ?? true;
-    return seat;
+    machine.storage.automatic = this.#options.storageAutomatic ?? true;
+    return machine;
   }
 
   /** A node ends for good: it has no seat any more. */
   remove(id: NodeId): void {
     this.kill(id);
     this.dropId(id);
-    this.seats.delete(id);
+    this.machines.delete(id);
   }
 
   // Requests.
 
-  seat(id: NodeId): Seat {
-    return this.seats.get(id)!;
+  machine(id: NodeId): PumpedMachine {
+    return this.machines.get(id)!;
   }
 
   node(id: NodeId): Node {
-    return this.seat(id).node;
+    return this.machine(id).node;
   }
 
   /** A watched callback. Those of a killed node may be left unanswered: see `abandon`. */
@@ -426,7 +427,7 @@ export class PumpedCluster extends PumpedNetwork {
 
   /** The row a node's storage holds for good. */
   stored(id: NodeId, key: ByteString): Row | undefined {
-    return this.seat(id).storage.entries.get(rowKeyOf(key));
+    return this.machine(id).storage.entries.get(rowKeyOf(key));
   }
 
   /** A key whose preference list begins with these nodes. */
@@ -450,8 +451,8 @@ export class PumpedCluster extends PumpedNetwork {
 
   /** Whole again and at rest: each call was answered exactly once, and no flight is left over. */
   finish(): void {
-    this.mendAll();
-    for (const { storage } of this.seats.values()) {
+    this.clearFaults();
+    for (const { storage } of this.machines.values()) {
       storage.writeError = undefined;
       storage.getError = undefined;
       storage.rangeError = undefined;
@@ -468,7 +469,7 @@ export class PumpedCluster extends PumpedNetwork {
 
   #busyNodes(): readonly NodeId[] {
     return this.ids.filter((id) => {
-      const { node, running } = this.seat(id);
+      const { node, running } = this.machine(id);
       if (!running) return false;
       const { requestsInFlight, writesUnsettled } = node.figures();
       return requestsInFlight + writesUnsettled > 0;

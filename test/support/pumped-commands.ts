@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import type { Dispatcher } from '../../src/commands/dispatcher.ts';
 import type { NodeApi } from '../../src/node/api/api.ts';
-import { type Answer, type FakeClient, fakeServer, showReply } from './fake-facts.ts';
+import { type Answer, type FakeClient, fakeServer, showReply } from './fake-server.ts';
 import type { PumpedCluster } from './pumped-cluster.ts';
 import { advanceUntil } from './pumped-faults.ts';
 

@@ -24,17 +24,17 @@ export function cutBetween(cluster: PumpedCluster, id: NodeId, ...others: readon
 
 /** Delivers the waiting frames of one direction, even if it is held, and lets all nodes react. */
 export function deliverAll(cluster: PumpedCluster, from: NodeId, to: NodeId): void {
-  cluster.endTurns();
+  cluster.endIterations();
   while (cluster.waiting(from, to).length > 0) cluster.deliver(from, to);
-  while (cluster.endTurns());
+  while (cluster.endIterations());
 }
 
 /** Delivers one frame, of the first direction that has any. Returns false if none waits. */
 export function deliverOne(cluster: PumpedCluster): boolean {
-  while (cluster.endTurns());
+  while (cluster.endIterations());
   const next = directionsOf(cluster).find(([from, to]) => cluster.waiting(from, to).length > 0);
   if (next !== undefined) cluster.deliver(...next);
-  while (cluster.endTurns());
+  while (cluster.endIterations());
   return next !== undefined;
 }
 
@@ -43,12 +43,12 @@ export function deliverOne(cluster: PumpedCluster): boolean {
  * @returns a function that resumes the node. It first reads the frames that were waiting when it stopped.
  */
 export function freeze(cluster: PumpedCluster, id: NodeId): () => void {
-  cluster.endTurns();
+  cluster.endIterations();
   const others = cluster.ids.filter((other) => other !== id);
   const unread = others.map((from) => [from, [...cluster.waiting(from, id)]] as const);
-  cluster.seat(id).running = false;
+  cluster.machine(id).running = false;
   return () => {
-    cluster.seat(id).running = true;
+    cluster.machine(id).running = true;
     for (const [from, frames] of unread) {
       cluster.refill(from, id, frames);
       deliverAll(cluster, from, id);

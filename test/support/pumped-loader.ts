@@ -9,7 +9,7 @@ import { ErrorReply, type RespValue, SimpleString } from '../../src/resp/value.t
 import { Loader, type SkippedKey } from '../../src/transfer/loader.ts';
 import { type Argument, ConnectionError } from '../../src/transfer/resp-connection.ts';
 import type { LoadTarget } from '../../src/transfer/step-sender.ts';
-import { type Answer, fakeServer } from './fake-facts.ts';
+import { type Answer, fakeServer } from './fake-server.ts';
 import { PumpedCluster, type PumpedOptions } from './pumped-cluster.ts';
 import { splitValue } from './rdb-pieces.ts';
 import { OPERATIONS } from './scripts.ts';
@@ -66,11 +66,11 @@ export class PumpedLoad {
   }
 
   get wall(): number {
-    return this.cluster.seat('n1').clock.wallMs;
+    return this.cluster.machine('n1').clock.wallMs;
   }
 
   get #running(): string[] {
-    return this.cluster.ids.filter((id) => this.cluster.seat(id).running);
+    return this.cluster.ids.filter((id) => this.cluster.machine(id).running);
   }
 
   server(id: string = this.#running[0]!): ReturnType<typeof fakeServer> {
@@ -80,7 +80,7 @@ export class PumpedLoad {
   }
 
   loader(replace = false): Loader {
-    const now = (): number => this.cluster.seat('n1').clock.monotonicMs;
+    const now = (): number => this.cluster.machine('n1').clock.monotonicMs;
     const after = (delayMs: number, then: () => void): void => {
       const at = now() + delayMs;
       this.#checks.push(() => now() >= at && (then() ?? true));
@@ -97,7 +97,7 @@ export class PumpedLoad {
 
   #call(node: string, args: readonly Uint8Array[]): Promise<RespValue> {
     const { cluster } = this;
-    if (!cluster.seat(node).running) return Promise.reject(new ConnectionError('refused', false));
+    if (!cluster.machine(node).running) return Promise.reject(new ConnectionError('refused', false));
     const fault = this.fault(this.commands++, node);
     const lost = new ConnectionError('the connection was closed', true);
     if (fault === 'delayed') {
@@ -109,7 +109,7 @@ export class PumpedLoad {
     if (fault === 'crash') this.#crashAfterWrite(node, answer);
     return new Promise((resolve, reject) =>
       this.#checks.push(() => {
-        const isDead = !cluster.seat(node).running || server !== this.server(node);
+        const isDead = !cluster.machine(node).running || server !== this.server(node);
         if (isDead || (!answer.pending && fault === 'reply-lost')) reject(lost);
         else if (!answer.pending) resolve(answer.reply!);
         return isDead || !answer.pending;
@@ -120,10 +120,10 @@ export class PumpedLoad {
   #crashAfterWrite(node: string, answer: Answer): void {
     const { cluster } = this;
     const peers = this.#running.filter((id) => id !== node);
-    const { entries } = cluster.seat(node).storage;
+    const { entries } = cluster.machine(node).storage;
     const rowsBefore = entries.size;
     for (let round = 0; round < 10 && answer.pending; round++) {
-      cluster.endTurns();
+      cluster.endIterations();
       if (entries.size > rowsBefore) break;
       for (const peer of peers) {
         for (const [from, to] of [
@@ -145,7 +145,7 @@ export class PumpedLoad {
   /** Lets the cluster, its servers and the loader's timers proceed. Time passes only if nothing else happens. */
   round(): void {
     this.cluster.pump();
-    for (const id of this.#running) this.server(id).facts.tick();
+    for (const id of this.#running) this.server(id).serverContext.tick();
     const checks = this.#checks.splice(0);
     const left = checks.filter((check) => !check());
     this.#checks.push(...left);

@@ -22,7 +22,7 @@ export function replicaOf(cluster: PumpedCluster, id: NodeId, key: string): Grou
 /** Returns the running node that leads a key's group, if any. */
 export function leaderOf(cluster: PumpedCluster, key: string): NodeId | undefined {
   return cluster.ids.find(
-    (id) => cluster.seat(id).running && memberOf(cluster, id, key)?.leader !== undefined,
+    (id) => cluster.machine(id).running && memberOf(cluster, id, key)?.leader !== undefined,
   );
 }
 

@@ -279,7 +279,7 @@ export abstract class PumpedNetwork {
   }
 
   /** Whole again: nothing is held, full or cut. */
-  protected mendAll(): void {
+  protected clearFaults(): void {
     this.releaseAll();
     this.healAll();
     for (const pipe of this.#pipes.values()) pipe.full = false;

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { SENTINEL_TICK_MS } from '../../src/commands/cluster/sentinel-masters.ts';
-import { FakeClient, fakeServer, showReply } from './fake-facts.ts';
+import { FakeClient, fakeServer, showReply } from './fake-server.ts';
 import { PumpedCluster, type PumpedOptions } from './pumped-cluster.ts';
 
 type Server = ReturnType<typeof fakeServer> & { isServing: boolean };
@@ -22,7 +22,7 @@ export class SentinelCluster extends PumpedCluster {
 
   #startServer(id: string): void {
     const server = fakeServer(this.node(id));
-    server.facts.open.length = 0;
+    server.serverContext.open.length = 0;
     this.#servers.set(id, { ...server, isServing: true });
   }
 
@@ -34,11 +34,11 @@ export class SentinelCluster extends PumpedCluster {
   /** Lets time pass, with the ticks of each running process. */
   run(milliseconds: number): void {
     for (let passed = 0; passed < milliseconds; passed += SENTINEL_TICK_MS) {
-      for (const [id, { dispatcher, facts, isServing }] of this.#servers) {
-        if (!this.seat(id).running) continue;
+      for (const [id, { dispatcher, serverContext, isServing }] of this.#servers) {
+        if (!this.machine(id).running) continue;
         dispatcher.context.masters.members.setServing(isServing);
         dispatcher.context.masters.tick();
-        facts.tick();
+        serverContext.tick();
       }
       this.advance(SENTINEL_TICK_MS, SENTINEL_TICK_MS / 2);
     }
@@ -56,14 +56,14 @@ export class SentinelCluster extends PumpedCluster {
 
   /** Opens a connection of the application with this library name. */
   open(id: string, library: string): FakeClient {
-    const { dispatcher, facts } = this.#servers.get(id)!;
-    const client = new FakeClient(dispatcher, facts);
+    const { dispatcher, serverContext } = this.#servers.get(id)!;
+    const client = new FakeClient(dispatcher, serverContext);
     client.ask(`client setinfo lib-name ${library}`);
     return client;
   }
 
   close(id: string, client: FakeClient): void {
-    const { open } = this.#servers.get(id)!.facts;
+    const { open } = this.#servers.get(id)!.serverContext;
     client.session.end();
     if (open.includes(client.session)) open.splice(open.indexOf(client.session), 1);
   }

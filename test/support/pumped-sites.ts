@@ -14,9 +14,9 @@ const rules = Object.entries({ 'lock:': 'PC/EC', 'job:': 'PA/EC HOME=us', 'only:
 );
 
 /** Two full sites and a witness, by default. */
-export class Sites extends PumpedCluster {
+export class MultiSiteCluster extends PumpedCluster {
   /** The bytes that were sent between sites. */
-  wideBytes = 0;
+  interSiteBytes = 0;
 
   constructor(sites = 'eu eu eu us us us w', options: PumpedOptions = {}) {
     const names = sites.split(' ');
@@ -36,7 +36,7 @@ export class Sites extends PumpedCluster {
 
   protected override send(from: string, to: string, frame: Uint8Array): boolean {
     const siteOf = (id: string) => this.table.members[this.table.indexOf(id)]?.site;
-    if (siteOf(from) !== siteOf(to)) this.wideBytes += frame.length;
+    if (siteOf(from) !== siteOf(to)) this.interSiteBytes += frame.length;
     return super.send(from, to, frame);
   }
 
@@ -53,7 +53,7 @@ export class Sites extends PumpedCluster {
     for (const from of site) for (const to of this.outside(site)) this.hold(from, to);
   }
 
-  cutOff(site: readonly string[]): void {
+  isolateSite(site: readonly string[]): void {
     for (const id of site) cutBetween(this, id, ...this.outside(site));
     this.advance(1500, 50);
   }
@@ -64,7 +64,7 @@ export class Sites extends PumpedCluster {
 
   lag(from: string, to: string): number {
     const views = siteViewsOf(
-      this.ids.filter((id) => this.seat(id).running).map((id) => this.node(id).status()),
+      this.ids.filter((id) => this.machine(id).running).map((id) => this.node(id).status()),
     );
     return views.find(({ name }) => name === from)!.to.find(({ site }) => site === to)!.lagMs;
   }

@@ -5,7 +5,7 @@ import type { Row, RowBody } from '../../src/rows/row.ts';
 import { BODY_TOMBSTONE, KIND_STRING, rowValue } from '../../src/rows/row.ts';
 import type { UpdateFunction } from './update-functions.ts';
 
-/** `incr`: adds one; `append`: the bytes of its argument; `look`: GET; `delete`: DEL; `take`: GETDEL. */
+/** `incr`: adds one; `append`: the bytes of its argument; `get`: GET; `delete`: DEL; `take`: GETDEL. */
 export const updatesForTests: ReadonlyMap<string, UpdateFunction> = new Map<string, UpdateFunction>([
   [
     'incr',
@@ -21,7 +21,7 @@ export const updatesForTests: ReadonlyMap<string, UpdateFunction> = new Map<stri
       return { reply: text.length, body: textBody(text) };
     },
   ],
-  ['look', (current) => ({ reply: current === undefined ? null : byteString(current.value) })],
+  ['get', (current) => ({ reply: current === undefined ? null : byteString(current.value) })],
   ['delete', (current) => ({ reply: current === undefined ? 0 : 1, body: BODY_TOMBSTONE })],
   [
     'take',

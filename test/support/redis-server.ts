@@ -7,15 +7,15 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { freePortBase } from './ports.ts';
-import { Started } from './process.ts';
+import { TestProcess } from './process.ts';
 import { reference } from './tools.ts';
 
 export class RedisServer {
   readonly port: number;
-  readonly #process: Started;
+  readonly #process: TestProcess;
   readonly #directory: string;
 
-  private constructor(port: number, process: Started, directory: string) {
+  private constructor(port: number, process: TestProcess, directory: string) {
     this.port = port;
     this.#process = process;
     this.#directory = directory;
@@ -28,7 +28,7 @@ export class RedisServer {
     const place = ['--port', String(port), '--bind', '127.0.0.1', '--dir', directory];
     const isNode = flags.includes('--cluster-enabled');
     const bus = isNode ? ['--cluster-port', String(port + 1)] : [];
-    const started = new Started([
+    const started = new TestProcess([
       process.env.DURE_TEST_REDIS_SERVER ?? reference('redis-server'),
       ...place,
       ...bus,
@@ -40,7 +40,7 @@ export class RedisServer {
     ]);
     const server = new RedisServer(port, started, directory);
     try {
-      await started.says(/Ready to accept connections/);
+      await started.waitForOutput(/Ready to accept connections/);
     } catch (error) {
       await server.end();
       throw error;

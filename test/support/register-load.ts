@@ -1,6 +1,6 @@
 /**
  * Workers that read and write a few keys, each value written once, and remember what they were told: histories
- * for the judge of registers (`test/nemesis/judge.ts`).
+ * for the judge of registers (`test/nemesis/checker.ts`).
  *
  * A closed loop: a worker has one request under way. It chooses a key and a node anew for each, so one worker
  * reads through one node what it wrote through another, and sends nothing twice.

@@ -97,7 +97,7 @@ export class Side {
   }
 
   /** Lets time pass. */
-  pass(ms: number): void {
+  advance(ms: number): void {
     this.nowMs += ms;
     this.throttle.tick(this.nowMs, 0, 0);
     this.rows.tick(this.nowMs);
@@ -123,7 +123,7 @@ export interface PairOptions {
   readonly between?: (pair: Pair) => void;
 }
 
-export interface Compared {
+export interface Comparison {
   readonly error: CodedError | undefined;
   readonly outcomes: readonly PartitionOutcome[];
   /** Bytes of all messages, frames not counted; and messages. */
@@ -166,7 +166,7 @@ export class Pair {
 
   #step(): void {
     this.pump();
-    for (const side of [this.a, this.b]) side.pass(5);
+    for (const side of [this.a, this.b]) side.advance(5);
     this.pump();
   }
 
@@ -178,10 +178,10 @@ export class Pair {
       wide?: boolean;
       rescan?: boolean;
       salt?: number;
-      gives?: boolean;
+      isPushOnly?: boolean;
       moves?: boolean;
     } = {},
-  ): Compared {
+  ): Comparison {
     const to = from === this.a ? this.b : this.a;
     const responder = new Responder(to.rows, 30_000, () => undefined);
     const bytesBefore = this.bytes;
@@ -194,7 +194,7 @@ export class Pair {
         wide: how.wide ?? false,
         urgent: true,
         rescan: how.rescan ?? false,
-        isPushOnly: how.gives ?? false,
+        isPushOnly: how.isPushOnly ?? false,
         moves: how.moves ?? false,
         salt: how.salt ?? this.#prng.u32() & 0xffff,
         scanTimeoutMs: 30_000,

@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { S3 } from '@aws-sdk/client-s3';
 import { freePortBase } from './ports.ts';
-import { Started } from './process.ts';
+import { TestProcess } from './process.ts';
 import { reference } from './tools.ts';
 import { until } from './wait.ts';
 
@@ -31,7 +31,7 @@ export class S3Server {
   fault: (request: string) => Fault | false = () => false;
   refusal: Refusal = () => false;
   readonly #directory: string;
-  readonly #process: Started;
+  readonly #process: TestProcess;
   readonly #proxy: Server;
 
   private constructor(directory: string, port: number) {
@@ -40,7 +40,7 @@ export class S3Server {
       `-${server}.port=${port + i}`,
       `-${server}.port.grpc=${port + 1000 + i}`,
     ]);
-    this.#process = new Started(
+    this.#process = new TestProcess(
       [
         ...[reference('weed'), `-logdir=${directory}`, 'server', `-dir=${directory}`, ...ports],
         ...['-ip=127.0.0.1', '-ip.bind=127.0.0.1', '-master.telemetry=false', '-master.peers=none'],
@@ -69,7 +69,7 @@ export class S3Server {
     await writeFile(join(directory, 's3.json'), JSON.stringify({ identities }));
     const server = new S3Server(directory, await freePortBase(5));
     try {
-      await server.#process.says(/Start Seaweed S3 API Server/);
+      await server.#process.waitForOutput(/Start Seaweed S3 API Server/);
       for (const step of [
         () => server.client.createBucket({ Bucket: BUCKET }),
         () => server.client.putObject({ Bucket: BUCKET, Key: 'ready', Body: Buffer.alloc(4096) }),

@@ -6,8 +6,8 @@ import { utf8Bytes } from '../../src/base/bytes.ts';
 import type { Prng } from '../../src/base/prng.ts';
 import { keysOf } from '../../src/commands/table/key-specs.ts';
 import { slotOf } from '../../src/ring/slots.ts';
-import { fakeServer } from './fake-facts.ts';
 import { FakeNode } from './fake-node.ts';
+import { fakeServer } from './fake-server.ts';
 import { RandomCommands } from './random-commands.ts';
 
 /** Data commands, and what a library may send among them. */

@@ -70,7 +70,7 @@ export class Statuses {
   }
 
   /** Judges anew, as a node does, and gives what `dure status` would have fetched. */
-  look(clockDoubted: ReadonlySet<string> = new Set()): ClusterReport {
+  report(clockDoubted: ReadonlySet<string> = new Set()): ClusterReport {
     const nodes = this.answers.map((draft, i): NodeReport => {
       const answer = draft as StatusResponse;
       const reasons = reasonsOf(answer, { clockDoubted: clockDoubted.has(answer.node) });

@@ -12,7 +12,7 @@ export function memberOf(number: number, zone = 'z', weight = 1): TopologyMember
 }
 
 /** Epoch 1 of some members. */
-export function foundingOf(
+export function bootstrapTopology(
   members: readonly TopologyMember[],
   partitionCount = 64,
   replicaCount = 3,
@@ -21,9 +21,9 @@ export function foundingOf(
 }
 
 /** Members `n1` to `n<count>`, in as many zones. */
-export function foundingOfCount(count: number, zoneCount = 1, partitionCount = 64): Topology {
+export function bootstrapTopologyOfSize(count: number, zoneCount = 1, partitionCount = 64): Topology {
   const members = Array.from({ length: count }, (_, at) => memberOf(at + 1, `z${at % zoneCount}`));
-  return foundingOf(members, partitionCount);
+  return bootstrapTopology(members, partitionCount);
 }
 
 /** The first epoch of a change; no warnings asked for. */
@@ -38,7 +38,7 @@ export function beginCopy(topology: Topology, request: TopologyRequest, changeId
 }
 
 /** The steady epoch that a change leads to. */
-export function carryOut(topology: Topology, request: TopologyRequest, changeId = 1): Topology {
+export function completeChange(topology: Topology, request: TopologyRequest, changeId = 1): Topology {
   return advanceEpoch(advanceEpoch(beginCopy(topology, request, changeId)));
 }
 

@@ -17,7 +17,7 @@ export class TopologyCluster extends PumpedCluster {
   readonly bytesByEpoch: Map<number, string> = new Map();
   readonly encoded: WeakMap<Topology, string> = new WeakMap();
   /** Checked at each step: no two nodes that run and are members are more than an epoch apart. */
-  isCompanyKept = true;
+  checksEpochGap = true;
 
   constructor(options: PumpedOptions = {}) {
     super(options);
@@ -26,7 +26,7 @@ export class TopologyCluster extends PumpedCluster {
 
   /** From now on nodes may be many epochs behind others: a disk was lost, or an epoch forced. */
   allowGaps(): void {
-    this.isCompanyKept = false;
+    this.checksEpochGap = false;
   }
 
   ask(id: NodeId, request: TopologyRequest): Call<TopologyDone> {
@@ -62,7 +62,9 @@ export class TopologyCluster extends PumpedCluster {
   /** Lets time pass until all nodes that run go by the same steady epoch. */
   untilSteady(ms = 12_000): Topology {
     const running = (): Topology[] =>
-      [...this.seats.values()].filter((seat) => seat.running).map((seat) => seat.node.topology);
+      [...this.machines.values()]
+        .filter((machine) => machine.running)
+        .map((machine) => machine.node.topology);
     const isSteady = (): boolean => {
       const [first, ...others] = running();
       return first?.phase === 'steady' && others.every(({ epoch }) => epoch === first.epoch);
@@ -80,17 +82,17 @@ export class TopologyCluster extends PumpedCluster {
   /** One round of turns and of letters. @returns whether anything happened */
   step(): boolean {
     let moved = this.connect();
-    moved = this.endTurns() || moved;
+    moved = this.endIterations() || moved;
     moved = this.deliverOneEach() || moved;
-    this.look();
+    this.checkInvariants();
     return moved;
   }
 
-  private look(): void {
+  private checkInvariants(): void {
     // The first steps are made before this object is whole.
     if (this.bytesByEpoch === undefined) return;
     const epochs: number[] = [];
-    for (const { node, running, id } of this.seats.values()) {
+    for (const { node, running, id } of this.machines.values()) {
       if (!running) continue;
       const { topology } = node;
       const bytes = this.bytesOf(topology);
@@ -99,7 +101,7 @@ export class TopologyCluster extends PumpedCluster {
       this.bytesByEpoch.set(topology.epoch, bytes);
       if (topology.has(id)) epochs.push(topology.epoch);
     }
-    if (!this.isCompanyKept) return;
+    if (!this.checksEpochGap) return;
     assert.ok(Math.max(...epochs) - Math.min(...epochs) <= 1, `epochs ${epochs.join(', ')} at once`);
   }
 

@@ -5,13 +5,13 @@ import { ErrorReply, type RespValue, SimpleString } from '../../src/resp/value.t
 import { type Cluster, openCluster } from '../../src/transfer/cluster.ts';
 import { type Argument, RespConnection } from '../../src/transfer/resp-connection.ts';
 import type { TestCluster } from './cluster.ts';
-import { DURE, type Finished, type RunOptions, Started } from './process.ts';
+import { DURE, type ProcessResult, type RunOptions, TestProcess } from './process.ts';
 import { show } from './redis-client.ts';
 import { RedisServer } from './redis-server.ts';
 
 /** Starts `dure ARGS` against a test cluster. */
-export function startDure(cluster: TestCluster, args: readonly string[], options?: RunOptions): Started {
-  return new Started([...DURE, ...args, '--data-dir', cluster.directory], options);
+export function startDure(cluster: TestCluster, args: readonly string[], options?: RunOptions): TestProcess {
+  return new TestProcess([...DURE, ...args, '--data-dir', cluster.directory], options);
 }
 
 /** Runs `dure ARGS` against a test cluster, and waits for it to exit. */
@@ -19,7 +19,7 @@ export function runDure(
   cluster: TestCluster,
   args: readonly string[],
   options?: RunOptions,
-): Promise<Finished> {
+): Promise<ProcessResult> {
   return startDure(cluster, args, options).finished(options?.timeoutMs);
 }
 
@@ -28,7 +28,7 @@ export async function runDureOk(
   cluster: TestCluster,
   args: readonly string[],
   options?: RunOptions,
-): Promise<Finished> {
+): Promise<ProcessResult> {
   const finished = await runDure(cluster, args, options);
   assert.equal(finished.code, 0, `dure ${args.join(' ')}:\n${finished.stdout}\n${finished.stderr}`);
   return finished;

@@ -8,7 +8,7 @@
 import assert from 'node:assert/strict';
 import { createInterface } from 'node:readline';
 import type { Redis } from 'ioredis';
-import type { Started } from '../../support/process.ts';
+import type { TestProcess } from '../../support/process.ts';
 import { until } from '../../support/wait.ts';
 
 /** The lists of an application are in different slots, so that every node leads some. All applications share these slots. */
@@ -32,14 +32,14 @@ export class Application {
   readonly callers: number;
   /** While set, all callers call without a pause, so that a fault certainly meets commands in flight. */
   isBusy = false;
-  readonly #processes: readonly Started[];
+  readonly #processes: readonly TestProcess[];
   #load: Call[] = [];
   readonly #inFlight = new Map<number, Call>();
   #nextId = 0;
   #timer: NodeJS.Timeout | undefined;
 
   /** @param processes the driver comes last */
-  constructor(name: string, callers: number, processes: readonly Started[]) {
+  constructor(name: string, callers: number, processes: readonly TestProcess[]) {
     this.name = name;
     this.callers = callers;
     this.#processes = processes;

@@ -8,7 +8,7 @@ import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { textOf } from '../../support/guide.ts';
-import { run, Started } from '../../support/process.ts';
+import { run, TestProcess } from '../../support/process.ts';
 import { CLIENT_ENV, type Client, PHP, reference } from '../../support/tools.ts';
 
 export const MANUAL: string = textOf('docs/coding/connecting.md');
@@ -79,7 +79,7 @@ function withAddresses(code: string, { firstNode, proxy }: Ports): string {
 }
 
 /** Starts the processes of a setup, with their files under `directory`. The last process is the driver. */
-export async function startSetup(name: string, ports: Ports, directory: string): Promise<Started[]> {
+export async function startSetup(name: string, ports: Ports, directory: string): Promise<TestProcess[]> {
   const section = MANUAL.split(/^#+ /m).find((text) => text.startsWith(`${name}\n`)) ?? '';
   const blocks = [...section.matchAll(/^```\w+\n(.*?)^```$/gms)].map(([, code]) =>
     withAddresses(code!, ports),
@@ -100,5 +100,5 @@ export async function startSetup(name: string, ports: Ports, directory: string):
     writeFileSync(join(cwd, 'haproxy.cfg'), blocks[0]!);
     commands.unshift(['haproxy', '-db', '-f', 'haproxy.cfg']);
   }
-  return commands.map((argv) => new Started(argv, { cwd, env: CLIENT_ENV }));
+  return commands.map((argv) => new TestProcess(argv, { cwd, env: CLIENT_ENV }));
 }

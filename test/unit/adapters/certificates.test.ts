@@ -13,7 +13,7 @@ import { Certificates } from '../../../src/adapters/net/certificates.ts';
 import { PeerTls } from '../../../src/adapters/net/peer-tls.ts';
 import { warningTimeOf, withCertificates } from '../../../src/http/certificate.ts';
 import { LOG_SILENT, type Log } from '../../../src/ports/log.ts';
-import { makeCertificate, type Signed } from '../../support/certificates.ts';
+import { makeCertificate, type SignedCertificate } from '../../support/certificates.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 
 const dayMs = 24 * 3_600_000;
@@ -23,7 +23,7 @@ describe('certificate files', () => {
   after(() => rmSync(folder, { recursive: true }));
 
   async function open(
-    { cert, key }: Signed,
+    { cert, key }: SignedCertificate,
     ca?: string | Buffer,
     log: Log = LOG_SILENT,
   ): Promise<Certificates> {
@@ -47,10 +47,10 @@ describe('certificate files', () => {
     return reasons.slice(status.reasons.length).map(({ severity, what }) => `${severity}: ${what}`);
   }
 
-  const root = (days = 3650): Promise<Signed> => makeCertificate('root', { days });
-  const pem = (...all: Signed[]): string => all.map(({ cert }) => cert).join('\n');
+  const root = (days = 3650): Promise<SignedCertificate> => makeCertificate('root', { days });
+  const pem = (...all: SignedCertificate[]): string => all.map(({ cert }) => cert).join('\n');
 
-  function nodeOf(authority: Signed, id: string): Signed {
+  function nodeOf(authority: SignedCertificate, id: string): SignedCertificate {
     const key = makeKey();
     const publicKey = createPublicKey(key).export({ type: 'spki', format: 'pem' }).toString();
     return { cert: signNode(authority, id, publicKey), key };
@@ -169,7 +169,7 @@ describe('certificate files', () => {
     const issuer = await root();
     const [ours, theirs] = (await Promise.all(
       ['ours', 'theirs'].map((name) => makeCertificate(name, { days: 900, issuer, isAuthority: true })),
-    )) as [Signed, Signed];
+    )) as [SignedCertificate, SignedCertificate];
     const member = await open(nodeOf(ours, 'localhost'), ours.cert);
     assert.deepEqual(await faultsBetween(member, member), [undefined, undefined]);
     const foreign = nodeOf(theirs, 'localhost');

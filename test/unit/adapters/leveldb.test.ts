@@ -23,7 +23,7 @@ import { readLoss } from '../../../src/adapters/storage/loss-marker.ts';
 import { Prng } from '../../../src/base/prng.ts';
 import { LOG_SILENT } from '../../../src/ports/log.ts';
 import type { StorageEntry } from '../../../src/ports/storage.ts';
-import { makeLevelDb, promise } from '../../support/leveldb.ts';
+import { makeLevelDb, writeDurableSequence } from '../../support/leveldb.ts';
 
 const root = mkdtempSync(join(tmpdir(), 'dure-leveldb-'));
 after(() => rmSync(root, { recursive: true }));
@@ -129,7 +129,7 @@ describe('a database of an earlier release', () => {
 
   it('is a loss without its promises, and with promises it does not keep', async () => {
     const directory = await database(rowsOf(10));
-    promise(directory, 20);
+    writeDurableSequence(directory, 20);
     const short = await LevelDbReader.open(directory);
     await short.close();
     assert.match(short.loss ?? '', /commits 12 to 20 were durable but are missing/);

@@ -11,7 +11,7 @@ import { connect as connectTls, type TLSSocket } from 'node:tls';
 import { Certificates } from '../../../src/adapters/net/certificates.ts';
 import { TlsListener } from '../../../src/adapters/net/tls-listener.ts';
 import { LOG_SILENT, type Log } from '../../../src/ports/log.ts';
-import { Authority, type Signed, writeSigned } from '../../support/certificates.ts';
+import { type SignedCertificate, TestAuthority, writeCertificate } from '../../support/certificates.ts';
 import { until } from '../../support/wait.ts';
 
 describe('a port for TLS and plain text', () => {
@@ -20,11 +20,11 @@ describe('a port for TLS and plain text', () => {
   let events: string[] = [];
   let files = '';
   const closers: (() => unknown)[] = [];
-  let authority: Authority;
-  let signed: Signed;
+  let authority: TestAuthority;
+  let signed: SignedCertificate;
 
   before(async () => {
-    authority = await Authority.make();
+    authority = await TestAuthority.make();
     signed = await authority.sign();
   });
   after(async () => {
@@ -39,7 +39,7 @@ describe('a port for TLS and plain text', () => {
     from?: string,
   ): Promise<{ port: number; certificates: Certificates }> {
     files = mkdtempSync(join(folder, 'door-'));
-    const paths = writeSigned(files, signed);
+    const paths = writeCertificate(files, signed);
     const own: string[] = [];
     events = own;
     const log: Log = { write: (_level, event) => void own.push(event) };
@@ -63,8 +63,8 @@ describe('a port for TLS and plain text', () => {
     return { port: (server.address() as AddressInfo).port, certificates };
   }
 
-  const tlsTo = (port: number, own?: Signed): TLSSocket =>
-    connectTls({ host: '127.0.0.1', port, ca: authority.own.cert, ...own });
+  const tlsTo = (port: number, own?: SignedCertificate): TLSSocket =>
+    connectTls({ host: '127.0.0.1', port, ca: authority.certificate.cert, ...own });
 
   async function answer(socket: Socket, words = 'hello'): Promise<string> {
     socket.end(words);
@@ -101,9 +101,9 @@ describe('a port for TLS and plain text', () => {
 
   it('asks clients for a certificate of theirs where it is told to', async () => {
     const file = join(folder, 'clients.crt');
-    writeFileSync(file, authority.own.cert);
+    writeFileSync(file, authority.certificate.cert);
     const { port } = await open(false, file);
-    const stranger = await (await Authority.make()).sign();
+    const stranger = await (await TestAuthority.make()).sign();
     assert.equal(await answer(tlsTo(port, await authority.sign())), 'HELLO');
     for (const own of [undefined, stranger, await authority.sign(-1)]) {
       const heard = await answer(tlsTo(port, own)).catch((error: Error) => error.message);
@@ -122,14 +122,14 @@ describe('a port for TLS and plain text', () => {
       return fingerprint256;
     };
     const first = await shown();
-    writeSigned(files, { cert: signed.cert, key: 'no key' });
+    writeCertificate(files, { cert: signed.cert, key: 'no key' });
     await until(() => certificates.problem !== '', 'the key is refused');
     assert.match(certificates.problem, /node\.key is not a private key/);
     assert.equal(await shown(), first);
-    writeSigned(files, await authority.sign(-1));
+    writeCertificate(files, await authority.sign(-1));
     await until(() => certificates.problem.includes('expired'), 'the certificate is refused');
     assert.equal(await shown(), first);
-    writeSigned(files, await authority.sign(10));
+    writeCertificate(files, await authority.sign(10));
     await until(() => certificates.problem === '', 'the files are taken');
     assert.notEqual(await shown(), first);
     assert.ok(certificates.now.expiresAt < Date.now() + 11 * 24 * 3_600_000);

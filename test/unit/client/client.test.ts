@@ -7,7 +7,7 @@ import { slotOfText } from '../../../client/topology.ts';
 import { bytesOf } from '../../../src/base/bytes.ts';
 import { ErrorReply } from '../../../src/resp/value.ts';
 import { failure } from '../../support/failure.ts';
-import { FakeNodes } from '../../support/fake-nodes.ts';
+import { ScriptedCluster } from '../../support/scripted-cluster.ts';
 import { delay, until } from '../../support/wait.ts';
 
 type Options = Partial<ConnectOptions<unknown>>;
@@ -15,10 +15,10 @@ type Options = Partial<ConnectOptions<unknown>>;
 async function withClient(
   count: number,
   options: Options,
-  run: (client: Client<unknown>, nodes: FakeNodes) => Promise<void>,
-  prepare: (nodes: FakeNodes) => void = () => {},
+  run: (client: Client<unknown>, nodes: ScriptedCluster) => Promise<void>,
+  prepare: (nodes: ScriptedCluster) => void = () => {},
 ): Promise<void> {
-  const nodes = await FakeNodes.start(count);
+  const nodes = await ScriptedCluster.start(count);
   prepare(nodes);
   let client: Client<unknown> | undefined;
   try {
@@ -37,14 +37,14 @@ test('each key goes to the node that the table names, and one turn is one write'
     const before = nodes.nodes.map(({ chunks }) => chunks);
     const keys = Array.from({ length: 60 }, (_, i) => `clé:${i}`);
     await Promise.all(keys.map((key, i) => client.put(key, i)));
-    for (const { seen, index, chunks } of nodes.nodes) {
-      const sets = seen.filter(([name]) => name === 'SET');
+    for (const { received, index, chunks } of nodes.nodes) {
+      const sets = received.filter(([name]) => name === 'SET');
       assert.ok(sets.length > 5, 'every node got some');
       assert.ok(chunks - before[index]! <= 3, 'few writes for many requests');
     }
     for (const key of keys) {
-      const { index } = nodes.nodes.find(({ seen }) =>
-        seen.some(([name, word]) => name === 'SET' && Buffer.from(word!, 'latin1').toString() === key),
+      const { index } = nodes.nodes.find(({ received }) =>
+        received.some(([name, word]) => name === 'SET' && Buffer.from(word!, 'latin1').toString() === key),
       )!;
       const { from, to } = nodes.slots[index]!;
       assert.ok(slotOfText(key) >= from && slotOfText(key) <= to);
@@ -63,7 +63,7 @@ test('a refusal is tried on another node; the budget and the attempts end that',
     const retries: string[] = [];
     client.on('retry', ({ node, code }) => retries.push(`${code} ${node}`));
     assert.equal(await client.get('a'), undefined);
-    const asked = nodes.nodes.map(({ seen }) => seen.filter(([name]) => name === 'GET').length);
+    const asked = nodes.nodes.map(({ received }) => received.filter(([name]) => name === 'GET').length);
     assert.deepEqual(asked, [1, 1]);
     assert.equal(retries.length, 1);
 
@@ -131,10 +131,10 @@ test('a node that is gone is routed around, without a failure, and found again',
     assert.deepEqual(lost, [`127.0.0.1:${port}`]);
     await nodes.nodes[1]!.listen(port);
     await until(() => nodes.nodes[1]!.connections === 1, 'connected again');
-    const before = nodes.nodes[1]!.seen.length;
+    const before = nodes.nodes[1]!.received.length;
     await until(async () => {
       await Promise.all(Array.from({ length: 50 }, (_, i) => client.get(`k${i}`)));
-      return nodes.nodes[1]!.seen.slice(before).some(([name]) => name === 'GET');
+      return nodes.nodes[1]!.received.slice(before).some(([name]) => name === 'GET');
     }, 'used again');
   });
 });
@@ -235,11 +235,11 @@ test('a failed write-back does not fail the read', async () => {
 
 test('consistency: on the connection, by space, by call', async () => {
   await withClient(1, { consistency: 'PC/EC' }, async (client, nodes) => {
-    assert.deepEqual(nodes.nodes[0]!.seen[1], ['DURE.CONSISTENCY', 'PC/EC']);
+    assert.deepEqual(nodes.nodes[0]!.received[1], ['DURE.CONSISTENCY', 'PC/EC']);
     await client.space('s:', { consistency: { r: 1, w: 3, quorum: 'strict' } }).get('k');
     await client.put('k', 1, { consistency: 'PA/EL', ttlMs: 500 });
-    const seen = nodes.nodes[0]!.seen.filter(([name]) => name === 'DURE.WITH');
-    assert.deepEqual(seen, [
+    const received = nodes.nodes[0]!.received.filter(([name]) => name === 'DURE.WITH');
+    assert.deepEqual(received, [
       ['DURE.WITH', 'R=1', 'W=3', 'STRICT', 'DO', 'GET', 's:k'],
       ['DURE.WITH', 'PA/EL', 'DO', 'SET', 'k', '1', 'PX', '500'],
     ]);
@@ -275,7 +275,7 @@ test('the table is asked for again, and a change is told', async () => {
     await until(() => told.length === 1, 'the change is told');
     assert.deepEqual(told, [[nodes.nodes[1]!.address]]);
     await Promise.all(Array.from({ length: 30 }, (_, i) => client.put(`k${i}`, i)));
-    assert.equal(nodes.nodes[0]!.seen.filter(([name]) => name === 'SET').length, 0);
+    assert.equal(nodes.nodes[0]!.received.filter(([name]) => name === 'SET').length, 0);
   });
 });
 
@@ -289,7 +289,7 @@ test('connecting fails with the reason', async () => {
   for (const bad of [{ nodes: [] }, { nodes: ['here'] }, { nodes: ['h:1'], deadlineMs: 0 }]) {
     assert.equal((await failure(connect(bad))).code, 'invalid');
   }
-  const nodes = await FakeNodes.start(1);
+  const nodes = await ScriptedCluster.start(1);
   nodes.script = (words) => (words.includes('AUTH') ? new ErrorReply('WRONGPASS', 'no') : 'default');
   try {
     assert.equal((await failure(connect({ nodes: nodes.addresses, password: 'x' }))).code, 'WRONGPASS');

@@ -4,14 +4,14 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { bigintCodec, bytesCodec, type Space, textCodec } from '../../../client/index.ts';
 import { createNode } from '../../../embed/index.ts';
-import { withBothDoors } from '../../support/both-doors.ts';
+import { withClientAndNode } from '../../support/client-and-node.ts';
 import { failure } from '../../support/failure.ts';
 import { delay } from '../../support/wait.ts';
 
 /** Runs a test through both doors, each with keys of its own. */
 function testBoth(what: string, run: (space: Space<unknown>) => Promise<void>): void {
   test(what, () =>
-    withBothDoors(async ({ client, node }) => {
+    withClientAndNode(async ({ client, node }) => {
       await run(client.space('client:'));
       await run(node.space('node:'));
     }),
@@ -242,7 +242,7 @@ testBoth('a key that holds something else is named, and left as it is', async (s
 });
 
 test('a get gives a collection as HTTP shows it, through either door', async () => {
-  await withBothDoors(async ({ client, node }) => {
+  await withClientAndNode(async ({ client, node }) => {
     await client.hash('hash').set({ name: 'Ada', age: 36 });
     await client.hash('plain', { codec: textCodec }).set({ name: 'Ada', big: '9007199254740993' });
     await client.list('list').pushMany(['a', 1, null]);

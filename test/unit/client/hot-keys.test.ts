@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { HotSlots } from '../../../client/hot-slots.ts';
 import { connect } from '../../../client/index.ts';
 import { MapReply } from '../../../src/resp/value.ts';
-import { FakeNodes } from '../../support/fake-nodes.ts';
+import { ScriptedCluster } from '../../support/scripted-cluster.ts';
 import { until } from '../../support/wait.ts';
 
 test('a slot is hot while it is read often and not written', () => {
@@ -21,7 +21,7 @@ test('a slot is hot while it is read often and not written', () => {
 });
 
 test('only a key under PA/EL is read at every node', async () => {
-  const nodes = await FakeNodes.start(3);
+  const nodes = await ScriptedCluster.start(3);
   const rule = (prefix: string, policy: string) =>
     new MapReply([
       ['prefix', prefix],
@@ -31,7 +31,7 @@ test('only a key under PA/EL is read at every node', async () => {
     name === 'DURE.POLICY' ? [rule('', 'PA/EC'), rule('cache:', 'PA/EL')] : 'default';
   const client = await connect({ nodes: nodes.addresses });
   const readers = (key: string) =>
-    nodes.nodes.filter(({ seen }) => seen.some((words) => words.join(' ') === `GET ${key}`)).length;
+    nodes.nodes.filter(({ received }) => received.some((words) => words.join(' ') === `GET ${key}`)).length;
   const readOften = (key: string) => Promise.all(Array.from({ length: 300 }, () => client.get(key)));
   try {
     await until(

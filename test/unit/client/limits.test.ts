@@ -10,14 +10,14 @@ import { type Client, type ConnectOptions, connect, type DureError } from '../..
 import { bytesOf, utf8Bytes } from '../../../src/base/bytes.ts';
 import { ErrorReply, MapReply } from '../../../src/resp/value.ts';
 import { failure } from '../../support/failure.ts';
-import { FakeNodes } from '../../support/fake-nodes.ts';
+import { ScriptedCluster } from '../../support/scripted-cluster.ts';
 import { delay, until } from '../../support/wait.ts';
 
 async function withClient(
   options: Partial<ConnectOptions<unknown>>,
-  run: (client: Client<unknown>, nodes: FakeNodes) => Promise<void>,
+  run: (client: Client<unknown>, nodes: ScriptedCluster) => Promise<void>,
 ): Promise<void> {
-  const nodes = await FakeNodes.start(2);
+  const nodes = await ScriptedCluster.start(2);
   const client = await connect({ nodes: nodes.addresses, ...options });
   try {
     await until(() => client.metrics().connectionsMade >= 2, 'both nodes are connected');
@@ -260,16 +260,16 @@ test('a node that refuses everything does not use up the budget, and is found ag
     await once.close();
     refuses = false;
     nodes.script = () => 'default';
-    const before = nodes.nodes[0]!.seen.length;
+    const before = nodes.nodes[0]!.received.length;
     await until(async () => {
       await Promise.all(keys.map((key) => client.put(key, 0)));
-      return nodes.nodes[0]!.seen.slice(before).some(([name]) => name === 'SET');
+      return nodes.nodes[0]!.received.slice(before).some(([name]) => name === 'SET');
     }, 'used again');
   });
 });
 
 test('the policies of the cluster say which keys are strict, and are asked for again', async () => {
-  const nodes = await FakeNodes.start(1);
+  const nodes = await ScriptedCluster.start(1);
   let policies: [string, string][] = [
     ['', 'PC/EC'],
     ['loose:', 'PA/EC SIBLINGS'],
@@ -335,7 +335,7 @@ test('what a repeated write can do: an old value comes back, while the call is u
       const put = client.put('a', 1, { repeat });
       await until(async () => (await other.get('a')) === 1, 'applied');
       await other.put('a', 2);
-      for (const node of nodes.nodes) node.cut();
+      for (const node of nodes.nodes) node.dropConnections();
       if (repeat) await put;
       else assert.equal((await failure(put)).outcome, 'unknown');
       assert.equal(await other.get('a'), repeat ? 1 : 2);

@@ -8,7 +8,7 @@ import { acquireLock } from '../../../client/lock.ts';
 import type { ConsistencyArgs, RawStep, RawTransactionResult } from '../../../client/operations.ts';
 import { LocalStore } from '../../../embed/local-store.ts';
 import { rowExpireAt } from '../../../src/rows/row.ts';
-import { withBothDoors } from '../../support/both-doors.ts';
+import { withClientAndNode } from '../../support/client-and-node.ts';
 import { failure } from '../../support/failure.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 import { SCRIPTS } from '../../support/scripts.ts';
@@ -50,7 +50,7 @@ class TroubledStore extends LocalStore {
 }
 
 test('one holds a lock, the next one gets it with a greater number', () =>
-  withBothDoors(async ({ client, node }) => {
+  withClientAndNode(async ({ client, node }) => {
     const first = await client.lock('orders');
     assert.equal(first.fence, 1);
     const error = await failure(node.lock('orders', { waitMs: 0 }));
@@ -92,7 +92,7 @@ test('a short wait for a held lock ends as locked, although an attempt takes lon
 });
 
 test('a wait can be ended, and options that cannot be are refused', () =>
-  withBothDoors(async ({ client, node }) => {
+  withClientAndNode(async ({ client, node }) => {
     await using _held = await client.lock('x');
     const abort = new AbortController();
     const waiting = failure(node.lock('x', { signal: abort.signal }));

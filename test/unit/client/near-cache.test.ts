@@ -6,7 +6,7 @@ import { connect } from '../../../client/index.ts';
 import { NearCache } from '../../../client/near-cache.ts';
 import { Prng } from '../../../src/base/prng.ts';
 import { ErrorReply } from '../../../src/resp/value.ts';
-import { FakeNodes } from '../../support/fake-nodes.ts';
+import { ScriptedCluster } from '../../support/scripted-cluster.ts';
 import { delay, until } from '../../support/wait.ts';
 
 const bytes = (length: number): Uint8Array => new Uint8Array(length).fill(7);
@@ -60,7 +60,7 @@ test('a read that a write overlaps leaves no note; the least recently used goes 
 });
 
 test('in a client: hits, one flight for equal gets, own writes, expiry', async () => {
-  const nodes = await FakeNodes.start(1);
+  const nodes = await ScriptedCluster.start(1);
   nodes.script = (words) => (words[0] === 'GET' ? { afterMs: 20 } : 'default');
   const near = { entriesMax: 100, bytesMax: 100_000, ttlMs: 150 };
   const client = await connect<number>({ nodes: nodes.addresses, nearCache: near });
@@ -92,7 +92,7 @@ test('in a client: hits, one flight for equal gets, own writes, expiry', async (
 });
 
 test('an own write throws the note away before it is sent and after, whatever comes of it and whichever it is', async () => {
-  const nodes = await FakeNodes.start(1);
+  const nodes = await ScriptedCluster.start(1);
   const near = { entriesMax: 100, bytesMax: 100_000, ttlMs: 60_000 };
   const client = await connect<number>({ nodes: nodes.addresses, nearCache: near });
   try {
@@ -136,7 +136,7 @@ test('an own write throws the note away before it is sent and after, whatever co
 });
 
 test('a get of strict consistency goes past the near cache', async () => {
-  const nodes = await FakeNodes.start(1);
+  const nodes = await ScriptedCluster.start(1);
   const near = { entriesMax: 100, bytesMax: 100_000, ttlMs: 60_000 };
   const client = await connect<number>({ nodes: nodes.addresses, nearCache: near });
   try {
@@ -144,7 +144,7 @@ test('a get of strict consistency goes past the near cache', async () => {
     const loose = client.space<number>('', { consistency: 'PA/EL' });
     for (const space of [client, loose, strict, strict]) await space.get('a');
     await client.get('a', { consistency: 'PA/EC' });
-    const asked = nodes.nodes[0]!.seen.filter((words) => words.includes('GET'));
+    const asked = nodes.nodes[0]!.received.filter((words) => words.includes('GET'));
     assert.equal(asked.length, 1 + 2 + 1);
     assert.equal(client.metrics().nearHits, 1);
   } finally {

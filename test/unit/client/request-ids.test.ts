@@ -8,7 +8,7 @@ import { bytesOf } from '../../../src/base/bytes.ts';
 import { noIdError } from '../../../src/commands/once/receipts.ts';
 import { ErrorReply, OK } from '../../../src/resp/value.ts';
 import { failure } from '../../support/failure.ts';
-import { type FakeAnswer, FakeNodes } from '../../support/fake-nodes.ts';
+import { ScriptedCluster, type ScriptedReply } from '../../support/scripted-cluster.ts';
 import { until } from '../../support/wait.ts';
 
 const setupCommands = ['HELLO', 'CLUSTER', 'DURE.POLICY', 'PING', 'CLIENT'];
@@ -18,11 +18,11 @@ const setupCommands = ['HELLO', 'CLUSTER', 'DURE.POLICY', 'PING', 'CLIENT'];
  * `INCR`. Checks that a retry has the id of the attempt before it.
  */
 async function sentBy(
-  answers: readonly FakeAnswer[],
+  answers: readonly ScriptedReply[],
   run: (client: Client<unknown>) => Promise<void>,
   options: Partial<ConnectOptions<unknown>> = {},
 ): Promise<string[]> {
-  const nodes = await FakeNodes.start(2);
+  const nodes = await ScriptedCluster.start(2);
   const sent: (readonly string[])[] = [];
   nodes.script = (words) => (setupCommands.includes(words[0]!) ? 'default' : answers[sent.push(words) - 1]!);
   const client = await connect({ nodes: nodes.addresses, topologyRefreshMs: 600_000, ...options });

@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { type Client, type ConnectOptions, connect } from '../../../client/index.ts';
 import { bytesOf } from '../../../src/base/bytes.ts';
 import { MapReply, PushReply } from '../../../src/resp/value.ts';
-import { FakeNodes } from '../../support/fake-nodes.ts';
+import { ScriptedCluster } from '../../support/scripted-cluster.ts';
 import { until } from '../../support/wait.ts';
 
 const policies = Object.entries({ '': 'PA/EC', 'cache:': 'PA/EL', 'weak:': 'R=1 W=2 SLOPPY' }).map(
@@ -22,10 +22,10 @@ async function withClient(
   run: (
     client: Client<unknown>,
     receiversOf: (command: string) => number[],
-    nodes: FakeNodes,
+    nodes: ScriptedCluster,
   ) => Promise<void>,
 ): Promise<void> {
-  const nodes = await FakeNodes.start(3);
+  const nodes = await ScriptedCluster.start(3);
   nodes.slots = [
     { from: 0, to: 16_382, nodes: [1, 0] },
     { from: 16_383, to: 16_383, nodes: [2] },
@@ -33,8 +33,8 @@ async function withClient(
   nodes.script = ([name]) => (name === 'DURE.POLICY' ? policies : 'default');
   const client = await connect({ nodes: nodes.addresses, topologyRefreshMs: 3_600_000, ...options });
   const receiversOf = (command: string): number[] =>
-    nodes.nodes.flatMap(({ seen, index }) =>
-      seen.some((words) => words.slice(0, 2).join(' ') === command) ? index : [],
+    nodes.nodes.flatMap(({ received, index }) =>
+      received.some((words) => words.slice(0, 2).join(' ') === command) ? index : [],
     );
   try {
     await until(() => client.metrics().connectionsMade >= 3, 'all nodes are connected');

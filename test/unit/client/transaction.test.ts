@@ -3,15 +3,15 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { connect, PreconditionError, type Space } from '../../../client/index.ts';
-import { withBothDoors } from '../../support/both-doors.ts';
+import { withClientAndNode } from '../../support/client-and-node.ts';
 import { failure } from '../../support/failure.ts';
-import { FakeNodes } from '../../support/fake-nodes.ts';
+import { ScriptedCluster } from '../../support/scripted-cluster.ts';
 import { until } from '../../support/wait.ts';
 
 /** Runs a test through both doors, each with keys of its own. */
 function testBoth(what: string, run: (space: Space<unknown>) => Promise<void>): void {
   test(what, () =>
-    withBothDoors(async ({ client, node }) => {
+    withClientAndNode(async ({ client, node }) => {
       await run(client.space('client:'));
       await run(node.space('node:'));
     }),
@@ -167,7 +167,7 @@ testBoth('a transaction may span slots', async (space) => {
 });
 
 test('in the mode split, a transaction over several slots is invalid', () =>
-  withBothDoors(
+  withClientAndNode(
     async ({ spaces }) => {
       for (const space of Object.values(spaces)) {
         const error = await failure(
@@ -200,7 +200,7 @@ testBoth('what cannot be a transaction is refused before anything is sent', asyn
 });
 
 test('a transaction that may have been done is not sent again, one that only reads is', async () => {
-  const nodes = await FakeNodes.start(2);
+  const nodes = await ScriptedCluster.start(2);
   const client = await connect({ nodes: nodes.addresses });
   try {
     nodes.script = ([name]) => (name === 'DURE.TRANSACT' ? 'close' : 'default');
@@ -216,7 +216,7 @@ test('a transaction that may have been done is not sent again, one that only rea
 });
 
 test('the near cache forgets what a transaction wrote', () =>
-  withBothDoors(async ({ node, client }) => {
+  withClientAndNode(async ({ node, client }) => {
     await client.put('a', 1);
     const [address] = node.members().map(({ host, respPort }) => `${host}:${respPort}`);
     const near = await connect({

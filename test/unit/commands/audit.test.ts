@@ -5,8 +5,8 @@ import { describe, it } from 'node:test';
 import { Audit, type AuditLevel } from '../../../src/commands/acl/audit.ts';
 import { Dispatcher } from '../../../src/commands/dispatcher.ts';
 import type { Log } from '../../../src/ports/log.ts';
-import { FakeClient, FakeFacts } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
+import { FakeClient, FakeServerContext } from '../../support/fake-server.ts';
 import { withHttpApi } from '../../support/http-api.ts';
 import { sendRaw } from '../../support/http-raw.ts';
 import { batch, plain } from '../../support/http-samples.ts';
@@ -23,9 +23,9 @@ function scene(level: AuditLevel): {
     write: (_level, event, { user, action, detail, outcome } = {}) =>
       lines.push(`${event} ${user} ${action} [${detail}] ${outcome}`),
   };
-  const [node, facts] = [new FakeNode(), new FakeFacts()];
-  const dispatcher = new Dispatcher(node, facts, SCRIPTS, new Audit(log, level));
-  return { dispatcher, node, lines, client: new FakeClient(dispatcher, facts) };
+  const [node, serverContext] = [new FakeNode(), new FakeServerContext()];
+  const dispatcher = new Dispatcher(node, serverContext, SCRIPTS, new Audit(log, level));
+  return { dispatcher, node, lines, client: new FakeClient(dispatcher, serverContext) };
 }
 
 describe('the audit log', () => {
@@ -79,7 +79,7 @@ describe('the audit log', () => {
 
   it('tells of the same over HTTP', async () => {
     const { dispatcher, lines, node } = scene('all');
-    node.runTime.set('p', node.policy);
+    node.runtimePolicies.set('p', node.policy);
     await withHttpApi(
       async ({ port }) => {
         for (const { path, sent } of plain) await sendRaw(port, path, sent);

@@ -4,8 +4,8 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { CodedError } from '../../../src/base/errors.ts';
 import type { Link } from '../../../src/node/peers/links.ts';
-import { FakeClient, fakeServer, showReply } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
+import { FakeClient, fakeServer, showReply } from '../../support/fake-server.ts';
 
 /** A server with clients, each of which knows what its last command was answered. */
 class World {
@@ -14,7 +14,7 @@ class World {
   readonly clients: FakeClient[] = [];
 
   client(): FakeClient {
-    const client = new FakeClient(this.#server.dispatcher, this.#server.facts);
+    const client = new FakeClient(this.#server.dispatcher, this.#server.serverContext);
     this.clients.push(client);
     return client;
   }
@@ -33,11 +33,11 @@ class World {
 
   pass(milliseconds: number): void {
     this.node.now += milliseconds;
-    this.#server.facts.tick();
+    this.#server.serverContext.tick();
   }
 
   get checks(): number {
-    return this.#server.facts.checks.length;
+    return this.#server.serverContext.checks.length;
   }
 }
 
@@ -83,7 +83,7 @@ describe('a blocking pop', () => {
         for (let left = length; left > 0; left--) world.node.release();
       }
     };
-    world.node.holds = true;
+    world.node.holdsReplies = true;
     world.client().send(['rpush', 'q', 'a']);
     turns();
     assert.equal(served(), 1);
@@ -140,11 +140,11 @@ describe('a blocking pop', () => {
   it('gives back what it took for somebody who left meanwhile', () => {
     const world = new World();
     world.ask('rpush q a b c');
-    world.node.holds = true;
+    world.node.holdsReplies = true;
     world.begin('blmpop 0 1 q left count 2');
     world.clients[0]!.session.end();
     while (world.node.held.length > 0) world.node.release();
-    world.node.holds = false;
+    world.node.holdsReplies = false;
     assert.equal(world.ask('lrange q 0 -1'), '*3|$1|a|$1|b|$1|c|');
   });
 
@@ -153,11 +153,11 @@ describe('a blocking pop', () => {
     const elements = Array.from({ length: 400 }, (_, at) => `${at}`.padEnd(1000, 'x'));
     world.ask(`rpush q ${elements.join(' ')}`);
     const all = world.ask('lrange q 0 -1');
-    world.node.holds = true;
+    world.node.holdsReplies = true;
     world.begin('blmpop 0 1 q left count 399');
     world.clients[0]!.session.end();
     while (world.node.held.length > 0) world.node.release();
-    world.node.holds = false;
+    world.node.holdsReplies = false;
     assert.ok(world.ask('blmpop 0 1 q left count 400') === `*2|$1|q|${all}`);
   });
 
@@ -283,12 +283,12 @@ describe('a blocking pop', () => {
     );
     world.ask('zadd z 4 e 5 f');
     assert.equal(waiting[3]!(), '*3|$1|z|$1|e|$1|4|');
-    world.node.holds = true;
+    world.node.holdsReplies = true;
     const gone = world.client();
     world.begin('bzpopmin z 0', gone);
     gone.session.end();
     while (world.node.held.length > 0) world.node.release();
-    world.node.holds = false;
+    world.node.holdsReplies = false;
     assert.equal(world.ask('zrange z 0 -1 withscores'), '*2|$1|f|$1|5|');
   });
 

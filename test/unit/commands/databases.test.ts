@@ -4,8 +4,8 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { databaseOf, databasePrefix, databaseSlot, keyInDatabase } from '../../../src/ring/databases.ts';
 import { slotOf } from '../../../src/ring/slots.ts';
-import { fakeServer, showReply } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
+import { fakeServer, showReply } from '../../support/fake-server.ts';
 
 /** Each line is a command, ` → ` and its reply. */
 function plays(script: string, node = new FakeNode()) {
@@ -116,7 +116,7 @@ describe('a database', () => {
   it('is used by what comes behind SELECT in a pipeline, and by nothing before it', () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
-    node.holds = true;
+    node.holdsReplies = true;
     const lines = ['set a 0', 'select 1', 'set a 1', 'select 16', 'get a', 'reset', 'get a'];
     const answers = lines.map((line) => client.send(line.split(' ')));
     while (node.held.length > 0) node.release();
@@ -135,7 +135,7 @@ describe('a database', () => {
   it('may change before each of very many commands that wait', () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
-    node.holds = true;
+    node.holdsReplies = true;
     const answers = [client.send(['set', 'a', '0'])];
     const count = 20_000;
     const began = process.cpuUsage();

@@ -2,18 +2,18 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { fakeServer } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
+import { fakeServer } from '../../support/fake-server.ts';
 
 describe('diagnostics', () => {
   it('SLOWLOG has what others were waited for, and how long', () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
     const wait = (line: string, milliseconds: number): void => {
-      node.holds = true;
+      node.holdsReplies = true;
       client.send(line.split(' '));
       node.now += milliseconds;
-      node.holds = false;
+      node.holdsReplies = false;
       while (node.held.length > 0) node.release();
     };
     wait('get fast', 9);
@@ -76,10 +76,10 @@ describe('diagnostics', () => {
 
   it('WAITAOF waits where a write is on the disk before it is acknowledged', () => {
     const node = new FakeNode();
-    const { client, facts } = fakeServer(node);
+    const { client, serverContext } = fakeServer(node);
     assert.match(client.ask('waitaof 1 1 0'), /^-ERR WAITAOF needs storage\.durability: always/);
-    const figures = facts.stats();
-    facts.stats = () => ({ ...figures, storageDurable: true, storageDurability: 'always' });
+    const figures = serverContext.stats();
+    serverContext.stats = () => ({ ...figures, storageDurable: true, storageDurability: 'always' });
     client.ask('set a 1');
     assert.equal(client.ask('waitaof 1 2 0'), '*2|:1|:2|');
     assert.match(client.ask('waitaof 2 1 0'), /^-ERR value is out of range/);

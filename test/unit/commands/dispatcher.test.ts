@@ -4,8 +4,8 @@ import { utf8Bytes, utf8Text } from '../../../src/base/bytes.ts';
 import { CodedError } from '../../../src/base/errors.ts';
 import { POLICY_PRESETS } from '../../../src/policy/policy.ts';
 import { slotOf } from '../../../src/ring/slots.ts';
-import { FakeClient, fakeServer, showReply } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
+import { FakeClient, fakeServer, showReply } from '../../support/fake-server.ts';
 
 const unreachable = new CodedError('quorum-unreachable', 'fail', '1 of 2 replicas reached');
 const lost = new CodedError('deadline-exceeded', 'unknown', 'no quorum after 1000 ms');
@@ -33,9 +33,9 @@ describe('the dispatcher', () => {
 
   it('lets nobody in without the password', () => {
     const node = new FakeNode();
-    const { facts, dispatcher } = fakeServer(node);
-    facts.password = 'secret';
-    const client = new FakeClient(dispatcher, facts);
+    const { serverContext, dispatcher } = fakeServer(node);
+    serverContext.password = 'secret';
+    const client = new FakeClient(dispatcher, serverContext);
     assert.equal(client.ask('get a'), '-NOAUTH Authentication required.|');
     assert.match(
       client.ask('hello 3'),
@@ -105,7 +105,7 @@ describe('the dispatcher', () => {
     const { client } = fakeServer(node);
     const keys = Array.from({ length: 10_000 }, (_, index) => `k${index}`);
     assert.equal(client.askArgs(['mset', ...keys.flatMap((key) => [key, key])]), '+OK|');
-    node.holds = true;
+    node.holdsReplies = true;
     const mget = client.send(['mget', ...keys]);
     assert.equal(node.held.length, 256);
     while (node.held.length > 0) node.release(node.held.length - 1);
@@ -138,7 +138,7 @@ describe('the dispatcher', () => {
   it('silences the next command asked, not the next one answered', () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
-    node.holds = true;
+    node.holdsReplies = true;
     client.send(['client', 'reply', 'skip']);
     const slow = client.send(['get', 'a']);
     const quick = client.send(['ping']);
@@ -199,7 +199,7 @@ describe('a pipeline', () => {
   it('reads its own writes, whatever is slow', () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
-    node.holds = true;
+    node.holdsReplies = true;
     const set = client.send(['set', 'a', '1']);
     const other = client.send(['get', 'b']);
     const get = client.send(['get', 'a']);
@@ -215,7 +215,7 @@ describe('a pipeline', () => {
 
   it('writes one key twice at once only where this node stamps the writes', () => {
     const node = new FakeNode(6);
-    node.holds = true;
+    node.holdsReplies = true;
     const keyOf = (mine: boolean): string =>
       ['a', 'b', 'c', 'd', 'e', 'f', 'g'].find((key) => node.table.isReplica(slotOf(key), node.id) === mine)!;
     const sent = (key: string, words: readonly string[]): number => {
@@ -235,7 +235,7 @@ describe('a pipeline', () => {
   it('lets HELLO wait for what was asked before it', () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
-    node.holds = true;
+    node.holdsReplies = true;
     client.send(['get', 'a']);
     const hello = client.send(['hello', '3']);
     assert.deepEqual([hello.pending, client.session.protocol], [true, 2]);
@@ -245,11 +245,11 @@ describe('a pipeline', () => {
 
   it('checks the password when a command begins, not when it was sent', () => {
     const node = new FakeNode();
-    const { facts, dispatcher } = fakeServer(node);
-    facts.password = 'secret';
-    const client = new FakeClient(dispatcher, facts);
+    const { serverContext, dispatcher } = fakeServer(node);
+    serverContext.password = 'secret';
+    const client = new FakeClient(dispatcher, serverContext);
     client.ask('auth secret');
-    node.holds = true;
+    node.holdsReplies = true;
     client.send(['get', 'a']);
     client.send(['reset']);
     const after = client.send(['get', 'b']);

@@ -7,8 +7,8 @@ import { Prng } from '../../../src/base/prng.ts';
 import { ListpackWriter, listpackValues } from '../../../src/rdb/listpack.ts';
 import { RdbWriter } from '../../../src/rdb/rdb.ts';
 import { DUMPED_VALUES } from '../../support/dumped-values.ts';
-import { type FakeClient, fakeServer } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
+import { type FakeClient, fakeServer } from '../../support/fake-server.ts';
 
 const dumps = readFileSync(new URL('../../fixtures/dumps.txt', import.meta.url), 'utf8')
   .trim()

@@ -8,8 +8,8 @@ import type { ErrorReply } from '../../../src/resp/value.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { KIND_STRING } from '../../../src/rows/row.ts';
 import { type RowVersions, rowOfVersions } from '../../../src/rows/siblings.ts';
-import { fakeServer } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
+import { fakeServer } from '../../support/fake-server.ts';
 
 describe('DURE commands', () => {
   it('DURE.GET gives the context and all values, DURE.SET and DURE.DEL write', () => {

@@ -11,8 +11,8 @@ import { bytesOf } from '../../../src/base/bytes.ts';
 import type { Command } from '../../../src/commands/table/command.ts';
 import { hasKeys, keyAccessOf } from '../../../src/users/key-access.ts';
 import { ACCESS_WRITE } from '../../../src/users/selector.ts';
-import { FakeClient, fakeServer } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
+import { FakeClient, fakeServer } from '../../support/fake-server.ts';
 
 const foreign = 'secret:1';
 const hidden = 'hidden';
@@ -61,13 +61,13 @@ function callOf({ fullName, spec }: Command, key: string, slot: string): readonl
 
 describe('every command', () => {
   const node = new FakeNode();
-  const { dispatcher, facts, client: admin } = fakeServer(node);
+  const { dispatcher, serverContext, client: admin } = fakeServer(node);
   const commands = dispatcher.context.table.all.filter(({ handler }) => handler !== undefined);
   let slot = '';
 
   /** The reply to a new connection of a user. */
   function ask(user: string, args: readonly string[]): string {
-    const client = new FakeClient(dispatcher, facts);
+    const client = new FakeClient(dispatcher, serverContext);
     assert.equal(client.ask(`auth ${user} x`), '+OK|');
     const text = client.askArgs(args);
     client.session.end();
@@ -87,14 +87,14 @@ describe('every command', () => {
     admin.ask('acl setuser reader on nopass ~* +@read');
     for (const user of ['other', 'third']) admin.ask(`acl setuser ${user} on nopass ~app:* &app.* +@all`);
     restore();
-    new FakeClient(dispatcher, facts).ask('subscribe secret.news');
+    new FakeClient(dispatcher, serverContext).ask('subscribe secret.news');
     admin.ask(`dure.policy set ${foreign} PC/EC`);
     // In the slow log, and in that of what was refused.
-    node.holds = true;
+    node.holdsReplies = true;
     admin.send(['append', foreign, '!']);
     node.now += 50;
     for (const release of node.held.splice(0)) release();
-    node.holds = false;
+    node.holdsReplies = false;
     ask('nobody', ['get', foreign]);
   });
 

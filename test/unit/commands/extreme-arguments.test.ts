@@ -2,8 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { type FakeClient, fakeServer } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
+import { type FakeClient, fakeServer } from '../../support/fake-server.ts';
 
 const outOfRange = '-ERR value is out of range|';
 

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { OPERATIONS } from '../../../sim/resp.ts';
-import { FakeClient, fakeServer, showReply } from '../../support/fake-facts.ts';
+import { FakeClient, fakeServer, showReply } from '../../support/fake-server.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
 import { advanceUntil } from '../../support/pumped-faults.ts';
 
@@ -24,9 +24,9 @@ describe('transactions over many slots', () => {
           done(...result);
         });
       }) satisfies typeof update);
-      const { dispatcher, facts } = fakeServer(node);
+      const { dispatcher, serverContext } = fakeServer(node);
       const answers = Array.from({ length: clientCount }, (_, at) => {
-        const client = new FakeClient(dispatcher, facts);
+        const client = new FakeClient(dispatcher, serverContext);
         client.ask('MULTI');
         for (let key = 0; key < keyCount; key++) client.ask(`INCRBY ${at}:${key} ${key}`);
         return client.send(['EXEC']);

@@ -4,9 +4,9 @@ import { utf8Bytes } from '../../../src/base/bytes.ts';
 import { CodedError } from '../../../src/base/errors.ts';
 import { Prng } from '../../../src/base/prng.ts';
 import type { Command } from '../../../src/commands/table/command.ts';
-import { encoded, FakeClient, fakeServer, showReply } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
-import { cutsOf, invocationsOf, optionsOf, slipsOf, type Words } from '../../support/invocations.ts';
+import { encoded, FakeClient, fakeServer, showReply } from '../../support/fake-server.ts';
+import { invocationsOf, mutationsOf, optionsOf, prefixesOf, type Words } from '../../support/invocations.ts';
 import { seed } from '../../support/seed.ts';
 
 const words = [
@@ -48,9 +48,9 @@ describe('garbage', () => {
     const random = new Prng(7);
     for (let round = 0; round < 40; round++) {
       const node = new FakeNode(random.between(1, 5), 5000);
-      const { dispatcher, facts } = fakeServer(node);
+      const { dispatcher, serverContext } = fakeServer(node);
       for (const command of dispatcher.context.table.all) {
-        const client = new FakeClient(dispatcher, facts);
+        const client = new FakeClient(dispatcher, serverContext);
         const args = [
           ...command.fullName.split('|'),
           ...Array.from({ length: random.below(8) }, () => word(random)),
@@ -61,14 +61,14 @@ describe('garbage', () => {
           );
         }
         const answer = client.send(args);
-        while (facts.checks.length > 0) {
+        while (serverContext.checks.length > 0) {
           node.now += 1_000_000_000_000;
           client.session.closed = true;
-          facts.tick();
+          serverContext.tick();
         }
         assert.equal(answer.pending, false, args.join(' '));
         for (const protocol of [2, 3] as const) assert.ok(showReply(answer.reply, protocol).length > 0);
-        facts.open.length = 0;
+        serverContext.open.length = 0;
         node.failures.length = 0;
         node.now = 1_700_000_000_000;
       }
@@ -108,7 +108,7 @@ const kinds = Object.keys(contents);
 /** A server whose keys are put back before each command. @returns what sends one, and throws if that goes wrong */
 function bench(): (words: Words, kind: string, isQueued: boolean) => void {
   const node = new FakeNode(1);
-  const { dispatcher, facts, client: first } = fakeServer(node);
+  const { dispatcher, serverContext, client: first } = fakeServer(node);
   const held = new Map<string, FakeNode['rows']>();
   for (const kind of kinds) {
     node.rows.clear();
@@ -118,23 +118,23 @@ function bench(): (words: Words, kind: string, isQueued: boolean) => void {
   }
   const { now } = node;
   // A refusal that is thrown when the node answers is caught only while the answer comes at once; that of a real node comes later.
-  node.holds = true;
+  node.holdsReplies = true;
   return (words, kind, isQueued) => {
     node.rows.clear();
     for (const [key, row] of held.get(kind)!) node.rows.set(key, row);
     node.now = now;
     node.log.length = 0;
-    facts.open.length = 0;
-    const client = new FakeClient(dispatcher, facts);
+    serverContext.open.length = 0;
+    const client = new FakeClient(dispatcher, serverContext);
     const answers = (isQueued ? [['MULTI'], words, ['EXEC']] : [words]).map((each) => client.send(each));
-    while (node.held.length > 0 || facts.checks.length > 0) {
+    while (node.held.length > 0 || serverContext.checks.length > 0) {
       if (node.held.length > 0) {
         node.release();
         continue;
       }
       node.now += 1_000_000_000_000;
       client.session.closed = true;
-      facts.tick();
+      serverContext.tick();
     }
     for (const { pending, reply } of answers) {
       assert.equal(pending, false, 'no answer');
@@ -151,8 +151,8 @@ function faultOf(command: Command, random: Prng): string | undefined {
   const all = keys === undefined ? ['missing'] : kinds;
   const tried = new Set<string>();
   for (const whole of invocationsOf(command, random)) {
-    const cuts = cutsOf(whole);
-    for (const rest of [...cuts, ...slipsOf(whole, optionsOf(command), random)]) {
+    const cuts = prefixesOf(whole);
+    for (const rest of [...cuts, ...mutationsOf(whole, optionsOf(command), random)]) {
       const words = [...command.fullName.split('|'), ...rest];
       const line = JSON.stringify(words);
       if (tried.has(line)) continue;

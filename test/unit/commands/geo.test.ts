@@ -11,8 +11,8 @@ import {
   scoreOfPosition,
   scoresAround,
 } from '../../../src/commands/geo/geohash.ts';
-import { fakeServer } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
+import { fakeServer } from '../../support/fake-server.ts';
 
 it('answers the examples of the documentation of Redis', () => {
   const { client } = fakeServer(new FakeNode());

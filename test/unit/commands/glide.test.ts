@@ -2,13 +2,13 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { FakeClient, fakeServer } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
+import { FakeClient, fakeServer } from '../../support/fake-server.ts';
 
 /** A node with one key, which is the primary of slot 0 only while the others are dead. */
 function secondPrimary() {
   const node = new FakeNode();
-  const { dispatcher, facts, client: plain } = fakeServer(node);
+  const { dispatcher, serverContext, client: plain } = fakeServer(node);
   const table = node.table;
   const preferenceList = ['n2', 'n3', node.id];
   const list = table.preferenceListOfPartition.bind(table);
@@ -17,7 +17,7 @@ function secondPrimary() {
     table.preferenceListOfPartition(Math.floor(slot / table.slotsPerPartition));
   plain.ask('set k v');
   const connect = (...lines: string[]): FakeClient => {
-    const client = new FakeClient(dispatcher, facts);
+    const client = new FakeClient(dispatcher, serverContext);
     for (const line of ['client setinfo lib-name GlideJS', ...lines]) client.ask(line);
     return client;
   };

@@ -6,8 +6,8 @@ import { CONTEXT_NONE, emptySet, writeInto } from '../../../src/causality/versio
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { KIND_STRING } from '../../../src/rows/row.ts';
 import { type RowVersions, rowOfVersions } from '../../../src/rows/siblings.ts';
-import { fakeServer } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
+import { fakeServer } from '../../support/fake-server.ts';
 
 it('values that were written side by side count and merge as one', () => {
   const node = new FakeNode();

@@ -4,8 +4,8 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { CountDone, RequestOptions } from '../../../src/node/api/api.ts';
 import { SLOT_COUNT } from '../../../src/ring/slots.ts';
-import { FakeClient, fakeServer } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
+import { FakeClient, fakeServer } from '../../support/fake-server.ts';
 
 /** Has so many keys in each slot, and takes a millisecond for each thousand it counts. */
 class FullNode extends FakeNode {
@@ -34,15 +34,15 @@ const keysIn = (info: string): number | undefined => {
 describe('the number of keys', () => {
   it('of many is counted in small pieces with pauses, and INFO waits for none of them', () => {
     const node = new FullNode();
-    const { client, facts } = fakeServer(node);
+    const { client, serverContext } = fakeServer(node);
     node.keysPerSlot = 25;
     node.fewerLater = 10;
     assert.equal(keysIn(client.ask('info')), 25 * SLOT_COUNT, 'what the first slots promise');
     const from = node.now;
     let busyMs = 0;
-    while (facts.checks.length > 0) {
+    while (serverContext.checks.length > 0) {
       const before = node.now;
-      facts.tick();
+      serverContext.tick();
       busyMs += node.now - before;
       node.now += 1;
       assert.ok(node.now - from < 60_000, 'it comes to an end');
@@ -80,12 +80,12 @@ describe('the number of keys', () => {
       }
     }
     const node = new SlowNode();
-    const { dispatcher, facts } = fakeServer(node);
-    const asked = Array.from({ length: 100 }, () => new FakeClient(dispatcher, facts).send(['info']));
+    const { dispatcher, serverContext } = fakeServer(node);
+    const asked = Array.from({ length: 100 }, () => new FakeClient(dispatcher, serverContext).send(['info']));
     while (waiting.length > 0) waiting.shift()!();
     assert.ok(asked.every(({ pending }) => !pending));
     const first = counts;
-    const later = new FakeClient(dispatcher, facts).send(['info']);
+    const later = new FakeClient(dispatcher, serverContext).send(['info']);
     while (waiting.length > 0) waiting.shift()!();
     assert.equal(later.pending, false);
     assert.ok(first <= 3 * (counts - first), `${first} counts for 100, ${counts - first} for one`);
@@ -104,8 +104,8 @@ describe('the number of keys', () => {
       }
     }
     const node = new SlowNode();
-    const { client, dispatcher, facts } = fakeServer(node);
-    const queue = new FakeClient(dispatcher, facts);
+    const { client, dispatcher, serverContext } = fakeServer(node);
+    const queue = new FakeClient(dispatcher, serverContext);
     queue.ask('select 1');
     queue.ask('set a v');
     for (let i = 0; i < 10; i++) assert.match(queue.ask('info'), /db1:keys=1,/);
@@ -154,13 +154,13 @@ describe('the number of keys', () => {
 
   it('is left out where somebody does not answer', () => {
     const node = new FullNode();
-    const { client, facts } = fakeServer(node);
+    const { client, serverContext } = fakeServer(node);
     node.isSilent = true;
     const answers = [client.send(['info']), client.send(['info'])];
-    facts.tick();
+    serverContext.tick();
     assert.ok(answers.every(({ pending }) => pending));
     node.now += 1000;
-    facts.tick();
+    serverContext.tick();
     assert.ok(answers.every(({ pending }) => !pending));
     assert.notEqual(client.ask('info'), 'pending', 'later ones do not wait again');
   });

@@ -4,8 +4,8 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { STATUS_METRICS } from '../../../src/http/status-metrics.ts';
 import { mergeRegisters } from '../../../src/policy/multi-value-register.ts';
-import { fakeServer } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
+import { fakeServer } from '../../support/fake-server.ts';
 
 const hourMs = 3_600_000;
 

@@ -111,7 +111,7 @@ describe('the loader', () => {
     const missed = cluster.keyOf('n1');
     const others = numbered(20, `{${missed}}`);
     cluster.mustWrite('n1', missed, 'old');
-    cluster.seat('n1').storage.entries.delete(rowKeyOf(missed));
+    cluster.machine('n1').storage.entries.delete(rowKeyOf(missed));
     const loader = await world.load([missed, ...others].flatMap((key) => piecesOf(key, rdbValue('new'))));
     assert.deepEqual([loader.keys, world.skipped.map(({ key }) => key)], [20, [missed]]);
     assert.deepEqual(world.ask('MGET', missed, ...others), ['old', ...others.map(() => 'new')]);
@@ -379,21 +379,21 @@ describe('RESTORE of a large collection', () => {
     world.ask('SET', 'other', 'v');
     const key = 'k';
     const [leader, follower] = [...world.cluster.node('n1').groups.layout.groups.values()][0]!.candidates;
-    const { client, facts } = world.server(follower!);
+    const { client, serverContext } = world.server(follower!);
     const expireAt = world.wall + 100_000;
     client.send(['SADD', key, 'old']);
     const answer = client.send(['RESTORE', key, String(expireAt), dump, 'REPLACE', 'ABSTTL']);
     const length = client.send(['LLEN', key]);
     world.cluster.pump();
-    facts.tick();
-    const { entries } = world.cluster.seat(leader!).storage;
+    serverContext.tick();
+    const { entries } = world.cluster.machine(leader!).storage;
     const sizeBefore = entries.size;
     for (let rounds = 0; entries.size < sizeBefore + 50; rounds++) {
       assert.ok(
         answer.pending && rounds < 1000,
         `the key is written in steps: ${entries.size - sizeBefore} rows after ${rounds} rounds`,
       );
-      world.cluster.endTurns();
+      world.cluster.endIterations();
       for (const from of world.cluster.ids) {
         for (const to of world.cluster.ids)
           if (from !== to && world.cluster.waiting(from, to).length > 0) world.cluster.deliver(from, to);

@@ -7,8 +7,8 @@ import { changeIn, emptySet } from '../../../src/causality/version-set.ts';
 import { encodeReplies } from '../../../src/commands/transactions/codec.ts';
 import { combineOutcomes } from '../../../src/node/requests/batches/quorum-path.ts';
 import { TrackedKeys } from '../../../src/node/tracking/tracked-keys.ts';
-import { fakeServer } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
+import { fakeServer } from '../../support/fake-server.ts';
 
 const many = Array.from({ length: 200_000 }, (_, at) => `{k}${at}`);
 

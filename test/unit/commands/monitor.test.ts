@@ -2,12 +2,12 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { FakeClient, fakeServer } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
+import { FakeClient, fakeServer } from '../../support/fake-server.ts';
 
 function begin() {
-  const { client, dispatcher, facts } = fakeServer(new FakeNode());
-  const connect = () => new FakeClient(dispatcher, facts);
+  const { client, dispatcher, serverContext } = fakeServer(new FakeNode());
+  const connect = () => new FakeClient(dispatcher, serverContext);
   const monitor = connect();
   const lines = () => monitor.messages.splice(0).map((line) => line.replace(/^.*?\] |\|$/g, ''));
   return { client, monitor, lines, connect, dispatcher };

@@ -3,15 +3,15 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { logSettings } from '../../../src/commands/monitoring/log-settings.ts';
-import { FakeClient, fakeServer } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
+import { FakeClient, fakeServer } from '../../support/fake-server.ts';
 
 /** Gives a command that is answered after so long. */
 function slowly(node: FakeNode, client: FakeClient, milliseconds: number, ...words: readonly string[]): void {
-  node.holds = true;
+  node.holdsReplies = true;
   client.send(words);
   node.now += milliseconds;
-  node.holds = false;
+  node.holdsReplies = false;
   while (node.held.length > 0) node.release();
 }
 
@@ -56,8 +56,8 @@ describe('monitoring', () => {
   });
 
   it('COMMANDLOG has large requests and replies, with the beginning of their arguments', () => {
-    const { client, facts, dispatcher } = fakeServer(new FakeNode());
-    facts.settings = logSettings(dispatcher.statistics);
+    const { client, serverContext, dispatcher } = fakeServer(new FakeNode());
+    serverContext.settings = logSettings(dispatcher.statistics);
     const large = 'x'.repeat(200_000);
     client.askArgs(['set', 'large', large]);
     client.ask('get large');
@@ -84,7 +84,7 @@ describe('monitoring', () => {
 
   it('HOTKEYS has the keys that cost most, of those that one may use', () => {
     const node = new FakeNode();
-    const { client, facts, dispatcher } = fakeServer(node);
+    const { client, serverContext, dispatcher } = fakeServer(node);
     assert.equal(client.ask('hotkeys get'), '$-1|');
     assert.match(client.ask('hotkeys start metrics 2 cpu'), /^-ERR METRICS count does not match/);
     assert.match(client.ask('hotkeys start metrics 1 cpu count 65'), /^-ERR COUNT must be/);
@@ -103,7 +103,7 @@ describe('monitoring', () => {
     assert.match(shown, /by-cpu-time-us\|\*4\|\$4\|slow\|:30000\|/);
     assert.match(shown, /by-net-bytes\|\*4\|\$3\|fat\|:101\d{5}\|/);
     client.ask('acl setuser other on nopass +@all ~cold:*');
-    const other = new FakeClient(dispatcher, facts);
+    const other = new FakeClient(dispatcher, serverContext);
     other.ask('auth other x');
     assert.doesNotMatch(other.ask('hotkeys get'), /slow|fat/);
     assert.match(client.ask('hotkeys reset'), /^-ERR hotkey tracking session in progress/);

@@ -5,7 +5,7 @@ import { describe, it } from 'node:test';
 import { LocalCommands } from '../../../embed/local-commands.ts';
 import { GROUP_KEYS_MAX } from '../../../src/commands/execution/key-groups.ts';
 import { POLICY_PRESETS } from '../../../src/policy/policy.ts';
-import { showReply } from '../../support/fake-facts.ts';
+import { showReply } from '../../support/fake-server.ts';
 import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
 import { PumpedClient, shown } from '../../support/pumped-commands.ts';
 import { OPERATIONS, SCRIPTS } from '../../support/scripts.ts';
@@ -213,7 +213,7 @@ describe('large commands', () => {
     ]);
     cluster.hold(coordinator, second);
     cluster.pump();
-    const { clock, node } = cluster.seat(second);
+    const { clock, node } = cluster.machine(second);
     clock.monotonicMs += 1001;
     node.tick();
     cluster.releaseAll();

@@ -2,8 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { fakeServer } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
+import { fakeServer } from '../../support/fake-server.ts';
 
 const wrongType = '-WRONGTYPE Operation against a key holding the wrong kind of value|';
 const notInteger = '-ERR value is not an integer or out of range|';

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { LARGE_BYTES } from '../../../src/node/api/large-values.ts';
-import { type Answer, fakeServer } from '../../support/fake-facts.ts';
+import { type Answer, fakeServer } from '../../support/fake-server.ts';
 import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
 import { PumpedClient, shown } from '../../support/pumped-commands.ts';
 import { advanceUntil, cutBetween, deliverOne } from '../../support/pumped-faults.ts';
@@ -39,7 +39,7 @@ function repliesOf(cluster: PumpedCluster, answers: readonly Answer[]): string[]
 
 /** Delivers one frame, or lets time pass if there is none. */
 function step(cluster: PumpedCluster): void {
-  cluster.endTurns();
+  cluster.endIterations();
   if (!deliverOne(cluster)) cluster.advance(5);
 }
 
@@ -177,11 +177,11 @@ describe('a pipeline within a group', () => {
   it('counts all replicas for WAIT after a burst of writes, and again', () => {
     const cluster = start();
     for (const id of cluster.ids) {
-      const { client, facts } = fakeServer(cluster.node(id));
+      const { client, serverContext } = fakeServer(cluster.node(id));
       const lines = [...range(200).map((at) => `set k${at} a`), 'wait 0 0', 'wait 2 0', 'wait 2 0'];
       const answers = lines.map((line) => client.send(line.split(' ')));
       advanceUntil(cluster, () => {
-        facts.tick();
+        serverContext.tick();
         return areAnswered(answers);
       });
       assert.deepEqual(answers.slice(-2).map(shown), [':2|', ':2|']);

@@ -18,8 +18,8 @@ import type {
 import type { Policy } from '../../../src/policy/policy.ts';
 import { ErrorReply, type RespValue } from '../../../src/resp/value.ts';
 import type { Row, RowBody } from '../../../src/rows/row.ts';
-import { FakeClient, fakeServer } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
+import { FakeClient, fakeServer } from '../../support/fake-server.ts';
 
 /** Remembers under which policy each request came. */
 class PolicyNode extends FakeNode {
@@ -244,7 +244,7 @@ describe('DURE.WITH', () => {
   it('keeps the order that the command has without it', () => {
     const node = new PolicyNode();
     const { client } = fakeServer(node);
-    node.holds = true;
+    node.holdsReplies = true;
     const replies: RespValue[] = [];
     const answers = [
       'dure.with PC/EC do incr k',
@@ -282,9 +282,9 @@ describe('DURE.WITH', () => {
 
   it('asks for the password like any other command, and tells strangers nothing', () => {
     const node = new PolicyNode();
-    const { facts, dispatcher } = fakeServer(node);
-    facts.password = 'secret';
-    const stranger = new FakeClient(dispatcher, facts);
+    const { serverContext, dispatcher } = fakeServer(node);
+    serverContext.password = 'secret';
+    const stranger = new FakeClient(dispatcher, serverContext);
     for (const line of ['dure.with PC/EC do get k', 'dure.with r=1 w=9 do get k', 'dure.with x y z']) {
       assert.match(stranger.ask(line), /^-NOAUTH/, line);
     }

@@ -3,8 +3,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { CodedError } from '../../../src/base/errors.ts';
-import { FakeClient, fakeServer } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
+import { FakeClient, fakeServer } from '../../support/fake-server.ts';
 
 const entry = (prefix: string, policy: string, origin: string, time: number): string =>
   `*8|$6|prefix|$${prefix.length}|${prefix}|$6|policy|$${policy.length}|${policy}|` +
@@ -17,7 +17,7 @@ describe('DURE.POLICY', () => {
     assert.equal(client.ask('dure.policy list'), `*1|${entry('', 'PA/EC', 'default', 0)}`);
     const changed = '*4|$12|acknowledged|*3|$2|n1|$2|n2|$2|n3|$6|missed|*0|';
     assert.equal(client.ask('DURE.POLICY SET cart: PA/EC siblings ttl=15m'), changed);
-    assert.deepEqual(node.runTime.get('cart:'), {
+    assert.deepEqual(node.runtimePolicies.get('cart:'), {
       r: 2,
       w: 2,
       strict: false,
@@ -33,7 +33,7 @@ describe('DURE.POLICY', () => {
     assert.match(client.ask('dure.policy get cart:vip:1'), /cart:vip:.*PC\/EC/);
     assert.equal(client.ask('dure.policy get cart:1'), cart);
     assert.equal(client.ask('dure.policy unset cart:'), changed);
-    assert.equal(node.runTime.has('cart:'), false);
+    assert.equal(node.runtimePolicies.has('cart:'), false);
     assert.equal(client.ask('dure.policy get cart:'), entry('', 'PA/EC', 'default', 0));
   });
 
@@ -41,9 +41,9 @@ describe('DURE.POLICY', () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
     assert.match(client.askArgs(['dure.policy', 'set', '', 'PC/EC']), /acknowledged/);
-    assert.equal(node.runTime.get('')?.strict, true);
+    assert.equal(node.runtimePolicies.get('')?.strict, true);
     client.askArgs(['dure.policy', 'set', Uint8Array.of(0, 255, 10, 13), 'PC/EC']);
-    assert.ok(node.runTime.has('\x00\xff\n\r'));
+    assert.ok(node.runtimePolicies.has('\x00\xff\n\r'));
     assert.match(client.ask('dure.policy list'), /\$4\|\x00\xff/s);
   });
 
@@ -77,7 +77,7 @@ describe('DURE.POLICY', () => {
       [`dure.policy set a ${'x'.repeat(2000)}`, /^-ERR a policy has at most 512 characters; found 2000\|$/],
     ];
     for (const [command, reply] of cases) assert.match(client.ask(command), reply, command.slice(0, 60));
-    assert.equal(node.runTime.size, 0);
+    assert.equal(node.runtimePolicies.size, 0);
     node.failures.push(
       new CodedError('unavailable', 'fail', 'this node is starting or stopping; nothing was changed'),
     );
@@ -91,7 +91,7 @@ describe('DURE.POLICY', () => {
   it('commands sent after SET wait for it', () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
-    node.holds = true;
+    node.holdsReplies = true;
     client.send(['dure.policy', 'set', 'a', 'PC/EC']);
     client.send(['set', 'a1', 'v']);
     assert.deepEqual(node.log, ['policy a']);
@@ -102,12 +102,12 @@ describe('DURE.POLICY', () => {
 
   it('asks for the password', () => {
     const node = new FakeNode();
-    const { facts, dispatcher } = fakeServer(node);
-    facts.password = 'secret';
-    const stranger = new FakeClient(dispatcher, facts);
+    const { serverContext, dispatcher } = fakeServer(node);
+    serverContext.password = 'secret';
+    const stranger = new FakeClient(dispatcher, serverContext);
     for (const line of ['dure.policy list', 'dure.policy set a PC/EC', 'dure.policy unset a']) {
       assert.match(stranger.ask(line), /^-NOAUTH/, line);
     }
-    assert.equal(node.runTime.size, 0);
+    assert.equal(node.runtimePolicies.size, 0);
   });
 });

@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { FakeClient, fakeServer, showReply } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
+import { FakeClient, fakeServer, showReply } from '../../support/fake-server.ts';
 
 const only = '(P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context|';
 
 function two(): { speaker: FakeClient; listener: FakeClient } {
-  const { dispatcher, facts, client } = fakeServer(new FakeNode());
-  return { speaker: client, listener: new FakeClient(dispatcher, facts) };
+  const { dispatcher, serverContext, client } = fakeServer(new FakeNode());
+  return { speaker: client, listener: new FakeClient(dispatcher, serverContext) };
 }
 
 describe('publish and subscribe', () => {

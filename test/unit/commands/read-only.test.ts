@@ -4,8 +4,8 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { CodedError } from '../../../src/base/errors.ts';
 import type { RequestOptions, UpdateDone } from '../../../src/node/api/api.ts';
-import { fakeServer, showReply } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
+import { fakeServer, showReply } from '../../support/fake-server.ts';
 
 /** Records whether each update is read-only. */
 class RecordingNode extends FakeNode {

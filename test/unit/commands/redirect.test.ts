@@ -6,11 +6,11 @@ import { CodedError } from '../../../src/base/errors.ts';
 import { place } from '../../../src/ring/placement.ts';
 import { slotOf } from '../../../src/ring/slots.ts';
 import { Topology } from '../../../src/topology/topology.ts';
-import { FakeClient, fakeServer } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
+import { FakeClient, fakeServer } from '../../support/fake-server.ts';
 import { pumpedMember } from '../../support/pumped-cluster.ts';
 import { PumpedClient } from '../../support/pumped-commands.ts';
-import { Sites } from '../../support/pumped-sites.ts';
+import { MultiSiteCluster } from '../../support/pumped-sites.ts';
 import { OPERATIONS } from '../../support/scripts.ts';
 import { TopologyCluster } from '../../support/topology-cluster.ts';
 
@@ -40,8 +40,8 @@ function left(node: FakeNode): void {
 
 describe('a node that drains', () => {
   test('sends keyed commands to another owner, for this once', () => {
-    const { node, facts, client } = refusing(3);
-    facts.isDraining = true;
+    const { node, serverContext, client } = refusing(3);
+    serverContext.isDraining = true;
     for (const line of ['get k', 'set k v', 'incr k']) {
       assert.equal(client.ask(line), `-ASK ${namedFor(node)}`);
     }
@@ -50,38 +50,38 @@ describe('a node that drains', () => {
 
   test('names one that lives; without one, the first there is', () => {
     for (const dead of [[], ['n2'], ['n3'], ['n2', 'n3']]) {
-      const { node, facts, client } = refusing(1);
-      facts.isDraining = true;
+      const { node, serverContext, client } = refusing(1);
+      serverContext.isDraining = true;
       for (const id of dead) node.dead.add(id);
       assert.equal(client.ask('get k'), `-ASK ${namedFor(node)}`);
     }
   });
 
   test('keeps its word where there is nobody to name: no keys, keys of several slots, a node that is alone', () => {
-    const { facts, client } = refusing(2);
-    facts.isDraining = true;
+    const { serverContext, client } = refusing(2);
+    serverContext.isDraining = true;
     assert.match(client.ask('dbsize'), /^-LOADING /);
     assert.match(client.ask('mget a b'), /^-LOADING /);
     const alone = refusing(1, new FakeNode(1));
-    alone.facts.isDraining = true;
+    alone.serverContext.isDraining = true;
     assert.match(alone.client.ask('get k'), /^-LOADING /);
   });
 
   test('says what became of a write that was under way', () => {
-    const { node, facts, client } = refusing(0);
-    facts.isDraining = true;
+    const { node, serverContext, client } = refusing(0);
+    serverContext.isDraining = true;
     node.failures.push(new CodedError('unavailable', 'unknown', 'the node stops'));
     assert.match(client.ask('set k v'), /^-UNKNOWN /);
   });
 
   test('shows itself to nobody in the map', () => {
-    const { facts, client } = refusing(0);
+    const { serverContext, client } = refusing(0);
     const owners = (): readonly string[] =>
       (client.send(['cluster', 'slots']).reply as unknown as readonly (readonly unknown[])[]).flatMap(
         (range) => range.slice(2).map((node) => String((node as readonly unknown[])[2])),
       );
     const before = new Set(owners()).size;
-    facts.isDraining = true;
+    serverContext.isDraining = true;
     assert.equal(new Set(owners()).size, before - 1);
     assert.match(client.ask('cluster nodes'), /127\.0\.0\.1:6371/);
   });
@@ -107,10 +107,10 @@ describe('the evidence that a client follows redirections', () => {
 
   test('is missing for a plain client, which gets no ASK or MOVED, also in a transaction', () => {
     const node = new FakeNode(3);
-    const { client, facts } = fakeServer(node);
+    const { client, serverContext } = fakeServer(node);
     for (const line of ['cluster nodes', 'cluster info', 'readonly', ...keys.map((key) => `get ${key}`)])
       client.ask(line);
-    facts.isDraining = true;
+    serverContext.isDraining = true;
     node.failures.push(refusal);
     assert.match(client.ask('get k'), /^-LOADING /);
     left(node);
@@ -138,9 +138,9 @@ describe('the evidence that a client follows redirections', () => {
   });
 
   test('is the slot map of its application, for a library that fails calls on a closed connection', () => {
-    const { dispatcher, facts } = fakeServer(new FakeNode(3));
+    const { dispatcher, serverContext } = fakeServer(new FakeNode(3));
     const connect = (library: string, line: string): boolean => {
-      const client = new FakeClient(dispatcher, facts);
+      const client = new FakeClient(dispatcher, serverContext);
       client.ask(`client setinfo lib-name ${library}`);
       client.ask(line);
       return client.session.followsRedirections;
@@ -154,10 +154,10 @@ describe('the evidence that a client follows redirections', () => {
 
   test('is not one slot used many times, nor a run after a key of another primary', () => {
     const node = new FakeNode(3);
-    const { client, dispatcher, facts } = fakeServer(node);
+    const { client, dispatcher, serverContext } = fakeServer(node);
     const own = keysOf(node, 'n1');
     for (let i = 0; i < 100; i++) client.ask(`get {${own[0]}}:${i}`);
-    const other = new FakeClient(dispatcher, facts);
+    const other = new FakeClient(dispatcher, serverContext);
     for (const key of [keysOf(node, 'n2')[0], ...own]) other.ask(`get ${key}`);
     assert.deepEqual([client.session.followsRedirections, other.session.followsRedirections], [false, false]);
   });
@@ -224,6 +224,9 @@ describe('a member without replicas runs the transactions of a cluster client', 
   });
 
   test('in a witness site', () => {
-    assertRunsTransaction(new PumpedClient(new Sites(undefined, { hasRespPorts: true }), 'n7'), 'k');
+    assertRunsTransaction(
+      new PumpedClient(new MultiSiteCluster(undefined, { hasRespPorts: true }), 'n7'),
+      'k',
+    );
   });
 });

@@ -5,8 +5,8 @@ import { it } from 'node:test';
 import { byteString, bytesOf } from '../../../src/base/bytes.ts';
 import { encodeReplies, ReplyList } from '../../../src/commands/transactions/codec.ts';
 import { type MapReply, NULL_ARRAY, OK, type RespValue } from '../../../src/resp/value.ts';
-import { type FakeClient, fakeServer } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
+import { type FakeClient, fakeServer } from '../../support/fake-server.ts';
 
 function times(count: number, words: (at: number) => string | string[]): string[] {
   return Array.from({ length: count }, (_, at) => words(at)).flat();

@@ -12,8 +12,8 @@ import { FlushMarks } from '../../../src/replica/flush-marks.ts';
 import { isReceiptKey, receiptKeyOf } from '../../../src/ring/receipt-keys.ts';
 import { SLOT_COUNT, slotOf } from '../../../src/ring/slots.ts';
 import { rowKeyUserKey } from '../../../src/rows/key.ts';
-import { fakeServer } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
+import { fakeServer } from '../../support/fake-server.ts';
 import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
 import { PumpedClient, shown } from '../../support/pumped-commands.ts';
 import { OPERATIONS } from '../../support/scripts.ts';
@@ -50,7 +50,7 @@ function setUp(options: PumpedOptions = {}) {
 }
 
 function receiptsOf(cluster: PumpedCluster, id: string): string[] {
-  return [...cluster.seat(id).storage.entries.keys()].filter((key) => isReceiptKey(key, 2));
+  return [...cluster.machine(id).storage.entries.keys()].filter((key) => isReceiptKey(key, 2));
 }
 
 const script = "redis.call('rpush', KEYS[1], 'x') return {redis.call('llen', KEYS[1]), 'done'}";
@@ -104,7 +104,7 @@ describe('a request id', () => {
       ask(leader, 'RPUSH {t}l a b c');
       const first = leader.send(once('FIRST', 'LPOP {t}l'));
       for (let step = 0; step < steps; step++) {
-        if (step % 2 === 0) cluster.endTurns();
+        if (step % 2 === 0) cluster.endIterations();
         else
           for (const from of ids)
             for (const to of ids)
@@ -223,7 +223,7 @@ describe('a request id', () => {
     assert.equal(ask(leader, once('FIRST', 'LPOP {t}l')), '$-1|');
     cluster.advance(200, 50);
     const [rowKey] = receiptsOf(cluster, ids[0]!);
-    const row = cluster.seat(ids[0]!).storage.entries.get(rowKey!)!;
+    const row = cluster.machine(ids[0]!).storage.entries.get(rowKey!)!;
     assert.equal(isKey(rowKey!, row), false);
     const exported: SnapshotKey[] = [];
     new KeyAssembler(startMs, new FlushMarks(), new MemoryPartStore(0)).add(rowKey!, row, exported);
@@ -238,7 +238,7 @@ describe('a request id', () => {
     ])
       assert.match(leader.client.askArgs(args), /reserved/);
     ask(leader, 'SET {t}k v EX 360');
-    for (const { clock } of cluster.seats.values()) {
+    for (const { clock } of cluster.machines.values()) {
       clock.wallMs += 359_000;
       clock.monotonicMs += 359_000;
     }

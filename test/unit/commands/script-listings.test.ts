@@ -108,7 +108,7 @@ describe('a script that lists keys', () => {
 
   it('is ended after 5 s if a replica does not answer', () => {
     const { cluster, client } = begin();
-    cluster.seat('n2').storage.range = () => {};
+    cluster.machine('n2').storage.range = () => {};
     const answer = client.send(['EVAL', clearByKeys, '0', 'page:*']);
     assert.equal(
       advanceUntil(cluster, () => !answer.pending, 6000),

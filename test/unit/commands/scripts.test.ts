@@ -4,8 +4,8 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { byteString } from '../../../src/base/bytes.ts';
 import { CodedError } from '../../../src/base/errors.ts';
-import { encoded, FakeClient, fakeServer, showReply } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
+import { encoded, FakeClient, fakeServer, showReply } from '../../support/fake-server.ts';
 
 const crossSlot = /^-CROSSSLOT the keys of a script must be in one slot; give them a common \{tag\}/;
 
@@ -38,10 +38,10 @@ describe('a script', () => {
     const fill =
       'for i = 1, 500 do redis.call("SET", KEYS[1] .. i, i + 1) end return redis.call("GET", KEYS[1] .. 9)';
     assert.equal(evaluate(client, fill, '1', '{a}'), '$2|10|');
-    assert.equal(node.programRuns, 2);
+    assert.equal(node.transactionRuns, 2);
     const follow = 'local at = 1 for i = 1, 4 do at = redis.call("GET", "{a}" .. at) end return at';
     assert.equal(evaluate(client, follow, '1', '{a}'), '$1|5|');
-    assert.equal(node.programRuns, 7);
+    assert.equal(node.transactionRuns, 7);
     const endless = 'local n = 0 repeat n = n + 1 until redis.call("GET", "{a}x") or n > 1e9 return n';
     client.ask('SET {a}x 1');
     assert.equal(evaluate(client, endless, '1', '{a}'), ':1|');
@@ -71,7 +71,7 @@ describe('a script', () => {
       const { client } = fakeServer(node);
       const sha = client.askArgs(['SCRIPT', 'LOAD', count]).split('|')[1]!;
       node.log.length = 0;
-      node.holds = true;
+      node.holdsReplies = true;
       const answers = commands.map((args) => client.send(args.map((arg) => (arg === 'SHA' ? sha : arg))));
       return {
         client,
@@ -222,8 +222,8 @@ describe('what a script publishes', () => {
 
   it('is heard once, when the script is done', () => {
     const node = new FakeNode();
-    const { client, facts, dispatcher } = fakeServer(node);
-    const listener = new FakeClient(dispatcher, facts);
+    const { client, serverContext, dispatcher } = fakeServer(node);
+    const listener = new FakeClient(dispatcher, serverContext);
     listener.ask('SUBSCRIBE news');
     assert.equal(evaluate(client, publish, '1', 'n'), ':0|');
     assert.equal(evaluate(client, 'return redis.call("PUBLISH", "news", "no keys")'), ':0|');
@@ -239,8 +239,8 @@ describe('what a script publishes', () => {
   });
 
   it('is heard by nobody if the script is ended, or may not write', () => {
-    const { client, facts, dispatcher } = fakeServer(new FakeNode());
-    const listener = new FakeClient(dispatcher, facts);
+    const { client, serverContext, dispatcher } = fakeServer(new FakeNode());
+    const listener = new FakeClient(dispatcher, serverContext);
     listener.ask('SUBSCRIBE news');
     assert.match(
       evaluate(client, `${publish.replace('return ', '')} while true do end`, '1', 'n'),
@@ -333,8 +333,8 @@ describe('scripts written for Valkey', () => {
 
 describe('commands without keys in a script', () => {
   it('are answered by the node that runs it', () => {
-    const { client, dispatcher, facts } = fakeServer(new FakeNode());
-    new FakeClient(dispatcher, facts).ask('SUBSCRIBE news');
+    const { client, dispatcher, serverContext } = fakeServer(new FakeNode());
+    new FakeClient(dispatcher, serverContext).ask('SUBSCRIBE news');
     const called = (words: string): string =>
       evaluate(client, 'return redis.call(unpack(ARGV))', '1', 'k', ...words.split(' '));
     for (const words of [

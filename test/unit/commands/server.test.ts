@@ -3,8 +3,8 @@ import { describe, it } from 'node:test';
 import { utf8Text } from '../../../src/base/bytes.ts';
 import { integerSetting, memoryBytesOf } from '../../../src/commands/server/config-parameters.ts';
 import type { MapReply, RespValue, VerbatimReply } from '../../../src/resp/value.ts';
-import { FakeClient, fakeServer, showReply } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
+import { FakeClient, fakeServer, showReply } from '../../support/fake-server.ts';
 import { Statuses } from '../../support/statuses.ts';
 
 function textOf(reply: string): string {
@@ -39,8 +39,8 @@ describe('connection and server commands', () => {
 
   it('CLIENT LIST shows and KILL ends connections', () => {
     const node = new FakeNode();
-    const { client, dispatcher, facts } = fakeServer(node);
-    const other = new FakeClient(dispatcher, facts);
+    const { client, dispatcher, serverContext } = fakeServer(node);
+    const other = new FakeClient(dispatcher, serverContext);
     other.ask('client setname worker');
     other.ask('client setinfo lib-name test(1.0)');
     node.now += 5000;
@@ -65,10 +65,10 @@ describe('connection and server commands', () => {
   });
 
   it('CONFIG GET matches patterns, SET changes all or nothing', () => {
-    const { client, facts } = fakeServer(new FakeNode());
+    const { client, serverContext } = fakeServer(new FakeNode());
     let timeout = 0;
     let clients = 100;
-    facts.settings = [
+    serverContext.settings = [
       integerSetting(
         'timeout',
         [0, 1000],
@@ -216,7 +216,7 @@ describe('connection and server commands', () => {
 describe('WAIT', () => {
   it('says how many replicas hold the writes', () => {
     const node = new FakeNode();
-    const { client, facts } = fakeServer(node);
+    const { client, serverContext } = fakeServer(node);
     assert.equal(client.ask('wait 0 0'), ':2|');
     const progress = { acknowledgements: 2, settled: false };
     node.progress = () => progress;
@@ -226,10 +226,10 @@ describe('WAIT', () => {
     const waiting = client.send(['wait', '2', '100']);
     assert.equal(waiting.pending, true);
     assert.equal(client.session.blocked, true);
-    facts.tick();
+    serverContext.tick();
     assert.equal(waiting.pending, true);
     progress.acknowledgements = 3;
-    facts.tick();
+    serverContext.tick();
     assert.equal(showReply(waiting.reply), ':2|');
     assert.equal(client.session.blocked, false);
   });
@@ -251,26 +251,26 @@ describe('WAIT', () => {
 
   it('ends at its timeout, when nothing more can come, and when the client is gone', () => {
     const node = new FakeNode();
-    const { client, facts } = fakeServer(node);
+    const { client, serverContext } = fakeServer(node);
     const progress = { acknowledgements: 1, settled: false };
     node.progress = () => progress;
     client.ask('set a 1');
     const first = client.send(['wait', '2', '50']);
     node.now += 50;
-    facts.tick();
+    serverContext.tick();
     assert.equal(showReply(first.reply), ':0|');
     client.ask('set a 1');
     const second = client.send(['wait', '2', '0']);
     progress.settled = true;
-    facts.tick();
+    serverContext.tick();
     assert.equal(showReply(second.reply), ':0|');
     progress.settled = false;
     client.ask('set a 1');
     const third = client.send(['wait', '2', '0']);
     client.session.closed = true;
-    facts.tick();
+    serverContext.tick();
     assert.equal(third.pending, false);
-    assert.deepEqual(facts.checks, []);
+    assert.deepEqual(serverContext.checks, []);
   });
 
   it('lets go of a write that is settled as soon as another comes', () => {

@@ -7,7 +7,7 @@ import { type PumpedCluster, pumpedMember } from '../../support/pumped-cluster.t
 import { PumpedClient } from '../../support/pumped-commands.ts';
 import { advanceUntil, cutBetween } from '../../support/pumped-faults.ts';
 import { elect, leaderOf, replicaOf } from '../../support/pumped-logs.ts';
-import { eu, Sites, us } from '../../support/pumped-sites.ts';
+import { eu, MultiSiteCluster, us } from '../../support/pumped-sites.ts';
 import { TopologyCluster } from '../../support/topology-cluster.ts';
 
 const options = { hasRespPorts: true, partitionCount: 32 };
@@ -27,7 +27,8 @@ function mapAt(cluster: PumpedCluster, id: string): string[][] {
   return map;
 }
 
-const runningOf = (cluster: PumpedCluster): string[] => cluster.ids.filter((id) => cluster.seat(id).running);
+const runningOf = (cluster: PumpedCluster): string[] =>
+  cluster.ids.filter((id) => cluster.machine(id).running);
 
 /** Checks the second slot of each partition, because slot 0 lists every node. */
 function assertNamesLeaders(cluster: PumpedCluster, ids = runningOf(cluster)): void {
@@ -154,7 +155,7 @@ describe('the slot map', () => {
   });
 
   it('names the leaders of the own site', () => {
-    const cluster = new Sites(undefined, { hasRespPorts: true });
+    const cluster = new MultiSiteCluster(undefined, { hasRespPorts: true });
     for (const site of [eu, us]) assertNamesLeaders(cluster, site);
     assert.ok(eu.includes(mapAt(cluster, 'n7')[1]![0]!), 'a witness names the site that runs its requests');
   });

@@ -2,8 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { fakeServer, showReply } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
+import { fakeServer, showReply } from '../../support/fake-server.ts';
 
 it('SORT looks up keys of its own database, also in transactions and scripts', () => {
   const { client } = fakeServer(new FakeNode());
@@ -41,7 +41,7 @@ it('an empty result takes the key behind STORE away, and a key that cannot be is
 it('in a pipeline it waits for what comes before, whose keys it may read', () => {
   const node = new FakeNode();
   const { client } = fakeServer(node);
-  node.holds = true;
+  node.holdsReplies = true;
   const commands = ['rpush l 1 2', 'rpush l 3', 'sort_ro l by w*', 'set w3 0', 'sort_ro l by w*'];
   const answers = ['mset w1 9 w2 5 w3 7', ...commands].map((line) => client.send(line.split(' ')));
   while (node.held.length > 0) node.release();

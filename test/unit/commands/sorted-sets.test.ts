@@ -13,8 +13,8 @@ import { Collection } from '../../../src/rows/collection.ts';
 import { KIND_SORTED_SET } from '../../../src/rows/names.ts';
 import { TIMESTAMP_NONE } from '../../../src/rows/row.ts';
 import { versionsOfRow } from '../../../src/rows/siblings.ts';
-import { fakeServer } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
+import { fakeServer } from '../../support/fake-server.ts';
 
 it('a rank may come with its score', () => {
   const { client } = fakeServer(new FakeNode());

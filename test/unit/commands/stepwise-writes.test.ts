@@ -42,7 +42,7 @@ describe('a command that names many elements', () => {
       const reads = [];
       for (let round = 0, before = 0; round < 1000 && answer.pending; round++, before = changes()) {
         if (before > 0 && before < count) reads.push(reader!.send(size));
-        cluster.endTurns();
+        cluster.endIterations();
         for (const [from, to] of directionsOf(cluster))
           if (cluster.waiting(from, to).length > 0) cluster.deliver(from, to);
         assert.ok(changes() - before <= 2 * STEP_ITEMS, `${changes() - before} changes at once`);

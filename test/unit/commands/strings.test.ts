@@ -2,8 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { fakeServer } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
+import { fakeServer } from '../../support/fake-server.ts';
 
 /** Each line is a command, ` → ` and its reply. */
 function plays(script: string, node: FakeNode = new FakeNode()): void {
@@ -111,11 +111,11 @@ describe('string commands', () => {
   it('MSETNX that loses a race takes back what it set', () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
-    node.holds = true;
+    node.holdsReplies = true;
     const answer = client.send(['msetnx', 'a', '1', 'b', '2']);
     node.release();
     node.release();
-    node.holds = false;
+    node.holdsReplies = false;
     const rival = fakeServer(node).client;
     rival.ask('set b rival');
     while (node.held.length > 0) node.release();
@@ -197,11 +197,11 @@ describe('key commands', () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
     client.ask('set a old');
-    node.holds = true;
+    node.holdsReplies = true;
     const answer = client.send(['rename', 'a', 'b']);
     node.release();
     node.release();
-    node.holds = false;
+    node.holdsReplies = false;
     fakeServer(node).client.ask('set a new');
     node.release();
     assert.equal(answer.pending, false);
@@ -212,11 +212,11 @@ describe('key commands', () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
     client.ask('set a same');
-    node.holds = true;
+    node.holdsReplies = true;
     client.send(['rename', 'a', 'b']);
     node.release();
     node.release();
-    node.holds = false;
+    node.holdsReplies = false;
     node.now += 1;
     fakeServer(node).client.ask('set a same');
     node.release();
@@ -239,8 +239,8 @@ describe('key commands', () => {
     );
     const { client } = fakeServer(node);
     assert.match(client.ask('object freq a'), /^-ERR An LFU maxmemory policy is not selected/);
-    node.idle = 7;
-    node.uses = 5;
+    node.idleSeconds = 7;
+    node.accessFrequency = 5;
     assert.equal(client.ask('object idletime a'), ':7|');
     assert.equal(client.ask('object freq a'), ':5|');
     assert.equal(client.ask('object freq nokey'), '$-1|');
@@ -285,7 +285,7 @@ describe('walking over keys', () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
     for (let i = 0; i < 3500; i++) client.ask(`set ${i} x`);
-    node.holds = true;
+    node.holdsReplies = true;
     const keys = client.send(['keys', '*']);
     for (let i = 0; i < 4; i++) node.release();
     assert.equal((keys.reply as readonly unknown[]).length, 3500);

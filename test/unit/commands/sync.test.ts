@@ -7,8 +7,8 @@ import { Audit } from '../../../src/commands/acl/audit.ts';
 import { Dispatcher } from '../../../src/commands/dispatcher.ts';
 import type { SnapshotDone, SnapshotKey, SnapshotReader } from '../../../src/node/api/snapshot.ts';
 import { RdbParser } from '../../../src/rdb/file-parser.ts';
-import { FakeClient, FakeFacts, showReply } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
+import { FakeClient, FakeServerContext, showReply } from '../../support/fake-server.ts';
 import { SCRIPTS } from '../../support/scripts.ts';
 
 const MiB = 1024 * 1024;
@@ -36,7 +36,7 @@ function keyOf(key: string, bytes: number, database = 0): SnapshotKey {
 }
 
 function setUp(...batches: FakeReader['batches']) {
-  const [node, facts, reader] = [new FakeNode(), new FakeFacts(), new FakeReader()];
+  const [node, serverContext, reader] = [new FakeNode(), new FakeServerContext(), new FakeReader()];
   reader.batches = batches;
   const openings: SnapshotDone[] = [];
   node.readSnapshot = (done) => openings.push(done);
@@ -45,7 +45,7 @@ function setUp(...batches: FakeReader['batches']) {
     { write: (_, __, fields) => audited.push(`${fields!.action} ${fields!.outcome}`) },
     'changes',
   );
-  const client = new FakeClient(new Dispatcher(node, facts, SCRIPTS, audit), facts);
+  const client = new FakeClient(new Dispatcher(node, serverContext, SCRIPTS, audit), serverContext);
   const received: Uint8Array[] = [];
   const disconnects: string[] = [];
   const link = Object.assign(client.session.link, {
@@ -62,7 +62,19 @@ function setUp(...batches: FakeReader['batches']) {
     return client.send(['sync']);
   };
   const open = (): void => openings.shift()!(undefined, reader);
-  return { node, facts, reader, client, link, received, disconnects, audited, openings, request, open };
+  return {
+    node,
+    serverContext,
+    reader,
+    client,
+    link,
+    received,
+    disconnects,
+    audited,
+    openings,
+    request,
+    open,
+  };
 }
 
 /** Checks the marks and the checksum, and returns each key once. */
@@ -80,54 +92,54 @@ function keysIn(received: readonly Uint8Array[]): string[] {
 describe('SYNC', () => {
   it('sends no more than the client reads, also of a large value, and then the whole file', () => {
     const batches = [[keyOf('a', 1, 3), keyOf('b', 3 * MiB)], [], [keyOf('c', 1, 3)]];
-    const { facts, reader, client, link, received, audited, request, open } = setUp(...batches);
+    const { serverContext, reader, client, link, received, audited, request, open } = setUp(...batches);
     const answer = request();
     open();
-    for (let ticks = 0; ticks < 5; ticks++) facts.tick();
+    for (let ticks = 0; ticks < 5; ticks++) serverContext.tick();
     assert.ok(link.outputBytesQueued >= MiB && link.outputBytesQueued < 1.5 * MiB);
     assert.equal(reader.batches.length, 2);
     for (let ticks = 0; ticks < 5; ticks++) {
       link.outputBytesQueued = 0;
-      facts.tick();
+      serverContext.tick();
     }
     assert.deepEqual(keysIn(received), ['3 a', '0 b', '3 c']);
     assert.deepEqual(answer, { reply: undefined, pending: false });
-    assert.deepEqual([reader.closes, client.closes, facts.checks], [1, ['after-replies'], []]);
+    assert.deepEqual([reader.closes, client.closes, serverContext.checks], [1, ['after-replies'], []]);
     assert.deepEqual(audited, ['sync started', 'sync done']);
   });
 
   it('returns to the event loop when its step has used up its time', () => {
-    const { node, facts, reader, request, open } = setUp(...Array.from({ length: 100 }, () => []));
+    const { node, serverContext, reader, request, open } = setUp(...Array.from({ length: 100 }, () => []));
     request();
     open();
     node.monotonic = () => (node.now += 0.5);
-    facts.tick();
+    serverContext.tick();
     assert.ok(reader.batches.length > 90 && reader.batches.length < 100);
   });
 
   it('releases the snapshot of a client that leaves, even before the snapshot is open', () => {
     for (const isOpen of [true, false]) {
-      const { facts, reader, client, request, open } = setUp([keyOf('a', 2 * MiB)]);
+      const { serverContext, reader, client, request, open } = setUp([keyOf('a', 2 * MiB)]);
       const answer = request();
       if (isOpen) open();
-      facts.tick();
+      serverContext.tick();
       client.session.end();
-      facts.tick();
+      serverContext.tick();
       if (!isOpen) open();
-      assert.deepEqual([reader.closes, answer.pending, facts.checks], [1, false, []]);
+      assert.deepEqual([reader.closes, answer.pending, serverContext.checks], [1, false, []]);
     }
   });
 
   it('disconnects a client that stops reading', () => {
-    const { node, facts, reader, disconnects, request, open } = setUp([keyOf('a', 2 * MiB)]);
+    const { node, serverContext, reader, disconnects, request, open } = setUp([keyOf('a', 2 * MiB)]);
     request();
     open();
-    facts.tick();
+    serverContext.tick();
     node.now += 59_000;
-    facts.tick();
+    serverContext.tick();
     assert.equal(reader.closes, 0);
     node.now += 2000;
-    facts.tick();
+    serverContext.tick();
     assert.deepEqual([reader.closes, disconnects], [1, ['sync-failed']]);
   });
 
@@ -142,7 +154,7 @@ describe('SYNC', () => {
     const late = setUp([keyOf('a', 1)], failure);
     late.request();
     late.open();
-    late.facts.tick();
+    late.serverContext.tick();
     assert.deepEqual([late.disconnects, late.reader.closes], [['sync-failed'], 1]);
     assert.notEqual(late.audited.at(-1), 'sync done');
   });

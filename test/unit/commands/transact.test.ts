@@ -3,8 +3,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { rowValue } from '../../../src/rows/row.ts';
-import { type FakeClient, fakeServer } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
+import { type FakeClient, fakeServer } from '../../support/fake-server.ts';
 
 /** Sends steps, and gives `failed` and `results` as they are sent, apart from each other. */
 function transact(client: FakeClient, ...steps: readonly string[]): string {

@@ -3,8 +3,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { CodedError } from '../../../src/base/errors.ts';
-import { FakeClient, fakeServer, showReply } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
+import { FakeClient, fakeServer, showReply } from '../../support/fake-server.ts';
 
 const aborted = '-EXECABORT Transaction discarded because of previous errors.|';
 
@@ -99,7 +99,7 @@ describe('a transaction', () => {
   it('keeps its place in a pipeline', () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
-    node.holds = true;
+    node.holdsReplies = true;
     const lines = ['set n 5', 'multi', 'incr n', 'incr n', 'exec', 'incr n', 'get n'];
     const sent = lines.map((line) => client.send(line.split(' ')));
     while (node.held.length > 0) node.release();
@@ -158,9 +158,9 @@ describe('a transaction', () => {
   });
 
   it('does not keep those out who have not shown the password', () => {
-    const { facts, dispatcher } = fakeServer(new FakeNode());
-    facts.password = 'secret';
-    const client = new FakeClient(dispatcher, facts);
+    const { serverContext, dispatcher } = fakeServer(new FakeNode());
+    serverContext.password = 'secret';
+    const client = new FakeClient(dispatcher, serverContext);
     for (const line of ['multi', 'multi now', 'select x y']) assert.match(client.ask(line), /^-/);
     assert.deepEqual(answers(client, 'auth secret', 'set n 1'), ['+OK|', '+OK|']);
   });
@@ -168,8 +168,8 @@ describe('a transaction', () => {
 
 describe('WATCH', () => {
   function two(): { a: FakeClient; b: FakeClient } {
-    const { facts, dispatcher, client } = fakeServer(new FakeNode());
-    return { a: client, b: new FakeClient(dispatcher, facts) };
+    const { serverContext, dispatcher, client } = fakeServer(new FakeNode());
+    return { a: client, b: new FakeClient(dispatcher, serverContext) };
   }
 
   for (const [what, before, change] of [

@@ -3,8 +3,8 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { familyOf } from '../../../src/commands/operations.ts';
-import { fakeServer } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
+import { fakeServer } from '../../support/fake-server.ts';
 
 it('counters, locks and WATCH are recognized in the updates that commands send', () => {
   const node = new FakeNode();

@@ -8,8 +8,8 @@ import { describe, it } from 'node:test';
 import { loadMutant } from '../../../sim/mutants/load.ts';
 import { CodedError } from '../../../src/base/errors.ts';
 import type { Dispatcher } from '../../../src/commands/dispatcher.ts';
-import { FakeClient, fakeServer } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
+import { FakeClient, fakeServer } from '../../support/fake-server.ts';
 
 const file = 'src/commands/dispatcher.ts';
 
@@ -20,17 +20,17 @@ interface Scene {
   /** May do everything with `app:*`. */
   readonly bob: FakeClient;
   /** Whom time is told, for what waits. */
-  readonly facts: ReturnType<typeof fakeServer>['facts'];
+  readonly serverContext: ReturnType<typeof fakeServer>['serverContext'];
 }
 
 function scene(dispatcherClass?: typeof Dispatcher): Scene {
   const node = new FakeNode();
-  const { dispatcher, facts, client: admin } = fakeServer(node, dispatcherClass);
+  const { dispatcher, serverContext, client: admin } = fakeServer(node, dispatcherClass);
   assert.equal(admin.ask('acl setuser bob on >secret +@all ~app:* &*'), '+OK|');
   for (const key of ['app:1', 'other:1', 'other:2']) admin.ask(`set ${key} x`);
-  const bob = new FakeClient(dispatcher, facts);
+  const bob = new FakeClient(dispatcher, serverContext);
   assert.equal(bob.ask('auth bob secret'), '+OK|');
-  return { node, admin, bob, facts };
+  return { node, admin, bob, serverContext };
 }
 
 describe('a user with keys of one prefix', () => {
@@ -83,12 +83,12 @@ describe('a user with keys of one prefix', () => {
     assert.match(bob.ask('dure.with PA/EL do get app:1'), /^-NOPERM.*'dure.with'/);
   });
 
-  for (const bug of [undefined, 'pipeline-asked-once']) {
+  for (const bug of [undefined, 'pipeline-authorized-once']) {
     it(`is asked for each command that is carried out together with others${bug === undefined ? '' : ', which a bug shows'}`, async () => {
       const broken =
         bug && (await loadMutant<typeof import('../../../src/commands/dispatcher.ts')>(bug, file));
       const { node, bob, admin } = scene(broken ? broken.Dispatcher : undefined);
-      node.holds = true;
+      node.holdsReplies = true;
       const [first, ...others] = [
         ['incr', 'app:2'],
         ['incrby', 'app:2', '5'],
@@ -96,7 +96,7 @@ describe('a user with keys of one prefix', () => {
       ].map((args) => bob.send(args));
       admin.send(['acl', 'setuser', 'bob', '-incr']);
       for (let i = 0; i < 10; i++) for (const release of node.held.splice(0)) release();
-      node.holds = false;
+      node.holdsReplies = false;
       assert.equal(first!.pending, false);
       const replies = others.map(({ reply }) => String(Object(reply).text ?? reply));
       assert.equal(replies[1]!.startsWith('NOPERM'), bug === undefined, replies.join());
@@ -105,8 +105,8 @@ describe('a user with keys of one prefix', () => {
   }
 
   it('is not told where a key lies that is not theirs', () => {
-    const { node, bob, facts } = scene();
-    facts.isDraining = true;
+    const { node, bob, serverContext } = scene();
+    serverContext.isDraining = true;
     bob.session.routing = 'cluster';
     const gone = (): CodedError => new CodedError('unavailable', 'fail', 'this node is draining');
     node.failures.push(gone());
@@ -119,11 +119,11 @@ describe('a user with keys of one prefix', () => {
   it('sees in the slow log what they asked themselves', () => {
     const { node, admin, bob } = scene();
     const slow = (client: FakeClient, key: string): void => {
-      node.holds = true;
+      node.holdsReplies = true;
       client.send(['append', key, 'x']);
       node.now += 20;
       for (const release of node.held.splice(0)) release();
-      node.holds = false;
+      node.holdsReplies = false;
     };
     slow(admin, 'other:1');
     slow(bob, 'app:1');
@@ -136,13 +136,13 @@ describe('a user with keys of one prefix', () => {
 
 describe('a right that is taken away', () => {
   it('ends a wait for a key as soon as there is something', () => {
-    const { admin, bob, facts, node } = scene();
+    const { admin, bob, serverContext, node } = scene();
     const waiting = bob.send(['blpop', 'app:list', '0']);
     assert.equal(waiting.pending, true);
     admin.ask('acl setuser bob -blpop');
     admin.ask('rpush app:list x');
     node.now += 2000;
-    facts.tick();
+    serverContext.tick();
     assert.equal(waiting.pending, false);
     assert.match(String(Object(waiting.reply).text), /^NOPERM/);
     assert.equal(admin.ask('llen app:list'), ':1|');
@@ -176,15 +176,15 @@ describe('a user whose rules cannot be read', () => {
 
 describe('the default user', () => {
   it('has the password of the configuration, beside others, until they are told otherwise', () => {
-    const { client, facts, dispatcher } = fakeServer(new FakeNode());
-    facts.password = 'secret';
+    const { client, serverContext, dispatcher } = fakeServer(new FakeNode());
+    serverContext.password = 'secret';
     assert.match(client.ask('acl list'), /user default on sanitize-payload #[0-9a-f]{64} ~\* &\* \+@all/);
     assert.equal(client.ask('acl setuser default >new'), '+OK|');
-    const fresh = (): FakeClient => new FakeClient(dispatcher, facts);
+    const fresh = (): FakeClient => new FakeClient(dispatcher, serverContext);
     for (const password of ['secret', 'new', 'secret\n'])
       assert.equal(fresh().ask(`auth ${password}`), '+OK|');
     assert.match(fresh().ask('auth other'), /^-WRONGPASS/);
-    facts.password = 'changed';
+    serverContext.password = 'changed';
     assert.match(fresh().ask('auth secret'), /^-WRONGPASS/);
     assert.equal(fresh().ask('auth changed'), '+OK|');
     client.ask('acl setuser default <changed');
@@ -196,10 +196,10 @@ describe('the default user', () => {
   });
 
   it('that is off keeps out who says no name', () => {
-    const { client, facts, dispatcher } = fakeServer(new FakeNode());
+    const { client, serverContext, dispatcher } = fakeServer(new FakeNode());
     client.ask('acl setuser root on >secret ~* &* +@all');
     client.ask('acl setuser default off');
-    const fresh = new FakeClient(dispatcher, facts);
+    const fresh = new FakeClient(dispatcher, serverContext);
     assert.match(fresh.ask('get a'), /^-NOAUTH/);
     assert.equal(fresh.ask('auth root secret'), '+OK|');
     assert.equal(fresh.ask('get a'), '$-1|');

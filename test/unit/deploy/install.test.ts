@@ -18,7 +18,7 @@ import { dirname, join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { npmFolder } from '../../support/npm.ts';
-import { type Finished, run } from '../../support/process.ts';
+import { type ProcessResult, run } from '../../support/process.ts';
 
 const root = fileURLToPath(new URL('../../..', import.meta.url));
 const client = '@kubernetes/client-node';
@@ -41,7 +41,7 @@ describe('installing', () => {
   }
 
   /** Runs a command line with npm on the path, which is to fetch nothing. */
-  async function shell(line: string, cwd: string, env: Record<string, string> = {}): Promise<Finished> {
+  async function shell(line: string, cwd: string, env: Record<string, string> = {}): Promise<ProcessResult> {
     const path = [dirname(process.execPath), npmFolder(), process.env.PATH].join(':');
     const offline = { npm_config_offline: 'true', npm_config_cache: join(directory, 'cache') };
     const finished = await run(['/bin/sh', '-c', line], {

@@ -24,7 +24,7 @@ test('a row is read from files until it was asked for twice', () => {
   world.open();
   const keys = Array.from({ length: 200 }, (_, i) => `k${i}`);
   for (const key of keys) world.write([{ key, value: new Uint8Array(1000).fill(key.length) }]);
-  world.pass(10_000);
+  world.advance(10_000);
   const readFromFiles = (): number => {
     const before = world.engine.figures().files!.getsFromFiles;
     for (const key of keys) assert.equal(world.engine.get(key)?.[999], key.length);

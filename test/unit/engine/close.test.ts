@@ -10,7 +10,7 @@ it('answers questions with an error once it is closed', () => {
   for (let i = 0; i < 100; i++) {
     assert.equal(world.write([{ key: `k${i}`, value: new Uint8Array(100) }]), undefined);
   }
-  world.pass(1000);
+  world.advance(1000);
   const answers: string[] = [];
   const ask = (): void =>
     engine.range({ from: '', to: '\xff', limit: 1000 }, (error, entries) => {
@@ -22,7 +22,7 @@ it('answers questions with an error once it is closed', () => {
     ask();
     assert.throws(() => engine.get('k2'), { code: 'unavailable' });
   });
-  world.pass(1000);
+  world.advance(1000);
   assert.equal(answers.length, 2);
   assert.equal(answers.at(-1), 'unavailable');
 });

@@ -5,13 +5,13 @@ import { describe, it } from 'node:test';
 import type { SimVolume } from '../../../sim/disk-volume.ts';
 import { loadMutant } from '../../../sim/mutants/load.ts';
 import { seed } from '../../support/seed.ts';
-import { everyStep, lives } from './crash-lives.ts';
+import { crashAtEveryStep, runCrashes } from './crash-runs.ts';
 
 const runs = Number(process.env.DURE_TEST_RUNS ?? 25);
 
 describe('engine and crashes', () => {
   it('holds all that was done when the process is killed', () => {
-    const losses = lives(seed, runs, (prng) => ({
+    const losses = runCrashes(seed, runs, (prng) => ({
       steps: prng.below(prng.pick([20, 200, 800])),
       how: 'kill',
     }));
@@ -19,7 +19,7 @@ describe('engine and crashes', () => {
   });
 
   it('holds all that was durable when the power is lost', () => {
-    const losses = lives(seed, runs, (prng) => ({
+    const losses = runCrashes(seed, runs, (prng) => ({
       steps: prng.below(prng.pick([20, 200, 800])),
       how: prng.pick(['kill', 'power', 'power']),
     }));
@@ -27,7 +27,7 @@ describe('engine and crashes', () => {
   });
 
   it('tells of no loss when the power is lost, if all writes were to be durable', () => {
-    const losses = lives(seed, runs, (prng) => ({
+    const losses = runCrashes(seed, runs, (prng) => ({
       steps: prng.below(prng.pick([20, 200, 800])),
       how: 'power',
       alwaysShare: 1,
@@ -38,15 +38,15 @@ describe('engine and crashes', () => {
   for (const how of ['kill', 'power'] as const) {
     it(`holds them whichever step is the last, through flushes, merges and cleaning: ${how}`, () => {
       const all = ['cold', 'keys', 'log'];
-      assert.deepEqual(everyStep(1, 600, how), { made: all, removed: all });
+      assert.deepEqual(crashAtEveryStep(1, 600, how), { made: all, removed: all });
     });
   }
 
   it('refuses writes while the disk is full, and goes on when it is not', () => {
-    lives(seed, runs, (prng) => ({
+    runCrashes(seed, runs, (prng) => ({
       steps: prng.below(2000),
       how: prng.pick(['kill', 'power']),
-      befall: ({ volume }) => {
+      beforeBatch: ({ volume }) => {
         if (prng.chance(0.1))
           volume.bytesMax = prng.chance(0.6) ? Number.POSITIVE_INFINITY : usedOf(volume) + prng.below(9000);
       },
@@ -54,18 +54,18 @@ describe('engine and crashes', () => {
   });
 
   it('would not pass if a commit counted of which only a part is there', async () => {
-    const broken = await loadMutant<typeof import('./crash-lives.ts')>(
+    const broken = await loadMutant<typeof import('./crash-runs.ts')>(
       'commit-unchecked',
-      'test/unit/engine/crash-lives.ts',
+      'test/unit/engine/crash-runs.ts',
     );
-    assert.throws(() => broken.lives(seed, 25, () => ({ steps: 200, how: 'power' })));
+    assert.throws(() => broken.runCrashes(seed, 25, () => ({ steps: 200, how: 'power' })));
   });
 
   it('stops at a failed sync, and does not trust what was read back', () => {
-    lives(seed, runs, (prng) => ({
+    runCrashes(seed, runs, (prng) => ({
       steps: prng.below(2000),
       how: prng.pick(['kill', 'kill', 'power']),
-      befall: ({ volume }) => {
+      beforeBatch: ({ volume }) => {
         if (prng.chance(0.02)) volume.syncsFail = 1;
       },
     }));

@@ -31,7 +31,7 @@ function filled(): { world: EngineWorld; model: Map<ByteString, string> } {
     });
     assert.equal(world.write(batch.map(({ key, text }) => ({ key, value: bytesOf(text) }))), undefined);
     for (const { key, text } of batch) model.set(key, text);
-    if (i % 10 === 0) world.pass(1);
+    if (i % 10 === 0) world.advance(1);
   }
   assert.equal(
     world.wait((done) => world.engine.close(done)),
@@ -83,14 +83,14 @@ describe('engine and damage', () => {
     };
     check();
     // The first look may find damage; when it was told, the rest can be listed.
-    world.pass(1);
+    world.advance(1);
     const list = () => engine.readRange({ from: '', to: '\xff', limit: 10_000 });
     let entries: readonly StorageEntry[] = [];
     try {
       entries = list();
     } catch {
       // No look at a single row met it.
-      world.pass(1);
+      world.advance(1);
       entries = list();
     }
     const listed = new Map(entries.map(({ key, value }) => [key, byteString(value)]));
@@ -102,7 +102,7 @@ describe('engine and damage', () => {
       const value = bytesOf('x'.repeat(500));
       assert.equal(world.write([{ key: `other${prng.below(50)}`, value }]), undefined);
     }
-    world.pass(5000);
+    world.advance(5000);
     for (const [key, text] of model) assert.equal(lookUp(world, key), text, `${name}: ${key} at the end`);
     world.end();
     return lost.size;
@@ -142,10 +142,10 @@ describe('engine and damage', () => {
       const engine = world.open();
       let told = 0;
       engine.onReopened = () => told++;
-      if (isLater) world.pass(0.03);
+      if (isLater) world.advance(0.03);
       assert.equal(newsTo(world) > 0, isLater);
       assert.notEqual(engine.loss, undefined);
-      world.pass(1);
+      world.advance(1);
       assert.equal(told, 1);
       assert.equal(newsTo(world), 0);
       world.end();

@@ -74,7 +74,7 @@ export class EngineWorld {
   }
 
   /** Lets time pass. */
-  pass(milliseconds: number): void {
+  advance(milliseconds: number): void {
     this.schedule.runUntil(this.schedule.now + milliseconds * 1000);
   }
 

@@ -16,7 +16,7 @@ test('a range of heads begins as the values do, wherever they lie', () => {
   // Twice, so that values are cleaned and packed too.
   for (let round = 0; round < 6; round++) {
     for (const row of rows) world.write([row]);
-    world.pass(2000);
+    world.advance(2000);
   }
   const query = { from: 'k', to: 'l', limit: 1000 };
   assert.deepEqual(world.engine.readRange(query), rows);

@@ -12,7 +12,7 @@ test('keys asked for in order cost a read a block', () => {
   world.open();
   const keys = Array.from({ length: 2000 }, (_, i) => `key ${String((i * 7) % 2000).padStart(5, '0')}`);
   for (const key of keys) world.write([{ key, value: new Uint8Array(300) }]);
-  world.pass(10_000);
+  world.advance(10_000);
   world.end();
   const options = { compression: blockCompression, cacheBytes: 0, onLoss: () => {} };
   const { tree } = openStore(world.volume.open(), world.prng, options);

@@ -54,12 +54,12 @@ test('the newest manifest counts, though a longer one was there before it', () =
       () => runner.step(1000),
     );
     runner.step(1000);
-    world.pass(1000);
+    world.advance(1000);
     assert.deepEqual(said(new ManifestFiles(disk).found), said(manifestOf(version, slots)));
   }
   // The first copy of the newest is damaged: the second counts, and not what lies before it of an older version.
   const file = disk.open('manifest-0');
   file.write(10, new Uint8Array([1, 2, 3]), () => {});
-  world.pass(1000);
+  world.advance(1000);
   assert.deepEqual(said(new ManifestFiles(disk).found), said(manifestOf(4, 500)));
 });

@@ -7,8 +7,8 @@ import { type ByteString, byteString } from '../../../src/base/bytes.ts';
 import type { Prng } from '../../../src/base/prng.ts';
 import { VALUE_HEAD_BYTES } from '../../../src/ports/storage.ts';
 import { seed } from '../../support/seed.ts';
+import { keyOf, measureDiskUsage } from './disk-usage.ts';
 import { EngineWorld } from './engine-world.ts';
-import { keyOf, spaceTaken } from './space-taken.ts';
 
 const logBytes = 16 * 1024;
 
@@ -42,7 +42,7 @@ function run(
       if (value === undefined) model.delete(key);
       else model.set(key, value);
     }
-    if (prng.chance(0.05)) world.pass(prng.below(300));
+    if (prng.chance(0.05)) world.advance(prng.below(300));
     const key = keyOf(prng.below(keys));
     const head = world.engine.head(key)?.slice(0, VALUE_HEAD_BYTES);
     assert.deepEqual(head, model.get(key)?.slice(0, VALUE_HEAD_BYTES));
@@ -73,7 +73,7 @@ describe('engine against a Map', () => {
         if (world.prng.chance(0.5)) world.open();
         check(world, model);
       }
-      world.pass(10_000);
+      world.advance(10_000);
       for (const [from, to] of [
         [0, 0x1_0000],
         [0, 0x100],
@@ -90,14 +90,14 @@ describe('engine against a Map', () => {
 
   for (const valueBytes of [60, 300, 1000]) {
     it(`takes at most half as much again as there is, and four logs, with values of ${valueBytes} bytes`, () => {
-      const { most, allowed } = spaceTaken(seed, valueBytes);
+      const { most, allowed } = measureDiskUsage(seed, valueBytes);
       assert.ok(most <= allowed, `${most} of ${allowed} bytes`);
     });
   }
 
   it('keeps to the space amplification that is set, and writes less the higher it is', () => {
     const runs = [1.25, 1.5, 3].map((amplification) =>
-      spaceTaken(seed, 1000, { space: { amplification, allowanceWalFiles: 0 } }),
+      measureDiskUsage(seed, 1000, { space: { amplification, allowanceWalFiles: 0 } }),
     );
     // The engine adds up to 25 bytes to a row of 1,014, and counts them as live.
     for (const { most, allowed } of runs) assert.ok(most <= 1.025 * allowed, `${most} of ${allowed} bytes`);
@@ -106,19 +106,19 @@ describe('engine against a Map', () => {
 
   it('lets a small store keep eight WAL files of garbage, unless the disk is small too', () => {
     const dataBytes = 100_000;
-    const roomy = spaceTaken(seed, 1000, { dataBytes });
+    const roomy = measureDiskUsage(seed, 1000, { dataBytes });
     assert.ok(roomy.most > roomy.allowed && roomy.most <= roomy.allowedIfSmall, `${roomy.most} bytes`);
-    const tight = spaceTaken(seed, 1000, { dataBytes, diskBytes: 400_000 });
+    const tight = measureDiskUsage(seed, 1000, { dataBytes, diskBytes: 400_000 });
     assert.ok(tight.most <= tight.allowed, `${tight.most} of ${tight.allowed} bytes`);
     assert.ok(roomy.written < 0.8 * tight.written, `${roomy.written} against ${tight.written} bytes`);
   });
 
   it('would take more if values that were replaced went on counting', async () => {
-    const broken = await loadMutant<typeof import('./space-taken.ts')>(
+    const broken = await loadMutant<typeof import('./disk-usage.ts')>(
       'dead-values-uncounted',
-      'test/unit/engine/space-taken.ts',
+      'test/unit/engine/disk-usage.ts',
     );
-    const { most, allowed } = broken.spaceTaken(seed, 1000);
+    const { most, allowed } = broken.measureDiskUsage(seed, 1000);
     assert.ok(most > 1.5 * allowed);
   });
 });

@@ -18,7 +18,7 @@ for (const largeBytes of [0, Number.POSITIVE_INFINITY]) {
       values.set(key, prng.chance(0.1) ? undefined : new Uint8Array(length).fill(i));
       world.write([{ key, value: values.get(key) }]);
     }
-    world.pass(5000);
+    world.advance(5000);
 
     const files: DiskFile = Object.getPrototypeOf(world.volume.copy().open().create('sample'));
     const [read, prefetch] = [t.mock.method(files, 'read'), t.mock.method(files, 'prefetch')];

@@ -18,11 +18,11 @@ function outdatedSnapshot() {
   const world = new EngineWorld(1);
   const engine = world.open();
   overwrite(world, 1);
-  world.pass(2000);
+  world.advance(2000);
   const [expected, files] = [engine.readRange(all), [...world.volume.files().keys()]];
   const snapshot = engine.snapshot();
   for (let version = 2; version < 12; version++) overwrite(world, version);
-  world.pass(2000);
+  world.advance(2000);
   assert.deepEqual(
     files.filter((name) => /^(log|keys|cold)-/.test(name) && world.volume.files().has(name)),
     [],
@@ -57,7 +57,7 @@ describe('a snapshot of the engine', () => {
     const { world, snapshot } = outdatedSnapshot();
     world.volume.bytesMax = 0;
     assert.equal(world.write([{ key: 'more', value: new Uint8Array(5000) }])?.code, 'storage-full');
-    world.pass(500);
+    world.advance(500);
     assert.throws(() => snapshot.range(all), /the disk is full, so the snapshot was given up/);
   });
 });

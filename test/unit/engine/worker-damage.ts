@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { EngineWorld } from './engine-world.ts';
 
 /** @returns what the engine says is lost, how often it told its owner, and what the next process finds noted */
-export function lossMetByWorker(): { loss: string | undefined; told: number; noted: string | undefined } {
+export function damageFoundByWorker(): { loss: string | undefined; told: number; noted: string | undefined } {
   const world = new EngineWorld(1);
   const engine = world.open();
   let told = 0;

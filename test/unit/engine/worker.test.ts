@@ -8,7 +8,7 @@ import { runsMax } from '../../../src/engine/compaction-policy.ts';
 import { LocalWorker } from '../../../src/engine/worker.ts';
 import { seed } from '../../support/seed.ts';
 import { EngineWorld } from './engine-world.ts';
-import { lossMetByWorker } from './worker-damage.ts';
+import { damageFoundByWorker } from './worker-damage.ts';
 
 type Model = Map<ByteString, Uint8Array | undefined>;
 
@@ -28,15 +28,15 @@ function check({ engine }: EngineWorld, model: Model): void {
 }
 
 test('damage that only the worker meets is told, and noted in the manifest', async () => {
-  const { loss, told, noted } = lossMetByWorker();
+  const { loss, told, noted } = damageFoundByWorker();
   assert.match(loss ?? '', /rows in SSTable \d+ are damaged/);
   assert.ok(told > 0);
   assert.equal(noted, loss);
   const broken = await loadMutant<typeof import('./worker-damage.ts')>(
-    'worker-damage-untold',
+    'worker-damage-unreported',
     'test/unit/engine/worker-damage.ts',
   );
-  assert.equal(broken.lossMetByWorker().loss, undefined);
+  assert.equal(broken.damageFoundByWorker().loss, undefined);
 });
 
 for (const how of ['flip', 'break'] as const) {
@@ -50,7 +50,7 @@ for (const how of ['flip', 'break'] as const) {
     for (const [key, value] of model) world.write([{ key, value }]);
     world.volume[how]('log-1', 1000);
     writeSome(world, model, 300);
-    world.pass(5000);
+    world.advance(5000);
     assert.ok(!world.volume.files().has('log-1'), 'it was flushed');
     check(world, model);
     world.open();
@@ -84,7 +84,7 @@ test('a worker that dies anywhere in its tasks loses nothing, and leaves no file
   world.open();
   while (deathsWithFiles < 5 && world.schedule.now < 600_000_000) writeSome(world, model, 200);
   assert.ok(deathsWithFiles >= 5);
-  world.pass(5000);
+  world.advance(5000);
   check(world, model);
   const numbered = [...world.volume.files()].filter(([name]) => /^(log|keys|cold)-/.test(name));
   const bytes = numbered.reduce((sum, [, { length }]) => sum + length, 0);
@@ -113,7 +113,7 @@ function outrun(
     };
   };
   const engine = world.open();
-  world.pass(1000);
+  world.advance(1000);
   let written = 0;
   let longestUs = 0;
   let last = schedule.now;
@@ -124,7 +124,7 @@ function outrun(
       engine.write([{ key: `k${written % keys}`, value: new Uint8Array(1000) }], 'interval', next);
   };
   next();
-  world.pass(60_000);
+  world.advance(60_000);
   assert.equal(written, rows);
   return { stalls: engine.figures().files?.stalls, longestUs, runsMost };
 }
@@ -148,7 +148,7 @@ test('a log begun after all files were flushed away counts at the next opening',
   world.write([{ key: 'never there', value: undefined }], 'always');
   // It is flushed to no table, and removed.
   world.open();
-  world.pass(1000);
+  world.advance(1000);
   world.open();
   world.write([{ key: 'k', value: new Uint8Array(1) }], 'always');
   assert.deepEqual(world.open().get('k'), new Uint8Array(1));
@@ -160,14 +160,14 @@ test('once a loss is told, get and ranges show the same rows, also of those that
   const keys = Array.from({ length: 20 }, (_, i) => `cached ${i}`);
   for (const key of keys) world.write([{ key, value: Uint8Array.of(1) }]);
   writeSome(world, new Map(), 300);
-  world.pass(5000);
+  world.advance(5000);
   for (const key of [...keys, ...keys, ...keys]) assert.ok(engine.get(key));
   for (const [name, { length }] of world.volume.files()) {
     if (name.startsWith('keys') && length > 0) world.volume.flip(name, 8 * 30);
   }
   const listed = () => engine.readRange({ from: 'cached', to: 'd', limit: 100 }).map(({ key }) => key);
   assert.throws(listed, /damaged/);
-  world.pass(10);
+  world.advance(10);
   const left = listed();
   assert.ok(left.length < keys.length);
   assert.deepEqual(keys.filter((key) => engine.get(key) !== undefined).sort(), left);

@@ -7,9 +7,9 @@ import { Budget } from '../../../src/node/scheduling/throttle.ts';
 import { LOG_SILENT } from '../../../src/ports/log.ts';
 import { rowKeyOf, rowKeyUserKey } from '../../../src/rows/key.ts';
 import { type Row, rowTime } from '../../../src/rows/row.ts';
-import { HintHouse, HOUSE_TIME } from './hint-house.ts';
+import { HintFixture, WALL_MS } from './hint-fixture.ts';
 
-const T = HOUSE_TIME;
+const T = WALL_MS;
 
 interface Sent {
   readonly delivery: Delivery;
@@ -17,21 +17,21 @@ interface Sent {
 }
 
 class Mover {
-  readonly house: HintHouse;
+  readonly fixture: HintFixture;
   readonly budget: Budget;
   readonly handoff: Handoff;
   readonly sent: Sent[] = [];
   open = true;
   now = 1000;
 
-  constructor(house: HintHouse, bytesPerSecond = 100_000_000) {
-    this.house = house;
+  constructor(fixture: HintFixture, bytesPerSecond = 100_000_000) {
+    this.fixture = fixture;
     const perMs = bytesPerSecond / 1000;
     this.budget = new Budget({ perMs, burstMax: 100 * perMs, shareMin: 1 });
     this.handoff = new Handoff({
       target: 'x',
-      registry: house.book,
-      storage: house.storage,
+      registry: fixture.registry,
+      storage: fixture.storage,
       budget: this.budget,
       log: LOG_SILENT,
       send: (_handoff, delivery, row) => {
@@ -48,7 +48,7 @@ class Mover {
     this.handoff.tick(this.now, live);
     // A page comes between two calls.
     for (let i = 0; i < 3; i++) this.handoff.pump(this.now, rowsMax);
-    this.house.replica.commit();
+    this.fixture.replica.commit();
   }
 
   keys(): string[] {
@@ -58,18 +58,18 @@ class Mover {
   /** Answers the oldest delivery. */
   answer(act: (delivery: Delivery) => void): void {
     act(this.sent.shift()!.delivery);
-    this.house.replica.commit();
+    this.fixture.replica.commit();
   }
 
   get rows(): number {
-    return this.house.book.totals().rows;
+    return this.fixture.registry.totals().rows;
   }
 }
 
-function filled(count: number): HintHouse {
-  const house = new HintHouse(10_000_000);
-  for (let i = 0; i < count; i++) house.accept('x', `plum-${i}`, house.row(`plum-${i}`, T + i, 100));
-  return house;
+function filled(count: number): HintFixture {
+  const fixture = new HintFixture(10_000_000);
+  for (let i = 0; i < count; i++) fixture.accept('x', `plum-${i}`, fixture.row(`plum-${i}`, T + i, 100));
+  return fixture;
 }
 
 describe('a handoff', () => {
@@ -96,20 +96,20 @@ describe('a handoff', () => {
   });
 
   test('rows of 10 KiB: a window of bytes', () => {
-    const house = new HintHouse(10_000_000);
-    for (let i = 0; i < 60; i++) house.accept('x', `plum-${i}`, house.row(`plum-${i}`, T + i, 10_000));
-    const mover = new Mover(house);
+    const fixture = new HintFixture(10_000_000);
+    for (let i = 0; i < 60; i++) fixture.accept('x', `plum-${i}`, fixture.row(`plum-${i}`, T + i, 10_000));
+    const mover = new Mover(fixture);
     mover.tick();
     assert.ok(mover.sent.length >= 26 && mover.sent.length <= 27, `${mover.sent.length}`);
   });
 
   test('a reference sends what the replica holds now, and is worth nothing without it', () => {
-    const house = new HintHouse();
-    house.hold('plum', house.row('plum', T + 7));
-    house.book.refer('x', rowKeyOf('plum'), T + 3);
-    house.book.refer('x', rowKeyOf('pear'), T + 3);
-    house.replica.commit();
-    const mover = new Mover(house);
+    const fixture = new HintFixture();
+    fixture.hold('plum', fixture.row('plum', T + 7));
+    fixture.registry.refer('x', rowKeyOf('plum'), T + 3);
+    fixture.registry.refer('x', rowKeyOf('pear'), T + 3);
+    fixture.replica.commit();
+    const mover = new Mover(fixture);
     mover.tick();
     assert.deepEqual(mover.keys(), ['plum']);
     assert.equal(rowTime(mover.sent[0]!.row), T + 7);
@@ -119,16 +119,16 @@ describe('a handoff', () => {
   });
 
   test('a hint or a reference that changed while its row was on the way stays, and goes again', () => {
-    const house = filled(1);
-    house.hold('pear', house.row('pear', T + 1));
-    house.book.refer('x', rowKeyOf('pear'), T + 1);
-    house.replica.commit();
-    const mover = new Mover(house);
+    const fixture = filled(1);
+    fixture.hold('pear', fixture.row('pear', T + 1));
+    fixture.registry.refer('x', rowKeyOf('pear'), T + 1);
+    fixture.replica.commit();
+    const mover = new Mover(fixture);
     mover.tick();
     assert.equal(mover.sent.length, 2);
-    house.accept('x', 'plum-0', house.row('plum-0', T + 500));
-    house.hold('pear', house.row('pear', T + 600));
-    house.book.refer('x', rowKeyOf('pear'), T + 600);
+    fixture.accept('x', 'plum-0', fixture.row('plum-0', T + 500));
+    fixture.hold('pear', fixture.row('pear', T + 600));
+    fixture.registry.refer('x', rowKeyOf('pear'), T + 600);
     for (let i = 0; i < 2; i++) mover.answer((delivery) => mover.handoff.stored(delivery));
     assert.equal(mover.rows, 2);
     mover.tick();

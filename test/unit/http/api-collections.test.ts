@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { fakeServer } from '../../support/fake-facts.ts';
+import { fakeServer } from '../../support/fake-server.ts';
 import { withHttpApi } from '../../support/http-api.ts';
 
 test('a collection is shown as JSON, and replaced by a value', () =>

@@ -13,7 +13,12 @@ import { POLICY_PRESETS } from '../../../src/policy/policy.ts';
 import type { RowBody } from '../../../src/rows/row.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 import { type HttpApi, putSiblings, withHttpApi } from '../../support/http-api.ts';
-import { checkChangeIsTold, checkCounter, checkOneWins, type MatchedKey } from '../../support/if-match.ts';
+import {
+  checkChangeIsDetected,
+  checkCounter,
+  checkOneWins,
+  type MatchedKey,
+} from '../../support/if-match.ts';
 import { delay } from '../../support/wait.ts';
 
 type Json = Record<string, unknown>;
@@ -82,7 +87,7 @@ class BrokenNode extends FakeNode {
 
 test('If-Match: a write in between is told, and one of many wins', () =>
   withHttpApi(async (api) => {
-    await checkChangeIsTold(keyOf(api, 'k'));
+    await checkChangeIsDetected(keyOf(api, 'k'));
     assert.ok((await checkCounter(keyOf(api, 'c'), 4, 10)) > 0, 'they collided');
     await checkOneWins(keyOf(api, 'new'), { 'if-none-match': '*' });
   }));
@@ -91,7 +96,7 @@ for (const how of ['context-ignored', 'check-and-write-apart'] as const) {
   test(`a node that breaks If-Match is noticed: ${how}`, () =>
     withHttpApi(
       async (api) => {
-        await assert.rejects(checkChangeIsTold(keyOf(api, 'k')), assert.AssertionError);
+        await assert.rejects(checkChangeIsDetected(keyOf(api, 'k')), assert.AssertionError);
         await assert.rejects(checkCounter(keyOf(api, 'c'), 4, 10), /no increment is lost/);
       },
       {},
@@ -449,14 +454,14 @@ test('a bug is logged, and told without detail', () =>
 
 test('a request whose client has gone is no harm', () =>
   withHttpApi(async (api) => {
-    api.node.holds = true;
+    api.node.holdsReplies = true;
     const controller = new AbortController();
     const asked = api.ask('/v1/keys/k', { signal: controller.signal });
     while (api.node.held.length === 0) await delay(1);
     controller.abort();
     await assert.rejects(asked);
     api.node.release();
-    api.node.holds = false;
+    api.node.holdsReplies = false;
     assert.equal((await api.ask('/v1/keys/k')).status, 404);
     assert.deepEqual(api.logged, []);
   }));

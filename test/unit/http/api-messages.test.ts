@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { describe, it } from 'node:test';
-import { fakeServer } from '../../support/fake-facts.ts';
+import { fakeServer } from '../../support/fake-server.ts';
 import { type HttpApi, withHttpApi } from '../../support/http-api.ts';
 import { until } from '../../support/wait.ts';
 

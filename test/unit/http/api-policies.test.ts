@@ -65,7 +65,7 @@ describe('/v1/policies', () => {
         node.dead.add('n3');
         const gone = await api.ask('/v1/policies/cart:', { method: 'DELETE' });
         assert.deepEqual(await gone.json(), { prefix: 'cart:', acknowledged: ['n1', 'n2'], missed: ['n3'] });
-        assert.equal(node.runTime.size, 0);
+        assert.equal(node.runtimePolicies.size, 0);
       },
       {},
       node,
@@ -97,7 +97,7 @@ describe('/v1/policies', () => {
       };
       assert.equal((await api.ask('/v1/policies/t%C3%A9', text)).status, 200);
       assert.deepEqual(
-        [...node.runTime],
+        [...node.runtimePolicies],
         [
           ['', { r: 2, w: 2, strict: true }],
           ['a/b/c', { r: 1, w: 3, strict: true }],
@@ -156,7 +156,7 @@ describe('/v1/policies', () => {
         assert.equal(answer.status, status, `${init.method} ${path}`);
         await problemOf(answer);
       }
-      assert.equal(api.node.runTime.size, 0);
+      assert.equal(api.node.runtimePolicies.size, 0);
     });
   });
 
@@ -183,7 +183,7 @@ describe('/v1/policies', () => {
         assert.equal((await api.ask('/v1/policies')).status, 401);
         assert.equal((await put(api, '/v1/policies/a', 'PC/EC')).status, 401);
         assert.equal((await api.ask('/v1/policies/a', { method: 'DELETE' })).status, 401);
-        assert.equal(api.node.runTime.size, 0);
+        assert.equal(api.node.runtimePolicies.size, 0);
         const authorization = 'Bearer secret';
         assert.equal((await api.ask('/v1/policies', { headers: { authorization } })).status, 200);
       },

@@ -8,8 +8,8 @@ import { describe, test } from 'node:test';
 import { CodedError, type ErrorCode, type Outcome } from '../../../src/base/errors.ts';
 import { PROBLEM_KINDS, type ProblemCode } from '../../../src/http/api/problem.ts';
 import type { VersionsDone, WriteDone } from '../../../src/node/api/api.ts';
-import { fakeServer } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
+import { fakeServer } from '../../support/fake-server.ts';
 import { type HttpApi, type HttpApiOptions, withHttpApi } from '../../support/http-api.ts';
 import { answerIn, problemIn, problemOf, type RawRequest, sendRaw } from '../../support/http-raw.ts';
 

@@ -186,7 +186,7 @@ test('a body above the limit is refused, thrown away, and the connection goes on
 describe('what is broken behind requests under way', () => {
   test('waits for their answers: a write is not told that nothing was done', () =>
     withHttpApi(async (api) => {
-      api.node.holds = true;
+      api.node.holdsReplies = true;
       const wire = new Wire(api.port);
       const put = `PUT /v1/keys/a HTTP/1.1\r\n${head}Content-Length: 1\r\n\r\nx`;
       wire.send(`${put}${put}FROB\r\n\r\n`);
@@ -202,7 +202,7 @@ describe('what is broken behind requests under way', () => {
 
   test('does not wait for a request that is itself what is broken', () =>
     withHttpApi(async (api) => {
-      api.node.holds = true;
+      api.node.holdsReplies = true;
       const wire = new Wire(api.port);
       wire.send(`GET /v1/keys/a HTTP/1.1\r\n${head}\r\n`);
       wire.send(`PUT /v1/keys/b HTTP/1.1\r\n${head}Transfer-Encoding: chunked\r\n\r\n1\r\nx\r\nZZ\r\n`);
@@ -250,7 +250,7 @@ describe('too many', () => {
   test('requests: 503 with Retry-After, nothing is done, and health is still told', () =>
     withHttpApi(
       async (api) => {
-        api.node.holds = true;
+        api.node.holdsReplies = true;
         const first = [1, 2, 3].map((i) => sendRaw(api.port, `/v1/keys/${i}`, { method: 'PUT', body: 'v' }));
         await until(() => api.node.held.length === 3, 'three are under way');
         for (const [method, path] of [
@@ -266,7 +266,7 @@ describe('too many', () => {
         }
         assert.equal((await sendRaw(api.port, '/health/ready')).status, 200);
         assert.equal(api.node.log.length, 3);
-        api.node.holds = false;
+        api.node.holdsReplies = false;
         while (api.node.held.length > 0) api.node.release();
         for (const answer of await Promise.all(first)) assert.equal(answer.status, 204);
         await stillServes(api);
@@ -277,7 +277,7 @@ describe('too many', () => {
   test('batches: 503, however their address is written; single requests are served', () =>
     withHttpApi(
       async (api) => {
-        api.node.holds = true;
+        api.node.holdsReplies = true;
         const body = '{"operations":[{"op":"get","key":"a"}]}';
         const headers = { 'content-type': 'application/json' };
         const batch = { method: 'POST', body, headers };
@@ -286,7 +286,7 @@ describe('too many', () => {
         for (const path of ['/v1/batch', '/v1/b%61tch', '/v1/batch?r=1']) {
           assert.deepEqual(pick(await problemOf(api.port, path, batch)), overloaded, path);
         }
-        api.node.holds = false;
+        api.node.holdsReplies = false;
         await stillServes(api);
         api.node.release();
         assert.equal((await first).status, 200);
@@ -298,7 +298,7 @@ describe('too many', () => {
   test('requests that nobody waits for any more are not counted, in a queue on one connection neither', () =>
     withHttpApi(
       async (api) => {
-        api.node.holds = true;
+        api.node.holdsReplies = true;
         for (let round = 1; round <= 4; round++) {
           const wire = new Wire(api.port);
           wire.send(`GET /v1/keys/a HTTP/1.1\r\n${head}\r\n`.repeat(8));
@@ -307,7 +307,7 @@ describe('too many', () => {
           await until(() => wire.closed, 'gone');
           await delay(20);
         }
-        api.node.holds = false;
+        api.node.holdsReplies = false;
         await stillServes(api);
       },
       { limits: { requestsMax: 8 } },
@@ -316,11 +316,11 @@ describe('too many', () => {
   test('a request that takes too long is cut off, and makes room', () =>
     withHttpApi(
       async (api) => {
-        api.node.holds = true;
+        api.node.holdsReplies = true;
         const beganAt = performance.now();
         await assert.rejects(sendRaw(api.port, '/v1/keys/a'), { code: 'ECONNRESET' });
         assert.ok(performance.now() - beganAt < 2000);
-        api.node.holds = false;
+        api.node.holdsReplies = false;
         await stillServes(api);
       },
       { limits: { requestsMax: 1, responseMsMax: 200 } },
@@ -341,13 +341,13 @@ describe('a client that goes away', () => {
 
   test('before its answer: what it asked for is done, and nothing is logged', () =>
     withHttpApi(async (api) => {
-      api.node.holds = true;
+      api.node.holdsReplies = true;
       const wire = new Wire(api.port);
       wire.send(`PUT /v1/keys/a HTTP/1.1\r\n${head}Content-Length: 1\r\n\r\nx`);
       await until(() => api.node.held.length === 1, 'the write is under way');
       wire.socket.resetAndDestroy();
       await until(() => wire.closed, 'gone');
-      api.node.holds = false;
+      api.node.holdsReplies = false;
       api.node.release();
       await stillServes(api);
       assert.equal(api.node.rows.has('a'), true);
@@ -356,7 +356,7 @@ describe('a client that goes away', () => {
 
   test('in the middle of a batch: the rest of the batch is not begun', () =>
     withHttpApi(async (api) => {
-      api.node.holds = true;
+      api.node.holdsReplies = true;
       const operations = Array.from({ length: 100 }, (_, i) => ({ op: 'put', key: `k${i}`, text: 'v' }));
       const body = JSON.stringify({ operations });
       const wire = new Wire(api.port);
@@ -367,7 +367,7 @@ describe('a client that goes away', () => {
       wire.socket.destroy();
       await until(() => wire.closed, 'gone');
       await delay(30);
-      api.node.holds = false;
+      api.node.holdsReplies = false;
       while (api.node.held.length > 0) api.node.release();
       await stillServes(api);
       assert.equal(api.node.rows.size, 16 + 1);

@@ -5,8 +5,8 @@
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { type FakeClient, fakeServer } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
+import { type FakeClient, fakeServer } from '../../support/fake-server.ts';
 import { type HttpApi, withHttpApi } from '../../support/http-api.ts';
 import { sendRaw } from '../../support/http-raw.ts';
 import { batch, open, plain } from '../../support/http-samples.ts';
@@ -68,7 +68,7 @@ async function withUsers(run: (api: HttpApi, admin: FakeClient) => Promise<void>
   for (const [user, rules] of Object.entries(users)) {
     client.askArgs(['acl', 'setuser', user, 'on', '>x', ...rules.split(' ').filter((rule) => rule !== '')]);
   }
-  node.runTime.set('p', node.policy);
+  node.runtimePolicies.set('p', node.policy);
   await withHttpApi((api) => run(api, client), {}, node);
 }
 

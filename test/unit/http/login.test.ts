@@ -6,8 +6,8 @@ import { connect } from 'node:net';
 import { test } from 'node:test';
 import { createNode } from '../../../embed/index.ts';
 import { LOGIN_BURST, LOGIN_INTERVAL_MS, LOGIN_QUEUE_MAX } from '../../../src/users/login-throttle.ts';
-import { fakeServer } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
+import { fakeServer } from '../../support/fake-server.ts';
 import { withHttpApi } from '../../support/http-api.ts';
 import { freePortBase } from '../../support/ports.ts';
 import { until } from '../../support/wait.ts';
@@ -28,7 +28,7 @@ function statusOf(
 
 test('over HTTP, guesses wait or are refused, and a connection that has logged in is served meanwhile', async () => {
   const node = new FakeNode();
-  const { dispatcher, facts, client } = fakeServer(node);
+  const { dispatcher, serverContext, client } = fakeServer(node);
   client.ask('acl setuser default resetpass >right');
   const agent = new Agent({ keepAlive: true, maxSockets: 1 });
   const options = { commands: dispatcher.context, limits: { requestsMax: 4 } };
@@ -48,7 +48,7 @@ test('over HTTP, guesses wait or are refused, and a connection that has logged i
       assert.deepEqual(statuses, [503]);
       for (let i = 0; i < LOGIN_QUEUE_MAX + 1; i++) {
         node.now += LOGIN_INTERVAL_MS;
-        facts.tick();
+        serverContext.tick();
       }
       await Promise.all(guesses);
       assert.deepEqual(new Set(statuses.slice(1)), new Set([401]));

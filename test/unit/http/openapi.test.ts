@@ -300,7 +300,7 @@ function filled(node: FakeNode = new FakeNode(3, 10_240)): FakeNode {
     [bytesOf('"one"'), 0],
     [new Uint8Array([0xfe]), node.now + 60_000],
   ]);
-  node.runTime.set('p', node.policy);
+  node.runtimePolicies.set('p', node.policy);
   return node;
 }
 

@@ -5,7 +5,7 @@ import { after, before, describe, test } from 'node:test';
 import { HttpServer } from '../../../src/http/http-server.ts';
 import { LOG_SILENT } from '../../../src/ports/log.ts';
 import { FakeNode } from '../../support/fake-node.ts';
-import { quietServer } from '../../support/http-api.ts';
+import { idleRespServer } from '../../support/http-api.ts';
 import { type RawAnswer, sendRaw } from '../../support/http-raw.ts';
 
 const asBrowser = { accept: 'text/html,application/xhtml+xml,*/*;q=0.8' };
@@ -32,7 +32,7 @@ describe('routes of the page', () => {
     };
     const sources = {
       node: new FakeNode(),
-      respServer: quietServer(),
+      respServer: idleRespServer(),
       version: '1',
       fault: () => undefined,
       overview,

@@ -55,7 +55,7 @@ async function answersOf(
 function statusOf(change: (cluster: Statuses) => void = () => {}): NodeStatus {
   const cluster = new Statuses();
   change(cluster);
-  const { version, fault, ...status } = cluster.look().nodes[0]!.answer!;
+  const { version, fault, ...status } = cluster.report().nodes[0]!.answer!;
   return status;
 }
 

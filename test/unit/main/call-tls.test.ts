@@ -16,10 +16,10 @@ import { loginOf } from '../../../src/main/cli/cluster-seeds.ts';
 import { type CallTls, secureConnection } from '../../../src/main/common/call-tls.ts';
 import { describeCallError, httpCall, readBodyText, wasNotSent } from '../../../src/main/common/http-call.ts';
 import { LOG_SILENT } from '../../../src/ports/log.ts';
-import { Authority, writeSigned } from '../../support/certificates.ts';
-import { fakeServer } from '../../support/fake-facts.ts';
+import { TestAuthority, writeCertificate } from '../../support/certificates.ts';
 import { FakeNode } from '../../support/fake-node.ts';
-import { type HttpApiOptions, quietServer, withHttpApi } from '../../support/http-api.ts';
+import { fakeServer } from '../../support/fake-server.ts';
+import { type HttpApiOptions, idleRespServer, withHttpApi } from '../../support/http-api.ts';
 import { startRelay } from '../../support/relay.ts';
 
 const password = 'open-sesame';
@@ -36,10 +36,10 @@ describe('a call that carries a secret', () => {
   let own: { certificateFile: string; keyFile: string };
 
   before(async () => {
-    const authority = await Authority.make();
-    writeFileSync(authorityFile, authority.own.cert);
-    writeFileSync(otherAuthorityFile, (await Authority.make()).own.cert);
-    const { cert, key } = writeSigned(folder, await authority.sign());
+    const authority = await TestAuthority.make();
+    writeFileSync(authorityFile, authority.certificate.cert);
+    writeFileSync(otherAuthorityFile, (await TestAuthority.make()).certificate.cert);
+    const { cert, key } = writeCertificate(folder, await authority.sign());
     own = { certificateFile: cert, keyFile: key };
   });
   after(() => rmSync(folder, { recursive: true }));
@@ -190,11 +190,11 @@ describe('a node that requires TLS, asked in plain text from another machine', (
 
   it('sends the page, which has a login form, to HTTPS', async () => {
     const node = new FakeNode();
-    const { dispatcher, facts } = fakeServer(node);
-    facts.password = password;
+    const { dispatcher, serverContext } = fakeServer(node);
+    serverContext.password = password;
     const sources = {
       node,
-      respServer: quietServer(),
+      respServer: idleRespServer(),
       version: '1',
       fault: () => undefined,
       drain: async () => 0,

@@ -8,7 +8,7 @@ import { after, describe, it } from 'node:test';
 import { findSeeds } from '../../../src/main/cli/cluster-seeds.ts';
 import { formatProblems, loadConfig } from '../../../src/main/config/config.ts';
 import type { Sources } from '../../../src/main/config/sources.ts';
-import { DURE, Started } from '../../support/process.ts';
+import { DURE, TestProcess } from '../../support/process.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'dure-secrets-'));
 after(() => rmSync(directory, { recursive: true }));
@@ -122,7 +122,7 @@ describe('a secret is not shown', () => {
       ["unknown option '--password…'", 'policy', 'list', `--password=${secret}`],
       ['--source-tls-key-file expects the path', 'import', 'none', `--source-tls-key-file=${pem}`],
     ]) {
-      const { stderr } = await new Started([...DURE, ...words]).finished();
+      const { stderr } = await new TestProcess([...DURE, ...words]).finished();
       assert.match(stderr, new RegExp(expected!));
       assert.doesNotMatch(stderr, new RegExp(secret));
     }

@@ -40,9 +40,9 @@ describe('the files of dure dev', () => {
   /** A cluster of three founders and one that joined, at port 7001. */
   function cluster(): { directory: string; file: ClusterFile } {
     const directory = join(root, String(folders++));
-    const seats = [1, 2, 3, 4].map((number) => nodeSpecOf(number, 7001, number === 4));
-    const nodes = seats.map((seat) => {
-      return { ...nodeOf(seat, writeNodeConfig(directory, seat, seats, {}), []), pid: 0 };
+    const specs = [1, 2, 3, 4].map((number) => nodeSpecOf(number, 7001, number === 4));
+    const nodes = specs.map((spec) => {
+      return { ...nodeOf(spec, writeNodeConfig(directory, spec, specs, {}), []), pid: 0 };
     });
     writeClusterFile(directory, { nodes });
     return { directory, file: readClusterFile(directory)! };
@@ -68,8 +68,8 @@ describe('the files of dure dev', () => {
     assert.deepEqual(readClusterFile(directory), file);
     // One configuration is left; then only what the nodes noted of each other; then nothing.
     for (const id of ['n1', 'n2', 'n4']) writeFileSync(join(directory, id, 'node.yaml'), '\0\0\0');
-    const seats = earlierSpecs(readClusterFile(directory)!, 7001);
-    assert.deepEqual(seats.slice(0, 3), earlierSpecs(file, 7001).slice(0, 3));
+    const specs = earlierSpecs(readClusterFile(directory)!, 7001);
+    assert.deepEqual(specs.slice(0, 3), earlierSpecs(file, 7001).slice(0, 3));
     assert.equal(portOf(readClusterFile(directory)!), 7001);
     writeFileSync(join(directory, 'n3', 'node.yaml'), '');
     assert.equal(portOf(readClusterFile(directory)!), undefined);

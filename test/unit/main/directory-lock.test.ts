@@ -20,7 +20,7 @@ import {
   lockDirectoryWithRetry,
   lockOwner,
 } from '../../../src/main/process/directory-lock.ts';
-import { Started } from '../../support/process.ts';
+import { TestProcess } from '../../support/process.ts';
 import { until } from '../../support/wait.ts';
 
 /** Only Linux tells. */
@@ -43,18 +43,18 @@ const contenderProgram = `
     }
   });
   console.log('ready');`;
-const running = new Set<Started>();
+const running = new Set<TestProcess>();
 
 /** A process that tries to lock a directory whenever `outcomes` asks, and keeps the lock. */
-function contender(directory: string, prefix: readonly string[] = []): Started {
+function contender(directory: string, prefix: readonly string[] = []): TestProcess {
   const node = [process.execPath, '--expose-gc', '--input-type=module', '--eval', contenderProgram];
-  const started = new Started([...prefix, ...node, directory]);
+  const started = new TestProcess([...prefix, ...node, directory]);
   running.add(started);
   return started;
 }
 
 /** Lets all of them try at the same moment. */
-async function outcomes(contenders: readonly Started[]): Promise<string[]> {
+async function outcomes(contenders: readonly TestProcess[]): Promise<string[]> {
   const allAnswered = (): boolean => contenders.every(({ stdout }) => stdout.endsWith('\n'));
   await until(allAnswered, 'the processes are ready');
   for (const each of contenders) {
@@ -65,7 +65,7 @@ async function outcomes(contenders: readonly Started[]): Promise<string[]> {
   return contenders.map(({ stdout }) => stdout.trim());
 }
 
-async function kill(started: Started): Promise<void> {
+async function kill(started: TestProcess): Promise<void> {
   running.delete(started);
   started.child.kill('SIGKILL');
   await started.finished(60_000);

@@ -9,24 +9,24 @@ import { syncPath, writeDurably } from '../../../src/adapters/storage/durable-fi
 import { loadConfig } from '../../../src/main/config/config.ts';
 import { writeClusterFile, writeNodeFile } from '../../../src/main/dev/files.ts';
 import { startNode } from '../../../src/main/process/node-process.ts';
-import { PowerCut } from '../../support/power-cut.ts';
+import { PowerLoss } from '../../support/power-loss.ts';
 
 describe('a power cut', () => {
   const root = mkdtempSync(join(tmpdir(), 'dure-cut-'));
   after(() => rmSync(root, { recursive: true }));
-  let cut: PowerCut;
+  let cut: PowerLoss;
   beforeEach(() => {
-    cut = new PowerCut();
+    cut = new PowerLoss();
   });
   afterEach(() => cut.close());
 
   it('takes what is only written, and what was renamed before it was synced', () => {
     const path = join(root, 'plain');
     writeFileSync(`${path}.new`, 'x');
-    assert.deepEqual(cut.taken(), [`${path}.new`]);
+    assert.deepEqual(cut.lostPaths(), [`${path}.new`]);
     renameSync(`${path}.new`, path);
     syncPath(root);
-    assert.deepEqual(cut.taken(), [path]);
+    assert.deepEqual(cut.lostPaths(), [path]);
     rmSync(path);
   });
 
@@ -35,7 +35,7 @@ describe('a power cut', () => {
     writeFileSync(`${path}.new`, 'left behind', { mode: 0o666 });
     for (const text of ['one', 'two']) {
       writeDurably(path, text, 0o600);
-      assert.deepEqual(cut.taken(), []);
+      assert.deepEqual(cut.lostPaths(), []);
       assert.equal(readFileSync(path, 'utf8'), text);
       assert.equal(statSync(path).mode & 0o777, 0o600);
     }
@@ -45,9 +45,9 @@ describe('a power cut', () => {
   it('leaves folders whose way was synced', () => {
     const deep = join(root, 'a', 'b', 'c');
     mkdirSync(deep, { recursive: true });
-    assert.deepEqual(cut.taken(), [dirname(dirname(deep)), dirname(deep), deep]);
+    assert.deepEqual(cut.lostPaths(), [dirname(dirname(deep)), dirname(deep), deep]);
     syncPath(deep);
-    assert.deepEqual(cut.taken(), []);
+    assert.deepEqual(cut.lostPaths(), []);
     assert.deepEqual(cut.synced.slice(0, 4), [deep, dirname(deep), dirname(dirname(deep)), root]);
   });
 
@@ -62,7 +62,7 @@ describe('a power cut', () => {
       writeClusterFile(join(root, '.dure'), { nodes: [] });
       // What the storage engine does in its folder is tried in `test/unit/engine`.
       const store = join(dataDir, 'store');
-      const taken = cut.taken().filter((path) => dirname(path) !== store);
+      const taken = cut.lostPaths().filter((path) => dirname(path) !== store);
       assert.deepEqual(taken, []);
       assert.ok(cut.synced.includes(store));
       assert.ok(cut.synced.includes(join(dataDir, 'identity.json.new')));

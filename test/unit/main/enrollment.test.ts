@@ -19,7 +19,7 @@ import { requestSigning, requestWithToken, type SignAnswer } from '../../../src/
 import { LOG_SILENT, type LogFields } from '../../../src/ports/log.ts';
 import type { Topology } from '../../../src/topology/topology.ts';
 import { peerTlsOf, writePeerFiles } from '../../support/peer-certificates.ts';
-import { foundingOf } from '../../support/topologies.ts';
+import { bootstrapTopology } from '../../support/topologies.ts';
 
 describe('newcomers', () => {
   const folder = mkdtempSync(join(tmpdir(), 'dure-newcomers-'));
@@ -46,7 +46,7 @@ describe('newcomers', () => {
     assert.deepEqual(problems, []);
     const member = { ...config!.self, id: 'n2' };
     const security = { tls, certificates, authority };
-    topology = foundingOf([config!.self, member], 16);
+    topology = bootstrapTopology([config!.self, member], 16);
     newcomers = new Enrollment({ config: config!, security, topology: () => topology, log });
     publicKey = await publicKeyOf(peerFilePathsOf({ dataDir: join(folder, 'n4'), peers: undefined }));
   });
@@ -117,7 +117,7 @@ describe('newcomers', () => {
     await new Promise<void>((resolve) => taken.listen(0, '127.0.0.1', resolve));
     const { port: peerPort } = taken.address() as { port: number };
     const [self, ...others] = topology.members;
-    const forged = foundingOf([{ ...self!, peerPort }, ...others], 16);
+    const forged = bootstrapTopology([{ ...self!, peerPort }, ...others], 16);
     await assert.rejects(
       security.confirm!(forged, '127.0.0.1:1', 10_000),
       /n1 failed authentication .* did not sign/,

@@ -347,7 +347,7 @@ describe('dure policy list', () => {
 describe('dure status', () => {
   it('tells when nodes go by different policies, and by how much one is behind', () => {
     const statuses = new Statuses();
-    assert.deepEqual(clusterView(statuses.look()).reasons, []);
+    assert.deepEqual(clusterView(statuses.report()).reasons, []);
     for (const answer of statuses.answers) answer.policies = { ...known };
     statuses.of('n3').policies = {
       ...known,
@@ -355,7 +355,7 @@ describe('dure status', () => {
       fingerprint: '00',
       inForce: '00',
     };
-    const { reasons, verdict } = clusterView(statuses.look());
+    const { reasons, verdict } = clusterView(statuses.report());
     assert.equal(verdict, 'degraded');
     assert.equal(reasons.length, 1);
     const [{ code, subject, what }] = reasons as [(typeof reasons)[0]];

@@ -30,10 +30,10 @@ function golden(actual: string, expected: string): void {
 describe('dure status, as text', () => {
   it('with the latest backup that any node knows of', () => {
     const statuses = new Statuses();
-    assert.equal(clusterView(statuses.look()).backup, null);
+    assert.equal(clusterView(statuses.report()).backup, null);
     statuses.of('n1').backup = { id: 'older', time: 1000, ageMs: 27 * hourMs };
     statuses.of('n3').backup = { id: 'newer', time: 2000, ageMs: 3 * hourMs };
-    assert.equal(picture(statuses.look()).split('\n')[1], 'Last backup: 3h ago (newer)');
+    assert.equal(picture(statuses.report()).split('\n')[1], 'Last backup: 3h ago (newer)');
   });
 
   it('of storage, beside a node that has no such figures and one that has done nothing', () => {
@@ -52,7 +52,11 @@ describe('dure status, as text', () => {
       ...{ bytesTaken: 1000, bytesWritten: 2340, stalls: 2 },
     };
     statuses.of('n3').storage.files = idle;
-    const text = renderCluster(clusterView(statuses.look()), { width: 100, color: false, storage: true });
+    const text = renderCluster(clusterView(statuses.report()), {
+      width: 100,
+      color: false,
+      storage: true,
+    });
     assert.deepEqual(text.split('\n').slice(2, 6), [
       '  NODE  STORAGE     LIVE     DEAD  WRITE AMP  CACHE HITS  STALLS',
       '  n1    1.0 GiB  1.5 GiB  200 MiB      2.3 x        99 %       2',
@@ -64,7 +68,7 @@ describe('dure status, as text', () => {
 
   it('all is well', () => {
     golden(
-      picture(new Statuses().look()),
+      picture(new Statuses().report()),
       `
 Cluster shop: 3 nodes, N=3, epoch 1, Dure 0.1.0
 
@@ -95,11 +99,11 @@ Locks and unique numbers need policy PC/EC (npx dure policy set lock: PC/EC); th
 (id:), SET NX (lock:) have a different policy, under which two clients may both succeed during a
 failure.
 `;
-    assert.ok(body(cluster.look()).endsWith(advice), body(cluster.look()));
-    const korean = adviceInKorean(clusterView(cluster.look()).advice);
+    assert.ok(body(cluster.report()).endsWith(advice), body(cluster.report()));
+    const korean = adviceInKorean(clusterView(cluster.report()).advice);
     assert.match(korean, /^잠금과 고유 번호.*npx dure policy set lock: PC\/EC.*SET NX.*있습니다\.$/);
     for (const { unsafeUpdates } of cluster.answers) for (const each of unsafeUpdates) each.prefix = '';
-    assert.equal(body(cluster.look()), body(new Statuses().look()), 'their policy is strict by now');
+    assert.equal(body(cluster.report()), body(new Statuses().report()), 'their policy is strict by now');
   });
 
   it('one joins: its own word on how far it is counts', () => {
@@ -117,7 +121,7 @@ failure.
       };
     }
     golden(
-      body(cluster.look()),
+      body(cluster.report()),
       `
 Cluster shop: 3 nodes, N=3, epoch 2, Dure 0.1.0
 
@@ -143,7 +147,7 @@ Degraded: all keys are served, but a node or a replica is unavailable, lagging, 
     cluster.hint('n1', 'n3', { count: 1204, bytes: 118_300, oldestAgeMs: 198_400 });
     cluster.hint('n2', 'n3', { count: 800, bytes: 80_000, oldestAgeMs: 120_000 });
     golden(
-      body(cluster.look()),
+      body(cluster.report()),
       `
 Cluster shop: 3 nodes, 2 answer, N=3, epoch 1, Dure 0.1.0
 
@@ -160,14 +164,14 @@ Degraded: all keys are served, but a node or a replica is unavailable, lagging, 
    Do:    start n3 again; it catches up automatically.
 `,
     );
-    const [isDown] = clusterView(cluster.look()).reasons;
+    const [isDown] = clusterView(cluster.report()).reasons;
     assert.equal(detailsInKorean(isDown!), '3m 20s 동안 응답 없음, 기다리는 행 2,004개');
   });
 
   it('columns that matter least go first where the terminal is narrow, and that is said', () => {
     const cluster = new Statuses();
     cluster.down('n3', 200_000);
-    const look = cluster.look();
+    const look = cluster.report();
     golden(
       picture(look, 72),
       `
@@ -213,7 +217,7 @@ columns here.
     });
     Object.assign(repair, { running: true, progress: 0.41, equal: 1024, differing: 12, unknown: 1012 });
     golden(
-      body(cluster.look()),
+      body(cluster.report()),
       `
 Cluster shop: 3 nodes, N=3, epoch 1, Dure 0.1.0
 
@@ -240,7 +244,7 @@ Degraded: all keys are served, but a node or a replica is unavailable, lagging, 
       Object.assign(cluster.of(id).horizon, held);
     }
     golden(
-      body(cluster.look()),
+      body(cluster.report()),
       `
 Cluster shop: 4 nodes, 3 answer, N=3, epoch 1, Dure 0.1.0
 
@@ -268,7 +272,7 @@ Degraded: all keys are served, but a node or a replica is unavailable, lagging, 
     const cluster = new Statuses();
     Object.assign(cluster.view('n1', 'n2'), { reachable: false, seenThrough: 'n3' });
     golden(
-      body(cluster.look()),
+      body(cluster.report()),
       `
 Cluster shop: 3 nodes, N=3, epoch 1, Dure 0.1.0
 
@@ -287,7 +291,7 @@ Degraded: all keys are served, but a node or a replica is unavailable, lagging, 
     );
     Object.assign(cluster.view('n2', 'n1'), { reachable: false, seenThrough: 'n3' });
     golden(
-      body(cluster.look()),
+      body(cluster.report()),
       `
 Cluster shop: 3 nodes, N=3, epoch 1, Dure 0.1.0
 
@@ -313,7 +317,7 @@ Degraded: all keys are served, but a node or a replica is unavailable, lagging, 
     cluster.of('n1').partitions.withoutQuorum = 1024;
     cluster.of('n1').storage.state = 'full';
     golden(
-      body(cluster.look()),
+      body(cluster.report()),
       `
 Cluster shop: 3 nodes, 1 answer, N=3, epoch 1, Dure 0.1.0
 
@@ -347,7 +351,7 @@ Critical: some requests are failing, or will fail soon.
     const cluster = new Statuses();
     cluster.silent.set('n2', 'no answer within 1 s');
     golden(
-      body(cluster.look()),
+      body(cluster.report()),
       `
 Cluster shop: 3 nodes, 2 answer, N=3, epoch 1, Dure 0.1.0
 
@@ -375,7 +379,7 @@ Degraded: all keys are served, but a node or a replica is unavailable, lagging, 
         refusedWhy: 'it has 32 siblings and the limit is 32',
       });
     }
-    const text = body(cluster.look(), 100);
+    const text = body(cluster.report(), 100);
     assert.doesNotMatch(text, /All is well/);
     golden(
       text.slice(text.indexOf('Critical')),
@@ -395,7 +399,7 @@ Critical: some requests are failing, or will fail soon.
 
   it('parts that a node does not tell of are left open, and nothing is called settled', () => {
     const cluster = new Statuses();
-    const nodes = cluster.look().nodes.map((node) => {
+    const nodes = cluster.report().nodes.map((node) => {
       const { hints, repair, horizon, past, ...answer } = node.answer!;
       return { ...node, answer: { ...answer, settled: false } };
     });
@@ -417,7 +421,7 @@ All is well.
   it('colours, where they are wanted, and the words stay the same', () => {
     const cluster = new Statuses();
     cluster.down('n3', 200_000);
-    const look = cluster.look();
+    const look = cluster.report();
     const colored = picture(look, 120, true);
     assert.ok(colored.includes('\x1b[31mdown\x1b[0m'), 'down is red');
     assert.ok(colored.includes('\x1b[33m!  n3 is down'), 'a warning is yellow');
@@ -434,7 +438,7 @@ describe('the view of a cluster', () => {
     cluster.view('n2', 'n4').lagMs = 3 * minuteMs;
     cluster.view('n3', 'n4').lagMs = 90_000;
     cluster.view('n3', 'n1').phi = 7.5;
-    const view = clusterView(cluster.look());
+    const view = clusterView(cluster.report());
     assert.equal(view.verdict, 'degraded');
     assert.equal(view.settled, false);
     assert.deepEqual(
@@ -456,16 +460,16 @@ describe('the view of a cluster', () => {
     cluster.eachView('n2', { rebuildingMs: 90_000, lagMs: 90_000 });
     const lost = { whole: false, state: 'lost', vouched: 256, progress: 0.25, sinceMs: 90_000 } as const;
     Object.assign(cluster.of('n2').past, lost);
-    const { reasons } = clusterView(cluster.look());
+    const { reasons } = clusterView(cluster.report());
     assert.deepEqual(
       reasons.map(({ code, subject, saidBy }) => [code, subject, saidBy.join(' ')]),
       [['rebuilding', 'n2', 'n1 n2 n3']],
     );
     assert.match(reasons[0]!.what, /256 of 1024 partitions/);
-    assert.match(picture(cluster.look(), 200), /^ {2}n2 .*>1m 30s .*rebuilding 25 %/m);
+    assert.match(picture(cluster.report(), 200), /^ {2}n2 .*>1m 30s .*rebuilding 25 %/m);
     // It does not answer us: what the others heard of it is left.
     cluster.silent.set('n2', 'nothing listens there');
-    assert.match(picture(cluster.look(), 200), /^ {2}n2 .*no answer.*>1m 30s .*rebuilding /m);
+    assert.match(picture(cluster.report(), 200), /^ {2}n2 .*no answer.*>1m 30s .*rebuilding /m);
   });
 
   it('does not mix up two nodes that are short of room for hints', () => {
@@ -473,7 +477,7 @@ describe('the view of a cluster', () => {
     cluster.down('n3', 10_000);
     cluster.hint('n1', 'n3', { count: 9, bytes: 230 * 1024 * 1024, oldestAgeMs: 9000 });
     cluster.hint('n2', 'n3', { count: 9, bytes: 256 * 1024 * 1024, oldestAgeMs: 9000 });
-    const view = clusterView(cluster.look());
+    const view = clusterView(cluster.report());
     assert.deepEqual(
       view.reasons.map(({ code, severity, saidBy }) => [code, severity, saidBy.join(' ')]),
       [
@@ -487,19 +491,19 @@ describe('the view of a cluster', () => {
 
   it('is settled only when every node answers and says so', () => {
     const cluster = new Statuses();
-    assert.equal(clusterView(cluster.look()).settled, true);
+    assert.equal(clusterView(cluster.report()).settled, true);
     cluster.of('n2').repair.unknown = 1;
-    assert.equal(clusterView(cluster.look()).settled, false);
+    assert.equal(clusterView(cluster.report()).settled, false);
     cluster.of('n2').repair.unknown = 0;
     cluster.silent.set('n1', 'no answer');
-    assert.equal(clusterView(cluster.look()).settled, false);
+    assert.equal(clusterView(cluster.report()).settled, false);
   });
 
   it('a node that said goodbye was stopped, and is not called down', () => {
     const cluster = new Statuses();
     cluster.down('n3', 5000);
     cluster.eachView('n3', { status: 'left' });
-    const view = clusterView(cluster.look());
+    const view = clusterView(cluster.report());
     assert.deepEqual([view.nodes[2]!.others.left, view.nodes[2]!.others.down], [2, 0]);
     assert.deepEqual(
       view.reasons.map(({ code, what }) => [code, what]),
@@ -511,7 +515,7 @@ describe('the view of a cluster', () => {
   it('tells of a node that answers and does not serve', () => {
     const cluster = new Statuses();
     cluster.of('n2').fault = 'the node is stopping';
-    const { reasons, verdict } = clusterView(cluster.look());
+    const { reasons, verdict } = clusterView(cluster.report());
     assert.deepEqual([verdict, reasons[0]!.code, reasons[0]!.subject], ['degraded', 'not-serving', 'n2']);
   });
 });

@@ -40,7 +40,7 @@ async function world(cluster: Statuses): Promise<World> {
     const port = await served((request, response) => {
       asked.push(`${node} ${request.url}`);
       // Read when it is asked: a test may change what a node says.
-      response.end(JSON.stringify(cluster.look().nodes[i]!.answer));
+      response.end(JSON.stringify(cluster.report().nodes[i]!.answer));
     });
     ports.push(port);
   }
@@ -158,7 +158,7 @@ describe('dure status, asking', () => {
   it('asks at ports that browsers refuse, such as that of "dure dev --port 8080"', async () => {
     const cluster = new Statuses(1);
     const listener: RequestListener = (_, response) =>
-      response.end(JSON.stringify(cluster.look().nodes[0]!.answer));
+      response.end(JSON.stringify(cluster.report().nodes[0]!.answer));
     // The first of them that is free here.
     let found = 0;
     for (const port of [10_080, 6000, 6566, 6665, 6697, 5061, 4045]) {

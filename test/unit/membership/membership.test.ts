@@ -239,9 +239,9 @@ function downsAfterPause(pauseMs: number, networkClass = VirtualNetwork): number
   return network.falseDowns + avoidances;
 }
 
-test('after a pause of its own a node blames itself; mutant self-doubt-off is found', async () => {
+test('after a pause of its own a node blames itself; mutant own-pause-ignored is found', async () => {
   assert.equal(downsAfterPause(6000), 0);
-  assert.ok(downsAfterPause(6000, await networkWith('self-doubt-off')) > 0);
+  assert.ok(downsAfterPause(6000, await networkWith('own-pause-ignored')) > 0);
 });
 
 test('a node that is late all the time finds the dead too, in its own time', () => {

@@ -3,10 +3,10 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { chartOf } from '../../nemesis/chart.ts';
-import { figuresOf, percentile, worstGap } from '../../nemesis/figures.ts';
 import type { Op } from '../../nemesis/history.ts';
 import { FAULT_CLASSES, readOptions, UsageError } from '../../nemesis/options.ts';
 import { drawPlan, type PlanInput } from '../../nemesis/plan.ts';
+import { percentile, statisticsOf, worstGap } from '../../nemesis/statistics.ts';
 
 const input: PlanInput = { seed: 1, nodes: 3, classes: FAULT_CLASSES, smallDisks: [1], chaosMs: 90_000 };
 
@@ -109,18 +109,18 @@ describe('the figures of a run', () => {
     detectedMs: 50,
     recoveredMs: undefined,
   };
-  const figures = figuresOf(ops, [fault], 10_000);
+  const statistics = statisticsOf(ops, [fault], 10_000);
 
   it('count, and find the gap', () => {
-    assert.deepEqual([figures.requests, figures.acknowledged, figures.unknown], [100, 80, 20]);
-    assert.deepEqual(figures.errors, { 'unknown deadline': 20 });
-    assert.equal(figures.worstGapMs, 2100);
-    assert.equal(figures.worstGapAtMs, 3905);
-    assert.equal(figures.maxMs, 90);
-    const [felt] = figures.faults;
+    assert.deepEqual([statistics.requests, statistics.acknowledged, statistics.unknown], [100, 80, 20]);
+    assert.deepEqual(statistics.errors, { 'unknown deadline': 20 });
+    assert.equal(statistics.worstGapMs, 2100);
+    assert.equal(statistics.worstGapAtMs, 3905);
+    assert.equal(statistics.maxMs, 90);
+    const [felt] = statistics.faults;
     assert.deepEqual([felt!.requests, felt!.failed, felt!.p99Ms], [40, 20, 90]);
     assert.equal(
-      figures.steps.reduce((sum, step) => sum + step.ok + step.unknown, 0),
+      statistics.steps.reduce((sum, step) => sum + step.ok + step.unknown, 0),
       100,
     );
     assert.equal(worstGap([], 0, 10).ms, 10);
@@ -129,10 +129,10 @@ describe('the figures of a run', () => {
   });
 
   it('are drawn with every fault by name, and names cannot break the drawing', () => {
-    const svg = chartOf(figures, 9000, 1000);
+    const svg = chartOf(statistics, 9000, 1000);
     assert.match(svg, />1 n1 &#60;killed&#62;</);
     assert.equal(svg.match(/class="band kill"/g)?.length, 1);
     assert.doesNotMatch(svg, /NaN|undefined|Infinity/);
-    assert.doesNotMatch(chartOf(figuresOf([], [], 10_000), 9000, 1000), /NaN|undefined|Infinity/);
+    assert.doesNotMatch(chartOf(statisticsOf([], [], 10_000), 9000, 1000), /NaN|undefined|Infinity/);
   });
 });

@@ -56,7 +56,7 @@ class Replicas {
   /** Takes the key from the two replicas that a quorum asks. */
   leaveOnLast(): void {
     this.cluster.advance(200, 20);
-    for (const id of this.owners.slice(0, 2)) this.cluster.seat(id).storage.entries.delete(rowKeyOf(key));
+    for (const id of this.owners.slice(0, 2)) this.cluster.machine(id).storage.entries.delete(rowKeyOf(key));
   }
 
   run(operation: string, ...args: string[]): unknown {
@@ -72,7 +72,7 @@ class Replicas {
     cluster.releaseAll();
     cluster.advance(3000, 50);
     const holders = cluster.ids.filter((id) =>
-      isRowLive(cluster.stored(id, key), cluster.seat(id).clock.wallMs),
+      isRowLive(cluster.stored(id, key), cluster.machine(id).clock.wallMs),
     );
     assert.deepEqual(holders, []);
     cluster.finish();
@@ -172,7 +172,7 @@ describe('a delete under R=1 W=1 that cannot reach the last replica', () => {
 
   it('leaves a string that a node with a slower clock writes right afterwards', () => {
     const replicas = partitioned();
-    replicas.cluster.seat(replicas.owners[1]!).clock.wallMs -= 200;
+    replicas.cluster.machine(replicas.owners[1]!).clock.wallMs -= 200;
     replicas.cluster.advance(1000, 50);
     replicas.run('del');
     replicas.cluster.mustWrite(replicas.owners[1]!, key, 'new');
@@ -205,12 +205,12 @@ for (const [setting, policy] of Object.entries({
         const [leader, other] = cluster.table
           .preferenceList(slotOf(key))
           .map((id) => new PumpedClient(cluster, id));
-        cluster.seat(other!.node.id).clock.wallMs -= 200;
+        cluster.machine(other!.node.id).clock.wallMs -= 200;
         leader!.askAndWait(create!, `PEXPIRE ${key} 1000`);
         cluster.advance(1050, 10);
         assert.equal(leader!.askAndWait(`DEL ${key}`), ':0|');
         cluster.advance(20, 10);
-        for (const { clock } of cluster.seats.values()) clock.wallMs -= 200;
+        for (const { clock } of cluster.machines.values()) clock.wallMs -= 200;
         assert.deepEqual([leader!.askAndWait(read!), other!.askAndWait(read!)], [absent, absent]);
       });
     }

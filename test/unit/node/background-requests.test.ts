@@ -26,7 +26,7 @@ function peakUntil(cluster: PumpedCluster, id: string, isDone: () => boolean): n
 }
 
 function damage(cluster: PumpedCluster, id: string, storageKey: string): void {
-  const { entries } = cluster.seat(id).storage;
+  const { entries } = cluster.machine(id).storage;
   const bytes = new Uint8Array(entries.get(storageKey)!);
   bytes[bytes.length - 1]! ^= 4;
   entries.set(storageKey, bytes);

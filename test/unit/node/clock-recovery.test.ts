@@ -33,7 +33,7 @@ function clusterOf(options: PumpedOptions = {}) {
 }
 
 function shift(cluster: PumpedCluster, ms: number, ids = cluster.ids) {
-  for (const id of ids) cluster.seat(id).clock.wallMs += ms;
+  for (const id of ids) cluster.machine(id).clock.wallMs += ms;
 }
 
 /** All clocks are a day ahead for long enough to raise horizons. */
@@ -161,7 +161,7 @@ test('a node whose clock jumps takes no timestamp from it, and needs no offset a
   cluster.mustWrite('n1', key, 'v');
   shift(cluster, -dayMs, ['n1']);
   cluster.advance(6000, 50);
-  for (const id of cluster.ids) assert.ok(!cluster.seat(id).events.includes('timestamp-offset-raised'));
+  for (const id of cluster.ids) assert.ok(!cluster.machine(id).events.includes('timestamp-offset-raised'));
   cluster.finish();
 });
 
@@ -234,8 +234,8 @@ test('with an offset, the parts of a large collection stay until it expires by t
     edit(cluster, 'big', ...Array.from({ length: 20 }, (_, j) => `+${i}-${j}-${'x'.repeat(1000)}`));
   assert.equal(answered(cluster, cluster.update('n1', 'big', 'expire', ['big', '3600000'])).error, undefined);
   assert.ok(
-    [...cluster.seat('n1').storage.entries.keys()].filter((key) => key.startsWith(rowKeyOf('big'))).length >
-      1,
+    [...cluster.machine('n1').storage.entries.keys()].filter((key) => key.startsWith(rowKeyOf('big')))
+      .length > 1,
   );
   cluster.advance(45_000, 100);
   assert.match(String(edit(cluster, 'big')), /^200 /);
@@ -248,7 +248,7 @@ test('an expired collection that only one replica has collected does not keep th
   assert.equal(answered(cluster, cluster.update('n1', 'h', 'expire', ['h', '20000'])).error, undefined);
   wrongDay(cluster);
   cluster.kill('n3');
-  assert.ok(cluster.seat('n3').storage.entries.delete(rowKeyOf('h')));
+  assert.ok(cluster.machine('n3').storage.entries.delete(rowKeyOf('h')));
   cluster.restart('n3');
   cluster.advance(10_000, 50);
   const isKept = () => cluster.ids.some((id) => cluster.stored(id, 'h') !== undefined);
@@ -283,5 +283,5 @@ test('a pause in the middle of a tick is not taken for a jump of the wall clock'
   const cluster = clusterOf();
   t.mock.method(Requests.prototype, 'tick', () => cluster.advanceClocks(2000), { times: 1 });
   cluster.node('n1').tick();
-  assert.ok(!cluster.seat('n1').events.includes('clock-skew-detected'));
+  assert.ok(!cluster.machine('n1').events.includes('clock-skew-detected'));
 });

@@ -97,7 +97,7 @@ for (const strict of [false, true]) {
       return call.reply;
     };
     for (const key of keys) change(key, ...fields.map((one) => `+${one}`));
-    const range = t.mock.method(cluster.seat('n1').storage, 'range');
+    const range = t.mock.method(cluster.machine('n1').storage, 'range');
     for (const name of ['x', 'y']) for (const key of keys.slice(0, 2)) change(key, `+${name}`);
     assert.equal(range.mock.callCount(), 2, 'two fit, and are read once');
     for (const key of [keys[2]!, keys[0]!]) change(key, '+z');

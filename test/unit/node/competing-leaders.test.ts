@@ -52,7 +52,7 @@ for (const policy of ['PA/EC', 'PC/EC'] as const) {
         assertExact({ policy }, (cluster, increment) => {
           holdAll(cluster);
           increment('n1');
-          cluster.endTurns();
+          cluster.endIterations();
           cluster.node('n1').drain();
           cluster.advance(delayMs);
           increment('n3');
@@ -140,7 +140,7 @@ describe('an attempt that a frozen node reads late', () => {
     it(`is not executed after its retry was answered without a write, if the node ${hasLed ? 'was' : 'was not'} the leader`, () => {
       const cluster = new PumpedCluster();
       const key = cluster.keyOf('n1', 'n2');
-      if (hasLed) replyOf(cluster, cluster.update('n3', key, 'look'));
+      if (hasLed) replyOf(cluster, cluster.update('n3', key, 'get'));
       const take = cluster.update('n3', key, 'take');
       const thaw = freeze(cluster, 'n1');
       assert.equal(replyOf(cluster, take), null);

@@ -43,7 +43,7 @@ function halfway() {
 describe('a leader that did not hear of a flush', () => {
   for (const [name, operation, reply] of [
     ['counts from zero', 'incr', 1],
-    ['does not show the deleted value', 'look', null],
+    ['does not show the deleted value', 'get', null],
   ] as const) {
     it(name, () => {
       const { cluster, key } = unheard();
@@ -115,12 +115,12 @@ describe('a write that comes between the pause of a flush and its mark', () => {
 describe('a write after a flush', () => {
   it('is kept by a next leader whose clock is too slow to believe in that flush at first', () => {
     const { cluster, key } = counter();
-    cluster.seat('n1').clock.wallMs += 400;
-    cluster.seat('n2').clock.wallMs -= 400;
+    cluster.machine('n1').clock.wallMs += 400;
+    cluster.machine('n2').clock.wallMs -= 400;
     cluster.advance(2000, 50);
     cluster.flush('n1');
     cluster.pump();
-    cluster.update('n1', key, 'look');
+    cluster.update('n1', key, 'get');
     cluster.pump();
     // n1 decides it with n3, and dies before it has said so.
     cluster.hold('n1', 'n2');
@@ -133,7 +133,7 @@ describe('a write after a flush', () => {
     cluster.kill('n1');
     cluster.releaseAll();
     cluster.advance(20, 5);
-    const early = cluster.update('n2', key, 'look');
+    const early = cluster.update('n2', key, 'get');
     assert.equal(replyOf(cluster, early), '41');
     cluster.advance(750, 10);
     const count = cluster.update('n2', key, 'incr');
@@ -192,7 +192,7 @@ describe('a member that loses its disk during a flush', () => {
     const flush = cluster.flush('n2');
     cluster.pump();
     cluster.kill('n1');
-    cluster.seat('n1').storage.entries.clear();
+    cluster.machine('n1').storage.entries.clear();
     cluster.restart('n1');
     cluster.advance(50, 5);
     cluster.releaseAll();

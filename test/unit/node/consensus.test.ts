@@ -10,7 +10,7 @@ import type { Topology } from '../../../src/topology/topology.ts';
 import { PumpedCluster, textOf } from '../../support/pumped-cluster.ts';
 import { freeze, outcomeOf, replyOf } from '../../support/pumped-faults.ts';
 import { elect, replicaOf } from '../../support/pumped-logs.ts';
-import { carryOut } from '../../support/topologies.ts';
+import { completeChange } from '../../support/topologies.ts';
 
 const strict: Policy = { r: 2, w: 2, strict: true };
 
@@ -34,7 +34,7 @@ function keyThat(isSuch: (slot: number) => boolean): string {
 
 /** Returns true if a node's stored logs contain a value. */
 function isLogged(cluster: PumpedCluster, id: string, text: string): boolean {
-  return [...cluster.seat(id).storage.entries].some(
+  return [...cluster.machine(id).storage.entries].some(
     ([name, record]) => name.startsWith(LOG_PREFIX) && byteString(record).includes(text),
   );
 }
@@ -116,7 +116,7 @@ describe('a strict counter', () => {
     assert.equal(replyOf(cluster, cluster.update('n2', key, 'incr')), 2);
     thaw();
     assert.equal(replicaOf(cluster, 'n1', key).log.role, 'leader');
-    const [read, look] = [cluster.read('n1', key), cluster.update('n1', key, 'look')];
+    const [read, look] = [cluster.read('n1', key), cluster.update('n1', key, 'get')];
     assert.deepEqual(
       [replyOf(cluster, look), outcomeOf(cluster, read), textOf(read.value)],
       ['2', 'ok', '2'],
@@ -131,7 +131,7 @@ describe('a strict write', () => {
     const key = cluster.keyOf('n1', 'n2', 'n3');
     cluster.mustWrite('n1', key, 'old');
     cluster.advance(1000, 50);
-    const { storage } = cluster.seat('n1');
+    const { storage } = cluster.machine('n1');
     storage.automatic = false;
     const write = cluster.write('n1', key, 'new');
     until(cluster, () => write.isDone);
@@ -173,7 +173,7 @@ describe('a strict write', () => {
   it('leaves nothing at a node whose slot went to others while it was down', () => {
     const cluster = new PumpedCluster({ policy: strict, nodes: 4 });
     const { topology } = cluster.node('n1');
-    const moved = carryOut(topology, { kind: 'weight', id: 'n4', weight: 3 });
+    const moved = completeChange(topology, { kind: 'weight', id: 'n4', weight: 3 });
     const key = keyThat((slot) => {
       const owns = ({ read }: Topology): boolean => read.preferenceList(slot).includes('n1');
       return owns(topology) && !owns(moved);
@@ -204,18 +204,18 @@ describe('a strict write', () => {
       [undefined, undefined, undefined],
     );
     assert.ok(areSettled(), 'a write is no trouble');
-    for (const { storage } of cluster.seats.values()) storage.automatic = false;
+    for (const { storage } of cluster.machines.values()) storage.automatic = false;
     const other = cluster.write('n1', key, 'other');
     for (let i = 0; i < 20 && !other.isDone; i++) {
       for (const id of ['n1', 'n2']) {
-        const { storage } = cluster.seat(id);
+        const { storage } = cluster.machine(id);
         while (storage.pending.length > 0) storage.complete();
       }
       cluster.advance(10);
     }
     cluster.advance(1200, 50);
     assert.equal(areSettled(), false);
-    for (const { storage } of cluster.seats.values()) {
+    for (const { storage } of cluster.machines.values()) {
       storage.automatic = true;
       while (storage.pending.length > 0) storage.complete();
     }
@@ -236,7 +236,7 @@ describe('a strict write', () => {
       const write = cluster.write('n1', `${tag}${i}`, 'x'.repeat(1000));
       // Another one waits whenever a round ends.
       for (let step = 0; step < 2; step++) {
-        cluster.endTurns();
+        cluster.endIterations();
         for (const [from, to] of [
           ['n1', 'n2'],
           ['n2', 'n1'],

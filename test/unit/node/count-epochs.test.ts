@@ -45,7 +45,7 @@ describe('a count under way when one node comes to count what two did in turns',
       cluster.releaseAll();
       cluster.pump();
       assert.deepEqual([count.error, count.value], [undefined, keyCount]);
-      for (const id of ids) assert.deepEqual(cluster.seat(id).resets, [], `${id} cut nobody off`);
+      for (const id of ids) assert.deepEqual(cluster.machine(id).resets, [], `${id} cut nobody off`);
       cluster.finish();
     });
   }

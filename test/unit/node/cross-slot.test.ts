@@ -164,7 +164,7 @@ describe('a transaction over several slots', () => {
     '$3|new|',
     (scene) => {
       const { cluster, wide, lender, far, at } = scene;
-      cluster.seat(wide).clock.wallMs += 450;
+      cluster.machine(wide).clock.wallMs += 450;
       updateDuringLoan(scene);
       at(lender).askAndWait(`SET ${far} new`);
       return at(lender).askAndWait(`GET ${far}`);
@@ -245,7 +245,7 @@ describe('a transaction over several slots', () => {
   itGives('overwrites an earlier SET on a faster clock', '$3|new|', (scene) => {
     const { cluster, wide, lender, follower, near, far, at } = scene;
     for (const id of [lender, follower, scene.shared]) cluster.hold(id, wide);
-    cluster.seat(lender).clock.wallMs += 450;
+    cluster.machine(lender).clock.wallMs += 450;
     at(lender).askAndWait(`SET ${far} old`);
     const write = at(wide).send(`MSET ${near} new ${far} new`);
     cluster.pump();
@@ -262,9 +262,9 @@ describe('a transaction over several slots', () => {
 
   itGives('keeps its loan under a leader that missed it', '$1|4|', (scene) => {
     const { cluster, wide, lender, follower, far, at, both } = scene;
-    cluster.seat(follower).storage.writeError = diskFull;
+    cluster.machine(follower).storage.writeError = diskFull;
     at(wide).askAndWait(...both);
-    cluster.seat(follower).storage.writeError = undefined;
+    cluster.machine(follower).storage.writeError = undefined;
     cluster.cut(follower, lender);
     cluster.advance(1500);
     at(wide).askAndWait(...both);
@@ -345,10 +345,10 @@ describe('a transaction over several slots', () => {
       at(wide).askAndWait(...both);
       advanceUntil(cluster, () => borrowed(wide) === 0);
       cluster.advance(50);
-      cluster.seat(wide).storage.writeError = diskFull;
+      cluster.machine(wide).storage.writeError = diskFull;
       at(lender).askAndWait(`INCR ${key}`);
       cluster.advance(30);
-      cluster.seat(wide).storage.writeError = undefined;
+      cluster.machine(wide).storage.writeError = undefined;
       return at(wide).askAndWait(...both);
     },
     returning,
@@ -359,7 +359,7 @@ describe('a transaction over several slots', () => {
     '$1|2|',
     ({ cluster, wide, second, shared, lender, follower, near, far, at, both, sendBoth }) => {
       const setError = (error: CodedError | undefined): void => {
-        for (const id of [lender, follower]) cluster.seat(id).storage.writeError = error;
+        for (const id of [lender, follower]) cluster.machine(id).storage.writeError = error;
       };
       at(second).askAndWait(...both);
       cluster.advance(50);

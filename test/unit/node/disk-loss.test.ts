@@ -18,8 +18,8 @@ import { slotOf } from '../../../src/ring/slots.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { KIND_HASH } from '../../../src/rows/names.ts';
 import { compareRowTimestamps, rowActor, rowKind } from '../../../src/rows/row.ts';
-import { nodesWith } from '../../support/bug-in-nodes.ts';
 import { STRICT_QUORUMS } from '../../support/leaderless-policies.ts';
+import { nodesWithMutant } from '../../support/mutant-nodes.ts';
 import { PumpedCluster, type PumpedOptions, textOf, updatesForTests } from '../../support/pumped-cluster.ts';
 import { advanceUntil, outcomeOf } from '../../support/pumped-faults.ts';
 import type { UpdateFunction } from '../../support/update-functions.ts';
@@ -45,7 +45,7 @@ class Disks extends PumpedCluster {
   }
 
   copy(id: string): Map<ByteString, Uint8Array> {
-    return new Map(this.seat(id).storage.entries);
+    return new Map(this.machine(id).storage.entries);
   }
 
   /** Kills a node and starts it on another disk. */
@@ -57,19 +57,19 @@ class Disks extends PumpedCluster {
 
   /** Puts another disk into a node that is not running. */
   put(id: string, entries: ReadonlyMap<ByteString, Uint8Array> = new Map()): void {
-    const held = this.seat(id).storage.entries;
+    const held = this.machine(id).storage.entries;
     held.clear();
     for (const [key, value] of entries) held.set(key, value);
   }
 
   actor(id: string): number {
-    const note = this.seat(id).storage.entries.get(identityKey);
+    const note = this.machine(id).storage.entries.get(identityKey);
     assert.ok(note !== undefined);
     return readU48(note, 0);
   }
 
   alarms(id: string): number {
-    return this.seat(id).events.filter((event) => event === 'disk-lost-rows').length;
+    return this.machine(id).events.filter((event) => event === 'disk-lost-rows').length;
   }
 
   /** Lets time pass until a node is whole. */
@@ -113,7 +113,7 @@ describe('a power failure', () => {
       assert.equal(call.error, undefined);
     };
     set('a');
-    cluster.seat('n1').storage.automatic = false;
+    cluster.machine('n1').storage.automatic = false;
     set('b');
     cluster.kill('n1');
     cluster.restart('n1');
@@ -129,8 +129,8 @@ describe('a founding cluster', () => {
     for (const id of cluster.ids) {
       assert.equal(cluster.past(id).state, 'sure');
       assert.equal(cluster.past(id).generation, 0);
-      assert.equal(cluster.seat(id).storage.entries.has(readinessKey), false);
-      assert.equal(cluster.seat(id).storage.entries.has(expectedRecordsKey), false);
+      assert.equal(cluster.machine(id).storage.entries.has(readinessKey), false);
+      assert.equal(cluster.machine(id).storage.entries.has(expectedRecordsKey), false);
     }
     cluster.mustWrite('n1', 'k', 'v', strict);
     assert.equal(cluster.mustRead('n2', 'k', strict), 'v');
@@ -235,7 +235,10 @@ describe('an empty disk', () => {
   });
 
   test('is counted by nodes with a bug, and the write is gone', async () => {
-    assert.equal(amnesia(await nodesWith('amnesiac-answers')).outcome('n3', 'k', leaderless), undefined);
+    assert.equal(
+      amnesia(await nodesWithMutant('read-before-rebuild')).outcome('n3', 'k', leaderless),
+      undefined,
+    );
   });
 
   test('is made whole: rows equal, a new actor, its notes removed, the alarm and the end of it told', () => {
@@ -249,10 +252,10 @@ describe('an empty disk', () => {
     cluster.untilWhole('n1');
     assert.notEqual(cluster.actor('n1'), actorBefore);
     assert.equal(cluster.past('n1').generation, 1);
-    assert.ok(cluster.seat('n1').events.includes('rebuild-completed'));
+    assert.ok(cluster.machine('n1').events.includes('rebuild-completed'));
     assert.ok(cluster.past('n1').rowsTaken >= 40, `${cluster.past('n1').rowsTaken} rows`);
     cluster.advance(1500);
-    assert.equal(cluster.seat('n1').storage.entries.has(readinessKey), false);
+    assert.equal(cluster.machine('n1').storage.entries.has(readinessKey), false);
     for (let i = 0; i < 40; i++) {
       const held = cluster.stored('n1', `k${i}`);
       assert.ok(held !== undefined, `k${i}`);
@@ -264,10 +267,10 @@ describe('an empty disk', () => {
 
   test('stamps go on above those of the lost life although the clock went back', () => {
     const cluster = new Disks({ nodes: 3 });
-    cluster.seat('n1').clock.wallMs += 300;
+    cluster.machine('n1').clock.wallMs += 300;
     cluster.mustWrite('n1', 'k', 'old', loose);
     cluster.advance(300);
-    cluster.seat('n1').clock.wallMs -= 300;
+    cluster.machine('n1').clock.wallMs -= 300;
     cluster.swap('n1');
     cluster.advance(waitMs);
     cluster.mustWrite('n1', 'k', 'new', loose);
@@ -337,11 +340,11 @@ describe('an empty disk', () => {
     const readiness = new PartitionReadiness(16);
     readiness.markUnready('lost', gone, 1);
     cluster.kill('n1');
-    cluster.seat('n1').storage.entries.set(readinessKey, readiness.encode()!);
+    cluster.machine('n1').storage.entries.set(readinessKey, readiness.encode()!);
     cluster.restart('n1');
     cluster.untilWhole('n1');
     cluster.advance(waitMs);
-    assert.equal(cluster.seat('n1').storage.entries.has(readinessKey), false);
+    assert.equal(cluster.machine('n1').storage.entries.has(readinessKey), false);
     cluster.finish();
   });
 });
@@ -387,7 +390,7 @@ describe('an older copy of the disk', () => {
     for (let round = 0; round < 5; round++) {
       for (let i = 0; i < 5; i++) cluster.mustWrite(`n${(i % 3) + 1}`, `k${i}`, `${round}`);
       // Sent to the others, and never stored here.
-      cluster.seat('n1').storage.automatic = false;
+      cluster.machine('n1').storage.automatic = false;
       cluster.write('n1', 'k0', 'lost', loose);
       cluster.pump();
       cluster.kill('n1');
@@ -442,7 +445,7 @@ describe('an older copy of the disk', () => {
 
   test('issues no dot a second time', async () => {
     assert.equal(reused(), false);
-    assert.equal(reused(await nodesWith('actor-kept-after-loss')), true);
+    assert.equal(reused(await nodesWithMutant('actor-kept-after-loss')), true);
   });
 });
 
@@ -454,7 +457,7 @@ describe('a disk that knows of its loss', () => {
     cluster.restart('n1', 'the log has a hole');
     assert.equal(cluster.past('n1').state, 'lost');
     assert.equal(cluster.past('n1').reason, 'the log has a hole');
-    assert.equal(cluster.seat('n1').storage.loss, undefined, 'the engine need not say so again');
+    assert.equal(cluster.machine('n1').storage.loss, undefined, 'the engine need not say so again');
     cluster.untilWhole('n1');
     cluster.finish();
   });
@@ -463,7 +466,7 @@ describe('a disk that knows of its loss', () => {
     const cluster = new Disks({ nodes: 1, replicas: 1 });
     cluster.mustWrite('n1', 'k', 'v');
     const actor = cluster.actor('n1');
-    const storage: Storage = cluster.seat('n1').storage;
+    const storage: Storage = cluster.machine('n1').storage;
     for (const generation of [1, 2]) {
       Object.assign(storage, { loss: `block ${generation} cannot be read` });
       storage.onReopened?.();
@@ -481,12 +484,12 @@ describe('a disk that knows of its loss', () => {
     const cluster = new Disks();
     cluster.mustWrite('n2', 'k', 'v');
     cluster.kill('n1');
-    const { entries } = cluster.seat('n1').storage;
+    const { entries } = cluster.machine('n1').storage;
     // The round was committed here, the others were not told of it yet, and then rows of the log were lost.
     const partition = cluster.table.partitionOfSlot(slotOf('k'));
     const horizons = new Horizons(cluster.table.partitionCount);
-    horizons.raiseFence(partition, cluster.seat('n1').clock.wallMs);
-    horizons.raiseHorizon(partition, cluster.seat('n1').clock.wallMs);
+    horizons.raiseFence(partition, cluster.machine('n1').clock.wallMs);
+    horizons.raiseHorizon(partition, cluster.machine('n1').clock.wallMs);
     entries.set(horizons.metadataKey(partition), horizons.encode(partition));
     entries.delete(rowKeyOf('k'));
     cluster.advance(20);
@@ -495,9 +498,9 @@ describe('a disk that knows of its loss', () => {
     for (const id of cluster.ids) assert.equal(textOf(cluster.stored(id, 'k')), 'v', id);
     assert.equal(cluster.mustRead('n1', 'k', strict), 'v');
     cluster.kill('n1');
-    assert.deepEqual(new Horizons(64).load(cluster.seat('n1').storage), []);
+    assert.deepEqual(new Horizons(64).load(cluster.machine('n1').storage), []);
     const kept = new Horizons(cluster.table.partitionCount);
-    kept.load(cluster.seat('n1').storage);
+    kept.load(cluster.machine('n1').storage);
     assert.equal(kept.horizonOf(partition), 0, 'it is forgotten for good');
     cluster.finish();
   });
@@ -519,7 +522,7 @@ describe('a disk that knows of its loss', () => {
       const cluster = new Disks();
       cluster.mustWrite('n1', 'k', 'v');
       cluster.kill('n1');
-      const { entries } = cluster.seat('n1').storage;
+      const { entries } = cluster.machine('n1').storage;
       const note =
         typeof pattern === 'string' ? pattern : [...entries.keys()].findLast((key) => pattern.test(key))!;
       const bytes = new Uint8Array(entries.get(note) ?? new Uint8Array(bytesMin ?? 20));
@@ -579,7 +582,7 @@ describe('a row that fails its checksum', () => {
     const cluster = new Disks(options);
     cluster.mustWrite('n1', 'k', 'value');
     cluster.advance(300);
-    const { entries } = cluster.seat('n3').storage;
+    const { entries } = cluster.machine('n3').storage;
     const row = new Uint8Array(entries.get(rowKeyOf('k'))!);
     row[row.length - 1]! ^= 1;
     entries.set(rowKeyOf('k'), row);
@@ -609,7 +612,7 @@ describe('a row that fails its checksum', () => {
   });
 
   test('is served by nodes with a bug', async () => {
-    assert.notEqual(damaged(await nodesWith('damaged-row-served')).mustRead('n3', 'k', one), 'value');
+    assert.notEqual(damaged(await nodesWithMutant('damaged-row-served')).mustRead('n3', 'k', one), 'value');
   });
 });
 

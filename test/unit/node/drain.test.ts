@@ -75,7 +75,7 @@ describe('a node that says goodbye', () => {
   const underWay = () => {
     const cluster = new PumpedCluster({ policy: { r: 1, w: 3, strict: false, leaderless: true } });
     const key = cluster.keyOf('n2', 'n1', 'n3');
-    cluster.seat('n1').storage.automatic = false;
+    cluster.machine('n1').storage.automatic = false;
     const call = cluster.write('n2', key, 'v');
     cluster.pump();
     cluster.node('n1').stop();
@@ -88,7 +88,7 @@ describe('a node that says goodbye', () => {
 
   test('is not lost while its pipe is there: what it answers late still counts', () => {
     const { cluster, call } = underWay();
-    const { storage } = cluster.seat('n1');
+    const { storage } = cluster.machine('n1');
     while (storage.pending.length > 0) storage.complete();
     cluster.pump();
     assert.deepEqual([call.isDone, call.error], [true, undefined]);

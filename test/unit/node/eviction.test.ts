@@ -235,7 +235,7 @@ describe('the eviction policies', () => {
     const keys = names('k', 100);
     cache.fill(keys);
     // The new limit is still stored, so that n3 applies it.
-    const { storage } = cache.cluster.seat('n3');
+    const { storage } = cache.cluster.machine('n3');
     const write = storage.write.bind(storage);
     storage.write = (batch, durability, done) => {
       if (batch.some(({ key }) => isRowKey(key)))
@@ -354,7 +354,7 @@ describe('an eviction that only one replica knows of', () => {
 
 describe('the tombstones of evicted keys', () => {
   const rowsOf = ({ cluster }: Cache, id: string) =>
-    [...cluster.seat(id).storage.entries].filter(([key]) => isRowKey(key));
+    [...cluster.machine(id).storage.entries].filter(([key]) => isRowKey(key));
 
   it('are accepted for rows behind the horizon, and collected without waiting for its interval', () => {
     const cache = new Cache('volatile-lru', { partitionCount: 4, limits: { horizonMarginMs: 4000 } });
@@ -384,7 +384,7 @@ describe('the tombstones of evicted keys', () => {
   function outlast(policy: EvictionPolicy, options: PumpedOptions = {}, down = ['n3']) {
     const cache = new Cache(policy, { limits: { memoryBudgetBytes: 0 }, ...options });
     const { cluster } = cache;
-    for (const { storage } of cluster.seats.values()) Object.assign(storage, { durable: false });
+    for (const { storage } of cluster.machines.values()) Object.assign(storage, { durable: false });
     cache.ask('SET safe:deleted v');
     for (const id of down) cluster.isolate(id);
     cluster.advance(3000, 20);
@@ -396,7 +396,7 @@ describe('the tombstones of evicted keys', () => {
       if (count % 4 === 0) cluster.advance(5);
     }
     const flushes = cluster.ids
-      .flatMap((id) => cluster.seat(id).events)
+      .flatMap((id) => cluster.machine(id).events)
       .filter((event) => event === 'cache-flushed');
     return { cache, count, reply, flushes: flushes.length };
   }

@@ -3,11 +3,11 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { KIND_STRING, rowKind } from '../../../src/rows/row.ts';
-import { nodesWith } from '../../support/bug-in-nodes.ts';
+import { nodesWithMutant } from '../../support/mutant-nodes.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
 import { PumpedClient } from '../../support/pumped-commands.ts';
 import { cutBetween } from '../../support/pumped-faults.ts';
-import { Sites, us } from '../../support/pumped-sites.ts';
+import { MultiSiteCluster, us } from '../../support/pumped-sites.ts';
 import { OPERATIONS } from '../../support/scripts.ts';
 
 const renewals = ['EXPIRE % 500', 'PEXPIRE % 500000', 'PERSIST %', 'GETEX % EX 500', 'GETEX % PERSIST'];
@@ -54,9 +54,9 @@ function heal(cluster: PumpedCluster, milliseconds = 12_000): void {
 
 describe('between sites', () => {
   it('the change of the value wins, although it is the earlier one', () => {
-    const cluster = new Sites();
+    const cluster = new MultiSiteCluster();
     const { run, assertChanged } = prepare(cluster);
-    cluster.cutOff(us);
+    cluster.isolateSite(us);
     run('n1', ({ change }) => change);
     run('n4', ({ renewal }) => renewal);
     heal(cluster);
@@ -64,10 +64,10 @@ describe('between sites', () => {
   });
 
   it('the later of two expiries holds, and an increment of an earlier number does not change a text', () => {
-    const cluster = new Sites();
+    const cluster = new MultiSiteCluster();
     for (const command of ['SET a text EX 100', 'SET b 5']) cluster.ask('n1', command);
     cluster.advance(100);
-    cluster.cutOff(us);
+    cluster.isolateSite(us);
     const steps = ['n1 PERSIST a', 'n4 EXPIRE a 900', 'n1 SET b text', 'n1 EXPIRE b 900', 'n4 INCR b'];
     for (const step of steps) {
       cluster.ask(step.slice(0, 2), step.slice(3));
@@ -81,10 +81,10 @@ describe('between sites', () => {
   });
 
   it('EXPIRE of a collection does not undo its deletion', () => {
-    const cluster = new Sites();
+    const cluster = new MultiSiteCluster();
     cluster.ask('n1', 'HSET h f v');
     cluster.advance(100);
-    cluster.cutOff(us);
+    cluster.isolateSite(us);
     cluster.ask('n1', 'DEL h');
     cluster.advance(10);
     assert.equal(cluster.ask('n4', 'EXPIRE h 900'), ':1');
@@ -127,7 +127,7 @@ describe('in one site with a network partition', () => {
   }
 
   it('the test notices a node that ignores the partition', async () => {
-    const { cluster, run, assertChanged } = partitioned(await nodesWith('expiry-ignores-partition'));
+    const { cluster, run, assertChanged } = partitioned(await nodesWithMutant('expiry-ignores-partition'));
     run('n4', blind);
     run('n1', ({ renewal }) => renewal);
     heal(cluster);

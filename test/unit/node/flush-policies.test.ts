@@ -31,7 +31,7 @@ describe('FLUSHALL under policies of prefixes', () => {
     const key = keyOf(cluster, 'money:', 'n2', 'n3');
     cluster.mustWrite('n1', key, 'old');
     const flush = cluster.flush('n1');
-    cluster.endTurns();
+    cluster.endIterations();
     // The clocks are asked for; the floor itself does not come through.
     for (const peer of ['n2', 'n3']) {
       cluster.deliver('n1', peer);
@@ -49,7 +49,7 @@ describe('FLUSHALL under policies of prefixes', () => {
 
   test('a slow clock that asks too few does not flush below what a prefix acknowledged', () => {
     const cluster = new PumpedCluster({ policy: all, rules: [{ prefix: 'money:', policy: strict }] });
-    for (const id of ['n2', 'n3']) cluster.seat(id).clock.wallMs += 400;
+    for (const id of ['n2', 'n3']) cluster.machine(id).clock.wallMs += 400;
     const key = keyOf(cluster, 'money:', 'n2', 'n3');
     elect(cluster, 'n2', key);
     cluster.hold('n2', 'n1');
@@ -67,7 +67,7 @@ describe('FLUSHALL under policies of prefixes', () => {
 
   test('a flush covers a write that only an unreachable member with a faster clock holds', () => {
     const cluster = new PumpedCluster({ policy: fast });
-    cluster.seat('n2').clock.wallMs += 400;
+    cluster.machine('n2').clock.wallMs += 400;
     cluster.isolate('n2');
     const key = keyOf(cluster, 'k', 'n2');
     cluster.mustWrite('n2', key, 'old');

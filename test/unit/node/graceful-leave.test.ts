@@ -7,7 +7,7 @@ import { CodedError } from '../../../src/base/errors.ts';
 import { topologyKey } from '../../../src/node/topology/topology-storage.ts';
 import { slotOf } from '../../../src/ring/slots.ts';
 import type { TopologyPhase } from '../../../src/topology/topology.ts';
-import { nodesWith } from '../../support/bug-in-nodes.ts';
+import { nodesWithMutant } from '../../support/mutant-nodes.ts';
 import { type PumpedOptions, pumpedMember } from '../../support/pumped-cluster.ts';
 import { TopologyCluster } from '../../support/topology-cluster.ts';
 
@@ -50,14 +50,14 @@ function lateCopy(options: PumpedOptions = {}): TopologyCluster {
   const cluster = new TopologyCluster({ nodes: 4, ...alone, ...options });
   cluster.mustBegin('n1', { kind: 'leave', id: 'n4' });
   untilAllAt(cluster, 'switch');
-  cluster.seat('n2').storage.writeError = full;
+  cluster.machine('n2').storage.writeError = full;
   untilAllAt(cluster, 'steady', ['n1', 'n3']);
   assert.equal(cluster.node('n2').topology.phase, 'switch');
   return cluster;
 }
 
 function hasLeft(cluster: TopologyCluster, id: string): boolean {
-  const { node, events } = cluster.seat(id);
+  const { node, events } = cluster.machine(id);
   assert.equal(node.topology.has(id), !events.includes('left-cluster'));
   return !node.topology.has(id);
 }
@@ -66,7 +66,7 @@ describe('who goes', () => {
   it('stays an owner for a node that copies the last epoch later than the others, and takes no requests', () => {
     const cluster = lateCopy();
     const key = keyBetween(cluster, 'n4');
-    cluster.seat('n2').storage.writeError = undefined;
+    cluster.machine('n2').storage.writeError = undefined;
     cluster.mustWrite('n2', key, 'first', leaderless);
     cluster.mustWrite('n2', key, 'value');
     assert.equal(cluster.mustRead('n2', key), 'value');
@@ -84,10 +84,10 @@ describe('who goes', () => {
   });
 
   it('would leave a leaderless write without an owner if it went at once', async () => {
-    const cluster = lateCopy(await nodesWith('leaver-goes-at-once'));
+    const cluster = lateCopy(await nodesWithMutant('leaving-node-exits-early'));
     const key = keyBetween(cluster, 'n4');
     assert.equal(hasLeft(cluster, 'n4'), true);
-    cluster.seat('n2').storage.writeError = undefined;
+    cluster.machine('n2').storage.writeError = undefined;
     const write = cluster.write('n2', key, 'value', leaderless);
     cluster.pump();
     assert.equal(write.error?.code, 'quorum-unreachable');
@@ -103,7 +103,7 @@ describe('who goes', () => {
     cluster.advance(700);
     assert.equal(hasLeft(cluster, 'n4'), true);
     assert.equal(cluster.node('n2').topology.phase, 'switch');
-    cluster.seat('n2').storage.writeError = undefined;
+    cluster.machine('n2').storage.writeError = undefined;
     cluster.advance(600);
     assert.equal(cluster.untilSteady().has('n4'), false);
     cluster.finish();
@@ -115,13 +115,13 @@ describe('who goes', () => {
       const staying = cluster.ids.slice(1);
       cluster.mustBegin('n1', { kind: 'leave', id: 'n1' });
       const knowsLast = () =>
-        cluster.seat('n1').events.filter((event) => event === 'topology-learned').length === 3;
+        cluster.machine('n1').events.filter((event) => event === 'topology-learned').length === 3;
       untilAllAt(cluster, 'switch');
-      const before = cluster.seat('n2').storage.entries.get(topologyKey)!;
+      const before = cluster.machine('n2').storage.entries.get(topologyKey)!;
       stepUntil(cluster, 'n1 knows the last epoch', knowsLast);
       for (const id of staying) {
         cluster.kill(id);
-        cluster.seat(id).storage.entries.set(topologyKey, before);
+        cluster.machine(id).storage.entries.set(topologyKey, before);
       }
       cluster.advance(100);
       assert.equal(hasLeft(cluster, 'n1'), true);
@@ -137,7 +137,7 @@ describe('who goes', () => {
     cluster.advance(50);
     assert.equal(hasLeft(cluster, 'n4'), true);
     cluster.allowGaps();
-    cluster.seat('n2').storage.writeError = undefined;
+    cluster.machine('n2').storage.writeError = undefined;
     cluster.restart('n2');
     assert.equal(cluster.untilSteady().has('n4'), false);
     cluster.finish();
@@ -149,7 +149,7 @@ describe('who goes', () => {
     untilAllAt(cluster, 'switch');
     for (const id of ['n1', 'n3']) cluster.hold(id, 'n2');
     untilAllAt(cluster, 'steady', ['n1', 'n3']);
-    const { clock } = cluster.seat('n2');
+    const { clock } = cluster.machine('n2');
     const since = clock.monotonicMs;
     stepUntil(cluster, 'n2 knows it', () => cluster.node('n2').topology.phase === 'steady');
     assert.ok(clock.monotonicMs - since < 500);
@@ -166,11 +166,11 @@ describe('who goes', () => {
     untilAllAt(cluster, 'copy');
     const key = keyBetween(cluster, 'n4');
     const cancel = cluster.ask('n1', { kind: 'cancel' });
-    cluster.seat('n2').storage.writeError = full;
+    cluster.machine('n2').storage.writeError = full;
     untilAllAt(cluster, 'steady', ['n1', 'n3']);
     assert.equal(cluster.node('n2').topology.phase, 'copy');
     assert.equal(cluster.node('n1').topology.change?.isCancelled, true);
-    cluster.seat('n2').storage.writeError = undefined;
+    cluster.machine('n2').storage.writeError = undefined;
     cluster.mustWrite('n2', key, 'value');
     assert.ok(cluster.stored('n4', key) !== undefined);
     assert.equal(hasLeft(cluster, 'n4'), false);

@@ -12,13 +12,13 @@ import { encodeTopology } from '../../../src/topology/codec.ts';
 import type { TopologyRequest } from '../../../src/topology/request.ts';
 import type { Topology } from '../../../src/topology/topology.ts';
 import { writeTopology } from '../../../src/wire/topology-messages.ts';
+import { MovingPartitionCluster } from '../../support/moving-partition.ts';
 import { PumpedCluster, textOf } from '../../support/pumped-cluster.ts';
 import { PumpedClient, shown } from '../../support/pumped-commands.ts';
 import { advanceUntil, cutBetween, deliverOne } from '../../support/pumped-faults.ts';
 import { elect, leaderOf } from '../../support/pumped-logs.ts';
 import { OPERATIONS } from '../../support/scripts.ts';
 import { beginCopy } from '../../support/topologies.ts';
-import { TwoLists } from '../../support/two-lists.ts';
 
 const options = { policy: 'PC/EC', updates: OPERATIONS, crossSlot: 'atomic' } as const;
 const names = Array.from({ length: 1000 }, (_, number) => `key${number}`);
@@ -86,7 +86,7 @@ describe('a moving partition', () => {
     const [key, owner] = [moving.key, moving.to!.candidates[0]!];
     const [client, other] = [new PumpedClient(cluster, leader), new PumpedClient(cluster, owner)];
     // The disk stores the epoch `switch`, and nothing after it.
-    const { storage, events } = cluster.seat(leader);
+    const { storage, events } = cluster.machine(leader);
     events.push = (event) => {
       storage.automatic &&= event !== 'topology-learned';
       return 0;
@@ -135,8 +135,8 @@ describe('a change that is forced back to `copy` while others are in `switch`', 
   ];
 
   /** n4 has acknowledged a write that the old group lacks, and cannot deliver it. */
-  function forced(): TwoLists {
-    const cluster = new TwoLists(3, options, { old, next, members: [...old, ...next, 'n7'] });
+  function forced(): MovingPartitionCluster {
+    const cluster = new MovingPartitionCluster(3, options, { old, next, members: [...old, ...next, 'n7'] });
     cluster.kill('n7');
     const client = new PumpedClient(cluster, 'n4');
     assert.equal(client.askAndWait('SET key old'), '+OK|');
@@ -156,7 +156,7 @@ describe('a change that is forced back to `copy` while others are in `switch`', 
     return cluster;
   }
 
-  function ask(cluster: TwoLists, request: TopologyRequest) {
+  function ask(cluster: MovingPartitionCluster, request: TopologyRequest) {
     const call = cluster.call<never>(request.kind);
     cluster.node('n5').changeTopology(request, call.done);
     return call;
@@ -191,7 +191,7 @@ describe('a change that is forced back to `copy` while others are in `switch`', 
 
 describe('a read between two writes of a pipeline', () => {
   it('does not see the second if the epoch changes while its group has no leader', () => {
-    const cluster = new TwoLists(1, options);
+    const cluster = new MovingPartitionCluster(1, options);
     elect(cluster, 'n1', 'key');
     const client = new PumpedClient(cluster, 'n4');
     client.askAndWait('SET key 0');
@@ -211,7 +211,7 @@ describe('a read between two writes of a pipeline', () => {
   });
 
   it('does not fall back to plain quorums, which may have the second', () => {
-    const cluster = new TwoLists(1, { ...options, policy: 'PA/EC' });
+    const cluster = new MovingPartitionCluster(1, { ...options, policy: 'PA/EC' });
     elect(cluster, 'n1', 'key');
     cluster.mustWrite('n4', 'key', '0');
     const ordered = { ...REQUEST_DEFAULTS, order: new ConnectionOrder() };
@@ -233,7 +233,7 @@ describe('a read between two writes of a pipeline', () => {
 
 describe('requests that wait for those of an earlier epoch', () => {
   it('are not overtaken by one that the failure of the first sets off', () => {
-    const cluster = new TwoLists(1, options);
+    const cluster = new MovingPartitionCluster(1, options);
     elect(cluster, 'n1', 'key');
     cluster.mustWrite('n4', 'key', '0');
     const ordered = { ...REQUEST_DEFAULTS, order: new ConnectionOrder() };

@@ -7,7 +7,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import type { TopologyRequest } from '../../../src/node/api/api.ts';
 import { slotOf } from '../../../src/ring/slots.ts';
-import { nodesWith } from '../../support/bug-in-nodes.ts';
+import { nodesWithMutant } from '../../support/mutant-nodes.ts';
 import { PumpedCluster, type PumpedOptions, textOf } from '../../support/pumped-cluster.ts';
 
 const sloppy: PumpedOptions = {
@@ -30,7 +30,7 @@ function settle(cluster: PumpedCluster): void {
   for (let passed = 0, calm = 0; calm < 5; passed += 100) {
     assert.ok(passed < 40_000, 'the change comes to an end');
     cluster.advance(100);
-    const nodes = [...cluster.seats.values()].filter(({ running }) => running).map(({ node }) => node);
+    const nodes = [...cluster.machines.values()].filter(({ running }) => running).map(({ node }) => node);
     const epoch = Math.max(...nodes.map(({ topology }) => topology.epoch));
     const members = nodes.filter((node) => node.topology.has(node.id));
     const isOver = members.every(({ topology }) => topology.epoch === epoch && topology.phase === 'steady');
@@ -129,7 +129,7 @@ describe('rows kept for a member', () => {
   });
 
   test('are lost by nodes that drop them, and that is seen', async () => {
-    const { cluster, owner, at } = onlyHinted(await nodesWith('hint-of-gone-dropped'));
+    const { cluster, owner, at } = onlyHinted(await nodesWithMutant('hint-not-forwarded'));
     ask(cluster, at, { kind: 'force', gone: [owner] });
     cluster.remove(owner);
     settle(cluster);

@@ -19,12 +19,12 @@ function rowAt(time: number): Uint8Array {
 
 /** What n1 answers to a HINT that n2 seems to have sent: `stored`, a code, or `reset`. */
 function answerTo(cluster: PumpedCluster, write: (writer: ByteWriter) => void): string {
-  const seat = cluster.seat('n1');
+  const machine = cluster.machine('n1');
   cluster.hold('n1', 'n2');
-  const resets = seat.resets.length;
-  seat.node.frame('n2', cluster.forge('n2', 'n1', write));
+  const resets = machine.resets.length;
+  machine.node.frame('n2', cluster.forge('n2', 'n1', write));
   for (let i = 0; i < 5; i++) cluster.endIteration('n1');
-  if (seat.resets.length > resets) return 'reset';
+  if (machine.resets.length > resets) return 'reset';
   let answer = 'nothing';
   const handler = new Proxy({} as MessageHandler<undefined>, {
     get: (_target, name) => (_peer: unknown, id: number, code: ErrorCode) => {
@@ -55,7 +55,7 @@ describe('a HINT', () => {
 
   test('is kept if its row is whole, believed and for a member; else it says why not', () => {
     const cluster = new PumpedCluster({ nodes: 5 });
-    const wall = cluster.seat('n1').clock.wallMs;
+    const wall = cluster.machine('n1').clock.wallMs;
     const hint = (target: string, row: Uint8Array) =>
       answerTo(cluster, (writer) => writeHint(writer, 77, target, rowKey, row));
     assert.equal(hint('n3', rowAt(wall)), 'stored');
@@ -71,7 +71,7 @@ describe('a HINT', () => {
 
   test('that makes no sense breaks the pipe', () => {
     const cluster = new PumpedCluster({ nodes: 5 });
-    const row = rowAt(cluster.seat('n1').clock.wallMs);
+    const row = rowAt(cluster.machine('n1').clock.wallMs);
     assert.equal(
       answerTo(cluster, (writer) => writeHint(writer, 77, 'n3', 'no row key', row)),
       'reset',

@@ -17,13 +17,13 @@ import { encodeContext } from '../../../src/rows/causal-context.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { encodeRow, type RowBody } from '../../../src/rows/row.ts';
 import { versionsOfRow } from '../../../src/rows/siblings.ts';
-import { nodesWith } from '../../support/bug-in-nodes.ts';
+import { nodesWithMutant } from '../../support/mutant-nodes.ts';
 import { PumpedCluster, textBody } from '../../support/pumped-cluster.ts';
 import { PumpedClient } from '../../support/pumped-commands.ts';
 import { OPERATIONS } from '../../support/scripts.ts';
 
 /** What a client of a node heard. */
-function hearer(cluster: PumpedCluster, id: string): string[] {
+function subscriber(cluster: PumpedCluster, id: string): string[] {
   const heard: string[] = [];
   const take = ({ channel, payload }: Message): void => void heard.push(`${channel} ${byteString(payload)}`);
   cluster.node(id).pubsub.subscribe(TOPIC_PATTERN, ['__key*'], { take }, () => {});
@@ -41,7 +41,7 @@ function ask(cluster: PumpedCluster, id: string, classes: string): void {
 }
 
 function put(cluster: PumpedCluster, id: string, key: string, livesMs: number): void {
-  const body: RowBody = { ...textBody('x'), expireAt: cluster.seat(id).clock.wallMs + livesMs };
+  const body: RowBody = { ...textBody('x'), expireAt: cluster.machine(id).clock.wallMs + livesMs };
   cluster.node(id).write(key, body, {}, (error) => assert.equal(error, undefined));
   cluster.pump();
 }
@@ -72,7 +72,7 @@ describe('events of keys', () => {
   test('are heard once, at any node, of writes at any node, and after these can be read', () => {
     const cluster = new PumpedCluster();
     ask(cluster, 'n3', 'K$g');
-    const heard = ['n1', 'n2', 'n3'].map((id) => hearer(cluster, id));
+    const heard = ['n1', 'n2', 'n3'].map((id) => subscriber(cluster, id));
     for (const id of ['n1', 'n2', 'n3']) put(cluster, id, `\xff{db03}${id}`, 10_000);
     const expected = ['n1', 'n2', 'n3'].flatMap((id) => [
       `__keyspace@3__:${id} set`,
@@ -85,11 +85,11 @@ describe('events of keys', () => {
     cluster.finish();
   });
 
-  for (const bug of [undefined, 'event-of-failure']) {
+  for (const bug of [undefined, 'failed-write-notifies']) {
     test(`of a write that came to nothing are not told${bug === undefined ? '' : ', which a bug shows'}`, async () => {
-      const cluster = new PumpedCluster(await nodesWith(bug));
+      const cluster = new PumpedCluster(await nodesWithMutant(bug));
       ask(cluster, 'n1', 'AK');
-      const heard = hearer(cluster, 'n1');
+      const heard = subscriber(cluster, 'n1');
       cluster.isolate('n1');
       cluster
         .node('n1')
@@ -178,7 +178,7 @@ describe('that a key expired', () => {
     put(cluster, 'n1', 'old', 500);
     cluster.advance(1000, 50);
     ask(cluster, 'n2', 'Ex');
-    const heard = ['n1', 'n2', 'n3'].map((id) => hearer(cluster, id));
+    const heard = ['n1', 'n2', 'n3'].map((id) => subscriber(cluster, id));
     put(cluster, 'n3', 'later', 5000);
     put(cluster, 'n3', 'refreshed', 1000);
     put(cluster, 'n3', 'gone', 1000);
@@ -202,7 +202,7 @@ describe('that a key expired', () => {
       ask(cluster, id, 'Ex');
       put(cluster, id, 'a', 3000);
       put(cluster, id, 'b', 20_000);
-      const heard = hearer(cluster, id);
+      const heard = subscriber(cluster, id);
       cluster.kill(dead);
       cluster.advance(8000, 50);
       assert.deepEqual(heard, [ofA], `${dead} is dead`);
@@ -214,9 +214,9 @@ describe('that a key expired', () => {
   });
 
   test('would be told by each replica, if each took itself for the first', async () => {
-    const cluster = new PumpedCluster(await nodesWith('expiry-told-by-all'));
+    const cluster = new PumpedCluster(await nodesWithMutant('expiry-reported-by-all'));
     ask(cluster, 'n1', 'Ex');
-    const heard = hearer(cluster, 'n1');
+    const heard = subscriber(cluster, 'n1');
     put(cluster, 'n1', 'a', 1000);
     cluster.advance(3000, 50);
     assert.ok(heard.length > 1, `${heard.length}`);
@@ -230,7 +230,7 @@ describe('that a key expired', () => {
     for (const id of ['n1', 'n2', 'n3']) cluster.kill(id);
     for (const id of ['n1', 'n2', 'n3']) cluster.restart(id);
     cluster.advance(100, 50);
-    const heard = hearer(cluster, 'n2');
+    const heard = subscriber(cluster, 'n2');
     cluster.advance(8000, 50);
     assert.deepEqual(expired(heard), [ofA]);
     cluster.finish();
@@ -247,7 +247,7 @@ describe('an expiry notification', () => {
 
   /** The key after a renewal that its first replica missed. With six nodes, that replica has fallback nodes for a quorum. */
   async function afterRenewal(policy: Policy, bug?: string): Promise<string | undefined> {
-    const cluster = new PumpedCluster({ nodes: 6, policy, ...(await nodesWith(bug)) });
+    const cluster = new PumpedCluster({ nodes: 6, policy, ...(await nodesWithMutant(bug)) });
     const key = cluster.keyOf('n1');
     const others = cluster.table.preferenceList(slotOf(key)).slice(1);
     ask(cluster, 'n1', 'Ex');
@@ -283,12 +283,12 @@ describe('an expiry notification', () => {
       const cluster = new PumpedCluster({ policy });
       const key = cluster.keyOf('n1');
       ask(cluster, 'n1', 'Ex');
-      const heard = hearer(cluster, 'n2');
+      const heard = subscriber(cluster, 'n2');
       put(cluster, 'n2', key, 15_000);
       cluster.advance(1000, 50);
-      cluster.seat('n1').clock.wallMs += 86_400_000;
+      cluster.machine('n1').clock.wallMs += 86_400_000;
       cluster.advance(4000, 50);
-      cluster.seat('n1').clock.wallMs -= 86_400_000;
+      cluster.machine('n1').clock.wallMs -= 86_400_000;
       cluster.advance(4000, 50);
       assert.deepEqual(heard, []);
       for (const id of cluster.ids) assert.equal(cluster.mustRead(id, key), 'x');
@@ -302,11 +302,11 @@ describe('an expiry notification', () => {
     const cluster = new PumpedCluster({ limits: { repairShareMax: 0 } });
     const key = cluster.keyOf('n1');
     ask(cluster, 'n1', 'Ex');
-    const heard = hearer(cluster, 'n1');
+    const heard = subscriber(cluster, 'n1');
     put(cluster, 'n1', key, 2000);
     const old = cluster.stored('n1', key)!;
     put(cluster, 'n2', key, 60_000);
-    cluster.seat('n1').storage.entries.set(rowKeyOf(key), old);
+    cluster.machine('n1').storage.entries.set(rowKeyOf(key), old);
     cluster.advance(5000, 50);
     assert.deepEqual(heard, []);
     cluster.finish();
@@ -316,7 +316,7 @@ describe('an expiry notification', () => {
     const cluster = new PumpedCluster();
     const key = cluster.keyOf('n1');
     ask(cluster, 'n1', 'Ex');
-    const heard = hearer(cluster, 'n2');
+    const heard = subscriber(cluster, 'n2');
     cluster.isolate('n1');
     cluster.advance(2000, 50);
     put(cluster, 'n2', key, 1000);
@@ -337,7 +337,7 @@ for (const create of ['SET a x', 'HSET a field x']) {
     for (const lateMs of [1, 34, 67, 500]) {
       // The expiry falls between two checks of the watcher, so the earliest delete comes before the event.
       client.askAndWait(create, 'PEXPIRE a 320');
-      const heard = hearer(cluster, 'n1');
+      const heard = subscriber(cluster, 'n1');
       cluster.advance(320 + lateMs, 1);
       assert.equal(client.ask('DEL a'), ':0|');
       cluster.advance(4000, 50);

@@ -62,7 +62,7 @@ for (const [name, policy] of Object.entries(policies)) {
     /** Parts with values in them, at each node. */
     const partsOf = (cluster: PumpedCluster, key: string): number[] =>
       ids.map((id) => {
-        const rows = [...cluster.seat(id).storage.entries];
+        const rows = [...cluster.machine(id).storage.entries];
         return rows.filter(([at, row]) => at.startsWith(rowKeyOf(key)) && !isHeadKey(at) && !isTombstone(row))
           .length;
       });
@@ -107,7 +107,7 @@ for (const [name, policy] of Object.entries(policies)) {
 
     it('expires as a whole, also what was added meanwhile under a stamp later than that', () =>
       withKey((cluster, key, change) => {
-        cluster.seat('n2').clock.wallMs += 300;
+        cluster.machine('n2').clock.wallMs += 300;
         change('n1', ...names(20).map((one) => `+${one}`), '!');
         cluster.mustWrite('n2', `{${key}}other`, 'from the future');
         assert.match(change('n1', '+x'), /^21 /);
@@ -117,7 +117,7 @@ for (const [name, policy] of Object.entries(policies)) {
 
     it('expires with all that it held, also where a clock ahead stamped that later than the time of expiry', () =>
       withKey((cluster, _key, change) => {
-        cluster.seat('n2').clock.wallMs += 300;
+        cluster.machine('n2').clock.wallMs += 300;
         cluster.mustWrite('n2', cluster.keyOf('n2'), 'from the future');
         change('n1', ...names(20).map((one) => `+${one}`));
         change('n1', '+x', '!');
@@ -131,7 +131,7 @@ for (const [name, policy] of Object.entries(policies)) {
         const all = names(20);
         change('n1', ...all.map((one) => `+${one}`));
         change('n1', '~brief');
-        const { clock } = cluster.seat('n1');
+        const { clock } = cluster.machine('n1');
         clock.wallMs += 86_400_000;
         cluster.update('n1', key, 'edit', [key]);
         cluster.pump();
@@ -147,7 +147,7 @@ for (const [name, policy] of Object.entries(policies)) {
         cluster.kill('n1');
         cluster.restart('n1');
         cluster.advance(500);
-        const { storage } = cluster.seat('n1');
+        const { storage } = cluster.machine('n1');
         const failing: typeof storage.range = (_, done) =>
           done(new CodedError('corrupt', 'fail', 'damaged'), []);
         const range = t.mock.method(storage, 'range', failing);
@@ -164,7 +164,7 @@ for (const [name, policy] of Object.entries(policies)) {
         const all = names(20);
         change('n1', ...all.map((one) => `+${one}`));
         cluster.advance(500);
-        const { entries } = cluster.seat('n1').storage;
+        const { entries } = cluster.machine('n1').storage;
         let damaged = 0;
         for (const [at, row] of entries) {
           if (!at.startsWith(rowKeyOf(key)) || isHeadKey(at)) continue;
@@ -210,7 +210,7 @@ for (const [name, policy] of Object.entries(policies)) {
         };
         const ask = (...steps: string[]): string | undefined => {
           const at = ids[random.below(3)]!;
-          if (!cluster.seat(at).running) return undefined;
+          if (!cluster.machine(at).running) return undefined;
           const call = cluster.update(at, key, 'edit', [key, ...steps], { timeoutMs: 1000 });
           cluster.pump();
           for (let i = 0; i < 30 && !call.isDone; i++) cluster.advance(50);
@@ -243,12 +243,12 @@ for (const [name, policy] of Object.entries(policies)) {
           else if (what < 94) cluster.healAll();
           else if (what < 97) {
             const id = ids[random.below(3)]!;
-            if (cluster.seat(id).running) cluster.kill(id);
-          } else for (const id of ids) if (!cluster.seat(id).running) cluster.restart(id);
+            if (cluster.machine(id).running) cluster.kill(id);
+          } else for (const id of ids) if (!cluster.machine(id).running) cluster.restart(id);
           cluster.advance(random.below(10) === 0 ? 3000 : 20);
         }
         cluster.healAll();
-        for (const id of ids) if (!cluster.seat(id).running) cluster.restart(id);
+        for (const id of ids) if (!cluster.machine(id).running) cluster.restart(id);
         cluster.advance(60_000, 50);
         const replies = ids.map((id) => {
           const call = cluster.update(id, key, 'edit', [key]);
@@ -281,7 +281,7 @@ it('a linearizable collection that is damaged at two of three is mended, though 
   change('+a');
   cluster.advance(500, 50);
   for (const id of ['n2', 'n3']) {
-    const { entries } = cluster.seat(id).storage;
+    const { entries } = cluster.machine(id).storage;
     const row = entries.get(rowKeyOf(key))!;
     entries.set(rowKeyOf(key), row.with(row.length - 1, row.at(-1)! ^ 1));
   }

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { before, it } from 'node:test';
 import { SortedList } from '../../../src/base/sorted-list.ts';
 import { Collection } from '../../../src/rows/collection.ts';
-import { type FakeClient, type FakeFacts, fakeServer, showReply } from '../../support/fake-facts.ts';
+import { type FakeClient, type FakeServerContext, fakeServer, showReply } from '../../support/fake-server.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
 import { OPERATIONS } from '../../support/scripts.ts';
 
@@ -13,21 +13,21 @@ const numbers = Array.from({ length: size }, (_, at) => at + 1);
 
 let cluster: PumpedCluster;
 let client: FakeClient;
-let facts: FakeFacts;
+let serverContext: FakeServerContext;
 
 function ask(words: readonly string[]): string {
   const answer = client.send(words);
   client.session.inputEnded();
   for (let left = 100; left > 0 && answer.pending; left--) {
     cluster.advance(5);
-    facts.tick();
+    serverContext.tick();
   }
   return answer.pending ? 'pending' : showReply(answer.reply, client.session.protocol);
 }
 
 before(() => {
   cluster = new PumpedCluster({ updates: OPERATIONS });
-  ({ client, facts } = fakeServer(cluster.node('n2')));
+  ({ client, serverContext } = fakeServer(cluster.node('n2')));
   ask(['RPUSH', 'list', ...numbers.map(String)]);
   ask(['GEOADD', 'places', ...numbers.flatMap((at) => [`${(at % 100) / 10}`, `${at / 1000}`, `p${at}`])]);
   for (const key of ['a', 'b']) {
@@ -90,7 +90,7 @@ it('a consumer that waits for entries does not wake itself', () => {
   const stored: Set<string> = new Set();
   for (let ms = 0; ms < 500; ms++) {
     // Time passes between any two steps.
-    for (const id of cluster.ids) cluster.seat(id).clock.wallMs++;
+    for (const id of cluster.ids) cluster.machine(id).clock.wallMs++;
     for (const id of cluster.ids) cluster.endIteration(id);
     for (const from of cluster.ids)
       for (const to of cluster.ids)

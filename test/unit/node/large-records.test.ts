@@ -34,7 +34,7 @@ function begin(recordPieceBytes: number) {
 }
 
 function storedUnder(cluster: PumpedCluster, id: string, prefix: string) {
-  return new Map([...cluster.seat(id).storage.entries].filter(([key]) => key.startsWith(prefix)));
+  return new Map([...cluster.machine(id).storage.entries].filter(([key]) => key.startsWith(prefix)));
 }
 
 /** Returns true if a node's log has a piece that is not applied everywhere. */
@@ -64,7 +64,7 @@ function largestOf(recordPieceBytes: number, options: PumpedOptions) {
   cluster.advance(1000, 50);
   const largest = { frame: 0, batch: 0 };
   for (const id of cluster.ids) {
-    const { storage } = cluster.seat(id);
+    const { storage } = cluster.machine(id);
     const write = storage.write.bind(storage);
     storage.write = (batch, ...rest) => {
       largest.batch = Math.max(

@@ -6,7 +6,7 @@ import { ConnectionOrder } from '../../../src/node/api/connection-order.ts';
 import { LARGE_BYTES } from '../../../src/node/api/large-values.ts';
 import { policyFor } from '../../../src/policy/policy.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
-import { fakeServer, showReply } from '../../support/fake-facts.ts';
+import { fakeServer, showReply } from '../../support/fake-server.ts';
 import { SLOPPY_QUORUMS } from '../../support/leaderless-policies.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
 import { OPERATIONS } from '../../support/scripts.ts';
@@ -55,7 +55,7 @@ describe('large requests', () => {
     cluster.write('n1', 'a', large);
     const timed = cluster.write('n1', 'b', large, { timeoutMs: 5 });
     const stopped = cluster.write('n1', 'c', large);
-    const { clock, node } = cluster.seat('n1');
+    const { clock, node } = cluster.machine('n1');
     clock.monotonicMs += 5;
     node.tick();
     assert.deepEqual(

@@ -3,10 +3,10 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { Policy } from '../../../src/policy/policy.ts';
+import { MovingPartitionCluster } from '../../support/moving-partition.ts';
 import { PumpedCluster, textOf } from '../../support/pumped-cluster.ts';
 import { advanceUntil, cutBetween, outcomeOf } from '../../support/pumped-faults.ts';
 import { elect } from '../../support/pumped-logs.ts';
-import { TwoLists } from '../../support/two-lists.ts';
 
 const strict: Policy = { r: 2, w: 2, strict: true };
 
@@ -80,7 +80,7 @@ describe('a strict write', () => {
   });
 
   it('reaches a new replica that learns of its epoch late', () => {
-    const cluster = new TwoLists(1, { policy: { r: 1, w: 3, strict: true } });
+    const cluster = new MovingPartitionCluster(1, { policy: { r: 1, w: 3, strict: true } });
     cluster.mustWrite('n1', 'key', 'old');
     cluster.learn(2, 'n1', 'n2', 'n3');
     const write = cluster.write('n1', 'key', 'new');

@@ -83,7 +83,7 @@ describe('a change that its leader lacks outlives the next one', () => {
     const begun = begin();
     const { cluster, send, change } = begun;
     change();
-    cluster.seat('n1').storage.automatic = false;
+    cluster.machine('n1').storage.automatic = false;
     assert.equal(change('+a'), '1 a');
     cluster.kill('n1');
     cluster.restart('n1');
@@ -94,7 +94,7 @@ describe('a change that its leader lacks outlives the next one', () => {
   it("if the leader's disk was full", () => {
     const begun = begin();
     const { cluster, change, fieldsAt } = begun;
-    const { storage } = cluster.seat('n1');
+    const { storage } = cluster.machine('n1');
     change();
     storage.writeError = new CodedError('storage-full', 'fail', 'the disk is full');
     assert.equal(change('+a'), '1 a');
@@ -160,7 +160,7 @@ describe("a large collection that is loaded while the leader's disk is behind it
         // The next field reuses the first part, which is loaded first.
         change(...fields.slice(0, 20).map((field) => `-${field}`));
         replyOf(cluster, cluster.update('n1', other, 'edit', [other, ...adds]));
-        const { storage } = cluster.seat('n1');
+        const { storage } = cluster.machine('n1');
         storage.automatic = false;
         change('+added');
         // The cache holds one collection, so this evicts the first.
@@ -184,7 +184,7 @@ describe('a part that is corrupt on the leader', () => {
       const { cluster, key, send, change } = begin({ policy, limits });
       change('+a', '+b', '+c');
       cluster.advance(100);
-      const { entries } = cluster.seat('n1').storage;
+      const { entries } = cluster.machine('n1').storage;
       // With a wrong but recent timestamp, neither a write nor a repair replaces the row at once.
       for (const [rowKey, row] of entries) {
         if (rowKey.startsWith(rowKeyOf(key)) && !isHeadKey(rowKey))

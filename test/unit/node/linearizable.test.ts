@@ -25,7 +25,7 @@ function onlyAtFirst(cluster: PumpedCluster, key: string, text: string | undefin
 function damage(cluster: PumpedCluster, id: string, key: string): void {
   const bytes = new Uint8Array(cluster.stored(id, key)!);
   bytes[bytes.length - 1]! ^= 4;
-  cluster.seat(id).storage.entries.set(rowKeyOf(key), bytes);
+  cluster.machine(id).storage.entries.set(rowKeyOf(key), bytes);
 }
 
 describe('repair', () => {
@@ -34,11 +34,11 @@ describe('repair', () => {
     const key = cluster.keyOf('n1', 'n2', 'n3');
     cluster.mustWrite('n1', key, 'old');
     onlyAtFirst(cluster, key, 'new');
-    for (const id of ['n2', 'n3']) cluster.seat(id).storage.automatic = false;
+    for (const id of ['n2', 'n3']) cluster.machine(id).storage.automatic = false;
     const read = cluster.read('n1', key);
     cluster.pump();
     assert.equal(read.isDone, false, 'n2 and n3 were handed the row and it is not durable');
-    cluster.seat('n2').storage.complete();
+    cluster.machine('n2').storage.complete();
     assert.equal(read.isDone, false);
     cluster.trace = [];
     cluster.pump();
@@ -57,7 +57,7 @@ describe('repair', () => {
     cluster.trace = [];
     const read = cluster.read('n1', key);
     cluster.hold('n1', 'n2');
-    cluster.endTurns();
+    cluster.endIterations();
     cluster.deliver('n1', 'n2');
     cluster.pump();
     assert.equal(textOf(read.value), 'new');
@@ -98,7 +98,7 @@ describe('repair', () => {
     const key = cluster.keyOf('n1', 'n2', 'n3');
     cluster.mustWrite('n1', key, 'old');
     onlyAtFirst(cluster, key, 'new');
-    cluster.seat('n2').storage.writeError = new CodedError('storage-full', 'fail', 'full');
+    cluster.machine('n2').storage.writeError = new CodedError('storage-full', 'fail', 'full');
     cluster.hold('n1', 'n3');
     const read = cluster.read('n1', key);
     cluster.pump();
@@ -116,7 +116,7 @@ describe('repair', () => {
     cluster.mustWrite('n1', key, 'old');
     onlyAtFirst(cluster, key, 'new');
     for (const id of ['n2', 'n3']) {
-      cluster.seat(id).storage.writeError = new CodedError('storage-full', 'fail', 'full');
+      cluster.machine(id).storage.writeError = new CodedError('storage-full', 'fail', 'full');
     }
     const read = cluster.read('n1', key);
     advanceUntil(cluster, () => read.isDone);
@@ -161,7 +161,7 @@ describe('repair', () => {
     cluster.releaseAll();
     // n1 has `new` under way to its disk; its messages to the others are lost.
     cluster.advance(5);
-    cluster.seat('n1').storage.automatic = false;
+    cluster.machine('n1').storage.automatic = false;
     const write = cluster.write('n1', key, 'new', {
       policy: { r: 1, w: 3, strict: false, leaderless: true },
     });
@@ -178,7 +178,7 @@ describe('repair', () => {
     cluster.pump();
     assert.equal(read.isDone, false, 'the older winner is being written back to n3');
     cluster.hold('n1', 'n2');
-    cluster.seat('n1').storage.complete();
+    cluster.machine('n1').storage.complete();
     cluster.pump();
     cluster.deliver('n1', 'n3');
     cluster.pump();
@@ -186,7 +186,7 @@ describe('repair', () => {
     const holders = cluster.ids.filter((id) => textOf(cluster.stored(id, key)) === 'new');
     assert.deepEqual(holders, ['n1'], 'one replica alone holds the newer row');
     assert.equal(textOf(read.value), 'old', 'so it must not be shown');
-    cluster.seat('n1').storage.automatic = true;
+    cluster.machine('n1').storage.automatic = true;
     advanceUntil(cluster, () => write.isDone);
     cluster.finish();
   });
@@ -215,7 +215,7 @@ describe('flush', () => {
 
   test('a flush from a slow clock is above what any node acknowledged before', () => {
     const cluster = new PumpedCluster({ policy: 'PA/EC' });
-    cluster.seat('n3').clock.wallMs -= 400;
+    cluster.machine('n3').clock.wallMs -= 400;
     cluster.hold('n1', 'n3');
     const key = cluster.keyOf('n1', 'n2');
     cluster.mustWrite('n1', key, 'v');
@@ -286,11 +286,11 @@ describe('flush', () => {
         const cluster = new PumpedCluster({ policy });
         cluster.mustWrite('n1', 'plum', 'v');
         cluster.advance(100);
-        for (const { storage } of cluster.seats.values()) storage.automatic = false;
+        for (const { storage } of cluster.machines.values()) storage.automatic = false;
         cluster.flush('n1');
         cluster.pump();
         for (let at = 0; at < writes; at++) {
-          const { storage } = cluster.seat(cluster.ids[at % 3]!);
+          const { storage } = cluster.machine(cluster.ids[at % 3]!);
           if (storage.pending.length > 0) storage.complete();
           cluster.pump();
         }
@@ -317,8 +317,8 @@ describe('damage', () => {
     cluster.mustWrite('n1', 'plum', 'blue');
     const damaged = new Uint8Array(cluster.stored('n1', 'plum')!);
     damaged[34]! ^= 4;
-    for (const [key, value] of cluster.seat('n1').storage.entries) {
-      if (value.length === damaged.length) cluster.seat('n1').storage.entries.set(key, damaged);
+    for (const [key, value] of cluster.machine('n1').storage.entries) {
+      if (value.length === damaged.length) cluster.machine('n1').storage.entries.set(key, damaged);
     }
     assert.equal(cluster.mustRead('n1', 'plum'), 'blue');
     assert.equal(cluster.mustRead('n2', 'plum'), 'blue');
@@ -377,7 +377,7 @@ describe('damage', () => {
     cluster.drop('n1', 'n3');
     cluster.releaseAll();
     cluster.kill('n2');
-    for (const { clock } of cluster.seats.values()) clock.wallMs += 100_000;
+    for (const { clock } of cluster.machines.values()) clock.wallMs += 100_000;
     damage(cluster, 'n1', key);
     assert.equal(cluster.mustRead('n1', key), undefined, 'a sloppy read promises no more');
     cluster.pump();

@@ -4,8 +4,8 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Loading } from '../../../src/node/status/loading.ts';
 import { policyFromText } from '../../../src/policy/policy-text.ts';
-import { fakeServer } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
+import { fakeServer } from '../../support/fake-server.ts';
 import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
 
 /** All nodes were killed, and n1 has started again. `loadsWithin` returns true as soon as it has loaded. */
@@ -52,15 +52,15 @@ test('it loads for only ten seconds if a policy needs no other node', () => {
 
 test('a loading node rejects PING and data commands, unless they have a policy of their own', () => {
   const node = new FakeNode(3);
-  const { client, facts } = fakeServer(node);
-  facts.isLoading = true;
+  const { client, serverContext } = fakeServer(node);
+  serverContext.isLoading = true;
   assert.match(client.ask('info persistence'), /\|loading:1\|/);
   for (const line of ['ping', 'get k', 'set k v', 'incr k', 'dbsize', 'eval return(1) 1 k'])
     assert.match(client.ask(line), /^-LOADING .*nothing was done/, line);
   assert.deepEqual(node.log, []);
   assert.equal(client.ask('select 0'), '+OK|');
   assert.equal(client.ask('dure.with R=1 W=1 do set k v'), '+OK|');
-  facts.isLoading = false;
+  serverContext.isLoading = false;
   assert.match(client.ask('info persistence'), /\|loading:0\|/);
   assert.equal(client.ask('get k'), '$1|v|');
 });

@@ -202,7 +202,7 @@ describe('transactions that pause briefly', () => {
         const next = Number(byteString(view.get(key)?.value ?? bytesOf('0'))) + 1;
         view.put(key, textBody(String(next)), false);
         for (let left = Number(byteString(args[0]!)); left > 0; left--) {
-          cluster.seat('n1').clock.monotonicMs++;
+          cluster.machine('n1').clock.monotonicMs++;
           yield;
         }
         return next;
@@ -215,7 +215,7 @@ describe('transactions that pause briefly', () => {
     const start = (count: number) => cluster.update('n1', key, 'steps', [String(count)]);
     const repliesAtFirstCommit = (calls: ReturnType<typeof start>[]) => {
       for (let round = 0; round < 1000 && !calls[0]!.isDone; round++)
-        cluster.endTurns() || deliverOne(cluster);
+        cluster.endIterations() || deliverOne(cluster);
       return calls.map(({ isDone, reply }) => (isDone ? reply : 'waits'));
     };
     return { cluster, key, start, repliesAtFirstCommit };
@@ -294,7 +294,7 @@ describe('the parts of a new large collection', () => {
   };
   const fields = Array.from({ length: 400 }, (_, at) => `+field-${at}`);
   const partsAt = (cluster: PumpedCluster, id: string, key: string): number =>
-    [...cluster.seat(id).storage.entries].filter(
+    [...cluster.machine(id).storage.entries].filter(
       ([at, row]) => at.startsWith(rowKeyOf(key)) && !isHeadKey(at) && !isTombstone(row),
     ).length;
   const sizeOf = (cluster: PumpedCluster, key: string): number =>

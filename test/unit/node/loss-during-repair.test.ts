@@ -21,7 +21,7 @@ function settled(): PumpedCluster {
 }
 
 function lose(cluster: PumpedCluster, id: string, key: string): void {
-  const { storage } = cluster.seat(id);
+  const { storage } = cluster.machine(id);
   storage.entries.delete(rowKeyOf(key));
   storage.loss = `${key} is damaged`;
   (storage as Storage).onReopened!();

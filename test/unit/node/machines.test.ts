@@ -38,9 +38,9 @@ describe('a cluster with several processes on a machine', () => {
 
   it('counts the clock of a machine once', () => {
     const { cluster, membersOf } = begin();
-    for (const id of membersOf('a')) cluster.seat(id).clock.wallMs += 60_000;
+    for (const id of membersOf('a')) cluster.machine(id).clock.wallMs += 60_000;
     cluster.advance(5000, 50);
-    const doubted = cluster.ids.filter((id) => cluster.seat(id).events.includes('clock-skew-detected'));
+    const doubted = cluster.ids.filter((id) => cluster.machine(id).events.includes('clock-skew-detected'));
     assert.deepEqual(doubted, membersOf('a'));
   });
 });

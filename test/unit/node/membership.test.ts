@@ -32,7 +32,7 @@ describe('incarnations', () => {
   test('each start is a new one, stored before it is spoken of; the others follow', () => {
     const cluster = new PumpedCluster({ policy: 'PA/EC' });
     cluster.advance(1000);
-    const stored = (): number => readU48(cluster.seat('n1').storage.entries.get(bootNumberKey)!, 0);
+    const stored = (): number => readU48(cluster.machine('n1').storage.entries.get(bootNumberKey)!, 0);
     const first = view(cluster, 'n1', 'n1').incarnation;
     assert.equal(stored(), first);
     assert.equal(view(cluster, 'n2', 'n1').incarnation, first);
@@ -70,12 +70,12 @@ describe('incarnations', () => {
     }
     const before = view(cluster, 'n2', 'n1').incarnation;
     cluster.kill('n1');
-    cluster.seat('n1').storage.entries.delete(bootNumberKey);
+    cluster.machine('n1').storage.entries.delete(bootNumberKey);
     cluster.restart('n1');
     cluster.advance(1500);
     const after = view(cluster, 'n1', 'n1').incarnation;
     assert.ok(after > before, `${after} after ${before}`);
-    assert.ok(cluster.seat('n1').events.includes('gossip-refuted'));
+    assert.ok(cluster.machine('n1').events.includes('gossip-refuted'));
     for (const peer of ['n2', 'n3']) {
       assert.equal(view(cluster, peer, 'n1').incarnation, after);
       assert.equal(view(cluster, peer, 'n1').status, 'alive');
@@ -115,7 +115,7 @@ describe('views', () => {
       assert.deepEqual({ status, live, seenThrough }, { status: 'alive', live: false, seenThrough: 'n3' });
       assert.ok(view(cluster, 'n3', one).live);
     }
-    assert.ok(!cluster.seat('n1').events.includes('member-suspect'));
+    assert.ok(!cluster.machine('n1').events.includes('member-suspect'));
     cluster.healAll();
     cluster.advance(1000);
     assert.ok(view(cluster, 'n1', 'n2').live && view(cluster, 'n2', 'n1').live);
@@ -185,13 +185,13 @@ describe('messages of gossip', () => {
       writeGossipProbe(writer, 'nobody of this name');
       writeGossipHeard(writer, 'n1');
     });
-    assert.deepEqual(cluster.seat('n1').resets, []);
+    assert.deepEqual(cluster.machine('n1').resets, []);
     lie((writer) => {
       writer.u8(29);
       writer.u32(0);
       writer.text('n3');
     });
-    assert.equal(cluster.seat('n1').resets.length, 1);
+    assert.equal(cluster.machine('n1').resets.length, 1);
     cluster.advance(500);
     assert.equal(view(cluster, 'n1', 'n3').incarnation, before.incarnation);
     assert.ok(view(cluster, 'n1', 'n2').live);

@@ -9,7 +9,7 @@ import { describe, it } from 'node:test';
 import type { PolicyPreset } from '../../../src/policy/policy.ts';
 import { isHeadKey, rowKeyOf } from '../../../src/rows/key.ts';
 import { PART_LIMITS } from '../../../src/rows/parts.ts';
-import { fakeServer, showReply } from '../../support/fake-facts.ts';
+import { fakeServer, showReply } from '../../support/fake-server.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
 import { OPERATIONS } from '../../support/scripts.ts';
 
@@ -419,7 +419,9 @@ function play(rule: Rule, size: Size, policy: PolicyPreset, isOneLater: boolean)
     }
   };
   const hasParts = (id: string): boolean =>
-    [...cluster.seat(id).storage.entries.keys()].some((at) => at.startsWith(rowKeyOf(key)) && !isHeadKey(at));
+    [...cluster.machine(id).storage.entries.keys()].some(
+      (at) => at.startsWith(rowKeyOf(key)) && !isHeadKey(at),
+    );
 
   for (const command of rule.given) write('n1', command);
   if (rule.given.length > 0) assert.equal(hasParts('n2'), size.partsBefore, 'it lies in parts');
@@ -443,7 +445,7 @@ function play(rule: Rule, size: Size, policy: PolicyPreset, isOneLater: boolean)
   check((isOneLater ? rule.readsIfOneIsLater : undefined) ?? rule.reads);
   for (const id of cluster.ids) {
     const isCounted = cluster.node(id).figures().typeConflicts > 0;
-    const alarms = cluster.seat(id).events.filter((event) => event === 'type-conflict');
+    const alarms = cluster.machine(id).events.filter((event) => event === 'type-conflict');
     assert.equal(alarms.length, isCounted ? 1 : 0, `${where}: alarms of ${id}`);
   }
   const isAlarm = cluster.ids.some((id) => cluster.node(id).figures().typeConflicts > 0);

@@ -30,7 +30,7 @@ function withoutPartsAtN2() {
 }
 
 function deleteParts(cluster: PumpedCluster, id: string, key: string): void {
-  const { entries } = cluster.seat(id).storage;
+  const { entries } = cluster.machine(id).storage;
   for (const at of [...entries.keys()])
     if (at.startsWith(rowKeyOf(key)) && !isHeadKey(at)) entries.delete(at);
 }

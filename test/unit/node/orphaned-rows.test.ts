@@ -417,7 +417,7 @@ describe('rows of others', () => {
     const owner = cluster.table.preferenceList(slotOf(key))[0]!;
     // The look after the start is over.
     cluster.advance(3000, 20);
-    const { storage } = cluster.seat('n1');
+    const { storage } = cluster.machine('n1');
     storage.entries.set(rowKeyOf(key), cluster.stored(owner, key)!);
     cluster.advance(3000, 20);
     assert.notEqual(cluster.stored('n1', key), undefined, 'nothing else finds it');

@@ -6,8 +6,8 @@ import { byteString } from '../../../src/base/bytes.ts';
 import type { TransactionFunction } from '../../../src/node/api/api.ts';
 import { isHeadKey, rowKeyOf } from '../../../src/rows/key.ts';
 import { isTombstone } from '../../../src/rows/row.ts';
-import { nodesWith } from '../../support/bug-in-nodes.ts';
 import { updatesWithEdit } from '../../support/edit-hash.ts';
+import { nodesWithMutant } from '../../support/mutant-nodes.ts';
 import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
 
 const fieldCount = 40;
@@ -67,18 +67,18 @@ class Hash {
 
   /** Parts with values, over all replicas. */
   get partsLeft(): number {
-    const rows = [...this.cluster.seats.values()].flatMap(({ storage }) => [...storage.entries]);
+    const rows = [...this.cluster.machines.values()].flatMap(({ storage }) => [...storage.entries]);
     return rows.filter(
       ([at, row]) => at.startsWith(rowKeyOf(this.key)) && !isHeadKey(at) && !isTombstone(row),
     ).length;
   }
 
   dropHeadAt(id: string): void {
-    this.cluster.seat(id).storage.entries.delete(rowKeyOf(this.key));
+    this.cluster.machine(id).storage.entries.delete(rowKeyOf(this.key));
   }
 
   letElevenMinutesPass(): void {
-    for (const { clock } of this.cluster.seats.values()) clock.wallMs += 660_000;
+    for (const { clock } of this.cluster.machines.values()) clock.wallMs += 660_000;
   }
 }
 
@@ -88,7 +88,7 @@ for (const bug of [undefined, 'parts-cleaned-by-timer']) {
       assert.equal(size === fieldCount, bug === undefined, `${size} fields`);
 
     it('whose parts reached a replica without their head', async () => {
-      const hash = new Hash(await nodesWith(bug));
+      const hash = new Hash(await nodesWithMutant(bug));
       hash.cluster.isolate('n1');
       hash.dropHeadAt('n1');
       hash.letElevenMinutesPass();
@@ -97,7 +97,7 @@ for (const bug of [undefined, 'parts-cleaned-by-timer']) {
     });
 
     it('whose expiry was extended across a network partition', async () => {
-      const hash = new Hash(await nodesWith(bug));
+      const hash = new Hash(await nodesWithMutant(bug));
       hash.run('expire', '60000');
       hash.cluster.isolate('n1');
       hash.cluster.advance(2000, 100);
@@ -114,9 +114,9 @@ describe('the part cleaner', () => {
     const hash = new Hash({ limits: quickHorizons });
     hash.run('expire', '3600000');
     hash.cluster.advance(15_000, 100);
-    hash.cluster.seat('n1').clock.wallMs += 86_400_000;
+    hash.cluster.machine('n1').clock.wallMs += 86_400_000;
     hash.cluster.advance(35_000, 100);
-    hash.cluster.seat('n1').clock.wallMs -= 86_400_000;
+    hash.cluster.machine('n1').clock.wallMs -= 86_400_000;
     assert.equal(hash.sizeAfterHealing(), fieldCount);
   });
 
@@ -153,7 +153,7 @@ it('the part cleaner leaves room for clients while the disk is slow', () => {
   const hash = new Hash({ limits: { requestsMax: 4 } });
   const { cluster } = hash;
   cluster.advance(1000, 50);
-  const { storage } = cluster.seat('n1');
+  const { storage } = cluster.machine('n1');
   hash.run('clear');
   storage.automatic = false;
   cluster.advance(200, 10);

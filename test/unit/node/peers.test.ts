@@ -63,7 +63,7 @@ describe('a peer that lies', () => {
     const cluster = new PumpedCluster({ policy: STRICT_QUORUMS });
     const key = cluster.keyOf('n1', 'n2', 'n3');
     cluster.mustWrite('n1', key, 'v');
-    const { wallMs } = cluster.seat('n1').clock;
+    const { wallMs } = cluster.machine('n1').clock;
     const made = encodeTimestamp({ time: wallMs + 100, logical: 0, actor: 0x8000_0000_0009, counter: 9 });
     const read = cluster.read('n1', key);
     cluster.endIteration('n1');
@@ -74,7 +74,7 @@ describe('a peer that lies', () => {
     }
     cluster.pump();
     assert.equal(read.isDone, true);
-    assert.ok(cluster.seat('n1').resets.length > 0, 'the pipe starts over');
+    assert.ok(cluster.machine('n1').resets.length > 0, 'the pipe starts over');
     cluster.advance(3000, 100);
     for (const each of cluster.ids) assert.equal(cluster.mustRead(each, key), 'v');
     cluster.finish();
@@ -86,7 +86,7 @@ describe('a peer that lies', () => {
     cluster.mustWrite('n1', key, 'v');
     cluster.mustWrite('n1', 'another key', 'w');
     const stamp = encodeTimestamp({
-      time: cluster.seat('n1').clock.wallMs + 100,
+      time: cluster.machine('n1').clock.wallMs + 100,
       logical: 0,
       actor: 9,
       counter: 9,
@@ -171,16 +171,16 @@ describe('liveness', () => {
   test('a silent peer is not asked, and its pipe is made anew; when heard it is live again', () => {
     const cluster = new PumpedCluster({ policy: 'PA/EC' });
     cluster.hold('n2', 'n1');
-    const seat = cluster.seat('n1');
-    const live = (): boolean => seat.node.members()[1]!.live;
+    const machine = cluster.machine('n1');
+    const live = (): boolean => machine.node.members()[1]!.live;
     cluster.advance(990);
     assert.equal(live(), true);
     for (let i = 0; i < 20; i++) {
-      seat.clock.monotonicMs += 5;
-      seat.node.tick();
+      machine.clock.monotonicMs += 5;
+      machine.node.tick();
     }
-    assert.ok(seat.events.includes('peer-lost'));
-    assert.deepEqual(seat.resets, ['silent']);
+    assert.ok(machine.events.includes('peer-lost'));
+    assert.deepEqual(machine.resets, ['silent']);
     cluster.pump();
     cluster.release('n2', 'n1');
     cluster.pump();
@@ -192,14 +192,14 @@ describe('liveness', () => {
   test('a node that was paused itself does not take everybody for dead', () => {
     const cluster = new PumpedCluster({ policy: 'PC/EC' });
     cluster.advance(50);
-    const seat = cluster.seat('n1');
-    for (const { clock } of cluster.seats.values()) {
+    const machine = cluster.machine('n1');
+    for (const { clock } of cluster.machines.values()) {
       clock.monotonicMs += 5000;
       clock.wallMs += 5000;
     }
-    seat.node.tick();
-    assert.deepEqual(seat.resets, []);
-    assert.ok(seat.node.members().every((member) => member.live));
+    machine.node.tick();
+    assert.deepEqual(machine.resets, []);
+    assert.ok(machine.node.members().every((member) => member.live));
     cluster.mustWrite('n1', 'plum', 'v');
     cluster.finish();
   });
@@ -230,7 +230,7 @@ describe('liveness', () => {
         cluster.cut(from, to);
         cluster.heal(from, to);
       }
-      if (round % 3 === 0) cluster.endTurns();
+      if (round % 3 === 0) cluster.endIterations();
       if (round % 5 === 0) cluster.advance(5);
     }
     cluster.finish();

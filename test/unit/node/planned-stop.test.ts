@@ -41,7 +41,7 @@ describe('a leader that drains', () => {
     cluster.node('n1').drain();
     advanceUntil(cluster, () => groups.leaderships === 0, 100);
     const elections = (): number =>
-      cluster.seat('n1').events.filter((event) => event === 'leader-elected').length;
+      cluster.machine('n1').events.filter((event) => event === 'leader-elected').length;
     const before = elections();
     cluster.advance(6000, 50);
     assert.equal(elections(), before);

@@ -73,7 +73,7 @@ describe('policies set at run time', () => {
     everywhere(cluster, 'lock:a', strict);
     everywhere(cluster, 'lo', fallback);
     for (const id of ids) {
-      assert.ok(cluster.seat(id).storage.entries.has(policiesKey), `durable at ${id}`);
+      assert.ok(cluster.machine(id).storage.entries.has(policiesKey), `durable at ${id}`);
       assert.deepEqual(
         cluster
           .node(id)
@@ -86,7 +86,7 @@ describe('policies set at run time', () => {
         ],
       );
       const { time } = cluster.node(id).policies()[2]!;
-      assert.equal(time, cluster.seat('n2').clock.wallMs);
+      assert.equal(time, cluster.machine('n2').clock.wallMs);
     }
     // Over the configuration, over the default, and back.
     change(cluster, 'n1', 'config:', siblings);
@@ -106,19 +106,19 @@ describe('policies set at run time', () => {
     cluster.pump();
     assert.throws(answer, /answered once/);
     everywhere(cluster, 'a', fallback);
-    cluster.seat('n1').storage.complete();
+    cluster.machine('n1').storage.complete();
     cluster.pump();
     assert.deepEqual(cluster.node('n1').policyOf('a'), strict);
     assert.deepEqual(cluster.node('n2').policyOf('a'), fallback);
-    cluster.seat('n2').storage.complete();
+    cluster.machine('n2').storage.complete();
     cluster.pump();
     assert.deepEqual(cluster.node('n2').policyOf('a'), strict);
     assert.throws(answer, /answered once/, 'n3 is waited for');
-    cluster.seat('n3').storage.complete();
+    cluster.machine('n3').storage.complete();
     cluster.pump();
     assert.deepEqual(answer().change?.acknowledged, [...ids]);
-    for (const id of ids) cluster.seat(id).storage.automatic = true;
-    cluster.seat('n1').storage.writeError = new CodedError(
+    for (const id of ids) cluster.machine(id).storage.automatic = true;
+    cluster.machine('n1').storage.writeError = new CodedError(
       'storage-full',
       'fail',
       'full; nothing was written',
@@ -127,7 +127,7 @@ describe('policies set at run time', () => {
     cluster.pump();
     assert.equal(refused().error?.code, 'storage-full');
     everywhere(cluster, 'b', fallback);
-    cluster.seat('n1').storage.writeError = undefined;
+    cluster.machine('n1').storage.writeError = undefined;
     change(cluster, 'n1', 'c', fast);
     everywhere(cluster, 'b', fallback);
     everywhere(cluster, 'c', fast);
@@ -183,10 +183,10 @@ describe('policies set at run time', () => {
     everywhere(cluster, 'right:a', siblings);
     everywhere(cluster, 'both:a', strict);
     // Who has seen a change is later than it, even with a slower clock.
-    cluster.seat('n3').clock.wallMs -= 400;
+    cluster.machine('n3').clock.wallMs -= 400;
     change(cluster, 'n3', 'both:', fast);
     everywhere(cluster, 'both:a', fast);
-    cluster.seat('n3').clock.wallMs += 400;
+    cluster.machine('n3').clock.wallMs += 400;
     cluster.finish();
   });
 
@@ -196,12 +196,12 @@ describe('policies set at run time', () => {
     change(cluster, 'n1', 'b', fast);
     change(cluster, 'n1', 'b', undefined);
     for (const id of ids) cluster.kill(id);
-    const note = cluster.seat('n2').storage.entries.get(policiesKey)!;
+    const note = cluster.machine('n2').storage.entries.get(policiesKey)!;
     const damaged = note.slice();
     damaged[3]! ^= 1;
-    cluster.seat('n2').storage.entries.set(policiesKey, damaged);
+    cluster.machine('n2').storage.entries.set(policiesKey, damaged);
     cluster.restart('n2');
-    assert.ok(cluster.seat('n2').events.includes('policies-damaged'));
+    assert.ok(cluster.machine('n2').events.includes('policies-damaged'));
     assert.deepEqual(cluster.node('n2').policyOf('a'), fallback);
     cluster.restart('n1');
     cluster.restart('n3');
@@ -209,7 +209,7 @@ describe('policies set at run time', () => {
     cluster.advance(7000, 50);
     everywhere(cluster, 'a', strict);
     everywhere(cluster, 'b', fallback);
-    assert.deepEqual(cluster.seat('n2').storage.entries.get(policiesKey), note, 'the same document again');
+    assert.deepEqual(cluster.machine('n2').storage.entries.get(policiesKey), note, 'the same document again');
     cluster.finish();
   });
 
@@ -233,7 +233,7 @@ describe('policies set at run time', () => {
 
   test('a bound on prefixes, unset ones included, and all of them in force', () => {
     const cluster = new PumpedCluster();
-    const { wallMs } = cluster.seat('n2').clock;
+    const { wallMs } = cluster.machine('n2').clock;
     const rules = Array.from({ length: POLICY_RULES_MAX }, (_, i) => {
       return { prefix: `p${i}:`, policy: strict, time: wallMs, logical: i, node: 'n2' };
     });
@@ -254,7 +254,7 @@ describe('policies set at run time', () => {
     everywhere(cluster, 'p1000:x', fallback);
     everywhere(cluster, 'p', fallback);
     cluster.kill('n2');
-    cluster.seat('n2').storage.entries.delete(policiesKey);
+    cluster.machine('n2').storage.entries.delete(policiesKey);
     cluster.restart('n2');
     cluster.advance(300);
     everywhere(cluster, 'p998:x', strict);
@@ -268,13 +268,13 @@ describe('policies set at run time', () => {
       cluster.trace.every((line) => !line.endsWith(' family')),
       cluster.trace.join('\n'),
     );
-    assert.equal(cluster.seat('n1').storage.entries.has(policiesKey), false);
+    assert.equal(cluster.machine('n1').storage.entries.has(policiesKey), false);
     cluster.finish();
   });
 
   test('a rule from the future is refused: one bad clock must not decide for years', () => {
     const cluster = new PumpedCluster();
-    const { wallMs } = cluster.seat('n1').clock;
+    const { wallMs } = cluster.machine('n1').clock;
     const frame = cluster.forge('n2', 'n1', (writer) =>
       writePolicyChange(writer, 9, {
         prefix: 'a',
@@ -287,7 +287,7 @@ describe('policies set at run time', () => {
     cluster.node('n1').frame('n2', frame);
     cluster.pump();
     everywhere(cluster, 'a', fallback);
-    assert.ok(cluster.seat('n1').events.includes('policy-from-the-future'));
+    assert.ok(cluster.machine('n1').events.includes('policy-from-the-future'));
     cluster.finish();
   });
 
@@ -335,7 +335,7 @@ describe('requests under policies', () => {
   test('a request that was begun goes on by the policy it began with', () => {
     const cluster = new PumpedCluster();
     elect(cluster, 'n2', 'key');
-    cluster.seat('n3').storage.automatic = false;
+    cluster.machine('n3').storage.automatic = false;
     const write = cluster.write('n1', 'key', 'x', {});
     cluster.node('n1').setPolicy('', { r: 1, w: 3, strict: false }, () => {});
     cluster.pump();
@@ -350,7 +350,7 @@ describe('requests under policies', () => {
     const cluster = new PumpedCluster();
     cluster.mustWrite('n1', 't:old', '1');
     change(cluster, 'n1', 't:', { ...fallback, ttlMs: 5000 });
-    const { wallMs } = cluster.seat('n2').clock;
+    const { wallMs } = cluster.machine('n2').clock;
     cluster.mustWrite('n2', 't:a', 'x');
     const update = (key: string): void => {
       const call = cluster.update('n2', key, 'incr');
@@ -383,7 +383,7 @@ describe('requests under policies', () => {
     assert.deepEqual([unset.atRunTime, unset.changedAt], [0, 0]);
     assert.deepEqual(of('n2'), unset);
     change(cluster, 'n1', 'a:', strict);
-    const { wallMs } = cluster.seat('n1').clock;
+    const { wallMs } = cluster.machine('n1').clock;
     assert.equal(of('n1').atRunTime, 1);
     assert.ok(Math.abs(of('n1').changedAt - wallMs) < 5, `${of('n1').changedAt} at ${wallMs}`);
     assert.notEqual(of('n1').fingerprint, unset.fingerprint);

@@ -31,7 +31,7 @@ function ask(cluster: PumpedCluster, id: string, prefix: string, policy: Policy 
 describe('a change of policy', () => {
   test('whose batch failed is not said to be undone where a later one carries it', () => {
     const cluster = new PumpedCluster({ nodes: 1, storageAutomatic: false });
-    const { storage } = cluster.seat('n1');
+    const { storage } = cluster.machine('n1');
     const first = ask(cluster, 'n1', 'a', strict);
     cluster.pump();
     const second = ask(cluster, 'n1', 'b', strict);
@@ -57,7 +57,7 @@ describe('a change of policy', () => {
     const cluster = new PumpedCluster();
     cluster.isolate('n1');
     cluster.advance(6000, 100);
-    const { clock } = cluster.seat('n1');
+    const { clock } = cluster.machine('n1');
     clock.wallMs += 3_600_000;
     const ahead = ask(cluster, 'n1', 'a', fast);
     cluster.pump();
@@ -81,7 +81,7 @@ describe('a change of policy', () => {
     cluster.advance(6000, 100);
     ask(cluster, 'n1', 'a', strict);
     cluster.pump();
-    const { storage } = cluster.seat('n2');
+    const { storage } = cluster.machine('n2');
     storage.automatic = false;
     cluster.healAll();
     cluster.advance(30_000, 200);
@@ -102,7 +102,7 @@ describe('a change of policy', () => {
     const cluster = new PumpedCluster();
     cluster.isolate('n3');
     cluster.advance(6000, 100);
-    for (const id of ['n1', 'n2']) cluster.seat(id).clock.wallMs += 400;
+    for (const id of ['n1', 'n2']) cluster.machine(id).clock.wallMs += 400;
     ask(cluster, 'n1', 'a', strict);
     cluster.pump();
     // The comparison of fingerprints is on its way when n3, whose clock is slow, takes a change.
@@ -114,7 +114,7 @@ describe('a change of policy', () => {
     cluster.advance(2500, 100);
     for (const id of ['n1', 'n2', 'n3']) assert.equal(cluster.node(id).policyOf('a').strict, true, id);
     assert.deepEqual(overtaken.change, { acknowledged: ['n3'], missed: ['n1', 'n2'] });
-    for (const id of ['n1', 'n2']) cluster.seat(id).clock.wallMs -= 400;
+    for (const id of ['n1', 'n2']) cluster.machine(id).clock.wallMs -= 400;
     cluster.finish();
   });
 });

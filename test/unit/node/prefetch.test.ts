@@ -16,7 +16,7 @@ class SlowDisk implements Prefetcher {
   #cold: string | undefined;
 
   constructor(cluster: PumpedCluster, id: string, key: string) {
-    const { storage } = cluster.seat(id);
+    const { storage } = cluster.machine(id);
     const get = storage.get.bind(storage);
     this.#cold = rowKeyOf(key);
     storage.get = (rowKey) => {

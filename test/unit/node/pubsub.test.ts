@@ -16,7 +16,7 @@ import {
   topicOfKey,
 } from '../../../src/node/api/pubsub.ts';
 import { applyRequest } from '../../../src/topology/changes.ts';
-import { nodesWith } from '../../support/bug-in-nodes.ts';
+import { nodesWithMutant } from '../../support/mutant-nodes.ts';
 import { PumpedCluster, type PumpedOptions, pumpedMember } from '../../support/pumped-cluster.ts';
 
 class Ear implements Subscriber {
@@ -132,7 +132,7 @@ describe('publish and subscribe', () => {
 
   for (const bug of [undefined, 'subscription-answered-early']) {
     it(`answers a subscription when all nodes know of it${bug === undefined ? '' : ', which a bug shows'}`, async () => {
-      const cluster = new PumpedCluster(await nodesWith(bug));
+      const cluster = new PumpedCluster(await nodesWithMutant(bug));
       cluster.hold('n1', 'n3');
       const ear = begin(cluster, 'n1', 'news');
       cluster.pump();
@@ -169,9 +169,9 @@ describe('publish and subscribe', () => {
     cluster.finish();
   });
 
-  for (const bug of [undefined, 'interest-told-once', 'stranger-wants-nothing']) {
+  for (const bug of [undefined, 'subscriptions-not-resent', 'unknown-subscriptions-skipped']) {
     it(`reaches subscribers from a node that was started anew${bug === undefined ? '' : `, unless ${bug}`}`, async () => {
-      const cluster = new PumpedCluster(await nodesWith(bug));
+      const cluster = new PumpedCluster(await nodesWithMutant(bug));
       const ear = subscribe(cluster, 'n1', 'news');
       cluster.kill('n2');
       // What n1 has to tell comes late.
@@ -179,7 +179,7 @@ describe('publish and subscribe', () => {
       cluster.restart('n2');
       tell(cluster, 'n2', 'news', 'early');
       cluster.pump();
-      assert.deepEqual(ear.heard, bug === 'stranger-wants-nothing' ? [] : ['news=early']);
+      assert.deepEqual(ear.heard, bug === 'unknown-subscriptions-skipped' ? [] : ['news=early']);
       cluster.releaseAll();
       cluster.advance(1000);
       ear.heard.length = 0;
@@ -189,7 +189,7 @@ describe('publish and subscribe', () => {
       assert.deepEqual(ear.heard, ['news=late']);
       // Of n1 it is known now what it wants.
       const isKnown = publish(cluster, 'n2', 'nobody', 'x') === 0 && cluster.trace.length === 2;
-      assert.equal(isKnown, bug !== 'interest-told-once', cluster.trace.join(', '));
+      assert.equal(isKnown, bug !== 'subscriptions-not-resent', cluster.trace.join(', '));
       cluster.finish();
     });
   }

@@ -38,10 +38,10 @@ describe('all nodes up', () => {
     const write = cluster.write('n1', 'plum', 'blue');
     cluster.pump();
     assert.equal(write.isDone, false, 'three write batches are under way, none is durable');
-    cluster.seat('n1').storage.complete();
+    cluster.machine('n1').storage.complete();
     cluster.pump();
     assert.equal(write.isDone, false, 'one');
-    cluster.seat('n3').storage.complete();
+    cluster.machine('n3').storage.complete();
     cluster.pump();
     assert.equal(write.isDone, true, 'two');
     assert.equal(write.error, undefined);
@@ -57,7 +57,7 @@ describe('all nodes up', () => {
       ['n2', 2],
       ['n3', 3],
     ] as const) {
-      cluster.seat(id).storage.complete();
+      cluster.machine(id).storage.complete();
       cluster.pump();
       if (count < 2) continue;
       assert.equal(write.progress?.acknowledgements, count);
@@ -171,7 +171,7 @@ describe('fail or unknown', () => {
 
   test('every replica refuses because its disk is full: fail, and the error says so', () => {
     const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS });
-    for (const { storage } of cluster.seats.values()) {
+    for (const { storage } of cluster.machines.values()) {
       storage.writeError = new CodedError('storage-full', 'fail', 'the disk is full');
     }
     const write = cluster.write('n1', 'plum', 'blue');
@@ -187,7 +187,7 @@ describe('fail or unknown', () => {
       const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS });
       for (const id of cluster.ids) {
         const outcome = (id === 'n1') === here ? 'unknown' : 'fail';
-        cluster.seat(id).storage.writeError = new CodedError('storage-full', outcome, 'the disk is full');
+        cluster.machine(id).storage.writeError = new CodedError('storage-full', outcome, 'the disk is full');
       }
       const write = cluster.write('n1', 'plum', 'blue');
       cluster.pump();
@@ -199,7 +199,7 @@ describe('fail or unknown', () => {
   test('two disks full, one took the row: unknown, never fail', () => {
     const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS });
     for (const id of ['n1', 'n2']) {
-      cluster.seat(id).storage.writeError = new CodedError('storage-full', 'fail', 'the disk is full');
+      cluster.machine(id).storage.writeError = new CodedError('storage-full', 'fail', 'the disk is full');
     }
     cluster.hold('n3', 'n1');
     const write = cluster.write('n1', 'plum', 'blue');
@@ -216,7 +216,7 @@ describe('fail or unknown', () => {
   test('an fsync that failed may have stored the row: unknown', () => {
     const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS });
     for (const id of cluster.ids) {
-      cluster.seat(id).storage.writeError = new CodedError('storage-failed', 'unknown', 'fsync failed');
+      cluster.machine(id).storage.writeError = new CodedError('storage-failed', 'unknown', 'fsync failed');
     }
     const write = cluster.write('n1', 'plum', 'blue');
     cluster.pump();
@@ -228,7 +228,7 @@ describe('fail or unknown', () => {
     test(`the coordinator's own disk fails: the others make the quorum; then it refuses everything (leader ${leader})`, () => {
       const cluster = new PumpedCluster({ policy: 'PC/EC' });
       elect(cluster, leader, 'plum');
-      cluster.seat('n1').storage.writeError = new CodedError('storage-failed', 'unknown', 'fsync failed');
+      cluster.machine('n1').storage.writeError = new CodedError('storage-failed', 'unknown', 'fsync failed');
       const write = cluster.write('n1', 'plum', 'blue');
       cluster.pump();
       assert.equal(write.error, undefined);
@@ -252,12 +252,12 @@ describe('fail or unknown', () => {
     cluster.write('n3', 'plum', 'grey');
     cluster.pump();
     assert.equal(textOf(cluster.stored('n2', 'plum')), 'grey');
-    cluster.seat('n2').storage.getError = new CodedError('storage-failed', 'none', 'read error');
+    cluster.machine('n2').storage.getError = new CodedError('storage-failed', 'none', 'read error');
     cluster.release('n1', 'n2');
     cluster.pump();
     assert.equal(write.isDone, true);
     assert.equal(write.error?.outcome, 'unknown');
-    assert.deepEqual(cluster.seat('n2').resets, []);
+    assert.deepEqual(cluster.machine('n2').resets, []);
     cluster.finish();
   });
 
@@ -266,7 +266,7 @@ describe('fail or unknown', () => {
       const cluster = new PumpedCluster({ policy });
       const key = cluster.keyOf('n1', 'n2', 'n3');
       cluster.mustWrite('n1', key, 'blue');
-      const { storage } = cluster.seat('n1');
+      const { storage } = cluster.machine('n1');
       storage.getError = new CodedError('unavailable', 'none', 'the database is being opened anew');
       storage.rangeError = storage.getError;
       for (const id of cluster.ids) assert.equal(cluster.mustRead(id, key), 'blue');
@@ -296,7 +296,7 @@ describe('fail or unknown', () => {
     const cluster = new PumpedCluster({ policy: { r: 2, w: 3, strict: false, leaderless: true } });
     cluster.full('n1', 'n2', true);
     const write = cluster.write('n1', 'plum', 'blue');
-    cluster.endTurns();
+    cluster.endIterations();
     assert.equal(write.isDone, true);
     assert.equal(write.error?.outcome, 'unknown');
     cluster.finish();
@@ -310,7 +310,7 @@ describe('fail or unknown', () => {
     cluster.full('n1', 'n2', true);
     const first = cluster.write('n1', 'plum', 'x'.repeat(1024 * 1024 + 1));
     const second = cluster.write('n1', 'pear', 'blue');
-    cluster.endTurns();
+    cluster.endIterations();
     assert.equal(first.isDone, true);
     assert.equal(second.isDone, true, 'the second write found the pipe broken while it was written');
     cluster.full('n1', 'n2', false);
@@ -346,7 +346,7 @@ describe('answers from the past', () => {
     cluster.cut('n2', 'n1');
     cluster.heal('n2', 'n1');
     cluster.pump();
-    for (const id of cluster.ids) cluster.seat(id).storage.complete();
+    for (const id of cluster.ids) cluster.machine(id).storage.complete();
     cluster.trace = [];
     cluster.pump();
     assert.deepEqual(cluster.trace, ['n3>n1 stored']);
@@ -367,7 +367,7 @@ describe('answers from the past', () => {
       });
       const write = cluster.write('n2', 'plum', 'blue');
       cluster.pump();
-      for (const id of ['n1', 'n3']) cluster.seat(id).storage.complete();
+      for (const id of ['n1', 'n3']) cluster.machine(id).storage.complete();
       cluster.pump();
       assert.equal(write.error, undefined);
       cluster.cut('n1', 'n3');
@@ -376,7 +376,7 @@ describe('answers from the past', () => {
       cluster.trace = [];
       cluster.advance(waitMs);
       assert.equal(read.isDone, answers === 0, 'the row of n2 is not durable yet');
-      cluster.seat('n2').storage.complete();
+      cluster.machine('n2').storage.complete();
       cluster.pump();
       assert.equal(cluster.trace.filter((name) => name.startsWith('n2>n1 read')).length, answers);
       if (answers === 1) assert.equal(textOf(read.value), 'blue');
@@ -392,17 +392,17 @@ describe('answers from the past', () => {
       const write = cluster.write('n1', key, `value ${i}`);
       const read = cluster.read('n2', key);
       for (let round = 0; round < 40; round++) {
-        cluster.endTurns();
+        cluster.endIterations();
         for (const from of cluster.ids) {
           for (const to of cluster.ids) {
             if (from === to || cluster.waiting(from, to).length === 0) continue;
             const frame = cluster.waiting(from, to)[0]!;
             cluster.deliver(from, to);
             // The frame itself again, which is turned away, and its messages in a frame that is not.
-            cluster.seat(to).node.frame(from, frame);
+            cluster.machine(to).node.frame(from, frame);
             const messages = frame.subarray(FRAME_HEADER_BYTES);
             const again = cluster.forge(from, to, (writer) => writer.raw(messages));
-            cluster.seat(to).node.frame(from, again);
+            cluster.machine(to).node.frame(from, again);
           }
         }
       }
@@ -419,7 +419,7 @@ describe('answers from the past', () => {
 describe('clocks', () => {
   test('strict: the later write wins although its node is 400 ms behind', () => {
     const cluster = new PumpedCluster({ policy: 'PC/EC' });
-    cluster.seat('n2').clock.wallMs -= 400;
+    cluster.machine('n2').clock.wallMs -= 400;
     const key = cluster.keyOf('n1', 'n3', 'n2');
     cluster.hold('n1', 'n2');
     cluster.mustWrite('n1', key, 'first');
@@ -434,30 +434,30 @@ describe('clocks', () => {
     const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS });
     cluster.mustWrite('n2', 'plum', 'today');
     // Its monotonic clock too: n1 cannot tell that its wall clock was stepped.
-    cluster.seat('n1').clock.wallMs += 10_000;
-    cluster.seat('n1').clock.monotonicMs += 10_000;
+    cluster.machine('n1').clock.wallMs += 10_000;
+    cluster.machine('n1').clock.monotonicMs += 10_000;
     const write = cluster.write('n1', 'plum', 'tomorrow');
     cluster.pump();
     assert.equal(write.error?.outcome, 'unknown', 'n1 itself holds it');
     for (const id of ['n2', 'n3']) {
       assert.equal(textOf(cluster.stored(id, 'plum')), 'today');
       assert.equal(cluster.node(id).figures().rowsRefusedClock, 1);
-      assert.ok(cluster.seat(id).events.includes('row-refused-clock'));
+      assert.ok(cluster.machine(id).events.includes('row-refused-clock'));
     }
-    cluster.seat('n1').clock.wallMs -= 10_000;
+    cluster.machine('n1').clock.wallMs -= 10_000;
     const refused = cluster.write('n1', 'pear', 'stamped above tomorrow');
     assert.equal(refused.error?.code, 'clock-offset');
     assert.equal(refused.error?.outcome, 'fail');
     for (const id of cluster.ids) assert.equal(cluster.stored(id, 'pear'), undefined);
     cluster.mustWrite('n2', 'plum', 'still today');
-    assert.ok(rowTime(cluster.stored('n2', 'plum')!) < cluster.seat('n2').clock.wallMs + 500);
+    assert.ok(rowTime(cluster.stored('n2', 'plum')!) < cluster.machine('n2').clock.wallMs + 500);
     cluster.finish();
   });
 
   test('an expired row reads as missing, before and after it is cleaned up', () => {
     const cluster = new PumpedCluster({ policy: 'PA/EC' });
     const call = cluster.call<never>('write with a TTL');
-    const expireAt = cluster.seat('n1').clock.wallMs + 100;
+    const expireAt = cluster.machine('n1').clock.wallMs + 100;
     const body = { kind: 1, value: new Uint8Array([65]), expireAt };
     cluster.node('n1').write('plum', body, {}, call.done);
     cluster.pump();

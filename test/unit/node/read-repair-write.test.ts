@@ -1,13 +1,13 @@
 /**
  * A row behind the fence that one of two live replicas lacks: a strict read hands it on, as the word of the
- * replica that holds it, and answers. With the mutant `handed-row-refused` it cannot.
+ * replica that holds it, and answers. With the mutant `read-repair-row-fenced` it cannot.
  */
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { rowKeyOf } from '../../../src/rows/key.ts';
-import { nodesWith } from '../../support/bug-in-nodes.ts';
 import { STRICT_QUORUMS } from '../../support/leaderless-policies.ts';
+import { nodesWithMutant } from '../../support/mutant-nodes.ts';
 import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
 
 /** Three replicas whose horizons have passed the row `k`; then n2 lacks it, and n3 is away. */
@@ -20,7 +20,7 @@ function clusterBehindFence(options: PumpedOptions = {}): PumpedCluster {
   });
   cluster.mustWrite('n1', 'k', 'v');
   cluster.advance(4000);
-  cluster.seat('n2').storage.entries.delete(rowKeyOf('k'));
+  cluster.machine('n2').storage.entries.delete(rowKeyOf('k'));
   cluster.isolate('n3');
   cluster.pump();
   return cluster;
@@ -36,7 +36,7 @@ describe('a row behind the fence that a replica lacks', () => {
     });
 
     test(`fails a strict read at ${reader} where it is taken for a late message`, async () => {
-      const cluster = clusterBehindFence(await nodesWith('handed-row-refused'));
+      const cluster = clusterBehindFence(await nodesWithMutant('read-repair-row-fenced'));
       const read = cluster.read(reader, 'k');
       cluster.pump();
       assert.deepEqual([read.error !== undefined, cluster.stored('n2', 'k')], [true, undefined]);

@@ -5,14 +5,14 @@ import { test } from 'node:test';
 import { encodeTopology } from '../../../src/topology/codec.ts';
 import { writeTopology } from '../../../src/wire/topology-messages.ts';
 import { STRICT_QUORUMS } from '../../support/leaderless-policies.ts';
+import { MovingPartitionCluster } from '../../support/moving-partition.ts';
 import { textOf } from '../../support/pumped-cluster.ts';
-import { TwoLists } from '../../support/two-lists.ts';
 
 const key = 'key';
 const blind = { policy: { r: 1, w: 2, strict: true, leaderless: true } } as const;
 
 test('what was written back before a read began anew says nothing of what it finds then', () => {
-  const cluster = new TwoLists(3, { policy: STRICT_QUORUMS });
+  const cluster = new MovingPartitionCluster(3, { policy: STRICT_QUORUMS });
   /** A write that gets no further than where it is made. */
   const writeAlone = (id: string, text: string): void => {
     const others = cluster.ids.filter((other) => other !== id);
@@ -25,7 +25,7 @@ test('what was written back before a read began anew says nothing of what it fin
   writeAlone('n3', 'first');
   // What it takes to ask a third.
   for (let i = 0; i < 40; i++) cluster.mustRead('n2', 'other');
-  const { node, storage, clock } = cluster.seat('n2');
+  const { node, storage, clock } = cluster.machine('n2');
   storage.automatic = false;
   const topology = encodeTopology(cluster.epochs[3]!);
   node.frame(
@@ -41,7 +41,7 @@ test('what was written back before a read began anew says nothing of what it fin
   for (const other of ['n1', 'n4']) cluster.drop('n2', other);
   cluster.release('n2', 'n4');
   // Later by the clock too: no stamp may tie.
-  cluster.seat('n4').clock.wallMs += 1;
+  cluster.machine('n4').clock.wallMs += 1;
   writeAlone('n4', 'second');
   cluster.hold('n3', 'n2');
   storage.complete();

@@ -11,8 +11,8 @@ import { movesTo } from '../../../src/node/recovery/move-plan.ts';
 import { slotOf } from '../../../src/ring/slots.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import type { Topology } from '../../../src/topology/topology.ts';
-import { nodesWith } from '../../support/bug-in-nodes.ts';
 import { STRICT_QUORUMS } from '../../support/leaderless-policies.ts';
+import { nodesWithMutant } from '../../support/mutant-nodes.ts';
 import type { PumpedOptions } from '../../support/pumped-cluster.ts';
 import { PumpedCluster, pumpedMember, textOf } from '../../support/pumped-cluster.ts';
 import { partitionsOf } from '../../support/ring-balance.ts';
@@ -52,7 +52,7 @@ function join(cluster: PumpedCluster, each: () => void = () => undefined): Topol
 }
 
 function strays(cluster: PumpedCluster): number {
-  return [...cluster.seats.values()].reduce((sum, { node }) => sum + node.rebalanceStats().strays, 0);
+  return [...cluster.machines.values()].reduce((sum, { node }) => sum + node.rebalanceStats().strays, 0);
 }
 
 /** Lets time pass until the change is over and nothing lies where it does not belong. */
@@ -62,7 +62,7 @@ function settle(cluster: PumpedCluster, each: () => void = () => undefined): voi
     assert.ok(passed < 60_000, 'the change comes to an end');
     cluster.advance(100);
     each();
-    const topologies = [...cluster.seats.values()].map(({ node }) => node.topology);
+    const topologies = [...cluster.machines.values()].map(({ node }) => node.topology);
     const isOver = topologies.every(
       ({ phase, epoch }) => phase === 'steady' && epoch === topologies[0]!.epoch,
     );
@@ -97,7 +97,7 @@ describe('a join', () => {
     assert.equal(rowsTotal, moved.length, 'each row came once');
     assert.equal(partitionsDone, partitions);
     let cleaned = 0;
-    for (const { node } of cluster.seats.values()) cleaned += node.rebalanceStats().partitionsCleaned;
+    for (const { node } of cluster.machines.values()) cleaned += node.rebalanceStats().partitionsCleaned;
     const lost = before.read.partitionCount * 3 - countKept(before, cluster.node('n1').topology);
     assert.ok(cleaned > 0 && cleaned <= lost, `${cleaned} of ${lost}`);
     for (const name of names) assert.equal(cluster.mustRead('n5', name), `value of ${name}`);
@@ -137,7 +137,7 @@ describe('a join', () => {
       cluster.advance(10);
     }
     cluster.kill('n5');
-    cluster.seat('n5').storage.entries.clear();
+    cluster.machine('n5').storage.entries.clear();
     cluster.advance(500);
     cluster.restart('n5', undefined, cluster.node('n1').topology);
     settle(cluster);
@@ -207,7 +207,7 @@ describe('a leave', () => {
         // As many others hold it as W asks for beside who goes, or nobody.
         const others = cluster.table.preferenceList(slotOf(name)).filter((owner) => owner !== id);
         for (const owner of others.slice(nodes - 3)) {
-          cluster.seat(owner).storage.entries.delete(rowKeyOf(name));
+          cluster.machine(owner).storage.entries.delete(rowKeyOf(name));
         }
       }
       assert.ok(lonely.length > 50);
@@ -228,7 +228,7 @@ describe('a member that is removed', () => {
   it('is waited for no longer by one that is made whole', () => {
     const cluster = filled({ ...rare, nodes: 5 });
     for (const id of ['n3', 'n4']) cluster.kill(id);
-    cluster.seat('n4').storage.entries.clear();
+    cluster.machine('n4').storage.entries.clear();
     cluster.advance(500);
     cluster.restart('n4', undefined, cluster.node('n1').topology);
     cluster.advance(8000);
@@ -252,13 +252,13 @@ describe('a member that is removed', () => {
 describe('mutants', () => {
   it('copy-from-one: a row that one old owner lacks does not reach the new one', async () => {
     for (const bug of [undefined, 'copy-from-one']) {
-      const cluster = filled({ ...rare, ...(await nodesWith(bug)) });
+      const cluster = filled({ ...rare, ...(await nodesWithMutant(bug)) });
       const topology = join(cluster);
       for (const { partition, peers } of movesTo('n5', topology, () => 'z')) {
         const [first] = peers;
         for (const name of names) {
           if (topology.read.partitionOfSlot(slotOf(name)) !== partition) continue;
-          cluster.seat(first!).storage.entries.delete(rowKeyOf(name));
+          cluster.machine(first!).storage.entries.delete(rowKeyOf(name));
         }
       }
       settle(cluster);
@@ -271,11 +271,11 @@ describe('mutants', () => {
 
   it('copy-before-all-know: a write by the old owners alone, after they were asked, does not reach the new one', async () => {
     for (const bug of [undefined, 'copy-before-all-know']) {
-      const cluster = filled({ ...rare, ...(await nodesWith(bug)) });
+      const cluster = filled({ ...rare, ...(await nodesWithMutant(bug)) });
       // n4 cannot note the epoch, goes by the one before, and says so.
       const topology = join(cluster, () => {
         if (cluster.node('n4').topology.phase === 'steady') return;
-        cluster.seat('n4').storage.writeError = new CodedError('storage-full', 'fail', 'the disk is full');
+        cluster.machine('n4').storage.writeError = new CodedError('storage-full', 'fail', 'the disk is full');
       });
       assert.equal(cluster.node('n4').topology.other, undefined);
       const { read, next } = topology;
@@ -286,7 +286,7 @@ describe('mutants', () => {
       assert.ok(moved !== undefined);
       cluster.advance(3000);
       cluster.mustWrite('n4', moved, 'late', { policy: { r: 2, w: 2, strict: false, leaderless: true } });
-      cluster.seat('n4').storage.writeError = undefined;
+      cluster.machine('n4').storage.writeError = undefined;
       for (let i = 0; cluster.node('n1').topology.phase === 'copy'; i++) {
         assert.ok(i < 2000, 'the change goes on when n4 knows of it');
         cluster.advance(20);
@@ -298,17 +298,17 @@ describe('mutants', () => {
     }
   });
 
-  it('stray-dropped-early: what only an old owner holds is lost', async () => {
-    for (const bug of [undefined, 'stray-dropped-early']) {
-      const cluster = filled({ ...rare, ...(await nodesWith(bug)) });
+  it('orphan-dropped-early: what only an old owner holds is lost', async () => {
+    for (const bug of [undefined, 'orphan-dropped-early']) {
+      const cluster = filled({ ...rare, ...(await nodesWithMutant(bug)) });
       // A late message brought a row to who does not own it, and to nobody else.
       const name = names.find((one) => !cluster.table.preferenceList(slotOf(one)).includes('n2'))!;
       const [first] = cluster.table.preferenceList(slotOf(name));
       const row = cluster.stored(first!, name)!;
       cluster.kill('n2');
-      cluster.seat('n2').storage.entries.set(rowKeyOf(name), row);
+      cluster.machine('n2').storage.entries.set(rowKeyOf(name), row);
       for (const owner of cluster.table.preferenceList(slotOf(name))) {
-        cluster.seat(owner).storage.entries.delete(rowKeyOf(name));
+        cluster.machine(owner).storage.entries.delete(rowKeyOf(name));
       }
       cluster.restart('n2');
       settle(cluster);

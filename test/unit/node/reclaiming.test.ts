@@ -19,7 +19,7 @@ class Store {
 
   constructor(options: PumpedOptions = {}) {
     this.cluster = new PumpedCluster({ nodes: 1, partitionCount: 4, updates: OPERATIONS, ...options });
-    const { storage } = this.cluster.seat('n1');
+    const { storage } = this.cluster.machine('n1');
     const range = storage.range.bind(storage);
     storage.range = (query, done) =>
       range(query, (error, entries) => {
@@ -51,7 +51,7 @@ class Store {
   }
 
   get #stored(): Uint8Array[] {
-    return [...this.cluster.seat('n1').storage.entries]
+    return [...this.cluster.machine('n1').storage.entries]
       .filter(([key]) => isRowKey(key))
       .map(([, row]) => row);
   }
@@ -109,7 +109,7 @@ describe('the sweep', () => {
       assert.equal(store.ask('FLUSHALL'), '+OK');
       store.cluster.advance(50, 50);
     }
-    assert.ok(![...store.cluster.seat('n1').storage.entries.keys()].some((key) => key.includes(lateTag)));
+    assert.ok(![...store.cluster.machine('n1').storage.entries.keys()].some((key) => key.includes(lateTag)));
   });
 
   it('only scrubs while nothing dies, however much is written', () => {
@@ -178,7 +178,7 @@ describe('a store that does not evict', () => {
       assert.equal(store.ask(`HSET large ${fields(from)}`), ':100');
     assert.equal(store.write(1, store.value(900_000)), 1);
     assert.equal(store.ask('DEL large'), ':1');
-    const { storage, clock } = store.cluster.seat('n1');
+    const { storage, clock } = store.cluster.machine('n1');
     const get = storage.get.bind(storage);
     storage.get = (key) => {
       clock.monotonicMs += 0.05;

@@ -48,7 +48,7 @@ function begin(options: PumpedOptions = {}) {
 
 /** A starting node waits a second for members that are down. */
 function untilStarted(cluster: PumpedCluster, ids: readonly string[]): void {
-  advanceUntil(cluster, () => ids.every((id) => cluster.seat(id).started!.isDone), 1200);
+  advanceUntil(cluster, () => ids.every((id) => cluster.machine(id).started!.isDone), 1200);
 }
 
 /** Restarts nodes, and stalls all range reads, and so anti-entropy, as a huge store would. Returns a function that resumes them. */
@@ -56,7 +56,7 @@ function restartWithoutScans(cluster: PumpedCluster, ids: readonly string[], los
   holdAll(cluster);
   for (const id of ids) cluster.restart(id, loss);
   const stalled: (() => void)[] = [];
-  for (const { storage } of cluster.seats.values()) {
+  for (const { storage } of cluster.machines.values()) {
     const range = storage.range.bind(storage);
     storage.range = (query, done) => void stalled.push(() => range(query, done));
     stalled.push(() => Object.assign(storage, { range }));
@@ -70,7 +70,7 @@ function restartWithoutScans(cluster: PumpedCluster, ids: readonly string[], los
 
 /** Returns a function that cuts a node's power, so that it loses what it has stored since this call. */
 function lastSync(cluster: PumpedCluster, id: string): () => void {
-  const { entries } = cluster.seat(id).storage;
+  const { entries } = cluster.machine(id).storage;
   const synced = new Map(entries);
   return () => {
     cluster.kill(id);
@@ -80,12 +80,12 @@ function lastSync(cluster: PumpedCluster, id: string): () => void {
 }
 
 function logRecordsOf(cluster: PumpedCluster, id: string): string[] {
-  return [...cluster.seat(id).storage.entries.keys()].filter((each) => each.startsWith(LOG_PREFIX));
+  return [...cluster.machine(id).storage.entries.keys()].filter((each) => each.startsWith(LOG_PREFIX));
 }
 
 function assertNeverIncomplete(cluster: PumpedCluster, id: string): void {
   assert.ok(replicaOf(cluster, id, key).isComplete);
-  assert.ok(!cluster.seat(id).events.includes('log-entries-skipped'));
+  assert.ok(!cluster.machine(id).events.includes('log-entries-skipped'));
 }
 
 describe('a node that was away for a minute under load', () => {
@@ -132,7 +132,7 @@ describe('a node that has missed more than the log retains', () => {
     const resumeScans = restartWithoutScans(cluster, ['n3']);
     const isComplete = (): boolean => replicaOf(cluster, 'n3', key).isComplete;
     advanceUntil(cluster, () => !isComplete(), 500);
-    assert.ok(cluster.seat('n3').events.includes('log-entries-skipped'));
+    assert.ok(cluster.machine('n3').events.includes('log-entries-skipped'));
     assert.ok(!scene.hasAllRows('n3'));
     return { ...scene, resumeScans, isComplete };
   }

@@ -66,7 +66,7 @@ describe('a partition that is written continuously', () => {
     const old = `{${key}}old`;
     cluster.write('n2', old, 'value');
     cluster.advance(100);
-    const { entries } = cluster.seat('n3').storage;
+    const { entries } = cluster.machine('n3').storage;
     const set = entries.set.bind(entries);
     entries.delete(rowKeyOf(old));
     entries.set = (rowKey, row) => (rowKey === rowKeyOf(old) ? entries : set(rowKey, row));

@@ -66,7 +66,7 @@ describe('repair on demand', () => {
     repair(cluster, cluster.ids);
     names.forEach((name, i) => {
       const [first, second] = cluster.table.preferenceList(slotOf(name));
-      cluster.seat(i % 2 === 0 ? first! : second!).storage.entries.delete(rowKeyOf(name));
+      cluster.machine(i % 2 === 0 ? first! : second!).storage.entries.delete(rowKeyOf(name));
     });
     const repaired = repair(cluster, cluster.ids);
     assertEqual(cluster, names);
@@ -93,7 +93,7 @@ describe('repair on demand', () => {
     for (const name of ['a', 'b']) {
       cluster.mustWrite('n1', name, 'v');
       cluster.advance(10);
-      cluster.seat('n2').storage.entries.delete(rowKeyOf(name));
+      cluster.machine('n2').storage.entries.delete(rowKeyOf(name));
     }
     const partition = cluster.table.partitionOfSlot(slotOf('a'));
     assert.notEqual(partition, cluster.table.partitionOfSlot(slotOf('b')));
@@ -110,7 +110,7 @@ describe('repair on demand', () => {
   it('fails for pairs with a member that is away, and does the others', () => {
     const cluster = new PumpedCluster(rare);
     cluster.mustWrite('n1', 'key', 'v');
-    cluster.seat('n2').storage.entries.delete(rowKeyOf('key'));
+    cluster.machine('n2').storage.entries.delete(rowKeyOf('key'));
     cluster.isolate('n3');
     cluster.pump();
     const repaired = repair(cluster, ['n1', 'n2']);
@@ -169,7 +169,7 @@ describe('rounds', () => {
     const cluster = new PumpedCluster(often);
     cluster.advance(1000);
     cluster.mustWrite('n1', 'key', 'v');
-    for (const id of cluster.ids) cluster.seat(id).storage.entries.delete(rowKeyOf('nothing'));
+    for (const id of cluster.ids) cluster.machine(id).storage.entries.delete(rowKeyOf('nothing'));
     cluster.hold('n1', 'n2');
     cluster.hold('n2', 'n1');
     cluster.advance(400);
@@ -192,7 +192,7 @@ describe('rounds', () => {
     const whole = cluster.stored('n2', 'key')!;
     const rotten = whole.slice();
     rotten[34]! ^= 4;
-    cluster.seat('n2').storage.entries.set(rowKeyOf('key'), rotten);
+    cluster.machine('n2').storage.entries.set(rowKeyOf('key'), rotten);
     cluster.advance(6000);
     assert.deepEqual(cluster.stored('n2', 'key'), whole);
     cluster.finish();
@@ -202,9 +202,9 @@ describe('rounds', () => {
     const cluster = new PumpedCluster(often);
     cluster.mustWrite('n1', 'key', 'v');
     cluster.advance(1000);
-    cluster.seat('n3').storage.entries.delete(rowKeyOf('key'));
+    cluster.machine('n3').storage.entries.delete(rowKeyOf('key'));
     // Its disk is full: it answers questions and takes nothing.
-    cluster.seat('n3').storage.writeError = new CodedError('storage-full', 'fail', 'the disk is full');
+    cluster.machine('n3').storage.writeError = new CodedError('storage-full', 'fail', 'the disk is full');
     cluster.advance(6000);
     const lags = ['n1', 'n2'].map(
       (id) =>
@@ -242,7 +242,7 @@ describe('nonsense from a peer', () => {
           });
           cluster.node('n1').frame('n2', frame);
           cluster.pump();
-          resets = cluster.seat('n1').resets.length;
+          resets = cluster.machine('n1').resets.length;
         }
       }
     }

@@ -115,7 +115,7 @@ describe('forwarding', () => {
     const key = cluster.keyNotAt('n1');
     const primary = 'n2';
     const owned = cluster.keyOf(primary);
-    cluster.seat(primary).storage.writeError = new CodedError('storage-failed', 'unknown', 'fsync failed');
+    cluster.machine(primary).storage.writeError = new CodedError('storage-failed', 'unknown', 'fsync failed');
     cluster.write(primary, owned, 'v');
     cluster.pump();
     for (const each of [key, owned]) {
@@ -171,14 +171,14 @@ describe('updates', () => {
     const key = cluster.keyOf(primary);
     elect(cluster, primary, key);
     cluster.advance(20);
-    const commits = () => cluster.ids.map((id) => cluster.seat(id).storage.commits);
+    const commits = () => cluster.ids.map((id) => cluster.machine(id).storage.commits);
     const before = commits();
-    assert.equal(replyOf(cluster, cluster.update(primary, key, 'look', [], { isReadOnly: true })), null);
+    assert.equal(replyOf(cluster, cluster.update(primary, key, 'get', [], { isReadOnly: true })), null);
     assert.deepEqual(commits(), before);
     const [a, b, c] = [
       cluster.update(primary, key, 'append', ['x']),
       cluster.update(primary, key, 'append', ['y']),
-      cluster.update(primary, key, 'look', [], { isReadOnly: true }),
+      cluster.update(primary, key, 'get', [], { isReadOnly: true }),
     ];
     // The round applies all three and sends its row, which nobody acknowledges.
     cluster.hold('n2', primary);
@@ -194,7 +194,7 @@ describe('updates', () => {
     const cluster = new PumpedCluster({ policy: STRICT_QUORUMS });
     const primary = 'n1';
     const key = cluster.keyOf(primary);
-    const first = cluster.update(primary, key, 'look');
+    const first = cluster.update(primary, key, 'get');
     cluster.endIteration(primary);
     const asked = cluster.waiting(primary, 'n2').length > 0 ? 'n2' : 'n3';
     const writer = asked === 'n2' ? 'n3' : 'n2';
@@ -204,7 +204,7 @@ describe('updates', () => {
     cluster.hold(primary, writer);
     cluster.mustWrite(writer, key, 'written', { policy: { r: 2, w: 2, strict: false, leaderless: true } });
     assert.equal(first.isDone, false);
-    const later = cluster.update(primary, key, 'look');
+    const later = cluster.update(primary, key, 'get');
     const deleted = cluster.update(primary, key, 'delete');
     cluster.releaseAll();
     cluster.pump();
@@ -255,7 +255,7 @@ describe('updates', () => {
   test('a round answers those whose time is up, and the others when it is done', () => {
     const cluster = new PumpedCluster();
     const key = cluster.keyOf('n1');
-    replyOf(cluster, cluster.update('n1', key, 'look'));
+    replyOf(cluster, cluster.update('n1', key, 'get'));
     for (const id of ['n2', 'n3']) cluster.hold(id, 'n1');
     const brief = cluster.update('n1', key, 'incr', [], { timeoutMs: 50 });
     const patient = cluster.update('n1', key, 'incr', [], { timeoutMs: 500 });
@@ -272,7 +272,7 @@ describe('updates', () => {
   test('a delete within a round, and a write after it', () => {
     const cluster = new PumpedCluster();
     const key = cluster.keyOf('n1');
-    const calls = ['incr', 'delete', 'look', 'incr'].map((operation) => cluster.update('n1', key, operation));
+    const calls = ['incr', 'delete', 'get', 'incr'].map((operation) => cluster.update('n1', key, operation));
     cluster.pump();
     assert.deepEqual(
       calls.map((call) => call.reply),
@@ -307,7 +307,7 @@ describe('shared reads', () => {
     const brief = cluster.read('n1', 'plum', { timeoutMs: 50 });
     const own = cluster.read('n1', 'plum', { policy: { r: 3, w: 1, strict: false } });
     assert.equal(cluster.node('n1').figures().readsShared, 2, 'another policy or deadline, another flight');
-    cluster.endTurns();
+    cluster.endIterations();
     cluster.read('n1', 'plum');
     assert.equal(cluster.node('n1').figures().readsShared, 2, 'the flight is an older turn');
     cluster.advance(60);
@@ -328,7 +328,7 @@ describe('hedges', () => {
     cluster.hold('n2', 'n1');
     const read = cluster.read('n1', key);
     cluster.pump();
-    for (const seat of cluster.seats.values()) seat.clock.monotonicMs += 1;
+    for (const machine of cluster.machines.values()) machine.clock.monotonicMs += 1;
     cluster.node('n1').tick();
     cluster.pump();
     assert.equal(read.isDone, false, 'too early');
@@ -375,7 +375,7 @@ describe('identity', () => {
     const before = cluster.stored('n1', 'plum')!;
     cluster.advance(50);
     cluster.kill('n1');
-    cluster.seat('n1').clock.wallMs -= 400;
+    cluster.machine('n1').clock.wallMs -= 400;
     cluster.restart('n1');
     cluster.mustWrite('n1', 'plum', 'after');
     const after = cluster.stored('n1', 'plum')!;
@@ -399,7 +399,7 @@ describe('identity', () => {
     }
     assert.equal(actors.size, 5);
     cluster.kill('n1');
-    cluster.seat('n1').storage.entries.clear();
+    cluster.machine('n1').storage.entries.clear();
     cluster.restart('n1');
     const key = cluster.keyOf('n1');
     cluster.mustWrite('n1', key, 'w');
@@ -428,12 +428,12 @@ describe('identity', () => {
   test('requests before the identity is durable are refused', () => {
     const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS });
     cluster.kill('n1');
-    const seat = cluster.seat('n1');
-    seat.storage.writeError = new CodedError('storage-full', 'fail', 'full');
-    const { node } = seat;
+    const machine = cluster.machine('n1');
+    machine.storage.writeError = new CodedError('storage-full', 'fail', 'full');
+    const { node } = machine;
     node.stop();
     assert.equal(cluster.write('n1', 'plum', 'v').error?.code, 'unavailable');
-    seat.storage.writeError = undefined;
+    machine.storage.writeError = undefined;
     cluster.restart('n1');
     cluster.mustWrite('n1', 'plum', 'v');
     cluster.finish();

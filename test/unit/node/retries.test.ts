@@ -15,7 +15,7 @@ function begin(options: PumpedOptions = {}) {
   const key = cluster.keyOf('n1', 'n2', 'n3');
   elect(cluster, 'n1', key);
   const neighbour = `{${key}}neighbour`;
-  replyOf(cluster, cluster.update('n4', neighbour, 'look'));
+  replyOf(cluster, cluster.update('n4', neighbour, 'get'));
 
   /** Lets a request of n4 commit, and holds back its reply. */
   const unanswered = (request: Call<never>): Call<never> => {
@@ -102,7 +102,7 @@ describe('a retry of a committed request', () => {
     const { cluster, key, unanswered } = begin({ limits: { silenceMaxMs: 10_000 } });
     cutBetween(cluster, 'n4', 'n2', 'n3');
     cluster.kill('n3');
-    replyOf(cluster, cluster.update('n4', key, 'look'));
+    replyOf(cluster, cluster.update('n4', key, 'get'));
     const first = unanswered(cluster.update('n4', key, 'incr', [], { timeoutMs: 2000 }));
     // The retry arrives late, so the leader's deadline is later than the origin's.
     cluster.drop('n1', 'n4');

@@ -24,7 +24,7 @@ function divided(laterMs: number): { cluster: PumpedCluster; key: string } {
   });
   cluster.pump();
   cluster.isolate('n3');
-  const early = cluster.seat(laterMs < 0 ? 'n3' : 'n1').clock;
+  const early = cluster.machine(laterMs < 0 ? 'n3' : 'n1').clock;
   early.wallMs -= Math.abs(laterMs);
   cluster.mustWrite('n1', key, 'milk', { context: context! });
   cluster.mustWrite('n3', key, undefined, { policy: alone, context: context! });
@@ -33,7 +33,7 @@ function divided(laterMs: number): { cluster: PumpedCluster; key: string } {
   cluster.healAll();
   cluster.advance(500, 50);
   // The disks as they were before hints and repair made them equal.
-  for (const [id, row] of rows) cluster.seat(id).storage.entries.set(rowKeyOf(key), row);
+  for (const [id, row] of rows) cluster.machine(id).storage.entries.set(rowKeyOf(key), row);
   return { cluster, key };
 }
 
@@ -51,7 +51,7 @@ test('a plain delete later than all siblings is believed', () => {
   cluster.advance(200, 50);
   const row = cluster.stored('n1', key)!;
   cluster.mustWrite('n3', key, undefined, { policy: { ...policy, conflicts: 'last-write-wins' } });
-  cluster.seat('n1').storage.entries.set(rowKeyOf(key), row);
+  cluster.machine('n1').storage.entries.set(rowKeyOf(key), row);
   for (const id of ids) assert.deepEqual(cluster.mustScan(id, 10), [], id);
   cluster.finish();
 });

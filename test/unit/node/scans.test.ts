@@ -123,15 +123,15 @@ describe('scans', () => {
     for (let i = 0; i < 60; i++) cluster.mustWrite('n1', `key ${i}`, 'v');
     const refusal = new CodedError('unavailable', 'none', 'the database is being opened anew');
     for (const victim of cluster.ids) {
-      cluster.seat(victim).storage.rangeError = refusal;
+      cluster.machine(victim).storage.rangeError = refusal;
       assert.equal(cluster.mustScan('n1', 7).length, 60, `without ${victim}`);
       const count = cluster.count('n1');
       cluster.pump();
       assert.equal(count.error, undefined, count.error?.message);
       assert.equal(count.value, 60);
-      cluster.seat(victim).storage.rangeError = undefined;
+      cluster.machine(victim).storage.rangeError = undefined;
     }
-    for (const { storage } of cluster.seats.values()) storage.rangeError = refusal;
+    for (const { storage } of cluster.machines.values()) storage.rangeError = refusal;
     const scan = cluster.scan('n1', 0, 7);
     const count = cluster.count('n1');
     cluster.pump();

@@ -12,7 +12,7 @@ import type { Policy } from '../../../src/policy/policy.ts';
 import { slotOf } from '../../../src/ring/slots.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { versionsOfRow } from '../../../src/rows/siblings.ts';
-import { nodesWith } from '../../support/bug-in-nodes.ts';
+import { nodesWithMutant } from '../../support/mutant-nodes.ts';
 import { PumpedCluster, textBody } from '../../support/pumped-cluster.ts';
 
 const policy: Policy = { r: 2, w: 2, strict: false, conflicts: 'siblings' };
@@ -67,7 +67,7 @@ describe('siblings on a full disk', () => {
 
   test('a write whose batch was refused, and that a later one was built upon, is unknown', () => {
     const cluster = new PumpedCluster({});
-    const { storage } = cluster.seat('n1');
+    const { storage } = cluster.machine('n1');
     storage.automatic = false;
     const first = begin(cluster, 'n1', 'first');
     cluster.endIteration('n1');
@@ -86,7 +86,7 @@ describe('siblings on a full disk', () => {
 
   test('a write whose batch was refused, and nothing else, failed', () => {
     const cluster = new PumpedCluster({});
-    const { storage } = cluster.seat('n1');
+    const { storage } = cluster.machine('n1');
     storage.automatic = false;
     const first = begin(cluster, 'n1', 'first');
     cluster.endIteration('n1');
@@ -139,7 +139,7 @@ describe('siblings of a disk that may have forgotten', () => {
     const [owner, ...others] = cluster.table.preferenceList(slotOf(key)) as [string, ...string[]];
     put(cluster, owner, 'known', undefined, one);
     cluster.advance(500);
-    const { storage } = cluster.seat(owner);
+    const { storage } = cluster.machine(owner);
     const actorsBefore = actors(cluster, owner).length;
     const row = storage.entries.get(rowKey)!.slice();
     row[row.length - 1]! ^= 1;
@@ -157,8 +157,8 @@ describe('siblings of a disk that may have forgotten', () => {
 
   test('nobody is sent a value before it is durable here: else the next one hides what a crash forgot', async () => {
     for (const bug of [undefined, 'sibling-sent-early']) {
-      const cluster = new PumpedCluster(await nodesWith(bug));
-      cluster.seat('n1').storage.automatic = false;
+      const cluster = new PumpedCluster(await nodesWithMutant(bug));
+      cluster.machine('n1').storage.automatic = false;
       const first = begin(cluster, 'n1', 'first');
       cluster.pump();
       assert.equal(first.answered, bug !== undefined);
@@ -172,8 +172,8 @@ describe('siblings of a disk that may have forgotten', () => {
   });
 
   test('a replica that lost rows makes no siblings of what is left: another one does', async () => {
-    for (const bug of [undefined, 'sibling-on-lost-ground']) {
-      const cluster = new PumpedCluster(await nodesWith(bug));
+    for (const bug of [undefined, 'sibling-written-after-data-loss']) {
+      const cluster = new PumpedCluster(await nodesWithMutant(bug));
       put(cluster, 'n2', 'a');
       put(cluster, 'n3', 'b');
       cluster.advance(500);

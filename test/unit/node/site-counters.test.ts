@@ -12,13 +12,13 @@ import { evictionTombstone } from '../../../src/rows/eviction-tombstone.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { rowTime, rowTimestamp } from '../../../src/rows/row.ts';
 import { writeWrite } from '../../../src/wire/messages.ts';
-import { eu, Sites, us } from '../../support/pumped-sites.ts';
+import { eu, MultiSiteCluster, us } from '../../support/pumped-sites.ts';
 
 const { DURE_TEST_RUNS: runs = '6' } = process.env;
 const limits = { repairIntervalMs: 1e9, horizonIntervalMs: 1e9 };
 
 /** Returns a reply without the markup of RESP. */
-function ask(cluster: Sites, at: string, command: string): string {
+function ask(cluster: MultiSiteCluster, at: string, command: string): string {
   const reply = cluster.ask(at, command);
   assert.doesNotMatch(reply, /^-/, command);
   return reply
@@ -28,12 +28,12 @@ function ask(cluster: Sites, at: string, command: string): string {
     .join(' ');
 }
 
-function reconnect(cluster: Sites): void {
+function reconnect(cluster: MultiSiteCluster): void {
   cluster.healAll();
   cluster.advance(12_000, 50);
 }
 
-function assertEverywhere(cluster: Sites, answers: Record<string, string | RegExp>): void {
+function assertEverywhere(cluster: MultiSiteCluster, answers: Record<string, string | RegExp>): void {
   for (const at of [eu[1]!, us[1]!]) {
     for (const [command, expected] of Object.entries(answers)) {
       const reply = ask(cluster, at, command);
@@ -45,11 +45,11 @@ function assertEverywhere(cluster: Sites, answers: Record<string, string | RegEx
 
 /** Runs commands in the two sites while they are cut off. A number is a pause in milliseconds. */
 function apart(
-  cluster: Sites,
+  cluster: MultiSiteCluster,
   ...steps: (readonly [site: readonly string[], command: string] | number)[]
 ): void {
   cluster.advance(100);
-  cluster.cutOff(us);
+  cluster.isolateSite(us);
   for (const step of steps) {
     if (typeof step !== 'number') ask(cluster, step[0][0]!, step[1]);
     cluster.advance(typeof step === 'number' ? step : 10, 10);
@@ -58,7 +58,7 @@ function apart(
 }
 
 /** Merges a row into each replica of a site. */
-function deliver(cluster: Sites, site: readonly string[], rowKey: string, row: Uint8Array): void {
+function deliver(cluster: MultiSiteCluster, site: readonly string[], rowKey: string, row: Uint8Array): void {
   for (const [at, id] of site.entries()) {
     const sender = site[(at + 1) % site.length]!;
     cluster.node(id).frame(
@@ -89,7 +89,7 @@ describe('the table of counters', () => {
         [eu, us],
         [us, eu],
       ] as const) {
-        const cluster = new Sites();
+        const cluster = new MultiSiteCluster();
         for (const command of ['SET n 10', 'HSET h a 1 b 1', 'ZADD z 1 a 2 b']) ask(cluster, 'n1', command);
         apart(
           cluster,
@@ -109,7 +109,7 @@ describe('the table of counters', () => {
 
 describe('a counter', () => {
   it('is a string like any other', () => {
-    const cluster = new Sites();
+    const cluster = new MultiSiteCluster();
     apart(cluster, [eu, 'INCRBY {a}n 20'], [us, 'INCRBY {a}n 22']);
     assertEverywhere(cluster, {
       'TYPE {a}n': 'string',
@@ -124,26 +124,26 @@ describe('a counter', () => {
   });
 
   it('is exact beyond 2^53', () => {
-    const cluster = new Sites();
+    const cluster = new MultiSiteCluster();
     apart(cluster, [eu, 'INCRBY n 4000000000000000001'], [us, 'INCRBY n 4000000000000000002']);
     assertEverywhere(cluster, { 'GET n': '8000000000000000003' });
   });
 
   it('adds up although its home was unreachable', () => {
-    const cluster = new Sites();
+    const cluster = new MultiSiteCluster();
     ask(cluster, 'n1', 'INCR job:n');
     apart(cluster, [us, 'INCR job:n'], [eu, 'INCR job:n']);
     assertEverywhere(cluster, { 'GET job:n': '3' });
   });
 
   it('adds up with one replica as W, and in a script', () => {
-    const cluster = new Sites(undefined, { policy: 'PA/EL' });
+    const cluster = new MultiSiteCluster(undefined, { policy: 'PA/EL' });
     apart(cluster, [eu, 'INCR n'], [us, "EVAL return(redis.call('incrby',KEYS[1],5)) 1 n"], [eu, 'INCR n']);
     assertEverywhere(cluster, { 'GET n': '7' });
   });
 
   it('stays deleted although a site that had added to it goes on', () => {
-    const cluster = new Sites();
+    const cluster = new MultiSiteCluster();
     ask(cluster, 'n4', 'INCRBY n 5');
     apart(cluster, [eu, 'DEL n'], [us, 'INCR n']);
     assertEverywhere(cluster, { 'EXISTS n': '0', DBSIZE: '0' });
@@ -151,7 +151,7 @@ describe('a counter', () => {
   });
 
   it('expires with the value that another site has assigned, so that no rate limit lasts for ever', () => {
-    const cluster = new Sites();
+    const cluster = new MultiSiteCluster();
     apart(cluster, [us, 'INCR n'], [eu, 'SET n 0 EX 20'], [us, 'INCR n']);
     assertEverywhere(cluster, { 'GET n': '0' });
     cluster.advance(10_000, 100);
@@ -159,14 +159,14 @@ describe('a counter', () => {
   });
 
   it('begins again at each site after its expiry', () => {
-    const cluster = new Sites();
+    const cluster = new MultiSiteCluster();
     for (const command of ['INCRBY n 50', 'EXPIRE n 3']) ask(cluster, 'n1', command);
     apart(cluster, [us, 'INCRBY n 9'], 3000, [eu, 'INCR n'], [us, 'INCR n']);
     assertEverywhere(cluster, { 'GET n': '2', 'TTL n': '-1' });
   });
 
   it('that has expired neither ends nor joins one that another site creates later', () => {
-    const cluster = new Sites();
+    const cluster = new MultiSiteCluster();
     apart(
       cluster,
       [eu, 'INCRBY n 50'],
@@ -180,7 +180,7 @@ describe('a counter', () => {
   });
 
   it('in a field keeps the expiry that another site has set', () => {
-    const cluster = new Sites();
+    const cluster = new MultiSiteCluster();
     apart(cluster, [eu, 'HINCRBY h f 1'], [eu, 'HEXPIRE h 100 FIELDS 1 f'], [us, 'HINCRBY h f 1']);
     ask(cluster, 'n4', 'HINCRBY h f 1');
     cluster.advance(100);
@@ -188,7 +188,7 @@ describe('a counter', () => {
   });
 
   it('of elements is replaced by a SET, and ended by a DEL', () => {
-    const cluster = new Sites();
+    const cluster = new MultiSiteCluster();
     for (const command of ['PFADD p a', 'PFADD q a']) ask(cluster, 'n4', command);
     apart(
       cluster,
@@ -204,7 +204,7 @@ describe('a counter', () => {
 
 describe('a counter that another site evicts', () => {
   /** Evicts a key in the site us, as if its value were recent, or behind a fence that lies after it. */
-  function evict(cluster: Sites, key: string, age: 'recent' | 'old'): void {
+  function evict(cluster: MultiSiteCluster, key: string, age: 'recent' | 'old'): void {
     const row = cluster.stored('n4', key)!;
     const tombstone = evictionTombstone(
       rowKeyOf(key),
@@ -216,11 +216,11 @@ describe('a counter that another site evicts', () => {
   }
 
   /** `n` is 100 with a TTL in both sites, which are then cut off from each other. */
-  function withQuota(): Sites {
-    const cluster = new Sites('eu eu eu us us us');
+  function withQuota(): MultiSiteCluster {
+    const cluster = new MultiSiteCluster('eu eu eu us us us');
     ask(cluster, 'n1', 'SET n 100 EX 3600');
     cluster.advance(100);
-    cluster.cutOff(us);
+    cluster.isolateSite(us);
     return cluster;
   }
 
@@ -267,15 +267,17 @@ describe('a counter that another site evicts', () => {
 });
 
 it('a counter with an expiry in two rows of a hash loses no increment if the rows arrive separately', () => {
-  const cluster = new Sites('eu eu eu us us us', { limits: { ...limits, parts: smallParts(3, 200) } });
+  const cluster = new MultiSiteCluster('eu eu eu us us us', {
+    limits: { ...limits, parts: smallParts(3, 200) },
+  });
   ask(
     cluster,
     'n1',
     `HSET h ${Array.from({ length: 12 }, (_, at) => `field${at} ${'v'.repeat(150)}`).join(' ')}`,
   );
   cluster.advance(100);
-  cluster.cutOff(us);
-  const rowsAt = (site: readonly string[]) => cluster.seat(site[0]!).storage.entries;
+  cluster.isolateSite(us);
+  const rowsAt = (site: readonly string[]) => cluster.machine(site[0]!).storage.entries;
   const increment = (site: readonly string[]): void => {
     ask(cluster, site[0]!, 'HINCRBY h visits 1');
     cluster.advance(100);
@@ -306,7 +308,7 @@ it('a counter with an expiry in two rows of a hash loses no increment if the row
   assertEverywhere(cluster, { 'HGET h visits': '7' });
 
   increment(eu);
-  for (const id of cluster.ids) cluster.seat(id).clock.wallMs += 3_600_000;
+  for (const id of cluster.ids) cluster.machine(id).clock.wallMs += 3_600_000;
   cluster.advance(3000, 50);
   assertEverywhere(cluster, { 'HLEN h': '12' });
 });
@@ -316,12 +318,12 @@ describe('random increments in three sites, with outages', () => {
     it(`add up exactly, in collections of ${seed % 3 === 0 ? 'one row' : 'many rows'}, with seed ${seed}`, () => {
       const prng = new Prng(seed);
       const parts = seed % 3 === 0 ? undefined : smallParts(seed, 200);
-      const cluster = new Sites('eu eu eu us us us ap ap ap', { limits: { ...limits, parts } });
+      const cluster = new MultiSiteCluster('eu eu eu us us us ap ap ap', { limits: { ...limits, parts } });
       const sites = [eu, us, ['n7', 'n8', 'n9']];
       const names = Array.from({ length: 12 }, (_, at) => `f${at}`.padEnd(at % 4 === 0 ? 600 : 0, '.'));
       const totals = new Map<string, number>();
       for (let step = 0; step < 400; step++) {
-        if (step % 100 === 30) cluster.cutOff(prng.pick(sites));
+        if (step % 100 === 30) cluster.isolateSite(prng.pick(sites));
         if (step % 100 === 70) cluster.healAll();
         if (step % 100 >= 85 && prng.chance(0.2)) cluster.holdFrom(prng.pick(sites));
         if (step % 100 === 99) cluster.releaseAll();
@@ -348,7 +350,7 @@ describe('random increments in three sites, with outages', () => {
           assert.equal(ask(cluster, at!, read), `${total}`, `${read} at ${at}`);
         assert.equal(ask(cluster, at!, 'ZRANGE z 0 -1'), ranked.join(' '));
       }
-      for (const id of cluster.ids) cluster.seat(id).clock.wallMs += 3_600_000;
+      for (const id of cluster.ids) cluster.machine(id).clock.wallMs += 3_600_000;
       cluster.advance(3000, 50);
       for (const [at] of sites) assert.equal(ask(cluster, at!, 'HLEN expiring'), '0');
     });

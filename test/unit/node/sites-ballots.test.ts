@@ -8,17 +8,17 @@ import { slotOf, WIDE_SLOT } from '../../../src/ring/slots.ts';
 import { PumpedClient, shown } from '../../support/pumped-commands.ts';
 import { advanceUntil } from '../../support/pumped-faults.ts';
 import { leaderOf, replicaOf, siteLeaderOf } from '../../support/pumped-logs.ts';
-import { eu, Sites, us } from '../../support/pumped-sites.ts';
+import { eu, MultiSiteCluster, us } from '../../support/pumped-sites.ts';
 
 /** Returns a linearizable key whose replicas meet the condition. */
-function keyWhere(cluster: Sites, isWanted: (replicas: readonly string[]) => boolean): string {
+function keyWhere(cluster: MultiSiteCluster, isWanted: (replicas: readonly string[]) => boolean): string {
   const keys = Array.from({ length: 1000 }, (_, at) => `lock:${at}`);
   return keys.find((key) => isWanted(cluster.table.preferenceList(slotOf(key))))!;
 }
 
 describe('a ballot between sites', () => {
   it('outlasts the death and return of a replica, but not the loss of a majority', () => {
-    const cluster = new Sites();
+    const cluster = new MultiSiteCluster();
     assert.equal(cluster.ask('n1', 'INCR lock:n'), ':1');
     const { log } = replicaOf(cluster, leaderOf(cluster, 'lock:n')!, 'lock:n');
     const ballot = log.promised;
@@ -28,7 +28,7 @@ describe('a ballot between sites', () => {
     cluster.advance(1500, 50);
     assert.equal(cluster.ask('n1', 'INCR lock:n'), ':3');
     assert.equal(log.promised, ballot);
-    cluster.cutOff(eu);
+    cluster.isolateSite(eu);
     cluster.healAll();
     cluster.advance(1500, 50);
     assert.equal(cluster.ask('n1', 'INCR lock:n'), ':4');
@@ -40,7 +40,7 @@ describe('a ballot between sites', () => {
     ['lasts until its partition has moved', true],
   ] as const) {
     it(`${name}, with an entry in flight at each epoch`, () => {
-      const cluster = new Sites('eu eu eu us us us w us');
+      const cluster = new MultiSiteCluster('eu eu eu us us us w us');
       const key = keyWhere(cluster, (replicas) => replicas.includes('n8') === isMoving);
       const leader = leaderOf(cluster, key)!;
       const client = new PumpedClient(cluster, leader);
@@ -55,7 +55,7 @@ describe('a ballot between sites', () => {
         if (!answers.at(-1)!.pending) answers.push(client.send(`INCR ${key}`));
         cluster.advanceClocks(1);
         for (const id of cluster.ids) cluster.node(id).tick();
-        cluster.endTurns();
+        cluster.endIterations();
         for (const from of cluster.ids)
           for (const to of cluster.ids)
             if (from !== to && cluster.waiting(from, to).length > 0) cluster.deliver(from, to);
@@ -78,7 +78,7 @@ describe('a request for a large collection whose partition stays lent', () => {
   ] as const) {
     it(`runs at the wide leader ${name}`, (t) => {
       t.mock.getter(Links.prototype, 'wideRoundTripMs', () => roundTripMs);
-      const cluster = new Sites('eu eu eu us us us w us eu', { crossSlot: 'atomic' });
+      const cluster = new MultiSiteCluster('eu eu eu us us us w us eu', { crossSlot: 'atomic' });
       const wideKey = keyWhere(
         cluster,
         (replicas) => `${replicas}` === `${cluster.table.preferenceList(WIDE_SLOT)}`,

@@ -11,12 +11,12 @@ import { PumpedCluster, textOf } from '../../support/pumped-cluster.ts';
 import { PumpedClient, shown } from '../../support/pumped-commands.ts';
 import { advanceUntil, cutBetween, deliverOne } from '../../support/pumped-faults.ts';
 import { elect, siteLeaderOf } from '../../support/pumped-logs.ts';
-import { eu, Sites, us } from '../../support/pumped-sites.ts';
+import { eu, MultiSiteCluster, us } from '../../support/pumped-sites.ts';
 import { OPERATIONS } from '../../support/scripts.ts';
 
 describe('an available key', () => {
   it('is read, written and updated without a message from another site, and then reaches all replicas', () => {
-    const cluster = new Sites();
+    const cluster = new MultiSiteCluster();
     cluster.holdFrom(us);
     const client = new PumpedClient(cluster, 'n5');
     const replies = ['SET k v', 'GET k', 'HSET h f v', 'HGET h f', 'DBSIZE'].map((command) =>
@@ -34,11 +34,11 @@ describe('an available key', () => {
   });
 
   it('crosses the wide link once for each site', () => {
-    const cluster = new Sites();
+    const cluster = new MultiSiteCluster();
     const client = new PumpedClient(cluster, 'n1');
     const keys = Array.from({ length: 200 }, (_, at) => `key:${at}`);
     const value = 'v'.repeat(200);
-    cluster.wideBytes = 0;
+    cluster.interSiteBytes = 0;
     for (const [at, key] of keys.entries())
       client.ask(at % 2 === 0 ? `SET ${key} ${value}` : `HSET ${key} f ${value}`);
     cluster.advance(20);
@@ -46,7 +46,7 @@ describe('an available key', () => {
       (sum, key) => sum + rowKeyOf(key).length + cluster.stored('n6', key)!.length,
       0,
     );
-    const ratio = cluster.wideBytes / (2 * rowBytes);
+    const ratio = cluster.interSiteBytes / (2 * rowBytes);
     assert.ok(ratio > 1 && ratio <= 1.3, `${ratio}`);
   });
 
@@ -55,7 +55,7 @@ describe('an available key', () => {
     ['a node that is no replica', 'eu eu eu us us us w eu', false],
   ] as const) {
     it(`that ${name} wrote during an outage takes no hint, shows as lag, and is caught up`, () => {
-      const cluster = new Sites(sites, isLogged ? {} : { policy: SLOPPY_QUORUMS });
+      const cluster = new MultiSiteCluster(sites, isLogged ? {} : { policy: SLOPPY_QUORUMS });
       const writer = isLogged ? siteLeaderOf(cluster, eu, 'k') : 'n8';
       const key = isLogged ? 'k' : cluster.keyNotAt(writer);
       // Only the writer loses the site, so no other node compares when it returns.
@@ -73,7 +73,7 @@ describe('an available key', () => {
   }
 
   it('reaches the other sites if its writer dies before it has relayed it', () => {
-    const cluster = new Sites();
+    const cluster = new MultiSiteCluster();
     const writer = siteLeaderOf(cluster, us, 'k');
     for (const to of cluster.outside(us)) cluster.hold(writer, to);
     assert.equal(new PumpedClient(cluster, writer).ask('SET k v'), '+OK|');
@@ -87,7 +87,7 @@ describe('an available key', () => {
 
   it('is left to anti-entropy if its relay would take the capacity of the clients in another site', () => {
     const limits = { repairIntervalMs: 1e9, horizonIntervalMs: 1e9, requestsMax: 8 };
-    const cluster = new Sites('eu eu eu us us us', { limits });
+    const cluster = new MultiSiteCluster('eu eu eu us us us', { limits });
     const keys = Array.from({ length: 150 }, (_, at) => `key:${at}`);
     // The receivers wait for a replica that is silent.
     for (const id of ['n4', 'n5']) cluster.hold('n6', id);
@@ -101,7 +101,7 @@ describe('an available key', () => {
   });
 
   it('goes to the next replica of a site if the first dies', () => {
-    const cluster = new Sites();
+    const cluster = new MultiSiteCluster();
     const key = cluster.keyOf('n1');
     cluster.hold(siteLeaderOf(cluster, us, key), 'n1');
     new PumpedClient(cluster, 'n5').ask(`SET ${key} v`);
@@ -111,8 +111,8 @@ describe('an available key', () => {
   });
 
   it('is written at both sides of a cut, and collections merge', () => {
-    const cluster = new Sites();
-    cluster.cutOff(us);
+    const cluster = new MultiSiteCluster();
+    cluster.isolateSite(us);
     assert.deepEqual([cluster.ask('n1', 'SADD s a'), cluster.ask('n4', 'SADD s b')], [':1', ':1']);
     assert.match(cluster.ask('n1', 'FLUSHALL'), /^-TRYAGAIN .*nothing was flushed/);
     cluster.healAll();
@@ -120,7 +120,7 @@ describe('an available key', () => {
   });
 
   it('is served by another site if its own has no quorum, and for the clients of a witness', () => {
-    const cluster = new Sites();
+    const cluster = new MultiSiteCluster();
     cluster.kill('n5');
     cluster.kill('n6');
     for (const at of ['n4', 'n7']) {
@@ -134,17 +134,17 @@ describe('an available key', () => {
   });
 
   it('refuses increments of bit fields, which would overwrite each other', () => {
-    const cluster = new Sites();
+    const cluster = new MultiSiteCluster();
     const command = 'BITFIELD b INCRBY u8 0 1';
     assert.match(cluster.ask('n4', command), /^-ERR increments .* HOME=site or PC\/EC/);
     assert.equal(cluster.ask('n4', 'BITFIELD b SET u8 0 1'), '*1|:0');
-    assert.equal(new Sites('eu eu eu w').ask('n1', command), '*1|:1');
+    assert.equal(new MultiSiteCluster('eu eu eu w').ask('n1', command), '*1|:1');
   });
 });
 
 describe('a key with a home', () => {
   it('is updated there for every site, exactly once although its leader dies', () => {
-    const cluster = new Sites();
+    const cluster = new MultiSiteCluster();
     assert.deepEqual(
       ['n1', 'n4', 'n7'].map((at) => cluster.ask(at, 'INCR job:n')),
       [':1', ':2', ':3'],
@@ -159,10 +159,10 @@ describe('a key with a home', () => {
   });
 
   it('is taken over by the own site during an outage, unless its quorum is strict', () => {
-    const cluster = new Sites();
+    const cluster = new MultiSiteCluster();
     cluster.ask('n1', 'INCR job:n');
     cluster.advance(20);
-    cluster.cutOff(us);
+    cluster.isolateSite(us);
     assert.equal(cluster.ask('n1', 'INCR job:n'), ':2');
     for (const command of ['INCR only:n', 'SET only:n 1', 'GET only:n'])
       assert.match(cluster.ask('n1', command), /^-TRYAGAIN/);
@@ -170,7 +170,7 @@ describe('a key with a home', () => {
   });
 
   it('is reported as expired by a replica in another site', (t) => {
-    const cluster = new Sites();
+    const cluster = new MultiSiteCluster();
     cluster.node('n1').setMetadata(new Map([[EVENTS_METADATA_KEY, bytesOf('Ex')]]), assert.ifError);
     cluster.advance(100);
     const publish = t.mock.method(KeyEvents.prototype, 'publish');
@@ -184,7 +184,7 @@ describe('a key with a home', () => {
   });
 
   it('fails a WATCH in another site only if it has changed, also after a delete', () => {
-    const cluster = new Sites();
+    const cluster = new MultiSiteCluster();
     const client = new PumpedClient(cluster, 'n1');
     const exec = () => client.askAndWait('MULTI', 'SET only:k v', 'EXEC');
     for (const command of ['SET only:k v', 'DEL only:k', 'WATCH only:k']) client.askAndWait(command);
@@ -195,7 +195,7 @@ describe('a key with a home', () => {
   });
 
   it('shares no transaction with other keys, and MSET and MGET are split', () => {
-    const cluster = new Sites(undefined, { crossSlot: 'atomic' });
+    const cluster = new MultiSiteCluster(undefined, { crossSlot: 'atomic' });
     assert.equal(cluster.ask('n1', 'MSET job:a 1 lock:b 2 c 3'), '+OK');
     assert.equal(cluster.ask('n1', 'MGET job:a lock:b c'), '*3|$1|1|$1|2|$1|3');
     const client = new PumpedClient(cluster, 'n1');
@@ -204,7 +204,7 @@ describe('a key with a home', () => {
   });
 
   it('must name a site, and cannot be linearizable', () => {
-    const cluster = new Sites();
+    const cluster = new MultiSiteCluster();
     assert.match(
       cluster.ask('n1', 'DURE.POLICY SET x: PA/EC HOME=ap'),
       /there is no site ap: the cluster has eu, us, w/,
@@ -219,9 +219,9 @@ describe('a key with a home', () => {
 describe('a linearizable key', () => {
   for (const [name, lost] of Object.entries({ eu, us })) {
     it(`loses nothing with ${name}, whose last write only the witness shared`, () => {
-      const cluster = new Sites();
+      const cluster = new MultiSiteCluster();
       const survivors = cluster.outside([...lost, 'n7']);
-      cluster.cutOff(survivors);
+      cluster.isolateSite(survivors);
       assert.equal(cluster.ask(lost[0]!, 'INCR lock:n'), ':1');
       assert.match(cluster.ask(survivors[0]!, 'GET lock:n'), /^-TRYAGAIN only \d of 7 replicas/);
       for (const id of lost) cluster.kill(id);
@@ -235,22 +235,22 @@ describe('a linearizable key', () => {
   }
 
   it('is reported to survive the loss of a site only while the others have a majority', () => {
-    const survived = (cluster: Sites) =>
+    const survived = (cluster: MultiSiteCluster) =>
       cluster
         .node('n1')
         .status()
         .sites!.map(({ isLossSurvived }) => isLossSurvived);
-    const cluster = new Sites();
+    const cluster = new MultiSiteCluster();
     assert.deepEqual(survived(cluster), [true, true, true]);
     cluster.kill('n2');
     assert.deepEqual(survived(cluster), [true, false, true]);
-    assert.deepEqual(survived(new Sites('eu eu eu us us us')), [false, false]);
+    assert.deepEqual(survived(new MultiSiteCluster('eu eu eu us us us')), [false, false]);
   });
 });
 
 it('wrong clocks in the first site stop no write in the others', () => {
-  const cluster = new Sites('eu eu eu us us us ap ap ap');
-  for (const id of eu) cluster.seat(id).clock.wallMs += 2000;
+  const cluster = new MultiSiteCluster('eu eu eu us us us ap ap ap');
+  for (const id of eu) cluster.machine(id).clock.wallMs += 2000;
   cluster.advance(3000, 50);
   assert.deepEqual(
     ['SET k v', 'HSET h f v', 'INCR lock:n'].map((each) => cluster.ask('n4', each)),
@@ -261,7 +261,7 @@ it('wrong clocks in the first site stop no write in the others', () => {
 });
 
 it('clients are told of their own site only, and PUBLISH does not wait for another', () => {
-  const cluster = new Sites();
+  const cluster = new MultiSiteCluster();
   const listed = (at: string) => cluster.ask(at, 'CLUSTER NODES').match(/ master /g)?.length ?? 0;
   assert.ok(listed('n4') <= 3);
   assert.match(cluster.ask('n4', 'CLUSTER INFO'), /cluster_known_nodes:3/);
@@ -284,7 +284,7 @@ it('a cluster becomes the first site under increments, and loses none', () => {
     answers.push(new PumpedClient(cluster, cluster.ids[step % 3]!).send('INCR n'));
     cluster.advanceClocks(2);
     for (const id of cluster.ids) cluster.node(id).tick();
-    cluster.endTurns();
+    cluster.endIterations();
     for (let frame = 0; frame < 6; frame++) deliverOne(cluster);
   }
   advanceUntil(cluster, () => answers.every(({ pending }) => !pending));

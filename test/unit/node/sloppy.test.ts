@@ -31,7 +31,7 @@ function hintsAt(cluster: PumpedCluster, id: string): number {
 }
 
 function hintsEverywhere(cluster: PumpedCluster): number {
-  return cluster.ids.reduce((sum, id) => sum + (cluster.seat(id).running ? hintsAt(cluster, id) : 0), 0);
+  return cluster.ids.reduce((sum, id) => sum + (cluster.machine(id).running ? hintsAt(cluster, id) : 0), 0);
 }
 
 describe('a replica that is away', () => {
@@ -41,7 +41,7 @@ describe('a replica that is away', () => {
     const [a, , c] = replicas as [string, string, string];
     cluster.kill(c);
     cluster.mustWrite(a, 'plum', 'blue');
-    const stored = cluster.seat(standIns[0]!).storage.entries.get(hintKey(c, rowKeyOf('plum')));
+    const stored = cluster.machine(standIns[0]!).storage.entries.get(hintKey(c, rowKeyOf('plum')));
     assert.ok(stored !== undefined, 'the stand-in stored the row for the dead replica');
     assert.deepEqual(
       cluster.ids.filter((id) => id !== c).map((id) => hintsAt(cluster, id)),
@@ -51,7 +51,7 @@ describe('a replica that is away', () => {
     cluster.advance(100);
     assert.equal(textOf(cluster.stored(c, 'plum')), 'blue');
     assert.equal(hintsEverywhere(cluster), 0);
-    assert.equal(cluster.seat(standIns[0]!).storage.entries.has(hintKey(c, rowKeyOf('plum'))), false);
+    assert.equal(cluster.machine(standIns[0]!).storage.entries.has(hintKey(c, rowKeyOf('plum'))), false);
     assert.equal(cluster.stored(standIns[0]!, 'plum'), undefined, 'a stand-in keeps no row as its own');
     assert.equal(cluster.node(standIns[0]!).figures().hintsDelivered, 1);
     cluster.finish();
@@ -79,7 +79,7 @@ describe('a replica that is away', () => {
     cluster.pump();
     assert.equal(hintsAt(cluster, 'n1'), 1);
     assert.equal(hintsAt(cluster, 'n2'), 0);
-    assert.equal(cluster.seat('n1').storage.entries.get(hintKey('n3', rowKeyOf('plum')))?.length, 6);
+    assert.equal(cluster.machine('n1').storage.entries.get(hintKey('n3', rowKeyOf('plum')))?.length, 6);
     cluster.advance(20);
     cluster.mustWrite('n2', 'plum', 'green');
     cluster.restart('n3');
@@ -265,14 +265,14 @@ describe('reads while a replica is away', () => {
     const { replicas, standIns } = placeOf(cluster, 'plum');
     const [x, y] = standIns as [string, string];
     for (const id of replicas) cluster.kill(id);
-    for (const id of standIns) cluster.seat(id).storage.automatic = false;
+    for (const id of standIns) cluster.machine(id).storage.automatic = false;
     const write = cluster.write(x, 'plum', 'blue');
     cluster.pump();
     const read = cluster.read(y, 'plum');
     cluster.pump();
     assert.equal(read.isDone, false, 'both hints are still under way');
     for (const id of standIns) {
-      const { storage } = cluster.seat(id);
+      const { storage } = cluster.machine(id);
       storage.automatic = true;
       while (storage.pending.length > 0) storage.complete();
     }
@@ -349,7 +349,7 @@ describe('handoff', () => {
     for (const id of cluster.ids.slice(0, 4)) {
       assert.equal(cluster.node(id).figures().hintBytes, 0);
       assert.equal(
-        [...cluster.seat(id).storage.entries.keys()].filter((key) => key.startsWith('\xffhint')).length,
+        [...cluster.machine(id).storage.entries.keys()].filter((key) => key.startsWith('\xffhint')).length,
         0,
       );
     }
@@ -367,12 +367,12 @@ describe('handoff', () => {
     cluster.kill(c);
     cluster.mustWrite(a, 'plum', 'blue');
     cluster.restart(c);
-    cluster.seat(c).storage.writeError = new CodedError('storage-full', 'fail', 'full');
+    cluster.machine(c).storage.writeError = new CodedError('storage-full', 'fail', 'full');
     cluster.advance(2000);
     assert.equal(hintsAt(cluster, standIns[0]!), 1);
     const tries = cluster.trace.filter((line) => line === `${standIns[0]}>${c} readRepair`).length;
     assert.ok(tries >= 2 && tries <= 8, `tried ${tries} times in two seconds`);
-    cluster.seat(c).storage.writeError = undefined;
+    cluster.machine(c).storage.writeError = undefined;
     cluster.advance(6000, 20);
     assert.equal(hintsAt(cluster, standIns[0]!), 0);
     assert.equal(textOf(cluster.stored(c, 'plum')), 'blue');
@@ -425,7 +425,7 @@ describe('handoff', () => {
 
   test('hints for somebody who is no member any more are kept and shown', () => {
     const cluster = cluster5();
-    const { storage } = cluster.seat('n1');
+    const { storage } = cluster.machine('n1');
     const row = storage.entries.get(rowKeyOf('plum')) ?? new Uint8Array(40);
     cluster.kill('n1');
     storage.entries.set(hintKey('gone', rowKeyOf('plum')), row);

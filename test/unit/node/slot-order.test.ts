@@ -16,7 +16,7 @@ describe('a scan of a slot with many keys', () => {
     const size = 3000;
     for (let i = 0; i < size; i++) cluster.write('n1', `${prefix}k${i}`, 'v');
     cluster.pump();
-    const { storage } = cluster.seat('n1');
+    const { storage } = cluster.machine('n1');
     let read = 0;
     const range = storage.range.bind(storage);
     storage.range = (query, done) =>

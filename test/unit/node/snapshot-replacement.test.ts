@@ -13,7 +13,7 @@ import { openSnapshot } from '../../../src/node/snapshots/opening.ts';
 import type { SnapshotSend } from '../../../src/node/snapshots/participants.ts';
 import { isRowKey } from '../../../src/rows/key.ts';
 import { PART_LIMITS } from '../../../src/rows/parts.ts';
-import { nodesWith } from '../../support/bug-in-nodes.ts';
+import { nodesWithMutant } from '../../support/mutant-nodes.ts';
 import type { PumpedCluster, PumpedOptions } from '../../support/pumped-cluster.ts';
 import { deliverOne, holdAll } from '../../support/pumped-faults.ts';
 import {
@@ -89,7 +89,7 @@ describe('a snapshot during an import that replaces a key', () => {
   }
 
   it('has neither with a mutant', async () => {
-    const world = newWorld({ nodes: 1, ...(await nodesWith('replaced-value-left-out')) });
+    const world = newWorld({ nodes: 1, ...(await nodesWithMutant('replaced-value-left-out')) });
     await halfReplaced(world);
     assert.equal(valueIn(world.cluster), 'absent');
   });
@@ -97,7 +97,7 @@ describe('a snapshot during an import that replaces a key', () => {
   it('lets the old parts be emptied after the last step', async () => {
     const world = newWorld({ nodes: 1 });
     const hasOldMembers = () =>
-      [...world.cluster.seat('n1').storage.entries].some(
+      [...world.cluster.machine('n1').storage.entries].some(
         ([key, row]) => isRowKey(key) && byteString(row).includes('old'),
       );
     const loader = await halfReplaced(world);
@@ -151,7 +151,7 @@ describe('a snapshot during a command that replaces a large collection', () => {
         assert.ok(step < 2000, 'the command ends');
         if (!deliverOne(cluster)) {
           cluster.advance(1, 1);
-          world.server().facts.tick();
+          world.server().serverContext.tick();
         } else if (step % stride === 0) seen.add(valueIn(cluster));
       }
       seen.add(valueIn(cluster));

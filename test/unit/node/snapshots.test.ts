@@ -15,8 +15,8 @@ import { HOLD_MS_MAX, LEASE_MS } from '../../../src/node/snapshots/local-snapsho
 import { openSnapshot } from '../../../src/node/snapshots/opening.ts';
 import type { SnapshotSend } from '../../../src/node/snapshots/participants.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
-import { nodesWith } from '../../support/bug-in-nodes.ts';
 import { SLOPPY_QUORUMS } from '../../support/leaderless-policies.ts';
+import { nodesWithMutant } from '../../support/mutant-nodes.ts';
 import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
 import { PumpedClient } from '../../support/pumped-commands.ts';
 import { elect } from '../../support/pumped-logs.ts';
@@ -31,7 +31,7 @@ const readerWith = async (mutant: string | undefined): Promise<typeof original> 
 /** Reaches each node directly, as `dure backup` does. */
 function directly(cluster: PumpedCluster): SnapshotSend {
   return (id, request, done) => {
-    if (cluster.seat(id).running) cluster.node(id).snapshotRequest(id, request, done);
+    if (cluster.machine(id).running) cluster.node(id).snapshotRequest(id, request, done);
     else done(new CodedError('unavailable', 'none', 'it is down'), undefined);
   };
 }
@@ -108,7 +108,7 @@ describe('a snapshot', () => {
 
   it('is not bypassed by the synchronous writes of a single node', () => {
     const cluster = newCluster({ nodes: 1, policy: 'PA/EL' });
-    cluster.seat('n1').storage.storeAtOnce();
+    cluster.machine('n1').storage.storeAtOnce();
     const client = new PumpedClient(cluster, 'n1');
     client.ask('SET key old');
     const { reader } = open(cluster);
@@ -201,7 +201,7 @@ describe('a snapshot', () => {
     'snapshot-without-hold',
     [],
     async (mutant) => {
-      const cluster = newCluster({ replicas: 1, ...(await nodesWith(mutant)) });
+      const cluster = newCluster({ replicas: 1, ...(await nodesWithMutant(mutant)) });
       const [data, pointer] = [cluster.keyOf('n1'), cluster.keyOf('n3')];
       const [send, release] = delayingOpen(cluster);
       const opening = open(cluster, { send });
@@ -228,7 +228,7 @@ describe('a snapshot', () => {
 
   /** Opens a snapshot while n1 takes writes. Returns whether it opened, and the longest wait of a write. */
   async function openFromAfar(farNodes: readonly string[], roundTripMs: number, mutant?: string) {
-    const cluster = newCluster(await nodesWith(mutant));
+    const cluster = newCluster(await nodesWithMutant(mutant));
     let now = 0;
     let delayed: { readonly at: number; readonly run: () => void }[] = [];
     const send: SnapshotSend = (id, request, done) => {
@@ -273,14 +273,14 @@ describe('a snapshot', () => {
     [],
     async (mutant) => {
       // Without a leader, the rows of a transaction are sent individually.
-      const cluster = newCluster({ ...(await nodesWith(mutant)), policy: 'PA/EL' });
+      const cluster = newCluster({ ...(await nodesWithMutant(mutant)), policy: 'PA/EL' });
       const tag = `{${cluster.keyOf('n1')}}`;
       const client = new PumpedClient(cluster, 'n1');
       client.ask('MULTI', `SET ${tag}count 1`, `SADD ${tag}jobs 1`);
-      cluster.seat('n1').storage.automatic = false;
+      cluster.machine('n1').storage.automatic = false;
       client.send('EXEC');
       cluster.pump();
-      assert.equal(cluster.seat('n1').storage.pending.length, 1);
+      assert.equal(cluster.machine('n1').storage.pending.length, 1);
       cluster.kill('n1');
       return Object.keys(snapshotOf(cluster));
     },
@@ -317,7 +317,7 @@ describe('a snapshot', () => {
     cluster.mustWrite('n1', key, 'value');
     cluster.advance(20);
     const damage = (id: string): void => {
-      cluster.seat(id).storage.entries.get(rowKeyOf(key))![33]! ^= 1;
+      cluster.machine(id).storage.entries.get(rowKeyOf(key))![33]! ^= 1;
     };
     damage('n1');
     assert.deepEqual(snapshotOf(cluster), { [key]: 'value' });
@@ -340,7 +340,7 @@ describe('a snapshot', () => {
     cluster.mustWrite('n1', 'key', 'old');
     const { reader } = open(cluster);
     cluster.mustWrite('n2', 'key', 'new');
-    cluster.seat('n1').storage.rangeError = new CodedError('storage-full', 'none', 'the disk is full');
+    cluster.machine('n1').storage.rangeError = new CodedError('storage-full', 'none', 'the disk is full');
     assert.deepEqual(readAll(cluster, reader!), { key: 'old' });
     assert.match(reader!.missing.get('n1')!, /the disk is full/);
   });
@@ -350,7 +350,7 @@ describe('a snapshot', () => {
       const cluster = newCluster({ nodes: 1 });
       const { reader } = open(cluster);
       cluster.mustWrite('n1', 'key', 'first');
-      const { storage } = cluster.seat('n1');
+      const { storage } = cluster.machine('n1');
       const other = open(cluster).reader!;
       cluster.mustWrite('n1', 'key', 'second');
       assert.equal(storage.snapshots, 2);

@@ -15,7 +15,7 @@ function assertExactUntil(
   isReached: (topology: Topology) => boolean,
 ) {
   const prng = new Prng(seed);
-  const { storage } = cluster.seat('n1');
+  const { storage } = cluster.machine('n1');
   const keys = ['a', 'b', 'c', 'd'];
   const calls: { key: string; call: Call<never> }[] = [];
   storage.automatic = false;
@@ -63,7 +63,7 @@ for (const strict of [false, true]) {
         cluster.untilSteady();
         cluster.remove('n2');
         cluster.advance(1000, 20);
-        cluster.seat('n1').storage.automatic = false;
+        cluster.machine('n1').storage.automatic = false;
         cluster.ask('n1', { kind: 'join', member: pumpedMember('n3') });
         assertExactUntil(cluster, seed, ({ members }) => members.length === 2);
       }

@@ -56,7 +56,7 @@ function start() {
 
 /** From now on a node cannot look through its rows: what it has in mind is all that it can use. @returns lets it */
 function holdReads(cluster: PumpedCluster, id: string): () => void {
-  const { storage } = cluster.seat(id);
+  const { storage } = cluster.machine(id);
   const held: (() => void)[] = [];
   const range = storage.range.bind(storage);
   storage.range = (query, done) => void held.push(() => range(query, done));
@@ -87,9 +87,9 @@ it('a coordinator that comes back leaves it to the other one until it has read i
   cluster.kill('n1');
   cluster.advance(3000);
   assert.equal(change('n2', 'while it is away'), 501);
-  const { storage } = cluster.seat('n1');
+  const { storage } = cluster.machine('n1');
   cluster.restart('n1');
-  assert.notEqual(cluster.seat('n1').storage, storage);
+  assert.notEqual(cluster.machine('n1').storage, storage);
   const release = holdReads(cluster, 'n1');
   cluster.advance(3000);
   for (const id of ['n1', 'n2', 'n3']) assert.equal(change(id, `by ${id}`), 501 + Number(id[1]));

@@ -5,7 +5,7 @@ import { createHash } from 'node:crypto';
 import { describe, it } from 'node:test';
 import { CodedError } from '../../../src/base/errors.ts';
 import { STORED_SCRIPT_BYTES_MAX, STORED_SCRIPTS_MAX } from '../../../src/policy/script-entries.ts';
-import { nodesWith } from '../../support/bug-in-nodes.ts';
+import { nodesWithMutant } from '../../support/mutant-nodes.ts';
 import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
 import { PumpedClient, shown } from '../../support/pumped-commands.ts';
 import { cutBetween } from '../../support/pumped-faults.ts';
@@ -71,7 +71,7 @@ describe('a loaded script', () => {
     scripts.load('n1', 'return 1');
     for (const id of all) {
       cluster.kill(id);
-      cluster.seat(id).storage.entries.clear();
+      cluster.machine(id).storage.entries.clear();
       cluster.restart(id);
       cluster.advance(4000, 50);
     }
@@ -80,7 +80,7 @@ describe('a loaded script', () => {
 
   it('is acknowledged only once it is on disk, unless the disk hangs', () => {
     const { cluster } = new Scripts();
-    cluster.seat('n1').storage.automatic = false;
+    cluster.machine('n1').storage.automatic = false;
     const answer = new PumpedClient(cluster, 'n1').send(['SCRIPT', 'LOAD', 'return 1']);
     cluster.advance(200);
     assert.equal(answer.pending, true);
@@ -90,7 +90,7 @@ describe('a loaded script', () => {
 
   it('is usable when the disk refuses it, and is stored later', () => {
     const scripts = new Scripts();
-    const { storage } = scripts.cluster.seat('n1');
+    const { storage } = scripts.cluster.machine('n1');
     storage.automatic = false;
     const answer = new PumpedClient(scripts.cluster, 'n1').send(['SCRIPT', 'LOAD', 'return 1']);
     scripts.cluster.pump();
@@ -163,7 +163,7 @@ describe('the limits', () => {
     scripts.load('n1', ...numbered(STORED_SCRIPTS_MAX + 10), `return -3 --${'x'.repeat(1000)}`);
     assert.equal(scripts.storedAt('n2'), STORED_SCRIPTS_MAX);
     assert.equal(
-      scripts.cluster.seat('n1').events.filter((event) => event === 'script-not-stored').length,
+      scripts.cluster.machine('n1').events.filter((event) => event === 'script-not-stored').length,
       1,
     );
     const library = `#!lua name=big\nredis.register_function('f', function() end) --${'x'.repeat(4 * 1024 * 1024 - 1000)}`;
@@ -215,7 +215,7 @@ describe('SCRIPT FLUSH', () => {
 
   for (const bug of [undefined, 'flushed-script-returns']) {
     it(`removes a script that only an unreachable node has stored (mutant: ${bug ?? 'none'})`, async () => {
-      const scripts = new Scripts(await nodesWith(bug));
+      const scripts = new Scripts(await nodesWithMutant(bug));
       scripts.isolate('n3');
       scripts.load('n3', 'return 1');
       scripts.cluster.advance(10);
@@ -227,9 +227,9 @@ describe('SCRIPT FLUSH', () => {
 
   for (const bug of [undefined, 'flushed-script-fetched']) {
     it(`is not undone by the answer of a node that has not applied it (mutant: ${bug ?? 'none'})`, async () => {
-      const scripts = new Scripts(await nodesWith(bug));
+      const scripts = new Scripts(await nodesWithMutant(bug));
       scripts.load('n1', 'return 1');
-      scripts.cluster.seat('n3').storage.automatic = false;
+      scripts.cluster.machine('n3').storage.automatic = false;
       assert.equal(scripts.ask('n1', ['SCRIPT', 'FLUSH']), '+OK|');
       const exists = scripts.ask('n2', ['SCRIPT', 'EXISTS', shaOf('return 1')]);
       assert.equal(exists, bug === undefined ? '*1|:0|' : '*1|:1|');

@@ -16,7 +16,7 @@ function twoAhead(): TopologyCluster {
   cluster.allowGaps();
   cluster.mustBegin('n1', heavier);
   for (const ahead of ['n1', 'n2']) {
-    const { events } = cluster.seat(ahead);
+    const { events } = cluster.machine(ahead);
     events.push = (event) => {
       // The epoch is on its way into force: nothing is sent under its number yet.
       if (event === 'topology-learned') for (const other of others) cluster.hold(ahead, other);
@@ -29,7 +29,7 @@ function twoAhead(): TopologyCluster {
     cluster.cut('n2', other);
     cluster.cut(other, 'n2');
   }
-  cluster.seat('n2').events.push = Array.prototype.push;
+  cluster.machine('n2').events.push = Array.prototype.push;
   for (const other of others) cluster.drop('n2', other);
   for (const other of others) cluster.release('n2', other);
   cluster.remove('n1');

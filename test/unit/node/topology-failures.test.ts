@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { topologyKey, votesKey } from '../../../src/node/topology/topology-storage.ts';
 import { TOPOLOGY_PROMISE } from '../../../src/wire/topology-messages.ts';
-import { nodesWith } from '../../support/bug-in-nodes.ts';
+import { nodesWithMutant } from '../../support/mutant-nodes.ts';
 import type { PumpedOptions } from '../../support/pumped-cluster.ts';
 import { TopologyCluster } from '../../support/topology-cluster.ts';
 
@@ -56,7 +56,7 @@ describe('a crash', () => {
     for (let steps = 0; cluster.node('n1').topology.epoch === 1; steps++) {
       assert.ok(steps < 200, 'n1 goes on');
       // What n1 says of it reaches nobody.
-      if (cluster.seat('n1').events.includes('topology-learned')) {
+      if (cluster.machine('n1').events.includes('topology-learned')) {
         cluster.drop('n1', 'n2');
         cluster.drop('n1', 'n3');
       }
@@ -104,7 +104,11 @@ describe('a minority that is cut off', () => {
 
   it('needs the votes of most members of now, and not of those it would go on with', async () => {
     assert.equal(removeMost(), 'quorum-unreachable');
-    assert.equal(removeMost(await nodesWith('epoch-majority-of-next')), undefined, 'the mutant is seen');
+    assert.equal(
+      removeMost(await nodesWithMutant('epoch-majority-of-next')),
+      undefined,
+      'the mutant is seen',
+    );
   });
 
   /** @returns how far two go while the third is away */
@@ -119,7 +123,7 @@ describe('a minority that is cut off', () => {
 
   it('is waited for before the next epoch', async () => {
     assert.equal(pagesWithout(), 2);
-    assert.equal(pagesWithout(await nodesWith('epoch-skips-adoption')), 4, 'the mutant is seen');
+    assert.equal(pagesWithout(await nodesWithMutant('epoch-skips-adoption')), 4, 'the mutant is seen');
   });
 
   it('that hears of an epoch two ahead takes no requests until it caught up', () => {
@@ -159,7 +163,7 @@ describe('a majority that is lost for good', () => {
     const weak = cluster.answered(cluster.ask('n1', { kind: 'remove', ids: ['n2', 'n3'] }));
     assert.deepEqual([weak.error?.code, weak.error?.outcome], ['quorum-unreachable', 'fail']);
     assert.equal(cluster.mustBegin('n1', { kind: 'force', gone: ['n2', 'n3'] }).epoch, 1001);
-    assert.ok(cluster.seat('n1').events.includes('topology-forced'));
+    assert.ok(cluster.machine('n1').events.includes('topology-forced'));
     const steady = cluster.untilSteady();
     assert.deepEqual([steady.epoch, steady.members.map(({ id }) => id)], [1003, ['n1']]);
     assert.equal(cluster.mustRead('n1', 'key'), 'value');
@@ -177,13 +181,13 @@ describe('votes', () => {
   function promisesEarly(options: PumpedOptions = {}): boolean {
     const cluster = new TopologyCluster(options);
     cluster.isolate('n3');
-    cluster.seat('n2').storage.automatic = false;
+    cluster.machine('n2').storage.automatic = false;
     cluster.hold('n2', 'n1');
     cluster.ask('n1', heavier);
     cluster.pump();
     const early = cluster.waiting('n2', 'n1').some(isPromise);
-    while (cluster.seat('n2').storage.pending.length > 0) {
-      cluster.seat('n2').storage.complete();
+    while (cluster.machine('n2').storage.pending.length > 0) {
+      cluster.machine('n2').storage.complete();
       cluster.pump();
     }
     assert.ok(cluster.waiting('n2', 'n1').some(isPromise), 'once it is stored');
@@ -192,14 +196,18 @@ describe('votes', () => {
 
   it('are promised only when the promise is durable', async () => {
     assert.equal(promisesEarly(), false);
-    assert.equal(promisesEarly(await nodesWith('paxos-promise-unpersisted')), true, 'the mutant is seen');
+    assert.equal(
+      promisesEarly(await nodesWithMutant('paxos-promise-unpersisted')),
+      true,
+      'the mutant is seen',
+    );
   });
 
   it('are not given by a node that lost its disk, in decisions it may have voted in', () => {
     const cluster = new TopologyCluster();
     cluster.allowGaps();
     cluster.kill('n2');
-    cluster.seat('n2').storage.entries.clear();
+    cluster.machine('n2').storage.entries.clear();
     cluster.isolate('n3');
     cluster.restart('n2');
     cluster.advance(5000, 20);
@@ -231,7 +239,7 @@ describe('votes', () => {
       cluster.restart(id, 'the machine went down');
     }
     cluster.advance(5000, 20);
-    assert.deepEqual(cluster.seat('n1').events.filter((event) => event === 'disk-lost-rows').length, 1);
+    assert.deepEqual(cluster.machine('n1').events.filter((event) => event === 'disk-lost-rows').length, 1);
     assert.equal(cluster.mustBegin('n1', heavier).phase, 'copy');
     cluster.healAll();
     assert.equal(cluster.untilSteady().epoch, 4);
@@ -241,7 +249,7 @@ describe('votes', () => {
   it('and epochs are stored so that a power loss does not take them, whatever rows are', () => {
     const cluster = new TopologyCluster({ durability: 'interval' });
     const synced: string[] = [];
-    const { storage } = cluster.seat('n2');
+    const { storage } = cluster.machine('n2');
     const write = storage.write.bind(storage);
     storage.write = (batch, durability, done) => {
       for (const { key } of batch) {
@@ -261,11 +269,11 @@ describe('votes', () => {
     cluster.mustBegin('n1', heavier);
     cluster.untilSteady();
     cluster.kill('n2');
-    const { entries } = cluster.seat('n2').storage;
+    const { entries } = cluster.machine('n2').storage;
     assert.ok(entries.has(topologyKey));
     entries.get(votesKey)![10]! ^= 1;
     cluster.restart('n2');
-    assert.ok(cluster.seat('n2').events.includes('votes-damaged'));
+    assert.ok(cluster.machine('n2').events.includes('votes-damaged'));
     cluster.isolate('n3');
     cluster.advance(2000, 20);
     const call = cluster.answered(cluster.ask('n1', { kind: 'weight', id: 'n1', weight: 2 }));

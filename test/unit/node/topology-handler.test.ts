@@ -11,16 +11,16 @@ const heavier = { kind: 'weight', id: 'n2', weight: 3 } as const;
 describe('a change', () => {
   it('goes through its three epochs at all nodes, in far less than two seconds when there is nothing to copy', () => {
     const cluster = new TopologyCluster();
-    const begunAt = cluster.seat('n1').clock.monotonicMs;
+    const begunAt = cluster.machine('n1').clock.monotonicMs;
     const topology = cluster.mustBegin('n1', heavier);
     assert.ok(topology.epoch >= 2 && topology.change?.kind === 'weight');
     const steady = cluster.untilSteady();
-    assert.ok(cluster.seat('n1').clock.monotonicMs - begunAt < 500);
+    assert.ok(cluster.machine('n1').clock.monotonicMs - begunAt < 500);
     assert.deepEqual([...cluster.bytesByEpoch.keys()], [1, 2, 3, 4]);
     assert.equal(steady.epoch, 4);
     assert.equal(steady.member('n2')?.weight, 3);
     cluster.advance(500);
-    for (const { node } of cluster.seats.values()) {
+    for (const { node } of cluster.machines.values()) {
       const told = node.members().map(({ epoch, settledEpoch }) => [epoch, settledEpoch]);
       assert.deepEqual(told, [
         [4, 4],
@@ -155,7 +155,7 @@ describe('members that come and go', () => {
     cluster.mustBegin('n3', { kind: 'leave', id: 'n3' });
     cluster.until(() => !cluster.node('n3').topology.has('n3'), 'n3 has left');
     cluster.until(() => !cluster.node('n1').topology.has('n3'), 'n1 knows it');
-    assert.equal(cluster.seat('n3').events.filter((event) => event === 'left-cluster').length, 1);
+    assert.equal(cluster.machine('n3').events.filter((event) => event === 'left-cluster').length, 1);
     const write = cluster.write('n3', 'key', 'value');
     assert.deepEqual([write.error?.code, write.error?.outcome], ['unavailable', 'fail']);
     assert.match(write.error!.message, /left the cluster with epoch 4/);
@@ -269,7 +269,7 @@ describe('what a node knows of epochs', () => {
     cluster.untilSteady();
     cluster.kill('n3');
     cluster.allowGaps();
-    cluster.seat('n3').storage.entries.delete(topologyKey);
+    cluster.machine('n3').storage.entries.delete(topologyKey);
     cluster.hold('n1', 'n3');
     cluster.hold('n2', 'n3');
     cluster.restart('n3');
@@ -292,13 +292,13 @@ describe('what a node knows of epochs', () => {
     cluster.untilSteady();
     cluster.kill('n3');
     cluster.allowGaps();
-    const note = cluster.seat('n3').storage.entries.get(topologyKey)!;
+    const note = cluster.machine('n3').storage.entries.get(topologyKey)!;
     note[20]! ^= 1;
     cluster.isolate('n3');
     cluster.restart('n3');
     cluster.advance(5000, 20);
     // Alone it has no epoch to go by that is not older than any disk.
-    assert.ok(cluster.seat('n3').events.includes('topology-damaged'));
+    assert.ok(cluster.machine('n3').events.includes('topology-damaged'));
     assert.equal(cluster.write('n3', 'key', 'value').error?.code, 'unavailable');
     cluster.healAll();
     cluster.until(() => cluster.node('n3').topology.epoch === 4, 'n3 caught up');
@@ -309,7 +309,7 @@ describe('what a node knows of epochs', () => {
 
   it('is not said before it is durable, and waits for a disk that is full', () => {
     const cluster = new TopologyCluster();
-    cluster.seat('n3').storage.automatic = false;
+    cluster.machine('n3').storage.automatic = false;
     cluster.mustBegin('n1', heavier);
     cluster.advance(1000, 20);
     assert.deepEqual(cluster.epochs(), [2, 2, 1]);
@@ -318,8 +318,8 @@ describe('what a node knows of epochs', () => {
       views.map(({ epoch }) => epoch),
       [2, 2, 1],
     );
-    cluster.seat('n3').storage.automatic = true;
-    cluster.seat('n3').storage.complete();
+    cluster.machine('n3').storage.automatic = true;
+    cluster.machine('n3').storage.complete();
     cluster.untilSteady();
     cluster.finish();
   });

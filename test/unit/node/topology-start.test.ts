@@ -20,7 +20,7 @@ describe('a start', () => {
     it(`of a node that is told after ${afterMs} ms that it is no member ends with an error that says so`, () => {
       const cluster = withoutLast();
       cluster.restart('n4');
-      const { node, started } = cluster.seat('n4');
+      const { node, started } = cluster.machine('n4');
       cluster.advance(afterMs, 20);
       assert.equal(started!.isDone, false, 'it waits for the others, who do not talk to it');
       node.learnTopology(cluster.node('n1').topology);
@@ -44,8 +44,8 @@ describe('a start', () => {
     cluster.mustBegin('n1', { kind: 'weight', id: 'n1', weight: 2 });
     cluster.restart('n4');
     cluster.node('n4').learnTopology(cluster.node('n1').topology);
-    cluster.until(() => cluster.seat('n4').started!.isDone, 'n4 is started');
-    assert.equal(cluster.seat('n4').started!.error, undefined);
+    cluster.until(() => cluster.machine('n4').started!.isDone, 'n4 is started');
+    assert.equal(cluster.machine('n4').started!.error, undefined);
     assert.equal(cluster.untilSteady().member('n1')!.weight, 2);
     cluster.finish();
   });

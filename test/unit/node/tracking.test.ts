@@ -7,8 +7,8 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { Prng } from '../../../src/base/prng.ts';
 import { applyRequest } from '../../../src/topology/changes.ts';
-import { nodesWith } from '../../support/bug-in-nodes.ts';
 import { PumpedCache } from '../../support/caching-clients.ts';
+import { nodesWithMutant } from '../../support/mutant-nodes.ts';
 import { PumpedCluster, type PumpedOptions, pumpedMember, textBody } from '../../support/pumped-cluster.ts';
 
 /** One replica answers a read, and one a write: it may lag. */
@@ -16,18 +16,18 @@ const quick: PumpedOptions = { policy: 'PA/EL' };
 
 function cacheAt(cluster: PumpedCluster, id: string, prefixes?: readonly string[]): PumpedCache {
   // Nodes that have just started may answer more than before, and say so.
-  if (cluster.seat(id).clock.monotonicMs < 3000) cluster.advance(2000, 50);
+  if (cluster.machine(id).clock.monotonicMs < 3000) cluster.advance(2000, 50);
   const cache = new PumpedCache(cluster, id, prefixes);
   cluster.pump();
-  assert.equal(cache.isBegun, true);
-  cache.told.length = 0;
+  assert.equal(cache.isTracking, true);
+  cache.invalidations.length = 0;
   return cache;
 }
 
 function keep(cluster: PumpedCluster, cache: PumpedCache, key: string, text: string | undefined): void {
   cache.get(key);
   cluster.pump();
-  assert.deepEqual([cache.kept.has(key), cache.kept.get(key)], [true, text]);
+  assert.deepEqual([cache.entries.has(key), cache.entries.get(key)], [true, text]);
 }
 
 describe('tracking', () => {
@@ -38,11 +38,11 @@ describe('tracking', () => {
     for (const [at, id] of cluster.ids.entries()) {
       for (const cache of caches) keep(cluster, cache, 'k', at === 0 ? undefined : `v${at - 1}`);
       cluster.mustWrite(id, 'k', `v${at}`);
-      for (const cache of caches) assert.deepEqual(cache.told.splice(0), ['k']);
+      for (const cache of caches) assert.deepEqual(cache.invalidations.splice(0), ['k']);
       cluster.advance(20);
-      for (const cache of caches) assert.deepEqual(cache.told, []);
+      for (const cache of caches) assert.deepEqual(cache.invalidations, []);
     }
-    assert.deepEqual(stranger.told, []);
+    assert.deepEqual(stranger.invalidations, []);
     cluster.finish();
   });
 
@@ -64,11 +64,11 @@ describe('tracking', () => {
     cluster.finish();
   });
 
-  for (const bug of [undefined, 'coordinator-tells-alone', 'changes-missed-in-silence']) {
+  for (const bug of [undefined, 'only-coordinator-invalidates', 'missed-invalidations-lost']) {
     const unless = bug === undefined ? '' : `, unless ${bug}`;
 
     it(`tells of a change that a replica learns late, after it was read there${unless}`, async () => {
-      const cluster = new PumpedCluster({ ...quick, nodes: 4, ...(await nodesWith(bug)) });
+      const cluster = new PumpedCluster({ ...quick, nodes: 4, ...(await nodesWithMutant(bug)) });
       const key = cluster.keyNotAt('n1');
       cluster.mustWrite('n1', key, 'old');
       const cache = cacheAt(cluster, 'n1');
@@ -80,33 +80,33 @@ describe('tracking', () => {
         cluster.hold(writer, asked);
         cluster.mustWrite(writer, key, text);
         keep(cluster, cache, key, 'old');
-        cache.told.length = 0;
+        cache.invalidations.length = 0;
         meanwhile();
         cluster.releaseAll();
         cluster.pump();
       };
       late('new', () => {});
-      assert.deepEqual(cache.told, bug === 'coordinator-tells-alone' ? [] : [key]);
-      if (bug !== 'coordinator-tells-alone') {
+      assert.deepEqual(cache.invalidations, bug === 'only-coordinator-invalidates' ? [] : [key]);
+      if (bug !== 'only-coordinator-invalidates') {
         cluster.mustWrite(writer, key, 'old');
         // It learns it while it can tell nobody.
         late('newer', () => cluster.cut(asked, 'n1'));
-        assert.deepEqual(cache.told, []);
+        assert.deepEqual(cache.invalidations, []);
         cluster.healAll();
         cluster.pump();
-        assert.deepEqual(cache.told, bug === undefined ? ['*'] : []);
+        assert.deepEqual(cache.invalidations, bug === undefined ? ['*'] : []);
       }
       cluster.finish();
     });
   }
 
-  for (const bug of [undefined, 'returned-replica-unsaid']) {
+  for (const bug of [undefined, 'no-invalidation-on-return']) {
     it(`tells to drop what a stand-in answered for a replica that was starting${bug ? `, unless ${bug}` : ''}`, async () => {
       const cluster = new PumpedCluster({
         policy: { r: 1, w: 1, strict: false, leaderless: true },
         nodes: 4,
         replicas: 1,
-        ...(await nodesWith(bug)),
+        ...(await nodesWithMutant(bug)),
       });
       const key = cluster.keyOf('n2');
       cluster.mustWrite('n1', key, 'v');
@@ -119,7 +119,7 @@ describe('tracking', () => {
       keep(cluster, cache, key, undefined);
       cluster.advance(2000, 50);
       assert.equal(cluster.mustRead('n1', key), 'v');
-      assert.equal(cache.kept.has(key), bug !== undefined);
+      assert.equal(cache.entries.has(key), bug !== undefined);
       cluster.finish();
     });
   }
@@ -131,8 +131,8 @@ describe('tracking', () => {
       keep(cluster, cache, 'k', undefined);
       act();
       cluster.pump();
-      assert.equal(cache.kept.size, 0);
-      assert.ok(cache.told.splice(0).includes('*'));
+      assert.equal(cache.entries.size, 0);
+      assert.ok(cache.invalidations.splice(0).includes('*'));
     };
     drops(() => cluster.flush('n2'));
     drops(() => cluster.flush('n2', {}, 3));
@@ -148,15 +148,15 @@ describe('tracking', () => {
   it('tells when a value expires that was read, by key and by prefix', () => {
     const cluster = new PumpedCluster();
     const [cache, all] = [cacheAt(cluster, 'n1'), cacheAt(cluster, 'n1', [''])];
-    const expireAt = cluster.seat('n1').clock.wallMs + 1000;
+    const expireAt = cluster.machine('n1').clock.wallMs + 1000;
     const call = cluster.call('write');
     cluster.node('n2').write('k', { ...textBody('x'), expireAt }, {}, call.done as never);
     cluster.advance(20);
     for (const each of [cache, all]) keep(cluster, each, 'k', 'x');
     cluster.advance(900);
-    assert.deepEqual([cache.kept.size, all.kept.size], [1, 1]);
+    assert.deepEqual([cache.entries.size, all.entries.size], [1, 1]);
     cluster.advance(250);
-    assert.deepEqual([cache.kept.size, all.kept.size], [0, 0]);
+    assert.deepEqual([cache.entries.size, all.entries.size], [0, 0]);
     cluster.finish();
   });
 
@@ -167,7 +167,7 @@ describe('tracking', () => {
     tracking.keysMax = 10;
     for (let at = 0; at < 30; at++) keep(cluster, cache, `k${at}`, undefined);
     assert.deepEqual(
-      cache.told.splice(0),
+      cache.invalidations.splice(0),
       Array.from({ length: 20 }, (_, at) => `k${at}`),
     );
     const { keys, items, clients } = tracking.figures;
@@ -185,7 +185,7 @@ const everywhere = { policy: { r: 3, w: 3, strict: false } };
  */
 async function torment(seed: number, bug?: string): Promise<{ kept: number; wrong: string[] }> {
   const random = new Prng(seed);
-  const cluster = new PumpedCluster({ ...quick, nodes: 4, ...(await nodesWith(bug)) });
+  const cluster = new PumpedCluster({ ...quick, nodes: 4, ...(await nodesWithMutant(bug)) });
   const cachesAt = (id: string): PumpedCache[] => {
     return [new PumpedCache(cluster, id), new PumpedCache(cluster, id, ['key'])];
   };
@@ -234,10 +234,10 @@ async function torment(seed: number, bug?: string): Promise<{ kept: number; wron
   for (const key of keys) {
     const value = cluster.mustRead('n1', key, everywhere);
     for (const cache of caches) {
-      if (!cache.kept.has(key)) continue;
+      if (!cache.entries.has(key)) continue;
       kept++;
-      if (cache.kept.get(key) !== value)
-        wrong.push(`${key} at ${cache.at}: ${cache.kept.get(key)}, not ${value}`);
+      if (cache.entries.get(key) !== value)
+        wrong.push(`${key} at ${cache.at}: ${cache.entries.get(key)}, not ${value}`);
     }
   }
   return { kept, wrong };
@@ -255,7 +255,7 @@ describe('caches at rest', () => {
   it('do not where a replica that learns late says nothing', async () => {
     // About one seed in thirty shows it. Which ones depends on how many random numbers the nodes draw.
     for (let seed = 65; seed < 365; seed++) {
-      if ((await torment(seed, 'coordinator-tells-alone')).wrong.length > 0) return;
+      if ((await torment(seed, 'only-coordinator-invalidates')).wrong.length > 0) return;
     }
     assert.fail('the bug was not noticed');
   });

@@ -111,7 +111,7 @@ describe('a program', () => {
   it('reads and writes several keys in one round trip, from any node', () =>
     withCluster((cluster, a, b) => {
       cluster.mustWrite('n1', a, '5');
-      replyOf(cluster, cluster.update('n1', a, 'look'));
+      replyOf(cluster, cluster.update('n1', a, 'get'));
       holdAll(cluster);
       const call = cluster.update('n1', a, 'move', [a, b]);
       for (const id of ['n2', 'n3']) deliverAll(cluster, 'n1', id);
@@ -129,7 +129,7 @@ describe('a program', () => {
         cluster.update('n1', a, 'incr'),
         cluster.update('n1', a, 'move', [a, b]),
         cluster.update('n1', b, 'incr'),
-        cluster.update('n1', a, 'look'),
+        cluster.update('n1', a, 'get'),
       ];
       cluster.pump();
       assert.deepEqual(

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { NODE_LIMITS_DEFAULT } from '../../../src/node/api/options.ts';
-import { fakeServer } from '../../support/fake-facts.ts';
+import { fakeServer } from '../../support/fake-server.ts';
 import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
 import { OPERATIONS } from '../../support/scripts.ts';
 

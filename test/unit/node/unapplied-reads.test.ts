@@ -112,7 +112,7 @@ describe('an acknowledged update that the followers have not applied', () => {
       const { cluster, key } = acknowledged();
       for (const id of cluster.ids) cluster.kill(id);
       for (const id of ['n2', 'n3']) cluster.restart(id);
-      advanceUntil(cluster, () => ['n2', 'n3'].every((id) => cluster.seat(id).started!.isDone));
+      advanceUntil(cluster, () => ['n2', 'n3'].every((id) => cluster.machine(id).started!.isDone));
       read(cluster, key)();
       cluster.finish();
     });
@@ -122,7 +122,7 @@ describe('an acknowledged update that the followers have not applied', () => {
     const cluster = new PumpedCluster();
     const key = cluster.keyOf('n1');
     elect(cluster, 'n1', key);
-    const { storage } = cluster.seat('n1');
+    const { storage } = cluster.machine('n1');
     storage.automatic = false;
     assert.equal(replyOf(cluster, cluster.update('n1', key, 'incr')), 1);
     const check = reads.DBSIZE!(cluster, key);
@@ -164,7 +164,7 @@ describe('an acknowledged update that the followers have not applied', () => {
 
   it('is overwritten by a later SET at a follower with a slow clock', () => {
     const { cluster, key } = acknowledged();
-    cluster.seat('n2').clock.wallMs -= 200;
+    cluster.machine('n2').clock.wallMs -= 200;
     assert.equal(outcomeOf(cluster, cluster.write('n2', key, 'later')), 'ok');
     cluster.finish();
     assert.equal(cluster.mustRead('n1', key), 'later');
@@ -228,7 +228,7 @@ describe('a row that arrives ahead of its entry', () => {
     cluster.hold('n1', 'n2');
     cluster.mustWrite('n1', 'key', 'new');
     cluster.advance(50);
-    const { node, storage } = cluster.seat('n2');
+    const { node, storage } = cluster.machine('n2');
     storage.automatic = false;
     const row = cluster.stored('n3', 'key')!;
     node.frame(
@@ -254,7 +254,7 @@ describe('an entry whose row cannot be merged, because the stored one is unreada
       const [writer, reader] = [new PumpedClient(cluster, 'n1'), new PumpedClient(cluster, 'n2')];
       writer.askAndWait('HSET key a 1');
       cluster.advance(50);
-      const { storage } = cluster.seat('n2');
+      const { storage } = cluster.machine('n2');
       storage.getError = new CodedError(code, 'none', 'a read has failed');
       writer.askAndWait('HSET key b 2');
       cluster.advance(50);

@@ -31,8 +31,8 @@ describe('rounds of updates', () => {
     const calls = Array.from({ length: 9000 }, (_, i) =>
       cluster.update('n1', key, 'set', ['x', 'N', '0'], { policy: policies[i % 2]! }),
     );
-    cluster.seat('n1').storage.automatic = true;
-    while (cluster.seat('n1').storage.pending.length > 0) cluster.seat('n1').storage.complete();
+    cluster.machine('n1').storage.automatic = true;
+    while (cluster.machine('n1').storage.pending.length > 0) cluster.machine('n1').storage.complete();
     cluster.pump();
     assert.equal(Number(first.reply), 1);
     for (const { isDone, error, reply } of calls)
@@ -52,7 +52,7 @@ test('updates of rounds that are being written count as requests under way', () 
   }
   const refused = calls.filter(({ error }) => error?.code === 'overloaded').length;
   assert.ok(refused >= 200, `${refused} of 300 are refused`);
-  for (const { storage } of cluster.seats.values()) {
+  for (const { storage } of cluster.machines.values()) {
     storage.automatic = true;
     while (storage.pending.length > 0) storage.complete();
   }
@@ -67,13 +67,13 @@ describe('a row from the future', () => {
     const strict: Policy = { r: 2, w: 2, strict: true };
     const cluster = new PumpedCluster({ policy: strict, updates: UPDATES });
     const key = cluster.keyOf('n3');
-    for (const { clock } of cluster.seats.values()) clock.wallMs += 3_600_000;
+    for (const { clock } of cluster.machines.values()) clock.wallMs += 3_600_000;
     cluster.advance(1000, 100);
     cluster.mustWrite('n1', key, '5');
-    for (const { clock } of cluster.seats.values()) clock.wallMs -= 3_600_000;
+    for (const { clock } of cluster.machines.values()) clock.wallMs -= 3_600_000;
     // A new disk: its hybrid clock knows nothing of the hour.
     cluster.kill('n3');
-    cluster.seat('n3').storage.entries.clear();
+    cluster.machine('n3').storage.entries.clear();
     // A raised offset would end the refusals.
     t.mock.method(TimestampOffset.prototype, 'raise', () => false);
     cluster.restart('n3');
@@ -102,10 +102,10 @@ describe('siblings from the future', () => {
     cluster.mustWrite('n1', key, 'eggs');
     cluster.isolate('n3');
     cluster.advance(6000, 100);
-    for (const id of ['n1', 'n2']) cluster.seat(id).clock.wallMs += 3_600_000;
+    for (const id of ['n1', 'n2']) cluster.machine(id).clock.wallMs += 3_600_000;
     cluster.advance(1000, 100);
     cluster.mustWrite('n1', key, 'milk');
-    for (const id of ['n1', 'n2']) cluster.seat(id).clock.wallMs -= 3_600_000;
+    for (const id of ['n1', 'n2']) cluster.machine(id).clock.wallMs -= 3_600_000;
     // A raised offset would end the refusals.
     t.mock.method(TimestampOffset.prototype, 'raise', () => false);
     cluster.healAll();
@@ -120,7 +120,7 @@ describe('siblings from the future', () => {
 describe('the default expiry of a policy', () => {
   function with5s(run: (cluster: PumpedCluster, wallMs: number) => void): void {
     const cluster = new PumpedCluster({ updates: UPDATES, policy: expiring });
-    run(cluster, cluster.seat('n1').clock.wallMs);
+    run(cluster, cluster.machine('n1').clock.wallMs);
     cluster.finish();
   }
 
@@ -133,7 +133,7 @@ describe('the default expiry of a policy', () => {
     const calls = updates.map(([name, ...args]) => cluster.update('n1', key, name, args));
     cluster.pump();
     // The rows are stored at a tick. The wall clocks stand still.
-    for (const { node } of cluster.seats.values()) node.tick();
+    for (const { node } of cluster.machines.values()) node.tick();
     cluster.pump();
     for (const { error } of calls) assert.equal(error, undefined);
     return calls.map(({ reply }) => reply);

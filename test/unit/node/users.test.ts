@@ -13,15 +13,15 @@ import { COMMANDS } from '../../../src/commands/metadata.ts';
 import { CommandTable } from '../../../src/commands/table/command-lookup.ts';
 import type { PolicyChange } from '../../../src/node/api/api.ts';
 import { versionsOf } from '../../../src/policy/multi-value-register.ts';
-import { nodesWith } from '../../support/bug-in-nodes.ts';
-import { FakeFacts } from '../../support/fake-facts.ts';
+import { FakeServerContext } from '../../support/fake-server.ts';
+import { nodesWithMutant } from '../../support/mutant-nodes.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
 
 const ids = ['n1', 'n2', 'n3'];
 const table = new CommandTable(COMMANDS, HANDLERS, new Map());
 
 function bookAt(cluster: PumpedCluster, id: string): UserRegistry {
-  return new UserRegistry({ node: cluster.node(id), table, server: new FakeFacts() });
+  return new UserRegistry({ node: cluster.node(id), table, server: new FakeServerContext() });
 }
 
 function set(
@@ -104,7 +104,7 @@ describe('users of a cluster', () => {
   });
 
   test('would get it back by a later grant, were that to win', async () => {
-    const cluster = new PumpedCluster(await nodesWith('later-change-of-user-wins'));
+    const cluster = new PumpedCluster(await nodesWithMutant('later-change-of-user-wins'));
     set(cluster, 'n1', 'bob', 'on', '+get', '+set', '~*');
     const take = (): void => void set(cluster, 'n1', 'bob', '-set');
     const grant = (): void => void set(cluster, 'n3', 'bob', '+del', '+set');
@@ -131,9 +131,9 @@ describe('users of a cluster', () => {
     }
   });
 
-  for (const bug of [undefined, 'served-by-old-rights']) {
+  for (const bug of [undefined, 'stale-permissions-served']) {
     test(`are known to a node that comes back before it serves anybody${bug === undefined ? '' : ', which a bug shows'}`, async () => {
-      const cluster = new PumpedCluster(await nodesWith(bug));
+      const cluster = new PumpedCluster(await nodesWithMutant(bug));
       set(cluster, 'n1', 'bob', 'on', '+get', '~*');
       cluster.kill('n3');
       cluster.advance(6000, 100);

@@ -8,7 +8,7 @@ import { rowKeyOf } from '../../../src/rows/key.ts';
 import { KIND_HASH } from '../../../src/rows/names.ts';
 import { isTombstone } from '../../../src/rows/row.ts';
 import { versionsOfRow } from '../../../src/rows/siblings.ts';
-import { nodesWith } from '../../support/bug-in-nodes.ts';
+import { nodesWithMutant } from '../../support/mutant-nodes.ts';
 import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
 import { elect } from '../../support/pumped-logs.ts';
 
@@ -43,7 +43,7 @@ class Aging extends PumpedCluster {
   /** The coordinator of the key gets an empty disk, and so is another actor. */
   replaceDisk(): void {
     this.kill('n1');
-    this.seat('n1').storage.entries.clear();
+    this.machine('n1').storage.entries.clear();
     this.restart('n1');
     this.advance(4000, 20);
     elect(this, 'n1', this.key);
@@ -51,7 +51,7 @@ class Aging extends PumpedCluster {
 
   /** Of all rows of the key, at any node. */
   get longestVector(): number {
-    const rows = this.ids.flatMap((id) => [...this.seat(id).storage.entries]);
+    const rows = this.ids.flatMap((id) => [...this.machine(id).storage.entries]);
     const own = rows.filter(([key, row]) => key.startsWith(rowKeyOf(this.key)) && !isTombstone(row));
     return Math.max(...own.map(([, row]) => versionsOfRow(row).vector.length));
   }
@@ -120,6 +120,6 @@ describe('version vectors of a key whose coordinator loses one disk after the ot
       return cluster.set('n1');
     };
     assert.equal(fieldsAfterCut({}), 'beyond busy');
-    assert.equal(fieldsAfterCut(await nodesWith('vector-pruned-early')), 'busy');
+    assert.equal(fieldsAfterCut(await nodesWithMutant('vector-pruned-early')), 'busy');
   });
 });

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { fakeServer } from '../../support/fake-facts.ts';
+import { fakeServer } from '../../support/fake-server.ts';
 import { PumpedCluster, textOf } from '../../support/pumped-cluster.ts';
 import { shown } from '../../support/pumped-commands.ts';
 import { advanceUntil } from '../../support/pumped-faults.ts';
@@ -18,13 +18,13 @@ for (const [role, origin] of [
   const write = (before: (cluster: PumpedCluster) => void = () => {}) => {
     const cluster = new PumpedCluster({ nodes: 4, updates: OPERATIONS });
     const key = cluster.keyOf('n1', 'n2', 'n3');
-    const { client, facts } = fakeServer(cluster.node(origin));
+    const { client, serverContext } = fakeServer(cluster.node(origin));
     elect(cluster, 'n1', key);
     before(cluster);
     const ask = (command: string, msMax: number): string => {
       const answer = client.send(command.split(' '));
       const isAnswered = (): boolean => {
-        facts.tick();
+        serverContext.tick();
         return !answer.pending;
       };
       advanceUntil(cluster, isAnswered, msMax);
@@ -34,7 +34,7 @@ for (const [role, origin] of [
     return { cluster, key, ask };
   };
   const stallDisk = (cluster: PumpedCluster): void => {
-    cluster.seat('n3').storage.automatic = false;
+    cluster.machine('n3').storage.automatic = false;
   };
 
   describe(`WAIT at ${role}`, () => {
@@ -49,7 +49,7 @@ for (const [role, origin] of [
       const { cluster, ask } = write(stallDisk);
       assert.equal(ask('WAIT 1 0', 0), ':1|');
       assert.equal(ask('WAIT 2 200', 250), ':1|');
-      const { storage } = cluster.seat('n3');
+      const { storage } = cluster.machine('n3');
       storage.automatic = true;
       storage.complete();
       assert.equal(ask('WAIT 2 0', 200), ':2|');

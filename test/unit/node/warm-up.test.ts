@@ -59,7 +59,7 @@ function start(moreLimits: Partial<NodeLimits> = {}) {
 
 /** Stalls the range reads of n1. Returns a function that resumes them. */
 function stallScans(cluster: PumpedCluster): () => void {
-  const { storage } = cluster.seat('n1');
+  const { storage } = cluster.machine('n1');
   const range = storage.range.bind(storage);
   const held: (() => void)[] = [];
   storage.range = (query, done) => void held.push(() => range(query, done));
@@ -162,7 +162,7 @@ describe('the warm-up of a restarted node', () => {
     assert.ok(!reachesFirst('n3'));
     resumeScans();
     untilFirstLeads();
-    cluster.seat('n1').storage.range = () => assert.fail('the index is built again');
+    cluster.machine('n1').storage.range = () => assert.fail('the index is built again');
     assert.ok(reachesFirst('n3'));
   });
 });

@@ -107,7 +107,7 @@ describe('an update without a majority', () => {
   it('does not wait if it is read-only', () => {
     const { cluster, key } = begin();
     killFollowers(cluster);
-    const look = cluster.update('n4', key, 'look', [], { isReadOnly: true });
+    const look = cluster.update('n4', key, 'get', [], { isReadOnly: true });
     cluster.pump();
     assert.equal(look.reply, '1');
     cluster.finish();
@@ -149,7 +149,7 @@ describe('an update without a majority', () => {
   it('fails with nothing written once all disks are known to be full', () => {
     const { cluster, key } = begin({ policy: 'PC/EC' });
     for (const id of ['n1', 'n2', 'n3'])
-      cluster.seat(id).storage.writeError = new CodedError('storage-full', 'fail', 'full');
+      cluster.machine(id).storage.writeError = new CodedError('storage-full', 'fail', 'full');
     // The first entry reveals it, and is stored once there is room.
     assert.equal(outcomeOf(cluster, cluster.update('n4', `{${key}}first`, 'incr')), 'unknown');
     assert.equal(outcomeOf(cluster, cluster.update('n4', key, 'incr')), 'fail');

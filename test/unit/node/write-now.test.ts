@@ -5,7 +5,7 @@ import { describe, it } from 'node:test';
 import { Prng } from '../../../src/base/prng.ts';
 import { REQUEST_DEFAULTS } from '../../../src/node/api/api.ts';
 import { rowExpireAt } from '../../../src/rows/row.ts';
-import { type Answer, type FakeClient, fakeServer, showReply } from '../../support/fake-facts.ts';
+import { type Answer, type FakeClient, fakeServer, showReply } from '../../support/fake-server.ts';
 import { PumpedCluster, type PumpedOptions, textBody } from '../../support/pumped-cluster.ts';
 import { RandomCommands } from '../../support/random-commands.ts';
 import { OPERATIONS } from '../../support/scripts.ts';
@@ -15,7 +15,7 @@ const stored = { acknowledgements: 1, settled: true };
 /** A cluster whose engines wait for nothing. */
 function instant(options: PumpedOptions = {}): PumpedCluster {
   const cluster = new PumpedCluster({ nodes: 1, ...options });
-  for (const { storage } of cluster.seats.values()) storage.storeAtOnce();
+  for (const { storage } of cluster.machines.values()) storage.storeAtOnce();
   return cluster;
 }
 
@@ -38,7 +38,7 @@ describe('a write for which one node decides', () => {
   it('gets the expiry of its policy', () => {
     const cluster = instant({ policy: { r: 1, w: 1, strict: false, ttlMs: 5000 } });
     assert.deepEqual(writeNow(cluster, 'k', 'v'), stored);
-    assert.equal(rowExpireAt(cluster.stored('n1', 'k')!), cluster.seat('n1').clock.wallMs + 5000);
+    assert.equal(rowExpireAt(cluster.stored('n1', 'k')!), cluster.machine('n1').clock.wallMs + 5000);
     cluster.finish();
   });
 
@@ -125,7 +125,7 @@ it('random commands are answered alike by the short path and the long one', () =
       );
       assert.equal(is, was, `seed ${seed}: ${sent.slice(0, i + 1).join('\n')}`);
     }
-    assert.ok(short.cluster.seat('n1').storage.commits > long.cluster.seat('n1').storage.commits);
+    assert.ok(short.cluster.machine('n1').storage.commits > long.cluster.machine('n1').storage.commits);
     for (const { cluster } of [short, long]) cluster.finish();
   }
 });

@@ -9,7 +9,7 @@ import { holdersNeeded, type Policy, quorumOf } from '../../../src/policy/policy
 import type { NodeId } from '../../../src/ports/transport.ts';
 import { AcknowledgementTracker } from '../../../src/quorum/acknowledgement-tracker.ts';
 import { type Plan, PlanCache } from '../../../src/quorum/plan.ts';
-import { epochsOf, type Owners } from '../../support/two-lists.ts';
+import { epochsOf, type Owners } from '../../support/moving-partition.ts';
 
 const shapes: readonly Owners[] = [
   { old: ['n1', 'n2', 'n3'], next: ['n2', 'n3', 'n4'] },

@@ -13,7 +13,7 @@ import { Pair, type Side, totals, WALL_MS } from '../../support/repair-pair.ts';
 
 const horizonOf = (ms: number): number => WALL_MS - 1_000_000 + ms;
 const done = { stored: () => undefined };
-const gives = { wide: true, gives: true };
+const gives = { wide: true, isPushOnly: true };
 
 /** The owners are others now. */
 function disown(side: Side): void {

@@ -56,7 +56,7 @@ function weigh(side: Side, more: Partial<ScanOptions> = {}): string {
   side.rows.refresh([{ first: slot, end: slot + 1 }], needOf(side, more), (error) => {
     told = error ?? 'done';
   });
-  for (let step = 0; told === undefined && step < 100; step++) side.pass(5);
+  for (let step = 0; told === undefined && step < 100; step++) side.advance(5);
   assert.equal(told, 'done');
   const { a, b } = side.rows.sum(slot * 16, 16);
   return `${a} ${b}`;
@@ -84,7 +84,7 @@ describe('leaves', () => {
       a.rows.refresh(all, needOf(a), () => {
         isDone = true;
       });
-      for (let step = 0; !isDone && step < 10_000; step++) a.pass(5);
+      for (let step = 0; !isDone && step < 10_000; step++) a.advance(5);
       assert.equal(isDone, true);
       return storage.pages;
     };
@@ -240,7 +240,7 @@ describe('leaves', () => {
     assert.equal(codes.length, 6);
     for (let i = 0; storage.held.length > 0 && i < 10; i++) for (const hand of storage.held.splice(0)) hand();
     storage.held = undefined;
-    for (let i = 0; i < 20; i++) pair.a.pass(5);
+    for (let i = 0; i < 20; i++) pair.a.advance(5);
     assert.equal(codes.length, 262);
   });
 
@@ -255,9 +255,9 @@ describe('leaves', () => {
     pair.a.rows.refresh([{ first: slot, end: slot + 1 }], needOf(pair.a, { urgent: false, until }), () => {
       done = true;
     });
-    for (let ms = 0; ms < 1500; ms += 5) pair.a.pass(5);
+    for (let ms = 0; ms < 1500; ms += 5) pair.a.advance(5);
     assert.equal(done, false);
-    for (let ms = 0; ms < 1000; ms += 5) pair.a.pass(5);
+    for (let ms = 0; ms < 1000; ms += 5) pair.a.advance(5);
     assert.equal(done, true);
   });
 });
@@ -308,7 +308,7 @@ describe('rows that move', () => {
         more = rest;
         isDone = true;
       });
-      for (let i = 0; i < 1000 && !isDone; i++) pair.a.pass(5);
+      for (let i = 0; i < 1000 && !isDone; i++) pair.a.advance(5);
       assert.ok(isDone);
     }
     const expected = names.map((name) => rowKeyOf(name)).filter((key) => key !== broken);

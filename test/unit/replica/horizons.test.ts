@@ -143,7 +143,7 @@ describe('horizons', () => {
     assert.equal(again.horizons.fenceOf(partition), 100);
     assert.equal(again.horizons.horizonOf(partition), 80);
     assert.equal(taken(again, row(100)), 'straggler');
-    const forgetful = await replicasWith('fence-forgotten');
+    const forgetful = await replicasWith('fence-not-stored');
     assert.equal(taken(replicaOn(storage, forgetful), row(90)), 'ok');
   });
 
@@ -244,7 +244,7 @@ describe('siblings behind the horizon', () => {
   };
 
   test('a dead row is deleted when a second horizon stands beyond the proof of the first', async () => {
-    for (const bug of [undefined, 'sibling-forgotten-early']) {
+    for (const bug of [undefined, 'sibling-collected-early']) {
       const storage = new ManualStorage(true);
       const replica = replicaOn(storage, await replicasWith(bug));
       assert.equal(taken(replica, siblings([event(100)], [])), 'ok');
@@ -264,7 +264,7 @@ describe('siblings behind the horizon', () => {
     const young = siblings([event(100), event(300, 8)], [event(100), event(300, 8)]);
     for (const [bug, times] of [
       [undefined, [300]],
-      ['sibling-settled-returns', [100, 300]],
+      ['old-sibling-resurrected', [100, 300]],
     ] as const) {
       const replica = replicaOn(new ManualStorage(true), await replicasWith(bug));
       raise(replica, 150, 10_000);

@@ -6,8 +6,8 @@ import { Dispatcher } from '../../../src/commands/dispatcher.ts';
 import type { Log } from '../../../src/ports/log.ts';
 import { SERVER_LIMITS_DEFAULT, type ServerLimits } from '../../../src/server/limits.ts';
 import { RespServer } from '../../../src/server/resp-server.ts';
-import { FakeFacts } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
+import { FakeServerContext } from '../../support/fake-server.ts';
 import { command, RawClient } from '../../support/resp-server.ts';
 import { SCRIPTS } from '../../support/scripts.ts';
 import { until } from '../../support/wait.ts';
@@ -33,7 +33,7 @@ async function withServer(
     passwordRequired: false,
     sweepIntervalMs: 20,
   };
-  const executor = new Dispatcher(new FakeNode(), new FakeFacts(), SCRIPTS);
+  const executor = new Dispatcher(new FakeNode(), new FakeServerContext(), SCRIPTS);
   const server = new RespServer(options, executor, log, { wake: () => setImmediate(() => server.flush()) });
   const port = await server.listen();
   const clients: RawClient[] = [];

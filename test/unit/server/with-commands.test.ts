@@ -118,7 +118,7 @@ test('CLIENT REPLY: OFF silences until ON, SKIP one command', () =>
 test('CLIENT REPLY with a node that answers late', () =>
   withServer(undefined, async ({ connect, node }) => {
     const client = await connect();
-    node.holds = true;
+    node.holdsReplies = true;
     client.send(
       [
         command('GET', 'a'),
@@ -142,7 +142,7 @@ test('CLIENT REPLY with a node that answers late', () =>
 test('HELLO behind a late reply changes the protocol of what follows it, not of what is before', () =>
   withServer(undefined, async ({ connect, node }) => {
     const client = await connect();
-    node.holds = true;
+    node.holdsReplies = true;
     client.send(command('GET', 'a') + command('HELLO', '3') + command('GET', 'a'));
     await until(() => node.held.length === 1, 'the first GET is under way');
     node.release();
@@ -155,7 +155,7 @@ test('HELLO behind a late reply changes the protocol of what follows it, not of 
 test('a pipeline reads its own writes', () =>
   withServer(undefined, async ({ connect, node }) => {
     const client = await connect();
-    node.holds = true;
+    node.holdsReplies = true;
     client.send(command('SET', 'a', '1') + command('GET', 'a') + command('INCR', 'a') + command('GET', 'a'));
     while (!client.received.endsWith('$1\r\n2\r\n')) {
       if (node.held.length > 0) node.release(node.held.length - 1);

@@ -141,7 +141,7 @@ describe('a stopped machine', () => {
       assert.throws(() => write(9), /closed engine/);
     });
     schedule.runUntil(1_000_000);
-    assert.deepEqual(told, upToLast, 'the last turn is on the disk, and the witness knows of it');
+    assert.deepEqual(told, upToLast, 'the last turn is on the disk, and the disk monitor knows of it');
     assert.deepEqual(
       [...machine.disk.entries()].map(([, value]) => value[0]),
       upToLast.slice(-1),

@@ -8,7 +8,7 @@ import { type Operation, SEARCH_LIMITS_DEFAULT, search } from '../../../sim/line
 import { Prng } from '../../../src/base/prng.ts';
 
 interface Step {
-  readonly deed: CollectionOperation;
+  readonly operation: CollectionOperation;
   readonly name?: string;
   readonly target?: number;
   /** What was there before, what was taken, and the number it was told. */
@@ -25,13 +25,13 @@ function operationsOf(family: Family, steps: readonly Step[]): Operation<Collect
   const elements = (ids: readonly number[] = []) =>
     ids.map((id) => ({ id, name: family === 'hash' ? (steps[id - 1]!.name ?? '') : '' }));
   return steps.map((step, i): Operation<CollectionAction> => {
-    const { deed, name = '', target = 0, before, given, count, at = i, isLost = false } = step;
+    const { operation, name = '', target = 0, before, given, count, at = i, isLost = false } = step;
     const told = {
       before: before === undefined ? undefined : elements(before),
       popped: elements(given),
       count,
     };
-    const action = { family, deed, name, id: i + 1, target, result: isLost ? undefined : told };
+    const action = { family, operation, name, id: i + 1, target, result: isLost ? undefined : told };
     return { invoke: 10 * at, return: isLost ? Number.POSITIVE_INFINITY : 10 * at + 5, action };
   });
 }
@@ -45,7 +45,7 @@ function verdictOf(family: Family, steps: readonly Step[]): string {
 function streamSteps(prng: Prng): Step[] {
   let entries: readonly number[] = [];
   const steps = Array.from({ length: 12 }, (_, i): Step => {
-    const deed = prng.pick<CollectionOperation>([
+    const operation = prng.pick<CollectionOperation>([
       'add',
       'add',
       'add',
@@ -58,12 +58,17 @@ function streamSteps(prng: Prng): Step[] {
     ]);
     const before = entries;
     const isLost = prng.chance(0.2);
-    const step = { deed, at: i >> 2, isLost, ...(deed === 'read' || prng.chance(0.3) ? { before } : {}) };
+    const step = {
+      operation,
+      at: i >> 2,
+      isLost,
+      ...(operation === 'read' || prng.chance(0.3) ? { before } : {}),
+    };
     if (isLost && prng.chance(0.5)) return step;
-    if (deed === 'add') entries = [...before, i + 1];
-    if (deed === 'remove') entries = before.slice(-TRIM_LENGTH);
-    if (deed === 'clear') entries = [];
-    return { ...step, count: deed === 'remove' ? before.length - entries.length : before.length };
+    if (operation === 'add') entries = [...before, i + 1];
+    if (operation === 'remove') entries = before.slice(-TRIM_LENGTH);
+    if (operation === 'clear') entries = [];
+    return { ...step, count: operation === 'remove' ? before.length - entries.length : before.length };
   });
   const looking = steps.filter(({ before }) => before !== undefined && before.length > 1);
   if (looking.length === 0 || prng.chance(0.5)) return steps;
@@ -77,67 +82,84 @@ function streamSteps(prng: Prng): Step[] {
 function listSteps(prng: Prng): Step[] {
   let list: readonly number[] = [];
   const steps = Array.from({ length: 12 }, (_, i): Step => {
-    const deed = prng.pick<CollectionOperation>(['add', 'add', 'take', 'take', 'remove', 'clear', 'read']);
-    const [before, target, isLost] = [list, deed === 'remove' ? i : 0, prng.chance(0.2)];
-    const seen = deed === 'read' || prng.chance(0.3) ? { before } : {};
-    const step = { deed, target, at: i >> 2, isLost, ...seen };
+    const operation = prng.pick<CollectionOperation>([
+      'add',
+      'add',
+      'take',
+      'take',
+      'remove',
+      'clear',
+      'read',
+    ]);
+    const [before, target, isLost] = [list, operation === 'remove' ? i : 0, prng.chance(0.2)];
+    const seen = operation === 'read' || prng.chance(0.3) ? { before } : {};
+    const step = { operation, target, at: i >> 2, isLost, ...seen };
     if (isLost && prng.chance(0.5)) return step;
-    if (deed === 'add') list = [...before, i + 1];
-    if (deed === 'take') list = before.slice(1);
-    if (deed === 'remove') list = before.filter((id) => id !== target);
-    if (deed === 'clear') list = [];
-    const count = deed === 'remove' ? before.length - list.length : list.length;
-    return { ...step, count, given: deed === 'take' ? before.slice(0, 1) : [] };
+    if (operation === 'add') list = [...before, i + 1];
+    if (operation === 'take') list = before.slice(1);
+    if (operation === 'remove') list = before.filter((id) => id !== target);
+    if (operation === 'clear') list = [];
+    const count = operation === 'remove' ? before.length - list.length : list.length;
+    return { ...step, count, given: operation === 'take' ? before.slice(0, 1) : [] };
   });
-  const pops = steps.filter(({ deed }) => deed === 'take');
+  const pops = steps.filter(({ operation }) => operation === 'take');
   if (pops.length === 0 || prng.chance(0.5)) return steps;
   const wrong = prng.pick(pops);
   return steps.with(steps.indexOf(wrong), { ...wrong, given: prng.pick([[], [1], [2], [5], [9]]) });
 }
 
-const add = (count: number): Step => ({ deed: 'add', count });
+const add = (count: number): Step => ({ operation: 'add', count });
 
 describe('the model of collections', () => {
   it('knows lists', () => {
-    const pushed = [add(1), { deed: 'add-first', count: 2 }, add(3)] as const;
-    const right: Step[] = [...pushed, { deed: 'read', before: [2, 1, 3], count: 3 }];
+    const pushed = [add(1), { operation: 'add-first', count: 2 }, add(3)] as const;
+    const right: Step[] = [...pushed, { operation: 'read', before: [2, 1, 3], count: 3 }];
     assert.equal(verdictOf('list', right), 'linearizable');
-    assert.equal(verdictOf('list', [...pushed, { deed: 'read', before: [1, 2, 3], count: 3 }]), 'violated');
-    const popped: Step = { deed: 'take', given: [2] };
-    assert.equal(verdictOf('list', [...pushed, popped, { deed: 'take-last', given: [3] }]), 'linearizable');
+    assert.equal(
+      verdictOf('list', [...pushed, { operation: 'read', before: [1, 2, 3], count: 3 }]),
+      'violated',
+    );
+    const popped: Step = { operation: 'take', given: [2] };
+    assert.equal(
+      verdictOf('list', [...pushed, popped, { operation: 'take-last', given: [3] }]),
+      'linearizable',
+    );
     assert.equal(verdictOf('list', [...pushed, popped, popped]), 'violated');
     // Two that overlap may have come in either order; who never heard may have taken one.
-    const lost: Step = { deed: 'take', isLost: true };
-    assert.equal(verdictOf('list', [...pushed, lost, { deed: 'take', given: [1] }]), 'linearizable');
+    const lost: Step = { operation: 'take', isLost: true };
+    assert.equal(verdictOf('list', [...pushed, lost, { operation: 'take', given: [1] }]), 'linearizable');
   });
 
   it('knows hashes and sets', () => {
     const hash: Step[] = [
-      { deed: 'add', name: 'a', count: 1 },
-      { deed: 'add', name: 'b', count: 1 },
-      { deed: 'add', name: 'a', before: [1, 2], count: 0 },
+      { operation: 'add', name: 'a', count: 1 },
+      { operation: 'add', name: 'b', count: 1 },
+      { operation: 'add', name: 'a', before: [1, 2], count: 0 },
     ];
-    assert.equal(verdictOf('hash', [...hash, { deed: 'read', before: [2, 3], count: 2 }]), 'linearizable');
-    assert.equal(verdictOf('hash', [...hash, { deed: 'read', before: [1, 2], count: 2 }]), 'violated');
-    const gone: Step = { deed: 'remove', target: 1, count: 1 };
+    assert.equal(
+      verdictOf('hash', [...hash, { operation: 'read', before: [2, 3], count: 2 }]),
+      'linearizable',
+    );
+    assert.equal(verdictOf('hash', [...hash, { operation: 'read', before: [1, 2], count: 2 }]), 'violated');
+    const gone: Step = { operation: 'remove', target: 1, count: 1 };
     assert.equal(verdictOf('set', [add(1), gone, { ...gone, count: 0 }]), 'linearizable');
     assert.equal(verdictOf('set', [add(1), gone, gone]), 'violated');
   });
 
   it('gives each entry of a stream to a group once', () => {
-    const entries: Step[] = [{ deed: 'add' }, { deed: 'add' }, { deed: 'add' }];
-    const first: Step = { deed: 'take', given: [1, 2] };
-    assert.equal(verdictOf('stream', [...entries, first, { deed: 'take', given: [3] }]), 'linearizable');
-    assert.equal(verdictOf('stream', [...entries, first, { deed: 'take', given: [2, 3] }]), 'violated');
-    assert.equal(verdictOf('stream', [...entries, first, { deed: 'take', given: [] }]), 'violated');
+    const entries: Step[] = [{ operation: 'add' }, { operation: 'add' }, { operation: 'add' }];
+    const first: Step = { operation: 'take', given: [1, 2] };
+    assert.equal(verdictOf('stream', [...entries, first, { operation: 'take', given: [3] }]), 'linearizable');
+    assert.equal(verdictOf('stream', [...entries, first, { operation: 'take', given: [2, 3] }]), 'violated');
+    assert.equal(verdictOf('stream', [...entries, first, { operation: 'take', given: [] }]), 'violated');
   });
 
   it('does not try all orders of entries that were added to a stream at once, or never answered', () => {
-    const lost = Array.from({ length: 8 }, (): Step => ({ deed: 'add', at: 1, isLost: true }));
-    const atOnce = Array.from({ length: 20 }, (): Step => ({ deed: 'add', at: 2 }));
-    const steps: Step[] = [{ deed: 'add' }, ...lost, ...atOnce];
+    const lost = Array.from({ length: 8 }, (): Step => ({ operation: 'add', at: 1, isLost: true }));
+    const atOnce = Array.from({ length: 20 }, (): Step => ({ operation: 'add', at: 2 }));
+    const steps: Step[] = [{ operation: 'add' }, ...lost, ...atOnce];
     const ids = [1, ...atOnce.map((_, i) => steps.length - i)];
-    const read = (before: readonly number[]): Step => ({ deed: 'read', before, count: before.length });
+    const read = (before: readonly number[]): Step => ({ operation: 'read', before, count: before.length });
     assert.equal(verdictOf('stream', [...steps, read(ids)]), 'linearizable');
     assert.equal(verdictOf('stream', [...steps, read(ids.toSpliced(10, 0, 5))]), 'linearizable');
     assert.equal(verdictOf('stream', [...steps, read(ids.toSpliced(10, 1))]), 'violated');
@@ -147,14 +169,14 @@ describe('the model of collections', () => {
     // Each pair of a push and a pop may come anywhere after the read, and each empty pop between any two pairs.
     const pairs = Array.from({ length: 12 }, (_, i): Step[] => [
       { ...add(1), at: 1 },
-      { deed: 'take', given: [3 + 3 * i], at: 1 },
-      { deed: 'take', at: 1 },
+      { operation: 'take', given: [3 + 3 * i], at: 1 },
+      { operation: 'take', at: 1 },
     ]);
-    const first: Step[] = [add(1), { deed: 'take', given: [1], at: 1 }];
-    const read: Step = { deed: 'read', before: [1, 40], count: 2, at: 1 };
+    const first: Step[] = [add(1), { operation: 'take', given: [1], at: 1 }];
+    const read: Step = { operation: 'read', before: [1, 40], count: 2, at: 1 };
     const pushed: Step[] = [
       { ...add(2), at: 1 },
-      { deed: 'take', given: [40], at: 1 },
+      { operation: 'take', given: [40], at: 1 },
     ];
     assert.equal(verdictOf('list', [...first, ...pairs.flat(), read, ...pushed]), 'linearizable');
   });

@@ -14,7 +14,7 @@ class World {
   readonly schedule = new Schedule();
   readonly prng: Prng;
   readonly disk: SimDisk;
-  /** Keys of entries that the witness was told of. */
+  /** Keys of entries that the disk monitor was told of. */
   readonly told = new Set<string>();
   storage: SimStorage;
 
@@ -74,7 +74,7 @@ describe('disk of a simulated machine', () => {
     }
   });
 
-  it('tells the witness of all that is stored, also when the process died before it knew', () => {
+  it('tells the disk monitor of all that is stored, also when the process died before it knew', () => {
     let unheard = 0;
     for (let seed = 1; seed <= 50; seed++) {
       const world = new World(seed, { writeLaterShare: 1 });
@@ -91,7 +91,7 @@ describe('disk of a simulated machine', () => {
     assert.ok(unheard > 5, 'some were stored unheard');
   });
 
-  it('tells the witness of a write that failed and is stored all the same', () => {
+  it('tells the disk monitor of a write that failed and is stored all the same', () => {
     const world = new World(1);
     world.write('a');
     world.disk.volume.syncsFail = 1;
@@ -103,10 +103,10 @@ describe('disk of a simulated machine', () => {
   });
 
   it('may lose with the power what was not synced, and says so if the machine tells its boots apart', () => {
-    for (const tellsBoots of [false, true]) {
+    for (const hasBootId of [false, true]) {
       let lost = 0;
       for (let seed = 1; seed <= 30; seed++) {
-        const world = new World(seed, { tellsBoots, tickUs: 1e9 });
+        const world = new World(seed, { hasBootId, tickUs: 1e9 });
         world.write('synced');
         world.disk.losePower();
         assert.equal(world.open().loss, undefined, 'nothing was lost');
@@ -114,9 +114,9 @@ describe('disk of a simulated machine', () => {
         world.disk.losePower();
         assert.ok(world.held.includes('synced'));
         if (!world.held.includes('late')) lost++;
-        assert.equal(world.open().loss !== undefined, tellsBoots);
+        assert.equal(world.open().loss !== undefined, hasBootId);
         world.disk.crash();
-        assert.equal(world.open().loss !== undefined, tellsBoots, 'until it is noted');
+        assert.equal(world.open().loss !== undefined, hasBootId, 'until it is noted');
         world.storage.lossNoted();
         assert.equal(world.open().loss, undefined);
         world.write('last', 'last', 'interval');

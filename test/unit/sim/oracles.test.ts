@@ -19,7 +19,7 @@ type Step = Partial<OpRecord> & Pick<OpRecord, 'kind'>;
 /** Judges requests that follow each other at intervals of one second. */
 function judged(oracle: Oracle, strict: boolean, steps: readonly Step[], more: Partial<RunRecord> = {}) {
   const history = steps.map((step, at) => ({
-    ...{ id: at + 1, key: 0, node: 0, phase: 'work', outcome: 'ok', seen: 0, reply: 0 },
+    ...{ id: at + 1, key: 0, node: 0, phase: 'workload', outcome: 'ok', seen: 0, reply: 0 },
     ...{ invokedAt: at * 1e6, returnedAt: at * 1e6, invokeOrder: 2 * at, returnOrder: 2 * at + 1 },
     ...step,
   }));
@@ -144,7 +144,7 @@ describe('a fault-free run', () => {
     returnOrder: 9,
   };
   const text = (steps: readonly Step[], firstFallback?: RunRecord['firstFallback']): string => {
-    const more = { plan, firstFallback, faults: [], leftovers: [], witness: { violations: [] } };
+    const more = { plan, firstFallback, faults: [], leftovers: [], diskMonitor: { violations: [] } };
     return judged(checkBounds, false, steps, more as unknown as RunRecord).text;
   };
 

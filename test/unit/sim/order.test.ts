@@ -2,18 +2,18 @@
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { Witness } from '../../../sim/history.ts';
+import { DiskMonitor } from '../../../sim/history.ts';
 import type { RunRecord } from '../../../sim/oracles/oracle.ts';
 import { checkOrder } from '../../../sim/oracles/order.ts';
 import { encodeTimestamp } from '../../../src/rows/row.ts';
 
 /** Findings where the second of two writes has the lower stamp. @param isMerged it was seen among rows, and not only in a redo record */
 function findings(outcome: string, isMerged: boolean): number {
-  const witness = new Witness();
+  const diskMonitor = new DiskMonitor();
   const history = ['ok', outcome].map((each, at) => {
     const id = at + 1;
-    witness.timestamps.set(id, encodeTimestamp({ time: 1000 - at, logical: 0, actor: 7, counter: id }));
-    if (at === 0 || isMerged) witness.merged.add(id);
+    diskMonitor.timestamps.set(id, encodeTimestamp({ time: 1000 - at, logical: 0, actor: 7, counter: id }));
+    if (at === 0 || isMerged) diskMonitor.merged.add(id);
     return {
       id,
       kind: 'write',
@@ -26,7 +26,7 @@ function findings(outcome: string, isMerged: boolean): number {
     };
   });
   const plan = { strict: true, n: 3, r: 2, w: 2, nodes: 3, faults: [] };
-  return checkOrder({ plan, history, witness } as unknown as RunRecord).length;
+  return checkOrder({ plan, history, diskMonitor } as unknown as RunRecord).length;
 }
 
 it('a lower stamp is found of a write that was acknowledged or took effect, and not of a record that came to nothing', () => {

@@ -18,7 +18,7 @@ function check(
   bias: PlanBias = { transfers: true },
   after = 0,
 ): string {
-  const plan = drawPlan(1, { nodes: [3], n: 3, r: 2, w: 2, strict: false, calm: true, ...bias });
+  const plan = drawPlan(1, { nodes: [3], n: 3, r: 2, w: 2, strict: false, faultFree: true, ...bias });
   const all: Step[] = [...steps, ['get', 9000, last]];
   const overwrites = all.map(([kind, atMs, seen = null, outcome = 'ok'], at): Overwrite => {
     const [sentAt, answeredAt] = [1000 * atMs, 1000 * (atMs + 10)];

@@ -11,7 +11,7 @@ import type { Workload } from '../../../sim/workload.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { encodeRow, type Row } from '../../../src/rows/row.ts';
 import { textBody } from '../../support/pumped-values.ts';
-import { foundingOfCount } from '../../support/topologies.ts';
+import { bootstrapTopologyOfSize } from '../../support/topologies.ts';
 
 const key = rowKeyOf('key0');
 const stamp = { time: 1, logical: 0, actor: 1, counter: 1 };
@@ -20,7 +20,7 @@ const stamp = { time: 1, logical: 0, actor: 1, counter: 1 };
 function recoveryAfter(workload: { pending: number; answeredAt: number }): Recovery {
   const schedule = new Schedule();
   schedule.now = 10_000_000;
-  const topology = foundingOfCount(2);
+  const topology = bootstrapTopologyOfSize(2);
   const row = encodeRow(key, textBody('value'), stamp);
   const present = [new Map<string, Row>([[key, row]]), new Map<string, Row>()].map((rows, at) => ({
     id: `n${at + 1}`,

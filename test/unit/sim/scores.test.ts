@@ -9,7 +9,7 @@ import { checkCollections } from '../../../sim/oracles/collections.ts';
 import type { RunRecord } from '../../../sim/oracles/oracle.ts';
 
 interface Step {
-  readonly deed: CollectionOperation;
+  readonly operation: CollectionOperation;
   readonly name?: string;
   /** Members and their scores, as in `a1 b2`. */
   readonly before?: string;
@@ -23,14 +23,14 @@ function elementsOf(text: string): Element[] {
 
 /** Requests one after the other, of which the first gives score 1, and a read at rest. @param isSerial each sees those before */
 function findings(steps: readonly Step[], atRest: string, isSerial = false): string {
-  const all: Step[] = [...steps, { deed: 'read', before: atRest }];
-  const history = all.map(({ deed, name = '', before, given = '', outcome = 'ok' }, at) => {
+  const all: Step[] = [...steps, { operation: 'read', before: atRest }];
+  const history = all.map(({ operation, name = '', before, given = '', outcome = 'ok' }, at) => {
     const found = before === undefined ? undefined : elementsOf(before);
     const told = { before: found, popped: elementsOf(given), count: found?.length };
     return {
-      ...{ id: at + 1, kind: 'collection', key: collectionKey('sorted'), collection: { deed, name } },
+      ...{ id: at + 1, kind: 'collection', key: collectionKey('sorted'), collection: { operation, name } },
       ...{ node: 0, invokedAt: 0, invokeOrder: 2 * at, returnOrder: 2 * at + 1 },
-      ...{ phase: at === steps.length ? 'repair' : 'work', outcome },
+      ...{ phase: at === steps.length ? 'repair' : 'workload', outcome },
       result: outcome === 'ok' ? told : undefined,
     };
   });
@@ -40,8 +40,8 @@ function findings(steps: readonly Step[], atRest: string, isSerial = false): str
     .join('\n');
 }
 
-const a: Step = { deed: 'add', name: 'a' };
-const b: Step = { deed: 'add', name: 'b' };
+const a: Step = { operation: 'add', name: 'a' };
+const b: Step = { operation: 'add', name: 'b' };
 
 describe('the score of a member', () => {
   it('is one that a write gave it which did not fail', () => {
@@ -65,13 +65,16 @@ describe('the score of a member', () => {
   });
 
   it('is removed by a pop that returned a concurrent score of that member', () => {
-    assert.equal(findings([a, a, { deed: 'take', before: 'a2', given: 'a2' }], ''), '');
-    assert.notEqual(findings([a, b, { deed: 'take', before: 'b2', given: 'b2' }], ''), '');
+    assert.equal(findings([a, a, { operation: 'take', before: 'a2', given: 'a2' }], ''), '');
+    assert.notEqual(findings([a, b, { operation: 'take', before: 'b2', given: 'b2' }], ''), '');
   });
 
   it('says where it is listed, and whether it is popped', () => {
     assert.match(findings([a, b], 'b2 a1'), /not in score order/);
-    assert.equal(findings([a, b, { deed: 'take', before: 'a1 b2', given: 'a1' }], 'b2'), '');
-    assert.match(findings([a, b, { deed: 'take', before: 'a1 b2', given: 'b2' }], 'a1'), /as the lowest of/);
+    assert.equal(findings([a, b, { operation: 'take', before: 'a1 b2', given: 'a1' }], 'b2'), '');
+    assert.match(
+      findings([a, b, { operation: 'take', before: 'a1 b2', given: 'b2' }], 'a1'),
+      /as the lowest of/,
+    );
   });
 });

@@ -24,14 +24,14 @@ import { partitionsOf } from '../../support/ring-balance.ts';
 import {
   begin,
   beginCopy,
-  carryOut,
-  foundingOf,
-  foundingOfCount,
+  bootstrapTopology,
+  bootstrapTopologyOfSize,
+  completeChange,
   listsOf,
   memberOf,
 } from '../../support/topologies.ts';
 
-const three = foundingOfCount(3);
+const three = bootstrapTopologyOfSize(3);
 
 function refuses(topology: Topology, request: TopologyRequest, code: ErrorCode, words: RegExp): void {
   assert.throws(
@@ -139,14 +139,16 @@ describe('a join', () => {
 
   test('takes port 0 for no port', () => {
     const ports = { respPort: 0, peerPort: 0, httpPort: 0 };
-    const founding = foundingOf([1, 2, 3].map((number) => ({ ...memberOf(number), host: 'h', ...ports })));
+    const founding = bootstrapTopology(
+      [1, 2, 3].map((number) => ({ ...memberOf(number), host: 'h', ...ports })),
+    );
     assert.equal(begin(founding, { kind: 'join', member: { ...memberOf(4), host: 'h', ...ports } }).epoch, 2);
   });
 });
 
 describe('a leave', () => {
   test('keeps the member until the end, and no longer', () => {
-    const four = foundingOfCount(4);
+    const four = bootstrapTopologyOfSize(4);
     const copy = begin(four, { kind: 'leave', id: 'n2' });
     assert.ok(copy.has('n2') && copy.read.has('n2') && !copy.other!.has('n2'));
     const turned = advanceEpoch(copy);
@@ -166,11 +168,14 @@ describe('a leave', () => {
     const { topology, warnings } = applyRequest(three, { kind: 'leave', id: 'n2' }, 1, 0);
     assert.equal(topology.next.listLength, 2);
     assert.match(warnings.join(), /Only 2 members will be left: keys have 2 replicas instead of 3/);
-    assert.deepEqual(applyRequest(foundingOfCount(4), { kind: 'leave', id: 'n2' }, 1, 0).warnings, []);
+    assert.deepEqual(
+      applyRequest(bootstrapTopologyOfSize(4), { kind: 'leave', id: 'n2' }, 1, 0).warnings,
+      [],
+    );
   });
 
   test('is refused to the last', () => {
-    const one = foundingOfCount(1);
+    const one = bootstrapTopologyOfSize(1);
     refuses(one, { kind: 'leave', id: 'n1' }, 'invalid', /n1 is the last member/);
     refuses(one, { kind: 'remove', ids: ['n1'] }, 'invalid', /at least one member must remain/);
   });
@@ -215,7 +220,7 @@ describe('a change under way', () => {
     const weighed = begin(three, { kind: 'weight', id: 'n1', weight: 3 });
     assert.equal(weighed.member('n1')!.weight, 3);
     assert.deepEqual(cancelChange(weighed).topology.members, three.members);
-    const four = foundingOfCount(4);
+    const four = bootstrapTopologyOfSize(4);
     const removing = begin(four, { kind: 'remove', ids: ['n3'] });
     assert.deepEqual(cancelChange(removing).topology.members, four.members);
     const replacing = begin(four, { kind: 'replace', id: 'n3', member: memberOf(5) });
@@ -226,7 +231,7 @@ describe('a change under way', () => {
 });
 
 describe('members that are gone', () => {
-  const five = foundingOfCount(5);
+  const five = bootstrapTopologyOfSize(5);
 
   test('are members no more from the first epoch, and owners until the switch', () => {
     const copy = begin(five, { kind: 'remove', ids: ['n2', 'n2'] });
@@ -248,7 +253,7 @@ describe('members that are gone', () => {
       'invalid',
       /partitions? would lose .* last replica/,
     );
-    const alone = foundingOf([memberOf(1), memberOf(2)], 64, 1);
+    const alone = bootstrapTopology([memberOf(1), memberOf(2)], 64, 1);
     refuses(alone, { kind: 'remove', ids: ['n1'] }, 'invalid', /would lose their last replica/);
     refuses(alone, { kind: 'replace', id: 'n1', member: memberOf(5) }, 'invalid', /only n1 holds it/);
     refuses(five, { kind: 'remove', ids: [] }, 'invalid', /specify which members/);
@@ -331,7 +336,7 @@ describe('members that are gone', () => {
 
 describe('a replace', () => {
   test('moves what the other held, and nothing else, and may take over its address', () => {
-    const five = foundingOfCount(5, 5);
+    const five = bootstrapTopologyOfSize(5, 5);
     const member = { ...memberOf(3), id: 'new' };
     const zoned = { ...member, zone: five.member('n3')!.zone };
     const request: TopologyRequest = { kind: 'replace', id: 'n3', member: zoned };
@@ -357,8 +362,8 @@ describe('a replace', () => {
 
 describe('a weight', () => {
   test('changes shares, and is no change when it is so already', () => {
-    const five = foundingOfCount(5, 1, 1024);
-    const steady = carryOut(five, { kind: 'weight', id: 'n1', weight: 0.5 });
+    const five = bootstrapTopologyOfSize(5, 1, 1024);
+    const steady = completeChange(five, { kind: 'weight', id: 'n1', weight: 0.5 });
     const counts = steady.read.replicaCounts();
     assert.ok(Math.abs(counts[0]! / (3 * 1024) - 0.5 / 4.5) < 0.01, `${counts}`);
     isSo(steady, { kind: 'weight', id: 'n1', weight: 0.5 });
@@ -377,8 +382,8 @@ describe('a rebalance', () => {
     assert.deepEqual([copy.phase, setCountOf(copy.read), setCountOf(copy.next)], ['copy', 20, 6]);
     assert.deepEqual(decodeTopology(encodeTopology(copy)).change, copy.change);
     isSo(copy, { kind: 'rebalance' });
-    isSo(carryOut(released, { kind: 'rebalance' }), { kind: 'rebalance' });
-    isSo(foundingOf(members), { kind: 'rebalance' });
+    isSo(completeChange(released, { kind: 'rebalance' }), { kind: 'rebalance' });
+    isSo(bootstrapTopology(members), { kind: 'rebalance' });
     assert.equal(begin(copy, { kind: 'cancel' }).read, released.read);
   });
 
@@ -390,7 +395,7 @@ describe('a rebalance', () => {
 
 describe('force', () => {
   test('goes on a thousand epochs later, without those that are lost', () => {
-    const five = foundingOfCount(5);
+    const five = bootstrapTopologyOfSize(5);
     const gone = five.read.preferenceList(0);
     const { topology, warnings } = forceRemove(five, gone, 3, 0);
     assert.equal(topology.epoch, 1 + FORCED_EPOCHS);
@@ -406,7 +411,7 @@ describe('force', () => {
   });
 
   test('in the middle of a change leaves its tables as they are', () => {
-    const enrol = begin(foundingOfCount(5), { kind: 'join', member: memberOf(6) });
+    const enrol = begin(bootstrapTopologyOfSize(5), { kind: 'join', member: memberOf(6) });
     for (const during of [enrol, advanceEpoch(enrol), advanceEpoch(advanceEpoch(enrol))]) {
       const { topology } = forceRemove(during, ['n1', 'n2', 'n3'], 3, 0);
       assert.equal(topology.epoch, during.epoch + FORCED_EPOCHS);
@@ -420,7 +425,7 @@ describe('force', () => {
 });
 
 test('a change that would leave a partition to nobody goes back, epoch by epoch', () => {
-  const copy = begin(foundingOfCount(4), { kind: 'leave', id: 'n4' });
+  const copy = begin(bootstrapTopologyOfSize(4), { kind: 'leave', id: 'n4' });
   for (const during of [copy, advanceEpoch(copy)]) {
     let { topology } = forceRemove(during, ['n1', 'n2', 'n3'], 3, 0);
     assert.equal(mustRollBack(topology), true);
@@ -438,13 +443,13 @@ test('a change that would leave a partition to nobody goes back, epoch by epoch'
   }
   assert.equal(mustRollBack(copy), false);
   // Two members, of which one leaves and the other is lost: nothing is asked of a majority that could refuse.
-  const leaving = begin(foundingOfCount(2), { kind: 'leave', id: 'n2' });
+  const leaving = begin(bootstrapTopologyOfSize(2), { kind: 'leave', id: 'n2' });
   const back = begin(leaving, { kind: 'remove', ids: ['n1'] });
   assert.deepEqual([back.phase, ids(back), back.ghosts], ['steady', ['n2'], ['n1']]);
 });
 
 test('a newcomer that is lost by force is not waited for', () => {
-  const enrol = begin(foundingOfCount(3), { kind: 'join', member: memberOf(4) });
+  const enrol = begin(bootstrapTopologyOfSize(3), { kind: 'join', member: memberOf(4) });
   for (const during of [enrol, advanceEpoch(enrol)]) {
     assert.equal(mustRollBack(during), false);
     const { topology } = forceRemove(during, ['n4'], 3, 0);
@@ -456,13 +461,13 @@ test('a newcomer that is lost by force is not waited for', () => {
 });
 
 test('the loss of a joining node does not end a forced `copy` at once, since others may be in `switch`', () => {
-  const copy = advanceEpoch(begin(foundingOfCount(4), { kind: 'join', member: memberOf(5) }));
+  const copy = advanceEpoch(begin(bootstrapTopologyOfSize(4), { kind: 'join', member: memberOf(5) }));
   const without = begin(forceRemove(copy, ['n1'], 3, 0).topology, { kind: 'remove', ids: ['n5'] });
   assert.deepEqual([without.phase, isReturningFromSwitch(without)], ['copy', true]);
 });
 
 test('a newcomer goes on alone when all the others are lost by force', () => {
-  const enrol = begin(foundingOfCount(2), { kind: 'join', member: memberOf(3) });
+  const enrol = begin(bootstrapTopologyOfSize(2), { kind: 'join', member: memberOf(3) });
   let { topology } = forceRemove(enrol, ['n1', 'n2'], 3, 0);
   assert.deepEqual([topology.voters.map(({ id }) => id), mustRollBack(topology)], [['n3'], false]);
   for (const phase of ['copy', 'switch', 'steady']) {
@@ -474,7 +479,7 @@ test('a newcomer goes on alone when all the others are lost by force', () => {
 });
 
 test('a change is not cancelled when nobody of before is left to go back to', () => {
-  const copy = begin(foundingOfCount(1), { kind: 'join', member: memberOf(2) });
+  const copy = begin(bootstrapTopologyOfSize(1), { kind: 'join', member: memberOf(2) });
   const { topology } = forceRemove(copy, ['n1'], 3, 0);
   refuses(topology, { kind: 'cancel' }, 'invalid', /none of the members from before/);
 });

@@ -7,7 +7,7 @@ import { decodeTopology, encodeTopology } from '../../../src/topology/codec.ts';
 import { ownPortsOf, withOwnPorts } from '../../../src/topology/processes.ts';
 import type { TopologyRequest } from '../../../src/topology/request.ts';
 import type { Topology, TopologyMember } from '../../../src/topology/topology.ts';
-import { begin, carryOut, foundingOfCount, memberOf } from '../../support/topologies.ts';
+import { begin, bootstrapTopologyOfSize, completeChange, memberOf } from '../../support/topologies.ts';
 
 function processOf(number: number, process: number): TopologyMember {
   const first = memberOf(number, 'z0');
@@ -16,14 +16,16 @@ function processOf(number: number, process: number): TopologyMember {
 
 function withProcesses(machines: number): Topology {
   const join = (topology: Topology, process: number): Topology =>
-    carryOut(topology, { kind: 'join', member: processOf(1, process) });
-  return [2, 3].reduce(join, foundingOfCount(machines, machines));
+    completeChange(topology, { kind: 'join', member: processOf(1, process) });
+  return [2, 3].reduce(join, bootstrapTopologyOfSize(machines, machines));
 }
 
 function after(request: TopologyRequest): string[] {
   const topology = withProcesses(4);
   assert.doesNotThrow(() => decodeTopology(encodeTopology(begin(topology, request))));
-  return carryOut(topology, request).members.map(({ id, weight }) => (weight === 1 ? id : `${id}*${weight}`));
+  return completeChange(topology, request).members.map(({ id, weight }) =>
+    weight === 1 ? id : `${id}*${weight}`,
+  );
 }
 
 test('a machine leaves, is removed, is replaced or changes its weight with all its processes', () => {

@@ -10,15 +10,18 @@ import {
   LOGIN_WAITING_MAX,
   LoginThrottle,
 } from '../../../src/users/login-throttle.ts';
-import { FakeClient, FakeFacts, fakeServer, showReply } from '../../support/fake-facts.ts';
 import { FakeNode } from '../../support/fake-node.ts';
+import { FakeClient, FakeServerContext, fakeServer, showReply } from '../../support/fake-server.ts';
 
 class Logins {
   readonly checked: string[] = [];
-  readonly facts = new FakeFacts();
+  readonly serverContext = new FakeServerContext();
   #now = 0;
   #guesses = 0;
-  readonly throttle = new LoginThrottle({ now: () => this.#now, poll: (check) => this.facts.poll(check) });
+  readonly throttle = new LoginThrottle({
+    now: () => this.#now,
+    poll: (check) => this.serverContext.poll(check),
+  });
 
   submit(host: string, password: string): 'checked' | 'waits' | 'refused' {
     const before = this.checked.length;
@@ -36,7 +39,7 @@ class Logins {
 
   pass(ms: number): void {
     this.#now += ms;
-    this.facts.tick();
+    this.serverContext.tick();
   }
 }
 
@@ -50,7 +53,7 @@ describe('LoginThrottle', () => {
       logins.pass(LOGIN_INTERVAL_MS);
     }
     assert.equal(logins.checked.at(-1), 'right');
-    assert.equal(logins.facts.checks.length, 0);
+    assert.equal(logins.serverContext.checks.length, 0);
     logins.pass(3_600_000);
     assert.equal(logins.guess('10.0.0.1', 2 * LOGIN_BURST).indexOf('waits'), LOGIN_BURST);
   });
@@ -93,7 +96,7 @@ describe('LoginThrottle', () => {
     assert.equal(logins.throttle.size, LOGIN_BUCKETS_MAX);
     // The queues of dropped buckets are still served.
     for (let i = 0; i < LOGIN_QUEUE_MAX; i++) logins.pass(LOGIN_INTERVAL_MS);
-    assert.equal(logins.facts.checks.length, 0);
+    assert.equal(logins.serverContext.checks.length, 0);
     assert.equal(logins.guess('10.2.0.0', LOGIN_BURST + 1).at(-1), 'waits');
   });
 });
@@ -101,13 +104,13 @@ describe('LoginThrottle', () => {
 describe('AUTH and HELLO after failed logins', () => {
   function server() {
     const node = new FakeNode();
-    const { dispatcher, facts, client: admin } = fakeServer(node);
+    const { dispatcher, serverContext, client: admin } = fakeServer(node);
     admin.ask('acl setuser default resetpass >right');
-    const connect = (): FakeClient => new FakeClient(dispatcher, facts);
+    const connect = (): FakeClient => new FakeClient(dispatcher, serverContext);
     for (let i = 0; i < LOGIN_BURST; i++) assert.match(connect().ask(`auth first${i}`), /^-WRONGPASS/);
     const pass = (): void => {
       node.now += LOGIN_INTERVAL_MS;
-      facts.tick();
+      serverContext.tick();
     };
     return { admin, connect, pass };
   }

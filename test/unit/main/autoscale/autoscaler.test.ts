@@ -94,7 +94,7 @@ class Stage {
     let decision: Decision | undefined;
     for (let i = 0; i < times; i++) {
       this.#now += stepMs;
-      this.topology.pass(stepMs);
+      this.topology.advance(stepMs);
       decision = await this.autoscaler.cycle();
     }
     return decision!;
@@ -146,9 +146,9 @@ describe('the autoscaler', () => {
     stage.topology.begin('join', ['n4']);
     const copying = await stage.look();
     assert.match(copying.reason, /^join of n4: phase copy, started .* ago, 5 of 20 partitions moved$/);
-    stage.topology.advance();
+    stage.topology.advanceEpoch();
     await stage.look();
-    stage.topology.advance();
+    stage.topology.advanceEpoch();
     await stage.look(4);
     assert.deepEqual(machines.deeds, ['add n4']);
     await stage.look(1);
@@ -165,10 +165,10 @@ describe('the autoscaler', () => {
     await stage.look(7);
     assert.deepEqual(stage.topology.leaves, ['n4']);
     await stage.look(3);
-    stage.topology.advance();
+    stage.topology.advanceEpoch();
     await stage.look(3);
     assert.deepEqual(machines.deeds, []);
-    stage.topology.advance();
+    stage.topology.advanceEpoch();
     await stage.look(3);
     assert.deepEqual(machines.deeds, ['remove n4']);
     assert.deepEqual(stage.topology.leaves, ['n4']);
@@ -197,7 +197,7 @@ describe('the autoscaler', () => {
     stage.topology.down.clear();
     machines.failure = 'out of order';
     assert.equal((await stage.look(10)).reason, 'fake machines: out of order');
-    stage.topology.dark = true;
+    stage.topology.isUnreachable = true;
     const dark = await stage.look(10);
     assert.equal(dark.code, 'unknown');
     assert.match(dark.reason, /no node reports the topology: 127\.0\.0\.1:1: nothing listens there/);
@@ -224,8 +224,8 @@ describe('the autoscaler', () => {
     assert.deepEqual(stage.topology.leaves, ['n4']);
     stage.restart();
     await stage.look(10);
-    stage.topology.advance();
-    stage.topology.advance();
+    stage.topology.advanceEpoch();
+    stage.topology.advanceEpoch();
     stage.restart();
     await stage.look();
     assert.deepEqual(machines.deeds, ['remove n4']);
@@ -240,8 +240,8 @@ describe('the autoscaler', () => {
     machines.list = () => Promise.resolve(machines.ids.map((id) => ({ id, removable: id === 'n4' })));
     stage.topology.load = 3500;
     stage.topology.begin('leave', ['n2']);
-    stage.topology.advance();
-    stage.topology.advance();
+    stage.topology.advanceEpoch();
+    stage.topology.advanceEpoch();
     // n2 is not the last: its machine stays. The load is for four, and there are three.
     await stage.look(20);
     assert.deepEqual(machines.deeds, ['add n5']);
@@ -270,14 +270,14 @@ describe('the autoscaler on Kubernetes', () => {
       await stage.look(20);
       assert.equal(server.replicas, 4);
       stage.topology.begin('join', ['dure-3']);
-      stage.topology.advance();
-      stage.topology.advance();
+      stage.topology.advanceEpoch();
+      stage.topology.advanceEpoch();
       stage.topology.load = 0;
       await stage.look(12);
       assert.deepEqual(stage.topology.leaves, ['dure-3']);
       assert.equal(server.replicas, 4);
-      stage.topology.advance();
-      stage.topology.advance();
+      stage.topology.advanceEpoch();
+      stage.topology.advanceEpoch();
       await stage.look();
       assert.equal(server.replicas, 3);
       // The pod of the same name that is asked for next is not the one that left.
@@ -297,8 +297,8 @@ describe('the autoscaler on Kubernetes', () => {
     try {
       await stage.look(7);
       assert.deepEqual(stage.topology.leaves, ['dure-3']);
-      stage.topology.advance();
-      stage.topology.advance();
+      stage.topology.advanceEpoch();
+      stage.topology.advanceEpoch();
       stage.restart();
       // The first tries meet a server in trouble.
       server.faults.push(undefined, undefined, 503, undefined, 'lost');

@@ -65,11 +65,11 @@ describe('the provisioner of Kubernetes', () => {
 
   test('a conflict: what somebody else did is looked at before it is tried again', async () => {
     const before = await provisioner.list();
-    server.meddle = () => server.set(5);
+    server.beforePut = () => server.set(5);
     await provisioner.add(before);
     assert.equal(server.replicas, 5);
     assert.deepEqual(server.calls, ['GET', 'GET', 'PUT 409', 'GET']);
-    server.meddle = () => server.set(6);
+    server.beforePut = () => server.set(6);
     // Another pod is the last one now: this one must not go.
     await assert.rejects(provisioner.remove('dure-4'), /dure-5 would be deleted instead/);
     assert.equal(server.replicas, 6);

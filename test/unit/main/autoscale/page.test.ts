@@ -5,7 +5,7 @@ import { describe, test } from 'node:test';
 import { Controller } from '../../../../src/autoscale/controller.ts';
 import { AUTOSCALE_DEFAULTS } from '../../../../src/autoscale/settings.ts';
 import { AutoscaleEndpoints, listenAddressOf } from '../../../../src/main/autoscale/endpoints.ts';
-import { busyThree } from '../../../support/observation.ts';
+import { BUSY_CLUSTER } from '../../../support/observation.ts';
 
 describe('the page of the autoscaler', () => {
   async function withPage(
@@ -28,7 +28,7 @@ describe('the page of the autoscaler', () => {
 
   test('shows figures and decisions', async () => {
     await withPage(60_000, async (ask, page, controller) => {
-      page.recordPoll(controller.observe(0, busyThree));
+      page.recordPoll(controller.observe(0, BUSY_CLUSTER));
       page.recordAction({ action: 'add', node: 'n4', error: '' });
       const text = await (await ask('/metrics')).text();
       assert.match(text, /^dure_autoscale_nodes 3$/m);
@@ -37,7 +37,7 @@ describe('the page of the autoscaler', () => {
       assert.match(text, /^dure_autoscale_deeds_total\{action="add",outcome="ok"\} 1$/m);
       // When nobody tells, there is no figure.
       page.recordPoll(
-        controller.observe(1, { ...busyThree, nodes: [{ ...busyThree.nodes[0]!, cpu: undefined }] }),
+        controller.observe(1, { ...BUSY_CLUSTER, nodes: [{ ...BUSY_CLUSTER.nodes[0]!, cpu: undefined }] }),
       );
       assert.doesNotMatch(await (await ask('/metrics')).text(), /of="value"/);
       const { decisions } = (await (await ask('/decisions')).json()) as { decisions: { action: string }[] };

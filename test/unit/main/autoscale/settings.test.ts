@@ -9,7 +9,7 @@ import { Controller } from '../../../../src/autoscale/controller.ts';
 import { AUTOSCALE_DEFAULTS } from '../../../../src/autoscale/settings.ts';
 import { actionLine, decisionLine } from '../../../../src/main/autoscale/decision-lines.ts';
 import { AUTOSCALE_SETTINGS, loadAutoscale } from '../../../../src/main/autoscale/settings.ts';
-import { busyThree } from '../../../support/observation.ts';
+import { BUSY_CLUSTER } from '../../../support/observation.ts';
 
 describe('settings of the autoscaler', () => {
   const directory = mkdtempSync(join(tmpdir(), 'dure-autoscale-'));
@@ -80,7 +80,7 @@ describe('settings of the autoscaler', () => {
 });
 
 describe('lines of the autoscaler', () => {
-  const decision = new Controller({ ...AUTOSCALE_DEFAULTS, growAfterMs: 0 }).observe(0, busyThree);
+  const decision = new Controller({ ...AUTOSCALE_DEFAULTS, growAfterMs: 0 }).observe(0, BUSY_CLUSTER);
   const at = Date.UTC(2026, 10, 21, 12);
 
   test('for people', () => {

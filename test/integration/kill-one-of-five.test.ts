@@ -1,0 +1,67 @@
+/**
+ * `kill -9` of one node in five, N=3, R=W=2, under load: no request is answered past its deadline of one second, no
+ * request at a surviving node fails, and nothing is lost once the node is back.
+ */
+
+import assert from 'node:assert/strict';
+import { it } from 'node:test';
+import { checkHistory } from '../nemesis/checker.ts';
+import { FaultFreeCluster } from '../nemesis/fault-free-cluster.ts';
+import { readAll } from '../nemesis/final-reads.ts';
+import { errorSummary, percentile, worstGap } from '../nemesis/statistics.ts';
+import { Workload } from '../nemesis/workload.ts';
+import { delay } from '../support/wait.ts';
+
+const deadlineMs = 1000;
+const connectionCodes: ReadonlySet<string> = new Set(['connection-lost', 'not-sent', 'no-connection']);
+
+it('kill -9 of one of five nodes under load: nothing late, no error at the other nodes, nothing lost', async (test) => {
+  const fixture = await FaultFreeCluster.open({ name: 'kill-five', nodes: 5 });
+  test.after(() => fixture.close());
+  const { cluster } = fixture;
+  const clients = await fixture.clients();
+  const workload = new Workload({ seed: 5, clients, rate: 400, deadlineMs });
+  workload.begin();
+  await delay(3000);
+  const killedAt = workload.now();
+  await cluster.kill(cluster.nodes[2]!);
+  await delay(8000);
+  const startedAt = workload.now();
+  await cluster.startNode(cluster.nodes[2]!);
+  await delay(1500);
+  await workload.end();
+
+  const ops = workload.history;
+  const away = ops.filter(({ at }) => at >= killedAt && at < startedAt);
+  // Only a connection to the killed node may fail, and that yields no error reply.
+  const survivors = new Set(
+    clients.filter(({ node }) => node !== undefined && node !== 2).map(({ name }) => name),
+  );
+  const failed = ops.filter(({ outcome }) => outcome !== 'ok');
+  const errors = failed.filter(({ client, code }) => survivors.has(client) || !connectionCodes.has(code));
+  const late = ops.filter(({ at, end, code }) => code === 'deadline' || end - at > deadlineMs);
+  const latencies = away.map(({ at, end }) => end - at).sort((a, b) => a - b);
+  const gap = worstGap(
+    away.filter(({ outcome }) => outcome === 'ok'),
+    killedAt,
+    startedAt,
+  );
+  test.diagnostic(
+    `${errorSummary(ops)}; ${away.length} while the node was away; ` +
+      `while away p50 ${percentile(latencies, 0.5).toFixed(1)} ms, p99 ${percentile(latencies, 0.99).toFixed(1)} ms, ` +
+      `longest ${latencies.at(-1)!.toFixed(0)} ms, worst gap ${gap.ms.toFixed(0)} ms; ` +
+      `the load generator itself was late by ${workload.ownLagMs.toFixed(0)} ms at most`,
+  );
+  assert.ok(ops.length > 4000, `${ops.length} requests`);
+  assert.equal(late.length, 0, `${late.length} requests past their deadline`);
+  assert.ok(gap.ms < deadlineMs, `requests paused for ${gap.ms.toFixed(0)} ms`);
+  assert.deepEqual(errors, []);
+  assert.ok(
+    failed.filter(({ at }) => at > killedAt + deadlineMs).length < ops.length / 1000,
+    errorSummary(ops),
+  );
+  const { violations, strictUnknown } = checkHistory(ops, await readAll(cluster, workload));
+  assert.deepEqual(violations, []);
+  assert.equal(strictUnknown, 0);
+  assert.deepEqual(cluster.crashes, []);
+});

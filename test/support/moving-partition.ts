@@ -1,0 +1,123 @@
+/**
+ * Pumped clusters in which one partition, all there is, goes from the owners n1, n2, n3 to n2, n3, n4, an epoch of the
+ * topology at a time and at each node by itself: for tests of what happens between the epochs.
+ *
+ * Nobody adopts an epoch on its own as long as no time passes; an epoch is handed to a node by `learn`, as if another
+ * member had told it.
+ */
+
+import assert from 'node:assert/strict';
+import type { ByteString } from '../../src/base/bytes.ts';
+import type { NodeId } from '../../src/ports/transport.ts';
+import { Table } from '../../src/ring/table.ts';
+import { rowKeyOf } from '../../src/rows/key.ts';
+import { encodeTopology } from '../../src/topology/codec.ts';
+import { Topology, type TopologyChange } from '../../src/topology/topology.ts';
+import { writeWrite } from '../../src/wire/messages.ts';
+import { writeTopology } from '../../src/wire/topology-messages.ts';
+import { PumpedCluster, type PumpedOptions, pumpedMember } from './pumped-cluster.ts';
+
+export interface Owners {
+  readonly old: readonly NodeId[];
+  readonly next: readonly NodeId[];
+  /** All members; `n1` to `n4` if left out. */
+  readonly members?: readonly NodeId[];
+  readonly change?: Partial<TopologyChange>;
+}
+
+const usual: Owners = { old: ['n1', 'n2', 'n3'], next: ['n2', 'n3', 'n4'] };
+
+/** A table of one partition, with so many owners. */
+function tableOf(epoch: number, members: readonly NodeId[], owners: readonly NodeId[]): Table {
+  // Lists have a length that goes by the members: those that own nothing are left out where there are fewer than N.
+  const named = owners.length < 3 ? members.filter((id) => owners.includes(id)) : members;
+  return new Table({
+    epoch,
+    partitionCount: 1,
+    replicaCount: 3,
+    members: named.toSorted().map((id) => ({ id, weight: 1, zone: 'z' })),
+    lists: Uint16Array.from(owners, (id) => named.toSorted().indexOf(id)),
+  });
+}
+
+/** The four epochs of a change, steady before it to steady after it: epochs 1 to 4. */
+export function epochsOf(owners: Owners = usual): readonly Topology[] {
+  const ids = owners.members ?? ['n1', 'n2', 'n3', 'n4'];
+  const gone = owners.change?.gone ?? [];
+  const named = [...new Set([...ids, ...gone, ...owners.old, ...owners.next])];
+  const change: TopologyChange = {
+    kind: 'weight',
+    id: 1,
+    nodes: ['n4'],
+    gone: [],
+    epoch: 2,
+    beganAt: 0,
+    ...owners.change,
+  };
+  const old = tableOf(1, named, owners.old);
+  const next = tableOf(2, named, owners.next);
+  const members = named.map((id) => pumpedMember(id));
+  const staying = members.filter(({ id }) => !gone.includes(id));
+  const topology = { members: staying, change };
+  return [
+    new Topology({ ...topology, epoch: 1, phase: 'steady', members, read: old, other: undefined }),
+    new Topology({ ...topology, epoch: 2, phase: 'copy', read: old, other: next }),
+    new Topology({ ...topology, epoch: 3, phase: 'switch', read: next, other: old }),
+    new Topology({ ...topology, epoch: 4, phase: 'steady', read: next, other: undefined }),
+  ];
+}
+
+export class MovingPartitionCluster extends PumpedCluster {
+  readonly epochs: readonly Topology[];
+
+  /** @param epoch the epoch that all begin with */
+  constructor(epoch: number, options: PumpedOptions = {}, owners: Owners = usual) {
+    const epochs = epochsOf(owners);
+    const topology = epochs[epoch - 1]!;
+    super({
+      policy: 'PC/EC',
+      ...options,
+      nodes: topology.members.length,
+      partitionCount: 1,
+      topology: () => topology,
+    });
+    this.epochs = epochs;
+  }
+
+  /** Hands nodes an epoch, all of them if none is named; it is in force there when this returns. */
+  learn(epoch: number, ...ids: readonly NodeId[]): void {
+    const value = encodeTopology(this.epochs[epoch - 1]!);
+    for (const id of ids.length > 0 ? ids : this.ids) {
+      const { node, storage } = this.machine(id);
+      if (node.topology.epoch >= epoch) continue;
+      const from = this.ids.find((other) => other !== id)!;
+      node.frame(
+        from,
+        this.forge(from, id, (writer) => writeTopology(writer, value)),
+      );
+      for (let turn = 0; turn < 10 && node.topology.epoch < epoch; turn++) {
+        this.endIteration(id);
+        if (!storage.automatic) while (storage.pending.length > 0) storage.complete();
+      }
+      assert.equal(node.topology.epoch, epoch, `${id} adopted the epoch`);
+    }
+  }
+
+  /** What `from` holds durably under a row key is stored by `to`: a comparison of these two, in one stroke. */
+  exchange(from: NodeId, to: NodeId, key: ByteString): void {
+    const row = this.stored(from, key);
+    const { node, storage } = this.machine(to);
+    if (row !== undefined) {
+      const frame = this.forge(from, to, (writer) => writeWrite(writer, 0, rowKeyOf(key), row));
+      node.frame(from, frame);
+    }
+    for (let turn = 0; turn < 10 && (this.endIteration(to) || storage.pending.length > 0); turn++) {
+      while (storage.pending.length > 0) storage.complete();
+    }
+  }
+
+  /** Pipes that are down, and may be up, come up. */
+  dial(): void {
+    this.connect();
+  }
+}

@@ -1,0 +1,44 @@
+/** Durable writes that follow each other closely share a sync, and one that is alone does not wait for others. */
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { EngineWorld } from './engine-world.ts';
+
+/**
+ * Writers that each write again some time after they were answered, for a second.
+ * @param pauseUs of every other writer; the others take 200 µs
+ * @returns rows written, and syncs
+ */
+function writeFor(writers: number, syncUs = 3000, pauseUs = 200): { rows: number; syncs: number } {
+  const world = new EngineWorld(1, {}, { writeLaterShare: 0, delayMinUs: syncUs, delayMeanUs: 1 });
+  const engine = world.open();
+  world.advance(1000);
+  let rows = 0;
+  const before = engine.figures().syncs;
+  const write = (n: number): void => {
+    engine.write([{ key: `k${n}`, value: new Uint8Array(10) }], 'always', () => {
+      rows++;
+      world.schedule.after((n % 2 === 0 ? 200 : pauseUs) + n, () => write(n));
+    });
+  };
+  // They do not begin together.
+  for (let n = 0; n < writers; n++) world.schedule.after((n % 2) * 1000, () => write(n));
+  world.advance(1000);
+  return { rows, syncs: engine.figures().syncs - before };
+}
+
+test('writers who come back soon share a sync', () => {
+  const { rows, syncs } = writeFor(20);
+  assert.ok(rows / syncs > 18, `${rows} rows, ${syncs} syncs`);
+});
+
+test('a writer who is alone waits for its own sync only', () => {
+  const { rows } = writeFor(1);
+  assert.ok(rows > 0.9 * (1_000_000 / (3000 + 200)), `${rows} rows`);
+});
+
+test('nobody waits for others where a sync takes less than that', () => {
+  const { rows } = writeFor(2, 50, 1100);
+  // One writes every 250 µs, the other every 1150.
+  assert.ok(rows > 4000, `${rows} rows`);
+});
