@@ -117,6 +117,7 @@ export const AREAS: readonly Area[] = [
   {
     paths: [
       'src/node/collections',
+      ...under('src/rows', 'list-positions.ts stream.ts stream-lag.ts'),
       ...under(
         'src/commands',
         'bitmaps collections execution geo hashes hyperloglog lists sets sorted-sets streams',
@@ -254,7 +255,7 @@ export const AREAS: readonly Area[] = [
   { paths: ['client', 'embed'], tests: under('released', 'embedded guides') },
   // Tools
   {
-    paths: under('src', 'node/snapshots transfer'),
+    paths: [...under('src', 'node/snapshots transfer'), ...under('src/main/cli', 'backup.ts restore.ts')],
     tests: [
       ...under('integration', 'backup* restore* import-capacity disaster-recovery transfer-chain'),
       ...under('released', 'backup last-backup'),
@@ -262,7 +263,10 @@ export const AREAS: readonly Area[] = [
     ],
   },
   {
-    paths: under('src', 'commands/dump rdb transfer'),
+    paths: [
+      ...under('src', 'commands/dump rdb transfer'),
+      ...under('src/main/cli', 'export.ts import.ts scratch-node.ts'),
+    ],
     tests: [
       ...under(
         'integration',
@@ -271,7 +275,7 @@ export const AREAS: readonly Area[] = [
     ],
   },
   {
-    paths: under('src/main', 'bin.mjs cli common config dev machine process'),
+    paths: ['src/http/client', ...under('src/main', 'bin.mjs cli config dev exit-codes.ts machine process')],
     tests: [
       ...under(
         'integration',

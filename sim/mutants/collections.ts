@@ -115,7 +115,7 @@ export const COLLECTION_MUTANTS: readonly Mutant[] = [
     description: 'list positions omit the actor, so two nodes may generate the same position',
     patches: [
       {
-        file: 'src/commands/lists/positions.ts',
+        file: 'src/rows/list-positions.ts',
         original: 'writer.u48(actor);',
         mutated: 'writer.u48(0);',
       },
@@ -126,7 +126,7 @@ export const COLLECTION_MUTANTS: readonly Mutant[] = [
     description: 'a consumer group treats all entries below its greatest delivered id as delivered',
     patches: [
       {
-        file: 'src/commands/streams/data-model.ts',
+        file: 'src/rows/stream.ts',
         original: 'greater(start, byWriter.get(writer) ?? start);',
         mutated: '[...byWriter.values()].reduce(greater, start);',
       },

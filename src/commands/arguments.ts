@@ -6,13 +6,8 @@
 
 import { parseInteger } from '../resp/number.ts';
 import type { ErrorReply } from '../resp/value.ts';
+import { EXPIRE_AT_MAX } from '../rows/row.ts';
 import { CommandError, ERROR_NOT_INTEGER, ERROR_SYNTAX, errorReply } from './error-replies.ts';
-
-/**
- * The latest expiry time that a row can store, in Unix milliseconds (the year 10889). Later times are clamped
- * to it.
- */
-export const EXPIRE_AT_MAX: number = 2 ** 48 - 1;
 
 const integerMax = 2n ** 63n - 1n;
 const integerMin = -(2n ** 63n);

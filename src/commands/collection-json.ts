@@ -13,8 +13,8 @@ import { jsonTextOf, strictUtf8Text } from '../base/json.ts';
 import type { KeysApi, RequestOptions, Versions } from '../node/api/api.ts';
 import type { Collection } from '../rows/collection.ts';
 import { isCollectionKind, KIND_HASH, KIND_LIST, KIND_SET, KIND_SORTED_SET } from '../rows/names.ts';
+import { ID_MAX, ID_MIN, idText, Stream } from '../rows/stream.ts';
 import { scoreOf } from './sorted-sets/score-order.ts';
-import { ID_MAX, ID_MIN, idText, Stream } from './streams/data-model.ts';
 
 function base64Of(bytes: Uint8Array): string {
   const text = encodeBase64Url(bytes).replaceAll('-', '+').replaceAll('_', '/');

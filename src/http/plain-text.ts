@@ -4,7 +4,7 @@
  *
  * By the time a request is rejected, its password has already been exposed. So a caller first sends `HEAD` to
  * `TLS_PROBE_PATH` without credentials, and learns from the response how to protect them
- * (`src/main/common/call-tls.ts`).
+ * (`src/http/client/call-tls.ts`).
  */
 
 import type { TLSSocket } from 'node:tls';

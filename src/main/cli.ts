@@ -31,13 +31,13 @@ import {
 import { rebalanceCommand } from './cli/rebalance-command.ts';
 import { restoreCommand } from './cli/restore-command.ts';
 import { siteCommand } from './cli/site-commands.ts';
-import { EXIT } from './common/exit-codes.ts';
 import { formatProblems, loadConfig } from './config/config.ts';
 import { configJsonSchema, SETTINGS, type SettingInfo } from './config/schema.ts';
 import { argumentName, holdsPem, PATH_NOT_PEM, withoutValues } from './config/secrets.ts';
 import { type ConfigProblem, suggestion } from './config/sources.ts';
 import { duration } from './config/values.ts';
 import { DEV_NODES_DEFAULT, DEV_OWN_SETTINGS, DEV_PORT_DEFAULT, runDev } from './dev/dev-cluster.ts';
+import { EXIT } from './exit-codes.ts';
 import { collectByGrowth, disablePretenuring } from './process/v8-tuning.ts';
 import { VERSION } from './version.ts';
 

@@ -2,7 +2,7 @@
 
 import { ByteWriter } from '../base/bytes.ts';
 import { quotedKey } from '../base/quoted-key.ts';
-import type { SnapshotKey } from '../node/api/snapshot.ts';
+import type { SnapshotKey } from '../rows/snapshot-key.ts';
 import {
   auxiliaryField,
   encodeRecord,

@@ -11,7 +11,7 @@
 
 import { BYTES_EMPTY, type ByteString, byteString, bytesOf, equalBytes } from '../base/bytes.ts';
 import { quotedKey } from '../base/quoted-key.ts';
-import { EXPIRE_AT_MAX } from '../commands/arguments.ts';
+import { EXPIRE_AT_MAX } from '../rows/row.ts';
 import { ChunkedInput, type Steps } from './chunked-input.ts';
 import {
   AUX_MODULE_DATA,

@@ -11,8 +11,8 @@
 
 import { type ByteString, bytesOf, writeU32 } from '../base/bytes.ts';
 import { Slab } from '../base/slab.ts';
-import type { SnapshotKey } from '../node/api/snapshot.ts';
 import type { Collection } from '../rows/collection.ts';
+import type { SnapshotKey } from '../rows/snapshot-key.ts';
 import { type Crc64, RdbWriter, VERSION_VALKEY } from './rdb.ts';
 import { type DumpTarget, type Mismatch, STEP_BYTES } from './target.ts';
 import { TYPE_STRING, writeCollection } from './value-writer.ts';

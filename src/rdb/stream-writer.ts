@@ -1,6 +1,7 @@
 /** Encodes streams in RDB format. `streams.ts` describes the layout of the listpacks. */
 
 import { type ByteString, ByteWriter, byteString, bytesOf } from '../base/bytes.ts';
+import type { Collection } from '../rows/collection.ts';
 import {
   type Entry,
   ID_MAX,
@@ -10,8 +11,7 @@ import {
   READ_UNKNOWN,
   Stream,
   type StreamId,
-} from '../commands/streams/data-model.ts';
-import type { Collection } from '../rows/collection.ts';
+} from '../rows/stream.ts';
 import { hasTwoBackLengths, ListpackWriter } from './listpack.ts';
 import type { RdbWriter } from './rdb.ts';
 import { type DumpTarget, STEP_BYTES, STEP_ELEMENTS, type WriteOptions, type WriteSteps } from './target.ts';

@@ -10,8 +10,8 @@
  */
 
 import { type ByteString, byteString } from '../base/bytes.ts';
-import { EXPIRE_AT_MAX } from '../commands/arguments.ts';
-import { entriesUpTo } from '../commands/streams/consumer-lag.ts';
+import { parseInteger64 } from '../resp/number.ts';
+import { EXPIRE_AT_MAX } from '../rows/row.ts';
 import {
   type Consumer,
   consumerRecord,
@@ -29,8 +29,8 @@ import {
   type StreamId,
   type StreamMetadata,
   type StreamRecord,
-} from '../commands/streams/data-model.ts';
-import { parseInteger64 } from '../resp/number.ts';
+} from '../rows/stream.ts';
+import { entriesUpTo } from '../rows/stream-lag.ts';
 import { listpackValues, nextValue } from './listpack.ts';
 import { RdbError, RdbReader } from './rdb.ts';
 

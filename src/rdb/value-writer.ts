@@ -4,17 +4,12 @@
  */
 
 import type { ByteString } from '../base/bytes.ts';
-import { CodedError } from '../base/errors.ts';
-import type { Steps } from '../base/steps.ts';
-import { refuse } from '../commands/arguments.ts';
-import { errorReply } from '../commands/error-replies.ts';
-import { LONG_REPLY_BYTES_MAX } from '../resp/long-reply.ts';
 import type { Collection, NamedValue } from '../rows/collection.ts';
 import { scoreOfValue } from '../rows/entry-index.ts';
-import { KIND_HASH, KIND_LIST, KIND_SET, KIND_SORTED_SET, KIND_STREAM } from '../rows/names.ts';
+import { KIND_LIST, KIND_SET, KIND_SORTED_SET, KIND_STREAM } from '../rows/names.ts';
 import { RdbWriter, VERSION_VALKEY } from './rdb.ts';
 import { writeStream } from './stream-writer.ts';
-import { type DumpTarget, STEP_BYTES, STEP_ELEMENTS, type WriteOptions, type WriteSteps } from './target.ts';
+import { STEP_BYTES, STEP_ELEMENTS, type WriteOptions, type WriteSteps } from './target.ts';
 
 /** The RDB versions written: those of Redis 5 to 6.2, and of Redis 7.4. */
 const [versionPlain, versionFieldExpiry] = [9, 12];
@@ -24,46 +19,11 @@ const [typeList, typeSet, typeHash, typeSortedSet, typeExpiringHash] = [1, 2, 4,
 /** A hash with field expiry in Valkey 9. Redis uses the same number for another type. */
 const typeExpiringHashOfValkey = 22;
 
-const errorNoFieldExpiry = errorReply(
-  'ERR the hash has fields that expire, which needs Redis 7.4 or Valkey 9.0; remove their expiry with HPERSIST first',
-);
-
 export function dumpOfString(value: Uint8Array): Uint8Array {
   const writer = new RdbWriter(value.length + 10);
   writer.u8(TYPE_STRING);
   writer.string(value);
   return writer.finish(versionPlain);
-}
-
-function tooLargeError(bytes: number, bytesMax: number): CodedError {
-  const message = `the collection is ${bytes} bytes and this node can serialize ${bytesMax} at once: read it in ranges, or use dure export`;
-  return new CodedError('invalid', 'fail', message);
-}
-
-/** Serializes a collection, which must exist. */
-export function* dumpOfCollection(collection: Collection, target: DumpTarget): Steps<Uint8Array> {
-  // Rows of short elements take a few times the bytes of their payload.
-  const bytesMax = Math.min(4 * LONG_REPLY_BYTES_MAX, collection.temporaryBytesMax);
-  if (collection.bytes > bytesMax) throw tooLargeError(collection.bytes, bytesMax);
-  const writer = new RdbWriter(collection.bytes);
-  const isScattered = collection.kind === KIND_HASH && collection.hasParts;
-  const valueAt = isScattered
-    ? yield* collection.valuesOf(yield* collection.namesByRank(), LONG_REPLY_BYTES_MAX)
-    : undefined;
-  const steps = writeCollection(writer, collection, {
-    target,
-    valueAt,
-    begin: (rdbType) => writer.u8(rdbType),
-    onMismatch: (mismatch) => {
-      if (mismatch === 'field-expiry') refuse(errorNoFieldExpiry);
-    },
-  });
-  let step = steps.next();
-  for (; step.done !== true; step = steps.next()) {
-    writer.updateChecksum();
-    yield;
-  }
-  return writer.finish(step.value);
 }
 
 /** Writes a collection, which must exist and must not change between the steps. */

@@ -6,14 +6,12 @@
  */
 
 import { type ByteString, byteString } from '../base/bytes.ts';
-import { EXPIRE_AT_MAX } from '../commands/arguments.ts';
-import { push } from '../commands/lists/commands.ts';
-import { positionOfIndex } from '../commands/lists/positions.ts';
 import { parseDouble, parseInteger64 } from '../resp/number.ts';
 import type { Collection } from '../rows/collection.ts';
 import { valueOfScore } from '../rows/entry-index.ts';
+import { positionOfIndex, push } from '../rows/list-positions.ts';
 import { KIND_HASH, KIND_LIST, KIND_SET, KIND_SORTED_SET, KIND_STREAM } from '../rows/names.ts';
-import { KIND_STRING } from '../rows/row.ts';
+import { EXPIRE_AT_MAX, KIND_STRING } from '../rows/row.ts';
 import { TYPES_WITH_INLINE_NAMES, templateHashStrings } from './hash-templates.ts';
 import { intsetValues, listpackValues, nextValue, ziplistValues, zipmapValues } from './listpack.ts';
 import { isValkeyVersion, OPCODE_NO_EVICTION, RdbError, type RdbReader, TYPE_SHARED_MAX } from './rdb.ts';

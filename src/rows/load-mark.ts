@@ -3,9 +3,11 @@
  * 10889 that encodes a 32-bit number. See `src/commands/dump/load-transaction.ts`.
  */
 
+import { EXPIRE_AT_MAX } from './row.ts';
+
 export const LOAD_MARK_COUNT: number = 2 ** 32;
 /** The marks end below the greatest expiry time, which clients get by asking for any later one. */
-export const LOAD_MARK_FIRST: number = 2 ** 48 - 1 - LOAD_MARK_COUNT;
+export const LOAD_MARK_FIRST: number = EXPIRE_AT_MAX - LOAD_MARK_COUNT;
 
 /** @param expireAt the expiry of a collection */
 export function isLoadMark(expireAt: number): boolean {

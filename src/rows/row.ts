@@ -34,6 +34,9 @@ const formatVersion = 1;
 const timestampStart = 2;
 const timestampEnd = timestampStart + TIMESTAMP_BYTES;
 
+/** The latest expiry time that a row can store, in Unix milliseconds (the year 10889). Later times are clamped to it. */
+export const EXPIRE_AT_MAX: number = 2 ** 48 - 1;
+
 export const KIND_TOMBSTONE = 0;
 export const KIND_STRING = 1;
 /** A version set (`siblings.ts`) with live values, and one without. */

@@ -3,11 +3,12 @@
  * `dure backup` or `dure restore` needs no permission for them.
  */
 
+import { formatAddress, splitAddress } from '../base/address.ts';
 import { isLoopback } from '../base/loopback.ts';
 import type { TopologyResponse } from '../http/api/topology-json.ts';
+import { callNode } from '../http/client/api-call.ts';
+import type { Login } from '../http/client/http-call.ts';
 import type { StatusResponse } from '../http/status.ts';
-import { callNode } from '../main/cli/cluster-call.ts';
-import { formatAddress, type Login } from '../main/common/http-call.ts';
 
 export interface Member {
   readonly id: string;
@@ -78,7 +79,7 @@ async function fetchLayoutAt(
 }
 
 function membersOf({ node, members }: StatusResponse, address: string): Map<string, Member> {
-  const seedHost = address.replace(/^\[?(.*?)\]?:\d+$/, '$1');
+  const seedHost = splitAddress(address).host;
   const result = new Map<string, Member>();
   for (const { id, host, respPort, httpPort, state, reachable } of members) {
     if (respPort === 0 || state === 'gone') continue;

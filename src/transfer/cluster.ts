@@ -1,12 +1,12 @@
 /**
- * Redis connections to the nodes of a Dure cluster, found and logged in to with the options of `dure status`.
- * `call-tls.ts` decides which connections use TLS, as it does for HTTP calls that carry a password.
+ * Redis connections to the nodes of a Dure cluster, which are discovered over HTTP.
+ * `src/http/client/call-tls.ts` decides which connections use TLS, as it does for HTTP calls that carry a password.
  */
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import { findSeeds, formatNoResponse, loginOf, type SeedOptions } from '../main/cli/cluster-seeds.ts';
-import { secureConnection } from '../main/common/call-tls.ts';
-import { describeCallError, formatAddress, type Login, probeTls } from '../main/common/http-call.ts';
+import { formatAddress } from '../base/address.ts';
+import { secureConnection } from '../http/client/call-tls.ts';
+import { describeCallError, type Login, probeTls } from '../http/client/http-call.ts';
 import { ErrorReply, type RespValue } from '../resp/value.ts';
 import { SLOT_COUNT } from '../ring/slots.ts';
 import { type ClusterLayout, fetchLayout, type Member } from './cluster-layout.ts';
@@ -47,6 +47,16 @@ export interface Cluster {
   close(): void;
 }
 
+export class NoSeedAnswers extends TransferError {
+  /** One for each seed. */
+  readonly problems: readonly string[];
+
+  constructor(problems: readonly string[]) {
+    super(`no node answers: ${problems.join('; ')}`);
+    this.problems = problems;
+  }
+}
+
 /** The user lacks a permission. */
 export class PermissionError extends TransferError {
   constructor(denial: ErrorReply, user: string) {
@@ -84,19 +94,15 @@ const downMs = 2000;
 /**
  * Finds the cluster and checks the login.
  *
- * @param command the subcommand to name in an error message
- * @throws TransferError
+ * @param seeds HTTP addresses, as `host:port`
+ * @throws NoSeedAnswers, or another TransferError
  */
-export async function openCluster(options: SeedOptions, command: string): Promise<Cluster> {
-  let message = '';
-  const seeds = findSeeds(options, { write: (text) => (message += text) });
-  if (seeds === undefined) throw errorOfOutput(message);
-  const login = loginOf(options);
+export async function openCluster(seeds: readonly string[], login: Login | undefined): Promise<Cluster> {
   for (let attempt = 1; ; attempt++) {
     const startedAt = performance.now();
     try {
       const layout = await fetchLayout(seeds, login);
-      if ('problems' in layout) throw errorOfOutput(formatNoResponse(layout, command));
+      if ('problems' in layout) throw new NoSeedAnswers(layout.problems);
       const cluster = new ClusterConnections(seeds, login, layout);
       await cluster.checkLogin();
       return cluster;
@@ -105,10 +111,6 @@ export async function openCluster(options: SeedOptions, command: string): Promis
       if (attempt === openAttemptsMax || performance.now() - startedAt < connectTimeoutMs * 0.9) throw error;
     }
   }
-}
-
-function errorOfOutput(text: string): TransferError {
-  return new TransferError(text.replace(/^dure: /, '').trimEnd());
 }
 
 class ClusterConnections implements Cluster {

@@ -8,8 +8,9 @@
 import { once } from 'node:events';
 import { connect, isIP, type Socket } from 'node:net';
 import type { ConnectionOptions } from 'node:tls';
+import { formatAddress } from '../base/address.ts';
 import { ByteWriter } from '../base/bytes.ts';
-import { describeCallError, formatAddress } from '../main/common/http-call.ts';
+import { describeCallError } from '../http/client/http-call.ts';
 import { writeArrayHeader, writeBulk, writeBulkText } from '../resp/encoder.ts';
 import { REPLY_LIMITS_DEFAULT, ReplyParser } from '../resp/reply-parser.ts';
 import { ErrorReply, type RespValue } from '../resp/value.ts';

@@ -3,11 +3,12 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { SecureRandom } from '../adapters/random.ts';
 import { CodedError } from '../base/errors.ts';
-import { type SnapshotKey, SnapshotOutdated } from '../node/api/snapshot.ts';
+import { SnapshotOutdated } from '../node/api/snapshot.ts';
 import { ClusterSnapshot, RENEW_INTERVAL_MS } from '../node/snapshots/cluster-snapshot.ts';
 import { openSnapshot } from '../node/snapshots/opening.ts';
 import type { SnapshotSend } from '../node/snapshots/participants.ts';
 import { ErrorReply } from '../resp/value.ts';
+import type { SnapshotKey } from '../rows/snapshot-key.ts';
 import type { Cluster } from './cluster.ts';
 import { TransferError } from './errors.ts';
 import { FilePartStore } from './file-part-store.ts';

@@ -10,7 +10,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import type { TopologyResponse } from '../../src/http/api/topology-json.ts';
-import { httpCall, readBodyText } from '../../src/main/common/http-call.ts';
+import { httpCall, readBodyText } from '../../src/http/client/http-call.ts';
 import { OpenLoop } from '../support/open-loop.ts';
 import { freePortBase } from '../support/ports.ts';
 import { DURE, TestProcess } from '../support/process.ts';

@@ -9,7 +9,7 @@ import { it, type TestContext } from 'node:test';
 import { isDeepStrictEqual } from 'node:util';
 import { byteString } from '../../src/base/bytes.ts';
 import { Prng } from '../../src/base/prng.ts';
-import { httpCall, readBodyText } from '../../src/main/common/http-call.ts';
+import { httpCall, readBodyText } from '../../src/http/client/http-call.ts';
 import type { RespValue } from '../../src/resp/value.ts';
 import { PART_LIMITS } from '../../src/rows/parts.ts';
 import { seedsUpTo } from '../differential/seeds.ts';

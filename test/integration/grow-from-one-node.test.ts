@@ -9,7 +9,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, it } from 'node:test';
-import { httpCall, readBodyText } from '../../src/main/common/http-call.ts';
+import { httpCall, readBodyText } from '../../src/http/client/http-call.ts';
 import type { NodeStatus } from '../../src/node/api/status.ts';
 import { LightLoad, plainRedis } from '../support/light-load.ts';
 import { freePortBase } from '../support/ports.ts';

@@ -8,7 +8,7 @@ import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
-import { httpCall, readBodyText } from '../../src/main/common/http-call.ts';
+import { httpCall, readBodyText } from '../../src/http/client/http-call.ts';
 import { FREEZE_TIMEOUT_FLAGS, TestCluster } from '../support/cluster.ts';
 import { LightLoad, withRedis } from '../support/light-load.ts';
 import { freePortBase } from '../support/ports.ts';

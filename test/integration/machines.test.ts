@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { utf8Text } from '../../src/base/bytes.ts';
 import type { TopologyResponse } from '../../src/http/api/topology-json.ts';
-import { httpCall, readBodyText } from '../../src/main/common/http-call.ts';
+import { httpCall, readBodyText } from '../../src/http/client/http-call.ts';
 import { createCa, peerFilePathsOf } from '../../src/main/pki/peer-files.ts';
 import { lockOwner } from '../../src/main/process/directory-lock.ts';
 import type { RespValue } from '../../src/resp/value.ts';

@@ -2,8 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { type ByteString, byteString, bytesOf } from '../../src/base/bytes.ts';
-import type { SnapshotKey } from '../../src/node/api/snapshot.ts';
 import { RdbReader } from '../../src/rdb/rdb.ts';
+import type { SnapshotKey } from '../../src/rows/snapshot-key.ts';
 import { type BackupSource, type CreateOptions, createBackup } from '../../src/transfer/backup/create.ts';
 import type { Manifest } from '../../src/transfer/backup/manifest.ts';
 import { type PruneOptions, type PruneResult, prune } from '../../src/transfer/backup/prune.ts';
@@ -94,6 +94,7 @@ export function backUp(
 ): Promise<Manifest> {
   const source: BackupSource = {
     cluster: 'test',
+    version: '0.0.0',
     metadata: { policies: [], configuredPolicies: [], users: null, functions: [] },
     omissions: [],
     withSnapshot: (use) => use(snapshotOf(contents)),

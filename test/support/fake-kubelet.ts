@@ -20,7 +20,7 @@ import type {
   V1Secret,
   V1Volume,
 } from '@kubernetes/client-node';
-import { httpCall, readBodyText } from '../../src/main/common/http-call.ts';
+import { httpCall, readBodyText } from '../../src/http/client/http-call.ts';
 import type { ApiServer } from './api-server.ts';
 import { DURE, TestProcess } from './process.ts';
 import { delay } from './wait.ts';

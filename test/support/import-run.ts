@@ -2,10 +2,10 @@
 
 import assert from 'node:assert/strict';
 import { EventEmitter } from 'node:events';
+import { type ImportProcess, runImport } from '../../src/main/cli/import.ts';
 import { importCommand, importOptionsOf } from '../../src/main/cli/import-command.ts';
 import type { ParsedOptions } from '../../src/main/cli/options.ts';
 import { TransferError } from '../../src/transfer/errors.ts';
-import { type ImportProcess, runImport } from '../../src/transfer/import/import.ts';
 import type { ProcessResult } from './process.ts';
 import { until } from './wait.ts';
 

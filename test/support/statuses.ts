@@ -1,7 +1,7 @@
 /** Answers of `GET /status` made by hand: a cluster that is well, and what a test does to it. */
 
+import type { ClusterReport, NodeReport } from '../../src/http/client/status-fetch.ts';
 import type { StatusResponse } from '../../src/http/status.ts';
-import type { ClusterReport, NodeReport } from '../../src/main/cli/status-fetch.ts';
 import type { HintTargetStatus, MemberStatus } from '../../src/node/api/status.ts';
 import { isSettled, reasonsOf, verdictOf } from '../../src/node/api/verdict.ts';
 

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import type { TopologyResponse } from '../../src/http/api/topology-json.ts';
-import { httpCall, readBodyText } from '../../src/main/common/http-call.ts';
+import { httpCall, readBodyText } from '../../src/http/client/http-call.ts';
 import { until } from './wait.ts';
 
 const answerMaxMs = 20_000;

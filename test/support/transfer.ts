@@ -1,8 +1,9 @@
 /** Helpers for the process tests of `dure backup`, `restore`, `import` and `export`. */
 
 import assert from 'node:assert/strict';
+import { openSelectedCluster } from '../../src/main/cli/open-cluster.ts';
 import { ErrorReply, type RespValue, SimpleString } from '../../src/resp/value.ts';
-import { type Cluster, openCluster } from '../../src/transfer/cluster.ts';
+import type { Cluster } from '../../src/transfer/cluster.ts';
 import { type Argument, RespConnection } from '../../src/transfer/resp-connection.ts';
 import type { TestCluster } from './cluster.ts';
 import { DURE, type ProcessResult, type RunOptions, TestProcess } from './process.ts';
@@ -37,7 +38,7 @@ export async function runDureOk(
 /** Opens a test cluster in this process, as the commands do. */
 export function openTestCluster(cluster: TestCluster, user = '', password = ''): Promise<Cluster> {
   const environment = password === '' ? {} : { DURE_PASSWORD: password };
-  return openCluster({ node: '', config: '', dataDir: cluster.directory, user, environment }, 'test');
+  return openSelectedCluster({ node: '', config: '', dataDir: cluster.directory, user, environment }, 'test');
 }
 
 /** Starts a real `redis-server` that allows DEBUG, and sends a replica its RDB without delay. */

@@ -4,16 +4,14 @@
  */
 
 import type { CodedError } from '../../base/errors.ts';
-import type { Stepwise } from '../../base/steps.ts';
 import { openDump, RdbError, RdbReader } from '../../rdb/rdb.ts';
 import { ANY_SERVER, type DumpTarget, dumpTargetOf } from '../../rdb/target.ts';
-import { dumpOfCollection, dumpOfString } from '../../rdb/value-writer.ts';
 import { readValue } from '../../rdb/values.ts';
 import type { RespValue } from '../../resp/value.ts';
 import { OK } from '../../resp/value.ts';
 import type { Collection } from '../../rows/collection.ts';
-import { KIND_STRING } from '../../rows/row.ts';
-import { clampedIntegerOf, EXPIRE_AT_MAX, isWord, refuse, syntaxError } from '../arguments.ts';
+import { EXPIRE_AT_MAX, KIND_STRING } from '../../rows/row.ts';
+import { clampedIntegerOf, isWord, refuse, syntaxError } from '../arguments.ts';
 import { writingAny } from '../collections/collections.ts';
 import { afterSteps, bulkReply, replyAfterSteps } from '../collections/long-commands.ts';
 import { errorReply } from '../error-replies.ts';
@@ -23,6 +21,7 @@ import type { Call, HandlerTable } from '../table/command.ts';
 import { executeBatch } from '../transactions/commands.ts';
 import { LOAD_HANDLERS } from './load-command.ts';
 import { LOAD_PROBE_HANDLERS } from './load-probes.ts';
+import { dumpOf } from './payload.ts';
 import {
   ERROR_BUSY_KEY,
   ERROR_DATA_FORMAT,
@@ -38,13 +37,6 @@ const errorPayload = errorReply('ERR DUMP payload version or checksum are wrong'
 const errorVersion = errorReply('ERR invalid server version; give it as INFO reports it, such as 9.1.0');
 /** Limits the decompressed size of a payload. */
 const decompressedBytesMax = 64 * 1024 * 1024;
-
-export function dumpOf(
-  content: Uint8Array | Collection,
-  target: DumpTarget = ANY_SERVER,
-): Stepwise<Uint8Array> {
-  return content instanceof Uint8Array ? dumpOfString(content) : dumpOfCollection(content, target);
-}
 
 function dump(call: Call, target: DumpTarget): void {
   const reply = (content: Uint8Array | Collection | undefined): void => {

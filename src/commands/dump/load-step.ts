@@ -16,10 +16,10 @@ import { Slab } from '../../base/slab.ts';
 import type { Element } from '../../rdb/values.ts';
 import { DATABASE_COUNT } from '../../ring/databases.ts';
 import { scoreOfValue } from '../../rows/entry-index.ts';
+import { positionOfIndex } from '../../rows/list-positions.ts';
 import { KIND_HASH, KIND_LIST, KIND_SET, KIND_SORTED_SET, KIND_STREAM } from '../../rows/names.ts';
 import { KIND_STRING } from '../../rows/row.ts';
-import { positionOfIndex } from '../lists/positions.ts';
-import { isRestoredRecord } from '../streams/data-model.ts';
+import { isRestoredRecord } from '../../rows/stream.ts';
 
 /** The step may overwrite an existing key. */
 export const STEP_REPLACE = 1;

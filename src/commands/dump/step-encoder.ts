@@ -7,8 +7,7 @@ import { RdbError, RdbReader } from '../../rdb/rdb.ts';
 import { type Element, ValueDecoder } from '../../rdb/values.ts';
 import { databasePrefix } from '../../ring/databases.ts';
 import { bytesOfEntry } from '../../rows/parts.ts';
-import { KIND_STRING } from '../../rows/row.ts';
-import { EXPIRE_AT_MAX } from '../arguments.ts';
+import { EXPIRE_AT_MAX, KIND_STRING } from '../../rows/row.ts';
 import { bytesOfElement, encodeStep, STEP_ABORT, STEP_LAST } from './load-step.ts';
 
 /** What a cluster can store, in bytes. */

@@ -12,6 +12,7 @@ import { parseDouble } from '../../resp/number.ts';
 import { databasePrefix } from '../../ring/databases.ts';
 import { slotOf } from '../../ring/slots.ts';
 import type { Collection } from '../../rows/collection.ts';
+import { push } from '../../rows/list-positions.ts';
 import { KIND_HASH, KIND_LIST, KIND_SET, KIND_SORTED_SET } from '../../rows/names.ts';
 import { KIND_STRING, rowKind, rowValue } from '../../rows/row.ts';
 import { mayReadAll } from '../acl/authorization.ts';
@@ -20,7 +21,6 @@ import { afterSteps, listReply, replyAfterSteps } from '../collections/long-comm
 import { errorReply } from '../error-replies.ts';
 import { areInOneSlot, GROUP_KEYS_MAX, maySpanSlots, needsAtomicity } from '../execution/key-groups.ts';
 import { ERROR_WRONG_TYPE, gatherValues, updateKey } from '../execution/node-requests.ts';
-import { push } from '../lists/commands.ts';
 import { replaceAll } from '../sets/commands.ts';
 import type { Call, HandlerTable } from '../table/command.ts';
 import { validateKey } from '../table/key-specs.ts';

@@ -1,5 +1,5 @@
 /**
- * List commands. Each element is stored under its position (`positions.ts`). The blocking commands and
+ * List commands. Each element is stored under its position (`src/rows/list-positions.ts`). The blocking commands and
  * cross-slot LMPOP are in `src/commands/blocking/commands.ts`.
  *
  * Checks run in the same order as in Redis, so a command with several errors reports the same one.
@@ -9,6 +9,7 @@ import { type ByteString, equalBytes } from '../../base/bytes.ts';
 import { afterEach, STEP_ITEMS, type Steps, thenInSteps } from '../../base/steps.ts';
 import { NULL_ARRAY, OK, type RespValue } from '../../resp/value.ts';
 import type { Collection } from '../../rows/collection.ts';
+import { positionBetween, push, type Side } from '../../rows/list-positions.ts';
 import { KIND_LIST } from '../../rows/names.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from '../arguments.ts';
 import {
@@ -23,7 +24,6 @@ import { listReply } from '../collections/long-commands.ts';
 import { signedCountOf } from '../collections/pick-random.ts';
 import { ERROR_NO_KEY, errorReply } from '../error-replies.ts';
 import type { Call, Handler, HandlerTable } from '../table/command.ts';
-import { positionAtEnd, positionBetween, type Side } from './positions.ts';
 
 const errorNotPositive = errorReply('ERR value is out of range, must be positive');
 const errorIndex = errorReply('ERR index out of range');
@@ -38,13 +38,6 @@ const errorPopCount = errorReply('ERR count should be greater than 0');
 export function sideOf(word: Uint8Array): Side {
   if (isWord(word, 'LEFT')) return 'left';
   return isWord(word, 'RIGHT') ? 'right' : syntaxError();
-}
-
-/** Returns the new length. */
-export function push(list: Collection, side: Side, element: Uint8Array): number {
-  const outermost = list.nameAt(side === 'left' ? 0 : -1);
-  list.set(positionAtEnd(outermost, side, list.mark()), element);
-  return list.size;
 }
 
 function popOne(list: Collection, side: Side): Uint8Array | null {

@@ -8,7 +8,7 @@ import { MapReply, OK, type RespValue, SimpleString, VerbatimReply } from '../..
 import { databasePrefix } from '../../ring/databases.ts';
 import { isWord, refuse } from '../arguments.ts';
 import { afterSteps } from '../collections/long-commands.ts';
-import { dumpOf } from '../dump/commands.ts';
+import { dumpOf } from '../dump/payload.ts';
 import { ERROR_NO_KEY, errorReply } from '../error-replies.ts';
 import { readContent } from '../execution/node-requests.ts';
 import { encodingOf } from '../keys/encodings.ts';

@@ -1,5 +1,5 @@
 /**
- * Stream commands such as XADD and XRANGE. The representation is in `data-model.ts`, and consumer groups are
+ * Stream commands such as XADD and XRANGE. The representation is in `src/rows/stream.ts`, and consumer groups are
  * in `consumer-groups.ts`.
  *
  * Checks run in the same order as in Redis, so a command with several errors reports the same one.
@@ -11,6 +11,18 @@ import { fitsInteger64 } from '../../resp/number.ts';
 import { MapReply, NULL_ARRAY, OK, type RespValue } from '../../resp/value.ts';
 import type { Collection } from '../../rows/collection.ts';
 import { KIND_STREAM } from '../../rows/names.ts';
+import {
+  type Entry,
+  entryOfName,
+  ID_MAX,
+  ID_MIN,
+  idAfter,
+  idBefore,
+  idOf,
+  parseId,
+  Stream,
+  type StreamId,
+} from '../../rows/stream.ts';
 import { clampedIntegerOf, integerOf, isWord, refuse, syntaxError } from '../arguments.ts';
 import {
   expectKind,
@@ -23,22 +35,7 @@ import {
 import { listReply } from '../collections/long-commands.ts';
 import { ERROR_NO_KEY, errorReply } from '../error-replies.ts';
 import type { Call, Handler, HandlerTable } from '../table/command.ts';
-import {
-  type Entry,
-  ERROR_STREAM_ID,
-  entryOfName,
-  ID_MAX,
-  ID_MIN,
-  idAfter,
-  idBefore,
-  idOf,
-  idReply,
-  parseId,
-  rangeIdOf,
-  Stream,
-  type StreamId,
-  strictIdOf,
-} from './data-model.ts';
+import { ERROR_STREAM_ID, idReply, rangeIdOf, strictIdOf } from './ids.ts';
 
 const errorBothLimits = errorReply(
   'ERR syntax error, MAXLEN and MINID options at the same time are not compatible',

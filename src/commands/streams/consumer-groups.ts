@@ -10,6 +10,17 @@ import { forEachInSteps, STEP_ITEMS, type Steps, type Stepwise } from '../../bas
 import { ErrorReply, MapReply, NULL_ARRAY, OK, type RespValue } from '../../resp/value.ts';
 import type { Collection } from '../../rows/collection.ts';
 import { KIND_STREAM } from '../../rows/names.ts';
+import {
+  type Entry,
+  ID_MAX,
+  ID_MIN,
+  type PendingEntry,
+  parseId,
+  READ_UNKNOWN,
+  Stream,
+  type StreamId,
+} from '../../rows/stream.ts';
+import { entriesUpTo, hasGaps, lagOf } from '../../rows/stream-lag.ts';
 import { clampedIntegerOf, integerOf, isWord, refuse, syntaxError } from '../arguments.ts';
 import { reading, readingAny, writing, writingAny } from '../collections/collections.ts';
 import { listReply } from '../collections/long-commands.ts';
@@ -24,20 +35,7 @@ import {
   streamToRead,
   streamToWrite,
 } from './commands.ts';
-import { entriesUpTo, hasGaps, lagOf } from './consumer-lag.ts';
-import {
-  type Entry,
-  ID_MAX,
-  ID_MIN,
-  idReply,
-  type PendingEntry,
-  parseId,
-  READ_UNKNOWN,
-  rangeIdOf,
-  Stream,
-  type StreamId,
-  strictIdOf,
-} from './data-model.ts';
+import { idReply, rangeIdOf, strictIdOf } from './ids.ts';
 
 const errorNoStream = errorReply(
   'ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use the MKSTREAM option to create an empty stream automatically.',

@@ -37,8 +37,13 @@ import { parseInteger } from '../../resp/number.ts';
 import { ErrorReply, type RespValue } from '../../resp/value.ts';
 import { slotOf } from '../../ring/slots.ts';
 import type { Collection } from '../../rows/collection.ts';
-import { BODY_DELETE_UNSEEN, BODY_TOMBSTONE, KIND_STRING, type RowBody } from '../../rows/row.ts';
-import { EXPIRE_AT_MAX } from '../arguments.ts';
+import {
+  BODY_DELETE_UNSEEN,
+  BODY_TOMBSTONE,
+  EXPIRE_AT_MAX,
+  KIND_STRING,
+  type RowBody,
+} from '../../rows/row.ts';
 import { TRANSACTION_BYTES_MAX } from '../session/queued-commands.ts';
 import { incremented } from '../strings/integer.ts';
 import { readOnlyOptions } from './read-only.ts';

@@ -6,8 +6,8 @@
 
 import { Controller } from '../../autoscale/controller.ts';
 import { findSeeds, loginOf, type Output, type SeedOptions } from '../cli/cluster-seeds.ts';
-import { EXIT } from '../common/exit-codes.ts';
 import { formatProblems } from '../config/config.ts';
+import { EXIT } from '../exit-codes.ts';
 import { Autoscaler } from './autoscaler.ts';
 import { actionLine, decisionLine } from './decision-lines.ts';
 import { AutoscaleEndpoints, listenAddressOf } from './endpoints.ts';

@@ -5,8 +5,9 @@
 
 import { setTimeout as delay } from 'node:timers/promises';
 import { Controller } from '../../autoscale/controller.ts';
+import { formatAddress } from '../../base/address.ts';
+import type { Login } from '../../http/client/http-call.ts';
 import type { Output } from '../cli/cluster-seeds.ts';
-import { formatAddress, type Login } from '../common/http-call.ts';
 import type { Child, Supervisor } from '../dev/supervisor.ts';
 import { autoscalerOf } from './command.ts';
 import { MetricsPoller } from './metrics-poller.ts';

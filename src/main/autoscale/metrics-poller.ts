@@ -6,18 +6,18 @@
  */
 
 import { type Reading, readMetrics } from '../../autoscale/samples.ts';
+import { formatAddress } from '../../base/address.ts';
 import type { ProblemBody } from '../../http/api/problem.ts';
 import type { TopologyResponse } from '../../http/api/topology-json.ts';
-import { callWithFailover } from '../cli/cluster-call.ts';
+import { callWithFailover } from '../../http/client/api-call.ts';
 import {
   describeCallError,
-  formatAddress,
   type HttpCall,
   hasCredentials,
   httpCall,
   type Login,
   readBodyText,
-} from '../common/http-call.ts';
+} from '../../http/client/http-call.ts';
 
 /** The result of one poll. */
 export interface ClusterSnapshot {

@@ -13,12 +13,12 @@
  */
 
 import { setTimeout as delay } from 'node:timers/promises';
+import { fetchClusterStatus, type NodeReport } from '../../http/client/status-fetch.ts';
 import { partitionsToRebuild } from '../../http/health.ts';
 import type { StatusResponse } from '../../http/status.ts';
 import { machineCountOf, machineOf } from '../../ring/machines.ts';
 import { findSeeds, loginOf, type Output, type SeedOptions } from '../cli/cluster-seeds.ts';
-import { fetchClusterStatus, type NodeReport } from '../cli/status-fetch.ts';
-import { EXIT } from '../common/exit-codes.ts';
+import { EXIT } from '../exit-codes.ts';
 import { ApiRefusal, kubernetesProvisioner } from './kubernetes.ts';
 import { requestLeave } from './metrics-poller.ts';
 

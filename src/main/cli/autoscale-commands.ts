@@ -4,9 +4,9 @@ import { Command, Option } from 'commander';
 import type { LocalAutoscale } from '../autoscale/local.ts';
 import type { Pod } from '../autoscale/pod-stop.ts';
 import { AUTOSCALE_SETTINGS, loadAutoscale } from '../autoscale/settings.ts';
-import { EXIT } from '../common/exit-codes.ts';
 import type { ConfigProblem } from '../config/sources.ts';
 import { duration } from '../config/values.ts';
+import { EXIT } from '../exit-codes.ts';
 import { addSeedOptions, exitOnBrokenPipe, flagsOf, type ParsedOptions, seedOptionsOf } from './options.ts';
 
 /** Adds a flag for each autoscaler setting. */

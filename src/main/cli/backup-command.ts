@@ -1,11 +1,17 @@
 /** The options of `dure backup` and its subcommands. */
 
 import { Command } from 'commander';
-import { addStoreOptions, storeOptionsOf } from '../../transfer/backup/store-options.ts';
-import { runTransfer } from '../../transfer/errors.ts';
 import { bytes, duration, integer } from '../config/values.ts';
 import type * as Commands from './backup.ts';
-import { addSeedOptions, exitOnBrokenPipe, type ParsedOptions, parser, seedOptionsOf } from './options.ts';
+import {
+  addSeedOptions,
+  exitOnBrokenPipe,
+  type ParsedOptions,
+  parser,
+  runTransfer,
+  seedOptionsOf,
+} from './options.ts';
+import { addStoreOptions, storeOptionsOf } from './store-options.ts';
 
 /** The minimum rejects `30` and `6m`, which mean milliseconds and minutes, not days and months. */
 const retention = duration(3_600_000, Number.MAX_SAFE_INTEGER);

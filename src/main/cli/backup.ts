@@ -7,16 +7,17 @@ import { type BackupProgress, createBackup } from '../../transfer/backup/create.
 import { listBackupIds, type Manifest } from '../../transfer/backup/manifest.ts';
 import { openStore } from '../../transfer/backup/open-store.ts';
 import { type PruneOptions, prune } from '../../transfer/backup/prune.ts';
-import type { ObjectStore } from '../../transfer/backup/store.ts';
-import type { StoreOptions } from '../../transfer/backup/store-options.ts';
+import type { ObjectStore, StoreOptions } from '../../transfer/backup/store.ts';
 import { verifyBackups } from '../../transfer/backup/verify.ts';
-import { type Cluster, openCluster } from '../../transfer/cluster.ts';
+import type { Cluster } from '../../transfer/cluster.ts';
 import { TransferError } from '../../transfer/errors.ts';
 import { readClusterMetadata } from '../../transfer/metadata.ts';
 import { withSnapshot } from '../../transfer/snapshot.ts';
-import { EXIT } from '../common/exit-codes.ts';
+import { EXIT } from '../exit-codes.ts';
+import { VERSION } from '../version.ts';
 import { formatBackup, formatList, formatPruned, formatVerification, type ListEntry } from './backup-view.ts';
 import type { SeedOptions } from './cluster-seeds.ts';
+import { openSelectedCluster } from './open-cluster.ts';
 import { bar, ProgressLine } from './progress-line.ts';
 
 export interface RepositoryRequest {
@@ -38,7 +39,7 @@ const progress = new ProgressLine(process.stderr);
 export function runBackup(request: RepositoryRequest, options: BackupOptions): Promise<number> {
   return withStore(request, async (store) => {
     const startedAt = performance.now();
-    const cluster = await openCluster(options.seeds, 'backup');
+    const cluster = await openSelectedCluster(options.seeds, 'backup');
     try {
       const manifest = await interruptible((signal) => backUp(cluster, store, options, signal));
       await recordBackup(cluster, store.location, manifest);
@@ -71,6 +72,7 @@ async function backUp(
       store,
       {
         cluster: cluster.name,
+        version: VERSION,
         metadata,
         omissions,
         withSnapshot: (use) => withSnapshot(cluster, { bytesPerSecond, signal, warn }, use),

@@ -1,17 +1,19 @@
 /**
  * Finds the seed addresses and the login of a CLI command. Seeds are, in order of precedence: `--node`, the
  * members in a configuration file, the nodes of `dure dev`, or the default address. The other members are
- * discovered through the seeds (`status-fetch.ts`).
+ * discovered through the seeds (`src/http/client/status-fetch.ts`).
  */
 
 import { join, resolve } from 'node:path';
-import { type CallTls, callTlsOf } from '../common/call-tls.ts';
-import { formatAddress, type Login } from '../common/http-call.ts';
+import { formatAddress } from '../../base/address.ts';
+import { type CallTls, callTlsOf } from '../../http/client/call-tls.ts';
+import type { Login } from '../../http/client/http-call.ts';
+import type { ClusterReport } from '../../http/client/status-fetch.ts';
+import { fetchClusterStatus, type NodeReport } from '../../http/client/status-fetch.ts';
 import { formatProblems, loadConfig, type NodeConfig } from '../config/config.ts';
 import { withoutLogin } from '../config/secrets.ts';
 import { withoutLineEnd } from '../config/text.ts';
 import { readClusterFile } from '../dev/files.ts';
-import type { ClusterReport } from './status-fetch.ts';
 
 /** Options that select the cluster and the login. */
 export interface SeedOptions {
@@ -36,8 +38,9 @@ export interface Output {
 }
 
 const defaultAddress = '127.0.0.1:8371';
+const statusTimeoutMs = 2000;
 
-/** Returns the seeds as `host:port`. On failure, prints an error and returns undefined. */
+/** Like `seedsOf`, but on failure prints an error and returns undefined. */
 export function findSeeds(options: SeedOptions, stderr: Output): readonly string[] | undefined {
   try {
     return seedsOf(options);
@@ -45,6 +48,27 @@ export function findSeeds(options: SeedOptions, stderr: Output): readonly string
     stderr.write(`dure: ${(error as Error).message}\n`);
     return undefined;
   }
+}
+
+/**
+ * Discovers the nodes and resolves the login. If no node responds, prints an error and returns undefined.
+ *
+ * @param command the subcommand to name in the error message
+ */
+export async function discoverNodes(
+  options: SeedOptions,
+  command: string,
+  stderr: Output,
+): Promise<{ nodes: readonly NodeReport[]; login: Login | undefined } | undefined> {
+  const seeds = findSeeds(options, stderr);
+  if (seeds === undefined) return undefined;
+  const login = loginOf(options);
+  const cluster = await fetchClusterStatus(seeds, statusTimeoutMs, login);
+  if (cluster.nodes.some(({ answer }) => answer !== undefined)) {
+    return { nodes: cluster.nodes, login };
+  }
+  stderr.write(formatNoResponse(cluster, command));
+  return undefined;
 }
 
 /** Returns the data directory of `dure dev` if the options select that cluster, otherwise undefined. */
@@ -92,16 +116,17 @@ function configOf({ config, dataDir, environment }: SeedOptions): NodeConfig | u
 }
 
 /** Formats the error for when no seed responds. @param command the subcommand to suggest */
-export function formatNoResponse({ problems }: Pick<ClusterReport, 'problems'>, command: string): string {
-  const lines = problems.map((problem) => `  ${problem}\n`).join('');
-  return (
-    `dure: no node answers:\n${lines}` +
-    `Is the cluster running? "dure ${command} --node HOST:PORT" asks a node at its HTTP port.\n`
-  );
+export function formatNoResponse(report: Pick<ClusterReport, 'problems'>, command: string): string {
+  return `dure: ${describeNoResponse(report, command)}\n`;
 }
 
-/** @throws Error with a message for the user. */
-function seedsOf({ node, config, dataDir, environment }: SeedOptions): readonly string[] {
+export function describeNoResponse({ problems }: Pick<ClusterReport, 'problems'>, command: string): string {
+  const lines = problems.map((problem) => `  ${problem}\n`).join('');
+  return `no node answers:\n${lines}Is the cluster running? "dure ${command} --node HOST:PORT" asks a node at its HTTP port.`;
+}
+
+/** Returns the seeds as `host:port`. @throws Error with a message for the user. */
+export function seedsOf({ node, config, dataDir, environment }: SeedOptions): readonly string[] {
   if (node !== '') return [addressOf(node)];
   if (config !== '') return seedsOfConfig(config, environment);
   const directory = resolve(dataDir);

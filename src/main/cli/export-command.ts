@@ -1,9 +1,15 @@
 /** The options of `dure export`. */
 
 import { Command } from 'commander';
-import { runTransfer } from '../../transfer/errors.ts';
 import { bytes } from '../config/values.ts';
-import { addSeedOptions, type ParsedOptions, parseDatabase, parser, seedOptionsOf } from './options.ts';
+import {
+  addSeedOptions,
+  type ParsedOptions,
+  parseDatabase,
+  parser,
+  runTransfer,
+  seedOptionsOf,
+} from './options.ts';
 
 const parseRate = parser(bytes(1024), 'a size of at least 1KiB, such as 20MiB');
 
@@ -31,7 +37,7 @@ export function exportCommand(): Command {
     .option('--force', 'replace the file if it exists');
   return addSeedOptions(command).action(async (file: string) => {
     const flags = command.opts<Flags>();
-    const { runExport } = await import('../../transfer/export/export.ts');
+    const { runExport } = await import('./export.ts');
     await runTransfer(() =>
       runExport({
         seeds: seedOptionsOf(command.opts<ParsedOptions>()),

@@ -1,9 +1,9 @@
 /** The options of `dure import`. */
 
 import { Command, Option } from 'commander';
-import { runTransfer } from '../../transfer/errors.ts';
-import type { ImportOptions } from '../../transfer/import/import.ts';
-import { addSeedOptions, type ParsedOptions, seedOptionsOf } from './options.ts';
+import { withoutLineEnd } from '../config/text.ts';
+import type { ImportRequest } from './import.ts';
+import { addSeedOptions, type ParsedOptions, runTransfer, seedOptionsOf } from './options.ts';
 
 const notes = `
 SOURCE is an RDB file or an append-only file, plain or compressed with gzip or zstd;
@@ -50,7 +50,7 @@ export function importCommand(): Command {
   return addSeedOptions(command)
     .addHelpText('after', notes)
     .action(async (source: string, given: ParsedOptions) => {
-      const { runImport } = await import('../../transfer/import/import.ts');
+      const { runImport } = await import('./import.ts');
       await runTransfer(() => runImport(importOptionsOf(source, given, process.env), process));
       // After a failure, a replication link or a retry may still be pending.
       setTimeout(() => process.exit(), 1000).unref();
@@ -61,13 +61,13 @@ export function importOptionsOf(
   source: string,
   given: ParsedOptions,
   environment: NodeJS.ProcessEnv,
-): ImportOptions {
+): ImportRequest {
   const text = (name: string): string | undefined => (given[name] ? String(given[name]) : undefined);
   return {
     source,
     login: {
       user: text('sourceUser'),
-      password: environment.DURE_SOURCE_PASSWORD,
+      password: withoutLineEnd(environment.DURE_SOURCE_PASSWORD ?? ''),
       authorityFile: text('sourceTlsAuthorityFile'),
       certificateFile: text('sourceTlsCertificateFile'),
       keyFile: text('sourceTlsKeyFile'),
@@ -76,7 +76,7 @@ export function importOptionsOf(
     mode: given.check ? 'check' : given.follow ? 'follow' : 'copy',
     replace: given.replace === true,
     allowsEviction: given.allowEviction === true,
-    compare: given.compare as ImportOptions['compare'],
+    compare: given.compare as ImportRequest['compare'],
     report: text('report'),
   };
 }

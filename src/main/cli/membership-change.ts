@@ -7,13 +7,20 @@
  */
 
 import { setTimeout as delay } from 'node:timers/promises';
+import { formatAddress } from '../../base/address.ts';
 import type { TopologyChangeJson, TopologyResponse } from '../../http/api/topology-json.ts';
 import type { TopologyPlan } from '../../http/api/topology-plan.ts';
+import { callWithFailover, type NodeCall } from '../../http/client/api-call.ts';
+import type { Login } from '../../http/client/http-call.ts';
+import {
+  fetchTopology,
+  type RebalanceProgress,
+  rebalanceProgressOf,
+  type TopologySnapshot,
+} from '../../http/client/topology-fetch.ts';
 import type { SiteRole } from '../../ring/sites.ts';
 import type { TopologyMember } from '../../topology/topology.ts';
-import { EXIT } from '../common/exit-codes.ts';
-import { formatAddress, type Login } from '../common/http-call.ts';
-import { callWithFailover, type NodeCall } from './cluster-call.ts';
+import { EXIT } from '../exit-codes.ts';
 import { findSeeds, formatNoResponse, loginOf, type Output, type SeedOptions } from './cluster-seeds.ts';
 import {
   type ChangeOutcome,
@@ -25,12 +32,6 @@ import {
   waitAdvice,
 } from './node-view.ts';
 import { ProgressLine } from './progress-line.ts';
-import {
-  fetchTopology,
-  type RebalanceProgress,
-  rebalanceProgressOf,
-  type TopologySnapshot,
-} from './topology-fetch.ts';
 
 export interface NodeCommandOptions extends SeedOptions {
   readonly json: boolean;

@@ -3,7 +3,7 @@
 import { createInterface } from 'node:readline/promises';
 import { Command } from 'commander';
 import type { TopologyMember } from '../../topology/topology.ts';
-import { EXIT } from '../common/exit-codes.ts';
+import { EXIT } from '../exit-codes.ts';
 import type { NodeCommand } from './membership-change.ts';
 import { addSeedOptions, exitOnBrokenPipe, type ParsedOptions, seedOptionsOf } from './options.ts';
 

@@ -5,14 +5,15 @@
  * directly.
  */
 
+import { formatAddress } from '../../base/address.ts';
 import { type DrainResponse, GRACE_MS_MAX } from '../../http/api/drain.ts';
-import { EXIT } from '../common/exit-codes.ts';
-import { formatAddress, type Login } from '../common/http-call.ts';
+import { callNode } from '../../http/client/api-call.ts';
+import type { Login } from '../../http/client/http-call.ts';
+import { fetchTopology } from '../../http/client/topology-fetch.ts';
 import { duration } from '../config/values.ts';
-import { callNode } from './cluster-call.ts';
+import { EXIT } from '../exit-codes.ts';
 import { findSeeds, formatNoResponse, loginOf, type Output, type SeedOptions } from './cluster-seeds.ts';
 import type { Streams } from './membership-change.ts';
-import { fetchTopology } from './topology-fetch.ts';
 
 export interface DrainOptions extends SeedOptions {
   readonly id: string;

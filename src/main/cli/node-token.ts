@@ -4,9 +4,10 @@
  */
 
 import type { TokenResponse } from '../../http/api/join-tokens.ts';
-import { EXIT } from '../common/exit-codes.ts';
-import { callWithFailover, discoverNodes } from './cluster-call.ts';
+import { callWithFailover } from '../../http/client/api-call.ts';
+import { EXIT } from '../exit-codes.ts';
 import type { SeedOptions } from './cluster-seeds.ts';
+import { discoverNodes } from './cluster-seeds.ts';
 import type { Streams } from './membership-change.ts';
 
 export interface TokenOptions extends SeedOptions {

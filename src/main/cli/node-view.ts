@@ -2,6 +2,7 @@
  * Formats the output of `dure node`: a change's progress line, its plan and outcome, and the member table.
  */
 
+import { formatAddress } from '../../base/address.ts';
 import { formatBytes, formatCount, formatDuration, plural } from '../../base/format.ts';
 import type {
   TopologyChangeJson,
@@ -9,10 +10,9 @@ import type {
   TopologyResponse,
 } from '../../http/api/topology-json.ts';
 import type { TopologyPlan } from '../../http/api/topology-plan.ts';
+import type { RebalanceProgress } from '../../http/client/topology-fetch.ts';
 import { machineCountOf, machineOf } from '../../ring/machines.ts';
-import { formatAddress } from '../common/http-call.ts';
 import { bar } from './progress-line.ts';
-import type { RebalanceProgress } from './topology-fetch.ts';
 
 /** Names a change: `join of n4`, `replacement of n2 by n5`. */
 export function changeName({

@@ -1,8 +1,10 @@
-/** Command-line options shared by several commands, and their conversion to `SeedOptions`. */
+/** What the definitions of several commands share: options, argument parsers, and the handling of failures. */
 
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import { DATABASE_COUNT } from '../../ring/databases.ts';
+import { TransferError } from '../../transfer/errors.ts';
 import type { ValueType } from '../config/values.ts';
+import { EXIT } from '../exit-codes.ts';
 import type { SeedOptions } from './cluster-seeds.ts';
 
 export const configOption = (): Option =>
@@ -14,6 +16,17 @@ export function exitOnBrokenPipe(): void {
     if (error.code !== 'EPIPE') throw error;
     process.exit(0);
   });
+}
+
+/** Runs a command that resolves to its exit code. A `TransferError` is printed without a stack trace. */
+export async function runTransfer(run: () => Promise<number>): Promise<void> {
+  try {
+    process.exitCode = await run();
+  } catch (error) {
+    if (!(error instanceof TransferError)) throw error;
+    process.stderr.write(`dure: ${error.message}\n`);
+    process.exitCode = EXIT.failed;
+  }
 }
 
 /** Named like the node's setting, so that a command run in a node's environment needs no flags. */

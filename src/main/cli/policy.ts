@@ -6,9 +6,10 @@
  */
 
 import type { PoliciesResponse, PolicyChangeResponse } from '../../http/api/policies.ts';
-import { EXIT } from '../common/exit-codes.ts';
-import { callNode, callWithFailover, discoverNodes } from './cluster-call.ts';
+import { callNode, callWithFailover } from '../../http/client/api-call.ts';
+import { EXIT } from '../exit-codes.ts';
 import type { Output, SeedOptions } from './cluster-seeds.ts';
+import { discoverNodes } from './cluster-seeds.ts';
 import { formatPrefix, groupPolicies, type NodePolicies, namesOf, renderPolicies } from './policy-view.ts';
 
 export interface PolicyOptions extends SeedOptions {

@@ -6,18 +6,18 @@
  */
 
 import { formatBytes, formatCount, formatDuration, plural } from '../../base/format.ts';
-import type { RepairLine } from '../../http/repair.ts';
-import { EXIT } from '../common/exit-codes.ts';
 import {
   describeCallError,
   hasCredentials,
   httpCall,
   type Login,
   readBodyText,
-} from '../common/http-call.ts';
+} from '../../http/client/http-call.ts';
+import { fetchClusterStatus, type NodeReport } from '../../http/client/status-fetch.ts';
+import type { RepairLine } from '../../http/repair.ts';
+import { EXIT } from '../exit-codes.ts';
 import { findSeeds, formatNoResponse, loginOf, type Output, type SeedOptions } from './cluster-seeds.ts';
 import { bar, ProgressLine } from './progress-line.ts';
-import { fetchClusterStatus, type NodeReport } from './status-fetch.ts';
 
 export interface RepairOptions extends SeedOptions {
   readonly partition: number | undefined;

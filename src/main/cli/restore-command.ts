@@ -2,10 +2,9 @@
 
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { byteString, utf8Bytes } from '../../base/bytes.ts';
-import { addStoreOptions, storeOptionsOf } from '../../transfer/backup/store-options.ts';
-import { runTransfer } from '../../transfer/errors.ts';
 import { type RestoreOptions, SECTIONS } from '../../transfer/restore/options.ts';
-import { addSeedOptions, type ParsedOptions, parseDatabase, seedOptionsOf } from './options.ts';
+import { addSeedOptions, type ParsedOptions, parseDatabase, runTransfer, seedOptionsOf } from './options.ts';
+import { addStoreOptions, storeOptionsOf } from './store-options.ts';
 
 interface Flags {
   readonly backup?: string;

@@ -1,14 +1,15 @@
 /** `dure restore`. The summary goes to stdout, progress and warnings to stderr. */
 
 import { type Backup, openRepository, type Repository } from '../../transfer/backup/repository.ts';
-import type { StoreOptions } from '../../transfer/backup/store-options.ts';
-import { type Cluster, openCluster } from '../../transfer/cluster.ts';
+import type { StoreOptions } from '../../transfer/backup/store.ts';
+import type { Cluster } from '../../transfer/cluster.ts';
 import { TransferError } from '../../transfer/errors.ts';
 import type { SkippedKey } from '../../transfer/loader.ts';
 import type { RestoreOptions } from '../../transfer/restore/options.ts';
 import { KeysExist, type RestoreListener, restoreBackup } from '../../transfer/restore/restore.ts';
-import { EXIT } from '../common/exit-codes.ts';
+import { EXIT } from '../exit-codes.ts';
 import type { SeedOptions } from './cluster-seeds.ts';
+import { openSelectedCluster } from './open-cluster.ts';
 import { ProgressLine } from './progress-line.ts';
 import {
   formatProgress,
@@ -39,7 +40,7 @@ export async function runRestore(request: RestoreRequest): Promise<number> {
   let cluster: Cluster | undefined;
   try {
     const backup = await selectBackup(repository, request);
-    cluster = await openCluster(request.seeds, 'restore');
+    cluster = await openSelectedCluster(request.seeds, 'restore');
     return await restore(cluster, backup, request);
   } finally {
     cluster?.close();

@@ -8,9 +8,9 @@
 import { byteString, utf8Bytes } from '../../base/bytes.ts';
 import { plural } from '../../base/format.ts';
 import type { ListsJson, TopologyMemberJson, TopologyResponse } from '../../http/api/topology-json.ts';
+import { callNode } from '../../http/client/api-call.ts';
 import { SLOT_COUNT, slotOf } from '../../ring/slots.ts';
-import { EXIT } from '../common/exit-codes.ts';
-import { callNode } from './cluster-call.ts';
+import { EXIT } from '../exit-codes.ts';
 import { findSeeds, formatNoResponse, loginOf, type Output, type SeedOptions } from './cluster-seeds.ts';
 import { changeName } from './node-view.ts';
 

@@ -6,6 +6,7 @@
  */
 
 import { plural } from '../../base/format.ts';
+import type { ClusterReport, NodeReport } from '../../http/client/status-fetch.ts';
 import { HIDDEN_PREFIX } from '../../http/key-names.ts';
 import type { StatusResponse } from '../../http/status.ts';
 import type {
@@ -19,7 +20,6 @@ import type {
 import { machineOf } from '../../ring/machines.ts';
 import { differencesOf } from './policy-view.ts';
 import { type SiteView, siteViewsOf } from './site-view.ts';
-import type { ClusterReport, NodeReport } from './status-fetch.ts';
 
 /** A node as its peers see it. */
 export interface PeerObservations {

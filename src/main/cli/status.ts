@@ -6,9 +6,11 @@
  */
 
 import { setTimeout as delay } from 'node:timers/promises';
-import { EXIT } from '../common/exit-codes.ts';
-import { hasCredentials } from '../common/http-call.ts';
+import { hasCredentials } from '../../http/client/http-call.ts';
+import { type ClusterReport, fetchClusterStatus } from '../../http/client/status-fetch.ts';
+import { withKeyNames } from '../../http/client/status-login.ts';
 import { restartCommand } from '../dev/command-hints.ts';
+import { EXIT } from '../exit-codes.ts';
 import {
   devDirectory,
   findSeeds,
@@ -18,8 +20,6 @@ import {
   type SeedOptions,
 } from './cluster-seeds.ts';
 import { siteLines } from './site-view.ts';
-import { type ClusterReport, fetchClusterStatus } from './status-fetch.ts';
-import { withKeyNames } from './status-login.ts';
 import { renderCluster } from './status-render.ts';
 import { type ClusterView, clusterView } from './status-view.ts';
 

@@ -8,13 +8,13 @@
 
 import { readFileSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
+import { formatAddress } from '../../base/address.ts';
 import { type ByteString, byteString, utf8Bytes } from '../../base/bytes.ts';
 import { eventClassesOf } from '../../node/api/events.ts';
 import { type Policy, type PolicyRule, PolicyTable } from '../../policy/policy.ts';
 import { type PolicySpec, resolvePolicy } from '../../policy/policy-text.ts';
 import { databasePrefix } from '../../ring/databases.ts';
 import type { Site } from '../../ring/sites.ts';
-import { formatAddress } from '../common/http-call.ts';
 import { type JoinToken, readToken } from '../pki/join-token.ts';
 import { budgetWarning, machineBudgetOf, withinBudget } from './memory-budget.ts';
 import { processCountOf, processesProblem, processesWarnings } from './processes.ts';

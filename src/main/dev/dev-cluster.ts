@@ -9,14 +9,14 @@
 import { createServer } from 'node:net';
 import { resolve } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
+import { callTlsOf } from '../../http/client/call-tls.ts';
 import { type LocalAutoscale, runLocalAutoscaler } from '../autoscale/local.ts';
 import { AUTOSCALE_SETTINGS } from '../autoscale/settings.ts';
-import { callTlsOf } from '../common/call-tls.ts';
-import { EXIT } from '../common/exit-codes.ts';
 import { formatProblems, loadConfig, type NodeConfig } from '../config/config.ts';
 import type { MemberConfig } from '../config/schema.ts';
 import { SETTINGS } from '../config/schema.ts';
 import { type ConfigProblem, mergeSources } from '../config/sources.ts';
+import { EXIT } from '../exit-codes.ts';
 import { withDevCa } from '../pki/peer-files.ts';
 import { LockedError, lockDirectory, lockOwner } from '../process/directory-lock.ts';
 import { VERSION } from '../version.ts';

@@ -7,10 +7,11 @@
  */
 
 import type { LinkFault } from '../../adapters/net/link-faults.ts';
+import { formatAddress } from '../../base/address.ts';
 import { CodedError } from '../../base/errors.ts';
+import type { CallTls } from '../../http/client/call-tls.ts';
+import { describeCallError, httpCall, readBodyText } from '../../http/client/http-call.ts';
 import type { FaultAction, FaultInjector } from '../../http/page/fault-injection.ts';
-import type { CallTls } from '../common/call-tls.ts';
-import { describeCallError, formatAddress, httpCall, readBodyText } from '../common/http-call.ts';
 
 /** Timeout for a call to another node, in milliseconds. */
 const callTimeoutMs = 15_000;

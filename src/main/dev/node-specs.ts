@@ -7,7 +7,7 @@
 
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { formatAddress } from '../common/http-call.ts';
+import { formatAddress } from '../../base/address.ts';
 import type { MemberConfig } from '../config/schema.ts';
 import { readMembersFile } from '../process/identity-file.ts';
 import { type ClusterFile, type ClusterNode, dataOf, writeNodeFile } from './files.ts';

@@ -4,12 +4,17 @@
  */
 
 import { setTimeout as delay } from 'node:timers/promises';
+import { formatAddress } from '../../base/address.ts';
 import type { TopologyResponse } from '../../http/api/topology-json.ts';
-import { callNode } from '../cli/cluster-call.ts';
+import { callNode } from '../../http/client/api-call.ts';
+import type { Login } from '../../http/client/http-call.ts';
+import {
+  fetchTopology,
+  rebalanceProgressOf,
+  type TopologySnapshot,
+} from '../../http/client/topology-fetch.ts';
 import type { Output } from '../cli/cluster-seeds.ts';
 import { changeLine, formatOutcome, membersTable, waitAdvice } from '../cli/node-view.ts';
-import { fetchTopology, rebalanceProgressOf, type TopologySnapshot } from '../cli/topology-fetch.ts';
-import { formatAddress, type Login } from '../common/http-call.ts';
 import type { Child, Supervisor } from './supervisor.ts';
 
 const pollIntervalMs = 250;

@@ -1,8 +1,8 @@
 /** The IPC messages between a machine's supervisor and its processes. */
 
 import type { Question } from '../../http/machine.ts';
-import type { NodeReport } from '../common/node-child.ts';
 import type { NodeConfig } from '../config/config.ts';
+import type { NodeReport } from '../process/node-child.ts';
 
 /** A question from one process to another, or its answer. The supervisor only forwards it. */
 export interface Call {

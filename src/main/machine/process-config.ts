@@ -1,9 +1,9 @@
 /** The configuration and the data directory of one of a machine's several processes. */
 
 import { dirname, join } from 'node:path';
+import { formatAddress } from '../../base/address.ts';
 import { memberIdOf } from '../../ring/machines.ts';
 import { ownPortsOf, processOf } from '../../topology/processes.ts';
-import { formatAddress } from '../common/http-call.ts';
 import type { NodeConfig } from '../config/config.ts';
 import type { MemberConfig } from '../config/schema.ts';
 import { bootstrapSites } from '../config/sites.ts';

@@ -12,12 +12,12 @@ import type { TLSSocket } from 'node:tls';
 import type { CertificateWithKey } from '../../adapters/net/certificate-authority.ts';
 import type { Certificates } from '../../adapters/net/certificates.ts';
 import type { PeerTls } from '../../adapters/net/peer-tls.ts';
+import { formatAddress } from '../../base/address.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { TokenResponse } from '../../http/api/join-tokens.ts';
 import type { Log } from '../../ports/log.ts';
 import { encodeTopology } from '../../topology/codec.ts';
 import type { Topology } from '../../topology/topology.ts';
-import { formatAddress } from '../common/http-call.ts';
 import type { NodeConfig } from '../config/config.ts';
 import { writeToken } from './join-token.ts';
 import {

@@ -14,18 +14,18 @@ import type { CertificateWithKey } from '../../adapters/net/certificate-authorit
 import { Certificates } from '../../adapters/net/certificates.ts';
 import { HTTP_PROTOCOL, JOINING_NODE_PROTOCOL, namesIn, PeerTls } from '../../adapters/net/peer-tls.ts';
 import { writeDurably } from '../../adapters/storage/durable-file.ts';
+import { formatAddress } from '../../base/address.ts';
 import type { PeerCertificateView } from '../../http/certificate.ts';
+import type { CallTls } from '../../http/client/call-tls.ts';
 import type { NodeApi } from '../../node/api/api.ts';
 import type { Log } from '../../ports/log.ts';
 import type { PeerAddress } from '../../ports/transport.ts';
 import { machineOf } from '../../ring/machines.ts';
 import { decodeTopology } from '../../topology/codec.ts';
-import type { CallTls } from '../common/call-tls.ts';
-import { EXIT } from '../common/exit-codes.ts';
-import { formatAddress } from '../common/http-call.ts';
-import { StartError } from '../common/start-error.ts';
 import type { NodeConfig } from '../config/config.ts';
+import { EXIT } from '../exit-codes.ts';
 import type { PeerTlsMode, VerifyTopology } from '../process/joining.ts';
+import { StartError } from '../process/start-error.ts';
 import { Enrollment } from './enrollment.ts';
 import {
   certificateStateOf,

@@ -17,16 +17,16 @@
 import { existsSync } from 'node:fs';
 import { storeDirectory } from '../../adapters/storage/disk-storage.ts';
 import { hasLevelDb } from '../../adapters/storage/leveldb/database.ts';
+import { formatAddress } from '../../base/address.ts';
 import { isLoopback } from '../../base/loopback.ts';
 import type { Log } from '../../ports/log.ts';
 import { processOf } from '../../topology/processes.ts';
-import { EXIT } from '../common/exit-codes.ts';
-import { formatAddress } from '../common/http-call.ts';
-import { StartError } from '../common/start-error.ts';
 import type { NodeConfig } from '../config/config.ts';
+import { EXIT } from '../exit-codes.ts';
 import { machineDirectoryOf } from '../machine/process-config.ts';
 import { readIdentity } from '../process/identity-file.ts';
 import { queryTopology } from '../process/joining.ts';
+import { StartError } from '../process/start-error.ts';
 import type { PeerCertificate } from './peer-certificate.ts';
 import { createCa, type PeerFilePaths, peerFilePathsOf } from './peer-files.ts';
 

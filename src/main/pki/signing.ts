@@ -10,6 +10,7 @@
 import { createHash } from 'node:crypto';
 import { connect, type TLSSocket } from 'node:tls';
 import { JOINING_NODE_PROTOCOL } from '../../adapters/net/peer-tls.ts';
+import { splitAddress } from '../../base/address.ts';
 import type { JoinToken } from './join-token.ts';
 
 export interface SignRequest {
@@ -56,10 +57,8 @@ export async function requestWithToken(
   token: JoinToken,
   request: SignRequest,
 ): Promise<SignAnswer | SignRejection> {
-  const [, host = '', port] = /^\[?(.*?)\]?:(\d+)$/.exec(token.signer) ?? [];
   const socket = connect({
-    host,
-    port: Number(port),
+    ...splitAddress(token.signer),
     ALPNProtocols: [JOINING_NODE_PROTOCOL],
     rejectUnauthorized: false,
     minVersion: 'TLSv1.3',

@@ -11,9 +11,9 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { writeDurably } from '../../adapters/storage/durable-file.ts';
 import { makePrivateDirectory, restrictDataDirectory } from '../../adapters/storage/private-files.ts';
-import { EXIT } from '../common/exit-codes.ts';
-import { StartError } from '../common/start-error.ts';
+import { EXIT } from '../exit-codes.ts';
 import { tryKernelLock } from './kernel-lock.ts';
+import { StartError } from './start-error.ts';
 
 /** The lock is held by a running process. */
 export class LockedError extends Error {

@@ -14,6 +14,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { writeDurably } from '../../adapters/storage/durable-file.ts';
+import { formatAddress } from '../../base/address.ts';
 import type { ByteString } from '../../base/bytes.ts';
 import { verifiedBody, withChecksum } from '../../base/checksummed-record.ts';
 import { CodedError } from '../../base/errors.ts';
@@ -21,7 +22,6 @@ import type { NodeOptions } from '../../node/api/options.ts';
 import type { Storage } from '../../ports/storage.ts';
 import { META_PREFIX } from '../../rows/key.ts';
 import type { Topology } from '../../topology/topology.ts';
-import { formatAddress } from '../common/http-call.ts';
 import type { NodeConfig } from '../config/config.ts';
 import { VERSION } from '../version.ts';
 

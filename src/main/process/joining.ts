@@ -10,20 +10,21 @@
  */
 
 import { setTimeout as delay } from 'node:timers/promises';
+import { formatAddress } from '../../base/address.ts';
 import { PEERS_HEADER } from '../../http/api/join-tokens.ts';
 import type { ProblemBody } from '../../http/api/problem.ts';
 import type { TopologyResponse } from '../../http/api/topology-json.ts';
+import { type CallTls, callTlsOf } from '../../http/client/call-tls.ts';
+import { describeCallError, httpCall, readBodyText } from '../../http/client/http-call.ts';
 import type { Log } from '../../ports/log.ts';
 import { machineCountOf, machineOf } from '../../ring/machines.ts';
 import { decodeTopology } from '../../topology/codec.ts';
 import { membersNamed, processOf } from '../../topology/processes.ts';
 import type { Topology } from '../../topology/topology.ts';
-import { type CallTls, callTlsOf } from '../common/call-tls.ts';
-import { EXIT } from '../common/exit-codes.ts';
-import { describeCallError, formatAddress, httpCall, readBodyText } from '../common/http-call.ts';
-import { StartError } from '../common/start-error.ts';
 import type { NodeConfig } from '../config/config.ts';
+import { EXIT } from '../exit-codes.ts';
 import { isSurplus } from '../machine/process-config.ts';
+import { StartError } from './start-error.ts';
 
 /** Timeout of a topology request, in milliseconds. */
 const requestTimeoutMs = 1500;

@@ -16,16 +16,15 @@
 import { existsSync } from 'node:fs';
 import { storeDirectory } from '../../adapters/storage/disk-storage.ts';
 import { hasLevelDb } from '../../adapters/storage/leveldb/database.ts';
+import { formatAddress } from '../../base/address.ts';
 import { identityKey } from '../../node/identity/identity.ts';
 import { storedTopology } from '../../node/topology/topology-storage.ts';
 import type { Log } from '../../ports/log.ts';
 import type { Storage } from '../../ports/storage.ts';
 import { META_PREFIX } from '../../rows/key.ts';
 import type { Topology } from '../../topology/topology.ts';
-import { EXIT } from '../common/exit-codes.ts';
-import { formatAddress } from '../common/http-call.ts';
-import { StartError } from '../common/start-error.ts';
 import type { NodeConfig } from '../config/config.ts';
+import { EXIT } from '../exit-codes.ts';
 import { VERSION } from '../version.ts';
 import {
   bootstrapMismatches,
@@ -52,6 +51,7 @@ import {
   recoverTopology,
   topologyWarnings,
 } from './joining.ts';
+import { StartError } from './start-error.ts';
 
 export interface FindTopologyOptions {
   readonly config: JoinConfig;

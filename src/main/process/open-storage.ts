@@ -26,10 +26,10 @@ import { SPACE_POLICY_DEFAULT } from '../../engine/compaction-policy.ts';
 import type { Log } from '../../ports/log.ts';
 import type { Random } from '../../ports/random.ts';
 import type { Storage } from '../../ports/storage.ts';
-import { EXIT } from '../common/exit-codes.ts';
-import { StartError } from '../common/start-error.ts';
 import type { NodeConfig } from '../config/config.ts';
+import { EXIT } from '../exit-codes.ts';
 import { readIdentity, SLOT_RECORDS_FORMAT, writeIdentity } from './identity-file.ts';
+import { StartError } from './start-error.ts';
 
 export interface OpenStorageOptions {
   readonly config: NodeConfig;

@@ -7,8 +7,8 @@
 
 import { once } from 'node:events';
 import { createServer, type Server } from 'node:net';
-import { listenPortOf, type PortName, portError } from '../common/start-error.ts';
 import type { NodeConfig } from '../config/config.ts';
+import { listenPortOf, type PortName, portError } from './start-error.ts';
 
 const portNames = ['peerPort', 'httpPort', 'respPort'] as const;
 

@@ -7,12 +7,12 @@
 
 import type { DeduplicatingLog } from '../../adapters/deduplicating-log.ts';
 import { PREFETCHES } from '../../adapters/storage/prefetch-queue.ts';
-import { callTlsOf } from '../common/call-tls.ts';
-import { EXIT } from '../common/exit-codes.ts';
-import { STOP_MAX_MS } from '../common/node-child.ts';
+import { callTlsOf } from '../../http/client/call-tls.ts';
 import type { NodeConfig } from '../config/config.ts';
 import { onLinkFault, parentFaultInjector } from '../dev/fault-injection.ts';
+import { EXIT } from '../exit-codes.ts';
 import type { Departure } from './departure.ts';
+import { STOP_MAX_MS } from './node-child.ts';
 import { type NodeProcess, type NodeProcessOptions, startNode } from './node-process.ts';
 import { collectByGrowth, collectEagerlyNear, disablePretenuring, retainOptimizedCode } from './v8-tuning.ts';
 

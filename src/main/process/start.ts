@@ -4,12 +4,12 @@ import { SystemClock } from '../../adapters/clock.ts';
 import { DeduplicatingLog } from '../../adapters/deduplicating-log.ts';
 import { withFormerEventNames } from '../../adapters/former-event-names.ts';
 import { PinoLog } from '../../adapters/pino-log.ts';
-import { EXIT } from '../common/exit-codes.ts';
-import { StartError } from '../common/start-error.ts';
 import { formatProblems, loadConfig, type NodeConfig } from '../config/config.ts';
 import type { ConfigProblem, Sources } from '../config/sources.ts';
+import { EXIT } from '../exit-codes.ts';
 import { MachineSupervisor, processesToRun } from '../machine/supervisor.ts';
 import { SupervisorLink } from '../machine/supervisor-link.ts';
+import { StartError } from './start-error.ts';
 
 export interface StartOptions {
   readonly sources: Sources;

@@ -1,23 +1,8 @@
 /** A snapshot of the cluster's keys at one instant, for backups and exports. See docs/internals/backups.md. */
 
-import type { ByteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { NodeId } from '../../ports/transport.ts';
-import type { Collection } from '../../rows/collection.ts';
-
-export interface SnapshotKey {
-  /** The row key. Keys are delivered in its byte order, which is the same in every cluster. */
-  readonly position: ByteString;
-  readonly database: number;
-  /** Without a database prefix. */
-  readonly key: ByteString;
-  /** Unix milliseconds; 0 for never. */
-  readonly expireAt: number;
-  /** A string, or a collection that is not empty. Of several siblings, the newest. */
-  readonly content: Uint8Array | Collection;
-  /** The other siblings, newest first. */
-  readonly siblings?: readonly { readonly value: Uint8Array; readonly expireAt: number }[];
-}
+import type { SnapshotKey } from '../../rows/snapshot-key.ts';
 
 export interface SnapshotReader {
   /** The instant of the snapshot, in Unix milliseconds. */

@@ -4,7 +4,6 @@
  */
 
 import { formatCount } from '../../base/format.ts';
-import { VERSION } from '../../main/version.ts';
 import { TransferError } from '../errors.ts';
 import type { ClusterMetadata } from '../metadata.ts';
 import type { Snapshot } from '../snapshot.ts';
@@ -25,6 +24,8 @@ import { DamagedObject, MissingObject, type ObjectStore } from './store.ts';
 
 export interface BackupSource {
   readonly cluster: string;
+  /** The version of Dure that makes the backup. */
+  readonly version: string;
   readonly metadata: ClusterMetadata;
   /** See `Manifest.omissions`. */
   readonly omissions: readonly string[];
@@ -78,8 +79,8 @@ export async function createBackup(
       const { signal, limits = FILE_LIMITS } = options;
       return writeData(snapshot, new DataWriter({ store, reused, limits, signal, nextStem }), options);
     });
-    const { cluster, metadata, omissions } = source;
-    const manifest: Manifest = { id, cluster, version: VERSION, metadata, omissions, ...content };
+    const { cluster, version, metadata, omissions } = source;
+    const manifest: Manifest = { id, cluster, version, metadata, omissions, ...content };
     lease.check();
     await checkPresent(store, manifest);
     options.signal.throwIfAborted();

@@ -12,7 +12,6 @@ import { setImmediate } from 'node:timers/promises';
 import { constants, createZstdCompress } from 'node:zlib';
 import { assert } from '../../base/assert.ts';
 import type { ByteString } from '../../base/bytes.ts';
-import type { SnapshotKey } from '../../node/api/snapshot.ts';
 import {
   BACKUP_RDB_VERSION,
   BACKUP_TARGET,
@@ -21,6 +20,7 @@ import {
   fileHeader,
   selectDatabase,
 } from '../../rdb/file-writer.ts';
+import type { SnapshotKey } from '../../rows/snapshot-key.ts';
 import { fingerprintsName, recordsName } from './layout.ts';
 import { FILE_RECORDS_MAX, FINGERPRINT_BYTES, type FileUse } from './manifest.ts';
 import { type Fingerprint, fingerprintOf, type ReusedFiles } from './reuse.ts';

@@ -3,13 +3,12 @@
 import { TransferError } from '../errors.ts';
 import { DirectoryStore } from './directory-store.ts';
 import { openS3Store } from './s3-store.ts';
-import type { ObjectStore } from './store.ts';
-import type { StoreOptions } from './store-options.ts';
+import type { ObjectStore, StoreOptions } from './store.ts';
 
 /** Errors do not quote the location or the endpoint, which may contain a password. */
 export async function openStore(
   location: string,
-  { s3Endpoint, s3Addressing }: StoreOptions,
+  { s3Endpoint, s3Addressing, hasS3AttemptsVariable = false }: StoreOptions,
 ): Promise<ObjectStore> {
   if (location === '')
     throw new TransferError('the location is empty: give a directory or s3://bucket/prefix');
@@ -30,5 +29,5 @@ export async function openStore(
     );
   const prefix = path.split('/').filter(Boolean).join('/');
   const addressing = s3Addressing ?? (s3Endpoint === undefined ? 'virtual' : 'path');
-  return openS3Store({ bucket, prefix, endpoint: s3Endpoint, addressing });
+  return openS3Store({ bucket, prefix, endpoint: s3Endpoint, addressing }, hasS3AttemptsVariable);
 }

@@ -18,8 +18,8 @@ import {
   recordsObject,
 } from './manifest.ts';
 import { openStore } from './open-store.ts';
+import type { StoreOptions } from './store.ts';
 import { DamagedObject, type ObjectStore, pathOf } from './store.ts';
-import type { StoreOptions } from './store-options.ts';
 
 export interface Repository {
   /** An absolute path or an `s3://` URL. */

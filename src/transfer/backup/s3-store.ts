@@ -6,6 +6,7 @@
 import { getFips, hash } from 'node:crypto';
 import type * as S3 from '@aws-sdk/client-s3';
 import { TransferError } from '../errors.ts';
+import type { S3Addressing } from './store.ts';
 import {
   type Chunks,
   concatenated,
@@ -15,7 +16,6 @@ import {
   type StoredObject,
   type UnfinishedWrite,
 } from './store.ts';
-import type { S3Addressing } from './store-options.ts';
 
 /** S3 requires at least 5 MiB in every part of an upload but the last. */
 const partBytes = 8 * 1024 * 1024;
@@ -39,12 +39,12 @@ export interface S3Address {
   readonly addressing: S3Addressing;
 }
 
-export async function openS3Store(address: S3Address): Promise<ObjectStore> {
+export async function openS3Store(address: S3Address, hasAttemptsVariable: boolean): Promise<ObjectStore> {
   const sdk = await loadSdk();
   const config: S3.S3ClientConfig = {
     ...(address.endpoint === undefined ? {} : { endpoint: address.endpoint }),
     forcePathStyle: address.addressing === 'path',
-    ...(process.env.AWS_MAX_ATTEMPTS ? {} : { maxAttempts: attemptsDefault }),
+    ...(hasAttemptsVariable ? {} : { maxAttempts: attemptsDefault }),
     followRegionRedirects: true,
     // Many S3-compatible servers reject the optional checksums. All accept Content-MD5.
     requestChecksumCalculation: 'WHEN_REQUIRED',

@@ -17,6 +17,20 @@ export interface UnfinishedWrite {
   discard(): Promise<void>;
 }
 
+export const S3_ADDRESSINGS = ['path', 'virtual'] as const;
+
+/** Whether a request names the bucket in its path, or in its host name. */
+export type S3Addressing = (typeof S3_ADDRESSINGS)[number];
+
+export interface StoreOptions {
+  /** The URL of an S3-compatible server. Default: AWS. */
+  readonly s3Endpoint?: string | undefined;
+  /** Default: `path` with an endpoint, and otherwise `virtual`. */
+  readonly s3Addressing?: S3Addressing | undefined;
+  /** True if `AWS_MAX_ATTEMPTS` is set. The SDK reads it, unless it is given a number of attempts. */
+  readonly hasS3AttemptsVariable?: boolean;
+}
+
 export type Chunks = Iterable<Uint8Array> | AsyncIterable<Uint8Array>;
 
 /** Failures are a `TransferError` that names the object. */

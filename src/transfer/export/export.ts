@@ -1,10 +1,6 @@
-/** `dure export`: writes a snapshot of the cluster to one RDB file that Redis or Valkey loads. */
+/** Writes a snapshot of the cluster to one RDB file that Redis or Valkey loads. */
 
 import { setImmediate as nextIteration } from 'node:timers/promises';
-import { formatBytes, formatDuration, plural } from '../../base/format.ts';
-import type { Output, SeedOptions } from '../../main/cli/cluster-seeds.ts';
-import { bar, ProgressLine } from '../../main/cli/progress-line.ts';
-import type { SnapshotKey } from '../../node/api/snapshot.ts';
 import {
   COMMON_FORMAT,
   describeMismatch,
@@ -15,25 +11,17 @@ import {
 import { sourcesOf } from '../../rdb/functions.ts';
 import type { Mismatch } from '../../rdb/target.ts';
 import { ErrorReply } from '../../resp/value.ts';
-import { type Cluster, openCluster } from '../cluster.ts';
+import type { SnapshotKey } from '../../rows/snapshot-key.ts';
+import type { Cluster } from '../cluster.ts';
 import { TransferError } from '../errors.ts';
-import { type Snapshot, withSnapshot } from '../snapshot.ts';
-import { type ExportOutput, FileOutput, StreamOutput } from './output.ts';
+import type { Snapshot } from '../snapshot.ts';
+import type { ExportOutput } from './output.ts';
 
 export interface ContentOptions {
   /** The server that will load the file, such as `redis-7.4`; undefined for any. */
   readonly server: string | undefined;
   readonly database: number | undefined;
   readonly dropsFieldExpiry: boolean;
-}
-
-export interface ExportOptions extends ContentOptions {
-  readonly seeds: SeedOptions;
-  /** A path, or `-` for standard output. */
-  readonly file: string;
-  readonly mayReplace: boolean;
-  readonly withFunctions: boolean;
-  readonly bytesPerSecond: number | undefined;
 }
 
 export interface ExportCounts {
@@ -44,70 +32,14 @@ export interface ExportCounts {
 }
 
 const progressEveryMs = 200;
-const stopSignals = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 
-/** @returns the exit code @throws TransferError */
-export async function runExport(options: ExportOptions, stderr: Output = process.stderr): Promise<number> {
-  const { file, bytesPerSecond } = options;
-  const startedAt = performance.now();
-  formatOf(options);
-  const output = openOutput(options);
-  const progress = new ProgressLine(stderr);
-  const warn = (message: string): void => {
-    progress.clear();
-    stderr.write(`dure: ${message}\n`);
-  };
-  const cluster = await openCluster(options.seeds, 'export');
-  // Removes the temporary file, and then lets the signal end the process.
-  const onSignal = (signal: NodeJS.Signals): void => {
-    output.discard();
-    process.kill(process.pid, signal);
-  };
-  for (const signal of stopSignals) process.once(signal, onSignal);
-  try {
-    const libraries = options.withFunctions ? await readLibraries(cluster) : [];
-    const limit = bytesPerSecond === undefined ? {} : { bytesPerSecond };
-    const counts = await withSnapshot(cluster, { ...limit, warn }, (snapshot) =>
-      writeSnapshot(snapshot, libraries, output, options, ({ keys, bytes }) =>
-        progress.show(`${bar(snapshot.progress)} ${plural(keys, 'key')}, ${formatBytes(bytes)}`),
-      ),
-    );
-    await output.commit();
-    progress.clear();
-    const contents = `${plural(counts.keys, 'key')} and ${plural(libraries.length, 'function library', 'function libraries')}`;
-    const place = file === '-' ? 'standard output' : file;
-    const summary = `Exported ${contents} to ${place} (${formatBytes(counts.bytes)}) in ${formatDuration(performance.now() - startedAt)}.\n`;
-    (file === '-' ? stderr : process.stdout).write(summary);
-    if (counts.keysWithSiblings > 0)
-      warn(
-        `${plural(counts.keysWithSiblings, 'key')} had siblings; the file has only the newest value of each`,
-      );
-    if (counts.hashesWithoutExpiry > 0)
-      warn(
-        `field expiry was dropped from ${plural(counts.hashesWithoutExpiry, 'hash', 'hashes')}; those fields will not expire`,
-      );
-    return 0;
-  } finally {
-    for (const signal of stopSignals) process.off(signal, onSignal);
-    progress.clear();
-    output.discard();
-    cluster.close();
-  }
-}
-
-function formatOf({ server }: ContentOptions): FileFormat {
+/** @throws TransferError for an unknown server */
+export function formatOf({ server }: ContentOptions): FileFormat {
   const format = server === undefined ? COMMON_FORMAT : fileFormatOf(server);
   if (format !== undefined) return format;
   throw new TransferError(
     `--for ${server}: expected Redis 7.0 or later, or Valkey, with a minor version, such as redis-7.4 or valkey-9.1`,
   );
-}
-
-function openOutput({ file, mayReplace }: ExportOptions): ExportOutput {
-  if (file !== '-') return new FileOutput(file, mayReplace);
-  if (process.stdout.isTTY)
-    throw new TransferError('an RDB file is binary; redirect standard output, or name a file');
-  return new StreamOutput(process.stdout);
 }
 
 export async function readLibraries(cluster: Cluster): Promise<readonly Uint8Array[]> {

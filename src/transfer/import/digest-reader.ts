@@ -1,9 +1,9 @@
 /** Computes the digests of keys in Redis or Dure with ordinary read commands. Collections are read in ranges, so no server blocks. */
 
 import { type ByteString, bytesOf } from '../../base/bytes.ts';
-import { idAfter, idText, parseId } from '../../commands/streams/data-model.ts';
 import { parseDouble } from '../../resp/number.ts';
 import { ErrorReply, type RespValue } from '../../resp/value.ts';
+import { idAfter, idText, parseId } from '../../rows/stream.ts';
 import { batchesBySize } from './dump-reader.ts';
 import { KeyDigest } from './key-digest.ts';
 import {

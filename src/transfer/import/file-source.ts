@@ -10,8 +10,8 @@ import { readRdb } from '../rdb-input.ts';
 import { isAppendOnly, type LogFile, readLog } from './append-only/log-reader.ts';
 import { findManifest, type Manifest } from './append-only/manifest.ts';
 import type { ReadItems } from './append-only/replay.ts';
+import type { ImportHost } from './host.ts';
 import { openInput } from './input-file.ts';
-import type { Terminal } from './terminal.ts';
 
 export class FileSource {
   /** The part that has been read, from 0 to 1. */
@@ -36,7 +36,7 @@ export class FileSource {
   }
 
   /** Call it once, before `items`. @throws TransferError */
-  async prepare(terminal: Terminal): Promise<void> {
+  async prepare(host: ImportHost): Promise<void> {
     const path = this.#path;
     let files: readonly LogFile[] | undefined = this.#manifest?.files.map((file) => ({
       path: file,
@@ -52,8 +52,8 @@ export class FileSource {
     }
     const { replay } = await import('./append-only/replay.ts');
     const directory = this.#makeDirectory();
-    const log = readLog(files, (message) => terminal.warn(message));
-    const { items, isBaseOnly } = await replay(log, directory, terminal);
+    const log = readLog(files, (message) => host.output.warn(message));
+    const { items, isBaseOnly } = await replay(log, directory, host);
     this.#replayed = items;
     this.isPartial = this.#manifest === undefined && (isBaseOnly || /\.\d+\.(base|incr)\.[^/]+$/.test(path));
   }

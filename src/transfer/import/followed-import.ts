@@ -12,6 +12,7 @@ import { absentFrom } from './comparison.ts';
 import { DureSink } from './dure-sink.ts';
 import type { Findings } from './findings.ts';
 import { Follower } from './follower.ts';
+import type { ImportOutput } from './host.ts';
 import { Intake } from './intake.ts';
 import { DumpCopier } from './key-copier.ts';
 import type { DatabaseKey } from './key-ledger.ts';
@@ -21,13 +22,12 @@ import { ScanPasses } from './scan-passes.ts';
 import { type Master, ownsKey, type Source } from './source.ts';
 import { readSnapshot } from './source-reader.ts';
 import { DATABASES, type Target } from './target.ts';
-import type { Terminal } from './terminal.ts';
 
 export interface FollowContext {
   readonly source: Source;
   readonly target: Target;
   readonly findings: Findings;
-  readonly terminal: Terminal;
+  readonly output: ImportOutput;
   readonly replace: boolean;
 }
 
@@ -49,7 +49,7 @@ async function usedDatabases(target: Target, databases: readonly number[]): Prom
 export async function mirroredDatabases({
   source,
   target,
-  terminal,
+  output,
   replace,
 }: FollowContext): Promise<number[]> {
   const used = await usedDatabases(target, DATABASES);
@@ -62,7 +62,7 @@ export async function mirroredDatabases({
   const counts = await source.keyCounts();
   const kept = used.filter((database) => !counts.has(database));
   if (kept.length > 0)
-    terminal.warn(
+    output.warn(
       `only Dure has keys in database ${kept.join(', ')}. They stay, also if the source is flushed.`,
     );
   return DATABASES.filter((database) => !kept.includes(database));
@@ -99,7 +99,7 @@ export class FollowedImport {
       await this.#replicate();
     } catch (error) {
       if (!(error instanceof ReplicationRefused)) throw error;
-      this.#context.terminal.warn(
+      this.#context.output.warn(
         `${error.message}\nFollowing by repeated passes of SCAN and DUMP instead. Each pass reads every key, Dure is no snapshot meanwhile, and the cut-over takes one whole pass.`,
       );
       await this.#repeatPasses();
@@ -138,7 +138,7 @@ export class FollowedImport {
   }
 
   async #replicate(): Promise<void> {
-    const { target, terminal } = this.#context;
+    const { target, output } = this.#context;
     const followers: Map<Master, Follower> = new Map();
     for (const [master, keys] of this.#copiers) {
       const follower = new Follower({
@@ -148,7 +148,7 @@ export class FollowedImport {
         copyLibraries: () => this.#libraries.copyChanged(),
         checkWrite: (key) => this.#checkWrite(master, key),
         isLeftOut: ({ database, key }) => this.#context.findings.isLeftOut(database, key),
-        warn: (message) => terminal.warn(message),
+        warn: (message) => output.warn(message),
         loadRdb: (chunks, isAgain) => {
           const load = this.#loads.then(() => this.#load(master, chunks, isAgain));
           this.#loads = load.catch(() => {});
@@ -157,7 +157,7 @@ export class FollowedImport {
       });
       followers.set(master, follower);
     }
-    terminal.progress = () =>
+    output.progress = () =>
       [...followers].map(([master, follower]) => this.#stateOf(master, follower)).join('; ');
     const runs = [...followers.values()].map((follower) => follower.run());
     const ended = new AbortController();
@@ -166,7 +166,7 @@ export class FollowedImport {
       if (this.#isCuttingOver || states.some(({ phase, lagMs }) => phase !== 'following' || lagMs >= 1000))
         return;
       clearInterval(announcer);
-      terminal.say(`Dure has caught up, and is following the source. ${howToCutOver}`);
+      output.say(`Dure has caught up, and is following the source. ${howToCutOver}`);
     }, pollMs);
     try {
       await Promise.race([Promise.all(runs), this.#supervise(followers, ended.signal)]);
@@ -242,7 +242,7 @@ export class FollowedImport {
     try {
       await readSnapshot(master, chunks, intake);
       for (const database of intake.databases.keys()) this.#checkDatabase(database);
-      for (const warning of intake.warnings) this.#context.terminal.warn(warning);
+      for (const warning of intake.warnings) this.#context.output.warn(warning);
     } finally {
       intake.abortUnfinished();
       await sink.loader.flush();
@@ -251,7 +251,7 @@ export class FollowedImport {
   }
 
   async #repeatPasses(): Promise<void> {
-    const { source, target, findings, terminal } = this.#context;
+    const { source, target, findings, output } = this.#context;
     const passes = new ScanPasses({
       source,
       target,
@@ -259,12 +259,12 @@ export class FollowedImport {
       findings,
       replace: this.#context.replace,
       mirrored: this.#mirrored,
-      warn: (message) => terminal.warn(message),
+      warn: (message) => output.warn(message),
     });
     for (let number = 1; ; number++) {
       const isLast = this.#isCuttingOver;
       const startedAt = performance.now();
-      terminal.progress = () =>
+      output.progress = () =>
         `${isLast ? 'Last pass' : `Pass ${number}`}: ${plural(passes.read, 'key')} read`;
       if (!isLast) await source.awaitFailovers();
       if (!(await this.#completes(() => passes.run(() => this.#isCuttingOver && !isLast), isLast))) continue;
@@ -272,8 +272,8 @@ export class FollowedImport {
       if (isLast) return;
       if (this.#isCuttingOver) continue;
       const tookMs = performance.now() - startedAt;
-      terminal.progress = undefined;
-      terminal.say(
+      output.progress = undefined;
+      output.say(
         `Pass ${number} took ${formatDuration(tookMs)}: ${plural(passes.read, 'key')} read, ${formatCount(passes.changed)} written or deleted. ${howToCutOver}`,
       );
       // Leaves the source alone for at least half of the time.
@@ -283,7 +283,7 @@ export class FollowedImport {
 
   /** Runs a pass, and returns false if it must be repeated because a master has been replaced. */
   async #completes(pass: () => Promise<void>, isLast: boolean): Promise<boolean> {
-    const { source, terminal } = this.#context;
+    const { source, output } = this.#context;
     const names = source.masters.map(({ name }) => name);
     try {
       await pass();
@@ -292,7 +292,7 @@ export class FollowedImport {
       if (isLast || !(error instanceof TransferError)) throw error;
       await source.awaitFailovers();
       if (source.masters.every(({ name }, at) => name === names[at])) throw error;
-      terminal.warn('a master of the source has been replaced; repeating the pass');
+      output.warn('a master of the source has been replaced; repeating the pass');
       return false;
     }
   }

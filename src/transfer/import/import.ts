@@ -1,13 +1,10 @@
-/** Runs `dure import`: checks or copies the source, or follows it, then reports what was left out and compares both sides. */
+/** An import: checks or copies the source, or follows it, then reports what was left out and compares both sides. */
 
 import { fstatSync, statSync } from 'node:fs';
 import { formatBytes, formatCount, formatDuration, plural } from '../../base/format.ts';
-import type { Output, SeedOptions } from '../../main/cli/cluster-seeds.ts';
-import { EXIT } from '../../main/common/exit-codes.ts';
 import { NODE_LIMITS_DEFAULT } from '../../node/api/options.ts';
 import { COLLECTION_BYTES_MAX } from '../../rows/collection.ts';
 import { EVICTION_ADVICE, type Evictions, readCapacities, watchEvictions } from '../capacity.ts';
-import { openCluster } from '../cluster.ts';
 import { TransferError } from '../errors.ts';
 import { type LoadLimits, problemOfPiece, readLoadLimits } from '../load-limits.ts';
 import { Comparison, SAMPLE_KEYS } from './comparison.ts';
@@ -16,6 +13,7 @@ import { FileSample } from './file-sample.ts';
 import { FileSource } from './file-source.ts';
 import { Findings } from './findings.ts';
 import { FollowedImport, mirroredDatabases } from './followed-import.ts';
+import type { ImportHost, ImportOutput } from './host.ts';
 import { Intake, type Sink, TYPE_NAMES } from './intake.ts';
 import { linearizableCluster } from './linearizable-cluster.ts';
 import { CommandRefused } from './session.ts';
@@ -24,13 +22,11 @@ import { type KeyCount, Source } from './source.ts';
 import { isUrl, parseSourceAddress, type SourceLogin } from './source-address.ts';
 import { readFile, readServer } from './source-reader.ts';
 import { DATABASES, Target } from './target.ts';
-import { Terminal } from './terminal.ts';
 
 export interface ImportOptions {
   /** A path or a URL. */
   readonly source: string;
   readonly login: SourceLogin;
-  readonly seeds: SeedOptions;
   readonly mode: 'check' | 'copy' | 'follow';
   readonly replace: boolean;
   readonly allowsEviction: boolean;
@@ -54,47 +50,34 @@ const defaultLimits: LoadLimits = {
   elementBytesMax: COLLECTION_BYTES_MAX,
 };
 
-/** npx and some supervisors forward a signal that the terminal has already delivered. */
-const repeatedSignalMs = 300;
-
-/** What an import uses of its process. */
-export interface ImportProcess {
-  readonly stdout: Output;
-  readonly stderr: Output;
-  on(signal: 'SIGINT' | 'SIGTERM', listener: () => void): unknown;
-  exit(code: number): void;
-}
-
-/** Returns the exit code. @throws TransferError */
-export function runImport(options: ImportOptions, host: ImportProcess): Promise<number> {
-  return new Import(options, host).run();
-}
-
-class Import {
+export class Import {
   readonly #options: ImportOptions;
-  readonly #host: ImportProcess;
-  readonly #terminal: Terminal;
+  readonly #host: ImportHost;
+  readonly #output: ImportOutput;
   readonly #findings: Findings;
   /** Undefined for a file. */
   #source: Source | undefined;
   #file: FileSource | undefined;
   #target: Target | undefined;
-  /** What a failure or an interruption now means for the data. */
   #consequence = 'Nothing was written.';
-  /** Handles the next signal instead of the interruption. */
-  #onSignal: (() => void) | undefined;
-  #signalledAt = -Infinity;
+  /** Set while a live import waits for its cut-over. */
+  #cutOver: (() => void) | undefined;
   #hasSourceWrites: () => Promise<boolean> = async () => false;
 
-  constructor(options: ImportOptions, host: ImportProcess) {
+  constructor(options: ImportOptions, host: ImportHost) {
     this.#host = host;
-    this.#terminal = new Terminal(host.stdout, host.stderr);
+    this.#output = host.output;
     this.#options = options;
     this.#findings = new Findings(options.report);
   }
 
-  async run(): Promise<number> {
-    for (const signal of ['SIGINT', 'SIGTERM'] as const) this.#host.on(signal, () => this.#signalled());
+  /** What a failure or an interruption would now mean for the data. */
+  get consequence(): string {
+    return this.#consequence;
+  }
+
+  /** Returns false if anything was left out or differs. @throws TransferError */
+  async run(): Promise<boolean> {
     try {
       await this.#openSource();
       const { mode } = this.#options;
@@ -103,42 +86,37 @@ class Import {
           ? await this.#check()
           : await this.#compare(await (mode === 'follow' ? this.#follow() : this.#copy()));
       if (this.#file?.isPartial) {
-        this.#terminal.warn(
+        this.#output.warn(
           `${this.#title} is only one file of an append-only directory, so keys may be missing or stale. Import the whole directory, with its manifest, and add --replace.`,
         );
-        return EXIT.failed;
+        return false;
       }
-      return isComplete && this.#findings.leftOut === 0 ? 0 : EXIT.failed;
+      return isComplete && this.#findings.leftOut === 0;
     } catch (error) {
       if (!(error instanceof TransferError)) throw error;
       const said = /nothing was written/i.test(error.message) && this.#consequence.startsWith('Nothing');
       throw said ? error : new TransferError(`${error.message.replace(/\.$/, '')}.\n${this.#consequence}`);
     } finally {
-      this.#close();
+      this.close();
     }
   }
 
-  #close(): void {
-    this.#terminal.close();
+  /** Starts the cut-over. Returns false unless a live import was waiting for it. */
+  cutOver(): boolean {
+    const start = this.#cutOver;
+    this.#cutOver = undefined;
+    start?.();
+    return start !== undefined;
+  }
+
+  /** Releases everything and writes the report. Synchronous, so that a signal handler can call it. */
+  close(): void {
+    this.#output.progress = undefined;
     this.#source?.close();
     this.#file?.close();
     this.#target?.close();
     const report = this.#findings.close();
-    if (report !== undefined) this.#terminal.say(`The complete list is in ${report}.`);
-  }
-
-  #signalled(): void {
-    if (performance.now() - this.#signalledAt < repeatedSignalMs) return;
-    this.#signalledAt = performance.now();
-    const handler = this.#onSignal;
-    this.#onSignal = undefined;
-    if (handler !== undefined) {
-      handler();
-      return;
-    }
-    this.#close();
-    this.#host.stderr.write(`dure: interrupted. ${this.#consequence}\n`);
-    this.#host.exit(EXIT.failed);
+    if (report !== undefined) this.#output.say(`The complete list is in ${report}.`);
   }
 
   async #openSource(): Promise<void> {
@@ -160,13 +138,13 @@ class Import {
     const address = parseSourceAddress(source, login);
     if (mode === 'follow' && address.database !== undefined)
       throw new TransferError(`--follow replicates all databases; remove /${address.database} from the URL`);
-    this.#source = await Source.open(address, (message) => this.#terminal.warn(message));
+    this.#source = await Source.open(address, (message) => this.#output.warn(message));
     if (address.database === undefined) return;
     const others = [...(await this.#source.keyCounts()).keys()].filter(
       (database) => database !== address.database,
     );
     if (others.length > 0)
-      this.#terminal.warn(
+      this.#output.warn(
         `the URL selects database ${address.database}, so the keys in database ${others.join(', ')} are ignored. Without /${address.database}, all databases are read.`,
       );
   }
@@ -176,7 +154,7 @@ class Import {
   }
 
   async #openTarget(): Promise<Target> {
-    const cluster = await openCluster(this.#options.seeds, 'import');
+    const cluster = await this.#host.openCluster();
     this.#target = new Target(this.#options.mode === 'follow' ? linearizableCluster(cluster) : cluster);
     return this.#target;
   }
@@ -184,20 +162,20 @@ class Import {
   async #read(sink: Sink): Promise<Intake> {
     const intake = new Intake(sink, this.#findings, this.#source?.database);
     try {
-      if (this.#source === undefined) await readFile(this.#file!, intake, this.#terminal);
-      else await readServer(this.#source, intake, this.#terminal);
+      if (this.#source === undefined) await readFile(this.#file!, intake, this.#output);
+      else await readServer(this.#source, intake, this.#output);
     } finally {
       intake.abortUnfinished();
     }
-    for (const warning of intake.warnings) this.#terminal.warn(warning);
+    for (const warning of intake.warnings) this.#output.warn(warning);
     return intake;
   }
 
   /** Returns false if the keys together exceed `maxmemory`. */
   async #check(): Promise<boolean> {
     const { limits, size } = await this.#limits();
-    this.#terminal.say(`Checking ${this.#title}. Nothing is written.`);
-    await this.#file?.prepare(this.#terminal);
+    this.#output.say(`Checking ${this.#title}. Nothing is written.`);
+    await this.#file?.prepare(this.#host);
     const intake = await this.#read({
       add: async (pieces) => {
         for (const piece of pieces) {
@@ -210,7 +188,7 @@ class Import {
       abort: () => {},
       addLibrary: async () => {},
     });
-    this.#terminal.progress = undefined;
+    this.#output.progress = undefined;
     const rows = [...intake.databases]
       .sort(([a], [b]) => a - b)
       .map(([database, { keys, byType }]) => [
@@ -219,20 +197,20 @@ class Import {
           formatCount,
         ),
       ]);
-    this.#terminal.table([
+    this.#output.table([
       ['DB', 'KEYS', ...TYPE_NAMES.map((name) => name.toUpperCase()), 'LEFT OUT'],
       ...rows,
     ]);
-    this.#terminal.say(
+    this.#output.say(
       `The source has ${plural(intake.keys, 'key')} (${formatBytes(intake.bytes)} as RDB) and ${librariesText(intake)}.`,
     );
     const { fits, message } = size?.verdict() ?? { fits: true };
-    if (message !== undefined) this.#terminal.say(message);
-    if (fits && this.#findings.leftOut === 0) this.#terminal.say('Every key fits.');
+    if (message !== undefined) this.#output.say(message);
+    if (fits && this.#findings.leftOut === 0) this.#output.say('Every key fits.');
     this.#listLeftOut('would be');
     if (fits) return true;
     const outcome = size?.evicts ? 'Keys would be evicted' : 'The import would stop with OOM';
-    this.#terminal.say(`${outcome}, unless it replaces keys that Dure has. Raise maxmemory, or add nodes.`);
+    this.#output.say(`${outcome}, unless it replaces keys that Dure has. Raise maxmemory, or add nodes.`);
     return size?.evicts === true && this.#options.allowsEviction;
   }
 
@@ -245,7 +223,7 @@ class Import {
       return nodes.length === 0 ? { limits } : { limits, size: new SizeEstimate(nodes, share) };
     } catch (error) {
       if (!(error instanceof TransferError)) throw error;
-      this.#terminal.warn(
+      this.#output.warn(
         `checking against Dure's default limits, because those of the cluster are unknown: ${error.message}`,
       );
       return { limits: defaultLimits };
@@ -257,21 +235,21 @@ class Import {
     const target = await this.#openTarget();
     // Fails before the source makes a snapshot if the user may not load keys.
     await readLoadLimits(target.cluster);
-    await this.#file?.prepare(this.#terminal);
-    const evictionsSince = await watchEvictions(target.cluster, (message) => this.#terminal.warn(message));
+    await this.#file?.prepare(this.#host);
+    const evictionsSince = await watchEvictions(target.cluster, (message) => this.#output.warn(message));
     const before = compare === 'none' ? new Map() : await this.#countKeys(target, DATABASES);
     const sample =
       this.#source === undefined && compare === 'sample' ? new FileSample(SAMPLE_KEYS) : undefined;
     const sink = new DureSink(target, this.#findings, replace, sample);
     if (this.#source !== undefined) this.#hasSourceWrites = await this.#source.watchWrites();
-    this.#terminal.say(`Importing ${this.#title} into the cluster ${target.cluster.name}.`);
+    this.#output.say(`Importing ${this.#title} into the cluster ${target.cluster.name}.`);
     this.#consequence =
       'The import is incomplete, and the keys written so far stay in Dure. To complete it, run it again; add --replace if the source has changed or was damaged.';
     const startedAt = performance.now();
     const intake = await this.#read(sink).finally(() => sink.loader.flush());
-    this.#terminal.progress = undefined;
+    this.#output.progress = undefined;
     const { keys, bytes, expired } = sink.loader;
-    this.#terminal.say(
+    this.#output.say(
       `Imported ${plural(keys, 'key')} (${formatBytes(bytes)}) in ${formatDuration(performance.now() - startedAt)}.` +
         (expired > 0 ? ` ${plural(expired, 'key')} had expired.` : '') +
         (intake.libraries.size > 0 ? ` The source has ${librariesText(intake)}.` : ''),
@@ -281,11 +259,11 @@ class Import {
   }
 
   async #follow(): Promise<Copied> {
-    const [source, terminal, findings] = [this.#source!, this.#terminal, this.#findings];
+    const [source, output, findings] = [this.#source!, this.#output, this.#findings];
     const target = await this.#openTarget();
     await readLoadLimits(target.cluster);
-    const evictionsSince = await watchEvictions(target.cluster, (message) => terminal.warn(message));
-    const context = { source, target, findings, terminal, replace: this.#options.replace };
+    const evictionsSince = await watchEvictions(target.cluster, (message) => output.warn(message));
+    const context = { source, target, findings, output, replace: this.#options.replace };
     const mirrored = await mirroredDatabases(context);
     const before = await this.#countKeys(
       target,
@@ -295,26 +273,26 @@ class Import {
     this.#consequence =
       'Dure may lack writes of the source: do not switch the clients. Run the import again with --follow --replace.';
     let watching: Promise<() => Promise<boolean>> | undefined;
-    this.#onSignal = () => {
-      terminal.say('Cutting over: applying the remaining writes. Another Ctrl-C aborts.');
+    this.#cutOver = () => {
+      output.say('Cutting over: applying the remaining writes. Another Ctrl-C aborts.');
       watching = source.watchWrites();
       // A write after the first count is noticed, and a write before it is applied.
       const cutOver = (): void => followed.cutOver();
       watching.then(cutOver, cutOver);
     };
-    terminal.say(`Importing ${this.#title} into the cluster ${target.cluster.name}.`);
+    output.say(`Importing ${this.#title} into the cluster ${target.cluster.name}.`);
     await followed.run();
-    terminal.progress = undefined;
+    output.progress = undefined;
     this.#hasSourceWrites = await watching!;
     this.#listLeftOut('was');
     const evictions = await evictionsSince();
     if (evictions !== undefined && !this.#options.allowsEviction) {
-      terminal.say('Dure may lack keys of the source: do not switch the clients.');
+      output.say('Dure may lack keys of the source: do not switch the clients.');
       return { target, before, evictions };
     }
     const missing = [...(findings.leftOut > 0 ? ['left out'] : []), ...(evictions ? ['evicted'] : [])];
     const except = missing.length > 0 ? `, except for what was ${missing.join(' or ')}` : '';
-    terminal.say(
+    output.say(
       (await this.#hasSourceWrites())
         ? `The source is still being written to. Dure has only its writes from before the signal${except}.`
         : `Dure has every write of the source${except}. Switch the clients to Dure now.`,
@@ -343,29 +321,29 @@ class Import {
       .filter(([, count]) => count > 0)
       .map(([reason, count]) => `${reason} ${formatCount(count)}`)
       .join(', ');
-    this.#terminal.say(
+    this.#output.say(
       `${verb === 'was' ? 'Left out' : 'Would be left out'}: ${formatCount(leftOut)} (${reasons})`,
     );
     this.#list(shown.leftOut, leftOut);
     if (byReason.has('exists'))
-      this.#terminal.say('Keys that exist in Dure were not changed. --replace overwrites them.');
+      this.#output.say('Keys that exist in Dure were not changed. --replace overwrites them.');
   }
 
   #list(lines: readonly string[], total: number): void {
-    for (const line of lines) this.#terminal.say(`  ${line}`);
-    if (total > lines.length) this.#terminal.say(`  and ${formatCount(total - lines.length)} more`);
+    for (const line of lines) this.#output.say(`  ${line}`);
+    if (total > lines.length) this.#output.say(`  and ${formatCount(total - lines.length)} more`);
   }
 
   /** Returns false if keys were evicted, if the sides differ, or if a full comparison was asked for and is not permitted. */
   async #compare(copied: Copied): Promise<boolean> {
     const { compare, mode, allowsEviction } = this.#options;
     const { evictions } = copied;
-    const terminal = this.#terminal;
+    const output = this.#output;
     this.#consequence = 'The import has ended, but the comparison has not.';
     if (evictions !== undefined) {
-      terminal.say(`${evictions.message}. The two sides were not compared.`);
+      output.say(`${evictions.message}. The two sides were not compared.`);
       if (!allowsEviction) {
-        terminal.say(EVICTION_ADVICE);
+        output.say(EVICTION_ADVICE);
         return false;
       }
     }
@@ -381,8 +359,8 @@ class Import {
         )
       )
         throw error;
-      terminal.progress = undefined;
-      terminal.warn(
+      output.progress = undefined;
+      output.warn(
         `the two sides were not compared, because that needs permission to read both (+@read +select ~*): ${error.message}`,
       );
       isEqual = compare !== 'full' && this.#findings.differing === 0;
@@ -392,26 +370,26 @@ class Import {
         mode === 'follow'
           ? 'If the clients do not use Dure yet, stop all writers and import again with --follow --replace.'
           : 'Stop the writers and import again with --replace, or use --follow.';
-      terminal.warn(
+      output.warn(
         `the source accepted writes ${mode === 'follow' ? 'after the signal' : 'during the import'}, which Dure may lack. ${remedy}`,
       );
       return false;
     }
     if (!isEqual && mode === 'follow')
-      terminal.say(
+      output.say(
         'If clients already write to Dure, their writes appear as differences. Importing again would overwrite them.',
       );
     return isEqual;
   }
 
   async #compareSides({ target, before, counts, sample }: Copied): Promise<boolean> {
-    const [source, terminal, findings] = [this.#source, this.#terminal, this.#findings];
+    const [source, output, findings] = [this.#source, this.#output, this.#findings];
     const isFull = this.#options.compare === 'full';
     const comparison = new Comparison(target, findings, isFull);
     const databases = DATABASES.filter((database) => source?.includes(database) ?? true);
-    terminal.progress = () => `Comparing: ${plural(comparison.compared, 'key')}`;
+    output.progress = () => `Comparing: ${plural(comparison.compared, 'key')}`;
     const rows = await comparison.compareCounts((await source?.keyCounts()) ?? counts!, databases, before);
-    terminal.table(
+    output.table(
       [
         ['DB', 'SOURCE', 'DURE'],
         ...rows.map(({ database, source, dure }) => [
@@ -429,17 +407,17 @@ class Import {
       );
     else if (sample !== undefined) await comparison.compareWithDigests(sample.keys);
     else await comparison.compareWithFile(this.#file!.items());
-    terminal.progress = undefined;
+    output.progress = undefined;
     const { differing, shown } = findings;
     const keys = `${isFull ? 'all' : 'a sample of'} ${formatCount(comparison.compared)} ${comparison.compared === 1 ? 'key' : 'keys'}`;
     const expired =
       comparison.expired > 0 ? `, besides ${formatCount(comparison.expired)} that expired meanwhile` : '';
-    terminal.say(
+    output.say(
       `Compared the type, value and expiry of ${keys}: ${plural(differing, 'difference')}${expired}.`,
     );
     this.#list(shown.differing, differing);
     const areCountsExplained = rows.every(({ isExplained }) => isExplained);
-    if (!areCountsExplained) terminal.say('The key counts differ.');
+    if (!areCountsExplained) output.say('The key counts differ.');
     return areCountsExplained && differing === 0;
   }
 }

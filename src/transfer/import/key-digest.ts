@@ -5,15 +5,14 @@
 
 import { hash } from 'node:crypto';
 import { type ByteString, byteString, isTextAt } from '../../base/bytes.ts';
-import { EXPIRE_AT_MAX } from '../../commands/arguments.ts';
-import { idText } from '../../commands/streams/data-model.ts';
 import type { KeyPiece } from '../../rdb/items.ts';
 import { RdbReader } from '../../rdb/rdb.ts';
 import type { StreamItem } from '../../rdb/streams.ts';
 import type { ValueDecoder } from '../../rdb/values.ts';
 import { scoreOfValue } from '../../rows/entry-index.ts';
 import { KIND_HASH, KIND_LIST, KIND_SET, KIND_SORTED_SET, KIND_STREAM } from '../../rows/names.ts';
-import { KIND_STRING } from '../../rows/row.ts';
+import { EXPIRE_AT_MAX, KIND_STRING } from '../../rows/row.ts';
+import { idText } from '../../rows/stream.ts';
 
 const sumModulus = 2 ** 52;
 const decompressedBytesMax = 512 * 1024 * 1024;

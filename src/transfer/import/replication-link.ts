@@ -12,7 +12,7 @@
 
 import type { Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { formatAddress } from '../../main/common/http-call.ts';
+import { formatAddress } from '../../base/address.ts';
 import { TransferError } from '../errors.ts';
 import { ConnectionError, connectSocket, type Endpoint, encodeCommands } from '../resp-connection.ts';
 import { Spool } from './spool.ts';

@@ -1,7 +1,6 @@
 /** Parses the URL of a Redis or Valkey server, with its login and TLS files. No message repeats the URL, which may hold a password. */
 
 import { readFileSync } from 'node:fs';
-import { withoutLineEnd } from '../../main/config/text.ts';
 import { TransferError } from '../errors.ts';
 import type { Endpoint } from '../resp-connection.ts';
 
@@ -39,7 +38,7 @@ export function parseSourceAddress(source: string, login: SourceLogin): SourceAd
       throw invalid;
     }
   };
-  const password = decoded(url.password) ?? (withoutLineEnd(login.password ?? '') || undefined);
+  const password = decoded(url.password) ?? (login.password || undefined);
   // redis-cli reads the only word before the @ as a password, and other clients as a user.
   const isLonePassword =
     password === undefined && login.user === undefined && !/^[^@]*\/\/[^@]*:@/.test(source);

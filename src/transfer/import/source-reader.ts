@@ -2,54 +2,53 @@
 
 import { type ByteString, bytesOf } from '../../base/bytes.ts';
 import { formatBytes, plural } from '../../base/format.ts';
-import { bar } from '../../main/cli/progress-line.ts';
 import type { FunctionLibrary } from '../../rdb/items.ts';
 import { ErrorReply } from '../../resp/value.ts';
 import { readRdb } from '../rdb-input.ts';
 import { type DumpedKey, piecesOfKeys, readDumps } from './dump-reader.ts';
 import type { FileSource } from './file-source.ts';
+import type { ImportOutput, Progress } from './host.ts';
 import type { Intake } from './intake.ts';
 import { fetchRdb, ReplicationRefused } from './replication-link.ts';
 import { fieldOf, listOf, textOf } from './session.ts';
 import { keyCountsOf, type Master, type Source } from './source.ts';
-import type { Terminal } from './terminal.ts';
 
 /** SCAN repeats keys when a hash table shrinks, and does so in the pages that follow directly. */
 const recentKeyBytesMax = 2 * 1024 * 1024;
 
-function progressOf({ keys, bytes }: Intake, share: number): string {
-  return `${bar(Math.min(share, 1))} ${plural(keys, 'key')}, ${formatBytes(bytes)}`;
+function progressOf({ keys, bytes }: Intake, share: number): Progress {
+  return { share: Math.min(share, 1), text: `${plural(keys, 'key')}, ${formatBytes(bytes)}` };
 }
 
-export async function readFile(file: FileSource, intake: Intake, terminal: Terminal): Promise<void> {
-  terminal.progress = () => progressOf(intake, file.share);
+export async function readFile(file: FileSource, intake: Intake, output: ImportOutput): Promise<void> {
+  output.progress = () => progressOf(intake, file.share);
   for await (const items of file.items()) await intake.add(items);
 }
 
 /** The masters are read in turn, so that only one of them forks at a time. */
-export async function readServer(source: Source, intake: Intake, terminal: Terminal): Promise<void> {
+export async function readServer(source: Source, intake: Intake, output: ImportOutput): Promise<void> {
   const total = [...(await source.keyCounts())].reduce(
     (sum, [database, { keys }]) => sum + (source.includes(database) ? keys : 0),
     1,
   );
-  const progress = (): string => progressOf(intake, intake.keys / total);
+  const progress = (): Progress => progressOf(intake, intake.keys / total);
   let isScanning = false;
   for (const master of source.masters) {
     try {
-      terminal.progress = () => `Waiting for the snapshot of ${master.name}`;
+      output.progress = () => `Waiting for the snapshot of ${master.name}`;
       const { chunks } = await fetchRdb(master.endpoint, () => {});
-      terminal.progress = progress;
+      output.progress = progress;
       await readSnapshot(master, chunks, intake);
     } catch (error) {
       if (!(error instanceof ReplicationRefused)) throw error;
       if (!isScanning) {
-        terminal.warn(
+        output.warn(
           `${error.message}\nReading the keys with SCAN and DUMP instead. That is no snapshot: writes during the copy may be missed, so stop the writers first.`,
         );
       }
       isScanning = true;
-      terminal.progress = progress;
-      await intake.add(await librariesOf(master, (message) => terminal.warn(message)));
+      output.progress = progress;
+      await intake.add(await librariesOf(master, (message) => output.warn(message)));
       for await (const keys of scanMaster(source, master)) {
         for (const items of piecesOfKeys(keys)) await intake.add(items, master);
       }

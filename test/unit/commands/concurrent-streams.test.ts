@@ -5,13 +5,13 @@ import { describe, it } from 'node:test';
 import { bytesOf } from '../../../src/base/bytes.ts';
 import { Prng } from '../../../src/base/prng.ts';
 import { runToEnd } from '../../../src/base/steps.ts';
-import { ID_MAX, ID_MIN, idOf, Stream } from '../../../src/commands/streams/data-model.ts';
 import { Collection } from '../../../src/rows/collection.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { mergeRows } from '../../../src/rows/merge.ts';
 import { KIND_STREAM } from '../../../src/rows/names.ts';
 import { type Row, TIMESTAMP_NONE } from '../../../src/rows/row.ts';
 import { versionsOfRow } from '../../../src/rows/siblings.ts';
+import { ID_MAX, ID_MIN, idOf, Stream } from '../../../src/rows/stream.ts';
 import { seed } from '../../support/seed.ts';
 
 const rowKey = rowKeyOf('s');

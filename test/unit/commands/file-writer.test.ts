@@ -5,18 +5,18 @@ import { describe, it } from 'node:test';
 import { bytesOf } from '../../../src/base/bytes.ts';
 import { runToEnd } from '../../../src/base/steps.ts';
 import { emptySet } from '../../../src/causality/version-set.ts';
-import { ID_MIN, idOf, Stream } from '../../../src/commands/streams/data-model.ts';
-import type { SnapshotKey } from '../../../src/node/api/snapshot.ts';
+import { dumpOfCollection } from '../../../src/commands/dump/payload.ts';
 import { COMMON_FORMAT, fileFormatOf } from '../../../src/rdb/export-encoder.ts';
 import { BACKUP_TARGET, encodeRecord, fileHeader } from '../../../src/rdb/file-writer.ts';
 import { RdbReader } from '../../../src/rdb/rdb.ts';
 import type { Mismatch } from '../../../src/rdb/target.ts';
-import { dumpOfCollection } from '../../../src/rdb/value-writer.ts';
 import { readValue } from '../../../src/rdb/values.ts';
 import { Collection } from '../../../src/rows/collection.ts';
 import { KIND_HASH, KIND_STREAM } from '../../../src/rows/names.ts';
 import { TIMESTAMP_NONE } from '../../../src/rows/row.ts';
 import { versionsOfRow } from '../../../src/rows/siblings.ts';
+import type { SnapshotKey } from '../../../src/rows/snapshot-key.ts';
+import { ID_MIN, idOf, Stream } from '../../../src/rows/stream.ts';
 import { openFrom } from '../../support/parts.ts';
 
 function collectionOf(kind: number): Collection {

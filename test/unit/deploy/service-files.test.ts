@@ -6,9 +6,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, test } from 'node:test';
 import { parse } from 'yaml';
-import { EXIT } from '../../../src/main/common/exit-codes.ts';
 import { loadConfig, type NodeConfig } from '../../../src/main/config/config.ts';
 import { readTree } from '../../../src/main/config/schema.ts';
+import { EXIT } from '../../../src/main/exit-codes.ts';
 
 type Environment = Readonly<Record<string, string>>;
 

@@ -5,11 +5,11 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
-import { EXIT } from '../../../src/main/common/exit-codes.ts';
-import { StartError } from '../../../src/main/common/start-error.ts';
 import { loadConfig, type NodeConfig } from '../../../src/main/config/config.ts';
+import { EXIT } from '../../../src/main/exit-codes.ts';
 import { DATA_FORMAT, dataFormat, ensureIdentity } from '../../../src/main/process/identity-file.ts';
 import { checkIdentity } from '../../../src/main/process/known-topology.ts';
+import { StartError } from '../../../src/main/process/start-error.ts';
 
 const dataDir = mkdtempSync(join(tmpdir(), 'dure-format-'));
 after(() => rmSync(dataDir, { recursive: true }));

@@ -3,15 +3,15 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { CodedError } from '../../../src/base/errors.ts';
-import { EXIT } from '../../../src/main/common/exit-codes.ts';
-import { StartError } from '../../../src/main/common/start-error.ts';
 import { loadConfig, type NodeConfig } from '../../../src/main/config/config.ts';
+import { EXIT } from '../../../src/main/exit-codes.ts';
 import {
   checkAddress,
   joinCluster,
   queryTopology,
   topologyWarnings,
 } from '../../../src/main/process/joining.ts';
+import { StartError } from '../../../src/main/process/start-error.ts';
 import type { TopologyDone, TopologyRequest } from '../../../src/node/api/api.ts';
 import type { Log } from '../../../src/ports/log.ts';
 import { place } from '../../../src/ring/placement.ts';

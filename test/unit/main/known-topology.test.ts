@@ -5,12 +5,12 @@ import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
-import { EXIT } from '../../../src/main/common/exit-codes.ts';
-import { StartError } from '../../../src/main/common/start-error.ts';
 import { loadConfig, type NodeConfig } from '../../../src/main/config/config.ts';
+import { EXIT } from '../../../src/main/exit-codes.ts';
 import { departureOf, watchTopology } from '../../../src/main/process/departure.ts';
 import { readMembersFile } from '../../../src/main/process/identity-file.ts';
 import { checkIdentity, findTopology, replicasBeforeOpen } from '../../../src/main/process/known-topology.ts';
+import { StartError } from '../../../src/main/process/start-error.ts';
 import { identityKey } from '../../../src/node/identity/identity.ts';
 import { encodeTopologyRecord, topologyKey } from '../../../src/node/topology/topology-storage.ts';
 import type { Log } from '../../../src/ports/log.ts';

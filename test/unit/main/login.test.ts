@@ -2,8 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { headersOf } from '../../../src/http/client/http-call.ts';
 import { findSeeds, loginOf, type SeedOptions } from '../../../src/main/cli/cluster-seeds.ts';
-import { headersOf } from '../../../src/main/common/http-call.ts';
 
 const options = (more: Partial<SeedOptions>): SeedOptions => ({
   ...{ node: '', config: '', dataDir: '/nowhere' },

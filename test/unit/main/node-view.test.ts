@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { listsJson, type TopologyResponse, topologyResponse } from '../../../src/http/api/topology-json.ts';
+import { type RebalanceProgress, rebalanceProgressOf } from '../../../src/http/client/topology-fetch.ts';
 import {
   changeLine,
   changeName,
@@ -12,7 +13,6 @@ import {
   waitAdvice,
 } from '../../../src/main/cli/node-view.ts';
 import { locateKey, renderRing } from '../../../src/main/cli/ring.ts';
-import { type RebalanceProgress, rebalanceProgressOf } from '../../../src/main/cli/topology-fetch.ts';
 import { advanceEpoch, applyRequest } from '../../../src/topology/changes.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 

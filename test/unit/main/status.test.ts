@@ -7,9 +7,9 @@ import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, describe, it } from 'node:test';
+import { fetchClusterStatus } from '../../../src/http/client/status-fetch.ts';
 import type { StatusResponse } from '../../../src/http/status.ts';
 import { runStatus, type StatusOptions } from '../../../src/main/cli/status.ts';
-import { fetchClusterStatus } from '../../../src/main/cli/status-fetch.ts';
 import { Statuses } from '../../support/statuses.ts';
 
 const ends: (() => unknown)[] = [];

@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { importOptionsOf } from '../../../src/main/cli/import-command.ts';
 import { parseClusterNodes } from '../../../src/transfer/import/cluster-nodes.ts';
 import { compareCount } from '../../../src/transfer/import/comparison.ts';
 import { parseSourceAddress } from '../../../src/transfer/import/source-address.ts';
@@ -14,7 +15,8 @@ describe('the source of an import', () => {
     };
     assert.deepEqual(loginOf('redis://h'), [undefined, undefined]);
     assert.deepEqual(loginOf('redis://ann:p%40@h', { user: 'bob', password: 'other' }), ['ann', 'p@']);
-    assert.deepEqual(loginOf('redis://ann@h', { password: 'secret\n' }), ['ann', 'secret']);
+    const { login } = importOptionsOf('redis://ann@h', {}, { DURE_SOURCE_PASSWORD: 'secret\n' });
+    assert.deepEqual(loginOf('redis://ann@h', login), ['ann', 'secret']);
     assert.deepEqual(loginOf('redis://secret@h'), [undefined, 'secret']);
     assert.deepEqual(loginOf('redis://default:secret@h'), [undefined, 'secret']);
     assert.deepEqual(loginOf('valkey://h', { user: 'bob', password: 'secret' }), ['bob', 'secret']);

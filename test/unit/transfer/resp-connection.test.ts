@@ -94,8 +94,7 @@ describe('openCluster', () => {
       isListed ||= url === '/status';
     });
     const node = `${host}:${await listen(context, http)}`;
-    const environment = { DURE_PASSWORD: 'sesame' };
-    const cluster = await openCluster({ node, config: '', dataDir: '/nonexistent', environment }, 'test');
+    const cluster = await openCluster([node], 'sesame');
     context.after(() => cluster.close());
     return cluster;
   }

@@ -7,11 +7,12 @@
  */
 
 import { byteString, bytesOf } from '../../../base/bytes.ts';
-import { EXPIRE_AT_MAX, isWord } from '../../../commands/arguments.ts';
+import { isWord } from '../../../commands/arguments.ts';
 import type { KeyPiece } from '../../../rdb/items.ts';
 import { RdbError, RdbReader, RdbWriter } from '../../../rdb/rdb.ts';
 import { payloadOf } from '../../../rdb/repack.ts';
 import { ValueDecoder } from '../../../rdb/values.ts';
+import { EXPIRE_AT_MAX } from '../../../rows/row.ts';
 import type { LoggedCommand } from './command-parser.ts';
 
 /** 158 years. An earlier time in the node comes from a relative expiry, which counts from the load as in Redis. */

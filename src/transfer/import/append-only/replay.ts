@@ -18,12 +18,11 @@ import { FileOutput } from '../../export/output.ts';
 import { readRdb } from '../../rdb-input.ts';
 import { ConnectionError } from '../../resp-connection.ts';
 import { withSnapshot } from '../../snapshot.ts';
+import type { ImportHost, ImportOutput } from '../host.ts';
 import { idOf } from '../key-ledger.ts';
-import type { Terminal } from '../terminal.ts';
 import { unshifted, withExpiries } from './expiry-shift.ts';
 import type { LogPart } from './log-reader.ts';
 import { Replayer } from './replayer.ts';
-import { withScratchNode } from './scratch-node.ts';
 
 /** Reads the result, as often as needed. */
 export type ReadItems = (
@@ -43,17 +42,17 @@ const content = { server: 'redis-7.4', database: undefined, dropsFieldExpiry: fa
 export async function replay(
   log: AsyncIterable<LogPart>,
   directory: string,
-  terminal: Terminal,
+  { output, withScratchNode }: ImportHost,
 ): Promise<Replayed> {
   const [dataDir, path] = [join(directory, 'node'), join(directory, 'result.rdb')];
   const replayer = await withScratchNode(dataDir, async (cluster) => {
-    const replayer = await apply(log, cluster, terminal);
-    await save(cluster, path, terminal);
+    const replayer = await apply(log, cluster, output);
+    await save(cluster, path, output);
     return replayer;
   });
   await rm(dataDir, { recursive: true });
-  terminal.progress = undefined;
-  terminal.say(`Replayed ${countsOf(replayer)} in a temporary node.`);
+  output.progress = undefined;
+  output.say(`Replayed ${countsOf(replayer)} in a temporary node.`);
   const { lost, fields, commandCount } = replayer;
   const isBase = fields.some(({ name, value }) => name === 'aof-base' && byteString(value) === '1');
   return {
@@ -77,12 +76,12 @@ function countsOf({ keyCount, commandCount }: Replayer): string {
   return `${plural(keyCount, 'key')} and ${plural(commandCount, 'command')}`;
 }
 
-async function apply(log: AsyncIterable<LogPart>, cluster: Cluster, terminal: Terminal): Promise<Replayer> {
+async function apply(log: AsyncIterable<LogPart>, cluster: Cluster, output: ImportOutput): Promise<Replayer> {
   let replayer: Replayer | undefined;
   try {
     const own = new Replayer(cluster, await cluster.connect(cluster.nodes[0]!));
     replayer = own;
-    terminal.progress = () => `Replaying: ${countsOf(own)}`;
+    output.progress = () => `Replaying: ${countsOf(own)}`;
     for await (const part of log)
       await ('items' in part ? own.addItems(part.items) : own.addCommands(part.commands));
     return own;
@@ -95,17 +94,17 @@ async function apply(log: AsyncIterable<LogPart>, cluster: Cluster, terminal: Te
   }
 }
 
-async function save(cluster: Cluster, path: string, terminal: Terminal): Promise<void> {
-  const output = new FileOutput(path, false);
+async function save(cluster: Cluster, path: string, output: ImportOutput): Promise<void> {
+  const file = new FileOutput(path, false);
   try {
     const libraries = await readLibraries(cluster);
-    await withSnapshot(cluster, { warn: (message) => terminal.warn(message) }, (snapshot) =>
-      writeSnapshot(snapshot, libraries, output, content, ({ keys }) => {
-        terminal.progress = () => `Saving the result of the replay: ${plural(keys, 'key')}`;
+    await withSnapshot(cluster, { warn: (message) => output.warn(message) }, (snapshot) =>
+      writeSnapshot(snapshot, libraries, file, content, ({ keys }) => {
+        output.progress = () => `Saving the result of the replay: ${plural(keys, 'key')}`;
       }),
     );
-    await output.commit();
+    await file.commit();
   } finally {
-    output.discard();
+    file.discard();
   }
 }

@@ -3,7 +3,7 @@
  * counted range.
  */
 
-import { type Group, ID_MIN, READ_UNKNOWN, type Stream, type StreamId } from './data-model.ts';
+import { type Group, ID_MIN, READ_UNKNOWN, type Stream, type StreamId } from './stream.ts';
 
 /** Returns true if entries after an ID may have been deleted, so that they cannot be counted. */
 export function hasGaps(stream: Stream, from: StreamId): boolean {

@@ -3,8 +3,9 @@
  * concurrently, with a short timeout. An unresponsive node is part of the result, not an error.
  */
 
-import type { StatusResponse } from '../../http/status.ts';
-import { describeCallError, formatAddress, httpCall, type Login, readBodyText } from '../common/http-call.ts';
+import { formatAddress } from '../../base/address.ts';
+import type { StatusResponse } from '../status.ts';
+import { describeCallError, httpCall, type Login, readBodyText } from './http-call.ts';
 
 /** The result of querying one node. */
 export interface NodeReport {

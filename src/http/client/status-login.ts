@@ -5,8 +5,8 @@
  * a login that fails, or cannot be sent safely, never makes a node look unreachable.
  */
 
-import { hasHiddenKeyNames } from '../../http/key-names.ts';
-import type { StatusResponse } from '../../http/status.ts';
+import { hasHiddenKeyNames } from '../key-names.ts';
+import type { StatusResponse } from '../status.ts';
 import type { ClusterReport, NodeReport } from './status-fetch.ts';
 
 /** @param fetchWithLogin resolves to undefined if the node does not respond */

@@ -7,7 +7,7 @@
  */
 
 import { type IncomingMessage, type RequestOptions, request } from 'node:http';
-import { PEER_ADDRESS_HEADER, TLS_HEADER, TLS_PROBE_PATH } from '../../http/plain-text.ts';
+import { PEER_ADDRESS_HEADER, TLS_HEADER, TLS_PROBE_PATH } from '../plain-text.ts';
 import { type CallTls, secureConnection, type TlsOffer } from './call-tls.ts';
 
 export interface HttpCall {
@@ -47,11 +47,6 @@ export interface HttpResult {
   readonly status: number;
   /** The body as a stream. Must be read to its end, or the connection stays open. */
   readonly chunks: AsyncIterable<string>;
-}
-
-/** Formats `host:port`, with brackets around an IPv6 address. */
-export function formatAddress(host: string, port: number): string {
-  return `${host.includes(':') ? `[${host}]` : host}:${port}`;
 }
 
 /**

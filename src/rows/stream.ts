@@ -17,13 +17,10 @@
  * present. A group records a gap when it passes one, and delivers entries that appear there later.
  */
 
-import { ByteReader, type ByteString, ByteWriter, byteString, bytesOf } from '../../base/bytes.ts';
-import { forEachInSteps, type Steps } from '../../base/steps.ts';
-import type { ErrorReply } from '../../resp/value.ts';
-import type { Collection } from '../../rows/collection.ts';
-import { type Grouping, groupingBy } from '../../rows/entry-index.ts';
-import { refuse } from '../arguments.ts';
-import { errorReply } from '../error-replies.ts';
+import { ByteReader, type ByteString, ByteWriter, byteString, bytesOf } from '../base/bytes.ts';
+import { forEachInSteps, type Steps } from '../base/steps.ts';
+import type { Collection } from './collection.ts';
+import { type Grouping, groupingBy } from './entry-index.ts';
 
 /** Milliseconds and a sequence number, 8 bytes each. */
 export type StreamId = ByteString;
@@ -37,9 +34,6 @@ const storedMax = 2 ** 48 - 1;
 
 export const ID_MIN: StreamId = '\0'.repeat(idBytes);
 export const ID_MAX: StreamId = '\xff'.repeat(idBytes);
-export const ERROR_STREAM_ID: ErrorReply = errorReply(
-  'ERR Invalid stream ID specified as stream command argument',
-);
 
 /** The number of entries that a group has read is unknown. */
 export const READ_UNKNOWN = -1;
@@ -69,10 +63,6 @@ export function idParts(id: StreamId): readonly [time: bigint, sequence: bigint]
 
 export function idText(id: StreamId): string {
   return idParts(id).join('-');
-}
-
-export function idReply(id: StreamId): Uint8Array {
-  return bytesOf(idText(id));
 }
 
 /** Returns the next ID, or undefined after `ID_MAX`. */
@@ -105,18 +95,6 @@ export function parseId(text: string, missing = 0n): StreamId | undefined {
   const time = u64Of(dash < 0 ? text : text.slice(0, dash));
   const sequence = dash < 0 ? missing : u64Of(text.slice(dash + 1));
   return time === undefined || sequence === undefined ? undefined : idOf(time, sequence);
-}
-
-/** Parses an ID, without the special IDs `-` and `+`. */
-export function strictIdOf(bytes: Uint8Array, missing = 0n): StreamId {
-  return parseId(byteString(bytes), missing) ?? refuse(ERROR_STREAM_ID);
-}
-
-/** Parses an ID, or `-` and `+` as the minimum and maximum. */
-export function rangeIdOf(bytes: Uint8Array, missing = 0n): StreamId {
-  const text = byteString(bytes);
-  if (text === '-') return ID_MIN;
-  return text === '+' ? ID_MAX : strictIdOf(bytes, missing);
 }
 
 export interface StreamMetadata {

@@ -1,11 +1,11 @@
 /**
- * Calls the HTTP data API on behalf of a CLI command, and turns failures into messages.
+ * Calls the HTTP data API, and turns failures into messages for the operator.
  *
  * Any node can accept a change and propagate it, so nodes are tried in order until one accepts. If an outcome
  * is unknown, no further node is tried.
  */
 
-import type { ProblemBody } from '../../http/api/problem.ts';
+import type { ProblemBody } from '../api/problem.ts';
 import {
   describeCallError,
   hasCredentials,
@@ -13,9 +13,8 @@ import {
   type Login,
   readBodyText,
   wasNotSent,
-} from '../common/http-call.ts';
-import { findSeeds, formatNoResponse, loginOf, type Output, type SeedOptions } from './cluster-seeds.ts';
-import { fetchClusterStatus, type NodeReport } from './status-fetch.ts';
+} from './http-call.ts';
+import type { NodeReport } from './status-fetch.ts';
 
 const readTimeoutMs = 2000;
 /** A node may wait several seconds for its peers. */
@@ -31,27 +30,6 @@ export interface NodeCall {
   readonly timeoutMs?: number;
   /** The equivalent Redis command, suggested if the data API is unavailable. */
   readonly redisCommand?: string;
-}
-
-/**
- * Discovers the nodes and resolves the login. If no node responds, prints an error and returns undefined.
- *
- * @param command the subcommand to name in the error message
- */
-export async function discoverNodes(
-  options: SeedOptions,
-  command: string,
-  stderr: Output,
-): Promise<{ nodes: readonly NodeReport[]; login: Login | undefined } | undefined> {
-  const seeds = findSeeds(options, stderr);
-  if (seeds === undefined) return undefined;
-  const login = loginOf(options);
-  const cluster = await fetchClusterStatus(seeds, readTimeoutMs, login);
-  if (cluster.nodes.some(({ answer }) => answer !== undefined)) {
-    return { nodes: cluster.nodes, login };
-  }
-  stderr.write(formatNoResponse(cluster, command));
-  return undefined;
 }
 
 /** A node's response: the body, or an error message and whether the call may be retried on another node. */

@@ -17,6 +17,7 @@ import { once } from 'node:events';
 import { readFile } from 'node:fs/promises';
 import { isIP } from 'node:net';
 import type { TLSSocket } from 'node:tls';
+import { splitAddress } from '../../base/address.ts';
 import { isLoopback } from '../../base/loopback.ts';
 
 /** The caller's TLS settings. Files are read for each connection, so they may be replaced at any time. */
@@ -66,7 +67,7 @@ export async function secureConnection(request: ConnectOptions): Promise<TLSSock
   if (!hasSecret && tls.dialPeer === undefined) return undefined;
   const { isRequired, peerAddress } = await probe();
   if (peerAddress !== undefined && tls.dialPeer !== undefined) {
-    const { host, port } = split(peerAddress);
+    const { host, port } = splitAddress(peerAddress);
     const socket = await handshake(tls.dialPeer(host, port), signal);
     if (socket.authorized) return socket;
     socket.destroy();
@@ -84,7 +85,7 @@ async function connectHttps(
   signal: AbortSignal | undefined,
 ): Promise<TLSSocket> {
   const { connect } = await import('node:tls');
-  const { host, port } = split(address);
+  const { host, port } = splitAddress(address);
   const files = [tls.authorityFile, tls.certificateFile, tls.keyFile];
   const [ca, cert, key] = await Promise.all(
     files.map((file) => (file === undefined ? undefined : readFile(file))),
@@ -128,9 +129,4 @@ async function handshake(socket: TLSSocket, signal: AbortSignal | undefined): Pr
       `the TLS handshake failed (${code}): does the node have a certificate (tls.certificateFile)?`,
     );
   }
-}
-
-function split(address: string): { host: string; port: number } {
-  const [, host = '', port] = /^\[?(.*?)\]?:(\d+)$/.exec(address) ?? [];
-  return { host, port: Number(port) };
 }

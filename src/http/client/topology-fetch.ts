@@ -4,9 +4,10 @@
  * that epoch.
  */
 
-import type { TopologyMemberJson, TopologyResponse } from '../../http/api/topology-json.ts';
-import { formatAddress, type Login } from '../common/http-call.ts';
-import { callNode } from './cluster-call.ts';
+import { formatAddress } from '../../base/address.ts';
+import type { TopologyMemberJson, TopologyResponse } from '../api/topology-json.ts';
+import { callNode } from './api-call.ts';
+import type { Login } from './http-call.ts';
 
 /** The responses to one topology query. */
 export interface TopologySnapshot {

@@ -1,7 +1,7 @@
 /** The error by which the composition root reports that a node cannot start. */
 
 import type { NodeConfig } from '../config/config.ts';
-import { EXIT } from './exit-codes.ts';
+import { EXIT } from '../exit-codes.ts';
 
 /** A startup failure, with a message for the operator and an exit code. */
 export class StartError extends Error {

@@ -1,13 +1,13 @@
 /** The output of an import: results go to stdout, and progress and warnings to stderr. */
 
-import type { Output } from '../../main/cli/cluster-seeds.ts';
-import { ProgressLine } from '../../main/cli/progress-line.ts';
+import type { ImportOutput } from '../../transfer/import/host.ts';
+import type { Output } from './cluster-seeds.ts';
+import { bar, ProgressLine } from './progress-line.ts';
 
 const redrawMs = 200;
 
-export class Terminal {
-  /** Returns the progress line. Undefined shows none. */
-  progress: (() => string) | undefined;
+export class ImportTerminal implements ImportOutput {
+  progress: ImportOutput['progress'];
   readonly #stdout: Output;
   readonly #stderr: Output;
   readonly #line: ProgressLine;
@@ -18,7 +18,9 @@ export class Terminal {
     this.#stderr = stderr;
     this.#line = new ProgressLine(stderr);
     this.#timer = setInterval(() => {
-      if (this.progress !== undefined) this.#line.show(this.progress());
+      const progress = this.progress?.();
+      if (progress === undefined) return;
+      this.#line.show(typeof progress === 'string' ? progress : `${bar(progress.share)} ${progress.text}`);
     }, redrawMs).unref();
   }
 

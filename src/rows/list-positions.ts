@@ -19,8 +19,8 @@ import {
   codesOf,
   readU48,
   textOfCodes,
-} from '../../base/bytes.ts';
-import type { WriterMark } from '../../rows/collection.ts';
+} from '../base/bytes.ts';
+import type { Collection, WriterMark } from './collection.ts';
 
 export type Side = 'left' | 'right';
 
@@ -97,4 +97,11 @@ export function positionBetween(before: ByteString, after: ByteString, mark: Wri
     if (before < beside && beside < after) return beside;
   }
   return path + stepBeyond('', side, mark) + terminator;
+}
+
+/** Adds an element at one end of a list, and returns the new length. */
+export function push(list: Collection, side: Side, element: Uint8Array): number {
+  const outermost = list.nameAt(side === 'left' ? 0 : -1);
+  list.set(positionAtEnd(outermost, side, list.mark()), element);
+  return list.size;
 }

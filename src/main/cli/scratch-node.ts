@@ -3,12 +3,13 @@
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
-import { StartError } from '../../../main/common/start-error.ts';
-import { formatProblems, loadConfig } from '../../../main/config/config.ts';
-import { startNode } from '../../../main/process/node-process.ts';
-import { LOG_SILENT } from '../../../ports/log.ts';
-import { type Cluster, openCluster } from '../../cluster.ts';
-import { TransferError } from '../../errors.ts';
+import { LOG_SILENT } from '../../ports/log.ts';
+import type { Cluster } from '../../transfer/cluster.ts';
+import { TransferError } from '../../transfer/errors.ts';
+import { formatProblems, loadConfig } from '../config/config.ts';
+import { startNode } from '../process/node-process.ts';
+import { StartError } from '../process/start-error.ts';
+import { openSelectedCluster } from './open-cluster.ts';
 
 /** Another process may take a port between its probe and its use. */
 const attemptsMax = 3;
@@ -26,7 +27,7 @@ export async function withScratchNode<T>(dataDir: string, use: (cluster: Cluster
       dataDir,
       environment: { DURE_PASSWORD: password },
     };
-    const cluster = await openCluster(seeds, 'import');
+    const cluster = await openSelectedCluster(seeds, 'import');
     return await use(cluster).finally(() => cluster.close());
   } finally {
     await node.stop();

@@ -4,7 +4,7 @@ import { fileURLToPath } from 'node:url';
 
 /** The CLI entry point: TypeScript in a checkout, JavaScript in the package. */
 export const CLI_SCRIPT: string = fileURLToPath(import.meta.url).replace(
-  /common[\\/]node-child(\.[jt]s)$/,
+  /process[\\/]node-child(\.[jt]s)$/,
   'cli$1',
 );
 

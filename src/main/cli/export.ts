@@ -1,0 +1,77 @@
+/** `dure export`. The summary goes to stdout unless the file does, and progress and warnings go to stderr. */
+
+import { formatBytes, formatDuration, plural } from '../../base/format.ts';
+import { TransferError } from '../../transfer/errors.ts';
+import { type ContentOptions, formatOf, readLibraries, writeSnapshot } from '../../transfer/export/export.ts';
+import { type ExportOutput, FileOutput, StreamOutput } from '../../transfer/export/output.ts';
+import { withSnapshot } from '../../transfer/snapshot.ts';
+import type { SeedOptions } from './cluster-seeds.ts';
+import { openSelectedCluster } from './open-cluster.ts';
+import { bar, ProgressLine } from './progress-line.ts';
+
+export interface ExportOptions extends ContentOptions {
+  readonly seeds: SeedOptions;
+  /** A path, or `-` for standard output. */
+  readonly file: string;
+  readonly mayReplace: boolean;
+  readonly withFunctions: boolean;
+  readonly bytesPerSecond: number | undefined;
+}
+
+const stopSignals = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
+
+/** @returns the exit code @throws TransferError */
+export async function runExport(options: ExportOptions): Promise<number> {
+  const { file, bytesPerSecond } = options;
+  const { stderr } = process;
+  const startedAt = performance.now();
+  formatOf(options);
+  const output = openOutput(options);
+  const progress = new ProgressLine(stderr);
+  const warn = (message: string): void => {
+    progress.clear();
+    stderr.write(`dure: ${message}\n`);
+  };
+  const cluster = await openSelectedCluster(options.seeds, 'export');
+  // Removes the temporary file, and then lets the signal end the process.
+  const onSignal = (signal: NodeJS.Signals): void => {
+    output.discard();
+    process.kill(process.pid, signal);
+  };
+  for (const signal of stopSignals) process.once(signal, onSignal);
+  try {
+    const libraries = options.withFunctions ? await readLibraries(cluster) : [];
+    const counts = await withSnapshot(cluster, { bytesPerSecond, warn }, (snapshot) =>
+      writeSnapshot(snapshot, libraries, output, options, ({ keys, bytes }) =>
+        progress.show(`${bar(snapshot.progress)} ${plural(keys, 'key')}, ${formatBytes(bytes)}`),
+      ),
+    );
+    await output.commit();
+    progress.clear();
+    const contents = `${plural(counts.keys, 'key')} and ${plural(libraries.length, 'function library', 'function libraries')}`;
+    const place = file === '-' ? 'standard output' : file;
+    const summary = `Exported ${contents} to ${place} (${formatBytes(counts.bytes)}) in ${formatDuration(performance.now() - startedAt)}.\n`;
+    (file === '-' ? stderr : process.stdout).write(summary);
+    if (counts.keysWithSiblings > 0)
+      warn(
+        `${plural(counts.keysWithSiblings, 'key')} had siblings; the file has only the newest value of each`,
+      );
+    if (counts.hashesWithoutExpiry > 0)
+      warn(
+        `field expiry was dropped from ${plural(counts.hashesWithoutExpiry, 'hash', 'hashes')}; those fields will not expire`,
+      );
+    return 0;
+  } finally {
+    for (const signal of stopSignals) process.off(signal, onSignal);
+    progress.clear();
+    output.discard();
+    cluster.close();
+  }
+}
+
+function openOutput({ file, mayReplace }: ExportOptions): ExportOutput {
+  if (file !== '-') return new FileOutput(file, mayReplace);
+  if (process.stdout.isTTY)
+    throw new TransferError('an RDB file is binary; redirect standard output, or name a file');
+  return new StreamOutput(process.stdout);
+}
