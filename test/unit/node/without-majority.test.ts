@@ -77,6 +77,19 @@ describe('an update without a majority', () => {
     cluster.finish();
   });
 
+  it('stays exact if it arrives at a resumed origin that was frozen during a search for the leader', () => {
+    const { cluster, increment, fallbacks } = begin();
+    cluster.advance(100, 20);
+    cluster.kill('n2');
+    const first = increment('n4');
+    const thaw = freeze(cluster, 'n4');
+    cluster.advance(2 * silenceMaxMs, 20);
+    thaw();
+    const second = increment('n4');
+    assert.deepEqual([replyOf(cluster, first), replyOf(cluster, second), fallbacks()], [2, 3, 0]);
+    cluster.finish();
+  });
+
   it('stays exact while a restarted replica waits for a member that is down', () => {
     const { cluster, increment, fallbacks } = begin();
     cluster.advance(2000, 100);

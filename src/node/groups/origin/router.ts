@@ -500,7 +500,7 @@ export class Router implements StreamListener, Scheduled {
     const graceMs = graceMsOf(request, roundTripMsOf(context, search.group), isLive);
     const mayBeSent =
       search.leader !== undefined || liveCountOf(context, search.group) >= search.group.quorum;
-    if (refusal instanceof ReturnedRequest || now - Math.max(since, this.#resumedAt) >= graceMs)
+    if (refusal instanceof ReturnedRequest || now - Math.max(since, this.#lastResumed(now)) >= graceMs)
       this.#giveUp(request);
     else if (!isLive && request.phase === 'unsent' && mayBeSent) {
       request.resumeAt = now + pauseMs;
@@ -568,9 +568,14 @@ export class Router implements StreamListener, Scheduled {
 
   // Time and membership.
 
+  /** Returns when this process last resumed from a pause. It may then read waiting requests before its first tick. */
+  #lastResumed(now: number): number {
+    return now - this.#tickedAt > tickIntervalMaxMs ? now : this.#resumedAt;
+  }
+
   tick(now: number): void {
     const isClosed = this.#context.inFlight.closed;
-    if (now - this.#tickedAt > tickIntervalMaxMs) this.#resumedAt = now;
+    this.#resumedAt = this.#lastResumed(now);
     this.#tickedAt = now;
     for (const stream of this.streams.values()) {
       if (stream.isIdle) continue;
