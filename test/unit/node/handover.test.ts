@@ -57,6 +57,24 @@ describe('a moving partition', () => {
     cluster.finish();
   });
 
+  it('is handed over at once although a script that has borrowed it is listing keys', () => {
+    const { cluster, keys, wide } = copying();
+    const near = keys.find(({ from, to }) => from === wide && to === undefined)!.key;
+    const far = keys.find(({ from, to }) => from !== wide && to !== undefined && to !== wide)!.key;
+    const leader = leaderOf(cluster, near)!;
+    const client = new PumpedClient(cluster, leader);
+    assert.equal(client.askAndWait(`MSET ${near} 1 ${far} 1`), '+OK|');
+    // A script is running at every tick, and so when `switch` is proposed. Its listing then waits for the handover.
+    const script = "redis.call('KEYS','*');return(redis.call('INCR',KEYS[2]))";
+    for (let count = 2; cluster.node(leader).topology.phase === 'copy'; count++) {
+      const answer = client.send(`EVAL ${script} 2 ${near} ${far}`);
+      cluster.advance(50, 50);
+      advanceUntil(cluster, () => !answer.pending, 500);
+      assert.deepEqual([shown(answer), count < 100], [`:${count}|`, true]);
+    }
+    cluster.finish();
+  });
+
   it('shows no half of a transaction at a node that receives its rows from the new group first', () => {
     const { cluster, keys } = copying();
     const readerOf = ({ from, to }: (typeof keys)[number]) =>

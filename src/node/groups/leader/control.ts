@@ -55,7 +55,8 @@ export function* runControl(
     case 'lend':
       return yield* lend(leader, control);
     case 'recall': {
-      const used = unitsUsedBy(leader.executor.running);
+      // A stale batch commits nothing, and its script's listing may be waiting for the handover that needs this recall.
+      const used = unitsUsedBy([...leader.executor.running].filter(({ isStale }) => !isStale));
       const answers = control.loans.map((report) =>
         leader.executor.loans.recall(report, used.has(report[0])),
       );
