@@ -539,7 +539,13 @@ class Run {
     const key = collectionKey('stream');
     if (!this.#collections.has(key)) return;
     const op = collectionRead(key, this.#readerOf(key), 'drain', true);
-    this.#workload.invoke(op, { timeoutMs: FINAL_TIMEOUT_MS, phase: 'drain' });
+    const options = { timeoutMs: FINAL_TIMEOUT_MS, phase: 'drain' } as const;
+    this.#workload.invoke(op, options);
+    this.#waitForRequests();
+    // That is a write. One replica may merge it with an expired head that another has collected, and they then differ until a read.
+    this.#quiesce();
+    const policy = { ...policyOfPlan(this.#plan), r: this.#plan.n };
+    this.#workload.invoke(collectionRead(key, op.node, 'read', false), { ...options, policy });
     this.#waitForRequests();
   }
 

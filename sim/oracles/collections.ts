@@ -375,7 +375,9 @@ class CollectionChecker {
    * of them stay pending.
    */
   #checkGroup(reads: readonly OpRecord[]): void {
-    const drain = this.#ops.find(({ phase, outcome }) => phase === 'drain' && outcome === 'ok');
+    const drain = this.#ops.find(
+      ({ collection, outcome }) => collection!.operation === 'drain' && outcome === 'ok',
+    );
     const left = reads.find(({ phase }) => phase === 'repair')?.result?.before ?? [];
     if (drain === undefined) return;
     const given = new Set(drain.result!.popped.map(({ id }) => id));
