@@ -180,3 +180,15 @@ describe('an update without a majority', () => {
     cluster.finish();
   });
 });
+
+describe('a read without a majority', () => {
+  it('counts as one request in flight', () => {
+    const { cluster, key } = begin();
+    killFollowers(cluster);
+    cluster.advance(2 * silenceMaxMs, 20);
+    const read = cluster.read('n2', key);
+    assert.deepEqual([read.isDone, cluster.node('n2').figures().requestsInFlight], [false, 1]);
+    assert.equal(outcomeOf(cluster, read), 'ok');
+    cluster.finish();
+  });
+});

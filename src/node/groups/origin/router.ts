@@ -535,15 +535,17 @@ export class Router implements StreamListener, Scheduled {
     if (!hasSiblings) counters[isUpdate ? 'updatesWithoutMajority' : 'requestsWithoutMajority']++;
     this.#recall(request, 'elsewhere');
     request.plans = plans;
-    if (changesSite) this.#retry(request);
-    else
-      lane.runWithoutLeader(
-        operation,
-        options,
-        request.deadline,
-        hasSiblings ? 'siblings' : 'fallback',
-        (...result) => this.#finish(request, ...result),
-      );
+    if (changesSite) {
+      this.#retry(request);
+      return;
+    }
+    // That path counts it.
+    if (request.isCounted) context.inFlight.sharedCount--;
+    request.isCounted = false;
+    const reason = hasSiblings ? 'siblings' : 'fallback';
+    lane.runWithoutLeader(operation, options, request.deadline, reason, (...result) =>
+      this.#finish(request, ...result),
+    );
   }
 
   #expire(request: LogRequest, now: number): void {
