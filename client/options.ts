@@ -1,6 +1,6 @@
 /**
- * The options of `connect`, with their defaults and validation. The table in docs/coding/typescript-client.md
- * lists them in the same order.
+ * The options of `connect`, with their defaults and validation. docs/coding/typescript-client.md names
+ * them, and refers to these comments for their meaning.
  */
 
 import { REPLY_LIMITS_DEFAULT } from '../src/resp/reply-parser.ts';
