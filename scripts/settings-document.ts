@@ -26,15 +26,21 @@ function cell(text: string): string {
 function valuesCell(expected: string): string {
   return cell(
     expected
-      .replace(/^a (duration|size) such as .*? or \w+,/, '$1,')
-      .replace(' (in quotes, if it looks like a number)', ''),
+      .replace(/^a (?:duration|size) such as .*? or \w+, /, '')
+      .replace(/^(?:a (?:whole )?number |a port, |one of |a )?(?:from |of )?/, '')
+      .replace(' (in quotes, if it looks like a number)', '')
+      .replace(', or 0 for none', '')
+      .replace(/^at least (\d+) and at most/, '$1 to'),
   );
 }
 
 function settingsTable(): string {
   const rows = SETTINGS.map((setting) => {
     const fallback = cell(String(setting.defaultText ?? ''));
-    return `| \`${setting.path}\` | ${fallback} | ${setting.description} | ${valuesCell(setting.expected)} |`;
+    const first = SETTINGS.find(({ expected }) => expected === setting.expected)!;
+    const values = valuesCell(setting.expected);
+    const shortValues = first !== setting && values.length > 32 ? `as \`${first.path}\`` : values;
+    return `| \`${setting.path}\` | ${fallback} | ${setting.description} | ${shortValues} |`;
   });
   return ['| Setting | Default | Meaning | Values |', '|---|---|---|---|', ...rows].join('\n');
 }

@@ -305,8 +305,9 @@ export const AREAS: readonly Area[] = [
   { paths: ['docs/operating/disaster-recovery.md'], tests: ['integration/disaster-recovery'] },
   {
     paths: ['docs/operating/kubernetes.md'],
-    tests: [...under('integration', 'helm-upgrade kubernetes-restarts'), 'released/helm'],
+    tests: under('integration', 'helm-upgrade kubernetes-restarts'),
   },
+  { paths: ['docs/operating/upgrading.md'], tests: ['released/helm'] },
   { paths: ['docs/operating/migrating-from-redis.md'], tests: ['integration/migration-guide'] },
   {
     paths: ['docs/operating/users.md'],

@@ -11,7 +11,7 @@ import { useControlPlane } from '../support/chart-release.ts';
 import { addressOf } from '../support/fake-kubelet.ts';
 import { installReleased, THIRD_RELEASE } from './package.ts';
 
-const guide = readFileSync(new URL('../../docs/operating/kubernetes.md', import.meta.url), 'utf8');
+const guide = readFileSync(new URL('../../docs/operating/upgrading.md', import.meta.url), 'utf8');
 const chart = fileURLToPath(new URL(`../fixtures/charts/${THIRD_RELEASE.commit}.tgz`, import.meta.url));
 const members = 'shop-0 shop-1 shop-2 shop-3';
 
