@@ -181,6 +181,25 @@ describe('an update without a majority', () => {
   });
 });
 
+describe('a linearizable update', () => {
+  it('waits for an election that takes more than half of its timeout', () => {
+    const { cluster, increment } = begin({ policy: 'PC/EC' });
+    cluster.advance(100, 20);
+    const disks = ['n1', 'n3'].map((id) => cluster.machine(id).storage);
+    for (const disk of disks) disk.automatic = false;
+    cluster.kill('n2');
+    cluster.advance(20, 20);
+    const call = increment('n4');
+    cluster.advance(1.6 * silenceMaxMs, 20);
+    for (const disk of disks) {
+      disk.automatic = true;
+      while (disk.pending.length > 0) disk.complete();
+    }
+    assert.equal(replyOf(cluster, call), 2);
+    cluster.finish();
+  });
+});
+
 describe('a read without a majority', () => {
   it('counts as one request in flight', () => {
     const { cluster, key } = begin();

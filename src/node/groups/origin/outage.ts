@@ -19,7 +19,9 @@ export function graceMsOf(request: LogRequest, roundTripMs: number, isLive: bool
   if (!isLive && !needsLog && !isUpdate) return 0;
   // A live replica that has just restarted votes only after waiting a second for the members that are down.
   const patienceMs = isLive ? 2 * silenceMaxMs + WIDE_TRIPS * roundTripMs : silenceMaxMs;
-  return Math.min(patienceMs, (request.deadline - request.startedAt) / 2);
+  // A linearizable request needs no time to fall back, and only enough to report the cause.
+  const share = isLive && isLinearizablePolicy(operation.policy, lane.context.n) ? 0.9 : 0.5;
+  return Math.min(patienceMs, share * (request.deadline - request.startedAt));
 }
 
 /** Returns true if the request may continue on plain quorums. */
