@@ -7,7 +7,7 @@ import { html, render } from 'htm/preact';
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import { formatDuration } from '../src/base/format.ts';
-import type { ClusterOverview } from '../src/main/process/cluster-overview.ts';
+import type { ClusterOverview } from '../src/http/page/cluster-overview.ts';
 import { Data } from './data.ts';
 import { FaultInjection } from './fault-injection.ts';
 import { Manage } from './manage.ts';

@@ -3,8 +3,8 @@
 import { html } from 'htm/preact';
 import type { VNode } from 'preact';
 import { formatBytes, formatCount, formatDuration } from '../src/base/format.ts';
-import type { SiteView } from '../src/main/cli/site-view.ts';
-import type { ClusterOverview, PageNode } from '../src/main/process/cluster-overview.ts';
+import type { SiteView } from '../src/http/client/site-view.ts';
+import type { ClusterOverview, PageNode } from '../src/http/page/cluster-overview.ts';
 import { machineOf } from '../src/ring/machines.ts';
 import type { Say } from './messages.ts';
 import type { Rates } from './rates.ts';

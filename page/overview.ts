@@ -3,7 +3,7 @@
 import { html } from 'htm/preact';
 import type { VNode } from 'preact';
 import { formatBytes, formatCount, formatDuration } from '../src/base/format.ts';
-import type { ClusterOverview, PageNode } from '../src/main/process/cluster-overview.ts';
+import type { ClusterOverview, PageNode } from '../src/http/page/cluster-overview.ts';
 import { Chart, type Line } from './chart.ts';
 import type { Language, Say } from './messages.ts';
 import { Nodes } from './nodes.ts';

@@ -4,7 +4,7 @@
  */
 
 import { useEffect, useRef, useState } from 'preact/hooks';
-import type { ClusterOverview } from '../src/main/process/cluster-overview.ts';
+import type { ClusterOverview } from '../src/http/page/cluster-overview.ts';
 import { CHART_SECONDS } from './overview.ts';
 import { type Rates, ratesBetween } from './rates.ts';
 

@@ -4,7 +4,7 @@
  */
 
 import type { ActivityResponse } from '../src/http/api/activity.ts';
-import type { ClusterOverview } from '../src/main/process/cluster-overview.ts';
+import type { ClusterOverview } from '../src/http/page/cluster-overview.ts';
 
 export interface NodeRates {
   readonly requests: number;

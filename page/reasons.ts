@@ -4,7 +4,7 @@
  * unknown code is shown in English.
  */
 
-import type { ClusterOverview } from '../src/main/process/cluster-overview.ts';
+import type { ClusterOverview } from '../src/http/page/cluster-overview.ts';
 
 export interface ReasonText {
   readonly title: string;
@@ -234,7 +234,7 @@ export function detailsInKorean({
     .join(', ');
 }
 
-/** Translates the advice below the verdict (`src/main/cli/status-view.ts`) into Korean. */
+/** Translates the advice below the verdict (`src/http/client/cluster-view.ts`) into Korean. */
 export function adviceInKorean(advice: string): string {
   return advice.replace(
     /^Locks and unique numbers need policy PC\/EC \((.+?)\); the keys of (.+) have a different policy, .*$/,

@@ -3,7 +3,7 @@
 import { html } from 'htm/preact';
 import type { VNode } from 'preact';
 import { formatDuration } from '../src/base/format.ts';
-import type { SiteView } from '../src/main/cli/site-view.ts';
+import type { SiteView } from '../src/http/client/site-view.ts';
 import type { Say } from './messages.ts';
 
 interface SiteProps {

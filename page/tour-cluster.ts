@@ -5,7 +5,7 @@
  */
 
 import type { TopologyResponse } from '../src/http/api/topology-json.ts';
-import type { ClusterOverview } from '../src/main/process/cluster-overview.ts';
+import type { ClusterOverview } from '../src/http/page/cluster-overview.ts';
 import { fetchFromNode } from './polling.ts';
 import { locateKey } from './ring.ts';
 

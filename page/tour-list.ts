@@ -5,7 +5,7 @@
  */
 
 import { formatDuration } from '../src/base/format.ts';
-import type { ClusterOverview } from '../src/main/process/cluster-overview.ts';
+import type { ClusterOverview } from '../src/http/page/cluster-overview.ts';
 import type { Fault, TourCluster } from './tour-cluster.ts';
 
 /** One action of a step. @returns the output to display; empty for none */

@@ -6,7 +6,7 @@
 import { html } from 'htm/preact';
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
-import type { ClusterOverview } from '../src/main/process/cluster-overview.ts';
+import type { ClusterOverview } from '../src/http/page/cluster-overview.ts';
 import type { Language, Say } from './messages.ts';
 import { type InjectFault, TourCluster } from './tour-cluster.ts';
 import { type Step, TOURS, type Tour } from './tour-list.ts';

@@ -7,7 +7,7 @@
 import { html } from 'htm/preact';
 import type { VNode } from 'preact';
 import { formatCount, formatDuration } from '../src/base/format.ts';
-import type { ClusterOverview } from '../src/main/process/cluster-overview.ts';
+import type { ClusterOverview } from '../src/http/page/cluster-overview.ts';
 import type { Say } from './messages.ts';
 
 const treesShown = 2;

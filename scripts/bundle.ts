@@ -15,7 +15,8 @@ const root = join(import.meta.dirname, '..');
 const dist = process.env.BUNDLE_DIST ?? join(root, 'dist');
 
 /** Folders and files with heavy dependencies, or for one command only. They are loaded on demand. */
-const onDemand = /^src\/(?:main\/|transfer\/|http\/|adapters\/(?:pino-log|net\/certificate-authority))/;
+const onDemand =
+  /^src\/(?:main\/|transfer\/|autoscaler\/|http\/|adapters\/(?:pino-log|pki\/|net\/certificate-authority))/;
 
 function pathIn(directory: string, file: string): string {
   return relative(directory, file).replaceAll(sep, '/');

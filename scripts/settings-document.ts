@@ -5,7 +5,7 @@
 
 import { readFileSync, writeFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
-import { AUTOSCALE_SETTINGS } from '../src/main/autoscale/settings.ts';
+import { AUTOSCALE_SETTINGS } from '../src/main/config/autoscale.ts';
 import { SETTINGS } from '../src/main/config/schema.ts';
 
 const begin = '<!-- settings: made by npm run settings:doc -->';

@@ -307,7 +307,7 @@ export class Cluster {
   }
 
   /**
-   * Stops the process as SIGTERM does (`src/main/process/drain.ts`): it rejects new requests, finishes those
+   * Stops the process as SIGTERM does (`src/server/drain.ts`): it rejects new requests, finishes those
    * in flight, announces its shutdown, keeps serving until its peers acknowledge that, and closes its
    * storage.
    */

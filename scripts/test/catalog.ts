@@ -218,7 +218,10 @@ export const AREAS: readonly Area[] = [
     ],
   },
   {
-    paths: under('src', 'autoscale main/autoscale'),
+    paths: [
+      ...under('src', 'autoscale autoscaler main/config/autoscale.ts main/dev/autoscale.ts'),
+      ...under('src/main/cli', 'autoscale.ts pod-start.ts pod-stop.ts'),
+    ],
     tests: [...under('integration', 'autoscale kubernetes*'), 'unit/main/autoscale/*'],
   },
   // Interfaces
@@ -241,7 +244,10 @@ export const AREAS: readonly Area[] = [
     ],
   },
   {
-    paths: under('src', 'users commands/acl main/pki'),
+    paths: [
+      ...under('src', 'users commands/acl adapters/pki'),
+      ...under('src/main/process', 'peer-certificate.ts peer-security.ts'),
+    ],
     tests: [
       ...under('integration', 'users recommended-permissions peer-tls tls-required restore-login'),
       'released/to-tls',
@@ -275,7 +281,10 @@ export const AREAS: readonly Area[] = [
     ],
   },
   {
-    paths: ['src/http/client', ...under('src/main', 'bin.mjs cli config dev exit-codes.ts machine process')],
+    paths: [
+      ...under('src', 'http/client server/drain.ts adapters/storage/directory-lock.ts'),
+      ...under('src/main', 'bin.mjs cli config dev exit-codes.ts machine process'),
+    ],
     tests: [
       ...under(
         'integration',

@@ -87,7 +87,7 @@ export interface HttpSources extends MetricsSources {
   /** See `NodeProcess.drain`. */
   drain(graceMs: number): Promise<number>;
   /**
-   * Returns the status page's data (`src/main/process/cluster-overview.ts`). If omitted, the page is not
+   * Returns the status page's data (`src/http/page/cluster-overview.ts`). If omitted, the page is not
    * served.
    */
   readonly overview?: (authorization: string | undefined) => Promise<object>;

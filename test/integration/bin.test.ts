@@ -58,7 +58,7 @@ describe('the restart of dure start', { skip: process.platform === 'win32' }, ()
     }
     const node = join(directory, 'package', 'bin', 'node');
     assert.match(await restartsOnce([node, ...withExecve('given')]), /DURE_REPLICAS/);
-    const lock = new URL('../../src/main/process/directory-lock.ts', import.meta.url);
+    const lock = new URL('../../src/adapters/storage/directory-lock.ts', import.meta.url);
     const program = `import('${lock}').then(({ lockDirectory }) => lockDirectory('data')())`;
     const { code, stderr } = await run([node, '--eval', program], { cwd: directory });
     assert.deepEqual({ code, stderr }, { code: 0, stderr: '' });

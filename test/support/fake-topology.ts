@@ -4,8 +4,8 @@
  */
 
 import type { Reading } from '../../src/autoscale/samples.ts';
+import type { ClusterSnapshot } from '../../src/autoscaler/metrics-poller.ts';
 import type { TopologyMemberJson, TopologyResponse } from '../../src/http/api/topology-json.ts';
-import type { ClusterSnapshot } from '../../src/main/autoscale/metrics-poller.ts';
 import { NO_REBALANCING } from '../../src/node/api/rebalance-stats.ts';
 
 type Change = NonNullable<TopologyResponse['change']>;

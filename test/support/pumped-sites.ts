@@ -1,6 +1,6 @@
 /** A cluster with several sites, on real nodes that are moved by hand. Periodic anti-entropy never runs in it. */
 
-import { siteViewsOf } from '../../src/main/cli/site-view.ts';
+import { siteViewsOf } from '../../src/http/client/site-view.ts';
 import { policyFromText } from '../../src/policy/policy-text.ts';
 import { PumpedCluster, type PumpedOptions } from './pumped-cluster.ts';
 import { PumpedClient } from './pumped-commands.ts';

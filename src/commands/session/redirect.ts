@@ -5,7 +5,7 @@
  * that has left the ring replies `MOVED`, which also makes clients refresh their slot map. A draining node
  * replies `ASK`, which applies to one command, because the node will return. In both cases nothing was
  * executed. Any other client is never redirected: the node closes its connection instead
- * (`src/main/process/drain.ts`).
+ * (`src/server/drain.ts`).
  */
 
 import type { MemberView } from '../../node/api/api.ts';

@@ -53,7 +53,7 @@ const securityHeaders: Readonly<Record<string, string>> = {
   'cross-origin-opener-policy': 'same-origin',
 };
 
-/** @param overview returns the page's data; see `src/main/process/cluster-overview.ts` */
+/** @param overview returns the page's data; see `src/http/page/cluster-overview.ts` */
 export function addPageRoutes(
   app: FastifyInstance,
   overview: (authorization: string | undefined) => Promise<object>,

@@ -1,11 +1,11 @@
 /** Defines `dure autoscale`, the pod hooks, and the autoscaler's flags, which `dure dev` shares. */
 
 import { Command, Option } from 'commander';
-import type { LocalAutoscale } from '../autoscale/local.ts';
-import type { Pod } from '../autoscale/pod-stop.ts';
-import { AUTOSCALE_SETTINGS, loadAutoscale } from '../autoscale/settings.ts';
+import type { Pod } from '../../autoscaler/pod-stop.ts';
+import { AUTOSCALE_SETTINGS, loadAutoscale } from '../config/autoscale.ts';
 import type { ConfigProblem } from '../config/sources.ts';
 import { duration } from '../config/values.ts';
+import type { LocalAutoscale } from '../dev/autoscale.ts';
 import { EXIT } from '../exit-codes.ts';
 import { addSeedOptions, exitOnBrokenPipe, flagsOf, type ParsedOptions, seedOptionsOf } from './options.ts';
 
@@ -60,7 +60,7 @@ export function autoscaleCommand(): Command {
     exitOnBrokenPipe();
     const stop = new AbortController();
     for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, () => stop.abort());
-    const { runAutoscale } = await import('../autoscale/command.ts');
+    const { runAutoscale } = await import('./autoscale.ts');
     const text = (value: string | true | undefined): string => String(value ?? '');
     process.exitCode = await runAutoscale(
       {
@@ -86,7 +86,7 @@ function podStartCommand(): Command {
     .requiredOption('--id <node>', "this node's ID, which is the pod name")
     .requiredOption('--volume <dir>', "this node's data directory")
     .action(async ({ id, volume }: ParsedOptions) => {
-      const { emptyIfLeft } = await import('../autoscale/pod-start.ts');
+      const { emptyIfLeft } = await import('./pod-start.ts');
       try {
         await emptyIfLeft({ id: String(id), dataDir: String(volume) }, process.stdout);
       } catch (error) {
@@ -130,7 +130,7 @@ export function podStopCommand(): Command {
     const refuse = (message: string): never => command.error(`dure: ${message}`, { exitCode: EXIT.config });
     if (!Number.isInteger(founders) || founders < 1)
       refuse(`--founders ${options.founders}: expected a whole number, at least 1`);
-    const { runPodStop } = await import('../autoscale/pod-stop.ts');
+    const { runPodStop } = await import('./pod-stop.ts');
     const text = (value: string | true | undefined): string => String(value ?? '');
     process.exitCode = await runPodStop({
       ...seedOptionsOf(options),

@@ -7,7 +7,7 @@
 
 import { formatDuration } from '../../base/format.ts';
 import type { PoliciesResponse, PolicyJson, PrefixJson } from '../../http/api/policies.ts';
-import type { PoliciesStatus } from '../../node/api/status.ts';
+import { differencesOf } from '../../http/client/policy-differences.ts';
 
 /** A node's policies, or the reason it did not respond. */
 export interface NodePolicies {
@@ -80,47 +80,6 @@ export function groupPolicies(reports: readonly NodePolicies[]): PoliciesView {
 function remarksOf(answers: readonly PoliciesResponse[]): readonly string[] {
   const reports = answers.flatMap(({ node, known }) => (known === undefined ? [] : [{ node, known }]));
   return differencesOf(reports).map(({ what, action }) => `${what}: ${action}`);
-}
-
-/** A difference between the nodes' policies, and its remedy. */
-export interface PolicyDifference {
-  /** The node that is behind; empty if the configurations differ. */
-  readonly node: string;
-  readonly what: string;
-  readonly action: string;
-}
-
-/** Compares the fingerprints of the policies that the nodes store and have in effect. */
-export function differencesOf(
-  reports: readonly { readonly node: string; readonly known: PoliciesStatus }[],
-): readonly PolicyDifference[] {
-  if (reports.length === 0) return [];
-  const newest = reports.reduce((one, other) => (other.known.changedAt > one.known.changedAt ? other : one));
-  const behind = reports.filter(({ known }) => known.fingerprint !== newest.known.fingerprint);
-  if (behind.length > 0) {
-    return behind.map(({ node, known: { changedAt } }) => {
-      const older = newest.known.changedAt - changedAt;
-      const how =
-        changedAt === 0
-          ? 'it has none'
-          : older > 0
-            ? `its newest is ${formatDuration(older)} older than the newest on ${newest.node}`
-            : `${newest.node} is also missing some of its changes`;
-      return {
-        node,
-        what: `${node} is missing policy changes (${how})`,
-        action: 'it receives them within seconds of becoming reachable',
-      };
-    });
-  }
-  if (reports.every(({ known }) => known.inForce === newest.known.inForce)) return [];
-  return [
-    {
-      node: '',
-      what: 'the nodes use different policies because their configurations differ',
-      action: 'put the same policies in every configuration, or override them with dure policy set',
-    },
-  ];
 }
 
 const printable = /^[\x21-\x7e]+$/;

@@ -6,14 +6,19 @@
  */
 
 import { formatBytes, formatCount, formatDuration, plural } from '../../base/format.ts';
+import type {
+  ClusterView,
+  NodeView,
+  PeerObservations,
+  SharedReason,
+} from '../../http/client/cluster-view.ts';
+import type { SiteView } from '../../http/client/site-view.ts';
 import type { StatusResponse } from '../../http/status.ts';
 import type { FileStats } from '../../ports/storage.ts';
 import { machineCountOf, machineOf } from '../../ring/machines.ts';
 import type { MemberState } from '../../topology/member-state.ts';
 import { formatReplicas } from './node-view.ts';
 import { namesOf } from './policy-view.ts';
-import { siteLines } from './site-view.ts';
-import type { ClusterView, NodeView, PeerObservations, SharedReason } from './status-view.ts';
 
 export interface RenderOptions {
   /** Terminal width in columns; Infinity for no limit. */
@@ -340,6 +345,31 @@ function storageCell(row: Row): Cell {
   const rowsDamaged = all.reduce((sum, each) => sum + each.rowsDamaged, 0);
   if (rowsDamaged > 0) return { text: `${size}, ${plural(rowsDamaged, 'corrupt row')}`, tone: 'warn' };
   return { text: durable ? size : `${size} in memory`, tone: 'plain' };
+}
+
+/** The table of sites, also for `dure site list`. */
+export function siteLines(sites: readonly SiteView[]): string[] {
+  const linkOf = ({ site, lagMs, roundTripMs }: SiteView['to'][number]): string => {
+    const trip = roundTripMs === null ? 'unreachable' : `round trip ${Math.round(roundTripMs)} ms`;
+    return `${site} ${formatDuration(lagMs)} (${trip})`;
+  };
+  const rows = [
+    ['SITE', 'ROLE', 'NODES UP', 'ITS LOSS', 'REPLICATION LAG TO'],
+    ...sites.map(({ name, role, members, answering, isLossSurvived, to }) => [
+      name,
+      role,
+      `${answering} of ${members}`,
+      isLossSurvived ? 'survived' : 'stops linearizable keys',
+      to.map(linkOf).join(', ') || '-',
+    ]),
+  ];
+  const widths = rows[0]!.map((_, column) => Math.max(...rows.map((row) => row[column]!.length)));
+  return rows.map((row) =>
+    row
+      .map((cell, column) => cell.padEnd(widths[column]!))
+      .join('  ')
+      .trimEnd(),
+  );
 }
 
 // The verdict and reasons, below the table.

@@ -1,11 +1,12 @@
 /**
  * `dure status`: shows the cluster's health as a table, with each problem and its remedy.
  *
- * `cluster-seeds.ts` finds the nodes, `status-view.ts` merges their reports, and `status-render.ts` formats
+ * `cluster-seeds.ts` finds the nodes, `src/http/client/cluster-view.ts` merges their reports, and `status-render.ts` formats
  * the result.
  */
 
 import { setTimeout as delay } from 'node:timers/promises';
+import { type ClusterView, clusterView } from '../../http/client/cluster-view.ts';
 import { hasCredentials } from '../../http/client/http-call.ts';
 import { type ClusterReport, fetchClusterStatus } from '../../http/client/status-fetch.ts';
 import { withKeyNames } from '../../http/client/status-login.ts';
@@ -19,9 +20,7 @@ import {
   type Output,
   type SeedOptions,
 } from './cluster-seeds.ts';
-import { siteLines } from './site-view.ts';
-import { renderCluster } from './status-render.ts';
-import { type ClusterView, clusterView } from './status-view.ts';
+import { renderCluster, siteLines } from './status-render.ts';
 
 export interface StatusOptions extends SeedOptions {
   readonly json: boolean;

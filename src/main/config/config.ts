@@ -8,6 +8,7 @@
 
 import { readFileSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
+import { type JoinToken, readToken } from '../../adapters/pki/join-token.ts';
 import { formatAddress } from '../../base/address.ts';
 import { type ByteString, byteString, utf8Bytes } from '../../base/bytes.ts';
 import { eventClassesOf } from '../../node/api/events.ts';
@@ -15,7 +16,6 @@ import { type Policy, type PolicyRule, PolicyTable } from '../../policy/policy.t
 import { type PolicySpec, resolvePolicy } from '../../policy/policy-text.ts';
 import { databasePrefix } from '../../ring/databases.ts';
 import type { Site } from '../../ring/sites.ts';
-import { type JoinToken, readToken } from '../pki/join-token.ts';
 import { budgetWarning, machineBudgetOf, withinBudget } from './memory-budget.ts';
 import { processCountOf, processesProblem, processesWarnings } from './processes.ts';
 import {

@@ -6,8 +6,8 @@
  */
 
 import { z } from 'zod';
+import { readToken } from '../../adapters/pki/join-token.ts';
 import { SITE_NAME_PATTERN, SITE_NAME_SYNTAX } from '../../ring/sites.ts';
-import { readToken } from '../pki/join-token.ts';
 import { mayHoldSecret } from './secrets.ts';
 
 /** The subset of JSON Schema used to describe values to editors. Omitted fields impose no constraint. */

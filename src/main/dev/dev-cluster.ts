@@ -9,19 +9,18 @@
 import { createServer } from 'node:net';
 import { resolve } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
+import { LockedError, lockDirectory, lockOwner } from '../../adapters/storage/directory-lock.ts';
 import { callTlsOf } from '../../http/client/call-tls.ts';
-import { type LocalAutoscale, runLocalAutoscaler } from '../autoscale/local.ts';
-import { AUTOSCALE_SETTINGS } from '../autoscale/settings.ts';
+import { AUTOSCALE_SETTINGS } from '../config/autoscale.ts';
 import { formatProblems, loadConfig, type NodeConfig } from '../config/config.ts';
 import type { MemberConfig } from '../config/schema.ts';
 import { SETTINGS } from '../config/schema.ts';
 import { type ConfigProblem, mergeSources } from '../config/sources.ts';
 import { EXIT } from '../exit-codes.ts';
-import { withDevCa } from '../pki/peer-files.ts';
-import { LockedError, lockDirectory, lockOwner } from '../process/directory-lock.ts';
 import { VERSION } from '../version.ts';
+import { type LocalAutoscale, runLocalAutoscaler } from './autoscale.ts';
 import { commandOf, dataDirOptions, displayPath } from './command-hints.ts';
-import { type ClusterFile, dataOf, departedFrom, ignoreFolder, readClusterFile } from './files.ts';
+import { type ClusterFile, dataOf, departedFrom, ignoreFolder, readClusterFile, withDevCa } from './files.ts';
 import {
   DEV_NODES_MAX,
   DEV_SITES,

@@ -10,11 +10,13 @@
  * ```
  */
 
-import { readdirSync, readFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parse, stringify } from 'yaml';
+import { createCa, peerFilePathsOf } from '../../adapters/pki/peer-files.ts';
 import { writeDurably } from '../../adapters/storage/durable-file.ts';
 import { makePrivateDirectory } from '../../adapters/storage/private-files.ts';
+import type { NodeConfig } from '../config/config.ts';
 import type { MemberConfig } from '../config/schema.ts';
 import { readMembersFile } from '../process/identity-file.ts';
 
@@ -171,4 +173,20 @@ export function writeNodeFile(
   const tree = { nodeId, dataDir: 'data', ...settings, members };
   writeDurably(path, heading + stringify(tree));
   return path;
+}
+
+/**
+ * Adds a CA to the settings of `dure dev --insecure false`, creating it in `folder` on first use. Returns the
+ * settings unchanged if TLS was not requested or a CA is configured.
+ */
+export async function withDevCa(
+  settings: Readonly<Record<string, unknown>>,
+  { insecure, peers, clusterName }: NodeConfig,
+  folder: string,
+): Promise<Readonly<Record<string, unknown>>> {
+  if (insecure !== false || peers !== undefined) return settings;
+  const files = peerFilePathsOf({ dataDir: folder, peers });
+  if (!existsSync(files.authorityKeyFile)) await createCa(files, clusterName);
+  const { authorityFile, authorityKeyFile } = files;
+  return { ...settings, peers: { authorityFile, authorityKeyFile } };
 }

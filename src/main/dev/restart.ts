@@ -8,9 +8,9 @@
 import { existsSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
+import { lockOwner } from '../../adapters/storage/directory-lock.ts';
 import { PRIVATE_FILE } from '../../adapters/storage/private-files.ts';
 import { EXIT } from '../exit-codes.ts';
-import { lockOwner } from '../process/directory-lock.ts';
 import { dataOf, readClusterFile } from './files.ts';
 
 const pollIntervalMs = 50;

@@ -5,17 +5,17 @@
  * Members do not talk to a node that they have removed, so they cannot notify it. A node therefore fetches
  * the topology over HTTP from members that are silent: promptly if all are, and occasionally otherwise.
  *
- * For a joining node, it also logs the members that block the join (`join-wait.ts`). For a process beyond the machine's
+ * For a joining node, it also logs the members that block the join (`src/node/topology/join-wait.ts`). For a process beyond the machine's
  * `processes`, it requests the decommissioning.
  */
 
 import type { NodeApi } from '../../node/api/api.ts';
+import { JoinWait } from '../../node/topology/join-wait.ts';
 import type { Log } from '../../ports/log.ts';
 import type { Topology } from '../../topology/topology.ts';
 import type { NodeConfig } from '../config/config.ts';
 import { isSurplus } from '../machine/process-config.ts';
 import { writeMembersFile } from './identity-file.ts';
-import { JoinWait } from './join-wait.ts';
 import { httpAddresses, type JoinConfig, queryTopology } from './joining.ts';
 
 /** Why a node is no longer a member. */

@@ -19,7 +19,7 @@ import {
   lockDirectory,
   lockDirectoryWithRetry,
   lockOwner,
-} from '../../../src/main/process/directory-lock.ts';
+} from '../../../src/adapters/storage/directory-lock.ts';
 import { TestProcess } from '../../support/process.ts';
 import { until } from '../../support/wait.ts';
 
@@ -32,7 +32,7 @@ const noNamespaces =
   spawnSync(unshare[0]!, [...unshare.slice(1), 'true']).status === 0 ? false : 'NO NAMESPACES (unshare)';
 
 const contenderProgram = `
-  import { LockedError, lockDirectory } from '${new URL('../../../src/main/process/directory-lock.ts', import.meta.url)}';
+  import { LockedError, lockDirectory } from '${new URL('../../../src/adapters/storage/directory-lock.ts', import.meta.url)}';
   process.stdin.on('data', () => {
     try {
       lockDirectory(process.argv[1]);

@@ -3,8 +3,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
-import { Drain, type Drainable, type DrainableClients } from '../../../src/main/process/drain.ts';
 import type { RetirePoint } from '../../../src/server/connection.ts';
+import { Drain, type Drainable, type DrainableClients } from '../../../src/server/drain.ts';
 
 /** A node that records when each step first happens. */
 class RecordingNode implements Drainable, DrainableClients {

@@ -2,8 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { JoinWait } from '../../../src/main/process/join-wait.ts';
 import type { MemberView } from '../../../src/node/api/api.ts';
+import { JoinWait } from '../../../src/node/topology/join-wait.ts';
 import type { LogFields } from '../../../src/ports/log.ts';
 import { advanceEpoch, applyRequest } from '../../../src/topology/changes.ts';
 import { FakeNode } from '../../support/fake-node.ts';

@@ -9,9 +9,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, afterEach, describe, it } from 'node:test';
 import { makeAuthority, signNode } from '../../../src/adapters/net/certificate-authority.ts';
+import { certificateStateOf, peerFilePathsOf, publicKeyOf } from '../../../src/adapters/pki/peer-files.ts';
 import { loadConfig } from '../../../src/main/config/config.ts';
-import { certificateStateOf, peerFilePathsOf, publicKeyOf } from '../../../src/main/pki/peer-files.ts';
-import { type PeerSecurityDependencies, securePeers } from '../../../src/main/pki/peer-security.ts';
+import { type PeerSecurityDependencies, securePeers } from '../../../src/main/process/peer-security.ts';
 import type { LogFields } from '../../../src/ports/log.ts';
 import { freePortBase } from '../../support/ports.ts';
 

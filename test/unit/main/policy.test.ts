@@ -7,14 +7,10 @@ import { afterEach, describe, it } from 'node:test';
 import type { Outcome } from '../../../src/base/errors.ts';
 import type { PoliciesResponse, PolicyJson } from '../../../src/http/api/policies.ts';
 import { type ProblemCode, problemBody } from '../../../src/http/api/problem.ts';
+import { clusterView } from '../../../src/http/client/cluster-view.ts';
+import { differencesOf } from '../../../src/http/client/policy-differences.ts';
 import { runPolicyChange, runPolicyList } from '../../../src/main/cli/policy.ts';
-import {
-  differencesOf,
-  formatPrefix,
-  groupPolicies,
-  renderPolicies,
-} from '../../../src/main/cli/policy-view.ts';
-import { clusterView } from '../../../src/main/cli/status-view.ts';
+import { formatPrefix, groupPolicies, renderPolicies } from '../../../src/main/cli/policy-view.ts';
 import type { PoliciesStatus } from '../../../src/node/api/status.ts';
 import { Statuses } from '../../support/statuses.ts';
 

@@ -3,9 +3,9 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { adviceInKorean, detailsInKorean } from '../../../page/reasons.ts';
+import { clusterView } from '../../../src/http/client/cluster-view.ts';
 import type { ClusterReport } from '../../../src/http/client/status-fetch.ts';
 import { renderCluster } from '../../../src/main/cli/status-render.ts';
-import { clusterView } from '../../../src/main/cli/status-view.ts';
 import { Statuses } from '../../support/statuses.ts';
 
 const minuteMs = 60_000;

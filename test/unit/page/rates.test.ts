@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { ratesBetween } from '../../../page/rates.ts';
 import type { ActivityResponse } from '../../../src/http/api/activity.ts';
-import type { ClusterOverview } from '../../../src/main/process/cluster-overview.ts';
+import type { ClusterOverview } from '../../../src/http/page/cluster-overview.ts';
 
 const quiet: Omit<ActivityResponse, 'node' | 'clockMs'> = {
   reads: 0,

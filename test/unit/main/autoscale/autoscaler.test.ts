@@ -5,9 +5,9 @@ import { describe, test } from 'node:test';
 import { Controller } from '../../../../src/autoscale/controller.ts';
 import type { Decision } from '../../../../src/autoscale/decision-log.ts';
 import { AUTOSCALE_DEFAULTS, type AutoscaleSettings } from '../../../../src/autoscale/settings.ts';
-import { Autoscaler, type ScalingAction } from '../../../../src/main/autoscale/autoscaler.ts';
-import { kubernetesProvisioner } from '../../../../src/main/autoscale/kubernetes.ts';
-import type { Instance, Provisioner } from '../../../../src/main/autoscale/provisioner.ts';
+import { Autoscaler, type ScalingAction } from '../../../../src/autoscaler/autoscaler.ts';
+import { kubernetesProvisioner } from '../../../../src/autoscaler/kubernetes.ts';
+import type { Instance, Provisioner } from '../../../../src/autoscaler/provisioner.ts';
 import { FakeKubernetes } from '../../../support/fake-kubernetes.ts';
 import { FakeTopology } from '../../../support/fake-topology.ts';
 

@@ -5,8 +5,8 @@ import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, test } from 'node:test';
-import { kubernetesProvisioner } from '../../../../src/main/autoscale/kubernetes.ts';
-import type { Provisioner } from '../../../../src/main/autoscale/provisioner.ts';
+import { kubernetesProvisioner } from '../../../../src/autoscaler/kubernetes.ts';
+import type { Provisioner } from '../../../../src/autoscaler/provisioner.ts';
 import { FakeKubernetes } from '../../../support/fake-kubernetes.ts';
 
 describe('the provisioner of Kubernetes', () => {

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { createServer, type Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { afterEach, describe, test } from 'node:test';
-import { MetricsPoller } from '../../../../src/main/autoscale/metrics-poller.ts';
+import { MetricsPoller } from '../../../../src/autoscaler/metrics-poller.ts';
 import { NO_REBALANCING } from '../../../../src/node/api/rebalance-stats.ts';
 import { withHttpApi } from '../../../support/http-api.ts';
 

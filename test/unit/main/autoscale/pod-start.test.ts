@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { after, describe, test } from 'node:test';
 import { createNode, type EmbeddedNode } from '../../../../embed/index.ts';
 import { httpCall, readBodyText } from '../../../../src/http/client/http-call.ts';
-import { emptyIfLeft } from '../../../../src/main/autoscale/pod-start.ts';
+import { emptyIfLeft } from '../../../../src/main/cli/pod-start.ts';
 import { freePortBase } from '../../../support/ports.ts';
 import { until } from '../../../support/wait.ts';
 

@@ -6,8 +6,8 @@
 import { readFileSync } from 'node:fs';
 import { parse } from 'yaml';
 import { AUTOSCALE_DEFAULTS, type AutoscaleSettings, settingsProblems } from '../../autoscale/settings.ts';
-import { type ConfigProblem, suggestion } from '../config/sources.ts';
-import { bytes, duration, integer, number, show, type ValueType } from '../config/values.ts';
+import { type ConfigProblem, suggestion } from './sources.ts';
+import { bytes, duration, integer, number, show, type ValueType } from './values.ts';
 
 export interface AutoscaleConfig extends AutoscaleSettings {
   /** Interval between polls of the cluster. */

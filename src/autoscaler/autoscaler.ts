@@ -17,9 +17,9 @@
  */
 
 import { setTimeout as delay } from 'node:timers/promises';
-import type { Controller } from '../../autoscale/controller.ts';
-import type { Decision } from '../../autoscale/decision-log.ts';
-import { LoadSampler } from '../../autoscale/samples.ts';
+import type { Controller } from '../autoscale/controller.ts';
+import type { Decision } from '../autoscale/decision-log.ts';
+import { LoadSampler } from '../autoscale/samples.ts';
 import type { ClusterSnapshot, MetricsPoller } from './metrics-poller.ts';
 import type { Instance, Provisioner } from './provisioner.ts';
 import { scalingStateOf } from './scaling-state.ts';

@@ -3,10 +3,10 @@
  * logged `member-down`, but the joining node started later, so its log would otherwise show nothing.
  */
 
-import type { MemberView, NodeApi } from '../../node/api/api.ts';
 import type { Log } from '../../ports/log.ts';
 import { memberState } from '../../topology/member-state.ts';
 import type { Topology } from '../../topology/topology.ts';
+import type { MemberView, NodeApi } from '../api/api.ts';
 
 /** Acknowledgements take a moment to propagate, so shorter waits are not logged. In milliseconds. */
 const warnAfterMs = 5000;

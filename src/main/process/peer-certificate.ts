@@ -13,6 +13,22 @@ import { dirname } from 'node:path';
 import type { CertificateWithKey } from '../../adapters/net/certificate-authority.ts';
 import { Certificates } from '../../adapters/net/certificates.ts';
 import { HTTP_PROTOCOL, JOINING_NODE_PROTOCOL, namesIn, PeerTls } from '../../adapters/net/peer-tls.ts';
+import { Enrollment } from '../../adapters/pki/enrollment.ts';
+import {
+  certificateStateOf,
+  issueOwnCertificate,
+  type PeerFilePaths,
+  publicKeyOf,
+  readCa,
+} from '../../adapters/pki/peer-files.ts';
+import {
+  callMember,
+  requestSigning,
+  requestWithToken,
+  type SignAnswer,
+  type TopologyFetchAnswer,
+  type TopologyFetchRequest,
+} from '../../adapters/pki/signing.ts';
 import { writeDurably } from '../../adapters/storage/durable-file.ts';
 import { formatAddress } from '../../base/address.ts';
 import type { PeerCertificateView } from '../../http/certificate.ts';
@@ -24,24 +40,8 @@ import { machineOf } from '../../ring/machines.ts';
 import { decodeTopology } from '../../topology/codec.ts';
 import type { NodeConfig } from '../config/config.ts';
 import { EXIT } from '../exit-codes.ts';
-import type { PeerTlsMode, VerifyTopology } from '../process/joining.ts';
-import { StartError } from '../process/start-error.ts';
-import { Enrollment } from './enrollment.ts';
-import {
-  certificateStateOf,
-  issueOwnCertificate,
-  type PeerFilePaths,
-  publicKeyOf,
-  readCa,
-} from './peer-files.ts';
-import {
-  callMember,
-  requestSigning,
-  requestWithToken,
-  type SignAnswer,
-  type TopologyFetchAnswer,
-  type TopologyFetchRequest,
-} from './signing.ts';
+import type { PeerTlsMode, VerifyTopology } from './joining.ts';
+import { StartError } from './start-error.ts';
 
 export interface PeerCertificateDependencies {
   readonly config: NodeConfig;

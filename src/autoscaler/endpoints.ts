@@ -13,7 +13,7 @@
 import { createServer, type Server, type ServerResponse } from 'node:http';
 import { isIP } from 'node:net';
 import { Counter, Gauge, Registry } from '@prometheus-io/client';
-import type { Decision, DecisionLog } from '../../autoscale/decision-log.ts';
+import type { Decision, DecisionLog } from '../autoscale/decision-log.ts';
 import type { ScalingAction } from './autoscaler.ts';
 import { decisionJson } from './decision-lines.ts';
 

@@ -15,10 +15,10 @@ import { LevelDbReader, levelDbDirectory } from '../../adapters/storage/leveldb/
 import { storedTopology } from '../../node/topology/topology-storage.ts';
 import { LOG_SILENT } from '../../ports/log.ts';
 import type { Topology } from '../../topology/topology.ts';
-import type { Output } from '../cli/cluster-seeds.ts';
 import { departureOf } from '../process/departure.ts';
 import { readMembersFile } from '../process/identity-file.ts';
 import { isOfEarlierRelease } from '../process/open-storage.ts';
+import type { Output } from './cluster-seeds.ts';
 
 export interface PodStartOptions {
   /** The node ID, which is the pod name. */

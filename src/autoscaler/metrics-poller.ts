@@ -5,11 +5,11 @@
  * seeds. If the responses differ, the topology with the highest epoch wins.
  */
 
-import { type Reading, readMetrics } from '../../autoscale/samples.ts';
-import { formatAddress } from '../../base/address.ts';
-import type { ProblemBody } from '../../http/api/problem.ts';
-import type { TopologyResponse } from '../../http/api/topology-json.ts';
-import { callWithFailover } from '../../http/client/api-call.ts';
+import { type Reading, readMetrics } from '../autoscale/samples.ts';
+import { formatAddress } from '../base/address.ts';
+import type { ProblemBody } from '../http/api/problem.ts';
+import type { TopologyResponse } from '../http/api/topology-json.ts';
+import { callWithFailover } from '../http/client/api-call.ts';
 import {
   describeCallError,
   type HttpCall,
@@ -17,7 +17,7 @@ import {
   httpCall,
   type Login,
   readBodyText,
-} from '../../http/client/http-call.ts';
+} from '../http/client/http-call.ts';
 
 /** The result of one poll. */
 export interface ClusterSnapshot {

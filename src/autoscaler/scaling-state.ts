@@ -13,8 +13,8 @@
  * is deleted and requested again.
  */
 
-import { formatDuration } from '../../base/format.ts';
-import type { TopologyResponse } from '../../http/api/topology-json.ts';
+import { formatDuration } from '../base/format.ts';
+import type { TopologyResponse } from '../http/api/topology-json.ts';
 import type { ClusterSnapshot } from './metrics-poller.ts';
 import type { Instance } from './provisioner.ts';
 

@@ -6,14 +6,14 @@
  */
 
 import { CodedError } from '../../base/errors.ts';
-import type { ActivityResponse } from '../../http/api/activity.ts';
-import type { CallTls } from '../../http/client/call-tls.ts';
-import { httpCall, readBodyText } from '../../http/client/http-call.ts';
-import { fetchClusterStatus } from '../../http/client/status-fetch.ts';
-import { withKeyNames } from '../../http/client/status-login.ts';
-import type { StatusResponse } from '../../http/status.ts';
 import type { DescentStatus } from '../../node/api/status.ts';
-import { type ClusterView, clusterView, type NodeView } from '../cli/status-view.ts';
+import type { ActivityResponse } from '../api/activity.ts';
+import type { CallTls } from '../client/call-tls.ts';
+import { type ClusterView, clusterView, type NodeView } from '../client/cluster-view.ts';
+import { httpCall, readBodyText } from '../client/http-call.ts';
+import { fetchClusterStatus } from '../client/status-fetch.ts';
+import { withKeyNames } from '../client/status-login.ts';
+import type { StatusResponse } from '../status.ts';
 
 /** A node's entry in the view, with a summary in place of its full status. */
 export interface PageNode extends Omit<NodeView, 'answer'> {

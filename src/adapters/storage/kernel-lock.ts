@@ -13,7 +13,7 @@ import { randomUUID } from 'node:crypto';
 import { closeSync, linkSync, openSync, realpathSync, truncateSync, unlinkSync } from 'node:fs';
 import { dirname, join, toNamespacedPath } from 'node:path';
 import type { DatabaseSync } from 'node:sqlite';
-import { PRIVATE_FILE } from '../../adapters/storage/private-files.ts';
+import { PRIVATE_FILE } from './private-files.ts';
 
 const sqliteBusy = 5;
 const sqliteCorrupt = 11;

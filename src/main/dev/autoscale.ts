@@ -5,14 +5,14 @@
 
 import { setTimeout as delay } from 'node:timers/promises';
 import { Controller } from '../../autoscale/controller.ts';
+import { MetricsPoller } from '../../autoscaler/metrics-poller.ts';
+import type { Instance, Provisioner } from '../../autoscaler/provisioner.ts';
 import { formatAddress } from '../../base/address.ts';
 import type { Login } from '../../http/client/http-call.ts';
+import { autoscalerOf } from '../cli/autoscale.ts';
 import type { Output } from '../cli/cluster-seeds.ts';
-import type { Child, Supervisor } from '../dev/supervisor.ts';
-import { autoscalerOf } from './command.ts';
-import { MetricsPoller } from './metrics-poller.ts';
-import type { Instance, Provisioner } from './provisioner.ts';
-import type { AutoscaleConfig } from './settings.ts';
+import type { AutoscaleConfig } from '../config/autoscale.ts';
+import type { Child, Supervisor } from './supervisor.ts';
 
 /** Time allowed for a decommissioned node's process to exit, in milliseconds. */
 const exitTimeoutMs = 15_000;

@@ -6,9 +6,6 @@
  */
 
 import { plural } from '../../base/format.ts';
-import type { ClusterReport, NodeReport } from '../../http/client/status-fetch.ts';
-import { HIDDEN_PREFIX } from '../../http/key-names.ts';
-import type { StatusResponse } from '../../http/status.ts';
 import type {
   BackupStatus,
   MemberStatus,
@@ -18,8 +15,11 @@ import type {
   Verdict,
 } from '../../node/api/status.ts';
 import { machineOf } from '../../ring/machines.ts';
-import { differencesOf } from './policy-view.ts';
+import { HIDDEN_PREFIX } from '../key-names.ts';
+import type { StatusResponse } from '../status.ts';
+import { differencesOf } from './policy-differences.ts';
 import { type SiteView, siteViewsOf } from './site-view.ts';
+import type { ClusterReport, NodeReport } from './status-fetch.ts';
 
 /** A node as its peers see it. */
 export interface PeerObservations {
@@ -56,7 +56,7 @@ export interface NodeView {
 /** A reason for the verdict, with the nodes that report it. */
 export interface SharedReason extends Omit<StatusReason, 'code'> {
   readonly code: ReasonCode | 'no-answer' | 'not-serving' | 'policies-differ';
-  /** IDs of the reporting nodes; empty if the CLI derived the reason itself. */
+  /** IDs of the reporting nodes; empty if the reason is visible only from outside. */
   readonly saidBy: readonly string[];
 }
 

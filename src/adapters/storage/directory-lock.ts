@@ -9,11 +9,9 @@
 import { accessSync, constants, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { writeDurably } from '../../adapters/storage/durable-file.ts';
-import { makePrivateDirectory, restrictDataDirectory } from '../../adapters/storage/private-files.ts';
-import { EXIT } from '../exit-codes.ts';
+import { writeDurably } from './durable-file.ts';
 import { tryKernelLock } from './kernel-lock.ts';
-import { StartError } from './start-error.ts';
+import { makePrivateDirectory, restrictDataDirectory } from './private-files.ts';
 
 /** The lock is held by a running process. */
 export class LockedError extends Error {
@@ -23,6 +21,9 @@ export class LockedError extends Error {
   }
 }
 
+/** The file system or its permissions allow no lock. */
+export class LockingError extends Error {}
+
 /** The third field of the file `lock`, if its writer holds the kernel lock. Earlier releases read only two. */
 const kernelField = 'kernel';
 const unknownStart = 'unknown';
@@ -30,7 +31,7 @@ const unknownStart = 'unknown';
 /**
  * Locks a directory, creating it if absent, and makes Dure's files in it private to this account.
  * @returns a function that unlocks it.
- * @throws LockedError when it is held; StartError when it cannot be locked; the system's error when it cannot be written.
+ * @throws LockedError when it is held; LockingError when it cannot be locked; the system's error when it cannot be written.
  */
 export function lockDirectory(directory: string): () => void {
   makePrivateDirectory(directory);
@@ -69,8 +70,7 @@ function kernelLock(directory: string): (() => void) | undefined {
     return tryKernelLock(path);
   } catch (error) {
     if ((error as NodeJS.ErrnoException).syscall === 'open') throw error;
-    throw new StartError(
-      EXIT.failed,
+    throw new LockingError(
       `${path} cannot be locked (${(error as Error).message}), so nothing was started: this account must be ` +
         'able to write the file, and its file system must support locks',
     );

@@ -1,7 +1,7 @@
 /** Formats the autoscaler's decisions and actions, one line each, as JSON or as text. */
 
-import type { Decision } from '../../autoscale/decision-log.ts';
-import { formatMeasure } from '../../autoscale/load.ts';
+import type { Decision } from '../autoscale/decision-log.ts';
+import { formatMeasure } from '../autoscale/load.ts';
 import type { ScalingAction } from './autoscaler.ts';
 
 export interface LineOptions {

@@ -9,16 +9,14 @@
 
 import { createHash, createPublicKey, randomBytes, X509Certificate } from 'node:crypto';
 import type { TLSSocket } from 'node:tls';
-import type { CertificateWithKey } from '../../adapters/net/certificate-authority.ts';
-import type { Certificates } from '../../adapters/net/certificates.ts';
-import type { PeerTls } from '../../adapters/net/peer-tls.ts';
 import { formatAddress } from '../../base/address.ts';
 import { CodedError } from '../../base/errors.ts';
-import type { TokenResponse } from '../../http/api/join-tokens.ts';
 import type { Log } from '../../ports/log.ts';
 import { encodeTopology } from '../../topology/codec.ts';
-import type { Topology } from '../../topology/topology.ts';
-import type { NodeConfig } from '../config/config.ts';
+import type { Topology, TopologyMember } from '../../topology/topology.ts';
+import type { CertificateWithKey } from '../net/certificate-authority.ts';
+import type { Certificates } from '../net/certificates.ts';
+import type { PeerTls } from '../net/peer-tls.ts';
 import { writeToken } from './join-token.ts';
 import {
   keyFingerprint,
@@ -31,7 +29,11 @@ import {
 } from './signing.ts';
 
 export interface EnrollmentDependencies {
-  readonly config: NodeConfig;
+  readonly config: {
+    readonly nodeId: string;
+    readonly clusterName: string;
+    readonly self: TopologyMember;
+  };
   readonly security: {
     readonly tls: PeerTls;
     readonly certificates: Certificates;
@@ -74,7 +76,7 @@ export class Enrollment {
    * @param nodeId a member that has lost its certificate; omit it for a joining node
    * @throws CodedError `unavailable` if this member does not hold the CA key
    */
-  makeToken(nodeId?: string): TokenResponse {
+  makeToken(nodeId?: string): { token: string; expiresAt: string } {
     const { config, security, topology, log } = this.#deps;
     if (security.authority === undefined) {
       const message = `${config.nodeId} does not hold the CA key, and cannot admit nodes; nothing was done`;
@@ -159,7 +161,7 @@ export class Enrollment {
   async #sign({ nodeId, publicKey }: SignRequest): Promise<SignAnswer | SignRejection> {
     const { authority } = this.#deps.security;
     if (authority === undefined) return { problem: 'this member does not hold the CA key' };
-    const { signNode } = await import('../../adapters/net/certificate-authority.ts');
+    const { signNode } = await import('../net/certificate-authority.ts');
     const key = createPublicKey(String(publicKey)).export({ type: 'spki', format: 'pem' }).toString();
     return { certificate: signNode(authority, nodeId, key), authority: authority.cert };
   }

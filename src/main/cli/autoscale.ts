@@ -5,15 +5,15 @@
  */
 
 import { Controller } from '../../autoscale/controller.ts';
-import { findSeeds, loginOf, type Output, type SeedOptions } from '../cli/cluster-seeds.ts';
+import { Autoscaler } from '../../autoscaler/autoscaler.ts';
+import { actionLine, decisionLine } from '../../autoscaler/decision-lines.ts';
+import { AutoscaleEndpoints, listenAddressOf } from '../../autoscaler/endpoints.ts';
+import { MetricsPoller } from '../../autoscaler/metrics-poller.ts';
+import type { Provisioner } from '../../autoscaler/provisioner.ts';
+import { type AutoscaleConfig, loadAutoscale } from '../config/autoscale.ts';
 import { formatProblems } from '../config/config.ts';
 import { EXIT } from '../exit-codes.ts';
-import { Autoscaler } from './autoscaler.ts';
-import { actionLine, decisionLine } from './decision-lines.ts';
-import { AutoscaleEndpoints, listenAddressOf } from './endpoints.ts';
-import { MetricsPoller } from './metrics-poller.ts';
-import type { Provisioner } from './provisioner.ts';
-import { type AutoscaleConfig, loadAutoscale } from './settings.ts';
+import { findSeeds, loginOf, type Output, type SeedOptions } from './cluster-seeds.ts';
 
 export interface AutoscaleOptions extends SeedOptions {
   /** Path of the YAML settings file, or empty. */
@@ -90,7 +90,7 @@ export async function runAutoscale(
 
 async function provisionerOf({ statefulSet, namespace }: AutoscaleOptions): Promise<Provisioner | undefined> {
   if (statefulSet === '') return undefined;
-  const { kubernetesProvisioner } = await import('./kubernetes.ts');
+  const { kubernetesProvisioner } = await import('../../autoscaler/kubernetes.ts');
   return kubernetesProvisioner({ statefulSet, ...(namespace === '' ? {} : { namespace }) });
 }
 

@@ -13,9 +13,9 @@
 import { createPublicKey, X509Certificate } from 'node:crypto';
 import { existsSync, mkdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { CertificateWithKey } from '../../adapters/net/certificate-authority.ts';
-import { writeDurably } from '../../adapters/storage/durable-file.ts';
-import type { NodeConfig } from '../config/config.ts';
+import type { CertificateWithKey } from '../net/certificate-authority.ts';
+import { writeDurably } from '../storage/durable-file.ts';
+import { PRIVATE_FILE } from '../storage/private-files.ts';
 
 export interface PeerFilePaths {
   readonly authorityFile: string;
@@ -24,11 +24,16 @@ export interface PeerFilePaths {
   readonly keyFile: string;
 }
 
-/** Readable by the owner only. */
-const secretMode = 0o600;
-
 /** Returns the files' paths. The configuration may override those of the CA. */
-export function peerFilePathsOf({ dataDir, peers }: Pick<NodeConfig, 'dataDir' | 'peers'>): PeerFilePaths {
+export function peerFilePathsOf({
+  dataDir,
+  peers,
+}: {
+  readonly dataDir: string;
+  readonly peers:
+    | { readonly authorityFile?: string | undefined; readonly authorityKeyFile?: string | undefined }
+    | undefined;
+}): PeerFilePaths {
   const at = (name: string): string => join(dataDir, 'peers', name);
   return {
     authorityFile: peers?.authorityFile ?? at('authority.crt'),
@@ -46,27 +51,11 @@ export function readCa({ authorityFile, authorityKeyFile }: PeerFilePaths): Cert
 
 /** Creates the CA of a new cluster. */
 export async function createCa(files: PeerFilePaths, clusterName: string): Promise<void> {
-  const { makeAuthority } = await import('../../adapters/net/certificate-authority.ts');
+  const { makeAuthority } = await import('../net/certificate-authority.ts');
   const { cert, key } = makeAuthority(clusterName);
   mkdirSync(join(files.keyFile, '..'), { recursive: true, mode: 0o700 });
   writeDurably(files.authorityFile, cert);
-  writeDurably(files.authorityKeyFile, key, secretMode);
-}
-
-/**
- * Adds a CA to the settings of `dure dev --insecure false`, creating it in `folder` on first use. Returns the
- * settings unchanged if TLS was not requested or a CA is configured.
- */
-export async function withDevCa(
-  settings: Readonly<Record<string, unknown>>,
-  { insecure, peers, clusterName }: NodeConfig,
-  folder: string,
-): Promise<Readonly<Record<string, unknown>>> {
-  if (insecure !== false || peers !== undefined) return settings;
-  const files = peerFilePathsOf({ dataDir: folder, peers });
-  if (!existsSync(files.authorityKeyFile)) await createCa(files, clusterName);
-  const { authorityFile, authorityKeyFile } = files;
-  return { ...settings, peers: { authorityFile, authorityKeyFile } };
+  writeDurably(files.authorityKeyFile, key, PRIVATE_FILE);
 }
 
 /**
@@ -74,9 +63,9 @@ export async function withDevCa(
  */
 export async function publicKeyOf({ keyFile }: PeerFilePaths): Promise<string> {
   if (!existsSync(keyFile)) {
-    const { makeKey } = await import('../../adapters/net/certificate-authority.ts');
+    const { makeKey } = await import('../net/certificate-authority.ts');
     mkdirSync(join(keyFile, '..'), { recursive: true, mode: 0o700 });
-    writeDurably(keyFile, makeKey(), secretMode);
+    writeDurably(keyFile, makeKey(), PRIVATE_FILE);
   }
   return createPublicKey(readFileSync(keyFile)).export({ type: 'spki', format: 'pem' }).toString();
 }
@@ -88,7 +77,7 @@ export async function issueOwnCertificate(
   nodeId: string,
 ): Promise<void> {
   const publicKey = await publicKeyOf(files);
-  const { signNode } = await import('../../adapters/net/certificate-authority.ts');
+  const { signNode } = await import('../net/certificate-authority.ts');
   writeDurably(files.certificateFile, signNode(ca, nodeId, publicKey));
 }
 

@@ -14,8 +14,8 @@
  */
 
 import { setTimeout as delay, setImmediate as nextIteration } from 'node:timers/promises';
-import type { Log } from '../../ports/log.ts';
-import type { RetirePoint } from '../../server/connection.ts';
+import type { Log } from '../ports/log.ts';
+import type { RetirePoint } from './connection.ts';
 
 /** The operations that draining needs from a node. */
 export interface Drainable {

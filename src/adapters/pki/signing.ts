@@ -9,8 +9,8 @@
 
 import { createHash } from 'node:crypto';
 import { connect, type TLSSocket } from 'node:tls';
-import { JOINING_NODE_PROTOCOL } from '../../adapters/net/peer-tls.ts';
 import { splitAddress } from '../../base/address.ts';
+import { JOINING_NODE_PROTOCOL } from '../net/peer-tls.ts';
 import type { JoinToken } from './join-token.ts';
 
 export interface SignRequest {

@@ -1,5 +1,5 @@
 /**
- * `dure pod-stop`: the preStop hook of a Kubernetes pod. Kubernetes does not tell a pod why it is stopped, so the hook
+ * The preStop hook of a Kubernetes pod. Kubernetes does not tell a pod why it is stopped, so the hook
  * derives that from the desired size of the StatefulSet:
  *
  * | Desired size                          | Meaning     | The hook                                      |
@@ -12,15 +12,11 @@
  * the disruption budget. A bootstrap pod is never decommissioned, because it could not rejoin.
  */
 
-import { setTimeout as delay } from 'node:timers/promises';
-import { fetchClusterStatus, type NodeReport } from '../../http/client/status-fetch.ts';
-import { partitionsToRebuild } from '../../http/health.ts';
-import type { StatusResponse } from '../../http/status.ts';
-import { machineCountOf, machineOf } from '../../ring/machines.ts';
-import { findSeeds, loginOf, type Output, type SeedOptions } from '../cli/cluster-seeds.ts';
-import { EXIT } from '../exit-codes.ts';
-import { ApiRefusal, kubernetesProvisioner } from './kubernetes.ts';
-import { requestLeave } from './metrics-poller.ts';
+import type { NodeReport } from '../http/client/status-fetch.ts';
+import { partitionsToRebuild } from '../http/health.ts';
+import type { StatusResponse } from '../http/status.ts';
+import { machineCountOf, machineOf } from '../ring/machines.ts';
+import { ApiRefusal } from './kubernetes.ts';
 
 export interface Pod {
   /** The node ID, which is the pod name. */
@@ -32,11 +28,6 @@ export interface Pod {
   readonly dataLostOn: 'never' | 'scale-in' | 'stop';
   /** The longest wait for an unavailable member, unless stopping could lose data. */
   readonly waitMs: number;
-}
-
-export interface PodStopOptions extends Pod, SeedOptions {
-  /** If empty, the pod's namespace. */
-  readonly namespace: string;
 }
 
 /** The hook's access to Kubernetes, the cluster and time. */
@@ -54,41 +45,8 @@ export interface PodEnvironment {
   sleep(): Promise<void>;
 }
 
-const pollTimeoutMs = 2000;
-const pollMs = 1000;
 /** A node that does not respond for this long is hung or has not started, so waiting would protect nothing. */
 const silenceMsMax = 12_000;
-
-/** Returns the exit code: 0 if the node has left the cluster. Otherwise it remains a member. */
-export async function runPodStop(
-  options: PodStopOptions,
-  out: Output = process.stdout,
-  stderr: Output = process.stderr,
-): Promise<number> {
-  const seeds = findSeeds(options, stderr);
-  if (seeds === undefined) return EXIT.failed;
-  const { id, statefulSet, namespace } = options;
-  const login = loginOf(options);
-  try {
-    const provisioner = await kubernetesProvisioner({
-      statefulSet,
-      ...(namespace === '' ? {} : { namespace }),
-    });
-    const hasLeft = await prepareToStop(options, {
-      size: async () => (await provisioner.list()).length,
-      nodes: async () => (await fetchClusterStatus(seeds, pollTimeoutMs, login)).nodes,
-      leave: (members) => requestLeave(id, members, login),
-      report: (line) => out.write(`${line}\n`),
-      now: () => performance.now(),
-      sleep: () => delay(pollMs),
-    });
-    if (hasLeft) return 0;
-    out.write(`${id} remains a member\n`);
-  } catch (error) {
-    stderr.write(`dure: ${(error as Error).message}\n`);
-  }
-  return EXIT.failed;
-}
 
 /**
  * Resolves when the pod may stop. The size is read at every poll, since a scale-in may be reverted or become a pause.

@@ -15,6 +15,7 @@
  */
 
 import { existsSync } from 'node:fs';
+import { createCa, type PeerFilePaths, peerFilePathsOf } from '../../adapters/pki/peer-files.ts';
 import { storeDirectory } from '../../adapters/storage/disk-storage.ts';
 import { hasLevelDb } from '../../adapters/storage/leveldb/database.ts';
 import { formatAddress } from '../../base/address.ts';
@@ -24,11 +25,10 @@ import { processOf } from '../../topology/processes.ts';
 import type { NodeConfig } from '../config/config.ts';
 import { EXIT } from '../exit-codes.ts';
 import { machineDirectoryOf } from '../machine/process-config.ts';
-import { readIdentity } from '../process/identity-file.ts';
-import { queryTopology } from '../process/joining.ts';
-import { StartError } from '../process/start-error.ts';
+import { readIdentity } from './identity-file.ts';
+import { queryTopology } from './joining.ts';
 import type { PeerCertificate } from './peer-certificate.ts';
-import { createCa, type PeerFilePaths, peerFilePathsOf } from './peer-files.ts';
+import { StartError } from './start-error.ts';
 
 export interface PeerSecurityDependencies {
   readonly config: NodeConfig;

@@ -1,6 +1,5 @@
-/** The table of sites in `dure site list` and `dure status`, from the status of every node that answered. */
+/** The sites of a cluster, from the status of every node that answered. */
 
-import { formatDuration } from '../../base/format.ts';
 import type { NodeStatus } from '../../node/api/status.ts';
 import type { SiteRole } from '../../ring/sites.ts';
 
@@ -43,28 +42,4 @@ export function siteViewsOf(answers: readonly Pick<NodeStatus, 'epoch' | 'sites'
     const isLossSurvived = outside.length > 0 && outside.every((each) => each.isLossSurvived);
     return { name, role, members, answering: inside.length, isLossSurvived, to };
   });
-}
-
-export function siteLines(sites: readonly SiteView[]): string[] {
-  const linkOf = ({ site, lagMs, roundTripMs }: SiteView['to'][number]): string => {
-    const trip = roundTripMs === null ? 'unreachable' : `round trip ${Math.round(roundTripMs)} ms`;
-    return `${site} ${formatDuration(lagMs)} (${trip})`;
-  };
-  const rows = [
-    ['SITE', 'ROLE', 'NODES UP', 'ITS LOSS', 'REPLICATION LAG TO'],
-    ...sites.map(({ name, role, members, answering, isLossSurvived, to }) => [
-      name,
-      role,
-      `${answering} of ${members}`,
-      isLossSurvived ? 'survived' : 'stops linearizable keys',
-      to.map(linkOf).join(', ') || '-',
-    ]),
-  ];
-  const widths = rows[0]!.map((_, column) => Math.max(...rows.map((row) => row[column]!.length)));
-  return rows.map((row) =>
-    row
-      .map((cell, column) => cell.padEnd(widths[column]!))
-      .join('  ')
-      .trimEnd(),
-  );
 }
