@@ -261,7 +261,10 @@ export const AREAS: readonly Area[] = [
   { paths: ['client', 'embed'], tests: under('released', 'embedded guides') },
   // Tools
   {
-    paths: [...under('src', 'node/snapshots transfer'), ...under('src/main/cli', 'backup.ts restore.ts')],
+    paths: [
+      ...under('src', 'node/snapshots commands/dure/snapshot.ts transfer'),
+      ...under('src/main/cli', 'backup.ts restore.ts'),
+    ],
     tests: [
       ...under('integration', 'backup* restore* import-capacity disaster-recovery transfer-chain'),
       ...under('released', 'backup last-backup'),
@@ -270,7 +273,7 @@ export const AREAS: readonly Area[] = [
   },
   {
     paths: [
-      ...under('src', 'commands/dump rdb transfer'),
+      ...under('src', 'commands/dump commands/load rdb transfer'),
       ...under('src/main/cli', 'export.ts import.ts scratch-node.ts'),
     ],
     tests: [

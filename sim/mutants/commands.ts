@@ -35,7 +35,7 @@ export const COMMAND_MUTANTS: readonly Mutant[] = [
       'a retried load step adds its elements again, although the load mark shows that it was applied',
     patches: [
       {
-        file: 'src/commands/dump/load-transaction.ts',
+        file: 'src/commands/load/transaction.ts',
         original: 'for (const { name } of elements) collection.reaffirm(name);',
         mutated: 'for (const { name, value } of elements) collection.set(name, value);',
       },

@@ -8,9 +8,9 @@ import { SENTINEL_HANDLERS } from './cluster/sentinel.ts';
 import { CLIENT_HANDLERS } from './connection/client.ts';
 import { CONNECTION_HANDLERS } from './connection/commands.ts';
 import { DUMP_HANDLERS } from './dump/commands.ts';
-import { SNAPSHOT_HANDLERS } from './dump/snapshot-command.ts';
 import { DURE_HANDLERS } from './dure/commands.ts';
 import { POLICY_HANDLERS } from './dure/policy.ts';
+import { SNAPSHOT_HANDLERS } from './dure/snapshot.ts';
 import { TOPOLOGY_HANDLERS } from './dure/topology.ts';
 import { GEO_HANDLERS } from './geo/commands.ts';
 import { HASHES_HANDLERS } from './hashes/commands.ts';
@@ -22,6 +22,8 @@ import { OBJECT_HANDLERS } from './keys/object.ts';
 import { SCAN_HANDLERS } from './keys/scan.ts';
 import { SORT_HANDLERS } from './keys/sort.ts';
 import { LISTS_HANDLERS } from './lists/commands.ts';
+import { LOAD_HANDLERS } from './load/commands.ts';
+import { LOAD_PROBE_HANDLERS } from './load/probes.ts';
 import { COMMANDS } from './metadata.ts';
 import { MONITORING_HANDLERS } from './monitoring/commands.ts';
 import { atomically } from './multi-key.ts';
@@ -65,6 +67,8 @@ const families: readonly HandlerTable[] = [
   GEO_HANDLERS,
   COPY_HANDLERS,
   DUMP_HANDLERS,
+  LOAD_HANDLERS,
+  LOAD_PROBE_HANDLERS,
   SORT_HANDLERS,
   LCS_HANDLERS,
   SCAN_HANDLERS,

@@ -6,14 +6,15 @@ import { CLUSTER_COMMANDS } from './cluster/metadata.ts';
 import { SENTINEL_COMMANDS } from './cluster/sentinel-metadata.ts';
 import { CONNECTION_COMMANDS } from './connection/metadata.ts';
 import { DUMP_COMMANDS } from './dump/metadata.ts';
-import { SNAPSHOT_COMMANDS } from './dump/snapshot-command.ts';
 import { DURE_COMMANDS } from './dure/metadata.ts';
+import { SNAPSHOT_COMMANDS } from './dure/snapshot.ts';
 import { GEO_COMMANDS } from './geo/metadata.ts';
 import { HASHES_COMMANDS } from './hashes/metadata.ts';
 import { HYPERLOGLOGS_COMMANDS } from './hyperloglog/metadata.ts';
 import { KEYS_COMMANDS } from './keys/metadata.ts';
 import { SORT_COMMANDS } from './keys/sort-metadata.ts';
 import { LISTS_COMMANDS } from './lists/metadata.ts';
+import { LOAD_COMMANDS } from './load/metadata.ts';
 import { MONITORING_COMMANDS } from './monitoring/metadata.ts';
 import { PUBSUB_COMMANDS } from './pubsub/metadata.ts';
 import { FUNCTIONS_COMMANDS } from './scripting/functions-metadata.ts';
@@ -34,6 +35,7 @@ export const COMMANDS: readonly CommandSpec[] = [
   ...HYPERLOGLOGS_COMMANDS,
   ...KEYS_COMMANDS,
   ...DUMP_COMMANDS,
+  ...LOAD_COMMANDS,
   ...SORT_COMMANDS,
   ...HASHES_COMMANDS,
   ...STREAMS_COMMANDS,

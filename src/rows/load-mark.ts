@@ -1,6 +1,6 @@
 /**
  * The *load mark* of a collection that a restore, an import or RESTORE has not finished: an expiry time in the year
- * 10889 that encodes a 32-bit number. See `src/commands/dump/load-transaction.ts`.
+ * 10889 that encodes a 32-bit number. See `src/commands/load/transaction.ts`.
  */
 
 import { EXPIRE_AT_MAX } from './row.ts';

@@ -2,7 +2,7 @@
 
 import type { ByteString } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
-import { type LoadLimits, StepEncoder } from '../commands/dump/step-encoder.ts';
+import { type LoadLimits, StepEncoder } from '../commands/load/step-encoder.ts';
 import { KEY_BYTES_MAX } from '../node/api/api.ts';
 import type { KeyPiece } from '../rdb/items.ts';
 import { RdbError } from '../rdb/rdb.ts';

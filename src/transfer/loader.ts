@@ -1,19 +1,14 @@
 /**
  * Loads keys from RDB pieces into a cluster, for `dure restore` and `dure import`.
  *
- * Each key becomes a sequence of steps (`src/commands/dump/step-encoder.ts`), of which one is in transit at a time
+ * Each key becomes a sequence of steps (`src/commands/load/step-encoder.ts`), of which one is in transit at a time
  * (`step-sender.ts`). Different keys load concurrently, and two loads of one key in the order of their first pieces.
  */
 
 import { randomInt } from 'node:crypto';
 import type { ByteString } from '../base/bytes.ts';
-import {
-  OUTCOME_CONFLICT,
-  OUTCOME_EXPIRED,
-  OUTCOME_WRITTEN,
-  STEP_REPLACE,
-} from '../commands/dump/load-step.ts';
-import { type EncodedStep, StepEncoder } from '../commands/dump/step-encoder.ts';
+import { OUTCOME_CONFLICT, OUTCOME_EXPIRED, OUTCOME_WRITTEN, STEP_REPLACE } from '../commands/load/step.ts';
+import { type EncodedStep, StepEncoder } from '../commands/load/step-encoder.ts';
 import type { KeyPiece } from '../rdb/items.ts';
 import { ErrorReply } from '../resp/value.ts';
 import { databasePrefix } from '../ring/databases.ts';

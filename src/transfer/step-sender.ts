@@ -4,8 +4,8 @@
  */
 
 import { type ByteString, bytesOf } from '../base/bytes.ts';
-import { markRetry } from '../commands/dump/load-step.ts';
-import type { EncodedStep } from '../commands/dump/step-encoder.ts';
+import { markRetry } from '../commands/load/step.ts';
+import type { EncodedStep } from '../commands/load/step-encoder.ts';
 import { ErrorReply, type RespValue } from '../resp/value.ts';
 import { type Cluster, isRetryable, PermissionError } from './cluster.ts';
 import { TransferError } from './errors.ts';

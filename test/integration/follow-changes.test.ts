@@ -54,7 +54,7 @@ const dureRules = rulesIn('docs/operating/users.md', /^\| \[?`dure import/);
 const libraryOf = (name: string, result: number): string =>
   `#!lua name=${name}\nredis.register_function('${name}', function() return ${result} end)`;
 
-describe('a followed import', { skip: skipWithout('redis-server') }, () => {
+describe('a live import', { skip: skipWithout('redis-server') }, () => {
   let cluster: TestCluster;
   let dure: RespConnection;
   const started: Redis[] = [];

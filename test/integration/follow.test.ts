@@ -1,4 +1,4 @@
-/** A follower of a real Redis ends equal to it, through lag, broken links, lost replies and a killed node. */
+/** A replicator of a real Redis ends equal to it, through lag, broken links, lost replies and a killed node. */
 
 import assert from 'node:assert/strict';
 import { after, afterEach, before, beforeEach, describe, it } from 'node:test';
@@ -8,7 +8,7 @@ import { TestCluster } from '../support/cluster.ts';
 import { contentsOf, randomOperation, WORKLOAD_DATABASES } from '../support/follow-workload.ts';
 import type { RedisServer } from '../support/redis-server.ts';
 import { seed } from '../support/seed.ts';
-import { TestFollower } from '../support/test-follower.ts';
+import { TestReplicator } from '../support/test-replicator.ts';
 import { skipWithout } from '../support/tools.ts';
 import { ask, askAll, connectTo, startRedis } from '../support/transfer.ts';
 import { delay, until } from '../support/wait.ts';
@@ -20,7 +20,7 @@ describe('following Redis', { skip: skipWithout('redis-server') }, () => {
   let server: RedisServer;
   let redis: RespConnection;
   let dure: RespConnection;
-  let followed: TestFollower;
+  let followed: TestReplicator;
 
   const run = (...lines: string[]) =>
     askAll(
@@ -31,12 +31,12 @@ describe('following Redis', { skip: skipWithout('redis-server') }, () => {
     Number(new RegExp(`${name}:(\\d+)`).exec((await ask(redis, 'INFO')) as string)![1]);
 
   async function follow(afterLoad?: () => Promise<void>): Promise<void> {
-    followed = await TestFollower.start(cluster, server.port, afterLoad);
-    await followed.until(() => followed.follower.state.phase === 'following', 'the first load');
+    followed = await TestReplicator.start(cluster, server.port, afterLoad);
+    await followed.until(() => followed.replicator.state.phase === 'following', 'the first load');
   }
 
   async function assertEqualAtCutOver(): Promise<void> {
-    await followed.follower.finish();
+    await followed.replicator.finish();
     for (const database of WORKLOAD_DATABASES) {
       const [found, expected] = [await contentsOf(dure, database), await contentsOf(redis, database)];
       for (const key of new Set([...expected.keys(), ...found.keys()])) {
@@ -94,7 +94,7 @@ describe('following Redis', { skip: skipWithout('redis-server') }, () => {
     await run('SET cached:page 1', 'INCR cached:page', 'SADD cached:set a');
     await workload()(1000);
     assert.equal(await ask(redis, 'WAIT', 1, 1500), 0);
-    await followed.until(() => followed.follower.state.lagBytes === 0, 'no lag');
+    await followed.until(() => followed.replicator.state.lagBytes === 0, 'no lag');
     await assertEqualAtCutOver();
     const replayed = /cached|counter|float|text|bits|list|moved|union|hash|set|geo|account|audit|stream/;
     const copied = [...followed.copied].filter((id) => replayed.test(id));
@@ -109,8 +109,8 @@ describe('following Redis', { skip: skipWithout('redis-server') }, () => {
       await run('INCR loaded', 'PERSIST loaded', 'RPUSH list b', 'PEXPIRE list 9000000');
       await run('MULTI', 'SET {a}short 5 PX 50', 'RENAME {a}short {a}kept', 'PERSIST {a}kept', 'EXEC');
       await run('DEBUG SET-ACTIVE-EXPIRE 0', 'MULTI', 'SET gone 5 PX 50', 'INCR gone', 'EXEC');
-      await until(() => Date.now() > expireAt && followed.follower.state.lagMs >= 500, 'a lag');
-      lag = followed.follower.state;
+      await until(() => Date.now() > expireAt && followed.replicator.state.lagMs >= 500, 'a lag');
+      lag = followed.replicator.state;
     });
     await assertEqualAtCutOver();
     assert.ok(lag.lagBytes > 300);
@@ -141,7 +141,7 @@ describe('following Redis', { skip: skipWithout('redis-server') }, () => {
     await run('RPUSH log first', `ZADD large 1 ${'x'.repeat(70_000)}`, 'SELECT 16', 'SET beyond 1');
     await followed.until(() => followed.leftOut.size === 2, 'two reports');
     await run('SELECT 0', 'ZADD large 2 small');
-    await followed.follower.finish();
+    await followed.replicator.finish();
     assert.deepEqual([...followed.leftOut].sort(), ['0:large', '16:beyond']);
     assert.deepEqual([...(await contentsOf(dure, 0)).keys()], ['log']);
   });
@@ -189,8 +189,8 @@ describe('following Redis', { skip: skipWithout('redis-server') }, () => {
     await write();
     await followed.until(() => followed.repliesToLose === 0, 'lost replies');
 
-    const { commands } = followed.follower.state;
-    const isBusy = followed.until(() => followed.follower.state.commands > commands + 100, 'progress');
+    const { commands } = followed.replicator.state;
+    const isBusy = followed.until(() => followed.replicator.state.commands > commands + 100, 'progress');
     await Promise.all([write(600), isBusy.then(() => cluster.kill(1))]);
     await write();
     await assertEqualAtCutOver();

@@ -74,7 +74,7 @@ describe('a load beyond maxmemory', { skip: skipWithout('redis-server') }, () =>
     assert.match(await output(start(file, '--allow-eviction'), 0), /evicted \d+ keys/);
   });
 
-  it('does not tell a follower to switch the clients', async () => {
+  it('does not tell the user of a live import to switch the clients', async () => {
     await emptyWithLimit('1mb', 'allkeys-lru');
     const run = start(url, '--follow');
     await run.waitForOutput(/Dure has caught up/);

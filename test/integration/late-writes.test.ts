@@ -1,8 +1,8 @@
-/** A deletion of a followed import that a stalled node executes late must not remove what the import has written since. */
+/** A deletion of a live import that a stalled node executes late must not remove what the import has written since. */
 
 import assert from 'node:assert/strict';
 import { after, before, describe, it, type TestContext } from 'node:test';
-import { linearizableCluster } from '../../src/transfer/import/linearizable-cluster.ts';
+import { linearizableCluster } from '../../src/transfer/import/live/linearizable-cluster.ts';
 import { Target } from '../../src/transfer/import/target.ts';
 import { ConnectionError, type RespConnection } from '../../src/transfer/resp-connection.ts';
 import { TestCluster } from '../support/cluster.ts';

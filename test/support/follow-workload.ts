@@ -1,4 +1,4 @@
-/** Random writes of all types for a followed import, and a way to read a database that does not depend on the importer. */
+/** Random writes of all types for a live import, and a way to read a database that does not depend on the importer. */
 
 import type { Prng } from '../../src/base/prng.ts';
 import type { Argument, RespConnection } from '../../src/transfer/resp-connection.ts';

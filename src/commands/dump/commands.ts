@@ -19,8 +19,6 @@ import { readContent, silent } from '../execution/node-requests.ts';
 import { replaceAll } from '../sets/commands.ts';
 import type { Call, HandlerTable } from '../table/command.ts';
 import { executeBatch } from '../transactions/commands.ts';
-import { LOAD_HANDLERS } from './load-command.ts';
-import { LOAD_PROBE_HANDLERS } from './load-probes.ts';
 import { dumpOf } from './payload.ts';
 import {
   ERROR_BUSY_KEY,
@@ -138,6 +136,4 @@ export const DUMP_HANDLERS: HandlerTable = {
   'dure.dump': (call) => dump(call, targetOf(call)),
   restore,
   'restore-asking': restore,
-  ...LOAD_HANDLERS,
-  ...LOAD_PROBE_HANDLERS,
 };

@@ -1,6 +1,6 @@
 /**
  * RESTORE of a large collection. One transaction would block the coordinator beyond its deadline, so the node
- * validates the payload in slices, and then writes it in load steps (`load-transaction.ts`).
+ * validates the payload in slices, and then writes it in load steps (`src/commands/load/transaction.ts`).
  */
 
 import { CodedError } from '../../base/errors.ts';
@@ -9,8 +9,7 @@ import { ErrorReply, OK } from '../../resp/value.ts';
 import { keyInDatabase } from '../../ring/databases.ts';
 import { CommandError, errorReply, replyOfError } from '../error-replies.ts';
 import { performWith } from '../execution/node-requests.ts';
-import type { Call, Handler } from '../table/command.ts';
-import { loadLimitsOf, notifyRestored, sendSteps } from './load-command.ts';
+import { loadLimitsOf, notifyRestored, sendSteps } from '../load/commands.ts';
 import {
   markRetry,
   OUTCOME_CONFLICT,
@@ -18,8 +17,9 @@ import {
   OUTCOME_WRITTEN,
   STEP_EXCLUSIVE,
   STEP_REPLACE,
-} from './load-step.ts';
-import { type EncodedStep, type LoadLimits, StepEncoder } from './step-encoder.ts';
+} from '../load/step.ts';
+import { type EncodedStep, type LoadLimits, StepEncoder } from '../load/step-encoder.ts';
+import type { Call, Handler } from '../table/command.ts';
 
 export const ERROR_BUSY_KEY: ErrorReply = errorReply('BUSYKEY Target key name already exists.');
 export const ERROR_DATA_FORMAT: ErrorReply = errorReply('ERR Bad data format');

@@ -1,6 +1,6 @@
 /**
  * Recognizes the collections that RESTORE, a restore or an import is writing in several steps
- * (`src/commands/dump/load-transaction.ts`). Until the last step, snapshots show the value that the load replaces
+ * (`src/commands/load/transaction.ts`). Until the last step, snapshots show the value that the load replaces
  * (`src/node/snapshots/replaced-values.ts`).
  */
 

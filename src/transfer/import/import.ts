@@ -12,10 +12,10 @@ import { DureSink } from './dure-sink.ts';
 import { FileSample } from './file-sample.ts';
 import { FileSource } from './file-source.ts';
 import { Findings } from './findings.ts';
-import { FollowedImport, mirroredDatabases } from './followed-import.ts';
 import type { ImportHost, ImportOutput } from './host.ts';
 import { Intake, type Sink, TYPE_NAMES } from './intake.ts';
-import { linearizableCluster } from './linearizable-cluster.ts';
+import { linearizableCluster } from './live/linearizable-cluster.ts';
+import { LiveImport, mirroredDatabases } from './live/live-import.ts';
 import { CommandRefused } from './session.ts';
 import { SizeEstimate } from './size-estimate.ts';
 import { type KeyCount, Source } from './source.ts';
@@ -269,7 +269,7 @@ export class Import {
       target,
       DATABASES.filter((database) => !mirrored.includes(database)),
     );
-    const followed = new FollowedImport(context, mirrored);
+    const live = new LiveImport(context, mirrored);
     this.#consequence =
       'Dure may lack writes of the source: do not switch the clients. Run the import again with --follow --replace.';
     let watching: Promise<() => Promise<boolean>> | undefined;
@@ -277,11 +277,11 @@ export class Import {
       output.say('Cutting over: applying the remaining writes. Another Ctrl-C aborts.');
       watching = source.watchWrites();
       // A write after the first count is noticed, and a write before it is applied.
-      const cutOver = (): void => followed.cutOver();
+      const cutOver = (): void => live.cutOver();
       watching.then(cutOver, cutOver);
     };
     output.say(`Importing ${this.#title} into the cluster ${target.cluster.name}.`);
-    await followed.run();
+    await live.run();
     output.progress = undefined;
     this.#hasSourceWrites = await watching!;
     this.#listLeftOut('was');

@@ -6,9 +6,9 @@ import { loadMutant } from '../../../sim/mutants/load.ts';
 import { bytesOf } from '../../../src/base/bytes.ts';
 import { CodedError } from '../../../src/base/errors.ts';
 import { Prng } from '../../../src/base/prng.ts';
-import { decodeStep, encodeStep, STEP_LAST } from '../../../src/commands/dump/load-step.ts';
-import { LOAD, LOAD_TRANSACTION } from '../../../src/commands/dump/load-transaction.ts';
-import { STEP_ELEMENTS_MAX } from '../../../src/commands/dump/step-encoder.ts';
+import { decodeStep, encodeStep, STEP_LAST } from '../../../src/commands/load/step.ts';
+import { STEP_ELEMENTS_MAX } from '../../../src/commands/load/step-encoder.ts';
+import { LOAD, LOAD_TRANSACTION } from '../../../src/commands/load/transaction.ts';
 import type { TransactionFunction } from '../../../src/node/api/api.ts';
 import { policyFor } from '../../../src/policy/policy.ts';
 import { openDump, RdbWriter } from '../../../src/rdb/rdb.ts';
@@ -258,8 +258,8 @@ describe('the loader', () => {
 
   it('applies a step once, which the mutant load-step-repeated does not', async () => {
     assert.equal(await headAfterRetry({}), '1001');
-    type Module = typeof import('../../../src/commands/dump/load-transaction.ts');
-    const mutant = await loadMutant<Module>('load-step-repeated', 'src/commands/dump/load-transaction.ts');
+    type Module = typeof import('../../../src/commands/load/transaction.ts');
+    const mutant = await loadMutant<Module>('load-step-repeated', 'src/commands/load/transaction.ts');
     assert.equal(
       await headAfterRetry({ updates: new Map([...OPERATIONS, [LOAD_TRANSACTION, mutant.LOAD]]) }),
       '1000',

@@ -14,9 +14,9 @@ import { type Cluster, isRetryable } from '../../cluster.ts';
 import { TransferError } from '../../errors.ts';
 import { Loader } from '../../loader.ts';
 import type { Argument, RespConnection } from '../../resp-connection.ts';
-import { type DatabaseKey, idOf } from '../key-ledger.ts';
-import { SourceTimeline } from '../source-timeline.ts';
-import { type Write, writesOf } from '../stream-writes.ts';
+import { type DatabaseKey, idOf } from '../database-key.ts';
+import { SourceTimeline } from '../live/source-timeline.ts';
+import { type Write, writesOf } from '../live/stream-writes.ts';
 import type { LoggedCommand } from './command-parser.ts';
 import { shifted, withExpiries, withShiftedExpiry } from './expiry-shift.ts';
 

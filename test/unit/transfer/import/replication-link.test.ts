@@ -7,7 +7,7 @@ import { describe, it, type TestContext } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import { byteString, bytesOf } from '../../../../src/base/bytes.ts';
 import { RequestParser } from '../../../../src/resp/parser.ts';
-import { Replica } from '../../../../src/transfer/import/replica.ts';
+import { Replica } from '../../../../src/transfer/import/live/replica.ts';
 import {
   fetchRdb,
   ReplicationLink,

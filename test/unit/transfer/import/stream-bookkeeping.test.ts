@@ -1,15 +1,16 @@
-/** How the follower decides which replicated commands to replay, which to skip, and which keys to copy. */
+/** How the replicator decides which replicated commands to replay, which to skip, and which keys to copy. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { byteString, bytesOf } from '../../../../src/base/bytes.ts';
 import { ErrorReply, OK } from '../../../../src/resp/value.ts';
-import { ExpiryProbes } from '../../../../src/transfer/import/expiry-probes.ts';
-import { idOf, KeyLedger, keyOfId } from '../../../../src/transfer/import/key-ledger.ts';
-import { SourceTimeline } from '../../../../src/transfer/import/source-timeline.ts';
-import { type StreamCommand, StreamParser } from '../../../../src/transfer/import/stream-parser.ts';
-import { writesOf } from '../../../../src/transfer/import/stream-writes.ts';
-import { type PipelineResult, WriteBatch } from '../../../../src/transfer/import/write-batch.ts';
+import { idOf, keyOfId } from '../../../../src/transfer/import/database-key.ts';
+import { ExpiryProbes } from '../../../../src/transfer/import/live/expiry-probes.ts';
+import { KeyLedger } from '../../../../src/transfer/import/live/key-ledger.ts';
+import { SourceTimeline } from '../../../../src/transfer/import/live/source-timeline.ts';
+import { type StreamCommand, StreamParser } from '../../../../src/transfer/import/live/stream-parser.ts';
+import { writesOf } from '../../../../src/transfer/import/live/stream-writes.ts';
+import { type PipelineResult, WriteBatch } from '../../../../src/transfer/import/live/write-batch.ts';
 import { type Argument, encodeCommands } from '../../../../src/transfer/resp-connection.ts';
 
 const encode = (...lines: string[]): Uint8Array => encodeCommands(lines.map((line) => line.split(' ')));

@@ -3,17 +3,17 @@
  * one received, so the spooled stream has no gap and no repetition, even in the middle of a command.
  */
 
-import { TransferError } from '../errors.ts';
-import type { Endpoint } from '../resp-connection.ts';
+import { TransferError } from '../../errors.ts';
+import type { Endpoint } from '../../resp-connection.ts';
 import {
   addressOf,
   LinkBroken,
   Reconnection,
   ReplicationLink,
   type ReplicationPosition,
-} from './replication-link.ts';
+} from '../replication-link.ts';
+import { Spool } from '../spool.ts';
 import { SourceTimeline } from './source-timeline.ts';
-import { Spool } from './spool.ts';
 
 const brokenTransfersMax = 5;
 

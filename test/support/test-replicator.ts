@@ -1,12 +1,12 @@
-/** A follower in the test's own process, with the real loader and key copier, and with hooks for faults. */
+/** A replicator in the test's own process, with the real loader and key copier, and with hooks for faults. */
 
 import type { Cluster } from '../../src/transfer/cluster.ts';
+import { idOf } from '../../src/transfer/import/database-key.ts';
 import { Findings } from '../../src/transfer/import/findings.ts';
-import { Follower } from '../../src/transfer/import/follower.ts';
-import { DumpCopier } from '../../src/transfer/import/key-copier.ts';
-import { idOf } from '../../src/transfer/import/key-ledger.ts';
-import { LibraryCopier } from '../../src/transfer/import/library-copier.ts';
-import { linearizableCluster } from '../../src/transfer/import/linearizable-cluster.ts';
+import { DumpCopier } from '../../src/transfer/import/live/key-copier.ts';
+import { LibraryCopier } from '../../src/transfer/import/live/library-copier.ts';
+import { linearizableCluster } from '../../src/transfer/import/live/linearizable-cluster.ts';
+import { Replicator } from '../../src/transfer/import/live/replicator.ts';
 import { Source } from '../../src/transfer/import/source.ts';
 import { DATABASES, Target } from '../../src/transfer/import/target.ts';
 import { Loader, type SkippedKey } from '../../src/transfer/loader.ts';
@@ -16,8 +16,8 @@ import type { TestCluster } from './cluster.ts';
 import { openTestCluster } from './transfer.ts';
 import { until } from './wait.ts';
 
-export class TestFollower {
-  readonly follower: Follower;
+export class TestReplicator {
+  readonly replicator: Replicator;
   readonly warnings: string[] = [];
   /** The ids of the keys that were copied instead of replayed. */
   readonly copied: Set<string> = new Set();
@@ -34,15 +34,15 @@ export class TestFollower {
     dure: TestCluster,
     port: number,
     afterLoad?: () => Promise<void>,
-  ): Promise<TestFollower> {
+  ): Promise<TestReplicator> {
     const source = await Source.open(
       { endpoint: { host: '127.0.0.1', port }, database: undefined },
       () => {},
     );
     const target = new Target(linearizableCluster(await openTestCluster(dure)));
-    const followed = new TestFollower(source, target, await openTestCluster(dure));
+    const followed = new TestReplicator(source, target, await openTestCluster(dure));
     if (afterLoad !== undefined) followed.afterLoad = afterLoad;
-    followed.follower.run().catch((error: unknown) => (followed.#failure = error));
+    followed.replicator.run().catch((error: unknown) => (followed.#failure = error));
     return followed;
   }
 
@@ -55,7 +55,7 @@ export class TestFollower {
       for (const each of [source, target, faulty]) each.close();
     };
     this.#loseReplies(faulty);
-    this.follower = new Follower({
+    this.replicator = new Replicator({
       source: master.endpoint,
       cluster: faulty,
       copyLibraries: () => libraries.copyChanged(),
@@ -86,7 +86,7 @@ export class TestFollower {
     });
   }
 
-  /** Waits for a condition, and fails as soon as the follower does. */
+  /** Waits for a condition, and fails as soon as the replicator does. */
   until(condition: () => boolean | Promise<boolean>, what: string): Promise<void> {
     return until(() => {
       if (this.#failure !== undefined) throw this.#failure;
@@ -95,8 +95,8 @@ export class TestFollower {
   }
 
   async close(): Promise<void> {
-    this.follower.abort(new Error('the test has ended'));
-    await this.follower.run().catch(() => {});
+    this.replicator.abort(new Error('the test has ended'));
+    await this.replicator.run().catch(() => {});
     this.#close();
   }
 

@@ -1,12 +1,12 @@
-/** Makes single keys in Dure equal to those of a master, by DUMP. A followed import uses it where it cannot apply a command. */
+/** Makes single keys in Dure equal to those of a master, by DUMP. A live import uses it where it cannot apply a command. */
 
-import type { KeyPiece } from '../../rdb/items.ts';
-import { Loader, type SkippedKey } from '../loader.ts';
-import { type DumpedKey, piecesOfKeys, readDumps } from './dump-reader.ts';
-import { type DatabaseKey, idOf } from './key-ledger.ts';
-import { CommandRefused, isRedirect } from './session.ts';
-import { type Master, ownsKey } from './source.ts';
-import type { Target } from './target.ts';
+import type { KeyPiece } from '../../../rdb/items.ts';
+import { Loader, type SkippedKey } from '../../loader.ts';
+import { type DatabaseKey, idOf } from '../database-key.ts';
+import { type DumpedKey, piecesOfKeys, readDumps } from '../dump-reader.ts';
+import { CommandRefused, isRedirect } from '../session.ts';
+import { type Master, ownsKey } from '../source.ts';
+import type { Target } from '../target.ts';
 
 export interface KeyCopier {
   /**

@@ -1,24 +1,24 @@
 /**
- * Follows one master for `dure import --follow`: loads its RDB, then applies its command stream until the cut-over.
+ * Replicates one master into Dure, for a live import: loads its RDB, then applies its command stream until the cut-over.
  * A link that cannot be resumed leads to another full synchronization.
  */
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import { RdbParser } from '../../rdb/file-parser.ts';
-import { RdbError } from '../../rdb/rdb.ts';
-import type { Cluster } from '../cluster.ts';
-import { TransferError } from '../errors.ts';
-import type { Endpoint } from '../resp-connection.ts';
+import { RdbParser } from '../../../rdb/file-parser.ts';
+import { RdbError } from '../../../rdb/rdb.ts';
+import type { Cluster } from '../../cluster.ts';
+import { TransferError } from '../../errors.ts';
+import type { Endpoint } from '../../resp-connection.ts';
+import type { DatabaseKey } from '../database-key.ts';
+import { addressOf, type ReplicationPosition } from '../replication-link.ts';
 import type { KeyCopier } from './key-copier.ts';
-import type { DatabaseKey } from './key-ledger.ts';
 import { PipelineSender } from './pipeline-sender.ts';
 import { Replica, type Synchronization, SynchronizationLost } from './replica.ts';
-import { addressOf, type ReplicationPosition } from './replication-link.ts';
 import { SourceClient } from './source-client.ts';
 import { type ApplierContext, StreamApplier } from './stream-applier.ts';
 import { UnknownWrites } from './unknown-writes.ts';
 
-export interface FollowerOptions {
+export interface ReplicatorOptions {
   readonly source: Endpoint;
   readonly cluster: Cluster;
   readonly keys: KeyCopier;
@@ -37,7 +37,7 @@ export interface FollowerOptions {
   loadRdb(chunks: AsyncIterable<Uint8Array>, isAgain: boolean): Promise<void>;
 }
 
-export interface FollowerState {
+export interface ReplicatorState {
   /** `connecting` also while a broken link is being restored. */
   readonly phase: 'connecting' | 'loading' | 'following';
   /** The bytes of the master's stream whose effects Dure does not have yet. */
@@ -53,8 +53,8 @@ const pollMs = 250;
 const finishWaitMsMax = 30_000;
 const warningsMax = 100;
 
-export class Follower {
-  readonly #options: FollowerOptions;
+export class Replicator {
+  readonly #options: ReplicatorOptions;
   readonly #replica: Replica;
   readonly #context: ApplierContext;
   readonly #warnings = new Set<string>();
@@ -68,7 +68,7 @@ export class Follower {
   /** The master's first report after `finish` was called, in its present history. */
   #goal: ReplicationPosition | undefined;
 
-  constructor(options: FollowerOptions) {
+  constructor(options: ReplicatorOptions) {
     const { source, cluster, keys } = options;
     const warn = (message: string): void => options.warn(message);
     const warnOnce = (message: string): void => {
@@ -95,7 +95,7 @@ export class Follower {
     };
   }
 
-  get state(): FollowerState {
+  get state(): ReplicatorState {
     if (this.#current === undefined) return { phase: 'connecting', lagBytes: 0, lagMs: 0, commands: 0 };
     const { synchronization, applier } = this.#current;
     const { timeline } = synchronization;
@@ -157,7 +157,7 @@ export class Follower {
       }
     } finally {
       this.#isStopped = true;
-      this.#replica.stop(new Error('the follower has stopped'));
+      this.#replica.stop(new Error('the replicator has stopped'));
       this.#context.source.close();
       this.#context.sender.close();
     }

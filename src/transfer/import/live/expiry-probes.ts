@@ -7,14 +7,14 @@
  * names spares the other keys the probe.
  */
 
-import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
-import { murmur3 } from '../../base/murmur3.ts';
-import { isWord } from '../../commands/arguments.ts';
-import { emptyFilter, fillFilter, mayContain } from '../../engine/bloom-filter.ts';
-import type { KeyPiece } from '../../rdb/items.ts';
-import type { RespValue } from '../../resp/value.ts';
-import type { Argument } from '../resp-connection.ts';
-import { idOf } from './key-ledger.ts';
+import { type ByteString, byteString, bytesOf } from '../../../base/bytes.ts';
+import { murmur3 } from '../../../base/murmur3.ts';
+import { isWord } from '../../../commands/arguments.ts';
+import { emptyFilter, fillFilter, mayContain } from '../../../engine/bloom-filter.ts';
+import type { KeyPiece } from '../../../rdb/items.ts';
+import type { RespValue } from '../../../resp/value.ts';
+import type { Argument } from '../../resp-connection.ts';
+import { idOf } from '../database-key.ts';
 import type { Write } from './stream-writes.ts';
 
 /** The filter takes 12 MiB. With more keys, more commands are probed without need. */

@@ -1,5 +1,5 @@
 /**
- * DURE.LOAD, the command behind `dure restore` and `dure import`. It takes load steps (`load-step.ts`) for keys of
+ * DURE.LOAD, the command behind `dure restore` and `dure import`. It takes load steps (`step.ts`) for keys of
  * any slots and databases, and runs one transaction per slot and policy. Where that has the same effect, strings take
  * a cheaper path: those that replace their keys are written blindly.
  */
@@ -28,9 +28,9 @@ import {
   STEP_LAST,
   STEP_REPLACE,
   type Step,
-} from './load-step.ts';
-import { ERROR_LATE_STEP, isExpired, LOAD_TRANSACTION } from './load-transaction.ts';
+} from './step.ts';
 import type { LoadLimits } from './step-encoder.ts';
+import { ERROR_LATE_STEP, isExpired, LOAD_TRANSACTION } from './transaction.ts';
 
 /** Bounds the duration of a request, on which tombstone horizons rely. */
 const timeoutMsMax = 10_000;

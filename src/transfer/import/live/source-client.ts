@@ -1,11 +1,11 @@
-/** The follower's ordinary connection to the master, for its present offset and the keys of unknown commands. */
+/** The replicator's ordinary connection to the master, for its present offset and the keys of unknown commands. */
 
-import { type ByteString, byteString } from '../../base/bytes.ts';
-import { ErrorReply, type RespValue } from '../../resp/value.ts';
-import { TransferError } from '../errors.ts';
-import { type Argument, ConnectionError, type Endpoint, RespConnection } from '../resp-connection.ts';
-import { addressOf, type ReplicationPosition, ReplicationRefused } from './replication-link.ts';
-import { infoField, textOf } from './session.ts';
+import { type ByteString, byteString } from '../../../base/bytes.ts';
+import { ErrorReply, type RespValue } from '../../../resp/value.ts';
+import { TransferError } from '../../errors.ts';
+import { type Argument, ConnectionError, type Endpoint, RespConnection } from '../../resp-connection.ts';
+import { addressOf, type ReplicationPosition, ReplicationRefused } from '../replication-link.ts';
+import { infoField, textOf } from '../session.ts';
 
 const timeoutMs = 10_000;
 const retryableCodes: ReadonlySet<string> = new Set(['LOADING', 'BUSY', 'MASTERDOWN']);

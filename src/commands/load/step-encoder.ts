@@ -1,4 +1,4 @@
-/** Turns the RDB pieces of one key into load steps (`load-step.ts`) of bounded size, and checks them against the limits. */
+/** Turns the RDB pieces of one key into load steps (`step.ts`) of bounded size, and checks them against the limits. */
 
 import type { ByteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
@@ -8,7 +8,7 @@ import { type Element, ValueDecoder } from '../../rdb/values.ts';
 import { databasePrefix } from '../../ring/databases.ts';
 import { bytesOfEntry } from '../../rows/parts.ts';
 import { EXPIRE_AT_MAX, KIND_STRING } from '../../rows/row.ts';
-import { bytesOfElement, encodeStep, STEP_ABORT, STEP_LAST } from './load-step.ts';
+import { bytesOfElement, encodeStep, STEP_ABORT, STEP_LAST } from './step.ts';
 
 /** What a cluster can store, in bytes. */
 export interface LoadLimits {

@@ -1,7 +1,7 @@
 /** Parses a replication stream into commands that carry their database, transaction and offset. */
 
-import { byteString } from '../../base/bytes.ts';
-import { REQUEST_LIMITS_DEFAULT, RequestParser } from '../../resp/parser.ts';
+import { byteString } from '../../../base/bytes.ts';
+import { REQUEST_LIMITS_DEFAULT, RequestParser } from '../../../resp/parser.ts';
 
 export interface StreamCommand {
   /** Lower case. */

@@ -1,5 +1,5 @@
 /**
- * The transaction that applies load steps (`load-step.ts`) to keys of one slot.
+ * The transaction that applies load steps (`step.ts`) to keys of one slot.
  *
  * A collection that needs several steps carries a *load mark* until its last one: an expiry time in the year
  * 10889 that encodes the load's token plus the number of steps applied. A step applies only to the mark that the
@@ -32,7 +32,7 @@ import {
   STEP_REPLACE,
   STEP_RETRY,
   type Step,
-} from './load-step.ts';
+} from './step.ts';
 
 /** The transaction's name in the peer protocol, since version 7. */
 export const LOAD_TRANSACTION = 'load';

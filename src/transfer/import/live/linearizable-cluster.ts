@@ -1,12 +1,12 @@
 /**
- * Overrides the keys' policies for a followed import. Under a weaker policy, an increment can miss an earlier write
+ * Overrides the keys' policies for a live import. Under a weaker policy, an increment can miss an earlier write
  * without an error while a node fails, and a prefix's default TTL would expire keys that the source keeps.
  */
 
-import { ErrorReply } from '../../resp/value.ts';
-import { type Cluster, PermissionError } from '../cluster.ts';
-import { TransferError } from '../errors.ts';
-import { ConnectionError, type RespConnection } from '../resp-connection.ts';
+import { ErrorReply } from '../../../resp/value.ts';
+import { type Cluster, PermissionError } from '../../cluster.ts';
+import { TransferError } from '../../errors.ts';
+import { ConnectionError, type RespConnection } from '../../resp-connection.ts';
 
 const overridden = new WeakMap<RespConnection, Promise<RespConnection>>();
 

@@ -1,13 +1,13 @@
 /** Determines which keys a replicated command reads and writes, and whether Dure can replay it exactly. */
 
-import { type ByteString, byteString } from '../../base/bytes.ts';
-import { isWord } from '../../commands/arguments.ts';
-import { COMMANDS } from '../../commands/metadata.ts';
-import type { CommandSpec } from '../../commands/table/command.ts';
-import { keysOf } from '../../commands/table/key-specs.ts';
-import { DATABASE_COUNT } from '../../ring/databases.ts';
-import type { Argument } from '../resp-connection.ts';
-import type { DatabaseKey } from './key-ledger.ts';
+import { type ByteString, byteString } from '../../../base/bytes.ts';
+import { isWord } from '../../../commands/arguments.ts';
+import { COMMANDS } from '../../../commands/metadata.ts';
+import type { CommandSpec } from '../../../commands/table/command.ts';
+import { keysOf } from '../../../commands/table/key-specs.ts';
+import { DATABASE_COUNT } from '../../../ring/databases.ts';
+import type { Argument } from '../../resp-connection.ts';
+import type { DatabaseKey } from '../database-key.ts';
 import type { SourceTimeline } from './source-timeline.ts';
 import type { StreamCommand } from './stream-parser.ts';
 

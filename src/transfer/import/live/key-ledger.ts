@@ -6,14 +6,9 @@
  * skipped. Any other key is *current*.
  */
 
-import type { ByteString } from '../../base/bytes.ts';
-import { murmur3 } from '../../base/murmur3.ts';
-import { emptyFilter, fillFilter, mayContain } from '../../engine/bloom-filter.ts';
-
-export interface DatabaseKey {
-  readonly database: number;
-  readonly key: ByteString;
-}
+import { murmur3 } from '../../../base/murmur3.ts';
+import { emptyFilter, fillFilter, mayContain } from '../../../engine/bloom-filter.ts';
+import { type DatabaseKey, idOf, keyOfId } from '../database-key.ts';
 
 interface DirtyKey extends DatabaseKey {
   /** The stream is applied to the key up to this offset. */
@@ -32,15 +27,6 @@ const limitsDefault: LedgerLimits = { dirtyBytesMax: 8 * MiB, aheadBytesMax: 16 
 /** An estimate of the memory of an entry, without its key. */
 const entryBytes = 100;
 const evictedKeysExpected = 4_000_000;
-
-export function idOf({ database, key }: DatabaseKey): string {
-  return `${database}:${key}`;
-}
-
-export function keyOfId(id: string): DatabaseKey {
-  const colon = id.indexOf(':');
-  return { database: Number(id.slice(0, colon)), key: id.slice(colon + 1) };
-}
 
 export class KeyLedger {
   readonly #limits: LedgerLimits;

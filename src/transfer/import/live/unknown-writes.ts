@@ -7,12 +7,12 @@
  */
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import { bytesOf } from '../../base/bytes.ts';
-import { ErrorReply } from '../../resp/value.ts';
-import type { Cluster } from '../cluster.ts';
-import { TransferError } from '../errors.ts';
-import type { Argument } from '../resp-connection.ts';
-import { type DatabaseKey, idOf, keyOfId } from './key-ledger.ts';
+import { bytesOf } from '../../../base/bytes.ts';
+import { ErrorReply } from '../../../resp/value.ts';
+import type { Cluster } from '../../cluster.ts';
+import { TransferError } from '../../errors.ts';
+import type { Argument } from '../../resp-connection.ts';
+import { type DatabaseKey, idOf, keyOfId } from '../database-key.ts';
 import type { PipelineSender } from './pipeline-sender.ts';
 import { slotOfKey } from './write-batch.ts';
 

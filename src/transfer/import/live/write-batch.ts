@@ -9,13 +9,14 @@
  * of the stream. They share transactions, because each would otherwise wait for the commit of the one before it.
  */
 
-import { byteString } from '../../base/bytes.ts';
-import { ErrorReply, type RespValue } from '../../resp/value.ts';
-import { databaseSlot } from '../../ring/databases.ts';
-import { slotOf, WIDE_SLOT } from '../../ring/slots.ts';
-import type { Argument } from '../resp-connection.ts';
+import { byteString } from '../../../base/bytes.ts';
+import { ErrorReply, type RespValue } from '../../../resp/value.ts';
+import { databaseSlot } from '../../../ring/databases.ts';
+import { slotOf, WIDE_SLOT } from '../../../ring/slots.ts';
+import type { Argument } from '../../resp-connection.ts';
+import type { DatabaseKey } from '../database-key.ts';
 import { type ExpiryProbes, outlivedBatch } from './expiry-probes.ts';
-import type { DatabaseKey, KeyLedger } from './key-ledger.ts';
+import type { KeyLedger } from './key-ledger.ts';
 import type { Write } from './stream-writes.ts';
 
 type Command = readonly Argument[];

@@ -3,13 +3,13 @@
  * of a cluster send them in no defined order, and a full synchronization or a pass does not show a deleted library.
  */
 
-import { type ByteString, bytesOf } from '../../base/bytes.ts';
-import { ErrorReply } from '../../resp/value.ts';
-import { importLibrary } from './dure-sink.ts';
-import { type Findings, LIBRARIES } from './findings.ts';
-import { fieldOf, listOf, textOf } from './session.ts';
-import type { Source } from './source.ts';
-import type { Target } from './target.ts';
+import { type ByteString, bytesOf } from '../../../base/bytes.ts';
+import { ErrorReply } from '../../../resp/value.ts';
+import { importLibrary } from '../dure-sink.ts';
+import { type Findings, LIBRARIES } from '../findings.ts';
+import { fieldOf, listOf, textOf } from '../session.ts';
+import type { Source } from '../source.ts';
+import type { Target } from '../target.ts';
 
 export class LibraryCopier {
   readonly #source: Source;

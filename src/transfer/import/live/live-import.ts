@@ -1,29 +1,29 @@
 /**
- * `dure import --follow`: keeps Dure a mirror of the source until the cut-over, as a replica of each master or, if PSYNC
+ * A live import (`dure import --follow`): keeps Dure a mirror of the source until the cut-over, as a replica of each master or, if PSYNC
  * is refused, by repeated passes. Like a Redis replica, it deletes a master's keys before it loads another snapshot.
  * After a failover it moves to the new master, until the cut-over begins.
  */
 
 import { setTimeout as delay } from 'node:timers/promises';
-import { formatBytes, formatCount, formatDuration, plural } from '../../base/format.ts';
-import { quotedKey } from '../../base/quoted-key.ts';
-import { TransferError } from '../errors.ts';
-import { absentFrom } from './comparison.ts';
-import { DureSink } from './dure-sink.ts';
-import type { Findings } from './findings.ts';
-import { Follower } from './follower.ts';
-import type { ImportOutput } from './host.ts';
-import { Intake } from './intake.ts';
+import { formatBytes, formatCount, formatDuration, plural } from '../../../base/format.ts';
+import { quotedKey } from '../../../base/quoted-key.ts';
+import { TransferError } from '../../errors.ts';
+import { absentFrom } from '../comparison.ts';
+import type { DatabaseKey } from '../database-key.ts';
+import { DureSink } from '../dure-sink.ts';
+import type { Findings } from '../findings.ts';
+import type { ImportOutput } from '../host.ts';
+import { Intake } from '../intake.ts';
+import { ReplicationRefused } from '../replication-link.ts';
+import { type Master, ownsKey, type Source } from '../source.ts';
+import { readSnapshot } from '../source-reader.ts';
+import { DATABASES, type Target } from '../target.ts';
 import { DumpCopier } from './key-copier.ts';
-import type { DatabaseKey } from './key-ledger.ts';
 import { LibraryCopier } from './library-copier.ts';
-import { ReplicationRefused } from './replication-link.ts';
+import { Replicator } from './replicator.ts';
 import { ScanPasses } from './scan-passes.ts';
-import { type Master, ownsKey, type Source } from './source.ts';
-import { readSnapshot } from './source-reader.ts';
-import { DATABASES, type Target } from './target.ts';
 
-export interface FollowContext {
+export interface LiveImportContext {
   readonly source: Source;
   readonly target: Target;
   readonly findings: Findings;
@@ -51,7 +51,7 @@ export async function mirroredDatabases({
   target,
   output,
   replace,
-}: FollowContext): Promise<number[]> {
+}: LiveImportContext): Promise<number[]> {
   const used = await usedDatabases(target, DATABASES);
   if (used.length > 0 && !replace) {
     throw new TransferError(
@@ -68,8 +68,8 @@ export async function mirroredDatabases({
   return DATABASES.filter((database) => !kept.includes(database));
 }
 
-export class FollowedImport {
-  readonly #context: FollowContext;
+export class LiveImport {
+  readonly #context: LiveImportContext;
   readonly #mirrored: readonly number[];
   readonly #copiers: ReadonlyMap<Master, DumpCopier>;
   readonly #libraries: LibraryCopier;
@@ -79,7 +79,7 @@ export class FollowedImport {
   #loading: { readonly master: Master; readonly intake: Intake } | undefined;
   #hasLoaded = false;
 
-  constructor(context: FollowContext, mirrored: readonly number[]) {
+  constructor(context: LiveImportContext, mirrored: readonly number[]) {
     const { source, target, findings } = context;
     this.#context = context;
     this.#mirrored = mirrored;
@@ -139,9 +139,9 @@ export class FollowedImport {
 
   async #replicate(): Promise<void> {
     const { target, output } = this.#context;
-    const followers: Map<Master, Follower> = new Map();
+    const replicators: Map<Master, Replicator> = new Map();
     for (const [master, keys] of this.#copiers) {
-      const follower = new Follower({
+      const replicator = new Replicator({
         source: master.endpoint,
         cluster: target.cluster,
         keys,
@@ -155,24 +155,24 @@ export class FollowedImport {
           return load;
         },
       });
-      followers.set(master, follower);
+      replicators.set(master, replicator);
     }
     output.progress = () =>
-      [...followers].map(([master, follower]) => this.#stateOf(master, follower)).join('; ');
-    const runs = [...followers.values()].map((follower) => follower.run());
+      [...replicators].map(([master, replicator]) => this.#stateOf(master, replicator)).join('; ');
+    const runs = [...replicators.values()].map((replicator) => replicator.run());
     const ended = new AbortController();
     const announcer = setInterval(() => {
-      const states = [...followers.values()].map(({ state }) => state);
+      const states = [...replicators.values()].map(({ state }) => state);
       if (this.#isCuttingOver || states.some(({ phase, lagMs }) => phase !== 'following' || lagMs >= 1000))
         return;
       clearInterval(announcer);
       output.say(`Dure has caught up, and is following the source. ${howToCutOver}`);
     }, pollMs);
     try {
-      await Promise.race([Promise.all(runs), this.#supervise(followers, ended.signal)]);
+      await Promise.race([Promise.all(runs), this.#supervise(replicators, ended.signal)]);
     } catch (error) {
-      for (const follower of followers.values()) follower.abort(error as Error);
-      // The passes must not overtake a write of a follower.
+      for (const replicator of replicators.values()) replicator.abort(error as Error);
+      // The passes must not overtake a write of a replicator.
       if (error instanceof ReplicationRefused) await Promise.allSettled(runs);
       throw error;
     } finally {
@@ -181,8 +181,8 @@ export class FollowedImport {
     }
   }
 
-  /** Watches the slots, moves the followers after failovers, and starts the cut-over. It ends only by throwing. */
-  async #supervise(followers: ReadonlyMap<Master, Follower>, ended: AbortSignal): Promise<never> {
+  /** Watches the slots, moves the replicators after failovers, and starts the cut-over. It ends only by throwing. */
+  async #supervise(replicators: ReadonlyMap<Master, Replicator>, ended: AbortSignal): Promise<never> {
     const { source } = this.#context;
     for (let isLast = false; !isLast; ) {
       await this.#pause(slotCheckMs, ended);
@@ -190,9 +190,9 @@ export class FollowedImport {
       // The cut-over must take its offsets from nodes that were masters after the writers had stopped.
       await (isLast ? source.awaitFailovers() : source.followFailovers());
       ended.throwIfAborted();
-      for (const [master, follower] of followers) follower.moveTo(master.endpoint);
+      for (const [master, replicator] of replicators) replicator.moveTo(master.endpoint);
     }
-    for (const follower of followers.values()) follower.finish().catch(() => {});
+    for (const replicator of replicators.values()) replicator.finish().catch(() => {});
     for (;;) {
       await delay(slotCheckMs, undefined, { signal: ended });
       await source.checkSlots();
@@ -205,7 +205,7 @@ export class FollowedImport {
     while (!this.#isCuttingOver && performance.now() < resumeAt) await delay(pollMs, undefined, { signal });
   }
 
-  /** Two followers that write one key would do so in no defined order. */
+  /** Two replicators that write one key would do so in no defined order. */
   #checkWrite(master: Master, { database, key }: DatabaseKey): void {
     this.#checkDatabase(database);
     if (ownsKey(master, key)) return;
@@ -222,7 +222,7 @@ export class FollowedImport {
     );
   }
 
-  #stateOf(master: Master, { state: { phase, lagBytes, lagMs, commands } }: Follower): string {
+  #stateOf(master: Master, { state: { phase, lagBytes, lagMs, commands } }: Replicator): string {
     if (phase === 'following')
       return `${master.name} following, lag ${formatBytes(lagBytes)} and ${formatDuration(lagMs)}, ${plural(commands, 'command')}`;
     if (phase === 'connecting') return `${master.name} connecting`;

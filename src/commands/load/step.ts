@@ -1,6 +1,6 @@
 /**
  * A load step: a whole key, or the next elements of a large collection, in the form that one transaction writes
- * (`load-transaction.ts`). The layout is part of the peer protocol and of DURE.LOAD.
+ * (`transaction.ts`). The layout is part of the peer protocol and of DURE.LOAD.
  *
  * ```
  * flags u8, database u8, kind u8, expireAt u48, token u32, index u32, earlierCount u48, earlierUntil u48,

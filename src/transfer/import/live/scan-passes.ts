@@ -3,16 +3,16 @@
  * the previous pass, and deletes from Dure those that are gone. A pass that starts after the last write makes both sides equal.
  */
 
-import { type ByteString, byteString, readU32 } from '../../base/bytes.ts';
-import { murmur3 } from '../../base/murmur3.ts';
-import { absentFrom } from './comparison.ts';
-import type { DumpedKey } from './dump-reader.ts';
-import { importLibrary } from './dure-sink.ts';
-import type { Findings } from './findings.ts';
+import { type ByteString, byteString, readU32 } from '../../../base/bytes.ts';
+import { murmur3 } from '../../../base/murmur3.ts';
+import { absentFrom } from '../comparison.ts';
+import type { DumpedKey } from '../dump-reader.ts';
+import { importLibrary } from '../dure-sink.ts';
+import type { Findings } from '../findings.ts';
+import { keyCountsOf, type Master, type Source } from '../source.ts';
+import { librariesOf, scanMaster } from '../source-reader.ts';
+import type { Target } from '../target.ts';
 import type { DumpCopier } from './key-copier.ts';
-import { keyCountsOf, type Master, type Source } from './source.ts';
-import { librariesOf, scanMaster } from './source-reader.ts';
-import type { Target } from './target.ts';
 
 /** 64 MiB. Keys that share a place are written in every pass. */
 const places = 2 ** 23;

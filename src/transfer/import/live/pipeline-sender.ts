@@ -1,9 +1,9 @@
-/** Sends the follower's pipelines to Dure, over one linearizable connection per node and database. It never retries. */
+/** Sends the replicator's pipelines to Dure, over one linearizable connection per node and database. It never retries. */
 
-import { ErrorReply, type RespValue } from '../../resp/value.ts';
-import { type Cluster, PermissionError } from '../cluster.ts';
-import { TransferError } from '../errors.ts';
-import { ConnectionError, type RespConnection } from '../resp-connection.ts';
+import { ErrorReply, type RespValue } from '../../../resp/value.ts';
+import { type Cluster, PermissionError } from '../../cluster.ts';
+import { TransferError } from '../../errors.ts';
+import { ConnectionError, type RespConnection } from '../../resp-connection.ts';
 import { linearizableCluster } from './linearizable-cluster.ts';
 import type { Pipeline, PipelineResult } from './write-batch.ts';
 

@@ -1,6 +1,6 @@
 /**
  * Records when the master wrote each part of its stream, which carries no times itself. Receiving a byte, or
- * seeing its offset in INFO, gives an upper bound; an earlier INFO without it gives a lower bound. The follower
+ * seeing its offset in INFO, gives an upper bound; an earlier INFO without it gives a lower bound. The replicator
  * uses the bounds for its lag, and for the relative expiry times that Redis 5 and 6 replicate.
  */
 

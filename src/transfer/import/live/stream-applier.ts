@@ -4,15 +4,16 @@
  */
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import { byteString } from '../../base/bytes.ts';
-import { quotedKey } from '../../base/quoted-key.ts';
-import type { RdbItem } from '../../rdb/items.ts';
-import { ProtocolError } from '../../resp/parser.ts';
-import type { Cluster } from '../cluster.ts';
-import { TransferError } from '../errors.ts';
+import { byteString } from '../../../base/bytes.ts';
+import { quotedKey } from '../../../base/quoted-key.ts';
+import type { RdbItem } from '../../../rdb/items.ts';
+import { ProtocolError } from '../../../resp/parser.ts';
+import type { Cluster } from '../../cluster.ts';
+import { TransferError } from '../../errors.ts';
+import type { DatabaseKey } from '../database-key.ts';
 import { ExpiryProbes } from './expiry-probes.ts';
 import type { KeyCopier } from './key-copier.ts';
-import { type DatabaseKey, KeyLedger } from './key-ledger.ts';
+import { KeyLedger } from './key-ledger.ts';
 import type { PipelineSender } from './pipeline-sender.ts';
 import { type Synchronization, SynchronizationLost } from './replica.ts';
 import type { SourceClient } from './source-client.ts';
@@ -47,7 +48,7 @@ const sourceWaitMsMax = 10 * 60_000;
 const ignored: ReadonlySet<string> = new Set(['ping', 'replconf', 'publish', 'spublish', 'script']);
 /** These end a batch. */
 const barriers: ReadonlySet<string> = new Set(['flushdb', 'flushall', 'swapdb', 'function']);
-/** Keys that move between masters would be written by two followers, in no defined order. */
+/** Keys that move between masters would be written by two replicators, in no defined order. */
 const slotMigrations: ReadonlySet<string> = new Set(['restore-asking', 'trimslots', 'sflush', 'cluster']);
 
 export class StreamApplier {
