@@ -17,6 +17,7 @@ import {
   httpCall,
   type Login,
   readBodyText,
+  tlsOfLogin,
 } from '../http/client/http-call.ts';
 
 /** The result of one poll. */
@@ -109,7 +110,7 @@ interface PollResult {
 }
 
 async function pollOne(address: string, { timeoutMs, login }: MetricsPollerOptions): Promise<PollResult> {
-  const tls = typeof login === 'object' ? login.tls : undefined;
+  const tls = tlsOfLogin(login);
   try {
     const [topology, metrics] = await Promise.all([
       // The topology lists the addresses that the password is sent to, so it needs the same protection.

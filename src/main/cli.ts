@@ -19,7 +19,7 @@ import { backupCommand } from './cli/backup-command.ts';
 import { completionScript, SHELLS, type Shell } from './cli/completion.ts';
 import { exportCommand } from './cli/export-command.ts';
 import { importCommand } from './cli/import-command.ts';
-import { nodeCommand, ringCommand } from './cli/node-commands.ts';
+import { nodeCommand, rebalanceCommand, ringCommand } from './cli/node-commands.ts';
 import {
   addSeedOptions,
   configOption,
@@ -28,7 +28,7 @@ import {
   type ParsedOptions,
   seedOptionsOf,
 } from './cli/options.ts';
-import { rebalanceCommand } from './cli/rebalance-command.ts';
+import { fail } from './cli/output.ts';
 import { restoreCommand } from './cli/restore-command.ts';
 import { siteCommand } from './cli/site-commands.ts';
 import { formatProblems, loadConfig } from './config/config.ts';
@@ -185,8 +185,7 @@ function statusCommand(): Command {
     const { watch } = options;
     const seconds = watch === true ? watchSecondsDefault : watch === undefined ? undefined : Number(watch);
     if (seconds !== undefined && !(seconds >= 0.1 && seconds <= 86_400)) {
-      process.stderr.write(`dure: --watch ${watch}: expected seconds, from 0.1 to 86400\n`);
-      process.exitCode = EXIT.failed;
+      process.exitCode = fail(`--watch ${watch}: expected seconds, from 0.1 to 86400`);
       return;
     }
     exitOnBrokenPipe();
@@ -210,8 +209,7 @@ function repairCommand(): Command {
     const partition = options.partition === undefined ? undefined : Number(options.partition);
     // `Number('')` is 0, so check the text itself.
     if (partition !== undefined && !/^\d{1,9}$/.test(String(options.partition))) {
-      process.stderr.write(`dure: --partition ${options.partition}: expected a number from 0\n`);
-      process.exitCode = EXIT.config;
+      process.exitCode = fail(`--partition ${options.partition}: expected a number from 0`, EXIT.config);
       return;
     }
     exitOnBrokenPipe();
@@ -281,8 +279,7 @@ function configCommand(): Command {
     const all = [...unknownArguments(check), ...problems];
     for (const warning of warnings) process.stderr.write(`dure: warning: ${warning}\n`);
     if (config === undefined || all.length > 0) {
-      process.stderr.write(`dure: ${formatProblems(all)}\n`);
-      process.exitCode = EXIT.config;
+      process.exitCode = fail(formatProblems(all), EXIT.config);
       return;
     }
     const { nodeId, clusterName, members, storage, dataDir, processes } = config;

@@ -8,6 +8,7 @@ import { isLoopback } from '../base/loopback.ts';
 import type { TopologyResponse } from '../http/api/topology-json.ts';
 import { callNode } from '../http/client/api-call.ts';
 import type { Login } from '../http/client/http-call.ts';
+import { tlsOfLogin } from '../http/client/http-call.ts';
 import type { StatusResponse } from '../http/status.ts';
 
 export interface Member {
@@ -56,7 +57,7 @@ async function fetchLayoutAt(
   name: string | undefined,
 ): Promise<ClusterLayout> {
   // The credentials will be sent to the discovered addresses, so learn those over an equally secure connection.
-  const tls = typeof login === 'object' ? login.tls : undefined;
+  const tls = tlsOfLogin(login);
   const call = { method: 'GET' as const, timeoutMs, isSecret: true };
   const node = { id: 'the node', address };
   const [status, topology] = await Promise.all([

@@ -9,7 +9,7 @@
 
 import { createHash, createPublicKey, randomBytes, X509Certificate } from 'node:crypto';
 import type { TLSSocket } from 'node:tls';
-import { formatAddress } from '../../base/address.ts';
+import { formatAddress, httpAddresses } from '../../base/address.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { Log } from '../../ports/log.ts';
 import { encodeTopology } from '../../topology/codec.ts';
@@ -92,11 +92,10 @@ export class Enrollment {
     log.write('info', 'join-token-created', { for: nodeId, expiresAt: new Date(expiresAt).toISOString() });
     const { self, clusterName: cluster } = config;
     const others = topology().members.filter(({ id }) => id !== self.id);
-    const contacts = [self, ...others].filter(({ httpPort }) => httpPort > 0).slice(0, addressesMax);
     const publicKey = new X509Certificate(security.certificates.now.cert).publicKey;
     const token = writeToken({
       cluster,
-      members: contacts.map(({ host, httpPort }) => formatAddress(host, httpPort)),
+      members: httpAddresses([self, ...others]).slice(0, addressesMax),
       signer: formatAddress(self.host, self.peerPort),
       signerKey: keyFingerprint(publicKey.export({ type: 'spki', format: 'der' })),
       secret,

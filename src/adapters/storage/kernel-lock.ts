@@ -97,7 +97,7 @@ function codeOf(error: unknown): number {
 
 /** Node.js 22 prints a warning that the module is experimental, and an embedded node must not write to the terminal. */
 function loadSqlite(): typeof import('node:sqlite') {
-  const { emitWarning } = process;
+  const emitWarning = process.emitWarning;
   process.emitWarning = () => {};
   try {
     const sqlite = process.getBuiltinModule('node:sqlite');

@@ -31,6 +31,10 @@ export type Login =
       readonly tls?: CallTls | undefined;
     };
 
+export function tlsOfLogin(login: Login | undefined): CallTls | undefined {
+  return typeof login === 'object' ? login.tls : undefined;
+}
+
 export function hasCredentials(login: Login | undefined): boolean {
   return headersOf(login).authorization !== undefined;
 }
@@ -64,7 +68,7 @@ export async function httpCall(address: string, path: string, call: HttpCall = {
   const headers = { ...call.headers, ...headersOf(login), ...type };
   const socket = await secureConnection({
     address,
-    tls: (typeof login === 'object' ? login.tls : undefined) ?? {},
+    tls: tlsOfLogin(login) ?? {},
     hasSecret: call.isSecret === true || 'authorization' in headers,
     probe: () => probeTls(address, signal),
     signal,

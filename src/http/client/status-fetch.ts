@@ -18,9 +18,6 @@ export interface NodeReport {
   readonly problem: string;
 }
 
-/** `host:port` of a node to query first. Its ID is taken from its response. */
-export type Seed = string;
-
 export interface ClusterReport {
   /** In member order. Empty if no seed responded. */
   readonly nodes: readonly NodeReport[];
@@ -31,12 +28,13 @@ export interface ClusterReport {
 /**
  * Queries the seeds, and then all members that they list.
  *
+ * @param seeds HTTP addresses, as `host:port`
  * @param timeoutMs per node
  * @param login must be passed if it will later be sent to the discovered addresses, so that those addresses
  *   are learned over an equally secure connection
  */
 export async function fetchClusterStatus(
-  seeds: readonly Seed[],
+  seeds: readonly string[],
   timeoutMs: number,
   login?: Login,
 ): Promise<ClusterReport> {

@@ -4,8 +4,8 @@
  * that epoch.
  */
 
-import { formatAddress } from '../../base/address.ts';
-import type { TopologyMemberJson, TopologyResponse } from '../api/topology-json.ts';
+import { httpAddresses } from '../../base/address.ts';
+import type { TopologyResponse } from '../api/topology-json.ts';
 import { callNode } from './api-call.ts';
 import type { Login } from './http-call.ts';
 
@@ -49,16 +49,10 @@ export async function fetchTopology(
     else problems.push(reply.problem);
   };
   await Promise.all(addresses.map(query));
-  const named = [...answers.values()].flatMap(({ members }) => members.flatMap(httpAddressOf));
+  const named = [...answers.values()].flatMap(({ members }) => httpAddresses(members));
   await Promise.all(named.map(query));
   const latestFirst = [...answers.values()].sort((a, b) => b.epoch - a.epoch || (a.node < b.node ? -1 : 1));
   return { answers: latestFirst, problems };
-}
-
-function httpAddressOf({ host, httpPort }: TopologyMemberJson): string[] {
-  return host === undefined || httpPort === undefined || httpPort === 0
-    ? []
-    : [formatAddress(host, httpPort)];
 }
 
 /** Sums the progress of the nodes that know the latest epoch. */

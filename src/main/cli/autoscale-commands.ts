@@ -8,6 +8,7 @@ import { duration } from '../config/values.ts';
 import type { LocalAutoscale } from '../dev/autoscale.ts';
 import { EXIT } from '../exit-codes.ts';
 import { addSeedOptions, exitOnBrokenPipe, flagsOf, type ParsedOptions, seedOptionsOf } from './options.ts';
+import { fail } from './output.ts';
 
 /** Adds a flag for each autoscaler setting. */
 export function addAutoscaleSettings(command: Command): Command {
@@ -90,8 +91,7 @@ function podStartCommand(): Command {
       try {
         await emptyIfLeft({ id: String(id), dataDir: String(volume) }, process.stdout);
       } catch (error) {
-        process.stderr.write(`dure: ${(error as Error).message}\n`);
-        process.exitCode = EXIT.failed;
+        process.exitCode = fail((error as Error).message);
       }
     });
 }

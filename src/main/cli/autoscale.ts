@@ -13,7 +13,8 @@ import type { Provisioner } from '../../autoscaler/provisioner.ts';
 import { type AutoscaleConfig, loadAutoscale } from '../config/autoscale.ts';
 import { formatProblems } from '../config/config.ts';
 import { EXIT } from '../exit-codes.ts';
-import { findSeeds, loginOf, type Output, type SeedOptions } from './cluster-seeds.ts';
+import { findSeeds, loginOf, type SeedOptions } from './cluster-seeds.ts';
+import { fail, type Output } from './output.ts';
 
 export interface AutoscaleOptions extends SeedOptions {
   /** Path of the YAML settings file, or empty. */
@@ -40,34 +41,25 @@ const pollTimeoutMs = 2000;
 const silenceMsMin = 120_000;
 
 /** Runs until `signal` is aborted, and returns the exit code. */
-export async function runAutoscale(
-  options: AutoscaleOptions,
-  signal: AbortSignal,
-  out: Output = process.stdout,
-  stderr: Output = process.stderr,
-): Promise<number> {
+export async function runAutoscale(options: AutoscaleOptions, signal: AbortSignal): Promise<number> {
   const { flags, environment, statefulSet, dryRun } = options;
   const { config, problems } = loadAutoscale({ file: options.settings, flags, environment });
-  if (config === undefined) {
-    stderr.write(`dure: ${formatProblems(problems)}\n`);
-    return EXIT.config;
-  }
+  if (config === undefined) return fail(formatProblems(problems), EXIT.config);
   if (statefulSet === '' && !dryRun) {
-    stderr.write(
+    process.stderr.write(
       'dure: no way to create nodes: name a StatefulSet with --kubernetes NAME, or only observe with ' +
         '--dry-run.\n' +
         'On this machine, "dure dev --autoscale" starts processes.\n',
     );
     return EXIT.config;
   }
-  const seeds = findSeeds(options, stderr);
+  const seeds = findSeeds(options, process.stderr);
   if (seeds === undefined) return EXIT.failed;
   let provisioner: Provisioner | undefined;
   try {
     provisioner = await provisionerOf(options);
   } catch (error) {
-    stderr.write(`dure: the Kubernetes API is not available: ${(error as Error).message}\n`);
-    return EXIT.failed;
+    return fail(`the Kubernetes API is not available: ${(error as Error).message}`);
   }
   const poller = new MetricsPoller({ seeds, timeoutMs: pollTimeoutMs, login: loginOf(options) });
   const { intervalMs, ...settings } = config;
@@ -79,11 +71,10 @@ export async function runAutoscale(
   try {
     if (options.listen !== '') await endpoints.listen(listenAddressOf(options.listen));
   } catch (error) {
-    stderr.write(`dure: --listen ${options.listen}: ${(error as Error).message}\n`);
-    return EXIT.failed;
+    return fail(`--listen ${options.listen}: ${(error as Error).message}`);
   }
   const parts = { config, controller, poller, provisioner, endpoints };
-  await autoscalerOf(parts, options, out).run(signal);
+  await autoscalerOf(parts, options, process.stdout).run(signal);
   await endpoints.close();
   return 0;
 }
@@ -91,7 +82,7 @@ export async function runAutoscale(
 async function provisionerOf({ statefulSet, namespace }: AutoscaleOptions): Promise<Provisioner | undefined> {
   if (statefulSet === '') return undefined;
   const { kubernetesProvisioner } = await import('../../autoscaler/kubernetes.ts');
-  return kubernetesProvisioner({ statefulSet, ...(namespace === '' ? {} : { namespace }) });
+  return kubernetesProvisioner({ statefulSet, namespace: namespace || undefined });
 }
 
 /** The components of an autoscaler. */

@@ -5,6 +5,7 @@ import type { BackupSummary } from '../../transfer/backup/catalog.ts';
 import { LEASE_MS } from '../../transfer/backup/lease.ts';
 import type { PruneResult } from '../../transfer/backup/prune.ts';
 import type { Verification } from '../../transfer/backup/verify.ts';
+import { alignedLines } from './output.ts';
 
 /** A backup with a damaged manifest has only an ID and problems. */
 export type ListEntry = Partial<BackupSummary> & {
@@ -34,13 +35,7 @@ export function formatList(location: string, backups: readonly ListEntry[], now:
     cell(newBytes, formatBytes),
     problems.length > 0 ? 'damaged' : omissions?.length ? 'lacks metadata' : 'complete',
   ]);
-  const widths = titles.map((title, i) => Math.max(title.length, ...rows.map((row) => row[i]!.length)));
-  const table = [titles, ...rows].map((row) =>
-    row
-      .map((text, i) => text.padEnd(widths[i]!))
-      .join('  ')
-      .trimEnd(),
-  );
+  const table = alignedLines([titles, ...rows]);
   const notes = new Set(backups.flatMap(({ problems, omissions = [] }) => [...problems, ...omissions]));
   return notes.size === 0 ? table : [...table, '', ...notes];
 }

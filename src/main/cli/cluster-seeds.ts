@@ -5,15 +5,17 @@
  */
 
 import { join, resolve } from 'node:path';
-import { formatAddress } from '../../base/address.ts';
+import { httpAddresses } from '../../base/address.ts';
 import { type CallTls, callTlsOf } from '../../http/client/call-tls.ts';
 import type { Login } from '../../http/client/http-call.ts';
 import type { ClusterReport } from '../../http/client/status-fetch.ts';
 import { fetchClusterStatus, type NodeReport } from '../../http/client/status-fetch.ts';
+import { fetchTopology, type TopologySnapshot } from '../../http/client/topology-fetch.ts';
 import { formatProblems, loadConfig, type NodeConfig } from '../config/config.ts';
 import { withoutLogin } from '../config/secrets.ts';
 import { withoutLineEnd } from '../config/text.ts';
 import { readClusterFile } from '../dev/files.ts';
+import type { Output } from './output.ts';
 
 /** Options that select the cluster and the login. */
 export interface SeedOptions {
@@ -30,15 +32,8 @@ export interface SeedOptions {
   readonly environment: NodeJS.ProcessEnv;
 }
 
-/** An output stream, which may be a terminal. */
-export interface Output {
-  readonly isTTY?: boolean;
-  readonly columns?: number;
-  write(text: string): unknown;
-}
-
 const defaultAddress = '127.0.0.1:8371';
-const statusTimeoutMs = 2000;
+const discoveryTimeoutMs = 2000;
 
 /** Like `seedsOf`, but on failure prints an error and returns undefined. */
 export function findSeeds(options: SeedOptions, stderr: Output): readonly string[] | undefined {
@@ -63,11 +58,25 @@ export async function discoverNodes(
   const seeds = findSeeds(options, stderr);
   if (seeds === undefined) return undefined;
   const login = loginOf(options);
-  const cluster = await fetchClusterStatus(seeds, statusTimeoutMs, login);
+  const cluster = await fetchClusterStatus(seeds, discoveryTimeoutMs, login);
   if (cluster.nodes.some(({ answer }) => answer !== undefined)) {
     return { nodes: cluster.nodes, login };
   }
   stderr.write(formatNoResponse(cluster, command));
+  return undefined;
+}
+
+/** Like `discoverNodes`, for the nodes' topologies. */
+export async function discoverTopology(
+  options: SeedOptions,
+  command: string,
+): Promise<{ seeds: readonly string[]; login: Login | undefined; snapshot: TopologySnapshot } | undefined> {
+  const seeds = findSeeds(options, process.stderr);
+  if (seeds === undefined) return undefined;
+  const login = loginOf(options);
+  const snapshot = await fetchTopology(seeds, login, discoveryTimeoutMs);
+  if (snapshot.answers.length > 0) return { seeds, login, snapshot };
+  process.stderr.write(formatNoResponse(snapshot, command));
   return undefined;
 }
 
@@ -141,8 +150,7 @@ export function seedsOf({ node, config, dataDir, environment }: SeedOptions): re
 function seedsOfConfig(path: string, environment: NodeJS.ProcessEnv): readonly string[] {
   const { config, problems } = loadConfig({ file: path, flags: new Map(), environment });
   if (config === undefined || problems.length > 0) throw new Error(formatProblems(problems));
-  const members = config.members.filter(({ httpPort }) => httpPort > 0);
-  const seeds = [...members.map(({ host, httpPort }) => formatAddress(host, httpPort)), ...config.join];
+  const seeds = [...httpAddresses(config.members), ...config.join];
   if (seeds.length === 0) throw new Error(`${path} names no member with an HTTP port`);
   return seeds;
 }

@@ -1,7 +1,8 @@
 /** The output of an import: results go to stdout, and progress and warnings to stderr. */
 
 import type { ImportOutput } from '../../transfer/import/host.ts';
-import type { Output } from './cluster-seeds.ts';
+import type { Output } from './output.ts';
+import { alignedLines } from './output.ts';
 import { bar, ProgressLine } from './progress-line.ts';
 
 const redrawMs = 200;
@@ -36,11 +37,10 @@ export class ImportTerminal implements ImportOutput {
 
   /** Prints the first column left-aligned, the others right-aligned, and a remark after each row. */
   table(rows: readonly (readonly string[])[], remarks: readonly string[] = []): void {
-    const widths = rows[0]!.map((_, at) => Math.max(...rows.map((row) => row[at]!.length)));
-    for (const [index, row] of rows.entries()) {
-      const cells = row.map((cell, at) => (at === 0 ? cell.padEnd(widths[at]!) : cell.padStart(widths[at]!)));
-      this.say(`  ${[...cells, remarks[index] ?? ''].join('  ')}`.trimEnd());
-    }
+    const remarkAt = rows[0]!.length;
+    const cells = rows.map((row, at) => [...row, remarks[at] ?? '']);
+    for (const line of alignedLines(cells, (column) => column > 0 && column < remarkAt))
+      this.say(`  ${line}`);
   }
 
   close(): void {

@@ -2,9 +2,10 @@
 
 import { Import, type ImportOptions } from '../../transfer/import/import.ts';
 import { EXIT } from '../exit-codes.ts';
-import type { Output, SeedOptions } from './cluster-seeds.ts';
+import type { SeedOptions } from './cluster-seeds.ts';
 import { ImportTerminal } from './import-terminal.ts';
 import { openSelectedCluster } from './open-cluster.ts';
+import type { Output } from './output.ts';
 
 export interface ImportRequest extends ImportOptions {
   readonly seeds: SeedOptions;

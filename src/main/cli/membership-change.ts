@@ -21,7 +21,7 @@ import {
 import type { SiteRole } from '../../ring/sites.ts';
 import type { TopologyMember } from '../../topology/topology.ts';
 import { EXIT } from '../exit-codes.ts';
-import { findSeeds, formatNoResponse, loginOf, type Output, type SeedOptions } from './cluster-seeds.ts';
+import { discoverTopology, type SeedOptions } from './cluster-seeds.ts';
 import {
   type ChangeOutcome,
   changeLine,
@@ -53,11 +53,6 @@ export type NodeCommand =
   | { readonly kind: 'rebalance' }
   | { readonly kind: 'cancel' };
 
-export interface Streams {
-  readonly out: Output;
-  readonly stderr: Output;
-}
-
 const pollTimeoutMs = 2000;
 const pollIntervalMs = 400;
 /** Stop watching after no node has responded for this long. */
@@ -65,23 +60,17 @@ const silenceMaxMs = 60_000;
 /** Print advice once the change has been blocked on a member for this long. */
 const adviceAfterMs = 3000;
 
-const standardStreams: Streams = { out: process.stdout, stderr: process.stderr };
-
 /** Requests a change and, unless `noWait` is set, watches it until it ends. Returns the exit code. */
-export async function runNodeChange(
-  command: NodeCommand,
-  options: NodeCommandOptions,
-  streams: Streams = standardStreams,
-): Promise<number> {
-  const found = await discover(options, streams);
+export async function runNodeChange(command: NodeCommand, options: NodeCommandOptions): Promise<number> {
+  const found = await discoverTopology(options, 'node list');
   if (found === undefined) return EXIT.failed;
   const { snapshot, login, seeds } = found;
   const resolved = command.kind === 'lost-site' ? removalOf(command, snapshot) : command;
-  if (typeof resolved === 'string') return printProblems([resolved], streams);
+  if (typeof resolved === 'string') return printProblems([resolved]);
   const call = callOf(resolved);
-  if (options.plan) return printPlan(addressesOf(snapshot), call, login, options.json, streams);
+  if (options.plan) return printPlan(addressesOf(snapshot), call, login, options.json);
   const result = await callWithFailover<TopologyResponse>(addressesOf(snapshot), call, login);
-  if (!('body' in result)) return printProblems(result.problems, streams);
+  if (!('body' in result)) return printProblems(result.problems);
   const { phase, epoch, change } = result.body;
   // A request for the current state starts no change; `change` then describes an earlier one.
   const isNoOp =
@@ -89,14 +78,14 @@ export async function runNodeChange(
   if (isNoOp && !options.json) {
     const state =
       command.kind === 'rebalance' ? 'The cluster already has few replica sets' : 'Already in that state';
-    streams.out.write(`${state}; nothing was changed. Epoch ${epoch}.\n`);
+    process.stdout.write(`${state}; nothing was changed. Epoch ${epoch}.\n`);
     return 0;
   }
   if (options.noWait || isNoOp) {
-    printState(result.body, options.json, streams.out);
+    printState(result.body, options.json);
     return 0;
   }
-  const end = await watch({ seeds, login, change, json: options.json }, streams);
+  const end = await watch({ seeds, login, change, json: options.json });
   return end === 'done' || (end === 'cancelled' && command.kind === 'cancel') ? 0 : EXIT.failed;
 }
 
@@ -106,21 +95,20 @@ async function printPlan(
   call: NodeCall,
   login: Login | undefined,
   json: boolean,
-  streams: Streams,
 ): Promise<number> {
   const result = await callWithFailover<TopologyPlan>(
     nodes,
     { ...call, path: `${call.path}?plan=true` },
     login,
   );
-  if (!('body' in result)) return printProblems(result.problems, streams);
-  streams.out.write(json ? `${JSON.stringify(result.body)}\n` : formatPlan(result.body));
+  if (!('body' in result)) return printProblems(result.problems);
+  process.stdout.write(json ? `${JSON.stringify(result.body)}\n` : formatPlan(result.body));
   return 0;
 }
 
 /** Prints the problems. Returns the exit code. */
-function printProblems(problems: readonly string[], streams: Streams): number {
-  for (const problem of deduplicate(problems)) streams.stderr.write(`dure: ${problem}\n`);
+function printProblems(problems: readonly string[]): number {
+  for (const problem of deduplicate(problems)) process.stderr.write(`dure: ${problem}\n`);
   return EXIT.failed;
 }
 
@@ -169,60 +157,38 @@ function callOf(command: Exclude<NodeCommand, { kind: 'lost-site' }>): NodeCall 
 }
 
 /** Prints the members. Returns the exit code. */
-export async function runNodeList(
-  options: NodeCommandOptions,
-  streams: Streams = standardStreams,
-): Promise<number> {
-  const found = await discover(options, streams);
+export async function runNodeList(options: NodeCommandOptions): Promise<number> {
+  const found = await discoverTopology(options, 'node list');
   if (found === undefined) return EXIT.failed;
   const { answers, problems } = found.snapshot;
   const latest = answers[0]!;
   if (options.json) {
-    streams.out.write(
+    process.stdout.write(
       `${JSON.stringify({ topology: latest, moves: rebalanceProgressOf(answers), problems }, undefined, 2)}\n`,
     );
     return 0;
   }
-  streams.out.write(membersTable(latest));
+  process.stdout.write(membersTable(latest));
   const progress = rebalanceProgressOf(answers);
-  if (latest.phase !== 'steady') streams.out.write(`\n${changeLine(latest, progress)}\n`);
+  if (latest.phase !== 'steady') process.stdout.write(`\n${changeLine(latest, progress)}\n`);
   const advice = waitAdvice(progress, latest);
-  if (advice !== '') streams.out.write(`${advice}\n`);
+  if (advice !== '') process.stdout.write(`${advice}\n`);
   return 0;
 }
 
 /** Watches the change in progress until it ends. Returns the exit code. */
-export async function runNodeWatch(
-  options: NodeCommandOptions,
-  streams: Streams = standardStreams,
-): Promise<number> {
-  const found = await discover(options, streams);
+export async function runNodeWatch(options: NodeCommandOptions): Promise<number> {
+  const found = await discoverTopology(options, 'node list');
   if (found === undefined) return EXIT.failed;
   const latest = found.snapshot.answers[0]!;
   if (latest.phase === 'steady') {
-    if (options.json) printState(latest, true, streams.out);
-    else streams.out.write(`No membership change is in progress. Epoch ${latest.epoch}.\n`);
+    if (options.json) printState(latest, true);
+    else process.stdout.write(`No membership change is in progress. Epoch ${latest.epoch}.\n`);
     return 0;
   }
   const { seeds, login } = found;
-  const end = await watch({ seeds, login, change: latest.change, json: options.json }, streams);
+  const end = await watch({ seeds, login, change: latest.change, json: options.json });
   return end === 'done' ? 0 : EXIT.failed;
-}
-
-interface Discovery {
-  readonly seeds: readonly string[];
-  readonly login: Login | undefined;
-  readonly snapshot: TopologySnapshot;
-}
-
-async function discover(options: SeedOptions, { stderr }: Streams): Promise<Discovery | undefined> {
-  const seeds = findSeeds(options, stderr);
-  if (seeds === undefined) return undefined;
-  const login = loginOf(options);
-  const snapshot = await fetchTopology(seeds, login, pollTimeoutMs);
-  if (snapshot.answers.length > 0) return { seeds, login, snapshot };
-  stderr.write(formatNoResponse(snapshot, 'node list'));
-  return undefined;
 }
 
 /** Returns the HTTP addresses of the nodes that responded. */
@@ -235,9 +201,9 @@ function addressesOf({ answers }: TopologySnapshot): { id: string; address: stri
   });
 }
 
-function printState(answer: TopologyResponse, json: boolean, out: Output): void {
-  if (json) out.write(`${JSON.stringify(answer)}\n`);
-  else out.write(`${changeLine(answer, rebalanceProgressOf([answer]))}\n`);
+function printState(answer: TopologyResponse, json: boolean): void {
+  if (json) process.stdout.write(`${JSON.stringify(answer)}\n`);
+  else process.stdout.write(`${changeLine(answer, rebalanceProgressOf([answer]))}\n`);
 }
 
 interface WatchOptions {
@@ -252,11 +218,8 @@ interface WatchOptions {
  * Polls until the change ends, and returns its outcome. If nodes stop responding, prints an error and returns
  * `silent`.
  */
-async function watch(
-  { seeds, login, change, json }: WatchOptions,
-  { out, stderr }: Streams,
-): Promise<ChangeOutcome | 'silent'> {
-  const display = new ChangeDisplay(out, json);
+async function watch({ seeds, login, change, json }: WatchOptions): Promise<ChangeOutcome | 'silent'> {
+  const display = new ChangeDisplay(json);
   const beganAt = performance.now();
   let lastResponseAt = beganAt;
   let waitingSince = 0;
@@ -268,7 +231,7 @@ async function watch(
     if (latest === undefined) {
       if (now - lastResponseAt > silenceMaxMs) {
         display.clear();
-        stderr.write(
+        process.stderr.write(
           'dure: no node answers any more; the change resumes when they are back: "dure node watch"\n',
         );
         return 'silent';
@@ -293,30 +256,27 @@ async function watch(
 
 /** Shows a change's progress: a bar on a terminal, periodic lines elsewhere, or JSON lines. */
 class ChangeDisplay {
-  readonly #out: Output;
   readonly #json: boolean;
-  readonly #line: ProgressLine;
+  readonly #line = new ProgressLine(process.stdout);
   #lastAdvice = '';
   #phase = '';
   #bytes = 0;
 
-  constructor(out: Output, json: boolean) {
-    this.#out = out;
+  constructor(json: boolean) {
     this.#json = json;
-    this.#line = new ProgressLine(out);
   }
 
   show(answer: TopologyResponse, progress: RebalanceProgress, advice: string): void {
     this.#bytes = Math.max(this.#bytes, progress.bytes);
     if (this.#json) {
       const { epoch, phase, change } = answer;
-      this.#out.write(`${JSON.stringify({ epoch, phase, change, moves: progress, done: false })}\n`);
+      process.stdout.write(`${JSON.stringify({ epoch, phase, change, moves: progress, done: false })}\n`);
       return;
     }
     if (advice !== this.#lastAdvice) {
       this.#lastAdvice = advice;
       this.#line.clear();
-      if (advice !== '') this.#out.write(`${advice}\n`);
+      if (advice !== '') process.stdout.write(`${advice}\n`);
     }
     const isNewPhase = answer.phase !== this.#phase;
     this.#phase = answer.phase;
@@ -330,7 +290,7 @@ class ChangeDisplay {
   end(watched: TopologyChangeJson | undefined, answer: TopologyResponse, elapsedMs: number): void {
     this.clear();
     const end = changeOutcome(watched, answer);
-    if (this.#json) this.#out.write(`${JSON.stringify({ ...answer, done: true, end })}\n`);
-    else this.#out.write(`${formatOutcome(watched, answer, this.#bytes, elapsedMs)}\n`);
+    if (this.#json) process.stdout.write(`${JSON.stringify({ ...answer, done: true, end })}\n`);
+    else process.stdout.write(`${formatOutcome(watched, answer, this.#bytes, elapsedMs)}\n`);
   }
 }

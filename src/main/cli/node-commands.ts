@@ -1,4 +1,4 @@
-/** Defines `dure node …` and `dure ring`, and validates their arguments before any node is contacted. */
+/** Defines `dure node …`, `dure rebalance` and `dure ring`, and validates their arguments before any node is contacted. */
 
 import { createInterface } from 'node:readline/promises';
 import { Command } from 'commander';
@@ -6,6 +6,7 @@ import type { TopologyMember } from '../../topology/topology.ts';
 import { EXIT } from '../exit-codes.ts';
 import type { NodeCommand } from './membership-change.ts';
 import { addSeedOptions, exitOnBrokenPipe, type ParsedOptions, seedOptionsOf } from './options.ts';
+import { fail } from './output.ts';
 
 /** Exit code after Ctrl-C. */
 const exitInterrupted = 130;
@@ -123,8 +124,7 @@ function memberOf(id: string, options: ParsedOptions): TopologyMember | undefine
     };
   } catch (error) {
     if (!(error instanceof RangeError)) throw error;
-    process.stderr.write(`dure: ${error.message}\n`);
-    process.exitCode = EXIT.config;
+    process.exitCode = fail(error.message, EXIT.config);
     return undefined;
   }
 }
@@ -239,8 +239,7 @@ function weightCommand(): Command {
     .action(async (id: string, weight: string, options: ParsedOptions) => {
       const value = Number(weight);
       if (!/^\d+(\.\d+)?$/.test(weight) || value < 0.001 || value > 1_000_000) {
-        process.stderr.write(`dure: weight ${weight}: expected a number from 0.001 to 1000000\n`);
-        process.exitCode = EXIT.config;
+        process.exitCode = fail(`weight ${weight}: expected a number from 0.001 to 1000000`, EXIT.config);
         return;
       }
       await change({ kind: 'weight', id, weight: value }, options);
@@ -270,6 +269,14 @@ function cancelCommand(): Command {
     'cancel',
     'cancel the membership change in progress, while its data is still being copied',
   ).action((options: ParsedOptions) => change({ kind: 'cancel' }, options));
+}
+
+/** Converts the ring of an earlier release. See docs/operating/upgrading.md. */
+export function rebalanceCommand(): Command {
+  return changeCommand(
+    'rebalance',
+    'move the data onto few replica sets, if the cluster was created by 0.3.0 or earlier',
+  ).action((options: ParsedOptions) => change({ kind: 'rebalance' }, options));
 }
 
 export function ringCommand(): Command {

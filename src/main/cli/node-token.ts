@@ -8,7 +8,6 @@ import { callWithFailover } from '../../http/client/api-call.ts';
 import { EXIT } from '../exit-codes.ts';
 import type { SeedOptions } from './cluster-seeds.ts';
 import { discoverNodes } from './cluster-seeds.ts';
-import type { Streams } from './membership-change.ts';
 
 export interface TokenOptions extends SeedOptions {
   /** The member that the token is for; undefined for any joining node. */
@@ -17,30 +16,27 @@ export interface TokenOptions extends SeedOptions {
 }
 
 /** Returns the exit code. Only the token goes to stdout, for scripts; the explanation goes to stderr. */
-export async function runNodeToken(
-  options: TokenOptions,
-  { out, stderr }: Streams = { out: process.stdout, stderr: process.stderr },
-): Promise<number> {
+export async function runNodeToken(options: TokenOptions): Promise<number> {
   const { id, json } = options;
-  const found = await discoverNodes(options, 'node token', stderr);
+  const found = await discoverNodes(options, 'node token', process.stderr);
   if (found === undefined) return EXIT.failed;
   const body = id === undefined ? {} : { id };
   const call = { path: '/v1/nodes/token', method: 'POST', body, isSecret: true } as const;
   const result = await callWithFailover<TokenResponse>(found.nodes, call, found.login);
   if ('problems' in result) {
-    for (const problem of result.problems) stderr.write(`dure: ${problem}\n`);
+    for (const problem of result.problems) process.stderr.write(`dure: ${problem}\n`);
     return EXIT.failed;
   }
   const { token, expiresAt } = result.body;
   if (json) {
-    out.write(`${JSON.stringify(result.body)}\n`);
+    process.stdout.write(`${JSON.stringify(result.body)}\n`);
     return 0;
   }
   const minutes = Math.round((Date.parse(expiresAt) - Date.now()) / 60_000);
   const recipient = id === undefined ? 'one new node' : id;
-  stderr.write(
+  process.stderr.write(
     `For ${recipient}, single use, valid for ${minutes} minutes: dure start --node-id ${id ?? 'NAME'} --host ADDRESS … --join TOKEN\n`,
   );
-  out.write(`${token}\n`);
+  process.stdout.write(`${token}\n`);
   return 0;
 }

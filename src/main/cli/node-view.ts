@@ -12,6 +12,7 @@ import type {
 import type { TopologyPlan } from '../../http/api/topology-plan.ts';
 import type { RebalanceProgress } from '../../http/client/topology-fetch.ts';
 import { machineCountOf, machineOf } from '../../ring/machines.ts';
+import { alignedLines } from './output.ts';
 import { bar } from './progress-line.ts';
 
 /** Names a change: `join of n4`, `replacement of n2 by n5`. */
@@ -182,18 +183,12 @@ const rightAligned: ReadonlySet<string> = new Set(['WEIGHT', 'PRIMARIES', 'REPLI
 
 /** Formats the members as a table. */
 export function membersTable(answer: TopologyResponse): string {
-  const rows = answer.members.map((member) => cellsOf(member));
-  const widths = titles.map((title, i) => Math.max(title.length, ...rows.map((row) => row[i]!.length)));
-  const line = (cells: readonly string[]): string =>
-    cells
-      .map((cell, i) => (rightAligned.has(titles[i]!) ? cell.padStart(widths[i]!) : cell.padEnd(widths[i]!)))
-      .join('  ')
-      .trimEnd();
+  const table = alignedLines([titles, ...answer.members.map(cellsOf)], (at) => rightAligned.has(titles[at]!));
   const header =
     `Cluster ${answer.cluster}: ${plural(answer.members.length, 'member')}, ` +
     `${plural(answer.partitions, 'partition')}, ${formatReplicas(answer.replicas, ownerCount(answer))}, ` +
     `epoch ${answer.epoch}`;
-  return `${[header, '', line(titles), ...rows.map(line)].join('\n')}\n`;
+  return `${[header, '', ...table].join('\n')}\n`;
 }
 
 function cellsOf(member: TopologyMemberJson): string[] {

@@ -4,8 +4,8 @@ import { type Command, InvalidArgumentError, Option } from 'commander';
 import { DATABASE_COUNT } from '../../ring/databases.ts';
 import { TransferError } from '../../transfer/errors.ts';
 import type { ValueType } from '../config/values.ts';
-import { EXIT } from '../exit-codes.ts';
 import type { SeedOptions } from './cluster-seeds.ts';
+import { fail } from './output.ts';
 
 export const configOption = (): Option =>
   new Option('-c, --config <file>', 'YAML configuration file').env('DURE_CONFIG');
@@ -24,8 +24,7 @@ export async function runTransfer(run: () => Promise<number>): Promise<void> {
     process.exitCode = await run();
   } catch (error) {
     if (!(error instanceof TransferError)) throw error;
-    process.stderr.write(`dure: ${error.message}\n`);
-    process.exitCode = EXIT.failed;
+    process.exitCode = fail(error.message);
   }
 }
 

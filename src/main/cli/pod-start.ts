@@ -18,7 +18,7 @@ import type { Topology } from '../../topology/topology.ts';
 import { departureOf } from '../process/departure.ts';
 import { readMembersFile } from '../process/identity-file.ts';
 import { isOfEarlierRelease } from '../process/open-storage.ts';
-import type { Output } from './cluster-seeds.ts';
+import type { Output } from './output.ts';
 
 export interface PodStartOptions {
   /** The node ID, which is the pod name. */

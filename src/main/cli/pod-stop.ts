@@ -6,7 +6,8 @@ import { requestLeave } from '../../autoscaler/metrics-poller.ts';
 import { type Pod, prepareToStop } from '../../autoscaler/pod-stop.ts';
 import { fetchClusterStatus } from '../../http/client/status-fetch.ts';
 import { EXIT } from '../exit-codes.ts';
-import { findSeeds, loginOf, type Output, type SeedOptions } from './cluster-seeds.ts';
+import { findSeeds, loginOf, type SeedOptions } from './cluster-seeds.ts';
+import { fail } from './output.ts';
 
 export interface PodStopOptions extends Pod, SeedOptions {
   /** If empty, the pod's namespace. */
@@ -17,32 +18,25 @@ const pollTimeoutMs = 2000;
 const pollMs = 1000;
 
 /** Returns the exit code: 0 if the node has left the cluster. Otherwise it remains a member. */
-export async function runPodStop(
-  options: PodStopOptions,
-  out: Output = process.stdout,
-  stderr: Output = process.stderr,
-): Promise<number> {
-  const seeds = findSeeds(options, stderr);
+export async function runPodStop(options: PodStopOptions): Promise<number> {
+  const seeds = findSeeds(options, process.stderr);
   if (seeds === undefined) return EXIT.failed;
   const { id, statefulSet, namespace } = options;
   const login = loginOf(options);
   try {
-    const provisioner = await kubernetesProvisioner({
-      statefulSet,
-      ...(namespace === '' ? {} : { namespace }),
-    });
+    const provisioner = await kubernetesProvisioner({ statefulSet, namespace: namespace || undefined });
     const hasLeft = await prepareToStop(options, {
       size: async () => (await provisioner.list()).length,
       nodes: async () => (await fetchClusterStatus(seeds, pollTimeoutMs, login)).nodes,
       leave: (members) => requestLeave(id, members, login),
-      report: (line) => out.write(`${line}\n`),
+      report: (line) => process.stdout.write(`${line}\n`),
       now: () => performance.now(),
       sleep: () => delay(pollMs),
     });
     if (hasLeft) return 0;
-    out.write(`${id} remains a member\n`);
+    process.stdout.write(`${id} remains a member\n`);
+    return EXIT.failed;
   } catch (error) {
-    stderr.write(`dure: ${(error as Error).message}\n`);
+    return fail((error as Error).message);
   }
-  return EXIT.failed;
 }

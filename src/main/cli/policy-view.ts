@@ -8,6 +8,7 @@
 import { formatDuration } from '../../base/format.ts';
 import type { PoliciesResponse, PolicyJson, PrefixJson } from '../../http/api/policies.ts';
 import { differencesOf } from '../../http/client/policy-differences.ts';
+import { alignedLines } from './output.ts';
 
 /** A node's policies, or the reason it did not respond. */
 export interface NodePolicies {
@@ -131,17 +132,10 @@ export function renderPolicies(view: PoliciesView, now: number): string {
     ['SET', formatOrigin],
   ];
   if (!view.agreed) columns.push(['NODES', ({ nodes }) => namesOf(nodes)]);
-  const lines = [
+  const table = alignedLines([
     columns.map(([title]) => title),
     ...view.policies.map((policy) => columns.map(([, cell]) => cell(policy))),
-  ];
-  const widths = columns.map((_, at) => Math.max(...lines.map((line) => line[at]!.length)));
-  const table = lines.map((line) => {
-    return line
-      .map((cell, at) => cell.padEnd(widths[at]!))
-      .join('  ')
-      .trimEnd();
-  });
+  ]);
   const remarks = view.remarks.map((remark) => `! ${remark}.`);
   return `${[...table, ...remarks].join('\n')}\n`;
 }

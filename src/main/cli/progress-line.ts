@@ -1,6 +1,6 @@
 /** A progress line, redrawn in place on a terminal and printed periodically to a file or a pipe. */
 
-import type { Output } from './cluster-seeds.ts';
+import type { Output } from './output.ts';
 
 const barCells = 24;
 /** Minimum interval between lines when the output is not a terminal, in milliseconds. */

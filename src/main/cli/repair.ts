@@ -13,10 +13,11 @@ import {
   type Login,
   readBodyText,
 } from '../../http/client/http-call.ts';
-import { fetchClusterStatus, type NodeReport } from '../../http/client/status-fetch.ts';
+import type { NodeReport } from '../../http/client/status-fetch.ts';
 import type { RepairLine } from '../../http/repair.ts';
 import { EXIT } from '../exit-codes.ts';
-import { findSeeds, formatNoResponse, loginOf, type Output, type SeedOptions } from './cluster-seeds.ts';
+import { discoverNodes, type SeedOptions } from './cluster-seeds.ts';
+import { fail, type Output } from './output.ts';
 import { bar, ProgressLine } from './progress-line.ts';
 
 export interface RepairOptions extends SeedOptions {
@@ -36,30 +37,17 @@ export interface RepairSum {
   readonly elapsedMs: number;
 }
 
-const discoveryTimeoutMs = 2000;
-
 /** Returns the exit code: 0 if all selected replicas are equal at the end. */
-export async function runRepair(
-  options: RepairOptions,
-  out: Output = process.stdout,
-  stderr: Output = process.stderr,
-): Promise<number> {
-  const seeds = findSeeds(options, stderr);
-  if (seeds === undefined) return EXIT.failed;
-  const login = loginOf(options);
-  const cluster = await fetchClusterStatus(seeds, discoveryTimeoutMs, login);
-  const reachable = cluster.nodes.filter(({ answer }) => answer !== undefined);
-  if (reachable.length === 0) {
-    stderr.write(formatNoResponse(cluster, 'repair'));
-    return EXIT.failed;
-  }
+export async function runRepair(options: RepairOptions): Promise<number> {
+  const found = await discoverNodes(options, 'repair', process.stderr);
+  if (found === undefined) return EXIT.failed;
+  const { nodes, login } = found;
+  const reachable = nodes.filter(({ answer }) => answer !== undefined);
   const count = reachable[0]!.answer!.partitions.count;
-  if (options.partition !== undefined && options.partition >= count) {
-    stderr.write(`dure: --partition ${options.partition}: there are ${count}, from 0 to ${count - 1}\n`);
-    return EXIT.config;
-  }
+  if (options.partition !== undefined && options.partition >= count)
+    return fail(`--partition ${options.partition}: there are ${count}, from 0 to ${count - 1}`, EXIT.config);
   const lines = new Map<string, RepairLine>();
-  const display = new RepairDisplay(out, options.json);
+  const display = new RepairDisplay(process.stdout, options.json);
   const failures = await Promise.all(
     reachable.map((node) =>
       repairOn(node, options.partition, login, (line) => {
@@ -68,7 +56,7 @@ export async function runRepair(
       }),
     ),
   );
-  return conclude(cluster.nodes, [...lines.values()], failures, display, stderr);
+  return conclude(nodes, [...lines.values()], failures, display);
 }
 
 function conclude(
@@ -76,7 +64,6 @@ function conclude(
   lines: readonly RepairLine[],
   failures: readonly string[],
   display: RepairDisplay,
-  stderr: Output,
 ): number {
   const sum = sumOf(lines);
   display.end(sum);
@@ -87,7 +74,7 @@ function conclude(
   for (const { node, failed, error, failure } of lines) {
     if (failed > 0) problems.push(`${node}: ${plural(failed, 'pair')} not repaired: ${failure || error}`);
   }
-  for (const problem of problems) stderr.write(`dure: ${problem}\n`);
+  for (const problem of problems) process.stderr.write(`dure: ${problem}\n`);
   return problems.length === 0 && sum.failed === 0 ? 0 : EXIT.failed;
 }
 

@@ -11,8 +11,9 @@ import type { ListsJson, TopologyMemberJson, TopologyResponse } from '../../http
 import { callNode } from '../../http/client/api-call.ts';
 import { SLOT_COUNT, slotOf } from '../../ring/slots.ts';
 import { EXIT } from '../exit-codes.ts';
-import { findSeeds, formatNoResponse, loginOf, type Output, type SeedOptions } from './cluster-seeds.ts';
+import { findSeeds, formatNoResponse, loginOf, type SeedOptions } from './cluster-seeds.ts';
 import { changeName } from './node-view.ts';
+import { isColored } from './output.ts';
 
 export interface RingOptions extends SeedOptions {
   readonly json: boolean;
@@ -45,12 +46,8 @@ const letters = 'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789'
 const colors: readonly number[] = [39, 208, 41, 205, 220, 141, 45, 203, 113, 174, 75, 214];
 
 /** Returns the exit code. */
-export async function runRing(
-  options: RingOptions,
-  out: Output = process.stdout,
-  stderr: Output = process.stderr,
-): Promise<number> {
-  const seeds = findSeeds(options, stderr);
+export async function runRing(options: RingOptions): Promise<number> {
+  const seeds = findSeeds(options, process.stderr);
   if (seeds === undefined) return EXIT.failed;
   const login = loginOf(options);
   const problems: string[] = [];
@@ -63,21 +60,20 @@ export async function runRing(
     else if (best === undefined || reply.body.epoch > best.epoch) best = reply.body;
   }
   if (best?.lists === undefined) {
-    stderr.write(formatNoResponse({ problems }, 'ring'));
+    process.stderr.write(formatNoResponse({ problems }, 'ring'));
     return EXIT.failed;
   }
   const location = options.key === undefined ? undefined : locateKey(best, best.lists, options.key);
   if (options.json) {
-    out.write(
+    process.stdout.write(
       `${JSON.stringify({ topology: best, ...(location === undefined ? {} : { place: location }) }, undefined, 2)}\n`,
     );
     return 0;
   }
-  const { NO_COLOR = '', TERM, FORCE_COLOR = '' } = options.environment;
-  const color =
-    NO_COLOR === '' && TERM !== 'dumb' && (out.isTTY === true || !['', '0'].includes(FORCE_COLOR));
-  const width = out.isTTY === true && (out.columns ?? 0) > 0 ? out.columns! : 100;
-  out.write(renderRing(best, best.lists, location, { width, color }));
+  const { stdout } = process;
+  const width = stdout.isTTY && stdout.columns > 0 ? stdout.columns : 100;
+  const color = isColored(stdout, options.environment);
+  stdout.write(renderRing(best, best.lists, location, { width, color }));
   return 0;
 }
 

@@ -18,6 +18,7 @@ import type { FileStats } from '../../ports/storage.ts';
 import { machineCountOf, machineOf } from '../../ring/machines.ts';
 import type { MemberState } from '../../topology/member-state.ts';
 import { formatReplicas } from './node-view.ts';
+import { alignedLines } from './output.ts';
 import { namesOf } from './policy-view.ts';
 
 export interface RenderOptions {
@@ -363,13 +364,7 @@ export function siteLines(sites: readonly SiteView[]): string[] {
       to.map(linkOf).join(', ') || '-',
     ]),
   ];
-  const widths = rows[0]!.map((_, column) => Math.max(...rows.map((row) => row[column]!.length)));
-  return rows.map((row) =>
-    row
-      .map((cell, column) => cell.padEnd(widths[column]!))
-      .join('  ')
-      .trimEnd(),
-  );
+  return alignedLines(rows);
 }
 
 // The verdict and reasons, below the table.

@@ -7,19 +7,13 @@
 
 import { setTimeout as delay } from 'node:timers/promises';
 import { type ClusterView, clusterView } from '../../http/client/cluster-view.ts';
-import { hasCredentials } from '../../http/client/http-call.ts';
+import { hasCredentials, tlsOfLogin } from '../../http/client/http-call.ts';
 import { type ClusterReport, fetchClusterStatus } from '../../http/client/status-fetch.ts';
 import { withKeyNames } from '../../http/client/status-login.ts';
 import { restartCommand } from '../dev/command-hints.ts';
 import { EXIT } from '../exit-codes.ts';
-import {
-  devDirectory,
-  findSeeds,
-  formatNoResponse,
-  loginOf,
-  type Output,
-  type SeedOptions,
-} from './cluster-seeds.ts';
+import { devDirectory, findSeeds, formatNoResponse, loginOf, type SeedOptions } from './cluster-seeds.ts';
+import { isColored, type Output } from './output.ts';
 import { renderCluster, siteLines } from './status-render.ts';
 
 export interface StatusOptions extends SeedOptions {
@@ -52,22 +46,18 @@ export async function runStatus(
 }
 
 /** `dure site list`. Returns the exit code. */
-export async function runSiteList(
-  options: SeedOptions & { readonly json: boolean },
-  out: Output = process.stdout,
-  stderr: Output = process.stderr,
-): Promise<number> {
-  const seeds = findSeeds(options, stderr);
+export async function runSiteList(options: SeedOptions & { readonly json: boolean }): Promise<number> {
+  const seeds = findSeeds(options, process.stderr);
   if (seeds === undefined) return EXIT.failed;
   const cluster = await fetchWithLogin(seeds, options);
   if (cluster.nodes.length === 0) {
-    stderr.write(formatNoResponse(cluster, 'site list'));
+    process.stderr.write(formatNoResponse(cluster, 'site list'));
     return EXIT.failed;
   }
   const { sites = [] } = clusterView(cluster);
-  if (options.json) out.write(`${JSON.stringify({ sites }, undefined, 2)}\n`);
-  else if (sites.length > 0) out.write(`${siteLines(sites).join('\n')}\n`);
-  else out.write('The cluster has no sites. "dure site add NAME" makes its nodes the first.\n');
+  if (options.json) process.stdout.write(`${JSON.stringify({ sites }, undefined, 2)}\n`);
+  else if (sites.length > 0) process.stdout.write(`${siteLines(sites).join('\n')}\n`);
+  else process.stdout.write('The cluster has no sites. "dure site add NAME" makes its nodes the first.\n');
   return 0;
 }
 
@@ -99,9 +89,7 @@ async function printStatus(
 
 async function fetchWithLogin(seeds: readonly string[], options: SeedOptions): Promise<ClusterReport> {
   const login = loginOf(options);
-  const cluster = await fetchClusterStatus(seeds, timeoutMs, {
-    tls: typeof login === 'object' ? login.tls : undefined,
-  });
+  const cluster = await fetchClusterStatus(seeds, timeoutMs, { tls: tlsOfLogin(login) });
   if (!hasCredentials(login)) return cluster;
   // Discover again from the seeds: a password is sent only to addresses learned over an equally secure
   // connection.
@@ -139,16 +127,8 @@ function jsonOf(view: ClusterView): object {
   };
 }
 
-// Terminal capabilities.
-
 function widthOf(out: Output): number {
   return out.isTTY === true && out.columns !== undefined && out.columns > 0
     ? out.columns
     : Number.POSITIVE_INFINITY;
-}
-
-/** Follows https://no-color.org: any non-empty NO_COLOR disables colour. */
-function isColored(out: Output, environment: NodeJS.ProcessEnv): boolean {
-  if ((environment.NO_COLOR ?? '') !== '' || environment.TERM === 'dumb') return false;
-  return out.isTTY === true || !['', '0', undefined].includes(environment.FORCE_COLOR);
 }

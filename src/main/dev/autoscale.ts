@@ -10,7 +10,7 @@ import type { Instance, Provisioner } from '../../autoscaler/provisioner.ts';
 import { formatAddress } from '../../base/address.ts';
 import type { Login } from '../../http/client/http-call.ts';
 import { autoscalerOf } from '../cli/autoscale.ts';
-import type { Output } from '../cli/cluster-seeds.ts';
+import type { Output } from '../cli/output.ts';
 import type { AutoscaleConfig } from '../config/autoscale.ts';
 import type { Child, Supervisor } from './supervisor.ts';
 

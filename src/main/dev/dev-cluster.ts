@@ -11,6 +11,7 @@ import { resolve } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { LockedError, lockDirectory, lockOwner } from '../../adapters/storage/directory-lock.ts';
 import { callTlsOf } from '../../http/client/call-tls.ts';
+import { alignedLines, fail } from '../cli/output.ts';
 import { AUTOSCALE_SETTINGS } from '../config/autoscale.ts';
 import { formatProblems, loadConfig, type NodeConfig } from '../config/config.ts';
 import type { MemberConfig } from '../config/schema.ts';
@@ -95,14 +96,11 @@ export async function runDev(options: DevOptions): Promise<number> {
   try {
     earlier = presentIn(dataDir, readClusterFile(dataDir));
   } catch (error) {
-    return failed((error as Error).message);
+    return fail((error as Error).message);
   }
   const plan = planOf(options, earlier);
   const { config, problems } = validate(options, plan);
-  if (config === undefined || problems.length > 0) {
-    process.stderr.write(`dure: ${formatProblems(problems)}\n`);
-    return EXIT.config;
-  }
+  if (config === undefined || problems.length > 0) return fail(formatProblems(problems), EXIT.config);
   let release: () => void;
   try {
     release = lockDirectory(dataDir);
@@ -111,14 +109,14 @@ export async function runDev(options: DevOptions): Promise<number> {
       error instanceof LockedError
         ? 'A cluster is already running there: stop it first, or choose'
         : 'Choose';
-    return failed(`${(error as Error).message}. ${why} another --data-dir (and --port).`);
+    return fail(`${(error as Error).message}. ${why} another --data-dir (and --port).`);
   }
   try {
     const portError = portChangeError(dataDir, plan, earlier);
-    if (portError !== undefined) return failed(portError);
+    if (portError !== undefined) return fail(portError);
     await stopEarlierNodes(dataDir, plan);
     const inUse = await portsInUseError(plan);
-    if (inUse !== undefined) return failed(inUse);
+    if (inUse !== undefined) return fail(inUse);
     ignoreFolder(dataDir);
     return await runCluster({
       dataDir,
@@ -131,11 +129,6 @@ export async function runDev(options: DevOptions): Promise<number> {
   } finally {
     release();
   }
-}
-
-function failed(message: string): number {
-  process.stderr.write(`dure: ${message}\n`);
-  return EXIT.failed;
 }
 
 /** Drops the nodes that were removed from the cluster while they were not running. */
@@ -327,7 +320,7 @@ async function runCluster(cluster: Cluster): Promise<number> {
   const alive = supervisor.children.filter(({ hasExited }) => !hasExited).length;
   if (alive > 0) process.stdout.write(`Stopping ${alive === 1 ? '1 node' : `${alive} nodes`} ...\n`);
   await supervisor.stop();
-  if (hasFailed) return failed('every node has exited.');
+  if (hasFailed) return fail('every node has exited.');
   await scaled;
   process.stdout.write(`Stopped. The data stays in ${dataDir}.\n`);
   return 0;
@@ -346,7 +339,7 @@ function welcome({ dataDir, plan, config }: Cluster, supervisor: Supervisor): st
     `127.0.0.1:${node.peerPort}`,
     isReady ? String(pid) : 'not running',
   ]);
-  const table = tableOf([['node', 'Redis', 'HTTP', 'peers', 'process'], ...rows]);
+  const table = alignedLines([['node', 'Redis', 'HTTP', 'peers', 'process'], ...rows], () => false, '   ');
   const first = children[0]!.node.respPort;
   const last = children.at(-1)!.node.respPort;
   const auth = password === undefined ? '' : ' -a PASSWORD';
@@ -373,14 +366,4 @@ function welcome({ dataDir, plan, config }: Cluster, supervisor: Supervisor): st
     '',
     '',
   ].join('\n');
-}
-
-function tableOf(rows: readonly (readonly string[])[]): string[] {
-  const widths = rows[0]!.map((_, column) => Math.max(...rows.map((row) => row[column]!.length)));
-  return rows.map((row) =>
-    row
-      .map((cell, column) => cell.padEnd(widths[column]! + 3))
-      .join('')
-      .trimEnd(),
-  );
 }

@@ -18,7 +18,7 @@ export interface NodeSpec {
   readonly joined: boolean;
 }
 
-export const DEV_HOST = '127.0.0.1';
+const devHost = '127.0.0.1';
 /** The maximum number of nodes. */
 export const DEV_NODES_MAX = 100;
 /** The names of the sites, in the order of their nodes and ports. */
@@ -29,7 +29,7 @@ export function nodeSpecOf(number: number, port: number, joined: boolean, site?:
   const i = number - 1;
   const ports = { respPort: port + i, peerPort: port + 1000 + i, httpPort: port + 2000 + i };
   const place = { zone: 'default', ...(site === undefined ? {} : { site }), weight: 1 };
-  return { member: { id: `n${number}`, host: DEV_HOST, ...ports, ...place }, joined };
+  return { member: { id: `n${number}`, host: devHost, ...ports, ...place }, joined };
 }
 
 function numberOf(id: string): number {

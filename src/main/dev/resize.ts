@@ -13,8 +13,8 @@ import {
   rebalanceProgressOf,
   type TopologySnapshot,
 } from '../../http/client/topology-fetch.ts';
-import type { Output } from '../cli/cluster-seeds.ts';
 import { changeLine, formatOutcome, membersTable, waitAdvice } from '../cli/node-view.ts';
+import type { Output } from '../cli/output.ts';
 import type { Child, Supervisor } from './supervisor.ts';
 
 const pollIntervalMs = 250;

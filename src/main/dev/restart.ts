@@ -10,7 +10,7 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { lockOwner } from '../../adapters/storage/directory-lock.ts';
 import { PRIVATE_FILE } from '../../adapters/storage/private-files.ts';
-import { EXIT } from '../exit-codes.ts';
+import { fail } from '../cli/output.ts';
 import { dataOf, readClusterFile } from './files.ts';
 
 const pollIntervalMs = 50;
@@ -40,10 +40,6 @@ export function finishRestartRequest(dataDir: string, id: string): void {
 
 /** Requests a restart and waits until the node is ready. Returns the exit code. */
 export async function runDevRestart(id: string, dataDir: string): Promise<number> {
-  const fail = (message: string): number => {
-    process.stderr.write(`dure: ${message}\n`);
-    return EXIT.failed;
-  };
   let ids: readonly string[];
   try {
     ids = readClusterFile(dataDir)?.nodes.map((node) => node.id) ?? [];

@@ -1,7 +1,7 @@
 /** The configuration and the data directory of one of a machine's several processes. */
 
 import { dirname, join } from 'node:path';
-import { formatAddress } from '../../base/address.ts';
+import { httpAddresses } from '../../base/address.ts';
 import { memberIdOf } from '../../ring/machines.ts';
 import { ownPortsOf, processOf } from '../../topology/processes.ts';
 import type { NodeConfig } from '../config/config.ts';
@@ -26,7 +26,6 @@ export function processConfigOf(machine: NodeConfig, process: number): NodeConfi
   const ports = ownPortsOf(machine.self, process);
   if (process === 1) return { ...machine, respListenPort: ports.respPort };
   const self: MemberConfig = { ...machine.self, ...ports, id: memberIdOf(machine.nodeId, process) };
-  const known = [machine.self, ...machine.members].filter(({ httpPort }) => httpPort > 0);
   return {
     ...machine,
     nodeId: self.id,
@@ -35,7 +34,7 @@ export function processConfigOf(machine: NodeConfig, process: number): NodeConfi
     respListenPort: self.respPort,
     members: [self],
     sites: bootstrapSites({}, [self]),
-    join: [...known.map(({ host, httpPort }) => formatAddress(host, httpPort)), ...machine.join],
+    join: [...httpAddresses([machine.self, ...machine.members]), ...machine.join],
   };
 }
 

@@ -9,6 +9,7 @@
  * `processes`, it requests the decommissioning.
  */
 
+import { httpAddresses } from '../../base/address.ts';
 import type { NodeApi } from '../../node/api/api.ts';
 import { JoinWait } from '../../node/topology/join-wait.ts';
 import type { Log } from '../../ports/log.ts';
@@ -16,7 +17,7 @@ import type { Topology } from '../../topology/topology.ts';
 import type { NodeConfig } from '../config/config.ts';
 import { isSurplus } from '../machine/process-config.ts';
 import { writeMembersFile } from './identity-file.ts';
-import { httpAddresses, type JoinConfig, queryTopology } from './joining.ts';
+import { type JoinConfig, queryTopology } from './joining.ts';
 
 /** Why a node is no longer a member. */
 export interface Departure {
@@ -125,7 +126,7 @@ async function refreshTopology(
   log: Log,
 ): Promise<void> {
   const { epoch, members } = node.topology;
-  const addresses = httpAddresses({ members: members.filter(({ id }) => silent.includes(id)) });
+  const addresses = httpAddresses(members.filter(({ id }) => silent.includes(id)));
   const { latest } = await queryTopology(config, [...addresses, ...extraAddresses], epoch);
   if (latest === undefined || latest.epoch <= node.topology.epoch) return;
   log.write('warn', 'topology-fetched', { epoch: latest.epoch, before: node.topology.epoch });

@@ -10,7 +10,7 @@
  */
 
 import { setTimeout as delay } from 'node:timers/promises';
-import { formatAddress } from '../../base/address.ts';
+import { formatAddress, httpAddresses } from '../../base/address.ts';
 import { PEERS_HEADER } from '../../http/api/join-tokens.ts';
 import type { ProblemBody } from '../../http/api/problem.ts';
 import type { TopologyResponse } from '../../http/api/topology-json.ts';
@@ -277,14 +277,14 @@ async function requestJoin(config: JoinConfig, address: string, tlsMode: PeerTls
         const reason = answer.status === 401 ? passwordMessage(config) : message;
         throw new StartError(EXIT.failed, `${address} rejects the join of node ${id}: ${reason}`);
       }
-      throw new JoinDeferredError(message, others(config, httpAddresses(before)));
+      throw new JoinDeferredError(message, others(config, httpAddresses(before.members)));
     }
   }
   const now = before.has(id) ? before : await topologyOf(config, address);
   if (!now.has(id)) {
     throw new JoinDeferredError(
       'its join was accepted, but then cancelled',
-      others(config, httpAddresses(now)),
+      others(config, httpAddresses(now.members)),
     );
   }
   checkAddress(config, now);
@@ -332,11 +332,6 @@ async function topologyOf(
   if (answer.cluster !== config.clusterName) throw new WrongClusterError(String(answer.cluster));
   const reported = decodeTopology(Buffer.from(answer.encoded, 'base64'));
   return config.confirm === undefined ? reported : await config.confirm(reported, address, timeoutMs);
-}
-
-/** Returns the HTTP addresses of the members that have an HTTP port. */
-export function httpAddresses({ members }: Pick<Topology, 'members'>): string[] {
-  return members.flatMap(({ host, httpPort }) => (httpPort > 0 ? [formatAddress(host, httpPort)] : []));
 }
 
 /** Removes duplicates and this node's own address. */

@@ -16,7 +16,7 @@
 import { existsSync } from 'node:fs';
 import { storeDirectory } from '../../adapters/storage/disk-storage.ts';
 import { hasLevelDb } from '../../adapters/storage/leveldb/database.ts';
-import { formatAddress } from '../../base/address.ts';
+import { httpAddresses } from '../../base/address.ts';
 import { identityKey } from '../../node/identity/identity.ts';
 import { storedTopology } from '../../node/topology/topology-storage.ts';
 import type { Log } from '../../ports/log.ts';
@@ -41,7 +41,6 @@ import {
 } from './identity-file.ts';
 import {
   checkAddress,
-  httpAddresses,
   type JoinConfig,
   type JoinTimes,
   joinCluster,
@@ -90,10 +89,9 @@ export async function findTopology({
     // Skip the check if the topology was lost with a quarantined database: the rows are gone too.
     if (stored === undefined && hasDirectory && (saved?.epoch ?? 0) <= 1) checkBootstrap(config);
     if (hasDirectory) ensureIdentity(config, stored);
-    const bootstrapAddresses = config.members.map(({ host, httpPort }) => formatAddress(host, httpPort));
     const addresses = [
       ...config.join,
-      ...(stored === undefined ? bootstrapAddresses : httpAddresses(stored)),
+      ...httpAddresses((stored ?? config).members),
       ...(saved?.members.map(({ http }) => http) ?? []),
     ];
     const dialled = addresses.filter(isDialable);

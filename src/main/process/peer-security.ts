@@ -18,7 +18,7 @@ import { existsSync } from 'node:fs';
 import { createCa, type PeerFilePaths, peerFilePathsOf } from '../../adapters/pki/peer-files.ts';
 import { storeDirectory } from '../../adapters/storage/disk-storage.ts';
 import { hasLevelDb } from '../../adapters/storage/leveldb/database.ts';
-import { formatAddress } from '../../base/address.ts';
+import { formatAddress, httpAddresses } from '../../base/address.ts';
 import { isLoopback } from '../../base/loopback.ts';
 import type { Log } from '../../ports/log.ts';
 import { processOf } from '../../topology/processes.ts';
@@ -138,13 +138,7 @@ function wasUsed({ dataDir }: NodeConfig): boolean {
 
 /** Returns true if another member responds, in which case this node is rejoining after losing its disk. */
 async function isRunning(config: NodeConfig): Promise<boolean> {
-  const addresses = config.members.filter(({ httpPort }) => httpPort > 0);
-  const result = await queryTopology(
-    config,
-    addresses.map(({ host, httpPort }) => formatAddress(host, httpPort)),
-    0,
-  );
-  return result.answers > 0;
+  return (await queryTopology(config, httpAddresses(config.members), 0)).answers > 0;
 }
 
 function choiceRequiredMessage({ nodeId, bind, self }: NodeConfig): string {

@@ -4,6 +4,7 @@ import { SystemClock } from '../../adapters/clock.ts';
 import { DeduplicatingLog } from '../../adapters/deduplicating-log.ts';
 import { withFormerEventNames } from '../../adapters/former-event-names.ts';
 import { PinoLog } from '../../adapters/pino-log.ts';
+import { fail } from '../cli/output.ts';
 import { formatProblems, loadConfig, type NodeConfig } from '../config/config.ts';
 import type { ConfigProblem, Sources } from '../config/sources.ts';
 import { EXIT } from '../exit-codes.ts';
@@ -24,8 +25,7 @@ export async function runStart({ sources, acceptStorageLoss, ...options }: Start
   const problems = [...options.problems, ...loaded.problems];
   const { config } = loaded;
   if (config === undefined || problems.length > 0) {
-    process.stderr.write(`dure: ${formatProblems(problems)}\n`);
-    process.exitCode = EXIT.config;
+    process.exitCode = fail(formatProblems(problems), EXIT.config);
     process.disconnect?.();
     return;
   }
