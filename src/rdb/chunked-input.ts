@@ -8,7 +8,8 @@
 
 import { BYTES_EMPTY, ByteWriter, readU32 } from '../base/bytes.ts';
 import { Slab } from '../base/slab.ts';
-import { type Crc64, RdbError } from './rdb.ts';
+import type { Crc64 } from './crc64.ts';
+import { RdbError } from './rdb.ts';
 
 /** A reader that yields whenever it needs the next chunk. */
 export type Steps<T = void> = Generator<void, T, void>;

@@ -3,6 +3,7 @@
 import { ByteWriter } from '../base/bytes.ts';
 import { quotedKey } from '../base/quoted-key.ts';
 import type { SnapshotKey } from '../rows/snapshot-key.ts';
+import { Crc64 } from './crc64.ts';
 import {
   auxiliaryField,
   encodeRecord,
@@ -12,7 +13,7 @@ import {
   type RecordOptions,
   selectDatabase,
 } from './file-writer.ts';
-import { Crc64, VERSION_VALKEY } from './rdb.ts';
+import { VERSION_VALKEY } from './rdb.ts';
 import { type DumpTarget, dumpTargetOf, type Mismatch, STEP_BYTES, STEP_ELEMENTS } from './target.ts';
 
 export interface FileFormat {

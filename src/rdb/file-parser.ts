@@ -13,6 +13,8 @@ import { BYTES_EMPTY, type ByteString, byteString, bytesOf, equalBytes } from '.
 import { quotedKey } from '../base/quoted-key.ts';
 import { EXPIRE_AT_MAX } from '../rows/row.ts';
 import { ChunkedInput, type Steps } from './chunked-input.ts';
+import { OPCODE } from './codes.ts';
+import { Crc64 } from './crc64.ts';
 import {
   AUX_MODULE_DATA,
   AUX_SIBLING,
@@ -22,9 +24,7 @@ import {
   type ValuePiece,
 } from './items.ts';
 import {
-  Crc64,
   isValkeyVersion,
-  OPCODE_NO_EVICTION,
   RdbError,
   RdbFormatError,
   RdbReader,
@@ -40,27 +40,6 @@ import {
   ValueScanner,
 } from './value-scanner.ts';
 
-const opcodes = {
-  /** These two are written only by Redis Enterprise. */
-  ramLru: 107,
-  slotNumber: 121,
-  noEviction: OPCODE_NO_EVICTION,
-  /** In Valkey's files, a write command instead. */
-  hashTemplate: 242,
-  /** In Valkey's files, a slot import instead. */
-  keyMetadata: 243,
-  slotInfo: 244,
-  function: 245,
-  moduleAux: 247,
-  idle: 248,
-  frequency: 249,
-  aux: 250,
-  resizeDatabase: 251,
-  expireAtMs: 252,
-  expireAtSeconds: 253,
-  selectDatabase: 254,
-  end: 255,
-} as const;
 const headerBytes = 9;
 /** Files of earlier versions end without a checksum. */
 const versionWithChecksum = 5;
@@ -188,7 +167,7 @@ export class RdbParser {
     for (;;) {
       while (!input.has(1)) yield;
       const type = input.bytes[input.at++]!;
-      if (type === opcodes.end) break;
+      if (type === OPCODE.end) break;
       yield* isKnownType(this.#version, type) ? this.#keyRecord(type) : this.#otherRecord(type);
     }
     if (this.#version < versionWithChecksum) return;
@@ -242,46 +221,45 @@ export class RdbParser {
   *#otherRecord(opcode: number): Steps {
     const input = this.#input;
     switch (opcode) {
-      case opcodes.expireAtMs:
+      case OPCODE.expireAtMs:
         this.#expireAt = expiryOf(new RdbReader(yield* input.read(8), 0).integer(8));
         return;
-      case opcodes.expireAtSeconds:
+      case OPCODE.expireAtSeconds:
         this.#expireAt = expiryOf(new RdbReader(yield* input.read(4), 0).integer(4) * 1000n);
         return;
-      case opcodes.selectDatabase:
+      case OPCODE.selectDatabase:
         this.#database = yield* input.readLength();
         if (this.#database >= 2 ** 31) throw new RdbError('invalid database number');
         return;
-      case opcodes.frequency:
+      case OPCODE.frequency:
         return yield* input.skip(1);
-      case opcodes.idle:
-      case opcodes.ramLru:
-      case opcodes.slotNumber:
+      case OPCODE.idle:
+      case OPCODE.ramLru:
+      case OPCODE.slotNumber:
         return yield* input.skipLengths(1);
-      case opcodes.resizeDatabase:
+      case OPCODE.resizeDatabase:
         return yield* input.skipLengths(2);
-      case opcodes.slotInfo:
+      case OPCODE.slotInfo:
         return yield* input.skipLengths(3);
-      case opcodes.aux:
+      case OPCODE.aux:
         return yield* this.#auxiliaryField();
-      case opcodes.function: {
+      case OPCODE.function: {
         const source = yield* this.#scanner.text();
         if (source === undefined) throw new RdbError('a function library of more than 64 MiB');
         this.#items.push({ type: 'function', source });
         return;
       }
-      case opcodes.moduleAux:
+      case OPCODE.moduleAux:
         return yield* this.#moduleData(yield* this.#scanner.moduleName());
-      case opcodes.keyMetadata:
+      case OPCODE.keyMetadata:
         return yield* this.#keyMetadata();
-      case opcodes.hashTemplate:
+      case OPCODE.hashTemplate:
         if (!isValkeyVersion(this.#version)) return yield* this.#scanner.templates.template();
         throw new RdbFormatError(
           'it has write commands between its keys, as a forkless synchronization sends them; import the file that SAVE writes',
         );
       default:
-        if (opcode !== opcodes.noEviction || isValkeyVersion(this.#version))
-          yield* this.#rejectRecord(opcode);
+        if (opcode !== OPCODE.noEviction || isValkeyVersion(this.#version)) yield* this.#rejectRecord(opcode);
     }
   }
 

@@ -13,12 +13,13 @@ import { type ByteString, bytesOf, writeU32 } from '../base/bytes.ts';
 import { Slab } from '../base/slab.ts';
 import type { Collection } from '../rows/collection.ts';
 import type { SnapshotKey } from '../rows/snapshot-key.ts';
-import { type Crc64, RdbWriter, VERSION_VALKEY } from './rdb.ts';
+import { OPCODE, TYPE } from './codes.ts';
+import type { Crc64 } from './crc64.ts';
+import { AUX_SIBLING } from './items.ts';
+import { RdbWriter, VERSION_VALKEY } from './rdb.ts';
 import { type DumpTarget, type Mismatch, STEP_BYTES } from './target.ts';
-import { TYPE_STRING, writeCollection } from './value-writer.ts';
+import { writeCollection } from './value-writer.ts';
 
-const [opcodeFunction, opcodeAux, opcodeExpireMs, opcodeSelect, opcodeEnd] = [0xf5, 0xfa, 0xfc, 0xfe, 0xff];
-const siblingField = 'dure-sibling';
 const timeBytes = 8;
 
 /** Redis 7.4's format holds all of Dure's data types, including field expiry. */
@@ -54,7 +55,7 @@ function encoded(capacity: number, write: (writer: RdbWriter) => void): Uint8Arr
 
 export function auxiliaryField(name: ByteString, value: ByteString): Uint8Array {
   return encoded(name.length + value.length, (writer) => {
-    writer.u8(opcodeAux);
+    writer.u8(OPCODE.aux);
     writer.text(name);
     writer.text(value);
   });
@@ -62,14 +63,14 @@ export function auxiliaryField(name: ByteString, value: ByteString): Uint8Array 
 
 export function selectDatabase(database: number): Uint8Array {
   const bytes = slab.take(1 + lengthBytes(database));
-  bytes[0] = opcodeSelect;
+  bytes[0] = OPCODE.selectDatabase;
   putLength(bytes, 1, database);
   return bytes;
 }
 
 export function functionRecord(source: Uint8Array): Uint8Array {
   return encoded(source.length, (writer) => {
-    writer.u8(opcodeFunction);
+    writer.u8(OPCODE.function);
     writer.string(source);
   });
 }
@@ -80,7 +81,7 @@ export function functionRecord(source: Uint8Array): Uint8Array {
  */
 export function fileFooter(checksum?: Crc64): Uint8Array {
   const footer = new Uint8Array(9);
-  footer[0] = opcodeEnd;
+  footer[0] = OPCODE.end;
   if (checksum === undefined) return footer;
   checksum.update(footer.subarray(0, 1));
   footer.set(checksum.digest(), 1);
@@ -106,8 +107,8 @@ export function encodeRecord(key: SnapshotKey, options: RecordOptions): Iterable
 
 function writeSiblings(writer: RdbWriter, { siblings = [] }: SnapshotKey): void {
   for (const { value, expireAt } of siblings) {
-    writer.u8(opcodeAux);
-    writer.text(siblingField);
+    writer.u8(OPCODE.aux);
+    writer.text(AUX_SIBLING);
     writer.length(timeBytes + value.length);
     writer.time(expireAt);
     writer.raw(value);
@@ -125,7 +126,7 @@ function* collectionRecord(
     target: options.target,
     begin: (rdbType) => {
       if (key.expireAt !== 0) {
-        writer.u8(opcodeExpireMs);
+        writer.u8(OPCODE.expireAtMs);
         writer.time(key.expireAt);
       }
       writer.u8(rdbType);
@@ -170,10 +171,10 @@ function stringRecord({ key, expireAt }: SnapshotKey, value: Uint8Array): Uint8A
   );
   let at = 0;
   if (expireAt !== 0) {
-    bytes[at++] = opcodeExpireMs;
+    bytes[at++] = OPCODE.expireAtMs;
     for (let rest = expireAt; at < expiryBytes; rest = Math.floor(rest / 256)) bytes[at++] = rest % 256;
   }
-  bytes[at++] = TYPE_STRING;
+  bytes[at++] = TYPE.string;
   at = putLength(bytes, at, key.length);
   for (let i = 0; i < key.length; i++) bytes[at++] = key.charCodeAt(i);
   bytes.set(value, putLength(bytes, at, value.length));

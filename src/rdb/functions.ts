@@ -3,9 +3,9 @@
  * be moved between Dure and Redis. Each library is the opcode 0xf5 followed by a string (`rdb.ts`).
  */
 
+import { OPCODE } from './codes.ts';
 import { openDump, RdbError, RdbReader, RdbWriter } from './rdb.ts';
 
-const opcode = 0xf5;
 /** The RDB version of Redis 7.0. Later releases read it too. */
 const version = 10;
 /** Limits the total decompressed size of the sources. */
@@ -15,7 +15,7 @@ const bytesMax = 64 * 1024 * 1024;
 export function dumpOfLibraries(sources: readonly Uint8Array[]): Uint8Array {
   const writer = new RdbWriter(sources.reduce((sum, source) => sum + 10 + source.length, 0));
   for (const source of sources) {
-    writer.u8(opcode);
+    writer.u8(OPCODE.function);
     writer.string(source);
   }
   return writer.finish(version);
@@ -32,7 +32,7 @@ export function sourcesOf(dump: Uint8Array): readonly Uint8Array[] | DumpProblem
   const sources: Uint8Array[] = [];
   try {
     while (!reader.isAtEnd) {
-      if (reader.u8() !== opcode) return 'no function';
+      if (reader.u8() !== OPCODE.function) return 'no function';
       sources.push(reader.string());
     }
   } catch (error) {

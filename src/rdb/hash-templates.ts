@@ -13,6 +13,7 @@
 
 import { parseInteger64 } from '../resp/number.ts';
 import type { ChunkedInput, Steps } from './chunked-input.ts';
+import { TYPE } from './codes.ts';
 import type { ValuePiece } from './items.ts';
 import { listpackValues } from './listpack.ts';
 import { RdbError, RdbFormatError, type RdbReader, RdbWriter } from './rdb.ts';
@@ -21,7 +22,6 @@ import { payloadOf } from './repack.ts';
 const [typePacked, typePackedReference, typeArray, typeArrayReference] = [29, 30, 31, 32];
 /** The types that DUMP writes, which need no template record. */
 export const TYPES_WITH_INLINE_NAMES: readonly number[] = [typePacked, typeArray];
-const typePlainHash = 4;
 /** Limits the names of all templates of a file, and those of one hash. */
 const namesBytesMax = 128 * 1024 * 1024;
 /** What a name is assumed to take in memory beside its bytes. */
@@ -117,7 +117,7 @@ export class TemplateScanner {
       fields.string(name);
       fields.string(value);
       if (++count < pieceElements && fields.size < pieceBytes && !isLast) continue;
-      onPiece({ payload: payloadOf(typePlainHash, count, fields.take()), isLast });
+      onPiece({ payload: payloadOf(TYPE.hash, count, fields.take()), isLast });
       count = 0;
     }
     return isWhole;

@@ -7,6 +7,7 @@
  */
 
 import { ByteWriter, bytesOf } from '../base/bytes.ts';
+import { parseInteger64 } from '../resp/number.ts';
 import { RdbError, RdbReader } from './rdb.ts';
 import type { DumpTarget } from './target.ts';
 
@@ -108,6 +109,19 @@ function ziplistInteger(reader: RdbReader, kind: number): bigint {
   throw new RdbError('invalid ziplist entry');
 }
 
+/**
+ * Yields the values of a quicklist.
+ * @param isVersion2 each node is a listpack or a single plain value, instead of a ziplist
+ */
+export function* quicklistValues(reader: RdbReader, isVersion2: boolean): Generator<Uint8Array> {
+  for (let left = reader.count(); left > 0; left--) {
+    const isOneValue = isVersion2 && reader.u64() === 1n;
+    const node = reader.string();
+    if (isOneValue) yield node;
+    else yield* isVersion2 ? listpackValues(node) : ziplistValues(node);
+  }
+}
+
 /** Yields the alternating fields and values of a zipmap. */
 export function* zipmapValues(bytes: Uint8Array): Generator<Uint8Array> {
   const reader = new RdbReader(bytes, 0);
@@ -206,5 +220,12 @@ export class ListpackWriter {
 export function nextValue(values: Iterator<Uint8Array>): Uint8Array {
   const { value, done } = values.next();
   if (done === true) throw new RdbError('truncated');
+  return value;
+}
+
+/** @throws RdbError unless there is a next value, and it is an integer */
+export function nextInteger(values: Iterator<Uint8Array>): bigint {
+  const value = parseInteger64(nextValue(values));
+  if (value === undefined) throw new RdbError('invalid integer');
   return value;
 }

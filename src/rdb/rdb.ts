@@ -16,8 +16,6 @@ import { type ByteString, ByteWriter, bytesOf } from '../base/bytes.ts';
 import { Slab } from '../base/slab.ts';
 import { Crc64 } from './crc64.ts';
 
-export { Crc64 };
-
 const footerBytes = 10;
 
 function crc64(bytes: Uint8Array): Uint8Array {
@@ -34,8 +32,6 @@ export const VERSION_VALKEY = 80;
 export const VERSION_VALKEY_MAX = 81;
 /** Valkey 9 and Redis give different meanings to the types above this one. */
 export const TYPE_SHARED_MAX = 21;
-/** Marks the next key as exempt from eviction (`BLESS` in Redis 8.12), in a file or a dump. It has no fields. */
-export const OPCODE_NO_EVICTION = 241;
 
 export interface DumpPayload {
   readonly version: number;

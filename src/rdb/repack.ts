@@ -4,9 +4,17 @@
  * their elements are encoded again, in the plain RDB type of their data type.
  */
 
-import { parseInteger64 } from '../resp/number.ts';
+import { STREAM_FLAG, TYPE } from './codes.ts';
 import type { ValuePiece } from './items.ts';
-import { intsetValues, ListpackWriter, listpackValues, nextValue, ziplistValues } from './listpack.ts';
+import {
+  intsetValues,
+  ListpackWriter,
+  listpackValues,
+  nextInteger,
+  nextValue,
+  quicklistValues,
+  ziplistValues,
+} from './listpack.ts';
 import { RdbError, RdbReader, RdbWriter } from './rdb.ts';
 
 export interface RepackLimits {
@@ -19,17 +27,11 @@ export interface RepackLimits {
 
 type Values = Iterator<Uint8Array>;
 
-function integerOf(text: Uint8Array): bigint {
-  const value = parseInteger64(text);
-  if (value === undefined) throw new RdbError('invalid integer');
-  return value;
-}
-
 /** A plain RDB type, and how to write an element from its first value and those that follow. */
 type Encoding = readonly [type: number, write: (writer: RdbWriter, first: Uint8Array, rest: Values) => void];
 
-const list: Encoding = [1, (writer, element) => writer.string(element)];
-const set: Encoding = [2, list[1]];
+const list: Encoding = [TYPE.list, (writer, element) => writer.string(element)];
+const set: Encoding = [TYPE.set, list[1]];
 const sortedSet: Encoding = [
   3,
   (writer, member, rest) => {
@@ -41,32 +43,23 @@ const sortedSet: Encoding = [
   },
 ];
 const hash: Encoding = [
-  4,
+  TYPE.hash,
   (writer, field, rest) => {
     writer.string(field);
     writer.string(nextValue(rest));
   },
 ];
-/** Each field follows its absolute expiry. */
 const expiringHash: Encoding = [
-  22,
+  TYPE.absoluteExpiryHash,
   (writer, field, rest) => {
     const value = nextValue(rest);
-    const expireAt = integerOf(nextValue(rest));
+    const expireAt = nextInteger(rest);
     if (expireAt < 0n) throw new RdbError('invalid expiry time');
     writer.length(expireAt);
     writer.string(field);
     writer.string(value);
   },
 ];
-
-function* quicklistValues(reader: RdbReader, isVersion2: boolean): Generator<Uint8Array> {
-  for (let left = reader.count(); left > 0; left--) {
-    if (!isVersion2) yield* ziplistValues(reader.string());
-    else if (reader.u64() === 1n) yield reader.string();
-    else yield* listpackValues(reader.string());
-  }
-}
 
 /** Returns the values of a piece and their plain encoding, or undefined for a stream. */
 function contentOf(type: number, reader: RdbReader): readonly [Values, Encoding] | undefined {
@@ -132,14 +125,12 @@ function* repackStream(piece: ValuePiece, reader: RdbReader, limits: RepackLimit
   yield { payload: payloadOf(type, nodes.length, ...nodes, reader.rest()), isLast: piece.isLast };
 }
 
-const [flagDeleted, flagSameFields] = [1n, 2n];
-
 /**
  * Divides the live entries of a stream's listpack (`streams.ts`) among smaller ones. Each repeats the shared
  * fields and keeps the same first id, so the entries are copied unchanged.
  */
 function* streamListpacks(values: Values, limits: RepackLimits): Generator<Uint8Array> {
-  const integer = (): bigint => integerOf(nextValue(values));
+  const integer = (): bigint => nextInteger(values);
   const texts = (count: bigint): Uint8Array[] => {
     const read: Uint8Array[] = [];
     for (let left = count; left > 0n; left--) read.push(nextValue(values));
@@ -153,11 +144,11 @@ function* streamListpacks(values: Values, limits: RepackLimits): Generator<Uint8
     for (let bytes = 0; left > 0n && entries.length < limits.elements && bytes < limits.bytes; left--) {
       const head = [integer(), integer(), integer()];
       const flags = head[0]!;
-      const isSame = (flags & flagSameFields) !== 0n;
+      const isSame = (flags & STREAM_FLAG.sameFields) !== 0n;
       if (!isSame) head.push(integer());
       const content = texts(isSame ? BigInt(shared.length) : 2n * head[3]!);
       const entry = [...head, ...content, integer()];
-      if ((flags & flagDeleted) !== 0n) continue;
+      if ((flags & STREAM_FLAG.deleted) !== 0n) continue;
       entries.push(entry);
       for (const { length } of content) bytes += length + 2;
     }

@@ -2,12 +2,11 @@
 
 import type { ByteString } from '../base/bytes.ts';
 import { ChunkedInput, type Steps } from './chunked-input.ts';
+import { OPCODE } from './codes.ts';
 import type { KeyPiece, UnsupportedKey, ValuePiece } from './items.ts';
-import { dumpVersionOf, isKnownVersion, OPCODE_NO_EVICTION, openDump, RdbError } from './rdb.ts';
+import { dumpVersionOf, isKnownVersion, openDump, RdbError } from './rdb.ts';
 import { isKnownType, newerTypeOf, PIECE_BYTES, type ValueProblem, ValueScanner } from './value-scanner.ts';
 
-/** The opcode that precedes the type if a module has attached data to the key. */
-const keyMetadata = 243;
 /** How much of the value is scanned before its pieces are yielded. */
 const stepBytes = 64 * 1024;
 
@@ -17,10 +16,12 @@ function* scanValue(
   scanner: ValueScanner,
 ): Steps<ValueProblem | undefined> {
   let type = (yield* input.read(1))[0]!;
-  if (type === OPCODE_NO_EVICTION) type = (yield* input.read(1))[0]!;
+  if (type === OPCODE.noEviction) type = (yield* input.read(1))[0]!;
   if (isKnownType(version, type)) return yield* scanner.value(version, type);
   const detail =
-    type === keyMetadata ? 'a key with metadata of a module' : `a value of the unknown RDB type ${type}`;
+    type === OPCODE.keyMetadata
+      ? 'a key with metadata of a module'
+      : `a value of the unknown RDB type ${type}`;
   return { reason: 'unsupported', detail: newerTypeOf(version, type) ?? detail };
 }
 

@@ -12,20 +12,19 @@ import {
   Stream,
   type StreamId,
 } from '../rows/stream.ts';
+import { STREAM_FLAG, TYPE } from './codes.ts';
 import { hasTwoBackLengths, ListpackWriter } from './listpack.ts';
 import type { RdbWriter } from './rdb.ts';
 import { type DumpTarget, STEP_BYTES, STEP_ELEMENTS, type WriteOptions, type WriteSteps } from './target.ts';
 
-/** The RDB types of streams in Redis 7.0 and 7.2, and the RDB versions of those releases. */
-const [type70, version70] = [19, 10];
-const [type72, version72] = [21, 11];
+/** The RDB versions of Redis 7.0 and 7.2. */
+const [version70, version72] = [10, 11];
 /** A listpack ends at this many entries, or with the entry that reaches this size. */
 const entriesPerListpack = 100;
 const listpackBytes = 64 * 1024;
 /** An entry takes several times as long to encode as an element of another collection. */
 const stepEntries = STEP_ELEMENTS / 4;
 const idBytes = 16;
-const flagSameFields = 2n;
 const u64Max = 2n ** 64n - 1n;
 
 function writeId(writer: RdbWriter, id: StreamId): void {
@@ -53,7 +52,7 @@ function listpackOf(
       pairs.length === 2 * shared.length &&
       sharedText.every((field, at) => field === byteString(pairs[2 * at]!));
     const [time, sequence] = idParts(entry.id);
-    pack.integer(isSame ? flagSameFields : 0n);
+    pack.integer(isSame ? STREAM_FLAG.sameFields : 0n);
     pack.integer(BigInt.asIntN(64, time - firstTime));
     pack.integer(BigInt.asIntN(64, sequence - firstSequence));
     if (!isSame) pack.integer(BigInt(pairs.length / 2));
@@ -111,7 +110,7 @@ export function* writeStream(writer: RdbWriter, collection: Collection, options:
   const stream = new Stream(collection);
   const ends = yield* listpackEnds(stream);
   let version = hasActiveTimes ? version72 : version70;
-  options.begin(hasActiveTimes ? type72 : type70);
+  options.begin(hasActiveTimes ? TYPE.stream72 : TYPE.stream70);
   writer.length(ends.length);
   let written = 0;
   for (const [at, end] of ends.entries()) {

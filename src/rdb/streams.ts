@@ -10,7 +10,6 @@
  */
 
 import { type ByteString, byteString } from '../base/bytes.ts';
-import { parseInteger64 } from '../resp/number.ts';
 import { EXPIRE_AT_MAX } from '../rows/row.ts';
 import {
   type Consumer,
@@ -31,12 +30,10 @@ import {
   type StreamRecord,
 } from '../rows/stream.ts';
 import { entriesUpTo } from '../rows/stream-lag.ts';
-import { listpackValues, nextValue } from './listpack.ts';
+import { STREAM_FLAG, TYPE } from './codes.ts';
+import { listpackValues, nextInteger, nextValue } from './listpack.ts';
 import { RdbError, RdbReader } from './rdb.ts';
 
-/** RDB types of streams in Redis 7.0, 7.2, 8.6 and 8.8. Redis 5 uses type 15. */
-const [type70, type72, type86, type88] = [19, 21, 26, 27] as const;
-const [flagDeleted, flagSameFields] = [1n, 2n];
 const idBytes = 16;
 const u64Max = 2n ** 64n - 1n;
 
@@ -56,11 +53,7 @@ function* entriesOf(first: Uint8Array, pack: Uint8Array): Generator<readonly [St
   const [firstTime, firstSequence] = idParts(byteString(first));
   const values = listpackValues(pack);
   const text = (): Uint8Array => nextValue(values);
-  const integer = (): bigint => {
-    const value = parseInteger64(text());
-    if (value === undefined) throw new RdbError('invalid integer');
-    return value;
-  };
+  const integer = (): bigint => nextInteger(values);
   const count = (): number => {
     const value = integer();
     // A listpack entry takes at least two bytes, which bounds the count.
@@ -75,11 +68,11 @@ function* entriesOf(first: Uint8Array, pack: Uint8Array): Generator<readonly [St
     const flags = integer();
     const id = idOf(BigInt.asUintN(64, firstTime + integer()), BigInt.asUintN(64, firstSequence + integer()));
     const pairs =
-      (flags & flagSameFields) !== 0n
+      (flags & STREAM_FLAG.sameFields) !== 0n
         ? shared.flatMap((field) => [field, text()])
         : Array.from({ length: 2 * count() }, text);
     integer();
-    if ((flags & flagDeleted) === 0n) yield [id, pairs];
+    if ((flags & STREAM_FLAG.deleted) === 0n) yield [id, pairs];
   }
   if (values.next().done !== true) throw new RdbError('trailing data');
 }
@@ -124,7 +117,7 @@ export class StreamDecoder {
     const lastId = readId(reader);
     let maxDeletedId = ID_MIN;
     let entriesAdded = this.length;
-    if (rdbType >= type70) {
+    if (rdbType >= TYPE.stream70) {
       // Skip the first id, which follows from the entries.
       readId(reader);
       maxDeletedId = readId(reader);
@@ -133,7 +126,7 @@ export class StreamDecoder {
     this.metadata = { lastId, maxDeletedId, entriesAdded };
     yield { type: 'metadata', metadata: this.metadata };
     for (let left = reader.count(); left > 0; left--) yield* groupItems(this, reader, rdbType);
-    if (rdbType >= type86) skipProducers(reader);
+    if (rdbType >= TYPE.stream86) skipProducers(reader);
   }
 
   #entry(id: StreamId, pairs: readonly Uint8Array[]): StreamItem {
@@ -222,7 +215,7 @@ function* groupItems(stream: StreamDecoder, reader: RdbReader, rdbType: number):
   const lastId = readId(reader);
   const counted = (read: bigint): number => (read === u64Max ? READ_UNKNOWN : number48(read));
   // Redis did not track entries read before 7.0.
-  const entriesRead = rdbType >= type70 ? counted(reader.u64()) : entriesUpTo(stream, lastId);
+  const entriesRead = rdbType >= TYPE.stream70 ? counted(reader.u64()) : entriesUpTo(stream, lastId);
   yield { type: 'group', name, group: { lastId, entriesRead } };
   const pending = new PendingList(reader);
   function* pendingOf(consumer: ByteString): Generator<StreamItem> {
@@ -232,11 +225,11 @@ function* groupItems(stream: StreamDecoder, reader: RdbReader, rdbType: number):
   for (let left = reader.count(); left > 0; left--) {
     const consumer = byteString(reader.string());
     const seenAt = number48(reader.integer(8));
-    const activeAt = rdbType >= type72 ? number48(reader.integer(8)) : seenAt;
+    const activeAt = rdbType >= TYPE.stream72 ? number48(reader.integer(8)) : seenAt;
     yield { type: 'consumer', group: name, name: consumer, consumer: { seenAt, activeAt } };
     yield* pendingOf(consumer);
   }
   // Entries that consumers released are pending without a consumer.
-  if (rdbType >= type88) yield* pendingOf('');
+  if (rdbType >= TYPE.stream88) yield* pendingOf('');
   if (pending.untaken > 0) throw new RdbError('pending entry without a consumer');
 }

@@ -7,6 +7,7 @@
  */
 
 import type { ChunkedInput, Steps } from './chunked-input.ts';
+import { TYPE } from './codes.ts';
 import { isTemplateType, TemplateScanner } from './hash-templates.ts';
 import type { UnsupportedKey, ValuePiece } from './items.ts';
 import { decompressLzf, isValkeyVersion, RdbError, RdbReader, TYPE_SHARED_MAX } from './rdb.ts';
@@ -15,13 +16,13 @@ import { type RepackLimits, repack } from './repack.ts';
 /** A piece ends after the item with which it reaches this size, uncompressed. */
 export const PIECE_BYTES: number = 256 * 1024;
 /** A piece also ends after the item with which it reaches this many elements. */
-export const PIECE_ELEMENTS = 2000;
+const pieceElementsMax = 2000;
 /** A container of more than this many pieces' worth is repacked. With Redis's default settings, few are. */
 const oversize = 3;
 /** Longer strings are skipped without being buffered. */
-export const STRING_BYTES_MAX: number = 64 * 1024 * 1024;
+const stringBytesMax = 64 * 1024 * 1024;
 /** Limits what cannot be cut: one item. */
-const pieceBytesMax = STRING_BYTES_MAX + 1024 * 1024;
+const pieceBytesMax = stringBytesMax + 1024 * 1024;
 /**
  * Limits the last piece of a stream, which has its consumer groups whole: a group lists all its pending entries
  * before their consumers. An entry takes about 41 bytes here, and several times as much in a node's heap.
@@ -96,8 +97,6 @@ const layouts: Readonly<Record<number, Layout>> = {
 };
 const layoutsOfValkey: Readonly<Record<number, Layout>> = { 22: counted('string', 'string', 'eight bytes') };
 const [typeModule, typeArray] = [7, 28];
-/** The stream types of Redis 7.0, 7.2, 8.6 and 8.8. */
-const [type70, type72, type86, type88] = [19, 21, 26, 27];
 const streamIdBytes = 16;
 /** A pending entry has an id, a time and a count in its group, and the id again in its consumer. */
 const pendingBytesMax = 2 * streamIdBytes + 8 + 9;
@@ -164,13 +163,13 @@ export class ValueScanner {
   /** @param onPieces may keep the pieces. Iterating over them may throw `RdbError` */
   constructor(input: ChunkedInput, pieceBytes: number, onPieces: (pieces: Iterable<ValuePiece>) => void) {
     this.#input = input;
-    this.#pieceBytes = Math.max(1, Math.min(pieceBytes, STRING_BYTES_MAX));
+    this.#pieceBytes = Math.max(1, Math.min(pieceBytes, stringBytesMax));
     this.#onPieces = onPieces;
     this.templates = new TemplateScanner(input, {
       text: () => this.text(),
       onPiece: (piece) => onPieces([piece]),
       pieceBytes: this.#pieceBytes,
-      pieceElements: PIECE_ELEMENTS,
+      pieceElements: pieceElementsMax,
     });
   }
 
@@ -190,7 +189,7 @@ export class ValueScanner {
       // The values in the last item, if it has a container, and its size.
       let inside = 0;
       let lastItemBytes = 0;
-      const valuesMax = PIECE_ELEMENTS * layout.valuesPerElement;
+      const valuesMax = pieceElementsMax * layout.valuesPerElement;
       while (left > 0 && (items === 0 || (values < valuesMax && this.#size < this.#pieceBytes))) {
         const before = this.#size;
         inside = 0;
@@ -220,7 +219,7 @@ export class ValueScanner {
     this.#startPiece();
     yield* this.#string();
     if (this.#problem !== undefined) return undefined;
-    return new RdbReader(this.#input.takeRecording([]), STRING_BYTES_MAX).string();
+    return new RdbReader(this.#input.takeRecording([]), stringBytesMax).string();
   }
 
   /** Reads the id of a module's data type, and returns its name. The low ten bits are a version. */
@@ -251,7 +250,7 @@ export class ValueScanner {
   #limitsOf(type: number): RepackLimits {
     return {
       bytes: this.#pieceBytes,
-      elements: PIECE_ELEMENTS,
+      elements: pieceElementsMax,
       streamZeroCount: streamMetadataCountOf(type),
     };
   }
@@ -306,7 +305,7 @@ export class ValueScanner {
         ? 1 << (first - 0xc0)
         : input.length();
     const length = isCompressed ? yield* input.readLength() : stored;
-    if (length > STRING_BYTES_MAX) this.#skipRest(stringTooLarge);
+    if (length > stringBytesMax) this.#skipRest(stringTooLarge);
     if (length > stored) this.#origin -= length - stored;
     this.#limit(stored);
     let count = 0;
@@ -336,10 +335,10 @@ export class ValueScanner {
   *#streamMetadata(type: number): Steps {
     const input = this.#input;
     this.#sizeMax = groupsBytesMax;
-    yield* input.skipLengths(type >= type70 ? 8 : 3);
+    yield* input.skipLengths(type >= TYPE.stream70 ? 8 : 3);
     for (let groups = yield* input.readLength(); groups > 0; groups--) {
       yield* this.#string();
-      yield* input.skipLengths(type >= type70 ? 3 : 2);
+      yield* input.skipLengths(type >= TYPE.stream70 ? 3 : 2);
       const pending = yield* input.readLength();
       for (let read = 0; read < pending; read++) {
         // The count may be damaged, so it is trusted only after a sixteenth of the entries.
@@ -351,12 +350,12 @@ export class ValueScanner {
       }
       for (let consumers = yield* input.readLength(); consumers > 0; consumers--) {
         yield* this.#string();
-        yield* input.skip(type >= type72 ? 16 : 8);
+        yield* input.skip(type >= TYPE.stream72 ? 16 : 8);
         yield* this.#streamIds();
       }
-      if (type >= type88) yield* this.#streamIds();
+      if (type >= TYPE.stream88) yield* this.#streamIds();
     }
-    if (type < type86) return;
+    if (type < TYPE.stream86) return;
     yield* input.skipLengths(2);
     for (let producers = yield* input.readLength(); producers > 0; producers--) {
       yield* this.#string();
@@ -394,12 +393,12 @@ export class ValueScanner {
   }
 }
 
-/** Encodes the item count of a piece, which is at most five times `PIECE_ELEMENTS`. */
+/** Encodes the item count of a piece, which is at most five times `pieceElementsMax`. */
 function lengthBytesOf(count: number): number[] {
   return count < 0x40 ? [count] : [0x40 | (count >> 8), count & 0xff];
 }
 
 /** Returns the number of integers that follow the entries of a stream without groups and producers. */
 function streamMetadataCountOf(type: number): number {
-  return type >= type86 ? 14 : type >= type70 ? 9 : 4;
+  return type >= TYPE.stream86 ? 14 : type >= TYPE.stream70 ? 9 : 4;
 }

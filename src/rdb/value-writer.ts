@@ -7,21 +7,17 @@ import type { ByteString } from '../base/bytes.ts';
 import type { Collection, NamedValue } from '../rows/collection.ts';
 import { scoreOfValue } from '../rows/entry-index.ts';
 import { KIND_LIST, KIND_SET, KIND_SORTED_SET, KIND_STREAM } from '../rows/names.ts';
+import { TYPE } from './codes.ts';
 import { RdbWriter, VERSION_VALKEY } from './rdb.ts';
 import { writeStream } from './stream-writer.ts';
 import { STEP_BYTES, STEP_ELEMENTS, type WriteOptions, type WriteSteps } from './target.ts';
 
 /** The RDB versions written: those of Redis 5 to 6.2, and of Redis 7.4. */
 const [versionPlain, versionFieldExpiry] = [9, 12];
-/** The RDB types written. */
-export const TYPE_STRING = 0;
-const [typeList, typeSet, typeHash, typeSortedSet, typeExpiringHash] = [1, 2, 4, 5, 24];
-/** A hash with field expiry in Valkey 9. Redis uses the same number for another type. */
-const typeExpiringHashOfValkey = 22;
 
 export function dumpOfString(value: Uint8Array): Uint8Array {
   const writer = new RdbWriter(value.length + 10);
-  writer.u8(TYPE_STRING);
+  writer.u8(TYPE.string);
   writer.string(value);
   return writer.finish(versionPlain);
 }
@@ -34,15 +30,15 @@ export function* writeCollection(
 ): WriteSteps {
   switch (collection.kind) {
     case KIND_LIST:
-      options.begin(typeList);
+      options.begin(TYPE.list);
       yield* writeElements(writer, collection, (_, { value }) => writer.string(value));
       return versionPlain;
     case KIND_SET:
-      options.begin(typeSet);
+      options.begin(TYPE.set);
       yield* writeElements(writer, collection, (member) => writer.text(member));
       return versionPlain;
     case KIND_SORTED_SET:
-      options.begin(typeSortedSet);
+      options.begin(TYPE.sortedSet);
       yield* writeElements(writer, collection, (member, value) => {
         writer.text(member);
         writer.f64(scoreOfValue(value));
@@ -104,7 +100,7 @@ function* writeHash(writer: RdbWriter, hash: Collection, options: WriteOptions):
   const { fieldExpiry } = options.target;
   if (first !== Infinity && fieldExpiry === undefined) options.onMismatch('field-expiry');
   const expiry = first === Infinity ? 'none' : (fieldExpiry ?? 'none');
-  options.begin({ none: typeHash, redis: typeExpiringHash, valkey: typeExpiringHashOfValkey }[expiry]);
+  options.begin({ none: TYPE.hash, redis: TYPE.expiringHash, valkey: TYPE.expiringHashOfValkey }[expiry]);
   if (expiry === 'redis') writer.time(first);
   yield* writeElements(
     writer,

@@ -12,9 +12,17 @@ import { valueOfScore } from '../rows/entry-index.ts';
 import { positionOfIndex, push } from '../rows/list-positions.ts';
 import { KIND_HASH, KIND_LIST, KIND_SET, KIND_SORTED_SET, KIND_STREAM } from '../rows/names.ts';
 import { EXPIRE_AT_MAX, KIND_STRING } from '../rows/row.ts';
+import { OPCODE, TYPE } from './codes.ts';
 import { TYPES_WITH_INLINE_NAMES, templateHashStrings } from './hash-templates.ts';
-import { intsetValues, listpackValues, nextValue, ziplistValues, zipmapValues } from './listpack.ts';
-import { isValkeyVersion, OPCODE_NO_EVICTION, RdbError, type RdbReader, TYPE_SHARED_MAX } from './rdb.ts';
+import {
+  intsetValues,
+  listpackValues,
+  nextValue,
+  quicklistValues,
+  ziplistValues,
+  zipmapValues,
+} from './listpack.ts';
+import { isValkeyVersion, RdbError, type RdbReader, TYPE_SHARED_MAX } from './rdb.ts';
 import { recordsOf, StreamDecoder, type StreamItem } from './streams.ts';
 
 /** A named value of a collection, as `Collection.set` takes it. A string is one element with the empty name. */
@@ -33,29 +41,11 @@ export interface DecodedValue {
   readonly streamItems?: Iterable<StreamItem>;
 }
 
-/** The RDB types that `value-writer.ts` also writes. */
-const [typeString, typeList, typeSet, typeHash, typeSortedSet, typeExpiringHash] = [0, 1, 2, 4, 5, 24];
-/** A hash with field expiry in Valkey 9. Redis uses the same number for another type. */
-const typeExpiringHashOfValkey = 22;
-
 const noBytes = new Uint8Array(0);
 
 /** Yields a count-prefixed sequence of strings. */
 function* countedStrings(reader: RdbReader, perValue = 1): Generator<Uint8Array> {
   for (let left = reader.count() * perValue; left > 0; left--) yield reader.string();
-}
-
-/**
- * Yields the values of a quicklist.
- * @param isVersion2 each node is a listpack or a single plain value, instead of a ziplist
- */
-function* quicklistValues(reader: RdbReader, isVersion2: boolean): Generator<Uint8Array> {
-  for (let left = reader.count(); left > 0; left--) {
-    const isOneValue = isVersion2 && reader.u64() === 1n;
-    const node = reader.string();
-    if (isOneValue) yield node;
-    else yield* isVersion2 ? listpackValues(node) : ziplistValues(node);
-  }
 }
 
 function time(value: bigint): number {
@@ -139,35 +129,41 @@ interface Decoder {
   readonly read: Read;
 }
 
-const streamTypes: readonly number[] = [15, 19, 21, 26, 27];
+const streamTypes: readonly number[] = [
+  TYPE.stream50,
+  TYPE.stream70,
+  TYPE.stream72,
+  TYPE.stream86,
+  TYPE.stream88,
+];
 
 const decodersOfValkey: ReadonlyMap<number, Decoder> = new Map([
-  [typeExpiringHashOfValkey, { kind: KIND_HASH, read: expiringFieldsOfValkey }],
+  [TYPE.expiringHashOfValkey, { kind: KIND_HASH, read: expiringFieldsOfValkey }],
 ]);
 
 /** The decoder for each RDB type that Redis writes, except for streams. */
 const decoders: ReadonlyMap<number, Decoder> = new Map(
   (
     [
-      [KIND_STRING, typeString, (reader) => [{ name: '', value: reader.string() }]],
-      [KIND_LIST, typeList, (reader, state) => positioned(countedStrings(reader), state)],
+      [KIND_STRING, TYPE.string, (reader) => [{ name: '', value: reader.string() }]],
+      [KIND_LIST, TYPE.list, (reader, state) => positioned(countedStrings(reader), state)],
       [KIND_LIST, 10, (reader, state) => positioned(ziplistValues(reader.string()), state)],
       [KIND_LIST, 14, (reader, state) => positioned(quicklistValues(reader, false), state)],
       [KIND_LIST, 18, (reader, state) => positioned(quicklistValues(reader, true), state)],
-      [KIND_SET, typeSet, (reader) => members(countedStrings(reader))],
+      [KIND_SET, TYPE.set, (reader) => members(countedStrings(reader))],
       [KIND_SET, 11, (reader) => members(intsetValues(reader.string()))],
       [KIND_SET, 20, (reader) => members(listpackValues(reader.string()))],
       [KIND_SORTED_SET, 3, (reader) => countedScored(reader, () => textScore(reader))],
-      [KIND_SORTED_SET, typeSortedSet, (reader) => countedScored(reader, () => reader.f64())],
+      [KIND_SORTED_SET, TYPE.sortedSet, (reader) => countedScored(reader, () => reader.f64())],
       [KIND_SORTED_SET, 12, (reader) => textScored(ziplistValues(reader.string()))],
       [KIND_SORTED_SET, 17, (reader) => textScored(listpackValues(reader.string()))],
-      [KIND_HASH, typeHash, (reader) => fields(countedStrings(reader, 2))],
+      [KIND_HASH, TYPE.hash, (reader) => fields(countedStrings(reader, 2))],
       [KIND_HASH, 9, (reader) => fields(zipmapValues(reader.string()))],
       [KIND_HASH, 13, (reader) => fields(ziplistValues(reader.string()))],
       [KIND_HASH, 16, (reader) => fields(listpackValues(reader.string()))],
-      [KIND_HASH, 22, (reader) => expiringFields(reader, 1n)],
+      [KIND_HASH, TYPE.absoluteExpiryHash, (reader) => expiringFields(reader, 1n)],
       [KIND_HASH, 23, expiringListpack],
-      [KIND_HASH, typeExpiringHash, (reader) => expiringFields(reader, reader.integer(8))],
+      [KIND_HASH, TYPE.expiringHash, (reader) => expiringFields(reader, reader.integer(8))],
       [
         KIND_HASH,
         25,
@@ -185,6 +181,11 @@ const decoders: ReadonlyMap<number, Decoder> = new Map(
   ).map(([kind, rdbType, read]) => [rdbType, { kind, read }]),
 );
 
+/** Returns the kind of row that holds a value of an RDB type, or undefined for an unknown type. */
+export function kindOfType(rdbType: number): number | undefined {
+  return streamTypes.includes(rdbType) ? KIND_STREAM : decoders.get(rdbType)?.kind;
+}
+
 /** Decodes the value of one key, whole or in consecutive pieces (`KeyPiece`). */
 export class ValueDecoder {
   readonly #state: KeyState = { listLength: 0 };
@@ -197,7 +198,7 @@ export class ValueDecoder {
    */
   decode(version: number, reader: RdbReader, isLast = true): DecodedValue {
     let rdbType = reader.u8();
-    if (rdbType === OPCODE_NO_EVICTION) rdbType = reader.u8();
+    if (rdbType === OPCODE.noEviction) rdbType = reader.u8();
     const isOfValkey = isValkeyVersion(version) && rdbType > TYPE_SHARED_MAX;
     if (!isOfValkey && streamTypes.includes(rdbType)) {
       this.#stream ??= new StreamDecoder();

@@ -7,6 +7,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { byteString } from '../base/bytes.ts';
 import { formatBytes, plural } from '../base/format.ts';
 import { type Cluster, isRetryable } from './cluster.ts';
+import { infoField } from './replies.ts';
 import { type Argument, ConnectionError, type RespConnection } from './resp-connection.ts';
 
 export interface NodeCapacity {
@@ -38,8 +39,7 @@ async function readNode(cluster: CapacitySource, node: string): Promise<Reading>
     const limits = await call('DURE.LOAD', 'LIMITS');
     const reply = (Array.isArray(limits) ? limits[3] : undefined) ?? (await call('INFO'));
     if (!(reply instanceof Uint8Array)) return isRetryable(reply) ? 'unreachable' : 'refused';
-    const field = (name: string): string =>
-      new RegExp(`^${name}:(.*)`, 'm').exec(byteString(reply))?.[1] ?? '';
+    const field = (name: string): string => infoField(byteString(reply), name) ?? '';
     const bytesMax = Number(field('maxmemory'));
     return {
       bytesMax,

@@ -12,8 +12,6 @@ import { isReceiptKey } from '../ring/receipt-keys.ts';
 import type { Cluster } from './cluster.ts';
 import { TransferError } from './errors.ts';
 
-export type { LoadLimits };
-
 export interface SkippedKey {
   readonly database: number;
   readonly key: ByteString;
@@ -35,11 +33,7 @@ export async function readLoadLimits(
     );
   }
   const [time = 0, pairBytesMax = 0, elementBytesMax = 0] = reply.map(Number);
-  return {
-    time,
-    pairBytesMax,
-    elementBytesMax,
-  };
+  return { time, pairBytesMax, elementBytesMax };
 }
 
 /** Returns why the cluster cannot have this key, whatever its value. */

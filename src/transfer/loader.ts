@@ -8,13 +8,12 @@
 import { randomInt } from 'node:crypto';
 import type { ByteString } from '../base/bytes.ts';
 import { OUTCOME_CONFLICT, OUTCOME_EXPIRED, OUTCOME_WRITTEN, STEP_REPLACE } from '../commands/load/step.ts';
-import { type EncodedStep, StepEncoder } from '../commands/load/step-encoder.ts';
+import { type EncodedStep, type LoadLimits, StepEncoder } from '../commands/load/step-encoder.ts';
 import type { KeyPiece } from '../rdb/items.ts';
 import { ErrorReply } from '../resp/value.ts';
 import { databasePrefix } from '../ring/databases.ts';
 import { slotOf } from '../ring/slots.ts';
 import {
-  type LoadLimits,
   type LoadProblem,
   problemOfError,
   problemOfKey,
@@ -29,8 +28,6 @@ import {
   StepSender,
   weightOf,
 } from './step-sender.ts';
-
-export type { SkippedKey };
 
 export interface LoaderOptions {
   /** Overwrite existing keys. Otherwise they are skipped, unless they are equal or an unfinished load left them. */

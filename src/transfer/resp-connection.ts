@@ -39,7 +39,7 @@ export class ConnectionError extends Error {
   }
 }
 
-export const CONNECT_TIMEOUT_MS = 10_000;
+const connectTimeoutMsDefault = 10_000;
 const replyTimeoutMsDefault = 30_000;
 const timerMsMax = 2 ** 31 - 1;
 const keepAliveMs = 15_000;
@@ -51,7 +51,7 @@ const framingBytes = 16;
 /** Opens a TCP or TLS connection without logging in. @throws ConnectionError */
 export async function connectSocket(
   { host, port, tls }: Endpoint,
-  timeoutMs: number = CONNECT_TIMEOUT_MS,
+  timeoutMs: number = connectTimeoutMsDefault,
 ): Promise<Socket> {
   const signal = AbortSignal.timeout(timeoutMs);
   let socket: Socket | undefined;
@@ -95,8 +95,21 @@ export class RespConnection {
   #activeAt = 0;
 
   /** Connects and logs in. @throws ConnectionError, or TransferError if the login is rejected */
-  static async open(endpoint: Endpoint, timeoutMs: number = CONNECT_TIMEOUT_MS): Promise<RespConnection> {
+  static async open(
+    endpoint: Endpoint,
+    timeoutMs: number = connectTimeoutMsDefault,
+  ): Promise<RespConnection> {
     return await RespConnection.logIn(await connectSocket(endpoint, timeoutMs), endpoint, timeoutMs);
+  }
+
+  /** Runs one command on a connection of its own. It throws as `open` does. */
+  static async callOnce(
+    endpoint: Endpoint,
+    args: readonly Argument[],
+    timeoutMs?: number,
+  ): Promise<RespValue> {
+    const connection = await RespConnection.open(endpoint, timeoutMs);
+    return await connection.call(args, timeoutMs).finally(() => connection.close());
   }
 
   /** Like `open`, for a socket that is already connected. */

@@ -9,7 +9,8 @@ import { linearizableCluster } from '../../src/transfer/import/live/linearizable
 import { Replicator } from '../../src/transfer/import/live/replicator.ts';
 import { Source } from '../../src/transfer/import/source.ts';
 import { DATABASES, Target } from '../../src/transfer/import/target.ts';
-import { Loader, type SkippedKey } from '../../src/transfer/loader.ts';
+import type { SkippedKey } from '../../src/transfer/load-limits.ts';
+import { Loader } from '../../src/transfer/loader.ts';
 import { readRdb } from '../../src/transfer/rdb-input.ts';
 import { ConnectionError } from '../../src/transfer/resp-connection.ts';
 import type { TestCluster } from './cluster.ts';

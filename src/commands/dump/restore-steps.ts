@@ -4,6 +4,7 @@
  */
 
 import { CodedError } from '../../base/errors.ts';
+import { TYPE } from '../../rdb/codes.ts';
 import { type DumpPayload, RdbError } from '../../rdb/rdb.ts';
 import { ErrorReply, OK } from '../../resp/value.ts';
 import { keyInDatabase } from '../../ring/databases.ts';
@@ -38,7 +39,6 @@ const atomicElementsMax = 10_000;
 const atomicBytesMax = 4 * 1024 * 1024;
 /** A payload of this size has few elements, even if it is compressed. */
 const smallPayloadBytes = 512;
-const rdbTypeString = 0;
 
 /** The deadline of one attempt, and how long a step is retried. Milliseconds. */
 const attemptMs = 5000;
@@ -50,7 +50,7 @@ const clockMarginMs = 1000;
 /** Returns true for a RESTORE that must not be batched into a transaction before its payload is examined. */
 export function mayNeedSteps({ command: { fullName }, args }: Call): boolean {
   if (fullName !== 'restore' && fullName !== 'restore-asking') return false;
-  return args[3]!.length > smallPayloadBytes && args[3]![0] !== rdbTypeString;
+  return args[3]!.length > smallPayloadBytes && args[3]![0] !== TYPE.string;
 }
 
 /**

@@ -6,7 +6,7 @@ import { strictUtf8Text } from '../../base/json.ts';
 import { quotedKey } from '../../base/quoted-key.ts';
 import type { Backup } from '../../transfer/backup/repository.ts';
 import { EVICTION_ADVICE } from '../../transfer/capacity.ts';
-import type { SkippedKey } from '../../transfer/loader.ts';
+import type { SkippedKey } from '../../transfer/load-limits.ts';
 import type { KeyName } from '../../transfer/restore/existing-keys.ts';
 import { type RestoreOptions, SECTIONS, type Section } from '../../transfer/restore/options.ts';
 import type { KeyCounts, RestoreProgress, RestoreResult } from '../../transfer/restore/restore.ts';

@@ -4,7 +4,7 @@ import { type Backup, openRepository, type Repository } from '../../transfer/bac
 import type { StoreOptions } from '../../transfer/backup/store.ts';
 import type { Cluster } from '../../transfer/cluster.ts';
 import { TransferError } from '../../transfer/errors.ts';
-import type { SkippedKey } from '../../transfer/loader.ts';
+import type { SkippedKey } from '../../transfer/load-limits.ts';
 import type { RestoreOptions } from '../../transfer/restore/options.ts';
 import { KeysExist, type RestoreListener, restoreBackup } from '../../transfer/restore/restore.ts';
 import { EXIT } from '../exit-codes.ts';

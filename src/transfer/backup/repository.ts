@@ -38,8 +38,6 @@ export interface Backup {
   readonly cluster: string;
   readonly keys: number;
   readonly metadata: ClusterMetadata;
-  /** Warnings about metadata that the backup lacks. */
-  readonly omissions: readonly string[];
   readonly fileCount: number;
   /** Verifies the checksums of the files that `readFile` reads. @throws TransferError that names each bad one */
   verify(onProgress: (share: number) => void): Promise<void>;
@@ -78,14 +76,13 @@ export async function openBackup(store: ObjectStore, id?: string): Promise<Backu
       ? new TransferError(`${error.message}; ${listAdvice(store)}`)
       : error;
   });
-  const { time, cluster, metadata, omissions, files } = manifest;
+  const { time, cluster, metadata, files } = manifest;
   return {
     id: manifest.id,
     time,
     cluster,
     keys: keyCountOf(manifest),
     metadata,
-    omissions,
     fileCount: files.length,
     verify: (onProgress) => verifyRecords(store, manifest, onProgress),
     readFile: (index) => readRecords(store, files[index]!),

@@ -1,21 +1,22 @@
 /** Compares Dure with the source after an import. It only reads, because clients may already be writing to Dure. */
 
 import { setTimeout as delay } from 'node:timers/promises';
-import { type ByteString, bytesOf } from '../../base/bytes.ts';
+import type { ByteString } from '../../base/bytes.ts';
 import { formatCount } from '../../base/format.ts';
 import type { RdbItem } from '../../rdb/items.ts';
 import { DATABASE_COUNT } from '../../ring/databases.ts';
+import { textOf } from '../replies.ts';
 import { readDigests } from './digest-reader.ts';
 import { type DigestedKey, PieceDigester } from './file-sample.ts';
 import type { Findings } from './findings.ts';
 import { differenceOf, type KeyDigest } from './key-digest.ts';
-import { askByServer, textOf } from './session.ts';
+import { existenceOf } from './session.ts';
 import { type KeyCount, keyCountsOf, ownsKey, type Source } from './source.ts';
 import { DATABASES, type Target } from './target.ts';
 
 export const SAMPLE_KEYS = 1000;
 /** In a sample, the elements of longer collections are counted but not read. */
-export const SAMPLE_ELEMENTS_MAX = 10_000;
+const sampleElementsMax = 10_000;
 const sampleKeysMin = 20;
 /** Allows for the clock offsets between the source, Dure and this process. */
 const expiryMarginMs = 2000;
@@ -36,12 +37,7 @@ export async function absentFrom(
   database: number,
   keys: readonly ByteString[],
 ): Promise<ByteString[]> {
-  const counts = await askByServer(source, database, keys, (session, own) =>
-    session.run(
-      database,
-      own.map((key) => ['EXISTS', bytesOf(key)]),
-    ),
-  );
+  const counts = await existenceOf(source, database, keys);
   return keys.filter((_, at) => counts[at] === 0);
 }
 
@@ -58,7 +54,7 @@ export class Comparison {
     this.#target = target;
     this.#findings = findings;
     this.#isFull = isFull;
-    this.#elementsMax = isFull ? Infinity : SAMPLE_ELEMENTS_MAX;
+    this.#elementsMax = isFull ? Infinity : sampleElementsMax;
   }
 
   /** @param before by database, the keys that Dure had before and that the import did not delete */

@@ -4,18 +4,10 @@ import { type ByteString, bytesOf } from '../../base/bytes.ts';
 import { parseDouble } from '../../resp/number.ts';
 import { ErrorReply, type RespValue } from '../../resp/value.ts';
 import { idAfter, idText, parseId } from '../../rows/stream.ts';
+import { fieldOf, listOf, textOf } from '../replies.ts';
 import { batchesBySize } from './dump-reader.ts';
 import { KeyDigest } from './key-digest.ts';
-import {
-  askByServer,
-  CommandRefused,
-  fieldOf,
-  listOf,
-  type Request,
-  type Session,
-  type Side,
-  textOf,
-} from './session.ts';
+import { askByServer, CommandRefused, type Request, type Session, type Side } from './session.ts';
 
 export interface DigestOptions {
   readonly hasExpireTime: boolean;

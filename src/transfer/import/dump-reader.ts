@@ -6,7 +6,8 @@ import { RdbError } from '../../rdb/rdb.ts';
 import { piecesOfDump } from '../../rdb/split-value.ts';
 import { ErrorReply, type RespValue } from '../../resp/value.ts';
 import { slotOf } from '../../ring/slots.ts';
-import { CommandRefused, infoField, listOf, type Request, textOf } from './session.ts';
+import { infoField, listOf, textOf } from '../replies.ts';
+import { CommandRefused, type Request } from './session.ts';
 import type { Master } from './source.ts';
 
 export interface DumpedKey {

@@ -8,7 +8,7 @@ import { type ByteString, bytesOf } from '../../base/bytes.ts';
 import { quotedKey } from '../../base/quoted-key.ts';
 import { DATABASE_COUNT } from '../../ring/databases.ts';
 import { TransferError } from '../errors.ts';
-import type { SkippedKey } from '../loader.ts';
+import type { SkippedKey } from '../load-limits.ts';
 
 export interface Finding {
   /** `function`: a library was refused, and `key` is its first line. */

@@ -2,11 +2,12 @@
 
 import { fstatSync, statSync } from 'node:fs';
 import { formatBytes, formatCount, formatDuration, plural } from '../../base/format.ts';
+import type { LoadLimits } from '../../commands/load/step-encoder.ts';
 import { NODE_LIMITS_DEFAULT } from '../../node/api/options.ts';
 import { COLLECTION_BYTES_MAX } from '../../rows/collection.ts';
 import { EVICTION_ADVICE, type Evictions, readCapacities, watchEvictions } from '../capacity.ts';
 import { TransferError } from '../errors.ts';
-import { type LoadLimits, problemOfPiece, readLoadLimits } from '../load-limits.ts';
+import { problemOfPiece, readLoadLimits } from '../load-limits.ts';
 import { Comparison, SAMPLE_KEYS } from './comparison.ts';
 import { DureSink } from './dure-sink.ts';
 import { FileSample } from './file-sample.ts';

@@ -1,7 +1,10 @@
 /** Takes the items of an RDB or of DUMP payloads: counts the keys by database and type, and passes on those that are to be imported. */
 
 import { type ByteString, byteString } from '../../base/bytes.ts';
+import { kindName } from '../../commands/keys/type-names.ts';
+import { isExpiringHash } from '../../rdb/codes.ts';
 import { AUX_MODULE_DATA, type AuxiliaryField, type KeyPiece, type RdbItem } from '../../rdb/items.ts';
+import { kindOfType } from '../../rdb/values.ts';
 import { DATABASE_COUNT } from '../../ring/databases.ts';
 import type { Findings } from './findings.ts';
 import { type KeyCount, type Master, ownsKey } from './source.ts';
@@ -17,21 +20,6 @@ export interface Sink {
 export const TYPE_NAMES = ['string', 'list', 'hash', 'set', 'zset', 'stream', 'other'] as const;
 type TypeName = (typeof TYPE_NAMES)[number];
 
-/** The RDB types of hashes whose fields expire. */
-const expiringHashes: readonly number[] = [22, 23, 24, 25];
-const rdbTypes: Readonly<Record<TypeName, readonly number[]>> = {
-  string: [0],
-  list: [1, 10, 14, 18],
-  hash: [4, 9, 13, 16, ...expiringHashes],
-  set: [2, 11, 20],
-  zset: [3, 5, 12, 17],
-  stream: [15, 19, 21, 26, 27],
-  other: [],
-};
-const typeNames: ReadonlyMap<number, TypeName> = new Map(
-  TYPE_NAMES.flatMap((name) => rdbTypes[name].map((type) => [type, name] as const)),
-);
-
 const warningsMax = 20;
 
 export interface DatabaseTally extends KeyCount {
@@ -45,7 +33,6 @@ export class Intake {
   /** What an RDB lacks or has beside its keys, and the import therefore misses. */
   readonly warnings: Set<string> = new Set();
   keys = 0;
-  expired = 0;
   bytes = 0;
   readonly #sink: Sink;
   readonly #findings: Findings;
@@ -102,8 +89,7 @@ export class Intake {
     const isLast = item.type !== 'key' || item.isLast;
     const isExpired = item.type === 'key' && item.expireAt !== 0 && item.expireAt <= now;
     if (item.type === 'key') this.bytes += item.payload.length;
-    if (isLast && isExpired) this.expired++;
-    else if (isLast) this.#count(item);
+    if (isLast && !isExpired) this.#count(item);
     let problem = item.type === 'key' ? undefined : { reason: item.reason, detail: item.detail };
     if (database >= DATABASE_COUNT)
       problem = { reason: 'unsupported', detail: `Dure has only databases 0 to ${DATABASE_COUNT - 1}` };
@@ -126,7 +112,8 @@ export class Intake {
     const rdbType = item.type === 'key' ? item.payload[0]! : -1;
     this.keys++;
     tally.keys++;
-    tally.byType[typeNames.get(rdbType) ?? 'other']++;
-    if (item.type === 'key' && (item.expireAt !== 0 || expiringHashes.includes(rdbType))) tally.expiring++;
+    const kind = kindOfType(rdbType);
+    tally.byType[kind === undefined ? 'other' : (kindName(kind) as TypeName)]++;
+    if (item.type === 'key' && (item.expireAt !== 0 || isExpiringHash(rdbType))) tally.expiring++;
   }
 }

@@ -5,12 +5,13 @@
 
 import { hash } from 'node:crypto';
 import { type ByteString, byteString, isTextAt } from '../../base/bytes.ts';
+import { kindName } from '../../commands/keys/type-names.ts';
 import type { KeyPiece } from '../../rdb/items.ts';
 import { RdbReader } from '../../rdb/rdb.ts';
 import type { StreamItem } from '../../rdb/streams.ts';
 import type { ValueDecoder } from '../../rdb/values.ts';
 import { scoreOfValue } from '../../rows/entry-index.ts';
-import { KIND_HASH, KIND_LIST, KIND_SET, KIND_SORTED_SET, KIND_STREAM } from '../../rows/names.ts';
+import { KIND_HASH, KIND_LIST, KIND_SET } from '../../rows/names.ts';
 import { EXPIRE_AT_MAX, KIND_STRING } from '../../rows/row.ts';
 import { idText } from '../../rows/stream.ts';
 
@@ -82,15 +83,6 @@ export class KeyDigest {
   }
 }
 
-const typeNames: ReadonlyMap<number, string> = new Map([
-  [KIND_STRING, 'string'],
-  [KIND_LIST, 'list'],
-  [KIND_HASH, 'hash'],
-  [KIND_SET, 'set'],
-  [KIND_SORTED_SET, 'zset'],
-  [KIND_STREAM, 'stream'],
-]);
-
 /**
  * Adds a piece to the digest of its key. Hash fields that have expired are omitted.
  * @param decoder the same for all pieces of the key
@@ -103,7 +95,7 @@ export function addPiece(
 ): void {
   const reader = new RdbReader(payload, decompressedBytesMax);
   const { kind, elements, streamItems } = decoder.decode(version, reader, isLast);
-  digest.type = typeNames.get(kind)!;
+  digest.type = kindName(kind);
   if (streamItems !== undefined) {
     for (const item of streamItems) addStreamItem(digest, item);
     return;

@@ -39,7 +39,7 @@ export interface PsyncReply extends ReplicationPosition {
 }
 
 /** The default `repl-timeout` of Redis. A master sends a newline each second, or PING every ten. */
-export const LINK_SILENCE_MS_MAX = 60_000;
+const silenceMsMaxDefault = 60_000;
 
 const notReadyMsMax = 10 * 60_000;
 const ticksPerTimeoutMin = 4;
@@ -61,7 +61,7 @@ export class ReplicationLink {
   #rdbEnd: number | Buffer = 0;
 
   /** @throws LinkBroken */
-  static async open(source: Endpoint, silenceMsMax: number = LINK_SILENCE_MS_MAX): Promise<ReplicationLink> {
+  static async open(source: Endpoint, silenceMsMax: number = silenceMsMaxDefault): Promise<ReplicationLink> {
     try {
       return new ReplicationLink(source, await connectSocket(source), silenceMsMax);
     } catch (error) {
@@ -85,7 +85,7 @@ export class ReplicationLink {
    * Logs in and asks for the stream after `from`, for a full synchronization, or for only an RDB.
    * @throws ReplicationRefused, LinkBroken, or TransferError if the login is rejected
    */
-  async psync(from: ReplicationPosition | 'full' | 'rdb-only', onWaiting?: () => void): Promise<PsyncReply> {
+  async psync(from: ReplicationPosition | 'full' | 'rdb-only'): Promise<PsyncReply> {
     await this.#logIn();
     const capabilities = await this.#call(['REPLCONF', 'capa', 'eof', 'capa', 'psync2']);
     // Without REPLCONF ACK, the master would drop the link.
@@ -95,7 +95,7 @@ export class ReplicationLink {
     if (from === 'rdb-only') await this.#call(['REPLCONF', 'rdb-only', '1']);
 
     const position = typeof from === 'string' ? ['?', '-1'] : [from.id, String(from.offset + 1)];
-    const reply = await this.#call(['PSYNC', ...position], onWaiting);
+    const reply = await this.#call(['PSYNC', ...position]);
     const full = /^\+FULLRESYNC (\w{40}) (\d{1,15})$/.exec(reply);
     if (full !== null) return { isFull: true, id: full[1]!, offset: Number(full[2]) };
     const partial = /^\+CONTINUE(?: (\w{40}))?$/.exec(reply);
@@ -103,18 +103,17 @@ export class ReplicationLink {
     return { isFull: false, id: partial[1] ?? from.id, offset: from.offset };
   }
 
-  /** Waits for the RDB, and returns its size unless the master streams it without a file. */
-  async awaitRdb(onWaiting?: () => void): Promise<number | undefined> {
-    const line = await this.#readLine(onWaiting);
+  /** Waits for the start of the RDB: its size or, if the master streams it without a file, its end mark. */
+  async awaitRdb(): Promise<void> {
+    const line = await this.#readLine();
     if (/^\$\d{1,15}$/.test(line)) {
       this.#rdbEnd = Number(line.slice(1));
-      return this.#rdbEnd;
+      return;
     }
     if (!line.startsWith('$EOF:') || line.length !== '$EOF:'.length + markBytes) {
       throw new LinkBroken(`expected an RDB, found ${JSON.stringify(line.slice(0, 200))}`);
     }
     this.#rdbEnd = Buffer.from(line.slice(-markBytes), 'latin1');
-    return undefined;
   }
 
   /** Receives the whole RDB, and ends the spool. */
@@ -175,9 +174,9 @@ export class ReplicationLink {
     );
   }
 
-  async #call(args: readonly string[], onWaiting?: () => void): Promise<string> {
+  async #call(args: readonly string[]): Promise<string> {
     this.#send(args);
-    const reply = await this.#readLine(onWaiting);
+    const reply = await this.#readLine();
     if (notReady.test(reply)) throw new LinkBroken(reply.slice(1));
     if (reply.startsWith('-NOAUTH')) throw this.#loginError('NOAUTH');
     return reply;
@@ -192,13 +191,12 @@ export class ReplicationLink {
   }
 
   /** Reads a line, skipping the newlines that the master sends while it prepares an RDB. */
-  async #readLine(onWaiting?: () => void): Promise<string> {
+  async #readLine(): Promise<string> {
     for (;;) {
       const end = this.#unread.indexOf('\n');
       if (end >= 0) {
         const line = this.#take(end + 1).toString('latin1');
         if (end > 0) return line.replace(/\r?\n$/, '');
-        onWaiting?.();
       } else if (this.#unread.length > lineBytesMax) {
         throw this.#refusal('its reply is not in the Redis protocol');
       } else {
@@ -255,27 +253,22 @@ export class Reconnection {
 
 /**
  * Fetches the RDB of a full synchronization, and then closes the link.
- * @param onWaiting called about once a second while the master prepares the RDB or is not ready
- * @throws ReplicationRefused or TransferError; `chunks` throws TransferError if the link breaks
+ * @throws ReplicationRefused or TransferError; the iteration throws TransferError if the link breaks
  */
-export async function fetchRdb(
-  source: Endpoint,
-  onWaiting: () => void,
-): Promise<{ chunks: AsyncIterable<Uint8Array>; bytes: number | undefined }> {
+export async function fetchRdb(source: Endpoint): Promise<AsyncIterable<Uint8Array>> {
   const reconnection = new Reconnection();
   for (;;) {
     let link: ReplicationLink | undefined;
     try {
       link = await ReplicationLink.open(source);
-      await link.psync('rdb-only', onWaiting);
-      const bytes = await link.awaitRdb(onWaiting);
-      return { chunks: spooledRdb(link, source), bytes };
+      await link.psync('rdb-only');
+      await link.awaitRdb();
+      return spooledRdb(link, source);
     } catch (error) {
       link?.close();
       if (error instanceof LinkBroken && masterless.test(error.message))
         throw new ReplicationRefused(`${addressOf(source)} refuses replication (${error.message}).`);
       await reconnection.pauseAfter(error, source);
-      onWaiting();
     }
   }
 }

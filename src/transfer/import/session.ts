@@ -4,9 +4,10 @@
  */
 
 import { setTimeout as delay } from 'node:timers/promises';
-import { type ByteString, byteString } from '../../base/bytes.ts';
-import { ErrorReply, type RespValue, SimpleString } from '../../resp/value.ts';
+import { type ByteString, bytesOf } from '../../base/bytes.ts';
+import { ErrorReply, type RespValue } from '../../resp/value.ts';
 import { TransferError } from '../errors.ts';
+import { listOf, textOf } from '../replies.ts';
 import { type Argument, ConnectionError, type RespConnection } from '../resp-connection.ts';
 
 export type Request = readonly Argument[];
@@ -195,23 +196,12 @@ export async function askByServer<T>(
   return results;
 }
 
-export function textOf(reply: RespValue | undefined): ByteString {
-  if (reply instanceof Uint8Array) return byteString(reply);
-  return reply instanceof SimpleString ? reply.text : String(reply ?? '');
-}
-
-/** Returns a field of an INFO reply. */
-export function infoField(info: string, name: string): string | undefined {
-  return new RegExp(`^${name}:(.*?)\r?$`, 'm').exec(info)?.[1];
-}
-
-export function listOf(reply: RespValue | undefined): readonly RespValue[] {
-  return Array.isArray(reply) ? reply : [];
-}
-
-/** Returns a field of a reply that alternates names and values. */
-export function fieldOf(reply: RespValue, name: string): RespValue | undefined {
-  const items = listOf(reply);
-  const at = items.findIndex((item, index) => index % 2 === 0 && textOf(item) === name);
-  return at < 0 ? undefined : items[at + 1];
+/** Returns for each key 1 if it exists, and otherwise 0. */
+export function existenceOf(side: Side, database: number, keys: readonly ByteString[]): Promise<RespValue[]> {
+  return askByServer(side, database, keys, (session, own) =>
+    session.run(
+      database,
+      own.map((key) => ['EXISTS', bytesOf(key)]),
+    ),
+  );
 }

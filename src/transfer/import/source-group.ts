@@ -12,9 +12,9 @@
 import { isIP } from 'node:net';
 import { ErrorReply } from '../../resp/value.ts';
 import { TransferError } from '../errors.ts';
+import { infoField, textOf } from '../replies.ts';
 import { ConnectionError, type Endpoint, RespConnection } from '../resp-connection.ts';
 import { addressOf } from './replication-link.ts';
-import { infoField, textOf } from './session.ts';
 import { endpointOf } from './source-shards.ts';
 
 /** Why no server is known to have all writes. */
@@ -128,10 +128,7 @@ export class SourceGroup {
 
   async #ask(endpoint: Endpoint): Promise<Server | NoMaster> {
     try {
-      const connection = await RespConnection.open(endpoint, timeoutMs);
-      const reply = await connection
-        .call(['INFO', 'replication'], timeoutMs)
-        .finally(() => connection.close());
+      const reply = await RespConnection.callOnce(endpoint, ['INFO', 'replication'], timeoutMs);
       if (!(reply instanceof ErrorReply)) return this.#parse(endpoint, textOf(reply));
       return new NoMaster(`refuses INFO (${reply.text})`, /^(NOAUTH|NOPERM|DENIED)$/.test(reply.code));
     } catch (error) {

@@ -5,12 +5,12 @@ import { formatBytes, plural } from '../../base/format.ts';
 import type { FunctionLibrary } from '../../rdb/items.ts';
 import { ErrorReply } from '../../resp/value.ts';
 import { readRdb } from '../rdb-input.ts';
+import { fieldOf, listOf, textOf } from '../replies.ts';
 import { type DumpedKey, piecesOfKeys, readDumps } from './dump-reader.ts';
 import type { FileSource } from './file-source.ts';
 import type { ImportOutput, Progress } from './host.ts';
 import type { Intake } from './intake.ts';
 import { fetchRdb, ReplicationRefused } from './replication-link.ts';
-import { fieldOf, listOf, textOf } from './session.ts';
 import { keyCountsOf, type Master, type Source } from './source.ts';
 
 /** SCAN repeats keys when a hash table shrinks, and does so in the pages that follow directly. */
@@ -36,7 +36,7 @@ export async function readServer(source: Source, intake: Intake, output: ImportO
   for (const master of source.masters) {
     try {
       output.progress = () => `Waiting for the snapshot of ${master.name}`;
-      const { chunks } = await fetchRdb(master.endpoint, () => {});
+      const chunks = await fetchRdb(master.endpoint);
       output.progress = progress;
       await readSnapshot(master, chunks, intake);
     } catch (error) {

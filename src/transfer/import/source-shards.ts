@@ -8,10 +8,10 @@
 import { isIP } from 'node:net';
 import { ErrorReply } from '../../resp/value.ts';
 import { TransferError } from '../errors.ts';
+import { textOf } from '../replies.ts';
 import { ConnectionError, type Endpoint, RespConnection } from '../resp-connection.ts';
 import { type ClusterNode, parseClusterNodes } from './cluster-nodes.ts';
 import { addressOf } from './replication-link.ts';
-import { textOf } from './session.ts';
 
 /** One node's reply to CLUSTER NODES. */
 export interface ClusterView {
@@ -108,8 +108,7 @@ function slotsOf({ slots }: ClusterNode): string {
 async function viewsOf(endpoints: readonly Endpoint[]): Promise<ClusterView[]> {
   const views = endpoints.map(async (endpoint): Promise<ClusterView[]> => {
     try {
-      const connection = await RespConnection.open(endpoint, timeoutMs);
-      const reply = await connection.call(['CLUSTER', 'NODES'], timeoutMs).finally(() => connection.close());
+      const reply = await RespConnection.callOnce(endpoint, ['CLUSTER', 'NODES'], timeoutMs);
       return reply instanceof ErrorReply ? [] : [{ endpoint, nodes: parseClusterNodes(textOf(reply)) }];
     } catch (error) {
       if (error instanceof ConnectionError || error instanceof TransferError) return [];

@@ -6,10 +6,11 @@ import { plural } from '../../base/format.ts';
 import { ErrorReply } from '../../resp/value.ts';
 import { SLOT_COUNT, slotOf } from '../../ring/slots.ts';
 import { TransferError } from '../errors.ts';
+import { infoField, textOf } from '../replies.ts';
 import { ConnectionError, type Endpoint, RespConnection } from '../resp-connection.ts';
 import { type ClusterNode, parseClusterNodes } from './cluster-nodes.ts';
 import { addressOf } from './replication-link.ts';
-import { CommandRefused, infoField, Session, type Side, textOf } from './session.ts';
+import { CommandRefused, Session, type Side } from './session.ts';
 import type { SourceAddress } from './source-address.ts';
 import { NoMaster, SourceGroup } from './source-group.ts';
 import { endpointOf, SourceShards } from './source-shards.ts';
@@ -348,8 +349,7 @@ async function checkReplica({ name, session }: Master, warn: (message: string) =
 async function connect(endpoint: Endpoint, slots?: Uint8Array): Promise<Master> {
   const name = addressOf(endpoint);
   try {
-    const connection = await RespConnection.open(endpoint);
-    const reply = await connection.call(['PING']).finally(() => connection.close());
+    const reply = await RespConnection.callOnce(endpoint, ['PING']);
     if (reply instanceof ErrorReply && reply.code === 'NOAUTH')
       throw new TransferError('it requires a password. Put it in DURE_SOURCE_PASSWORD');
     if (reply instanceof ErrorReply && reply.code === 'DENIED') throw new TransferError(reply.text);

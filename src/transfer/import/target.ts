@@ -6,7 +6,7 @@
  */
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
+import { type ByteString, byteString } from '../../base/bytes.ts';
 import { quotedKey } from '../../base/quoted-key.ts';
 import type { KeyPiece } from '../../rdb/items.ts';
 import { ErrorReply } from '../../resp/value.ts';
@@ -14,9 +14,10 @@ import { DATABASE_COUNT, databasePrefix } from '../../ring/databases.ts';
 import { slotOf } from '../../ring/slots.ts';
 import type { Cluster } from '../cluster.ts';
 import { TransferError } from '../errors.ts';
-import { problemOfKey } from '../load-limits.ts';
-import { Loader, type SkippedKey } from '../loader.ts';
-import { askByServer, fieldOf, listOf, Session, type Side, textOf } from './session.ts';
+import { problemOfKey, type SkippedKey } from '../load-limits.ts';
+import { Loader } from '../loader.ts';
+import { fieldOf, listOf, textOf } from '../replies.ts';
+import { existenceOf, Session, type Side } from './session.ts';
 
 export const DATABASES: readonly number[] = Array.from({ length: DATABASE_COUNT }, (_, database) => database);
 
@@ -96,12 +97,7 @@ export class Target implements Side {
 
   async existing(database: number, keys: readonly ByteString[]): Promise<ByteString[]> {
     const storable = keys.filter((key) => problemOfKey({ database, key }) === undefined);
-    const replies = await askByServer(this, database, storable, (session, own) =>
-      session.run(
-        database,
-        own.map((key) => ['EXISTS', bytesOf(key)]),
-      ),
-    );
+    const replies = await existenceOf(this, database, storable);
     return storable.filter((_, at) => replies[at] === 1);
   }
 

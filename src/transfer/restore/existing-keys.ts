@@ -1,7 +1,7 @@
 /** Finds keys of a backup that the cluster already has, so that a restore can refuse before it writes. */
 
 import { type ByteString, bytesOf } from '../../base/bytes.ts';
-import { ErrorReply, type RespValue } from '../../resp/value.ts';
+import { ErrorReply } from '../../resp/value.ts';
 import { DATABASE_COUNT } from '../../ring/databases.ts';
 import type { Backup } from '../backup/repository.ts';
 import type { Cluster } from '../cluster.ts';
@@ -77,7 +77,7 @@ async function existingOf(
   database: number,
   keys: readonly ByteString[],
 ): Promise<KeyName[]> {
-  const reply: RespValue = await cluster.call(['DURE.LOAD', 'EXISTS', database, ...keys.map(bytesOf)]);
+  const reply = await cluster.call(['DURE.LOAD', 'EXISTS', database, ...keys.map(bytesOf)]);
   if (Array.isArray(reply)) return keys.filter((_, at) => reply[at] === 1).map((key) => ({ database, key }));
   throw new TransferError(
     `cannot check for existing keys: ${reply instanceof ErrorReply ? reply.text : 'unexpected reply'}`,

@@ -8,6 +8,7 @@
 
 import { byteString, bytesOf } from '../../../base/bytes.ts';
 import { isWord } from '../../../commands/arguments.ts';
+import { isExpiringHash, TYPE } from '../../../rdb/codes.ts';
 import type { KeyPiece } from '../../../rdb/items.ts';
 import { RdbError, RdbReader, RdbWriter } from '../../../rdb/rdb.ts';
 import { payloadOf } from '../../../rdb/repack.ts';
@@ -17,9 +18,8 @@ import type { LoggedCommand } from './command-parser.ts';
 
 /** 158 years. An earlier time in the node comes from a relative expiry, which counts from the load as in Redis. */
 const shiftMs = 5e12;
-/** The hash type with an absolute expiry before each field, and an RDB version that has it. */
-const [typeExpiringHash, versionExpiringHash] = [22, 12];
-const typeExpiringHashLast = 25;
+/** An RDB version that has `TYPE.absoluteExpiryHash`. */
+const versionExpiringHash = 12;
 
 export function shifted(time: number): number {
   return Math.min(Math.max(1, time) + shiftMs, EXPIRE_AT_MAX);
@@ -33,7 +33,7 @@ export function unshifted(time: number): number {
 export function withExpiries(piece: KeyPiece, convert: (time: number) => number): KeyPiece {
   const { version, payload, expireAt } = piece;
   const converted = expireAt === 0 ? piece : { ...piece, expireAt: convert(expireAt) };
-  if (payload[0]! < typeExpiringHash || payload[0]! > typeExpiringHashLast) return converted;
+  if (!isExpiringHash(payload[0]!)) return converted;
   const writer = new RdbWriter(payload.length);
   let count = 0;
   try {
@@ -51,7 +51,7 @@ export function withExpiries(piece: KeyPiece, convert: (time: number) => number)
   return {
     ...converted,
     version: versionExpiringHash,
-    payload: payloadOf(typeExpiringHash, count, writer.take()),
+    payload: payloadOf(TYPE.absoluteExpiryHash, count, writer.take()),
   };
 }
 

@@ -1,7 +1,8 @@
 /** Makes single keys in Dure equal to those of a master, by DUMP. A live import uses it where it cannot apply a command. */
 
 import type { KeyPiece } from '../../../rdb/items.ts';
-import { Loader, type SkippedKey } from '../../loader.ts';
+import type { SkippedKey } from '../../load-limits.ts';
+import { Loader } from '../../loader.ts';
 import { type DatabaseKey, idOf } from '../database-key.ts';
 import { type DumpedKey, piecesOfKeys, readDumps } from '../dump-reader.ts';
 import { CommandRefused, isRedirect } from '../session.ts';

@@ -5,9 +5,9 @@
 
 import { type ByteString, bytesOf } from '../../../base/bytes.ts';
 import { ErrorReply } from '../../../resp/value.ts';
+import { fieldOf, listOf, textOf } from '../../replies.ts';
 import { importLibrary } from '../dure-sink.ts';
 import { type Findings, LIBRARIES } from '../findings.ts';
-import { fieldOf, listOf, textOf } from '../session.ts';
 import type { Source } from '../source.ts';
 import type { Target } from '../target.ts';
 

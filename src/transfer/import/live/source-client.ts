@@ -3,9 +3,9 @@
 import { type ByteString, byteString } from '../../../base/bytes.ts';
 import { ErrorReply, type RespValue } from '../../../resp/value.ts';
 import { TransferError } from '../../errors.ts';
+import { infoField, textOf } from '../../replies.ts';
 import { type Argument, ConnectionError, type Endpoint, RespConnection } from '../../resp-connection.ts';
 import { addressOf, type ReplicationPosition, ReplicationRefused } from '../replication-link.ts';
-import { infoField, textOf } from '../session.ts';
 
 const timeoutMs = 10_000;
 const retryableCodes: ReadonlySet<string> = new Set(['LOADING', 'BUSY', 'MASTERDOWN']);

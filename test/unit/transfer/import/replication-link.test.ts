@@ -62,34 +62,29 @@ async function textOf(chunks: AsyncIterable<Uint8Array>): Promise<string> {
 describe('fetchRdb', () => {
   const rdb = `REDIS\n\r\n${mark!.slice(1)}.`;
   const framings = [
-    { name: 'a length', text: `$${rdb.length}\r\n${rdb}`, size: rdb.length },
-    { name: 'an EOF mark', text: `$EOF:${mark}\r\n${rdb}${mark}`, size: undefined },
+    { name: 'a length', text: `$${rdb.length}\r\n${rdb}` },
+    { name: 'an EOF mark', text: `$EOF:${mark}\r\n${rdb}${mark}` },
   ];
-  for (const { name, text, size } of framings) {
+  for (const { name, text } of framings) {
     it(`reads an RDB with ${name}, after LOADING and keep-alive newlines`, async (t) => {
       const { source } = await startMaster(t, [
         (socket) => socket.write('-LOADING Redis is loading the dataset in memory\r\n'),
         (socket) => writeBytewise(socket, `\n+FULLRESYNC ${firstId} 7\r\n\n\n${text}*1\r\n$4\r\nPING\r\n`),
       ]);
-      let waits = 0;
-      const { chunks, bytes } = await fetchRdb(source, () => waits++);
-      assert.deepEqual([await textOf(chunks), bytes, waits], [rdb, size, 4]);
+      assert.equal(await textOf(await fetchRdb(source)), rdb);
     });
 
     it(`fails on a truncated RDB with ${name}`, async (t) => {
       const cut = `+FULLRESYNC ${firstId} 7\r\n${text.slice(0, -1)}`;
       const { source } = await startMaster(t, [(socket) => socket.end(cut)]);
-      await assert.rejects(
-        textOf((await fetchRdb(source, () => {})).chunks),
-        /broke during the RDB transfer/,
-      );
+      await assert.rejects(textOf(await fetchRdb(source)), /broke during the RDB transfer/);
     });
   }
 
   it('reports a refusal, and a rejected login without the password', async (t) => {
     const { source } = await startMaster(t, [(socket) => socket.write("-ERR unknown command 'PSYNC'\r\n")]);
-    await assert.rejects(fetchRdb(source, assert.fail), ReplicationRefused);
-    await assert.rejects(fetchRdb({ ...source, password: 'secret' }, assert.fail), {
+    await assert.rejects(fetchRdb(source), ReplicationRefused);
+    await assert.rejects(fetchRdb({ ...source, password: 'secret' }), {
       message: /^(?!.*secret).*rejected the login/,
     });
   });
