@@ -142,7 +142,7 @@ describe('how a node speaks with others', () => {
       writeFileSync(peers.authorityKeyFile, key);
     };
     const dataDir = mkdtempSync(join(folder, 'n'));
-    const files = peerFilePathsOf({ dataDir, peers: { ...peers, own: undefined } });
+    const files = peerFilePathsOf({ dataDir, peers });
     const shown = (): Buffer => readFileSync(files.certificateFile);
     write(old.key, old.cert, next.cert);
     await speaks({ dataDir, peers });
