@@ -102,14 +102,14 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
   ),
   mutant(
     'position-not-confirmed',
-    'a leader takes its own question for a confirmation of its ballot',
+    'a leader takes its own read request for a confirmation of its ballot',
     leader,
     ' && from !== self',
     '',
   ),
   mutant(
     'one-follower-confirms',
-    'the question of one follower confirms a ballot in a group of five',
+    'the read request of one follower confirms a ballot in a group of five',
     leader,
     ' && quorum <= 2',
     '',

@@ -1,8 +1,8 @@
 /**
- * What every disk behind the disk port must do, real or simulated.
+ * The conformance suite of the disk port, for real and simulated disks.
  *
- * A disk's test calls `diskConformance` with a way to open an empty one. Completions may come before the call returns, on a later
- * turn, or only when virtual time moves: the suite waits through `settle`.
+ * An operation may complete before its call returns, in a later event-loop iteration, or only when virtual time advances.
+ * The suite waits by calling `settle`.
  */
 
 import assert from 'node:assert/strict';
@@ -11,20 +11,24 @@ import fc from 'fast-check';
 import { byteString, bytesOf } from '../../src/base/bytes.ts';
 import type { Disk, DiskDone, DiskFile } from '../../src/ports/disk.ts';
 
-export interface DiskOpened {
+export interface OpenedDisk {
   readonly disk: Disk;
-  /** A new port on the same files, as the next process has it. */
+  /** Opens the same files again, as the next process would. */
   reopen(): Disk;
-  /** Ends what `open` began. */
+  /** Releases what `open` created. */
   close(): Promise<void>;
 }
 
 type Settle = () => void | Promise<void>;
 
-const turn: Settle = () => new Promise((resolve) => setImmediate(resolve));
+const nextIteration: Settle = () => new Promise((resolve) => setImmediate(resolve));
 
-/** Declares the suite. */
-export function diskConformance(name: string, open: () => Promise<DiskOpened>, settle: Settle = turn): void {
+/** Declares the suite. @param open returns an empty disk */
+export function diskConformance(
+  name: string,
+  open: () => Promise<OpenedDisk>,
+  settle: Settle = nextIteration,
+): void {
   /** Waits for a completion, and throws its error. */
   async function done(start: (done: DiskDone) => void): Promise<void> {
     let calls = 0;
@@ -34,17 +38,17 @@ export function diskConformance(name: string, open: () => Promise<DiskOpened>, s
       failure = error;
     });
     for (let i = 0; calls === 0; i++) {
-      assert.ok(i < 1_000_000, 'a completion comes');
+      assert.ok(i < 1_000_000, 'the operation completes');
       await settle();
     }
-    assert.equal(calls, 1, 'a completion comes once');
+    assert.equal(calls, 1, 'the operation completes once');
     if (failure !== undefined) throw failure;
   }
 
   const write = (file: DiskFile, at: number, text: string): Promise<void> =>
     done((end) => file.write(at, bytesOf(text), end));
 
-  async function withDisk(body: (disk: Disk, opened: DiskOpened) => Promise<void>): Promise<void> {
+  async function withDisk(body: (disk: Disk, opened: OpenedDisk) => Promise<void>): Promise<void> {
     const opened = await open();
     try {
       await body(opened.disk, opened);
@@ -54,7 +58,7 @@ export function diskConformance(name: string, open: () => Promise<DiskOpened>, s
   }
 
   describe(`disk conformance: ${name}`, () => {
-    it('makes, lists, opens and removes files', () =>
+    it('creates, lists, opens and removes files', () =>
       withDisk(async (disk, opened) => {
         assert.deepEqual(disk.list(), []);
         for (const name of ['log-2', 'keys-1', 'log-1']) {
@@ -96,7 +100,7 @@ export function diskConformance(name: string, open: () => Promise<DiskOpened>, s
         file.close();
       }));
 
-    it('refuses to make a file that is there, and to open or remove one that is not', () =>
+    it('refuses to create an existing file, and to open or remove a missing one', () =>
       withDisk(async (disk) => {
         const file = disk.create('a');
         await write(file, 0, 'kept');
@@ -112,7 +116,7 @@ export function diskConformance(name: string, open: () => Promise<DiskOpened>, s
         again.close();
       }));
 
-    it('reads zeros where nothing was written, and nothing behind the end', () =>
+    it('reads zeros in a hole, and no bytes past the end', () =>
       withDisk(async (disk) => {
         const file = disk.create('a');
         await write(file, 5, 'end');
@@ -127,7 +131,7 @@ export function diskConformance(name: string, open: () => Promise<DiskOpened>, s
         file.close();
       }));
 
-    it('completes writes and syncs that are under way together, and after the file was closed', () =>
+    it('completes concurrent writes and syncs, even after the file is closed', () =>
       withDisk(async (disk, opened) => {
         const file = disk.create('a');
         let left = 0;
@@ -189,7 +193,7 @@ function textAt(file: DiskFile, at: number, length: number): string {
   const count = file.read(at, into);
   assert.ok(
     into.subarray(count).every((byte) => byte === 0x3f),
-    'nothing is filled behind the end',
+    'the rest of the buffer is unchanged',
   );
   return byteString(into, 0, count);
 }

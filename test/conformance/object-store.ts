@@ -1,4 +1,4 @@
-/** What every `ObjectStore` does. */
+/** The conformance suite of `ObjectStore`. */
 
 import assert from 'node:assert/strict';
 import { createCipheriv } from 'node:crypto';

@@ -1,8 +1,8 @@
 /**
- * What every engine behind the storage port must do, real or simulated.
+ * The conformance suite of the storage port, for real and simulated engines.
  *
- * An engine's test calls `storageConformance` with a way to open it. Completions may come before the
- * call returns, on a later turn, or only when virtual time moves: the suite waits through `settle`.
+ * An operation may complete before its call returns, in a later event-loop iteration, or only when virtual time advances.
+ * The suite waits by calling `settle`.
  */
 
 import assert from 'node:assert/strict';
@@ -19,23 +19,23 @@ import {
   type StorageWrite,
 } from '../../src/ports/storage.ts';
 
-export interface StorageOpened {
+export interface OpenedStorage {
   readonly storage: Storage;
-  /** For a durable engine: closes nothing, opens the same data again (after the suite closed it). */
+  /** Opens the same data again, after the suite has closed the storage. Only durable engines have it. */
   reopen?(): Promise<Storage>;
-  /** Ends what `open` began: directories, virtual disks. The suite has closed the storage itself. */
+  /** Releases what `open` created, such as directories. The suite closes the storage itself. */
   close(): Promise<void>;
 }
 
 export interface ConformanceOptions {
-  /** Lets time go on until a completion may come. The default waits one turn of the event loop. */
+  /** Lets time pass, so that an operation can complete. The default waits for one event-loop iteration. */
   readonly settle?: () => void | Promise<void>;
   /** Runs of the property test (default 60). */
   readonly runs?: number;
 }
 
 interface Engine {
-  readonly opened: StorageOpened;
+  readonly opened: OpenedStorage;
   storage: Storage;
   write(batch: readonly StorageWrite[], durability?: Durability): Promise<void>;
   range(
@@ -49,9 +49,9 @@ interface Engine {
 
 type Settle = () => void | Promise<void>;
 
-const turn: Settle = () => new Promise((resolve) => setImmediate(resolve));
+const nextIteration: Settle = () => new Promise((resolve) => setImmediate(resolve));
 
-/** Calls `start` and settles until its completion came. */
+/** Calls `start`, and waits for its completion. */
 async function completion<T>(settle: Settle, start: (done: (value: T) => void) => void): Promise<T> {
   let result: { value: T } | undefined;
   let calls = 0;
@@ -63,17 +63,17 @@ async function completion<T>(settle: Settle, start: (done: (value: T) => void) =
     if (i > 100_000) throw new Error('the engine never completed');
     await settle();
   }
-  assert.equal(calls, 1, 'a completion comes once');
+  assert.equal(calls, 1, 'the operation completes once');
   return result.value;
 }
 
-function engineOf(opened: StorageOpened, settle: Settle): Engine {
+function engineOf(opened: OpenedStorage, settle: Settle): Engine {
   const engine: Engine = {
     opened,
     storage: opened.storage,
     async write(batch, durability = 'interval') {
       const [first, second] = batch;
-      // What can be stored at once is, wherever an engine does that.
+      // A single row uses the synchronous `put` if the engine has it.
       if (first?.value !== undefined && second === undefined && engine.storage.put !== undefined) {
         engine.storage.put(first.key, first.value);
         return;
@@ -101,7 +101,7 @@ function engineOf(opened: StorageOpened, settle: Settle): Engine {
   return engine;
 }
 
-/** A storage key as the node makes them: two chars of slot, then the row's own. */
+/** Returns a storage key: two bytes of slot, followed by the rest. */
 function keyOf(slot: number, rest: string): ByteString {
   return String.fromCharCode(slot >>> 8, slot & 0xff) + rest;
 }
@@ -124,15 +124,15 @@ function pairs(entries: readonly StorageEntry[]): [string, string][] {
 
 const everything: [ByteString, ByteString] = ['', '\xff\xff\xff\xff'];
 
-/** Declares the suite. `open` gives an empty engine each time. */
+/** Declares the suite. @param open returns an empty engine */
 export function storageConformance(
   name: string,
-  open: () => Promise<StorageOpened>,
+  open: () => Promise<OpenedStorage>,
   options: ConformanceOptions = {},
 ): void {
-  const settle = options.settle ?? turn;
+  const settle = options.settle ?? nextIteration;
 
-  /** Runs `body` with a new engine and ends it whatever happens. */
+  /** Runs `body` with a new engine, and closes that even if `body` throws. */
   async function withEngine(body: (engine: Engine) => Promise<void>): Promise<void> {
     const opened = await open();
     const engine = engineOf(opened, settle);
@@ -160,7 +160,7 @@ interface SuiteContext {
 }
 
 function rowTests({ withEngine }: SuiteContext): void {
-  it('gives back what was written, and nothing for what was not', () =>
+  it('returns the last value of a key, and undefined for an absent key', () =>
     withEngine(async (engine) => {
       assert.equal(engine.storage.get(keyOf(1, 'a')), undefined);
       await engine.write([put(keyOf(1, 'a'), 'one')]);
@@ -172,7 +172,7 @@ function rowTests({ withEngine }: SuiteContext): void {
       assert.equal(engine.storage.get(keyOf(1, 'a')), undefined);
     }));
 
-  it('takes keys and values of any bytes and lengths', () =>
+  it('stores keys and values of any bytes and lengths', () =>
     withEngine(async (engine) => {
       const all = Array.from({ length: 256 }, (_, i) => String.fromCharCode(i)).join('');
       const large = 'v'.repeat(300_000);
@@ -190,7 +190,7 @@ function rowTests({ withEngine }: SuiteContext): void {
       assert.equal(textOf(engine.storage.get(keyOf(8, 'k'.repeat(10_000)))), 'long key');
     }));
 
-  it('keeps a copy: the caller may use its bytes again, and views given out never change', () =>
+  it('copies a written value, and never changes a value that it has returned', () =>
     withEngine(async (engine) => {
       const network = bytesOf('....first....');
       const key = keyOf(3, 'k');
@@ -225,7 +225,7 @@ function batchTests({ settle, withEngine }: SuiteContext): void {
       assert.equal(textOf(engine.storage.get(key)), '99');
     }));
 
-  it('shows a batch once its completion was called', () =>
+  it('makes a batch visible by the time it completes', () =>
     withEngine(async (engine) => {
       let left = 200;
       for (let i = 0; i < 200; i++) {
@@ -240,7 +240,7 @@ function batchTests({ settle, withEngine }: SuiteContext): void {
       while (left > 0) await settle();
     }));
 
-  it('can be written from within a completion', () =>
+  it('accepts a write from a completion callback', () =>
     withEngine(async (engine) => {
       await completion<void>(settle, (done) => {
         engine.storage.write([put(keyOf(1, 'a'), '1')], 'interval', () => {
@@ -252,7 +252,7 @@ function batchTests({ settle, withEngine }: SuiteContext): void {
 }
 
 function rangeTests({ withEngine }: SuiteContext): void {
-  it('lists a stretch in byte order, first key included, end excluded', () =>
+  it('lists a half-open range in byte order', () =>
     withEngine(async (engine) => {
       const keys = [
         keyOf(0, ''),
@@ -284,7 +284,7 @@ function rangeTests({ withEngine }: SuiteContext): void {
       assert.deepEqual(await engine.range(keys[6]!, keys[2]!), []);
     }));
 
-  it('gives pages that join without a gap, while rows come and go', () =>
+  it('returns consecutive pages without gaps while other rows change', () =>
     withEngine(async (engine) => {
       const keys = Array.from({ length: 2500 }, (_, i) =>
         keyOf(i % 3, `k${String(i).padStart(5, '0')}`),
@@ -298,7 +298,7 @@ function rangeTests({ withEngine }: SuiteContext): void {
         listed.push(...page.map(({ key }) => key));
         if (page.length < 333) break;
         from = `${page.at(-1)!.key}\x00`;
-        // Behind the reader: neither may upset what is ahead.
+        // Changes before the cursor must not affect later pages.
         await engine.write([remove(keys[listed.length - 5]!), put(`${keys[0]}${listed.length}`, 'new')]);
       }
       assert.deepEqual(listed, keys);
@@ -319,7 +319,7 @@ function rangeTests({ withEngine }: SuiteContext): void {
       assert.deepEqual(pages, [[400, 600], [5000], [999, 0, 1], [300]]);
     }));
 
-  it('sees every batch handed in before', () =>
+  it('includes all earlier batches in a range, even pending ones', () =>
     withEngine(async (engine) => {
       for (let i = 0; i < 50; i++)
         engine.storage.write([put(keyOf(1, `${i + 100}`), 'v')], 'interval', () => {});
@@ -365,7 +365,7 @@ function stepsArbitrary(): fc.Arbitrary<Step[]> {
   });
 }
 
-/** Entries of a stretch of the model, which is what an engine must agree with. */
+/** Returns the expected result of a range query. */
 function modelRange(model: Map<ByteString, string>, from: ByteString, to: ByteString, limit: number) {
   return [...model]
     .filter(([key]) => key >= from && key < to)
@@ -417,7 +417,7 @@ function modelTests({ withEngine, runs }: SuiteContext): void {
 }
 
 function durabilityTests({ withEngine }: SuiteContext): void {
-  it('tells figures', () =>
+  it('counts commits and syncs', () =>
     withEngine(async (engine) => {
       const before = engine.storage.figures();
       await engine.write([put(keyOf(1, 'a'), 'x'.repeat(1000))], 'always');
@@ -429,19 +429,19 @@ function durabilityTests({ withEngine }: SuiteContext): void {
       assert.ok(after.bytesMemory >= 0 && after.bytesDisk >= 0);
     }));
 
-  it('holds everything after it was closed and opened, when it is durable', () =>
+  it('keeps all writes after it is closed and reopened, if it is durable', () =>
     withEngine(async (engine) => {
       if (!engine.storage.durable) return;
       assert.ok(engine.opened.reopen !== undefined, 'a durable engine can be opened again');
       await engine.write([put(keyOf(1, 'synced'), '1')], 'always');
       await engine.write([put(keyOf(1, 'unsynced'), '2'), put(keyOf(1, 'gone'), '3')]);
       await engine.write([remove(keyOf(1, 'gone'))]);
-      engine.storage.write([put(keyOf(1, 'under way'), '4')], 'interval', () => {});
+      engine.storage.write([put(keyOf(1, 'unfinished'), '4')], 'interval', () => {});
       await engine.close();
       engine.storage = await engine.opened.reopen();
       assert.deepEqual(pairs(await engine.range(keyOf(1, ''), keyOf(2, ''))), [
         [keyOf(1, 'synced'), '1'],
-        [keyOf(1, 'under way'), '4'],
+        [keyOf(1, 'unfinished'), '4'],
         [keyOf(1, 'unsynced'), '2'],
       ]);
       assert.equal(engine.storage.get(keyOf(1, 'gone')), undefined);

@@ -1,6 +1,6 @@
 /**
- * What every transport does (`src/ports/transport.ts`): the suite that the TCP transport and its twin
- * in memory both pass. A harness gives the suite endpoints, links to cut, and a way to let time pass.
+ * The conformance suite of the transport port (`src/ports/transport.ts`), for TCP and the simulated network. A harness
+ * provides the endpoints, cuts links, and lets time pass.
  */
 
 import assert from 'node:assert/strict';
@@ -9,31 +9,31 @@ import type { NodeId, PeerAddress, Transport, TransportHandler } from '../../src
 import { PROTOCOL_VERSION } from '../../src/wire/frame.ts';
 
 export interface TransportHarness {
-  /** Where `from` is to dial a member; with `elsewhere`, another address at which it is found too. */
+  /** Returns the address at which `from` reaches a member. With `elsewhere`, returns a second address of that member. */
   address(from: NodeId, id: NodeId, elsewhere?: boolean): PeerAddress;
-  /** Starts the endpoint of a member; after `stop` of the same member it is a restart. */
+  /** Starts or restarts the endpoint of a member. */
   start(id: NodeId, handler: TransportHandler): Promise<Transport>;
-  /** Ends an endpoint, as a process that died. */
+  /** Ends an endpoint, as if its process had died. */
   stop(id: NodeId): Promise<void>;
-  /** Breaks the pipe from one member to another until `heal`. */
+  /** Breaks the connection from one member to another until `heal`. */
   cut(from: NodeId, to: NodeId): void;
   heal(from: NodeId, to: NodeId): void;
   /** Lets the transport work until `condition` holds; fails after 10 s. */
   until(condition: () => boolean, what: string): Promise<void>;
   /** Lets the transport work for a while. */
   settle(): Promise<void>;
-  /** Bytes one endpoint may queue for one peer. */
+  /** The limit on the bytes that are queued for one peer. */
   readonly queueBytesMax: number;
-  /** Makes `to` stop taking bytes from `from`, so that the queue fills. */
+  /** Makes `to` stop reading from `from`, so that the queue fills. */
   stall(from: NodeId, to: NodeId): void;
   close(): Promise<void>;
 }
 
-/** Writes down what it hears. */
+/** Records all events and frames. */
 export class RecordingHandler implements TransportHandler {
   readonly events: string[] = [];
   readonly frames: { peer: NodeId; bytes: Uint8Array }[] = [];
-  /** Of each pipe that came up. */
+  /** The protocol version of each new connection. */
   readonly versions: number[] = [];
 
   peerUp(peer: NodeId, version: number = PROTOCOL_VERSION): void {
@@ -55,14 +55,14 @@ export class RecordingHandler implements TransportHandler {
   }
 }
 
-/** A frame with a proper length field and a recognizable body. */
+/** Returns a frame with a valid length field and a recognizable body. */
 export function sampleFrame(length: number, fill: number): Uint8Array {
   const frame = new Uint8Array(length).fill(fill & 0xff);
   new DataView(frame.buffer).setUint32(0, length);
   return frame;
 }
 
-/** Registers the suite. `make` is given the ids: members are a, b and c; d believes to be one too. */
+/** Declares the suite. The members are a, b and c. Only d itself considers d a member. */
 export function transportConformance(
   name: string,
   make: (ids: readonly NodeId[]) => Promise<TransportHarness>,
@@ -86,14 +86,14 @@ export function transportConformance(
       return [first, second];
     };
 
-    it('tells each side once that the other is up', async () => {
+    it('reports a connected peer once on each side', async () => {
       await pair();
       await harness.settle();
       assert.deepEqual(a.events, ['up b']);
       assert.deepEqual(b.events, ['up a']);
     });
 
-    it('delivers frames whole, in order, both ways, with the name of the sender', async () => {
+    it('delivers frames intact and in order, in both directions, with the id of the sender', async () => {
       const [first, second] = await pair();
       const lengths = [9, 10, 1000, 65_536, 300_000, 9, 70_001];
       lengths.forEach((length, i) => {
@@ -110,17 +110,17 @@ export function transportConformance(
       });
     });
 
-    it('refuses to send to a peer that is not up, to itself and to a stranger', async () => {
+    it('refuses to send to a peer that is not up, to itself and to a non-member', async () => {
       const first = await harness.start('a', a);
       for (const peer of ['b', 'c', 'a', 'nobody']) {
         assert.equal(first.send(peer, sampleFrame(20, 1)), false, peer);
       }
     });
 
-    it('tells when a peer is gone, and when it is back', async () => {
+    it('reports a peer that stops, and one that restarts', async () => {
       const [first] = await pair();
       await harness.stop('b');
-      await harness.until(() => a.count('down b') === 1, 'a hears that b is gone');
+      await harness.until(() => a.count('down b') === 1, 'a sees b as down');
       assert.equal(first.send('b', sampleFrame(20, 1)), false);
       b = new RecordingHandler();
       const again = await harness.start('b', b);
@@ -131,7 +131,7 @@ export function transportConformance(
       assert.deepEqual(a.events, ['up b', 'down b', 'up b']);
     });
 
-    it('reset drops the pipe and brings it up again', async () => {
+    it('reconnects after a reset', async () => {
       const [first] = await pair();
       first.reset('b', 'it went silent');
       assert.equal(first.send('b', sampleFrame(20, 1)), false);
@@ -142,7 +142,7 @@ export function transportConformance(
       assert.deepEqual(b.frames[0]!.bytes, sampleFrame(20, 2));
     });
 
-    it('reset of a peer that is not up does nothing', async () => {
+    it('ignores a reset of a peer that is not up', async () => {
       const first = await harness.start('a', a);
       first.reset('b', 'it went silent');
       first.reset('nobody', 'it went silent');
@@ -153,16 +153,16 @@ export function transportConformance(
     it('uses a healed link again, one direction at a time', async () => {
       const [first, second] = await pair();
       harness.cut('a', 'b');
-      await harness.until(() => a.count('down b') === 1, 'a hears of the cut');
+      await harness.until(() => a.count('down b') === 1, 'a sees b as down');
       assert.equal(first.send('b', sampleFrame(20, 1)), false);
       await harness.settle();
       assert.equal(a.count('up b'), 1);
-      assert.equal(second.send('a', sampleFrame(20, 2)), true, 'the other direction is whole');
-      await harness.until(() => a.frames.length === 1, 'a still hears b');
+      assert.equal(second.send('a', sampleFrame(20, 2)), true, 'the other direction still works');
+      await harness.until(() => a.frames.length === 1, 'a still receives from b');
       harness.heal('a', 'b');
       await harness.until(() => a.count('up b') === 2, 'a is connected again');
       assert.equal(first.send('b', sampleFrame(20, 3)), true);
-      await harness.until(() => b.frames.some((each) => each.bytes[19] === 3), 'b hears a');
+      await harness.until(() => b.frames.some((each) => each.bytes[19] === 3), 'b receives from a');
     });
 
     it('refuses to queue without bound for a peer that does not read', async () => {
@@ -175,7 +175,7 @@ export function transportConformance(
       assert.equal(refused, true);
     });
 
-    it('keeps three members apart', async () => {
+    it('routes frames among three members', async () => {
       const [first] = await pair();
       const c = new RecordingHandler();
       const third = await harness.start('c', c);
@@ -190,7 +190,7 @@ export function transportConformance(
 
     const peers = (...ids: readonly NodeId[]): PeerAddress[] => ids.map((id) => harness.address('a', id));
 
-    it('the same members again change nothing', async () => {
+    it('keeps its connections when the peers are set to the same members', async () => {
       const [first] = await pair();
       first.setPeers(peers('c', 'b', 'a'), 2);
       await harness.settle();
@@ -199,12 +199,12 @@ export function transportConformance(
       assert.deepEqual([a.events, b.events], [['up b'], ['up a']]);
     });
 
-    it('a new member is dialled at once, and welcomed from then on', async () => {
+    it('dials a new member at once, and accepts its connections', async () => {
       const [first, second] = await pair();
       const d = new RecordingHandler();
       const fourth = await harness.start('d', d);
       await harness.settle();
-      assert.equal(fourth.send('a', sampleFrame(20, 1)), false, 'a stranger is not welcomed');
+      assert.equal(fourth.send('a', sampleFrame(20, 1)), false, 'a non-member is refused');
       assert.deepEqual(d.events, []);
       first.setPeers(peers('a', 'b', 'c', 'd'), 2);
       await harness.until(() => a.count('up d') === 1 && d.count('up a') === 1, 'a and d are up');
@@ -212,11 +212,11 @@ export function transportConformance(
       assert.equal(fourth.send('a', sampleFrame(20, 3)), true);
       await harness.until(() => a.frames.length === 1 && d.frames.length === 1, 'frames flow');
       assert.deepEqual(a.frames[0], { peer: 'd', bytes: sampleFrame(20, 3) });
-      assert.equal(second.send('d', sampleFrame(20, 4)), false, 'b was not told');
+      assert.equal(second.send('d', sampleFrame(20, 4)), false, 'b does not know d');
       assert.equal(d.count('up b'), 0);
     });
 
-    it('a member that is gone gets what was sent to it before, and is spoken of no more', async () => {
+    it('delivers queued frames to a removed member, and reports no further events of it', async () => {
       const [first, second] = await pair();
       const frames = 8;
       for (let i = 0; i < frames; i++) assert.equal(first.send('b', sampleFrame(50_000, i)), true);
@@ -224,17 +224,17 @@ export function transportConformance(
       assert.equal(first.send('b', sampleFrame(20, 99)), false);
       await harness.until(() => b.frames.length === frames, 'the last frames arrive');
       assert.deepEqual(b.frames.at(-1)!.bytes, sampleFrame(50_000, frames - 1));
-      await harness.until(() => b.count('down a') === 1, 'b is let go of');
+      await harness.until(() => b.count('down a') === 1, 'b is disconnected');
       assert.equal(second.send('a', sampleFrame(20, 1)), false);
       await harness.settle();
-      assert.deepEqual(a.events, ['up b'], 'nothing is said of it');
+      assert.deepEqual(a.events, ['up b'], 'a reports no event');
       assert.deepEqual(b.events, ['up a', 'down a']);
     });
 
-    it('a member that comes back is up again', async () => {
+    it('reconnects to a member that is added again', async () => {
       const [first, second] = await pair();
       first.setPeers(peers('a', 'c'), 2);
-      await harness.until(() => b.count('down a') === 1, 'b is let go of');
+      await harness.until(() => b.count('down a') === 1, 'b is disconnected');
       first.setPeers(peers('a', 'b', 'c'), 3);
       await harness.until(() => a.count('up b') === 2 && b.count('up a') === 2, 'both are up again');
       assert.equal(first.send('b', sampleFrame(20, 1)), true);
@@ -242,18 +242,18 @@ export function transportConformance(
       await harness.until(() => b.frames.length === 1 && a.frames.length === 1, 'frames flow again');
     });
 
-    it('a member that went and came at once is up', async () => {
+    it('reconnects to a member that is removed and added at once', async () => {
       const [first] = await pair();
       first.setPeers(peers('a', 'c'), 2);
       first.setPeers(peers('a', 'b', 'c'), 3);
-      await harness.until(() => a.count('up b') === 2, 'a has a new pipe');
+      await harness.until(() => a.count('up b') === 2, 'a has a new connection');
       assert.equal(first.send('b', sampleFrame(20, 1)), true);
       await harness.until(() => b.frames.length === 1, 'the frame arrives');
       await harness.settle();
       assert.equal(a.count('down b'), 0);
     });
 
-    it('a member with another address is dialled there', async () => {
+    it('dials a member at its new address', async () => {
       const [first] = await pair();
       first.setPeers([...peers('a', 'c'), harness.address('a', 'b', true)], 2);
       await harness.until(() => a.count('up b') === 2, 'it is up again');

@@ -1,6 +1,6 @@
 /**
- * Hashes, sets and sorted sets against the real thing: random commands, some of them wrong, get the replies that `redis-server` gives, over
- * one map and over a cluster of three processes, in both protocols, alone and in transactions.
+ * Compares random commands on hashes, sets and sorted sets with `redis-server`: on a fake node and on three processes, in
+ * both protocols, alone and in transactions.
  */
 
 import assert from 'node:assert/strict';
@@ -9,7 +9,7 @@ import { Prng } from '../../src/base/prng.ts';
 import type { RespValue } from '../../src/resp/value.ts';
 import { CollectionCommands } from '../support/collection-commands.ts';
 import { comparable, itemsOf } from '../support/comparable.ts';
-import { askFakeNode } from '../support/one-map.ts';
+import { askFakeNode } from '../support/fake-server.ts';
 import { RedisClient, show } from '../support/redis-client.ts';
 import { RedisServer } from '../support/redis-server.ts';
 import { scattered } from '../support/slot-commands.ts';
@@ -21,46 +21,47 @@ const skip = skipWithout('redis-server');
 
 type Ask = (args: readonly string[]) => RespValue | Promise<RespValue>;
 
-/** Gives `count` commands to both, and fails at the first that is answered otherwise. */
+/** Sends `count` commands to both, and fails at the first difference. */
 async function compare(redis: Ask, dure: Ask, seed: number, count: number): Promise<void> {
   const prng = new Prng(seed);
   const commands = new CollectionCommands(prng);
-  const story: string[] = [];
+  const transcript: string[] = [];
   const answered = new Set<string>();
   const queued: (readonly string[])[] = [];
-  const same = (args: readonly string[], theirReply: RespValue, ourReply: RespValue): void => {
+  const assertSame = (args: readonly string[], theirReply: RespValue, ourReply: RespValue): void => {
     const theirs = comparable(args, theirReply);
     const ours = comparable(args, ourReply);
-    story.push(`${JSON.stringify(args)} → ${theirs}`);
-    // Redis takes a negative cursor for a large one.
+    transcript.push(`${JSON.stringify(args)} → ${theirs}`);
+    // Redis treats a negative cursor as a large one.
     if (args[2] === '-1' && ours === '-ERR invalid cursor') return;
-    assert.equal(ours, theirs, `seed ${seed}:\n${story.slice(-25).join('\n')}`);
+    assert.equal(ours, theirs, `seed ${seed}:\n${transcript.slice(-25).join('\n')}`);
     if (!theirs.startsWith('-')) answered.add(args[0]!.toLowerCase());
   };
   const both = async (args: readonly string[]): Promise<void> =>
-    same(args, await redis(args), await dure(args));
+    assertSame(args, await redis(args), await dure(args));
   await both(['FLUSHALL']);
   for (let i = 0; i < count; i++) {
     const args = commands.next();
-    // Both draw others: they go on without the key.
-    const isDrawn = args[0]!.toLowerCase() === 'spop' && args.length > 1;
-    const next = isDrawn ? [args, ['DEL', args[1]!]] : [args];
+    // The servers pop different random members, so the key is then deleted.
+    const isRandom = args[0]!.toLowerCase() === 'spop' && args.length > 1;
+    const next = isRandom ? [args, ['DEL', args[1]!]] : [args];
     if (prng.chance(0.3)) await both(['MULTI']);
     for (const each of next) {
       const replies = [await redis(each), await dure(each)] as const;
-      same(each, ...replies);
+      assertSame(each, ...replies);
       if (show(replies[0]) === '+QUEUED') queued.push(each);
     }
     if (queued.length === 0 || prng.chance(0.8)) continue;
     const [theirs, ours] = [itemsOf(await redis(['EXEC'])), itemsOf(await dure(['EXEC']))];
     assert.equal(ours?.length, theirs?.length);
-    for (const [at, each] of queued.entries()) if (theirs !== undefined) same(each, theirs[at]!, ours![at]!);
+    for (const [at, each] of queued.entries())
+      if (theirs !== undefined) assertSame(each, theirs[at]!, ours![at]!);
     queued.length = 0;
   }
   assert.ok(answered.size > 15, `${answered.size} different commands were answered`);
 }
 
-describe('collections answer as those of redis-server', { skip }, () => {
+describe('collection commands get the replies of redis-server', { skip }, () => {
   let server: RedisServer;
   let redis: RedisClient;
 
@@ -76,7 +77,7 @@ describe('collections answer as those of redis-server', { skip }, () => {
 
   for (const seed of seedsUpTo(4)) {
     for (const protocol of ['2', '3']) {
-      it(`over one map, RESP${protocol}, seed ${seed}`, async () => {
+      it(`on a fake node, RESP${protocol}, seed ${seed}`, async () => {
         const dure = askFakeNode();
         // A run may leave a transaction open.
         await redis.ask(['RESET']);
@@ -87,7 +88,7 @@ describe('collections answer as those of redis-server', { skip }, () => {
     }
   }
 
-  it('over three processes, each command at any of them, with keys of many slots', () =>
+  it('on three processes, each command at a random node, with keys of many slots', () =>
     withNodes(async (clients) => {
       const prng = new Prng(1);
       await redis.ask(['RESET']);
@@ -95,7 +96,7 @@ describe('collections answer as those of redis-server', { skip }, () => {
       let client = clients[0]!;
       let isOpen = false;
       const dure: Ask = async (args) => {
-        // A transaction is of one connection.
+        // A transaction must stay on one connection.
         if (!isOpen) client = prng.pick(clients);
         if (args[0] === 'MULTI' || args[0] === 'EXEC') isOpen = args[0] === 'MULTI';
         return client.ask(scattered(args));

@@ -1,7 +1,6 @@
 /**
- * The commands against the real thing: thousands of random commands, many of them wrong, go to a
- * `redis-server` and to the dispatcher over a one-map node, or to a cluster of three processes, and the
- * replies must be equal, texts of errors included. What may differ is listed here, with the reason, and in
+ * Sends thousands of random commands, many of them invalid, to `redis-server` and to a fake node or three processes. The
+ * replies must be equal, including error texts. The allowed differences are listed here with their reasons, and in
  * docs/reference/commands.md.
  */
 
@@ -12,10 +11,9 @@ import { byteString } from '../../src/base/bytes.ts';
 import { Prng } from '../../src/base/prng.ts';
 import { fixedSetting, integerSetting, memoryBytesOf } from '../../src/commands/server/config-parameters.ts';
 import type { Setting } from '../../src/commands/server/server-context.ts';
-import { ReplyParser } from '../../src/resp/reply-parser.ts';
 import { ErrorReply, MapReply, type RespValue, SetReply, VerbatimReply } from '../../src/resp/value.ts';
 import { FakeNode } from '../support/fake-node.ts';
-import { encoded, FakeClient, fakeServer } from '../support/fake-server.ts';
+import { FakeClient, fakeServer, parsedReply } from '../support/fake-server.ts';
 import { RandomCommands } from '../support/random-commands.ts';
 import { RedisClient, show } from '../support/redis-client.ts';
 import { RedisServer } from '../support/redis-server.ts';
@@ -28,30 +26,33 @@ const skip = skipWithout('redis-server');
 
 const versioned = ['hello', 'client', 'command', 'memory', 'config'];
 
-/** A reply made comparable: what may differ is replaced by a word. */
+/** Replaces the parts of a reply that may differ by a placeholder. */
 function comparable(args: readonly string[], reply: RespValue): string {
   const name = args[0]!.toLowerCase();
   const isError = reply instanceof ErrorReply;
   if (/^p?(ttl|expiretime)$/.test(name) && typeof reply === 'number' && reply > 0) {
     return `about ${reply / (name.startsWith('p') ? 1000 : 1)} s`;
   }
-  // Order of keys is not defined.
+  // The order of keys is undefined.
   if (name === 'keys' && Array.isArray(reply)) return show(reply.map((key) => show(key)).sort());
   if (name === 'scan' && Array.isArray(reply)) {
-    // Cursors are each one's own business: whole walks are compared, the others only for their errors.
+    // Cursors are implementation-specific. Only complete scans are compared; of the others, only errors are.
     if ((args[1] !== '0' && args[1] !== '') || !args.includes('1000')) return 'a page';
     return show((reply[1] as readonly RespValue[]).map((key) => show(key)).sort());
   }
-  // A string grown by APPEND stays `raw` in Redis, even `10`; Dure tells from the value alone.
+  // In Redis, a string that APPEND has grown stays `raw`, even `10`. Dure derives the encoding from the value.
   if (name === 'object' && reply instanceof Uint8Array) return 'an encoding';
   // Small integers are shared objects in Redis.
   if (name === 'object' && typeof reply === 'number') return 'a number';
-  // What describes the server itself: only whether it is an error, and which.
+  // Of the commands that describe the server itself, only errors are compared.
   if (versioned.includes(name) && !isError && reply !== null && !isGetKeys(args)) return 'something';
   return show(reply);
 }
 
-/** Whether both say the same, or times that differ by less than any two that were set: the two are not asked at the same moment. */
+/**
+ * Returns true if the replies are equal. The servers are not asked at the same instant, so times may differ by less than
+ * the distance between two generated TTLs.
+ */
 function isSame(theirs: string, ours: string): boolean {
   const [one, other] = [theirs, ours].map((reply) => Number(/^about (\S+) s$/.exec(reply)?.[1]));
   return theirs === ours || Math.abs(one! - other!) < 20;
@@ -61,18 +62,18 @@ function isGetKeys(args: readonly string[]): boolean {
   return args[0]!.toLowerCase() === 'command' && args[1]!.toLowerCase() === 'getkeys';
 }
 
-/** Differences that are meant, each with its reason. */
+/** The intended differences. */
 const allowed: readonly {
   reason: string;
   test: (args: readonly string[], theirs: string, ours: string) => boolean;
 }[] = [
   {
-    reason: 'cluster commands work without switching anything on',
+    reason: 'cluster commands are always enabled',
     test: (args, theirs) =>
       args[0]!.toLowerCase() === 'cluster' && theirs.includes('cluster support disabled'),
   },
   {
-    reason: 'Redis takes a negative cursor for a large one',
+    reason: 'Redis treats a negative cursor as a large one',
     test: (args, _, ours) =>
       args[0]!.toLowerCase() === 'scan' && args[1] === '-1' && ours === '-ERR invalid cursor',
   },
@@ -90,14 +91,14 @@ const allowed: readonly {
       args[0]!.toLowerCase() === 'wait' && theirs === '0' && ['1', '2'].includes(ours),
   },
   {
-    reason: 'a command that Redis has and Dure has not',
+    reason: 'Dure lacks the subcommand',
     test: (_, theirs, ours) =>
       ours.startsWith('-ERR unknown subcommand') && !theirs.startsWith('-ERR unknown'),
   },
 ];
 
-/** Of what concerns all keys or users any node answers for all: no client is to ask every node and to add up. */
-const wholeAnywhere = new Set([
+/** Any node executes these for the whole cluster, so they lack the tips that make a client send them to every node. */
+const clusterWide = new Set([
   ...['scan', 'keys', 'randomkey', 'dbsize', 'flushdb', 'flushall'],
   ...['acl|setuser', 'acl|deluser', 'acl|save'],
   ...['script|exists', 'script|flush', 'script|kill', 'script|load'],
@@ -114,11 +115,11 @@ function namesIn(info: RespValue): string[] {
 function tipsOf(info: RespValue): string {
   const [name, , , , , , , tips] = info as readonly RespValue[];
   const all = (tips as SetReply).items.map(show);
-  const isWhole = wholeAnywhere.has(byteString(name as Uint8Array));
-  return all.filter((tip) => !isWhole || !/re(quest|sponse)_policy/.test(tip)).join(' ');
+  const isClusterWide = clusterWide.has(byteString(name as Uint8Array));
+  return all.filter((tip) => !isClusterWide || !/re(quest|sponse)_policy/.test(tip)).join(' ');
 }
 
-/** What COMMAND INFO tells, without tips, notes and subcommands; the container's flags tell nothing. */
+/** Formats a reply to COMMAND INFO without tips, notes and subcommands. */
 function showInfo(info: RespValue): string {
   const [name, arity, flags, first, last, step, categories, , specs] = info as readonly RespValue[];
   const uses = (specs as SetReply).items.map((spec) =>
@@ -151,7 +152,7 @@ function shapeOf(docs: MapReply): string {
   return text.join(' ');
 }
 
-/** The types of a reply, without what it says: names stay only where they are keys of a map. */
+/** Formats the types in a reply without their values, except for the keys of maps. */
 function shape(reply: RespValue): string {
   if (reply instanceof MapReply)
     return `%{${reply.pairs.map(([key, value]) => `${show(key)}: ${shape(value)}`).join(', ')}}`;
@@ -169,7 +170,7 @@ function dbOf(info: RespValue): Readonly<Record<string, number>> | undefined {
 
 type Ask = (args: readonly string[]) => RespValue | Promise<RespValue>;
 
-/** Gives `count` commands to both; fails with the differences. Answers which commands were compared. */
+/** Sends `count` commands to both, and fails with the differences. Returns the names of the commands. */
 async function compare(redis: RedisClient, dure: Ask, seed: number, count: number): Promise<Set<string>> {
   const commands = new RandomCommands(new Prng(seed));
   const differences: string[] = [];
@@ -182,7 +183,7 @@ async function compare(redis: RedisClient, dure: Ask, seed: number, count: numbe
     const args = commands.next();
     const theirs = comparable(args, await redis.ask(args));
     const ours = comparable(args, await dure(args));
-    // Else it closes a connection that is idle, as this one is while the cluster starts.
+    // Otherwise Redis would close this connection, which is idle while the cluster starts.
     if (args[0]!.toLowerCase() === 'config') await redis.ask(['CONFIG', 'SET', 'timeout', '0']);
     seen.add(args[0]!.toLowerCase());
     if (!isSame(theirs, ours) && !allowed.some(({ test }) => test(args, theirs, ours))) {
@@ -203,7 +204,7 @@ async function countedDb(dure: Ask, sections: readonly string[]): Promise<Return
   }
 }
 
-/** Both get the same keys, a third of which expire, and must tell of them alike in every form of INFO. */
+/** Writes the same keys to both, a third of them with a TTL, and compares the counts in every form of INFO. */
 async function compareKeyspace(redis: RedisClient, dure: Ask): Promise<void> {
   const both = async (args: readonly string[]): Promise<readonly RespValue[]> => [
     await redis.ask(args),
@@ -219,7 +220,7 @@ async function compareKeyspace(redis: RedisClient, dure: Ask): Promise<void> {
   for (const sections of forms) {
     const theirs = dbOf(await redis.ask(['INFO', ...sections]));
     const ours = await countedDb(dure, sections);
-    // The mean is measured now and then in Redis. Exporters take fields by their place.
+    // Redis only samples the mean TTL. Exporters read the fields by position.
     const { avg_ttl: _, ...counted } = theirs!;
     const { avg_ttl: ttl, subexpiry, ...counts } = ours!;
     assert.deepEqual(counts, counted, `INFO ${sections}`);
@@ -229,8 +230,8 @@ async function compareKeyspace(redis: RedisClient, dure: Ask): Promise<void> {
   }
 }
 
-/** The dispatcher over one map, on the clock of this machine. */
-function onOneMap(): Ask {
+/** Returns a client of a fake node that has this machine's clock. */
+function onFakeNode(): Ask {
   const node = new FakeNode(3, 1024 ** 3);
   node.idleSeconds = 0;
   const { client, serverContext } = fakeServer(node);
@@ -260,30 +261,27 @@ function onOneMap(): Ask {
   };
 }
 
-/** Commands that tell of the node itself, or change how it runs: not for nodes that are not all alike. */
-const ofTheNode = ['hello', 'client', 'config', 'auth', 'select', 'memory'];
+/** These describe or configure one node or connection, so they are not sent to random nodes. */
+const nodeLocal = ['hello', 'client', 'config', 'auth', 'select', 'memory'];
 
-/** A cluster of processes, asked at another node each time. */
+/** Sends each command to a random node. */
 function onCluster(clients: readonly RedisClient[], redis: RedisClient, seed: number): Ask {
   const random = new Prng(seed);
   return async (args) => {
     if (args[0] === 'RESET') for (const client of clients) await client.ask(args);
     const name = args[0]!.toLowerCase();
-    // A disk engine does not know when a row was used last; the limit of a pair is lower.
-    const isOther = ofTheNode.includes(name) || (name === 'object' && args[1]?.toLowerCase() === 'idletime');
+    // The disk engine does not track a row's last access, and its limit on a key and value is lower.
+    const isOther = nodeLocal.includes(name) || (name === 'object' && args[1]?.toLowerCase() === 'idletime');
     return isOther ? redis.last : random.pick(clients).ask(args);
   };
 }
 
-/** Encoded and read back, so that both come through the same parser. */
+/** Runs a command, and returns its parsed reply. */
 function oursOf(client: FakeClient, args: readonly string[]): RespValue {
-  const answer = client.send(args);
-  assert.equal(answer.pending, false, `answered at once: ${args.join(' ')}`);
-  // After a SELECT that was refused Redis goes on in the old database, and Dure refuses to.
+  const reply = parsedReply(client, args);
+  // After a refused SELECT, Redis stays in the old database, while Dure refuses further commands.
   if (args[0]!.toLowerCase() === 'select') client.ask('select 0');
-  const parser = new ReplyParser();
-  parser.push(encoded(answer.reply!, client.session.protocol));
-  return parser.next()!;
+  return reply;
 }
 
 describe('random commands get the replies of redis-server', { skip }, () => {
@@ -300,13 +298,13 @@ describe('random commands get the replies of redis-server', { skip }, () => {
     await server?.end();
   });
 
-  it('COMMAND says the same of every command that both have', async () => {
+  it('COMMAND describes every common command as Redis does', async () => {
     const { client, dispatcher } = fakeServer(new FakeNode());
     await redis.ask(['HELLO', '3']);
     client.ask('HELLO 3');
     let compared = 0;
     const differences: string[] = [];
-    const same = (name: string, ours: string, theirs: string): void => {
+    const compareField = (name: string, ours: string, theirs: string): void => {
       if (ours !== theirs) differences.push(`${name}\n  redis ${theirs}\n  dure  ${ours}`);
     };
     for (const { fullName } of dispatcher.context.table.all) {
@@ -317,10 +315,10 @@ describe('random commands get the replies of redis-server', { skip }, () => {
       const theirArguments = shapeOf((await redis.ask(docs)) as MapReply);
       // MIGRATE is refused, so it declares no keys.
       if (fullName === 'migrate' || show(theirs) === 'null') continue;
-      same(fullName, showInfo(ours!), showInfo(theirs));
-      same(`tips of ${fullName}`, tipsOf(ours!), tipsOf(theirs));
-      if (wholeAnywhere.has(fullName)) assert.doesNotMatch(show(ours!), /request_policy/);
-      same(`arguments of ${fullName}`, shapeOf(oursOf(client, docs) as MapReply), theirArguments);
+      compareField(fullName, showInfo(ours!), showInfo(theirs));
+      compareField(`tips of ${fullName}`, tipsOf(ours!), tipsOf(theirs));
+      if (clusterWide.has(fullName)) assert.doesNotMatch(show(ours!), /request_policy/);
+      compareField(`arguments of ${fullName}`, shapeOf(oursOf(client, docs) as MapReply), theirArguments);
       compared++;
     }
     assert.deepEqual(differences, []);
@@ -353,7 +351,7 @@ describe('random commands get the replies of redis-server', { skip }, () => {
     }
   });
 
-  it('MONITOR quotes arguments alike', async () => {
+  it('MONITOR quotes arguments as Redis does', async () => {
     const { client, dispatcher, serverContext } = fakeServer(new FakeNode());
     const ours = new FakeClient(dispatcher, serverContext);
     const theirs = connect(server.port, '127.0.0.1').setEncoding('latin1');
@@ -377,16 +375,16 @@ describe('random commands get the replies of redis-server', { skip }, () => {
   });
 
   it('INFO counts keys and those that expire, whatever section is asked for', () =>
-    compareKeyspace(redis, onOneMap()));
+    compareKeyspace(redis, onFakeNode()));
 
   for (const seed of seedsUpTo(5)) {
-    it(`over one map, seed ${seed}`, async () => {
-      const seen = await compare(redis, onOneMap(), seed, 4000);
+    it(`on a fake node, seed ${seed}`, async () => {
+      const seen = await compare(redis, onFakeNode(), seed, 4000);
       assert.ok(seen.size > 40, 'many different commands were compared');
     });
   }
 
-  it('over three processes, each command at any of them', () =>
+  it('on three processes, each command at a random node', () =>
     withNodes(async (clients) => {
       await compare(redis, onCluster(clients, redis, 1), 1, 2500);
       await compareKeyspace(redis, onCluster(clients, redis, 2));

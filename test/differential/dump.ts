@@ -1,19 +1,16 @@
-/**
- * DUMP and RESTORE against the real thing: values of each kind that `redis-server` dumps are the same here once they are restored, and the
- * other way round.
- */
+/** Restores Redis's dumps of every type in Dure, and Dure's dumps in Redis, and compares the values. */
 
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { Prng } from '../../src/base/prng.ts';
 import { ErrorReply, type RespValue } from '../../src/resp/value.ts';
-import { type Ask, askFakeNode } from '../support/one-map.ts';
+import { type Ask, askFakeNode } from '../support/fake-server.ts';
 import { RedisClient, show } from '../support/redis-client.ts';
 import { RedisServer } from '../support/redis-server.ts';
 import { skipWithout } from '../support/tools.ts';
 import { seedsUpTo } from './seeds.ts';
 
-/** Values that each form of Redis has its own way for: short and long, numbers of all sizes, what can be packed. */
+/** Generates values for all of Redis's encodings: short and long, integers of every width, and compressible text. */
 class RandomValues {
   readonly #prng: Prng;
   #id = 0;
@@ -33,14 +30,14 @@ class RandomValues {
   }
 
   #many(make: () => string[]): string[] {
-    const most = this.#prng.pick([1, 5, 30, 700]);
-    return Array.from({ length: this.#prng.between(1, most) }, make).flat();
+    const countMax = this.#prng.pick([1, 5, 30, 700]);
+    return Array.from({ length: this.#prng.between(1, countMax) }, make).flat();
   }
 
-  /** Commands that make a value under a key. */
+  /** Returns the commands that create a random value. */
   commands(key: string): string[][] {
     const prng = this.#prng;
-    const only = prng.chance(0.2);
+    const onlyIntegers = prng.chance(0.2);
     const number = (): string => String(prng.below(prng.pick([100, 2 ** 31])) - 50);
     switch (prng.below(7)) {
       case 0:
@@ -48,7 +45,7 @@ class RandomValues {
       case 1:
         return [['RPUSH', key, ...this.#many(() => [this.text()])]];
       case 2:
-        return [['SADD', key, ...this.#many(() => [only ? number() : this.text()])]];
+        return [['SADD', key, ...this.#many(() => [onlyIntegers ? number() : this.text()])]];
       case 3:
         return [['HSET', key, ...this.#many(() => [this.text(), this.text()])]];
       case 4:
@@ -82,7 +79,7 @@ class RandomValues {
   }
 }
 
-const lookers: Readonly<Record<string, readonly (readonly string[])[]>> = {
+const readCommands: Readonly<Record<string, readonly (readonly string[])[]>> = {
   string: [['GET']],
   list: [['LRANGE', '0', '-1']],
   set: [['SMEMBERS']],
@@ -91,7 +88,7 @@ const lookers: Readonly<Record<string, readonly (readonly string[])[]>> = {
   stream: [['XRANGE', '-', '+'], ['XINFO'], ['XPENDING', 'first', '-', '+', '1000'], ['XPENDING', 'second']],
 };
 
-/** How long ago something was is another each time. */
+/** Formats a reply. The elements of sets and hashes are sorted. */
 function shown(reply: RespValue, type: string): string {
   if (!Array.isArray(reply)) return show(reply);
   if (type === 'set') return reply.map(show).sort().join();
@@ -104,14 +101,14 @@ function shown(reply: RespValue, type: string): string {
   return show(reply);
 }
 
-/** All that a key holds. */
+/** Returns the type and content of a key as text. */
 async function contentOf(ask: Ask, key: string): Promise<string> {
   const type = show(await ask(['TYPE', key])).slice(1);
   const seen = [type];
-  for (const [name, ...more] of lookers[type] ?? []) {
+  for (const [name, ...more] of readCommands[type] ?? []) {
     if (name === 'XINFO') {
       const info = (await ask(['XINFO', 'STREAM', key])) as readonly RespValue[];
-      // How its entries are kept is each one's own business.
+      // The fields that describe the internal representation are removed.
       seen.push(
         info
           .map(show)
@@ -143,7 +140,7 @@ describe('DUMP and RESTORE between redis-server and Dure', { skip: skipWithout('
   });
 
   for (const seed of seedsUpTo(3)) {
-    it(`random values, there and back, seed ${seed}`, async () => {
+    it(`restores random values in both directions, seed ${seed}`, async () => {
       const values = new RandomValues(new Prng(seed));
       const ours = askFakeNode();
       const types = new Set<string>();
@@ -167,7 +164,7 @@ describe('DUMP and RESTORE between redis-server and Dure', { skip: skipWithout('
     });
   }
 
-  it('values at and around each length at which a listpack entry changes its form, there and back', async () => {
+  it('restores values in both directions around each length at which a listpack entry changes its encoding', async () => {
     const ours = askFakeNode();
     for (const boundary of [63, 125, 4095, 16_378]) {
       for (const length of [boundary - 1, boundary, boundary + 1]) {
@@ -198,7 +195,7 @@ describe('DUMP and RESTORE between redis-server and Dure', { skip: skipWithout('
     }
   });
 
-  it('RESTORE with random options, many of them wrong', async () => {
+  it('RESTORE gets the replies of Redis with random and invalid options', async () => {
     const prng = new Prng(1);
     const ours = askFakeNode();
     const dumps: Uint8Array[] = [];
@@ -219,7 +216,7 @@ describe('DUMP and RESTORE between redis-server and Dure', { skip: skipWithout('
       const ttl = prng.pick(['0', '0', '0', '100000', '1', '-1', 'x', '9999999999999']);
       const options = Array.from({ length: prng.below(4) }, () => prng.pick(words));
       const args = ['RESTORE', key, ttl, prng.pick(dumps), ...options];
-      // What lives for a millisecond may be gone for one and not yet for the other.
+      // A key with a TTL of 1 ms may have expired on only one server.
       if (ttl === '1' && !options.includes('ABSTTL')) continue;
       for (const next of prng.chance(0.3) ? [args, ['DEL', key]] : [args, ['TYPE', key]]) {
         const [theirReply, reply] = [show(await redis.ask(next)), show(await ours(next))];

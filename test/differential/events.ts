@@ -1,7 +1,6 @@
 /**
- * Events of keys against the real thing: random commands, scripts and transactions go to a `redis-server` and to nodes of a
- * cluster, and clients that subscribed must hear the same. Events of what expires are compared apart, since they come when
- * it is found.
+ * Compares keyspace notifications with `redis-server`, for random commands, scripts and transactions on three processes.
+ * `expired` events are ignored, because their time depends on when a server finds the key.
  */
 
 import assert from 'node:assert/strict';
@@ -19,11 +18,11 @@ import { sharedCluster } from './shared-cluster.ts';
 
 const skip = skipWithout('redis-server');
 
-/** What touches no key, or answers for the server, and what Redis does not have. */
-const without =
+/** The commands that use no key, describe the server, or exist only in Dure. */
+const skipped =
   /^(client|cluster|command|config|debug|dure|hello|info|memory|object|reset|scan|wait|quit|select|swapdb)/i;
 
-/** Commands as a client may send them: alone, in a transaction, or from a script. */
+/** Yields commands alone, in a transaction, or in a script. */
 function* steps(seed: number): Generator<readonly (readonly string[])[]> {
   const prng = new Prng(seed);
   const plain = new RandomCommands(prng);
@@ -36,12 +35,12 @@ function* steps(seed: number): Generator<readonly (readonly string[])[]> {
       yield [['EVAL', 'return redis.pcall(unpack(ARGV))', '1', '{t}1', ...args]];
     } else {
       const args = plain.next();
-      if (!without.test(args[0]!) && !/^(multi|exec|discard|watch)$/i.test(args[0]!)) yield [args];
+      if (!skipped.test(args[0]!) && !/^(multi|exec|discard|watch)$/i.test(args[0]!)) yield [args];
     }
   }
 }
 
-describe('events of keys are those of redis-server', { skip }, () => {
+describe('keyspace notifications equal those of redis-server', { skip }, () => {
   let server: RedisServer;
   let redis: RedisClient;
   let theirs: EventSubscriber;
@@ -75,29 +74,29 @@ describe('events of keys are those of redis-server', { skip }, () => {
     }
     const shown = ['CONFIG', 'GET', 'notify-keyspace-events'];
     for (const client of clients) assert.equal(show(await client.ask(shown)), show(await redis.ask(shown)));
-    let heard = 0;
+    let eventCount = 0;
     let at = 0;
     for (const commands of steps(seed)) {
       if (at++ === count) break;
       const client = prng.pick(clients);
-      const told = `seed ${seed}, #${at}, ${classes}: ${JSON.stringify(commands)}`;
+      const context = `seed ${seed}, #${at}, ${classes}: ${JSON.stringify(commands)}`;
       for (const args of commands) {
         const replies = [await redis.ask(args), await client.ask(args)].map(show);
-        // Scans and the like differ in order.
-        if (replies.some((reply) => reply.startsWith('-'))) assert.equal(replies[1], replies[0], told);
+        // Only errors are compared, because the order of some replies differs.
+        if (replies.some((reply) => reply.startsWith('-'))) assert.equal(replies[1], replies[0], context);
       }
-      // Here a key that MSET names twice is written once.
+      // Dure writes a key once if MSET names it twice.
       const isOnce = commands.some((args) => args.some((word) => /^mset/i.test(word)));
       const counted = (events: readonly string[]): readonly string[] =>
         isOnce ? [...new Set(events)] : events;
       const expected = counted(await theirs.takeUntilMarker(redis, `${at}`));
-      assert.deepEqual(counted(await ours.takeUntilMarker(client, `${at}`)), expected, told);
-      heard += expected.length;
+      assert.deepEqual(counted(await ours.takeUntilMarker(client, `${at}`)), expected, context);
+      eventCount += expected.length;
     }
-    assert.ok(heard > count / 10, `${heard} events of ${count} commands`);
+    assert.ok(eventCount > count / 10, `${eventCount} events of ${count} commands`);
   }
 
-  it('of collections, for each command of a list', async () => {
+  it('for the collection commands of the fixture', async () => {
     const list = await readFile(new URL('../fixtures/collection-events.txt', import.meta.url), 'utf8');
     for (const classes of ['KA', 'Kn', 'KEshm', 'E$l']) {
       for (const client of [redis, clients[0]!]) {
@@ -107,9 +106,9 @@ describe('events of keys are those of redis-server', { skip }, () => {
       }
       for (const [at, line] of list.trim().split('\n').entries()) {
         for (const client of [redis, clients[0]!]) await client.ask(line.split(' '));
-        const mark = `${classes}${at}`;
-        const expected = await theirs.takeUntilMarker(redis, mark);
-        assert.deepEqual(await ours.takeUntilMarker(clients[0]!, mark), expected, `${classes}: ${line}`);
+        const marker = `${classes}${at}`;
+        const expected = await theirs.takeUntilMarker(redis, marker);
+        assert.deepEqual(await ours.takeUntilMarker(clients[0]!, marker), expected, `${classes}: ${line}`);
       }
     }
   });

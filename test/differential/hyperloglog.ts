@@ -1,12 +1,12 @@
 /**
- * HyperLogLogs against the real thing: the same elements give the same estimates as in `redis-server`, from none to a million, and each
- * reads the value that the other made.
+ * Compares HyperLogLogs with `redis-server`. The same elements, up to a million, must give the same estimates, and each
+ * server must read the other's values.
  */
 
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { Prng } from '../../src/base/prng.ts';
-import { type Ask, askFakeNode } from '../support/one-map.ts';
+import { type Ask, askFakeNode } from '../support/fake-server.ts';
 import { RedisClient, show } from '../support/redis-client.ts';
 import { RedisServer } from '../support/redis-server.ts';
 import { skipWithout } from '../support/tools.ts';
@@ -15,7 +15,7 @@ import { seedsUpTo } from './seeds.ts';
 const bytesOfAll = (texts: readonly string[]): Uint8Array[] =>
   texts.map((text) => Uint8Array.from(text, (letter) => letter.charCodeAt(0)));
 
-/** What is no HyperLogLog. */
+/** Strings that are not HyperLogLogs. */
 const others = bytesOfAll([
   'text',
   '7',
@@ -24,7 +24,7 @@ const others = bytesOfAll([
   `HYLL${'\0'.repeat(12_299)}`,
 ]);
 
-/** Runs that are cut off, too long or too short: Redis looks at all of them only to count. */
+/** Sparse encodings whose runs are truncated, too long or too short. Redis validates all runs only when it counts. */
 const damaged = bytesOfAll([
   'HYLL\x01\0\0\0\0\0\0\0\0\0\0\x80',
   'HYLL\x01\0\0\0\0\0\0\0\0\0\0\x80\x7f',
@@ -70,7 +70,7 @@ class HyperLogLogCommands {
   }
 }
 
-describe('HyperLogLogs count as those of redis-server', { skip: skipWithout('redis-server') }, () => {
+describe('HyperLogLogs give the estimates of redis-server', { skip: skipWithout('redis-server') }, () => {
   let server: RedisServer;
   let redis: RedisClient;
 
@@ -95,13 +95,13 @@ describe('HyperLogLogs count as those of redis-server', { skip: skipWithout('red
         const args = commands.next();
         const theirs = show(await redis.ask(args));
         const ours = show(await dure(args));
-        const told = `#${i} ${args.slice(0, 6).map(String).join(' ')}`;
-        // The two are not asked at the same moment, and seconds go by.
+        const context = `#${i} ${args.slice(0, 6).map(String).join(' ')}`;
+        // The servers are not asked at the same instant.
         if (args[0] === 'TTL' && Number(theirs) > 0)
-          assert.ok(Math.abs(Number(ours) - Number(theirs)) < 20, `${told}: ${ours}, not ${theirs}`);
-        else assert.equal(ours, theirs, told);
+          assert.ok(Math.abs(Number(ours) - Number(theirs)) < 20, `${context}: ${ours}, not ${theirs}`);
+        else assert.equal(ours, theirs, context);
         if (args[0] === 'PFCOUNT') counted.add(theirs);
-        // Each goes on with what the other has: it must not matter which form of a value it is.
+        // Sometimes a value is copied to the other server, since its encoding must not matter.
         if (!prng.chance(0.05) || args[1] === undefined) continue;
         const [from, to] = prng.chance(0.5) ? [redis.ask.bind(redis), dure] : [dure, redis.ask.bind(redis)];
         const value = await from(['GET', args[1]]);
@@ -111,7 +111,7 @@ describe('HyperLogLogs count as those of redis-server', { skip: skipWithout('red
     });
   }
 
-  it('damaged values', async () => {
+  it('for damaged values', async () => {
     const dure = askFakeNode();
     for (const value of damaged) {
       for (const command of [

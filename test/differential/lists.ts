@@ -1,15 +1,12 @@
-/**
- * Lists against the real thing: random commands get the replies that `redis-server` gives, over one map and over a cluster of three
- * processes.
- */
+/** Compares random commands on lists with `redis-server`, on a fake node and on three processes. */
 
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { Prng } from '../../src/base/prng.ts';
 import type { RespValue } from '../../src/resp/value.ts';
 import { comparable } from '../support/comparable.ts';
+import { askFakeNode } from '../support/fake-server.ts';
 import { ListCommands } from '../support/list-commands.ts';
-import { askFakeNode } from '../support/one-map.ts';
 import { RedisClient } from '../support/redis-client.ts';
 import { RedisServer } from '../support/redis-server.ts';
 import { skipWithout } from '../support/tools.ts';
@@ -21,7 +18,7 @@ type Ask = (args: readonly string[]) => RespValue | Promise<RespValue>;
 
 async function compare(theirs: Ask, ours: Ask, seed: number, count: number): Promise<void> {
   const commands = new ListCommands(new Prng(seed));
-  const story: string[] = [];
+  const transcript: string[] = [];
   let longest = 0;
   for (const ask of [theirs, ours]) await ask(['FLUSHALL']);
   for (let at = 0; at < count; at++) {
@@ -29,11 +26,11 @@ async function compare(theirs: Ask, ours: Ask, seed: number, count: number): Pro
     const reply = await theirs(args);
     const expected = comparable(args, reply);
     if (Array.isArray(reply)) longest = Math.max(longest, reply.length);
-    story.push(`${JSON.stringify(args)} → ${expected}`);
+    transcript.push(`${JSON.stringify(args)} → ${expected}`);
     assert.equal(
       comparable(args, await ours(args)),
       expected,
-      `seed ${seed}, #${at}:\n${story.slice(-25).join('\n')}`,
+      `seed ${seed}, #${at}:\n${transcript.slice(-25).join('\n')}`,
     );
   }
   assert.ok(longest > 5, `the longest list that was read had ${longest} elements`);
@@ -54,12 +51,12 @@ describe('lists get the replies of redis-server', { skip }, () => {
   });
 
   for (const seed of seedsUpTo(5)) {
-    it(`over one map, seed ${seed}`, async () => {
+    it(`on a fake node, seed ${seed}`, async () => {
       await compare((args) => redis.ask(args), askFakeNode(), seed, 2000);
     });
   }
 
-  it('over three processes, each command at any of them', () =>
+  it('on three processes, each command at a random node', () =>
     withNodes(async (clients) => {
       const prng = new Prng(1);
       await compare(

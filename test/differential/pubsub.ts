@@ -1,6 +1,6 @@
 /**
- * Publish and subscribe against the real thing: three clients say the same at random to a `redis-server` and to three
- * nodes, each client to a node of its own, and must be sent the same.
+ * Compares publish/subscribe with `redis-server`. Three clients send the same random commands to Redis and to three
+ * nodes, each client to its own node, and must receive the same.
  */
 
 import assert from 'node:assert/strict';
@@ -49,13 +49,16 @@ function randomCommand(random: Prng): readonly string[] {
   return random.pick(kinds)();
 }
 
-/** What follows a command at once: nothing is to be heard within a transaction, and most are to speak RESP3. */
-const sequels: ReadonlyMap<string, readonly (readonly string[])[]> = new Map([
+/**
+ * The commands that directly follow another. A transaction ends at once, so that no message arrives in it, and most
+ * clients use RESP3.
+ */
+const followUps: ReadonlyMap<string, readonly (readonly string[])[]> = new Map([
   ['MULTI', [['SUBSCRIBE', 'b'], ['GET', 'k'], ['EXEC']]],
   ['RESET', [['HELLO', '3']]],
 ]);
 
-/** A client that tells apart what it was sent for each step. */
+/** A client that separates its input by steps. */
 class Client {
   readonly #raw: RawClient;
 
@@ -63,19 +66,19 @@ class Client {
     this.#raw = raw;
   }
 
-  static async to(port: number): Promise<Client> {
+  static async open(port: number): Promise<Client> {
     return new Client(await RawClient.connect(port));
   }
 
-  say(words: readonly string[]): void {
+  send(words: readonly string[]): void {
     this.#raw.send(command(...words));
   }
 
-  /** All that came until the answer to a last PING; in no order, since Redis has none among patterns. */
-  async heard(mark: string): Promise<string[]> {
-    this.say(['PING', mark]);
+  /** Sends a PING, and returns all input up to its reply. That is sorted, because Redis has no order among patterns. */
+  async receive(marker: string): Promise<string[]> {
+    this.send(['PING', marker]);
     const raw = this.#raw;
-    await raw.until(() => raw.received.endsWith(`${mark}\r\n`), `the answer to PING ${mark}`);
+    await raw.until(() => raw.received.endsWith(`${marker}\r\n`), `the reply to PING ${marker}`);
     const parser = new ReplyParser();
     parser.push(Buffer.from(raw.received, 'latin1'));
     raw.received = '';
@@ -100,7 +103,7 @@ function shown(value: RespValue): string {
   return /"server"/.test(text) ? 'a greeting' : text;
 }
 
-describe('publish and subscribe as redis-server does', { skip }, () => {
+describe('publish/subscribe behaves as in redis-server', { skip }, () => {
   let server: RedisServer;
   let cluster: TestCluster;
   let port: number;
@@ -115,25 +118,29 @@ describe('publish and subscribe as redis-server does', { skip }, () => {
   for (const seed of seedsUpTo(2)) {
     it(`seed ${seed}`, async (test) => {
       const random = new Prng(seed);
-      const theirs = await Promise.all([0, 1, 2].map(() => Client.to(port)));
-      const ours = await Promise.all([0, 1, 2].map((at) => Client.to(cluster.respPort(at))));
+      const theirs = await Promise.all([0, 1, 2].map(() => Client.open(port)));
+      const ours = await Promise.all([0, 1, 2].map((at) => Client.open(cluster.respPort(at))));
       test.after(() => {
         for (const client of [...theirs, ...ours]) client.end();
       });
-      const said: string[] = [];
+      const transcript: string[] = [];
       let messages = 0;
       for (let step = 0; step < 700; step++) {
-        const who = random.below(3);
+        const sender = random.below(3);
         const words = randomCommand(random);
-        const block = [words, ...(sequels.get(words[0]!) ?? [])];
-        said.push(`${who}: ${block.map((one) => one.join(' ')).join('; ')}`);
-        for (const clients of [theirs, ours]) for (const one of block) clients[who]!.say(one);
-        // Who spoke first: its answer says that all others were told.
-        const order = [who, ...[0, 1, 2].filter((other) => other !== who)];
+        const block = [words, ...(followUps.get(words[0]!) ?? [])];
+        transcript.push(`${sender}: ${block.map((one) => one.join(' ')).join('; ')}`);
+        for (const clients of [theirs, ours]) for (const one of block) clients[sender]!.send(one);
+        // The sender comes first: its reply shows that all subscribers have been sent the message.
+        const order = [sender, ...[0, 1, 2].filter((other) => other !== sender)];
         for (const at of order) {
-          const expected = await theirs[at]!.heard(`mark${step}`);
+          const expected = await theirs[at]!.receive(`mark${step}`);
           messages += expected.filter((text) => text.includes('message')).length;
-          assert.deepEqual(await ours[at]!.heard(`mark${step}`), expected, said.slice(-12).join('\n'));
+          assert.deepEqual(
+            await ours[at]!.receive(`mark${step}`),
+            expected,
+            transcript.slice(-12).join('\n'),
+          );
         }
       }
       assert.ok(messages > 50, `${messages} messages were compared`);

@@ -1,7 +1,6 @@
 /**
- * Scripts against the real thing: random ones, and a list of those that were thought of, get the replies that `redis-server`
- * gives, texts of errors included, over one map and over a cluster of three processes. What may differ is said in
- * docs/coding/scripts.md, and masked here.
+ * Compares random and hand-written scripts and functions with `redis-server`, including error texts, on a fake node and
+ * on three processes. The differences that docs/coding/scripts.md lists are masked here.
  */
 
 import assert from 'node:assert/strict';
@@ -9,7 +8,7 @@ import { readFile } from 'node:fs/promises';
 import { after, before, describe, it } from 'node:test';
 import { Prng } from '../../src/base/prng.ts';
 import type { RespValue } from '../../src/resp/value.ts';
-import { askFakeNode } from '../support/one-map.ts';
+import { askFakeNode } from '../support/fake-server.ts';
 import { RandomScripts } from '../support/random-scripts.ts';
 import { RedisClient, show } from '../support/redis-client.ts';
 import { RedisServer } from '../support/redis-server.ts';
@@ -22,18 +21,18 @@ const skip = skipWithout('redis-server');
 
 type Ask = (args: readonly string[]) => RespValue | Promise<RespValue>;
 
-/** NaN has a sign in C that nobody sees otherwise. */
+/** C prints the sign of a NaN, which has no meaning. */
 function comparable(reply: RespValue): string {
   return show(reply).replace(/-nan/g, 'nan');
 }
 
-/** Libraries and functions come in any order: those of Redis by a hash that is new at each start. */
+/** Sorts arrays, because Redis lists libraries and functions in the order of a randomly seeded hash table. */
 function inOrder(reply: RespValue): string {
   if (!Array.isArray(reply)) return comparable(reply);
   return `[${reply.map(inOrder).sort().join(', ')}]`;
 }
 
-/** A line of words, of which one may stand in backquotes. */
+/** Splits a line into words. One of them may be in backquotes. */
 function wordsOf(line: string): string[] {
   const [before = '', quoted, after = ''] = line.split('`');
   const words = (text: string): string[] => text.split(' ').filter((word) => word !== '');
@@ -41,7 +40,7 @@ function wordsOf(line: string): string[] {
   return [...words(before), quoted.replaceAll('\\n', '\n'), ...words(after)];
 }
 
-/** Takes libraries from one to the other, and calls functions made of random scripts. */
+/** Loads libraries of random scripts into both, and calls their functions. */
 async function compareFunctions(theirs: Ask, ours: Ask, seed: number, count: number): Promise<void> {
   const prng = new Prng(seed);
   const commands = new SlotCommands(prng);
@@ -51,7 +50,7 @@ async function compareFunctions(theirs: Ask, ours: Ask, seed: number, count: num
     const flags = prng.below(4) === 0 ? ', flags={"no-writes"}' : '';
     const callback = `function(KEYS, ARGV)\n${scripts.next()}\nend`;
     const source = `#!lua name=l${prng.below(3)}\nredis.register_function{function_name="f${prng.below(4)}", callback=${callback}${flags}}`;
-    const asked = [
+    const requests = [
       ['FUNCTION', 'LOAD', 'REPLACE', source],
       [
         prng.below(4) === 0 ? 'FCALL_RO' : 'FCALL',
@@ -65,7 +64,7 @@ async function compareFunctions(theirs: Ask, ours: Ask, seed: number, count: num
       ['MGET', '{t}1', '{t}2', '{t}3'],
       ['FUNCTION', 'LIST', 'WITHCODE'],
     ];
-    for (const args of asked) {
+    for (const args of requests) {
       assert.equal(
         inOrder(await ours(args)),
         inOrder(await theirs(args)),
@@ -86,8 +85,8 @@ async function compare(theirs: Ask, ours: Ask, seed: number, count: number): Pro
     const expected = comparable(await theirs(args));
     assert.equal(comparable(await ours(args)), expected, `seed ${seed}, #${i}:\n${args[1]}`);
     if (expected.startsWith('-')) failed++;
-    const look = ['MGET', '{t}1', '{t}2', '{t}3'];
-    assert.equal(comparable(await ours(look)), comparable(await theirs(look)), `left by ${args[1]}`);
+    const read = ['MGET', '{t}1', '{t}2', '{t}3'];
+    assert.equal(comparable(await ours(read)), comparable(await theirs(read)), `left by ${args[1]}`);
   }
   assert.ok(failed > count / 10 && failed < count * 0.9, `${failed} of ${count} failed`);
 }
@@ -109,9 +108,9 @@ describe('scripts get the replies of redis-server', { skip }, () => {
 
   const seeds = seedsUpTo(3);
   for (const seed of seeds)
-    it(`over one map, seed ${seed}`, () => compare(theirs, askFakeNode(), seed, 1500));
+    it(`on a fake node, seed ${seed}`, () => compare(theirs, askFakeNode(), seed, 1500));
 
-  it('for each script of a list', async () => {
+  it('for each script of the fixture', async () => {
     const ours = askFakeNode();
     await theirs(['FLUSHALL']);
     const list = await readFile(new URL('../fixtures/scripts.txt', import.meta.url), 'latin1');
@@ -121,7 +120,7 @@ describe('scripts get the replies of redis-server', { skip }, () => {
     }
   });
 
-  it('with functions, for each command of a list', async () => {
+  it('for each function command of the fixture', async () => {
     const ours = askFakeNode();
     for (const ask of [theirs, ours])
       for (const what of ['FLUSHALL', 'FUNCTION FLUSH']) await ask(what.split(' '));
@@ -132,20 +131,20 @@ describe('scripts get the replies of redis-server', { skip }, () => {
     }
   });
 
-  it('with functions made of random scripts', async () => {
+  it('for functions made of random scripts', async () => {
     for (const seed of seeds) {
       await theirs(['FUNCTION', 'FLUSH']);
       await compareFunctions(theirs, askFakeNode(), seed, 300);
     }
   });
 
-  it('over three processes', () =>
+  it('on three processes', () =>
     withNodes(async (clients) => {
       const client = clients[1]!;
       await compare(theirs, (args) => client.ask(args), 1, 150);
       await theirs(['FUNCTION', 'FLUSH']);
       await compareFunctions(theirs, (args) => client.ask(args), 1, 50);
-      // What one of them dumps the other restores, compressed or not.
+      // Each server restores the other's dump, whether or not that is compressed.
       const long = `#!lua name=long\nredis.register_function('long', function() return '${'abc'.repeat(500)}' end)`;
       await redis.ask(['FUNCTION', 'LOAD', long]);
       for (const [from, to] of [

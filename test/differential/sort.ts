@@ -1,13 +1,10 @@
-/**
- * SORT, SORT_RO and LCS against the real thing: random commands, some of them wrong, get the replies of `redis-server`, alone, in
- * transactions and from scripts.
- */
+/** Compares random SORT, SORT_RO and LCS commands, some of them invalid, with `redis-server`. */
 
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { Prng } from '../../src/base/prng.ts';
 import type { RespValue } from '../../src/resp/value.ts';
-import { type Ask, askFakeNode } from '../support/one-map.ts';
+import { type Ask, askFakeNode } from '../support/fake-server.ts';
 import { RedisClient, show } from '../support/redis-client.ts';
 import { RedisServer } from '../support/redis-server.ts';
 import { skipWithout } from '../support/tools.ts';
@@ -27,7 +24,7 @@ class SortCommands {
     return this.#prng.pick(words);
   }
 
-  /** Mostly numbers: else most is answered with an error. */
+  /** Mostly numbers, because SORT rejects other elements without ALPHA. */
   #element(): string {
     return this.#prng.chance(0.85) ? String(this.#prng.below(30) - 5) : this.#prng.pick(elements);
   }
@@ -88,44 +85,44 @@ class SortCommands {
   }
 }
 
-/** What has no order in Redis is sorted, or of a part of it only the size is left. */
+/** Sorts a reply whose order is undefined in Redis. With LIMIT, only its length is compared. */
 function comparable(args: readonly string[], reply: RespValue): string {
   if (!/^sort/i.test(args[0]!) || !Array.isArray(reply)) return show(reply);
   const words = args.slice(2).map((word) => word.toLowerCase());
   const by = words.lastIndexOf('by');
   const isUnsorted = words.some((word, at) => words[at - 1] === 'by' && !word.includes('*'));
   const isSet = args[1]!.startsWith('s');
-  // Equal weights: of texts only, numbers are followed by the elements themselves.
+  // Equal text weights leave the order undefined. Ties between numbers are broken by the elements.
   const mayTie = by >= 0 && words.includes('alpha');
   if (!mayTie && !(isUnsorted && isSet)) return show(reply);
   return words.includes('limit') ? `${reply.length} elements` : reply.map(show).sort().join();
 }
 
-/** Lists that were stored in no order differ from then on. */
-function storesNoOrder(args: readonly string[]): boolean {
+/** Returns true if the command stores a list in an undefined order, after which the servers would differ. */
+function storesUndefinedOrder(args: readonly string[]): boolean {
   const text = args.join(' ').toLowerCase();
   return / store /.test(text) && / by /.test(text) && / alpha/.test(text);
 }
 
 async function compare(theirs: Ask, ours: Ask, seed: number, count: number): Promise<void> {
   const commands = new SortCommands(new Prng(seed));
-  const story: string[] = [];
+  const transcript: string[] = [];
   let sorted = 0;
   for (const ask of [theirs, ours]) await ask(['FLUSHALL']);
   for (let i = 0; i < count; i++) {
     const args = commands.next();
-    if (storesNoOrder(args)) continue;
+    if (storesUndefinedOrder(args)) continue;
     const reply = await theirs(args);
     const expected = comparable(args, reply);
-    story.push(`${JSON.stringify(args)} → ${expected}`);
+    transcript.push(`${JSON.stringify(args)} → ${expected}`);
     const answer = comparable(args, await ours(args));
-    assert.equal(answer, expected, `seed ${seed}, #${i}:\n${story.slice(-25).join('\n')}`);
+    assert.equal(answer, expected, `seed ${seed}, #${i}:\n${transcript.slice(-25).join('\n')}`);
     if (Array.isArray(reply) && reply.length > 4) sorted++;
   }
   assert.ok(sorted > count / 20, `${sorted} longer replies`);
 }
 
-describe('SORT and LCS answer as those of redis-server', { skip: skipWithout('redis-server') }, () => {
+describe('SORT and LCS get the replies of redis-server', { skip: skipWithout('redis-server') }, () => {
   let server: RedisServer;
   let redis: RedisClient;
 
@@ -140,9 +137,9 @@ describe('SORT and LCS answer as those of redis-server', { skip: skipWithout('re
   });
 
   for (const seed of seedsUpTo(4))
-    it(`over one map, seed ${seed}`, () => compare((args) => redis.ask(args), askFakeNode(), seed, 3000));
+    it(`on a fake node, seed ${seed}`, () => compare((args) => redis.ask(args), askFakeNode(), seed, 3000));
 
-  it('over three processes, with keys in all slots', () =>
+  it('on three processes, with keys in all slots', () =>
     withNodes(async (clients) => {
       const prng = new Prng(1);
       await compare(

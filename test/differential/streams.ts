@@ -1,13 +1,13 @@
 /**
- * Streams against the real thing: random commands, some of them wrong, get the replies that `redis-server` gives, in both protocols. Ids are
- * given, since each side has its own clock, and times are left out.
+ * Compares random commands on streams with `redis-server`, in both protocols. Each server has its own clock, so ids are
+ * explicit and times are ignored.
  */
 
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { Prng } from '../../src/base/prng.ts';
 import { ErrorReply } from '../../src/resp/value.ts';
-import { askFakeNode } from '../support/one-map.ts';
+import { askFakeNode } from '../support/fake-server.ts';
 import { RedisClient } from '../support/redis-client.ts';
 import { RedisServer } from '../support/redis-server.ts';
 import { comparableOfStream, streamCommand } from '../support/stream-commands.ts';
@@ -16,7 +16,7 @@ import { seedsUpTo } from './seeds.ts';
 
 const skip = skipWithout('redis-server');
 
-describe('streams answer as those of redis-server', { skip }, () => {
+describe('stream commands get the replies of redis-server', { skip }, () => {
   let server: RedisServer;
   let redis: RedisClient;
 
@@ -38,17 +38,17 @@ describe('streams answer as those of redis-server', { skip }, () => {
         await redis.ask(['HELLO', protocol]);
         await redis.ask(['FLUSHALL']);
         const prng = new Prng(seed);
-        const story: string[] = [];
+        const transcript: string[] = [];
         const answered = new Set<string>();
-        for (let turn = 1; turn <= 2000; turn++) {
-          const args = streamCommand(prng, turn);
+        for (let step = 1; step <= 2000; step++) {
+          const args = streamCommand(prng, step);
           const reply = await redis.ask(args);
           const theirs = comparableOfStream(args, reply);
-          story.push(`${args.join(' ')} → ${theirs}`);
+          transcript.push(`${args.join(' ')} → ${theirs}`);
           assert.equal(
             comparableOfStream(args, await ours(args)),
             theirs,
-            `seed ${seed}:\n${story.slice(-30).join('\n')}`,
+            `seed ${seed}:\n${transcript.slice(-30).join('\n')}`,
           );
           if (!(reply instanceof ErrorReply))
             answered.add(args.slice(0, args[0] === 'XINFO' ? 2 : 1).join(' '));

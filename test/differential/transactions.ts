@@ -1,16 +1,15 @@
 /**
- * Transactions against the real thing: two connections that watch, queue and write the same few keys get the replies that
- * `redis-server` gives, over one map and over clusters of real processes.
+ * Compares transactions with `redis-server`, on a fake node and on real processes. Two connections watch, queue and write
+ * the same few keys.
  */
 
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { Prng } from '../../src/base/prng.ts';
-import { ReplyParser } from '../../src/resp/reply-parser.ts';
 import type { RespValue } from '../../src/resp/value.ts';
 import { TestCluster } from '../support/cluster.ts';
 import { FakeNode } from '../support/fake-node.ts';
-import { encoded, FakeClient, fakeServer } from '../support/fake-server.ts';
+import { FakeClient, fakeServer, parsedReply } from '../support/fake-server.ts';
 import { IS_LEVEL_ALL } from '../support/level.ts';
 import { RedisClient, show } from '../support/redis-client.ts';
 import { RedisServer } from '../support/redis-server.ts';
@@ -23,7 +22,7 @@ const skip = skipWithout('redis-server');
 const stepsOnCluster = IS_LEVEL_ALL ? 3000 : 1000;
 
 class Transactions extends SlotCommands {
-  /** Mostly whole transactions, often with somebody else between WATCH and EXEC. */
+  /** Most transactions are complete, and the other connection often writes between WATCH and EXEC. */
   step(): string[] {
     const { prng } = this;
     if (prng.chance(0.62)) return this.next();
@@ -45,7 +44,7 @@ async function compare(
   const prng = new Prng(seed);
   const commands = new Transactions(prng);
   const done = { exec: 0, aborted: 0 };
-  const story: string[] = [];
+  const transcript: string[] = [];
   for (const [at, ask] of theirs.entries()) {
     for (const clear of ['RESET', 'FLUSHALL']) {
       await ask([clear]);
@@ -56,9 +55,9 @@ async function compare(
     const at = prng.between(0, 1);
     const args = commands.step();
     const expected = show(await theirs[at]!(args));
-    const given = show(await ours[at]!(args));
-    story.push(`${'ab'[at]} ${args.join(' ')} → ${expected}`);
-    assert.equal(given, expected, `seed ${seed}, #${i}:\n${story.slice(-40).join('\n')}`);
+    const actual = show(await ours[at]!(args));
+    transcript.push(`${'ab'[at]} ${args.join(' ')} → ${expected}`);
+    assert.equal(actual, expected, `seed ${seed}, #${i}:\n${transcript.slice(-40).join('\n')}`);
     if (args[0]!.toUpperCase() !== 'EXEC') continue;
     if (expected.startsWith('[')) done.exec++;
     if (expected === 'null' || expected === '[object Object]') done.aborted++;
@@ -66,13 +65,11 @@ async function compare(
   assert.ok(done.exec > count / 40 && done.aborted > count / 200, JSON.stringify(done));
 }
 
-/** Encoded and read back, so that both come through the same parser. */
+/** Returns a client of a fake node that has this machine's clock. */
 function onDispatcher(client: FakeClient, node: FakeNode): Ask {
   return (args) => {
     node.now = Date.now();
-    const parser = new ReplyParser();
-    parser.push(encoded(client.send(args).reply!, client.session.protocol));
-    return parser.next()!;
+    return parsedReply(client, args);
   };
 }
 
@@ -95,7 +92,7 @@ describe('transactions get the replies of redis-server', { skip }, () => {
   });
 
   for (const seed of seedsUpTo(5)) {
-    it(`over one map, seed ${seed}`, async () => {
+    it(`on a fake node, seed ${seed}`, async () => {
       const node = new FakeNode(3, 1024 ** 3);
       const { client, serverContext, dispatcher } = fakeServer(node);
       const ours = [client, new FakeClient(dispatcher, serverContext)].map((one) => onDispatcher(one, node));
@@ -108,11 +105,11 @@ describe('transactions get the replies of redis-server', { skip }, () => {
     (args) =>
       client.ask(scattered(args));
 
-  it('over 3 processes, each connection at another, with keys of one slot', () =>
+  it('on 3 processes, each connection to its own node, with keys of one slot', () =>
     withNodes((clients) => compare(redis.map(ask), clients.map(ask), 1, stepsOnCluster)));
 
   // With five nodes the slots have different replicas.
-  it('over 5 processes, each connection at another, with keys of many slots', async () => {
+  it('on 5 processes, each connection to its own node, with keys of many slots', async () => {
     const cluster = await TestCluster.start({ nodes: 5, hasLongTimeouts: true });
     const clients = [0, 1].map((index) => new RedisClient(cluster.port + index));
     try {

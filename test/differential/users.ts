@@ -1,17 +1,13 @@
-/**
- * Users against the real thing: commands of a list, given by several connections, and random rules, get the replies that
- * `redis-server` gives.
- */
+/** Compares ACL with `redis-server`: a fixed list of commands on several connections, and random rules. */
 
 import assert from 'node:assert/strict';
 import { readFile } from 'node:fs/promises';
 import { after, before, describe, it } from 'node:test';
 import { Prng } from '../../src/base/prng.ts';
 import type { Command } from '../../src/commands/table/command.ts';
-import { ReplyParser } from '../../src/resp/reply-parser.ts';
 import type { RespValue } from '../../src/resp/value.ts';
 import { FakeNode } from '../support/fake-node.ts';
-import { encoded, FakeClient, fakeServer } from '../support/fake-server.ts';
+import { FakeClient, fakeServer, parsedReply } from '../support/fake-server.ts';
 import { RedisClient, show } from '../support/redis-client.ts';
 import { RedisServer } from '../support/redis-server.ts';
 import { skipWithout } from '../support/tools.ts';
@@ -19,12 +15,12 @@ import { seedsUpTo } from './seeds.ts';
 
 const skip = skipWithout('redis-server');
 
-/** A line of words, of which some may stand in backquotes. */
+/** Splits a line into words, some of which may be in backquotes. */
 function wordsOf(line: string): string[] {
   return [...line.matchAll(/`([^`]*)`|(\S+)/g)].map(([, quoted, word]) => quoted ?? word!);
 }
 
-/** Clients of Dure over one map, by name. */
+/** Named clients of one fake node. */
 class OwnClients {
   readonly #server = fakeServer(new FakeNode(3, 1024 ** 3));
   readonly #clients: Map<string, FakeClient> = new Map();
@@ -37,15 +33,11 @@ class OwnClients {
     const { dispatcher, serverContext } = this.#server;
     const client = this.#clients.get(name) ?? new FakeClient(dispatcher, serverContext);
     this.#clients.set(name, client);
-    const { reply, pending } = client.send(args);
-    assert.ok(!pending, `no answer to ${args.join(' ')}`);
-    const parser = new ReplyParser();
-    parser.push(encoded(reply!, client.session.protocol));
-    return parser.next()!;
+    return parsedReply(client, args);
   }
 }
 
-describe('users get the replies of redis-server', { skip }, () => {
+describe('ACL commands get the replies of redis-server', { skip }, () => {
   let server: RedisServer;
   const clients: Map<string, RedisClient> = new Map();
 
@@ -64,11 +56,11 @@ describe('users get the replies of redis-server', { skip }, () => {
     await server?.end();
   });
 
-  /** What is compared of a reply. */
+  /** Removes the location of an error in a script. */
   const comparable = (reply: RespValue): string =>
     show(reply).replace(/ script: \w+, on @user_script:\d+\.?/, '');
 
-  /** Commands that both have. */
+  /** Returns the commands that both servers have. */
   const sharedCommands = async (ours: OwnClients): Promise<readonly Command[]> => {
     const own = ours.commands.filter(({ spec }) => spec.refusal === undefined);
     const names = own.map(({ fullName }) => fullName);
@@ -76,7 +68,7 @@ describe('users get the replies of redis-server', { skip }, () => {
     return own.filter((_, at) => Array.isArray(infos[at]));
   };
 
-  it('for each command of a list', async () => {
+  it('for each command of the fixture', async () => {
     const ours = new OwnClients();
     const list = await readFile(new URL('../fixtures/users.txt', import.meta.url), 'utf8');
     const differing: string[] = [];
@@ -88,7 +80,7 @@ describe('users get the replies of redis-server', { skip }, () => {
     assert.equal(differing.join('\n'), '');
   });
 
-  it('for every command, given by users of several kinds', async () => {
+  it('for every command, with several kinds of user', async () => {
     const ours = new OwnClients();
     const commands = await sharedCommands(ours);
     const users = {
@@ -194,14 +186,14 @@ function randomRule(prng: Prng, commands: readonly Command[], depth = 0): string
   }
 }
 
-/** A command with as many arguments as it must have, or a few more; where it counts its keys it has one. */
+/** Returns a command with its minimum number of arguments, or a few more. A `numkeys` argument is 1. */
 function randomCall(prng: Prng, { fullName, spec }: Command): readonly string[] {
   const name = fullName.split('|');
   const { arity, keys } = spec;
   const step = keys?.step ?? 1;
   const count = Math.abs(arity) + (arity < 0 && keys?.countAt === undefined ? step * prng.below(2) : 0);
   const args = [...name];
-  // PFMERGE of one key is asked no key at all there.
+  // Redis checks no key permissions for a PFMERGE of one key.
   const least = fullName === 'pfmerge' ? 3 : 0;
   while (args.length < Math.max(count, least)) args.push(names[prng.below(names.length)]!);
   if (keys?.countAt !== undefined) {

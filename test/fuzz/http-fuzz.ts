@@ -1,9 +1,8 @@
 /**
- * Fuzzing of the HTTP server: requests that are sound in form and wild in all else, and bytes that are a request no
- * more, for fast-check to draw and shrink; and the rules that every answer keeps, whatever came.
+ * Fuzzes the HTTP server with fast-check, using well-formed requests with random contents, and corrupted bytes.
  *
- * A conversation is a few requests sent at once on one connection, closed by one for `/health/live`: if all were
- * sound in form, all must be answered, in order, and the connection must still be good at its end.
+ * A pipeline is a few requests on one connection, followed by one for `/health/live`. If all are well-formed, all must be
+ * answered in order, and the connection must stay usable.
  */
 
 import assert from 'node:assert/strict';
@@ -23,7 +22,7 @@ export interface RandomRequest {
 const visible = fc.string({
   unit: fc.integer({ min: 0x21, max: 0x7e }).map((code) => String.fromCharCode(code)),
 });
-/** What a header may hold: visible letters, blanks inside, and letters above ASCII. */
+/** Valid header values: visible characters, inner whitespace, and non-ASCII characters. */
 const headerText = fc
   .array(fc.oneof(visible, fc.constantFrom(' ', ', ', ';', '=', '"', '\t', 'é', '\xff', 'W/')), {
     maxLength: 6,
@@ -199,7 +198,7 @@ const operation = fc.record(
 );
 const batchText = fc.array(operation, { maxLength: 5 }).map((operations) => JSON.stringify({ operations }));
 const jsonText = fc.oneof({ weight: 3, arbitrary: batchText }, { weight: 2, arbitrary: fc.json() });
-/** JSON with a part of it left out, doubled or replaced. */
+/** JSON with a part removed, inserted or replaced. */
 const damaged = fc
   .tuple(jsonText, fc.nat(), fc.nat({ max: 8 }), fc.constantFrom('', '"', '{', '[1', ',', '\0', '\\u'))
   .map(([text, at, length, put]) => {
@@ -224,11 +223,11 @@ const body = fc.oneof(
   },
 );
 
-/** Requests that are sound in form. */
+/** Well-formed requests. */
 export const randomRequest: fc.Arbitrary<RandomRequest> = fc
   .record({ method, target, headers: fc.array(header, { maxLength: 4 }), body, chunked: fc.boolean() })
   .map((request) => {
-    // Twice with other words, or not of this form, `Host` would make it another request; TRACE has no body.
+    // Each header is sent once, because two `Host` headers would make the request malformed. TRACE has no body.
     const seen = new Set<string>();
     const headers = request.headers.filter(([name]) => !seen.has(name) && seen.add(name));
     const written = encodeURI(request.target.replace(/[^\x21-\x7e]/g, '')) === '' ? '/' : request.target;
@@ -240,14 +239,8 @@ export const randomRequest: fc.Arbitrary<RandomRequest> = fc
     };
   });
 
-/** A request as bytes, in Latin-1. */
-export function requestText({
-  method: verb,
-  target: path,
-  headers,
-  body: sent,
-  chunked,
-}: RandomRequest): string {
+/** Encodes a request as Latin-1. */
+function requestText({ method: verb, target: path, headers, body: sent, chunked }: RandomRequest): string {
   const lines = headers.map(([name, value]) => `${name}: ${value}\r\n`).join('');
   const host = headers.some(([name]) => name === 'host') ? '' : 'host: localhost\r\n';
   const head = `${verb} ${path} HTTP/1.1\r\n${host}${lines}`;
@@ -260,7 +253,7 @@ export function requestText({
   return `${head}transfer-encoding: chunked\r\n\r\n${chunks.join('')}0\r\n\r\n`;
 }
 
-/** Bytes that were requests, with parts of them left out, doubled or replaced. */
+/** Requests with parts removed, inserted or replaced. */
 export const brokenBytes: fc.Arbitrary<string> = fc
   .tuple(
     fc.oneof(
@@ -312,7 +305,7 @@ export const brokenBytes: fc.Arbitrary<string> = fc
   .map(([text, changes]) => {
     let bytes = text;
     for (const [at, length, put] of changes) {
-      // Most of the meaning lies in the first bytes.
+      // The request line and the headers matter most.
       const from = at % (Math.min(bytes.length, 400) + 1);
       bytes = bytes.slice(0, from) + put + bytes.slice(from + length);
     }
@@ -320,17 +313,17 @@ export const brokenBytes: fc.Arbitrary<string> = fc
   });
 
 /**
- * Sends bytes, and gives all that comes back until the connection is closed.
- * @param ends says that there are no more, upon which Node.js forgets what it has not answered
+ * Sends bytes, and returns all that arrives until the connection is closed.
+ * @param ends half-closes the connection, upon which Node.js drops the requests that it has not answered
  */
-export function exchange(port: number, text: string, timeoutMs: number, ends: boolean): Promise<string> {
+function exchange(port: number, text: string, timeoutMs: number, ends: boolean): Promise<string> {
   return new Promise((resolve, reject) => {
     const parts: string[] = [];
     const socket = connect({ port, host: '127.0.0.1' }, () => {
       if (ends) socket.end(text, 'latin1');
       else socket.write(text, 'latin1');
     });
-    const late = setTimeout(() => {
+    const timer = setTimeout(() => {
       reject(new Error(`not closed within ${timeoutMs} ms after ${JSON.stringify(text.slice(0, 2000))}`));
       socket.destroy();
     }, timeoutMs);
@@ -338,18 +331,18 @@ export function exchange(port: number, text: string, timeoutMs: number, ends: bo
     socket.on('data', (part: string) => parts.push(part));
     socket.on('error', () => {});
     socket.on('close', () => {
-      clearTimeout(late);
+      clearTimeout(timer);
       resolve(parts.join(''));
     });
   });
 }
 
-/** Takes answers apart. @param methods of the requests, in their order */
-export function answersIn(received: string, methods: readonly string[]): RawAnswer[] {
+/** Parses consecutive responses. @param methods those of the requests, in order */
+function answersIn(received: string, methods: readonly string[]): RawAnswer[] {
   const answers: RawAnswer[] = [];
   for (let at = 0; at < received.length; ) {
     const end = received.indexOf('\r\n\r\n', at);
-    assert.ok(end > 0, `an answer begins: ${JSON.stringify(received.slice(at, at + 200))}`);
+    assert.ok(end > 0, `a response begins: ${JSON.stringify(received.slice(at, at + 200))}`);
     const [first = '', ...lines] = received.slice(at, end).split('\r\n');
     const status = Number(/^HTTP\/1\.1 (\d{3})(?: |$)/.exec(first)?.[1]);
     assert.ok(status >= 100 && status < 600, `a status: ${first}`);
@@ -363,15 +356,15 @@ export function answersIn(received: string, methods: readonly string[]): RawAnsw
     if (!bare && headers['transfer-encoding'] === 'chunked') {
       length = received.indexOf('0\r\n\r\n', at) + 5 - at;
     }
-    assert.ok(Number.isInteger(length) && at + length <= received.length, `a whole body: ${first}`);
+    assert.ok(Number.isInteger(length) && at + length <= received.length, `a complete body: ${first}`);
     answers.push({ status, headers, text: received.slice(at, at + length) });
     at += length;
   }
   return answers;
 }
 
-/** The rules of every answer: never a failure of the server, an error is a problem, and nothing invites a browser. */
-export function checkAnswer(answer: RawAnswer): void {
+/** Checks a response: it is no internal error, an error has problem details, and it sets no CORS header or cookie. */
+function checkAnswer(answer: RawAnswer): void {
   const { status, headers, text } = answer;
   assert.ok(status < 500 || status === 503 || status === 504, `a ${status} is a bug: ${text.slice(0, 300)}`);
   assert.equal(headers['access-control-allow-origin'], undefined);
@@ -381,7 +374,10 @@ export function checkAnswer(answer: RawAnswer): void {
   if (text !== '') problemIn({ ...answer, text: Buffer.from(text, 'latin1').toString() });
 }
 
-/** A conversation that is sound in form: all of it is answered, or the server says why it closed. */
+/**
+ * Checks that a well-formed pipeline is answered completely, or that the last response says why the connection was
+ * closed.
+ */
 export async function checkPipeline(
   port: number,
   requests: readonly RandomRequest[],
@@ -395,16 +391,16 @@ export async function checkPipeline(
   ]);
   answers.forEach(checkAnswer);
   const end = answers.at(-1);
-  assert.ok(end !== undefined, 'there is an answer');
+  assert.ok(end !== undefined, 'there is a response');
   if (answers.length === requests.length + 1) {
     assert.equal(end.status, 200);
     return;
   }
-  assert.equal(end.headers.connection, 'close', `${answers.length} answers, and no word of closing`);
+  assert.equal(end.headers.connection, 'close', `${answers.length} responses, and no "connection: close"`);
   assert.ok([400, 431].includes(end.status), `closed with ${end.status}`);
 }
 
-/** Bytes that may be anything: whatever is answered keeps the rules, and the connection is closed. */
+/** Checks that arbitrary bytes cause no internal error, and that the connection is closed. */
 export async function checkBytes(port: number, text: string, timeoutMs: number): Promise<void> {
   const received = await exchange(port, text, timeoutMs, true);
   for (const [, status] of received.matchAll(/HTTP\/1\.1 (\d{3}) /g)) {

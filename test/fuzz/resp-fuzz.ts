@@ -1,11 +1,11 @@
 /**
- * Fuzzing of the request parser: streams of commands, sound and broken, cut anywhere.
+ * A seeded fuzzer of the request parser, with valid and invalid commands that are split at any byte.
  *
- * Each input is parsed three times: whole, in pieces, and by the plain model in resp-model.ts. All three
- * must tell the same commands and the same error; nothing but a `ProtocolError` may be thrown; and the
- * parser may never say it buffers more than it was given. Everything follows from one seed.
+ * Each input is parsed three times: in one chunk, in several, and by the model in resp-model.ts. All three must give the
+ * same commands and the same error. The parser may throw only a `ProtocolError`, and may never buffer more than it was
+ * given.
  *
- * `node test/fuzz/resp-fuzz.ts [count] [seed]` runs it by hand.
+ * `node test/fuzz/resp-fuzz.ts [count] [seed]` runs it alone.
  */
 
 import assert from 'node:assert/strict';
@@ -135,29 +135,29 @@ function input(random: Prng): ByteString {
   return text;
 }
 
-/** Where the input is cut: everywhere, or in a few places. */
-function pieces(random: Prng, bytes: Uint8Array): Uint8Array[] {
+/** Splits the input into single bytes, or into a few chunks. */
+function split(random: Prng, bytes: Uint8Array): Uint8Array[] {
   const most = random.chance(0.2) ? 1 : random.between(1, Math.max(1, bytes.length));
-  const cut: Uint8Array[] = [];
+  const chunked: Uint8Array[] = [];
   let at = 0;
   while (at < bytes.length) {
     const end = Math.min(bytes.length, at + random.between(1, most));
-    cut.push(bytes.subarray(at, end));
+    chunked.push(bytes.subarray(at, end));
     at = end;
   }
-  return cut;
+  return chunked;
 }
 
-/** What all pieces are read into, one after the other, as the server does it. */
+/** The buffer into which all chunks are read in turn, as in the server. */
 const memory = new Uint8Array(64 * 1024);
 
-/** Parses `chunks`, pushing them in groups: `next` is not always called after each. */
+/** Parses `chunks`, and calls `next` only after every `lazy` of them. */
 function parse(chunks: readonly Uint8Array[], limits: RequestLimits, lazy: number): Outcome {
   const parser = new RequestParser(limits);
   const commands: ByteString[][] = [];
   let error: string | undefined;
   let pushedBytes = 0;
-  let handedBytes = 0;
+  let returnedBytes = 0;
   try {
     for (let i = 0; i < chunks.length; i++) {
       parser.detach();
@@ -165,11 +165,11 @@ function parse(chunks: readonly Uint8Array[], limits: RequestLimits, lazy: numbe
       memory.set(chunks[i]!);
       parser.push(memory.subarray(0, chunks[i]!.length));
       pushedBytes += chunks[i]!.length;
-      assert.ok(parser.bufferedBytes <= pushedBytes - handedBytes, 'buffers more than it was given');
+      assert.ok(parser.bufferedBytes <= pushedBytes - returnedBytes, 'buffers more than it was given');
       if (i % lazy !== lazy - 1 && i !== chunks.length - 1) continue;
       for (let words = parser.next(); words !== undefined; words = parser.next()) {
         commands.push(words.map((word) => byteString(word)));
-        for (const word of words) handedBytes += word.length;
+        for (const word of words) returnedBytes += word.length;
       }
       assert.ok(parser.bufferedBytes <= limits.commandBytesMax + limits.inlineBytesMax, 'buffers too much');
     }
@@ -195,12 +195,12 @@ function same(a: Outcome, b: Outcome): boolean {
   return true;
 }
 
-/** What a run saw, to show that it came by what it should come by. */
+/** The coverage of a run. */
 export interface FuzzResult {
   readonly inputs: number;
   readonly bytes: number;
   readonly commands: number;
-  /** How often each error was met. */
+  /** The count of each error. */
   readonly errors: ReadonlyMap<string, number>;
 }
 
@@ -221,17 +221,17 @@ export function fuzzRequests(count: number, seed: number): FuzzResult {
     bytesSeen += bytes.length;
     const about = () => `seed ${seed}, input ${i}: ${JSON.stringify(text)} under ${JSON.stringify(limits)}`;
     let whole: Outcome;
-    let cut: Outcome;
+    let chunked: Outcome;
     try {
       whole = parse([bytes], limits, 1);
-      cut = parse(pieces(random, bytes), limits, random.chance(0.8) ? 1 : random.between(2, 5));
+      chunked = parse(split(random, bytes), limits, random.chance(0.8) ? 1 : random.between(2, 5));
     } catch (error) {
-      throw new Error(`the parser broke on ${about()}`, { cause: error });
+      throw new Error(`the parser failed on ${about()}`, { cause: error });
     }
     const model = modelParse(text, limits);
-    if (!same(whole, cut) || !same(whole, model)) {
+    if (!same(whole, chunked) || !same(whole, model)) {
       throw new Error(
-        `different outcomes for ${about()}\nwhole ${JSON.stringify(whole)}\ncut   ${JSON.stringify(cut)}\nmodel ${JSON.stringify(model)}`,
+        `different outcomes for ${about()}\nwhole ${JSON.stringify(whole)}\nsplit ${JSON.stringify(chunked)}\nmodel ${JSON.stringify(model)}`,
       );
     }
     commands += whole.commands.length;

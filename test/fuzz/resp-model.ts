@@ -1,26 +1,22 @@
 /**
- * The request parser once more, as plainly as it can be written: over the whole input, in one pass, on a
- * string of which each char is one byte. It shares no code with src/resp, so that a mistake there shows as
- * a difference.
- *
- * It tells the commands, the error if there is one, and how many bytes at the end wait for more.
+ * A minimal model of the request parser. It parses the whole input in one pass, as a string with one character for each
+ * byte. It shares no code with src/resp, so a bug there shows as a difference.
  */
 
 import type { ByteString } from '../../src/base/bytes.ts';
 import type { RequestLimits } from '../../src/resp/parser.ts';
 
-/** What a stream comes to. */
+/** The result of parsing an input. */
 export interface Outcome {
   readonly commands: ByteString[][];
   readonly error: string | undefined;
-  /** Bytes after the last whole command; 0 after an error. */
+  /** The bytes after the last complete command; 0 after an error. */
   readonly bufferedBytes: number;
 }
 
 class Problem extends Error {}
 class Incomplete extends Error {}
 
-/** What `text` means under `limits`. */
 export function modelParse(text: ByteString, limits: RequestLimits): Outcome {
   const commands: ByteString[][] = [];
   let at = 0;
@@ -43,7 +39,7 @@ function multibulk(text: ByteString, start: number, limits: RequestLimits): [Byt
   const kind = 'multibulk';
   const [count, afterCount] = header(text, start, limits, kind);
   if (count > BigInt(limits.argumentsMax)) {
-    throw new Problem(`${early(limits, count, 2n ** 20n)} ${kind} length`);
+    throw new Problem(`${adjectiveOf(limits, count, 2n ** 20n)} ${kind} length`);
   }
   const words: ByteString[] = [];
   let at = afterCount;
@@ -63,17 +59,17 @@ function multibulk(text: ByteString, start: number, limits: RequestLimits): [Byt
   return [words, at];
 }
 
-function early(limits: RequestLimits, value: bigint, most: bigint): string {
-  return limits.unauthenticated === true && value <= most ? 'unauthenticated' : 'invalid';
+function adjectiveOf(limits: RequestLimits, value: bigint, max: bigint): string {
+  return limits.unauthenticated === true && value <= max ? 'unauthenticated' : 'invalid';
 }
 
 function checkBulk(length: bigint, limits: RequestLimits): void {
   if (length > BigInt(limits.bulkBytesMax)) {
-    throw new Problem(`${early(limits, length, 2n ** 29n)} bulk length`);
+    throw new Problem(`${adjectiveOf(limits, length, 2n ** 29n)} bulk length`);
   }
 }
 
-/** The number of a line such as `*3` CR LF at `start`, and where the next line begins. */
+/** Parses a line such as `*3` CR LF at `start`. Returns its number, and the start of the next line. */
 function header(
   text: ByteString,
   start: number,
@@ -100,7 +96,7 @@ function inline(text: ByteString, start: number, limits: RequestLimits): [ByteSt
   if (lf < 0) throw new Incomplete();
   const words = split(text.slice(start, lf).replace(/\r$/, ''));
   if (BigInt(words.length) > BigInt(limits.argumentsMax)) {
-    throw new Problem(`${early(limits, BigInt(words.length), 2n ** 20n)} multibulk length`);
+    throw new Problem(`${adjectiveOf(limits, BigInt(words.length), 2n ** 20n)} multibulk length`);
   }
   for (const word of words) checkBulk(BigInt(word.length), limits);
   return [words, lf + 1];

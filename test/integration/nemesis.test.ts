@@ -43,6 +43,6 @@ it(`a chaos test of ${minutes * 60} s violates no guarantee`, async (test) => {
     `${sets.added} members added, ${sets.removed} removed`,
   );
   const page = readFileSync(html, 'utf8');
-  assert.match(page, /Every promise was kept/);
+  assert.match(page, /All guarantees held/);
   assert.doesNotMatch(page, /(src|href)=|url\(|@import|https?:/, 'the page loads nothing');
 });

@@ -1,12 +1,12 @@
 /**
- * Judges a finished history: which promise of `docs/concepts/guarantees.md` was broken, and by which requests.
+ * Checks a history of registers against `docs/concepts/guarantees.md`, and names the requests that violate a guarantee.
  *
- * | Promise | How it is judged |
+ * | Guarantee | Check |
  * |---|---|
- * | P1 nothing acknowledged is lost | every key, read at the end through every node, holds a write that no acknowledged one followed |
- * | P2 what failed is not applied | no read ever saw the value of a write that was answered `fail` |
- * | P4 deleted keys do not return | a key that was deleted or expired, and not written again, is missing at the end |
- * | P6 strict keys are registers | the linearizability search, and by itself: no read went backwards |
+ * | P1 no acknowledged write is lost | no final read returns a value that an acknowledged write has superseded |
+ * | P2 a failed write is not applied | no read returns the value of a write whose outcome was `fail` |
+ * | P4 deleted keys do not return | a key that was deleted or has expired, and was not written again, is absent at the end |
+ * | P6 strict keys are linearizable | the linearizability search, and separately that reads are monotonic |
  */
 
 import { checkKey } from '../../sim/linearizability/checker.ts';
@@ -15,13 +15,13 @@ import type { Operation } from '../../sim/linearizability/search.ts';
 import { byKey, endOf, mayApply, type Op } from './history.ts';
 
 /**
- * Two writes closer than this, milliseconds, may be ordered either way where clocks decide (policies
- * `PA/…`): the clocks of all nodes are one here, but it counts whole milliseconds.
+ * Writes closer than this may be ordered either way where timestamps decide (policies `PA/…`). All nodes share one clock
+ * here, but it counts whole milliseconds.
  */
 const looseOrderMs = 5;
-/** Reads of expired keys are judged only when they began so long after. */
+/** A key must be absent only for reads that begin this long after its expiry. */
 const expiryMarginMs = 1000;
-/** Examples told of a broken promise. */
+/** The number of examples that are reported for a violation. */
 export const examplesMax = 5;
 
 export interface Violation {
@@ -31,25 +31,28 @@ export interface Violation {
 }
 
 export interface HistoryResult {
-  /** Keys of which an acknowledged write is lost. */
+  /** The number of keys that have lost an acknowledged write. */
   readonly lost: number;
   readonly failedSeen: number;
   readonly deletedReturned: number;
   readonly expiredReturned: number;
   readonly readsBackwards: number;
   readonly strictViolated: number;
-  /** Strict keys whose search reached its bound: not passed. */
+  /** Strict keys whose search reached its limit. They count as violations. */
   readonly strictUnknown: number;
   readonly strictKeys: number;
   readonly strictOperations: number;
-  /** Reads at the end that got no answer: those keys are not known to be well. */
+  /** Final reads that failed, and so left their keys unchecked. */
   readonly unread: number;
-  /** Allowed under `PA/…`, but good to know: reads that missed an acknowledged write. */
+  /** Reads that missed an acknowledged write. They are allowed under `PA/…`, and only counted. */
   readonly staleReads: number;
   readonly violations: readonly Violation[];
 }
 
-/** @param history of clients under load @param final reads of every key through every node, at rest */
+/**
+ * @param history the requests of the workload
+ * @param final the reads of every key through every node of the quiescent cluster
+ */
 export function checkHistory(history: readonly Op[], final: readonly Op[]): HistoryResult {
   const writer = new Map<string, Op>();
   for (const op of history) if (op.kind === 'write') writer.set(op.value, op);
@@ -59,7 +62,7 @@ export function checkHistory(history: readonly Op[], final: readonly Op[]): Hist
   const deleted: string[] = [];
   const expired: string[] = [];
   for (const [key, reads] of finalOfKey) {
-    judgeEnd(ofKey.get(key) ?? [], reads, writer, { lost, deleted, expired });
+    checkFinalReads(ofKey.get(key) ?? [], reads, writer, { lost, deleted, expired });
   }
   for (const op of history) {
     if (op.kind !== 'read' || op.outcome !== 'ok' || op.seen === null) continue;
@@ -69,7 +72,7 @@ export function checkHistory(history: readonly Op[], final: readonly Op[]): Hist
   const failedSeen = [...history, ...final]
     .filter((op) => op.kind === 'read' && op.seen !== null && writer.get(op.seen)?.outcome === 'fail')
     .map((op) => `${opText(op)}: of ${opText(writer.get(op.seen!)!)}`);
-  const strict = judgeStrict(history, final, writer);
+  const strict = checkStrictKeys(history, final, writer);
   const unread = final.filter((op) => op.outcome !== 'ok');
   const violations: Violation[] = [];
   const add = (guarantee: string, findings: readonly string[]): void => {
@@ -82,7 +85,7 @@ export function checkHistory(history: readonly Op[], final: readonly Op[]): Hist
   add('an expired key returned', expired);
   add('a strict read went backwards', strict.backwards);
   add('a strict key is not linearizable', strict.violated);
-  add('a strict key could not be decided, which is not passed', strict.unknown);
+  add('the linearizability of a strict key is undecided', strict.unknown);
   add('a key could not be read at the end', unread.map(opText));
   return {
     lost: lost.length,
@@ -100,18 +103,18 @@ export function checkHistory(history: readonly Op[], final: readonly Op[]): Hist
   };
 }
 
-interface EndFindings {
+interface FinalFindings {
   readonly lost: string[];
   readonly deleted: string[];
   readonly expired: string[];
 }
 
-/** The last state of a key. One finding a key at most. */
-function judgeEnd(
+/** Checks the final reads of one key, and adds at most one finding. */
+function checkFinalReads(
   ops: readonly Op[],
   reads: readonly Op[],
   writer: ReadonlyMap<string, Op>,
-  findings: EndFindings,
+  findings: FinalFindings,
 ): void {
   const applied = ops.filter(mayApply);
   const acknowledged = applied.filter((op) => op.outcome === 'ok');
@@ -125,7 +128,7 @@ function judgeEnd(
     const newer = acknowledged.filter((op) => follows(op, read.seen, applied, writer));
     if (newer.length === 0) continue;
     const last = newer.reduce((a, b) => (a.at > b.at ? a : b));
-    // Time may have taken what was written.
+    // The value may have expired.
     if (last.kind === 'write' && read.seen === null && read.at > last.expireAt - expiryMarginMs) continue;
     const text = `${opText(read)}, after ${opText(last)}`;
     if (last.kind === 'delete') findings.deleted.push(text);
@@ -134,7 +137,7 @@ function judgeEnd(
   }
 }
 
-/** Whether an acknowledged write certainly came after everything that explains `seen`. */
+/** Returns true if an acknowledged write certainly came after every operation that could explain `seen`. */
 function follows(
   op: Op,
   seen: string | null,
@@ -146,7 +149,7 @@ function follows(
     return write === undefined || op.at > endOf(write) + looseOrderMs;
   }
   if (op.kind === 'delete') return false;
-  // Nothing is explained by the beginning, or by any delete or expiry that may have come after the write.
+  // An absent key is explained by any delete that may have followed the write.
   return applied.every((other) => other.kind !== 'delete' || op.at > endOf(other) + looseOrderMs);
 }
 
@@ -158,7 +161,7 @@ interface StrictFindings {
   operations: number;
 }
 
-function judgeStrict(
+function checkStrictKeys(
   history: readonly Op[],
   final: readonly Op[],
   writer: ReadonlyMap<string, Op>,
@@ -188,7 +191,7 @@ function toOperation(op: Op): Operation<RegisterAction> | undefined {
   return { invoke: op.at, return: endOf(op), action };
 }
 
-/** Reads that saw a value which was certainly older than one that an earlier read saw or that was acknowledged. */
+/** Returns the reads whose value is certainly older than one that was already read or acknowledged. */
 function backwardReads(ops: readonly Op[], writer: ReadonlyMap<string, Op>): string[] {
   const events = ops
     .filter((op) => op.outcome === 'ok' && (op.kind === 'write' || (op.kind === 'read' && op.seen !== null)))
@@ -209,7 +212,7 @@ function backwardReads(ops: readonly Op[], writer: ReadonlyMap<string, Op>): str
   return found;
 }
 
-/** Reads of `PA/…` keys that missed a write which was acknowledged before they began. */
+/** Counts the reads of `PA/…` keys that missed a write which was acknowledged before they began. */
 function countStale(ofKey: ReadonlyMap<string, readonly Op[]>, writer: ReadonlyMap<string, Op>): number {
   let stale = 0;
   for (const ops of ofKey.values()) {
@@ -240,8 +243,8 @@ export function timeText(ms: number): string {
   return `${(ms / 1000).toFixed(4)} s`;
 }
 
-/** A request in words. */
-export function opText(op: Op): string {
+/** Formats a request. */
+function opText(op: Op): string {
   const what = op.kind === 'write' ? `write ${shortValue(op.value)}` : op.kind;
   const saw = op.kind === 'read' && op.outcome === 'ok' ? ` saw ${shortValue(op.seen) ?? 'nothing'}` : '';
   const outcome = op.outcome === 'ok' ? '' : ` ${op.outcome} ${op.code}`;

@@ -1,9 +1,9 @@
 /**
- * The clients of the nemesis: ioredis with one connection a node, ioredis as a cluster client, and a plain
- * socket that speaks RESP by itself. None of them sends a request twice when the first attempt may have
- * been applied: a history with hidden repetitions proves nothing.
+ * The clients of the chaos test: ioredis with one connection to a node, ioredis as a cluster client, and a raw RESP
+ * socket. None of them retries a request that may have been applied, because a history with hidden retries cannot be
+ * checked.
  *
- * Each answer is one of three things (promise P2): ok; fail, certainly not applied; unknown.
+ * Each outcome is `ok`, `fail` (certainly not applied) or `unknown` (guarantee P2).
  */
 
 import { connect, type Socket } from 'node:net';
@@ -14,17 +14,17 @@ import { ErrorReply, type RespValue, SimpleString } from '../../src/resp/value.t
 
 export interface Answer {
   readonly outcome: 'ok' | 'fail' | 'unknown';
-  /** First word of the error, or what happened to the connection; empty when ok. */
+  /** The first word of the error, or what happened to the connection. Empty if the outcome is `ok`. */
   readonly code: string;
   readonly value: string | number | null;
 }
 
 export interface Client {
   readonly name: string;
-  /** The node it is connected to (from 0); undefined of a cluster client. */
+  /** The index of its node; undefined for a cluster client. */
   readonly node: number | undefined;
   isUp(): boolean;
-  /** Sends a command; `done` is called once, or never if nothing ever comes. */
+  /** Sends a command. `done` is called at most once, and never if the node stays silent. */
   send(words: readonly string[], done: (answer: Answer) => void): void;
   close(): void;
 }
@@ -32,10 +32,10 @@ export interface Client {
 const loopback = '127.0.0.1';
 const redialMs = 100;
 const connectTimeoutMs = 1000;
-/** A cluster client asks so often who holds which slots, also when no answer told it of a change. */
+/** The interval at which a cluster client refreshes its slot map, even without a redirection. */
 const refreshMs = 2000;
 
-/** What ioredis says of a command that it did not send. */
+/** The errors of ioredis for a command that it did not send. */
 const notSent = /enableOfflineQueue options is false|Cluster isn't ready|None of startup nodes/;
 
 function answerOfError(error: Error): Answer {
@@ -44,7 +44,7 @@ function answerOfError(error: Error): Answer {
     return { outcome: word === 'UNKNOWN' ? 'unknown' : 'fail', code: word, value: null };
   }
   if (notSent.test(error.message)) return { outcome: 'fail', code: 'not-sent', value: null };
-  // A cluster client gives up on TRYAGAIN after repeating it: still nothing was applied.
+  // A cluster client has exhausted its retries after TRYAGAIN, so nothing was applied.
   if (/Last error: ReplyError: TRYAGAIN/.test(error.message)) {
     return { outcome: 'fail', code: 'TRYAGAIN', value: null };
   }
@@ -62,8 +62,8 @@ class IoredisClient implements Client {
     this.node = node;
     this.#client = client;
     client.on('error', () => {});
-    // The option `slotsRefreshInterval` of ioredis 6.0 does the same, but a client that is closed in the middle of a
-    // refresh goes on with it for ever, and keeps its process alive.
+    // The option `slotsRefreshInterval` of ioredis 6.0 does the same, but a client that is closed during a refresh
+    // continues it forever, and keeps its process alive.
     if (client instanceof Cluster) this.#refresh = setInterval(() => client.refreshSlotsCache(), refreshMs);
   }
 
@@ -92,24 +92,24 @@ const ioredisOptions = {
   connectTimeout: connectTimeoutMs,
 } as const;
 
-/** ioredis, one connection to one node. */
-export function plainClient(node: number, port: number): Client {
+/** Returns an ioredis client with one connection to one node. */
+function plainClient(node: number, port: number): Client {
   const options = { ...ioredisOptions, host: loopback, port, retryStrategy: () => redialMs };
   return new IoredisClient(`ioredis n${node + 1}`, node, new Redis(options));
 }
 
-/** ioredis as a client of a Redis Cluster, which chooses the node by the key. */
-export function clusterClient(ports: readonly number[]): Client {
+/** Returns an ioredis cluster client, which chooses the node by the key. */
+function clusterClient(ports: readonly number[]): Client {
   const cluster = new Cluster(
     ports.map((port) => ({ host: loopback, port })),
     {
       redisOptions: ioredisOptions,
-      // Without a queue it rejects what is for a node it is only connecting to, one that has just joined, in the words of
-      // a connection that was lost ("Connection is closed."), though nothing was sent. With a queue the command waits for
-      // the connection, and is sent once.
+      // Without the queue, a command for a node that has just joined, and is not connected yet, fails with "Connection is
+      // closed." That looks like a lost connection, although nothing was sent. With the queue, the command waits and is
+      // sent once.
       enableOfflineQueue: true,
       clusterRetryStrategy: () => redialMs,
-      // After a lost connection it would send again what may have been applied.
+      // Otherwise, after a lost connection, it would resend a command that may have been applied.
       retryDelayOnFailover: 0,
       retryDelayOnTryAgain: 50,
       slotsRefreshTimeout: connectTimeoutMs,
@@ -118,7 +118,7 @@ export function clusterClient(ports: readonly number[]): Client {
   return new IoredisClient('ioredis cluster', undefined, cluster);
 }
 
-/** A socket and the Redis protocol, with many requests in flight. */
+/** A raw RESP connection with pipelining. */
 export class SocketClient implements Client {
   readonly name: string;
   readonly node: number;
@@ -192,7 +192,7 @@ function answerOfReply(reply: RespValue): Answer {
   return { outcome: 'ok', code: '', value };
 }
 
-/** One of each kind that is connected to one node, to each node: first those of ioredis, then the sockets. */
+/** Returns an ioredis client for each node, followed by a `SocketClient` for each node. */
 export function nodeClients(ports: readonly number[]): Client[] {
   return [
     ...ports.map((port, node) => plainClient(node, port)),
@@ -200,7 +200,7 @@ export function nodeClients(ports: readonly number[]): Client[] {
   ];
 }
 
-/** The same, and a cluster client at the end. */
+/** Returns `nodeClients`, followed by a cluster client. */
 export function openClients(ports: readonly number[]): Client[] {
   return [...nodeClients(ports), clusterClient(ports)];
 }

@@ -1,13 +1,12 @@
 /**
- * The cluster under attack: real processes, each with a configuration of its own in which the other
- * nodes' peer ports are those of links (`link.ts`) that can be cut.
+ * The cluster of the chaos test. Each node is a real process, whose configuration names TCP proxies
+ * (`../support/link.ts`) as the peer ports of the others, so that links can be cut.
  *
  * ```
- *   n1 ──dials──► link n1→n2 ──► n2's peer port        one link a direction: six for three nodes
+ *   n1 ──dials──► link n1→n2 ──► n2's peer port        one link for each direction: six for three nodes
  * ```
  *
- * Every process is on a channel to this one and ends itself when the channel closes, so that nothing
- * stays behind whatever happens here; what is frozen is thawed before.
+ * Each node has an IPC channel to this process and exits when that closes, so a crash of the test leaves no node running.
  */
 
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
@@ -24,19 +23,19 @@ const startMaxMs = 60_000;
 
 export interface ClusterOptions {
   readonly nodes: number;
-  /** Nodes beside them that may ask to be taken in later (`join`); none if left out. */
+  /** The number of additional nodes that `join` may start; 0 by default. */
   readonly spares?: number;
-  /** Where data and logs go. */
+  /** The directory for data and logs. */
   readonly directory: string;
-  /** Nodes that get a small disk of their own (needs the right to mount, see `namespace.ts`). */
+  /** The nodes that get a small file system of their own. This needs permission to mount (`namespace.ts`). */
   readonly smallDisks: readonly number[];
-  /** Whether nodes reach each other through links that can be cut. */
+  /** If true, nodes connect through proxies, so that links can be cut. */
   readonly links: boolean;
-  /** Policy of keys that begin with `strict:`; PC/EC, unless one wants to see the nemesis find something. */
+  /** The policy of `strict:` keys: `PC/EC`, or a weaker one as a control that must fail. */
   readonly strictPolicy: string;
-  /** More of the configuration of every node, in place of what is said here. */
+  /** Settings of every node, which override those of this class. */
   readonly settings?: Readonly<Record<string, unknown>>;
-  /** Told of the cluster before its processes start, so that a signal can end them. */
+  /** Called before the processes start, so that a signal handler can end them. */
   readonly onCreated?: (cluster: NemesisCluster) => void;
 }
 
@@ -49,7 +48,7 @@ export class NemesisNode {
   readonly directory: string;
   child: ChildProcess | undefined = undefined;
   frozen = false;
-  /** It is to leave: its process ends by itself then. */
+  /** If true, a clean exit of its process is expected. */
   isLeaving = false;
 
   constructor(index: number, portBase: number, directory: string) {
@@ -75,13 +74,13 @@ export class NemesisNode {
 }
 
 export class NemesisCluster {
-  /** Those that are members or on their way. */
+  /** The members, and the nodes that are joining. */
   readonly nodes: NemesisNode[];
-  /** Those that may come later. */
+  /** The nodes that may join later. */
   readonly spares: NemesisNode[];
   readonly #options: ClusterOptions;
   readonly #links: Map<string, Link> = new Map();
-  /** Processes that ended by themselves, with their last words. */
+  /** The unexpected exits, each with the end of the node's log. */
   readonly crashes: string[] = [];
   readonly #mounted: string[] = [];
   #closed = false;
@@ -92,7 +91,7 @@ export class NemesisCluster {
     this.#options = options;
   }
 
-  /** Starts the nodes and waits until each serves and sees all others. */
+  /** Starts the nodes, and waits until each is ready and sees all others. */
   static async start(options: ClusterOptions): Promise<NemesisCluster> {
     const all = options.nodes + (options.spares ?? 0);
     const base = await freePortBase(all);
@@ -136,7 +135,7 @@ export class NemesisCluster {
     writeFileSync(node.configFile, JSON.stringify(config, undefined, 2));
   }
 
-  /** Starts a spare, which asks the nodes that are there to take it in. Waits until its process serves. */
+  /** Starts a spare, which joins through these nodes, and waits until it is ready. */
   async join(through: readonly NemesisNode[] = this.nodes): Promise<NemesisNode> {
     const node = this.spares.shift();
     if (node === undefined) throw new Error('there is no spare node left');
@@ -160,11 +159,11 @@ export class NemesisCluster {
     return node;
   }
 
-  /** Waits until a node that leaves has ended. @returns its exit code */
+  /** Waits until a leaving node has exited, and returns its exit code. */
   async left(node: NemesisNode, timeoutMs: number): Promise<number | null> {
     const deadline = performance.now() + timeoutMs;
     while (!hasEnded(node.child)) {
-      if (performance.now() > deadline) throw new Error(`${node.name} does not end:\n${lastWords(node)}`);
+      if (performance.now() > deadline) throw new Error(`${node.name} does not exit:\n${logTail(node)}`);
       await delay(20);
     }
     this.nodes.splice(this.nodes.indexOf(node), 1);
@@ -176,13 +175,13 @@ export class NemesisCluster {
     this.#mounted.push(directory);
   }
 
-  /** Starts a process and waits until it serves; one that fails to start is started again. */
+  /** Starts a node, and waits until it is ready. A process that exits before that is started again. */
   async startNode(node: NemesisNode): Promise<void> {
     const deadline = performance.now() + startMaxMs;
     this.#spawn(node);
     while (!(await isReady(node))) {
       if (this.#closed) return;
-      if (performance.now() > deadline) throw new Error(`${node.name} does not start:\n${lastWords(node)}`);
+      if (performance.now() > deadline) throw new Error(`${node.name} does not start:\n${logTail(node)}`);
       await delay(20);
       if (hasEnded(node.child)) this.#spawn(node);
     }
@@ -199,13 +198,13 @@ export class NemesisCluster {
     node.frozen = false;
     child.on('error', (error) => this.crashes.push(`${node.name}: ${error.message}`));
     child.on('exit', (code, signal) => {
-      // Only this class ends processes, and it does so by SIGKILL.
+      // A SIGKILL comes from this class.
       if (signal === 'SIGKILL' || this.#closed || (node.isLeaving && code === 0)) return;
-      this.crashes.push(`${node.name} ended by itself (${signal ?? `code ${code}`}):\n${lastWords(node)}`);
+      this.crashes.push(`${node.name} exited unexpectedly (${signal ?? `code ${code}`}):\n${logTail(node)}`);
     });
   }
 
-  /** Asks a process to stop, and waits until it has. @returns its exit code */
+  /** Stops a node with SIGTERM, and returns its exit code. */
   async stop(node: NemesisNode): Promise<number | null> {
     const { child } = node;
     if (child === undefined || hasEnded(child)) return null;
@@ -217,7 +216,7 @@ export class NemesisCluster {
     return child.exitCode;
   }
 
-  /** `kill -9`. Resolves when the process is gone. */
+  /** Kills a node with SIGKILL, and waits until it has exited. */
   async kill(node: NemesisNode): Promise<void> {
     const { child } = node;
     if (child === undefined || hasEnded(child)) return;
@@ -241,13 +240,13 @@ export class NemesisCluster {
     return link;
   }
 
-  /** Fills the small disk of a node to the last byte. */
+  /** Fills the small disk of a node completely. */
   fillDisk(node: NemesisNode): void {
     const file = openSync(join(node.dataDirectory, 'ballast'), 'w');
     try {
       for (let bytes = 1 << 20; bytes >= 512; bytes >>= 1) {
         const chunk = new Uint8Array(bytes);
-        // A small disk holds fewer than so many chunks.
+        // The disk is full long before this many chunks.
         for (let i = 0; i < 1000; i++) writeSync(file, chunk);
       }
     } catch (error) {
@@ -261,7 +260,7 @@ export class NemesisCluster {
     rmSync(join(node.dataDirectory, 'ballast'), { force: true });
   }
 
-  /** Waits until every node sees every other live. @returns how long that took, milliseconds */
+  /** Waits until every node sees all others as live. Returns the milliseconds that this took. */
   async linked(timeoutMs: number): Promise<number> {
     const from = performance.now();
     while (performance.now() - from < timeoutMs) {
@@ -272,7 +271,7 @@ export class NemesisCluster {
     throw new Error(`the nodes do not see each other after ${timeoutMs} ms`);
   }
 
-  /** Heals everything and starts what is not running. */
+  /** Ends all faults, and restarts the nodes that are down. */
   async healAll(): Promise<void> {
     for (const link of this.#links.values()) link.heal();
     for (const node of this.nodes) {
@@ -282,7 +281,7 @@ export class NemesisCluster {
     await Promise.all(this.nodes.filter(({ child }) => hasEnded(child)).map((node) => this.startNode(node)));
   }
 
-  /** Ends every process, by its id. */
+  /** Kills all nodes, and closes the links. */
   async close(): Promise<void> {
     this.#closed = true;
     for (const node of this.nodes) await this.kill(node);
@@ -290,7 +289,7 @@ export class NemesisCluster {
     for (const directory of this.#mounted) spawnSync('umount', [directory]);
   }
 
-  /** The same at once, for a signal that ends this process. */
+  /** Kills all nodes without waiting, for a signal handler. */
   endNow(): void {
     this.#closed = true;
     for (const { child } of this.nodes) child?.kill('SIGKILL');
@@ -306,14 +305,14 @@ async function isReady(node: NemesisNode): Promise<boolean> {
   return answer?.status === 200;
 }
 
-/** Names of the members a node sees live, itself included; empty when it does not answer. */
+/** Returns the members that a node sees as live, including itself. The set is empty if it does not respond. */
 export async function liveSeenBy(node: NemesisNode): Promise<Set<string>> {
   const answer = await getJson(node.httpPort, '/members', 500);
   const members = (answer?.body as { members?: { id: string; live: boolean }[] } | undefined)?.members ?? [];
   return new Set(members.filter(({ live }) => live).map(({ id }) => id));
 }
 
-function lastWords(node: NemesisNode): string {
+function logTail(node: NemesisNode): string {
   return readFileSync(node.logFile, 'utf8').trimEnd().split('\n').slice(-6).join('\n');
 }
 

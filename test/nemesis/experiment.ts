@@ -1,12 +1,12 @@
 /**
- * A laboratory: real node processes in a directory of their own, with a link between any two that can be cut and
- * made slow, and a terminal to each node. What is typed and what is answered is printed, so that a run is a
- * transcript. The cluster is the one that the nemesis torments (docs/internals/chaos-testing.md).
+ * Runs an experiment on real processes, and prints its commands and replies as a transcript. Each node has a
+ * terminal, and each link between nodes can be cut or delayed. The cluster is that of the chaos test
+ * (docs/internals/chaos-testing.md).
  *
  * ```
- *   terminal 1     terminal 2     terminal 3        never cut: a client sits beside its node
+ *   terminal 1     terminal 2     terminal 3        a client always reaches its node
  *       │              │              │
- *      n1 ═══link═══  n2 ═══link═══  n3             cut and slow: what is between nodes
+ *      n1 ═══link═══  n2 ═══link═══  n3             these links can be cut or delayed
  *       ╚═════════════ link ══════════╝
  * ```
  */
@@ -23,31 +23,34 @@ import { nodeName } from './plan.ts';
 import { type Answer, replyShown, replyText, Terminal } from './terminal.ts';
 
 export interface ExperimentOptions {
-  /** 3 if left out. N, the copies of each row, is 3 as everywhere. */
+  /** 3 by default. N is always 3. */
   readonly nodes?: number;
   /** Policies by key prefix, as in the configuration: `{'cart:': 'PA/EC SIBLINGS'}`. */
   readonly policies?: Readonly<Record<string, string>>;
-  /** Replicas are compared so often; 5 s if left out, instead of 10 minutes, so that after a cut nobody waits. */
+  /**
+   * The interval of anti-entropy. It is 5 s by default instead of 10 minutes, so that replicas converge soon after
+   * healing.
+   */
   readonly repairInterval?: string;
-  /** Where lines go; the standard output if left out. */
+  /** Receives the transcript; by default, standard output does. */
   readonly print?: (line: string) => void;
 }
 
-/** Nodes by number from 1, as people count: n1, n2, n3. */
+/** One side of a network partition. Nodes are numbered from 1, as in n1, n2, n3. */
 export type Side = readonly number[];
 
-/** Whatever is waited for must come within so long, milliseconds. */
-const patienceMs = 180_000;
+/** The limit on every wait. */
+const waitMaxMs = 180_000;
 const lineWidth = 100;
 const keystrokeMs = 5;
-const quietMs = 250;
+const pauseMs = 250;
 
 export class Experiment {
   readonly cluster: NemesisCluster;
   readonly #directory: string;
   readonly #print: (line: string) => void;
   readonly #terminals: Terminal[];
-  /** Causal contexts that were seen, by the names they are shown under. */
+  /** The display name of each causal context so far. */
   readonly #contexts: Map<string, string> = new Map();
   readonly #stop = (): void => this.#endNow();
 
@@ -65,7 +68,7 @@ export class Experiment {
     process.once('SIGTERM', this.#stop);
   }
 
-  /** Starts the nodes and waits until each sees all others. */
+  /** Starts the nodes, and waits until each sees all others. */
   static async start(options: ExperimentOptions = {}): Promise<Experiment> {
     const directory = mkdtempSync(join(tmpdir(), 'dure-lab-'));
     const rules = Object.entries(options.policies ?? {});
@@ -97,7 +100,7 @@ export class Experiment {
     }
   }
 
-  /** Runs an experiment, and ends every process that was started, whatever happens. */
+  /** Runs `body`, and then ends all processes, even if it throws. */
   static async run(
     options: ExperimentOptions,
     body: (experiment: Experiment) => Promise<void>,
@@ -110,24 +113,21 @@ export class Experiment {
     }
   }
 
-  /** Sends a command to a node without a word about it. */
+  /** Sends a command without printing it. */
   ask(node: number, ...words: readonly (string | Uint8Array)[]): Promise<Answer> {
     return this.#terminals[node - 1]!.ask(...words);
   }
 
-  /**
-   * Types a command at a node's terminal, and prints it and what comes back. Causal contexts, which say nothing to
-   * a person, are shown by names: C1, C2, …; the same context has the same name.
-   */
+  /** Sends a command, and prints it with its reply. Causal contexts are opaque, so they are shown as C1, C2 and so on. */
   async type(node: number, ...words: readonly string[]): Promise<Answer> {
     const answer = await this.ask(node, ...words);
-    // Clocks count milliseconds, and nobody types faster: what is typed later is later.
+    // Clocks count milliseconds. The pause gives the next command a later timestamp.
     await delay(keystrokeMs);
     this.#transcribe(node, words, answer);
     return answer;
   }
 
-  /** Types commands, each at a node's terminal, all at the same moment. */
+  /** Sends commands to several nodes concurrently, and prints them with their replies. */
   async typeAtOnce(...commands: readonly (readonly [node: number, command: string])[]): Promise<void> {
     const answers = await Promise.all(
       commands.map(([node, command]) => this.ask(node, ...command.split(' '))),
@@ -145,7 +145,7 @@ export class Experiment {
     else this.#print(`    context ${this.#nameOfContext(versions.context)}: ${versions.values}`);
   }
 
-  /** `DURE.GET` at a node's terminal. @returns the causal context, to write with. */
+  /** Types `DURE.GET`, and returns the causal context. */
   async typeGet(node: number, key: string): Promise<string> {
     const { reply } = await this.type(node, 'DURE.GET', key);
     const versions = versionsOf(['DURE.GET'], reply);
@@ -153,7 +153,7 @@ export class Experiment {
     return versions.context;
   }
 
-  /** Prints an explanation, a paragraph of it. */
+  /** Prints a paragraph as a comment. */
   explain(text: string): void {
     this.#print('');
     let line = '#';
@@ -167,24 +167,24 @@ export class Experiment {
     this.#print(line);
   }
 
-  /** Prints a line as it is. */
+  /** Prints a line unchanged. */
   print(line: string): void {
     this.#print(line);
   }
 
-  /** Waits a moment: what was acknowledged by some replicas is then at all that can be reached. */
+  /** Waits briefly, so that acknowledged writes reach all reachable replicas. */
   async pause(): Promise<void> {
-    await delay(quietMs);
+    await delay(pauseMs);
   }
 
-  /** Cuts the network into sides, and waits until every node sees its own side only. Nodes not named are alone. */
+  /** Partitions the network, and waits until the nodes have detected that. A node that is on no side is isolated. */
   async partition(...sides: readonly Side[]): Promise<void> {
     await this.pause();
-    this.#sever('reset', sides);
+    this.#cutLinks('reset', sides);
     await this.untilDetected(...sides);
   }
 
-  /** Waits until every node sees its own side only. */
+  /** Waits until every node sees only its own side. */
   async untilDetected(...sides: readonly Side[]): Promise<void> {
     const all = this.#numbers();
     await this.#until('every node sees its side only', async () => {
@@ -195,13 +195,15 @@ export class Experiment {
     });
   }
 
-  /** The same without a sign of it, as when a switch swallows all packets, and without waiting for anything. */
+  /**
+   * Partitions the network without closing connections, like a switch that drops packets. Does not wait for detection.
+   */
   async partitionSilently(...sides: readonly Side[]): Promise<void> {
     await this.pause();
-    this.#sever('silent', sides);
+    this.#cutLinks('silent', sides);
   }
 
-  #sever(mode: 'reset' | 'silent', sides: readonly Side[]): void {
+  #cutLinks(mode: 'reset' | 'silent', sides: readonly Side[]): void {
     const all = this.#numbers();
     for (const from of all) {
       for (const to of all) {
@@ -218,36 +220,36 @@ export class Experiment {
     return this.cluster.nodes.map(({ index }) => index + 1);
   }
 
-  /** Mends all links, and waits until the nodes see each other and have told each other what they missed. */
+  /** Restores all links, and waits until the replicas have converged. */
   async heal(): Promise<void> {
     await this.reconnect();
     await this.settled();
   }
 
-  /** Mends all links, and waits only until the nodes see each other. */
+  /** Restores all links, and waits only until the nodes see each other. */
   async reconnect(): Promise<void> {
     await this.cluster.healAll();
-    await this.cluster.linked(patienceMs);
+    await this.cluster.linked(waitMaxMs);
     this.#print('');
     this.#print('=== network healed ===');
   }
 
-  /** `kill -9`, and waits until the others take the node for dead. */
+  /** Kills a node, and waits until the others see it as down. */
   async kill(node: number): Promise<void> {
     await this.cluster.kill(this.cluster.nodes[node - 1]!);
     this.#print('');
     this.#print(`=== kill -9 of ${nameOf(node)} ===`);
-    await this.#until('the others see that it is gone', async () => {
+    await this.#until('the others see it as down', async () => {
       const others = this.cluster.nodes.filter(({ index }) => index !== node - 1);
       const views = await Promise.all(others.map((other) => liveSeenBy(other)));
       return views.every((seen) => !seen.has(nameOf(node)));
     });
   }
 
-  /** Starts a node that was killed, and waits until it has what it missed. */
+  /** Restarts a killed node, and waits until it has caught up. */
   async restart(node: number): Promise<void> {
     await this.cluster.startNode(this.cluster.nodes[node - 1]!);
-    await this.cluster.linked(patienceMs);
+    await this.cluster.linked(waitMaxMs);
     this.#terminals[node - 1]!.close();
     this.#terminals[node - 1] = await Terminal.open(this.cluster.nodes[node - 1]!.respPort);
     this.#print('');
@@ -255,12 +257,12 @@ export class Experiment {
     await this.settled();
   }
 
-  /** Makes what one node sends to another arrive so much later, milliseconds. */
+  /** Delays the messages from one node to another. */
   slow(from: number, to: number, ms: number): void {
     this.cluster.link(from - 1, to - 1).delay(ms);
   }
 
-  /** Waits until no node keeps hints and all replicas were compared and found equal. */
+  /** Waits until no node has hints, and anti-entropy has found all replicas equal. */
   async settled(): Promise<void> {
     await this.#until('all replicas are equal', async () => {
       const answers = await Promise.all(
@@ -273,7 +275,9 @@ export class Experiment {
     });
   }
 
-  /** The replicas of a key in the order of the ring, by number. The slot map would follow the leader, and omit some. */
+  /**
+   * Returns the numbers of a key's replicas, in preference order. The slot map would put the leader first, and omit some.
+   */
   async replicasOf(key: string): Promise<number[]> {
     const fields = (await this.ask(1, 'DURE.TOPOLOGY', 'KEY', key)).reply as RespValue[];
     const owners = fields[fields.findIndex((field) => replyText(field) === 'owners') + 1] as RespValue[];
@@ -302,15 +306,15 @@ export class Experiment {
   }
 
   async #until(what: string, condition: () => Promise<boolean>): Promise<void> {
-    const deadline = performance.now() + patienceMs;
+    const deadline = performance.now() + waitMaxMs;
     while (!(await condition())) {
-      if (performance.now() > deadline) throw new Error(`not within ${patienceMs / 1000} s: ${what}`);
+      if (performance.now() > deadline) throw new Error(`not within ${waitMaxMs / 1000} s: ${what}`);
       await delay(20);
     }
   }
 }
 
-/** A node that is on no side is alone. */
+/** A node that is on no side is isolated. */
 function sideOf(sides: readonly Side[], node: number): Side {
   return sides.find((side) => side.includes(node)) ?? [node];
 }
@@ -323,7 +327,7 @@ export function nameOf(node: number): string {
   return nodeName(node - 1);
 }
 
-/** What `DURE.GET` answers: in RESP2 names and values in turn. Undefined for anything else. */
+/** Parses a RESP2 reply to `DURE.GET`. Returns undefined for any other reply. */
 function versionsOf(
   words: readonly string[],
   reply: RespValue,

@@ -1,6 +1,6 @@
 /**
- * A cluster of real processes without faults of networks or disks, as tests begin that do one thing to it: nodes, a
- * directory of its own, clients that are connected. Whoever opens it closes it, and everything of it is gone.
+ * A `NemesisCluster` without proxies or small disks, for tests that inject their own faults. `close` also closes its
+ * clients and removes its temporary directory.
  */
 
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -12,28 +12,28 @@ import { NemesisCluster } from './cluster.ts';
 import { closeHttp } from './http.ts';
 
 export interface FaultFreeOptions {
-  /** Part of the name of the directory, which is removed in the end. */
+  /** Part of the temporary directory's name. */
   readonly name: string;
   readonly nodes: number;
-  /** Nodes beside them that may join; none if left out. */
+  /** The number of additional nodes that may join; 0 by default. */
   readonly spares?: number;
-  /** A directory that is kept, in place of one of its own. */
+  /** A directory to use and keep, instead of a temporary one. */
   readonly directory?: string | undefined;
-  /** More of the configuration of every node. */
+  /** Additional settings of every node. */
   readonly settings?: Readonly<Record<string, unknown>>;
 }
 
 export class FaultFreeCluster {
   readonly cluster: NemesisCluster;
-  readonly #end: () => void;
+  readonly #cleanUp: () => void;
   readonly #clients: Client[] = [];
 
-  private constructor(cluster: NemesisCluster, end: () => void) {
+  private constructor(cluster: NemesisCluster, cleanUp: () => void) {
     this.cluster = cluster;
-    this.#end = end;
+    this.#cleanUp = cleanUp;
   }
 
-  /** Starts the nodes and waits until each serves and sees all others. */
+  /** Starts the nodes, and waits until each is ready and sees all others. */
   static async open({
     name,
     nodes,
@@ -42,27 +42,27 @@ export class FaultFreeCluster {
     settings = {},
   }: FaultFreeOptions): Promise<FaultFreeCluster> {
     const own = directory ?? mkdtempSync(join(tmpdir(), `dure-${name}-`));
-    const end = (): void => {
+    const cleanUp = (): void => {
       if (directory === undefined) rmSync(own, { recursive: true, force: true, maxRetries: 3 });
     };
     try {
       const options = { smallDisks: [], links: false, strictPolicy: 'PC/EC', settings } as const;
       return new FaultFreeCluster(
         await NemesisCluster.start({ nodes, spares, directory: own, ...options }),
-        end,
+        cleanUp,
       );
     } catch (error) {
-      end();
+      cleanUp();
       throw error;
     }
   }
 
-  /** RESP ports of the nodes that are there now. */
+  /** The Redis ports of the current nodes. */
   get ports(): number[] {
     return this.cluster.nodes.map(({ respPort }) => respPort);
   }
 
-  /** Clients to the nodes that are there now, once all are connected; they are closed with the cluster. */
+  /** Opens clients for the current nodes, and waits until all are connected. */
   async clients(open: (ports: readonly number[]) => Client[] = openClients): Promise<readonly Client[]> {
     const clients = open(this.ports);
     this.#clients.push(...clients);
@@ -74,6 +74,6 @@ export class FaultFreeCluster {
     for (const client of this.#clients) client.close();
     await this.cluster.close();
     closeHttp();
-    this.#end();
+    this.#cleanUp();
   }
 }

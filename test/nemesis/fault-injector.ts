@@ -1,9 +1,8 @@
 /**
- * Carries out a plan of faults on a cluster, and notes for each when it began, when the nodes noticed,
- * when it was over and when all was as before.
+ * Injects the faults of a plan, and records when each began, was detected, ended and was recovered from.
  *
- * *Detected*: every node that can tell sees the victim down (for a cut link, whoever hears nothing over it).
- * *Recovered*, counted from the end of the fault: every node answers and sees every other live.
+ * A fault is *detected* when all other nodes see the affected node as down; for a cut link, when its receiver does. The
+ * cluster has *recovered* when every node responds and sees all others as live.
  */
 
 import { setTimeout as delay } from 'node:timers/promises';
@@ -11,19 +10,19 @@ import type { NemesisCluster, NemesisNode } from './cluster.ts';
 import type { LivenessMonitor } from './liveness-monitor.ts';
 import type { PlannedFault } from './plan.ts';
 
-/** A fault as it happened; times on the clock of the history. */
+/** An injected fault. Its times are on the clock of the history. */
 export interface FaultRecord {
   readonly name: string;
   readonly kind: PlannedFault['kind'];
   readonly from: number;
   to: number;
-  /** After the beginning; undefined when no node took the victim for down before it was over. */
+  /** Since `from`; undefined if the fault ended before it was detected. */
   detectedMs: number | undefined;
-  /** After the end; undefined when the next fault came first. */
+  /** Since `to`; undefined if the next fault came first. */
   recoveredMs: number | undefined;
 }
 
-/** So long an end of a fault may take to be over, before it is called not recovered. */
+/** A cluster that takes longer than this counts as not recovered. */
 const recoverMaxMs = 30_000;
 
 export class FaultInjector {
@@ -31,9 +30,9 @@ export class FaultInjector {
   readonly #cluster: NemesisCluster;
   readonly #monitor: LivenessMonitor;
   readonly #now: () => number;
-  readonly #say: (text: string) => void;
+  readonly #log: (text: string) => void;
   readonly #observations: Promise<void>[] = [];
-  /** Per node: the end of what is done to it. A node is harmed by one fault at a time. */
+  /** The end of each node's latest fault. A node has one fault at a time. */
   readonly #busy: Map<number, Promise<unknown>> = new Map();
   #active = 0;
   #stopped = false;
@@ -42,39 +41,39 @@ export class FaultInjector {
     cluster: NemesisCluster,
     monitor: LivenessMonitor,
     now: () => number,
-    say: (text: string) => void,
+    log: (text: string) => void,
   ) {
     this.#cluster = cluster;
     this.#monitor = monitor;
     this.#now = now;
-    this.#say = say;
+    this.#log = log;
   }
 
-  /** Carries out the faults, each at its moment after `origin`. */
+  /** Injects each fault at its time after `origin`. */
   async inject(faults: readonly PlannedFault[], origin: number): Promise<void> {
     await Promise.all(
       faults.map(async (fault) => {
         await delay(Math.max(0, origin + fault.atMs - this.#now()));
-        // A start may take longer than planned: what comes next for this node waits.
+        // A restart may take longer than planned. The node's next fault then waits.
         const before = Promise.all(fault.nodes.map((index) => this.#busy.get(index)));
-        const done = before.then(() => (this.#stopped ? undefined : this.#commit(fault)));
+        const done = before.then(() => (this.#stopped ? undefined : this.#run(fault)));
         for (const index of fault.nodes) this.#busy.set(index, done);
         await done;
       }),
     );
   }
 
-  /** Begins no other fault. */
+  /** Cancels the faults that have not begun. */
   stop(): void {
     this.#stopped = true;
   }
 
-  /** Waits for the last observation. */
+  /** Waits until the times of all faults are recorded. */
   async settled(): Promise<void> {
     await Promise.all(this.#observations);
   }
 
-  async #commit(fault: PlannedFault): Promise<void> {
+  async #run(fault: PlannedFault): Promise<void> {
     const nodes = fault.nodes.map((index) => this.#cluster.nodes[index]!);
     const record: FaultRecord = {
       name: fault.name,
@@ -86,15 +85,15 @@ export class FaultInjector {
     };
     this.records.push(record);
     this.#active++;
-    this.#say(`${fault.name}, for ${(fault.forMs / 1000).toFixed(1)} s`);
+    this.#log(`${fault.name}, for ${(fault.forMs / 1000).toFixed(1)} s`);
     this.#observations.push(this.#observeDetection(fault, record));
-    await this.#harm(fault, nodes);
+    await this.#apply(fault, nodes);
     record.to = this.#now();
     this.#active--;
     this.#observations.push(this.#observeRecovery(record));
   }
 
-  async #harm(fault: PlannedFault, nodes: readonly NemesisNode[]): Promise<void> {
+  async #apply(fault: PlannedFault, nodes: readonly NemesisNode[]): Promise<void> {
     const cluster = this.#cluster;
     const over = this.#now() + fault.forMs;
     const wait = (): Promise<void> => delay(Math.max(0, over - this.#now()));
@@ -131,23 +130,23 @@ export class FaultInjector {
 
   async #observeDetection(fault: PlannedFault, record: FaultRecord): Promise<void> {
     const { nodes } = this.#cluster;
-    // Who should see whom as down: over a link, the one that hears nothing.
+    // Pairs of an observer and the node that it must see as down. For a cut link, the receiver is the observer.
     const pairs: (readonly [number, number])[] = fault.links.map(([from, to]) => [to, from] as const);
     if (fault.kind !== 'disk-full' && fault.kind !== 'kill-all') {
-      for (const victim of fault.nodes) {
-        for (const { index } of nodes) if (index !== victim) pairs.push([index, victim]);
+      for (const target of fault.nodes) {
+        for (const { index } of nodes) if (index !== target) pairs.push([index, target]);
       }
     }
     if (pairs.length === 0) return;
-    const noticed = new Set<string>();
+    const detected = new Set<string>();
     const at = await this.#monitor.when(
       () => {
-        for (const [observer, victim] of pairs) {
-          if (this.#monitor.answers(observer) && !this.#monitor.sees(observer, victim)) {
-            noticed.add(`${observer} ${victim}`);
+        for (const [observer, target] of pairs) {
+          if (this.#monitor.answers(observer) && !this.#monitor.sees(observer, target)) {
+            detected.add(`${observer} ${target}`);
           }
         }
-        return noticed.size === pairs.length;
+        return detected.size === pairs.length;
       },
       () => !Number.isNaN(record.to),
     );

@@ -1,4 +1,4 @@
-/** The last act: with the cluster at rest, every key is read through every node. */
+/** The final reads of a run, in which every key is read through every node of the quiescent cluster. */
 
 import { setTimeout as delay } from 'node:timers/promises';
 import { type Answer, type Client, SocketClient } from './clients.ts';
@@ -6,12 +6,12 @@ import type { NemesisCluster } from './cluster.ts';
 import type { Op } from './history.ts';
 import type { Workload } from './workload.ts';
 
-/** Reads in flight at a time. */
+/** The number of concurrent reads. */
 const finalBatch = 100;
 const readMaxMs = 5000;
 const attemptsMax = 3;
 
-/** Reads every key that was ever written through every node, on fresh connections; `workload` has ended. */
+/** Reads every key of the history through every node, on new connections. The workload must have ended. */
 export async function readAll(cluster: NemesisCluster, workload: Workload): Promise<Op[]> {
   const groups = new Map(workload.history.map((op) => [op.key, op.group]));
   const keys = [...groups.keys()];
@@ -21,7 +21,7 @@ export async function readAll(cluster: NemesisCluster, workload: Workload): Prom
     await until(() => client.isUp(), 5000);
     for (let start = 0; start < keys.length; start += finalBatch) {
       const batch = keys.slice(start, start + finalBatch);
-      const reads = batch.map((key) => readOnce(client, key, groups.get(key)!, workload));
+      const reads = batch.map((key) => readWithRetries(client, key, groups.get(key)!, workload));
       final.push(...(await Promise.all(reads)));
     }
     client.close();
@@ -29,8 +29,13 @@ export async function readAll(cluster: NemesisCluster, workload: Workload): Prom
   return final;
 }
 
-/** A read that may be repeated: at rest it has to succeed. */
-async function readOnce(client: Client, key: string, group: Op['group'], workload: Workload): Promise<Op> {
+/** Reads a key, with a few retries. Without faults, the read must succeed. */
+async function readWithRetries(
+  client: Client,
+  key: string,
+  group: Op['group'],
+  workload: Workload,
+): Promise<Op> {
   for (let attempt = 1; ; attempt++) {
     const at = workload.now();
     const answer = await Promise.race([

@@ -1,17 +1,17 @@
 /**
- * The history: every request of every client, when it was sent, when it was answered and what it was told.
- * Values are unique, so a value that is read names the write it came from.
+ * The history of registers: each request with its times and its result. Values are unique, so a value that is read
+ * identifies its write.
  */
 
-/** Keys by what is promised of them. */
+/** The classes of keys, by policy and usage. */
 export type Group =
   /** Policy PC/EC: each key is a linearizable register. */
   | 'strict'
-  /** Policy PA/EC: keys that are written again and again. */
+  /** Policy PA/EC: keys that are overwritten often. */
   | 'loose'
-  /** Policy PA/EC: keys that are written once and stay. */
+  /** Policy PA/EC: keys that are written once. */
   | 'once'
-  /** Policy PA/EC: keys that are written, deleted and left alone. */
+  /** Policy PA/EC: keys that are written once and then deleted. */
   | 'gone'
   /** Policy PA/EC: keys that expire. */
   | 'ttl';
@@ -23,41 +23,35 @@ export interface Op {
   readonly group: Group;
   readonly key: string;
   readonly kind: OpKind;
-  /** Of a write: its value. */
+  /** The value of a write. */
   readonly value: string;
   readonly client: string;
-  /** Milliseconds from the beginning of the load. */
+  /** When it was sent, in milliseconds since the start of the workload. */
   readonly at: number;
-  /** When it was answered, or given up at its deadline; NaN while it is under way. */
+  /** When it was answered or reached its deadline; NaN while it is in flight. */
   end: number;
   /** `fail`: certainly not applied. */
   outcome: 'pending' | 'ok' | 'fail' | 'unknown';
-  /** Of one that was not ok: the first word of the error, or what happened. */
+  /** For a failure, the first word of the error, or what happened to the connection. */
   code: string;
-  /** Of a read that was ok: what it saw. Of a delete: null, or the number it answered in `removed`. */
+  /** The value that a successful read returned. */
   seen: string | null;
-  /** Of a delete that was ok: whether it says that there was something. */
+  /** True if a successful delete found the key. */
   removed: boolean;
-  /** Of a write of a key that expires: when it was to be gone, on the clock of `at`. */
+  /** For a write with a TTL, the latest time at which the key expires, on the clock of `at`. */
   expireAt: number;
 }
 
-/** When an operation was over, as far as the data are concerned: never, if its outcome is unknown. */
+/** Returns the latest time at which an operation can take effect, which is infinite unless it succeeded. */
 export function endOf(op: Op): number {
   return op.outcome === 'ok' ? op.end : Number.POSITIVE_INFINITY;
 }
 
-/** Whether a write or delete may have been applied. */
+/** Returns true for a write or delete that may have been applied. */
 export function mayApply(op: Op): boolean {
   return op.kind !== 'read' && op.outcome !== 'fail';
 }
 
 export function byKey(ops: readonly Op[]): Map<string, Op[]> {
-  const keys = new Map<string, Op[]>();
-  for (const op of ops) {
-    const list = keys.get(op.key);
-    if (list === undefined) keys.set(op.key, [op]);
-    else list.push(op);
-  }
-  return keys;
+  return Map.groupBy(ops, ({ key }) => key);
 }

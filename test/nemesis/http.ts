@@ -1,4 +1,4 @@
-/** Asks the HTTP server of a node. */
+/** Fetches JSON from a node's HTTP server. */
 
 import { Agent, get } from 'node:http';
 
@@ -9,7 +9,7 @@ export interface JsonAnswer {
   readonly body: unknown;
 }
 
-/** GET of a page of JSON; undefined when there is no answer in time. */
+/** Returns undefined if there is no complete response in time. */
 export function getJson(port: number, path: string, timeoutMs: number): Promise<JsonAnswer | undefined> {
   return new Promise((resolve) => {
     const request = get({ host: '127.0.0.1', port, path, agent, timeout: timeoutMs }, (response) => {
@@ -27,12 +27,12 @@ export function getJson(port: number, path: string, timeoutMs: number): Promise<
         }
       });
     });
-    // An answer that begins and never ends is none either.
-    const late = setTimeout(() => request.destroy(), timeoutMs);
+    // The socket's timeout does not cover a response that keeps arriving.
+    const timer = setTimeout(() => request.destroy(), timeoutMs);
     request.on('timeout', () => request.destroy());
     request.on('error', () => resolve(undefined));
     request.on('close', () => {
-      clearTimeout(late);
+      clearTimeout(timer);
       resolve(undefined);
     });
   });

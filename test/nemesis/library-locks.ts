@@ -1,13 +1,13 @@
 /**
- * Clients that lock by the libraries that applications use, `redlock` and the mutex of `redis-semaphore`, under all faults and both
- * promises. A client of redlock has its lock extended for as long as it needs it, as its manual says.
+ * Clients that take locks with `redlock` and with the mutex of `redis-semaphore`, under both policies. A redlock client
+ * extends its lock for as long as it needs it, as the library's manual advises.
  *
- * A lock is *held* from when the library gave it until the time that the library says it is good for, which is that of its request and the time to
- * live, less the drift of clocks that it allows for (1 % and 2 ms); or until the client begins to give it back. An extension that fails ends it
- * where it began: the library then gives the lock back by itself.
+ * A lock counts as *held* from its grant until the client begins to release it, or until the end of the validity that the
+ * library reports: the time of the request plus the TTL, less an allowance for clock drift (1 % and 2 ms). If an
+ * extension fails, the hold ends at the start of that extension, because the library then releases the lock.
  *
- * No request is repeated by redlock (`retryCount`): it would use the same token again, and a release from before that comes late would take
- * away the lock that it gave.
+ * Redlock does not retry (`retryCount`). A retry reuses the token, so a late release from the earlier attempt would
+ * remove the new lock.
  */
 
 import { createRequire } from 'node:module';
@@ -20,7 +20,7 @@ import type { UpdaterOptions } from './updates.ts';
 
 interface RedlockLock {
   readonly value: string;
-  /** By the clock of this machine, milliseconds since 1970. */
+  /** Unix milliseconds, on this machine's clock. */
   readonly expiration: number;
   extend(ttlMs: number): PromiseLike<unknown>;
   unlock(): PromiseLike<unknown>;
@@ -28,33 +28,33 @@ interface RedlockLock {
 
 interface RedlockClient {
   lock(resource: string, ttlMs: number): PromiseLike<RedlockLock>;
-  on(event: 'clientError', heard: () => void): void;
+  on(event: 'clientError', listener: () => void): void;
 }
 
-// It brings no types.
+// The package has no types.
 const Redlock: new (clients: readonly Redis[], options: Readonly<Record<string, number>>) => RedlockClient =
   createRequire(import.meta.url)('redlock');
 
-/** A lock that a library gave. */
-interface Given {
+/** A lock that a library has granted. */
+interface GrantedLock {
   readonly token: string;
-  /** It is good until then, milliseconds since 1970. */
+  /** The end of its validity, in Unix milliseconds. */
   readonly expiration: number;
-  /** Left out where a library has none that can be called. */
+  /** Absent if the library has no such method. */
   extend?(): PromiseLike<unknown>;
   release(): PromiseLike<unknown>;
 }
 
-/** Takes a lock, once. @throws if it is not free, or nothing was heard */
-type Take = (key: string) => Promise<Given>;
+/** Tries once to acquire a lock. Throws if it is held, or if there is no reply. */
+type Acquire = (key: string) => Promise<GrantedLock>;
 
 const leaseMs = 1000;
-/** Of a lock that can be extended. */
+/** The longest hold of a lock that can be extended. */
 const holdMaxMs = 3000;
 const pauseMaxMs = 100;
 const redialMs = 100;
 
-function byRedlock(client: Redis): Take {
+function byRedlock(client: Redis): Acquire {
   const redlock = new Redlock([client], { retryCount: 0 });
   redlock.on('clientError', () => {});
   return async (key) => {
@@ -70,7 +70,7 @@ function byRedlock(client: Redis): Take {
   };
 }
 
-function byMutex(client: Redis): Take {
+function byMutex(client: Redis): Acquire {
   return async (key) => {
     const options = { lockTimeout: leaseMs, acquireAttemptsLimit: 1, refreshInterval: 0 };
     const mutex = new Mutex(client, key, options);
@@ -88,18 +88,18 @@ export class LibraryLocks {
   #running: Promise<void>[] = [];
   #isEnding = false;
 
-  /** @param holds takes what the clients held */
+  /** @param holds receives the holds */
   constructor(options: UpdaterOptions, holds: Hold[]) {
     this.#options = options;
     this.#holds = holds;
   }
 
-  /** A client a node, library and promise. */
+  /** Starts one client for each node, library and policy. */
   begin(): void {
     const { ports, seed, deadlineMs } = this.#options;
     for (const [node, port] of ports.entries()) {
       for (const policy of ['strict', 'loose'] as const) {
-        for (const [library, takeBy] of Object.entries(libraries)) {
+        for (const [library, acquirerOf] of Object.entries(libraries)) {
           const client = new Redis({
             port,
             keyPrefix: `${policy}:`,
@@ -113,7 +113,7 @@ export class LibraryLocks {
           client.on('error', () => {});
           const prng = new Prng(seed + 2000 + this.#running.length);
           const name = `${library} at n${node + 1}`;
-          const done = this.#run(name, policy, takeBy(client), prng);
+          const done = this.#run(name, policy, acquirerOf(client), prng);
           this.#running.push(done.finally(() => client.disconnect()));
         }
       }
@@ -125,20 +125,20 @@ export class LibraryLocks {
     await Promise.all(this.#running);
   }
 
-  async #run(client: string, policy: KeyPolicy, take: Take, prng: Prng): Promise<void> {
+  async #run(client: string, policy: KeyPolicy, acquire: Acquire, prng: Prng): Promise<void> {
     while (!this.#isEnding) {
       await delay(prng.between(0, pauseMaxMs));
       const holdMs = prng.between(1, holdMaxMs);
-      const lock = await take('0').catch(() => undefined);
+      const lock = await acquire('0').catch(() => undefined);
       if (lock !== undefined) await this.#hold(client, policy, lock, holdMs);
     }
   }
 
-  async #hold(client: string, policy: KeyPolicy, lock: Given, holdMs: number): Promise<void> {
+  async #hold(client: string, policy: KeyPolicy, lock: GrantedLock, holdMs: number): Promise<void> {
     const { now } = this.#options;
     const from = now();
-    const goodUntil = (): number => now() + lock.expiration - Date.now();
-    let until = Math.min(goodUntil(), from + holdMs);
+    const validUntil = (): number => now() + lock.expiration - Date.now();
+    let until = Math.min(validUntil(), from + holdMs);
     while (lock.extend !== undefined && until < from + holdMs) {
       await delay(Math.max(0, until - leaseMs / 2 - now()));
       const began = now();
@@ -146,7 +146,7 @@ export class LibraryLocks {
         () => true,
         () => false,
       );
-      until = Math.min(isExtended ? goodUntil() : began, from + holdMs);
+      until = Math.min(isExtended ? validUntil() : began, from + holdMs);
       if (!isExtended) break;
     }
     await delay(Math.max(0, until - now()));

@@ -1,7 +1,4 @@
-/**
- * Watches who sees whom live, as an operator would: it asks every node for its members several times a
- * second and notes when a view changed. From that come the times of detection and recovery.
- */
+/** Polls every node for the members that it sees as live. The times of detection and recovery are derived from that. */
 
 import type { NemesisNode } from './cluster.ts';
 import { liveSeenBy } from './cluster.ts';
@@ -11,7 +8,7 @@ const pollMs = 100;
 export class LivenessMonitor {
   readonly #nodes: readonly NemesisNode[];
   readonly #now: () => number;
-  /** Per node, whom it saw live when it was asked last; empty when it did not answer. */
+  /** The members that each node saw as live at the last poll; empty if it did not respond. */
   readonly #views: Set<string>[];
   #stopped = false;
   readonly #waiting: Set<() => void> = new Set();
@@ -41,7 +38,7 @@ export class LivenessMonitor {
     }
   }
 
-  /** Whether `observer` answers and sees `node` live. */
+  /** Returns true if `observer` responds, and sees `node` as live. */
   sees(observer: number, node: number): boolean {
     return this.#views[observer]!.has(this.#nodes[node]!.name);
   }
@@ -50,7 +47,7 @@ export class LivenessMonitor {
     return this.#views[observer]!.size > 0;
   }
 
-  /** When the condition first held, from now on; undefined if not before `until` says so or the end. */
+  /** Returns the time at which `condition` first holds, or undefined if `until` holds first or the monitor ends. */
   async when(condition: () => boolean, until: () => boolean): Promise<number | undefined> {
     while (!this.#stopped) {
       if (condition()) return this.#now();

@@ -1,8 +1,8 @@
 /**
- * `npm run nemesis`: the process nemesis. See `docs/internals/chaos-testing.md`.
+ * `npm run nemesis`: the chaos test. See `docs/internals/chaos-testing.md`.
  *
- * Exit code 0: every promise was kept; 1: one was broken, or the run could not be carried out; 2: the
- * command line cannot be used. Ctrl-C ends every process at once.
+ * The exit code is 0 if all guarantees held, 1 if one was violated or the run failed, and 2 for invalid arguments. Ctrl-C
+ * kills all nodes.
  */
 
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
@@ -16,7 +16,7 @@ import { pageOf } from './page.ts';
 import { reportText, verdictOf } from './report.ts';
 import { runNemesis } from './run.ts';
 
-const CODE_BROKEN = 1;
+const CODE_FAILED = 1;
 const CODE_INTERRUPTED = 130;
 
 async function main(argv: readonly string[]): Promise<number> {
@@ -33,27 +33,27 @@ async function main(argv: readonly string[]): Promise<number> {
     return 0;
   }
   const inside = directoryOfNamespace();
-  if (inside !== undefined) return carryOut(options, inside, true);
+  if (inside !== undefined) return runAndReport(options, inside, true);
   const directory = mkdtempSync(join(tmpdir(), 'dure-nemesis-'));
   let code: number | undefined;
   if (options.faults.includes('disk')) {
     const withSeed = argv.includes('--seed') ? argv : [...argv, '--seed', String(options.seed)];
     code = await runInNamespace(fileURLToPath(import.meta.url), withSeed, directory);
   }
-  code ??= await carryOut(options, directory, false);
-  if (code === CODE_BROKEN || options.keep) console.log(`Data and logs: ${directory}`);
+  code ??= await runAndReport(options, directory, false);
+  if (code === CODE_FAILED || options.keep) console.log(`Data and logs: ${directory}`);
   else rmSync(directory, { recursive: true, force: true, maxRetries: 3 });
   return code;
 }
 
-/** @param canMount whether small disks can be mounted here and are gone with this process */
-async function carryOut(options: NemesisOptions, directory: string, canMount: boolean): Promise<number> {
+/** @param canMount true in a mount namespace, whose mounts end with this process */
+async function runAndReport(options: NemesisOptions, directory: string, canMount: boolean): Promise<number> {
   let cluster: NemesisCluster | undefined;
   let interrupted = false;
   const interrupt = (): void => {
     interrupted = true;
     cluster?.endNow();
-    // In a namespace the one outside cleans up; by itself this process does.
+    // In a namespace, the parent process removes the directory.
     if (!canMount) rmSync(directory, { recursive: true, force: true, maxRetries: 3 });
     process.exit(CODE_INTERRUPTED);
   };
@@ -64,26 +64,26 @@ async function carryOut(options: NemesisOptions, directory: string, canMount: bo
     const result = await runNemesis(options, {
       directory,
       canMount,
-      say: (text) => {
+      log: (text) => {
         if (!options.quiet || text.startsWith('SKIPPED')) console.log(text);
       },
       onCluster: (started) => {
         cluster = started;
       },
     });
-    const good = result.faults.length === 0;
-    if (!options.quiet || !good) console.log(reportText(result));
+    const hasPassed = result.failures.length === 0;
+    if (!options.quiet || !hasPassed) console.log(reportText(result));
     if (options.json !== undefined) writeFileSync(options.json, `${JSON.stringify(result, undefined, 2)}\n`);
     if (options.html !== undefined) {
       writeFileSync(options.html, pageOf(result));
-      console.log(`Picture: ${resolve(options.html)}`);
+      console.log(`Report: ${resolve(options.html)}`);
     }
     console.log(verdictOf(result));
-    return good ? 0 : CODE_BROKEN;
+    return hasPassed ? 0 : CODE_FAILED;
   } catch (error) {
     if (interrupted) return CODE_INTERRUPTED;
     console.error(error);
-    return CODE_BROKEN;
+    return CODE_FAILED;
   }
 }
 

@@ -1,4 +1,4 @@
-/** Members of the cluster that come and go: what nodes tell of the topology, and how one leaves. */
+/** Fetches a node's topology, and decommissions a node. */
 
 import assert from 'node:assert/strict';
 import type { TopologyResponse } from '../../src/http/api/topology-json.ts';
@@ -7,7 +7,7 @@ import { getJson } from './http.ts';
 
 const answerMaxMs = 2000;
 
-/** What a node tells; undefined when it does not answer. @param query as `?lists=true` */
+/** Returns undefined if the node does not respond. @param query such as `?lists=true` */
 export async function topologyOf(
   node: NemesisNode,
   query: string = '',
@@ -16,7 +16,7 @@ export async function topologyOf(
   return answer?.status === 200 ? (answer.body as TopologyResponse) : undefined;
 }
 
-/** Asks the first node to let one leave, and waits until its process ended in good order. */
+/** Requests the leave at the first node, and waits until the leaving node has exited cleanly. */
 export async function decommission(
   cluster: NemesisCluster,
   node: NemesisNode,
@@ -27,5 +27,5 @@ export async function decommission(
   const response = await fetch(`http://${address}/v1/nodes/${node.name}/leave`, { method: 'POST' });
   const text = await response.text();
   assert.equal(response.status, 200, text);
-  assert.equal(await cluster.left(node, timeoutMs), 0, `${node.name} ends in good order`);
+  assert.equal(await cluster.left(node, timeoutMs), 0, `${node.name} exits cleanly`);
 }

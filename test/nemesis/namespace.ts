@@ -1,45 +1,44 @@
 /**
- * Small disks need mounts, and mounts outlive whoever made them. So the nemesis runs itself again in a
- * mount namespace of its own: what is mounted there nobody else sees, and it is gone with the last
- * process, however that ends.
+ * Small disks need mounts, which outlive the process that made them. The chaos test therefore runs itself again in a new
+ * mount namespace, whose mounts are private and disappear with its last process.
  */
 
 import { spawn, spawnSync } from 'node:child_process';
 
-/** Tells the one inside that it is, and where to keep data and logs. */
-const mark = 'NEMESIS_DIRECTORY';
+/** The environment variable that passes the data directory to the process in the namespace. */
+const directoryVariable = 'NEMESIS_DIRECTORY';
 
-/** As root, or as a user that is root in a namespace of its own. */
-const ways: readonly (readonly string[])[] = [['--mount'], ['--user', '--map-root-user', '--mount']];
+/** The flags of `unshare` for root, and for an ordinary user. */
+const unshareFlags: readonly (readonly string[])[] = [['--mount'], ['--user', '--map-root-user', '--mount']];
 
-/** The directory that was made outside; undefined when this process is not in a namespace. */
+/** Returns the directory that the parent process made, or undefined outside a namespace. */
 export function directoryOfNamespace(): string | undefined {
-  return process.env[mark];
+  return process.env[directoryVariable];
 }
 
-/** The way in which a small disk can be mounted here, or undefined. */
-function findWay(): readonly string[] | undefined {
+/** Returns the flags with which a mount succeeds on this machine, if any. */
+function findUnshareFlags(): readonly string[] | undefined {
   const attempt =
     'd=$(mktemp -d) && mount -t tmpfs -o size=1m tmpfs "$d" && umount "$d"; s=$?; rmdir "$d"; exit $s';
-  return ways.find((way) => {
-    return spawnSync('unshare', [...way, 'sh', '-c', attempt], { timeout: 10_000 }).status === 0;
+  return unshareFlags.find((flags) => {
+    return spawnSync('unshare', [...flags, 'sh', '-c', attempt], { timeout: 10_000 }).status === 0;
   });
 }
 
 /**
- * Runs this program again in a namespace, and gives its exit code; undefined when there can be none.
- * Signals go to the one inside, which ends everything it started.
+ * Runs this program in a namespace, and returns its exit code, or undefined if namespaces are unavailable. Signals are
+ * forwarded to the child, which then ends its nodes.
  */
 export async function runInNamespace(
   script: string,
   argv: readonly string[],
   directory: string,
 ): Promise<number | undefined> {
-  const way = findWay();
-  if (way === undefined) return undefined;
-  const child = spawn('unshare', [...way, process.execPath, script, ...argv], {
+  const flags = findUnshareFlags();
+  if (flags === undefined) return undefined;
+  const child = spawn('unshare', [...flags, process.execPath, script, ...argv], {
     stdio: 'inherit',
-    env: { ...process.env, [mark]: directory },
+    env: { ...process.env, [directoryVariable]: directory },
   });
   const forward = (signal: NodeJS.Signals): void => void child.kill(signal);
   process.on('SIGINT', forward);

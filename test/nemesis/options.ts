@@ -1,4 +1,4 @@
-/** The command line of the nemesis. */
+/** The command line of the chaos test. */
 
 import { parseArgs } from 'node:util';
 
@@ -7,44 +7,44 @@ export type FaultClass = 'kill' | 'freeze' | 'cut' | 'disk';
 export const FAULT_CLASSES: readonly FaultClass[] = ['kill', 'freeze', 'cut', 'disk'];
 
 export interface NemesisOptions {
-  /** The whole run, final reads not counted. */
+  /** The duration, without the final reads. */
   readonly minutes: number;
   readonly nodes: number;
   readonly seed: number;
   readonly faults: readonly FaultClass[];
-  /** Requests a second of all clients together. */
+  /** Requests per second, of all clients together. */
   readonly rate: number;
-  /** Where to write the picture and the figures. */
+  /** The files for the report page and the JSON result. */
   readonly html: string | undefined;
   readonly json: string | undefined;
-  /** Policy of the keys that are judged as registers. */
+  /** The policy of the keys that are checked for linearizability. */
   readonly strictPolicy: string;
   readonly quiet: boolean;
-  /** Keep data and logs of the nodes. */
+  /** If true, the nodes' data and logs are kept. */
   readonly keep: boolean;
 }
 
 export const USAGE: string = `npm run nemesis -- [options]
 
-Starts a cluster of real processes, puts it under load, does it harm, heals it, and checks every answer.
+Starts a cluster of real processes, injects faults under load, heals the cluster, and checks every reply.
 
   --minutes M       length of the run (default 2; at least 0.5)
   --nodes 3|5       size of the cluster (default 3)
-  --seed S          the same seed draws the same faults (default: drawn)
+  --seed S          the same seed draws the same faults (default: random)
   --faults LIST     of ${FAULT_CLASSES.join(',')} (default: all)
-  --rate R          requests a second (default 300)
-  --html FILE       write the picture
-  --json FILE       write the figures
-  --strict-policy P policy of the keys judged as linearizable registers (default PC/EC; with PA/EL the
-                    nemesis must find them broken)
+  --rate R          requests per second (default 300)
+  --html FILE       write the report page
+  --json FILE       write the result as JSON
+  --strict-policy P policy of the keys that are checked for linearizability (default PC/EC; with PA/EL
+                    the check must fail)
   --keep            keep data and logs of the nodes
-  --quiet           only the verdict
+  --quiet           print only the verdict
 
-Exit code: 0 every promise was kept; 1 one was broken; 2 the command line cannot be used.`;
+Exit code: 0 all guarantees held; 1 one was violated; 2 invalid arguments.`;
 
 export class UsageError extends Error {}
 
-/** Reads the command line. @throws UsageError with what is wrong */
+/** Parses the command line. @throws UsageError */
 export function readOptions(argv: readonly string[]): NemesisOptions | 'help' {
   const text = { type: 'string' } as const;
   const flag = { type: 'boolean', default: false } as const;
@@ -72,8 +72,14 @@ export function readOptions(argv: readonly string[]): NemesisOptions | 'help' {
     throw new UsageError((error as Error).message);
   }
   if (values.help) return 'help';
-  const number = (name: string, value: string | undefined, otherwise: number, min: number, max: number) => {
-    if (value === undefined) return otherwise;
+  const number = (
+    name: string,
+    value: string | undefined,
+    defaultValue: number,
+    min: number,
+    max: number,
+  ) => {
+    if (value === undefined) return defaultValue;
     const read = Number(value);
     if (!(read >= min && read <= max)) {
       throw new UsageError(`--${name} expects a number from ${min} to ${max}; found ${value}`);

@@ -1,4 +1,4 @@
-/** Style and script of the page. Nothing is loaded from anywhere. */
+/** The style and script of the report page, which loads nothing else. */
 
 export const PAGE_STYLE = `
 :root { color-scheme: light dark;
@@ -65,7 +65,7 @@ pre { margin: 0; padding: 12px 14px; white-space: pre-wrap; overflow-wrap: anywh
 code { font: 0.92em ui-monospace, Menlo, Consolas, monospace; }
 `;
 
-/** Reads \`data\` (see page.ts) and shows the values under the pointer, or moved to with the arrow keys. */
+/** Shows the values of the step under the pointer, or of the one chosen with the arrow keys. `page.ts` defines `data`. */
 export const PAGE_SCRIPT = `
 const svg = document.getElementById('chart'), tip = document.getElementById('tip');
 const cross = document.getElementById('cross'), figure = svg.parentElement;

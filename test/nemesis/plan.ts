@@ -1,9 +1,8 @@
 /**
- * What will be done to the cluster, drawn from a seed: a list of faults, each with its moment, its length
- * and its victims. A value, so that it can be printed, compared and replayed.
+ * The schedule of faults, drawn from a seed. It is a plain value, so it can be printed, compared and replayed.
  *
- * Mostly there is one fault at a time, so that each can be seen in the figures; now and then a second begins before the
- * first is over; now and then all nodes fall at once.
+ * Most faults occur one at a time, so that the effect of each is visible. Sometimes two overlap, and sometimes all nodes
+ * are killed at once.
  */
 
 import { Prng } from '../../src/base/prng.ts';
@@ -22,21 +21,21 @@ export type FaultKind =
 
 export interface PlannedFault {
   readonly kind: FaultKind;
-  /** What a person calls it: `n2 frozen`. */
+  /** Its label, such as `n2 frozen`. */
   readonly name: string;
-  /** From the start of the load. */
+  /** Since the start of the workload. */
   readonly atMs: number;
   readonly forMs: number;
-  /** Nodes (from 0) that are killed, frozen or full. */
+  /** The indices of the nodes that are killed or frozen, or whose disks are filled. */
   readonly nodes: readonly number[];
-  /** Directed links, from and to. */
+  /** The links that are cut, each as sender and receiver. */
   readonly links: readonly (readonly [number, number])[];
   readonly mode: CutMode;
 }
 
 export interface FaultPlan {
   readonly faults: readonly PlannedFault[];
-  /** When everything is healed. */
+  /** When all faults end. */
   readonly healAtMs: number;
 }
 
@@ -49,9 +48,9 @@ export interface PlanInput {
   readonly chaosMs: number;
 }
 
-/** The load runs undisturbed for so long, for a base line. */
+/** The time before the first fault, which gives a baseline. */
 const quietMs = 4000;
-/** Between the end of a fault and the next. */
+/** The pause between two faults. */
 const gapMinMs = 1500;
 const gapMaxMs = 4500;
 
@@ -59,16 +58,16 @@ export function nodeName(index: number): string {
   return `n${index + 1}`;
 }
 
-/** Draws a plan. Every class comes once before any comes again. */
+/** Draws a plan. Every class of fault occurs once before any repeats. */
 export function drawPlan(input: PlanInput): FaultPlan {
   const prng = new Prng(input.seed);
   const classes = input.classes.filter((each) => each !== 'disk' || input.smallDisks.length > 0);
   const faults: PlannedFault[] = [];
   let atMs = quietMs;
-  let bag: FaultClass[] = [];
+  let remaining: FaultClass[] = [];
   while (classes.length > 0) {
-    if (bag.length === 0) bag = shuffled(prng, classes);
-    const fault = drawFault(prng, input, bag.pop()!, atMs, []);
+    if (remaining.length === 0) remaining = shuffled(prng, classes);
+    const fault = drawFault(prng, input, remaining.pop()!, atMs, []);
     if (fault.atMs + fault.forMs > input.chaosMs) break;
     faults.push(fault);
     const others = classes.filter((each) => each !== 'disk' && each !== classOf(fault));
@@ -121,9 +120,9 @@ function drawFault(
     case 'freeze':
       return { ...base, kind: 'freeze', name: `${nodeName(node)} frozen`, forMs: prng.between(1000, 4000) };
     case 'disk': {
-      const victim = prng.pick(input.smallDisks);
-      const name = `${nodeName(victim)} disk full`;
-      return { ...base, kind: 'disk-full', name, forMs: prng.between(2000, 5000), nodes: [victim] };
+      const target = prng.pick(input.smallDisks);
+      const name = `${nodeName(target)} disk full`;
+      return { ...base, kind: 'disk-full', name, forMs: prng.between(2000, 5000), nodes: [target] };
     }
     case 'cut':
       return drawCut(prng, all, node, atMs);
@@ -135,20 +134,20 @@ function drawCut(prng: Prng, all: readonly number[], node: number, atMs: number)
   const other = prng.pick(others);
   const mode: CutMode = prng.chance(0.5) ? 'reset' : 'silent';
   const base = { atMs, forMs: prng.between(1500, 7000), nodes: [], mode };
-  const words = mode === 'silent' ? ', silently' : '';
+  const suffix = mode === 'silent' ? ', silently' : '';
   switch (prng.below(3)) {
     case 0: {
       const links = others.flatMap((each) => [[node, each] as const, [each, node] as const]);
-      return { ...base, kind: 'isolate', name: `${nodeName(node)} cut off${words}`, links };
+      return { ...base, kind: 'isolate', name: `${nodeName(node)} cut off${suffix}`, links };
     }
     case 1: {
       const links = [[node, other] as const];
-      const name = `${nodeName(node)}→${nodeName(other)} cut${words}`;
+      const name = `${nodeName(node)}→${nodeName(other)} cut${suffix}`;
       return { ...base, kind: 'one-way', name, links };
     }
     default: {
       const links = [[node, other] as const, [other, node] as const];
-      const name = `${nodeName(node)}–${nodeName(other)} cut${words}`;
+      const name = `${nodeName(node)}–${nodeName(other)} cut${suffix}`;
       return { ...base, kind: 'partial', name, links };
     }
   }

@@ -1,7 +1,6 @@
 /**
- * A run of the nemesis, in four acts: the cluster starts and the load begins; faults are committed; all is
- * healed and the cluster has to make progress within a bound; at rest, every key is read through every
- * node, and the history is judged.
+ * One run of the chaos test. It starts the cluster and the workload, injects the faults, and heals the cluster, which
+ * must then make progress within a limit. Finally it reads every key through every node, and checks the history.
  */
 
 import { setTimeout as delay } from 'node:timers/promises';
@@ -27,53 +26,59 @@ export interface NemesisResult {
   readonly plan: FaultPlan;
   readonly statistics: RunStatistics;
   readonly registers: HistoryResult;
-  /** Of counters, transactions and locks. */
+  /** The result for counters, transactions and locks. */
   readonly updates: UpdateResult;
   readonly sets: SetResult;
-  /** After healing: until every node saw every other, and until every client had an answer; milliseconds. */
+  /** The time from healing until every node saw all others, and until every client had written. */
   readonly linkedMs: number | undefined;
   readonly progressMs: number | undefined;
-  /** Until no hints were left and repair found all equal; undefined when nodes do not tell. */
+  /**
+   * The time from healing until no hints were left and all replicas were equal; undefined if the nodes did not report
+   * that.
+   */
   readonly convergedMs: number | undefined;
   readonly healedAtMs: number;
-  /** Processes that ended by themselves. */
+  /** The unexpected exits of nodes. */
   readonly crashes: readonly string[];
-  /** The longest that the load generator itself was late, milliseconds. */
+  /** The longest delay of the load generator itself. */
   readonly ownLagMs: number;
-  /** What was broken, in sentences; none: every promise was kept. */
-  readonly faults: readonly string[];
-  /** What could not be done here. */
+  /** The violations as text; empty if all guarantees held. */
+  readonly failures: readonly string[];
+  /** The faults that this machine cannot inject. */
   readonly skipped: readonly string[];
 }
 
-/** Of a request, milliseconds. */
+/** The deadline of a request. */
 export const DEADLINE_MS = 1000;
-/** From the end of chaos to the end of the load. */
+/** How long the workload continues after healing. */
 const healedMs = 12_000;
-/** After healing, every client must have had an answer by then. */
+/** Every client must succeed within this time after healing. */
 const progressMaxMs = 10_000;
-/** After the load, hints must be gone and replicas equal by then. Repair itself pauses for 30 s where rows were refused. */
+/**
+ * Hints must be gone and replicas equal within this time after the workload. Anti-entropy pauses for 30 s after rows were
+ * refused.
+ */
 const convergeMaxMs = 90_000;
 const chaosMinMs = 15_000;
-/** Requests a second for each client that counts and locks beside them. */
+/** One `Updaters` client runs for each this many requests per second. */
 const rateOfUpdater = 50;
 
 export interface RunContext {
   readonly directory: string;
-  /** Whether small disks can be mounted. */
+  /** True if small disks can be mounted. */
   readonly canMount: boolean;
-  readonly say: (text: string) => void;
-  /** Told of the cluster as soon as there is one, to end it on a signal. */
+  readonly log: (text: string) => void;
+  /** Called as soon as the cluster exists, so that a signal handler can end it. */
   readonly onCluster: (cluster: NemesisCluster) => void;
 }
 
 export async function runNemesis(options: NemesisOptions, context: RunContext): Promise<NemesisResult> {
-  const { say } = context;
+  const { log } = context;
   const wantsDisk = options.faults.includes('disk');
   const skipped: string[] = [];
   if (wantsDisk && !context.canMount) {
     skipped.push('SKIPPED: full disks, because no small file system can be mounted here (try as root)');
-    say(skipped[0]!);
+    log(skipped[0]!);
   }
   const smallDisks = wantsDisk && context.canMount ? [options.seed % options.nodes] : [];
   const chaosMs = Math.max(chaosMinMs, options.minutes * 60_000 - healedMs);
@@ -84,7 +89,7 @@ export async function runNemesis(options: NemesisOptions, context: RunContext): 
     smallDisks,
     chaosMs,
   });
-  say(`${options.nodes} nodes start; seed ${options.seed}, ${plan.faults.length} faults`);
+  log(`${options.nodes} nodes start; seed ${options.seed}, ${plan.faults.length} faults`);
   const { nodes, strictPolicy } = options;
   const cluster = await NemesisCluster.start({
     nodes,
@@ -119,7 +124,7 @@ export async function runNemesis(options: NemesisOptions, context: RunContext): 
       cluster,
       monitor,
       () => workload.now(),
-      (text) => say(`${seconds(workload.now())}  ${text}`),
+      (text) => log(`${seconds(workload.now())}  ${text}`),
     );
     monitor.begin();
     workload.begin();
@@ -129,18 +134,18 @@ export async function runNemesis(options: NemesisOptions, context: RunContext): 
     await injector.inject(plan.faults, workload.now());
     await delay(Math.max(0, plan.healAtMs - workload.now()));
     const healedAt = workload.now();
-    say(`${seconds(healedAt)}  all is healed`);
+    log(`${seconds(healedAt)}  all faults end`);
     await cluster.healAll();
-    // What a busy machine did to this process it did to the nodes, many times over.
+    // A busy machine that delayed this process has delayed the nodes much more.
     const lateMs = 20 * workload.ownLagMs;
     const linkedMs = await cluster.linked(progressMaxMs + lateMs).catch(() => undefined);
     await delay(Math.max(0, healedAt + healedMs - workload.now()));
     const durationMs = workload.now();
     await Promise.all([workload.end(), updaters.end(), setClients.end(), libraryLocks.end()]);
     const convergence = await converge(cluster, () => workload.now() - healedAt, convergeMaxMs + lateMs);
-    say(`${seconds(workload.now())}  every key is read through every node`);
+    log(`${seconds(workload.now())}  every key is read through every node`);
     const final = await readAll(cluster, workload);
-    const silent = await updaters.silentKeys(progressMaxMs + lateMs);
+    const unavailable = await updaters.unavailableKeys(progressMaxMs + lateMs);
     const finalCounts = await updaters.readAll();
     const finalSets = await setClients.readAll();
     await injector.settled();
@@ -152,11 +157,11 @@ export async function runNemesis(options: NemesisOptions, context: RunContext): 
     const progressMs = progressAfter(workload.history, clients, healedAt, progressMaxMs + lateMs);
     const { crashes } = cluster;
     const violations = [...registers.violations, ...updates.violations, ...sets.violations];
-    const faults = faultsOf(violations, {
+    const failures = failuresOf(violations, {
       lateMs,
       linkedMs,
       progressMs,
-      silent,
+      unavailable,
       crashes,
       left: convergence.left,
     });
@@ -173,7 +178,7 @@ export async function runNemesis(options: NemesisOptions, context: RunContext): 
       healedAtMs: healedAt,
       crashes,
       ownLagMs: workload.ownLagMs,
-      faults,
+      failures,
       skipped,
     };
   } finally {
@@ -183,7 +188,7 @@ export async function runNemesis(options: NemesisOptions, context: RunContext): 
   }
 }
 
-/** How long after healing every client had an answer that was ok; undefined when one had none in time. */
+/** Returns the time from healing until every client had written, or undefined if that exceeds `maxMs`. */
 function progressAfter(
   history: readonly Op[],
   clients: readonly Client[],
@@ -204,53 +209,52 @@ function progressAfter(
 const secondsOf = (ms: number): string => (ms / 1000).toFixed();
 
 interface Healing {
-  /** What is added to every bound, since the machine was busy. */
+  /** The allowance for a busy machine, which is added to every limit. */
   readonly lateMs: number;
   readonly linkedMs: number | undefined;
   readonly progressMs: number | undefined;
-  /** Strict counters and locks. */
-  readonly silent: readonly string[];
+  /** The strict counters and locks that stayed unavailable. */
+  readonly unavailable: readonly string[];
   readonly left: string;
   readonly crashes: readonly string[];
 }
 
-function faultsOf(violations: readonly Violation[], healing: Healing): string[] {
-  const faults = violations.map(({ guarantee, count, examples }) => {
+function failuresOf(violations: readonly Violation[], healing: Healing): string[] {
+  const failures = violations.map(({ guarantee, count, examples }) => {
     return `${guarantee} (${count}):\n${examples.map((each) => `  ${each}`).join('\n')}`;
   });
   const bound = `within ${secondsOf(progressMaxMs + healing.lateMs)} s after healing`;
-  if (healing.linkedMs === undefined) faults.push(`the nodes did not see each other ${bound}`);
-  if (healing.progressMs === undefined) faults.push(`not every client could write ${bound}`);
-  if (healing.silent.length > 0)
-    faults.push(`still without service when healed: ${healing.silent.join(', ')}`);
+  if (healing.linkedMs === undefined) failures.push(`the nodes did not see each other ${bound}`);
+  if (healing.progressMs === undefined) failures.push(`not every client could write ${bound}`);
+  if (healing.unavailable.length > 0)
+    failures.push(`still unavailable after healing: ${healing.unavailable.join(', ')}`);
   if (healing.left !== '') {
-    faults.push(
+    failures.push(
       `the nodes had not settled ${secondsOf(convergeMaxMs + healing.lateMs)} s after the load: ${healing.left}`,
     );
   }
-  return [...faults, ...healing.crashes];
+  return [...failures, ...healing.crashes];
 }
 
-/** What `/status` says that matters here (src/node/api/status.ts); parts a node does not have are left out. */
+/** The fields of `/status` that are used here (src/node/api/status.ts). */
 interface Status {
   readonly settled?: boolean;
   readonly hints?: { readonly count: number };
   readonly repair?: { readonly differing: number; readonly roundAgeMs: number | null };
 }
 
-/** How replicas stand after the load. */
+/** The state of the replicas after the workload. */
 interface Convergence {
-  /** Since healing, until all nodes said that nothing was outstanding; undefined when they do not tell. */
+  /** The time from healing until all nodes were settled; undefined if they did not report that. */
   readonly ms: number | undefined;
-  /** What was left at the bound, in words; empty when nothing was. */
+  /** What was still outstanding at the limit, as text; empty if nothing was. */
   readonly left: string;
 }
 
 /**
- * Waits until every node says that nothing is outstanding: no hints, and all replicas equal when they were last
- * compared. A round of comparisons may take longer than this waits; the reads at the end look at every key.
- * @param since time since healing, milliseconds
- * @param maxMs it waits for so long
+ * Waits until every node is settled: it has no hints, and its replicas were equal at their last comparison. This need not
+ * cover a full round of anti-entropy, since the final reads check every key.
+ * @param since returns the milliseconds since healing
  */
 async function converge(cluster: NemesisCluster, since: () => number, maxMs: number): Promise<Convergence> {
   const from = since();
@@ -260,12 +264,12 @@ async function converge(cluster: NemesisCluster, since: () => number, maxMs: num
     );
     if (answers.every((answer) => answer?.status === 404)) return { ms: undefined, left: '' };
     const states = answers.map((answer) => (answer?.status === 200 ? (answer.body as Status) : undefined));
-    const tells = states.some((state) => state?.hints !== undefined || state?.repair !== undefined);
-    if (!tells && states.every((state) => state !== undefined)) return { ms: undefined, left: '' };
-    const quietMs = since() - from;
-    const isQuiet = states.every((state) => state?.settled === true && (state.hints?.count ?? 0) === 0);
-    if (isQuiet) return { ms: since(), left: '' };
-    if (quietMs > maxMs) return { ms: undefined, left: leftText(states) };
+    const isReported = states.some((state) => state?.hints !== undefined || state?.repair !== undefined);
+    if (!isReported && states.every((state) => state !== undefined)) return { ms: undefined, left: '' };
+    const waitedMs = since() - from;
+    const isSettled = states.every((state) => state?.settled === true && (state.hints?.count ?? 0) === 0);
+    if (isSettled) return { ms: since(), left: '' };
+    if (waitedMs > maxMs) return { ms: undefined, left: leftText(states) };
     await delay(250);
   }
 }

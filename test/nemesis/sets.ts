@@ -1,7 +1,7 @@
 /**
- * Clients that add members to sets and lists and remove them again, under all faults and both promises. Each member is added once, by
- * one client, which alone removes it later. So at the end one knows of each what must be, whoever was cut off from whom: what was added on one side is
- * there, and what somebody removed is gone.
+ * Clients that add and remove elements of sets and lists, under both policies. Each element is added once, and only the
+ * client that added it may remove it. The replies therefore determine the final state, whatever network partitions
+ * occurred.
  */
 
 import { setTimeout as delay } from 'node:timers/promises';
@@ -17,7 +17,7 @@ export interface Member {
   readonly key: string;
   readonly name: string;
   readonly added: Outcome;
-  /** `ok`: it was there, and was removed. */
+  /** `ok` means that the element was found and removed. */
   removed: Outcome | undefined;
 }
 
@@ -28,18 +28,18 @@ export interface SetResult {
 }
 
 const clientCount = 3;
-const setsOfPromise = 2;
+const setsPerPolicy = 2;
 const removeShare = 0.4;
 const pauseMaxMs = 100;
 const readsMax = 10;
 
-type Deed = 'add' | 'remove' | 'read';
+type Operation = 'add' | 'remove' | 'read';
 
-/** Elements of lists are added and removed as members of sets are. */
-function commandOf(deed: Deed, key: string, name = ''): string[] {
+/** Lists are used like sets. */
+function commandOf(operation: Operation, key: string, name = ''): string[] {
   const isList = key.includes(':list:');
-  if (deed === 'add') return [isList ? 'RPUSH' : 'SADD', key, name];
-  if (deed === 'remove') return isList ? ['LREM', key, '0', name] : ['SREM', key, name];
+  if (operation === 'add') return [isList ? 'RPUSH' : 'SADD', key, name];
+  if (operation === 'remove') return isList ? ['LREM', key, '0', name] : ['SREM', key, name];
   return isList ? ['LRANGE', key, '0', '-1'] : ['SMEMBERS', key];
 }
 
@@ -71,19 +71,19 @@ export class SetClients {
 
   async #run(name: string, prng: Prng, connection: FailoverConnection): Promise<void> {
     const own: Member[] = [];
-    for (let turn = 0; !this.#isEnding; turn++) {
+    for (let step = 0; !this.#isEnding; step++) {
       await delay(prng.between(0, pauseMaxMs));
       if (!(await connection.open())) continue;
       if (own.length > 0 && prng.chance(removeShare)) {
         const [member] = own.splice(prng.below(own.length), 1);
         const { outcome, replies } = await connection.ask(commandOf('remove', member!.key, member!.name));
-        // Who is told that there is none was answered by replicas that had not heard of it: it stays.
+        // A reply of 0 came from replicas that had not seen the element, so it remains.
         if (outcome !== 'ok' || replies[0]!.reply === 1) member!.removed = outcome;
         continue;
       }
       const policy: KeyPolicy = prng.chance(0.5) ? 'strict' : 'loose';
-      const key = `${policy}:${prng.pick(['set', 'list'])}:${prng.below(setsOfPromise)}`;
-      const member: Member = { key, name: `${name}.${turn}`, added: 'unknown', removed: undefined };
+      const key = `${policy}:${prng.pick(['set', 'list'])}:${prng.below(setsPerPolicy)}`;
+      const member: Member = { key, name: `${name}.${step}`, added: 'unknown', removed: undefined };
       const { outcome } = await connection.ask(commandOf('add', key, member.name));
       const known = { ...member, added: outcome };
       this.members.push(known);
@@ -92,7 +92,7 @@ export class SetClients {
     connection.leave();
   }
 
-  /** The members of each set through each node, at rest; undefined where there was no answer. */
+  /** Reads each set through each node of the quiescent cluster. A failed read gives undefined. */
   async readAll(): Promise<Map<string, (ReadonlySet<string> | undefined)[]>> {
     const keys = new Set(this.members.map(({ key }) => key));
     const all = new Map<string, (ReadonlySet<string> | undefined)[]>();
@@ -106,10 +106,10 @@ export class SetClients {
   async #read(key: string, node: number): Promise<ReadonlySet<string> | undefined> {
     for (let attempt = 0; attempt < readsMax; attempt++) {
       const connection = new FailoverConnection(this.#options, node);
-      const told = (await connection.open()) ? await connection.ask(commandOf('read', key)) : undefined;
+      const result = (await connection.open()) ? await connection.ask(commandOf('read', key)) : undefined;
       connection.leave();
-      const reply = told?.replies[0]?.reply;
-      if (told?.outcome === 'ok' && Array.isArray(reply))
+      const reply = result?.replies[0]?.reply;
+      if (result?.outcome === 'ok' && Array.isArray(reply))
         return new Set(reply.map((name) => replyText(name)));
       await delay(pauseMaxMs);
     }
@@ -117,7 +117,7 @@ export class SetClients {
   }
 }
 
-/** @param seen what `readAll` gave */
+/** @param seen the result of `readAll` */
 export function checkSets(
   members: readonly Member[],
   seen: ReadonlyMap<string, readonly (ReadonlySet<string> | undefined)[]>,

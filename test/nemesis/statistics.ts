@@ -1,25 +1,25 @@
 /**
- * The figures of a run, from its history: totals, a series of equal steps of time for the picture, and
- * for each fault what the clients felt of it.
+ * Computes the statistics of a run from its history: totals, a time series for the chart, and the effect of each fault on
+ * the clients.
  */
 
 import type { FaultRecord } from './fault-injector.ts';
 import type { Op } from './history.ts';
 
-/** Requests that were sent within one step of time. */
+/** The requests that were sent in one interval. */
 export interface Step {
   readonly fromMs: number;
   ok: number;
   fail: number;
   unknown: number;
-  /** Latency of those that were answered ok, milliseconds; 0 when there were none. */
+  /** The latencies of the successful requests in milliseconds, or 0 if there were none. */
   p50: number;
   p99: number;
   max: number;
 }
 
 export interface FaultStatistics extends FaultRecord {
-  /** From the beginning of the fault to the next one, or to a few seconds after its end. */
+  /** These cover the time from the fault's start until shortly after its end, or until the next fault. */
   readonly requests: number;
   readonly failed: number;
   readonly worstGapMs: number;
@@ -29,13 +29,13 @@ export interface FaultStatistics extends FaultRecord {
 export interface RunStatistics {
   readonly requests: number;
   readonly acknowledged: number;
-  /** Of those, writes and deletes. */
+  /** The acknowledged writes and deletes. */
   readonly acknowledgedWrites: number;
   readonly failed: number;
   readonly unknown: number;
   /** By `outcome code`. */
   readonly errors: Readonly<Record<string, number>>;
-  /** The longest time in which no request was answered ok, milliseconds, and when it began. */
+  /** The longest time without a successful reply, and its start. */
   readonly worstGapMs: number;
   readonly worstGapAtMs: number;
   readonly p50Ms: number;
@@ -49,10 +49,10 @@ export interface RunStatistics {
 
 const stepsWanted = 300;
 const stepChoicesMs = [250, 500, 1000, 2000, 5000, 10_000, 30_000];
-/** What follows a fault within so long is put down to it. */
+/** Requests within this time after a fault are attributed to it. */
 const aftermathMs = 2000;
 
-/** @param ops all requests under load, by time of sending */
+/** @param ops all requests of the workload, in the order in which they were sent */
 export function statisticsOf(
   ops: readonly Op[],
   faults: readonly FaultRecord[],
@@ -76,12 +76,12 @@ export function statisticsOf(
     maxMs: latencies.at(-1) ?? 0,
     stepMs,
     steps: stepsOf(ops, stepMs, durationMs),
-    faults: faults.map((fault) => faultFigures(fault, ops, faults)),
+    faults: faults.map((fault) => faultStatistics(fault, ops, faults)),
     durationMs,
   };
 }
 
-/** How often each answer came that was not ok, by `outcome code`. */
+/** Counts the failures by `outcome code`. */
 function errorCounts(ops: readonly Op[]): Record<string, number> {
   const errors: Record<string, number> = {};
   for (const op of ops) {
@@ -92,12 +92,12 @@ function errorCounts(ops: readonly Op[]): Record<string, number> {
   return errors;
 }
 
-/** How many requests there were, and which errors, in words. */
+/** Formats the number of requests and their errors. */
 export function errorSummary(ops: readonly Op[]): string {
   const errors = Object.entries(errorCounts(ops));
   const sum = errors.reduce((all, [, count]) => all + count, 0);
-  const words = errors.map(([name, count]) => `${name} ${count}`).join(', ');
-  return `${ops.length} requests, ${sum} errors${words === '' ? '' : `: ${words}`}`;
+  const details = errors.map(([name, count]) => `${name} ${count}`).join(', ');
+  return `${ops.length} requests, ${sum} errors${details === '' ? '' : `: ${details}`}`;
 }
 
 function stepsOf(ops: readonly Op[], stepMs: number, durationMs: number): Step[] {
@@ -119,7 +119,7 @@ function stepsOf(ops: readonly Op[], stepMs: number, durationMs: number): Step[]
   });
 }
 
-function faultFigures(
+function faultStatistics(
   fault: FaultRecord,
   ops: readonly Op[],
   faults: readonly FaultRecord[],
@@ -137,7 +137,7 @@ function faultFigures(
   };
 }
 
-/** The longest time between two answers that were ok. */
+/** Returns the longest time between two successful replies. */
 export function worstGap(
   ok: readonly Op[],
   from: number,
@@ -157,7 +157,7 @@ function sortedLatencies(ops: readonly Op[]): number[] {
   return ops.map(({ at, end }) => end - at).sort((a, b) => a - b);
 }
 
-/** Of sorted values; 0 when there are none. */
+/** Returns 0 if there are no values. */
 export function percentile(sorted: readonly number[], share: number): number {
   return sorted[Math.min(sorted.length - 1, Math.ceil(share * sorted.length) - 1)] ?? 0;
 }

@@ -1,7 +1,6 @@
 /**
- * A terminal to one node, as `redis-cli` is: a command goes out, its reply comes back, and is shown as redis-cli
- * shows it. Any Redis client would do; this one sends nothing twice and hides nothing, which is what one wants
- * when one looks at what happens while a network is cut.
+ * A connection to one node that formats replies as `redis-cli` does. It never retries or reconnects, so it shows exactly
+ * what happens during a network partition.
  */
 
 import { connect, type Socket } from 'node:net';
@@ -9,19 +8,19 @@ import { utf8Text } from '../../src/base/bytes.ts';
 import { ReplyParser } from '../../src/resp/reply-parser.ts';
 import { ErrorReply, type RespValue, SimpleString } from '../../src/resp/value.ts';
 
-/** What a command was answered. */
+/** The reply to a command. */
 export interface Answer {
-  /** `TRYAGAIN`, `UNKNOWN`, … of an error; empty of any other reply. */
+  /** The first word of an error, such as `TRYAGAIN`; empty for other replies. */
   readonly code: string;
-  /** In one line, strings without quotation marks. */
+  /** The reply in one line, without quotes around strings. */
   readonly text: string;
   readonly reply: RespValue;
-  /** From the request to its reply, milliseconds. */
+  /** The latency. */
   readonly tookMs: number;
 }
 
-/** A command without a reply for so long is given up, milliseconds; a node answers every request within its request timeout. */
-const patienceMs = 30_000;
+/** After this long without a reply, the connection is closed. A node answers every request within its request timeout. */
+const replyTimeoutMs = 30_000;
 
 const end = Buffer.from('\r\n');
 
@@ -63,13 +62,13 @@ export class Terminal {
     return this.#socket.destroyed;
   }
 
-  /** Sends a command. Rejects only when the connection ends or stays silent: error replies are answers. */
+  /** Sends a command. An error reply resolves the promise; only a closed or silent connection rejects it. */
   async ask(...words: readonly (string | Uint8Array)[]): Promise<Answer> {
     const from = performance.now();
-    // One that is closed already will not say so again.
+    // A closed socket emits no second `close` event.
     if (this.isClosed) throw new Error('the connection was closed');
     const reply = await new Promise<RespValue>((resolve, reject) => {
-      const timer = setTimeout(() => this.#socket.destroy(), patienceMs);
+      const timer = setTimeout(() => this.#socket.destroy(), replyTimeoutMs);
       this.#waiting.push((answer) => {
         clearTimeout(timer);
         if (answer instanceof Error) reject(answer);
@@ -89,12 +88,12 @@ export class Terminal {
   }
 }
 
-/** A reply in one line. */
+/** Formats a reply in one line. */
 export function replyText(reply: RespValue): string {
   return textOf(reply, (text) => text);
 }
 
-/** The same with strings in quotation marks, as redis-cli prints them. */
+/** Like `replyText`, with quotes around strings, as `redis-cli` prints them. */
 export function replyShown(reply: RespValue): string {
   return textOf(reply, (text) => JSON.stringify(text));
 }

@@ -1,14 +1,14 @@
 /**
- * Judges counters, transactions and locks: what policy `PC/EC` promises of them, and how often the default policy, which
- * promises none of it, let it happen.
+ * Checks the guarantees of `PC/EC` for counters, transactions and locks. For keys under the default policy, which may
+ * fall back to sloppy quorums, the same anomalies are only counted.
  *
- * | Promise | How it is judged |
+ * | Guarantee | Check |
  * |---|---|
- * | no increment is lost or done twice | at the end, acknowledged <= count <= acknowledged + unknown |
- * | no number is given twice | by itself |
- * | counts are linearizable | the search, over increments and reads |
- * | a transaction is done as a whole | two keys whose sum it keeps are never seen with another one |
- * | a lock is held by one | no two clients hold it at once; who gives it back in time finds its own token |
+ * | no increment is lost or applied twice | at the end, acknowledged <= count <= acknowledged + unknown |
+ * | no number is returned twice | the replies to a key's increments are distinct |
+ * | counters are linearizable | the linearizability search, over increments and reads |
+ * | transactions are atomic | the two keys of a transfer always sum to 0 |
+ * | locks are exclusive | no two holds overlap, and a client that releases in time finds its own token |
  */
 
 import { checkKey } from '../../sim/linearizability/checker.ts';
@@ -17,7 +17,7 @@ import type { Operation } from '../../sim/linearizability/search.ts';
 import { examplesMax, timeText, type Violation } from './checker.ts';
 import type { Count, Hold, KeyPolicy, UpdateHistory } from './update-history.ts';
 
-/** What was done under one promise, and what went wrong. */
+/** The operations and anomalies of the keys of one policy. */
 export interface UpdateStatistics {
   readonly increments: number;
   /** Increments that may or may not have been applied. */
@@ -33,11 +33,11 @@ export interface UpdateStatistics {
 export interface UpdateResult {
   readonly strict: UpdateStatistics;
   readonly loose: UpdateStatistics;
-  /** Of strict keys only. */
+  /** Only those of strict keys. */
   readonly violations: readonly Violation[];
 }
 
-/** @param final reads of every count through every node, at rest */
+/** @param final the reads of every counter through every node of the quiescent cluster */
 export function checkUpdates(history: UpdateHistory, final: readonly Count[]): UpdateResult {
   const strict = findingsOf('strict', history, final);
   const violations = Object.entries(strict.findings).flatMap(([guarantee, found]) =>
@@ -47,21 +47,21 @@ export function checkUpdates(history: UpdateHistory, final: readonly Count[]): U
 }
 
 function findingsOf(policy: KeyPolicy, history: UpdateHistory, final: readonly Count[]) {
-  const isOurs = (each: Count | Hold): boolean => each.policy === policy;
-  const holds = history.holds.filter(isOurs);
-  const under = history.counts.filter(isOurs);
-  const atEnd = final.filter(isOurs);
+  const hasPolicy = (each: Count | Hold): boolean => each.policy === policy;
+  const holds = history.holds.filter(hasPolicy);
+  const underLoad = history.counts.filter(hasPolicy);
+  const atEnd = final.filter(hasPolicy);
   const miscounted: string[] = [];
   const twice: string[] = [];
   const violated: string[] = [];
-  for (const [key, ops] of Map.groupBy([...under, ...atEnd], ({ key }) => key)) {
+  for (const [key, ops] of Map.groupBy([...underLoad, ...atEnd], ({ key }) => key)) {
     const reads = atEnd.filter((op) => op.key === key);
     miscounted.push(...miscount(key, ops, reads));
     twice.push(...numbersTwice(ops));
-    // The default policy would only make the search long.
+    // Loose keys need not be linearizable, and their search would be slow.
     if (policy === 'strict') violated.push(...notLinearizable(key, ops));
   }
-  const halves = [...under, ...atEnd].filter(isHalf).map(countText);
+  const halves = [...underLoad, ...atEnd].filter(isHalf).map(countText);
   const findings = {
     'a strict counter ended too low or too high': miscounted,
     'a strict counter gave a number twice': twice,
@@ -72,7 +72,7 @@ function findingsOf(policy: KeyPolicy, history: UpdateHistory, final: readonly C
       .filter(({ outcome }) => outcome !== 'ok')
       .map(countText),
   };
-  const adds = under.filter(({ kind }) => kind === 'add');
+  const adds = underLoad.filter(({ kind }) => kind === 'add');
   const statistics: UpdateStatistics = {
     increments: adds.filter(({ outcome }) => outcome === 'ok').length,
     unknown: adds.filter(({ outcome }) => outcome === 'unknown').length,
@@ -85,17 +85,17 @@ function findingsOf(policy: KeyPolicy, history: UpdateHistory, final: readonly C
   return { findings, statistics };
 }
 
-/** One finding a key at most. */
+/** Returns at most one finding. */
 function miscount(key: string, ops: readonly Count[], atEnd: readonly Count[]): string[] {
   const adds = ops.filter(({ kind }) => kind === 'add');
-  const least = adds.filter(({ outcome }) => outcome === 'ok').length;
-  const most = least + adds.filter(({ outcome }) => outcome === 'unknown').length;
+  const min = adds.filter(({ outcome }) => outcome === 'ok').length;
+  const max = min + adds.filter(({ outcome }) => outcome === 'unknown').length;
   const wrong = atEnd.find(({ outcome, count }) => {
-    return outcome === 'ok' && ((count ?? 0) < least || (count ?? 0) > most);
+    return outcome === 'ok' && ((count ?? 0) < min || (count ?? 0) > max);
   });
   if (wrong === undefined) return [];
   return [
-    `${key}: ${wrong.count ?? 0} through ${wrong.client}; ${least} increments were acknowledged, ${most - least} unknown`,
+    `${key}: ${wrong.count ?? 0} through ${wrong.client}; ${min} increments were acknowledged, ${max - min} unknown`,
   ];
 }
 
@@ -116,7 +116,7 @@ function notLinearizable(key: string, ops: readonly Count[]): string[] {
     return [{ invoke: at, return: outcome === 'ok' ? end : Number.POSITIVE_INFINITY, action }];
   });
   const { verdict, text } = checkKey(key, UPDATES, operations, undefined, timeText);
-  // What the search cannot decide has not passed.
+  // An undecided search counts as a failure.
   return verdict === 'linearizable' ? [] : [`${key}: ${text}`];
 }
 
@@ -124,10 +124,10 @@ const isHalf = ({ count, partner, outcome }: Count): boolean =>
   partner !== undefined && outcome === 'ok' && (count ?? 0) + (partner ?? 0) !== 0;
 
 function heldByTwo(holds: readonly Hold[]): string[] {
-  return [...Map.groupBy(holds, ({ key }) => key).values()].flatMap((ofKey) => {
+  return [...Map.groupBy(holds, ({ key }) => key).values()].flatMap((holdsOfKey) => {
     const found: string[] = [];
     let longest: Hold | undefined;
-    for (const hold of ofKey.toSorted((a, b) => a.from - b.from)) {
+    for (const hold of holdsOfKey.toSorted((a, b) => a.from - b.from)) {
       if (longest !== undefined && hold.from < longest.until) {
         found.push(`${holdText(hold)}, while ${holdText(longest)}`);
       }
@@ -149,6 +149,7 @@ function holdText({ client, key, token, from, until }: Hold): string {
 
 function countText({ kind, key, count, partner, outcome, client, at, end }: Count): string {
   const what = kind === 'add' ? 'increment' : 'read';
-  const told = outcome === 'ok' ? `told ${count}${partner === undefined ? '' : ` and ${partner}`}` : outcome;
-  return `${what} of ${key}, ${told}, by ${client} (${timeText(at)} to ${timeText(end)})`;
+  const result =
+    outcome === 'ok' ? `returned ${count}${partner === undefined ? '' : ` and ${partner}`}` : outcome;
+  return `${what} of ${key}, ${result}, by ${client} (${timeText(at)} to ${timeText(end)})`;
 }

@@ -1,15 +1,15 @@
 /**
- * The history of updates: counters, transactions over two keys, and locks, with what each client was told.
+ * The history of counters, transfers and locks.
  *
- * All that counts does so by one, and is told the new count, so one judge serves all: `INCR`; `WATCH`, `GET` and a
- * transaction that sets the next number; and a transaction that takes one from a key and gives it to another of the same
- * slot, whose two numbers always make 0.
+ * Three operations increment a counter by one and return its new value, so that one checker serves all: `INCR`; `WATCH`,
+ * `GET` and a transaction that sets the next number; and a transaction that moves one unit between two keys of a slot,
+ * whose values always sum to 0.
  */
 
-/** `strict:` keys are judged; of `loose:` ones, under the default policy, is told how often things went wrong. */
+/** Anomalies are violations on `strict:` keys. On `loose:` keys, which have the default policy, they are only counted. */
 export type KeyPolicy = 'strict' | 'loose';
 
-/** A request that counts, or looks at the count. */
+/** An increment or a read of a counter. */
 export interface Count {
   readonly policy: KeyPolicy;
   readonly key: string;
@@ -20,23 +20,23 @@ export interface Count {
   readonly end: number;
   /** `fail`: certainly not applied. */
   readonly outcome: 'ok' | 'fail' | 'unknown';
-  /** The count as the client was told; null where it was told nothing. */
+  /** The value in the reply; null if there was none. */
   readonly count: number | null;
-  /** Of two keys: what the other one held at that moment, which is as much below 0 as `count` is above. */
+  /** For a transfer, the value of the other key, which must be `-count`. */
   readonly partner?: number | null;
 }
 
-/** A lock that a client was given. */
+/** The time during which a client held a lock. */
 export interface Hold {
   readonly policy: KeyPolicy;
   readonly key: string;
   readonly token: string;
   readonly client: string;
-  /** When the client was told that the lock is its own. */
+  /** When the lock was granted. */
   readonly from: number;
-  /** When it began to give it back, or when its time was up. */
+  /** When the client began to release it, or its lease ended. */
   readonly until: number;
-  /** What it found in place of its token when it gave the lock back in time, in words; empty if all was well. */
+  /** What the client found instead of its token when it released the lock in time; empty if it found the token. */
   readonly found: string;
 }
 

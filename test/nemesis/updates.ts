@@ -1,7 +1,7 @@
 /**
- * Clients that count, move and lock, each at its own pace and one request after the other, as programs do that must
- * wait for the answer. Each has a connection of its own, for WATCH belongs to a connection; one that is lost, or silent
- * for longer than the deadline, is left for another node. Nothing whose outcome is unknown is sent twice.
+ * Closed-loop clients that increment counters, transfer between two keys and take locks. Each has its own connection,
+ * because WATCH is per connection. A client whose connection is lost or misses a deadline moves to the next node. No
+ * request of unknown outcome is retried.
  */
 
 import { setTimeout as delay } from 'node:timers/promises';
@@ -12,40 +12,40 @@ import type { Count, KeyPolicy, UpdateHistory } from './update-history.ts';
 
 export interface UpdaterOptions {
   readonly seed: number;
-  /** Of the nodes, for Redis clients. */
+  /** The Redis ports of the nodes. */
   readonly ports: readonly number[];
   readonly clients: number;
-  /** Of a request, milliseconds. */
+  /** The deadline of a request. */
   readonly deadlineMs: number;
   /** The clock of the history. */
   readonly now: () => number;
 }
 
-/** Counters, pairs and locks, of each promise. */
+/** The number of counters, of pairs and of locks under each policy. */
 const keysOfKind = 3;
 const strictShare = 0.75;
 const pauseMaxMs = 60;
-/** A lock of a client that died is free again after so long. */
+/** The TTL of a lock. */
 const leaseMs = 2000;
-/** A client trusts its lock for so much less. */
+/** A client considers its lease this much shorter. */
 const leaseMarginMs = 100;
 const holdMaxMs = 50;
 const redialMs = 50;
 const readsMax = 5;
 
-const usesAnother: ReadonlySet<string> = new Set(['LOADING', 'MOVED', 'ASK']);
+const redirectCodes: ReadonlySet<string> = new Set(['LOADING', 'MOVED', 'ASK']);
 
 type Words = readonly string[];
 
-/** What a request came to. `replies`: as many as commands, if the connection held. */
-interface Told {
+/** The result of a pipeline. `replies` is empty if the connection was lost. */
+interface PipelineResult {
   readonly outcome: Count['outcome'];
   readonly replies: readonly Answer[];
 }
 
-const lost: Told = { outcome: 'unknown', replies: [] };
+const lost: PipelineResult = { outcome: 'unknown', replies: [] };
 
-/** One connection at a time, to one node after the other. */
+/** A connection that moves to the next node after a failure. */
 export class FailoverConnection {
   readonly #options: UpdaterOptions;
   #node: number;
@@ -60,7 +60,7 @@ export class FailoverConnection {
     return `n${this.#node + 1}`;
   }
 
-  /** Connects where there is no connection. @returns false if this node takes none: the next one is tried next time */
+  /** Connects unless it is connected. Returns false if the node refuses; the next call then tries the next node. */
   async open(): Promise<boolean> {
     if (this.#terminal !== undefined) return true;
     try {
@@ -73,15 +73,15 @@ export class FailoverConnection {
     }
   }
 
-  /** Sends commands at once; the outcome is that of the last. */
-  async ask(...commands: readonly Words[]): Promise<Told> {
+  /** Sends a pipeline. The outcome is that of the last command. */
+  async ask(...commands: readonly Words[]): Promise<PipelineResult> {
     const terminal = this.#terminal;
     if (terminal === undefined) return { outcome: 'fail', replies: [] };
     const timer = setTimeout(() => terminal.close(), this.#options.deadlineMs);
     try {
       const replies = await Promise.all(commands.map((words) => terminal.ask(...words)));
       const { code } = replies.at(-1)!;
-      if (usesAnother.has(code)) this.leave();
+      if (redirectCodes.has(code)) this.leave();
       const outcome = code === '' ? 'ok' : code === 'UNKNOWN' ? 'unknown' : 'fail';
       return { outcome, replies };
     } catch {
@@ -92,7 +92,7 @@ export class FailoverConnection {
     }
   }
 
-  /** Watches a key and reads it; undefined, and nothing is watched, if that cannot be done. */
+  /** Watches and reads a key. On failure, returns undefined and watches nothing. */
   async watch(key: string): Promise<Answer | undefined> {
     const { outcome, replies } = await this.ask(['WATCH', key], ['GET', key]);
     if (outcome === 'ok' && replies[0]!.code === '') return replies[1];
@@ -100,7 +100,7 @@ export class FailoverConnection {
     return undefined;
   }
 
-  /** Ends the connection; the next one goes to the next node. */
+  /** Closes the connection, and selects the next node. */
   leave(): void {
     this.#terminal?.close();
     this.#terminal = undefined;
@@ -129,14 +129,14 @@ export class Updaters {
     );
   }
 
-  /** Lets each client finish what it is at. */
+  /** Waits until each client has finished its current operation. */
   async end(): Promise<void> {
     this.#isEnding = true;
     await Promise.all(this.#running);
   }
 
   async #run(name: string, prng: Prng, connection: FailoverConnection): Promise<void> {
-    for (let turn = 0; !this.#isEnding; turn++) {
+    for (let step = 0; !this.#isEnding; step++) {
       if (!(await connection.open())) continue;
       const policy: KeyPolicy = prng.chance(strictShare) ? 'strict' : 'loose';
       const draw = prng.unit();
@@ -144,19 +144,19 @@ export class Updaters {
       const client = `${name} at ${connection.name}`;
       if (draw < 0.3) await this.#increment(connection, client, policy, `${policy}:count:${index}`);
       else if (draw < 0.5) await this.#countByWatch(connection, client, policy, `${policy}:count:${index}`);
-      else if (draw < 0.7) await this.#move(connection, client, policy, pairOf(policy, index));
-      else if (draw < 0.8) await this.#look(connection, client, policy, pairOf(policy, index));
+      else if (draw < 0.7) await this.#transfer(connection, client, policy, pairOf(policy, index));
+      else if (draw < 0.8) await this.#readPair(connection, client, policy, pairOf(policy, index));
       else {
         const hold = prng.between(1, holdMaxMs);
-        await this.#lock(connection, client, policy, `${policy}:lock:${index}`, `${name}.${turn}`, hold);
+        await this.#lock(connection, client, policy, `${policy}:lock:${index}`, `${name}.${step}`, hold);
       }
       await delay(prng.between(0, pauseMaxMs));
     }
     connection.leave();
   }
 
-  /** Writes down what a client was told. @returns whether it was served */
-  #note(count: Omit<Count, 'end'>): boolean {
+  /** Records an operation. Returns true if it succeeded. */
+  #record(count: Omit<Count, 'end'>): boolean {
     this.history.counts.push({ ...count, end: this.#options.now() });
     return count.outcome === 'ok';
   }
@@ -169,7 +169,7 @@ export class Updaters {
   ): Promise<boolean> {
     const at = this.#options.now();
     const { outcome, replies } = await connection.ask(['INCR', key]);
-    return this.#note({
+    return this.#record({
       policy,
       key,
       kind: 'add',
@@ -192,13 +192,13 @@ export class Updaters {
     const at = this.#options.now();
     const { outcome, replies } = await connection.ask(['MULTI'], ['SET', key, String(next)], ['EXEC']);
     const isRefused = outcome === 'ok' && replies[2]!.reply === NULL_ARRAY;
-    this.#note({
+    this.#record({
       ...{ policy, key, kind: 'add', client: `${client} by WATCH`, at },
       ...(isRefused ? { outcome: 'fail', count: null } : { outcome, count: outcome === 'ok' ? next : null }),
     });
   }
 
-  async #move(
+  async #transfer(
     connection: FailoverConnection,
     client: string,
     policy: KeyPolicy,
@@ -206,26 +206,29 @@ export class Updaters {
   ): Promise<boolean> {
     const at = this.#options.now();
     const words = [['MULTI'], ['DECR', `${pair}:from`], ['INCR', `${pair}:to`], ['EXEC']];
-    return this.#notePair({ policy, key: pair, kind: 'add', client, at }, await connection.ask(...words));
+    return this.#recordPair({ policy, key: pair, kind: 'add', client, at }, await connection.ask(...words));
   }
 
-  async #look(
+  async #readPair(
     connection: FailoverConnection,
     client: string,
     policy: KeyPolicy,
     pair: string,
   ): Promise<void> {
     const at = this.#options.now();
-    this.#notePair({ policy, key: pair, kind: 'read', client, at }, await connection.ask(...lookAt(pair)));
+    this.#recordPair(
+      { policy, key: pair, kind: 'read', client, at },
+      await connection.ask(...readPairCommands(pair)),
+    );
   }
 
-  #notePair(count: Omit<Count, 'end' | 'outcome' | 'count'>, told: Told): boolean {
-    return this.#note({ ...count, outcome: told.outcome, ...pairIn(told) });
+  #recordPair(count: Omit<Count, 'end' | 'outcome' | 'count'>, result: PipelineResult): boolean {
+    return this.#record({ ...count, outcome: result.outcome, ...pairIn(result) });
   }
 
   /**
-   * Takes a lock if it is free, holds it for a moment, and gives it back if it is still its own.
-   * @returns whether it was given the lock
+   * Tries to acquire a lock, holds it briefly, and releases it if it still has this token. Returns true if it was
+   * acquired.
    */
   async #lock(
     connection: FailoverConnection,
@@ -244,7 +247,7 @@ export class Updaters {
     const trustedUntil = at + leaseMs - leaseMarginMs;
     const until = Math.min(now(), trustedUntil);
     let found = '';
-    // What gave no answer may have given the lock back: from then on whatever is there is right.
+    // A release of unknown outcome may have succeeded, after which any other token is legitimate.
     for (let isOurs = true; now() < trustedUntil; await delay(redialMs)) {
       const seen = (await connection.open()) ? await connection.watch(key) : undefined;
       if (seen === undefined) continue;
@@ -261,17 +264,20 @@ export class Updaters {
     return true;
   }
 
-  /** After healing: counts with each strict counter and takes each strict lock. @returns those that do not serve in time */
-  async silentKeys(maxMs: number): Promise<string[]> {
+  /**
+   * Increments each strict counter and acquires each strict lock. Returns the keys for which that did not succeed in
+   * time.
+   */
+  async unavailableKeys(maxMs: number): Promise<string[]> {
     const { now } = this.#options;
     const deadline = now() + maxMs;
     const connection = new FailoverConnection(this.#options, 0);
     const client = 'healed';
-    const silent: string[] = [];
-    const serves = async (key: string, attempt: (token: string) => Promise<boolean>): Promise<void> => {
+    const unavailable: string[] = [];
+    const retry = async (key: string, attempt: (token: string) => Promise<boolean>): Promise<void> => {
       for (let i = 0; !(await connection.open()) || !(await attempt(`${client}.${i}`)); i++) {
         if (now() > deadline) {
-          silent.push(key);
+          unavailable.push(key);
           return;
         }
         await delay(redialMs);
@@ -283,15 +289,15 @@ export class Updaters {
         pairOf('strict', index),
         `strict:lock:${index}`,
       ];
-      await serves(counter, () => this.#increment(connection, client, 'strict', counter));
-      await serves(pair, () => this.#move(connection, client, 'strict', pair));
-      await serves(lock, (token) => this.#lock(connection, client, 'strict', lock, token, 1));
+      await retry(counter, () => this.#increment(connection, client, 'strict', counter));
+      await retry(pair, () => this.#transfer(connection, client, 'strict', pair));
+      await retry(lock, (token) => this.#lock(connection, client, 'strict', lock, token, 1));
     }
     connection.leave();
-    return silent;
+    return unavailable;
   }
 
-  /** Every count through every node, at rest; `end` has returned. */
+  /** Reads every counter through every node of the quiescent cluster, after `end`. */
   async readAll(): Promise<Count[]> {
     const { now, ports } = this.#options;
     const final: Count[] = [];
@@ -302,14 +308,14 @@ export class Updaters {
           const connection = new FailoverConnection(this.#options, node);
           const at = now();
           const isPair = key.includes('{');
-          const told = (await connection.open())
-            ? await connection.ask(...(isPair ? lookAt(key) : [['GET', key]]))
+          const result = (await connection.open())
+            ? await connection.ask(...(isPair ? readPairCommands(key) : [['GET', key]]))
             : { outcome: 'fail' as const, replies: [] };
           connection.leave();
-          if (told.outcome !== 'ok' && attempt < readsMax) continue;
-          const seen = isPair ? pairIn(told) : { count: numberIn(told.replies[0]?.reply) };
+          if (result.outcome !== 'ok' && attempt < readsMax) continue;
+          const seen = isPair ? pairIn(result) : { count: numberIn(result.replies[0]?.reply) };
           const client = `n${node + 1} at the end`;
-          final.push({ policy, key, kind: 'read', client, at, end: now(), outcome: told.outcome, ...seen });
+          final.push({ policy, key, kind: 'read', client, at, end: now(), outcome: result.outcome, ...seen });
           break;
         }
       }
@@ -318,17 +324,17 @@ export class Updaters {
   }
 }
 
-/** Two keys of one slot: this, with `:from` and `:to`. */
+/** Returns the common prefix of two keys of one slot, which end in `:from` and `:to`. */
 function pairOf(policy: KeyPolicy, index: number): string {
   return `${policy}:{pair${index}}`;
 }
 
-function lookAt(pair: string): Words[] {
+function readPairCommands(pair: string): Words[] {
   return [['MULTI'], ['GET', `${pair}:from`], ['GET', `${pair}:to`], ['EXEC']];
 }
 
-/** What a transaction on a pair saw. */
-function pairIn({ outcome, replies }: Told): {
+/** Returns the two values in the reply to a transaction on a pair. */
+function pairIn({ outcome, replies }: PipelineResult): {
   readonly count: number | null;
   readonly partner?: number | null;
 } {

@@ -1,10 +1,9 @@
 /**
- * The load: requests at a steady rate, whether earlier ones were answered or not (an open loop), each with
- * a deadline of its own, through whichever client is connected, and written into the history.
+ * An open-loop workload on registers. Requests are sent at a fixed rate through any connected client, each with its own
+ * deadline, and are recorded in the history.
  *
- * A client that stopped answering is not trusted with more than a probe now and then, as any client
- * with a time limit would do; so a frozen node costs the requests that were on their way to it. One whose node says
- * that it does not serve (`LOADING`, `MOVED`, `ASK`: use another) is left alone for a moment.
+ * A client that keeps missing deadlines gets only an occasional probe, so a frozen node fails little more than the
+ * requests that were already sent to it. A client whose node replies `LOADING`, `MOVED` or `ASK` is skipped briefly.
  */
 
 import { Prng } from '../../src/base/prng.ts';
@@ -14,34 +13,33 @@ import type { Group, Op, OpKind } from './history.ts';
 export interface WorkloadOptions {
   readonly seed: number;
   readonly clients: readonly Client[];
-  /** Requests a second. */
+  /** Requests per second. */
   readonly rate: number;
-  /** Of a request, milliseconds. */
+  /** The deadline of a request. */
   readonly deadlineMs: number;
 }
 
-/** Keys that are written again and again, a group. */
+/** The number of keys in each of the groups `strict` and `loose`. */
 const hotKeys = 20;
 const valueBytes = 100;
-/** Requests under way at most; beyond, they fail unsent. */
+/** Beyond this many requests in flight, further ones fail without being sent. */
 const inFlightMax = 5000;
-/** Answers missed one after the other until a client counts as silent. */
+/** After this many missed deadlines in a row, a client gets only probes. */
 const missedMax = 3;
 const probeMs = 200;
-/** A client whose node says so is not used for so long. */
-const restMs = 500;
-const usesAnother: ReadonlySet<string> = new Set(['LOADING', 'MOVED', 'ASK']);
-const pulseMs = 5;
+/** How long a client is skipped after one of `redirectCodes`. */
+const skipMs = 500;
+const redirectCodes: ReadonlySet<string> = new Set(['LOADING', 'MOVED', 'ASK']);
+const tickMs = 5;
 
-interface Lane {
+interface ClientState {
   readonly client: Client;
   missed: number;
   lastAt: number;
-  /** It is not used before. */
-  restsUntil: number;
+  skippedUntil: number;
 }
 
-interface Chore {
+interface ScheduledDelete {
   readonly at: number;
   readonly run: () => void;
 }
@@ -50,58 +48,58 @@ export class Workload {
   readonly history: Op[] = [];
   readonly #options: WorkloadOptions;
   readonly #prng: Prng;
-  readonly #lanes: readonly Lane[];
+  readonly #clients: readonly ClientState[];
   readonly #origin = performance.now();
   readonly #once: string[] = [];
   readonly #gone: string[] = [];
-  /** Deletes to come, in no order. */
-  #chores: Chore[] = [];
+  /** The scheduled deletes, in no order. */
+  #deletes: ScheduledDelete[] = [];
   #timer: ReturnType<typeof setInterval> | undefined = undefined;
   #issued = 0;
   #startedAt = 0;
   #inFlight = 0;
-  /** The longest that this process itself was late, milliseconds. */
+  /** The longest delay of this process itself. */
   ownLagMs = 0;
-  #pulseAt = 0;
+  #tickAt = 0;
 
   constructor(options: WorkloadOptions) {
     this.#options = options;
     this.#prng = new Prng(options.seed);
-    this.#lanes = options.clients.map((client) => ({ client, missed: 0, lastAt: 0, restsUntil: 0 }));
+    this.#clients = options.clients.map((client) => ({ client, missed: 0, lastAt: 0, skippedUntil: 0 }));
   }
 
-  /** Milliseconds since the workload was made: the clock of the history. */
+  /** The clock of the history: milliseconds since the workload was created. */
   now(): number {
     return performance.now() - this.#origin;
   }
 
   begin(): void {
     this.#startedAt = this.now();
-    this.#pulseAt = this.#startedAt;
-    this.#timer = setInterval(() => this.#pulse(), pulseMs);
+    this.#tickAt = this.#startedAt;
+    this.#timer = setInterval(() => this.#tick(), tickMs);
   }
 
-  /** Sends nothing more, and waits until the last deadline has passed. */
+  /** Stops sending, and waits until all requests have ended. */
   async end(): Promise<void> {
     clearInterval(this.#timer);
-    const patience = this.now() + this.#options.deadlineMs + 500;
-    while (this.#inFlight > 0 && this.now() < patience) await new Promise((next) => setTimeout(next, 10));
+    const deadline = this.now() + this.#options.deadlineMs + 500;
+    while (this.#inFlight > 0 && this.now() < deadline) await new Promise((next) => setTimeout(next, 10));
   }
 
-  #pulse(): void {
+  #tick(): void {
     const now = this.now();
-    this.ownLagMs = Math.max(this.ownLagMs, now - this.#pulseAt - pulseMs);
-    this.#pulseAt = now;
+    this.ownLagMs = Math.max(this.ownLagMs, now - this.#tickAt - tickMs);
+    this.#tickAt = now;
     const due = Math.floor(((now - this.#startedAt) * this.#options.rate) / 1000);
-    // After a stall of this process the load goes on; it does not catch up all at once.
+    // After a stall of this process, the missed requests are not all sent in a burst.
     if (due - this.#issued > this.#options.rate) this.#issued = due - 1;
     while (this.#issued < due) {
       this.#issued++;
       this.#draw();
     }
-    const ready = this.#chores.filter(({ at }) => at <= now);
+    const ready = this.#deletes.filter(({ at }) => at <= now);
     if (ready.length === 0) return;
-    this.#chores = this.#chores.filter(({ at }) => at > now);
+    this.#deletes = this.#deletes.filter(({ at }) => at > now);
     for (const { run } of ready) run();
   }
 
@@ -148,7 +146,7 @@ export class Workload {
           if (removal.outcome === 'ok') this.#gone.push(key);
         });
       };
-      this.#chores.push({ at, run });
+      this.#deletes.push({ at, run });
     });
   }
 
@@ -156,44 +154,44 @@ export class Workload {
     this.#send('ttl', `loose:ttl:${this.history.length}`, 'write', undefined, this.#prng.between(500, 5000));
   }
 
-  /** A client that is connected and answers; else one whose turn for a probe has come; else any that is up. */
-  #choose(): Lane | undefined {
+  /** Returns a client that is due for a probe; otherwise a healthy one; otherwise any that is connected. */
+  #choose(): ClientState | undefined {
     const now = this.now();
-    const up = this.#lanes.filter(({ client }) => client.isUp());
+    const up = this.#clients.filter(({ client }) => client.isUp());
     const probe = up.find(({ missed, lastAt }) => missed >= missedMax && now - lastAt > probeMs);
     if (probe !== undefined) return probe;
-    const good = up.filter(({ missed, restsUntil }) => missed < missedMax && now >= restsUntil);
+    const good = up.filter(({ missed, skippedUntil }) => missed < missedMax && now >= skippedUntil);
     if (good.length > 0) return this.#prng.pick(good);
     return up.length > 0 ? this.#prng.pick(up) : undefined;
   }
 
   #send(group: Group, key: string, kind: OpKind, then?: (op: Op) => void, ttlMs = 0): void {
-    const lane = this.#choose();
-    const op = newOp(this.history.length, group, key, kind, lane?.client.name ?? 'none', this.now());
+    const state = this.#choose();
+    const op = newOp(this.history.length, group, key, kind, state?.client.name ?? 'none', this.now());
     this.history.push(op);
-    if (lane === undefined || this.#inFlight >= inFlightMax) {
+    if (state === undefined || this.#inFlight >= inFlightMax) {
       this.#settle(op, { outcome: 'fail', code: 'no-connection', value: null });
       then?.(op);
       return;
     }
-    lane.lastAt = op.at;
+    state.lastAt = op.at;
     this.#inFlight++;
     const finish = (answer: Answer): void => {
       if (op.outcome !== 'pending') return;
       clearTimeout(timer);
       this.#inFlight--;
-      if (answer.code === 'deadline') lane.missed++;
-      else lane.missed = 0;
-      if (usesAnother.has(answer.code)) lane.restsUntil = this.now() + restMs;
+      if (answer.code === 'deadline') state.missed++;
+      else state.missed = 0;
+      if (redirectCodes.has(answer.code)) state.skippedUntil = this.now() + skipMs;
       this.#settle(op, answer);
       if (ttlMs > 0 && answer.outcome === 'ok') op.expireAt = op.end + ttlMs;
       then?.(op);
     };
-    const late: Answer = { outcome: 'unknown', code: 'deadline', value: null };
-    const timer = setTimeout(() => finish(late), this.#options.deadlineMs);
-    lane.client.send(wordsOf(op, ttlMs), (answer) => {
-      // Too late for the request, but a sign of life.
-      if (op.outcome !== 'pending' && answer.code !== 'connection-lost') lane.missed = 0;
+    const timedOut: Answer = { outcome: 'unknown', code: 'deadline', value: null };
+    const timer = setTimeout(() => finish(timedOut), this.#options.deadlineMs);
+    state.client.send(wordsOf(op, ttlMs), (answer) => {
+      // The reply missed its deadline, but shows that the node is alive.
+      if (op.outcome !== 'pending' && answer.code !== 'connection-lost') state.missed = 0;
       finish(answer);
     });
   }

@@ -1,4 +1,4 @@
-/** Commands that every node of a mixed cluster executes, and whose effects all others must see. */
+/** Runs commands at every node of an upgraded cluster, and checks their effects at the others. */
 
 import assert from 'node:assert/strict';
 import { Redis } from 'ioredis';
@@ -6,7 +6,7 @@ import { Terminal } from '../nemesis/terminal.ts';
 import { until } from '../support/wait.ts';
 import type { Nodes } from './nodes.ts';
 
-/** What both releases have: strings, strict keys, siblings and policies. */
+/** Uses the features of 0.1.0: strings, strict keys, siblings and policies. */
 export async function useStrings(nodes: Nodes, round: string): Promise<void> {
   const names = [...nodes.terminals.keys()];
   const all = ['DURE.WITH', 'R=3', 'W=3', 'DO'];
@@ -37,7 +37,7 @@ export async function useStrings(nodes: Nodes, round: string): Promise<void> {
   }
 }
 
-/** What cfb33fa1 added: collections, transactions, databases, functions, users and messages. */
+/** Uses the features that 0.2.0 added: collections, transactions, databases, functions, users and messages. */
 export async function useCollections(nodes: Nodes, round: string): Promise<void> {
   const names = [...nodes.terminals.keys()];
   for (const [index, name] of names.entries()) {
@@ -71,7 +71,7 @@ async function changeCollections(
   assert.equal(await nodes.ask(other, 'HDEL', hash, 'f7'), '(integer) 1');
   assert.equal(await nodes.ask(name, 'RPUSH', list, 'a', 'b'), '(integer) 2');
   assert.equal(await nodes.ask(name, 'XGROUP', 'CREATE', stream, 'g', '0', 'MKSTREAM'), 'OK');
-  // Sent at once, so that no command of the load gets into it.
+  // Pipelined, so that no command of the load gets into the transaction.
   const transaction = [
     ['MULTI'],
     ['HLEN', hash],
@@ -91,7 +91,7 @@ async function changeCollections(
   assert.equal(await nodes.ask(other, 'HLEN', hash), '(integer) 0');
 }
 
-/** On connections of their own: the load uses the others, in database 0. */
+/** Uses new connections, because the load uses the existing ones in database 0. */
 async function useDatabase(nodes: Nodes, name: string, other: string, key: string): Promise<void> {
   const [writer, reader] = [
     await Terminal.open(nodes.redisPort(name)),
@@ -115,13 +115,13 @@ async function exchangeMessages(nodes: Nodes, name: string, other: string, chann
     const popped = client.blpop(`jobs:${channel}`, 60);
     assert.equal(await nodes.ask(name, 'RPUSH', `jobs:${channel}`, 'job'), '(integer) 1');
     assert.deepEqual(await popped, [`jobs:${channel}`, 'job']);
-    let heard: string | undefined;
+    let received: string | undefined;
     client.on('message', (_, text) => {
-      heard = text;
+      received = text;
     });
     await client.subscribe(channel);
     assert.equal(await nodes.ask(name, 'PUBLISH', channel, 'news'), '(integer) 1');
-    await until(() => heard === 'news', `the message from ${name} reaches ${other}`);
+    await until(() => received === 'news', `the message from ${name} reaches ${other}`);
   } finally {
     client.disconnect();
   }

@@ -1,7 +1,7 @@
 /**
- * A program as a user of the release has it, with every type that the release exports. `npm run types` compiles it
- * against the present code, `surface.test.ts` against the types of the release: so whoever changes it to fit the present
- * code finds out that users would have to do the same.
+ * A user's program that uses every type that the first release exports. The type check compiles it against the present
+ * code, and `surface.test.ts` against the release. A change that this file must follow would therefore break users'
+ * programs too.
  */
 
 import type {
@@ -92,7 +92,7 @@ const options: ConnectOptions<Cart> = {
   clientName: 'shop',
 };
 
-/** What the client and an embedded node have in common. */
+/** Uses the API that the client and an embedded node share. */
 export async function shop(carts: Space<Cart>, context: Context): Promise<number> {
   const get: GetOptions<Cart> = { ...call, merge, consistency, fresh: true };
   const write: WriteOptions = { ...call, consistency, context, repeat: false };
@@ -117,7 +117,7 @@ export async function shop(carts: Space<Cart>, context: Context): Promise<number
   return (cart?.items.length ?? 0) + versions.values.length;
 }
 
-function told(error: unknown): string {
+function describeError(error: unknown): string {
   if (!(error instanceof DureError)) throw error;
   const outcome: Outcome = error.outcome;
   const codes: ClientErrorCode[] = [
@@ -146,7 +146,7 @@ export async function remote(): Promise<void> {
   off();
   const texts: Space<string> = client.space('t:', { codec: textCodec });
   const bytes: Space<Uint8Array> = client.space('b:', { codec: bytesCodec });
-  await texts.put('a', 'b').catch(told);
+  await texts.put('a', 'b').catch(describeError);
   const { context } = await bytes.getVersions('a');
   await shop(client.space('cart:', space), context);
   console.log(counted(client.metrics()));
@@ -211,7 +211,7 @@ export const joining: NodeOptions<Cart> = {
   ports: { resp: 6371, http: 8371, peer: 7371 },
 };
 
-function look(found: EmbeddedNode<Cart>): number {
+function inspect(found: EmbeddedNode<Cart>): number {
   const status: NodeStatus = found.status();
   const figures: NodeFigures = found.figures();
   const metrics: NodeMetrics = found.metrics();
@@ -245,6 +245,6 @@ export async function embedded(): Promise<void> {
   await found.setPolicy('cart:', undefined);
   const { context } = await carts.getVersions('1');
   console.log(isLinked, peeked?.value?.items, acknowledged.length, missed.length, found.holds('1'), found.id);
-  console.log(await shop(carts, context), look(found));
+  console.log(await shop(carts, context), inspect(found));
   await found.close(closing);
 }

@@ -1,6 +1,6 @@
 /**
- * A light load on a cluster that is upgraded: a program with the client of the release, one with the present client, and
- * a plain connection to each node. Every call must succeed, but for those on a connection to the node that is stopped.
+ * A light load on a cluster that is being upgraded, from the released client, the present client, and a plain connection
+ * to each node. Every call must succeed, except on a connection to a stopping node.
  */
 
 import type * as Client from '../../client/index.ts';
@@ -9,19 +9,19 @@ import type { Nodes } from './nodes.ts';
 import type { Modules } from './programs.ts';
 
 const keysEach = 60;
-/** Between two rounds, milliseconds: what is looked for is not speed. */
-const restMs = 80;
+/** The pause between two rounds. */
+const pauseMs = 80;
 const strict = { consistency: 'PC/EC' } as const;
 
 export class Load {
-  /** The last acknowledged value of each key; none of a key whose last write may or may not have been done. */
+  /** The last acknowledged value of each key, unless a later write has an unknown outcome. */
   readonly acknowledged: Map<string, string> = new Map();
   readonly failures: string[] = [];
   #nodes: Nodes | undefined;
   #rounds = 0;
   #isPaused = false;
   #isOver = false;
-  readonly #resting: Set<number> = new Set();
+  readonly #idle: Set<number> = new Set();
   readonly #workers: Promise<void>[] = [];
   readonly #clients: Client.Client<string>[] = [];
 
@@ -32,15 +32,15 @@ export class Load {
   ): Promise<void> {
     const codec = client.textCodec;
     // A node that a busy machine stalls for seconds is not dead.
-    const patience = { deadlineMs: 30_000, silenceMsMax: 30_000 };
-    const made = await client.connect({ nodes, codec, clientName: name, ...patience });
-    this.#clients.push(made);
+    const timeouts = { deadlineMs: 30_000, silenceMsMax: 30_000 };
+    const connected = await client.connect({ nodes, codec, clientName: name, ...timeouts });
+    this.#clients.push(connected);
     this.work(async (i) => {
       const [key, value] = [`${name}:${i % keysEach}`, `${name} ${i}`];
       try {
-        await made.put(key, value, strict);
+        await connected.put(key, value, strict);
         this.acknowledged.set(key, value);
-        const read = await made.get(key, strict);
+        const read = await connected.get(key, strict);
         if (read !== value) this.failures.push(`${name}: ${key} is ${read}, acknowledged was ${value}`);
       } catch (error) {
         this.acknowledged.delete(key);
@@ -61,7 +61,7 @@ export class Load {
     );
   }
 
-  /** Commands of a plain Redis client at whatever nodes are there. */
+  /** Adds a worker that sends plain Redis commands to the running nodes. */
   addTerminals(nodes: Nodes): void {
     this.#nodes = nodes;
     this.work(async (i) => {
@@ -74,7 +74,7 @@ export class Load {
       }));
       if (answer.text === 'OK') this.acknowledged.set(key, value);
       else this.acknowledged.delete(key);
-      // The node is being stopped, and its clients have left it.
+      // The node is being stopped, and its terminal was closed.
       if (nodes.terminals.get(name) !== terminal) return;
       if (answer.text !== 'OK') this.failures.push(`${name}: SET ${key}: ${answer.text}`);
     });
@@ -85,13 +85,13 @@ export class Load {
     const worker = this.#workers.length;
     const run = async (): Promise<void> => {
       for (let i = 0; !this.#isOver; i++) {
-        if (this.#isPaused) this.#resting.add(worker);
+        if (this.#isPaused) this.#idle.add(worker);
         else {
-          this.#resting.delete(worker);
+          this.#idle.delete(worker);
           await round(i);
           this.#rounds++;
         }
-        await delay(restMs);
+        await delay(pauseMs);
       }
     };
     this.#workers.push(run());
@@ -103,10 +103,10 @@ export class Load {
     await until(() => this.#rounds > rounds, 'the load goes on');
   }
 
-  /** Does `work` while nothing is read or written. */
+  /** Runs `work` while the load is paused. */
   async pausedFor(work: () => Promise<void>): Promise<void> {
     this.#isPaused = true;
-    while (this.#resting.size < this.#workers.length) await delay(5);
+    while (this.#idle.size < this.#workers.length) await delay(5);
     await work();
     this.#isPaused = false;
   }

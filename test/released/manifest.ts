@@ -1,13 +1,13 @@
-/** What is to be read back from the data directories of a release: `test/fixtures/released/COMMIT/manifest.json`. */
+/** The expected contents of a release's data directories: `test/fixtures/released/COMMIT/manifest.json`. */
 
 import { createHash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { replyShown, type Terminal } from '../nemesis/terminal.ts';
 import { fixtureOf, type Release } from './package.ts';
 
-/** Text as it is, other bytes in base64. */
+/** Printable text, or other bytes in base64. */
 export type Key = string | { readonly base64: string };
-/** The same; of long values their length and SHA-256. */
+/** Like `Key`; for a long value, its length and SHA-256. */
 export type Bytes = Key | { readonly bytes: number; readonly sha256: string };
 
 export interface Entry {
@@ -18,7 +18,7 @@ export interface Entry {
   readonly expireAt?: number;
   /** All values, sorted, where there are several. */
   readonly siblings?: readonly string[];
-  /** What DURE.GET gave the client that read the siblings. */
+  /** The causal context that the release returned with the siblings. */
   readonly context?: string;
 }
 
@@ -31,16 +31,16 @@ export interface Probe {
 }
 
 export interface StoredCluster {
-  /** The nodes; each has a folder of its name in the archive. */
+  /** Each has a folder of its name in the archive. */
   readonly nodes: readonly string[];
-  /** Their settings, but for ports and folders. */
+  /** Their settings, except ports and folders. */
   readonly settings: Readonly<Record<string, unknown>>;
   /** The site of each node. */
   readonly sites?: Readonly<Record<string, string>>;
 }
 
 export interface Directories extends StoredCluster {
-  /** Policies set at run time, by prefix, as DURE.POLICY LIST tells them. */
+  /** The policies that were set at run time, by prefix, as DURE.POLICY LIST shows them. */
   readonly policies: Readonly<Record<string, string>>;
   /** The strings of database 0. */
   readonly entries: readonly Entry[];

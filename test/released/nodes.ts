@@ -10,25 +10,25 @@ import { type ProcessResult, TestProcess } from '../support/process.ts';
 import { delay, until } from '../support/wait.ts';
 
 const startedMaxMs = 90_000;
-/** Between two looks at a status, which costs the node something. */
+/** The pause between two status requests, which cost the node CPU time. */
 const pollMs = 50;
 
 export class Nodes {
   readonly names: readonly string[];
   readonly processes: Map<string, TestProcess> = new Map();
-  /** Of the nodes that are there. */
+  /** Of the running nodes. */
   readonly terminals: Map<string, Terminal> = new Map();
-  /** More settings, of those nodes that know them. */
+  /** Additional settings of individual nodes. */
   readonly extraSettings: Map<string, Readonly<Record<string, unknown>>> = new Map();
-  /** The site of each founder, if the cluster has sites. */
+  /** The site of each bootstrap node, if the cluster has sites. */
   sites: Readonly<Record<string, string>> = {};
   readonly #directory: string;
   readonly #settings: Readonly<Record<string, unknown>>;
   #base = 0;
 
   /**
-   * @param directory has, or gets, a folder of data for each node
-   * @param names of those that found the cluster, and of any that join it later
+   * @param directory contains a data folder for each node
+   * @param names the bootstrap nodes, and those that may join later
    */
   constructor(directory: string, names: readonly string[], settings: Readonly<Record<string, unknown>>) {
     this.#directory = directory;
@@ -56,7 +56,7 @@ export class Nodes {
     return join(this.#directory, name);
   }
 
-  /** Writes the configuration of a node. @returns the words that start it */
+  /** Writes the configuration of a node, and returns the arguments that start it. */
   configure(name: string, bootstrapNodes: readonly string[]): readonly string[] {
     const members = bootstrapNodes.map((id) => {
       const respPort = this.redisPort(id);
@@ -102,7 +102,7 @@ export class Nodes {
     this.terminals.set(name, await Terminal.open(this.redisPort(name)));
   }
 
-  /** Chooses the ports, starts the founders, and waits until each is ready. */
+  /** Chooses the ports, starts the bootstrap nodes, and waits until each is ready. */
   async startAll(command: readonly string[], bootstrapNodes: readonly string[] = this.names): Promise<void> {
     await this.choosePorts();
     await this.start(bootstrapNodes, command, bootstrapNodes);
@@ -137,7 +137,7 @@ export class Nodes {
     assert.equal((await fetch(this.url(name, '/health/ready'))).status, 503);
   }
 
-  /** Stops a node as an operator does. */
+  /** Closes a node's terminal, and stops the node. After SIGTERM, it must exit cleanly. */
   async stop(name: string, signal: NodeJS.Signals = 'SIGTERM'): Promise<ProcessResult> {
     const terminal = this.terminals.get(name);
     this.terminals.delete(name);

@@ -1,6 +1,6 @@
 /**
- * The package of a release (`test/fixtures/released/COMMIT/package.tar.br`), put where a program would have it: under
- * `node_modules/dure` of a folder, beside what it depends on, which is taken from this checkout.
+ * Installs the package of a release (`test/fixtures/released/COMMIT/package.tar.br`) as `node_modules/dure` of a folder.
+ * Its dependencies come from this checkout.
  */
 
 import assert from 'node:assert/strict';
@@ -11,7 +11,7 @@ import { fileURLToPath } from 'node:url';
 import { brotliDecompressSync } from 'node:zlib';
 import { programOf } from '../support/guide.ts';
 
-const own = fileURLToPath(new URL('../../node_modules/', import.meta.url));
+const ownModules = fileURLToPath(new URL('../../node_modules/', import.meta.url));
 
 export interface Release {
   readonly version: string;
@@ -57,7 +57,7 @@ export function fixtureOf({ commit }: Release, name: string): string {
 /** Only its autoscaler on Kubernetes loads it. */
 const optional = new Set(['@kubernetes/client-node']);
 
-/** Unpacks an archive of the fixtures into a folder, which is made. */
+/** Unpacks an archive of the fixtures into a folder, which it creates. */
 export function unpack(release: Release, name: string, directory: string): void {
   mkdirSync(directory, { recursive: true });
   const input = brotliDecompressSync(readFileSync(fixtureOf(release, name)));
@@ -76,7 +76,7 @@ export function guidePrograms(
 }
 
 export interface ReleasedPackage {
-  /** Programs in here import `dure` and `dure/client` of the release. */
+  /** Programs in this folder import `dure` and `dure/client` from the release. */
   readonly directory: string;
   /** The package itself. */
   readonly root: string;
@@ -96,11 +96,11 @@ export function installReleased(release: Release, directory: string): ReleasedPa
     optionalDependencies?: Record<string, string>;
   };
   for (const name of [...Object.keys({ ...dependencies, ...optionalDependencies }), '@types/node']) {
-    const found = existsSync(join(own, name));
+    const found = existsSync(join(ownModules, name));
     if (!found && optional.has(name)) continue;
     assert.ok(found, `the released package needs ${name} to run: keep it among the devDependencies`);
     mkdirSync(dirname(join(modules, name)), { recursive: true });
-    symlinkSync(join(own, name), join(modules, name));
+    symlinkSync(join(ownModules, name), join(modules, name));
   }
   writeFileSync(join(directory, 'package.json'), '{ "name": "program", "type": "module" }\n');
   return { directory, root, command: [process.execPath, join(root, 'src', 'main', 'bin.mjs')] };

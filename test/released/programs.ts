@@ -1,6 +1,6 @@
 /**
- * Programs as users wrote them for the release, which take the package as an argument: the released one or the present.
- * What they use is what `docs/coding/typescript-client.md` and `docs/coding/embedding.md` of the release show.
+ * Programs that use the API as the release's guides to the client and to embedding show it. They take the package as an
+ * argument, so they run against the released and the present one.
  */
 
 import assert from 'node:assert/strict';
@@ -25,7 +25,7 @@ export async function presentModules(): Promise<Modules> {
   return { ...(await presentClient()), embed: await import('../../embed/index.ts') };
 }
 
-/** As `import … from 'dure/client'` and `'dure'` find them in a program beside the package. */
+/** Loads `dure/client` and `dure` from an installed release. */
 export async function releasedModules({ root }: ReleasedPackage): Promise<Modules> {
   const load = (file: string): Promise<unknown> => import(pathToFileURL(join(root, 'dist', file)).href);
   return {
@@ -36,7 +36,7 @@ export async function releasedModules({ root }: ReleasedPackage): Promise<Module
 
 const union = (values: readonly string[][]): string[] => [...new Set(values.flat())].sort();
 
-/** What the client and an embedded node have in common. @param prefix keeps two runs apart */
+/** Uses the API that the client and an embedded node share. @param prefix separates the keys of different runs */
 async function useSpace(
   module: typeof Client | typeof Embed,
   client: Client.Client<unknown> | Embed.EmbeddedNode<unknown>,
@@ -86,7 +86,7 @@ async function useSpace(
   });
 }
 
-/** Uses everything that a client has. */
+/** Uses the whole API of the client. */
 export async function useClient(
   { client: module }: Pick<Modules, 'client'>,
   nodes: readonly string[],
@@ -118,7 +118,7 @@ export async function useClient(
   }
 }
 
-/** Uses everything that an embedded node has. @returns the node, which is there still */
+/** Uses the whole API of an embedded node, and returns the running node. */
 export async function useEmbedded(
   { embed: module }: Modules,
   options: Embed.NodeOptions<unknown>,

@@ -32,12 +32,12 @@ function peerTls(directory: string): Record<string, unknown> {
   return { peers };
 }
 
-/** Adds the tests to the enclosing suite. Later tests find the founders upgraded, and may start `n4`. */
+/** Adds the tests to the enclosing suite. Later tests find the bootstrap nodes upgraded, and may start `n4`. */
 export function testUpgrade(release: Release): Nodes {
   const isFirst = release === FIRST_RELEASE;
   const load = new Load();
   after(() => load.end());
-  // A machine that is busy with other tests is no fault of a release.
+  // Long timeouts, because other tests may keep the machine busy.
   const limits = { requestTimeoutMs: '10s', silenceMaxMs: '3s', repairIntervalMs: '5s' };
   // A configuration may spell out the default of its release.
   const settings = { partitions: 16, limits, protocolVersionMax: release.protocol };
@@ -57,7 +57,7 @@ export function testUpgrade(release: Release): Nodes {
     if (!isFirst) load.work((i) => updates.round(i));
   });
 
-  it('begins with the release alone, which serves the present client', async () => {
+  it('serves the present client before the upgrade', async () => {
     await useClient(await presentClient(), addresses(), 'a:');
     await load.proceed();
   });
@@ -77,7 +77,7 @@ export function testUpgrade(release: Release): Nodes {
     await load.proceed();
   });
 
-  it('lets that node go back on the same data', async () => {
+  it('lets that node roll back on the same data', async () => {
     await nodes.stop('n1');
     for (const name of isFirst ? ['store', 'identity.json'] : [])
       rmSync(join(nodes.dataOf('n1'), name), { recursive: true });

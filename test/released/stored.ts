@@ -132,7 +132,7 @@ export async function readByHttp(nodes: Nodes, name: string, entries: readonly E
   }
 }
 
-/** Each key once, and no other. */
+/** Checks that SCAN and DBSIZE show each live key once, and no other. */
 export async function checkKeyListing(
   nodes: Nodes,
   name: string,
@@ -159,9 +159,9 @@ export async function checkPolicies(
   policies: Directories['policies'],
 ): Promise<void> {
   const answer = await fetch(nodes.url(name, '/v1/policies'));
-  const told = (await answer.json()) as {
+  const body = (await answer.json()) as {
     policies: { prefix: string; words?: string; policy: string; origin: string }[];
   };
-  const found = told.policies.filter(({ origin }) => origin === 'run-time');
+  const found = body.policies.filter(({ origin }) => origin === 'run-time');
   assert.deepEqual(Object.fromEntries(found.map(({ prefix, policy }) => [prefix, policy])), policies);
 }

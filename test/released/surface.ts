@@ -1,6 +1,7 @@
 /**
- * What programs, scripts and dashboards of users hold on to, as a running node and the command line show it: commands,
- * settings, flags, HTTP, metrics, exports. `test/fixtures/released/COMMIT/surface.json` is that of a release.
+ * The public interface on which users' programs and dashboards depend: commands, settings, flags, HTTP routes, metrics
+ * and exports. It is read from running nodes and from the command line. `test/fixtures/released/COMMIT/surface.json` is
+ * that of a release.
  */
 
 import assert from 'node:assert/strict';
@@ -14,15 +15,15 @@ import type { Nodes } from './nodes.ts';
 import { fixtureOf, type Release } from './package.ts';
 import type { Modules } from './programs.ts';
 
-/** As COMMAND tells it. */
+/** As `COMMAND` reports it. */
 export interface CommandSurface {
   readonly arity: number;
   readonly flags: readonly string[];
-  /** Places of the first and the last key, and the step between two. */
+  /** The positions of the first and the last key, and the step between keys. */
   readonly keys: readonly number[];
 }
 
-/** Each a fact by itself, so that what is missing can be named. */
+/** Each entry is one fact, so that a failure can name the missing ones. */
 export interface LiveSurface {
   readonly commands: Readonly<Record<string, CommandSurface>>;
   /** `INFO connected_clients`. */
@@ -38,7 +39,7 @@ export interface LiveSurface {
 export interface SettingSurface {
   readonly flag: string;
   readonly variable: string;
-  /** One that is accepted: the default, where it is a value. */
+  /** A valid value: the default, if there is one. */
   readonly value: unknown;
 }
 
@@ -58,18 +59,18 @@ export function readSurface(release: Release): Surface {
   return JSON.parse(readFileSync(fixtureOf(release, 'surface.json'), 'utf8')) as Surface;
 }
 
-/** What of the release is not there any more. */
+/** Returns the facts of the release that no longer hold. */
 export function missing(released: readonly string[], present: readonly string[]): string[] {
-  const there = new Set(present);
-  return released.filter((fact) => !there.has(fact));
+  const known = new Set(present);
+  return released.filter((fact) => !known.has(fact));
 }
 
-/** Fails if there is anything, and names it. @param loss what it means for users */
+/** Fails unless `lost` is empty. @param loss the consequence for users */
 export function assertNothingLost(lost: readonly string[], loss: string): void {
   if (lost.length > 0) assert.fail(`${loss}:\n  ${lost.join('\n  ')}`);
 }
 
-/** Whether a command takes every number of words that it took. */
+/** Returns true if the arity `now` accepts every argument count that `then` did. */
 function takes(now: number, then: number): boolean {
   return now < 0 ? -now <= Math.abs(then) : now === then;
 }
@@ -77,8 +78,8 @@ function takes(now: number, then: number): boolean {
 /** Flags that the releases reported wrongly. Redis 7.2 allows WAIT in scripts; no program can depend on its refusal. */
 const correctedFlags: Readonly<Record<string, readonly string[]>> = { wait: ['noscript'] };
 
-/** What clients that go by COMMAND, or were written for the release, would find otherwise. */
-export function commandsLost(released: LiveSurface['commands'], present: LiveSurface['commands']): string[] {
+/** Returns the incompatible changes to commands. */
+function commandsLost(released: LiveSurface['commands'], present: LiveSurface['commands']): string[] {
   const lost: string[] = [];
   for (const [name, { arity, flags, keys }] of Object.entries(released)) {
     const now = present[name];
@@ -110,14 +111,14 @@ function commandsIn(reply: RespValue): Record<string, CommandSurface> {
   return found;
 }
 
-/** The names of fields in JSON, at every depth; what stands under a name that a user chose is left out. */
+/** Adds the paths of all fields in a JSON value to `found`. */
 function fieldsOf(value: unknown, path: string, found: Set<string>): void {
   if (Array.isArray(value)) for (const each of value) fieldsOf(each, `${path}[]`, found);
   else if (typeof value === 'object' && value !== null) {
     for (const [name, inner] of Object.entries(value)) {
-      const place = path === '' ? name : `${path}.${name}`;
-      found.add(place);
-      fieldsOf(inner, place, found);
+      const fieldPath = path === '' ? name : `${path}.${name}`;
+      found.add(fieldPath);
+      fieldsOf(inner, fieldPath, found);
     }
   }
 }
@@ -156,21 +157,21 @@ interface Document {
   readonly components: { readonly schemas: Readonly<Record<string, Schema>> };
 }
 
-/** What a program that was written by the OpenAPI document relies on. */
+/** Returns the facts on which a client that was generated from the OpenAPI document relies. */
 function operationsIn(document: Document): Set<string> {
   const found = new Set<string>();
-  const walk = (schema: Schema | undefined, say: (what: string) => void, path = '', depth = 0): void => {
+  const walk = (schema: Schema | undefined, add: (what: string) => void, path = '', depth = 0): void => {
     if (schema === undefined || depth > 12) return;
     const { $ref, properties = {}, items } = schema;
-    if ($ref !== undefined) walk(document.components.schemas[$ref.split('/').at(-1)!], say, path, depth + 1);
+    if ($ref !== undefined) walk(document.components.schemas[$ref.split('/').at(-1)!], add, path, depth + 1);
     for (const [name, inner] of Object.entries(properties)) {
-      say(`${path}${name}`);
-      if (schema.required?.includes(name) !== true) say(`${path}${name}?`);
-      walk(inner, say, `${path}${name}.`, depth + 1);
+      add(`${path}${name}`);
+      if (schema.required?.includes(name) !== true) add(`${path}${name}?`);
+      walk(inner, add, `${path}${name}.`, depth + 1);
     }
-    walk(items, say, `${path}[].`, depth + 1);
+    walk(items, add, `${path}[].`, depth + 1);
     for (const each of [...(schema.oneOf ?? []), ...(schema.anyOf ?? []), ...(schema.allOf ?? [])])
-      walk(each, say, path, depth + 1);
+      walk(each, add, path, depth + 1);
   };
   for (const [path, operations] of Object.entries(document.paths)) {
     for (const [method, operation] of Object.entries(operations)) {
@@ -216,7 +217,7 @@ function metricsIn(page: string, found: Set<string>): void {
   }
 }
 
-/** What the nodes show, all of them together. */
+/** Returns the union of the nodes' surfaces. */
 export async function liveSurface(nodes: Nodes): Promise<LiveSurface> {
   const [replies, status, metrics] = [new Set<string>(), new Set<string>(), new Set<string>()];
   let commands: Record<string, CommandSurface> = {};
@@ -224,9 +225,9 @@ export async function liveSurface(nodes: Nodes): Promise<LiveSurface> {
   for (const [name, terminal] of nodes.terminals) {
     const page = async (path: string): Promise<string> => (await fetch(nodes.url(name, path))).text();
     commands = commandsIn((await terminal.ask('COMMAND')).reply);
-    for (const question of ['INFO', 'CLUSTER INFO']) {
-      const { reply } = await terminal.ask(...question.split(' '));
-      for (const [, field] of text(reply).matchAll(/^([^#:\r\n]+):/gm)) replies.add(`${question} ${field}`);
+    for (const command of ['INFO', 'CLUSTER INFO']) {
+      const { reply } = await terminal.ask(...command.split(' '));
+      for (const [, field] of text(reply).matchAll(/^([^#:\r\n]+):/gm)) replies.add(`${command} ${field}`);
     }
     const { reply: settings } = await terminal.ask('CONFIG', 'GET', '*');
     for (const [i, each] of (settings as unknown[]).entries())
@@ -257,33 +258,33 @@ export async function compareSurface(released: LiveSurface, nodes: Nodes): Promi
   const groups = [
     ['replies', 'scripts that read this from the Redis port would fail'],
     ['status', 'programs that watch nodes over HTTP would miss this'],
-    ['metrics', 'dashboards and alerts that are made of this would be empty'],
-    ['http', 'programs that were written by the OpenAPI document would fail'],
+    ['metrics', 'dashboards and alerts that use this would be empty'],
+    ['http', 'clients that were generated from the OpenAPI document would fail'],
   ] as const;
   assertNothingLost(commandsLost(released.commands, present.commands), 'Redis clients would fail');
-  // Some figures are there only once the nodes have known each other for a while.
-  const isWhole = (): boolean =>
+  // Some metrics and fields appear only after the nodes have been connected for a while.
+  const isComplete = (): boolean =>
     groups.every(([group]) => missing(released[group], present[group]).length === 0);
-  for (let tries = 0; tries < 60 && !isWhole(); tries++) {
+  for (let tries = 0; tries < 60 && !isComplete(); tries++) {
     await delay(500);
     present = await liveSurface(nodes);
   }
   for (const [group, loss] of groups) assertNothingLost(missing(released[group], present[group]), loss);
 }
 
-/** Reads the help of every command, each told by the help of the one above it, in one process. */
+/** A script that reads the help of every command and subcommand in one process. */
 const helpReader = `
 const cli = process.argv[1];
 const write = process.stdout.write.bind(process.stdout);
-let heard = '';
-process.stdout.write = (text) => { heard += text; return true; };
-let turn = 0;
+let output = '';
+process.stdout.write = (text) => { output += text; return true; };
+let count = 0;
 const found = [];
 const read = async (words) => {
-  heard = '';
+  output = '';
   process.argv = [process.execPath, 'dure', ...words, '--help'];
-  await import(cli + '?' + turn++);
-  const help = heard;
+  await import(cli + '?' + count++);
+  const help = output;
   const name = ['dure', ...words].join(' ');
   found.push(name + ' ' + /^Usage: (.*)/m.exec(help)[1].split(' ').filter((word) => /^[<[]/.test(word) && !/options|command/.test(word)).join(' '));
   for (const [, short, flag, value] of help.matchAll(/^  (?:(-\\w), )?(--[\\w-]+)(?: ([<[])\\S+)?/gm)) {
@@ -319,7 +320,7 @@ export function exportsOf({ client, embed }: Modules): readonly string[] {
 
 const builtIn: ReadonlySet<object> = new Set([Object.prototype, Error.prototype, Function.prototype]);
 
-/** Those of its base classes included. */
+/** Includes the methods of base classes. */
 function methodsOf(value: unknown): string[] {
   const methods = new Set<string>();
   let prototype: object | null = typeof value === 'function' ? (value.prototype as object) : null;

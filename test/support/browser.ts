@@ -1,4 +1,4 @@
-/** A real browser for tests of the page: Debian's Chromium, without a window. */
+/** Headless Chromium, for tests of the status page. */
 
 import { execFileSync } from 'node:child_process';
 import { type Browser, type BrowserContextOptions, chromium, type Page } from 'playwright-core';
@@ -6,20 +6,20 @@ import { chromium as findChromium } from './tools.ts';
 
 const program = findChromium();
 
-/** What to give `it` as `skip`. */
+/** The `skip` option of a test that needs the browser. */
 export const skipWithoutBrowser: string | false =
   program === undefined ? 'SKIPPED: chromium is not installed (node scripts/ensure-tools.ts)' : false;
 
-/** A busy machine takes its time. */
+/** The timeout of browser operations, long enough for a busy machine. */
 export const BROWSER_MS = 120_000;
 
 export async function openBrowser(): Promise<Browser> {
   const executablePath = execFileSync('which', [program!], { encoding: 'utf8' }).trim();
-  // Its sandbox needs rights that containers do not give; it only sees pages of this project.
+  // The sandbox needs privileges that containers do not grant. The browser opens only this project's pages.
   return chromium.launch({ executablePath, args: ['--no-sandbox'], timeout: BROWSER_MS });
 }
 
-/** A page whose errors, and refusals by its Content-Security-Policy, are collected. */
+/** A page, with its script errors and Content-Security-Policy violations. */
 export interface OpenPage {
   readonly page: Page;
   readonly errors: string[];

@@ -1,7 +1,4 @@
-/**
- * Clients with a cache, at nodes of a pumped cluster: they keep what they read until they are told that it is old, and do all that
- * a client has to do, and no more.
- */
+/** A minimal caching client for a pumped cluster. It keeps each value that it reads until the node invalidates it. */
 
 import assert from 'node:assert/strict';
 import type { ByteString } from '../../src/base/bytes.ts';
@@ -12,13 +9,13 @@ import { textOf } from './pumped-values.ts';
 
 export class PumpedCache implements CachingClient {
   readonly entries: Map<ByteString, string | undefined> = new Map();
-  /** What it was told, in order: `*` for all keys. */
+  /** The invalidated keys, in order. `*` stands for all keys. */
   readonly invalidations: string[] = [];
   isTracking = false;
   readonly at: string;
   readonly #cluster: PumpedCluster;
-  /** Reads under way, and whether what they bring is old already. */
-  readonly #reads: Set<{ readonly key: ByteString; isOld: boolean }> = new Set();
+  /** The reads in flight, and whether each was invalidated before its reply. */
+  readonly #reads: Set<{ readonly key: ByteString; isInvalidated: boolean }> = new Set();
 
   constructor(cluster: PumpedCluster, at: string, prefixes: readonly string[] = []) {
     this.#cluster = cluster;
@@ -33,19 +30,19 @@ export class PumpedCache implements CachingClient {
     this.invalidations.push(key ?? '*');
     if (key === undefined) this.entries.clear();
     else this.entries.delete(key);
-    for (const read of this.#reads) if (key === undefined || read.key === key) read.isOld = true;
+    for (const read of this.#reads) if (key === undefined || read.key === key) read.isInvalidated = true;
   }
 
-  /** Reads a key, if it is not kept. */
+  /** Reads a key unless it is cached. */
   get(key: ByteString, options: RequestOptions = REQUEST_DEFAULTS): void {
     if (!this.isTracking || this.entries.has(key)) return;
     const node = this.#cluster.node(this.at);
-    const read = { key, isOld: false };
+    const read = { key, isInvalidated: false };
     this.#reads.add(read);
     node.tracking.track(this, key);
     node.read(key, options, (error, row) => {
       this.#reads.delete(read);
-      if (error === undefined && !read.isOld) this.entries.set(key, textOf(row));
+      if (error === undefined && !read.isInvalidated) this.entries.set(key, textOf(row));
     });
   }
 }

@@ -1,4 +1,4 @@
-/** Certificates for tests: an authority, and what it signs for 127.0.0.1 and `localhost`. */
+/** A certificate authority for tests, and certificates for 127.0.0.1 and `localhost`. */
 
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -12,18 +12,18 @@ export interface SignedCertificate {
 const dayMs = 24 * 3_600_000;
 
 export interface CertificateOptions {
-  /** Until it expires; negative if it has. */
+  /** Days until it expires; negative if it has expired. */
   readonly days: number;
-  /** Since it became valid; 2 if left out. */
+  /** Days since it became valid; 2 by default. */
   readonly ageDays?: number;
-  /** Self-signed if left out. */
+  /** Without an issuer, the certificate is self-signed. */
   readonly issuer?: SignedCertificate;
-  /** If left out, a self-signed certificate is an authority. */
+  /** By default, a self-signed certificate is a CA certificate. */
   readonly isAuthority?: boolean;
 }
 
-export async function makeCertificate(name: string, wish: CertificateOptions): Promise<SignedCertificate> {
-  const { days, ageDays = 2, issuer: ca, isAuthority = ca === undefined } = wish;
+export async function makeCertificate(name: string, options: CertificateOptions): Promise<SignedCertificate> {
+  const { days, ageDays = 2, issuer: ca, isAuthority = ca === undefined } = options;
   const { cert, private: key } = await generate([{ name: 'commonName', value: name }], {
     keyType: 'ec',
     algorithm: 'sha256',
@@ -55,13 +55,13 @@ export class TestAuthority {
     return new TestAuthority(await makeCertificate('Authority for tests', { days: 365 }));
   }
 
-  /** @param days until it expires; one day or more ago if negative */
+  /** @param days until the certificate expires; negative for an expired one */
   sign(days = 365, ageDays = 2): Promise<SignedCertificate> {
     return makeCertificate('localhost', { days, ageDays, issuer: this.certificate });
   }
 }
 
-/** Writes what a node is configured with. @returns the paths */
+/** Writes a node's certificate and key, and returns their paths. */
 export function writeCertificate(
   folder: string,
   { cert, key }: SignedCertificate,

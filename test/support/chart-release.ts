@@ -15,7 +15,7 @@ import type { TestProcess } from './process.ts';
 import { until } from './wait.ts';
 
 const apps = `/apis/apps/v1/namespaces/${NAMESPACE}`;
-const patienceMs = 180_000;
+const defaultTimeoutMs = 180_000;
 
 /** Starts a control plane for the current suite. Returns a function that gives a test its own kubelet and ports. */
 export function useControlPlane(): (context: TestContext) => Promise<ChartReleases> {
@@ -120,7 +120,7 @@ export class ChartReleases {
   until(
     condition: () => boolean | Promise<boolean>,
     what: string,
-    timeoutMs: number = patienceMs,
+    timeoutMs: number = defaultTimeoutMs,
   ): Promise<void> {
     const decisions = (): string => this.#autoscalers.map(({ stdout, stderr }) => stdout + stderr).join('');
     return until(condition, () => `${what}\n${this.kubelet.describe()}\n${decisions()}`, timeoutMs);

@@ -1,4 +1,4 @@
-/** One node in this process, as a client sees it over its Redis port and as the program that embeds it: for what both must do. */
+/** An embedded node and a client that is connected to its Redis port, for tests of the API that both provide. */
 
 import { type Client, connect, type Space } from '../../client/index.ts';
 import { createNode, type EmbeddedNode, type NodeOptions } from '../../embed/index.ts';
@@ -7,12 +7,12 @@ import { freePortBase } from './ports.ts';
 export interface ClientAndNode {
   readonly client: Client<unknown>;
   readonly node: EmbeddedNode<unknown>;
-  /** By what they are called. */
+  /** Both, by name. */
   readonly spaces: Readonly<Record<'client' | 'node', Space<unknown>>>;
 }
 
 export async function withClientAndNode(
-  run: (doors: ClientAndNode) => Promise<void>,
+  run: (fixture: ClientAndNode) => Promise<void>,
   options: Pick<NodeOptions<unknown>, 'crossSlot'> = {},
 ): Promise<void> {
   const resp = await freePortBase(1);

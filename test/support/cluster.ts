@@ -1,6 +1,6 @@
 /**
- * A cluster of real processes for tests, started by `dure dev` as a user would: nodes can be killed by
- * process id and started again by the command line in `cluster.json`.
+ * A cluster of real processes, started by `dure dev`. A test can kill a node, and restart it with the command line in
+ * `cluster.json`.
  */
 
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
@@ -13,7 +13,7 @@ import { until } from './wait.ts';
 
 export interface ClusterOptions {
   readonly nodes?: number;
-  /** More words for the command line of `dure dev`. */
+  /** Additional flags for `dure dev`. */
   readonly flags?: readonly string[];
   /**
    * Raises the timeouts, so that a node that a busy machine stalls for seconds causes no `UNKNOWN` or `TRYAGAIN`. For tests of
@@ -30,7 +30,7 @@ export const LONG_TIMEOUT_FLAGS: readonly string[] = [
   '20s',
 ];
 
-/** Flags for tests that freeze nodes: one that stands still for a second is waited for, and one that is frozen is given up soon. */
+/** Flags for tests that freeze nodes. A node may stall for a second, but a frozen one is soon declared down. */
 export const FREEZE_TIMEOUT_FLAGS: readonly string[] = [
   ...['--limits-request-timeout-ms', '10s'],
   ...['--limits-silence-max-ms', '3s'],
@@ -42,7 +42,7 @@ export class TestCluster {
   readonly port: number;
   readonly count: number;
   readonly #flags: readonly string[];
-  /** Nodes that were started again, beside the children of `dure dev`. */
+  /** Restarted nodes, which are not children of `dure dev`. */
   readonly #restarted: Map<number, TestProcess> = new Map();
   readonly #started: TestProcess[] = [];
   dev: TestProcess;
@@ -97,7 +97,7 @@ export class TestCluster {
     return this.port + index;
   }
 
-  /** `kill -9` of one node, or another signal. Waits until it is gone. */
+  /** Sends a signal to one node, and waits until it has exited. */
   async kill(index: number, signal: NodeJS.Signals = 'SIGKILL'): Promise<void> {
     const restarted = this.#restarted.get(index);
     if (restarted !== undefined) {
@@ -107,10 +107,10 @@ export class TestCluster {
     }
     const { pid } = this.node(index);
     process.kill(pid, signal);
-    await until(() => !isAlive(pid), `process ${pid} of node ${index} is gone`);
+    await until(() => !isAlive(pid), `process ${pid} of node ${index} has exited`);
   }
 
-  /** Starts a killed node again, by its own command line, and waits until it is ready. */
+  /** Restarts a killed node, and waits until it is ready. */
   async restart(index: number, flags: readonly string[] = []): Promise<TestProcess> {
     const started = this.#start([...this.node(index).argv, '--log-format', 'json', ...flags]);
     this.#restarted.set(index, started);
@@ -118,7 +118,7 @@ export class TestCluster {
     return started;
   }
 
-  /** Starts the whole cluster again on the same data, after `dure dev` has ended. */
+  /** Restarts all nodes on their data, after `dure dev` has exited. */
   async restartAll(): Promise<void> {
     this.dev = this.#startDev();
     await this.ready();
@@ -131,7 +131,7 @@ export class TestCluster {
     await this.dev.end('SIGTERM');
   }
 
-  /** Ends everything and removes the data. Fails with its log if a node has crashed, which the other nodes would hide. */
+  /** Stops all nodes and removes the data. Throws if a node has crashed, which the other nodes would otherwise hide. */
   async close(): Promise<void> {
     try {
       await this.stop();

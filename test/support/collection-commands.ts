@@ -1,11 +1,12 @@
 /**
- * Random commands on hashes, sets and sorted sets, a few of them wrong. Keys and members are few, so that commands meet.
+ * Random commands on hashes, sets and sorted sets, a few of them invalid. Keys and members are few, so that commands
+ * interact.
  */
 
 import type { Prng } from '../../src/base/prng.ts';
 import { isOfSlot } from './slot-commands.ts';
 
-/** How an argument is made. */
+/** Generates the words of one argument. */
 type Make = () => readonly string[];
 
 export class CollectionCommands {
@@ -19,11 +20,11 @@ export class CollectionCommands {
       this.#sets(),
       this.#sortedSets(),
       this.#sortedSetAlgebra(),
-      this.#places(),
+      this.#geo(),
     ];
   }
 
-  /** A command, mostly as it should be, with keys of one slot. */
+  /** Returns a command whose keys share a slot. */
   next(): readonly string[] {
     for (;;) {
       const args = this.#any();
@@ -35,7 +36,7 @@ export class CollectionCommands {
     const prng = this.#prng;
     const [name, ...makes] = prng.pick(prng.pick(this.#families));
     const args = makes.flatMap((make) => make());
-    // A word too few, too many, or another one.
+    // Removes, inserts or replaces an argument.
     if (args.length > 0 && prng.chance(0.04)) {
       const at = prng.below(args.length);
       args.splice(at, prng.below(2), ...prng.pick([[], ['x'], ['-1'], ['LIMIT']]));
@@ -46,8 +47,8 @@ export class CollectionCommands {
   readonly #key: Make = () => [`{t}${this.#prng.pick(['s1', 's1', 's2', 's2', 's3', 'none', 'text'])}`];
   readonly #member: Make = () => [this.#prng.pick(['a', 'b', 'c', 'd', 'e', '1', '2', '10', '', 'é'])];
 
-  #some(make: Make, most = 4): Make {
-    return () => Array.from({ length: this.#prng.between(1, most) }, make).flat();
+  #some(make: Make, countMax = 4): Make {
+    return () => Array.from({ length: this.#prng.between(1, countMax) }, make).flat();
   }
 
   #maybe(make: Make, probability = 0.4): Make {
@@ -58,7 +59,7 @@ export class CollectionCommands {
     return () => this.#prng.pick(words).split(' ');
   }
 
-  /** Keys after how many they are. */
+  /** Keys, preceded by their number. */
   #counted(make: Make): Make {
     return () => {
       const keys = this.#some(make, 3)();
@@ -67,7 +68,7 @@ export class CollectionCommands {
     };
   }
 
-  /** Without times of single fields, which came with Redis 7.4. */
+  /** Omits field expiry, which Redis 7.2 lacks. */
   #hashes(): readonly (readonly [string, ...Make[]])[] {
     const key = this.#word('{t}h1', '{t}h1', '{t}h1', '{t}h2', '{t}h2', '{t}none', '{t}text');
     const field = this.#member;
@@ -157,11 +158,11 @@ export class CollectionCommands {
     `{t}${this.#prng.pick(['z1', 'z1', 'z2', 'z2', 'z3', 'none', 's1', 'text'])}`,
   ];
 
-  /** In which all scores are the same: only there ranges by member are defined. */
-  readonly #even: Make = () => ['{t}lex'];
+  /** The sorted set whose scores are all equal. Lexicographic ranges are defined only for such a set. */
+  readonly #equalScores: Make = () => ['{t}lex'];
 
   #sortedSets(): readonly (readonly [string, ...Make[]])[] {
-    const [key, member, even, score] = [this.#sorted, this.#member, this.#even, this.#score];
+    const [key, member, equalScores, score] = [this.#sorted, this.#member, this.#equalScores, this.#score];
     const scored = this.#some(() => [...score(), ...member()], 5);
     const words = this.#maybe(this.#some(this.#word('NX', 'XX', 'GT', 'lt', 'CH', 'CH', 'INCR'), 2), 0.3);
     const end: Make = () => [`${this.#prng.pick(['', '', '('])}${score()[0]}`];
@@ -183,32 +184,32 @@ export class CollectionCommands {
       ['zadd', key, words, scored],
       ['zadd', key, scored],
       ['zadd', key, scored],
-      ['zadd', even, zeros],
-      ['zadd', even, zeros],
+      ['zadd', equalScores, zeros],
+      ['zadd', equalScores, zeros],
       ['zincrby', key, score, member],
       ['zrem', key, this.#some(member)],
       ['zscore', key, member],
       ['zmscore', key, this.#some(member)],
       ['zcard', key],
       ['zcount', key, end, end],
-      ['zlexcount', even, memberEnd, memberEnd],
+      ['zlexcount', equalScores, memberEnd, memberEnd],
       ['zrange', key, rank, rank, rev, withScores],
       ['zrange', key, rank, rank, limit],
       ['zrange', key, end, end, this.#word('BYSCORE'), rev, limit, withScores],
-      ['zrange', even, memberEnd, memberEnd, this.#word('BYLEX'), rev, limit],
-      ['zrange', even, memberEnd, memberEnd, this.#word('BYLEX'), withScores],
+      ['zrange', equalScores, memberEnd, memberEnd, this.#word('BYLEX'), rev, limit],
+      ['zrange', equalScores, memberEnd, memberEnd, this.#word('BYLEX'), withScores],
       ['zrevrange', key, rank, rank, withScores],
       ['zrangebyscore', key, end, end, withScores, limit],
       ['zrevrangebyscore', key, end, end, limit, withScores],
-      ['zrangebylex', even, memberEnd, memberEnd, limit],
-      ['zrevrangebylex', even, memberEnd, memberEnd, limit],
+      ['zrangebylex', equalScores, memberEnd, memberEnd, limit],
+      ['zrevrangebylex', equalScores, memberEnd, memberEnd, limit],
       ['zrangestore', key, key, rank, rank, rev],
       ['zrangestore', key, key, end, end, this.#word('BYSCORE'), rev, limit],
       ['zrank', key, member],
       ['zrevrank', key, member],
       ['zremrangebyrank', key, rank, rank],
       ['zremrangebyscore', key, end, end],
-      ['zremrangebylex', even, memberEnd, memberEnd],
+      ['zremrangebylex', equalScores, memberEnd, memberEnd],
       ['zpopmin', key, count],
       ['zpopmax', key, count],
       [
@@ -244,12 +245,12 @@ export class CollectionCommands {
     ];
   }
 
-  #places(): readonly (readonly [string, ...Make[]])[] {
+  #geo(): readonly (readonly [string, ...Make[]])[] {
     const member = this.#member;
     const key = this.#word('{t}geo', '{t}geo', '{t}geo', '{t}geo', '{t}s3');
-    // Other scores than places have no place in Redis.
+    // Redis's geospatial commands are undefined for scores that are not geohashes, so results go to other keys.
     const target = this.#word('{t}z3', '{t}text');
-    const place = this.#word(
+    const position = this.#word(
       ...['13.361389 38.115556', '15.087269 37.502669', '2.349014 48.864716', '-73.98513 40.74881'],
       ...['151.2152 -33.8568', '179.9 1.5', '-179.9 1.5', '0 0', '12.5 85', '200 0', '1 x'],
     );
@@ -257,34 +258,34 @@ export class CollectionCommands {
     const size = this.#word('0', '200', '1000.5', '9000', '30000', '-1', 'x');
     const radius: Make = () => [...size(), ...unit()];
     const from: Make = () =>
-      this.#prng.chance(0.5) ? ['FROMMEMBER', ...member()] : ['FROMLONLAT', ...place()];
+      this.#prng.chance(0.5) ? ['FROMMEMBER', ...member()] : ['FROMLONLAT', ...position()];
     const by: Make = () =>
       this.#prng.chance(0.5) ? ['BYRADIUS', ...radius()] : ['BYBOX', ...size(), ...size(), ...unit()];
     const shown = this.#maybe(this.#some(this.#word('WITHDIST', 'withhash', 'WITHCOORD'), 3));
     const order = this.#maybe(this.#word('ASC', 'desc', 'COUNT 2', 'COUNT 1 DESC', 'COUNT 0'));
     const any = this.#maybe(this.#word('COUNT 2 ANY', 'ANY'), 0.1);
     const store: Make = () => [this.#prng.pick(['STORE', 'storedist']), ...target()];
-    // No two members are at one place: which of them is nearer would not be defined.
-    const placed: Make = () => {
+    // Members get distinct positions, because the order of equally distant members is undefined.
+    const positioned: Make = () => {
       const [name] = member();
-      const [longitude, latitude] = place();
-      const aside = (name!.charCodeAt(0) || 0) / 1000;
-      return [longitude!, latitude === 'x' ? 'x' : String(Number(latitude) - aside), name!];
+      const [longitude, latitude] = position();
+      const offset = (name!.charCodeAt(0) || 0) / 1000;
+      return [longitude!, latitude === 'x' ? 'x' : String(Number(latitude) - offset), name!];
     };
-    const places = this.#some(placed, 4);
+    const positions = this.#some(positioned, 4);
     return [
-      ['geoadd', key, this.#maybe(this.#some(this.#word('NX', 'XX', 'CH'), 2), 0.3), places],
-      ['geoadd', key, placed],
-      ['geoadd', key, placed],
+      ['geoadd', key, this.#maybe(this.#some(this.#word('NX', 'XX', 'CH'), 2), 0.3), positions],
+      ['geoadd', key, positioned],
+      ['geoadd', key, positioned],
       ['geodist', key, member, member, this.#maybe(unit)],
       ['geohash', key, this.#some(member)],
       ['geopos', key, this.#some(member)],
       ['geosearch', key, from, by, order, shown, any],
       ['geosearch', key, this.#maybe(from, 0.8), this.#maybe(by, 0.8), order],
       ['geosearchstore', target, key, from, by, order, this.#maybe(this.#word('STOREDIST'))],
-      ['georadius', key, place, radius, shown, order, any],
-      ['georadius', key, place, radius, order, store],
-      ['georadius_ro', key, place, radius, shown, order],
+      ['georadius', key, position, radius, shown, order, any],
+      ['georadius', key, position, radius, order, store],
+      ['georadius_ro', key, position, radius, shown, order],
       ['georadiusbymember', key, member, radius, shown, order],
       ['georadiusbymember', key, member, radius, this.#maybe(shown, 0.2), order, store],
       ['georadiusbymember_ro', key, member, radius, order, this.#maybe(store, 0.2)],

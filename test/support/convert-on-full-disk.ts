@@ -1,7 +1,8 @@
 /**
- * Converts a database of an earlier release on a disk without space for the copy, and once more when there is some.
- * `node convert-full.ts DIRECTORY`, where DIRECTORY is a file system of its own of about 48 MiB.
- * Prints what happened as one line of JSON.
+ * Converts the database of an earlier release on a disk that has no space for the copy, and again after freeing space.
+ * Prints the results as one line of JSON.
+ *
+ * Usage: `node convert-on-full-disk.ts DIRECTORY`, where DIRECTORY is a separate file system of about 48 MiB.
  */
 
 import { readdirSync, rmSync, statfsSync, writeFileSync } from 'node:fs';

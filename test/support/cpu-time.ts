@@ -1,21 +1,21 @@
 /**
- * How long one turn of this event loop keeps others waiting, in CPU time of its thread: a machine with other things to do
- * makes everything late, and this figure no greater.
+ * Measures the longest event-loop iteration in CPU time of this thread. Unlike elapsed time, that does not grow on a busy
+ * machine.
  */
 export class IterationCpuTime {
-  /** The longest so far, milliseconds, to the resolution of the watch. */
+  /** The maximum so far. It includes all work between two samples, which are 5 ms apart. */
   longestMs = 0;
   #last: NodeJS.CpuUsage = process.threadCpuUsage();
-  readonly #timer: NodeJS.Timeout = setInterval(() => this.#look(), 5);
+  readonly #timer: NodeJS.Timeout = setInterval(() => this.#sample(), 5);
 
-  #look(): void {
+  #sample(): void {
     const { user, system } = process.threadCpuUsage(this.#last);
     this.longestMs = Math.max(this.longestMs, (user + system) / 1000);
     this.#last = process.threadCpuUsage();
   }
 
   end(): void {
-    this.#look();
+    this.#sample();
     clearInterval(this.#timer);
   }
 }

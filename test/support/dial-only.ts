@@ -1,8 +1,8 @@
-/** Connections of a client that reach some nodes and no others, as on one side of a cut network. */
+/** Lets a client reach only some nodes, as on one side of a network partition. */
 
 import { type Dial, dialTcp } from '../../client/socket.ts';
 
-/** Dials the ports in `ports`; all others refuse. */
+/** Connects to `ports`, and refuses all others. */
 export function dialOnly(ports: readonly number[]): Dial {
   return (host, port, events) => {
     if (ports.includes(port)) return dialTcp(host, port, events);

@@ -1,7 +1,8 @@
 /**
- * Fills a small disk under the disk engine, looks at what it does, and gives the space back.
- * `node disk-full.ts DIRECTORY`, where DIRECTORY is a file system of its own of about 48 MiB.
- * Prints what happened as one line of JSON.
+ * Fills a small disk under the storage engine, writes until that fails, and frees the space. Prints the results as one
+ * line of JSON.
+ *
+ * Usage: `node disk-full.ts DIRECTORY`, where DIRECTORY is a separate file system of about 48 MiB.
  */
 
 import { rm, statfs, writeFile } from 'node:fs/promises';
@@ -80,7 +81,7 @@ acknowledged.push(after);
 for (after++; after < 30_500; after++) if ((await write(after)) === undefined) acknowledged.push(after);
 const recoveredMs = Math.round(performance.now() - began);
 const readableAfter = acknowledged.filter(readable).length;
-// Two ticks: it looks for space, and then says so.
+// Waits two ticks: one to detect the free space, and one to log it.
 await new Promise((resolve) => setTimeout(resolve, 500));
 await new Promise((resolve) => storage.close(resolve));
 storage = new DiskStorage(join(directory, 'data'), options);

@@ -1,5 +1,5 @@
 /**
- * Values of which `test/fixtures/dumps.txt` has what several versions of Redis make of them. To add a version:
+ * The values whose dumps by several versions of Redis are in `test/fixtures/dumps.txt`. To add a version:
  * `DURE_TEST_REDIS_SERVER=PROGRAM npx node test/support/dumped-values.ts >> test/fixtures/dumps.txt`.
  */
 
@@ -10,14 +10,14 @@ import { RedisServer } from './redis-server.ts';
 const many = (count: number, make: (at: number) => readonly string[]): string[] =>
   Array.from({ length: count }, (_, at) => make(at)).flat();
 
-/** Numbers of all sizes that packed forms have ways for. */
+/** Integers of every width that the compact encodings distinguish. */
 const numbers = [0, 12, 127, 128, -1, 4095, -4096, 32_767, 65_536, -8_388_608, 2 ** 31, -(2 ** 40)].map(
   String,
 );
 const texts = ['', 'x'.repeat(63), 'y'.repeat(64), 'z'.repeat(5000), 'ünï\0'];
 const year2200 = '7258118400000';
 
-/** By key, how it is made. */
+/** The commands that create each key. */
 export const DUMPED_VALUES: Readonly<Record<string, readonly (readonly string[])[]>> = {
   text: [['SET', 'text', 'ünï\0']],
   number: [['SET', 'number', '-12345']],
@@ -64,7 +64,7 @@ async function print(): Promise<void> {
   for (const [key, commands] of Object.entries(DUMPED_VALUES)) {
     let reply: RespValue = null;
     for (const command of commands) reply = await redis.ask(command);
-    // An older one knows no fields that expire.
+    // An older version lacks the command.
     if (reply instanceof ErrorReply) continue;
     const dump = Buffer.from((await redis.ask(['DUMP', key])) as Uint8Array);
     process.stdout.write(`${version} ${key} ${dump.toString('base64')}\n`);

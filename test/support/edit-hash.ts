@@ -1,4 +1,4 @@
-/** A program by which tests of a pumped cluster change a collection. */
+/** A transaction function with which tests of a pumped cluster change a hash. */
 
 import assert from 'node:assert/strict';
 import { byteString, bytesOf } from '../../src/base/bytes.ts';
@@ -7,7 +7,10 @@ import { KIND_HASH } from '../../src/rows/names.ts';
 import { updatesForTests } from './pumped-cluster.ts';
 import type { UpdateFunction } from './update-functions.ts';
 
-/** Changes a hash: `+a` sets a field, `~a` one that expires in 100 ms, `-a` deletes it, `*` deletes all, `!` has all expire in 100 ms. Replies how many fields there are, and which. */
+/**
+ * `+a` sets the field `a`, `~a` sets it with a TTL of 100 ms, and `-a` deletes it. `*` deletes all fields, and `!` gives
+ * the key a TTL of 100 ms. Returns the number of fields and their names.
+ */
 const edit: TransactionFunction = {
   keysOf: ([key]) => [byteString(key!)],
   run(view, [key, ...steps]): string {

@@ -1,4 +1,7 @@
-/** A client that subscribed to patterns, and tells what it heard between two marks. */
+/**
+ * A client that subscribes to a pattern of keyspace notifications, and returns those that it received between two
+ * markers.
+ */
 
 import { connect, type Socket } from 'node:net';
 import { byteString, utf8Bytes } from '../../src/base/bytes.ts';
@@ -6,13 +9,13 @@ import { ReplyParser } from '../../src/resp/reply-parser.ts';
 import type { RedisClient } from './redis-client.ts';
 import { until } from './wait.ts';
 
-const markChannel = '__keymark__:mark';
+const markerChannel = '__keymark__:mark';
 
 export class EventSubscriber {
   readonly #socket: Socket;
-  /** `channel message`, in order. */
+  /** The events since the last marker, as `channel message`. */
   readonly pending: string[] = [];
-  /** The same from the beginning on. */
+  /** All events so far. */
   readonly all: string[] = [];
   #isSubscribed = false;
 
@@ -41,13 +44,13 @@ export class EventSubscriber {
     return subscriber;
   }
 
-  /** What was heard since the last mark, up to one that this client publishes now: sorted, without what expired. */
-  async takeUntilMarker(client: RedisClient, mark: string): Promise<string[]> {
-    await client.ask(['PUBLISH', markChannel, mark]);
-    const end = `${markChannel} ${mark}`;
-    await until(() => this.pending.includes(end), `the mark ${mark}`);
-    const pending = this.pending.splice(0, this.pending.indexOf(end) + 1).slice(0, -1);
-    return pending.filter((event) => !/__:expired | expired$/.test(event)).sort();
+  /** Publishes a marker through `client`, and returns the events that precede it, sorted and without `expired` events. */
+  async takeUntilMarker(client: RedisClient, marker: string): Promise<string[]> {
+    await client.ask(['PUBLISH', markerChannel, marker]);
+    const end = `${markerChannel} ${marker}`;
+    await until(() => this.pending.includes(end), `the marker ${marker}`);
+    const events = this.pending.splice(0, this.pending.indexOf(end) + 1).slice(0, -1);
+    return events.filter((event) => !/__:expired | expired$/.test(event)).sort();
   }
 
   end(): void {

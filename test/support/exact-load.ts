@@ -10,7 +10,7 @@ import { RedisClient } from './redis-client.ts';
 import { delay, until } from './wait.ts';
 
 /** The pause between two steps of a client, in milliseconds. */
-const restMs = 60;
+const pauseMs = 60;
 /** How often each activity must succeed in `progress`. */
 const stepsMin = 5;
 
@@ -118,7 +118,7 @@ export class ExactLoad {
       for (const step of ['produce', 'consume'] as const) {
         const { database } = ledger.group;
         const client = connected(port, database, async (ask) => {
-          for (; this.#clients.has(port); await delay(restMs)) await ledger[step](ask);
+          for (; this.#clients.has(port); await delay(pauseMs)) await ledger[step](ask);
         });
         clients.push(client.catch((error) => void this.#failures.push(`${port}/${database}: ${error}`)));
       }

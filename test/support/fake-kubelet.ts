@@ -1,5 +1,5 @@
 /**
- * A stand-in for the scheduler and the kubelet: runs the pods of a real API server as processes on this machine.
+ * A fake scheduler and kubelet, which run the pods of a real API server as processes on this machine.
  *
  * It follows the pod's specification as the API documents it: command, environment, volumes, restarts, the three probes,
  * the preStop hook and grace periods. It reports readiness, and removes a deleted pod once its container has ended.
@@ -227,7 +227,7 @@ class Sandbox {
   }
 }
 
-/** The life of one pod, from its first container to its removal. */
+/** Runs one pod, from its first container to its removal. */
 export class PodWorker {
   readonly name: string;
   isReady = false;
@@ -237,7 +237,7 @@ export class PodWorker {
   readonly #sandbox: Sandbox;
   /** Containers and hooks, oldest first. */
   readonly #processes: TestProcess[] = [];
-  readonly #life: Promise<void>;
+  readonly #done: Promise<void>;
   #container: TestProcess | undefined;
   /** Defined once the pod is deleted. */
   #graceSeconds: number | undefined;
@@ -248,7 +248,7 @@ export class PodWorker {
     this.#kubelet = kubelet;
     this.#server = server;
     this.#sandbox = sandbox;
-    this.#life = this.#live();
+    this.#done = this.#run();
   }
 
   get output(): string {
@@ -269,14 +269,14 @@ export class PodWorker {
   async close(): Promise<void> {
     this.#isClosed = true;
     for (const { child } of this.#processes) child.kill('SIGKILL');
-    await this.#life;
+    await this.#done;
   }
 
   get #isWanted(): boolean {
     return this.#graceSeconds === undefined && !this.#isClosed;
   }
 
-  async #live(): Promise<void> {
+  async #run(): Promise<void> {
     await this.#sandbox.mount();
     while (this.#isWanted) {
       await this.#runContainer();

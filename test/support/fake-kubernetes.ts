@@ -7,17 +7,20 @@ import { createServer, type IncomingMessage, type Server, type ServerResponse } 
 import type { AddressInfo } from 'node:net';
 import { KubeConfig } from '@kubernetes/client-node';
 
-/** What the next request meets. `lost`: it is done, and the connection is cut before the answer. */
+/**
+ * A number is the HTTP status of a refusal. `cut` closes the connection before the request is executed, and `lost` after.
+ * `silent` never responds.
+ */
 export type Fault = number | 'cut' | 'lost' | 'silent';
 
 export class FakeKubernetes {
   replicas: number;
   version = 1;
-  /** Taken by the requests to come, one each. */
+  /** Each request consumes one. */
   readonly faults: (Fault | undefined)[] = [];
-  /** `GET`, `PUT 4`, with ` 409` and the like where it failed. */
+  /** The requests so far, such as `GET`, `PUT 4`, or `PUT 409` for one that failed. */
   readonly calls: string[] = [];
-  /** Runs before a PUT is looked at: somebody else's doing. */
+  /** Runs once, before the next PUT, to simulate a concurrent change. */
   beforePut: (() => void) | undefined;
   readonly path: string;
   readonly #server: Server;
@@ -45,7 +48,7 @@ export class FakeKubernetes {
     return config;
   }
 
-  /** Somebody else sets the number. */
+  /** Changes the number of replicas, as another client would. */
   set(replicas: number): void {
     this.replicas = replicas;
     this.version++;
@@ -68,7 +71,8 @@ export class FakeKubernetes {
       return;
     }
     if (typeof fault === 'number') return this.#refuse(request, response, fault, 'a fault of the test');
-    if (headers.authorization !== 'Bearer secret') return this.#refuse(request, response, 401, 'who are you');
+    if (headers.authorization !== 'Bearer secret')
+      return this.#refuse(request, response, 401, 'Unauthorized');
     if (url !== this.path) return this.#refuse(request, response, 404, `${url} not found`);
     if (method === 'PUT' && !this.#put(request, response, text)) return;
     if (method === 'GET') this.calls.push('GET');
@@ -106,7 +110,7 @@ export class FakeKubernetes {
       kind: 'Scale',
       apiVersion: 'autoscaling/v1',
       metadata: { name, namespace, resourceVersion: String(this.version) },
-      // As the real one does: a zero is left out.
+      // The real server also omits a zero.
       spec: this.replicas === 0 ? {} : { replicas: this.replicas },
       status: { replicas: this.replicas, selector: 'app=dure' },
     };

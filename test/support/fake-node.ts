@@ -1,7 +1,6 @@
 /**
- * A node that is one map in memory: the requests of `NodeApi` without a cluster, for tests of what stands
- * above it. Time stands still until the test moves it. Answers come at once, or, with `holdsReplies`, when the
- * test lets them go.
+ * A `NodeApi` backed by one in-memory map, for tests of the layers above the node. Time advances only when the test sets
+ * it. Requests complete at once, unless `holdsReplies` is set.
  */
 
 import type { ByteString } from '../../src/base/bytes.ts';
@@ -78,7 +77,7 @@ import { Topology } from '../../src/topology/topology.ts';
 import { openFrom } from './parts.ts';
 import { OPERATIONS } from './scripts.ts';
 
-const placesPerSlot = 2 ** 32;
+const positionsPerSlot = 2 ** 32;
 
 export interface FakeProgress extends WriteProgress {
   acknowledgements: number;
@@ -94,7 +93,7 @@ export class FakeNode implements NodeApi {
   readonly replicas: number;
   readonly roundTripMs = 0;
   readonly pairBytesMax: number;
-  /** Its clients hear each other, and there is nobody else. */
+  /** Delivers messages among this node's clients. There are no peers. */
   readonly pubsub: PubSubHandler;
   readonly scripts: ScriptHandler;
   readonly tracking: TrackingHandler;
@@ -103,24 +102,24 @@ export class FakeNode implements NodeApi {
   readonly rows: Map<ByteString, Row> = new Map();
   /** Parts of large collections, by their row keys. */
   readonly parts: Map<RowKey, Row> = new Map();
-  /** Given to the next requests instead of an answer, first in first out; undefined lets one pass. */
+  /** Each request consumes one, and fails with it. With undefined, the request succeeds. */
   readonly failures: (CodedError | undefined)[] = [];
-  /** Ids of members taken for dead. */
+  /** The ids of the members that count as down. */
   readonly dead: Set<string> = new Set();
-  /** Members that lost their data, and since when they are rebuilt. */
+  /** The members that are rebuilding, with the time at which each began. */
   readonly rebuilding: Map<string, number> = new Map();
-  /** It lost its disk: it answers no read from its own rows. */
+  /** If true, the node is not ready to serve reads from its own rows. */
   hasLostData = false;
-  /** What the next writes will report; by default all replicas acknowledged. */
+  /** Returns the progress of each write. By default, all replicas have acknowledged it. */
   progress: () => FakeProgress;
   policy: Policy = POLICY_PRESETS['PA/EC'];
-  /** Answers wait in `held` for `release`. */
+  /** If true, requests wait in `held` until `release` completes them. */
   holdsReplies = false;
   readonly held: (() => void)[] = [];
-  /** Requests as they came, for what a test wants to see: `read a`. */
+  /** The requests so far, such as `read a`. */
   readonly log: string[] = [];
   readonly #members: readonly string[];
-  /** As whom it writes. */
+  /** The actor of its writes. */
   actor = 1;
   #counter = 0;
   readonly #hlc: Hlc = new Hlc();
@@ -190,40 +189,40 @@ export class FakeNode implements NodeApi {
 
   metadata: ReadonlyMap<ByteString, Uint8Array> = new Map();
 
-  setMetadata(notes: ReadonlyMap<ByteString, Uint8Array | undefined>, done: PolicyDone): void {
+  setMetadata(entries: ReadonlyMap<ByteString, Uint8Array | undefined>, done: PolicyDone): void {
     const all = new Map(this.metadata);
-    if (notes.has(SCRIPT_FLUSH_ENTRY))
+    if (entries.has(SCRIPT_FLUSH_ENTRY))
       for (const name of all.keys()) if (name.startsWith(SCRIPT_ENTRY_PREFIX)) all.delete(name);
-    for (const [name, note] of notes) {
+    for (const [name, entry] of entries) {
       all.delete(name);
-      if (note !== undefined) all.set(name, note.slice());
+      if (entry !== undefined) all.set(name, entry.slice());
     }
     this.metadata = all;
-    for (const heard of this.#hearers) heard(all);
-    this.#answer('notes', (error) => done(error, { acknowledged: [this.id], missed: [] }));
+    for (const listener of this.#listeners) listener(all);
+    this.#answer('metadata', (error) => done(error, { acknowledged: [this.id], missed: [] }));
   }
 
   updateMetadataVersions(changes: ReadonlyMap<ByteString, VersionsChange>, done: PolicyDone): void {
-    const notes = [...changes].map(([name, change]): [ByteString, Uint8Array] => {
+    const entries = [...changes].map(([name, change]): [ByteString, Uint8Array] => {
       const known = this.metadata.get(name);
-      const stamp = { ...this.#hlc.next(this.now), node: this.id };
-      return [name, writeRegister(known, change(versionsOf(known)), stamp)];
+      const timestamp = { ...this.#hlc.next(this.now), node: this.id };
+      return [name, writeRegister(known, change(versionsOf(known)), timestamp)];
     });
-    this.setMetadata(new Map(notes), done);
+    this.setMetadata(new Map(entries), done);
   }
 
   claimMetadataChange(): boolean {
     return false;
   }
 
-  readonly #hearers: ((notes: ReadonlyMap<ByteString, Uint8Array>) => void)[] = [];
+  readonly #listeners: ((entries: ReadonlyMap<ByteString, Uint8Array>) => void)[] = [];
 
-  onMetadata(heard: (notes: ReadonlyMap<ByteString, Uint8Array>) => void): void {
-    this.#hearers.push(heard);
-    heard(this.metadata);
+  onMetadata(listener: (entries: ReadonlyMap<ByteString, Uint8Array>) => void): void {
+    this.#listeners.push(listener);
+    listener(this.metadata);
   }
 
-  /** Set at run time, by prefix. */
+  /** By prefix. */
   readonly runtimePolicies: Map<ByteString, Policy> = new Map();
 
   policies(): readonly PolicyEntry[] {
@@ -251,7 +250,7 @@ export class FakeNode implements NodeApi {
     return !this.hasLostData;
   }
 
-  /** Lets held answers go, the oldest or the one at `index`. */
+  /** Completes the held request at `index`, by default the oldest. */
   release(index = 0): void {
     this.held.splice(index, 1)[0]!();
   }
@@ -263,19 +262,19 @@ export class FakeNode implements NodeApi {
     else act(failure);
   }
 
-  #nextStamp(): TimestampParts {
+  #nextTimestamp(): TimestampParts {
     const counter = ++this.#counter;
     return { time: this.now, logical: counter & 0xffff, actor: this.actor, counter };
   }
 
-  #tell(rowKey: RowKey): void {
+  #notifyChange(rowKey: RowKey): void {
     if (this.tracking.isWanted) this.tracking.rowChanged(rowKey, false);
     if (this.pubsub.hasNodeTopics) this.pubsub.rowChanged(rowKey);
   }
 
   #put(key: ByteString, body: RowBody): void {
-    this.#tell(rowKeyOf(key));
-    this.rows.set(key, encodeRow(rowKeyOf(key), body, this.#nextStamp()));
+    this.#notifyChange(rowKeyOf(key));
+    this.rows.set(key, encodeRow(rowKeyOf(key), body, this.#nextTimestamp()));
   }
 
   #live(key: ByteString): Row | undefined {
@@ -375,7 +374,7 @@ export class FakeNode implements NodeApi {
     runToEnd(steps);
   }
 
-  /** As a round does it, with what is held here for what a quorum holds. */
+  /** Executes a transaction as a leaderless update batch does, with the local map in place of a quorum read. */
   #run(run: (view: TransactionView) => UpdateReply, key: ByteString, done: UpdateDone): void {
     const states: Map<ByteString, KeyState> = new Map();
     const context = {
@@ -401,9 +400,9 @@ export class FakeNode implements NodeApi {
       now: () => this.now,
       wall: () => this.now,
     } as unknown as NodeContext;
-    // Found, and yet not at once: so programs run again, as they must be able to.
-    const read = (unnamed: ByteString): undefined => this.#look(states, unnamed);
-    // All parts are at hand.
+    // An undeclared key is available only in the next attempt, so that the transaction runs again, as on a real node.
+    const read = (undeclared: ByteString): undefined => this.#loadKey(states, undeclared);
+    // All parts are already loaded.
     const open = (): void => {};
     const keys = {
       listings: this,
@@ -443,7 +442,7 @@ export class FakeNode implements NodeApi {
     done(undefined, reply, written.length === 0 ? undefined : this.progress());
   }
 
-  #look(states: Map<ByteString, KeyState>, key: ByteString): undefined {
+  #loadKey(states: Map<ByteString, KeyState>, key: ByteString): undefined {
     const state = new KeyState(key, rowKeyOf(key), this.policy);
     const row = this.rows.get(key);
     if (row !== undefined) [state.row, state.timestamp] = [row, rowTimestamp(row)];
@@ -454,12 +453,12 @@ export class FakeNode implements NodeApi {
 
   #write({ key, rowKey, versions, written }: KeyState): void {
     if (written?.collection !== undefined) {
-      this.#tell(rowKey);
+      this.#notifyChange(rowKey);
       for (const [own, row] of written.collection.rowsOfChange(
         rowKey,
         versions,
         versions,
-        this.#nextStamp(),
+        this.#nextTimestamp(),
       )) {
         if (own === rowKey) this.rows.set(key, row);
         else this.parts.set(own, row);
@@ -467,26 +466,26 @@ export class FakeNode implements NodeApi {
     } else if (written !== undefined) this.#put(key, written.body ?? BODY_TOMBSTONE);
   }
 
-  /** How often programs were begun, also those that had to ask for more keys. */
+  /** The number of attempts to run a transaction, including those that ended to load more keys. */
   transactionRuns = 0;
 
-  /** Live keys with their place, in the order of a scan. */
-  #places(): { key: ByteString; place: number }[] {
-    const places: { key: ByteString; place: number }[] = [];
+  /** Returns the live keys with their cursor positions, in scan order. */
+  #positions(): { key: ByteString; position: number }[] {
+    const positions: { key: ByteString; position: number }[] = [];
     for (const key of this.rows.keys()) {
       if (this.#live(key) !== undefined)
-        places.push({ key, place: slotOf(key) * placesPerSlot + murmur3(key) });
+        positions.push({ key, position: slotOf(key) * positionsPerSlot + murmur3(key) });
     }
-    return places.sort((a, b) => a.place - b.place);
+    return positions.sort((a, b) => a.position - b.position);
   }
 
   scan(cursor: number, count: number, _options: RequestOptions, done: ScanDone, database?: number): void {
     this.#answer(`scan ${cursor}`, (error) => {
       const isOwn = (key: ByteString): boolean => database === undefined || databaseOf(key) === database;
-      const from = this.#places().filter(({ place, key }) => place >= cursor && isOwn(key));
+      const from = this.#positions().filter(({ key, position }) => position >= cursor && isOwn(key));
       const page = from.slice(0, count);
       const entries = page.map(({ key }) => ({ key, kind: visibleKind(this.rows.get(key)!) }));
-      const next = from.length > page.length ? from[page.length]!.place : 0;
+      const next = from.length > page.length ? from[page.length]!.position : 0;
       done(error, error === undefined ? { cursor: next, entries } : undefined);
     });
   }
@@ -495,14 +494,14 @@ export class FakeNode implements NodeApi {
     this.#answer(`count ${slotFrom} ${slotTo}`, (error) => {
       const isInside = (key: ByteString): boolean =>
         databaseOf(key) === 0 && slotOf(key) >= slotFrom && slotOf(key) < slotTo;
-      const inside = this.#places().filter(({ key }) => isInside(key));
+      const inside = this.#positions().filter(({ key }) => isInside(key));
       done(error, inside.length);
     });
   }
 
   countDatabase(database: number, _options: RequestOptions, done: CountDone): void {
     this.#answer(`count ${database}`, (error) => {
-      done(error, this.#places().filter(({ key }) => databaseOf(key) === database).length);
+      done(error, this.#positions().filter(({ key }) => databaseOf(key) === database).length);
     });
   }
 
@@ -515,7 +514,7 @@ export class FakeNode implements NodeApi {
     });
   }
 
-  repair(_demand: RepairRequest, _progress: (progress: RepairProgress) => void, done: RepairDone): void {
+  repair(_request: RepairRequest, _progress: (progress: RepairProgress) => void, done: RepairDone): void {
     const nothing = { pairs: 0, equal: 0, failed: 0, failure: '', beganAt: 0, bytes: 0, rowBytes: 0 };
     done(undefined, { ...nothing, rowsDiffering: 0, rowsSent: 0, rowsTaken: 0, rowsDropped: 0 });
   }
@@ -615,7 +614,7 @@ export class FakeNode implements NodeApi {
     };
   }
 
-  /** Parts of the status that a test sets. */
+  /** Overrides parts of the status. */
   statusParts: Partial<StatusSources> = {};
 
   status(): NodeStatus {

@@ -1,6 +1,6 @@
 /**
- * The world around a node, faked: sessions, settings and the server's tick, in a test's hands. And a client
- * that hands commands to a dispatcher and reads the replies as text.
+ * A dispatcher without sockets: a fake server context whose ticks the test controls, and a client that passes commands
+ * directly to the dispatcher.
  */
 
 import { createHash } from 'node:crypto';
@@ -11,7 +11,9 @@ import type { ServerContext, ServerStats, Setting } from '../../src/commands/ser
 import { Session } from '../../src/commands/session/session.ts';
 import type { NodeApi } from '../../src/node/api/api.ts';
 import { encodeReply } from '../../src/resp/encoder.ts';
+import { ReplyParser } from '../../src/resp/reply-parser.ts';
 import type { RespValue } from '../../src/resp/value.ts';
+import { FakeNode } from './fake-node.ts';
 import { SCRIPTS } from './scripts.ts';
 
 export class FakeServerContext implements ServerContext {
@@ -82,14 +84,14 @@ export class FakeServerContext implements ServerContext {
   }
 }
 
-/** What a command was answered: `undefined` for silence, `pending` while there is no answer. */
+/** The result of a command. `reply` is undefined while it is pending, and if the command sends no reply. */
 export type Answer = { reply: RespValue | undefined; pending: boolean };
 
 /** A connection without a socket. */
 export class FakeClient {
   readonly session: Session;
   readonly closes: string[] = [];
-  /** Messages that it was sent, as `showReply` shows them. */
+  /** The push messages that it received, in the format of `showReply`. */
   readonly messages: string[] = [];
   readonly #dispatcher: Dispatcher;
 
@@ -132,7 +134,7 @@ export class FakeClient {
     return answer;
   }
 
-  /** Sends words apart by spaces and gives the reply as `showReply` shows it. */
+  /** Sends a command whose arguments are separated by spaces, and returns the reply in the format of `showReply`. */
   ask(line: string): string {
     return this.askArgs(line.split(' '));
   }
@@ -143,7 +145,7 @@ export class FakeClient {
   }
 }
 
-/** The bytes a reply is sent as, with `|` for line ends: `$5|hello|`. `silence` for none. */
+/** Returns the encoded reply with `|` for each CRLF, as in `$5|hello|`, or `silence` if there is none. */
 export function showReply(reply: RespValue | undefined, protocol: 2 | 3 = 2): string {
   return reply === undefined ? 'silence' : byteString(encoded(reply, protocol)).replaceAll('\r\n', '|');
 }
@@ -154,7 +156,7 @@ export function encoded(reply: RespValue, protocol: 2 | 3): Uint8Array {
   return writer.take();
 }
 
-/** A dispatcher over a node, its facts, and a first client. */
+/** Returns a dispatcher for a node, its server context, and a first client. */
 export function fakeServer(
   node: NodeApi,
   dispatcherClass: typeof Dispatcher = Dispatcher,
@@ -162,4 +164,25 @@ export function fakeServer(
   const serverContext = new FakeServerContext();
   const dispatcher = new dispatcherClass(node, serverContext, SCRIPTS);
   return { dispatcher, serverContext, client: new FakeClient(dispatcher, serverContext) };
+}
+
+/** Runs a command that completes at once. Its reply is encoded and parsed, so that it can be compared with a real server's. */
+export function parsedReply(client: FakeClient, args: readonly (string | Uint8Array)[]): RespValue {
+  const { reply, pending } = client.send(args);
+  if (pending) throw new Error(`no reply to ${args.join(' ').slice(0, 200)}`);
+  const parser = new ReplyParser();
+  parser.push(encoded(reply!, client.session.protocol));
+  return parser.next()!;
+}
+
+export type Ask = (args: readonly (string | Uint8Array)[]) => RespValue | Promise<RespValue>;
+
+/** Returns a client of a fake node that has this machine's clock. */
+export function askFakeNode(): Ask {
+  const node = new FakeNode(3, 1024 ** 3);
+  const { client } = fakeServer(node);
+  return (args) => {
+    node.now = Date.now();
+    return parsedReply(client, args);
+  };
 }

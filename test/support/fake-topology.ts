@@ -1,6 +1,6 @@
 /**
- * A make-believe cluster for the autoscaler: members that share a load, changes of the topology that take a number
- * of looks, as `MetricsPoller` would see them.
+ * A fake cluster as the autoscaler's `MetricsPoller` sees it: members that share a load, and topology changes that the
+ * test advances epoch by epoch.
  */
 
 import type { Reading } from '../../src/autoscale/samples.ts';
@@ -15,11 +15,11 @@ export class FakeTopology {
   epoch = 1;
   phase: TopologyResponse['phase'] = 'steady';
   change: Change | undefined;
-  /** Operations a second of all clients. */
+  /** Operations per second, of all clients. */
   load = 0;
   /** The site of each member. Only the members of the first site get load. */
   siteOf: Record<string, string> = {};
-  /** Nobody answers. */
+  /** If true, no node responds. */
   isUnreachable = false;
   readonly down: Set<string> = new Set();
   /** Nodes asked to leave, in order. */
@@ -31,7 +31,7 @@ export class FakeTopology {
     this.members = [...members];
   }
 
-  /** Time passes: the members work. */
+  /** Advances time, during which the members execute the load. */
   advance(ms: number): void {
     this.#now += ms;
     const loaded = this.members.filter((id) => this.siteOf[id] === this.siteOf[this.members[0]!]);
@@ -41,7 +41,7 @@ export class FakeTopology {
     }
   }
 
-  /** The first epoch of a change. */
+  /** Begins a topology change. */
   begin(kind: Change['kind'], nodes: readonly string[]): void {
     this.epoch++;
     this.phase = 'copy';
@@ -49,7 +49,7 @@ export class FakeTopology {
     this.change = { kind, id: this.epoch, nodes, gone: [], epoch: this.epoch, beganAt };
   }
 
-  /** The next epoch of the change under way. */
+  /** Moves the current change to its next epoch. */
   advanceEpoch(): void {
     const { change } = this;
     if (this.phase === 'steady' || change === undefined) return;
@@ -106,9 +106,9 @@ export class FakeTopology {
   }
 
   #readings(all: readonly string[]): Map<string, Reading> {
-    const there = all.filter((id) => !this.down.has(id));
+    const live = all.filter((id) => !this.down.has(id));
     return new Map(
-      there.map((id): [string, Reading] => {
+      live.map((id): [string, Reading] => {
         const operations = this.#operations.get(id) ?? 0;
         const uptimeSeconds = this.#now / 1000;
         return [

@@ -1,18 +1,18 @@
 /**
- * Ends a test process whose tests are done but which something still keeps alive: `node --test` would wait for it for
- * ever. `npm test` loads this file into each test process.
+ * Ends a test process whose tests are done but which still has open handles, since `node --test` would wait for it
+ * forever. `npm test` loads this file into each test process.
  */
 
 import { after } from 'node:test';
 
-const patienceMs = 20_000;
+const graceMs = 20_000;
 
 after(() => {
   setTimeout(() => {
     const open = process.getActiveResourcesInfo().join(', ');
-    console.log(`the tests were done ${patienceMs / 1000} s ago; ended in spite of what is open: ${open}`);
+    console.log(`the tests ended ${graceMs / 1000} s ago; exiting despite open handles: ${open}`);
     process.exit();
-  }, patienceMs).unref();
+  }, graceMs).unref();
 });
 
 // Node.js 24 can spin for ever in `Environment::CleanupHandles` after the event loop has drained, when no timer can fire.

@@ -1,7 +1,6 @@
 /**
- * Guides that are held to their word: the pieces of TypeScript in a document, in order, are one program. It runs and
- * prints what its comments say (`// → …`), it type-checks under the package's own names, and the document names every
- * member of a type that it has a table of.
+ * Tests the code in a guide. Its TypeScript blocks, in order, form one program, which must type-check and print what its
+ * `// → …` comments say. The guide must also name every member of the types that it documents.
  */
 
 import assert from 'node:assert/strict';
@@ -13,19 +12,19 @@ import { run } from './process.ts';
 const root = new URL('../../', import.meta.url);
 const path = (name: string): string => fileURLToPath(new URL(name, root));
 
-/** The text of a file of the project. */
+/** Returns the text of a file of the project. */
 export function textOf(name: string): string {
   return readFileSync(new URL(name, root), 'utf8');
 }
 
-/** The program that the pieces of code in a document make; fewer than `piecesMin` are a mistake. */
-export function programOf(document: string, piecesMin: number): string {
-  const pieces = [...document.matchAll(/^```ts\n(.*?)^```$/gms)].map(([, code]) => code!);
-  assert.ok(pieces.length >= piecesMin, `${pieces.length} pieces of code`);
-  return pieces.join('\n');
+/** Concatenates the TypeScript blocks of a document. Fails if there are fewer than `blocksMin`. */
+export function programOf(document: string, blocksMin: number): string {
+  const blocks = [...document.matchAll(/^```ts\n(.*?)^```$/gms)].map(([, code]) => code!);
+  assert.ok(blocks.length >= blocksMin, `${blocks.length} code blocks`);
+  return blocks.join('\n');
 }
 
-/** Runs a program that imports the package by `name` (from `entry`), and compares what it prints. */
+/** Runs a program whose imports of `name` resolve to `entry`, and checks its output. */
 export async function checkPrinted(
   directory: string,
   program: string,
@@ -34,7 +33,7 @@ export async function checkPrinted(
   const file = join(directory, 'guide.ts');
   writeFileSync(file, program.replaceAll(`'${name}'`, JSON.stringify(new URL(entry, root).href)));
   const expected = [...program.matchAll(/\/\/ → (.*)$/gm)].map(([, printed]) => printed!);
-  assert.ok(expected.length >= linesMin, `${expected.length} lines are promised`);
+  assert.ok(expected.length >= linesMin, `${expected.length} lines of expected output`);
   const { code, stdout, stderr } = await run([process.execPath, file]);
   assert.equal(code, 0, stderr);
   assert.deepEqual(stdout.trim().split('\n'), expected);
@@ -61,7 +60,7 @@ export async function checkTyped(
   assert.equal(code, 0, stdout);
 }
 
-/** Names that `member` finds in what `type` finds of a file. */
+/** Returns the matches of `member` within the part of a file that `type` captures. */
 export function namesIn(file: string, type: RegExp, member: RegExp): string[] {
   const body = type.exec(textOf(file))?.[1] ?? '';
   const found = [...body.matchAll(member)].map(([, name]) => name!);
@@ -69,10 +68,10 @@ export function namesIn(file: string, type: RegExp, member: RegExp): string[] {
   return found;
 }
 
-/** Members of an interface as it is laid out here, for `namesIn`. */
+/** Matches the properties of an interface, for `namesIn`. */
 export const PROPERTY: RegExp = /^ {2}(?:readonly )?(\w+)\??:/gm;
 
-/** The document says `name`, in a piece of code of a line. */
+/** Asserts that the document mentions `name` in inline code. */
 export function checkNamed(document: string, name: string, title: string): void {
-  assert.match(document, new RegExp(`\`[^\`\n]*\\b${name}\\b`), `${title} says nothing of ${name}`);
+  assert.match(document, new RegExp(`\`[^\`\n]*\\b${name}\\b`), `${title} does not mention ${name}`);
 }

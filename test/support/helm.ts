@@ -9,7 +9,7 @@ export const CHART: string = fileURLToPath(new URL('../../deploy/helm/dure', imp
 
 export type Values = Readonly<Record<string, unknown>>;
 
-/** What is taken from a manifest. */
+/** The fields of a manifest that all tests use. */
 export interface Manifest {
   readonly apiVersion: string;
   readonly kind: string;

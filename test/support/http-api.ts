@@ -1,4 +1,4 @@
-/** The HTTP server over a node in memory, for tests: started on a free port, with ways to ask it. */
+/** The HTTP server on a free port, backed by a `FakeNode`. */
 
 import { connect } from 'node:net';
 import { Histogram } from '../../src/base/histogram.ts';
@@ -13,7 +13,7 @@ import { type RowVersions, rowOfVersions } from '../../src/rows/siblings.ts';
 import { FakeNode } from './fake-node.ts';
 import { type FakeClient, fakeServer } from './fake-server.ts';
 
-/** A RESP server at which nothing happened. */
+/** Returns the statistics of an idle RESP server. */
 export function idleRespServer(): RespServerView {
   const none = {
     connectionsReceived: 0,
@@ -30,7 +30,7 @@ export function idleRespServer(): RespServerView {
   };
 }
 
-/** Nodes that speak TLS with each other, and plain text still. */
+/** Peers that use TLS, but still accept plain text. */
 const peers: PeerCertificateView = {
   isRequired: false,
   isOwn: true,
@@ -46,9 +46,9 @@ export interface HttpApi {
   readonly port: number;
   /** Events that were logged. */
   readonly logged: string[];
-  /** A request to `path`. */
+  /** Sends a request to `path`. */
   ask(path: string, init?: RequestInit): Promise<Response>;
-  /** Sends bytes as they are, and gives all that comes until the connection is closed. */
+  /** Sends raw bytes, and returns all that arrives until the connection is closed. */
   raw(text: string | Uint8Array, timeoutMs?: number): Promise<string>;
 }
 
@@ -106,7 +106,7 @@ export async function withHttpApi(
   }
 }
 
-/** Gives a key siblings: values, each with its time of expiry (0 never), the first the oldest. */
+/** Stores siblings under a key. @param values oldest first, each with its expiry time, or 0 for none */
 export function putSiblings(
   node: FakeNode,
   key: string,

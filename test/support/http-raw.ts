@@ -1,4 +1,4 @@
-/** Requests over HTTP as they are written, also those that `fetch` would not send, and answers checked as problems. */
+/** Sends raw HTTP requests, including those that `fetch` refuses, and validates problem details (RFC 9457). */
 
 import assert from 'node:assert/strict';
 import { type IncomingHttpHeaders, request } from 'node:http';
@@ -16,7 +16,7 @@ export interface RawRequest {
   readonly body?: string | Uint8Array;
 }
 
-/** Sends a request with just these headers (and `Host`), on a connection of its own. */
+/** Sends a request with only these headers and `Host`, on a new connection. */
 export function sendRaw(
   port: number,
   path: string,
@@ -39,7 +39,7 @@ export function sendRaw(
         response.setEncoding('utf8');
         response.on('data', (part) => {
           text += part;
-          // It has no end.
+          // An event stream never ends.
           if (response.headers['content-type'] !== 'text/event-stream') return;
           resolve({ status: response.statusCode!, headers: response.headers, text });
           response.destroy();
@@ -48,17 +48,17 @@ export function sendRaw(
         response.on('error', reject);
       },
     );
-    sent.on('timeout', () => sent.destroy(new Error('no answer within 10 s')));
+    sent.on('timeout', () => sent.destroy(new Error('no response within 10 s')));
     sent.on('error', reject);
-    // As bytes: Node.js would write the headers in the encoding of a text beside them.
+    // With a string as the body, Node.js would write the headers in that string's encoding.
     sent.end(typeof body === 'string' ? Buffer.from(body) : body);
   });
 }
 
-/** The first answer in what a connection received. */
+/** Parses the first response in the bytes that a connection received. */
 export function answerIn(received: string): RawAnswer & { readonly rest: string } {
   const end = received.indexOf('\r\n\r\n');
-  assert.ok(end > 0, `an answer: ${JSON.stringify(received.slice(0, 200))}`);
+  assert.ok(end > 0, `a response: ${JSON.stringify(received.slice(0, 200))}`);
   const [first = '', ...lines] = received.slice(0, end).split('\r\n');
   const status = Number(/^HTTP\/1\.1 (\d{3}) /.exec(first)?.[1]);
   const headers: Record<string, string> = {};
@@ -68,11 +68,11 @@ export function answerIn(received: string): RawAnswer & { readonly rest: string 
   }
   const length = Number(headers['content-length'] ?? 0);
   const body = received.slice(end + 4);
-  assert.ok(body.length >= length, 'the whole body came');
+  assert.ok(body.length >= length, 'the body is complete');
   return { status, headers, text: body.slice(0, length), rest: body.slice(length) };
 }
 
-/** The problem that an answer is, its parts checked against each other. */
+/** Parses the problem in a response, and checks that its fields, the status and the headers agree. */
 export function problemIn(answer: RawAnswer): ProblemBody {
   const { status, headers, text } = answer;
   assert.equal(headers['content-type'], 'application/problem+json', `${status} ${text.slice(0, 200)}`);
@@ -86,7 +86,7 @@ export function problemIn(answer: RawAnswer): ProblemBody {
   assert.equal(headers['dure-outcome'], body.outcome);
   assert.ok(['fail', 'unknown', 'none'].includes(body.outcome));
   assert.equal(headers['retry-after'] !== undefined, status === 503 || body.code === 'storage-full');
-  assert.ok(body.detail.length > 10 && body.detail.length < 2000, `a detail for people: ${body.detail}`);
+  assert.ok(body.detail.length > 10 && body.detail.length < 2000, `a readable detail: ${body.detail}`);
   return body;
 }
 

@@ -1,8 +1,8 @@
-/** The plainest request of each operation of the data API: what is true of all is tried on these. */
+/** A minimal request for each operation of the HTTP API, for tests of the properties that all operations share. */
 
 import type { RawRequest } from './http-raw.ts';
 
-/** A request of an operation that succeeds or would; with what the node holds before it. */
+/** A valid request for an operation. */
 export interface Sample {
   readonly operation: string;
   readonly path: string;
@@ -22,9 +22,9 @@ export const post = (body: object): RawRequest => ({
   headers: json,
   body: JSON.stringify(body),
 });
-export const joiningMember: object = { id: 'n4', host: '10.0.0.4', peerPort: 7371 };
+const joiningMember = { id: 'n4', host: '10.0.0.4', peerPort: 7371 };
 
-/** The plainest request of each operation. */
+/** One sample for each operation. */
 export const plain: readonly Sample[] = [
   { operation: 'getKey', path: '/v1/keys/json', sent: {} },
   { operation: 'headKey', path: '/v1/keys/json', sent: { method: 'HEAD' } },
@@ -52,9 +52,9 @@ export const plain: readonly Sample[] = [
   { operation: 'forceTopology', path: '/v1/topology/force', sent: post({ gone: ['n2', 'n3'] }) },
 ];
 
-/** Changes of the topology: they answer alike. */
+/** The topology changes, which have the same responses. */
 export const changes: readonly Sample[] = plain.filter(({ path, sent }) => {
   return /^\/v1\/(nodes|topology)/.test(path) && sent.method !== undefined;
 });
-/** Asks for no password, as /members does not. */
+/** The operations that need no password, like `/members`. */
 export const open: ReadonlySet<string> = new Set(['getTopology']);

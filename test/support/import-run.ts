@@ -15,7 +15,7 @@ export class ImportRun {
   #code: number | undefined;
   readonly #signals = new EventEmitter();
 
-  constructor(words: readonly string[], environment: Record<string, string>) {
+  constructor(args: readonly string[], environment: Record<string, string>) {
     const host: ImportProcess = {
       stdout: { write: (text) => (this.#stdout += text) },
       stderr: { write: (text) => (this.#stderr += text) },
@@ -27,7 +27,7 @@ export class ImportRun {
       .action(async (source: string, given: ParsedOptions) => {
         host.exit(await runImport(importOptionsOf(source, given, environment), host));
       })
-      .parseAsync(words, { from: 'user' })
+      .parseAsync(args, { from: 'user' })
       .catch((error: Error) => {
         host.stderr.write(`dure: ${error instanceof TransferError ? error.message : error.stack}\n`);
         host.exit(error instanceof TransferError ? 1 : 70);
@@ -38,13 +38,13 @@ export class ImportRun {
     this.#signals.emit(name);
   }
 
-  waitForOutput(words: RegExp): Promise<void> {
+  waitForOutput(pattern: RegExp): Promise<void> {
     const output = (): string => this.#stdout + this.#stderr;
-    const isSaid = (): boolean => {
-      assert.ok(this.#code === undefined || words.test(output()), `ended without ${words}:\n${output()}`);
-      return words.test(output());
+    const isPrinted = (): boolean => {
+      assert.ok(this.#code === undefined || pattern.test(output()), `ended without ${pattern}:\n${output()}`);
+      return pattern.test(output());
     };
-    return until(isSaid, () => `${words} in\n${output()}`, 180_000);
+    return until(isPrinted, () => `${pattern} in\n${output()}`, 180_000);
   }
 
   async finished(): Promise<ProcessResult> {

@@ -1,4 +1,7 @@
-/** Commands as their line of syntax allows them, and as a slip of the hand spoils them: those get past the first checks, which noise does not. */
+/**
+ * Generates commands from their syntax, and small mutations of them. Unlike random bytes, these get past the first
+ * checks.
+ */
 
 import type { Prng } from '../../src/base/prng.ts';
 import type { Command } from '../../src/commands/table/command.ts';
@@ -6,11 +9,11 @@ import { type Argument, parseSyntax } from '../../src/commands/table/syntax.ts';
 
 export type Words = readonly string[];
 
-/** Ways to give one command, beyond which they are drawn by lot. */
-const waysMax = 24;
+/** If a command has more variants than this, a random sample is used. */
+const variantsMax = 24;
 
-/** What is said for an argument, by its name, where `a` or `1` would be refused. */
-const usual: Readonly<Record<string, Words>> = {
+/** Values for the arguments, by name, that would reject `a` or `1`. */
+const validValues: Readonly<Record<string, Words>> = {
   id: ['1-1', '>'],
   'last-id': ['9-9'],
   max_deleted_entry_id: ['1-1'],
@@ -33,47 +36,51 @@ const usual: Readonly<Record<string, Words>> = {
   rule: ['on', '~*'],
 };
 
-function some(ways: readonly Words[], random: Prng): readonly Words[] {
-  if (ways.length <= waysMax) return ways;
+function sample(variants: readonly Words[], random: Prng): readonly Words[] {
+  if (variants.length <= variantsMax) return variants;
   // The first has no options, and the last has all.
-  return [ways[0]!, ...Array.from({ length: waysMax - 2 }, () => random.pick(ways)), ways.at(-1)!];
+  return [
+    variants[0]!,
+    ...Array.from({ length: variantsMax - 2 }, () => random.pick(variants)),
+    variants.at(-1)!,
+  ];
 }
 
-function waysOfAll(parts: readonly Argument[], random: Prng): readonly Words[] {
-  let ways: readonly Words[] = [[]];
+function variantsOfAll(parts: readonly Argument[], random: Prng): readonly Words[] {
+  let variants: readonly Words[] = [[]];
   for (const part of parts) {
-    const next = waysOf(part, random);
-    ways = ways.flatMap((before) => next.map((words) => [...before, ...words]));
+    const next = variantsOf(part, random);
+    variants = variants.flatMap((before) => next.map((words) => [...before, ...words]));
   }
-  return ways;
+  return variants;
 }
 
 function valuesOf({ type, name, arguments: parts }: Argument, random: Prng): readonly Words[] {
   if (type === 'pure-token') return [[]];
-  if (type === 'block') return waysOfAll(parts, random);
-  if (type === 'oneof') return parts.flatMap((part) => waysOf(part, random));
+  if (type === 'block') return variantsOfAll(parts, random);
+  if (type === 'oneof') return parts.flatMap((part) => variantsOf(part, random));
   if (type === 'key') return [[/^(dest|dst|new|key2)/.test(name) ? '{k}2' : '{k}1']];
-  return (usual[name] ?? [type === 'string' ? 'a' : '1']).map((text) => text.split(' '));
+  return (validValues[name] ?? [type === 'string' ? 'a' : '1']).map((text) => text.split(' '));
 }
 
-function waysOf(argument: Argument, random: Prng): readonly Words[] {
+function variantsOf(argument: Argument, random: Prng): readonly Words[] {
   const { token, optional, multiple } = argument;
   const once = valuesOf(argument, random).map((words) => (token === undefined ? words : [token, ...words]));
   const twice = multiple ? [[...random.pick(once), ...random.pick(once)]] : [];
-  return some([...(optional ? [[]] : []), ...once, ...twice], random);
+  return sample([...(optional ? [[]] : []), ...once, ...twice], random);
 }
 
-/** The arguments of a command, without its name, with its options in all combinations or in a sample of them. */
+/** Returns a command's arguments, without its name, for all combinations of its options or a sample of them. */
 export function invocationsOf({ spec }: Command, random: Prng): readonly Words[] {
-  return some(waysOfAll(parseSyntax(spec.syntax ?? ''), random), random);
+  return sample(variantsOfAll(parseSyntax(spec.syntax ?? ''), random), random);
 }
 
-/** The words in capitals of its syntax. */
+/** Returns the keywords in a command's syntax. */
 export function optionsOf({ spec }: Command): Words {
   return spec.syntax?.match(/[A-Z][A-Z-]*/g) ?? [];
 }
 
-/** Cut off after every word, and before the first. */
+/** Returns all prefixes, including the empty one. */
 export function prefixesOf(words: Words): Words[] {
   return Array.from({ length: words.length + 1 }, (_, length) => words.slice(0, length));
 }
@@ -81,7 +88,9 @@ export function prefixesOf(words: Words): Words[] {
 const hugeNumbers = ['2147483648', '4294967296', '9007199254740992', '9223372036854775807', '1e308', 'inf'];
 const oddNumbers = ['0', '-1', '-2147483649', '-9223372036854775808', '18446744073709551615', '-inf', 'nan'];
 
-/** With each word dropped, doubled, and replaced by nothing, by an option and by numbers. */
+/**
+ * Returns copies in which one word is dropped, repeated, or replaced by an empty string, an option or an extreme number.
+ */
 export function mutationsOf(words: Words, options: Words, random: Prng): Words[] {
   return words.flatMap((word, at) => {
     const numbers = [[random.pick(hugeNumbers)], [random.pick(oddNumbers)]];

@@ -1,11 +1,11 @@
 /**
- * What became of the jobs of a queue while a node died: each that was added is carried out, and twice only if the library
- * said that it had stalled.
+ * Tracks the jobs of a queue while a node fails. Every added job must run, and may run twice only if the library reported
+ * it as stalled.
  */
 
 import { delay, until } from './wait.ts';
 
-/** A queue of some library, with a worker that reports here. */
+/** The jobs of one library's queue. Its worker calls `done` and `stalled`. */
 export class Jobs {
   readonly name: string;
   readonly #add: (id: string) => Promise<unknown>;
@@ -15,28 +15,28 @@ export class Jobs {
   #isOver = false;
   #adding: Promise<void> | undefined = undefined;
 
-  /** @param add hands a job of this id to the library; it is repeated while it fails, as an application would */
+  /** @param add enqueues a job with this id. It is retried until it succeeds, as an application would do */
   constructor(name: string, add: (id: string) => Promise<unknown>) {
     this.name = name;
     this.#add = add;
   }
 
-  /** Jobs that were carried out at least once. */
+  /** The number of jobs that have run at least once. */
   get count(): number {
     return this.#done.size;
   }
 
-  /** The worker has carried out a job. */
+  /** Records that a job has run. */
   done(id: string): void {
     this.#done.set(id, (this.#done.get(id) ?? 0) + 1);
   }
 
-  /** The library says that a job lost its worker, and will be carried out again. */
+  /** Records that the library reported a job as stalled, and will run it again. */
   stalled(id: string): void {
     this.#stalled.add(id);
   }
 
-  /** Adds jobs, one after the other, until `finish`. */
+  /** Adds jobs one at a time, until `end` or `finish`. */
   begin(): void {
     this.#adding = (async () => {
       for (let at = 0; !this.#isOver; at++) {
@@ -55,24 +55,24 @@ export class Jobs {
     })();
   }
 
-  /** Adds no more. */
+  /** Stops adding jobs. */
   async end(): Promise<void> {
     this.#isOver = true;
     await this.#adding;
   }
 
-  /** Adds no more, and waits until all that were added are carried out. */
+  /** Stops adding jobs, and waits until all have run. */
   async finish(timeoutMs: number): Promise<void> {
     await this.end();
     const left = (): string[] => [...this.#added].filter((id) => !this.#done.has(id));
     await until(
       () => left().length === 0,
-      () => `${this.name} carries out ${left()}`,
+      () => `${this.name} runs ${left()}`,
       timeoutMs,
     );
   }
 
-  /** Those that were carried out several times, though the library did not say that it would. */
+  /** The jobs that ran more than once without being reported as stalled. */
   get duplicates(): string[] {
     return [...this.#done].filter(([id, times]) => times > 1 && !this.#stalled.has(id)).map(([id]) => id);
   }

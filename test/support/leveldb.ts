@@ -1,4 +1,6 @@
-/** Databases as earlier releases kept them: LevelDB with the number of each commit, and the file of promises beside it. */
+/**
+ * Creates databases in the format of earlier releases: LevelDB with numbered commits, and the file `durable-sequence`.
+ */
 
 import { cpSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -6,7 +8,7 @@ import { ClassicLevel } from 'classic-level';
 import { writeU32, writeU48 } from '../../src/base/bytes.ts';
 import { crc32Short } from '../../src/base/crc32.ts';
 
-/** Writes what the file `durable-sequence` says. */
+/** Records the number of the last durable commit. */
 export function writeDurableSequence(directory: string, commit: number): void {
   const record = new Uint8Array(16);
   writeU32(record, 0, 0x4453_5131);
@@ -16,8 +18,8 @@ export function writeDurableSequence(directory: string, commit: number): void {
 }
 
 /**
- * Makes a database with a commit for each row.
- * @param isKilled the log is left as it was written; else there are tables too
+ * Creates a database with one commit for each row.
+ * @param isKilled if true, all rows are in the log, as after a kill; otherwise some are in SSTables
  */
 export async function makeLevelDb(
   directory: string,

@@ -1,15 +1,15 @@
 /**
- * A light load on nodes that come and go: a client a port writes a key, reads it back, rests for some milliseconds, and
- * keeps what it heard. It repeats nothing, so every error of a node is seen.
+ * A light load for tests in which nodes join and leave. One client for each port writes a key, reads it back and pauses.
+ * Clients never retry, so every error is recorded.
  */
 
 import { Redis } from 'ioredis';
 import { delay } from './wait.ts';
 
 const keysEach = 200;
-const restMs = 5;
+const pauseMs = 5;
 
-/** A client that gives up at the first error. */
+/** Returns a client that neither retries nor reconnects. */
 export function plainRedis(port: number): Redis {
   const client = new Redis({ host: '127.0.0.1', port, retryStrategy: null, maxRetriesPerRequest: 0 });
   client.on('error', () => {});
@@ -42,7 +42,7 @@ export class LightLoad {
         this.failures.push(`${key}: ${(error as Error).message}`);
       }
       this.operations++;
-      await delay(restMs);
+      await delay(pauseMs);
     }
     client.disconnect();
   }
@@ -53,7 +53,7 @@ export class LightLoad {
   }
 }
 
-/** Runs `use` on a connection of its own. */
+/** Runs `use` with a new connection. */
 export async function withRedis<T>(port: number, use: (client: Redis) => Promise<T>): Promise<T> {
   const client = plainRedis(port);
   try {

@@ -1,16 +1,13 @@
 /**
- * A TCP proxy that a node or a client dials to reach another one, so that a test can cut, slow and heal what is between
- * them. Connections between nodes are simplex (docs/internals/connections.md): to cut the link from A to B takes away what A
- * tells B, and nothing of what B tells A.
+ * A TCP proxy with which a test can cut, delay and heal a link. Connections between nodes are simplex
+ * (docs/internals/connections.md), so cutting the link from A to B stops only A's messages to B.
  *
- * Cut by `reset`, connections end and new ones are refused. Cut by `silent`, nothing moves and nothing
- * ends, as when a switch swallows packets; healed, what was held arrives late, as TCP would send it again.
- * A slow link carries everything, later.
+ * The mode `reset` closes connections and refuses new ones. The mode `silent` stalls them, like a switch that drops
+ * packets; after healing, the stalled data arrives late, as TCP would retransmit it.
  */
 
 import { connect, createServer, type Server, type Socket } from 'node:net';
 
-/** How a link is cut: connections end, or nothing moves on them. */
 export type CutMode = 'reset' | 'silent';
 
 interface Pair {
@@ -22,8 +19,8 @@ export class Link {
   readonly #server: Server;
   #targetPort: number;
   readonly #pairs: Set<Pair> = new Set();
-  /** Accepted while silent: they hang. */
-  readonly #hanging: Set<Socket> = new Set();
+  /** The connections that were accepted while the link was silent. */
+  readonly #stalled: Set<Socket> = new Set();
   #mode: CutMode | 'open' = 'open';
   #delayMs = 0;
 
@@ -32,7 +29,7 @@ export class Link {
     this.#server = createServer({ noDelay: true }, (socket) => this.#accept(socket));
   }
 
-  /** Opens a link to a port of loopback. */
+  /** Opens a link to a loopback port. */
   static async open(targetPort: number): Promise<Link> {
     const link = new Link(targetPort);
     await new Promise<void>((resolve, reject) => {
@@ -46,7 +43,7 @@ export class Link {
     return (this.#server.address() as { port: number }).port;
   }
 
-  /** Connections that are made from now on lead elsewhere. */
+  /** Sends new connections to another port. */
   retarget(port: number): void {
     this.#targetPort = port;
   }
@@ -57,7 +54,7 @@ export class Link {
     else for (const { near, far } of this.#pairs) for (const socket of [near, far]) socket.pause();
   }
 
-  /** What is sent from now on arrives so much later, milliseconds; 0 for at once. Replies of TCP are not delayed. */
+  /** Delays the data that the dialling side sends from now on. The other direction is not delayed. */
   delay(ms: number): void {
     this.#delayMs = ms;
   }
@@ -65,8 +62,8 @@ export class Link {
   heal(): void {
     this.#mode = 'open';
     for (const { near, far } of this.#pairs) for (const socket of [near, far]) socket.resume();
-    for (const socket of this.#hanging) this.#join(socket);
-    this.#hanging.clear();
+    for (const socket of this.#stalled) this.#join(socket);
+    this.#stalled.clear();
   }
 
   async close(): Promise<void> {
@@ -79,9 +76,9 @@ export class Link {
       near.resetAndDestroy();
       far.destroy();
     }
-    for (const socket of this.#hanging) socket.destroy();
+    for (const socket of this.#stalled) socket.destroy();
     this.#pairs.clear();
-    this.#hanging.clear();
+    this.#stalled.clear();
   }
 
   #accept(near: Socket): void {
@@ -90,8 +87,8 @@ export class Link {
     else if (this.#mode === 'open') this.#join(near);
     else {
       near.pause();
-      this.#hanging.add(near);
-      near.once('close', () => this.#hanging.delete(near));
+      this.#stalled.add(near);
+      near.once('close', () => this.#stalled.delete(near));
     }
   }
 
@@ -100,8 +97,8 @@ export class Link {
     const pair = { near, far };
     this.#pairs.add(pair);
     far.on('error', () => {});
-    this.#carry(near, far, true);
-    this.#carry(far, near, false);
+    this.#forward(near, far, true);
+    this.#forward(far, near, false);
     for (const socket of [near, far]) {
       socket.on('close', () => {
         near.destroy();
@@ -111,8 +108,8 @@ export class Link {
     }
   }
 
-  #carry(from: Socket, to: Socket, isForward: boolean): void {
-    // What was sent first is written first, whatever the timers do: each of them lets the next one go.
+  #forward(from: Socket, to: Socket, isForward: boolean): void {
+    // Each timer releases the oldest write, so the order is kept even if the delay changes.
     const held: (() => void)[] = [];
     const pass = (write: () => void): void => {
       const delayMs = isForward ? this.#delayMs : 0;

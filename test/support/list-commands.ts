@@ -1,4 +1,4 @@
-/** Random commands on lists, a few of them wrong. Keys and elements are few, so that commands meet. */
+/** Random commands on lists, a few of them invalid. Keys and elements are few, so that commands interact. */
 
 import type { Prng } from '../../src/base/prng.ts';
 

@@ -39,7 +39,7 @@ const emptyDisk: Disk = {
 /** A large payload fills a message, and four fill a follower's window. */
 const [small, large] = [new Uint8Array(1), new Uint8Array(1024 * 1024)];
 const faultSteps = 3000;
-const calmRoundsMax = 400;
+const settleRoundsMax = 400;
 
 const entryOn = ({ base, entries }: Disk, index: number): Entry | undefined =>
   entries[index - base.index - 1];
@@ -327,7 +327,7 @@ class World {
 
   /** Returns the leader, once all of `hosts` have applied its log and it has confirmed its reads. */
   #settle(hosts: readonly Host[]): Host {
-    for (let round = 0; round < calmRoundsMax; round++) {
+    for (let round = 0; round < settleRoundsMax; round++) {
       this.now += 20;
       for (const host of hosts) {
         for (const peer of host.peers) host.receive(peer, Infinity);

@@ -1,6 +1,6 @@
 /**
- * A storage whose completions the test gives by hand, or refuses. A batch is applied when it is completed, not before,
- * so what was not completed is exactly what a crash loses.
+ * A storage whose write batches the test completes or fails. A batch is applied only when it completes, so a crash loses
+ * exactly the pending ones.
  */
 
 import assert from 'node:assert/strict';
@@ -24,29 +24,29 @@ interface PendingBatch {
 export class ManualStorage implements Storage {
   readonly engine = 'manual';
   readonly durable = true;
-  /** What is stored for good. */
+  /** The durable entries. */
   readonly entries: Map<ByteString, Uint8Array> = new Map();
-  /** Batches handed in and not completed. */
+  /** The batches that have not completed. */
   readonly pending: PendingBatch[] = [];
-  /** Complete each batch before `write` returns. */
+  /** If true, each batch completes before `write` returns. */
   automatic: boolean;
-  /** The answer to the batches to come, in automatic mode. */
+  /** In automatic mode, the error with which batches fail. */
   writeError: CodedError | undefined = undefined;
-  /** What `get` throws. */
+  /** The error that `get` throws. */
   getError: CodedError | undefined = undefined;
-  /** What `range` answers. */
+  /** The error with which `range` fails. */
   rangeError: CodedError | undefined = undefined;
-  /** What the engine knows to be lost. */
+  /** The data loss that the engine reports. */
   loss: string | undefined = undefined;
   /** Set by `storeAtOnce`. */
   put?: NonNullable<Storage['put']>;
   commits = 0;
   /** The number of snapshots that have not been closed. */
   snapshots = 0;
-  /** The keys in order, made when a range asks for them. */
+  /** The sorted keys, computed on demand. */
   #sorted: ByteString[] = [];
   #sortedAt = -1;
-  /** Most batches that were ever under way at once. */
+  /** The peak number of pending batches. */
   pendingMax = 0;
 
   constructor(automatic: boolean, entries?: ReadonlyMap<ByteString, Uint8Array>) {
@@ -54,7 +54,7 @@ export class ManualStorage implements Storage {
     for (const [key, value] of entries ?? []) this.entries.set(key, value);
   }
 
-  /** From now on it is an engine that waits for nothing, where it is asked for that. */
+  /** Enables `put`, the synchronous write of the memory engine. */
   storeAtOnce(): void {
     this.put = (key, value) => {
       this.commits++;
@@ -68,20 +68,20 @@ export class ManualStorage implements Storage {
   }
 
   write(batch: readonly StorageWrite[], _durability: Durability, done: (error?: CodedError) => void): void {
-    assert.ok(batch.length > 0, 'an empty batch is not worth a commit');
+    assert.ok(batch.length > 0, 'a batch is not empty');
     this.pending.push({ batch: [...batch], done });
     this.pendingMax = Math.max(this.pendingMax, this.pending.length);
     if (this.automatic) this.complete(this.writeError);
   }
 
-  /** Completes the oldest batch: it is applied, or refused with `error`. */
+  /** Applies the oldest batch, or fails it with `error`. */
   complete(error?: CodedError): void {
     const next = this.pending.shift();
-    assert.ok(next !== undefined, 'a batch is under way');
+    assert.ok(next !== undefined, 'a batch is pending');
     if (error === undefined) {
       this.commits++;
       for (const { key, value } of next.batch) {
-        // The engine keeps neither the key nor the bytes.
+        // The caller may reuse its bytes.
         if (value === undefined) this.entries.delete(key);
         else this.entries.set(key, new Uint8Array(value));
       }

@@ -1,9 +1,8 @@
 /**
- * Pumped clusters in which one partition, all there is, goes from the owners n1, n2, n3 to n2, n3, n4, an epoch of the
- * topology at a time and at each node by itself: for tests of what happens between the epochs.
+ * A pumped cluster whose only partition moves from n1, n2, n3 to n2, n3, n4, for tests of requests during a topology
+ * change.
  *
- * Nobody adopts an epoch on its own as long as no time passes; an epoch is handed to a node by `learn`, as if another
- * member had told it.
+ * While no time passes, no node adopts an epoch on its own. The test gives each node its next epoch with `learn`.
  */
 
 import assert from 'node:assert/strict';
@@ -20,16 +19,17 @@ import { PumpedCluster, type PumpedOptions, pumpedMember } from './pumped-cluste
 export interface Owners {
   readonly old: readonly NodeId[];
   readonly next: readonly NodeId[];
-  /** All members; `n1` to `n4` if left out. */
+  /** All members; by default `n1` to `n4`. */
   readonly members?: readonly NodeId[];
   readonly change?: Partial<TopologyChange>;
 }
 
-const usual: Owners = { old: ['n1', 'n2', 'n3'], next: ['n2', 'n3', 'n4'] };
+const defaultOwners: Owners = { old: ['n1', 'n2', 'n3'], next: ['n2', 'n3', 'n4'] };
 
-/** A table of one partition, with so many owners. */
+/** Returns a table of one partition with these replicas. */
 function tableOf(epoch: number, members: readonly NodeId[], owners: readonly NodeId[]): Table {
-  // Lists have a length that goes by the members: those that own nothing are left out where there are fewer than N.
+  // The length of a preference list follows from the number of members. With fewer than N replicas, other members are
+  // omitted.
   const named = owners.length < 3 ? members.filter((id) => owners.includes(id)) : members;
   return new Table({
     epoch,
@@ -40,8 +40,8 @@ function tableOf(epoch: number, members: readonly NodeId[], owners: readonly Nod
   });
 }
 
-/** The four epochs of a change, steady before it to steady after it: epochs 1 to 4. */
-export function epochsOf(owners: Owners = usual): readonly Topology[] {
+/** Returns epochs 1 to 4 of a change: `steady`, `copy`, `switch` and `steady`. */
+export function epochsOf(owners: Owners = defaultOwners): readonly Topology[] {
   const ids = owners.members ?? ['n1', 'n2', 'n3', 'n4'];
   const gone = owners.change?.gone ?? [];
   const named = [...new Set([...ids, ...gone, ...owners.old, ...owners.next])];
@@ -70,8 +70,8 @@ export function epochsOf(owners: Owners = usual): readonly Topology[] {
 export class MovingPartitionCluster extends PumpedCluster {
   readonly epochs: readonly Topology[];
 
-  /** @param epoch the epoch that all begin with */
-  constructor(epoch: number, options: PumpedOptions = {}, owners: Owners = usual) {
+  /** @param epoch the initial epoch of all nodes */
+  constructor(epoch: number, options: PumpedOptions = {}, owners: Owners = defaultOwners) {
     const epochs = epochsOf(owners);
     const topology = epochs[epoch - 1]!;
     super({
@@ -84,7 +84,7 @@ export class MovingPartitionCluster extends PumpedCluster {
     this.epochs = epochs;
   }
 
-  /** Hands nodes an epoch, all of them if none is named; it is in force there when this returns. */
+  /** Makes these nodes, or all, adopt an epoch as if a peer had sent it. */
   learn(epoch: number, ...ids: readonly NodeId[]): void {
     const value = encodeTopology(this.epochs[epoch - 1]!);
     for (const id of ids.length > 0 ? ids : this.ids) {
@@ -95,7 +95,7 @@ export class MovingPartitionCluster extends PumpedCluster {
         from,
         this.forge(from, id, (writer) => writeTopology(writer, value)),
       );
-      for (let turn = 0; turn < 10 && node.topology.epoch < epoch; turn++) {
+      for (let iteration = 0; iteration < 10 && node.topology.epoch < epoch; iteration++) {
         this.endIteration(id);
         if (!storage.automatic) while (storage.pending.length > 0) storage.complete();
       }
@@ -103,7 +103,7 @@ export class MovingPartitionCluster extends PumpedCluster {
     }
   }
 
-  /** What `from` holds durably under a row key is stored by `to`: a comparison of these two, in one stroke. */
+  /** Copies the durable row of a key from one node to another, as anti-entropy would. */
   exchange(from: NodeId, to: NodeId, key: ByteString): void {
     const row = this.stored(from, key);
     const { node, storage } = this.machine(to);
@@ -111,12 +111,16 @@ export class MovingPartitionCluster extends PumpedCluster {
       const frame = this.forge(from, to, (writer) => writeWrite(writer, 0, rowKeyOf(key), row));
       node.frame(from, frame);
     }
-    for (let turn = 0; turn < 10 && (this.endIteration(to) || storage.pending.length > 0); turn++) {
+    for (
+      let iteration = 0;
+      iteration < 10 && (this.endIteration(to) || storage.pending.length > 0);
+      iteration++
+    ) {
       while (storage.pending.length > 0) storage.complete();
     }
   }
 
-  /** Pipes that are down, and may be up, come up. */
+  /** Opens all pipes that are down and not cut. */
   dial(): void {
     this.connect();
   }

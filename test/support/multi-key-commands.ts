@@ -24,7 +24,7 @@ const sorted: States = [
   ['zadd {t}a 1 p 2 q', 'zadd {t}b 1 p'],
   ['zadd {t}a 3 r 4 s 5 u', 'zadd {t}b 3 r 4 s'],
 ];
-const places: States = [['geoadd {t}a 1 1 p'], ['geoadd {t}a 1 1 p 1.001 1 q', 'geoadd {t}c 2 2 r']];
+const geo: States = [['geoadd {t}a 1 1 p'], ['geoadd {t}a 1 1 p 1.001 1 q', 'geoadd {t}c 2 2 r']];
 const weighted: States = [
   ['rpush {t}c a b', 'set {t}a 1', 'set {t}b 2'],
   ['rpush {t}c b a b', 'set {t}a 4', 'set {t}b 3'],
@@ -36,7 +36,7 @@ const streams: States = [stream(1), stream(2)];
 const move = "redis.call('set',KEYS[2],redis.call('get',KEYS[1]))";
 const both = "return{redis.call('get',KEYS[1]),redis.call('get',KEYS[2])}";
 
-/** What scripts and functions among the samples need. */
+/** The commands that load the scripts and functions of the samples. */
 export const SCRIPTS_TO_LOAD: readonly (readonly string[])[] = [
   ['script', 'load', move],
   ['script', 'load', both],
@@ -94,9 +94,9 @@ export const MULTI_KEY_SAMPLES: readonly (readonly [line: string, states: States
     [`${name} 2 {t}a {t}b`, sorted] as const,
     [`${name}store {t}c 2 {t}a {t}b`, sorted] as const,
   ]),
-  ['geosearchstore {t}c {t}a frommember p byradius 9 km', places],
-  ['georadius {t}a 1 1 9 km store {t}c', places],
-  ['georadiusbymember {t}a p 9 km store {t}c', places],
+  ['geosearchstore {t}c {t}a frommember p byradius 9 km', geo],
+  ['georadius {t}a 1 1 9 km store {t}c', geo],
+  ['georadiusbymember {t}a p 9 km store {t}c', geo],
   [`eval ${move} 2 {t}a {t}c`, strings],
   [`evalsha ${sha(move)} 2 {t}a {t}c`, strings],
   ['fcall move 2 {t}a {t}c', strings],

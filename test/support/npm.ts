@@ -1,9 +1,9 @@
-/** The npm of the system, for tests that pack and install. */
+/** Finds the system's npm, for tests that pack and install the package. */
 
 import { existsSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
 
-/** The folder on the path that has npm in it; undefined when there is none. */
+/** Returns the directory on the PATH that contains npm, if any. */
 export function npmFolder(): string | undefined {
   return (process.env.PATH ?? '')
     .split(delimiter)

@@ -1,4 +1,4 @@
-/** What the autoscaler sees of three nodes that have much to do, for tests of what it says of it. */
+/** The autoscaler's observation of three busy nodes. */
 
 import type { Observation } from '../../src/autoscale/load.ts';
 

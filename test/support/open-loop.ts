@@ -1,41 +1,41 @@
 /**
- * An open-loop load: requests leave at a rate, whether earlier ones were answered or not, as those of many people
- * do. Half of them write a key of their own, half read one that was written.
+ * An open-loop load: requests are sent at a fixed rate, whether or not earlier ones were answered. Half of them write a
+ * new key, and half read an acknowledged one.
  */
 
 import { Redis } from 'ioredis';
 
-const pulseMs = 10;
-/** Requests under way at most; beyond, they are counted as not sent. */
+const tickMs = 10;
+/** Beyond this many requests in flight, further ones count as `unsent`. */
 const inFlightMax = 2000;
 const timeoutMs = 10_000;
 
 export class OpenLoop {
-  /** Requests a second, from now on. */
+  /** Requests per second. It may be changed at any time. */
   rate = 0;
   sent = 0;
   answered = 0;
   unsent = 0;
   readonly failures: string[] = [];
-  /** Numbers of keys whose write was acknowledged. */
+  /** The numbers of the keys whose writes were acknowledged. */
   readonly acknowledged: number[] = [];
   readonly #clients: readonly Redis[];
   readonly #timer: NodeJS.Timeout;
   #due = 0;
-  #pulseAt: number = performance.now();
+  #tickAt: number = performance.now();
   #inFlight = 0;
 
   constructor(ports: readonly number[], host: string = '127.0.0.1') {
     this.#clients = ports.map((port) => new Redis({ host, port, commandTimeout: timeoutMs }));
     for (const client of this.#clients) client.on('error', () => {});
-    this.#timer = setInterval(() => this.#pulse(), pulseMs);
+    this.#timer = setInterval(() => this.#tick(), tickMs);
   }
 
   static keyOf(number: number): string {
     return `load:${number}`;
   }
 
-  /** Sends nothing more, and waits for the answers. */
+  /** Stops sending, and waits for the outstanding replies. */
   async end(): Promise<void> {
     clearInterval(this.#timer);
     const deadline = performance.now() + timeoutMs + 1000;
@@ -43,7 +43,7 @@ export class OpenLoop {
       await new Promise((next) => setTimeout(next, 20));
   }
 
-  /** How many of the acknowledged writes cannot be read any more. */
+  /** Returns the number of acknowledged writes that cannot be read. */
   async lost(): Promise<number> {
     let lost = 0;
     for (let from = 0; from < this.acknowledged.length; from += 1000) {
@@ -59,11 +59,11 @@ export class OpenLoop {
     for (const client of this.#clients) client.disconnect();
   }
 
-  #pulse(): void {
+  #tick(): void {
     const now = performance.now();
-    // After a stall of this process the load goes on; it does not catch up all at once.
-    this.#due += (Math.min(now - this.#pulseAt, 500) / 1000) * this.rate;
-    this.#pulseAt = now;
+    // After a stall of this process, the missed requests are not all sent in a burst.
+    this.#due += (Math.min(now - this.#tickAt, 500) / 1000) * this.rate;
+    this.#tickAt = now;
     for (; this.#due >= 1; this.#due--) this.#send();
   }
 

@@ -1,4 +1,4 @@
-/** Collections in several rows, for tests that hold all rows at hand. */
+/** Opens a large collection from a map of rows. */
 
 import assert from 'node:assert/strict';
 import type { Collection } from '../../src/rows/collection.ts';
@@ -8,9 +8,9 @@ import { type Row, TIMESTAMP_NONE } from '../../src/rows/row.ts';
 import type { RowVersions } from '../../src/rows/siblings.ts';
 
 /**
- * Lays on the parts of a collection that has some.
- * @param head what it was made from
- * @param earlier rows that there were before, if somebody writes while the parts are looked at
+ * Loads the parts of a collection, if it has any.
+ * @param head the versions of its head row
+ * @param earlier older part rows to load first, which simulates a write during the load
  */
 export function openFrom(
   collection: Collection,

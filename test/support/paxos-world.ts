@@ -1,10 +1,9 @@
 /**
- * A small world for Paxos: a few acceptors, a few proposers, and a network and disks that do their worst. One seed
- * gives one run.
+ * Real `Acceptor`s and `Proposer`s on a faulty network and faulty disks, under a seeded schedule.
  *
- * It runs the true `Acceptor` and `Proposer`, and knows what they do not: which votes are on which disk. A value
- * is chosen when a majority of the acceptors holds votes of one ballot durably; from then on nobody may say
- * otherwise. After the storm comes a calm, in which every proposer must come to its end.
+ * The checker sees which votes are on which disk. A value is chosen once a majority of the acceptors has durably voted
+ * for it in one ballot, and no proposer may report another. After the faults end, every proposer must learn the chosen
+ * value.
  */
 
 import { Prng } from '../../src/base/prng.ts';
@@ -23,49 +22,48 @@ export interface PaxosWorldOptions {
   readonly seed: number;
   readonly acceptorCount: number;
   readonly proposerCount: number;
-  /** Steps of the storm. */
+  /** The number of steps with faults. */
   readonly stepCount: number;
-  /** How the proposers are used wrongly: attempts draw nothing, or one asks the members of another epoch. */
+  /** A deliberate misuse: proposers reuse their ballots, or one asks the members of another epoch. */
   readonly misuse?: 'ballot-reused' | 'wrong-epoch' | undefined;
 }
 
-/** What a run shows. */
 export interface PaxosOutcome {
-  /** What must not be and was; undefined for a run without fault. */
+  /** The first violation, if any. */
   readonly fault: string | undefined;
-  /** Whether the proposers disturbed each other, and whether one took up the value of another. */
+  /** These counts show that proposers competed, and adopted each other's values. */
   readonly refusals: number;
   readonly adoptions: number;
   readonly crashes: number;
 }
 
-interface Question {
+interface Request {
   readonly to: string;
   readonly from: number;
-  /** The life of the proposer that asks. */
-  readonly life: number;
+  /** The incarnation of the proposer. */
+  readonly incarnation: number;
   readonly ballot: Ballot;
-  /** Undefined asks to listen. */
+  /** Undefined for a prepare request. */
   readonly value: Uint8Array | undefined;
 }
 
 interface Answer {
   readonly to: number;
-  readonly life: number;
+  readonly incarnation: number;
   readonly from: string;
   readonly answer: AcceptorAnswer;
 }
 
-/** How likely each trouble is in a run: drawn for each, since what hides in one weather shows in another. */
-interface Weather {
+/** The probability of each event. Each run draws its own (swarm testing). */
+interface FaultRates {
   readonly attempt: number;
   readonly crashAcceptor: number;
   readonly crashProposer: number;
   readonly flush: number;
   readonly lost: number;
-  /** Of pairs of a proposer and an acceptor. */
+  /** The share of proposer-acceptor pairs that are disconnected. */
   readonly cut: number;
-  readonly doubled: number;
+  readonly duplicated: number;
 }
 
 interface PendingWrite {
@@ -77,33 +75,33 @@ interface AcceptorNode {
   readonly id: string;
   acceptor: Acceptor;
   durable: Uint8Array;
-  /** In the order they were handed in. */
+  /** Oldest first. */
   writes: PendingWrite[];
 }
 
 interface ProposerNode {
   proposer: Proposer;
-  life: number;
-  /** Ticks of the calm until it tries again. */
-  patience: number;
+  incarnation: number;
+  /** After the faults end, the ticks until its next attempt. */
+  backoffTicks: number;
 }
 
-/** More than these are on their way at no time: the oldest are lost. */
+/** Beyond this many messages in flight, the oldest are lost. */
 const messagesMax = 200;
-const cutSteps = 40;
-const calmTicks = 3000;
+const partitionSteps = 40;
+const settleTicks = 3000;
 
 export class PaxosWorld {
   readonly #options: PaxosWorldOptions;
   readonly #prng: Prng;
-  readonly #weather: Weather;
+  readonly #rates: FaultRates;
   readonly #acceptorIds: readonly string[];
   readonly #acceptors: Map<string, AcceptorNode> = new Map();
   readonly #proposers: ProposerNode[] = [];
   readonly #proposed: Set<number> = new Set();
-  /** Who voted durably, by ballot; with the value, of which a ballot has one. */
+  /** The value and the durable votes of each ballot. */
   readonly #votes: Map<string, { readonly value: number; readonly voters: Set<string> }> = new Map();
-  #messages: (Question | Answer)[] = [];
+  #messages: (Request | Answer)[] = [];
   readonly #cut: Set<string> = new Set();
   #chosen: number | undefined;
   #fault: string | undefined;
@@ -115,34 +113,34 @@ export class PaxosWorld {
   constructor(options: PaxosWorldOptions) {
     this.#options = options;
     this.#prng = new Prng(options.seed);
-    this.#weather = {
+    this.#rates = {
       attempt: this.#prng.pick([0.01, 0.03, 0.1]),
       crashAcceptor: this.#prng.pick([0, 0.02, 0.1]),
       crashProposer: this.#prng.pick([0, 0.01, 0.05]),
       flush: this.#prng.pick([0.1, 0.25]),
       lost: this.#prng.pick([0, 0.1, 0.3]),
       cut: this.#prng.pick([0, 0.2, 0.4]),
-      doubled: this.#prng.pick([0, 0.1, 0.4]),
+      duplicated: this.#prng.pick([0, 0.1, 0.4]),
     };
     this.#acceptorIds = Array.from({ length: options.acceptorCount }, (_, index) => `a${index}`);
-    // Strangers hear every question and answer it: members of another epoch, who do not decide here.
+    // `s0` and `s1` are members of another epoch. They receive and answer every request, but their votes must not count.
     for (const id of [...this.#acceptorIds, 's0', 's1']) {
       const durable = encodeAcceptor(ACCEPTOR_NEW);
       const acceptor = new Acceptor(ACCEPTOR_NEW);
       this.#acceptors.set(id, { id, acceptor, durable, writes: [] });
     }
     for (let index = 0; index < options.proposerCount; index++) {
-      this.#proposers.push({ proposer: this.#newProposer(index), life: 0, patience: 0 });
+      this.#proposers.push({ proposer: this.#newProposer(index), incarnation: 0, backoffTicks: 0 });
     }
   }
 
   run(): PaxosOutcome {
     const { stepCount } = this.#options;
     for (let step = 0; step < stepCount && this.#fault === undefined; step++) {
-      if (step % cutSteps === 0) this.#cutAnew();
-      this.#storm();
+      if (step % partitionSteps === 0) this.#drawPartition();
+      this.#stepWithFaults();
     }
-    if (this.#fault === undefined) this.#calm();
+    if (this.#fault === undefined) this.#settle();
     return {
       fault: this.#fault,
       refusals: this.#refusals,
@@ -159,24 +157,24 @@ export class PaxosWorld {
     return new Proposer({ node: `p${index}`, acceptors, value: Uint8Array.of(value) });
   }
 
-  #storm(): void {
-    const { attempt, crashAcceptor, crashProposer, flush } = this.#weather;
-    const dice = this.#prng.unit();
+  #stepWithFaults(): void {
+    const { attempt, crashAcceptor, crashProposer, flush } = this.#rates;
+    const draw = this.#prng.unit();
     const voters = [...this.#acceptors.values()];
-    if (dice < attempt) this.#attempt(this.#prng.below(this.#proposers.length));
-    else if (dice < attempt + crashAcceptor) this.#crashAcceptor(this.#prng.pick(voters));
-    else if (dice < attempt + crashAcceptor + crashProposer)
+    if (draw < attempt) this.#attempt(this.#prng.below(this.#proposers.length));
+    else if (draw < attempt + crashAcceptor) this.#crashAcceptor(this.#prng.pick(voters));
+    else if (draw < attempt + crashAcceptor + crashProposer)
       this.#crashProposer(this.#prng.below(this.#proposers.length));
-    else if (dice < attempt + crashAcceptor + crashProposer + flush) this.#flushOne(this.#prng.pick(voters));
+    else if (draw < attempt + crashAcceptor + crashProposer + flush) this.#flushOne(this.#prng.pick(voters));
     else this.#deliverAny();
   }
 
-  /** Nothing is lost any more; proposers wait for a random while before they try again. */
-  #calm(): void {
-    for (let tick = 0; tick < calmTicks && this.#fault === undefined; tick++) {
-      for (const [index, asker] of this.#proposers.entries()) {
-        if (asker.proposer.phase === 'chosen' || --asker.patience > 0) continue;
-        asker.patience = this.#prng.between(5, 60);
+  /** Runs without faults. Proposers back off for a random time between attempts. */
+  #settle(): void {
+    for (let tick = 0; tick < settleTicks && this.#fault === undefined; tick++) {
+      for (const [index, sender] of this.#proposers.entries()) {
+        if (sender.proposer.phase === 'chosen' || --sender.backoffTicks > 0) continue;
+        sender.backoffTicks = this.#prng.between(5, 60);
         this.#attempt(index);
       }
       for (const voter of this.#acceptors.values()) while (voter.writes.length > 0) this.#flushOne(voter);
@@ -185,59 +183,59 @@ export class PaxosWorld {
       for (const message of now) this.#deliver(message);
       if (this.#proposers.every(({ proposer }) => proposer.phase === 'chosen')) return;
     }
-    this.#fault ??= 'nothing was chosen in the calm';
+    this.#fault ??= 'no value was chosen after the faults ended';
   }
 
   #attempt(index: number): void {
-    const { proposer, life } = this.#proposers[index]!;
+    const { proposer, incarnation } = this.#proposers[index]!;
     if (proposer.phase === 'chosen') return;
     const draw = this.#options.misuse === 'ballot-reused' ? 0 : this.#prng.u32();
     const ballot = proposer.attempt(draw);
-    this.#ask({ from: index, life, ballot, value: undefined });
+    this.#ask({ from: index, incarnation, ballot, value: undefined });
   }
 
-  #ask(question: Omit<Question, 'to'>): void {
-    for (const to of this.#acceptors.keys()) this.#send({ ...question, to });
+  #ask(request: Omit<Request, 'to'>): void {
+    for (const to of this.#acceptors.keys()) this.#send({ ...request, to });
   }
 
-  #send(message: Question | Answer): void {
+  #send(message: Request | Answer): void {
     this.#messages.push(message);
     if (this.#messages.length > messagesMax) this.#messages.shift();
   }
 
-  /** Any message, in any order, at times lost, at times delivered and kept to be delivered again. */
+  /** Picks any message in flight, and delivers, duplicates or loses it. */
   #deliverAny(): void {
     if (this.#messages.length === 0) return;
     const at = this.#prng.below(this.#messages.length);
     const message = this.#messages[at]!;
-    if (!this.#prng.chance(this.#weather.doubled)) this.#messages.splice(at, 1);
-    const [asker, voter] = 'answer' in message ? [message.to, message.from] : [message.from, message.to];
-    if (this.#cut.has(`${asker}/${voter}`) || this.#prng.chance(this.#weather.lost)) return;
+    if (!this.#prng.chance(this.#rates.duplicated)) this.#messages.splice(at, 1);
+    const [sender, voter] = 'answer' in message ? [message.to, message.from] : [message.from, message.to];
+    if (this.#cut.has(`${sender}/${voter}`) || this.#prng.chance(this.#rates.lost)) return;
     this.#deliver(message);
   }
 
-  /** Which proposers reach which voters is drawn anew now and then. */
-  #cutAnew(): void {
+  /** Draws a new network partition. */
+  #drawPartition(): void {
     this.#cut.clear();
-    for (const asker of this.#proposers.keys()) {
+    for (const sender of this.#proposers.keys()) {
       for (const voter of this.#acceptors.keys()) {
-        if (this.#prng.chance(this.#weather.cut)) this.#cut.add(`${asker}/${voter}`);
+        if (this.#prng.chance(this.#rates.cut)) this.#cut.add(`${sender}/${voter}`);
       }
     }
   }
 
-  #deliver(message: Question | Answer): void {
-    if ('answer' in message) this.#heard(message);
-    else this.#asked(message);
+  #deliver(message: Request | Answer): void {
+    if ('answer' in message) this.#onAnswer(message);
+    else this.#onRequest(message);
   }
 
-  #asked(question: Question): void {
-    const voter = this.#acceptors.get(question.to)!;
-    const { ballot, value, from, life } = question;
+  #onRequest(request: Request): void {
+    const voter = this.#acceptors.get(request.to)!;
+    const { ballot, value, from, incarnation } = request;
     const { acceptor, id } = voter;
     const reply = value === undefined ? acceptor.prepare(ballot) : acceptor.accept(ballot, value);
     if (reply.answer.kind === 'refused') this.#refusals++;
-    const answer = { to: from, life, from: id, answer: reply.answer };
+    const answer = { to: from, incarnation, from: id, answer: reply.answer };
     if (reply.mustStore) voter.writes.push({ state: reply.state, answer });
     else this.#send(answer);
   }
@@ -247,63 +245,63 @@ export class PaxosWorld {
     if (write === undefined) return;
     voter.durable = encodeAcceptor(write.state);
     voter.acceptor.stored(write.state);
-    this.#noteVote(voter, write.state);
+    this.#recordVote(voter, write.state);
     this.#send(write.answer);
   }
 
-  /** All that a crash leaves is what is durable. */
+  /** A crash keeps only the durable state. */
   #crashAcceptor(voter: AcceptorNode): void {
     this.#crashes++;
     voter.writes = [];
     voter.acceptor = new Acceptor(decodeAcceptor(voter.durable));
   }
 
-  /** It begins anew with another value, knowing nothing; what it sent is still on its way. */
+  /** The proposer restarts with another value and no state. Its earlier messages stay in flight. */
   #crashProposer(index: number): void {
-    const asker = this.#proposers[index]!;
+    const sender = this.#proposers[index]!;
     this.#crashes++;
-    asker.proposer = this.#newProposer(index);
-    asker.life++;
+    sender.proposer = this.#newProposer(index);
+    sender.incarnation++;
   }
 
-  #heard({ to, life, from, answer }: Answer): void {
-    const asker = this.#proposers[to]!;
-    const { proposer } = asker;
-    // The transport of a new life does not take answers to the former one.
-    if (asker.life !== life) return;
+  #onAnswer({ to, incarnation, from, answer }: Answer): void {
+    const sender = this.#proposers[to]!;
+    const { proposer } = sender;
+    // The transport drops replies to an earlier incarnation.
+    if (sender.incarnation !== incarnation) return;
     const { ballot } = answer;
     if (answer.kind === 'promised') {
       if (!proposer.promised(from, ballot, answer.vote)) return;
       if (!proposer.isOwn) this.#adoptions++;
-      this.#ask({ from: to, life, ballot: proposer.ballot, value: proposer.value });
+      this.#ask({ from: to, incarnation, ballot: proposer.ballot, value: proposer.value });
     } else if (answer.kind === 'accepted') {
-      if (proposer.accepted(from, ballot)) this.#told(proposer.value[0]!);
+      if (proposer.accepted(from, ballot)) this.#checkChosen(proposer.value[0]!);
     } else {
       proposer.refused(from, ballot, answer.promised);
     }
   }
 
-  /** A proposer says that a value is chosen. */
-  #told(value: number): void {
-    if (!this.#proposed.has(value)) this.#fault ??= `${value} is chosen, and nobody proposed it`;
-    if (this.#chosen === undefined) this.#fault ??= `${value} is said to be chosen, and is not`;
+  /** Checks a value that a proposer reports as chosen. */
+  #checkChosen(value: number): void {
+    if (!this.#proposed.has(value)) this.#fault ??= `${value} is chosen, but was never proposed`;
+    if (this.#chosen === undefined) this.#fault ??= `${value} is reported as chosen, but is not`;
     else if (this.#chosen !== value)
-      this.#fault ??= `${value} is said to be chosen after ${this.#chosen} was`;
+      this.#fault ??= `${value} is reported as chosen after ${this.#chosen} was`;
   }
 
-  #noteVote(voter: AcceptorNode, { vote }: AcceptorState): void {
+  #recordVote(voter: AcceptorNode, { vote }: AcceptorState): void {
     if (vote === undefined || !this.#acceptorIds.includes(voter.id)) return;
     const value = vote.value[0]!;
     const { round, node, draw } = vote.ballot;
     const name = `${round}/${node}/${draw}`;
-    let noted = this.#votes.get(name);
-    if (noted === undefined) {
-      noted = { value, voters: new Set() };
-      this.#votes.set(name, noted);
+    let recorded = this.#votes.get(name);
+    if (recorded === undefined) {
+      recorded = { value, voters: new Set() };
+      this.#votes.set(name, recorded);
     }
-    if (noted.value !== value) this.#fault ??= `ballot ${name} has two values`;
-    noted.voters.add(voter.id);
-    if (noted.voters.size * 2 <= this.#acceptorIds.length) return;
+    if (recorded.value !== value) this.#fault ??= `ballot ${name} has two values`;
+    recorded.voters.add(voter.id);
+    if (recorded.voters.size * 2 <= this.#acceptorIds.length) return;
     if (this.#chosen !== undefined && this.#chosen !== value) {
       this.#fault ??= `${value} is chosen after ${this.#chosen} was`;
     }

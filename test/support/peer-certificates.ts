@@ -1,4 +1,4 @@
-/** Nodes with certificates for each other, for tests. */
+/** Certificates for TLS between nodes. */
 
 import { createPublicKey } from 'node:crypto';
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
@@ -11,13 +11,13 @@ import { LOG_SILENT, type Log } from '../../src/ports/log.ts';
 export type PeerFiles = CertificateFiles & { readonly clientAuthorityFile: string };
 
 export interface PeerFilesOptions {
-  /** Below zero: it has expired. */
+  /** Negative for an expired certificate. */
   readonly days?: number;
-  /** Whom the node believes; the authority that signed its own certificate if left out. */
+  /** The CA that the node trusts; by default the one that signed its certificate. */
   readonly trusts?: CertificateWithKey;
 }
 
-/** Writes what a node shows others, and whom it believes. */
+/** Writes a node's certificate and key, and the CA certificate that it trusts. */
 export function writePeerFiles(
   folder: string,
   nodeId: string,
@@ -39,7 +39,9 @@ export function writePeerFiles(
   };
 }
 
-/** What a transport is given, of a node that does not mind that its certificate is of no use. */
+/**
+ * Returns the TLS settings of a transport without validating the files, so that a test can use an invalid certificate.
+ */
 export function peerTlsOf(files: PeerFiles, isRequired = true, log: Log = LOG_SILENT): PeerTls {
   const [cert, key, ca] = [files.certificateFile, files.keyFile, files.clientAuthorityFile].map((path) =>
     readFileSync(path),

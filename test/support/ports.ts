@@ -1,18 +1,18 @@
 /**
- * Ports for tests: blocks that nobody uses, below the range the system hands out by itself.
+ * Allocates blocks of free ports below the system's ephemeral range.
  *
- * A port is free while its node starts, or is dead, and a test that runs beside it must not take it then. So blocks do not overlap, and
- * the process that was given one listens at its last port until it ends.
+ * A node's ports are unbound while it starts or is down, and a concurrent test must not take them then. Blocks therefore
+ * do not overlap, and the process that owns a block listens on its last port until it exits.
  */
 
 import assert from 'node:assert/strict';
 import { randomInt } from 'node:crypto';
 import { createServer, type Server } from 'node:net';
 
-/** Ports from each of base, base+1000 and base+2000: room for nodes that join, too. */
+/** The number of ports at each of base, base+1000 and base+2000. It leaves room for joining nodes. */
 const blockSize = 32;
 
-/** Undefined if the port is taken. */
+/** Returns undefined if the port is taken. */
 function listen(port: number): Promise<Server | undefined> {
   return new Promise((done) => {
     const server = createServer((socket) => socket.destroy());
@@ -27,7 +27,7 @@ async function isFree(port: number): Promise<boolean> {
   return server !== undefined;
 }
 
-/** A base such that base, base+1000 and base+2000, each with the `count` ports from there, are free, and given to nobody else. */
+/** Reserves a block, and returns its base. `count` ports are free at each of base, base+1000 and base+2000. */
 export async function freePortBase(count: number): Promise<number> {
   assert.ok(count < blockSize, `a block has no ${count} ports`);
   for (let attempt = 0; attempt < 200; attempt++) {

@@ -1,8 +1,7 @@
 /**
- * What a power cut would take: it looks on while code in this process writes files, and knows which bytes and names
- * were not synced.
+ * Tracks which file contents and directory entries this process has not synced, and so would lose in a power failure.
  *
- * It sees the synchronous calls of `node:fs`, which is how `src/main` writes. Syncs of the storage engine it does not see.
+ * It intercepts the synchronous calls of `node:fs`, which `src/main` uses. It does not see the storage engine's syncs.
  */
 
 import fs from 'node:fs';
@@ -16,11 +15,11 @@ export class PowerLoss {
   readonly #paths: Map<unknown, string> = new Map();
   /** Files with bytes that are not synced. */
   readonly #bytes: Set<string> = new Set();
-  /** Names that are not synced in their folder. */
+  /** Directory entries that are not synced. */
   readonly #names: Set<string> = new Set();
-  /** Files that got their name before their bytes were synced. */
+  /** Files that were renamed before their bytes were synced. */
   readonly #torn: Set<string> = new Set();
-  /** Files and folders that were synced, in this order. */
+  /** The files and directories that were synced, in order. */
   readonly synced: string[] = [];
 
   constructor() {
@@ -69,14 +68,14 @@ export class PowerLoss {
     syncBuiltinESMExports();
   }
 
-  /** Files and folders that would be missing, empty or cut off if the power went now. */
+  /** Returns the files and directories that would be missing, empty or truncated after a power failure now. */
   lostPaths(): string[] {
     return [...new Set([...this.#torn, ...this.#bytes, ...this.#names])]
       .filter((path) => fs.existsSync(path))
       .sort();
   }
 
-  /** Looks on no more. */
+  /** Restores `node:fs`. */
   close(): void {
     Object.assign(fs, real);
     syncBuiltinESMExports();

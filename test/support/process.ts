@@ -1,4 +1,4 @@
-/** Child processes of tests: run to their end, or started, watched and ended by their process id. */
+/** Runs child processes, collects their output, and ends them by process id. */
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -11,7 +11,7 @@ export const DURE: readonly string[] = [
   process.env.DURE_TEST_CLI || fileURLToPath(new URL('../../src/main/cli.ts', import.meta.url)),
 ];
 
-/** From SIGTERM to SIGKILL, for one that is late, milliseconds. */
+/** The time between SIGTERM and SIGKILL for a process that has timed out. */
 const graceMs = 5000;
 
 export interface ProcessResult {
@@ -28,7 +28,7 @@ export interface RunOptions {
   readonly timeoutMs?: number;
 }
 
-/** Runs a command to its end. */
+/** Runs a command until it exits. */
 export async function run(argv: readonly string[], options: RunOptions = {}): Promise<ProcessResult> {
   const started = new TestProcess(argv, options);
   if (options.input !== undefined) started.child.stdin!.write(options.input);
@@ -36,7 +36,7 @@ export async function run(argv: readonly string[], options: RunOptions = {}): Pr
   return started.finished(options.timeoutMs ?? 120_000);
 }
 
-/** A process that was started and whose output is kept. */
+/** A child process and its output so far. */
 export class TestProcess {
   readonly child: ChildProcess;
   stdout = '';
@@ -73,10 +73,10 @@ export class TestProcess {
     return this.child.exitCode !== null || this.child.signalCode !== null;
   }
 
-  /** Waits for the end; ends it and fails when that does not come in time. */
+  /** Waits for the exit. After `timeoutMs`, kills the process and throws. */
   async finished(timeoutMs = 120_000): Promise<ProcessResult> {
     if (!(await this.#endsWithin(timeoutMs))) {
-      // SIGTERM first, so that it can end what it started itself. What it left behind may hold its output open.
+      // SIGTERM first, so that it can end its own children. An orphaned child may keep the output open.
       this.child.kill('SIGTERM');
       if (!(await this.#endsWithin(graceMs))) this.child.kill('SIGKILL');
       throw new Error(`not ended after ${timeoutMs} ms:\n${this.stdout}\n${this.stderr}`);
@@ -87,34 +87,34 @@ export class TestProcess {
   }
 
   async #endsWithin(ms: number): Promise<boolean> {
-    const late = new AbortController();
-    const timer = delay(ms, false, { signal: late.signal }).catch(() => false);
+    const timeout = new AbortController();
+    const timer = delay(ms, false, { signal: timeout.signal }).catch(() => false);
     const isEnded = await Promise.race([this.#end.then(() => true), timer]);
-    late.abort();
+    timeout.abort();
     return isEnded;
   }
 
-  /** Waits for words in the output; fails when the process ends without them. */
-  async waitForOutput(words: RegExp, timeoutMs = 180_000): Promise<void> {
+  /** Waits until the output matches. Throws if the process exits first. */
+  async waitForOutput(pattern: RegExp, timeoutMs = 180_000): Promise<void> {
     await until(
       () => {
-        if (words.test(this.stdout) || words.test(this.stderr)) return true;
-        if (this.ended) throw new Error(`ended without ${words}:\n${this.stdout}\n${this.stderr}`);
+        if (pattern.test(this.stdout) || pattern.test(this.stderr)) return true;
+        if (this.ended) throw new Error(`ended without ${pattern}:\n${this.stdout}\n${this.stderr}`);
         return false;
       },
-      () => `${words} in\n${this.stdout}\n${this.stderr}`,
+      () => `${pattern} in\n${this.stdout}\n${this.stderr}`,
       timeoutMs,
     );
   }
 
-  /** Ends it with `signal` and waits. */
+  /** Sends `signal`, and waits for the exit. */
   async end(signal: NodeJS.Signals = 'SIGTERM'): Promise<ProcessResult> {
     if (!this.ended) this.child.kill(signal);
     return this.finished();
   }
 }
 
-/** Whether a process lives (and is not only waiting to be collected by its parent). */
+/** Returns true if a process with this id exists. */
 export function isAlive(pid: number): boolean {
   try {
     process.kill(pid, 0);

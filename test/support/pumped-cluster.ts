@@ -1,11 +1,12 @@
 /**
- * A few nodes in one process, moved by hand: for tests that prove something step by step.
+ * Real nodes in one process that a test drives step by step.
  *
- * Nothing happens by itself: a frame waits in its queue until it is
- * delivered, a turn ends when it is told to, clocks stand still. `pump` plays on until nobody has
- * anything to say; directions can be held, dropped or cut (`pumped-network.ts`). Every callback given to a
- * node comes from `call`, which fails the test if it is called twice; `finish` checks that each was called
- * once and that no flight is left over.
+ * Nothing happens on its own: a frame waits until it is delivered, an event-loop iteration ends when the test ends it,
+ * and clocks stand still. `pump` runs until no node has anything to send. Each direction of a link can be held, dropped
+ * or cut (`pumped-network.ts`).
+ *
+ * Every callback that a node gets comes from `call`, which fails the test if it is called twice. `finish` checks that
+ * each was called, and that no request is left in flight.
  */
 
 import assert from 'node:assert/strict';
@@ -50,33 +51,33 @@ export class ManualClock implements Clock {
   }
 }
 
-/** A member as pumped clusters have them; ports mean nothing there. */
+/** Returns a member without ports, which a pumped cluster does not use. */
 export function pumpedMember(id: NodeId, zone = 'z', weight = 1): Member {
   return { id, host: '127.0.0.1', respPort: 0, peerPort: 0, httpPort: 0, zone, weight };
 }
 
-/** One node and its surroundings. */
+/** A node with its disk and its clock. */
 export interface PumpedMachine {
   readonly id: NodeId;
   node: Node;
   storage: ManualStorage;
   readonly clock: ManualClock;
-  /** It asked for the end of the turn. */
+  /** True if the node has asked for `endIteration`. */
   awake: boolean;
   running: boolean;
-  /** Names of the log events it wrote. */
+  /** The names of the events that it has logged. */
   readonly events: string[];
-  /** Reasons of the resets it asked for. */
+  /** The reasons for which it has reset connections. */
   readonly resets: string[];
-  /** What it is told at its start, `NodeOptions.topology`. */
+  /** The `NodeOptions.topology` of its next start. */
   topology: Topology | undefined;
-  /** The last start; undefined before the first. */
+  /** The callback of its latest start. */
   started: Call<() => void> | undefined;
 }
 
 export interface PumpedOptions {
   readonly nodes?: number;
-  /** Instead of `nodes`, which are named n1, n2 and so on. */
+  /** Replaces `nodes`, which names them n1, n2 and so on. */
   readonly ids?: readonly NodeId[];
   readonly replicas?: number;
   readonly partitionCount?: number;
@@ -86,11 +87,11 @@ export interface PumpedOptions {
   readonly rules?: readonly PolicyRule[];
   readonly limits?: Partial<NodeLimits>;
   readonly updates?: ReadonlyMap<string, UpdateFunction | TransactionFunction>;
-  /** Complete storage batches at once; else the test completes them. */
+  /** If false, the test completes each write batch. True by default. */
   readonly storageAutomatic?: boolean;
-  /** What the nodes are made of: `bug-in-nodes.ts` has broken ones. */
+  /** Replaces the node's class, as `mutant-nodes.ts` does. */
   readonly nodeClass?: typeof Node;
-  /** `always` if left out. */
+  /** `always` by default. */
   readonly durability?: Durability;
   readonly sizeLimit?: SizeLimit;
   readonly crossSlot?: NodeOptions['crossSlot'];
@@ -103,12 +104,12 @@ export interface PumpedOptions {
   /** The site of each node, and the one that is a witness. */
   readonly sites?: readonly string[];
   readonly witness?: string;
-  /** The epoch that all begin with, made from the founding one; that one if left out. */
-  readonly topology?: (founding: Topology) => Topology;
+  /** Derives the initial topology from the bootstrap topology. */
+  readonly topology?: (bootstrap: Topology) => Topology;
 }
 
 export class PumpedCluster extends PumpedNetwork {
-  /** Of the founding epoch: `keyOf` and `keyNotAt` go by it. */
+  /** The table of the first epoch, which `keyOf` and `keyNotAt` use. */
   readonly table: Table;
   readonly machines: Map<NodeId, PumpedMachine> = new Map();
   readonly #members: readonly Member[];
@@ -142,14 +143,14 @@ export class PumpedCluster extends PumpedNetwork {
     const fallback = typeof policy === 'string' ? policyFor(policy, n) : policy;
     this.#policies = new PolicyTable(fallback, options.rules ?? [], n);
     const topology = options.topology?.(Topology.bootstrap(this.#members, this.table));
-    for (const id of this.ids) this.machines.set(id, this.#machine(id, topology));
+    for (const id of this.ids) this.machines.set(id, this.#newMachine(id, topology));
     for (const id of this.ids) this.#start(id);
     this.pump();
     for (const machine of this.machines.values())
       machine.storage.automatic = options.storageAutomatic ?? true;
   }
 
-  #machine(id: NodeId, topology: Topology | undefined): PumpedMachine {
+  #newMachine(id: NodeId, topology: Topology | undefined): PumpedMachine {
     const machine: PumpedMachine = {
       id,
       node: undefined as unknown as Node,
@@ -220,7 +221,7 @@ export class PumpedCluster extends PumpedNetwork {
     return machine?.running ? machine.node : undefined;
   }
 
-  /** Ends the turns that were asked for. */
+  /** Ends the iteration of each node that has asked for it. Returns false if none had. */
   endIterations(): boolean {
     let any = false;
     for (const machine of this.machines.values()) any = this.endIteration(machine.id) || any;
@@ -235,10 +236,10 @@ export class PumpedCluster extends PumpedNetwork {
     return true;
   }
 
-  /** Plays on until nobody has anything to say. */
+  /** Runs until no node has anything to send. */
   pump(): void {
     for (let round = 0; ; round++) {
-      assert.ok(round < 20_000, 'the cluster comes to rest');
+      assert.ok(round < 20_000, 'the cluster becomes quiescent');
       let moved = this.connect();
       moved = this.endIterations() || moved;
       moved = this.deliverOneEach() || moved;
@@ -246,7 +247,7 @@ export class PumpedCluster extends PumpedNetwork {
     }
   }
 
-  /** Lets time pass on all clocks, with ticks, playing on after each. */
+  /** Advances all clocks in steps. After each step, it ticks the nodes and pumps. */
   advance(ms: number, stepMs = 5): void {
     for (let passed = 0; passed < ms; passed += stepMs) {
       for (const machine of this.machines.values()) {
@@ -266,7 +267,7 @@ export class PumpedCluster extends PumpedNetwork {
     }
   }
 
-  /** Kills a node: what storage was not told to complete is lost. */
+  /** Kills a node. Its pending write batches are lost. */
   kill(id: NodeId): void {
     const machine = this.machines.get(id)!;
     machine.running = false;
@@ -275,8 +276,9 @@ export class PumpedCluster extends PumpedNetwork {
   }
 
   /**
-   * Starts a killed node on what its storage held; `loss` is what the engine says to be gone, `topology` an
-   * epoch it is told in place of the one before.
+   * Restarts a killed node on its storage.
+   * @param loss the data loss that the engine reports
+   * @param topology replaces the topology with which the node starts
    */
   restart(id: NodeId, loss?: string, topology?: Topology): void {
     const machine = this.machines.get(id)!;
@@ -288,12 +290,12 @@ export class PumpedCluster extends PumpedNetwork {
     machine.storage.automatic = this.#options.storageAutomatic ?? true;
   }
 
-  /** Starts a node more, on an empty disk and with the clocks of the others: it is told `topology`, which names it. */
+  /** Starts another node, with an empty disk and the others' time. `topology` must include it. */
   add(id: NodeId, topology: Topology): PumpedMachine {
     assert.ok(topology.has(id), `${id} is a member of the topology it starts from`);
     const other = this.machines.values().next().value?.clock;
     this.addId(id);
-    const machine = this.#machine(id, topology);
+    const machine = this.#newMachine(id, topology);
     this.machines.set(id, machine);
     if (other !== undefined) Object.assign(machine.clock, other);
     this.#start(id);
@@ -302,7 +304,7 @@ export class PumpedCluster extends PumpedNetwork {
     return machine;
   }
 
-  /** A node ends for good: it has no seat any more. */
+  /** Kills a node, and removes its machine. */
   remove(id: NodeId): void {
     this.kill(id);
     this.dropId(id);
@@ -319,12 +321,12 @@ export class PumpedCluster extends PumpedNetwork {
     return this.machine(id).node;
   }
 
-  /** A watched callback. Those of a killed node may be left unanswered: see `abandon`. */
+  /** Returns a callback that must be called exactly once, unless it is abandoned. */
   call<T>(name: string, then?: () => void): Call<T> {
     return this.#calls.call(name, then);
   }
 
-  /** Forgets calls that nobody can answer any more, because their node was killed. */
+  /** Stops expecting the callbacks of a killed node. */
   abandon(...calls: readonly Call<unknown>[]): void {
     this.#calls.abandon(...calls);
   }
@@ -388,7 +390,7 @@ export class PumpedCluster extends PumpedNetwork {
     return call;
   }
 
-  /** A write that must succeed, and settle. */
+  /** Writes, pumps, and asserts success. */
   mustWrite(id: NodeId, key: ByteString, text: string | undefined, options?: RequestOptions): void {
     const call = this.write(id, key, text, options);
     this.pump();
@@ -396,7 +398,7 @@ export class PumpedCluster extends PumpedNetwork {
     assert.equal(call.error, undefined, call.error?.message);
   }
 
-  /** The text a read must give. */
+  /** Reads, pumps, asserts success, and returns the value. */
   mustRead(id: NodeId, key: ByteString, options?: RequestOptions): string | undefined {
     const call = this.read(id, key, options);
     this.pump();
@@ -405,7 +407,7 @@ export class PumpedCluster extends PumpedNetwork {
     return textOf(call.value);
   }
 
-  /** All keys of a whole scan, in the order they were met. */
+  /** Scans all keys, and returns them in scan order. */
   mustScan(id: NodeId, count: number, between: (pages: number) => void = () => {}): string[] {
     const keys: string[] = [];
     let cursor = 0;
@@ -425,12 +427,12 @@ export class PumpedCluster extends PumpedNetwork {
     }
   }
 
-  /** The row a node's storage holds for good. */
+  /** Returns the durable row of a key on a node. */
   stored(id: NodeId, key: ByteString): Row | undefined {
     return this.machine(id).storage.entries.get(rowKeyOf(key));
   }
 
-  /** A key whose preference list begins with these nodes. */
+  /** Returns a key whose preference list begins with these nodes. */
   keyOf(...first: readonly NodeId[]): ByteString {
     for (let i = 0; i < 100_000; i++) {
       const key = `key-${i}`;
@@ -440,16 +442,16 @@ export class PumpedCluster extends PumpedNetwork {
     throw new Error(`no key with the preference list ${first.join(', ')}`);
   }
 
-  /** A key that a node holds no replica of. */
+  /** Returns a key of which the node is not a replica. */
   keyNotAt(id: NodeId): ByteString {
     for (let i = 0; i < 100_000; i++) {
       const key = `key-${i}`;
       if (!this.table.preferenceList(slotOf(key)).includes(id)) return key;
     }
-    throw new Error(`${id} holds everything`);
+    throw new Error(`${id} is a replica of every key`);
   }
 
-  /** Whole again and at rest: each call was answered exactly once, and no flight is left over. */
+  /** Ends all faults, and asserts that every callback was called once and that no request is in flight. */
   finish(): void {
     this.clearFaults();
     for (const { storage } of this.machines.values()) {

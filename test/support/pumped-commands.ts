@@ -41,7 +41,7 @@ export class PumpedClient {
     this.client = fakeServer(this.node, dispatcherClass).client;
   }
 
-  /** Sends a command: its words, or a line of them apart by spaces. */
+  /** Sends a command, given as its arguments or as one string that separates them by spaces. */
   send(command: string | readonly string[]): Answer {
     return this.client.send(typeof command === 'string' ? command.split(' ') : command);
   }

@@ -1,7 +1,6 @@
 /**
- * The letter boxes between nodes that are moved by hand: a pipe a direction, in which frames lie until they
- * are delivered. A direction can be held (letters wait), dropped (letters burn), full, or cut (the pipe
- * breaks, and its owner is told).
+ * The network of a pumped cluster. Each direction between two nodes is a pipe, in which frames wait until they are
+ * delivered. A test can hold a pipe, drop its frames, make it refuse frames, or cut it, which notifies the sender.
  */
 
 import assert from 'node:assert/strict';
@@ -45,7 +44,7 @@ interface Pipe {
   up: boolean;
   cut: boolean;
   held: boolean;
-  /** `send` answers false. */
+  /** If true, `send` returns false. */
   full: boolean;
   frames: Uint8Array[];
   /** Boot id and number of the last frame delivered or forged. */
@@ -57,15 +56,15 @@ function newPipe(): Pipe {
   return { up: false, cut: false, held: false, full: false, frames: [], bootId: 1, sequence: 0 };
 }
 
-/** Messages that come and go by themselves: not traced. */
+/** Background messages, which are not traced. */
 const background: ReadonlySet<string> = new Set(['ping', 'pong', 'past', 'interest', 'any-changed', 'roles']);
 
 export abstract class PumpedNetwork {
   readonly #ids: NodeId[] = [];
   readonly #pipes: Map<string, Pipe> = new Map();
-  /** Whom a node takes for members; one that is not named here knows everybody. */
+  /** The peers of each node. A node without an entry accepts all others. */
   readonly #peers: Map<NodeId, ReadonlySet<NodeId>> = new Map();
-  /** Told of each frame as it is delivered. */
+  /** Called for each frame before it is delivered. */
   watch: ((from: NodeId, to: NodeId, frame: Uint8Array) => void) | undefined = undefined;
   /** Messages delivered, as `n1>n2 write`. Heartbeats and the like are left out. */
   trace: string[] = [];
@@ -78,7 +77,7 @@ export abstract class PumpedNetwork {
     return this.#ids;
   }
 
-  /** Letter boxes for one node more. */
+  /** Adds the pipes of a node. */
   protected addId(id: NodeId): void {
     for (const other of this.#ids) {
       this.#pipes.set(`${other}>${id}`, newPipe());
@@ -87,7 +86,7 @@ export abstract class PumpedNetwork {
     this.#ids.push(id);
   }
 
-  /** Its letter boxes are taken down; the others hear that it died. */
+  /** Breaks and removes the pipes of a node. */
   protected dropId(id: NodeId): void {
     this.breakAll(id);
     this.#ids.splice(this.#ids.indexOf(id), 1);
@@ -98,14 +97,14 @@ export abstract class PumpedNetwork {
     }
   }
 
-  /** A pipe opens only between two that take each other for members. */
+  /** A pipe opens only between nodes that consider each other members. */
   #areLinked(a: NodeId, b: NodeId): boolean {
     return this.#peers.get(a)?.has(b) !== false && this.#peers.get(b)?.has(a) !== false;
   }
 
   /**
-   * As `Transport.setPeers`: pipes to others end without a word, and the others hear that their pipes broke; what
-   * is under way still arrives.
+   * Like `Transport.setPeers`. Pipes to former peers close without notifying this node, and those peers see theirs break.
+   * Frames in flight still arrive.
    */
   protected setPeers(id: NodeId, peers: readonly NodeId[]): void {
     this.#peers.set(id, new Set(peers));
@@ -119,7 +118,7 @@ export abstract class PumpedNetwork {
     }
   }
 
-  /** Whom to hand what a node is sent; undefined while it does not run. */
+  /** Returns the receiver of a node's frames, or undefined while the node is down. */
   protected abstract handlerOf(id: NodeId): TransportHandler | undefined;
 
   #pipe(from: NodeId, to: NodeId): Pipe {
@@ -133,7 +132,7 @@ export abstract class PumpedNetwork {
     return true;
   }
 
-  /** The pipe breaks; its owner is told within the call: the hardest moment. It redials by itself. */
+  /** Breaks a pipe, which `connect` reopens. The sender is notified synchronously, which is the hardest case for it. */
   protected break(from: NodeId, to: NodeId, reason: string): void {
     const pipe = this.#pipes.get(`${from}>${to}`);
     if (pipe === undefined) return;
@@ -143,7 +142,7 @@ export abstract class PumpedNetwork {
     this.handlerOf(from)?.peerDown(to, reason);
   }
 
-  /** A node that does not run any more: what it sent and is not delivered is lost, and the others are told. */
+  /** Breaks the pipes of a node that has died. Its undelivered frames are lost, and its peers are notified. */
   protected breakAll(id: NodeId): void {
     for (const other of this.ids) {
       if (other === id) continue;
@@ -168,19 +167,19 @@ export abstract class PumpedNetwork {
     return connected;
   }
 
-  /** Delivers one frame of each direction that is not held. False if there was none. */
+  /** Delivers one frame in each direction that is not held. Returns false if there was none. */
   protected deliverOneEach(): boolean {
     let moved = false;
     for (const [name, pipe] of this.#pipes) {
       if (pipe.held || pipe.frames.length === 0) continue;
       const [from, to] = name.split('>') as [NodeId, NodeId];
-      this.#hand(from, to, pipe.frames.shift()!);
+      this.#receive(from, to, pipe.frames.shift()!);
       moved = true;
     }
     return moved;
   }
 
-  /** A frame as `from` might have sent it to `to` just now, ahead of those that wait: for lies. */
+  /** Builds a frame from `from` to `to` with the next sequence number, for a test that injects a message. */
   forge(from: NodeId, to: NodeId, write: (writer: ByteWriter) => void): Uint8Array {
     const pipe = this.#pipe(from, to);
     const writer = new ByteWriter();
@@ -189,7 +188,7 @@ export abstract class PumpedNetwork {
     return sealFrame(writer, pipe.bootId, ++pipe.sequence);
   }
 
-  /** Frames wait from now on. */
+  /** Stops automatic delivery in this direction. */
   hold(from: NodeId, to: NodeId): void {
     this.#pipe(from, to).held = true;
   }
@@ -206,7 +205,7 @@ export abstract class PumpedNetwork {
     for (const pipe of this.#pipes.values()) pipe.held = false;
   }
 
-  /** Loses the frames that wait. */
+  /** Discards the waiting frames. */
   drop(from: NodeId, to: NodeId): void {
     this.#pipe(from, to).frames = [];
   }
@@ -223,7 +222,7 @@ export abstract class PumpedNetwork {
     this.#pipe(from, to).frames = [...frames];
   }
 
-  /** From now on `send` answers false. */
+  /** Sets whether `send` refuses frames. */
   full(from: NodeId, to: NodeId, full: boolean): void {
     this.#pipe(from, to).full = full;
   }
@@ -237,7 +236,7 @@ export abstract class PumpedNetwork {
     this.#pipe(from, to).cut = false;
   }
 
-  /** Cuts both directions to everybody else. */
+  /** Cuts both directions between a node and all others. */
   isolate(id: NodeId): void {
     for (const other of this.ids) {
       if (other === id) continue;
@@ -259,10 +258,10 @@ export abstract class PumpedNetwork {
   deliver(from: NodeId, to: NodeId): void {
     const frame = this.#pipe(from, to).frames.shift();
     assert.ok(frame !== undefined, `a frame waits from ${from} to ${to}`);
-    this.#hand(from, to, frame);
+    this.#receive(from, to, frame);
   }
 
-  #hand(from: NodeId, to: NodeId, frame: Uint8Array): void {
+  #receive(from: NodeId, to: NodeId, frame: Uint8Array): void {
     this.watch?.(from, to, frame);
     for (const name of messageNames(frame)) {
       if (!background.has(name)) this.trace.push(`${from}>${to} ${name}`);
@@ -270,7 +269,7 @@ export abstract class PumpedNetwork {
     const pipe = this.#pipe(from, to);
     if (pipe.bootId !== frameBootId(frame)) pipe.sequence = 0;
     pipe.bootId = frameBootId(frame);
-    // Numbered anew as it is handed over, so that forged frames find a place among the others.
+    // The frame is renumbered on delivery, so that forged frames fit into the sequence.
     const writer = new ByteWriter(frame.length);
     openFrame(writer, frame[8]);
     writer.raw(frame.subarray(FRAME_HEADER_BYTES));
@@ -278,7 +277,7 @@ export abstract class PumpedNetwork {
     this.handlerOf(to)?.frame(from, numbered);
   }
 
-  /** Whole again: nothing is held, full or cut. */
+  /** Afterwards no pipe is held, full or cut. */
   protected clearFaults(): void {
     this.releaseAll();
     this.healAll();
@@ -286,7 +285,7 @@ export abstract class PumpedNetwork {
   }
 }
 
-/** Names of the messages of a frame, in order; those of a family are called by the family. */
+/** Returns the names of a frame's messages, in order. Most messages of a family get the family's name. */
 export function messageNames(frame: Uint8Array): string[] {
   const names: string[] = [];
   const handler: MessageHandler<undefined> = new Proxy({} as MessageHandler<undefined>, {
@@ -323,7 +322,7 @@ function skipPubSub(type: number, reader: ByteReader): string {
   return 'interest';
 }
 
-/** Reads the body of a message of a family. One nobody knows here ends the list: it has no length. */
+/** Skips the body of a message, and returns its name. A body has no length field, so an unknown one ends the frame. */
 function skipFamily(type: number, reader: ByteReader): string {
   if (type === HINT) {
     readHint(reader);

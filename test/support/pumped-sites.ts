@@ -1,4 +1,4 @@
-/** A cluster with several sites, on real nodes that are moved by hand. Periodic anti-entropy never runs in it. */
+/** A pumped cluster with several sites. Periodic anti-entropy never runs in it. */
 
 import { siteViewsOf } from '../../src/http/client/site-view.ts';
 import { policyFromText } from '../../src/policy/policy-text.ts';

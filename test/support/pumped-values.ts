@@ -1,11 +1,11 @@
-/** What tests of several nodes write and read: texts, and a few update functions. */
+/** Text values and simple update functions, for tests of a pumped cluster. */
 
 import { byteString, bytesOf } from '../../src/base/bytes.ts';
 import type { Row, RowBody } from '../../src/rows/row.ts';
 import { BODY_TOMBSTONE, KIND_STRING, rowValue } from '../../src/rows/row.ts';
 import type { UpdateFunction } from './update-functions.ts';
 
-/** `incr`: adds one; `append`: the bytes of its argument; `get`: GET; `delete`: DEL; `take`: GETDEL. */
+/** They act like INCR, APPEND, GET, DEL and, for `take`, GETDEL. */
 export const updatesForTests: ReadonlyMap<string, UpdateFunction> = new Map<string, UpdateFunction>([
   [
     'incr',

@@ -1,7 +1,4 @@
-/**
- * Random commands for comparing with a real Redis: mostly sensible, often a little wrong. One seed gives
- * the same commands.
- */
+/** Seeded random commands for comparisons with Redis. Many are slightly invalid. */
 
 import type { Prng } from '../../src/base/prng.ts';
 
@@ -83,7 +80,7 @@ const patterns = [
 
 const junk = ['', 'foo', 'NX', 'EX', '10', 'abc', '-1', 'GET', 'PERSIST', '1.5', '*'];
 
-/** Draws commands. Times of expiry never repeat, so that no two runs differ by the moment they ran in. */
+/** Expiry times are far apart, so that no reply depends on the exact time at which a command runs. */
 export class RandomCommands {
   readonly #random: Prng;
   #expiry = 0;
@@ -164,7 +161,7 @@ export class RandomCommands {
     return Array.from({ length: this.#random.between(1, most) }, make).flat();
   }
 
-  /** A time from now in seconds: now and then wrong or past. */
+  /** Returns a TTL in seconds, which is sometimes invalid or not positive. */
   seconds(): string {
     if (this.#random.chance(0.25)) {
       return this.#random.pick([
@@ -216,7 +213,7 @@ export class RandomCommands {
     ])();
   }
 
-  /** Unlike every other, by at least 20, in a random order. */
+  /** Returns a number that differs from all earlier ones by at least 20, in no monotonic order. */
   #distant(): number {
     this.#expiry++;
     return 10_000 + ((this.#expiry * 7919) % 1_000_003) * 20;

@@ -1,7 +1,4 @@
-/**
- * Random Lua scripts for comparing with a real Redis: what they say is mostly sensible, and sometimes ends in an error. One
- * seed gives the same scripts.
- */
+/** Seeded random Lua scripts for comparisons with Redis. Some of them raise errors. */
 
 import type { Prng } from '../../src/base/prng.ts';
 
@@ -131,7 +128,7 @@ export class RandomScripts {
   readonly #prng: Prng;
   readonly #command: () => readonly string[];
 
-  /** @param command gives a command to call */
+  /** @param command returns a command for the script to call */
   constructor(prng: Prng, command: () => readonly string[]) {
     this.#prng = prng;
     this.#command = command;
@@ -164,7 +161,7 @@ export class RandomScripts {
     return this.#fill(filled, 3);
   }
 
-  /** Puts something for each capital that stands alone. */
+  /** Replaces each placeholder: `COMMAND`, or a single capital letter. */
   #fill(form: string, depth: number): string {
     return form.replace(/\b(?:COMMAND|[ALNSTV])\b(?!["%])/g, (what) => {
       if (what === 'COMMAND') return this.#command().map(quoted).join(', ');

@@ -1,4 +1,4 @@
-/** A plain client for comparing replies, and the words replies are compared in. */
+/** A minimal Redis client, and a text format in which replies can be compared. */
 
 import { connect, type Socket } from 'node:net';
 import { byteString, utf8Bytes } from '../../src/base/bytes.ts';
@@ -13,10 +13,10 @@ import {
   VerbatimReply,
 } from '../../src/resp/value.ts';
 
-/** Longer than any command may take; what is never answered is to be named. */
+/** Longer than any command takes. The timeout's error names the command. */
 const replyMaxMs = 60_000;
 
-/** A connection to the real server: one command, one reply. */
+/** A connection with one command in flight at a time. */
 export class RedisClient {
   readonly #socket: Socket;
   readonly #parser = new ReplyParser();
@@ -50,11 +50,11 @@ export class RedisClient {
       this.#waiting = { resolve, reject };
       if (this.#socket.destroyed) reject(new Error('redis-server closed the connection'));
     });
-    const late = setTimeout(
+    const timer = setTimeout(
       () => this.#waiting?.reject(new Error(`no reply to ${args.join(' ')}`)),
       replyMaxMs,
     );
-    return answered.finally(() => clearTimeout(late));
+    return answered.finally(() => clearTimeout(timer));
   }
 
   end(): void {
@@ -62,7 +62,7 @@ export class RedisClient {
   }
 }
 
-/** A reply in one line, with its types. */
+/** Formats a reply in one line that shows its types. */
 export function show(reply: RespValue): string {
   if (reply instanceof Uint8Array) return JSON.stringify(byteString(reply));
   if (reply instanceof ErrorReply) return `-${reply.text}`;

@@ -1,6 +1,6 @@
 /**
- * A `redis-server` on loopback to compare with, in a directory of its own that goes with it. It has the version that Dure
- * announces, unless `DURE_TEST_REDIS_SERVER` names another program.
+ * A `redis-server` on loopback, in a temporary directory. It has the version that Dure announces, unless
+ * `DURE_TEST_REDIS_SERVER` names another program.
  */
 
 import { mkdtemp, rm } from 'node:fs/promises';
@@ -21,16 +21,16 @@ export class RedisServer {
     this.#directory = directory;
   }
 
-  /** @param flags of its command line. As a node of a cluster it takes the port after its own too */
+  /** @param flags additional arguments. In cluster mode, the next port is its cluster bus */
   static async start(flags: readonly string[] = []): Promise<RedisServer> {
     const directory = await mkdtemp(path.join(tmpdir(), 'dure-redis-'));
     const port = await freePortBase(2);
-    const place = ['--port', String(port), '--bind', '127.0.0.1', '--dir', directory];
+    const common = ['--port', String(port), '--bind', '127.0.0.1', '--dir', directory];
     const isNode = flags.includes('--cluster-enabled');
     const bus = isNode ? ['--cluster-port', String(port + 1)] : [];
     const started = new TestProcess([
       process.env.DURE_TEST_REDIS_SERVER ?? reference('redis-server'),
-      ...place,
+      ...common,
       ...bus,
       '--save',
       '',

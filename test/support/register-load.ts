@@ -1,9 +1,8 @@
 /**
- * Workers that read and write a few keys, each value written once, and remember what they were told: histories
- * for the judge of registers (`test/nemesis/checker.ts`).
+ * Workers that read and write a few keys with unique values, and record a history for `test/nemesis/checker.ts`.
  *
- * A closed loop: a worker has one request under way. It chooses a key and a node anew for each, so one worker
- * reads through one node what it wrote through another, and sends nothing twice.
+ * Each worker has one request in flight, and never retries. It draws a key and a node for each request, so it reads
+ * through one node what it wrote through another.
  */
 
 import { Prng } from '../../src/base/prng.ts';
@@ -11,11 +10,11 @@ import type { Answer, Client } from '../nemesis/clients.ts';
 import type { Op } from '../nemesis/history.ts';
 import { delay } from './wait.ts';
 
-/** A worker gives up after this long, and the outcome counts as unknown. Milliseconds. */
+/** After this long, the outcome of a worker's request counts as unknown. */
 const workerDeadlineMs = 1000;
 /** A single request outlasts the node's own timeout, so that it gets the node's reply. */
 const singleDeadlineMs = 10_000;
-/** Between two requests of a worker. */
+/** The pause between two requests of a worker. */
 const pauseMs = 10;
 
 export class RegisterLoad {
@@ -51,7 +50,7 @@ export class RegisterLoad {
     }
   }
 
-  /** One request, recorded: a write of a new value, or a read. */
+  /** Sends and records a read, or a write of a new value. */
   async request(
     client: Client,
     key: string,
@@ -78,8 +77,8 @@ export class RegisterLoad {
 
 function sendOnce(client: Client, words: readonly string[], deadlineMs: number): Promise<Answer> {
   return new Promise((done) => {
-    const late: Answer = { outcome: 'unknown', code: 'deadline', value: null };
-    const timer = setTimeout(() => done(late), deadlineMs);
+    const timedOut: Answer = { outcome: 'unknown', code: 'deadline', value: null };
+    const timer = setTimeout(() => done(timedOut), deadlineMs);
     client.send(words, (answer) => {
       clearTimeout(timer);
       done(answer);

@@ -1,6 +1,6 @@
 /**
- * Two sides of a comparison in one process, without nodes: each holds rows in a `ManualStorage` behind a
- * real `Replica` and the real `RepairRows`, and questions cross over as bytes, which are counted.
+ * Two replicas that run anti-entropy in one process, without nodes. Each has a real `Replica` and `RepairRows` on a
+ * `ManualStorage`. Their messages are encoded, and the bytes are counted.
  */
 
 import assert from 'node:assert/strict';
@@ -30,8 +30,8 @@ import { REPAIR_BUSY, REPAIR_OK, writeRepairHeader } from '../../src/wire/repair
 import { ManualStorage } from './manual-storage.ts';
 
 export const WALL_MS = 1_700_000_000_000;
-/** What the handler adds to a body: type, id and length; and its frame, if it is sent alone. */
-export const MESSAGE_BYTES = 9;
+/** The overhead of a message (type, id and length), and of a frame. */
+const MESSAGE_BYTES = 9;
 export const FRAME_BYTES = 19;
 
 export class Side {
@@ -41,7 +41,7 @@ export class Side {
   readonly forest: MerkleForest = new MerkleForest();
   readonly rows: RepairRows;
   readonly table: Table;
-  /** What this side knows of the owners. */
+  /** This side's view of the topology. */
   topology: Topology;
   nowMs = 1000;
   readonly throttle: Throttle = new Throttle(NODE_LIMITS_DEFAULT);
@@ -89,14 +89,13 @@ export class Side {
     });
   }
 
-  /** Stores a row as a write of `ms` after the epoch of the test; null deletes. */
+  /** Stores a row whose timestamp is `ms` after a fixed base time. Null stores a tombstone. */
   put(key: string, ms: number, text: string | null = `value ${key} ${ms}`): RowKey {
     const rowKey = rowKeyOf(key);
     this.merge(rowKey, rowOf(rowKey, ms, text));
     return rowKey;
   }
 
-  /** Lets time pass. */
   advance(ms: number): void {
     this.nowMs += ms;
     this.throttle.tick(this.nowMs, 0, 0);
@@ -112,21 +111,21 @@ export class Side {
 export function rowOf(rowKey: RowKey, ms: number, text: string | null): Row {
   const value = text === null ? new Uint8Array(0) : bytesOf(text);
   const kind = text === null ? KIND_TOMBSTONE : KIND_STRING;
-  const stamp = { time: WALL_MS - 1_000_000 + ms, logical: 0, actor: 7, counter: ms };
-  return encodeRow(rowKey, { kind, value, expireAt: 0 }, stamp);
+  const timestamp = { time: WALL_MS - 1_000_000 + ms, logical: 0, actor: 7, counter: ms };
+  return encodeRow(rowKey, { kind, value, expireAt: 0 }, timestamp);
 }
 
 export interface PairOptions {
   readonly partitionCount?: number;
   readonly storages?: readonly [Storage, Storage];
-  /** Called before each question is handed over. */
+  /** Called before each request is delivered. */
   readonly between?: (pair: Pair) => void;
 }
 
 export interface Comparison {
   readonly error: CodedError | undefined;
   readonly outcomes: readonly PartitionOutcome[];
-  /** Bytes of all messages, frames not counted; and messages. */
+  /** The size of all messages, without frame headers. */
   readonly bytes: number;
   readonly messages: number;
 }
@@ -154,10 +153,10 @@ export class Pair {
     this.#posted.push(run);
   }
 
-  /** Runs what was posted, and lets time pass for those who wait for it. */
+  /** Runs the posted callbacks until none are left. */
   pump(): void {
     for (let steps = 0; this.#posted.length > 0; steps++) {
-      assert.ok(steps < 1_000_000, 'the pair comes to rest');
+      assert.ok(steps < 1_000_000, 'the pair becomes quiescent');
       const posted = this.#posted;
       this.#posted = [];
       for (const run of posted) run();
@@ -170,10 +169,10 @@ export class Pair {
     this.pump();
   }
 
-  /** Runs a session from one side to the other, to its end. */
+  /** Runs a complete repair session that `from` starts. */
   compare(
     from: Side,
-    how: {
+    options: {
       partitions?: readonly number[];
       wide?: boolean;
       rescan?: boolean;
@@ -190,25 +189,25 @@ export class Pair {
     const session = new RepairSession(
       {
         peer: to.id,
-        partitions: how.partitions ?? Array.from({ length: this.table.partitionCount }, (_, i) => i),
-        wide: how.wide ?? false,
+        partitions: options.partitions ?? Array.from({ length: this.table.partitionCount }, (_, i) => i),
+        wide: options.wide ?? false,
         urgent: true,
-        rescan: how.rescan ?? false,
-        isPushOnly: how.isPushOnly ?? false,
-        moves: how.moves ?? false,
-        salt: how.salt ?? this.#prng.u32() & 0xffff,
+        rescan: options.rescan ?? false,
+        isPushOnly: options.isPushOnly ?? false,
+        moves: options.moves ?? false,
+        salt: options.salt ?? this.#prng.u32() & 0xffff,
         scanTimeoutMs: 30_000,
         local: from.rows,
         call: (type, head, write, done) => {
           const writer = new ByteWriter();
           writeRepairHeader(writer, head);
           write(writer);
-          const question = this.#count(writer);
+          const request = this.#count(writer);
           this.post(() => {
             this.#options.between?.(this);
-            const reader = new ByteReader(question);
+            const reader = new ByteReader(request);
             responder.handle(from.id, type, reader, (_type, status, body) => {
-              assert.equal(reader.remaining, 0, 'a question is read whole');
+              assert.equal(reader.remaining, 0, 'the request is read completely');
               const answer = new ByteWriter();
               answer.u8(status);
               body?.(answer);
@@ -223,7 +222,7 @@ export class Pair {
                 }
                 const answered = new ByteReader(bytes, 1);
                 done(undefined, answered);
-                assert.equal(answered.remaining, 0, 'an answer is read whole');
+                assert.equal(answered.remaining, 0, 'the reply is read completely');
               });
             });
           });
@@ -250,7 +249,7 @@ export class Pair {
     return bytes;
   }
 
-  /** What both sides hold, tombstones included, without what counts as gone. */
+  /** Returns the rows of a side, including tombstones but not dead rows. */
   held(side: Side): Map<RowKey, string> {
     const entries = side.storage.entries;
     assert.ok(entries !== undefined);

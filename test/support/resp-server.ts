@@ -1,6 +1,6 @@
 /**
- * The RESP server on an ephemeral port, with commands that a test can hold back and let go in any order,
- * and a client that is nothing but a socket, so that a test decides every byte.
+ * The RESP server on a free port, with fake commands that a test can complete in any order, and a raw socket as its
+ * client.
  */
 
 import { connect, type Socket } from 'node:net';
@@ -22,14 +22,21 @@ export interface HeldCommand {
 }
 
 /**
- * Commands: `ECHO x` answers at once, `HOLD x` when the test says `release`, `BIG n` with n bytes at
- * once, `SILENT` never gives a reply, `PROTO n` changes the protocol as HELLO does, `MAP` shows it,
- * `AUTH` lets in whoever says `secret`, `QUIT` closes after the reply, `DIE` closes at once, `BLOCK` is
- * held and holds the connection as WAIT does.
+ * | Command | Behaviour |
+ * |---|---|
+ * | `ECHO x` | replies at once |
+ * | `HOLD x` | replies when the test calls `release` |
+ * | `BLOCK x` | like `HOLD`, and blocks the connection as WAIT does |
+ * | `BIG n` | replies at once with n bytes |
+ * | `SILENT` | completes without a reply |
+ * | `PROTO n` | switches the protocol, as HELLO does |
+ * | `MAP` | replies with a map, whose encoding shows the protocol |
+ * | `AUTH x` | accepts the password `secret` |
+ * | `QUIT`, `DIE` | close the connection after the reply, and at once |
  */
 export class HoldingExecutor implements Executor {
   readonly held: HeldCommand[] = [];
-  /** The first word of each command that was handed in. */
+  /** The names of all commands so far. */
   readonly names: string[] = [];
   readonly statistics: { sampleRate(now: number): void } = { sampleRate: () => this.samples++ };
   samples = 0;
@@ -82,7 +89,7 @@ export class HoldingExecutor implements Executor {
     }
   }
 
-  /** Answers the held command with this argument by `+argument`. */
+  /** Completes the held command that has this argument, with the reply `+argument`. */
   release(argument: string): void {
     const index = this.held.findIndex((held) => held.words[1] === argument);
     if (index < 0) throw new Error(`no held command ${argument}`);
@@ -150,11 +157,11 @@ export async function startServer(options: FixtureOptions = {}): Promise<ServerF
   };
 }
 
-/** A socket that remembers what came, as a byte string. */
+/** A socket that collects its input as a byte string. */
 export class RawClient {
   readonly socket: Socket;
   received = '';
-  /** The peer has closed, in whatever way. */
+  /** True once the server has closed or reset the connection. */
   closed = false;
   #changed: (() => void)[] = [];
 
@@ -189,25 +196,25 @@ export class RawClient {
     this.socket.write(text, 'latin1');
   }
 
-  /** Resolves when `condition` holds; rejects with what came instead after a few seconds. */
+  /** Resolves when `condition` holds. On a timeout, rejects with the latest input. */
   until(condition: () => boolean, what: string): Promise<void> {
     return new Promise((resolve, reject) => {
       const timer = setTimeout(() => {
         reject(new Error(`waited for ${what}; received ${JSON.stringify(this.received.slice(-300))}`));
       }, waitMs);
-      const look = (): void => {
+      const check = (): void => {
         if (!condition()) {
-          this.#changed.push(look);
+          this.#changed.push(check);
           return;
         }
         clearTimeout(timer);
         resolve();
       };
-      look();
+      check();
     });
   }
 
-  /** Resolves when exactly `text` has come since the last call. */
+  /** Waits until the input begins with `text`, and consumes it. */
   async expect(text: string): Promise<void> {
     await this.until(() => this.received.length >= text.length || this.closed, JSON.stringify(text));
     const got = this.received.slice(0, text.length);
@@ -224,11 +231,11 @@ export class RawClient {
   #wake(): void {
     const waiting = this.#changed;
     this.#changed = [];
-    for (const look of waiting) look();
+    for (const check of waiting) check();
   }
 }
 
-/** A command as clients send it. */
+/** Encodes a command. */
 export function command(...words: readonly string[]): string {
   return `*${words.length}\r\n${words.map((word) => `$${word.length}\r\n${word}\r\n`).join('')}`;
 }

@@ -1,13 +1,13 @@
 /**
- * The picture of a cluster that follows its load, as SVG by hand: above, operations a second, as they were sent and
- * against what the nodes should carry; below, the nodes, with each change as a bar and its cool-down behind it.
+ * Draws an autoscaling run as SVG. The upper panel shows the load and the nodes' target capacity. The lower one shows the
+ * number of nodes, with a bar for each change and its cool-down.
  */
 
 export interface ScalePoint {
   /** Milliseconds since the beginning. */
   readonly at: number;
   readonly nodes: number;
-  /** Operations a second of all clients since the point before. */
+  /** Operations per second of all clients, since the previous point. */
   readonly operations: number;
 }
 
@@ -21,7 +21,7 @@ export interface ScaleChange {
 export interface ScaleRun {
   readonly points: readonly ScalePoint[];
   readonly changes: readonly ScaleChange[];
-  /** Operations a second a node. */
+  /** Operations per second and node. */
   readonly target: number;
   readonly coolDownMs: number;
 }
@@ -42,7 +42,7 @@ text { font: 12px system-ui, sans-serif; fill: #57606a; } .title { font-size: 13
 @media (prefers-color-scheme: dark) { text { fill: #8b949e; } .title { fill: #e6edf3; } .axis { stroke: #30363d; }
 .load { stroke: #58a6ff; } .target, .band { stroke: #f0883e; } .nodes { stroke: #3fb950; } .change { fill: #a371f7; } .cool { fill: #58a6ff; } }`;
 
-/** The drawing. @throws when there is nothing to draw */
+/** The run must have at least one point. */
 export function scaleChart({ points, changes, target, coolDownMs }: ScaleRun): string {
   const end = points.at(-1)!.at;
   const rateMax = niceAbove(Math.max(...points.map((p) => Math.max(p.operations, p.nodes * target))));
@@ -102,7 +102,7 @@ function fixed(value: number): string {
   return value.toFixed(1);
 }
 
-/** 1, 2 or 4 times a power of ten, so that quarters of it are plain. */
+/** Rounds up to a number whose quarters are round too. */
 function niceAbove(value: number): number {
   const power = 10 ** Math.floor(Math.log10(Math.max(1, value)));
   return [1, 2, 4, 8, 10, 20].map((times) => times * power).find((nice) => nice >= value)!;

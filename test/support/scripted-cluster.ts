@@ -1,9 +1,8 @@
 /**
- * Nodes that are nothing but a script: servers on loopback that speak RESP3, share one map of values, and do
- * to each command what the test says. For tests of the client.
+ * Fake RESP3 servers on loopback that share one map of values, for tests of the client.
  *
- * A node asks the script first; what the script leaves to it the node does as Dure does, siblings included: a blind
- * `SET` of a key in `siblingKeys` adds a value, one with a context replaces those that the context has seen.
+ * A script decides how a node responds to each command. By default it behaves like Dure, including siblings: a blind
+ * `SET` of a key in `siblingKeys` adds a value, and a `SET` with a context replaces the values that the context covers.
  */
 
 import { createServer, type Server, type Socket } from 'node:net';
@@ -12,7 +11,7 @@ import { encodeReply } from '../../src/resp/encoder.ts';
 import { RequestParser } from '../../src/resp/parser.ts';
 import { ErrorReply, MapReply, OK, PONG, type RespValue } from '../../src/resp/value.ts';
 
-/** A reply, or something that is none: the connection is closed, or no answer ever comes. */
+/** A reply, or an action: reply as Dure would, close the connection, never reply, or reply after a delay. */
 export type ScriptedReply =
   | RespValue
   | 'default'
@@ -27,11 +26,11 @@ interface Version {
   readonly bytes: Uint8Array;
 }
 
-/** The nodes of a cluster and what they store. */
+/** The nodes, and their shared data. */
 export class ScriptedCluster {
   readonly nodes: ScriptedNode[] = [];
   readonly values: Map<string, Version[]> = new Map();
-  /** Keys of which blind writes make siblings. */
+  /** The keys whose blind writes create siblings. */
   readonly siblingKeys: Set<string> = new Set();
   script: Script = () => 'default';
   /** Ranges of slots, and the indices of the nodes that serve them. */
@@ -61,7 +60,7 @@ export class ScriptedCluster {
     return this.nodes.map(({ address }) => address);
   }
 
-  /** How often a command came to any node. */
+  /** Returns how many commands of this name all nodes have received. */
   count(name: string): number {
     return this.nodes.reduce(
       (sum, node) => sum + node.received.filter((words) => words[0] === name).length,
@@ -86,9 +85,9 @@ export class ScriptedCluster {
 export class ScriptedNode {
   readonly index: number;
   port = 0;
-  /** All commands that came, as words. */
+  /** All commands so far. */
   readonly received: string[][] = [];
-  /** Chunks of bytes that came: how many writes the client made, about. */
+  /** The number of chunks read, which approximates the number of the client's socket writes. */
   chunks = 0;
   readonly #cluster: ScriptedCluster;
   readonly #sockets: Set<Socket> = new Set();
@@ -107,7 +106,7 @@ export class ScriptedNode {
     return this.#sockets.size;
   }
 
-  /** Listens on a port: 0 for any, or the one it had before. */
+  /** @param port 0 for any free port */
   listen(port: number): Promise<void> {
     return new Promise((resolve, reject) => {
       const server = createServer((socket) => this.#serve(socket));
@@ -120,7 +119,7 @@ export class ScriptedNode {
     });
   }
 
-  /** Closes all connections and listens no more, as a killed process would. */
+  /** Closes all connections and stops listening, as a killed process does. */
   async close(): Promise<void> {
     for (const socket of this.#sockets) socket.destroy();
     const server = this.#server;
@@ -135,7 +134,7 @@ export class ScriptedNode {
     for (const socket of this.#sockets) socket.write(writer.view());
   }
 
-  /** Breaks all connections, and goes on listening. */
+  /** Closes all connections, but keeps listening. */
   dropConnections(): void {
     for (const socket of this.#sockets) socket.destroy();
   }
@@ -146,7 +145,7 @@ export class ScriptedNode {
     socket.on('close', () => this.#sockets.delete(socket));
     socket.on('error', () => {});
     const parser = new RequestParser();
-    let turn = Promise.resolve();
+    let queue = Promise.resolve();
     socket.on('data', (chunk) => {
       this.chunks += 1;
       parser.push(chunk);
@@ -155,8 +154,8 @@ export class ScriptedNode {
         const words = copies.map((arg) => byteString(arg));
         this.received.push(words);
         const answer = this.#cluster.script(words, this);
-        // In order, however late: a reply waits for those before it.
-        turn = turn.then(() => this.#answer(socket, words, copies, answer));
+        // Replies keep their order, even if some are delayed.
+        queue = queue.then(() => this.#answer(socket, words, copies, answer));
       }
     });
   }
@@ -229,7 +228,7 @@ export class ScriptedNode {
     }
   }
 
-  /** Pages of `COUNT` keys; the pattern is a prefix with backslashes and a star. */
+  /** Returns `COUNT` keys at a time. The pattern must be an escaped prefix followed by `*`. */
   #scan(words: string[]): RespValue {
     const prefix = words[3]!.slice(0, -1).replace(/\\(.)/g, '$1');
     const from = Number(words[1]);

@@ -1,6 +1,4 @@
-/**
- * Scripts of nodes that tests make: they share a Lua state, as the clients of one node do.
- */
+/** The script context and update functions of test nodes. All nodes share one Lua state. */
 
 import { LuaScripts } from '../../src/adapters/lua/scripts.ts';
 import { Prng } from '../../src/base/prng.ts';
@@ -15,5 +13,5 @@ export const SCRIPTS: ScriptsContext = scriptsContext(
   new LuaScripts({ ...SCRIPT_LIMITS_DEFAULT, timeMs: 500 }, REDIS_VERSION, LOG_SILENT),
   new Prng(1),
 );
-/** What a node is made with. */
+/** For `NodeOptions.updates`. */
 export const OPERATIONS: ReturnType<typeof operationsOf> = withShortUpdates(operationsOf(SCRIPTS));

@@ -1,6 +1,6 @@
 /**
- * The seed of every random test: `npm test` loads this file into each test process, so that a run draws what the run
- * before it drew, and what fails once fails again. `DURE_TEST_SEED` takes another.
+ * The seed of every random test, which `DURE_TEST_SEED` overrides. `npm test` loads this file into each test process, so
+ * that a failure can be reproduced.
  */
 
 import fc from 'fast-check';

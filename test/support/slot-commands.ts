@@ -1,6 +1,4 @@
-/**
- * Random commands on a few keys of one slot: what a transaction with WATCH, or a script, may have.
- */
+/** Random commands on a few keys of one slot, for transactions and scripts. */
 
 import { utf8Bytes } from '../../src/base/bytes.ts';
 import type { Prng } from '../../src/base/prng.ts';
@@ -10,7 +8,7 @@ import { FakeNode } from './fake-node.ts';
 import { fakeServer } from './fake-server.ts';
 import { RandomCommands } from './random-commands.ts';
 
-/** Data commands, and what a library may send among them. */
+/** The data commands, and a few others that a library may send among them. */
 const names = new Set(
   (
     'get set setnx setex psetex getex getdel getset mget mset msetnx strlen append getrange substr setrange incr decr ' +
@@ -21,14 +19,16 @@ const names = new Set(
 
 const { table } = fakeServer(new FakeNode()).dispatcher.context;
 
-/** Where a word went missing or came in between, another may stand in the place of a key. */
+/**
+ * Returns true if all keys are in the slot of `{t}`. A dropped or inserted argument can turn another argument into a key.
+ */
 export function isOfSlot(words: readonly string[]): boolean {
   const args = words.map(utf8Bytes);
   const command = table.find(args[0]!);
   if (command === undefined) return true;
   const { arity } = command.spec;
-  const isWhole = arity < 0 ? args.length >= -arity : args.length === arity;
-  return !isWhole || keysOf(command, args).every((key) => slotOf(key) === slotOf('t'));
+  const hasValidArity = arity < 0 ? args.length >= -arity : args.length === arity;
+  return !hasValidArity || keysOf(command, args).every((key) => slotOf(key) === slotOf('t'));
 }
 
 /** Removes the common hash tag, so that the keys are in different slots. */
@@ -51,9 +51,9 @@ export class SlotCommands extends RandomCommands {
   override next(): string[] {
     for (;;) {
       const args = super.next();
-      // To WATCH in Redis a key changes by an APPEND of nothing.
-      const isVoid = /^append$/i.test(args[0]!) && args[2] === '';
-      if (names.has(args[0]!.toLowerCase()) && isOfSlot(args) && !isVoid) return args;
+      // In Redis, an APPEND of an empty string aborts a transaction that watches the key.
+      const isEmptyAppend = /^append$/i.test(args[0]!) && args[2] === '';
+      if (names.has(args[0]!.toLowerCase()) && isOfSlot(args) && !isEmptyAppend) return args;
     }
   }
 }

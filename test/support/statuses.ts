@@ -1,4 +1,4 @@
-/** Answers of `GET /status` made by hand: a cluster that is well, and what a test does to it. */
+/** Builds the `GET /status` responses of a healthy cluster, which a test then modifies. */
 
 import type { ClusterReport, NodeReport } from '../../src/http/client/status-fetch.ts';
 import type { StatusResponse } from '../../src/http/status.ts';
@@ -7,7 +7,7 @@ import { isSettled, reasonsOf, verdictOf } from '../../src/node/api/verdict.ts';
 
 const minuteMs = 60_000;
 
-/** Writable through and through. */
+/** Makes a type deeply mutable. */
 export type Draft<T> = T extends readonly (infer Item)[]
   ? Draft<Item>[]
   : T extends object
@@ -19,10 +19,10 @@ export type AnswerDraft = Draft<
     Pick<StatusResponse, 'change' | 'backup' | 'sites'>
 >;
 
-/** A cluster of which each node answers, and all is well. */
+/** Initially all nodes respond and are healthy. */
 export class Statuses {
   readonly answers: AnswerDraft[];
-  /** Nodes that do not answer, and why. */
+  /** The nodes that do not respond, with the reason. */
   readonly silent: Map<string, string> = new Map();
 
   constructor(count = 3) {
@@ -34,17 +34,17 @@ export class Statuses {
     return this.answers.find(({ node }) => node === id)!;
   }
 
-  /** How `by` sees `id`. */
+  /** Returns the status of member `id` as node `by` reports it. */
   view(by: string, id: string): Draft<MemberStatus> {
     return this.of(by).members.find((member) => member.id === id)!;
   }
 
-  /** Changes how everybody else sees `id`. */
+  /** Changes the status of `id` at all other nodes. */
   eachView(id: string, change: Partial<MemberStatus>): void {
     for (const { node } of this.answers) if (node !== id) Object.assign(this.view(node, id), change);
   }
 
-  /** `id` died: the others noticed. */
+  /** Makes `id` unresponsive, and down at all other nodes. */
   down(id: string, silenceMs: number): void {
     this.silent.set(id, 'nothing listens there');
     this.eachView(id, { status: 'down', reachable: false, phi: 1234.5, silenceMs, clockOffsetMs: null });
@@ -69,17 +69,17 @@ export class Statuses {
     this.view(by, target).lagMs = of.oldestAgeMs;
   }
 
-  /** Judges anew, as a node does, and gives what `dure status` would have fetched. */
+  /** Computes each node's verdict, and returns the report that `dure status` would have fetched. */
   report(clockDoubted: ReadonlySet<string> = new Set()): ClusterReport {
     const nodes = this.answers.map((draft, i): NodeReport => {
       const answer = draft as StatusResponse;
       const reasons = reasonsOf(answer, { clockDoubted: clockDoubted.has(answer.node) });
-      const judged = { ...answer, reasons, verdict: verdictOf(reasons), settled: isSettled(answer) };
+      const withVerdict = { ...answer, reasons, verdict: verdictOf(reasons), settled: isSettled(answer) };
       const problem = this.silent.get(answer.node);
       return {
         id: answer.node,
         address: `127.0.0.1:${8371 + i}`,
-        answer: problem === undefined ? judged : undefined,
+        answer: problem === undefined ? withVerdict : undefined,
         problem: problem ?? '',
       };
     });

@@ -1,6 +1,6 @@
 /**
- * A process that writes rows until it is killed, and prints the number of each row whose completion
- * came. `node storage-writer.ts DIRECTORY DURABILITY`
+ * Writes rows until it is killed, and prints the number of each acknowledged row.
+ * Usage: `node storage-writer.ts DIRECTORY DURABILITY`
  */
 
 import { writeSync } from 'node:fs';
@@ -14,7 +14,7 @@ const storage = new DiskStorage(directory!, {
   random: new SecureRandom(),
   log: LOG_SILENT,
   durability: durability as Durability,
-  // Small, so that logs are flushed while it is killed.
+  // Small, so that the kill may interrupt a memtable flush.
   logBytes: 1024 * 1024,
   syncIntervalMs: 50,
 });
@@ -26,7 +26,7 @@ function writeOne(): void {
   const value = new Uint8Array(200 + (n % 1000)).fill(n & 0xff);
   storage.write([{ key, value }], durability as Durability, (error) => {
     if (error !== undefined) throw error;
-    // Synchronous: what was printed is out of this process when it dies.
+    // A synchronous write, so that the output survives the kill.
     writeSync(1, `${n}\n`);
     writeOne();
   });

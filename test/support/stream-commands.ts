@@ -1,17 +1,17 @@
-/** Random commands on streams, some of them wrong, and what of their replies is the same on every server. */
+/** Random commands on streams, some of them invalid, and the normalization of their replies. */
 
 import type { Prng } from '../../src/base/prng.ts';
 import { MapReply, NULL_ARRAY, type RespValue } from '../../src/resp/value.ts';
 import { show } from './redis-client.ts';
 
-const few = (prng: Prng, make: () => string, most = 3): string[] =>
-  Array.from({ length: prng.between(1, most) }, make);
+const few = (prng: Prng, make: () => string, countMax = 3): string[] =>
+  Array.from({ length: prng.between(1, countMax) }, make);
 
-/** A random command; ids grow slowly, so that some are too small. */
-export function streamCommand(prng: Prng, turn: number): string[] {
+/** Returns a random command. Ids grow slowly with `step`, so that some are too small. */
+export function streamCommand(prng: Prng, step: number): string[] {
   const key = (): string => prng.pick(['{t}s', '{t}s', '{t}s', '{t}t', '{t}u', '{t}word']);
   const id = (): string =>
-    `${Math.max(0, Math.floor(turn / 20) - prng.below(6))}${prng.pick(['', '-0', '-1', '-2', '-3'])}`;
+    `${Math.max(0, Math.floor(step / 20) - prng.below(6))}${prng.pick(['', '-0', '-1', '-2', '-3'])}`;
   const group = (): string => prng.pick(['g', 'g', 'h', 'nobody']);
   const consumer = (): string => prng.pick(['alice', 'bob']);
   const count = (): string[] => prng.pick([[], [], ['COUNT', '2'], ['COUNT', '0'], ['COUNT', 'x']]);
@@ -33,11 +33,11 @@ export function streamCommand(prng: Prng, turn: number): string[] {
       ...maybe(...trim()),
       id(),
       'f',
-      `v${turn}`,
+      `v${step}`,
       ...maybe('g', 'w'),
     ],
-    () => ['XADD', '{t}s', `${Math.floor(turn / 20)}-*`, 'f', `v${turn}`],
-    () => ['XADD', key(), `${turn}-${prng.below(3)}`, 'f'],
+    () => ['XADD', '{t}s', `${Math.floor(step / 20)}-*`, 'f', `v${step}`],
+    () => ['XADD', key(), `${step}-${prng.below(3)}`, 'f'],
     () => ['XLEN', key()],
     () => ['XRANGE', key(), bound(), bound(), ...count()],
     () => ['XREVRANGE', key(), bound(), bound(), ...count()],
@@ -82,7 +82,7 @@ export function streamCommand(prng: Prng, turn: number): string[] {
     () => [
       'XSETID',
       key(),
-      prng.pick([id(), `${Math.floor(turn / 20)}-${3 + prng.below(6) * prng.below(5)}`]),
+      prng.pick([id(), `${Math.floor(step / 20)}-${3 + prng.below(6) * prng.below(5)}`]),
       ...maybe('ENTRIESADDED', '50', 'MAXDELETEDID', id()),
     ],
     () => (prng.chance(0.2) ? ['DEL', key()] : ['TYPE', key()]),
@@ -91,24 +91,30 @@ export function streamCommand(prng: Prng, turn: number): string[] {
   return prng.pick(forms)();
 }
 
-/** Fields that tell times, or how Redis keeps a stream. */
-const untold = new Set(['"idle"', '"inactive"', '"radix-tree-keys"', '"radix-tree-nodes"', '"seen-time"']);
+/** Fields that show times, or Redis's internal representation. */
+const ignoredFields = new Set([
+  '"idle"',
+  '"inactive"',
+  '"radix-tree-keys"',
+  '"radix-tree-nodes"',
+  '"seen-time"',
+]);
 
 function withoutTimes(reply: RespValue): RespValue {
-  // RESP2 has two ways to say nothing, which clients take for one.
+  // RESP2 has two encodings of null, which clients treat alike.
   if (reply === NULL_ARRAY) return null;
   if (reply instanceof MapReply) {
-    const told = reply.pairs.filter(([name]) => !untold.has(show(name)));
-    return new MapReply(told.map(([name, value]) => [name, withoutTimes(value)]));
+    const compared = reply.pairs.filter(([name]) => !ignoredFields.has(show(name)));
+    return new MapReply(compared.map(([name, value]) => [name, withoutTimes(value)]));
   }
   if (!Array.isArray(reply)) return reply;
   // A map in RESP2 is a flat list.
-  const at = reply.findIndex((item, place) => place % 2 === 0 && untold.has(show(item)));
+  const at = reply.findIndex((item, index) => index % 2 === 0 && ignoredFields.has(show(item)));
   return at < 0 ? reply.map(withoutTimes) : withoutTimes([...reply.slice(0, at), ...reply.slice(at + 2)]);
 }
 
 export function comparableOfStream(args: readonly string[], reply: RespValue): string {
-  // Idle times.
+  // Removes the idle times.
   if (args[0] === 'XPENDING' && args.length > 3 && Array.isArray(reply)) {
     return show(reply.map((item) => (item as readonly RespValue[]).filter((_, at) => at !== 2)));
   }

@@ -105,7 +105,7 @@ export function skipWithout(program: Reference | 'redis-cli' | 'redis-benchmark'
   return rememberedReference(program) === undefined && `SKIPPED: ${notInstalled(references[program].title)}`;
 }
 
-/** The browser of the tests of the page, or undefined. */
+/** Returns the program name of Chromium, if it is installed. */
 export function chromium(): string | undefined {
   return ['chromium', 'chromium-browser', 'google-chrome'].find((program) => works([program, '--version']));
 }

@@ -1,4 +1,4 @@
-/** Topologies for tests: members with addresses, a founding, and changes carried through to their end. */
+/** Builds topologies for tests: members, a first epoch, and the epochs of a change. */
 
 import { place } from '../../src/ring/placement.ts';
 import { advanceEpoch, applyRequest } from '../../src/topology/changes.ts';
@@ -11,7 +11,7 @@ export function memberOf(number: number, zone = 'z', weight = 1): TopologyMember
   return { id: `n${number}`, host: `10.0.0.${number}`, ...ports, zone, weight };
 }
 
-/** Epoch 1 of some members. */
+/** Returns epoch 1 with these members. */
 export function bootstrapTopology(
   members: readonly TopologyMember[],
   partitionCount = 64,
@@ -20,29 +20,29 @@ export function bootstrapTopology(
   return Topology.bootstrap(members, place(undefined, members, { partitionCount, replicaCount }));
 }
 
-/** Members `n1` to `n<count>`, in as many zones. */
+/** Returns epoch 1 with the members `n1` to `n<count>`, spread over `zoneCount` zones. */
 export function bootstrapTopologyOfSize(count: number, zoneCount = 1, partitionCount = 64): Topology {
   const members = Array.from({ length: count }, (_, at) => memberOf(at + 1, `z${at % zoneCount}`));
   return bootstrapTopology(members, partitionCount);
 }
 
-/** The first epoch of a change; no warnings asked for. */
+/** Returns the first epoch of a change, and ignores its warnings. */
 export function begin(topology: Topology, request: TopologyRequest, changeId = 1): Topology {
   return applyRequest(topology, request, changeId, 1_000).topology;
 }
 
-/** The epoch in which a change begins to copy: whoever comes is there. */
+/** Returns the `copy` epoch of a change, after any joining nodes have enrolled. */
 export function beginCopy(topology: Topology, request: TopologyRequest, changeId = 1): Topology {
   const first = begin(topology, request, changeId);
   return first.phase === 'enrol' ? advanceEpoch(first) : first;
 }
 
-/** The steady epoch that a change leads to. */
+/** Returns the steady epoch that ends a change. */
 export function completeChange(topology: Topology, request: TopologyRequest, changeId = 1): Topology {
   return advanceEpoch(advanceEpoch(beginCopy(topology, request, changeId)));
 }
 
-/** The lists of all partitions. */
+/** Returns the preference lists of all partitions. */
 export function listsOf({ read }: Topology): (readonly string[])[] {
   return Array.from({ length: read.partitionCount }, (_, partition) =>
     read.preferenceListOfPartition(partition),

@@ -1,7 +1,4 @@
-/**
- * A pumped cluster whose members change: changes are asked for and waited for, every step is looked at, and what
- * must hold of epochs at any moment is checked as it goes.
- */
+/** A pumped cluster for topology changes, which checks the invariants of epochs after every step. */
 
 import assert from 'node:assert/strict';
 import { byteString } from '../../src/base/bytes.ts';
@@ -13,10 +10,10 @@ import { PumpedCluster, type PumpedOptions } from './pumped-cluster.ts';
 import type { Call } from './watched-calls.ts';
 
 export class TopologyCluster extends PumpedCluster {
-  /** The bytes of each epoch that was in force anywhere. */
+  /** The encoding of each epoch that any node has adopted. */
   readonly bytesByEpoch: Map<number, string> = new Map();
   readonly encoded: WeakMap<Topology, string> = new WeakMap();
-  /** Checked at each step: no two nodes that run and are members are more than an epoch apart. */
+  /** If true, the epochs of running members may differ by at most one. */
   checksEpochGap = true;
 
   constructor(options: PumpedOptions = {}) {
@@ -24,7 +21,7 @@ export class TopologyCluster extends PumpedCluster {
     this.advance(1000);
   }
 
-  /** From now on nodes may be many epochs behind others: a disk was lost, or an epoch forced. */
+  /** Lets nodes be several epochs behind, as after a lost disk or a forced epoch. */
   allowGaps(): void {
     this.checksEpochGap = false;
   }
@@ -35,7 +32,7 @@ export class TopologyCluster extends PumpedCluster {
     return call;
   }
 
-  /** A change that must begin; time passes until it is answered. */
+  /** Requests a change, waits for the reply, and asserts that the change has begun. */
   mustBegin(id: NodeId, request: TopologyRequest): Topology {
     const call = this.answered(this.ask(id, request));
     assert.equal(call.error, undefined, call.error?.message);
@@ -48,8 +45,8 @@ export class TopologyCluster extends PumpedCluster {
     return call;
   }
 
-  until(isSo: () => boolean, what: string, ms = 12_000): void {
-    for (let passed = 0; !isSo(); passed += 20) {
+  until(condition: () => boolean, what: string, ms = 12_000): void {
+    for (let passed = 0; !condition(); passed += 20) {
       assert.ok(passed < ms, `${what} within ${ms} ms`);
       this.advance(20, 20);
     }
@@ -59,7 +56,7 @@ export class TopologyCluster extends PumpedCluster {
     return this.ids.map((id) => this.node(id).topology.epoch);
   }
 
-  /** Lets time pass until all nodes that run go by the same steady epoch. */
+  /** Lets time pass until all running nodes have the same steady epoch. */
   untilSteady(ms = 12_000): Topology {
     const running = (): Topology[] =>
       [...this.machines.values()]
@@ -69,17 +66,17 @@ export class TopologyCluster extends PumpedCluster {
       const [first, ...others] = running();
       return first?.phase === 'steady' && others.every(({ epoch }) => epoch === first.epoch);
     };
-    this.until(isSteady, 'all are at one steady epoch', ms);
+    this.until(isSteady, 'all nodes have the same steady epoch', ms);
     return running()[0]!;
   }
 
   override pump(): void {
     while (this.step()) {
-      // Each step is looked at.
+      // `step` checks the invariants.
     }
   }
 
-  /** One round of turns and of letters. @returns whether anything happened */
+  /** Ends the pending iterations, and delivers one frame in each direction. Returns false if nothing happened. */
   step(): boolean {
     let moved = this.connect();
     moved = this.endIterations() || moved;
@@ -89,7 +86,7 @@ export class TopologyCluster extends PumpedCluster {
   }
 
   private checkInvariants(): void {
-    // The first steps are made before this object is whole.
+    // The base constructor pumps before this class's fields are initialized.
     if (this.bytesByEpoch === undefined) return;
     const epochs: number[] = [];
     for (const { node, running, id } of this.machines.values()) {
@@ -97,12 +94,18 @@ export class TopologyCluster extends PumpedCluster {
       const { topology } = node;
       const bytes = this.bytesOf(topology);
       const known = this.bytesByEpoch.get(topology.epoch);
-      assert.ok(known === undefined || known === bytes, `one epoch ${topology.epoch}, also at ${id}`);
+      assert.ok(
+        known === undefined || known === bytes,
+        `${id} has the same epoch ${topology.epoch} as the others`,
+      );
       this.bytesByEpoch.set(topology.epoch, bytes);
       if (topology.has(id)) epochs.push(topology.epoch);
     }
     if (!this.checksEpochGap) return;
-    assert.ok(Math.max(...epochs) - Math.min(...epochs) <= 1, `epochs ${epochs.join(', ')} at once`);
+    assert.ok(
+      Math.max(...epochs) - Math.min(...epochs) <= 1,
+      `epochs ${epochs.join(', ')} differ by at most one`,
+    );
   }
 
   private bytesOf(topology: Topology): string {

@@ -1,4 +1,4 @@
-/** Looks at the topology as nodes tell it over HTTP, and waits until a change of it is over. */
+/** Fetches the topology from nodes over HTTP, and waits for a change to end. */
 
 import assert from 'node:assert/strict';
 import type { TopologyResponse } from '../../src/http/api/topology-json.ts';
@@ -8,7 +8,7 @@ import { until } from './wait.ts';
 const answerMaxMs = 20_000;
 const changeMaxMs = 60_000;
 
-/** What a node tells. @param query as `?lists=true` */
+/** @param query such as `?lists=true` */
 export async function topologyAt(httpPort: number, query: string = ''): Promise<TopologyResponse> {
   const call = { timeoutMs: answerMaxMs };
   const answer = await httpCall(`127.0.0.1:${httpPort}`, `/v1/topology${query}`, call);
@@ -17,7 +17,7 @@ export async function topologyAt(httpPort: number, query: string = ''): Promise<
   return JSON.parse(text) as TopologyResponse;
 }
 
-/** Waits until all of them know the same steady epoch, with these members and nothing left to clean up. */
+/** Waits until all these nodes report the same steady epoch, with the members `ids` and without orphaned rows. */
 export async function steadyTopology(
   httpPorts: readonly number[],
   ids: readonly string[],
@@ -30,13 +30,13 @@ export async function steadyTopology(
       );
       const epoch = seen[0]?.epoch;
       return seen.every((answer) => {
-        const isHere = answer.members?.map(({ id }) => id).join() === ids.join();
-        return answer.phase === 'steady' && answer.epoch === epoch && isHere && answer.moves.strays === 0;
+        const hasMembers = answer.members?.map(({ id }) => id).join() === ids.join();
+        return answer.phase === 'steady' && answer.epoch === epoch && hasMembers && answer.moves.strays === 0;
       });
     },
     () => {
-      const told = seen.map(({ node, epoch, phase, moves }) => [node, epoch, phase, moves]);
-      return `steady with ${ids.join(', ')}: ${JSON.stringify(told)}`;
+      const states = seen.map(({ node, epoch, phase, moves }) => [node, epoch, phase, moves]);
+      return `steady with ${ids.join(', ')}: ${JSON.stringify(states)}`;
     },
     changeMaxMs,
   );

@@ -1,4 +1,4 @@
-/** Waiting in tests: for a condition, never for a fixed time where a condition will do. */
+/** Waiting in tests. Wait for a condition wherever possible, and not for a fixed time. */
 
 import { setTimeout as delay } from 'node:timers/promises';
 

@@ -1,21 +1,17 @@
-/**
- * Callbacks that are watched: each must be called, and once.
- *
- * They are numbered, and the order in which they were called can be asked for; at the end none may be left over.
- */
+/** Tracks callbacks, each of which must be called exactly once. */
 
 import assert from 'node:assert/strict';
 import type { CodedError } from '../../src/base/errors.ts';
 import type { UpdateReply, WriteProgress } from '../../src/node/api/api.ts';
 
-/** A request's callback, watched. */
+/** The callback of a request, and its result. */
 export interface Call<T> {
   readonly done: T;
   readonly isDone: boolean;
-  /** Order in which calls were answered, from 1. */
+  /** Its position among the completed calls, from 1. */
   readonly order: number;
   readonly error: CodedError | undefined;
-  /** What came after the error: a row, a page, a count, a progress. */
+  /** The callback's second argument: a row, a page, a count or a write's progress. */
   readonly value: unknown;
   readonly progress: WriteProgress | undefined;
   readonly reply: UpdateReply;
@@ -56,14 +52,14 @@ export class WatchedCalls {
   readonly #calls: WatchedCall[] = [];
   #orders = 0;
 
-  /** A watched callback. Those of a killed node may be left unanswered: see `abandon`. */
+  /** Returns a callback that must be called exactly once, unless it is abandoned. */
   call<T>(name: string, then?: () => void): Call<T> {
     const call = new WatchedCall(name, () => ++this.#orders, then);
     this.#calls.push(call);
     return call as unknown as Call<T>;
   }
 
-  /** Forgets calls that nobody can answer any more, because their node was killed. */
+  /** Stops expecting the callbacks of a killed node. */
   abandon(...calls: readonly Call<unknown>[]): void {
     for (const call of calls) {
       const at = this.#calls.indexOf(call as unknown as WatchedCall);

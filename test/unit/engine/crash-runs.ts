@@ -1,6 +1,6 @@
 /**
- * Stories of an engine that crashes, on a disk that behaves badly. A process ends before or after any of its file operations, by a kill or with the
- * power; the store is opened again and must hold all that was acknowledged as durable, whole batches only, or say that something is lost.
+ * Crashes an engine on a faulty disk, by a kill or a power loss before or after any file operation. The reopened store
+ * must have every batch that was acknowledged as durable, and only whole batches, or it must report data loss.
  */
 
 import assert from 'node:assert/strict';
@@ -16,33 +16,30 @@ const logBytes = 4096;
 /** In every other run it becomes a large store, which keeps values in the order of their keys. */
 const largeBytes = 8192;
 
-/** What a batch wrote, and what the engine said of it. */
-interface Written {
+/** A write batch, and its outcome. */
+interface WrittenBatch {
   readonly keys: readonly ByteString[];
   readonly durability: Durability;
-  /** `done`: acknowledged; `refused`: it says that it did not apply it. */
+  /** `done` means acknowledged, and `refused` that the engine reported the batch as not applied. */
   state: 'open' | 'done' | 'refused' | 'unknown';
 }
 
-/**
- * Writes batches whose rows hold the number of their batch, so that it can be told which are there. Each batch writes the same number
- * to a few keys, or deletes them.
- */
-class Witness {
-  readonly batches: Written[] = [];
+/** Writes batches whose rows contain the batch's number, so that the stored rows show which batches have survived. */
+class BatchWriter {
+  readonly batches: WrittenBatch[] = [];
   readonly #world: EngineWorld;
 
   constructor(world: EngineWorld) {
     this.#world = world;
   }
 
-  /** @param alwaysShare of the batches that are to be durable */
+  /** @param alwaysShare the share of batches with the durability `always` */
   write(alwaysShare = 0.4): void {
     const { prng, engine } = this.#world;
     const number = this.batches.length;
     const keys = [...new Set(Array.from({ length: prng.between(1, 4) }, () => `k${prng.below(keyCount)}`))];
     const durability = prng.chance(alwaysShare) ? 'always' : 'interval';
-    const batch: Written = { keys, durability, state: 'open' };
+    const batch: WrittenBatch = { keys, durability, state: 'open' };
     this.batches.push(batch);
     const text = `${number},`.padEnd(prng.pick([10, 100, 400, 900]), 'v');
     const rows = keys.map((key) => ({ key, value: bytesOf(text) }));
@@ -52,12 +49,12 @@ class Witness {
     });
   }
 
-  /** The number of the batch each key is from. */
+  /** Returns the number of the batch that each stored row is from. */
   found(): Map<ByteString, number> {
     const found = new Map<ByteString, number>();
     for (const { key, value } of this.#world.engine.readRange({ from: '', to: '\xff', limit: 1000 })) {
       const text = byteString(value);
-      assert.match(text, /^\d+,v*$/, 'no value is damaged without a word');
+      assert.match(text, /^\d+,v*$/, 'no value is silently corrupted');
       found.set(key, Number.parseInt(text, 10));
       assert.equal(byteString(this.#world.engine.get(key)!), text);
     }
@@ -65,8 +62,8 @@ class Witness {
   }
 
   /**
-   * Checks what is there: the state after some batch, which is at or behind the last that must be there.
-   * @param mustBeThere index of the last batch that must be there, or -1
+   * Checks that the store is in the state after some batch.
+   * @param mustBeThere the index of the last batch that must have survived, or -1
    */
   check(mustBeThere: number): void {
     const found = this.found();
@@ -81,11 +78,11 @@ class Witness {
     const expected = new Map<ByteString, number>();
     for (const { keys, i } of applied) if (i <= newest) for (const key of keys) expected.set(key, i);
     assert.deepEqual(new Map([...found].sort()), new Map([...expected].sort()));
-    // What is gone is gone for good: the next check expects what is there now.
+    // Lost batches must not reappear in a later check.
     for (const { i } of applied) if (i > newest) this.batches[i]!.state = 'refused';
   }
 
-  /** Each key is at least as new as the last durable batch that wrote it. */
+  /** Checks that each key is at least as new as the last durable batch that wrote it. */
   checkDurable(how: 'kill' | 'power'): void {
     const found = this.found();
     for (const [i, { keys, durability, state }] of this.batches.entries()) {
@@ -94,7 +91,7 @@ class Witness {
     }
   }
 
-  /** The last batch that must be there after the process was killed, or after the power was lost. */
+  /** Returns the last batch that must survive a kill, or a power loss. */
   last(how: 'kill' | 'power'): number {
     return this.batches.findLastIndex(
       ({ state, durability }) => state === 'done' && (how === 'kill' || durability === 'always'),
@@ -103,7 +100,7 @@ class Witness {
 }
 
 export interface CrashPlan {
-  /** Operations of the disk until the process ends. */
+  /** The number of disk operations before the crash. */
   readonly steps: number;
   readonly how: 'kill' | 'power';
   readonly alwaysShare?: number;
@@ -111,10 +108,10 @@ export interface CrashPlan {
   readonly beforeBatch?: (world: EngineWorld) => void;
 }
 
-/** Opens the store, writes until the process ends, and opens it again. @returns whether it ended as it should */
-function live(
+/** Opens the store, writes until the crash, reopens it and checks it. Returns false if the engine reports data loss. */
+function runUntilCrash(
   world: EngineWorld,
-  witness: Witness,
+  writer: BatchWriter,
   { steps, how, alwaysShare, beforeBatch }: CrashPlan,
 ): boolean {
   const { prng, volume } = world;
@@ -129,7 +126,7 @@ function live(
   world.open();
   for (let i = 0; i < 400 && !isOver; i++) {
     beforeBatch?.(world);
-    witness.write(alwaysShare);
+    writer.write(alwaysShare);
     if (prng.chance(0.6)) world.advance(prng.pick([0.05, 1, 5, 300]));
   }
   volume.onStep = undefined;
@@ -137,17 +134,17 @@ function live(
   world.end();
   volume.bytesMax = Number.POSITIVE_INFINITY;
   volume.syncsFail = 0;
-  const must = witness.last(how);
+  const must = writer.last(how);
   world.open();
-  witness.checkDurable(how);
+  writer.checkDurable(how);
   if (world.engine.loss !== undefined) return false;
-  witness.check(must);
+  writer.check(must);
   return true;
 }
 
 /**
- * One story again and again, ended one step of the disk later each time.
- * @returns the types of files that were made, and of those that were removed, before the last end
+ * Repeats one run, with the crash one disk operation later each time.
+ * @returns the types of the files that were created, and of those that were removed before the last crash
  */
 export function crashAtEveryStep(
   seed: number,
@@ -159,7 +156,7 @@ export function crashAtEveryStep(
   for (let steps = 0; steps < stepCount; steps++) {
     const world = new EngineWorld(seed, { logBytes, largeBytes });
     try {
-      live(world, new Witness(world), { steps, how });
+      runUntilCrash(world, new BatchWriter(world), { steps, how });
     } catch (error) {
       throw new Error(`at step ${steps}`, { cause: error });
     }
@@ -171,19 +168,21 @@ export function crashAtEveryStep(
   return { made: typesOf(seen), removed: typesOf(seen.difference(new Set(names))) };
 }
 
-/** Some lives for each seed. @returns the share of those after which the engine said that something is lost */
-export function runCrashes(seed: number, runs: number, fateOf: (prng: Prng) => CrashPlan): number {
+/**
+ * Crashes `runs` stores up to four times each. Returns the share of crashes after which the engine reported data loss.
+ */
+export function runCrashes(seed: number, runs: number, planOf: (prng: Prng) => CrashPlan): number {
   let count = 0;
   let losses = 0;
   for (let i = 0; i < runs; i++) {
     const run = seed * 10_000 + i;
     const world = new EngineWorld(run, { logBytes, ...(i % 2 === 0 && { largeBytes }) });
-    const witness = new Witness(world);
+    const writer = new BatchWriter(world);
     try {
-      for (let life = 0; life < 4; life++) {
+      for (let crashes = 0; crashes < 4; crashes++) {
         count++;
-        if (live(world, witness, fateOf(world.prng))) continue;
-        // What was not durable may be lost in any order. The engine says so, and the other replicas mend it.
+        if (runUntilCrash(world, writer, planOf(world.prng))) continue;
+        // Unsynced writes may be lost in any order. The engine reports that, and the node then rebuilds from its peers.
         losses++;
         break;
       }

@@ -1,4 +1,4 @@
-/** The space an engine takes on its disk while rows are replaced again and again. */
+/** Measures an engine's disk usage while its rows are overwritten repeatedly. */
 
 import assert from 'node:assert/strict';
 import type { ByteString } from '../../../src/base/bytes.ts';
@@ -16,7 +16,7 @@ export function measureDiskUsage(
   seed: number,
   valueBytes: number,
   options: { space?: SpacePolicy; dataBytes?: number; diskBytes?: number } = {},
-): { most: number; allowed: number; allowedIfSmall: number; written: number } {
+): { peak: number; allowed: number; allowedIfSmall: number; written: number } {
   const {
     space = SPACE_POLICY_DEFAULT,
     dataBytes = 1_000_000,
@@ -29,7 +29,7 @@ export function measureDiskUsage(
   const noise = Uint8Array.from({ length: 20_000 }, () => prng.u32());
   const live = keys * (valueBytes + keyOf(0).length + 10);
   world.open();
-  let most = 0;
+  let peak = 0;
   for (let written = 0; written < 5_000_000 / valueBytes; written += 20) {
     const batch = Array.from({ length: 20 }, (_, i) => {
       const at = prng.below(noise.length - valueBytes);
@@ -40,9 +40,9 @@ export function measureDiskUsage(
     if (written < keys || written % 400 !== 0) continue;
     let bytes = 0;
     for (const content of volume.files().values()) bytes += content.length;
-    most = Math.max(most, bytes);
+    peak = Math.max(peak, bytes);
   }
   const written = world.engine.figures().files!.bytesWritten;
   const allowedIfSmall = live + (space.allowanceWalFiles + 4) * logBytes;
-  return { most, allowed: space.amplification * live + 4 * logBytes, allowedIfSmall, written };
+  return { peak, allowed: space.amplification * live + 4 * logBytes, allowedIfSmall, written };
 }

@@ -1,4 +1,4 @@
-/** A storage engine on a simulated volume, with virtual time: what tests of the engine share. */
+/** A storage engine on a simulated volume, under virtual time. */
 
 import { SimVolume, VOLUME_PROFILE_IDLE, type VolumeProfile } from '../../../sim/disk-volume.ts';
 import { Schedule } from '../../../sim/schedule.ts';
@@ -17,13 +17,13 @@ export class EngineWorld {
   readonly schedule: Schedule = new Schedule();
   readonly prng: Prng;
   readonly volume: SimVolume;
-  /** Makes the worker of each process; if it is not set, the engine has its own. */
+  /** Creates the worker of each process. By default the engine uses its own. */
   workerOf: ((options: LocalWorkerOptions) => JobWorker) | undefined;
   readonly #options: Partial<EngineOptions>;
   #engine: EngineStorage | undefined;
-  #life = 0;
+  #incarnation = 0;
 
-  /** @param options small files unless they say otherwise, so that flushes, merges and cleaning happen */
+  /** @param options the defaults give small files, so that flushes, compactions and garbage collection occur */
   constructor(seed: number, options: Partial<EngineOptions> = {}, profile: Partial<VolumeProfile> = {}) {
     this.prng = new Prng(seed);
     this.volume = new SimVolume(this.schedule, this.prng.fork(), { ...VOLUME_PROFILE_IDLE, ...profile });
@@ -39,12 +39,12 @@ export class EngineWorld {
     return this.#engine!;
   }
 
-  /** Opens the store for a new process; the one before it is killed. */
+  /** Opens the store in a new process, and kills the previous one. */
   open(): EngineStorage {
-    const life = ++this.#life;
+    const incarnation = ++this.#incarnation;
     const disk = this.volume.open();
     const alive = (run: () => void) => (): void => {
-      if (life === this.#life) run();
+      if (incarnation === this.#incarnation) run();
     };
     const parts: LocalWorkerOptions = {
       disk,
@@ -68,17 +68,16 @@ export class EngineWorld {
     return this.#engine;
   }
 
-  /** The process is gone; nothing of it happens any more. */
+  /** Ends the process. None of its callbacks run afterwards. */
   end(): void {
-    this.#life++;
+    this.#incarnation++;
   }
 
-  /** Lets time pass. */
   advance(milliseconds: number): void {
     this.schedule.runUntil(this.schedule.now + milliseconds * 1000);
   }
 
-  /** Writes a batch and waits for its end. */
+  /** Writes a batch, and waits for its completion. */
   write(batch: readonly StorageWrite[], durability: Durability = 'interval'): CodedError | undefined {
     return this.wait<CodedError | undefined>((done) => this.engine.write(batch, durability, done));
   }
@@ -89,7 +88,8 @@ export class EngineWorld {
       result = { value };
     });
     for (let i = 0; result === undefined; i++) {
-      if (i > 1_000_000 || !this.schedule.step(Number.POSITIVE_INFINITY)) throw new Error('it never ends');
+      if (i > 1_000_000 || !this.schedule.step(Number.POSITIVE_INFINITY))
+        throw new Error('the operation never completes');
     }
     return result.value;
   }

@@ -90,8 +90,8 @@ describe('engine against a Map', () => {
 
   for (const valueBytes of [60, 300, 1000]) {
     it(`takes at most half as much again as there is, and four logs, with values of ${valueBytes} bytes`, () => {
-      const { most, allowed } = measureDiskUsage(seed, valueBytes);
-      assert.ok(most <= allowed, `${most} of ${allowed} bytes`);
+      const { peak, allowed } = measureDiskUsage(seed, valueBytes);
+      assert.ok(peak <= allowed, `${peak} of ${allowed} bytes`);
     });
   }
 
@@ -100,16 +100,16 @@ describe('engine against a Map', () => {
       measureDiskUsage(seed, 1000, { space: { amplification, allowanceWalFiles: 0 } }),
     );
     // The engine adds up to 25 bytes to a row of 1,014, and counts them as live.
-    for (const { most, allowed } of runs) assert.ok(most <= 1.025 * allowed, `${most} of ${allowed} bytes`);
+    for (const { peak, allowed } of runs) assert.ok(peak <= 1.025 * allowed, `${peak} of ${allowed} bytes`);
     assert.ok(runs[0]!.written > runs[1]!.written && runs[1]!.written > runs[2]!.written);
   });
 
   it('lets a small store keep eight WAL files of garbage, unless the disk is small too', () => {
     const dataBytes = 100_000;
     const roomy = measureDiskUsage(seed, 1000, { dataBytes });
-    assert.ok(roomy.most > roomy.allowed && roomy.most <= roomy.allowedIfSmall, `${roomy.most} bytes`);
+    assert.ok(roomy.peak > roomy.allowed && roomy.peak <= roomy.allowedIfSmall, `${roomy.peak} bytes`);
     const tight = measureDiskUsage(seed, 1000, { dataBytes, diskBytes: 400_000 });
-    assert.ok(tight.most <= tight.allowed, `${tight.most} of ${tight.allowed} bytes`);
+    assert.ok(tight.peak <= tight.allowed, `${tight.peak} of ${tight.allowed} bytes`);
     assert.ok(roomy.written < 0.8 * tight.written, `${roomy.written} against ${tight.written} bytes`);
   });
 
@@ -118,7 +118,7 @@ describe('engine against a Map', () => {
       'dead-values-uncounted',
       'test/unit/engine/disk-usage.ts',
     );
-    const { most, allowed } = broken.measureDiskUsage(seed, 1000);
-    assert.ok(most > 1.5 * allowed);
+    const { peak, allowed } = broken.measureDiskUsage(seed, 1000);
+    assert.ok(peak > 1.5 * allowed);
   });
 });

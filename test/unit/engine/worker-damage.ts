@@ -1,25 +1,32 @@
-/** Damage in key tables that the worker meets, and no reader. */
+/** Corrupts SSTables so that the worker finds the damage, and not a read. */
 
 import assert from 'node:assert/strict';
 import { EngineWorld } from './engine-world.ts';
 
-/** @returns what the engine says is lost, how often it told its owner, and what the next process finds noted */
-export function damageFoundByWorker(): { loss: string | undefined; told: number; noted: string | undefined } {
+/**
+ * Returns the loss that the engine reports, the number of its `onReopened` calls, and the loss that the next process
+ * finds.
+ */
+export function damageFoundByWorker(): {
+  loss: string | undefined;
+  reopenings: number;
+  storedLoss: string | undefined;
+} {
   const world = new EngineWorld(1);
   const engine = world.open();
-  let told = 0;
-  engine.onReopened = () => told++;
+  let reopenings = 0;
+  engine.onReopened = () => reopenings++;
   const writeAll = (): void => {
     for (let i = 0; i < 2000; i++) {
       assert.equal(world.write([{ key: `k${i % 500}`, value: new Uint8Array(300) }]), undefined);
     }
   };
   writeAll();
-  // Before a tick, at which the main thread might look up the rows in memory to count them.
+  // This precedes the next tick, at which the main thread might look up the memtable's rows to count them.
   for (const [name, { length }] of world.volume.files()) {
     if (name.startsWith('keys') && length > 0) world.volume.flip(name, 8 * 30);
   }
   writeAll();
   world.wait((done) => engine.close(done));
-  return { loss: engine.loss, told, noted: world.open().loss };
+  return { loss: engine.loss, reopenings, storedLoss: world.open().loss };
 }

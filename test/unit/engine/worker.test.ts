@@ -28,10 +28,10 @@ function check({ engine }: EngineWorld, model: Model): void {
 }
 
 test('damage that only the worker meets is told, and noted in the manifest', async () => {
-  const { loss, told, noted } = damageFoundByWorker();
+  const { loss, reopenings, storedLoss } = damageFoundByWorker();
   assert.match(loss ?? '', /rows in SSTable \d+ are damaged/);
-  assert.ok(told > 0);
-  assert.equal(noted, loss);
+  assert.ok(reopenings > 0);
+  assert.equal(storedLoss, loss);
   const broken = await loadMutant<typeof import('./worker-damage.ts')>(
     'worker-damage-unreported',
     'test/unit/engine/worker-damage.ts',

@@ -1,4 +1,4 @@
-/** A book of hints on a real replica, on a storage that completes at once. */
+/** A hint registry on a real replica, whose storage completes writes at once. */
 
 import { HintRegistry } from '../../../src/node/handoff/hint-registry.ts';
 import { LOG_SILENT } from '../../../src/ports/log.ts';
@@ -13,11 +13,11 @@ export class HintFixture {
   readonly storage: ManualStorage;
   readonly replica: Replica;
   readonly registry: HintRegistry;
-  /** Codes of what was answered, in order; `ok` for a hint that is durable. */
+  /** The result of each `accept`, in order: an error code, or `ok` once the hint is durable. */
   readonly answers: string[] = [];
   #counter = 0;
 
-  /** Names of what was logged. */
+  /** The names of the logged events. */
   readonly events: string[] = [];
 
   constructor(bytesMax = 1_000_000, storage: ManualStorage = new ManualStorage(true)) {
@@ -41,17 +41,17 @@ export class HintFixture {
     this.registry.load();
   }
 
-  /** The next life, on what storage holds. */
+  /** Returns a new fixture on the stored data. */
   restart(): HintFixture {
     return new HintFixture(1_000_000, new ManualStorage(true, new Map(this.storage.entries)));
   }
 
   row(key: string, time: number, valueBytes = 10): Row {
-    const stamp = { time, logical: 0, actor: 7, counter: ++this.#counter };
+    const timestamp = { time, logical: 0, actor: 7, counter: ++this.#counter };
     return encodeRow(
       rowKeyOf(key),
       { kind: KIND_STRING, value: new Uint8Array(valueBytes), expireAt: 0 },
-      stamp,
+      timestamp,
     );
   }
 
@@ -62,27 +62,28 @@ export class HintFixture {
     this.replica.commit();
   }
 
-  /** Raises the floor as far as it can be; what is announced when that is durable. */
+  /** Raises the watermark as far as possible, and returns the time that is announced once that is durable. */
   raise(wall: number): number {
     this.registry.raiseWatermark(wall);
     this.replica.commit();
     return this.registry.hintsClosedUpTo;
   }
 
-  /** Takes a row in as a replica. */
+  /** Stores a row in the node's own replica. */
   hold(key: string, row: Row): void {
     this.replica.merge(rowKeyOf(key), row, undefined);
     this.replica.commit();
   }
 
-  /** What is served of a key: its stamp time, 0 for none, or an error's code. */
+  /** Returns the time of the row that the registry serves for a key, 0 if there is none, or an error code. */
   read(key: string): number | string {
-    let read: number | string = 'nothing was told';
+    let read: number | string = 'no reply';
     this.registry.read(rowKeyOf(key), [], {
-      local: (error, stamp) => {
+      local: (error, timestamp) => {
         read =
           error?.code ??
-          new DataView(stamp.buffer, stamp.byteOffset).getUint32(0) * 65536 + ((stamp[4]! << 8) | stamp[5]!);
+          new DataView(timestamp.buffer, timestamp.byteOffset).getUint32(0) * 65536 +
+            ((timestamp[4]! << 8) | timestamp[5]!);
       },
     });
     return read;
