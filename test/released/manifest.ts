@@ -86,7 +86,7 @@ export interface LimitedCluster extends StoredCluster {
   readonly bytesMax: number;
   readonly policies: Directories['policies'];
   readonly protectedKeys: readonly Entry[];
-  /** Of the other keys. Those that were evicted give `(nil)`. */
+  /** Reads of the other keys. Those that were evicted give `(nil)`. */
   readonly reads: readonly Probe[];
 }
 

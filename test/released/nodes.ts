@@ -16,7 +16,7 @@ const pollMs = 50;
 export class Nodes {
   readonly names: readonly string[];
   readonly processes: Map<string, TestProcess> = new Map();
-  /** Of the running nodes. */
+  /** The connections to the running nodes. */
   readonly terminals: Map<string, Terminal> = new Map();
   /** Additional settings of individual nodes. */
   readonly extraSettings: Map<string, Readonly<Record<string, unknown>>> = new Map();

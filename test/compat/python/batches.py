@@ -1,10 +1,10 @@
 """
-redis-py and Django's cache as their documentation shows them, through one address, round after round.
+Uses redis-py and Django's cache as their documentation shows, in repeated rounds through one address.
 
     batches.py redis|django PORT
 
-Good rounds are counted on standard output, so that whoever started this can wait for them; when standard input ends, the last line
-is what was found, as JSON. An error of the connection is counted and the round begun again, as an application would.
+It prints the count of successful rounds, so that the test can wait for them. When standard input ends, it prints its findings
+as JSON. After a connection error, it counts the error and retries the round, as an application would.
 """
 
 import collections
@@ -29,7 +29,7 @@ counting = threading.Lock()
 
 
 def repeat(name, one_round):
-    """Calls `one_round` with numbers from 1 up until this is to end; a number comes again if its round failed."""
+    """Calls `one_round` with 1, 2, 3 and so on until the input ends. A failed round is retried with the same number."""
     number = 1
     while not ending.is_set():
         try:
@@ -38,7 +38,7 @@ def repeat(name, one_round):
             errors.append(f"{name}: {error!r}")
             ending.wait(0.02)
             continue
-        except Exception as error:  # A bug of this program, or an answer that no Redis gives.
+        except Exception as error:  # A bug in this program, or a reply that Redis would not give.
             wrong.append(f"{name}: {error!r}")
             break
         with counting:
@@ -89,7 +89,7 @@ def run_redis(port):
                     tickets.append(left)
                     return
                 except redis.WatchError as error:
-                    # This is also said when the connection was lost, and the sale may have been made.
+                    # This is also raised after a lost connection, when the sale may have taken effect.
                     if str(error) != "Watched variable changed.":
                         unknown.append(str(error))
                 except redis.RedisError as error:
@@ -99,7 +99,7 @@ def run_redis(port):
     holds = []
 
     def guard(_):
-        """redis-py's own lock, which is given back by a script. Its holder trusts it until its time is up."""
+        """redis-py's own lock, which a script releases. Its holder relies on it until its lease ends."""
         lock = client.lock("strict:guard", timeout=LEASE_SECONDS)
         while True:
             asked = time.monotonic()
@@ -148,7 +148,7 @@ def run_django(port):
         expect("delete_many", sorted(cache.get_many(["page:0", "page:1", "page:2"])), ["page:2"])
 
     def race(number):
-        """`add` is how Django's users take a lock: one of them is told True."""
+        """Django's users take a lock with `add`, which must return True to only one of them."""
         if caches["locks"].add(f"job:{number}", threading.get_ident(), timeout=300):
             winners.append(number)
 

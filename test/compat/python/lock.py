@@ -1,6 +1,6 @@
-"""Threads that take turns by redis-py's lock(), each over a connection of its own.
+"""Threads that compete for redis-py's lock(), each on its own connection.
 
-lock.py PORT: writes a line for each turn, and ends when its input does.
+lock.py PORT: prints a line for each acquisition, and exits when its input ends.
 """
 
 import sys
@@ -27,7 +27,7 @@ def work():
                     inside.release()
             print("turn", flush=True)
         except redis.RedisError:
-            # The node died, or the lock ended while nobody could be asked.
+            # The node died, or the lock expired while no node was reachable.
             pass
 
 

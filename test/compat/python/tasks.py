@@ -1,7 +1,7 @@
-"""A queue of Celery, set up as its documentation shows; the address is in the environment.
+"""A Celery queue, set up as its documentation shows. The address comes from the environment.
 
-As a module it is what `celery --app tasks worker` runs. Its tasks begin, and go on when there is the file QUEUE_GO.
-As a program it adds a task for each line of its input, and at the end of it waits for all results.
+As a module, it is the app of `celery --app tasks worker`. Its tasks wait until the file QUEUE_GO exists.
+As a program, it adds a task for each line of its input, and then waits for all results.
 """
 
 import os
@@ -12,7 +12,7 @@ from celery import Celery
 
 url = os.environ["QUEUE_URL"]
 app = Celery("tasks", broker=url, backend=url)
-# What a worker took and did not begin is given to another one after so many seconds.
+# A task that a worker has reserved but not started goes to another worker after this many seconds.
 app.conf.broker_transport_options = {"visibility_timeout": 30}
 
 
