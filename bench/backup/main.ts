@@ -1,51 +1,60 @@
 /**
- * Backup, restore, import and export of a three-node cluster, beside Redis saving and loading the same keys and a
- * pipelined SET load. Values have 1 KiB, of which half is random.
- *
- * `npx node bench/backup/main.ts [--keys 1000000] [--rate 10MiB] [--shake PATH] [--only backup]`. `--shake` names a RedisShake
- * binary to compare with. `--only backup` skips Redis and the loads that need it, for sizes that it cannot hold.
+ * Backup, export, restore and import on three nodes, beside a pipelined SET load, and Redis saving and loading the same keys.
+ * Values have 1 KiB, of which half is random. The time of a command includes the start of its process.
  */
 
 import { spawn } from 'node:child_process';
 import { randomFillSync } from 'node:crypto';
 import { once } from 'node:events';
-import { mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { mkdtempSync, readdirSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { fileURLToPath } from 'node:url';
-import { parseArgs } from 'node:util';
-import { keyName } from '../cluster/commands.ts';
-import { type Nodes, startNodes } from '../cluster/dure-nodes.ts';
-import type { LoadJob } from '../cluster/job.ts';
-import { LoadGenerator } from '../cluster/load-generator.ts';
+import { keyName } from '../load/commands.ts';
+import { LoadGenerator } from '../load/load-generator.ts';
+import { listOf, readFlags, whole } from '../support/flags.ts';
+import { count, ms } from '../support/format.ts';
+import { scratchDirectory } from '../support/scratch.ts';
+import { median } from '../support/statistics.ts';
+import { type Nodes, programOf, startNodes } from '../systems/dure-nodes.ts';
 import {
   ask,
-  cpuTime,
-  endAll,
   freePort,
-  memoryOf,
+  kill,
+  logTail,
+  loopback,
+  restart,
+  type Started,
   start,
-  type TestProcess,
   until,
-} from '../cluster/processes.ts';
-import { count, median, ms } from '../cluster/report.ts';
-import { target } from '../cluster/system.ts';
+} from '../systems/processes.ts';
+import { target } from '../systems/system.ts';
+import { cpuMsOf, memoryOf, untilQuiet } from '../systems/usage.ts';
 
-const { values: flags } = parseArgs({
-  options: {
-    keys: { type: 'string', default: '1000000' },
-    rate: { type: 'string', default: '10MiB' },
-    shake: { type: 'string' },
-    only: { type: 'string' },
-  },
+const usage = `npm run bench -- backup [options]
+Loads keys with redis-cli, and measures a backup, an incremental backup and an export. Then it runs further steps.
+  --keys 1000000
+  --steps NAME,...   (default: all)
+      latency        the p99 of GET and SET during a backup; takes over two minutes
+      restore        restore the backup into a new cluster
+      import         import the RDB file of the redis-server on the PATH into a new cluster
+      import-live    import from that running server
+  --rate 10MiB       the limit per second of the backup in the latency step
+  --built            run dist/ (npm run build) instead of the sources`;
+
+const allSteps = ['latency', 'restore', 'import', 'import-live'] as const;
+
+const flags = readFlags(usage, {
+  keys: { type: 'string', default: '1000000' },
+  steps: { type: 'string', default: allSteps.join() },
+  rate: { type: 'string', default: '10MiB' },
+  built: { type: 'boolean', default: false },
 });
-const keys = Number(flags.keys);
+const keys = whole(flags, 'keys');
+const steps = listOf(flags, 'steps', allSteps);
 const valueBytes = 1024;
-const bin = fileURLToPath(new URL('../../src/main/bin.mjs', import.meta.url));
-const directory = mkdtempSync(join(tmpdir(), 'dure-backup-'));
+const directory = scratchDirectory();
 const repository = join(directory, 'backups');
 const load = new LoadGenerator();
 const mebibytes = (bytes: number): string => `${count(bytes / 2 ** 20)} MiB`;
@@ -73,66 +82,47 @@ async function pipeSets(port: number, step = 1): Promise<void> {
   if (code !== 0) throw new Error('redis-cli --pipe got errors');
 }
 
-/** Runs a program to its end. Returns its peak memory, as text. */
-async function run(command: string, args: readonly string[]): Promise<string> {
-  const started = start(command, command, args, join(directory, 'output.txt'));
+function startCommand(nodes: Nodes, ...args: readonly string[]): Started {
+  const words = [...programOf(flags.built), ...args, '--node', `${loopback}:${nodes.httpPorts[0]}`];
+  return start(`dure ${args[0]}`, process.execPath, words, join(directory, 'output.txt'));
+}
+
+/** Waits until a command has exited. Returns its peak memory in bytes. */
+async function finish(command: Started): Promise<number> {
   let bytes = 0;
   const sampling = setInterval(() => {
-    bytes = memoryOf(started).bytesMost || bytes;
+    bytes = memoryOf(command).bytesMax || bytes;
   }, 50);
-  const [code] = await once(started.child, 'exit');
+  const [code] = await once(command.child, 'exit');
   clearInterval(sampling);
-  if (code !== 0) throw new Error(`${args.join(' ')} failed; see ${started.logFile}`);
-  return `peak ${mebibytes(bytes)}`;
+  if (code !== 0) throw new Error(`${command.name} failed:\n${logTail(command)}`);
+  return bytes;
 }
 
-const dureArguments = (nodes: Nodes, args: readonly string[]): string[] => [
-  ...[bin, ...args],
-  ...['--node', `127.0.0.1:${nodes.httpPorts[0]}`],
-];
-const dure = (nodes: Nodes, ...args: string[]): Promise<string> =>
-  run(process.execPath, dureArguments(nodes, args));
-
-async function timed(
-  name: string,
-  servers: readonly TestProcess[],
-  work: () => Promise<unknown>,
-): Promise<void> {
-  const cpuMs = (): number => Object.values(cpuTime(servers) ?? {}).reduce((sum, part) => sum + part, 0);
-  const [began, cpuBefore] = [performance.now(), cpuMs()];
-  const note = await work();
-  const seconds = (performance.now() - began) / 1000;
-  const cpu =
-    servers.length > 0
-      ? `, ${(((cpuMs() - cpuBefore) * 1000) / keys).toFixed(0)} µs of server CPU a key`
-      : '';
-  console.log(
-    `${name}: ${seconds.toFixed(1)} s, ${count(keys / seconds)} keys/s${cpu}${typeof note === 'string' ? `, ${note}` : ''}`,
-  );
+/** Prints the rate of a step that processes all keys. `run` may return the peak memory of its command. */
+async function timed(name: string, servers: readonly Started[], run: () => Promise<unknown>): Promise<void> {
+  const [startedAt, cpuMsBefore] = [performance.now(), cpuMsOf(servers)];
+  const bytes = await run();
+  const seconds = (performance.now() - startedAt) / 1000;
+  const parts = [`${seconds.toFixed(1)} s`, `${count(keys / seconds)} keys/s`];
+  const cpuUs = ((cpuMsOf(servers) - cpuMsBefore) * 1000) / keys;
+  if (servers.length > 0) parts.push(`${count(cpuUs)} µs of server CPU a key`);
+  if (typeof bytes === 'number') parts.push(`peak memory of the command ${mebibytes(bytes)}`);
+  console.log(`${name}: ${parts.join(', ')}`);
 }
 
-async function stop(processes: readonly TestProcess[]): Promise<void> {
-  await Promise.all(processes.map(({ child }) => child.kill('SIGKILL') && once(child, 'exit')));
+function timedCommand(name: string, nodes: Nodes, ...args: readonly string[]): Promise<void> {
+  return timed(name, nodes.processes, () => finish(startCommand(nodes, ...args)));
 }
 
+/** Runs `use` on a new, empty cluster. */
 async function withCluster(use: (nodes: Nodes) => Promise<void>): Promise<void> {
   const own = mkdtempSync(join(directory, 'cluster-'));
-  const nodes = await startNodes({ count: 3, directory: own });
+  const nodes = await startNodes({ count: 3, directory: own, isBuilt: flags.built });
   await ask(nodes.respPorts[0]!, 'FLUSHALL');
   await use(nodes);
-  await stop(nodes.processes);
+  await Promise.all(nodes.processes.map((node) => kill(node)));
   rmSync(own, { recursive: true });
-}
-
-/** Times one way to fill an empty cluster. */
-function timedLoad(name: string, work: (nodes: Nodes) => Promise<unknown>): Promise<void> {
-  return withCluster((nodes) => timed(name, nodes.processes, () => work(nodes)));
-}
-
-function jobOf(nodes: Nodes, job: Pick<LoadJob, 'operation' | 'connections'> & Partial<LoadJob>): LoadJob {
-  const targets = nodes.respPorts.map(target);
-  const common = { protocol: 'resp', targets, isRouted: false, waitReplicas: 0, keys, valueBytes } as const;
-  return { ...common, isOnce: false, pipeline: 1, warmUpMs: 1000, measureMs: 8000, seed: 1, ...job };
 }
 
 function repositoryBytes(): number {
@@ -144,20 +134,22 @@ function repositoryBytes(): number {
 /** Alternates rounds with and without a backup, and compares the medians of their p99. */
 async function compareLatency(nodes: Nodes, operation: 'get' | 'set'): Promise<void> {
   const p99Us = async (seed: number): Promise<number> => {
-    const result = await load.perform(jobOf(nodes, { operation, connections: 8, seed }));
+    const result = await load.perform({
+      ...{ protocol: 'resp', targets: nodes.respPorts.map(target), isRouted: false, waitReplicas: 0 },
+      ...{ operation, isOnce: false, connections: 8, pipeline: 1, keys, valueBytes },
+      ...{ warmUpMs: 1000, measureMs: 8000, seed },
+    });
     if (result.errors > 0) throw new Error(`${operation} failed: ${result.firstError}`);
     return result.latency.p99Us;
   };
   const [without, during]: [number[], number[]] = [[], []];
   for (let round = 0; round < 3; round++) {
     without.push(await p99Us(2 * round + 1));
-    const args = dureArguments(nodes, ['backup', join(directory, 'slow'), '--full', '--rate', flags.rate]);
-    const backup = start('backup', process.execPath, args, join(directory, 'output.txt'));
+    const backup = startCommand(nodes, 'backup', join(directory, 'slow'), '--full', '--rate', flags.rate);
     await sleep(1500);
     during.push(await p99Us(2 * round + 2));
     if (backup.child.exitCode !== null) throw new Error('the backup ended too early; lower --rate');
-    backup.child.kill('SIGINT');
-    await once(backup.child, 'exit');
+    await kill(backup, 'SIGINT');
     await sleep(3000);
   }
   const ratio = (median(during) / median(without)).toFixed(2);
@@ -169,78 +161,42 @@ async function measureBackups(nodes: Nodes): Promise<void> {
   const { processes, respPorts } = nodes;
   await timed('redis-cli --pipe', processes, () => pipeSets(respPorts[0]!));
   // Let compaction catch up.
-  await sleep(10_000);
-  await timed('backup', processes, () => dure(nodes, 'backup', repository));
+  await untilQuiet(processes, 10_000);
+  await timedCommand('backup', nodes, 'backup', repository);
   const full = repositoryBytes();
   await pipeSets(respPorts[0]!, 100);
-  await timed('backup after 1 % changed', processes, () => dure(nodes, 'backup', repository));
+  await timedCommand('backup after 1 % changed', nodes, 'backup', repository);
   const added = repositoryBytes() - full;
   console.log(`  it added ${mebibytes(added)} to ${mebibytes(full)}: ${((100 * added) / full).toFixed(1)} %`);
-  await timed('export', processes, () => dure(nodes, 'export', join(directory, 'export.rdb')));
+  await timedCommand('export', nodes, 'export', join(directory, 'export.rdb'));
   rmSync(join(directory, 'export.rdb'));
+  if (!steps.includes('latency')) return;
   await compareLatency(nodes, 'get');
   await compareLatency(nodes, 'set');
 }
 
 async function measureImports(): Promise<void> {
   const port = await freePort();
-  const settings = [
-    '--bind',
-    '127.0.0.1',
-    '--dir',
-    directory,
-    '--save',
-    '',
-    '--repl-diskless-sync-delay',
-    '0',
-  ];
-  const startRedis = async (): Promise<TestProcess> => {
-    const server = start(
-      'redis',
-      'redis-server',
-      ['--port', String(port), ...settings],
-      join(directory, 'redis.txt'),
-    );
-    await until([server], async () => (await ask(port, 'PING')) === '+PONG');
-    return server;
-  };
-  const first = await startRedis();
+  const address = ['--port', String(port), '--bind', loopback];
+  const settings = ['--dir', directory, '--save', '', '--repl-diskless-sync-delay', '0'];
+  const log = join(directory, 'redis.txt');
+  const isUp = async (): Promise<boolean> => (await ask(port, 'PING')) === '+PONG';
+  const redis = start('redis', 'redis-server', [...address, ...settings], log);
+  await until([redis], isUp);
   await pipeSets(port);
-  await timed('Redis SAVE', [first], () => run('redis-cli', ['-p', String(port), 'SAVE']).then(() => {}));
-  await stop([first]);
-  await timed('Redis loading its file', [], startRedis);
-  await timedLoad('import from a file', (nodes) => dure(nodes, 'import', join(directory, 'dump.rdb')));
-  await timedLoad('import from Redis', (nodes) => dure(nodes, 'import', `redis://127.0.0.1:${port}`));
-  const { shake } = flags;
-  if (shake === undefined) return;
-  await timedLoad('RedisShake from the file', (nodes) => {
-    const config = join(directory, 'shake.toml');
-    const reader = `[rdb_reader]\nfilepath = "${join(directory, 'dump.rdb')}"`;
-    const writer = `[redis_writer]\naddress = "127.0.0.1:${nodes.respPorts[0]}"`;
-    writeFileSync(config, `${reader}\n${writer}\n[advanced]\ndir = "${join(directory, 'shake')}"\n`);
-    return run(shake, [config]);
+  await timed('Redis SAVE', [redis], async () => {
+    await finish(start('SAVE', 'redis-cli', ['-p', String(port), 'SAVE'], log));
   });
+  await kill(redis);
+  await timed('Redis loading its file', [], () => until([restart(redis)], isUp));
+  const [file, url] = [join(directory, 'dump.rdb'), `redis://${loopback}:${port}`];
+  if (steps.includes('import'))
+    await withCluster((nodes) => timedCommand('import from a file', nodes, 'import', file));
+  if (steps.includes('import-live'))
+    await withCluster((nodes) => timedCommand('import from Redis', nodes, 'import', url));
 }
 
-async function end(): Promise<void> {
-  load.end();
-  await endAll();
-}
-for (const signal of ['SIGINT', 'SIGTERM'] as const) {
-  process.once(signal, () => void end().finally(() => process.exit(130)));
-}
-
-try {
-  await withCluster(measureBackups);
-  await timedLoad('restore', (nodes) => dure(nodes, 'restore', repository));
-  if (flags.only !== 'backup') {
-    await timedLoad('SET, 64 connections × 16', (nodes) =>
-      load.perform(jobOf(nodes, { operation: 'set', connections: 64, pipeline: 16, isOnce: true })),
-    );
-    await measureImports();
-  }
-} finally {
-  await end();
-}
-// After a failure the directory stays, with the output of the programs.
-rmSync(directory, { recursive: true, force: true });
+await withCluster(measureBackups);
+if (steps.includes('restore'))
+  await withCluster((nodes) => timedCommand('restore', nodes, 'restore', repository));
+if (steps.includes('import') || steps.includes('import-live')) await measureImports();

@@ -1,13 +1,13 @@
 /**
- * The figures of a run as one SVG picture: a line for each system, the systems that did the same work together, with
- * throughput, processor time and latencies beside each other. By hand, since the libraries that draw without a browser
- * are large, and write colours into each shape, where no style for dark mode reaches them.
+ * Draws the results of a run as SVG: a line for each system, grouped by workload, with throughput, CPU time and latencies.
+ * The libraries that draw without a browser are large, and write colors into each shape, so that dark mode cannot change them.
  */
 
-import { fixed, text } from '../svg.ts';
-import { count, type Figures, ms } from './report.ts';
+import { count, ms } from '../support/format.ts';
+import { fixed, style, text } from '../support/svg.ts';
+import type { Summary } from './report.ts';
 
-/** What the figures depend on, as far as the picture tells. */
+/** The hardware and the versions that the chart names. */
 export interface Machine {
   readonly cores: number;
   readonly cpu: string | undefined;
@@ -21,15 +21,15 @@ export interface Machine {
 interface Column {
   readonly title: string;
   readonly left: number;
-  /** Of the longest bar; its value stands behind it. */
+  /** Of the longest bar; its value follows it. */
   readonly width: number;
-  readonly pick: (one: Figures) => number;
+  readonly pick: (one: Summary) => number;
   readonly text: (value: number) => string;
 }
 
 interface Percentile {
   readonly name: string;
-  readonly pick: (one: Figures) => number;
+  readonly pick: (one: Summary) => number;
   /** Where its value ends. */
   readonly right: number;
   readonly mark: (x: number, y: number) => string;
@@ -78,19 +78,10 @@ const percentiles: readonly Percentile[] = [
   },
 ];
 
-export const style: string = `
-text { font: 12px system-ui, sans-serif; fill: #57606a; } .title { font-size: 16px; font-weight: 600; fill: #1f2328; }
-.work { font-weight: 600; fill: #1f2328; } .end { text-anchor: end; } .middle { text-anchor: middle; } .axis { stroke: #d0d7de; }
-.dure { fill: #0969da; stroke: #0969da; } .redis { fill: #cf222e; stroke: #cf222e; } .etcd { fill: #1a7f37; stroke: #1a7f37; }
-.kvrocks { fill: #8250df; stroke: #8250df; } .bare { fill: #8c959f; stroke: #8c959f; } .key { fill: #57606a; stroke: #57606a; } g rect { stroke: none; } g .hollow { fill: none; stroke-width: 1.5; }
-@media (prefers-color-scheme: dark) { text { fill: #9198a1; } .title, .work { fill: #e6edf3; } .axis { stroke: #30363d; }
-.dure { fill: #58a6ff; stroke: #58a6ff; } .redis { fill: #ff7b72; stroke: #ff7b72; } .etcd { fill: #3fb950; stroke: #3fb950; }
-.kvrocks { fill: #bc8cff; stroke: #bc8cff; } .bare { fill: #6e7681; stroke: #6e7681; } .key { fill: #9198a1; stroke: #9198a1; } }`;
-
-/** The drawing. A figure that is missing (NaN) is a dash. */
-export function chart(all: readonly Figures[], machine: Machine): string {
-  const works = [...Map.groupBy(all, ({ scene, workload }) => `${scene}, ${workload}`)];
-  const height = headHeight + works.length * (lineHeight + 12) + all.length * lineHeight + 4;
+/** Returns the SVG. A missing value (NaN) is drawn as a dash. */
+export function chart(all: readonly Summary[], machine: Machine): string {
+  const workloads = [...Map.groupBy(all, ({ suite, workload }) => `${suite}, ${workload}`)];
+  const height = headHeight + workloads.length * (lineHeight + 12) + all.length * lineHeight + 4;
   const scale = latencyScale(all);
   const parts = [
     text(10, 24, 'Dure beside other stores', 'title'),
@@ -108,40 +99,45 @@ export function chart(all: readonly Figures[], machine: Machine): string {
     parts.push(text(scale.x(decade), headHeight - 5, String(decade / 1000), 'middle'));
   }
   let y = headHeight;
-  for (const [work, systems] of works) {
+  for (const [workload, systems] of workloads) {
     y += lineHeight + 8;
-    parts.push(text(10, y - 5, work, 'work'));
+    parts.push(text(10, y - 5, workload, 'workload'));
     for (const one of systems) {
       parts.push(...line(one, systems, y + lineHeight / 2, scale.x));
       y += lineHeight;
     }
     y += 4;
   }
-  const label = 'Throughput, processor time and latency of each system';
+  const label = 'Throughput, CPU time and latency of each system';
   return `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${width} ${height}" role="img" aria-label="${label}"><style>${style}</style>\n${parts.join('\n')}\n</svg>\n`;
 }
 
-/** One system at one work. Its bars are as long as its share of the largest value of that work. */
-function line(one: Figures, sameWork: readonly Figures[], y: number, x: (us: number) => number): string[] {
+/** Draws one system's line. Its bars are relative to the largest value of the same workload. */
+function line(
+  one: Summary,
+  sameWorkload: readonly Summary[],
+  y: number,
+  x: (us: number) => number,
+): string[] {
   const shapes: string[] = [];
   const texts = [text(22, y + 4, one.label)];
   for (const { left, width, pick, text: format } of columns) {
     const value = pick(one);
-    const longest = Math.max(...sameWork.map(pick).filter(Number.isFinite));
+    const longest = Math.max(...sameWorkload.map(pick).filter(Number.isFinite));
     const length = Number.isFinite(value) && longest > 0 ? (value / longest) * width : 0;
     shapes.push(`<rect x="${left}" y="${fixed(y - 6)}" width="${fixed(length)}" height="12"/>`);
     texts.push(text(left + length + 5, y + 4, valueText(value, format)));
   }
   const known = percentiles.filter(({ pick }) => Number.isFinite(pick(one)));
-  const places = known.map(({ pick }) => fixed(x(pick(one))));
-  if (known.length > 1) shapes.push(`<path d="M${places[0]} ${fixed(y)}H${places.at(-1)}"/>`);
+  const positions = known.map(({ pick }) => fixed(x(pick(one))));
+  if (known.length > 1) shapes.push(`<path d="M${positions[0]} ${fixed(y)}H${positions.at(-1)}"/>`);
   shapes.push(...known.map(({ pick, mark }) => mark(x(pick(one)), y)));
   texts.push(...percentiles.map(({ pick, right }) => text(right, y + 4, valueText(pick(one), ms), 'end')));
   return [`<g class="${one.system}">${shapes.join('')}</g>`, ...texts];
 }
 
 /** A logarithmic axis over all latencies, from a power of ten to another. */
-function latencyScale(all: readonly Figures[]): { decades: number[]; x: (us: number) => number } {
+function latencyScale(all: readonly Summary[]): { decades: number[]; x: (us: number) => number } {
   const values = all
     .flatMap((one) => percentiles.map(({ pick }) => pick(one)))
     .filter((us) => Number.isFinite(us) && us > 0);

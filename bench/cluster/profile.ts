@@ -1,18 +1,13 @@
 /**
- * Reads CPU profiles of Node.js (`--cpu-prof`) and tells where the time went: self time by function and
- * by part of the program, idle time left out.
+ * Summarizes CPU profiles of Node.js (`--cpu-prof`): self time by function and by folder, without idle time.
  *
- * `node bench/cluster/profile.ts FILE... [--top N]`
- *
- * A profile is a list of samples, each naming a node of a call tree and the microseconds since the sample before. A
- * function's self time is the sum over the samples that were in it and in nothing it called. Time in native code counts
- * for the builtin, or as `(program)`.
+ * A profile is a list of samples, each with a node of the call tree and the microseconds since the previous sample. A
+ * function's self time excludes the functions that it calls. Time in native code counts for the builtin, or as `(program)`.
  */
 
 import { readFileSync } from 'node:fs';
 import { relative } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { parseArgs } from 'node:util';
 
 const root = fileURLToPath(new URL('../../', import.meta.url));
 
@@ -36,10 +31,10 @@ export interface SelfTime {
 }
 
 export interface ProfileSummary {
-  /** Share of the time in which the main thread did something. */
+  /** Share of the time in which the main thread was not idle. */
   readonly busy: number;
   readonly functions: readonly SelfTime[];
-  readonly parts: readonly SelfTime[];
+  readonly folders: readonly SelfTime[];
 }
 
 /** A span of the monotonic clock, in microseconds. */
@@ -48,7 +43,7 @@ export interface Span {
   readonly toUs: number;
 }
 
-function place(url: string): string {
+function pathOf(url: string): string {
   if (url.startsWith('file://')) return relative(root, fileURLToPath(url));
   return url;
 }
@@ -57,15 +52,15 @@ function functionName({ callFrame }: ProfileNode): string {
   const { functionName, url, lineNumber } = callFrame;
   const name = functionName === '' ? '(anonymous)' : functionName;
   if (url === '') return name.startsWith('(') ? name : `${name} (native)`;
-  return `${name} ${place(url)}:${lineNumber + 1}`;
+  return `${name} ${pathOf(url)}:${lineNumber + 1}`;
 }
 
 /** `src/engine`, `src/node/groups`, `node:internal`, `node:net`, a package, or a kind of native code. */
-function partName({ callFrame }: ProfileNode): string {
+function folderName({ callFrame }: ProfileNode): string {
   const { functionName, url } = callFrame;
   if (url === '') return functionName.startsWith('(') ? functionName : '(native)';
   if (url.startsWith('node:')) return url.split('/')[0]!;
-  const path = place(url);
+  const path = pathOf(url);
   const packages = path.lastIndexOf('node_modules/');
   if (packages >= 0) return path.slice(packages).split('/').slice(0, 2).join('/');
   return path
@@ -80,10 +75,10 @@ function ranked(times: ReadonlyMap<string, number>, total: number): SelfTime[] {
     .sort((a, b) => b.share - a.share);
 }
 
-/** Sums up profiles of one kind of process. @param span only what happened then */
-export function summarise(files: readonly string[], span?: Span): ProfileSummary {
+/** Sums up profiles of one kind of process. @param span counts only the samples in this time */
+export function summarize(files: readonly string[], span?: Span): ProfileSummary {
   const functions = new Map<string, number>();
-  const parts = new Map<string, number>();
+  const folders = new Map<string, number>();
   let busyUs = 0;
   let totalUs = 0;
   const add = (times: Map<string, number>, name: string, us: number) =>
@@ -103,42 +98,27 @@ export function summarise(files: readonly string[], span?: Span): ProfileSummary
       if (node.callFrame.functionName === '(idle)') continue;
       busyUs += us;
       add(functions, functionName(node), us);
-      add(parts, partName(node), us);
+      add(folders, folderName(node), us);
     }
   }
   return {
     busy: totalUs === 0 ? 0 : busyUs / totalUs,
     functions: ranked(functions, busyUs),
-    parts: ranked(parts, busyUs),
+    folders: ranked(folders, busyUs),
   };
 }
 
 const percent = (share: number) => `${(share * 100).toFixed(1)} %`.padStart(8);
 
-/** The summary as lines of text. */
-export function describe(title: string, summary: ProfileSummary, top: number): string[] {
-  const list = (times: readonly SelfTime[]) =>
-    times.slice(0, top).map(({ name, share }) => `${percent(share)}  ${name}`);
+/** Formats the `top` functions or folders of a summary. */
+export function describe(
+  title: string,
+  summary: ProfileSummary,
+  by: 'functions' | 'folders',
+  top: number,
+): string {
   return [
-    `${title}: main thread busy ${(summary.busy * 100).toFixed(0)} % of the time; self time as a share of that`,
-    ...list(summary.functions),
-  ];
-}
-
-export function describeParts(title: string, summary: ProfileSummary, top: number): string[] {
-  return describe(title, { ...summary, functions: summary.parts }, top);
-}
-
-if (import.meta.main) {
-  const { values, positionals } = parseArgs({
-    allowPositionals: true,
-    options: { top: { type: 'string', default: '20' } },
-  });
-  if (positionals.length === 0) {
-    console.error('usage: node bench/cluster/profile.ts FILE... [--top N]');
-    process.exit(2);
-  }
-  const summary = summarise(positionals);
-  console.log(describe('functions', summary, Number(values.top)).join('\n'));
-  console.log(describeParts('parts', summary, Number(values.top)).join('\n'));
+    `\n${title}: main thread busy ${(summary.busy * 100).toFixed(0)} % of the time; self time as a share of that`,
+    ...summary[by].slice(0, top).map(({ name, share }) => `${percent(share)}  ${name}`),
+  ].join('\n');
 }

@@ -1,14 +1,14 @@
 /**
- * The jobs of a scene, in the order in which they run: filling, then each workload's warm-up and rounds.
+ * The jobs of a suite, in the order in which they run: filling, then each workload's warm-up and rounds.
  *
  * A transaction over several groups leaves its partitions lent to the wide leader, which changes the path of all their
  * keys (docs/internals/cross-slot.md). So no job spans slots until every single-slot workload has finished all its rounds.
  */
 
-import { fillingOf, spansSlots } from './commands.ts';
-import type { LoadJob } from './job.ts';
-import type { Workload } from './plan.ts';
-import type { System } from './system.ts';
+import { fillingOf, spansSlots } from '../load/commands.ts';
+import type { LoadJob } from '../load/job.ts';
+import type { System } from '../systems/system.ts';
+import type { Workload } from './suites.ts';
 
 export interface ScheduleOptions {
   /** Rounds are drained (`LoadJob.isDrained`), and filling does not warm each node's cache. */
@@ -41,11 +41,11 @@ export function schedule(
   workloads: readonly Workload[],
   options: ScheduleOptions,
 ): Step[] {
-  const { isQuick, measureMs, valueBytes } = options;
+  const { isQuick, connections, measureMs, valueBytes } = options;
   const steps: Step[] = [];
 
   const add = (system: System, workload: Workload, phase: Step['phase'], changes?: Partial<LoadJob>) => {
-    const { operation, pipeline, connections = options.connections, keys = options.keys } = workload;
+    const { operation, pipeline, keys = options.keys } = workload;
     const { protocol, targets, waitReplicas } = system;
     const job: LoadJob = {
       ...{ protocol, targets, waitReplicas, operation, pipeline, connections, keys, valueBytes, measureMs },
@@ -69,10 +69,9 @@ export function schedule(
     const slices = isQuick ? Math.ceil(totalMs / warmUpSliceMsMax) : 1;
     for (let slice = 0; slice < slices; slice += 1) {
       for (const system of systems) {
-        const hasJit = isDure(system) || system.name === 'bare';
-        // Negative seeds differ from those of all rounds.
+        // Only Dure has a JIT compiler. Negative seeds differ from those of all rounds.
         const common = { measureMs: 100, seed: -1 - slice };
-        add(system, workload, 'warm-up', hasJit ? { ...common, warmUpMs: totalMs / slices } : common);
+        add(system, workload, 'warm-up', isDure(system) ? { ...common, warmUpMs: totalMs / slices } : common);
       }
     }
     // The first system of a round is at a disadvantage.
@@ -81,8 +80,8 @@ export function schedule(
   };
 
   const once = { isOnce: true, isRouted: false, firstKey: 0, pipeline: 4 };
-  const wide = workloads.filter(({ operation }) => spansSlots(operation));
-  const reader = workloads.find(({ operation }) => fillingOf(operation) !== undefined) ?? wide[0];
+  const crossSlot = workloads.filter(({ operation }) => spansSlots(operation));
+  const reader = workloads.find(({ operation }) => fillingOf(operation) !== undefined) ?? crossSlot[0];
   if (reader !== undefined) {
     const operation = spansSlots(reader.operation) ? 'get' : reader.operation;
     for (const system of systems) {
@@ -91,10 +90,11 @@ export function schedule(
         add(system, reader, 'fill', { ...once, operation, targets: [target] });
     }
   }
-  for (const workload of workloads) if (!wide.includes(workload)) addRounds(workload);
+  for (const workload of workloads) if (!crossSlot.includes(workload)) addRounds(workload);
   // Release 0.3.0, which `--before` may name, borrows slots even to read them. No round should pay for that.
-  if (wide[0] !== undefined)
-    for (const system of systems) add(system, wide[0], 'borrow', { ...once, operation: 'mget', pipeline: 1 });
-  for (const workload of wide) addRounds(workload);
+  if (crossSlot[0] !== undefined)
+    for (const system of systems)
+      add(system, crossSlot[0], 'borrow', { ...once, operation: 'mget', pipeline: 1 });
+  for (const workload of crossSlot) addRounds(workload);
   return steps;
 }

@@ -1,162 +1,126 @@
 /**
- * One node with many keys, as its clients and its operator see it: the time and memory that loading, overwriting and reading at random
- * take, how long it needs to count its keys, how much reads from the device delay another client, and how long it needs to answer
- * again after `kill -9`.
- *
- * `npx node bench/large/main.ts [--keys 10000000] [--seconds 15] [--source CHECKOUT]`; each key takes about 1 KiB in the temporary directory.
+ * One node with many keys: the time and memory that loading, overwriting and reading at random take, how long the node needs
+ * to count its keys, how much reads from the device delay another client, and how long it needs to serve again after `kill -9`.
  */
 
 import { spawnSync } from 'node:child_process';
-import { once } from 'node:events';
-import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { parseArgs } from 'node:util';
-import { keyName } from '../cluster/commands.ts';
-import { startNodes } from '../cluster/dure-nodes.ts';
-import type { LoadJob } from '../cluster/job.ts';
-import { LoadGenerator } from '../cluster/load-generator.ts';
-import { ask, cpuTime, endAll, memoryOf, start, type TestProcess, until } from '../cluster/processes.ts';
-import { count, median, ms } from '../cluster/report.ts';
-import { target } from '../cluster/system.ts';
+import { keyName } from '../load/commands.ts';
+import type { LoadJob } from '../load/job.ts';
+import { LoadGenerator } from '../load/load-generator.ts';
+import { positive, readFlags, whole } from '../support/flags.ts';
+import { count, ms } from '../support/format.ts';
+import { scratchDirectory } from '../support/scratch.ts';
+import { median } from '../support/statistics.ts';
+import { startNodes } from '../systems/dure-nodes.ts';
+import { ask, kill, restart, until } from '../systems/processes.ts';
+import { target } from '../systems/system.ts';
+import { cpuMsOf, memoryOf } from '../systems/usage.ts';
 
-const { values: flags } = parseArgs({
-  options: {
-    keys: { type: 'string', default: '10000000' },
-    seconds: { type: 'string', default: '15' },
-    source: { type: 'string' },
-  },
+const usage = `npm run bench -- large [options]
+  --keys 10000000     each takes about 1 KiB in the temporary directory
+  --seconds 15        of each of the three random workloads
+  --source CHECKOUT   measure the Dure of another checkout
+  --built             run dist/ (npm run build) instead of the sources`;
+
+const flags = readFlags(usage, {
+  keys: { type: 'string', default: '10000000' },
+  seconds: { type: 'string', default: '15' },
+  source: { type: 'string' },
+  built: { type: 'boolean', default: false },
 });
-const keys = Number(flags.keys);
+const keys = whole(flags, 'keys');
+const measureMs = positive(flags, 'seconds') * 1000;
 const valueBytes = 1024;
-const asks = 21;
+const timedCalls = 21;
 const progressMs = 10_000;
 
-type Work = Pick<LoadJob, 'operation' | 'isOnce' | 'pipeline'>;
+type Workload = Pick<LoadJob, 'operation' | 'isOnce' | 'pipeline'>;
 
-const reading: Work = { operation: 'get', isOnce: false, pipeline: 1 };
+const reading: Workload = { operation: 'get', isOnce: false, pipeline: 1 };
 
-class LargeNode {
-  readonly #load: LoadGenerator;
-  readonly #node: TestProcess;
-  readonly #port: number;
+const directory = scratchDirectory();
+const [load, otherLoad] = [new LoadGenerator(), new LoadGenerator()];
+const { respPorts, processes } = await startNodes({
+  count: 1,
+  directory,
+  settings: { replicas: 1 },
+  isBuilt: flags.built,
+  source: flags.source,
+});
+const [node, port] = [processes[0]!, respPorts[0]!];
 
-  constructor(load: LoadGenerator, node: TestProcess, port: number) {
-    this.#load = load;
-    this.#node = node;
-    this.#port = port;
-  }
-
-  /** @throws if a request fails */
-  async work(name: string, work: Work): Promise<void> {
-    const job = this.#jobOf(work, name.length);
-    const before = this.#cpuMs();
-    const progress = setInterval(() => console.log(`  ${name}: ${this.#memory()}`), progressMs);
-    const result = await this.#load.perform(job).finally(() => clearInterval(progress));
-    const { operations, elapsedMs, latency, errors, firstError } = result;
-    if (errors > 0) throw new Error(`${name}: ${errors} requests failed, the first with ${firstError}`);
-    const cpuUs = ((this.#cpuMs() - before) * 1000) / operations;
-    const speed = `${count((operations * 1000) / elapsedMs)}/s, p99 ${ms(latency.p99Us)} ms`;
-    console.log(`${name}: ${speed}, ${cpuUs.toFixed(1)} µs of processor time each; ${this.#memory()}`);
-  }
-
-  #jobOf(work: Work, seed: number): LoadJob {
-    return {
-      protocol: 'resp',
-      targets: [target(this.#port)],
-      isRouted: false,
-      waitReplicas: 0,
-      connections: 64,
-      keys,
-      valueBytes,
-      warmUpMs: 0,
-      measureMs: Number(flags.seconds) * 1000,
-      seed,
-      ...work,
-    };
-  }
-
-  /** Reads random keys from the device, while one connection reads a cached key. */
-  async readCold(): Promise<void> {
-    const store = join(directory, 'n1', 'data', 'store');
-    // GNU dd drops a file from the page cache. A file that a job has deleted meanwhile needs that no longer.
-    for (const name of readdirSync(store))
-      spawnSync('dd', [`if=${join(store, name)}`, 'iflag=nocache', 'count=0'], { stdio: 'ignore' });
-    const other = new LoadGenerator();
-    const cached = { ...this.#jobOf(reading, 1), keys: 1, connections: 1 };
-    const both = Promise.all([other.perform(cached), this.work('GET from the device', reading)]);
-    const [{ latency }] = await both.finally(() => other.end());
-    console.log(`GET of a cached key meanwhile: p50 ${ms(latency.p50Us)} ms, p99 ${ms(latency.p99Us)} ms`);
-  }
-
-  /** Each time on a new connection, as an exporter may. */
-  async time(...command: readonly string[]): Promise<void> {
-    const tookUs: number[] = [];
-    let answer = '';
-    for (let i = 0; i < asks; i++) {
-      const began = performance.now();
-      answer = await ask(this.#port, ...command);
-      tookUs.push((performance.now() - began) * 1000);
-    }
-    const times = `median ${ms(median(tookUs))} ms, at most ${ms(Math.max(...tookUs))}`;
-    console.log(`${command.join(' ')}: ${times}; ${answer.trim().split('\r\n').at(-1)}`);
-  }
-
-  async killAndStart(): Promise<void> {
-    const { name, child, logFile } = this.#node;
-    child.kill('SIGKILL');
-    await once(child, 'exit');
-    const began = performance.now();
-    const again = start(name, child.spawnfile, child.spawnargs.slice(1), logFile);
-    const isRead = async (): Promise<boolean> =>
-      (await ask(this.#port, 'GET', keyName('get', keys - 1))).length === valueBytes;
-    await until(
-      [again],
-      async () => (await isRead()) && (await ask(this.#port, 'SET', 'again', '1')) === '+OK',
-    );
-    console.log(`after kill -9 it reads and writes in ${((performance.now() - began) / 1000).toFixed(1)} s`);
-  }
-
-  #cpuMs(): number {
-    const { userMs = Number.NaN, systemMs = Number.NaN } = cpuTime([this.#node]) ?? {};
-    return userMs + systemMs;
-  }
-
-  #memory(): string {
-    const { bytes, bytesMost } = memoryOf(this.#node);
-    return `memory ${(bytes / 2 ** 20).toFixed(0)} MiB, at most ${(bytesMost / 2 ** 20).toFixed(0)} so far`;
-  }
+function jobOf(workload: Workload, seed: number): LoadJob {
+  return {
+    ...{ protocol: 'resp', targets: [target(port)], isRouted: false, waitReplicas: 0, connections: 64 },
+    ...{ keys, valueBytes, warmUpMs: 0, measureMs, seed },
+    ...workload,
+  };
 }
 
-const directory = mkdtempSync(join(tmpdir(), 'dure-large-'));
-const load = new LoadGenerator();
-async function end(): Promise<void> {
-  load.end();
-  await endAll();
-  rmSync(directory, { recursive: true, force: true });
-}
-for (const signal of ['SIGINT', 'SIGTERM'] as const) {
-  process.once(signal, () => void end().finally(() => process.exit(130)));
+function memoryText(): string {
+  const { bytes, bytesMax } = memoryOf(node);
+  return `memory ${count(bytes / 2 ** 20)} MiB, peak ${count(bytesMax / 2 ** 20)}`;
 }
 
-try {
-  const { respPorts, processes } = await startNodes({
-    count: 1,
-    directory,
-    settings: { replicas: 1 },
-    ...(flags.source === undefined ? {} : { source: flags.source }),
-  });
-  const node = new LargeNode(load, processes[0]!, respPorts[0]!);
-  await node.work('load', { operation: 'set', isOnce: true, pipeline: 4 });
-  // The count is exact once writes have paused.
-  await sleep(5000);
-  await node.time('DBSIZE');
-  await node.time('INFO', 'keyspace');
-  await node.work('GET', reading);
-  await node.readCold();
-  await node.work('overwrite', { operation: 'set', isOnce: false, pipeline: 1 });
-  await node.killAndStart();
-} finally {
-  await end();
+/** @throws if a request fails */
+async function measure(name: string, workload: Workload): Promise<void> {
+  const cpuMsBefore = cpuMsOf(processes);
+  const progress = setInterval(() => console.log(`  ${name}: ${memoryText()}`), progressMs);
+  const result = await load.perform(jobOf(workload, name.length)).finally(() => clearInterval(progress));
+  const { operations, elapsedMs, latency, errors, firstError } = result;
+  if (errors > 0) throw new Error(`${name}: ${errors} requests failed, the first with ${firstError}`);
+  const cpuUs = ((cpuMsOf(processes) - cpuMsBefore) * 1000) / operations;
+  const speed = `${count((operations * 1000) / elapsedMs)}/s, p99 ${ms(latency.p99Us)} ms`;
+  console.log(`${name}: ${speed}, ${cpuUs.toFixed(1)} µs of CPU time each; ${memoryText()}`);
 }
+
+/** Reads random keys from the device, while one connection reads a cached key. */
+async function measureColdReads(): Promise<void> {
+  const store = join(directory, 'n1', 'data', 'store');
+  // GNU dd drops a file from the page cache. It fails for a file that compaction has just deleted, which does not matter.
+  for (const name of readdirSync(store))
+    spawnSync('dd', [`if=${join(store, name)}`, 'iflag=nocache', 'count=0'], { stdio: 'ignore' });
+  const [{ latency }] = await Promise.all([
+    otherLoad.perform({ ...jobOf(reading, 1), keys: 1, connections: 1 }),
+    measure('GET from the device', reading),
+  ]);
+  console.log(`GET of a cached key meanwhile: p50 ${ms(latency.p50Us)} ms, p99 ${ms(latency.p99Us)} ms`);
+}
+
+/** Each call has a new connection, as that of a metrics exporter may. */
+async function measureCommand(...command: readonly string[]): Promise<void> {
+  const tookUs: number[] = [];
+  let reply = '';
+  for (let i = 0; i < timedCalls; i++) {
+    const startedAt = performance.now();
+    reply = await ask(port, ...command);
+    tookUs.push((performance.now() - startedAt) * 1000);
+  }
+  const times = `median ${ms(median(tookUs))} ms, at most ${ms(Math.max(...tookUs))}`;
+  console.log(`${command.join(' ')}: ${times}; ${reply.trim().split('\r\n').at(-1)}`);
+}
+
+async function measureRestart(): Promise<void> {
+  await kill(node);
+  const startedAt = performance.now();
+  const isServing = async (): Promise<boolean> =>
+    (await ask(port, 'GET', keyName('get', keys - 1))).length === valueBytes &&
+    (await ask(port, 'SET', 'again', '1')) === '+OK';
+  await until([restart(node)], isServing);
+  console.log(
+    `after kill -9 it reads and writes in ${((performance.now() - startedAt) / 1000).toFixed(1)} s`,
+  );
+}
+
+await measure('load', { operation: 'set', isOnce: true, pipeline: 4 });
+// The count is exact once writes have paused.
+await sleep(5000);
+await measureCommand('DBSIZE');
+await measureCommand('INFO', 'keyspace');
+await measure('GET', reading);
+await measureColdReads();
+await measure('overwrite', { operation: 'set', isOnce: false, pipeline: 1 });
+await measureRestart();

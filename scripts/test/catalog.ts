@@ -48,7 +48,7 @@ export const SLOW_IN_PROCESS: readonly string[] = [
   ...under('unit/node', 'eviction large-collections large-records leader-death long-names merge-rules'),
   ...under('unit/node', 'rebalancing repair-under-load siblings-limits site-counters sites sole-member'),
   ...under('unit/node', 'topology-failures tracking joint-quorums vector-pruning'),
-  ...under('unit', 'main/autoscale/pod-start membership/membership resp/fuzz scripts/membership-table'),
+  ...under('unit', 'main/autoscale/pod-start membership/detection membership/membership resp/fuzz'),
   'unit/sim/linearizability-search',
 ];
 
@@ -205,7 +205,7 @@ export const AREAS: readonly Area[] = [
     tests: [
       ...under('integration', 'reconnection peer-tls client-partition'),
       'sim/scale',
-      ...under('unit', 'membership/* scripts/membership-table'),
+      'unit/membership/*',
     ],
   },
   {

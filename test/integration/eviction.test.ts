@@ -1,6 +1,5 @@
 /**
  * A cache of ten times its limit beside protected sessions, on real processes, while a node joins and one is killed.
- * `bench/cache/` measures the throughput.
  */
 
 import assert from 'node:assert/strict';
@@ -9,7 +8,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, it, type TestContext } from 'node:test';
 import type { Redis } from 'ioredis';
-import { CacheWorkload, infoNumber } from '../../bench/cache/workload.ts';
+import { CacheWorkload, infoNumber } from '../support/cache-workload.ts';
 import { TestCluster } from '../support/cluster.ts';
 import { plainRedis } from '../support/light-load.ts';
 import { DURE, run, TestProcess } from '../support/process.ts';

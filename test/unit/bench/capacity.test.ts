@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { capacityPlot, capacityTable, MIXED, SPANNING } from '../../../bench/cluster/capacity-report.ts';
+import { capacityPlot, capacityTable, MIXED, SPANNING } from '../../../bench/capacity/report.ts';
 
-const figures = (
+const capacities = (
   [
     ['3', 'SET', 10_000],
     ['6', 'SET', 18_000],
@@ -10,10 +10,10 @@ const figures = (
     ['6', SPANNING, 15_000],
     ['valkey', 'SET', 40_000],
   ] as const
-).map(([size, work, perSecond]) => ({ size, work, perSecond, client: 'plain' }));
+).map(([size, workload, perSecond]) => ({ size, workload, perSecond, client: 'plain' }));
 
 test('the table of capacities has the ratios of the sizes that were measured', () => {
-  assert.deepEqual(capacityTable(figures).split('\n').toSpliced(1, 1), [
+  assert.deepEqual(capacityTable(capacities).split('\n').toSpliced(1, 1), [
     '| Capacity, operations/s | Client | 3 | 6 | valkey | 6 ÷ 3 | 3 ÷ valkey | Kept |',
     '| SET | plain | 10 000 | 18 000 | 40 000 | 1.80 | 0.25 |  |',
     `| ${MIXED} | plain |  | 20 000 |  |  |  |  |`,
@@ -22,5 +22,5 @@ test('the table of capacities has the ratios of the sizes that were measured', (
 });
 
 test('the plot of capacities is to scale', () => {
-  assert.match(capacityPlot(figures), /points="170\.0,245\.0 280\.0,201\.0"/);
+  assert.match(capacityPlot(capacities), /points="170\.0,245\.0 280\.0,201\.0"/);
 });

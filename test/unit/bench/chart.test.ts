@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { chart, type Machine } from '../../../bench/cluster/chart.ts';
-import type { Figures } from '../../../bench/cluster/report.ts';
+import type { Summary } from '../../../bench/cluster/report.ts';
 
 const machine: Machine = {
   cores: 2,
@@ -11,8 +11,8 @@ const machine: Machine = {
   etcd: 'not installed',
 };
 
-const dure: Figures = {
-  scene: 'interval',
+const dure: Summary = {
+  suite: 'set',
   workload: 'SET',
   system: 'dure',
   label: 'Dure, 3 nodes',
@@ -29,29 +29,29 @@ const dure: Figures = {
   errors: 0,
 };
 
-const redis: Figures = { ...dure, system: 'redis', label: 'Redis, WAIT 1', perSecond: 24_690, p50Us: 4440 };
+const redis: Summary = { ...dure, system: 'redis', label: 'Redis, WAIT 1', perSecond: 24_690, p50Us: 4440 };
 
-/** What a reader sees, without the names of shapes. */
+/** Returns the contents of the text elements. */
 function textsOf(svg: string): string[] {
   return [...svg.matchAll(/<text[^>]*>([^<]*)<\/text>/g)].map((match) => match[1]!);
 }
 
-/** The lengths of the bars, in the order of the systems: throughput, processor time. */
+/** The lengths of the bars, in the order of the systems: throughput, CPU time. */
 function barsOf(svg: string): number[] {
   return [...svg.matchAll(/<rect [^>]*width="([^"]*)"/g)].map((match) => Number(match[1]));
 }
 
-test('every system is there with its throughput, processor time and percentiles', () => {
+test('the chart shows each system with its throughput, CPU time and percentiles', () => {
   const texts = textsOf(chart([dure, redis], machine));
   const after = (label: string) => texts.slice(texts.indexOf(label), texts.indexOf(label) + 6);
   assert.deepEqual(after('Dure, 3 nodes'), ['Dure, 3 nodes', '12 345', '55.5', '1.11', '22.2', '333.3']);
   assert.deepEqual(after('Redis, WAIT 1'), ['Redis, WAIT 1', '24 690', '55.5', '4.44', '22.2', '333.3']);
-  for (const words of ['interval, SET', 'p50', 'p99', 'p99.9']) {
+  for (const words of ['set, SET', 'p50', 'p99', 'p99.9']) {
     assert.equal(texts.filter((text) => text === words).length, 1, words);
   }
 });
 
-test('bars are in proportion within a work, and marks lie in the order of the percentiles', () => {
+test('bars are in proportion within a workload, and marks lie in the order of the percentiles', () => {
   const svg = chart([dure, redis, { ...dure, workload: 'GET', perSecond: 1_000_000 }], machine);
   const [dureRate, dureTime, redisRate, redisTime, getRate] = barsOf(svg) as [number, ...number[]];
   assert.equal(dureRate * 2, redisRate);
@@ -68,7 +68,7 @@ test('bars are in proportion within a work, and marks lie in the order of the pe
   );
 });
 
-test('text stays text', () => {
+test('labels are escaped', () => {
   const svg = chart([{ ...dure, label: '</text><script>a && b</script>' }], machine);
   assert.ok(!svg.includes('<script'));
   const texts = textsOf(svg);
@@ -76,14 +76,14 @@ test('text stays text', () => {
   assert.ok(texts.includes('2 cores of A&lt;M&gt;D &amp; Co, Node.js 24.1.0, Redis 7.0.15'));
 });
 
-test('what is missing is a dash, and leaves the rest as it is', () => {
+test('a missing value is drawn as a dash, and does not change the scale', () => {
   const none = Number.NaN;
-  const holes: Figures = { ...redis, cpuUserUs: none, cpuSystemUs: none, p50Us: none, p99Us: none };
-  const silent: Figures = { ...redis, label: 'silent', perSecond: 0, p50Us: 0, p99Us: 0, p999Us: 0 };
-  for (const figures of [[], [holes], [dure, holes], [silent], [dure, silent]]) {
-    const svg = chart(figures, machine);
+  const holes: Summary = { ...redis, cpuUserUs: none, cpuSystemUs: none, p50Us: none, p99Us: none };
+  const silent: Summary = { ...redis, label: 'silent', perSecond: 0, p50Us: 0, p99Us: 0, p999Us: 0 };
+  for (const summaries of [[], [holes], [dure, holes], [silent], [dure, silent]]) {
+    const svg = chart(summaries, machine);
     assert.doesNotMatch(svg, /NaN|Infinity|undefined/);
-    assert.equal(textsOf(svg).filter((text) => text === '–').length, figures.includes(holes) ? 3 : 0);
+    assert.equal(textsOf(svg).filter((text) => text === '–').length, summaries.includes(holes) ? 3 : 0);
   }
   assert.equal(barsOf(chart([dure, holes], machine))[1], barsOf(chart([dure], machine))[1]);
 });

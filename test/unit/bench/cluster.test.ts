@@ -4,16 +4,16 @@ import { type AddressInfo, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { repliesOf, replyShapeOf } from '../../../bench/cluster/commands.ts';
-import { requireRunnable } from '../../../bench/cluster/dure-nodes.ts';
-import type { LoadJob, Operation } from '../../../bench/cluster/job.ts';
-import { LoadGenerator } from '../../../bench/cluster/load-generator.ts';
-import { type Row, rows, scenes } from '../../../bench/cluster/plan.ts';
-import { summarise } from '../../../bench/cluster/profile.ts';
-import { parseOutput } from '../../../bench/cluster/redis-benchmark.ts';
-import { EtcdReplies, type ReplyReader, RespReplies } from '../../../bench/cluster/replies.ts';
-import { comparisons, type Measurement, medianInterval } from '../../../bench/cluster/report.ts';
-import { frame, frameType, Random32, Requests, values } from '../../../bench/cluster/requests.ts';
+import { summarize } from '../../../bench/cluster/profile.ts';
+import { comparisons, type Measurement } from '../../../bench/cluster/report.ts';
+import { repliesOf, replyShapeOf } from '../../../bench/load/commands.ts';
+import type { LoadJob, Operation } from '../../../bench/load/job.ts';
+import { LoadGenerator } from '../../../bench/load/load-generator.ts';
+import { parseOutput } from '../../../bench/load/redis-benchmark.ts';
+import { EtcdReplies, type ReplyReader, RespReplies } from '../../../bench/load/replies.ts';
+import { frame, frameType, Random32, Requests, values } from '../../../bench/load/requests.ts';
+import { medianInterval } from '../../../bench/support/statistics.ts';
+import { requireRunnable } from '../../../bench/systems/dure-nodes.ts';
 import { SLOT_COUNT, slotOf } from '../../../src/ring/slots.ts';
 
 const job: LoadJob = {
@@ -37,31 +37,49 @@ function collect(make: (onReply: (error: string | undefined) => void) => ReplyRe
   return { reader: make((error) => replies.push(error)), replies };
 }
 
-/** Reads `bytes` cut in pieces of `size`. */
+/** Reads `bytes` in chunks of `size`. */
 function feed(reader: ReplyReader, bytes: Buffer, size: number): void {
   for (let at = 0; at < bytes.length; at += size) {
-    const piece = bytes.subarray(at, at + size);
-    reader.read(piece, piece.length);
+    const chunk = bytes.subarray(at, at + size);
+    reader.read(chunk, chunk.length);
   }
 }
 
-test('RESP answers are counted the same however they are cut', () => {
+test('RESP replies are counted the same however they are split into chunks', () => {
   const bytes = Buffer.from('+OK\r\n$5\r\na\r\n-b\r\n-ERR no\r\n$-1\r\n$0\r\n\r\n+OK\r\n');
   const expected = [undefined, undefined, 'ERR no', 'no value', undefined, undefined];
   for (let size = 1; size <= bytes.length; size += 1) {
     const { reader, replies } = collect((onReply) => new RespReplies(0, onReply));
     feed(reader, bytes, size);
-    assert.deepEqual(replies, expected, `pieces of ${size}`);
+    assert.deepEqual(replies, expected, `chunks of ${size}`);
   }
 });
 
-test('SET + WAIT is one operation, and fails when too few replicas answered', () => {
+test('SET + WAIT is one operation, and fails when too few replicas confirm it', () => {
   const bytes = Buffer.from('+OK\r\n:2\r\n+OK\r\n:0\r\n-READONLY\r\n:1\r\n');
   for (let size = 1; size <= bytes.length; size += 1) {
     const { reader, replies } = collect((onReply) => new RespReplies(1, onReply));
     feed(reader, bytes, size);
-    assert.deepEqual(replies, [undefined, 'WAIT answered 0', 'READONLY'], `pieces of ${size}`);
+    assert.deepEqual(replies, [undefined, 'WAIT answered 0', 'READONLY'], `chunks of ${size}`);
   }
+});
+
+test('a pipeline of writes ends with one WAIT, whose reply completes them all', () => {
+  const requests = new Requests({ ...job, pipeline: 3, waitReplicas: 1 }, values(32, 1), new Random32(3), '');
+  const commandsOf = (count: number) =>
+    requests
+      .next(count, () => 7, 1)
+      .toString('latin1')
+      .match(/SET|WAIT/g);
+  assert.deepEqual(commandsOf(2), ['SET', 'SET', 'WAIT']);
+  assert.deepEqual(commandsOf(3), ['SET', 'SET', 'SET', 'WAIT']);
+
+  const { reader, replies } = collect((onReply) => new RespReplies(1, onReply));
+  reader.pipeline = 2;
+  feed(reader, Buffer.from('+OK\r\n-ERR no\r\n'), 3);
+  assert.equal(replies.length, 0);
+  feed(reader, Buffer.from(':1\r\n+OK\r\n+OK\r\n:0\r\n'), 3);
+  assert.deepEqual(replies, [undefined, 'ERR no', 'WAIT answered 0', 'WAIT answered 0']);
 });
 
 test('a reply of the wrong type or length fails its operation, and not the next', () => {
@@ -98,7 +116,7 @@ test('a reply of the wrong type or length fails its operation, and not the next'
   }
 });
 
-test('etcd answers count as success only when a message came before the end', () => {
+test('etcd replies count as success only when a message came before the end', () => {
   const increment = Buffer.alloc(4);
   increment.writeUInt32BE(1000);
   const bytes = Buffer.concat([
@@ -122,7 +140,7 @@ test('etcd answers count as success only when a message came before the end', ()
       return reader;
     });
     feed(reader!, bytes, size);
-    assert.deepEqual(replies, [undefined, 'refused: too busy'], `pieces of ${size}`);
+    assert.deepEqual(replies, [undefined, 'refused: too busy'], `chunks of ${size}`);
     assert.equal(reader!.windowBytes, 65_535 + 1000);
     // The settings and the ping are acknowledged, the ping with its own bytes.
     assert.deepEqual(
@@ -309,29 +327,19 @@ test('a profile is summed up by self time, idle left out, within the span', () =
       timeDeltas: [0, 100, 50, 10, 30],
     };
     writeFileSync(file, JSON.stringify(profile));
-    const all = summarise([file]);
+    const all = summarize([file]);
     assert.deepEqual(all.functions, [
       { name: 'work node:net:5', share: 130 / 140 },
       { name: 'write (native)', share: 10 / 140 },
     ]);
     assert.equal(all.busy, 140 / 190);
-    const late = summarise([file], { fromUs: 1150, toUs: 1170 });
+    const late = summarize([file], { fromUs: 1150, toUs: 1170 });
     assert.deepEqual(
       late.functions.map(({ share }) => share),
       [30 / 40, 10 / 40],
     );
   } finally {
     rmSync(directory, { recursive: true });
-  }
-});
-
-test('rows name works and systems that exist', () => {
-  for (const { scene, workload } of rows) {
-    const works = scenes.find(({ name }) => name === scene)?.workloads.map(({ name }) => name) ?? [];
-    assert.ok(
-      works.length > 0 && (workload === undefined || works.includes(workload)),
-      `${scene} ${workload}`,
-    );
   }
 });
 
@@ -342,7 +350,7 @@ test('a ratio is the median of the ratios round by round', () => {
     perSecond: number,
     p99Us: number,
   ): Measurement => ({
-    scene: 'interval',
+    suite: 'set',
     workload: 'SET',
     system,
     label: 'a system',
@@ -355,6 +363,7 @@ test('a ratio is the median of the ratios round by round', () => {
     cpuBusiestUs: system === 'dure' ? 1 : 2,
     threadsUs: {},
     generatorCpu: 0,
+    idleCpu: 0,
   });
   const all = [
     measured('dure', 1, 100, 5),
@@ -365,19 +374,13 @@ test('a ratio is the median of the ratios round by round', () => {
     measured('redis', 3, 100, 10),
     measured('dure', 4, 10_000, 5),
   ];
-  const row: Row = { row: 1, scene: 'interval', against: 'redis', goal: 0.9, least: 0.6, p99: true };
-  const [met] = comparisons([row], all);
+  const [redis] = comparisons(all);
   assert.deepEqual(
-    [met?.ratio, met?.ratioMin, met?.ratioMax, met?.p99Ratio, met?.met],
-    [0.9, 0.5, 1, 0.5, true],
+    [redis?.ratio, redis?.ratioMin, redis?.ratioMax, redis?.p99Ratio, redis?.cpuBusiestRatio],
+    [0.9, 0.5, 1, 0.5, 0.5],
   );
-  assert.equal(comparisons([{ ...row, goal: 0.95 }], all)[0]?.met, false);
-  assert.equal(comparisons([{ ...row, cpuUsMax: 2 }], all)[0]?.met, true);
-  assert.equal(comparisons([{ ...row, cpuUsMax: 1.9 }], all)[0]?.met, false);
-  assert.equal(comparisons([{ ...row, against: 'etcd' }], all).length, 0);
-  assert.equal(met?.cpuBusiestRatio, 0.5);
-  assert.deepEqual(comparisons([row], all.with(3, { ...all[3]!, errors: 1 })), []);
-  const withBefore = comparisons([row], [...all, measured('before', 1, 80, 4)]);
+  assert.deepEqual(comparisons(all.with(3, { ...all[3]!, errors: 1 })), []);
+  const withBefore = comparisons([...all, measured('before', 1, 80, 4)]);
   assert.deepEqual(
     withBefore.map(({ against, ratio }) => [against, ratio]),
     [
@@ -390,7 +393,7 @@ test('a ratio is the median of the ratios round by round', () => {
   const burst = all.map((one) =>
     one.system === 'dure' && one.round === 2 ? { ...one, cpuUserUs: 25 } : one,
   );
-  const [costly] = comparisons([row], burst);
+  const [costly] = comparisons(burst);
   assert.deepEqual([costly?.cpuRatio, costly?.cpuRatioInterval, costly?.cpuTotalRatio], [1, [1, 13], 3.5]);
 });
 

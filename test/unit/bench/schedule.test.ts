@@ -1,15 +1,15 @@
-/** The order and the keys of the quick benchmark's jobs, judged by the bytes that the load generator would send. */
+/** The order and the keys of the quick benchmark's jobs, checked on the bytes that the load generator would send. */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { LoadJob } from '../../../bench/cluster/job.ts';
-import { scenes } from '../../../bench/cluster/plan.ts';
-import { Random32, Requests, values } from '../../../bench/cluster/requests.ts';
 import { type ScheduleOptions, schedule } from '../../../bench/cluster/schedule.ts';
-import { type System, target } from '../../../bench/cluster/system.ts';
+import { SUITES } from '../../../bench/cluster/suites.ts';
+import type { LoadJob } from '../../../bench/load/job.ts';
+import { Random32, Requests, values } from '../../../bench/load/requests.ts';
+import { type System, target } from '../../../bench/systems/system.ts';
 import { slotOf } from '../../../src/ring/slots.ts';
 
-const { workloads } = scenes.find(({ name }) => name === 'quick')!;
+const { workloads } = SUITES.find(({ name }) => name === 'commands')!;
 
 const systems = (['dure', 'before'] as const).map(
   (name): System => ({
@@ -34,7 +34,7 @@ const options: ScheduleOptions = {
   valueBytes: 4,
 };
 
-/** The whole scene, in either order, and each workload alone. */
+/** The whole suite, in either order, and each workload alone. */
 const selections = [workloads, workloads.toReversed(), ...workloads.map((workload) => [workload])];
 
 /** Returns the keys of each operation of a job that visits all its keys in turn. */

@@ -2,18 +2,17 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { VirtualNetwork } from '../../../scripts/membership/network.ts';
 import { loadMutant } from '../../../sim/mutants/load.ts';
 import { Membership, type PeerView } from '../../../src/membership/membership.ts';
 import { membershipTimes } from '../../../src/membership/times.ts';
+import { VirtualNetwork } from './virtual-network.ts';
 
 const calm = { loss: 0, freezeEveryMs: 0 };
 
 /** A network of nodes with a mutant. */
 async function networkWith(bug: string): Promise<typeof VirtualNetwork> {
-  const file = 'scripts/membership/network.ts';
-  return (await loadMutant<typeof import('../../../scripts/membership/network.ts')>(bug, file))
-    .VirtualNetwork;
+  const file = 'test/unit/membership/virtual-network.ts';
+  return (await loadMutant<typeof import('./virtual-network.ts')>(bug, file)).VirtualNetwork;
 }
 
 function seen(network: VirtualNetwork, observer: number, peer: number): PeerView {

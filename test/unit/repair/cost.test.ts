@@ -1,8 +1,8 @@
-/** What comparisons may cost at most. `npm run repair:cost` prints the same for 10^6 rows. */
+/** Upper bounds on the traffic of anti-entropy. */
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { measureRepairCost } from '../../../scripts/repair/cost.ts';
+import { measureRepairCost } from './cost.ts';
 
 it('100 differences in 100,000 rows: metadata, row bytes and equal partitions stay within their bounds', () => {
   const cost = measureRepairCost(100_000, 100, 100);

@@ -1,0 +1,97 @@
+/** Starts nodes of Dure for a benchmark, each as a process of `dure start --config FILE`. */
+
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { createRequire } from 'node:module';
+import { join, resolve } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { ask, freePort, loopback, type Started, start, until } from './processes.ts';
+
+const checkout = fileURLToPath(new URL('../../', import.meta.url));
+const readyInARow = 20;
+
+export interface NodesOptions {
+  readonly count: number;
+  /** Each node gets a folder in it, named by its id, for its configuration, output, data and profile. */
+  readonly directory: string;
+  /** Settings of every node, in place of the defaults. */
+  readonly settings?: Readonly<Record<string, unknown>>;
+  readonly flags?: readonly string[];
+  /** Record a CPU profile of each node. */
+  readonly isProfiled?: boolean;
+  /** The checkout to run, if it is not this one. */
+  readonly source?: string | undefined;
+  /** Run the checkout's `dist/` instead of its sources. */
+  readonly isBuilt?: boolean;
+}
+
+export interface Nodes {
+  readonly respPorts: readonly number[];
+  readonly httpPorts: readonly number[];
+  readonly processes: readonly Started[];
+}
+
+/** Starts nodes and waits until each accepts writes. */
+export async function startNodes(options: NodesOptions): Promise<Nodes> {
+  const { count, directory, settings, flags = [], isProfiled = false, source = checkout } = options;
+  const program = programOf(options.isBuilt ?? false, source);
+  const members: { id: string; host: string; respPort: number; peerPort: number; httpPort: number }[] = [];
+  for (let index = 1; index <= count; index++) {
+    const [respPort, peerPort, httpPort] = [await freePort(), await freePort(), await freePort()];
+    members.push({ id: `n${index}`, host: loopback, respPort, peerPort, httpPort });
+  }
+  const processes = members.map(({ id }) => {
+    const own = join(directory, id);
+    mkdirSync(own, { recursive: true });
+    const file = join(own, 'node.yaml');
+    const log = { level: 'warn', format: 'json' };
+    const config = {
+      nodeId: id,
+      clusterName: 'bench',
+      dataDir: join(own, 'data'),
+      members,
+      log,
+      ...settings,
+    };
+    // JSON is YAML.
+    writeFileSync(file, JSON.stringify(config));
+    const profile = isProfiled ? ['--cpu-prof', `--cpu-prof-dir=${own}`, '--cpu-prof-interval=500'] : [];
+    const args = [...profile, ...program, 'start', '--config', file, ...flags];
+    return start(`dure ${id}`, process.execPath, args, join(own, 'output.txt'));
+  });
+  const respPorts = members.map(({ respPort }) => respPort);
+  await until(processes, () => acceptWrites(respPorts));
+  return { respPorts, httpPorts: members.map(({ httpPort }) => httpPort), processes };
+}
+
+/** @throws if the nodes of a checkout cannot start, with the command that it needs */
+export function requireRunnable(isBuilt: boolean, directory: string = checkout): void {
+  const source = resolve(directory);
+  if (!existsSync(join(source, 'src/main/bin.mjs')))
+    throw new Error(
+      `${source} is not a checkout of Dure: create one with "git worktree add ${source} COMMIT"`,
+    );
+  const manifest = join(source, 'package.json');
+  const folders = createRequire(manifest).resolve.paths('dure') ?? [];
+  for (const name of Object.keys(JSON.parse(readFileSync(manifest, 'utf8')).dependencies)) {
+    if (!folders.some((folder) => existsSync(join(folder, name))))
+      throw new Error(`the package ${name} is not installed: run "npm ci" in ${source}`);
+  }
+  programOf(isBuilt, source);
+}
+
+/** Returns the arguments of `node` that run `dure`: from the sources, or from the build as an installed package does. */
+export function programOf(isBuilt: boolean, source: string = checkout): readonly string[] {
+  if (!isBuilt) return [join(source, 'src/main/bin.mjs')];
+  const cli = join(source, 'dist/src/main/cli.js');
+  if (!existsSync(cli)) throw new Error(`${cli} does not exist: run "npm run build" in ${source}`);
+  return ['--max-semi-space-size=8', cli];
+}
+
+async function acceptWrites(ports: readonly number[]): Promise<boolean> {
+  for (let index = 0; index < readyInARow; index++) {
+    for (const port of ports) {
+      if (!(await ask(port, 'SET', `ready:${index}`, '1')).startsWith('+OK')) return false;
+    }
+  }
+  return true;
+}

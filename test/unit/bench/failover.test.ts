@@ -1,0 +1,43 @@
+/** The failover benchmark draws its keys as YCSB does, and reports what a failover costs. */
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import type { Redis } from 'ioredis';
+import { Records } from '../../../bench/failover/workload.ts';
+import { Zipf } from '../../../bench/support/zipf.ts';
+
+test('ranks follow a Zipf distribution with the exponent 0.99', () => {
+  const zipf = new Zipf(1000);
+  const counts = new Array(1000).fill(0);
+  for (let i = 0; i < 1_000_000; i++) counts[zipf.rankOf(i / 1_000_000)]++;
+  for (const rank of [1, 9, 99, 999])
+    assert.ok(Math.abs((counts[rank] / counts[0]) * (rank + 1) ** 0.99 - 1) < 0.01, `rank ${rank}`);
+});
+
+test('an update that WAIT does not confirm has failed, and is no write', async () => {
+  let updates = 0;
+  const connection = {
+    hset: async () => 0,
+    wait: async () => (++updates > 10 ? 0 : 1),
+  } as unknown as Redis;
+  const load = { updateShare: 1, rate: 1000, seconds: 0.1 };
+  const outcome = await new Records({ connections: [connection], waitReplicas: 1 }, 10).run(load);
+  assert.deepEqual([outcome.requests, outcome.failed], [100, 90]);
+  assert.equal(outcome.firstFailure, 'WAIT found too few replicas');
+});
+
+test('acknowledged updates that a server drops are counted as lost, and overwritten ones are not', async () => {
+  const fields = new Map<string, string>();
+  let isDropping = false;
+  const connection = {
+    hset: async (key: string, field: string, value: string) => isDropping || fields.set(key + field, value),
+    hget: async (key: string, field: string) => fields.get(key + field) ?? null,
+  } as unknown as Redis;
+  const records = new Records({ connections: [connection], waitReplicas: 0 }, 3);
+  const load = { updateShare: 1, rate: 1000, seconds: 0.05 };
+  await records.run(load);
+  assert.equal(await records.countLostWrites(), 0);
+  isDropping = true;
+  await records.run(load);
+  assert.equal(await records.countLostWrites(), 50);
+});
