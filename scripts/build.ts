@@ -23,7 +23,7 @@ const bundler = join(root, 'node_modules', '.bin', 'rolldown');
 /** A relative import in what tsc did not give JavaScript's endings: files of types, and the page. */
 const importOfSource = /((?:from|import\() ?['"]\.{1,2}\/[^'"]*)\.ts(['"])/g;
 
-/** What browsers run: `npm run types` has checked it, with their types around it, so that stripping its own is enough. */
+/** What browsers run: `npm run check` has checked it, with their types around it, so that stripping its own is enough. */
 function buildPage(): void {
   mkdirSync(join(dist, 'page'), { recursive: true });
   for (const file of globSync('page/*', { cwd: root })) {

@@ -1,5 +1,5 @@
 /**
- * `npm run layers`: checks the source tree against `scripts/layers/rules.ts`.
+ * Part of `npm run check`: checks the source tree against `scripts/layers/rules.ts`.
  *
  * Usage: node scripts/check-layers.ts [ROOT]
  *

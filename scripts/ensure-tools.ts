@@ -65,7 +65,7 @@ const tools: readonly Tool[] = [
   { what: 'fish', check: [['fish', '--version']], packageName: 'fish' },
 ];
 
-function works([program, ...words]: readonly string[]): boolean {
+function succeeds([program, ...words]: readonly string[]): boolean {
   return spawnSync(program!, words, { stdio: 'ignore' }).status === 0;
 }
 
@@ -74,7 +74,7 @@ function run([program, ...words]: readonly string[], cwd?: string, moreEnv: obje
   return spawnSync(program!, words, { stdio: 'inherit', env, cwd }).status === 0;
 }
 
-const canUseApt = process.getuid?.() === 0 && works(['apt-get', '--version']);
+const canUseApt = process.getuid?.() === 0 && succeeds(['apt-get', '--version']);
 let isAptUpdated = false;
 
 function updateApt(): void {
@@ -101,7 +101,7 @@ function inScratchDirectory(work: (scratch: string) => void): void {
 function unpackPromtool(scratch: string): void {
   updateApt();
   // Debian 13 has a package of its own for promtool; in Debian 12 it is part of prometheus.
-  const name = works(['apt-cache', 'show', 'promtool']) ? 'promtool' : 'prometheus';
+  const name = succeeds(['apt-cache', 'show', 'promtool']) ? 'promtool' : 'prometheus';
   if (!run(['apt-get', 'download', name], scratch)) return;
   if (!run(['dpkg-deb', '--extract', ...globSync('*.deb', { cwd: scratch }), '.'], scratch)) return;
   const bin = join(TOOLS_CACHE, 'promtool', 'bin');
@@ -217,12 +217,12 @@ function reportMissing(what: string, advice: string): void {
   process.exitCode = 1;
 }
 
-const missing = tools.filter((tool) => !tool.check.every(works));
+const missing = tools.filter((tool) => !tool.check.every(succeeds));
 if (missing.length > 0 && canUseApt) {
   updateApt();
   run(['apt-get', 'install', '-y', '--no-install-recommends', ...missing.map((tool) => tool.packageName)]);
 }
-for (const tool of missing.filter(({ check }) => !check.every(works)))
+for (const tool of missing.filter(({ check }) => !check.every(succeeds)))
   reportMissing(tool.what, `On Debian and Ubuntu, run as root: apt-get install -y ${tool.packageName}`);
 
 for (const tool of cachedTools.filter(({ isInstalled }) => !isInstalled())) {

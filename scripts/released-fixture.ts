@@ -5,7 +5,7 @@
  *   node scripts/released-fixture.ts COMMIT           # all of it
  *   node scripts/released-fixture.ts COMMIT PART...   # `package`, or parts of the manifest such as `lone`
  *
- * The folders are taken as their nodes left them, some of them killed at their work.
+ * The directories are packed as their nodes left them, some after a kill under load.
  */
 
 import { execFileSync } from 'node:child_process';
@@ -185,7 +185,7 @@ async function writeLone(command: readonly string[]): Promise<Directories> {
   }
 }
 
-/** Two replicas a key, so that the third node stands in for one that is away. */
+/** Two replicas a key, so that the third node is the fallback node for one that is down. */
 async function writeCluster(command: readonly string[]): Promise<Directories> {
   const names = ['n1', 'n2', 'n3'];
   const nodes = new Writer(scratch, command, names, {

@@ -46,7 +46,7 @@ interface SettingNote {
   readonly fallback?: string;
 }
 
-/** Values for settings whose default is told in words. */
+/** Values for settings whose default is described in words. */
 const samples: Readonly<Record<string, unknown>> = {
   host: '127.0.0.1',
   bind: '127.0.0.1',

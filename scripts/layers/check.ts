@@ -3,7 +3,7 @@
  *
  * Biome's import restrictions match the text of a specifier, which does not identify the target: `../topology/x.ts` can
  * be a layer or a module of `src/node/`. This checker resolves the path instead. It finds imports with regular
- * expressions, which is reliable because `npm run lint` rejects code that does not parse or is not formatted.
+ * expressions, which is reliable because `npm run check` rejects code that does not parse or is not formatted.
  */
 
 import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';

@@ -22,7 +22,7 @@ import { packData } from './archive.ts';
 /** 2100-01-01. */
 export const FAR_AWAY = 4_102_444_800_000;
 
-/** Nodes of the release, and what they were told. */
+/** Nodes of the release, and what was written to them. */
 export class Writer {
   readonly directory: string;
   readonly settings: Readonly<Record<string, unknown>>;

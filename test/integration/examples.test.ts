@@ -13,7 +13,7 @@ import {
   documentedTranscript,
   EXPERIMENTS,
   experimentFile,
-} from '../../scripts/consistency-document.ts';
+} from '../../scripts/docs/consistency.ts';
 import { run } from '../support/process.ts';
 
 /** Lines that each experiment is about: they must be there whatever the page says, in this order. */

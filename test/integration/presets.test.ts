@@ -5,7 +5,7 @@
 
 import assert from 'node:assert/strict';
 import { after, describe, it } from 'node:test';
-import { consistencyDocument, documentedTables } from '../../scripts/consistency-document.ts';
+import { consistencyDocument, documentedTables } from '../../scripts/docs/consistency.ts';
 import {
   type Measured,
   measure,
@@ -13,8 +13,8 @@ import {
   POLICIES,
   SITUATIONS,
   type Situation,
-} from '../../scripts/presets/measure.ts';
-import { presetTables } from '../../scripts/presets/table.ts';
+} from '../../scripts/docs/policies/measure.ts';
+import { presetTables } from '../../scripts/docs/policies/table.ts';
 import { policyFromText } from '../../src/policy/policy-text.ts';
 import { closeHttp } from '../nemesis/http.ts';
 
@@ -72,7 +72,7 @@ describe('policies while the network is cut', async () => {
     }
   });
 
-  it('docs/concepts/consistency.md has these tables (npm run presets:table makes them)', () => {
+  it('docs/concepts/consistency.md has these tables (npm run docs -- policies makes them)', () => {
     assert.equal(documentedTables(consistencyDocument()), presetTables(measured));
   });
 });

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { describe, it } from 'node:test';
-import { commandsDocument } from '../../../scripts/commands-document.ts';
+import { commandsDocument } from '../../../scripts/docs/commands.ts';
 import { utf8Bytes } from '../../../src/base/bytes.ts';
 import { FAST_PATHS, HANDLERS } from '../../../src/commands/handlers.ts';
 import { COMMANDS } from '../../../src/commands/metadata.ts';
@@ -79,7 +79,7 @@ describe('the command table', () => {
 
   it('is what docs/reference/commands.md says', () => {
     const file = new URL('../../../docs/reference/commands.md', import.meta.url);
-    assert.equal(readFileSync(file, 'utf8'), commandsDocument(), 'run `npm run commands:doc`');
+    assert.equal(readFileSync(file, 'utf8'), commandsDocument(), 'run `npm run docs -- commands`');
   });
 });
 

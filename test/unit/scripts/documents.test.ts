@@ -107,8 +107,8 @@ describe('documents', () => {
   test('every script is told of, and every script told of is there', () => {
     const told = read('CONTRIBUTING.md') + read('README.md');
     for (const script of Object.keys(manifest.scripts)) {
-      // Run by npm itself, or as a part of `check`.
-      if (['prepack', 'prepare', 'lint', 'types'].includes(script)) continue;
+      // npm runs these itself.
+      if (['prepack', 'prepare'].includes(script)) continue;
       assert.match(told, new RegExp(`npm (?:run )?${script}\\b|npx ${script}\\b`), script);
     }
     for (const document of documents) {

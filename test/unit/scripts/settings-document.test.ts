@@ -2,14 +2,14 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { autoscalingDocument, settingsPage } from '../../../scripts/settings-document.ts';
+import { autoscalingDocument, settingsPage } from '../../../scripts/docs/settings.ts';
 
-test('the settings in docs/reference/settings.md are up to date (npm run settings:doc)', () => {
+test('the settings in docs/reference/settings.md are up to date (npm run docs -- settings)', () => {
   const { now, wanted } = settingsPage();
   assert.equal(now, wanted);
 });
 
-test('the settings in docs/operating/autoscaling.md are up to date (npm run settings:doc)', () => {
+test('the settings in docs/operating/autoscaling.md are up to date (npm run docs -- settings)', () => {
   const { now, wanted } = autoscalingDocument();
   assert.equal(now, wanted);
 });

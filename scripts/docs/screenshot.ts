@@ -1,20 +1,21 @@
 /**
- * `npm run page:picture`: takes the picture of the page that README.md shows, `docs/images/page.png`. Three nodes are started and
- * used for a minute, and one of them is killed half-way.
+ * Takes the README's screenshot of the status page, `docs/images/page.png`. Three nodes serve a light load for a minute, and
+ * one of them is killed halfway.
  */
 
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { Prng } from '../src/base/prng.ts';
-import { openBrowser, openPage } from '../test/support/browser.ts';
-import { TestCluster } from '../test/support/cluster.ts';
-import { RedisClient } from '../test/support/redis-client.ts';
+import { Prng } from '../../src/base/prng.ts';
+import { openBrowser, openPage } from '../../test/support/browser.ts';
+import { TestCluster } from '../../test/support/cluster.ts';
+import { RedisClient } from '../../test/support/redis-client.ts';
 
+const file = join(import.meta.dirname, '..', '..', 'docs', 'images', 'page.png');
 const clients = 6;
 const halfMs = 25_000;
 const pauseMsMax = 12;
 
-/** What a shop might ask for: one cart more than the others. */
+/** Sends the requests of a shop, with one hot cart. */
 async function use(port: number, seed: number, isOver: () => boolean): Promise<void> {
   const client = new RedisClient(port);
   const random = new Prng(seed);
@@ -34,7 +35,7 @@ try {
   const used = Promise.all(
     Array.from({ length: clients }, (_, i) => use(cluster.respPort(i % 2), i, () => isOver)),
   );
-  // What else fails is told first, and takes the nodes from under them.
+  // If another step fails, the nodes stop and the clients fail too. Their errors must not hide the first one.
   used.catch(() => {});
   const url = `http://127.0.0.1:${cluster.node(0).httpPort}/`;
   const { page } = await openPage(browser, url, { viewport: { width: 1100, height: 982 } });
@@ -45,7 +46,8 @@ try {
     .getByText(/\d hints pending/)
     .waitFor();
   await delay(halfMs);
-  await page.screenshot({ path: join(import.meta.dirname, '..', 'docs', 'images', 'page.png') });
+  await page.screenshot({ path: file });
+  process.stdout.write(`wrote ${file}\n`);
   isOver = true;
   await used;
 } finally {

@@ -1,14 +1,14 @@
 /**
  * The tables of settings in docs/reference/settings.md and docs/operating/autoscaling.md, made from the settings themselves, so that
- * they cannot say what the code does not. `npm run settings:doc` writes them; a test checks that it was run.
+ * they cannot say what the code does not. `npm run docs -- settings` writes them; a test checks that it was run.
  */
 
 import { readFileSync, writeFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
-import { AUTOSCALE_SETTINGS } from '../src/main/config/autoscale.ts';
-import { SETTINGS } from '../src/main/config/schema.ts';
+import { AUTOSCALE_SETTINGS } from '../../src/main/config/autoscale.ts';
+import { SETTINGS } from '../../src/main/config/schema.ts';
 
-const begin = '<!-- settings: made by npm run settings:doc -->';
+const begin = '<!-- settings: made by npm run docs -- settings -->';
 const end = '<!-- end of settings -->';
 
 /** A document as it stands, and as it should. */
@@ -54,7 +54,7 @@ function autoscaleTable(): string {
 }
 
 function documentOf(name: string, table: string): SettingsDocument {
-  const file = fileURLToPath(new URL(`../docs/${name}`, import.meta.url));
+  const file = fileURLToPath(new URL(`../../docs/${name}`, import.meta.url));
   const now = readFileSync(file, 'utf8');
   const from = now.indexOf(begin);
   const to = now.indexOf(end);

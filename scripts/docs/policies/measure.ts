@@ -7,10 +7,10 @@
  */
 
 import { setTimeout as delay } from 'node:timers/promises';
-import { utf8Text } from '../../src/base/bytes.ts';
-import type { RespValue } from '../../src/resp/value.ts';
-import { Experiment, type Side } from '../../test/nemesis/experiment.ts';
-import { replyText } from '../../test/nemesis/terminal.ts';
+import { utf8Text } from '../../../src/base/bytes.ts';
+import type { RespValue } from '../../../src/resp/value.ts';
+import { Experiment, type Side } from '../../../test/nemesis/experiment.ts';
+import { replyText } from '../../../test/nemesis/terminal.ts';
 
 /** The policies of the table: the presets, explicit quorums, and siblings. */
 export const POLICIES: readonly string[] = [

@@ -1,17 +1,17 @@
 /**
  * Generates the measured parts of docs/concepts/consistency.md: the tables of each policy's behaviour in a network
- * partition (`npm run presets:table`), and the transcripts of the experiments in examples/consistency
- * (`npm run consistency:doc`, which also generates the tables). Tests repeat the runs and compare them with the page.
+ * partition (argument `tables`), and the transcripts of the experiments in examples/consistency (argument: the name of one).
+ * Tests repeat the runs and compare them with the page.
  */
 
 import { spawnSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
-import { measure } from './presets/measure.ts';
-import { presetTables } from './presets/table.ts';
+import { measure } from './policies/measure.ts';
+import { presetTables } from './policies/table.ts';
 
-const file = fileURLToPath(new URL('../docs/concepts/consistency.md', import.meta.url));
-const tablesPart = 'what each policy does: made by npm run presets:table';
+const file = fileURLToPath(new URL('../../docs/concepts/consistency.md', import.meta.url));
+const tablesPart = 'what each policy does: made by npm run docs -- policies';
 const experimentTimeoutMs = 120_000;
 
 /** File names of the experiments in examples/consistency. */
@@ -43,7 +43,7 @@ export function consistencyDocument(): string {
 
 /** Path of an experiment's script. */
 export function experimentFile(name: string): string {
-  return fileURLToPath(new URL(`../examples/consistency/${name}.ts`, import.meta.url));
+  return fileURLToPath(new URL(`../../examples/consistency/${name}.ts`, import.meta.url));
 }
 
 interface Span {
