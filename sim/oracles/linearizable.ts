@@ -40,6 +40,7 @@ import {
 } from '../linearizability/model.ts';
 import { type Operation, SEARCH_LIMITS_DEFAULT } from '../linearizability/search.ts';
 import { hasLoggedReads, hasQuorumOverlap, isLinearizablePlan } from '../plan.ts';
+import { isReadOnly } from '../workload.ts';
 import {
   CLOCK_UNCERTAINTY_MS,
   describeOp,
@@ -181,9 +182,11 @@ export function checkLinearizable(run: RunRecord): Finding[] {
     else ops.push(op);
   }
   const findings: Finding[] = [];
+  const readsLocally = plan.r === 1 && plan.n > 1 && !plan.strict;
   let checked = 0;
   for (const [name, ops] of ofKey) {
-    const verdict = checkKeyOfRun(run, name, ops, flushes);
+    const ordered = readsLocally ? ops.filter((op) => !isReadDuringWrite(op, [...ops, ...flushes])) : ops;
+    const verdict = ordered.length === 0 ? [] : checkKeyOfRun(run, name, ordered, flushes);
     findings.push(...(verdict ?? []));
     if (verdict !== undefined && history === run.history) checked++;
   }
@@ -192,6 +195,16 @@ export function checkLinearizable(run: RunRecord): Finding[] {
   run.coverage.count(oracle, true, checked);
   run.coverage.count(oracle, false, keys - checked);
   return findings;
+}
+
+/**
+ * A sloppy R=1 reads local rows. Under W=N they have every acknowledged write, but replicas apply a write at different times,
+ * so a read that overlaps it may miss it after another has seen it. The key is a regular register (Lamport 1986).
+ */
+function isReadDuringWrite(read: OpRecord, ops: readonly OpRecord[]): boolean {
+  const overlaps = (op: OpRecord): boolean =>
+    op.invokeOrder < read.returnOrder && (op.outcome !== 'ok' || op.returnOrder > read.invokeOrder);
+  return isReadOnly(read) && ops.some((op) => !isReadOnly(op) && mayHaveApplied(op) && overlaps(op));
 }
 
 /** Checks the registers that only GET and SET use (Attiya, Bar-Noy and Dolev 1995). */
