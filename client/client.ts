@@ -161,8 +161,9 @@ export class Client<T> extends Space<T> {
   }
 
   /**
-   * Runs a script atomically. All keys must be in one hash slot. A script whose outcome is unknown is retried
-   * only if it has a request id, which needs a key, or is declared `isReadOnly`.
+   * Runs a script atomically. If the cluster's `cross-slot` mode is `split`, its keys need a common `{tag}`. A
+   * script whose outcome is unknown is retried only if it has a request id, which needs a key, or is declared
+   * `isReadOnly`.
    */
   async run<K extends number, R>(
     script: Script<K, R>,

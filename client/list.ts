@@ -94,8 +94,9 @@ export class List<T> extends Collection<T> {
    * wait survives node failures and membership changes. Each value goes to only one of the waiting consumers
    * in the cluster.
    *
-   * Delivery is at most once: if the reply is lost in a node failure, the value is lost. Use `move` if that
-   * is not acceptable.
+   * A client recovers a lost reply by its request id. Delivery is still at most once: the value is lost if
+   * this process dies, or if a reply is lost and no request id applies, as under a leaderless policy. Use
+   * `move` if that is not acceptable.
    * @returns undefined on timeout
    */
   async take(options: TakeOptions = {}): Promise<T | undefined> {

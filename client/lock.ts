@@ -79,11 +79,11 @@ export class Lock {
   #expiryTimer: NodeJS.Timeout | undefined;
 
   /** @internal */
-  constructor(store: LockStore, name: string, claim: Claim, fence: number, heldUntil: number) {
+  constructor(store: LockStore, name: string, claim: Claim, fencingToken: number, heldUntil: number) {
     this.#store = store;
     this.name = name;
     this.#claim = claim;
-    this.fence = fence;
+    this.fence = fencingToken;
     this.#heldUntil = heldUntil;
     this.#renewLater(claim.ttlMs / 3);
     this.#scheduleExpiry();
@@ -178,7 +178,7 @@ function expiryStep(key: string, ttlMs: number): RawStep {
   return { key, word: 'PEXPIRE', argument: String(ttlMs + clockOffsetMs) };
 }
 
-function fenceKeyOf(key: string): string {
+function counterKeyOf(key: string): string {
   return `${key}:fence`;
 }
 
@@ -202,7 +202,7 @@ export async function acquireLock(
   const ttlMs = checkMilliseconds('ttlMs', options.ttlMs ?? 10_000, ttlMsMin);
   const waitMs = checkMilliseconds('waitMs', options.waitMs ?? Math.ceil(store.deadlineMs), 0);
   const key = `${prefix}lock:{${name}}`;
-  if (typeof name !== 'string' || slotOfText(key) !== slotOfText(fenceKeyOf(key))) {
+  if (typeof name !== 'string' || slotOfText(key) !== slotOfText(counterKeyOf(key))) {
     throw invalid('a lock name must be a non-empty string that does not begin with }');
   }
   const claim: Claim = { key, token: crypto.randomUUID(), ttlMs };
@@ -215,11 +215,11 @@ export async function acquireLock(
     const limits = { deadlineMs: Math.min(leftMs, ttlMs), signal: options.signal };
     let lastError: DureError | undefined;
     try {
-      let fence = mayBeOurs ? await recoverAcquired(store, claim, limits) : undefined;
-      fence ??= await tryAcquire(store, claim, limits);
+      let fencingToken = mayBeOurs ? await recoverAcquired(store, claim, limits) : undefined;
+      fencingToken ??= await tryAcquire(store, claim, limits);
       // Ignore a late reply: the lease may already have expired.
-      if (fence !== undefined && now() < sentAt + ttlMs) {
-        return new Lock(store, name, claim, fence, sentAt + ttlMs);
+      if (fencingToken !== undefined && now() < sentAt + ttlMs) {
+        return new Lock(store, name, claim, fencingToken, sentAt + ttlMs);
       }
     } catch (error) {
       if (!(error instanceof DureError)) throw error;
@@ -247,7 +247,7 @@ async function tryAcquire(
     { key, word: 'ABSENT' },
     { key, word: 'SET', argument: token },
     expiryStep(key, ttlMs),
-    { key: fenceKeyOf(key), word: 'INCRBY', argument: '1' },
+    { key: counterKeyOf(key), word: 'INCRBY', argument: '1' },
   ];
   const { failed, results } = await store.transact(linearizable, steps, false, limits);
   return failed.length > 0 ? undefined : Number(results[3]);
@@ -265,7 +265,7 @@ async function recoverAcquired(
   const steps: readonly RawStep[] = [
     { key, word: 'VALUE', argument: token },
     expiryStep(key, ttlMs),
-    { key: fenceKeyOf(key), word: 'GET' },
+    { key: counterKeyOf(key), word: 'GET' },
   ];
   const { failed, results } = await store.transact(linearizable, steps, true, limits);
   return failed.length > 0 ? undefined : Number(utf8Text(results[2] as Uint8Array));

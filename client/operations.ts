@@ -51,7 +51,7 @@ function read<T>(
 
 /**
  * @param takesId by default, a repeatable write is sent without a request id: the id would turn a blind write
- *   into a transaction at the slot's leader
+ *   into a transaction at the key's leader
  */
 function write<T>(
   consistency: ConsistencyArgs,

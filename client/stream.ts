@@ -93,7 +93,7 @@ export class Stream<F extends object> extends Collection<F[FieldOf<F>]> {
   }
 
   /**
-   * Yields entries as they are added, until `signal` is aborted or the loop exits (XREAD). Every follower
+   * Yields entries as they are added, until `signal` is aborted or the loop exits (XREAD). Every caller
    * receives every entry.
    */
   async *follow(options: FollowOptions = {}): AsyncGenerator<StreamEntry<F>, void, undefined> {

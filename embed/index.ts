@@ -77,11 +77,11 @@ export {
   type TransactionResults,
 } from '../client/transaction.ts';
 export { ValueSet } from '../client/value-set.ts';
-export type { MemberView, NodeFigures } from '../src/node/api/api.ts';
+export type { MemberView } from '../src/node/api/api.ts';
 export type { NodeStatus } from '../src/node/api/status.ts';
 export type { Log, LogFields, LogLevel } from '../src/ports/log.ts';
 export type { NodeEvents } from './events.ts';
 export { LocalSpace, type Peeked } from './local-space.ts';
 export type { NodeMetrics } from './local-store.ts';
-export { createNode, EmbeddedNode } from './node.ts';
+export { createNode, EmbeddedNode, type NodeFigures } from './node.ts';
 export type { MemberOptions, NodeOptions, PolicyOption, PolicyRuleOption } from './options.ts';

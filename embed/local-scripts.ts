@@ -1,6 +1,6 @@
 /**
  * Runs the application's scripts on an embedded node. Like those of Redis clients, they are executed by the
- * coordinator of their slot, but they skip the command layer.
+ * leader or coordinator of their keys, but they skip the command layer.
  */
 
 import { createHash, randomInt } from 'node:crypto';

@@ -28,7 +28,7 @@ import { withFormerEventNames } from '../src/adapters/former-event-names.ts';
 import { CodedError } from '../src/base/errors.ts';
 import { type NodeProcess, type NodeProcessOptions, startNode } from '../src/main/process/node-process.ts';
 import { StartError } from '../src/main/process/start-error.ts';
-import type { MemberView, NodeFigures } from '../src/node/api/api.ts';
+import type { MemberView, NodeStats } from '../src/node/api/api.ts';
 import type { NodeStatus } from '../src/node/api/status.ts';
 import { policyFromValue } from '../src/policy/policy-text.ts';
 import { slotOf } from '../src/ring/slots.ts';
@@ -39,6 +39,9 @@ import { LocalMessages } from './local-messages.ts';
 import { LocalSpace } from './local-space.ts';
 import { LocalStore, type NodeMetrics } from './local-store.ts';
 import { type NodeOptions, type PolicyOption, type ResolvedOptions, resolveOptions } from './options.ts';
+
+/** The result of `EmbeddedNode.figures`. `standIns` is the public name of `fallbackWrites`. */
+export type NodeFigures = Omit<NodeStats, 'fallbackWrites'> & { readonly standIns: number };
 
 /**
  * A cluster member in this process, created by `createNode`. It has the same key, collection,
@@ -134,8 +137,8 @@ export class EmbeddedNode<T> extends LocalSpace<T> {
   }
 
   /**
-   * Runs a script atomically, like `Client.run`. It needs at least one key, and all keys must be in one hash
-   * slot.
+   * Runs a script atomically, like `Client.run`. It needs at least one key. If the cluster's `cross-slot` mode
+   * is `split`, its keys need a common `{tag}`.
    */
   async run<K extends number, R>(
     script: Script<K, R>,
@@ -184,7 +187,8 @@ export class EmbeddedNode<T> extends LocalSpace<T> {
 
   /** Returns the node's statistics since it started, covering embedded calls, RESP and HTTP together. */
   figures(): NodeFigures {
-    return this.#running.node.figures();
+    const { fallbackWrites, ...stats } = this.#running.node.stats();
+    return { ...stats, standIns: fallbackWrites };
   }
 
   /** Returns the metrics of this application's calls since the node was created. */

@@ -31,7 +31,7 @@ export async function send({ path, method, body }: ChangeRequest): Promise<Respo
 }
 
 interface ChangePreviewProps<Plan> {
-  readonly wish: ChangeRequest;
+  readonly request: ChangeRequest;
   /** The equivalent CLI command. */
   readonly command: string;
   /** Text that the user must type to confirm a change that can lose data; empty for other changes. */
@@ -40,12 +40,12 @@ interface ChangePreviewProps<Plan> {
   readonly children: ComponentChildren;
   readonly show: (plan: Plan) => VNode;
   /** @throws ApiError */
-  readonly carryOut: () => Promise<void>;
+  readonly execute: () => Promise<void>;
   readonly leave: () => void;
 }
 
 export function ChangePreview<Plan>(props: ChangePreviewProps<Plan>): VNode {
-  const { wish, command, typed, say, children, show, carryOut, leave } = props;
+  const { request, command, typed, say, children, show, execute, leave } = props;
   const [plan, setPlan] = useState<Plan | undefined>(undefined);
   const [errorText, setErrorText] = useState('');
   const [name, setName] = useState('');
@@ -57,7 +57,7 @@ export function ChangePreview<Plan>(props: ChangePreviewProps<Plan>): VNode {
       setPlan(result);
       setErrorText(message);
     };
-    send({ ...wish, path: `${wish.path}plan=true` })
+    send({ ...request, path: `${request.path}plan=true` })
       .then((response) => response.json() as Promise<Plan>)
       .then(
         (result) => showResult(result, ''),
@@ -66,11 +66,11 @@ export function ChangePreview<Plan>(props: ChangePreviewProps<Plan>): VNode {
     return () => {
       isCancelled = true;
     };
-  }, [wish.path, wish.method, JSON.stringify(wish.body)]);
+  }, [request.path, request.method, JSON.stringify(request.body)]);
   const submit = async (event: SubmitEvent): Promise<void> => {
     event.preventDefault();
     setBusy(true);
-    await carryOut().catch((error: unknown) => setErrorText(describeError(error, say)));
+    await execute().catch((error: unknown) => setErrorText(describeError(error, say)));
     setBusy(false);
   };
   return html`<form class="intent" aria-label=${say('planned')} onSubmit=${submit}>
@@ -80,9 +80,9 @@ export function ChangePreview<Plan>(props: ChangePreviewProps<Plan>): VNode {
     ${typed !== '' && html`<${Field} ...${{ label: say('typeName', typed), value: name, change: setName }} />`}
     <p class="buttons">
       <button class=${typed === '' ? 'main' : 'danger'} disabled=${isBusy || plan === undefined || name !== typed}>
-        ${say('carryOut')}
+        ${say('execute')}
       </button>
-      <button type="button" onClick=${leave}>${say('neverMind')}</button>
+      <button type="button" onClick=${leave}>${say('cancel')}</button>
     </p>
   </form>`;
 }

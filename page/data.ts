@@ -12,8 +12,8 @@ import type { Route } from './route.ts';
 
 const databases = Array.from({ length: 16 }, (_, index) => index);
 
-export function Data({ look, history, say, route }: ViewProps & { readonly route: Route }): VNode {
-  const topology = useTopology({ look, history });
+export function Data({ overview, history, say, route }: ViewProps & { readonly route: Route }): VNode {
+  const topology = useTopology({ overview, history });
   const [db, setDb] = useState(route.db);
   const [key, setKey] = useState<KeyName | undefined>(undefined);
   // A link can preselect a key. When the view is opened from the menu, the route has none.
@@ -38,7 +38,7 @@ export function Data({ look, history, say, route }: ViewProps & { readonly route
     ${
       key === undefined
         ? html`<section class="table"><p class="dim">${say('chooseKey')}</p></section>`
-        : html`<${KeyView} key=${`${db} ${key.path}`} ...${{ name: key, db, topology, away: unavailableNodes(look), say }} />`
+        : html`<${KeyView} key=${`${db} ${key.path}`} ...${{ name: key, db, topology, away: unavailableNodes(overview), say }} />`
     }
   </div>`;
 }

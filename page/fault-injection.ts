@@ -106,28 +106,28 @@ function reachedNodes({ node, nodes, sites }: ClusterOverview): ReadonlySet<stri
 }
 
 export function FaultInjection(props: ViewProps): VNode {
-  const { look, history, say } = props;
+  const { overview, history, say } = props;
   const [rate, setRate] = useState(0);
   const [hasFailed, setFailed] = useState(false);
   const { done, failed, tookMs } = useLoad(rate);
-  const treat: InjectFault = async (id, treatment) => {
-    if (treatment === 'cut' || treatment === 'slow') nodesWithLinkFault.add(id);
-    else if (treatment !== 'freeze') nodesWithLinkFault.delete(id);
+  const inject: InjectFault = async (id, fault) => {
+    if (fault === 'cut' || fault === 'slow') nodesWithLinkFault.add(id);
+    else if (fault !== 'freeze') nodesWithLinkFault.delete(id);
     const headers = { 'content-type': 'application/json' };
-    const body = JSON.stringify({ id, treatment });
+    const body = JSON.stringify({ id, treatment: fault });
     const response = await fetchFromNode('app/nodes', { method: 'POST', headers, body }).catch(
       () => undefined,
     );
     setFailed(response?.ok !== true);
   };
   // The nodes of a site that is cut off consider the others down, and the others them.
-  const hasCutSite = look.sites?.some(isCutOff) === true;
+  const hasCutSite = overview.sites?.some(isCutOff) === true;
   const more = ({ id, own, others }: PageNode): VNode | undefined => {
-    const button = (treatment: Exclude<Fault, `${string}-site`>): VNode =>
-      html`<button key=${treatment} onClick=${() => treat(id, treatment)}>${say(treatment === 'slow' ? 'slowDown' : treatment)}</button>`;
+    const button = (fault: Exclude<Fault, `${string}-site`>): VNode =>
+      html`<button key=${fault} onClick=${() => inject(id, fault)}>${say(fault === 'slow' ? 'slowDown' : fault)}</button>`;
     if (own === undefined) return html`<p class="buttons">${button('revive')}</p>`;
     // Do not offer to kill or freeze the node that serves this page.
-    const processButtons = id === look.node ? [] : [button('kill'), button('freeze')];
+    const processButtons = id === overview.node ? [] : [button('kill'), button('freeze')];
     const hasLinkFault = nodesWithLinkFault.has(id) || (others.down > 0 && !hasCutSite);
     const linkButtons = hasLinkFault ? [button('mend')] : [button('cut'), button('slow')];
     return html`<p class="buttons">${processButtons} ${linkButtons}</p>`;
@@ -135,7 +135,7 @@ export function FaultInjection(props: ViewProps): VNode {
   const moreOfSite = (site: SiteView, [first]: readonly PageNode[]): VNode | undefined => {
     if (first === undefined || site.to.length === 0) return undefined;
     const isCut = isCutOff(site);
-    const click = (): unknown => treat(first.id, isCut ? 'mend-site' : 'cut-site');
+    const click = (): unknown => inject(first.id, isCut ? 'mend-site' : 'cut-site');
     return html`<p class="buttons"><button onClick=${click}>${say(isCut ? 'mendSite' : 'cutSite')}</button></p>`;
   };
   return html`<section class="table">
@@ -158,9 +158,9 @@ export function FaultInjection(props: ViewProps): VNode {
       ${hasFailed && html`<p class="waits" role="alert">${say('notAnswered')}</p>`}
       <${ReplicaAvailability} ...${props} />
     </section>
-    <${Nodes} ...${{ look, rates: history.at(-1), say, more, moreOfSite }} />
-    <${Tours} ...${{ look, treat, say, language: props.language }} />
-    <${Trees} ...${{ look, say }} />
+    <${Nodes} ...${{ overview, rates: history.at(-1), say, more, moreOfSite }} />
+    <${Tours} ...${{ overview, inject, say, language: props.language }} />
+    <${Trees} ...${{ overview, say }} />
     <${Verdict} ...${props} />`;
 }
 
@@ -168,10 +168,10 @@ export function FaultInjection(props: ViewProps): VNode {
  * Shows the share of keys by their number of available replicas, which is how many a write reaches
  * immediately.
  */
-function ReplicaAvailability({ look, history, say }: ViewProps & { readonly say: Say }): VNode | null {
-  const topology = useTopology({ look, history });
+function ReplicaAvailability({ overview, history, say }: ViewProps & { readonly say: Say }): VNode | null {
+  const topology = useTopology({ overview, history });
   if (topology === undefined) return null;
-  const available = reachedNodes(look);
+  const available = reachedNodes(overview);
   const { ids, read } = topology.lists!;
   const shares = new Map<string, number>();
   for (const owners of read) {

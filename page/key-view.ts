@@ -57,7 +57,7 @@ export function KeyView({ name, db, topology, away, say }: KeyProps): VNode {
   };
   return html`<section ref=${section} class="table value" aria-label=${name.text}>
     <h2>${name.text === '' ? '""' : name.text} <button class="plain" onClick=${reload}>${say('readAgain')}</button></h2>
-    ${message !== '' && html`<p class="told" role="status">${message}</p>`}
+    ${message !== '' && html`<p class="notice" role="status">${message}</p>`}
     ${
       state !== undefined &&
       html`<${KeyDetails} ...${{ state, name, db, topology, away, say }} />

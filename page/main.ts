@@ -22,7 +22,7 @@ const views = { overview: Overview, ring: Ring, data: Data, manage: Manage, tria
 function App(): VNode {
   const [language, setLanguage] = useState(initialLanguage);
   const [login, setLogin] = useState(credentials);
-  const { look, history, silentSince } = useClusterOverview(login);
+  const { overview, history, silentSince } = useClusterOverview(login);
   const say = translatorFor(language);
   const route = useRoute();
   document.documentElement.lang = language;
@@ -34,11 +34,11 @@ function App(): VNode {
   return html`<header class="top">
       <h1>Dure</h1>
       ${
-        look !== undefined &&
-        html`<span>${say('cluster', look.cluster)} <small>${look.versions.join(', ')}</small></span>`
+        overview !== undefined &&
+        html`<span>${say('cluster', overview.cluster)} <small>${overview.versions.join(', ')}</small></span>`
       }
       <nav>
-        ${VIEWS.filter((view) => view !== 'trial' || look?.mayBreak).map(
+        ${VIEWS.filter((view) => view !== 'trial' || overview?.mayBreak).map(
           (
             view,
           ) => html`<a key=${view} href=${hrefOf(view)} aria-current=${view === route.view ? 'page' : undefined}>
@@ -47,30 +47,30 @@ function App(): VNode {
         )}
       </nav>
       <span class="space"></span>
-      <${Login} ...${{ look, login, setLogin, say }} />
+      <${Login} ...${{ overview, login, setLogin, say }} />
       <button class="plain" onClick=${switchLanguage}>${say('language')}</button>
     </header>
     <main>
-      ${silentSince !== undefined && html`<${UnresponsiveBanner} ...${{ look, silentSince, say }} />`}
+      ${silentSince !== undefined && html`<${UnresponsiveBanner} ...${{ overview, silentSince, say }} />`}
       ${
-        look === undefined
+        overview === undefined
           ? silentSince === undefined && html`<p class="dim">${say('loading')}</p>`
           : html`<div class=${silentSince === undefined ? '' : 'old'}>
-              <${views[route.view]} key=${login} ...${{ look, history, language, say, route }} />
+              <${views[route.view]} key=${login} ...${{ overview, history, language, say, route }} />
             </div>`
       }
     </main>`;
 }
 
 interface LoginProps {
-  readonly look: ClusterOverview | undefined;
+  readonly overview: ClusterOverview | undefined;
   readonly login: string | null;
   readonly setLogin: (login: string | null) => void;
   readonly say: Say;
 }
 
-function Login({ look, login, setLogin, say }: LoginProps): VNode | null {
-  const needsLogin = look?.locked === 'unauthorized';
+function Login({ overview, login, setLogin, say }: LoginProps): VNode | null {
+  const needsLogin = overview?.locked === 'unauthorized';
   if (!needsLogin && login === null) return null;
   if (!needsLogin) {
     const handleLogOut = (): void => {
@@ -97,16 +97,16 @@ function Login({ look, login, setLogin, say }: LoginProps): VNode | null {
 }
 
 interface UnresponsiveBannerProps {
-  readonly look: ClusterOverview | undefined;
+  readonly overview: ClusterOverview | undefined;
   readonly silentSince: number;
   readonly say: Say;
 }
 
 /** Shown when the node that served the page stops responding. Links to the same page on the other nodes. */
-function UnresponsiveBanner({ look, silentSince, say }: UnresponsiveBannerProps): VNode {
-  const others = (look?.nodes ?? []).filter(({ id, own }) => id !== look?.node && own !== undefined);
+function UnresponsiveBanner({ overview, silentSince, say }: UnresponsiveBannerProps): VNode {
+  const others = (overview?.nodes ?? []).filter(({ id, own }) => id !== overview?.node && own !== undefined);
   return html`<section class="verdict critical" role="alert">
-    <h2>${say('noAnswer', look?.node ?? location.host, formatDuration(Date.now() - silentSince))}</h2>
+    <h2>${say('noAnswer', overview?.node ?? location.host, formatDuration(Date.now() - silentSince))}</h2>
     ${
       others.length > 0 &&
       html`<p>

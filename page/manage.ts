@@ -8,7 +8,7 @@ import { Policies } from './policies.ts';
 
 /** Users without administrator permissions see only the member list. */
 export function Manage(props: ViewProps): VNode {
-  const { look, say } = props;
+  const { overview, say } = props;
   return html`<${Members} ...${props} />
-    ${look.locked === undefined ? html`<${Policies} say=${say} />` : html`<p class="locked">${say(look.locked)}</p>`}`;
+    ${overview.locked === undefined ? html`<${Policies} say=${say} />` : html`<p class="locked">${say(overview.locked)}</p>`}`;
 }

@@ -21,7 +21,7 @@ interface ChangeDraft {
 }
 
 export function Members(props: ViewProps): VNode {
-  const { look, say } = props;
+  const { overview, say } = props;
   const topology = useTopology(props);
   const [intent, setIntent] = useState<ChangeDraft | undefined>(undefined);
   const [message, setMessage] = useState('');
@@ -31,16 +31,16 @@ export function Members(props: ViewProps): VNode {
     ...processes[0]!,
     replicas: processes.reduce((sum, { replicas }) => sum + replicas, 0),
   }));
-  const mayChange = look.locked === undefined;
-  const away = new Set(look.nodes.map(({ id }) => id));
-  for (const { id, own } of look.nodes) if (own !== undefined) away.delete(machineOf(id));
+  const mayChange = overview.locked === undefined;
+  const away = new Set(overview.nodes.map(({ id }) => id));
+  for (const { id, own } of overview.nodes) if (own !== undefined) away.delete(machineOf(id));
   const end = (text: string): void => {
     setMessage(text);
     setIntent(undefined);
   };
   const cancel = (): void => {
     send({ path: 'v1/topology/cancel', method: 'POST' }).then(
-      () => setMessage(say('givenUp')),
+      () => setMessage(say('changeCancelled')),
       (error: unknown) => setMessage(describeError(error, say)),
     );
   };
@@ -51,7 +51,7 @@ export function Members(props: ViewProps): VNode {
   return html`<${Change} ...${props} />
     <section class="table" aria-label=${say('members')}>
       <h2>${say('members')}</h2>
-      ${message !== '' && html`<p class="told" role="status">${message}</p>`}
+      ${message !== '' && html`<p class="notice" role="status">${message}</p>`}
       <table>
         <thead>
           <tr><th>${say('node')}</th><th>${say('weightWord')}</th><th>${say('holds')}</th><th></th></tr>
@@ -67,19 +67,19 @@ export function Members(props: ViewProps): VNode {
               <td>${formatShare(replicas, partitions)}</td>
               <td class="actions">
                 ${mayChange && button('setWeight', 'weight', id)}
-                ${mayChange && (away.has(id) ? button('removeIt', 'remove', id) : button('letGo', 'leave', id))}
+                ${mayChange && (away.has(id) ? button('removeIt', 'remove', id) : button('decommission', 'leave', id))}
               </td>
             </tr>`,
           )}
         </tbody>
       </table>
       <p class="buttons">
-        ${mayChange && button('takeIn', 'join', '')}
-        ${mayChange && (phase === 'enrol' || phase === 'copy') && html`<button onClick=${cancel}>${say('giveUp')}</button>`}
+        ${mayChange && button('addNode', 'join', '')}
+        ${mayChange && (phase === 'enrol' || phase === 'copy') && html`<button onClick=${cancel}>${say('cancelChange')}</button>`}
       </p>
       ${
         intent !== undefined &&
-        html`<${ChangeForm} key=${`${intent.kind} ${intent.id}`} ...${{ intent, topology, look, say, end }} />`
+        html`<${ChangeForm} key=${`${intent.kind} ${intent.id}`} ...${{ intent, topology, overview, say, end }} />`
       }
     </section>`;
 }
@@ -111,7 +111,7 @@ function fieldsOf({ kind, id }: ChangeDraft, { members }: TopologyResponse): Fie
 const portStep = 1000;
 
 /** Returns the API request for a change, and the equivalent CLI command. */
-function requestOf({ kind, id }: ChangeDraft, fields: Fields): [wish: ChangeRequest, command: string] {
+function requestOf({ kind, id }: ChangeDraft, fields: Fields): [request: ChangeRequest, command: string] {
   const { host = '', zone = '', weight = '' } = fields;
   const command = `npx dure node ${kind} ${kind === 'join' ? fields.id : id}`;
   const at = `--node ${location.host}`;
@@ -127,24 +127,24 @@ function requestOf({ kind, id }: ChangeDraft, fields: Fields): [wish: ChangeRequ
   return [{ path: 'v1/nodes?', method: 'POST', body }, `${command} ${options} ${at}`];
 }
 
-interface ChangeFormProps extends Pick<ViewProps, 'look' | 'say'> {
+interface ChangeFormProps extends Pick<ViewProps, 'overview' | 'say'> {
   readonly intent: ChangeDraft;
   readonly topology: TopologyResponse;
   readonly end: (text: string) => void;
 }
 
-function ChangeForm({ intent, topology, look, say, end }: ChangeFormProps): VNode {
+function ChangeForm({ intent, topology, overview, say, end }: ChangeFormProps): VNode {
   const { kind, id } = intent;
   const [fields, setFields] = useState(() => fieldsOf(intent, topology));
   // `dure dev` starts the new node itself. Otherwise the operator enters its address here and then starts it.
-  const isDevCluster = kind === 'join' && look.mayBreak === true;
-  const [wish, command] = requestOf(intent, fields);
-  const carryOut = async (): Promise<void> => {
-    await send(isDevCluster ? { path: 'app/nodes', method: 'POST', body: { treatment: 'add' } } : wish);
+  const isDevCluster = kind === 'join' && overview.mayBreak === true;
+  const [request, command] = requestOf(intent, fields);
+  const execute = async (): Promise<void> => {
+    await send(isDevCluster ? { path: 'app/nodes', method: 'POST', body: { treatment: 'add' } } : request);
     end(kind === 'join' && !isDevCluster ? say('startIt', startCommand(fields, topology)) : say('begun'));
   };
   const shown = {
-    ...{ wish, say, carryOut },
+    ...{ request, say, execute },
     command: isDevCluster ? `npx dure dev --nodes ${topology.members.length + 1}` : command,
     typed: kind === 'remove' ? id : '',
     show: (plan: TopologyPlan) => html`<${Plan} ...${{ plan, say }} />`,

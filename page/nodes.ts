@@ -11,7 +11,7 @@ import type { Rates } from './rates.ts';
 import { SiteHeading } from './sites.ts';
 
 interface NodesProps {
-  readonly look: ClusterOverview;
+  readonly overview: ClusterOverview;
   readonly rates: Rates | undefined;
   readonly say: Say;
   /** Renders extra content for a node's card, such as buttons. */
@@ -22,14 +22,14 @@ interface NodesProps {
 
 type Tone = 'good' | 'warn' | 'bad';
 
-export function Nodes({ look, rates, say, more, moreOfSite }: NodesProps): VNode {
+export function Nodes({ overview, rates, say, more, moreOfSite }: NodesProps): VNode {
   const cards = (nodes: readonly PageNode[]): VNode =>
     html`<ul>${[...Map.groupBy(nodes, ({ id }) => machineOf(id))].map(
-      ([id, processes]) => html`<${NodeCard} key=${id} ...${{ processes, look, rates, say, more }} />`,
+      ([id, processes]) => html`<${NodeCard} key=${id} ...${{ processes, overview, rates, say, more }} />`,
     )}</ul>`;
-  const zones = [...new Set(look.nodes.map(({ zone }) => zone))].sort();
+  const zones = [...new Set(overview.nodes.map(({ zone }) => zone))].sort();
   const ofSite = (site: SiteView): VNode => {
-    const nodes = look.nodes.filter((node) => node.site === site.name);
+    const nodes = overview.nodes.filter((node) => node.site === site.name);
     return html`<div class="zone" key=${site.name}>
       <${SiteHeading} ...${{ site, say, more: moreOfSite?.(site, nodes) }} />
       ${cards(nodes)}
@@ -37,14 +37,14 @@ export function Nodes({ look, rates, say, more, moreOfSite }: NodesProps): VNode
   };
   const ofZone = (zone: string): VNode => html`<div class="zone" key=${zone}>
     ${zones.length > 1 ? html`<h3>${say('zone', zone || '–')}</h3>` : ''}
-    ${cards(look.nodes.filter((node) => node.zone === zone))}
+    ${cards(overview.nodes.filter((node) => node.zone === zone))}
   </div>`;
-  return html`<section class="nodes" aria-label=${say('nodes')}>${look.sites?.map(ofSite) ?? zones.map(ofZone)}</section>`;
+  return html`<section class="nodes" aria-label=${say('nodes')}>${overview.sites?.map(ofSite) ?? zones.map(ofZone)}</section>`;
 }
 
 function NodeCard({
   processes,
-  look,
+  overview,
   rates,
   say,
   more,
@@ -83,7 +83,7 @@ function NodeCard({
   const warning = storage && say(storage);
   const hints = sum(({ others }) => others.hints);
   const lagMs = Math.max(...processes.map(({ others }) => others.lagMs));
-  const isThis = id === machineOf(look.node);
+  const isThis = id === machineOf(overview.node);
   return html`<li class="node ${tone}" data-node=${id}>
     <header>
       <i class="dot"></i>

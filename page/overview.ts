@@ -12,7 +12,7 @@ import { adviceInKorean, detailsInKorean, REASONS_IN_KOREAN } from './reasons.ts
 import { hrefOf } from './route.ts';
 
 export interface ViewProps {
-  readonly look: ClusterOverview;
+  readonly overview: ClusterOverview;
   /** Rates of the last few minutes, oldest first. */
   readonly history: readonly Rates[];
   readonly language: Language;
@@ -27,16 +27,16 @@ const linesMax = 4;
 const commandsShown = 8;
 
 export function Overview(props: ViewProps): VNode {
-  const { look, history, say } = props;
+  const { overview, history, say } = props;
   const rates = history.at(-1);
   return html`<${Verdict} ...${props} />
     <${Change} ...${props} />
-    <${Nodes} ...${{ look, rates, say }} />
-    ${look.locked === undefined ? html`<${ClientActivity} ...${props} />` : html`<p class="locked">${say(look.locked)}</p>`}`;
+    <${Nodes} ...${{ overview, rates, say }} />
+    ${overview.locked === undefined ? html`<${ClientActivity} ...${props} />` : html`<p class="locked">${say(overview.locked)}</p>`}`;
 }
 
-export function Verdict({ look, language, say }: ViewProps): VNode {
-  const { verdict, settled, reasons, advice, backup, nodes } = look;
+export function Verdict({ overview, language, say }: ViewProps): VNode {
+  const { verdict, settled, reasons, advice, backup, nodes } = overview;
   const answering = nodes.filter(({ own }) => own !== undefined).length;
   return html`<section class="verdict ${verdict}" role="status">
     <h2>${say(verdict === 'well' && settled ? 'settled' : verdict)}</h2>
@@ -66,8 +66,8 @@ export function Verdict({ look, language, say }: ViewProps): VNode {
 type ChangeStatus = NonNullable<NonNullable<PageNode['own']>['change']>;
 
 /** Shows the progress of a membership change, summed over all nodes that fetch data for it. */
-export function Change({ look, say }: ViewProps): VNode | null {
-  const changes = look.nodes.flatMap(({ own }) => (own?.change === undefined ? [] : [own.change]));
+export function Change({ overview, say }: ViewProps): VNode | null {
+  const changes = overview.nodes.flatMap(({ own }) => (own?.change === undefined ? [] : [own.change]));
   const [first] = changes;
   if (first === undefined) return null;
   const sum = (of: (change: ChangeStatus) => number): number =>
@@ -75,7 +75,7 @@ export function Change({ look, say }: ViewProps): VNode | null {
   const partitions = sum((change) => change.partitions);
   const done = sum((change) => change.partitionsDone);
   const waitsFor = [...new Set(changes.flatMap((change) => change.waitsFor))];
-  const asked = look.nodes.find(({ activity }) => activity?.changeAskedBy !== undefined);
+  const asked = overview.nodes.find(({ activity }) => activity?.changeAskedBy !== undefined);
   const asker = asked?.activity?.changeAskedBy;
   const names = first.nodes.length > 0 ? first.nodes : first.gone;
   return html`<section class="change">
@@ -92,7 +92,7 @@ export function Change({ look, say }: ViewProps): VNode | null {
 
 /** Shows client activity: charts of the last few minutes and tables of current rates. */
 function ClientActivity(props: ViewProps): VNode {
-  const { look, history, say } = props;
+  const { overview, history, say } = props;
   const times = history.map(({ at }) => at);
   const rates = history.at(-1);
   const names = (rates?.commands ?? []).slice(0, linesMax).map(({ name }) => name);
@@ -110,15 +110,15 @@ function ClientActivity(props: ViewProps): VNode {
       <${Chart} title=${say('requestsChart')} times=${times} lines=${requests} span=${CHART_SECONDS} />
       <${Chart} title=${say('latencyChart')} times=${times} lines=${latencies} span=${CHART_SECONDS} />
     </div>
-    ${look.nodes.some(({ own }) => own?.storage.limit !== undefined) && html`<${CacheCharts} ...${props} />`}
+    ${overview.nodes.some(({ own }) => own?.storage.limit !== undefined) && html`<${CacheCharts} ...${props} />`}
     ${history.length < chartPointsFew && html`<p class="dim">${say('chartsBegin')}</p>`}
     <div class="pair">
       <${HotKeys} rates=${rates} say=${say} />
       <${Commands} rates=${rates} say=${say} />
     </div>
     <div class="pair">
-      <${SlowCommands} look=${look} say=${say} />
-      <${LargeKeys} look=${look} say=${say} />
+      <${SlowCommands} overview=${overview} say=${say} />
+      <${LargeKeys} overview=${overview} say=${say} />
     </div>`;
 }
 
@@ -245,16 +245,16 @@ function LoggedCommands(props: {
   </section>`;
 }
 
-function SlowCommands({ look, say }: { readonly look: ClusterOverview; readonly say: Say }): VNode {
-  const commands = look.nodes
+function SlowCommands({ overview, say }: { readonly overview: ClusterOverview; readonly say: Say }): VNode {
+  const commands = overview.nodes
     .flatMap(({ id, activity }) => (activity?.slow ?? []).map((logged) => ({ id, logged })))
     .sort((a, b) => b.logged.at - a.logged.at)
     .map((each) => ({ ...each, amount: formatDuration(each.logged.milliseconds) }));
   return html`<${LoggedCommands} ...${{ title: say('slow'), none: say('noSlow'), commands, say }} />`;
 }
 
-function LargeKeys({ look, say }: { readonly look: ClusterOverview; readonly say: Say }): VNode {
-  const commands = look.nodes
+function LargeKeys({ overview, say }: { readonly overview: ClusterOverview; readonly say: Say }): VNode {
+  const commands = overview.nodes
     .flatMap(({ id, activity }) => (activity?.large ?? []).map((logged) => ({ id, logged })))
     .sort((a, b) => b.logged.bytes - a.logged.bytes)
     .map((each) => ({ ...each, amount: formatBytes(each.logged.bytes) }));

@@ -45,7 +45,7 @@ export function Policies({ say }: { readonly say: Say }): VNode {
   const { policies = [], replicas = 0 } = answer ?? {};
   return html`<section class="table" aria-label=${say('policies')}>
     <h2>${say('policies')}</h2>
-    ${message !== '' && html`<p class="told" role="status">${message}</p>`}
+    ${message !== '' && html`<p class="notice" role="status">${message}</p>`}
     <table>
       <tbody>
         ${policies.map((each) => {
@@ -59,7 +59,7 @@ export function Policies({ say }: { readonly say: Say }): VNode {
               ${
                 prefix !== undefined &&
                 origin === 'run-time' &&
-                html`<button class="plain" onClick=${edit(undefined)}>${say('takeBack')}</button>`
+                html`<button class="plain" onClick=${edit(undefined)}>${say('resetPolicy')}</button>`
               }
             </td>
           </tr>`;
@@ -106,9 +106,9 @@ function PolicyForm({ draft, replicas, say, end }: PolicyFormProps): VNode {
   const [policy, setPolicy] = useState(draft.policy);
   const now: Draft = { prefix, db: draft.db, policy };
   const path = `v1/policies/${encodeURIComponent(prefix)}?db=${draft.db}&`;
-  const wish: ChangeRequest = { path, method: policy === undefined ? 'DELETE' : 'PUT', body: policy };
-  const carryOut = async (): Promise<void> => {
-    const { missed } = (await (await send(wish)).json()) as PolicyChangeResponse;
+  const request: ChangeRequest = { path, method: policy === undefined ? 'DELETE' : 'PUT', body: policy };
+  const execute = async (): Promise<void> => {
+    const { missed } = (await (await send(request)).json()) as PolicyChangeResponse;
     end(missed.length === 0 ? say('policySet') : say('policyMissed', missed.join(', ')));
   };
   const show = (plan: PolicyPlan): VNode => {
@@ -117,7 +117,7 @@ function PolicyForm({ draft, replicas, say, end }: PolicyFormProps): VNode {
       <p>${next === undefined ? say('asConfigured') : `${say('thenIs')} ${describePolicy(next, replicas, say)}`}</p>
       <p class="dim">${say('policyHolds')} ${next !== undefined && next.w > plan.now.w && say('policyEarlier')}</p>`;
   };
-  const shown = { wish, say, carryOut, show, command: commandOf(now), typed: '', leave: () => end('') };
+  const shown = { request, say, execute, show, command: commandOf(now), typed: '', leave: () => end('') };
   return html`<${ChangePreview} ...${shown}>
     <${Field} ...${{ label: say('prefix'), value: prefix, change: setPrefix, placeholder: say('allOthers') }} />
     ${

@@ -41,7 +41,7 @@ export function fetchFromNode(path: string, init: RequestInit = {}): Promise<Res
 
 /** The latest cluster overview and the rates derived from earlier ones. */
 export interface PollState {
-  readonly look: ClusterOverview | undefined;
+  readonly overview: ClusterOverview | undefined;
   readonly history: readonly Rates[];
   /** Unix time in milliseconds of the last successful poll; undefined while the node responds. */
   readonly silentSince: number | undefined;
@@ -52,7 +52,7 @@ export interface PollState {
  * @param login a change triggers an immediate poll
  */
 export function useClusterOverview(login: string | null): PollState {
-  const [state, setState] = useState<PollState>({ look: undefined, history: [], silentSince: undefined });
+  const [state, setState] = useState<PollState>({ overview: undefined, history: [], silentSince: undefined });
   const answeredAt = useRef(Date.now());
 
   useEffect(() => {
@@ -64,9 +64,9 @@ export function useClusterOverview(login: string | null): PollState {
       try {
         const response = await fetchFromNode('app/look');
         if (!response.ok) throw new Error(`HTTP ${response.status}`);
-        const look = (await response.json()) as ClusterOverview;
+        const overview = (await response.json()) as ClusterOverview;
         answeredAt.current = Date.now();
-        if (!isCancelled) setState((before) => nextState(before, look));
+        if (!isCancelled) setState((before) => nextState(before, overview));
       } catch {
         if (!isCancelled) setState((before) => ({ ...before, silentSince: answeredAt.current }));
       }
@@ -84,9 +84,9 @@ export function useClusterOverview(login: string | null): PollState {
   return state;
 }
 
-function nextState({ look: before, history }: PollState, look: ClusterOverview): PollState {
+function nextState({ overview: before, history }: PollState, overview: ClusterOverview): PollState {
   const at = Date.now() / 1000;
-  const rates = before === undefined ? undefined : ratesBetween(before, look, at);
+  const rates = before === undefined ? undefined : ratesBetween(before, overview, at);
   const recent = history.filter((each) => each.at > at - CHART_SECONDS);
-  return { look, history: rates === undefined ? recent : [...recent, rates], silentSince: undefined };
+  return { overview, history: rates === undefined ? recent : [...recent, rates], silentSince: undefined };
 }

@@ -16,10 +16,10 @@ import type { Route } from './route.ts';
 
 /** Loads the topology when the epoch changes, and on every poll while a membership change is in progress. */
 export function useTopology({
-  look,
+  overview,
   history,
-}: Pick<ViewProps, 'look' | 'history'>): TopologyResponse | undefined {
-  const isChanging = look.nodes.some(({ own }) => own?.change !== undefined);
+}: Pick<ViewProps, 'overview' | 'history'>): TopologyResponse | undefined {
+  const isChanging = overview.nodes.some(({ own }) => own?.change !== undefined);
   const at = history.at(-1)?.at ?? 0;
   const [topology, setTopology] = useState<TopologyResponse | undefined>(undefined);
   useEffect(() => {
@@ -32,7 +32,7 @@ export function useTopology({
     return () => {
       isCancelled = true;
     };
-  }, [look.epoch, isChanging ? at : 0]);
+  }, [overview.epoch, isChanging ? at : 0]);
   return topology;
 }
 
@@ -58,19 +58,19 @@ export function locateKey(key: string, { lists, partitions }: TopologyResponse):
 }
 
 /** Returns the ids of the nodes that do not respond. */
-export function unavailableNodes(look: ViewProps['look']): ReadonlySet<string> {
-  return new Set(look.nodes.filter(({ own }) => own === undefined).map(({ id }) => id));
+export function unavailableNodes(overview: ViewProps['overview']): ReadonlySet<string> {
+  return new Set(overview.nodes.filter(({ own }) => own === undefined).map(({ id }) => id));
 }
 
-export function Ring({ look, history, say, route }: ViewProps & { readonly route: Route }): VNode {
-  const topology = useTopology({ look, history });
+export function Ring({ overview, history, say, route }: ViewProps & { readonly route: Route }): VNode {
+  const topology = useTopology({ overview, history });
   const [key, setKey] = useState(route.key);
   const [chosen, setChosen] = useState<string | undefined>(undefined);
   useEffect(() => setKey(route.key), [route.key]);
   if (topology === undefined) return html`<p class="dim">${say('loading')}</p>`;
   const choose = (id: string): void => setChosen(id === chosen ? undefined : id);
   const place = key === '' ? undefined : locateKey(key, topology);
-  const away = unavailableNodes(look);
+  const away = unavailableNodes(overview);
   return html`<section class="ring">
     <div class="half drawing"><${Drawing} ...${{ topology, place, away, chosen }} /></div>
     <div class="half">

@@ -58,20 +58,20 @@ export class TourCluster {
   /** The ETag of the last read, used as the causal context of a `SEEN` write. */
   #lastEtag = '';
 
-  constructor(treat: InjectFault) {
-    this.#inject = treat;
+  constructor(inject: InjectFault) {
+    this.#inject = inject;
   }
 
   /** Picks a hash tag for which this node is a replica, and orders the nodes accordingly. */
   async open(): Promise<void> {
-    const [look, response] = [await this.overview(), await fetchFromNode('v1/topology?lists=true')];
+    const [overview, response] = [await this.overview(), await fetchFromNode('v1/topology?lists=true')];
     const topology = (await response.json()) as TopologyResponse;
     let owners: readonly string[] = [];
-    while (!owners.includes(look.node)) {
+    while (!owners.includes(overview.node)) {
       this.#tag = `{${Math.random().toString(36).slice(2, 6)}}`;
       ({ owners, partition: this.partition } = locateKey(this.#tag, topology));
     }
-    this.nodeIds = [...new Set([look.node, ...owners, ...topology.lists!.ids])];
+    this.nodeIds = [...new Set([overview.node, ...owners, ...topology.lists!.ids])];
   }
 
   async overview(): Promise<ClusterOverview> {
@@ -113,10 +113,10 @@ export class TourCluster {
   }
 
   /** Polls the cluster overview until the condition holds or the wait times out. */
-  async wait(isExpected: (look: ClusterOverview) => boolean): Promise<ClusterOverview> {
+  async wait(isExpected: (overview: ClusterOverview) => boolean): Promise<ClusterOverview> {
     for (const end = Date.now() + waitTimeoutMs; ; ) {
-      const look = await this.overview().catch(() => undefined);
-      if (look !== undefined && (isExpected(look) || Date.now() > end)) return look;
+      const overview = await this.overview().catch(() => undefined);
+      if (overview !== undefined && (isExpected(overview) || Date.now() > end)) return overview;
       await pause();
     }
   }

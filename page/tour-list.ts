@@ -135,7 +135,7 @@ const awaitAntiEntropy: Action = async (cluster) => {
             `${id} ↔ ${peer}, partition ${cluster.partition}: ${rowsDiffering} keys differed`,
         ),
     );
-  return found(await cluster.wait((look) => found(look).length > 0)).join('\n');
+  return found(await cluster.wait((overview) => found(overview).length > 0)).join('\n');
 };
 
 export const TOURS: readonly Tour[] = [

@@ -15,13 +15,13 @@ import { type Step, TOURS, type Tour } from './tour-list.ts';
 const nodesMin = 3;
 
 interface ToursProps {
-  readonly look: ClusterOverview;
-  readonly treat: InjectFault;
+  readonly overview: ClusterOverview;
+  readonly inject: InjectFault;
   readonly language: Language;
   readonly say: Say;
 }
 
-export function Tours({ look, treat, language, say }: ToursProps): VNode {
+export function Tours({ overview, inject, language, say }: ToursProps): VNode {
   const [tour, setTour] = useState<Tour | undefined>(undefined);
   const [cluster, setCluster] = useState<TourCluster | undefined>(undefined);
   /** Output of the completed steps. */
@@ -33,7 +33,7 @@ export function Tours({ look, treat, language, say }: ToursProps): VNode {
 
   const begin = async (chosen: Tour): Promise<void> => {
     setBusy(true);
-    const next = new TourCluster(treat);
+    const next = new TourCluster(inject);
     await cluster?.close();
     await next.open().then(
       () => {
@@ -62,12 +62,12 @@ export function Tours({ look, treat, language, say }: ToursProps): VNode {
   const step = tour?.steps[outputs.length];
   return html`<section class="table" aria-label=${say('tours')}>
     <h2>${say('tours')}</h2>
-    ${look.nodes.length < nodesMin && html`<p class="dim">${say('toursNeed', nodesMin)}</p>`}
+    ${overview.nodes.length < nodesMin && html`<p class="dim">${say('toursNeed', nodesMin)}</p>`}
     <p class="buttons">
       ${TOURS.map(
         (
           each,
-        ) => html`<button key=${each.name[0]} disabled=${isBusy || look.nodes.length < nodesMin} aria-pressed=${each === tour} onClick=${() => begin(each)}>
+        ) => html`<button key=${each.name[0]} disabled=${isBusy || overview.nodes.length < nodesMin} aria-pressed=${each === tour} onClick=${() => begin(each)}>
           ${each.name[languageIndex]}
         </button>`,
       )}
@@ -83,7 +83,7 @@ export function Tours({ look, treat, language, say }: ToursProps): VNode {
           )}
       </ol>`
     }
-    ${step !== undefined && html`<button class="main" disabled=${isBusy} onClick=${() => runStep(step)}>${say('doStep')}</button>`}
+    ${step !== undefined && html`<button class="main" disabled=${isBusy} onClick=${() => runStep(step)}>${say('runStep')}</button>`}
     ${tour !== undefined && step === undefined && html`<p class="dim">${say('tourEnds')}</p>`}
   </section>`;
 }

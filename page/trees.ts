@@ -50,8 +50,8 @@ function levelsOf({ levels }: Descent): readonly (readonly TreeNode[])[] {
   return rows;
 }
 
-export function Trees({ look, say }: { readonly look: ClusterOverview; readonly say: Say }): VNode {
-  const descents = look.nodes
+export function Trees({ overview, say }: { readonly overview: ClusterOverview; readonly say: Say }): VNode {
+  const descents = overview.nodes
     .flatMap(({ id, own }) => (own?.descents ?? []).map((descent) => ({ id, descent })))
     .sort((a, b) => a.descent.ageMs - b.descent.ageMs);
   return html`<section class="table" aria-label=${say('trees')}>

@@ -321,7 +321,7 @@ export class Cluster {
     this.#when(
       machine,
       STOP_TIMES.drain,
-      (node) => node.figures().requestsInFlight === 0,
+      (node) => node.stats().requestsInFlight === 0,
       () => {
         machine.node!.stop();
         this.#when(

@@ -271,9 +271,9 @@ export class SimStorage extends EngineStorage {
     return super.loss !== undefined;
   }
 
-  override lossNoted(): void {
+  override lossRecorded(): void {
     if (this.#disk !== undefined) this.#disk.loss = undefined;
-    super.lossNoted();
+    super.lossRecorded();
   }
 
   override write(

@@ -281,7 +281,7 @@ export class Eviction {
    * are noticed only after a while, and between sites each linearizable key takes several round trips.
    */
   settle(): void {
-    this.#awaitLimit(({ node }) => node?.figures().dataBytes ?? 0, settlePatienceMs);
+    this.#awaitLimit(({ node }) => node?.stats().dataBytes ?? 0, settlePatienceMs);
   }
 
   #awaitLimit(sizeOf: (machine: Machine) => number, patienceMs: number): void {
@@ -321,7 +321,7 @@ export class Eviction {
     const { id, node, disk } = machine;
     const measure = (): [number, number] => {
       const stored = storedBytesOn(disk);
-      return [node?.figures().dataBytes ?? stored, stored];
+      return [node?.stats().dataBytes ?? stored, stored];
     };
     let [reported, stored] = measure();
     // The reported size includes a write batch that is still in flight.

@@ -41,7 +41,7 @@ export class FallbackMonitor {
 
   #read({ id, node }: Machine): void {
     if (node === undefined) return;
-    const { updatesWithoutMajority, crossSlotWithoutMajority, requestsWithoutMajority } = node.figures();
+    const { updatesWithoutMajority, crossSlotWithoutMajority, requestsWithoutMajority } = node.stats();
     const count = updatesWithoutMajority + crossSlotWithoutMajority;
     const fallback = { node: id, after: this.#polledAt, until: this.#schedule.now };
     if (count + requestsWithoutMajority > 0) this.first ??= fallback;

@@ -65,7 +65,7 @@ export class HotReaders implements RunExtension {
     // The other oracles do not know the key.
     this.#cluster.input(present[0]!, (node) => node.write(key, BODY_TOMBSTONE, options, () => {}));
     schedule.runUntil(schedule.now + 600_000);
-    for (const { node } of present) this.served += node!.figures().readsFromCopies;
+    for (const { node } of present) this.served += node!.stats().readsFromCopies;
     return [...this.#findings];
   }
 }

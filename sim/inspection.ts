@@ -178,7 +178,8 @@ export function unsettledTopology(cluster: Cluster): string[] {
   if (phase !== 'steady')
     problems.push(`the ${change?.kind} of ${change?.nodes.join(', ')} is in phase ${phase}`);
   // Later epochs remove them from the tables automatically.
-  if (topology.ghosts.length > 0) problems.push(`the table still names ${topology.ghosts.join(', ')}`);
+  if (topology.departedReplicas.length > 0)
+    problems.push(`the table still names ${topology.departedReplicas.join(', ')}`);
   for (const { id, node } of cluster.present) {
     if (node !== undefined && node.topology.epoch !== epoch)
       problems.push(`${id} is at epoch ${node.topology.epoch}, not ${epoch}`);

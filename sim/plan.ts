@@ -52,7 +52,7 @@ export function drawPlan(seed: number, bias: PlanBias = ordinaryBias(seed)): Pla
   // Requests that wait for a lost majority would otherwise leave no room for the others.
   if (bias.partialOutage) plan = { ...plan, hasPartialOutage: true, requestsMax: 20_000 };
   if (isVaried && plan.siblings === undefined) plan = { ...plan, hasOverwrites: true };
-  return withAffordablePieces(plan);
+  return withAffordableFragments(plan);
 }
 
 /** Skips one number. The recorded seeds of the targeted searches depend on that. */
@@ -63,16 +63,16 @@ function advanced(prng: Prng): Prng {
 
 /**
  * Puts 8 KiB in a continued entry where its round trip is slow, and the oracles expect requests to succeed. With one row, the workload
- * would exceed the leader's capacity. Between sites, a plan with single faults has no pieces: they wait for a frozen
+ * would exceed the leader's capacity. Between sites, a plan with single faults has no fragments: they wait for a frozen
  * follower, and its clients would give up.
  */
-function withAffordablePieces(plan: Plan): Plan {
-  if (plan.parts?.recordPieceBytes === undefined) return plan;
-  const { recordPieceBytes: _, ...parts } = plan.parts;
-  const [isWide, isSingle] = [plan.strict && plan.sites !== undefined, plan.failover === 'single'];
-  if (isWide && isSingle) return { ...plan, parts };
-  const isSlow = isWide || (isSingle && plan.disk.delayMeanUs > 2000);
-  return isSlow ? { ...plan, parts: { ...parts, recordPieceBytes: 8192 } } : plan;
+function withAffordableFragments(plan: Plan): Plan {
+  if (plan.parts?.entryFragmentBytes === undefined) return plan;
+  const { entryFragmentBytes: _, ...parts } = plan.parts;
+  const [isInterSite, isSingle] = [plan.strict && plan.sites !== undefined, plan.failover === 'single'];
+  if (isInterSite && isSingle) return { ...plan, parts };
+  const isSlow = isInterSite || (isSingle && plan.disk.delayMeanUs > 2000);
+  return isSlow ? { ...plan, parts: { ...parts, entryFragmentBytes: 8192 } } : plan;
 }
 
 function withFailover(base: Plan, bias: FailoverBias): Plan {

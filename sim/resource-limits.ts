@@ -16,7 +16,7 @@ export function overLimits(machine: Machine, plan: Plan): string[] {
   const { node } = machine;
   if (node === undefined || !machine.ready) return [];
   const over: string[] = [];
-  const { requestsInFlight, writesUnsettled, hintBytes } = node.figures();
+  const { requestsInFlight, writesUnsettled, hintBytes } = node.stats();
   const check = (what: string, size: number, limit: number): void => {
     if (size > limit) over.push(`${machine.id}: ${size} ${what}, over the limit of ${limit}`);
   };

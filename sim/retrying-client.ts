@@ -3,7 +3,7 @@
  * answers with a temporary error, it sends the request again at the next node. The earlier attempt may still run.
  */
 
-import { WIDE_TRIPS } from '../src/node/requests/admission.ts';
+import { INTER_SITE_TRIPS } from '../src/node/requests/admission.ts';
 import { ErrorReply } from '../src/resp/value.ts';
 import { EPOCH_MS } from './clock.ts';
 import type { Cluster, Machine } from './cluster.ts';
@@ -51,7 +51,7 @@ export class RetryingClient {
     machineFrom: (index: number) => Machine | undefined,
     roundTripMs: number,
   ) {
-    this.#interSiteUs = WIDE_TRIPS * roundTripMs * 1000;
+    this.#interSiteUs = INTER_SITE_TRIPS * roundTripMs * 1000;
     this.#schedule = schedule;
     this.#cluster = cluster;
     this.#machineFrom = machineFrom;

@@ -605,7 +605,7 @@ class Run {
   #leftovers(): string[] {
     const left: string[] = [];
     for (const machine of this.#cluster.present) {
-      const stats = machine.node?.figures();
+      const stats = machine.node?.stats();
       const inFlight = stats === undefined ? 0 : stats.requestsInFlight + stats.writesUnsettled;
       if (inFlight > 0)
         left.push(`${machine.id} still has ${inFlight} requests in flight in an idle cluster`);

@@ -138,7 +138,7 @@ function pipelinesOf(
 /** Returns the traffic of the whole cluster during `run`. */
 function measure({ machines }: Cluster, received: { bytes: number }, run: () => void): Traffic {
   const sum = (name: 'messagesSent' | 'framesSent'): number =>
-    machines.reduce((total, { node }) => total + node!.figures()[name], 0);
+    machines.reduce((total, { node }) => total + node!.stats()[name], 0);
   const [messages, frames, bytes] = [sum('messagesSent'), sum('framesSent'), received.bytes];
   const { append } = ReplicatedLog.prototype;
   let entries = 0;

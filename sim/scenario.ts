@@ -559,7 +559,7 @@ class Scenario {
       const held = this.#describeStored(machine, third!);
       return held === fourth ? undefined : `${machine.id} holds ${held}`;
     }
-    const stats = machine.node?.figures() as unknown as Record<string, unknown> | undefined;
+    const stats = machine.node?.stats() as unknown as Record<string, unknown> | undefined;
     const counter = stats?.[verb!];
     if (typeof counter !== 'number') throw new ScenarioError(`there is no counter ${verb}`);
     return counter < Number(third) ? `${verb} of ${machine.id} is ${counter}` : undefined;

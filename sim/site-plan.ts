@@ -84,7 +84,7 @@ export function withSites(prng: Prng, plan: Plan, layout: SiteLayout): Plan {
     sites: drawn,
     network: { ...plan.network, interSite: { ofNode: drawn.ofNode, delayUs: 500 * drawn.roundTripMs } },
     faults: faults.sort((a, b) => a.atMs - b.atMs),
-    // A request in a new ballot takes up to eight wide round trips.
+    // A request in a new ballot takes up to eight inter-site round trips.
     requestTimeoutMs: Math.max(plan.requestTimeoutMs, 12 * drawn.roundTripMs),
     maintenance: { ...plan.maintenance, repairIntervalMs: Math.min(plan.maintenance.repairIntervalMs, 2000) },
   };

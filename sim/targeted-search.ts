@@ -177,7 +177,7 @@ function failover(bias: FailoverBias): PlanBias {
 
 export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
   {
-    mutant: 'piece-not-logged',
+    mutant: 'fragment-not-logged',
     bias: {
       ...STRICT,
       keys: 1,

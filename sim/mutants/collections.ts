@@ -161,7 +161,7 @@ export const COLLECTION_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'src/node/events/expiry-watcher.ts',
-        original: 'return links.isClockDoubted(now(), wall());',
+        original: 'return links.isClockSkewed(now(), wall());',
         mutated: 'return false;',
       },
       {

@@ -33,11 +33,11 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
     'undefined',
   ),
   mutant(
-    'piece-not-logged',
+    'fragment-not-logged',
     'a large write lacks its first continued entry',
     draft,
-    'piece of pieces)',
-    'piece of pieces.slice(1))',
+    'fragment of fragments)',
+    'fragment of fragments.slice(1))',
   ),
   {
     name: 'log-time-ignored',

@@ -153,7 +153,7 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
       'a node acknowledges writes to a peer before that peer has reported what it knows of the disk',
     patches: [
       {
-        file: 'src/node/context/pending-acknowledgement.ts',
+        file: 'src/node/requests/pending-acknowledgement.ts',
         original: 'if (error === undefined && this.#link.withheld !== undefined) {',
         mutated: 'if (false) {',
       },

@@ -58,10 +58,10 @@ export const RETRY_MUTANTS: readonly Mutant[] = [
   ),
   {
     name: 'request-id-ignored',
-    description: 'a retry with a request id is executed although its receipt row exists',
+    description: 'a retry with a request id is executed although its idempotency record exists',
     patches: [
       {
-        file: 'src/commands/once/receipts.ts',
+        file: 'src/commands/once/idempotency-records.ts',
         original: 'if (recordedTime === time) return',
         mutated: 'if (false) return',
       },
@@ -69,10 +69,10 @@ export const RETRY_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'request-id-reused-blindly',
-    description: 'a late attempt is executed after a later request has replaced its receipt row',
+    description: 'a late attempt is executed after a later request has replaced its idempotency record',
     patches: [
       {
-        file: 'src/commands/once/receipts.ts',
+        file: 'src/commands/once/idempotency-records.ts',
         original: 'if (recordedTime > time) return errorSuperseded;',
         mutated: '',
       },

@@ -4,8 +4,8 @@
  * fault-free run, no request fails and every increment counts.
  */
 
-import { WIDE_ROUND_TRIP_MS_MAX } from '../../src/node/peers/links.ts';
-import { WIDE_TRIPS } from '../../src/node/requests/admission.ts';
+import { INTER_SITE_ROUND_TRIP_MS_MAX } from '../../src/node/peers/links.ts';
+import { INTER_SITE_TRIPS } from '../../src/node/requests/admission.ts';
 import type { OpRecord } from '../history.ts';
 import type { Plan } from '../plan.ts';
 import { isLinearizablePlan, isWrittenBySeveralSites } from '../plan.ts';
@@ -130,5 +130,5 @@ function checkFaultFree(run: RunRecord): Finding[] {
 /** Returns how much longer a request may take that all sites decide together. A fault may lengthen the measured round trip. */
 function interSiteMs(plan: Plan): number {
   if (plan.sites === undefined || !isLinearizablePlan(plan)) return 0;
-  return WIDE_TRIPS * (isFaultFree(plan) ? plan.sites.roundTripMs + 50 : WIDE_ROUND_TRIP_MS_MAX);
+  return INTER_SITE_TRIPS * (isFaultFree(plan) ? plan.sites.roundTripMs + 50 : INTER_SITE_ROUND_TRIP_MS_MAX);
 }

@@ -4,7 +4,7 @@
  */
 
 import { databaseOf } from '../../src/ring/databases.ts';
-import { isReceiptKey } from '../../src/ring/receipt-keys.ts';
+import { isIdempotencyRecordKey } from '../../src/ring/idempotency-record-keys.ts';
 import { rowKeyElement } from '../../src/rows/key.ts';
 import { compareRowTimestamp, isRowLive, type Row, rowExpireAt } from '../../src/rows/row.ts';
 import { isSiblingsRow, liveVersions } from '../../src/rows/siblings.ts';
@@ -28,8 +28,8 @@ export function checkListing(run: RunRecord): Finding[] {
   for (const state of heads) {
     const { name, kind } = state;
     const row = greatest(state, run);
-    // Receipt rows are not keys.
-    const live = isVisible(row, run) && !isReceiptKey(name);
+    // Idempotency records are not keys.
+    const live = isVisible(row, run) && !isIdempotencyRecordKey(name);
     const expireAt = row === undefined ? 0 : rowExpireAt(row);
     // Under wrong clocks some replicas may have stripped the value early.
     if (

@@ -36,7 +36,7 @@ const bootstrapEpoch = 1;
 const retryMs = 30_000;
 
 /** The core of a `Decision`, without the observation's details. */
-interface Verdict {
+interface Choice {
   readonly action: Action;
   readonly code: DecisionCode;
   readonly reason: string;
@@ -69,19 +69,19 @@ export class Controller {
   observe(now: number, observation: Observation): Decision {
     const { epoch, nodes } = observation;
     const measures = measuresOf(nodes, this.settings);
-    const verdict = this.#verdict(now, observation, measures);
+    const choice = this.#choose(now, observation, measures);
     const decision: Decision = {
       at: now,
-      action: verdict.action,
-      code: verdict.code,
-      node: verdict.node ?? '',
-      reason: verdict.reason,
+      action: choice.action,
+      code: choice.code,
+      node: choice.node ?? '',
+      reason: choice.reason,
       nodes: nodes.length,
       epoch,
       measures,
     };
-    this.log.add(decision, verdict.about ?? '');
-    if (verdict.action !== 'hold') this.#startCooldown(now);
+    this.log.add(decision, choice.about ?? '');
+    if (choice.action !== 'hold') this.#startCooldown(now);
     return decision;
   }
 
@@ -91,7 +91,7 @@ export class Controller {
     this.#cooldownFrom = Number.NEGATIVE_INFINITY;
   }
 
-  #verdict(now: number, observation: Observation, measures: readonly Measure[]): Verdict {
+  #choose(now: number, observation: Observation, measures: readonly Measure[]): Choice {
     const { epoch, nodes, changeInProgress, progress, obstacle } = observation;
     if (epoch === undefined || nodes.length === 0) {
       this.#resetTimers();
@@ -143,7 +143,7 @@ export class Controller {
     this.#belowSince = isBelow ? (this.#belowSince ?? now) : undefined;
   }
 
-  #paused(now: number): Verdict | undefined {
+  #paused(now: number): Choice | undefined {
     const { coolDownMs } = this.settings;
     if (this.#failure !== undefined) {
       const { at, message } = this.#failure;
@@ -157,7 +157,7 @@ export class Controller {
     );
   }
 
-  #decide(now: number, observation: Observation, measures: readonly Measure[]): Verdict {
+  #decide(now: number, observation: Observation, measures: readonly Measure[]): Choice {
     const count = observation.nodes.length;
     const { nodesMin, nodesMax } = this.settings;
     if (count < nodesMin) {
@@ -175,7 +175,7 @@ export class Controller {
     return this.#decideShrink(now, observation, measures);
   }
 
-  #decideGrow(now: number, count: number, worst: Measure, nodesMax: number): Verdict {
+  #decideGrow(now: number, count: number, worst: Measure, nodesMax: number): Choice {
     const { name, value, target } = worst;
     const sinceMs = now - this.#aboveSince!;
     const summary = `${formatMeasure(name, value)} per node on ${plural(count, 'node')}, above the target of ${formatMeasure(name, target)}`;
@@ -192,7 +192,7 @@ export class Controller {
     return { action: 'grow', code: 'load', reason: `${summary} for ${formatDuration(sinceMs)}`, about: name };
   }
 
-  #decideShrink(now: number, observation: Observation, measures: readonly Measure[]): Verdict {
+  #decideShrink(now: number, observation: Observation, measures: readonly Measure[]): Choice {
     const { nodes, replicas } = observation;
     const count = nodes.length;
     const { nodesMin, shrinkBelow, shrinkAfterMs } = this.settings;
@@ -227,7 +227,7 @@ export class Controller {
   }
 }
 
-function hold(code: DecisionCode, reason: string, about: string = ''): Verdict {
+function hold(code: DecisionCode, reason: string, about: string = ''): Choice {
   return { action: 'hold', code, reason, about };
 }
 
@@ -238,5 +238,5 @@ function formatMeasures(measures: readonly Measure[]): string {
 }
 
 function formatReportCounts(measures: readonly Measure[], count: number): string {
-  return measures.map(({ name, told }) => `${name} from ${told} of ${count}`).join(', ');
+  return measures.map(({ name, nodesReporting }) => `${name} from ${nodesReporting} of ${count}`).join(', ');
 }

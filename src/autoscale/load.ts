@@ -49,7 +49,7 @@ export interface Measure {
   readonly value: number;
   readonly target: number;
   /** Number of nodes that reported it. */
-  readonly told: number;
+  readonly nodesReporting: number;
   /** `value / target`; above 1, another node is needed. NaN if too few nodes reported. */
   readonly ratio: number;
   /** The ratio projected for one node fewer. NaN unless every node reported. */
@@ -107,14 +107,14 @@ export function measuresOf(nodes: readonly NodeLoad[], settings: AutoscaleSettin
 function measureOf(nodes: readonly NodeLoad[], kind: MeasureKind, target: number): Measure {
   const { name, read, sum, spreads } = kind;
   const values = nodes.map(read).filter((value) => value !== undefined);
-  const told = values.length;
-  const value = told === 0 ? Number.NaN : sum(values);
+  const nodesReporting = values.length;
+  const value = nodesReporting === 0 ? Number.NaN : sum(values);
   const count = nodes.length;
   // Require a majority, because the nodes that reported may be unrepresentative.
-  const ratio = 2 * told > count ? value / target : Number.NaN;
+  const ratio = 2 * nodesReporting > count ? value / target : Number.NaN;
   const factor = spreads ? count / (count - 1) : 1;
-  const ratioOneLess = told === count && count > 1 ? ratio * factor : Number.NaN;
-  return { name, value, target, told, ratio, ratioOneLess };
+  const ratioOneLess = nodesReporting === count && count > 1 ? ratio * factor : Number.NaN;
+  return { name, value, target, nodesReporting, ratio, ratioOneLess };
 }
 
 function mean(values: readonly number[]): number {

@@ -14,12 +14,12 @@ export interface LineOptions {
 /** Returns the JSON representation of a decision. */
 export function decisionJson(decision: Decision): object {
   const { action, code, node, reason, nodes, epoch, measures } = decision;
-  const signals = measures.map(({ name, value, target, told, ratio, ratioOneLess }) => [
+  const signals = measures.map(({ name, value, target, nodesReporting, ratio, ratioOneLess }) => [
     name,
     {
       value: jsonNumber(value),
       target,
-      told,
+      told: nodesReporting,
       ratio: jsonNumber(ratio),
       ratioOneLess: jsonNumber(ratioOneLess),
     },

@@ -23,7 +23,7 @@ export interface Pod {
   readonly id: string;
   readonly statefulSet: string;
   /** The number of bootstrap pods. */
-  readonly founders: number;
+  readonly bootstrapPods: number;
   /** The event that deletes the node's data. */
   readonly dataLostOn: 'never' | 'scale-in' | 'stop';
   /** The longest wait for an unavailable member, unless stopping could lose data. */
@@ -111,7 +111,7 @@ function ordinalOf(id: string, { statefulSet }: Pod): number {
 /** If a scale-in deletes volumes and some pods remain, the joined pods must still transfer their data to them. */
 function isPaused(pod: Pod, size: number): boolean {
   const isRemoved = ordinalOf(pod.id, pod) >= size;
-  return isRemoved && size < pod.founders && (pod.dataLostOn === 'never' || size === 0);
+  return isRemoved && size < pod.bootstrapPods && (pod.dataLostOn === 'never' || size === 0);
 }
 
 function hasLeft(id: string, nodes: readonly NodeReport[]): boolean {
@@ -131,9 +131,9 @@ function waitOf(
 ): Wait | 'leave' | undefined {
   const ordinal = ordinalOf(pod.id, pod);
   if (ordinal < size && !isLeaving) return waitOfReplacement(pod, own, nodes);
-  if (ordinal < pod.founders && !isLeaving) {
+  if (ordinal < pod.bootstrapPods && !isLeaving) {
     // A membership change needs every member.
-    const joined = own.members.filter(({ id }) => ordinalOf(id, pod) >= pod.founders);
+    const joined = own.members.filter(({ id }) => ordinalOf(id, pod) >= pod.bootstrapPods);
     return joined.length === 0 ? undefined : { reason: `waiting for ${idsOf(joined)} to leave` };
   }
   const down = own.members.filter(({ reachable, state }) => !reachable && state !== 'gone');

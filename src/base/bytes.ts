@@ -19,16 +19,16 @@ export type ByteString = string;
 
 export const BYTES_EMPTY: Uint8Array = new Uint8Array(0);
 
-/** Strings up to this length are built in one piece, and longer ones by concatenating such pieces. */
-const pieceLength = 64;
-const pieces: number[][] = Array.from({ length: pieceLength + 1 }, (_, length) => new Array(length).fill(0));
+/** Strings up to this length are built in one chunk, and longer ones by concatenating such chunks. */
+const chunkLength = 64;
+const chunks: number[][] = Array.from({ length: chunkLength + 1 }, (_, length) => new Array(length).fill(0));
 
 /**
  * Returns a reused scratch array of `length` (0 to 64) character codes, to fill and pass to `textOfCodes`.
  * That yields a flat string, whereas one built with `+` must be flattened on its first lookup.
  */
 export function codesOf(length: number): number[] {
-  return pieces[length]!;
+  return chunks[length]!;
 }
 
 /** Returns the string with the given character codes. */
@@ -59,16 +59,16 @@ export function accelerateLatin1(platform: Latin1Codec): void {
 
 /** Returns `bytes[start..end)` as a byte string. */
 export function byteString(bytes: Uint8Array, start = 0, end: number = bytes.length): ByteString {
-  if (end - start > pieceLength) return latin1.decode(bytes, start, end);
-  return start < end ? pieceOf(bytes, start, end) : '';
+  if (end - start > chunkLength) return latin1.decode(bytes, start, end);
+  return start < end ? chunkOf(bytes, start, end) : '';
 }
 
 function decodeLong(bytes: Uint8Array, start: number, end: number): ByteString {
   const ascii = end - start < codecBytesMin ? undefined : asciiOf(bytes, start, end);
   if (ascii !== undefined) return ascii;
   const texts: ByteString[] = [];
-  for (let from = start; from < end; from += pieceLength)
-    texts.push(pieceOf(bytes, from, Math.min(end, from + pieceLength)));
+  for (let from = start; from < end; from += chunkLength)
+    texts.push(chunkOf(bytes, from, Math.min(end, from + chunkLength)));
   return texts.join('');
 }
 
@@ -83,7 +83,7 @@ function asciiOf(bytes: Uint8Array, start: number, end: number): ByteString | un
 /** Copies a byte string into `bytes`, which must have room for it at offset `at`. */
 export function writeText(bytes: Uint8Array, at: number, text: ByteString): void {
   const { length } = text;
-  if (length > pieceLength) latin1.encode(bytes, at, text);
+  if (length > chunkLength) latin1.encode(bytes, at, text);
   else for (let i = 0; i < length; i++) bytes[at + i] = text.charCodeAt(i);
 }
 
@@ -99,7 +99,7 @@ function tryWriteAscii(bytes: Uint8Array, at: number, text: ByteString): boolean
   return utf8Encoder.encodeInto(text, bytes.subarray(at, at + text.length)).read === text.length;
 }
 
-function pieceOf(bytes: Uint8Array, start: number, end: number): ByteString {
+function chunkOf(bytes: Uint8Array, start: number, end: number): ByteString {
   const codes = codesOf(end - start);
   for (let i = 0; i < codes.length; i++) codes[i] = bytes[start + i]!;
   return textOfCodes(codes);
@@ -111,7 +111,7 @@ function pieceOf(bytes: Uint8Array, start: number, end: number): ByteString {
  */
 export function flatSlice(text: ByteString, start: number): ByteString {
   const length = text.length - start;
-  if (length < 13 || length > pieceLength) return text.slice(start);
+  if (length < 13 || length > chunkLength) return text.slice(start);
   const codes = codesOf(length);
   for (let i = 0; i < length; i++) codes[i] = text.charCodeAt(start + i);
   return textOfCodes(codes);

@@ -2,7 +2,7 @@
  * Makes multi-key commands atomic.
  *
  * A handler makes one request per key. `atomically` wraps the handler of every command that may name several
- * keys: the command is sent as a single-command transaction to the coordinator of their slot, or to the wide leader,
+ * keys: the command is sent as a single-command transaction to their leader or coordinator, or to the wide leader,
  * and the same handler runs there on a view.
  *
  * Where no transaction can span slots, the handler runs here, key by key. MGET, MSET, EXISTS and DEL treat each key

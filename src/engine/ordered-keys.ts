@@ -16,7 +16,7 @@ export function countBelow(keys: readonly ByteString[], key: ByteString): number
 }
 
 /** Sorted keys with their first bytes in a flat array, so that a search rarely has to load a string. */
-export class FenceKeys {
+export class SortedKeys {
   readonly #keys: readonly ByteString[];
   readonly #prefixes: Uint16Array;
 

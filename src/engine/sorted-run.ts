@@ -7,7 +7,7 @@ import type { ByteString } from '../base/bytes.ts';
 import { murmur3 } from '../base/murmur3.ts';
 import type { Cursor } from './cursor.ts';
 import type { RunInfo } from './manifest.ts';
-import { FenceKeys } from './ordered-keys.ts';
+import { SortedKeys } from './ordered-keys.ts';
 import { ScratchBlock } from './scratch-block.ts';
 import type { SSTable } from './sstable.ts';
 import { BLOCK_EMPTY, rowCountOf, rowStart, rowsBelow, SSTableRow } from './sstable-row.ts';
@@ -15,12 +15,12 @@ import { BLOCK_EMPTY, rowCountOf, rowStart, rowsBelow, SSTableRow } from './ssta
 export class SortedRun {
   readonly tables: readonly SSTable[];
   readonly from: ByteString;
-  readonly #firstKeys: FenceKeys;
+  readonly #firstKeys: SortedKeys;
 
   constructor(tables: readonly SSTable[], from: ByteString = '') {
     this.tables = tables;
     this.from = from;
-    this.#firstKeys = new FenceKeys(tables.map((table) => table.firstKey));
+    this.#firstKeys = new SortedKeys(tables.map((table) => table.firstKey));
   }
 
   get bytes(): number {

@@ -12,7 +12,7 @@ import { buildFilter, mayContain } from './bloom-filter.ts';
 import { type Cache, cacheBaseOfFile } from './cache.ts';
 import { fileName } from './file-output.ts';
 import { FRAME_KIND, FrameScanner, readFrame, saltOf } from './frame.ts';
-import { FenceKeys } from './ordered-keys.ts';
+import { SortedKeys } from './ordered-keys.ts';
 import type { ScratchBlock } from './scratch-block.ts';
 import { BLOCK_EMPTY, compareKey, rowCountOf, rowStart, rowsBelow, SSTableRow } from './sstable-row.ts';
 
@@ -61,7 +61,7 @@ export class SSTable {
   readonly #blocks: BlockIndex;
   readonly #filter: Uint8Array;
   readonly #cacheBase = cacheBaseOfFile();
-  readonly #fences: FenceKeys;
+  readonly #firstKeys: SortedKeys;
 
   constructor(host: SSTableHost, info: SSTableInfo, file: DiskFile, blocks: BlockIndex, filter: Uint8Array) {
     this.info = info;
@@ -69,7 +69,7 @@ export class SSTable {
     this.#host = host;
     this.#salt = saltOf(host.store, info.number);
     this.#blocks = blocks;
-    this.#fences = new FenceKeys(blocks.firstKeys);
+    this.#firstKeys = new SortedKeys(blocks.firstKeys);
     this.#filter = filter;
   }
 
@@ -155,7 +155,7 @@ export class SSTable {
 
   /** Returns the index of the only block that can contain `key`. */
   blockOf(key: ByteString): number {
-    return Math.max(0, this.#fences.countUpTo(key) - 1);
+    return Math.max(0, this.#firstKeys.countUpTo(key) - 1);
   }
 }
 

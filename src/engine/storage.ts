@@ -223,7 +223,7 @@ export class EngineStorage implements Storage, Prefetcher {
     return this.#tree.loss;
   }
 
-  lossNoted(): void {
+  lossRecorded(): void {
     this.#tree.loss = undefined;
     this.#isManifestDirty = true;
     this.#wake();
@@ -403,7 +403,7 @@ export class EngineStorage implements Storage, Prefetcher {
     else this.#events.write('info', 'storage-space-recovered');
   }
 
-  figures(): StorageStats {
+  stats(): StorageStats {
     const { inTables, inValues } = this.#tree.bytesDead;
     return {
       bytesMemory:

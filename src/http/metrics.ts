@@ -14,7 +14,7 @@ import {
   type MetricValueWithName,
   Registry,
 } from '@prometheus-io/client';
-import type { MemberView, NodeApi, NodeFigures } from '../node/api/api.ts';
+import type { MemberView, NodeApi, NodeStats } from '../node/api/api.ts';
 import type { RebalanceStats } from '../node/api/rebalance-stats.ts';
 import type { NodeStatus } from '../node/api/status.ts';
 import { SIBLING_BOUNDS } from '../node/conflicts/sibling-monitor.ts';
@@ -51,8 +51,8 @@ export interface RespServerView {
   readonly statistics: RejectionTimes & {
     readonly connectionsReceived: number;
     readonly connectionsRejected: number;
-    readonly connectionsCut: number;
-    readonly subscribersCut: number;
+    readonly connectionsDropped: number;
+    readonly subscribersDropped: number;
     readonly protocolErrors: number;
     readonly commands: number;
     readonly commandsRefused: number;
@@ -77,7 +77,7 @@ export interface MetricsSources {
   fault(): string | undefined;
 }
 
-const nodeCounters: readonly MetricDefinition<NodeFigures>[] = [
+const nodeCounters: readonly MetricDefinition<NodeStats>[] = [
   ['dure_reads_total', 'Reads this node coordinated', (f) => f.reads],
   [
     'dure_updates_without_majority_total',
@@ -185,7 +185,7 @@ const nodeCounters: readonly MetricDefinition<NodeFigures>[] = [
   ],
 ];
 
-const nodeGauges: readonly MetricDefinition<NodeFigures>[] = [
+const nodeGauges: readonly MetricDefinition<NodeStats>[] = [
   ['dure_slots_borrowed', 'Slots whose updates this node runs as the wide leader', (f) => f.slotsBorrowed],
   ['dure_requests_in_flight', 'In-flight requests coordinated by this node', (f) => f.requestsInFlight],
   [
@@ -245,11 +245,15 @@ const respCounters: readonly MetricDefinition<RespServerView>[] = [
     'Connections rejected at limits.clientsMax',
     (d) => d.statistics.connectionsRejected,
   ],
-  ['dure_resp_connections_cut_total', 'Connections closed by a limit', (d) => d.statistics.connectionsCut],
+  [
+    'dure_resp_connections_cut_total',
+    'Connections closed by a limit',
+    (d) => d.statistics.connectionsDropped,
+  ],
   [
     'dure_pubsub_subscribers_cut_total',
     'Subscribers disconnected because they did not read their messages',
-    (d) => d.statistics.subscribersCut,
+    (d) => d.statistics.subscribersDropped,
   ],
   [
     'dure_resp_protocol_errors_total',
@@ -296,14 +300,14 @@ export class Metrics {
   readonly #sources: MetricsSources;
   readonly #eventLoop: EventLoopMonitor = new EventLoopMonitor();
   /** Snapshots taken at the start of the current scrape. */
-  #stats: NodeFigures;
+  #stats: NodeStats;
   #readiness: Readiness;
   #status: NodeStatus;
 
   constructor(sources: MetricsSources) {
     this.#sources = sources;
     const { node, respServer } = sources;
-    this.#stats = node.figures();
+    this.#stats = node.stats();
     this.#status = node.status();
     this.#readiness = readinessOf(node, undefined, this.#status);
     for (const [name, help, read] of nodeCounters) this.#counter(name, help, () => read(this.#stats));
@@ -311,11 +315,10 @@ export class Metrics {
     for (const [name, help, read] of rebalanceCounters)
       this.#counter(name, help, () => read(node.rebalanceStats()));
     const { pubsub, tracking } = node;
-    for (const [name, help, read] of PUBSUB_COUNTERS) this.#counter(name, help, () => read(pubsub.figures));
-    for (const [name, help, read] of PUBSUB_GAUGES) this.#gauge(name, help, () => read(pubsub.figures));
-    for (const [name, help, read] of TRACKING_COUNTERS)
-      this.#counter(name, help, () => read(tracking.figures));
-    for (const [name, help, read] of TRACKING_GAUGES) this.#gauge(name, help, () => read(tracking.figures));
+    for (const [name, help, read] of PUBSUB_COUNTERS) this.#counter(name, help, () => read(pubsub.stats));
+    for (const [name, help, read] of PUBSUB_GAUGES) this.#gauge(name, help, () => read(pubsub.stats));
+    for (const [name, help, read] of TRACKING_COUNTERS) this.#counter(name, help, () => read(tracking.stats));
+    for (const [name, help, read] of TRACKING_GAUGES) this.#gauge(name, help, () => read(tracking.stats));
     for (const [name, help, read] of respCounters) this.#counter(name, help, () => read(respServer));
     for (const [name, help, read] of respGauges) this.#gauge(name, help, () => read(respServer));
     for (const [name, help, read] of memberGauges) this.#memberGauge(name, help, read);
@@ -368,7 +371,7 @@ export class Metrics {
   /** Collects all metrics and returns them in the text format. */
   async scrape(): Promise<string> {
     const { node } = this.#sources;
-    this.#stats = node.figures();
+    this.#stats = node.stats();
     const status = withClientLimits(node.status(), this.#sources.respServer.statistics);
     this.#readiness = readinessOf(node, this.#sources.fault(), status);
     this.#status = withCertificates(status, this.#sources);

@@ -63,6 +63,6 @@ export function checkPlainText(request: FastifyRequest, reply: FastifyReply, rul
   return false;
 }
 
-function tlsRequiredProblem(what: string): Problem {
-  return new Problem('tls-required', `this node ${what} other machines over https:// only; nothing was done`);
+function tlsRequiredProblem(verb: string): Problem {
+  return new Problem('tls-required', `this node ${verb} other machines over https:// only; nothing was done`);
 }

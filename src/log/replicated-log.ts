@@ -299,7 +299,7 @@ export class ReplicatedLog<E extends Entry> {
     const voters = [...this.#statuses].filter(([, { isVoter }]) => isVoter);
     if (1 + voters.length < host.quorum) return;
     const ballot = Math.max(this.promised, ...voters.map(([, { promised }]) => promised));
-    const isLed =
+    const hasLeader =
       ballot > this.#suspected &&
       ownerOf(ballot) !== host.self &&
       voters.some(([, { promised, hasLeader }]) => promised === ballot && hasLeader);
@@ -310,10 +310,10 @@ export class ReplicatedLog<E extends Entry> {
     if (this.#statuses.get(ownerOf(ballot))?.hasLeader && ballot > 0) best = ownerOf(ballot);
     // A voter that has lost data may require the log of a member that has not answered yet.
     const votes = voters.filter(([, { required }]) => comparePositions(highest, required) >= 0).length;
-    if (!isLed && (1 + votes < host.quorum || !this.#mayElect(highest))) return;
+    if (!hasLeader && (1 + votes < host.quorum || !this.#mayElect(highest))) return;
     this.#promise(ballot);
     this.#become('follower');
-    if (isLed) return;
+    if (hasLeader) return;
     if (best === host.self) this.#campaign();
     else host.send(best, { type: 'campaign', ballot }, false);
   }

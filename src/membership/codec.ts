@@ -126,6 +126,6 @@ export function readEntry(reader: ByteReader, entry: GossipEntry): void {
   if (entry.incarnation > INCARNATION_MAX) throw invalidGossip(`incarnation ${entry.incarnation}`);
 }
 
-function invalidGossip(what: string): CodedError {
-  return new CodedError('protocol', 'none', `malformed gossip: ${what}`);
+function invalidGossip(problem: string): CodedError {
+  return new CodedError('protocol', 'none', `malformed gossip: ${problem}`);
 }

@@ -213,7 +213,8 @@ export class Membership implements GossipEvents {
     if (this.#relays.hasPending) {
       for (const requester of this.#relays.answered(number, now)) this.#actions.confirm(requester, number);
     }
-    if (peer.verdict === STATUS_DOWN || peer.verdict === STATUS_SUSPECT) this.#setVerdict(peer, STATUS_ALIVE);
+    if (peer.localStatus === STATUS_DOWN || peer.localStatus === STATUS_SUSPECT)
+      this.#setLocalStatus(peer, STATUS_ALIVE);
   }
 
   /**
@@ -226,7 +227,7 @@ export class Membership implements GossipEvents {
     if (peer === undefined) return;
     peer.askedAt = NONE;
     this.#stopProbing(peer);
-    this.#avoid(peer, peer.verdict === STATUS_LEFT);
+    this.#avoid(peer, peer.localStatus === STATUS_LEFT);
   }
 
   /** Pings the peer on a new connection, so that both sides exchange their state immediately. */
@@ -241,7 +242,7 @@ export class Membership implements GossipEvents {
     if (peer === undefined) return;
     this.list.forgetListHash(number);
     if (peer.askedAt === NONE) peer.askedAt = now;
-    if (peer.verdict !== STATUS_LEFT && peer.verdict !== STATUS_DOWN) this.#probe(peer, now);
+    if (peer.localStatus !== STATUS_LEFT && peer.localStatus !== STATUS_DOWN) this.#probe(peer, now);
   }
 
   /** Records that a reply is expected from the peer. If nothing arrives, it is pinged ahead of schedule. */
@@ -296,14 +297,14 @@ export class Membership implements GossipEvents {
     }
     if (status === STATUS_LEFT) {
       this.#stopProbing(peer);
-      this.#setVerdict(peer, STATUS_LEFT);
+      this.#setLocalStatus(peer, STATUS_LEFT);
       this.#avoid(peer, true);
     } else if (status === STATUS_ALIVE) {
       this.#heardOf(peer, from, now, true);
     } else {
       // Probe the member before accepting the rumor.
       peer.accusedAt = now;
-      if (peer.verdict === STATUS_ALIVE) this.#probe(peer, now);
+      if (peer.localStatus === STATUS_ALIVE) this.#probe(peer, now);
     }
   }
 
@@ -318,10 +319,10 @@ export class Membership implements GossipEvents {
     const peer = this.#peers[number];
     if (peer === undefined) return undefined;
     const entry: GossipEntry = this.list.entries[number]!;
-    const { verdict, avoided, heardThrough } = peer;
-    const through = avoided && verdict < STATUS_DOWN && heardThrough !== number && heardThrough !== NONE;
+    const { localStatus, avoided, heardThrough } = peer;
+    const through = avoided && localStatus < STATUS_DOWN && heardThrough !== number && heardThrough !== NONE;
     return {
-      status: STATUS_NAMES[verdict]!,
+      status: STATUS_NAMES[localStatus]!,
       incarnation: entry.incarnation,
       phi: peer.detector.phi(now),
       avoided,
@@ -367,12 +368,12 @@ export class Membership implements GossipEvents {
     this.#actions.ping(peer.number);
   }
 
-  /** Records an indirect sign of life. `sure` is true if it is newer than any suspicion. */
-  #heardOf(peer: Peer, via: number, now: number, sure: boolean): void {
-    if (peer.verdict === STATUS_DOWN && !sure) return;
+  /** Records an indirect sign of life. `refutesSuspicion` is true if it is newer than any suspicion. */
+  #heardOf(peer: Peer, via: number, now: number, refutesSuspicion: boolean): void {
+    if (peer.localStatus === STATUS_DOWN && !refutesSuspicion) return;
     peer.detector.heard(now);
     peer.heardThrough = via;
-    if (peer.verdict !== STATUS_ALIVE && sure) this.#setVerdict(peer, STATUS_ALIVE);
+    if (peer.localStatus !== STATUS_ALIVE && refutesSuspicion) this.#setLocalStatus(peer, STATUS_ALIVE);
   }
 
   #probe(peer: Peer, now: number): void {
@@ -391,13 +392,13 @@ export class Membership implements GossipEvents {
   /** Decides whether to avoid, probe, suspect or mark down one peer. */
   #review(peer: Peer, now: number): void {
     const times = this.#times;
-    if (peer.verdict === STATUS_LEFT) return;
+    if (peer.localStatus === STATUS_LEFT) return;
     const silent = now - peer.detector.lastAt > times.probeAfterMs && peer.detector.phi(now) >= PHI_SUSPECT;
     const waitedMs = peer.askedAt === NONE ? 0 : now - peer.askedAt;
     const isUnresponsive = waitedMs >= times.avoidAfterMs && now - peer.heardAt > times.silenceMaxMs;
     const ignoresPings = waitedMs >= times.oneWayAfterMs;
-    this.#avoid(peer, isUnresponsive || ignoresPings || silent || peer.verdict === STATUS_DOWN);
-    if (peer.verdict === STATUS_DOWN) return;
+    this.#avoid(peer, isUnresponsive || ignoresPings || silent || peer.localStatus === STATUS_DOWN);
+    if (peer.localStatus === STATUS_DOWN) return;
     if (peer.probingSince === NONE) {
       const isReplyOverdue =
         peer.replyExpectedAt !== NONE && now - peer.replyExpectedAt >= 2 * times.intervalMs;
@@ -422,8 +423,8 @@ export class Membership implements GossipEvents {
     const times = this.#times;
     if (now - peer.pingedAt >= times.probeIntervalMs) this.#ping(peer, now);
     const tried = now - peer.probingSince >= times.probeIntervalMs;
-    const unheard = now - peer.detector.lastAt >= times.probeAfterMs;
-    if (!tried || !unheard || now - peer.requestedAt < times.requestIntervalMs) return;
+    const isSilent = now - peer.detector.lastAt >= times.probeAfterMs;
+    if (!tried || !isSilent || now - peer.requestedAt < times.requestIntervalMs) return;
     peer.requestedAt = now;
     const order = this.#order;
     const start = this.#random.u32() % order.length;
@@ -451,20 +452,24 @@ export class Membership implements GossipEvents {
     }
     const silence = now - peer.detector.lastAt;
     if (entry.status === STATUS_SUSPECT) {
-      this.#setVerdict(peer, STATUS_SUSPECT);
+      this.#setLocalStatus(peer, STATUS_SUSPECT);
       if (now - Math.max(peer.accusedAt, peer.detector.lastAt) < times.suspicionMs) return;
       this.list.accuse(peer.number, STATUS_DOWN);
     }
     if (entry.status === STATUS_DOWN && silence >= times.rumorSilenceMs) {
-      this.#setVerdict(peer, STATUS_DOWN);
+      this.#setLocalStatus(peer, STATUS_DOWN);
       this.#stopProbing(peer);
       this.#avoid(peer, true);
     }
   }
 
-  #setVerdict(peer: Peer, verdict: typeof peer.verdict): void {
-    if (peer.verdict === verdict || (peer.verdict === STATUS_LEFT && verdict !== STATUS_ALIVE)) return;
-    peer.verdict = verdict;
+  #setLocalStatus(peer: Peer, localStatus: typeof peer.localStatus): void {
+    if (
+      peer.localStatus === localStatus ||
+      (peer.localStatus === STATUS_LEFT && localStatus !== STATUS_ALIVE)
+    )
+      return;
+    peer.localStatus = localStatus;
     this.#actions.changed(peer.number);
   }
 

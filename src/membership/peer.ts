@@ -32,8 +32,8 @@ export class Peer {
   heardThrough: number = NONE;
   /** When this node learned that the list marks it suspect or down. */
   accusedAt = 0;
-  /** The local verdict: the list's status, unless local evidence contradicts it. */
-  verdict: GossipStatus = STATUS_ALIVE;
+  /** The gossip list's status, unless local evidence contradicts it. */
+  localStatus: GossipStatus = STATUS_ALIVE;
   /** True if requests avoid it, because it does not answer pings or no member has heard it. */
   avoided = false;
 

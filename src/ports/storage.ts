@@ -142,13 +142,13 @@ export interface Storage {
   readonly rowOverheadBytes?: number;
   /**
    * Set, to a description, if the engine may have lost acknowledged data. Reported on every open until
-   * `lossNoted` is called.
+   * `lossRecorded` is called.
    */
   readonly loss?: string | undefined;
   /** False if only unsynced batches may be missing, so that the store is in a state that it once had. */
   readonly isLossCertain?: boolean;
   /** Confirms that the loss is durably recorded elsewhere, so the next open need not report it. */
-  lossNoted?(): void;
+  lossRecorded?(): void;
   /**
    * Set by the node. Called when the engine reopens its files at runtime: either a full disk has space again,
    * and rejected batches may have been stored after all, or damaged files were repaired, and `loss` describes
@@ -205,7 +205,7 @@ export interface Storage {
    * @param ranges sorted (start, end) pairs over the first two bytes of the key
    */
   countRows?(ranges: readonly number[]): RowCount;
-  figures(): StorageStats;
+  stats(): StorageStats;
   /** Waits for operations in flight, makes them durable, and closes the engine. No calls may follow. */
   close(done: (error?: CodedError) => void): void;
 }

@@ -27,7 +27,7 @@ import { readMetadata } from './stored-bytes.ts';
 /**
  * `accept`: store the row; `dead`: it is past the horizon, so discard it; `straggler`: reject it as too late.
  */
-export type HorizonVerdict = 'accept' | 'dead' | 'straggler';
+export type RowAdmission = 'accept' | 'dead' | 'straggler';
 
 const recordBytes = 12;
 
@@ -230,7 +230,7 @@ export class Horizons {
   }
 
   /** Decides whether to accept a row that would change local state, and counts changes behind the fence. */
-  admit(slot: number, row: Row, source: MergeSource): HorizonVerdict {
+  admit(slot: number, row: Row, source: MergeSource): RowAdmission {
     const time = rowTime(row);
     if (time > this.#fences[slot >> this.#shift]!) return 'accept';
     if (source === 'request') return 'straggler';

@@ -1,5 +1,5 @@
 /**
- * Read-your-writes access to the node's metadata records, such as hints and promises. Changes join
+ * Read-your-writes access to the node's metadata records, such as hints and topology votes. Changes join
  * the replica's write batches, so they become durable atomically with the rows of the same iteration.
  *
  * A read checks the open write batch, then the batch in flight, then storage. If a batch fails, its records

@@ -24,10 +24,10 @@ export const LINE_TOO_LONG = 2;
 /** Returned by `takeBulk` if the bulk is not followed by CR LF. */
 export const BULK_BROKEN: Uint8Array = new Uint8Array(0);
 
-/** The first pieces of a bulk are stored individually, however small they are. */
-const uncoalescedPiecesMax = 8;
-/** Later pieces below this size are coalesced into blocks, so that tiny pieces do not accumulate. */
-const pieceBytesMin = 4096;
+/** The first fragments of a bulk are stored individually, however small they are. */
+const uncoalescedFragmentsMax = 8;
+/** Later fragments below this size are coalesced into blocks, so that tiny fragments do not accumulate. */
+const fragmentBytesMin = 4096;
 const blockBytes = 16_384;
 const lineBufferBytesMax = 1024;
 
@@ -96,11 +96,11 @@ export class ByteFeed {
   #line: Uint8Array = BYTES_EMPTY;
   #lineLength = 0;
 
-  #pieces: Uint8Array[] = [];
+  #fragments: Uint8Array[] = [];
   #block: Uint8Array = BYTES_EMPTY;
   #blockLength = 0;
   #gathered = 0;
-  /** The final buffer of a large bulk, which replaces the pieces. */
+  /** The final buffer of a large bulk, which replaces the fragments. */
   #whole: Uint8Array | undefined;
 
   /** Adds a chunk. It may be read in place, so call `detach` before reusing its memory. */
@@ -185,7 +185,7 @@ export class ByteFeed {
     this.#line = BYTES_EMPTY;
     this.#lineLength = 0;
     this.lineBytes = BYTES_EMPTY;
-    this.#resetPieces();
+    this.#resetFragments();
     this.#setChunk(BYTES_EMPTY);
     this.unitAt = 0;
   }
@@ -289,9 +289,9 @@ export class ByteFeed {
     this.#whole?.set(chunk.subarray(start, end), this.#gathered);
     this.#gathered += length;
     if (this.#whole !== undefined) return;
-    if (length >= pieceBytesMin || this.#pieces.length < uncoalescedPiecesMax) {
+    if (length >= fragmentBytesMin || this.#fragments.length < uncoalescedFragmentsMax) {
       this.#closeBlock();
-      this.#pieces.push(new Uint8Array(chunk.subarray(start, end)));
+      this.#fragments.push(new Uint8Array(chunk.subarray(start, end)));
       return;
     }
     const needed = this.#blockLength + length;
@@ -307,7 +307,7 @@ export class ByteFeed {
 
   #closeBlock(): void {
     if (this.#blockLength === 0) return;
-    this.#pieces.push(this.#block.subarray(0, this.#blockLength));
+    this.#fragments.push(this.#block.subarray(0, this.#blockLength));
     this.#block = BYTES_EMPTY;
     this.#blockLength = 0;
   }
@@ -315,27 +315,27 @@ export class ByteFeed {
   #join(): Uint8Array {
     this.#closeBlock();
     const bytes =
-      this.#whole ?? (this.#pieces.length > 1 ? this.#concatenate(this.#gathered) : this.#pieces[0]!);
-    this.#resetPieces();
+      this.#whole ?? (this.#fragments.length > 1 ? this.#concatenate(this.#gathered) : this.#fragments[0]!);
+    this.#resetFragments();
     return bytes;
   }
 
-  /** Moves the pieces to the start of a new buffer. */
+  /** Moves the fragments to the start of a new buffer. */
   #concatenate(capacity: number): Uint8Array {
     this.#closeBlock();
     const bytes = new Uint8Array(capacity);
     let at = 0;
-    for (const piece of this.#pieces) {
-      bytes.set(piece, at);
-      at += piece.length;
+    for (const fragment of this.#fragments) {
+      bytes.set(fragment, at);
+      at += fragment.length;
     }
-    this.#pieces = [];
+    this.#fragments = [];
     return bytes;
   }
 
-  #resetPieces(): void {
+  #resetFragments(): void {
     this.#whole = undefined;
-    this.#pieces = [];
+    this.#fragments = [];
     this.#block = BYTES_EMPTY;
     this.#blockLength = 0;
     this.#gathered = 0;

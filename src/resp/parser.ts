@@ -12,7 +12,7 @@
  *
  * A command within one chunk takes the fast path: parse the length, create a view, skip the bytes. If the
  * chunk ends inside a command, the parser keeps its progress (`#count`, `#args`, `#bulkLength`) and
- * `ByteFeed` buffers the partial piece.
+ * `ByteFeed` buffers the partial fragment.
  */
 
 import { BYTES_EMPTY } from '../base/bytes.ts';

@@ -54,7 +54,7 @@ export interface PartLimits {
   /** A new collection with more parts stores them ahead of its log entry. Simulations lower it. */
   readonly unstagedPartsMax?: number;
   /** Parts beyond so many bytes go ahead in continued log entries. Simulations lower it. */
-  readonly recordPieceBytes?: number;
+  readonly entryFragmentBytes?: number;
 }
 
 export const PART_LIMITS: PartLimits = {

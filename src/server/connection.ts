@@ -83,7 +83,7 @@ const writeBytes = 256 * 1024;
 const inputBytesPause = 64 * 1024;
 
 /** Maximum length of the reply queue for a callback to be queued behind it. */
-const followersMax = 32_768;
+const queuedRepliesMax = 32_768;
 
 export class Connection implements SessionLink, ReplySink {
   readonly session: Session;
@@ -229,7 +229,7 @@ export class Connection implements SessionLink, ReplySink {
   /** Closes the connection for a server-side reason, and counts and logs that. */
   disconnect(event: string, fields: LogFields = {}): void {
     if (this.#socketClosed) return;
-    this.#host.statistics.connectionsCut++;
+    this.#host.statistics.connectionsDropped++;
     this.#log('warn', event, fields);
     this.#destroy();
   }
@@ -237,7 +237,7 @@ export class Connection implements SessionLink, ReplySink {
   /** Like `disconnect`, for a client that does not read its output. */
   disconnectForOutput(event: string, fields: LogFields = {}): void {
     const subscriptions = this.session.subscriptions?.size ?? 0;
-    if (subscriptions > 0) this.#host.statistics.subscribersCut++;
+    if (subscriptions > 0) this.#host.statistics.subscribersDropped++;
     this.disconnect(event, { outputBytes: this.outputBytesQueued, subscriptions, ...fields });
   }
 
@@ -449,7 +449,7 @@ export class Connection implements SessionLink, ReplySink {
 
   #failProtocol(error: ProtocolError): void {
     this.#host.statistics.protocolErrors++;
-    this.#host.statistics.connectionsCut++;
+    this.#host.statistics.connectionsDropped++;
     this.#log('info', 'client-protocol-error', { error: error.message });
     const ticket = this.#replies.open();
     ticket.complete(new ErrorReply('ERR', error.message));
@@ -532,7 +532,7 @@ export class Connection implements SessionLink, ReplySink {
     const isBehind = this.session.blocked && this.#replies.length > 1;
     if (this.#parsing || isBehind) this.#following.push(callback);
     else if (this.session.blocked) callback();
-    else if (this.#replies.length < followersMax) this.#replies.follow(callback);
+    else if (this.#replies.length < queuedRepliesMax) this.#replies.follow(callback);
     else this.disconnectForOutput('client-invalidations-over-limit');
   }
 

@@ -2,8 +2,8 @@
  * A connection's output queue, which uses little more memory than the bytes that it holds.
  *
  * Output that the operating system accepts immediately is not copied, and its buffer is reused. Otherwise it
- * is queued: large pieces as they are, and small ones coalesced, so a slow client does not cost a buffer per
- * reply. The queue is written in bounded pieces, which makes a slow client's progress observable.
+ * is queued: large fragments as they are, and small ones coalesced, so a slow client does not cost a buffer per
+ * reply. The queue is written in bounded fragments, which makes a slow client's progress observable.
  */
 
 import type { Socket } from 'node:net';
@@ -11,7 +11,7 @@ import { ByteWriter } from '../base/bytes.ts';
 import { type DirectWrite, directWriteTo } from './direct-write.ts';
 
 /** Maximum size of one socket write. */
-const pieceBytes = 256 * 1024;
+const fragmentBytes = 256 * 1024;
 /** Smaller output is coalesced. */
 const smallBytes = 64 * 1024;
 
@@ -34,7 +34,7 @@ export class Output {
   send(writer: ByteWriter): void {
     const socket = this.#socket;
     const { length } = writer;
-    if (this.#waitingBytes > 0 || socket.writableNeedDrain || length > pieceBytes) {
+    if (this.#waitingBytes > 0 || socket.writableNeedDrain || length > fragmentBytes) {
       this.#enqueue(writer);
       this.pump();
       return;
@@ -67,11 +67,11 @@ export class Output {
     while (this.#waitingBytes > 0 && !socket.writableNeedDrain) {
       if (this.#waiting.length === 0) this.#queueSmall();
       const bytes = this.#waiting[0]!;
-      const piece = Math.min(bytes.length, pieceBytes);
-      if (piece === bytes.length) this.#waiting.shift();
-      else this.#waiting[0] = bytes.subarray(piece);
-      this.#waitingBytes -= piece;
-      socket.write(bufferOf(bytes, 0, piece));
+      const fragment = Math.min(bytes.length, fragmentBytes);
+      if (fragment === bytes.length) this.#waiting.shift();
+      else this.#waiting[0] = bytes.subarray(fragment);
+      this.#waitingBytes -= fragment;
+      socket.write(bufferOf(bytes, 0, fragment));
     }
     this.refresh();
   }

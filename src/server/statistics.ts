@@ -14,9 +14,9 @@ export class ServerStatistics {
   connectionsReceived = 0;
   connectionsRejected = 0;
   /** Connections that the server closed because of a limit, a timeout or a protocol error. */
-  connectionsCut = 0;
+  connectionsDropped = 0;
   /** Of those, subscribers that did not read their messages. */
-  subscribersCut = 0;
+  subscribersDropped = 0;
   protocolErrors = 0;
   commands = 0;
   /** Commands rejected because the total client buffers were too large. */
@@ -71,8 +71,8 @@ export class ServerStatistics {
   reset(): void {
     this.connectionsReceived = 0;
     this.connectionsRejected = 0;
-    this.connectionsCut = 0;
-    this.subscribersCut = 0;
+    this.connectionsDropped = 0;
+    this.subscribersDropped = 0;
     this.protocolErrors = 0;
     this.commands = 0;
     this.commandsRefused = 0;

@@ -8,7 +8,7 @@
  *     └── start, without a join ────────────┘
  *
  * Losing a member during a change (`remove`, `force`) keeps the phase and tables; the member is just no
- * longer contacted. A later change removes it from the tables (`removeGhosts`). If the loss makes the change
+ * longer contacted. A later change removes it from the tables (`removeDepartedReplicas`). If the loss makes the change
  * impossible, `advanceEpoch` rolls it back. `src/node/topology/topology-handler.ts` decides when these
  * functions run.
  */
@@ -224,10 +224,19 @@ export function forceRemove(
  * Starts the change that removes, from a steady table, the members lost during the previous change. Returns
  * undefined if there are none.
  */
-export function removeGhosts(topology: Topology, changeId: number, wall: number): Topology | undefined {
-  const { ghosts } = topology;
-  if (topology.phase !== 'steady' || ghosts.length === 0) return undefined;
-  return startRemoval(topology, ghosts, { id: changeId, wall: Math.floor(wall) }, epochAfter(topology));
+export function removeDepartedReplicas(
+  topology: Topology,
+  changeId: number,
+  wall: number,
+): Topology | undefined {
+  const { departedReplicas } = topology;
+  if (topology.phase !== 'steady' || departedReplicas.length === 0) return undefined;
+  return startRemoval(
+    topology,
+    departedReplicas,
+    { id: changeId, wall: Math.floor(wall) },
+    epochAfter(topology),
+  );
 }
 
 /**
@@ -341,7 +350,7 @@ function withFirstSite(topology: Topology, name: string, origin: ChangeOrigin): 
     kind: 'site',
     id: origin.id,
     nodes: [],
-    gone: topology.ghosts,
+    gone: topology.departedReplicas,
     epoch,
     beganAt: origin.wall,
   } as const;
@@ -435,14 +444,16 @@ function rollBack(topology: Topology, gone: readonly string[], epoch: number): T
   const before = [...members.filter(({ id }) => read.has(id)), ...lost]
     .filter(({ id }) => !gone.includes(id))
     .map((member) => ({ ...member, weight: ringMember(read, member.id)!.weight }));
-  const ghosts = read.members.map(({ id }) => id).filter((id) => !before.some((member) => member.id === id));
+  const departedReplicas = read.members
+    .map(({ id }) => id)
+    .filter((id) => !before.some((member) => member.id === id));
   return new Topology({
     epoch,
     phase: 'steady',
     members: before,
     read,
     other: undefined,
-    change: { ...change!, gone: ghosts, isCancelled: true },
+    change: { ...change!, gone: departedReplicas, isCancelled: true },
   });
 }
 
@@ -487,7 +498,7 @@ function startChange(
       id: origin.id,
       nodes,
       // Members lost in an earlier change that this table still lists are gone too.
-      gone: [...new Set([...gone, ...topology.ghosts])],
+      gone: [...new Set([...gone, ...topology.departedReplicas])],
       epoch,
       beganAt: origin.wall,
     },
@@ -541,7 +552,7 @@ function partitionsOnlyOf(topology: Topology, ids: readonly string[]): number {
 }
 
 function checkJoiningNode(topology: Topology, member: TopologyMember, gone: readonly string[]): void {
-  if (topology.ghosts.includes(member.id)) {
+  if (topology.departedReplicas.includes(member.id)) {
     throw unavailable(`${member.id} is being removed: wait until that completes, or use another ID`);
   }
   const others = topology.members.filter(({ id }) => !gone.includes(id));

@@ -234,6 +234,6 @@ function checkSorted(members: readonly TopologyMember[]): void {
   }
 }
 
-function malformed(what: string): CodedError {
-  return new CodedError('protocol', 'none', `not a topology: invalid ${what}`);
+function malformed(field: string): CodedError {
+  return new CodedError('protocol', 'none', `not a topology: invalid ${field}`);
 }

@@ -192,7 +192,7 @@ export class Topology {
   }
 
   /** Ids that a table still lists although they are no longer members. They are not contacted. */
-  get ghosts(): string[] {
+  get departedReplicas(): string[] {
     const named = this.other === undefined ? [this.read] : [this.read, this.other];
     const ids = new Set(named.flatMap(({ members }) => members.map(({ id }) => id)));
     return [...ids].filter((id) => !this.#byId.has(id)).sort();

@@ -134,9 +134,11 @@ export async function readFunctions(cluster: Cluster): Promise<LibraryRecord[]> 
     .sort((a, b) => (a.name < b.name ? -1 : 1));
 }
 
-function itemsOf(reply: RespValue | undefined, what: string): readonly RespValue[] {
+function itemsOf(reply: RespValue | undefined, operation: string): readonly RespValue[] {
   if (Array.isArray(reply)) return reply;
-  throw new TransferError(`${what} failed: ${reply instanceof ErrorReply ? reply.text : 'unexpected reply'}`);
+  throw new TransferError(
+    `${operation} failed: ${reply instanceof ErrorReply ? reply.text : 'unexpected reply'}`,
+  );
 }
 
 /** Converts a map, which RESP2 sends as an array of names and values. */

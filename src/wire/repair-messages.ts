@@ -5,7 +5,7 @@
  * level (NODES), then the keys and timestamps in differing buckets (ENTRIES). Only then are rows transferred
  * (PUSH, FETCH).
  *
- * The responder keeps no state between messages. Every request specifies the hash width (`wide`), the salt,
+ * The responder keeps no state between messages. Every request specifies the hash width (`exact`), the salt,
  * and the maximum age of cached leaves.
  */
 
@@ -28,7 +28,7 @@ export interface RepairHeader {
    * Use full hashes. Required when the result advances a tombstone horizon, where a collision is
    * unacceptable.
    */
-  readonly wide: boolean;
+  readonly exact: boolean;
   /** Something is waiting for the result, so the responder may spend more of its time. */
   readonly urgent: boolean;
   /** Reread all rows instead of using cached leaves. */
@@ -39,7 +39,7 @@ export interface RepairHeader {
   readonly ageMs: number;
 }
 
-const flagWide = 1;
+const flagExact = 1;
 const flagUrgent = 2;
 const flagRescan = 4;
 const ageMax = 0xffff_ffff;
@@ -47,7 +47,7 @@ const ageMax = 0xffff_ffff;
 /** Begins a request's body. Bodies are blobs, so that an obsolete one can be skipped. */
 export function writeRepairHeader(writer: ByteWriter, header: RepairHeader): void {
   writer.u8(
-    (header.wide ? flagWide : 0) | (header.urgent ? flagUrgent : 0) | (header.rescan ? flagRescan : 0),
+    (header.exact ? flagExact : 0) | (header.urgent ? flagUrgent : 0) | (header.rescan ? flagRescan : 0),
   );
   writer.u16(header.salt);
   writer.u32(Math.max(0, Math.min(ageMax, Math.floor(header.ageMs))));
@@ -57,7 +57,7 @@ export function readRepairHeader(reader: ByteReader): RepairHeader {
   const flags = reader.u8();
   const salt = reader.u16();
   return {
-    wide: (flags & flagWide) !== 0,
+    exact: (flags & flagExact) !== 0,
     urgent: (flags & flagUrgent) !== 0,
     rescan: (flags & flagRescan) !== 0,
     salt,

@@ -419,10 +419,10 @@ function modelTests({ withEngine, runs }: SuiteContext): void {
 function durabilityTests({ withEngine }: SuiteContext): void {
   it('counts commits and syncs', () =>
     withEngine(async (engine) => {
-      const before = engine.storage.figures();
+      const before = engine.storage.stats();
       await engine.write([put(keyOf(1, 'a'), 'x'.repeat(1000))], 'always');
       await engine.write([put(keyOf(1, 'b'), 'x')]);
-      const after = engine.storage.figures();
+      const after = engine.storage.stats();
       assert.ok(engine.storage.engine.length > 0);
       assert.ok(after.commits >= before.commits + 2);
       if (engine.storage.durable) assert.ok(after.syncs > before.syncs);

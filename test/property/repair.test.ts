@@ -43,12 +43,12 @@ function winners(
 describe('comparisons', () => {
   it('make any two stores equal, to the winner of each row, in one session and no more rows than needed', () => {
     fc.assert(
-      fc.property(rowsOfSide, rowsOfSide, partitionCount, fc.boolean(), (ofA, ofB, count, wide) => {
-        const pair = new Pair({ partitionCount: wide ? 1 : count });
+      fc.property(rowsOfSide, rowsOfSide, partitionCount, fc.boolean(), (ofA, ofB, count, exact) => {
+        const pair = new Pair({ partitionCount: exact ? 1 : count });
         for (const { key, ms, dead } of ofA) pair.a.put(key, ms, dead ? null : undefined);
         for (const { key, ms, dead } of ofB) pair.b.put(key, ms, dead ? null : undefined);
         const before = [pair.held(pair.a), pair.held(pair.b)] as const;
-        const { error, outcomes } = pair.compare(pair.a, { wide });
+        const { error, outcomes } = pair.compare(pair.a, { exact });
         assert.equal(error, undefined);
         const expected = new Map([...winners(ofA, ofB)].sort(([x], [y]) => (x < y ? -1 : 1)));
         const asText = new Map([...expected].map(([key, row]) => [key, [...row].join()]));
@@ -59,7 +59,7 @@ describe('comparisons', () => {
           [...asText].filter(([key, row]) => !isSameStamp(held.get(key), row)).length;
         assert.equal(sum.taken, lacking(before[0]));
         assert.equal(sum.sent, lacking(before[1]));
-        assert.equal(totals(pair.compare(pair.b, { wide }).outcomes).equal, pair.table.partitionCount);
+        assert.equal(totals(pair.compare(pair.b, { exact }).outcomes).equal, pair.table.partitionCount);
       }),
       { numRuns: 60 },
     );
@@ -84,7 +84,7 @@ describe('comparisons', () => {
           });
           pair.pump();
           const expected = pair.held(pair.a);
-          for (let round = 0; round < 3; round++) pair.compare(byA ? pair.a : pair.b, { wide: true });
+          for (let round = 0; round < 3; round++) pair.compare(byA ? pair.a : pair.b, { exact: true });
           assert.deepEqual(pair.held(pair.a), expected, 'the side ahead keeps what it had');
           assert.deepEqual(pair.held(pair.b), expected, 'the side behind holds the same');
           for (const [key, row] of held)

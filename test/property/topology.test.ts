@@ -8,7 +8,12 @@ import { test } from 'node:test';
 import fc from 'fast-check';
 import { CodedError } from '../../src/base/errors.ts';
 import type { Table } from '../../src/ring/table.ts';
-import { advanceEpoch, applyRequest, cancelChange, removeGhosts } from '../../src/topology/changes.ts';
+import {
+  advanceEpoch,
+  applyRequest,
+  cancelChange,
+  removeDepartedReplicas,
+} from '../../src/topology/changes.ts';
 import { checkTopology } from '../../src/topology/checks.ts';
 import { decodeTopology, encodeTopology } from '../../src/topology/codec.ts';
 import type { TopologyRequest } from '../../src/topology/request.ts';
@@ -84,7 +89,10 @@ function epochsOf(
   for (const event of events) {
     let after: Topology | undefined;
     if (event.what === 'step') {
-      after = topology.phase === 'steady' ? removeGhosts(topology, event.pick, 0) : advanceEpoch(topology);
+      after =
+        topology.phase === 'steady'
+          ? removeDepartedReplicas(topology, event.pick, 0)
+          : advanceEpoch(topology);
     } else {
       try {
         after = applyRequest(topology, requestOf(event, topology, next++), event.pick, 5).topology;
@@ -170,7 +178,7 @@ test('a change that is cancelled leaves table and members as they were', () => {
         const back = cancelChange(now).topology;
         assert.equal(back.read, before.read);
         assert.deepEqual(back.members, before.members);
-        assert.deepEqual(back.ghosts, before.ghosts);
+        assert.deepEqual(back.departedReplicas, before.departedReplicas);
       }
     }),
     { numRuns: 100 },

@@ -135,7 +135,7 @@ class World {
   readonly #merge: Merge;
   readonly #throughRows: boolean;
   readonly #counters: number[] = Array.from({ length: replicaCount }, () => 0);
-  #standIns = 0;
+  #fallbacks = 0;
   /** All replicas have heard of all writes before it, and no more are made. */
   #horizon = 0;
   /** How often a vector got shorter. */
@@ -153,7 +153,7 @@ class World {
     else if (step.kind === 'plain' || step.kind === 'plain-delete') this.#plain(step, at);
     else if (step.kind === 'stand-in') {
       // A name of its own for each write: see `sibling-composer.ts`.
-      this.#write(step, this.hint, ticket, 100 + this.#standIns++);
+      this.#write(step, this.hint, ticket, 100 + this.#fallbacks++);
     } else if (step.kind === 'lend') this.#sync(at, this.hint);
     else if (step.kind === 'return') {
       this.#sync(this.hint, at);

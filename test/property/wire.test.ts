@@ -394,13 +394,12 @@ test('a hostile peer: the node never throws, answers every request once, and lea
     cluster.forge('n1', 'n2', () => {});
     // The node's own requests have the default timeout.
     cluster.advance(NODE_LIMITS_DEFAULT.requestTimeoutMs + 100, 100);
-    const { framesDamaged, requestsInFlight } = cluster.node('n1').figures();
+    const { framesDamaged, requestsInFlight } = cluster.node('n1').stats();
     assert.ok(framesDamaged > 0, 'damage is counted');
     assert.equal(cluster.machine('n1').resets.length >= framesDamaged, true, 'and the pipe starts over');
     assert.equal(requestsInFlight, 0);
     // n1 may have passed a forged request on to its leader, with a timeout of up to 16 bits.
-    if (cluster.ids.some((id) => cluster.node(id).figures().requestsInFlight > 0))
-      cluster.advance(0xffff, 100);
+    if (cluster.ids.some((id) => cluster.node(id).stats().requestsInFlight > 0)) cluster.advance(0xffff, 100);
     cluster.finish();
   }
 });

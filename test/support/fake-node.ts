@@ -16,7 +16,7 @@ import {
   KeyNotLoaded,
   type MemberView,
   type NodeApi,
-  type NodeFigures,
+  type NodeStats,
   type PolicyDone,
   type PolicyEntry,
   type ReadDone,
@@ -391,7 +391,7 @@ export class FakeNode implements NodeApi {
           return openFrom(collection, versions, rowKey, this.parts, this.now);
         },
       },
-      links: { all: () => [].values(), isClockDoubted: () => false },
+      links: { all: () => [].values(), isClockSkewed: () => false },
       counters: {},
       capacity: { isLimited: false },
       unseenWrites: { mayExist: false },
@@ -550,7 +550,7 @@ export class FakeNode implements NodeApi {
     }));
   }
 
-  figures(): NodeFigures {
+  stats(): NodeStats {
     return {
       reads: 0,
       writes: 0,
@@ -573,7 +573,7 @@ export class FakeNode implements NodeApi {
       failuresOverload: 0,
       framesDamaged: 0,
       framesLate: 0,
-      standIns: 0,
+      fallbackWrites: 0,
       siblingWrites: 0,
       siblingsMet: 0,
       siblingsRefused: 0,
@@ -624,7 +624,7 @@ export class FakeNode implements NodeApi {
       uptimeMs: 90_000,
       storage: { engine: 'memory', durable: false },
       failure: undefined,
-      clockDoubted: false,
+      clockSkewed: false,
       isLogCatchingUp: false,
       clockOffsetOf: () => 0,
       differenceAgeMs: () => 0,

@@ -18,8 +18,8 @@ export function idleRespServer(): RespServerView {
   const none = {
     connectionsReceived: 0,
     connectionsRejected: 0,
-    connectionsCut: 0,
-    subscribersCut: 0,
+    connectionsDropped: 0,
+    subscribersDropped: 0,
     protocolErrors: 0,
   };
   const counts = { commands: 0, commandsRefused: 0, saturatedMs: 0, inputBytes: 0, outputBytes: 0 };

@@ -194,9 +194,9 @@ class Host implements LogHost<Entry> {
     }
   }
 
-  write(pieces: number, payload: Uint8Array): void {
+  write(fragments: number, payload: Uint8Array): void {
     const { log } = this;
-    for (let left = pieces; left > 0; left--)
+    for (let left = fragments; left > 0; left--)
       log.append({ index: log.entries.last.index + 1, ballot: log.promised, isContinued: left > 1, payload });
   }
 

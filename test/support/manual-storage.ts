@@ -145,11 +145,11 @@ export class ManualStorage implements Storage {
     };
   }
 
-  figures(): StorageStats {
+  stats(): StorageStats {
     return { bytesMemory: 0, bytesDisk: 0, commits: this.commits, syncs: this.commits };
   }
 
-  lossNoted(): void {
+  lossRecorded(): void {
     this.loss = undefined;
   }
 

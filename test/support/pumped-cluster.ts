@@ -473,7 +473,7 @@ export class PumpedCluster extends PumpedNetwork {
     return this.ids.filter((id) => {
       const { node, running } = this.machine(id);
       if (!running) return false;
-      const { requestsInFlight, writesUnsettled } = node.figures();
+      const { requestsInFlight, writesUnsettled } = node.stats();
       return requestsInFlight + writesUnsettled > 0;
     });
   }

@@ -174,7 +174,7 @@ export class Pair {
     from: Side,
     options: {
       partitions?: readonly number[];
-      wide?: boolean;
+      exact?: boolean;
       rescan?: boolean;
       salt?: number;
       isPushOnly?: boolean;
@@ -190,7 +190,7 @@ export class Pair {
       {
         peer: to.id,
         partitions: options.partitions ?? Array.from({ length: this.table.partitionCount }, (_, i) => i),
-        wide: options.wide ?? false,
+        exact: options.exact ?? false,
         urgent: true,
         rescan: options.rescan ?? false,
         isPushOnly: options.isPushOnly ?? false,

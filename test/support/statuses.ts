@@ -70,10 +70,10 @@ export class Statuses {
   }
 
   /** Computes each node's verdict, and returns the report that `dure status` would have fetched. */
-  report(clockDoubted: ReadonlySet<string> = new Set()): ClusterReport {
+  report(clockSkewed: ReadonlySet<string> = new Set()): ClusterReport {
     const nodes = this.answers.map((draft, i): NodeReport => {
       const answer = draft as StatusResponse;
-      const reasons = reasonsOf(answer, { clockDoubted: clockDoubted.has(answer.node) });
+      const reasons = reasonsOf(answer, { clockSkewed: clockSkewed.has(answer.node) });
       const withVerdict = { ...answer, reasons, verdict: verdictOf(reasons), settled: isSettled(answer) };
       const problem = this.silent.get(answer.node);
       return {

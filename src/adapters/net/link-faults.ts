@@ -15,7 +15,7 @@ export interface LinkFault {
   /** Added delay in each direction. */
   readonly delayMs: number;
   /** The links to other sites: whether they are cut, and the delay of the frames that this node sends there. */
-  readonly wide?: { readonly isCut: boolean; readonly delayMs: number };
+  readonly interSite?: { readonly isCut: boolean; readonly delayMs: number };
 }
 
 const noFault: LinkFault = { isCut: false, delayMs: 0 };
@@ -83,12 +83,12 @@ export class FaultInjectingTransport implements Transport {
 
   /** Queues the frame and returns true, unless there is no fault and the queue is empty. */
   #isCut(peer: NodeId): boolean {
-    return this.#fault.isCut || (this.#fault.wide?.isCut === true && this.#distant.has(peer));
+    return this.#fault.isCut || (this.#fault.interSite?.isCut === true && this.#distant.has(peer));
   }
 
   #delayMs(queues: Map<NodeId, Queue>, peer: NodeId): number {
-    const { delayMs, wide } = this.#fault;
-    return delayMs + (queues === this.#outgoing && this.#distant.has(peer) ? (wide?.delayMs ?? 0) : 0);
+    const { delayMs, interSite } = this.#fault;
+    return delayMs + (queues === this.#outgoing && this.#distant.has(peer) ? (interSite?.delayMs ?? 0) : 0);
   }
 
   #enqueue(queues: Map<NodeId, Queue>, peer: NodeId, frame: Uint8Array): boolean {
@@ -120,7 +120,7 @@ export class FaultInjectingTransport implements Transport {
     });
     release(this.#incoming, (peer, frame) => this.#handler?.frame(peer, frame));
     const isIdle = [...this.#outgoing.values(), ...this.#incoming.values()].every(({ bytes }) => bytes === 0);
-    if (!isIdle || this.#fault.delayMs > 0 || this.#fault.wide !== undefined) return;
+    if (!isIdle || this.#fault.delayMs > 0 || this.#fault.interSite !== undefined) return;
     clearInterval(this.#timer);
     this.#timer = undefined;
   }
@@ -159,6 +159,6 @@ export class FaultInjectingTransport implements Transport {
 
   /** The delay in each direction between this node and the site whose name sorts first, in milliseconds. */
   get delayToFirstSiteMs(): number {
-    return this.#isInFirstSite ? 0 : (this.#fault.wide?.delayMs ?? 0);
+    return this.#isInFirstSite ? 0 : (this.#fault.interSite?.delayMs ?? 0);
   }
 }

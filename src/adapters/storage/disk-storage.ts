@@ -72,8 +72,8 @@ export class DiskStorage extends EngineStorage {
     return super.loss !== undefined || this.#markedLoss?.isCertain === true;
   }
 
-  override lossNoted(): void {
-    super.lossNoted();
+  override lossRecorded(): void {
+    super.lossRecorded();
     this.#markedLoss = undefined;
     clearLoss(this.#dataDir);
   }

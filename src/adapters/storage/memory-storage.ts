@@ -159,7 +159,7 @@ export class MemoryStorage implements Storage {
     }
   }
 
-  figures(): StorageStats {
+  stats(): StorageStats {
     return { bytesMemory: this.#bytes, bytesDisk: 0, commits: this.#commits, syncs: 0 };
   }
 

@@ -78,7 +78,7 @@ export function perform(
 ): void {
   const { requestId } = call;
   if (requestId !== undefined) {
-    performOnce(call, { ...requestId, isTrial: !requestId.isRetry }, args, done);
+    performOnce(call, { ...requestId, isPoll: !requestId.isRetry }, args, done);
     return;
   }
   const command = call.context.table.find(args[0]!)!;

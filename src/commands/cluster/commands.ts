@@ -158,7 +158,7 @@ function info(call: Call): void {
     ['cluster_size', primaries.size],
     ['cluster_current_epoch', node.topology.epoch],
     ['cluster_my_epoch', node.topology.epoch],
-    ['cluster_stats_messages_sent', node.figures().messagesSent],
+    ['cluster_stats_messages_sent', node.stats().messagesSent],
   ];
   call.reply(new VerbatimReply(fields.map(([name, value]) => `${name}:${value}\r\n`).join('')));
 }

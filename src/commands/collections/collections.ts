@@ -1,6 +1,6 @@
 /**
  * Builds handlers for commands on collections. Such a command is a function of the collections at its keys. A
- * read-only command runs on the result of a read. A write runs at the slot's coordinator as a
+ * read-only command runs on the result of a read. A write runs at the key's leader or coordinator as a
  * single-command transaction, and may be executed again on newer data.
  */
 
@@ -112,7 +112,7 @@ function countLookup({ context: { statistics }, data }: Call, key: ByteString, k
 }
 
 /**
- * Like `reading`, for keys of any type. A command on a large collection is sent to the slot's coordinator,
+ * Like `reading`, for keys of any type. A command on a large collection is sent to its leader or coordinator,
  * which has its contents.
  */
 export function readingAny(run: CollectionRun): Handler {

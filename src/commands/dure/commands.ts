@@ -26,7 +26,7 @@ import { readVersionsAsJson } from '../collection-json.ts';
 import { errorReply } from '../error-replies.ts';
 import { withSpan } from '../execution/key-groups.ts';
 import { writeBody } from '../execution/node-requests.ts';
-import { optionsOfSteps, receiptOf } from '../once/exec-steps.ts';
+import { idempotencyRecordOf, optionsOfSteps } from '../once/exec-steps.ts';
 import { performOnce } from '../once/perform.ts';
 import { type TransactOnceDone, transactOnce } from '../once/transactions.ts';
 import type { Call, HandlerTable, RequestId } from '../table/command.ts';
@@ -172,7 +172,7 @@ function transactSteps(call: Call): void {
     }
   };
   if (call.requestId === undefined) transact(node, steps, withSpan(requestOptions, [call]), done);
-  else transactOnce(node, receiptOf(call), steps, withSpan(optionsOfSteps([call]), [call]), done);
+  else transactOnce(node, idempotencyRecordOf(call), steps, withSpan(optionsOfSteps([call]), [call]), done);
   call.sent();
 }
 

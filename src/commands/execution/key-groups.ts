@@ -135,7 +135,7 @@ export interface KeyGroups {
 
 /**
  * Divides the keys of a call into groups. In a cross-slot command, keys without a hash tag stay single: they
- * share a slot by chance, and would make the command depend on that slot's coordinator.
+ * share a slot by chance, and would make the command depend on their leader or coordinator.
  * @param staysSingle selects keys that must not join a transaction
  */
 export function groupsOf(call: Call, staysSingle?: (key: ByteString) => boolean): KeyGroups {

@@ -1,6 +1,6 @@
 /**
  * Builds handlers for read-modify-writes of one key's value or expiry, such as INCR, SET NX and EXPIRE. Like a
- * write to a collection, such a command runs at the slot's coordinator as a single-command transaction, and
+ * write to a collection, such a command runs at the key's leader or coordinator as a single-command transaction, and
  * may be executed again on newer data.
  */
 

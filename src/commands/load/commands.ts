@@ -265,7 +265,7 @@ function loadSteps(call: Call): void {
 function limits(call: Call): void {
   const { pairBytesMax, elementBytesMax } = loadLimitsOf(call);
   const { node, server } = call.context;
-  const { dataBytes, evictedKeys } = node.figures();
+  const { dataBytes, evictedKeys } = node.stats();
   const capacity = [
     `maxmemory:${node.sizeLimit.bytesMax}`,
     `maxmemory_policy:${node.sizeLimit.policy}`,

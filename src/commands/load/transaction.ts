@@ -6,7 +6,7 @@
  * previous step left, so it takes effect at most once, and never on a key that was deleted or replaced meanwhile.
  * The mark also tells a later load, and a snapshot, that the key is unfinished.
  *
- * The first step has no mark to check. It is fenced by a deadline instead, after which the sender may assume that
+ * The first step has no mark to check. It has a deadline instead, after which the sender may assume that
  * an unanswered attempt will not run.
  *
  * The arguments are part of the peer protocol: the deadline (u48, Unix milliseconds), then each key and its step.

@@ -1,8 +1,8 @@
 /**
  * `DURE.ONCE id time FIRST|RETRY command args…`, the prefix that gives a command a request id.
  *
- * A command that can keep a receipt (`receipts.ts`) runs as a transaction of its slot, even a blind write. Any
- * other command runs as usual on its first attempt, and is rejected on a retry.
+ * A command that can keep an idempotency record (`idempotency-records.ts`) runs as a transaction, even a blind write.
+ * Any other command runs as usual on its first attempt, and is rejected on a retry.
  */
 
 import { byteString } from '../../base/bytes.ts';
@@ -15,7 +15,7 @@ import { isOneGroup, maySpanSlots, policyOf } from '../execution/key-groups.ts';
 import { isDivisible, VALUE_GROUPS } from '../multi-key.ts';
 import type { Call, Command, Handler, RequestId } from '../table/command.ts';
 import { executeBatch } from '../transactions/commands.ts';
-import { noIdError, supportsReceipts } from './receipts.ts';
+import { noIdError, supportsRequestIds } from './idempotency-records.ts';
 
 /** The index of the command name after the prefix. */
 export const ONCE_COMMAND_AT = 4;
@@ -40,7 +40,7 @@ export function parseRequestId(args: readonly Uint8Array[]): RequestId | ErrorRe
   return { name: byteString(id), time, isRetry: !isFirst };
 }
 
-/** Dure's own writes, whose handlers keep the receipt themselves. */
+/** Dure's own writes, whose handlers keep the idempotency record themselves. */
 const ownWrites: ReadonlySet<string> = new Set(['dure.set', 'dure.del', 'dure.transact']);
 
 function isSlotWrite({ spec: { group }, flags, fullName }: Command): boolean {
@@ -48,22 +48,22 @@ function isSlotWrite({ spec: { group }, flags, fullName }: Command): boolean {
   return VALUE_GROUPS.has(group) && flags.has('write') && !flags.has('no_multi');
 }
 
-function hasReceiptPolicy(call: Call): boolean {
-  return call.keys.every((key) => supportsReceipts(policyOf(call, key), call.node.table));
+function policiesSupportRequestIds(call: Call): boolean {
+  return call.keys.every((key) => supportsRequestIds(policyOf(call, key), call.node.table));
 }
 
-/** Returns why a call cannot keep a receipt, or undefined if it can. */
+/** Returns why a call cannot keep an idempotency record, or undefined if it can. */
 function obstacleOf(call: Call): ErrorReply | undefined {
   const { command, keys } = call;
   if (keys.length === 0 || !isSlotWrite(command) || mayNeedSteps(call)) return errorCommand;
-  // A command that is split without a majority must not depend on a receipt.
+  // A command that is split without a majority must not depend on an idempotency record.
   if (!isOneGroup(call) && (isDivisible(command) || !maySpanSlots(call))) return errorCommand;
-  return hasReceiptPolicy(call) ? undefined : errorPolicy;
+  return policiesSupportRequestIds(call) ? undefined : errorPolicy;
 }
 
 /**
  * Returns an error if a call must not run because of its request id. Removes the id from a first attempt that runs
- * without a receipt; its retry meets the same obstacle.
+ * without an idempotency record; its retry meets the same obstacle.
  */
 export function admitRequestId(call: Call): ErrorReply | undefined {
   if (call.requestId === undefined) return undefined;
@@ -74,13 +74,13 @@ export function admitRequestId(call: Call): ErrorReply | undefined {
 }
 
 /**
- * Admits a pipelined call, and returns true if it may join the transaction of `first`. Receipts are stored under
- * the policy of the first call, and a weaker policy of another could take the transaction off the leader.
+ * Admits a pipelined call, and returns true if it may join the transaction of `first`. Idempotency records are
+ * stored under the policy of the first call, and a weaker policy of another could take the transaction off the leader.
  */
-export function admitFollower(first: Call, next: Call): boolean {
+export function admitToBatch(first: Call, next: Call): boolean {
   if (admitRequestId(next) !== undefined) return false;
   if (first.requestId === undefined) return next.requestId === undefined;
-  return next.requestId !== undefined || hasReceiptPolicy(next);
+  return next.requestId !== undefined || policiesSupportRequestIds(next);
 }
 
 const inTransaction: Handler = (call) => executeBatch([call]);

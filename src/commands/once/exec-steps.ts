@@ -1,8 +1,8 @@
 /**
  * Commands with a request id inside an `exec` transaction (`src/commands/transactions/codec.ts`). Each has its
- * own receipt, so pipelined commands can share a transaction and still be retried separately.
+ * own idempotency record, so pipelined commands can share a transaction and still be retried separately.
  *
- * Such a command is sent as `@once | receipt | name | arguments`.
+ * Such a command is sent as `@once | record | name | arguments`.
  */
 
 import { bytesOf, equalBytes } from '../../base/bytes.ts';
@@ -13,26 +13,26 @@ import { policyOf } from '../execution/key-groups.ts';
 import type { Call } from '../table/command.ts';
 import { decodeReplies, encodeReplies } from '../transactions/codec.ts';
 import {
-  decodeReceipt,
-  encodeReceipt,
-  type Receipt,
-  readReceipt,
-  receiptKeyFor,
-  writeReceipt,
-} from './receipts.ts';
+  decodeRecord,
+  encodeRecord,
+  type IdempotencyRecord,
+  readRecord,
+  recordKeyFor,
+  writeRecord,
+} from './idempotency-records.ts';
 
 const stepName = bytesOf('@once');
 
-/** Returns the receipt of a call that has a request id. Each user has separate ids. */
-export function receiptOf(call: Call): Receipt {
+/** Returns the idempotency record of a call that has a request id. Each user has separate ids. */
+export function idempotencyRecordOf(call: Call): IdempotencyRecord {
   const { key, node, session } = call;
-  const { name, time, isTrial = false } = call.requestId!;
+  const { name, time, isPoll = false } = call.requestId!;
   const user = session.account.name;
   const scoped = `${user.length}:${user}${name}`;
-  return { key: receiptKeyFor(key, policyOf(call, key), node.table.replicaCount, scoped), time, isTrial };
+  return { key: recordKeyFor(key, policyOf(call, key), node.table.replicaCount, scoped), time, isPoll };
 }
 
-/** Returns the options for a transaction of calls. A retry needs a majority, to find the earlier attempt's receipt. */
+/** Returns the options for a transaction of calls. A retry needs a majority, to find the earlier attempt's record. */
 export function optionsOfSteps(calls: readonly Call[]): RequestOptions {
   const { requestOptions } = calls[0]!;
   const hasRetry = calls.some(({ requestId }) => requestId?.isRetry === true);
@@ -41,12 +41,12 @@ export function optionsOfSteps(calls: readonly Call[]): RequestOptions {
 
 /** Returns a call's command as it is sent in a transaction. */
 export function encodeStep(call: Call, args: readonly Uint8Array[]): readonly Uint8Array[] {
-  return call.requestId === undefined ? args : [stepName, encodeReceipt(receiptOf(call)), ...args];
+  return call.requestId === undefined ? args : [stepName, encodeRecord(idempotencyRecordOf(call)), ...args];
 }
 
-/** Returns the receipt of an encoded command, if it has one. The command then begins at index 2. */
-export function receiptOfStep(args: readonly Uint8Array[]): Receipt | undefined {
-  return args.length > 2 && equalBytes(args[0]!, stepName) ? decodeReceipt(args[1]!) : undefined;
+/** Returns the idempotency record of an encoded command, if it has one. The command then begins at index 2. */
+export function recordOfStep(args: readonly Uint8Array[]): IdempotencyRecord | undefined {
+  return args.length > 2 && equalBytes(args[0]!, stepName) ? decodeRecord(args[1]!) : undefined;
 }
 
 /**
@@ -55,14 +55,14 @@ export function receiptOfStep(args: readonly Uint8Array[]): Receipt | undefined 
  */
 export function* executeStepOnce(
   view: KeysView,
-  receipt: Receipt,
+  record: IdempotencyRecord,
   bytesMax: number,
   execute: () => Stepwise<RespValue>,
 ): Steps<RespValue> {
-  const recorded = readReceipt(view, receipt);
+  const recorded = readRecord(view, record);
   if (recorded !== undefined) return recorded instanceof ErrorReply ? recorded : decodeReplies(recorded)[0]!;
   const reply = yield* stepsOf(execute());
   const isEmpty = reply === null || reply === NULL_ARRAY || reply instanceof ErrorReply;
-  if (!(receipt.isTrial && isEmpty)) writeReceipt(view, receipt, encodeReplies([reply], bytesMax));
+  if (!(record.isPoll && isEmpty)) writeRecord(view, record, encodeReplies([reply], bytesMax));
   return reply;
 }

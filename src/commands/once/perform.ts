@@ -7,7 +7,7 @@ import { storedKeysOf } from '../table/key-specs.ts';
 import { executeBatch } from '../transactions/commands.ts';
 
 /**
- * Executes a write to keys of one slot on behalf of a call, and passes its reply to `done`. The receipt records
+ * Executes a write to keys of one slot on behalf of a call, and passes its reply to `done`. Its idempotency record holds
  * that reply, so every attempt of the call must choose a command with the same form of reply.
  */
 export function performOnce(

@@ -1,5 +1,5 @@
 /**
- * The transactions that keep receipts outside `exec`: a conditional batch with a request id, for DURE.TRANSACT
+ * The transactions that keep idempotency records outside `exec`: a conditional batch with a request id, for DURE.TRANSACT
  * and HTTP, and the claim that binds an HTTP idempotency key to one request.
  */
 
@@ -18,46 +18,49 @@ import { readReply, writeReply } from '../../node/requests/forward-codec.ts';
 import { ErrorReply } from '../../resp/value.ts';
 import { errorReply } from '../error-replies.ts';
 import { type Step, type TransactResult, transact } from '../transactions/conditional-batch.ts';
-import { decodeReceipt, encodeReceipt, type Receipt, readReceipt, writeReceipt } from './receipts.ts';
+import {
+  decodeRecord,
+  encodeRecord,
+  type IdempotencyRecord,
+  readRecord,
+  writeRecord,
+} from './idempotency-records.ts';
 
 /** The names in the peer protocol. */
 export const BATCH_ONCE_TRANSACTION = 'transact-once';
 export const CLAIM_TRANSACTION = 'claim';
 
-/** Wraps the conditional batch. The first argument is the receipt, and the others are the batch's. */
+/** Wraps the conditional batch. The first argument is the idempotency record, and the others are the batch's. */
 export function batchOnceTransaction(batch: TransactionFunction): TransactionFunction {
   return {
-    keysOf: ([receipt = BYTES_EMPTY, ...args], key) => [
-      ...batch.keysOf(args, key),
-      decodeReceipt(receipt).key,
-    ],
+    keysOf: ([record = BYTES_EMPTY, ...args], key) => [...batch.keysOf(args, key), decodeRecord(record).key],
     run(view, [encoded = BYTES_EMPTY, ...args], key): UpdateReply {
-      const receipt = decodeReceipt(encoded);
-      const recorded = readReceipt(view, receipt);
+      const record = decodeRecord(encoded);
+      const recorded = readRecord(view, record);
       if (recorded instanceof ErrorReply) return new UpdateError(recorded.text);
       if (recorded !== undefined) return readReply(new ByteReader(recorded));
       const reply = runToEnd(batch.run(view, args, key)) as readonly UpdateReply[];
       const writer = transientWriter(64);
       // The keyspace events are left out, so that a retry does not publish them again.
       writeReply(writer, reply.slice(0, 2));
-      writeReceipt(view, receipt, writer.view());
+      writeRecord(view, record, writer.view());
       return reply;
     },
   };
 }
 
-/** Takes a receipt and a request's fingerprint, and replies with the first fingerprint that it was given. */
+/** Takes an idempotency record and a request's fingerprint, and replies with the first fingerprint that it was given. */
 export const CLAIM: TransactionFunction = {
-  keysOf: ([receipt = BYTES_EMPTY]) => [decodeReceipt(receipt).key],
+  keysOf: ([record = BYTES_EMPTY]) => [decodeRecord(record).key],
   run(view, [encoded = BYTES_EMPTY, fingerprint = BYTES_EMPTY]): UpdateReply {
-    const receipt = decodeReceipt(encoded);
-    if (readReceipt(view, receipt) === undefined) writeReceipt(view, receipt, fingerprint);
-    const recorded = readReceipt(view, receipt)!;
+    const record = decodeRecord(encoded);
+    if (readRecord(view, record) === undefined) writeRecord(view, record, fingerprint);
+    const recorded = readRecord(view, record)!;
     return recorded instanceof ErrorReply ? new UpdateError(recorded.text) : recorded;
   },
 };
 
-/** @param error an `ErrorReply` if the receipt kept the batch from running (`readReceipt`) */
+/** @param error an `ErrorReply` if the idempotency record kept the batch from running (`readRecord`) */
 export type TransactOnceDone = (
   error: CodedError | ErrorReply | undefined,
   transacted: TransactResult | undefined,
@@ -67,21 +70,21 @@ export type TransactOnceDone = (
 /** Like `transact`, for a batch with a request id. */
 export function transactOnce(
   node: NodeApi,
-  receipt: Receipt,
+  record: IdempotencyRecord,
   steps: readonly Step[],
   options: RequestOptions,
   done: TransactOnceDone,
 ): void {
-  const withReceipt: Parameters<typeof transact>[0] = {
+  const withRecord: Parameters<typeof transact>[0] = {
     mayCrossSlots: node.mayCrossSlots,
     eventClasses: node.eventClasses,
     notifyKeyspaceEvent: (key, event) => node.notifyKeyspaceEvent(key, event),
-    // The options of the caller are used, because even a batch that only reads writes its receipt.
+    // The options of the caller are used, because even a batch that only reads writes its idempotency record.
     update: (key, _operation, args, _options, updated) =>
       node.update(
         key,
         BATCH_ONCE_TRANSACTION,
-        [encodeReceipt(receipt), ...args],
+        [encodeRecord(record), ...args],
         options,
         (error, reply, progress) => {
           if (reply instanceof UpdateError) done(errorReply(reply.message), undefined, undefined);
@@ -89,5 +92,5 @@ export function transactOnce(
         },
       ),
   };
-  transact(withReceipt, steps, options, done);
+  transact(withRecord, steps, options, done);
 }

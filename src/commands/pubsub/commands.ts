@@ -71,8 +71,8 @@ export function holdMessagesBehind(call: Call): void {
 function nameError(kind: TopicKind, name: ByteString): ErrorReply | undefined {
   const limit = kind === TOPIC_PATTERN ? PATTERN_CHARS_MAX : nameBytesMax;
   if (name.length <= limit) return undefined;
-  const what = kind === TOPIC_PATTERN ? 'pattern' : 'channel';
-  return errorReply(`ERR ${what} is too long: ${name.length} bytes, the limit is ${limit}`);
+  const noun = kind === TOPIC_PATTERN ? 'pattern' : 'channel';
+  return errorReply(`ERR ${noun} is too long: ${name.length} bytes, the limit is ${limit}`);
 }
 
 function checkName(kind: TopicKind, name: ByteString): void {

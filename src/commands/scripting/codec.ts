@@ -1,5 +1,5 @@
 /**
- * The wire encoding of a script sent to the coordinator of its slot, and of its result.
+ * The wire encoding of a script sent to the node that executes it, and of its result.
  *
  * The arguments of the `script` transaction are a header, the source, the keys, and the script's arguments.
  * They are part of the peer protocol, so only additive changes are allowed. The reply is an array of the

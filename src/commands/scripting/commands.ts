@@ -1,7 +1,7 @@
 /**
  * EVAL, its variants and SCRIPT: Lua scripts.
  *
- * The source is sent with each request, so the slot's coordinator does not need to have it cached. A script
+ * The source is sent with each request, so the executing node does not need to have it cached. A script
  * that declares no keys starts on this node. If it accesses a key anyway, it is forwarded to that key's
  * coordinator and restarted.
  */
@@ -96,14 +96,14 @@ export function callerPermissionsOf(session: Session): CallerPermissions | undef
  * Runs a script at the coordinator of its keys, and replies. The call's arguments are: command name, script,
  * numkeys, keys, script arguments.
  */
-export function runScriptOf(call: Call, what: Pick<ScriptRun, 'script' | 'name' | 'isReadOnly'>): void {
+export function runScriptOf(call: Call, callable: Pick<ScriptRun, 'script' | 'name' | 'isReadOnly'>): void {
   const { keys, args, command, context, session } = call;
   if (!areInOneSlot(keys) && !(call.isInTransaction ? call.data.mayCrossSlots : maySpanSlots(call)))
     refuse(ERROR_SCRIPT_SLOT);
   const script: ScriptRun = {
-    script: what.script,
-    name: what.name,
-    isReadOnly: what.isReadOnly,
+    script: callable.script,
+    name: callable.name,
+    isReadOnly: callable.isReadOnly,
     keys: session.database === 0 ? keys : keysOf(command, args),
     args: args.slice(3 + keys.length),
     database: session.database,

@@ -11,7 +11,7 @@ import type { Steps } from '../../base/steps.ts';
 import { KeyNotLoaded, type Keyspace, type RequestOptions, type ScanEntry } from '../../node/api/api.ts';
 import type { RespValue } from '../../resp/value.ts';
 import { databaseOf, keyInDatabase } from '../../ring/databases.ts';
-import { isReceiptKey } from '../../ring/receipt-keys.ts';
+import { isIdempotencyRecordKey } from '../../ring/idempotency-record-keys.ts';
 import { KIND_TOMBSTONE } from '../../rows/row.ts';
 import type { Account } from '../../users/account.ts';
 import { type KeyFilter, matchesFilter, patternOf, scanRequestOf } from '../keys/scan.ts';
@@ -154,7 +154,8 @@ export class Listings {
       kind: keyspace.writtenKind(key) ?? kind,
     });
     if (!isFirst) return entries.map(current).filter(isListed);
-    const isOwn = (key: ByteString): boolean => databaseOf(key) === this.#database && !isReceiptKey(key);
+    const isOwn = (key: ByteString): boolean =>
+      databaseOf(key) === this.#database && !isIdempotencyRecordKey(key);
     const written = keyspace.writtenKeys().filter(isOwn);
     return [
       ...entries.filter(({ key }) => keyspace.writtenKind(key) === undefined),

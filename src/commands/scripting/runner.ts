@@ -10,12 +10,12 @@ import { TOPIC_CHANNEL, TOPIC_SHARD } from '../../node/api/pubsub.ts';
 import { type ScriptEngine, type ScriptHost, ScriptTimeout } from '../../ports/scripts.ts';
 import { type ErrorReply, OK, type RespValue } from '../../resp/value.ts';
 import { databaseOf, databasePrefix } from '../../ring/databases.ts';
-import { isReceiptKey } from '../../ring/receipt-keys.ts';
+import { isIdempotencyRecordKey } from '../../ring/idempotency-record-keys.ts';
 import { slotOf } from '../../ring/slots.ts';
 import { crossSlotError, ERROR_DB_INDEX, errorReply } from '../error-replies.ts';
 import type { OutboxMessage } from '../execution/outbox.ts';
 import { type Command, type CommandLookup, findSubcommand, type Handler } from '../table/command.ts';
-import { ERROR_RECEIPT_KEY, parseDatabase, storedKeysOf } from '../table/key-specs.ts';
+import { ERROR_RESERVED_KEY, parseDatabase, storedKeysOf } from '../table/key-specs.ts';
 import type { ScriptResult, ScriptRun } from './codec.ts';
 import { LISTING_COMMANDS, ListingNeeded } from './listings.ts';
 import { keylessHandlerOf } from './server-commands.ts';
@@ -98,7 +98,7 @@ class CommandHost implements ScriptHost<RespValue> {
     if (keys === undefined) return this.#callKeyless(command, args);
     const stored = storedKeysOf(command, args, this.#database);
     for (const key of stored) {
-      if (isReceiptKey(key)) return ERROR_RECEIPT_KEY;
+      if (isIdempotencyRecordKey(key)) return ERROR_RESERVED_KEY;
       if (!this.#mayAccess(key)) return ERROR_SCRIPT_SLOT;
     }
     return this.#execute(command, args, stored);

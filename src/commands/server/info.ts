@@ -7,7 +7,7 @@
 
 import { byteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
-import type { NodeFigures } from '../../node/api/api.ts';
+import type { NodeStats } from '../../node/api/api.ts';
 import { lastBackupOf } from '../../node/api/last-backup.ts';
 import type { NodeStatus } from '../../node/api/status.ts';
 import { VerbatimReply } from '../../resp/value.ts';
@@ -36,7 +36,7 @@ class InfoSnapshot {
   readonly session: Session;
   readonly #context: CommandContext;
   #server: ServerStats | undefined = undefined;
-  #node: NodeFigures | undefined = undefined;
+  #node: NodeStats | undefined = undefined;
   #status: NodeStatus | undefined = undefined;
 
   constructor({ context, session }: Call) {
@@ -49,8 +49,8 @@ class InfoSnapshot {
     return this.#server;
   }
 
-  get node(): NodeFigures {
-    this.#node ??= this.#context.node.figures();
+  get node(): NodeStats {
+    this.#node ??= this.#context.node.stats();
     return this.#node;
   }
 
@@ -100,28 +100,31 @@ function clients({ node, server }: CommandContext, { server: values }: InfoSnaps
     ['connected_clients', connected],
     ['maxclients', values.clientsMax],
     ['blocked_clients', blocked],
-    ['tracking_clients', node.tracking.figures.clients],
+    ['tracking_clients', node.tracking.stats.clients],
     ['client_recent_max_input_buffer', inputMax],
     ['client_recent_max_output_buffer', outputMax],
   ];
 }
 
-function memory({ node }: CommandContext, { server: values, node: figures }: InfoSnapshot): readonly Field[] {
+function memory(
+  { node }: CommandContext,
+  { server: values, node: nodeStats }: InfoSnapshot,
+): readonly Field[] {
   const { bytesMax, policy } = node.sizeLimit;
   // Dashboards divide `used_memory` by `maxmemory`, so it must be the quantity that the limit applies to.
-  const used = bytesMax === 0 ? values.memoryHeapUsedBytes : figures.dataBytes;
+  const used = bytesMax === 0 ? values.memoryHeapUsedBytes : nodeStats.dataBytes;
   return [
     ['used_memory', used],
     ['used_memory_human', formatBytes(used)],
     ['used_memory_rss', values.memoryResidentBytes],
     ['used_memory_rss_human', formatBytes(values.memoryResidentBytes)],
-    ['used_memory_dataset', bytesMax === 0 ? figures.storage.bytesMemory : figures.dataBytes],
+    ['used_memory_dataset', bytesMax === 0 ? nodeStats.storage.bytesMemory : nodeStats.dataBytes],
     ['total_system_memory', values.memorySystemBytes],
     ['total_system_memory_human', formatBytes(values.memorySystemBytes)],
     ['maxmemory', bytesMax],
     ['maxmemory_human', formatBytes(bytesMax)],
     ['maxmemory_policy', policy],
-    ['mem_not_counted_for_evict', figures.tombstoneBytes],
+    ['mem_not_counted_for_evict', nodeStats.tombstoneBytes],
     ['dure_memory_heap_used', values.memoryHeapUsedBytes],
     ['dure_memory_heap_total', values.memoryHeapTotalBytes],
     ['dure_memory_rss_peak', values.memoryResidentPeakBytes],
@@ -149,7 +152,7 @@ function persistence(
 function stats({ node, statistics, scripts }: CommandContext, own: InfoSnapshot): readonly Field[] {
   const { counts: denied } = scripts.denials;
   const values = own.server;
-  const tracking = node.tracking.figures;
+  const tracking = node.tracking.stats;
   return [
     ['total_connections_received', values.connectionsReceived],
     ['total_commands_processed', statistics.commandsProcessed],
@@ -167,9 +170,9 @@ function stats({ node, statistics, scripts }: CommandContext, own: InfoSnapshot)
     ['acl_access_denied_cmd', denied.command],
     ['acl_access_denied_key', denied.key],
     ['acl_access_denied_channel', denied.channel],
-    ['pubsub_channels', node.pubsub.figures.channels],
-    ['pubsub_patterns', node.pubsub.figures.patterns],
-    ['pubsubshard_channels', node.pubsub.figures.shardChannels],
+    ['pubsub_channels', node.pubsub.stats.channels],
+    ['pubsub_patterns', node.pubsub.stats.patterns],
+    ['pubsubshard_channels', node.pubsub.stats.shardChannels],
     ['tracking_total_keys', tracking.keys],
     ['tracking_total_items', tracking.items],
     ['tracking_total_prefixes', tracking.prefixes],

@@ -165,10 +165,10 @@ export class PipelineOrder {
 
   /**
    * Must precede each request that a read makes after it has started.
-   * @param isAfresh its reply does not depend on its earlier requests
+   * @param isIndependent its reply does not depend on its earlier requests
    */
-  readsAgain(read: Footprint, isAfresh: boolean): void {
-    if (isAfresh && read.stage === 'stale') read.stage = 'started';
+  readsAgain(read: Footprint, isIndependent: boolean): void {
+    if (isIndependent && read.stage === 'stale') read.stage = 'started';
     if (read.stage !== 'started' || read.group === GROUP_NONE) return;
     const active = this.#active;
     for (let at = active.length - 1; active[at] !== read; at--) {

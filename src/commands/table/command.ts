@@ -246,12 +246,12 @@ export interface CallRunner {
 /** The prefix `DURE.ONCE` of a command; see `src/commands/once/`. */
 export interface RequestId {
   readonly name: ByteString;
-  /** See `Receipt`. */
+  /** See `IdempotencyRecord`. */
   readonly time: number;
   /** An earlier attempt may have run. */
   readonly isRetry: boolean;
-  /** See `Receipt`. */
-  readonly isTrial?: boolean;
+  /** See `IdempotencyRecord`. */
+  readonly isPoll?: boolean;
 }
 
 /** See `Call.barrier`. */
@@ -347,10 +347,10 @@ export class Call implements Footprint {
   }
 
   /** See `PipelineOrder.readsAgain`. */
-  readsAgain(isAfresh: boolean): void {
+  readsAgain(isIndependent: boolean): void {
     const { outer } = this.#runner;
     if (outer !== undefined) outer.readsAgain(false);
-    else if (this.mode === 'read') this.session.pipeline.readsAgain(this, isAfresh);
+    else if (this.mode === 'read') this.session.pipeline.readsAgain(this, isIndependent);
   }
 
   get afterWrites(): boolean {

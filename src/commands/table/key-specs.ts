@@ -5,7 +5,7 @@ import { KEY_BYTES_MAX } from '../../node/api/api.ts';
 import { parseSafeInteger } from '../../resp/number.ts';
 import type { ErrorReply } from '../../resp/value.ts';
 import { DATABASE_COUNT, databaseOf, databasePrefix } from '../../ring/databases.ts';
-import { isReceiptKey } from '../../ring/receipt-keys.ts';
+import { isIdempotencyRecordKey } from '../../ring/idempotency-record-keys.ts';
 import { clampedIntegerOf, isWord } from '../arguments.ts';
 import { errorReply } from '../error-replies.ts';
 import type { Command } from './command.ts';
@@ -14,7 +14,7 @@ const noKeys: readonly ByteString[] = [];
 const errorReserved = errorReply(
   'ERR keys that begin with the byte 0xff and the name of a database in braces are reserved; nothing was done; use SELECT for keys of other databases',
 );
-export const ERROR_RECEIPT_KEY: ErrorReply = errorReply(
+export const ERROR_RESERVED_KEY: ErrorReply = errorReply(
   "ERR keys that begin with the bytes 0xff 0xfe and 'receipt' are reserved; nothing was done",
 );
 
@@ -23,7 +23,7 @@ export function validateKey(key: ByteString): ErrorReply | undefined {
   const { length } = key;
   if (length > KEY_BYTES_MAX)
     return errorReply(`ERR key is too long: ${length} bytes, the limit is ${KEY_BYTES_MAX}`);
-  if (isReceiptKey(key)) return ERROR_RECEIPT_KEY;
+  if (isIdempotencyRecordKey(key)) return ERROR_RESERVED_KEY;
   return databaseOf(key) === 0 ? undefined : errorReserved;
 }
 

@@ -1,5 +1,5 @@
 /**
- * The wire encoding of a MULTI/EXEC transaction sent to the coordinator of its slot, and of its replies.
+ * The wire encoding of a MULTI/EXEC transaction sent to the node that executes it, and of its replies.
  *
  * The arguments of the `exec` transaction are a header (the database and the watched keys), the argument
  * count of each command, and then all command arguments in order. They are part of the peer protocol, so only

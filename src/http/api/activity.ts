@@ -108,7 +108,7 @@ function changeRequester(
 function activityResponse(node: NodeApi, { statistics, table }: ActivitySources): ActivityResponse {
   const now = node.monotonic();
   const activity = statistics.watch(now);
-  const { reads, writes, updates, ...stats } = node.figures();
+  const { reads, writes, updates, ...stats } = node.stats();
   const { copiedKeys } = node;
   const { user, system } = process.cpuUsage();
   return {

@@ -2,7 +2,7 @@
  * The `Idempotency-Key` header (draft-ietf-httpapi-idempotency-key-header): the writes of a request run at most
  * once, whichever nodes receive its attempts.
  *
- * Each write is a conditional batch with a receipt in its own slot (`src/commands/once/receipts.ts`). A
+ * Each write is a conditional batch with an idempotency record in its own slot (`src/commands/once/idempotency-records.ts`). A
  * different request with the same key may write other slots, so the key is first *claimed* for the request's
  * fingerprint, in a slot that depends only on the user and the key.
  */
@@ -11,12 +11,12 @@ import { createHash } from 'node:crypto';
 import type { FastifyRequest } from 'fastify';
 import { BYTES_EMPTY, type ByteString, equalBytes } from '../../base/bytes.ts';
 import {
-  encodeReceipt,
-  type Receipt,
-  receiptKeyFor,
-  supportsReceipts,
+  encodeRecord,
+  type IdempotencyRecord,
+  recordKeyFor,
+  supportsRequestIds,
   UNTIMED,
-} from '../../commands/once/receipts.ts';
+} from '../../commands/once/idempotency-records.ts';
 import { CLAIM_TRANSACTION, transactOnce } from '../../commands/once/transactions.ts';
 import type { Step, TransactResult } from '../../commands/transactions/conditional-batch.ts';
 import { type NodeApi, type RequestOptions, UpdateError } from '../../node/api/api.ts';
@@ -77,7 +77,7 @@ export class IdempotentRequest {
   async transact(index: number, steps: readonly Step[], options: RequestOptions): Promise<TransactResult> {
     const node = this.#node;
     const policyOf = (key: ByteString): Policy => ({ ...node.policyOf(key), ...options.policy });
-    if (!steps.every(({ key }) => supportsReceipts(policyOf(key), node.table))) {
+    if (!steps.every(({ key }) => supportsRequestIds(policyOf(key), node.table))) {
       const detail =
         'Idempotency-Key needs a last-write-wins policy whose W is a majority; nothing was written';
       throw new Problem('invalid', detail, 'fail');
@@ -87,33 +87,33 @@ export class IdempotentRequest {
     const { key } = steps[0]!;
     // The fingerprint is part of the name, so a request never receives another's result, even if the claim is lost.
     const name = digestOf([this.#name, index], this.#fingerprint).toString('base64url');
-    const receipt = this.#receiptOf(key, policyOf(key), `w${name}`);
+    const record = this.#idempotencyRecordOf(key, policyOf(key), `w${name}`);
     return new Promise((resolve, reject) => {
       // Any attempt may be a retry, so none runs without a majority.
-      transactOnce(node, receipt, steps, { ...options, needsMajority: true }, (error, result) => {
+      transactOnce(node, record, steps, { ...options, needsMajority: true }, (error, result) => {
         if (error === undefined) resolve(result!);
-        else reject(error instanceof ErrorReply ? problemOfReceipt(error) : error);
+        else reject(error instanceof ErrorReply ? problemOfRecord(error) : error);
       });
     });
   }
 
   /** @param name begins with a letter, unlike the names of `DURE.ONCE` */
-  #receiptOf(key: ByteString, policy: Policy, name: ByteString): Receipt {
+  #idempotencyRecordOf(key: ByteString, policy: Policy, name: ByteString): IdempotencyRecord {
     return {
-      key: receiptKeyFor(key, policy, this.#node.table.replicaCount, name),
+      key: recordKeyFor(key, policy, this.#node.table.replicaCount, name),
       time: UNTIMED,
-      isTrial: false,
+      isPoll: false,
     };
   }
 
   /** @throws Problem `idempotency-key-reused` if the key was claimed for a different request */
   #claim({ timeoutMs }: RequestOptions): Promise<void> {
     const policy = policyFor('PA/EC', this.#node.replicas);
-    const receipt = this.#receiptOf(this.#name, policy, `c${this.#name}`);
-    const args = [encodeReceipt(receipt), this.#fingerprint];
+    const record = this.#idempotencyRecordOf(this.#name, policy, `c${this.#name}`);
+    const args = [encodeRecord(record), this.#fingerprint];
     const options = { policy, needsMajority: true, ...(timeoutMs === undefined ? {} : { timeoutMs }) };
     return new Promise((resolve, reject) => {
-      this.#node.update(receipt.key, CLAIM_TRANSACTION, args, options, (error, reply) => {
+      this.#node.update(record.key, CLAIM_TRANSACTION, args, options, (error, reply) => {
         if (error !== undefined) {
           reject(
             new Problem(error.code, `the idempotency key could not be checked: ${error.message}`, 'fail'),
@@ -129,7 +129,7 @@ export class IdempotentRequest {
   }
 }
 
-function problemOfReceipt({ code, message }: ErrorReply): Problem {
+function problemOfRecord({ code, message }: ErrorReply): Problem {
   return code === 'UNKNOWN'
     ? new Problem('answer-too-large', message, 'unknown')
     : new Problem('invalid', message, 'fail');

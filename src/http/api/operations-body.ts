@@ -36,10 +36,10 @@ export function parseOperations<T>(
   node: UserNode,
   { headers, body }: FastifyRequest,
   schema: z.ZodType<{ readonly operations: readonly T[] }>,
-  what: string,
+  noun: string,
 ): ParsedOperations<T> {
   if (!isJson(headers['content-type'])) {
-    const detail = `a ${what} needs Content-Type: application/json; nothing was done`;
+    const detail = `a ${noun} needs Content-Type: application/json; nothing was done`;
     throw new Problem('unsupported-media-type', detail, 'fail');
   }
   const text = decodeJsonBody((body as Uint8Array | undefined) ?? BYTES_EMPTY);

@@ -3,7 +3,7 @@
  * nothing is written.
  *
  * All preconditions are evaluated first, against the state before the transaction. Each operation becomes one
- * or more steps of a transaction that the slot's coordinator runs
+ * or more steps of a transaction that their leader or coordinator runs
  * (`src/commands/transactions/conditional-batch.ts`).
  */
 

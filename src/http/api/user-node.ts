@@ -159,7 +159,7 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
 
   /** Bytes of keys and values stored on this node. */
   get bytesHeld(): number {
-    const { files, bytesDisk, bytesMemory } = this.#node.figures().storage;
+    const { files, bytesDisk, bytesMemory } = this.#node.stats().storage;
     return files?.bytesLive ?? (bytesDisk > 0 ? bytesDisk : bytesMemory);
   }
 

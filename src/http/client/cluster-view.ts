@@ -101,7 +101,7 @@ export function clusterView({ nodes }: ClusterReport): ClusterView {
     ...views.flatMap(externalFindings),
     ...policyFindings(answers),
   ]);
-  const reasons = found.filter((reason) => !isSaidOfMachine(reason, found));
+  const reasons = found.filter((reason) => !isReportedForMachine(reason, found));
   const sorted = [
     ...reasons.filter(({ severity }) => severity === 'critical'),
     ...reasons.filter(({ severity }) => severity !== 'critical'),
@@ -293,7 +293,10 @@ const outageCodes: ReadonlySet<string> = new Set<SharedReason['code']>([
 ]);
 
 /** Returns true if a reason only repeats, for a further process, what another says of its machine. */
-function isSaidOfMachine({ code, subject, saidBy }: SharedReason, reasons: readonly SharedReason[]): boolean {
+function isReportedForMachine(
+  { code, subject, saidBy }: SharedReason,
+  reasons: readonly SharedReason[],
+): boolean {
   if (!outageCodes.has(code)) return false;
   const machine = machineOf(subject);
   const ofMachine = reasons.filter((other) => outageCodes.has(other.code) && other.subject === machine);

@@ -34,7 +34,7 @@ export type FaultAction =
 export interface FaultInjector {
   readonly isAvailable: boolean;
   /** Asks the supervisor to apply the action. @param id a member's id; empty for `add` */
-  inject(id: string, treatment: FaultAction): void;
+  inject(id: string, action: FaultAction): void;
   /**
    * Sends a request directly to a node, as a client on its side of a network partition would.
    * @param path includes the query
@@ -72,12 +72,12 @@ export function addFaultInjectionRoutes(
   app.post('/app/nodes', async (request, reply) => {
     if (!injector.isAvailable) throw noRouteProblem(new Map(), request);
     const user = await authenticator.authenticate(request);
-    const { id, treatment } = validate(BODY, request.body, 'body');
-    user.authorizeFaultInjection(treatment, id);
-    if (treatment !== 'add' && !node.members().some((member) => member.id === id)) {
+    const { id, treatment: action } = validate(BODY, request.body, 'body');
+    user.authorizeFaultInjection(action, id);
+    if (action !== 'add' && !node.members().some((member) => member.id === id)) {
       throw new Problem('invalid', `there is no node ${id}; nothing was done`, 'fail');
     }
-    injector.inject(id, treatment);
+    injector.inject(id, action);
     return reply.code(204).send();
   });
   // The browser lets the page call only the node that served it, but the tours need both sides of a network

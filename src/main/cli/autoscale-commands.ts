@@ -126,9 +126,9 @@ export function podStopCommand(): Command {
     );
   return command.action(async (options: ParsedOptions) => {
     const { read, expected } = duration(0);
-    const [founders, waitMs] = [Number(options.founders), read(options.wait)];
+    const [bootstrapPods, waitMs] = [Number(options.founders), read(options.wait)];
     const refuse = (message: string): never => command.error(`dure: ${message}`, { exitCode: EXIT.config });
-    if (!Number.isInteger(founders) || founders < 1)
+    if (!Number.isInteger(bootstrapPods) || bootstrapPods < 1)
       refuse(`--founders ${options.founders}: expected a whole number, at least 1`);
     const { runPodStop } = await import('./pod-stop.ts');
     const text = (value: string | true | undefined): string => String(value ?? '');
@@ -137,7 +137,7 @@ export function podStopCommand(): Command {
       id: text(options.id),
       statefulSet: text(options.kubernetes),
       namespace: text(options.namespace),
-      founders,
+      bootstrapPods,
       dataLostOn: options.dataLostOn as Pod['dataLostOn'],
       waitMs: waitMs ?? refuse(`--wait ${options.wait}: expected ${expected}`),
     });

@@ -134,7 +134,7 @@ function removalOf(
 }
 
 function callOf(command: Exclude<NodeCommand, { kind: 'lost-site' }>): NodeCall {
-  const path = (id: string, what: string): string => `/v1/nodes/${encodeURIComponent(id)}/${what}`;
+  const path = (id: string, action: string): string => `/v1/nodes/${encodeURIComponent(id)}/${action}`;
   switch (command.kind) {
     case 'join':
       return { path: '/v1/nodes', method: 'POST', body: command.member };

@@ -93,8 +93,8 @@ function formatChange({ policy, acknowledged, missed, ...rule }: PolicyChangeRes
   const isDefault = prefix === '';
   const defaultScope = db === undefined ? 'keys without a rule of their own' : `keys of database ${db}`;
   const keys = isDefault ? defaultScope : `keys that begin with ${formatPrefix(rule)}`;
-  const what = policy ?? 'Reset to the configured policy';
-  const lines = [`${what} for ${keys}, on ${namesOf(acknowledged)}.`];
+  const change = policy ?? 'Reset to the configured policy';
+  const lines = [`${change} for ${keys}, on ${namesOf(acknowledged)}.`];
   if (missed.length > 0) {
     const later =
       missed.length === 1

@@ -42,7 +42,7 @@ export function summaryOf(
   const results = Object.values(sections);
   const hasFailed = keys.failed > 0 || results.some(({ failed }) => failed.length > 0);
   const hasEvicted = evictions !== undefined && !options.allowsEviction;
-  const hasKept = keys.skipped > 0 || results.some(({ kept }) => kept.length > 0);
+  const hasSkipped = keys.skipped > 0 || results.some(({ kept }) => kept.length > 0);
   const notRequested: RestoreSummary['notRequested'] = {};
   for (const section of SECTIONS) {
     const count = metadata[section]?.length ?? 0;
@@ -55,7 +55,7 @@ export function summaryOf(
     complete:
       !hasFailed &&
       !hasEvicted &&
-      (!hasKept || options.existing === 'skip') &&
+      (!hasSkipped || options.existing === 'skip') &&
       !matchesNothing(options, keys),
     durationMs: Math.round(durationMs),
     keys,
@@ -121,18 +121,18 @@ export function formatSummary(summary: RestoreSummary, options: RestoreOptions):
   ];
   if (options.selection !== undefined) lines.push(`  keys: ${formatKeyCounts(keys)}`);
   if (matchesNothing(options, keys)) lines.push('    no key of the backup matches --database and --prefix');
-  let hasKept = keys.skipped > 0;
+  let hasSkipped = keys.skipped > 0;
   for (const section of SECTIONS) {
     const result = sections[section];
     if (result === undefined) continue;
-    hasKept ||= result.kept.length > 0;
+    hasSkipped ||= result.kept.length > 0;
     lines.push(
       `  ${section}: ${formatCount(result.restored)} restored`,
       ...result.kept.map((label) => `    skipped ${label}: it differs in this cluster`),
       ...result.failed.map((problem) => `    failed: ${problem}`),
     );
   }
-  if (hasKept && options.existing !== 'skip') lines.push('To overwrite what was skipped, add --replace.');
+  if (hasSkipped && options.existing !== 'skip') lines.push('To overwrite what was skipped, add --replace.');
   if (evictions !== undefined)
     lines.push(`${evictions.message}.`, ...(options.allowsEviction ? [] : [EVICTION_ADVICE]));
   const others = SECTIONS.filter((section) => section in notRequested);

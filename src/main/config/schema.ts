@@ -287,7 +287,7 @@ const limits = z.strictObject({
   scriptTimeMs: setting(
     duration(1, 30_000),
     SCRIPT_LIMITS_DEFAULT.timeMs,
-    'a script that runs longer is aborted and writes nothing; other updates of its slot wait for it',
+    'a script that runs longer is aborted and writes nothing; writes to its keys wait for it',
   ),
   scriptMemoryBytes: setting(
     bytes(16 * MiB, 1024 * MiB),
@@ -508,7 +508,7 @@ const tree: { readonly [K in keyof RawConfig]: z.ZodType<RawConfig[K]> } = {
   crossSlot: setting(
     choice(['auto', 'atomic', 'split']),
     'auto',
-    'commands over several slots, until changed by CONFIG SET cross-slot: atomic, or split by slot; auto is atomic unless the cluster was upgraded from 0.2.0',
+    'commands over several slots, until changed by CONFIG SET cross-slot: atomic, or split by slot; auto is atomic unless the cluster was created by a release that always split them',
   ),
   storage,
   limits,

@@ -299,7 +299,7 @@ async function runCluster(cluster: Cluster): Promise<number> {
     settings,
     environment: nodeEnvironment(),
     isPretty,
-    wideDelayMs: cluster.delayMs,
+    interSiteDelayMs: cluster.delayMs,
   });
   supervisor.start(plan.specs);
   await Promise.race([Promise.all(supervisor.children.map(({ settled }) => settled)), stopped]);

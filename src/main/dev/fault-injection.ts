@@ -18,7 +18,7 @@ const callTimeoutMs = 15_000;
 
 export interface FaultRequest {
   readonly id: string;
-  readonly treatment: FaultAction;
+  readonly action: FaultAction;
 }
 
 /** An IPC message from `dure dev` to a node. */
@@ -54,7 +54,7 @@ export function parentFaultInjector(tls: CallTls): FaultInjector {
     get isAvailable() {
       return mayBreak && process.connected;
     },
-    inject: (id, treatment) => void process.send?.({ treat: { id, treatment } }),
+    inject: (id, action) => void process.send?.({ fault: { id, action } }),
     async proxy({ host, httpPort }, path, body, authorization) {
       const headers = authorization === undefined ? {} : { authorization };
       const call = { method: 'POST', body, headers, login: { tls }, timeoutMs: callTimeoutMs } as const;

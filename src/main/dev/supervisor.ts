@@ -27,7 +27,7 @@ export type { Child } from './child-process.ts';
 
 /** An IPC message from a node to `dure dev`. */
 interface NodeMessage extends NodeReport {
-  readonly treat?: FaultRequest;
+  readonly fault?: FaultRequest;
 }
 
 /** The link faults that can be injected. The delay applies in each direction. */
@@ -44,7 +44,7 @@ const pollIntervalMs = 250;
 
 export interface SupervisorOptions {
   /** The delay in each direction between two sites, in milliseconds. */
-  readonly wideDelayMs?: number;
+  readonly interSiteDelayMs?: number;
   readonly dataDir: string;
   /** Redis port of node `n1`. */
   readonly port: number;
@@ -143,7 +143,7 @@ export class Supervisor {
     const subprocess = this.#spawn(child);
     child.onStarted(subprocess.pid ?? 0, subprocess);
     subprocess.on('message', (message: NodeMessage) => {
-      if (message.treat !== undefined) this.#injectFault(message.treat);
+      if (message.fault !== undefined) this.#injectFault(message.fault);
       if (message.departed !== undefined) child.departed = message.departed;
       if (message.ready !== true) return;
       child.onReady();
@@ -215,29 +215,29 @@ export class Supervisor {
   }
 
   /** Executes a fault-injection request from the status page. */
-  #injectFault({ id, treatment }: FaultRequest): void {
-    if (treatment === 'add') {
+  #injectFault({ id, action }: FaultRequest): void {
+    if (action === 'add') {
       if (!this.#isStopping) this.#add();
       return;
     }
     const child = this.#members.find(({ node }) => node.id === id);
     if (child === undefined || this.#isStopping) return;
-    if (treatment === 'kill') {
+    if (action === 'kill') {
       child.isKilled = true;
       this.#signal(child, 'SIGKILL');
-    } else if (treatment === 'freeze') this.#signal(child, 'SIGSTOP');
-    else if (treatment === 'cut-site' || treatment === 'mend-site')
-      this.#setSiteLinks(child, treatment === 'cut-site');
-    else if (treatment !== 'revive') this.#setLinks(child, treatment);
+    } else if (action === 'freeze') this.#signal(child, 'SIGSTOP');
+    else if (action === 'cut-site' || action === 'mend-site')
+      this.#setSiteLinks(child, action === 'cut-site');
+    else if (action !== 'revive') this.#setLinks(child, action);
     else if (child.hasExited) this.#restart(child);
     else if (child.isKilled) child.isRestartPending = true;
     else this.#signal(child, 'SIGCONT');
   }
 
   #setLinks({ node: { site }, subprocess }: ManagedChild, fault: keyof typeof linkFaults): void {
-    const wide = { isCut: this.#cutSites.has(site), delayMs: this.#options.wideDelayMs ?? 0 };
+    const interSite = { isCut: this.#cutSites.has(site), delayMs: this.#options.interSiteDelayMs ?? 0 };
     subprocess?.send(
-      { links: { ...linkFaults[fault], ...(wide.isCut || wide.delayMs > 0 ? { wide } : {}) } },
+      { links: { ...linkFaults[fault], ...(interSite.isCut || interSite.delayMs > 0 ? { interSite } : {}) } },
       () => {},
     );
   }

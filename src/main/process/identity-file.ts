@@ -146,8 +146,8 @@ export function bootstrapMismatches(config: NodeConfig): string[] {
   return mismatches;
 }
 
-function compare(mismatches: string[], what: string, was: unknown, is: unknown): void {
-  if (was !== is) mismatches.push(`${what} was ${JSON.stringify(was)} and is now ${JSON.stringify(is)}`);
+function compare(mismatches: string[], setting: string, was: unknown, is: unknown): void {
+  if (was !== is) mismatches.push(`${setting} was ${JSON.stringify(was)} and is now ${JSON.stringify(is)}`);
 }
 
 function placedBy({ members, sites }: NodeConfig): string[] {

@@ -65,7 +65,7 @@ export async function openStorage(options: OpenStorageOptions): Promise<Storage>
   if (loss === undefined || isReplicated) return storage;
   if (!storage.isLossCertain) {
     log.write('warn', 'storage-loss-possible', { loss });
-    storage.lossNoted();
+    storage.lossRecorded();
   } else if (acceptLoss) log.write('alarm', 'storage-loss-accepted', { loss });
   else {
     await new Promise((resolve) => storage.close(resolve));

@@ -216,14 +216,14 @@ async function ensureCertificate({ config, files, log }: PeerCertificateDependen
   // Still valid: a member renews it once this node has started.
   if (state === 'due') return;
   if (joinToken === undefined) {
-    const what =
+    const problem =
       state === 'none' ? 'has no peer certificate' : 'has a certificate that has expired or is unusable';
-    throw new StartError(EXIT.config, `${nodeId} ${what}. ${adviceOf(nodeId)}`);
+    throw new StartError(EXIT.config, `${nodeId} ${problem}. ${adviceOf(nodeId)}`);
   }
   const answer = await requestWithToken(joinToken, { nodeId, publicKey: await publicKeyOf(files) });
   if ('problem' in answer) {
-    const what = `${nodeId} got no certificate from ${joinToken.signer}: ${answer.problem}`;
-    throw new StartError(EXIT.failed, `${what}. ${adviceOf(nodeId)}`);
+    const problem = `${nodeId} got no certificate from ${joinToken.signer}: ${answer.problem}`;
+    throw new StartError(EXIT.failed, `${problem}. ${adviceOf(nodeId)}`);
   }
   writeCertificates(files, answer);
   log.write('info', 'certificate-received', { from: joinToken.signer });

@@ -59,7 +59,7 @@ export interface RequestOptions {
   readonly isReadOnly?: boolean;
   /**
    * The update fails instead of going on without a majority. It may repeat a request that another node received,
-   * whose receipt row only a majority is certain to hold.
+   * whose idempotency record only a majority is certain to hold.
    */
   readonly needsMajority?: boolean;
   /** The update accesses several slots of database 0. Without this hint, finding that out takes a round trip. */
@@ -201,7 +201,7 @@ export type ValuesView = Pick<KeysView, 'get' | 'versions' | 'put'>;
 
 /**
  * A transaction: an atomic read-modify-write of keys in one slot, or in several if `KeysView.mayCrossSlots`. It is a pure function that runs on the
- * slot's coordinator, and may be retried on a different state. While it pauses between steps, no other transaction
+ * leader or coordinator of its keys, and may be retried on a different state. While it pauses between steps, no other transaction
  * of the slot runs.
  */
 export interface TransactionFunction {
@@ -330,8 +330,8 @@ export interface HintStats {
   readonly hintStragglers: number;
 }
 
-/** Counters since startup, and gauges, for INFO and metrics. The names are stable. */
-export interface NodeFigures extends HintStats, RepairStats {
+/** Counters since startup, and gauges, for INFO and metrics. The embedding API exposes these names, so they are stable. */
+export interface NodeStats extends HintStats, RepairStats {
   readonly reads: number;
   readonly writes: number;
   readonly updates: number;
@@ -366,7 +366,7 @@ export interface NodeFigures extends HintStats, RepairStats {
   /** Times this replica found a key written concurrently as two different types. */
   readonly typeConflicts: number;
   /** Times a fallback node was asked to store a row for a replica that did not accept it. */
-  readonly standIns: number;
+  readonly fallbackWrites: number;
   /**
    * Writes under the `siblings` policy; reads and updates that found siblings; writes rejected because of too
    * many siblings.
@@ -434,7 +434,7 @@ export interface KeysApi {
   /** A blind write or delete, which does not read the old value. See `RequestOptions.context`. */
   write(key: ByteString, body: RowBody, options: RequestOptions, done: WriteDone): void;
   /**
-   * Runs the transaction registered as `operation` on the coordinator of the key's slot.
+   * Runs the transaction registered as `operation` at the key's leader, or at its coordinator if it has no leader.
    */
   update(
     key: ByteString,
@@ -576,7 +576,7 @@ export interface NodeApi extends KeysApi {
    * requires the partition to be rebuilt. Pass `strict` for a linearizable read.
    */
   isReadyFor(partition: number, strict: boolean): boolean;
-  figures(): NodeFigures;
+  stats(): NodeStats;
   /**
    * Returns the node's status and health verdict; see `src/node/api/status.ts`. Takes about 100 µs, so it is
    * not for hot paths.

@@ -1,6 +1,6 @@
 /** Event counters that a node's components increment, from the start of the process. */
 
-/** Reported through `NodeFigures`. */
+/** Reported through `NodeStats`. */
 export class NodeCounters {
   reads = 0;
   writes = 0;
@@ -24,7 +24,7 @@ export class NodeCounters {
   framesLate = 0;
   rowsRefusedClock = 0;
   typeConflicts = 0;
-  standIns = 0;
+  fallbackWrites = 0;
   siblingWrites = 0;
   siblingsMet = 0;
   siblingsRefused = 0;

@@ -105,5 +105,5 @@ export interface PubSubApi {
   subscribedNodes(name: ByteString): readonly string[];
   /** Counts changes of liveness and topology. Notifications of `topicOfKey` may have been lost before each. */
   readonly viewChanges: number;
-  readonly figures: PubSubStats;
+  readonly stats: PubSubStats;
 }

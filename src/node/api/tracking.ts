@@ -46,5 +46,5 @@ export interface TrackingApi {
   end(client: CachingClient): void;
   /** Tracks a key for the client until the key next changes. Call it before the read begins. */
   track(client: CachingClient, key: ByteString): void;
-  readonly figures: TrackingStats;
+  readonly stats: TrackingStats;
 }

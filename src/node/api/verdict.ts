@@ -29,7 +29,7 @@ export type Findings = Omit<NodeStatus, 'verdict' | 'reasons' | 'settled'>;
 
 export interface VerdictContext {
   /** Most peers' clocks disagree with this node's. */
-  readonly clockDoubted: boolean;
+  readonly clockSkewed: boolean;
   /** How far the clock is behind timestamps that the node has used. */
   readonly clockSetBackMs?: number;
   /** Requests were rejected for overload within `REFUSED_RECENTLY_MS`. */
@@ -44,7 +44,7 @@ export function reasonsOf(findings: Findings, context: VerdictContext): readonly
   storageReasons(findings, reasons);
   // The other reasons describe a node that serves.
   if (context.upgradeWaitsFor !== undefined) return [...reasons, upgradeReason(context.upgradeWaitsFor)];
-  if (context.clockDoubted) reasons.push(clockReason(findings.node));
+  if (context.clockSkewed) reasons.push(clockReason(findings.node));
   else if (context.clockSetBackMs) reasons.push(setBackReason(findings.node, context.clockSetBackMs));
   if (context.isOverloaded === true) reasons.push(overloadReason(findings.node));
   quorumReason(findings, reasons);
@@ -164,17 +164,17 @@ function quorumReason({ partitions, past }: Findings, reasons: StatusReason[]): 
   const short = withoutQuorum > 0 ? withoutQuorum : onFallbacks;
   if (short === 0) return;
   const share = Math.max(1, Math.round((short / count) * 100));
-  const what = `${short} of ${count} partitions (${share} % of the keys)`;
+  const affected = `${short} of ${count} partitions (${share} % of the keys)`;
   const action = 'start the nodes that are down, or fix the network between the nodes';
   reasons.push(
     withoutQuorum > 0
       ? reason('critical', 'quorum-lost', '', [
-          `too few nodes are reachable${notReady} for ${what}`,
+          `too few nodes are reachable${notReady} for ${affected}`,
           'requests on those keys that need a quorum fail; no data is lost',
           action,
         ])
       : reason('degraded', 'quorum-on-stand-ins', '', [
-          `too few replicas are reachable${notReady} for ${what}, so fallback nodes are in use`,
+          `too few replicas are reachable${notReady} for ${affected}, so fallback nodes are in use`,
           'those keys are served, but reads may miss writes that only the unavailable replicas hold; requests with a strict quorum fail',
           action,
         ]),

@@ -44,7 +44,7 @@ export class ClockRecovery implements FamilyHandler {
     const { identity, links, limits } = context;
     identity.timestampUsed = this.#timestampUsed();
     const behindMs = clockSetBackMs(context);
-    if (behindMs === 0 || links.clockDoubted) {
+    if (behindMs === 0 || links.clockSkewed) {
       this.#behindSince = undefined;
       return;
     }

@@ -36,10 +36,10 @@ import {
   type PendingRows,
   withPending,
 } from '../interfaces/collections.ts';
-import type { InternalRedirect } from '../interfaces/internal-redirect.ts';
 import type { Link } from '../peers/links.ts';
 import { CachedCollection, CollectionCache } from './collection-cache.ts';
 import { IndexBudget } from './index-budget.ts';
+import type { InternalRedirect } from './internal-redirect.ts';
 import { PartFetch } from './part-fetch.ts';
 import { NO_ROW, PartScan } from './part-scan.ts';
 import { StandbyCollections } from './standby-collections.ts';

@@ -20,9 +20,9 @@ import { markLane } from '../../wire/messages.ts';
 import { writeCached } from '../../wire/part-messages.ts';
 import type { NodeContext } from '../context/context.ts';
 import { type Head, newestOf, type PendingRows } from '../interfaces/collections.ts';
-import { InternalRedirect } from '../interfaces/internal-redirect.ts';
 import type { Link } from '../peers/links.ts';
 import type { CachedCollection, CollectionCache } from './collection-cache.ts';
+import { InternalRedirect } from './internal-redirect.ts';
 
 /** How often a collection is announced, and for how long after its last use, in milliseconds. */
 const announceEveryMs = 1000;

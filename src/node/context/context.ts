@@ -54,7 +54,7 @@ export interface NodeContext {
   /** The plans of this node's site, or of a cluster without sites. */
   readonly nearPlans: PlanCache;
   /** The round trip to the farthest site in milliseconds, if this lane's requests cross sites, and otherwise 0. */
-  readonly wideRoundTripMs: number;
+  readonly interSiteRoundTripMs: number;
   /** It may change at run time.  */
   readonly crossSlot: CrossSlotMode;
   readonly limits: NodeLimits;
@@ -232,7 +232,7 @@ function quorumMessage(
  * Returns the error for a node whose clock disagrees with most peers.
  * @param action the past participle for "nothing was ...", such as `written`
  */
-export function clockDoubtedError({ limits }: NodeContext, action: string): CodedError {
+export function clockSkewError({ limits }: NodeContext, action: string): CodedError {
   const message = `the clock of this node differs from most others by more than ${limits.clockOffsetMaxMs} ms; nothing was ${action}; use another node`;
   return new CodedError('clock-offset', 'fail', message);
 }

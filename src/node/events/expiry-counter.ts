@@ -8,7 +8,7 @@
  */
 
 import { Prng } from '../../base/prng.ts';
-import { isReceiptKey } from '../../ring/receipt-keys.ts';
+import { isIdempotencyRecordKey } from '../../ring/idempotency-record-keys.ts';
 import { isHeadKey, type RowKey, rowKeySlot } from '../../rows/key.ts';
 import { isTombstone, type Row, rowExpireAt } from '../../rows/row.ts';
 import type { NodeContext } from '../context/context.ts';
@@ -36,7 +36,7 @@ export class ExpiryCounter {
   /** One in this many rows is sampled. */
   #weight = 1;
   #checkAt = 0;
-  /** Receives the estimated bytes of the rows that have just expired on this node, receipts included. */
+  /** Receives the estimated bytes of the rows that have just expired on this node, idempotency records included. */
   onExpired: (bytes: number) => void = () => {};
 
   constructor(context: CounterContext) {
@@ -64,7 +64,7 @@ export class ExpiryCounter {
   #end(rowKey: RowKey, { expireAt, weight }: SampledKey, wall: number): void {
     const { plans, self, counters } = this.#context;
     this.#remove(rowKey);
-    if (expireAt > wall || isReceiptKey(rowKey, 2)) return;
+    if (expireAt > wall || isIdempotencyRecordKey(rowKey, 2)) return;
     if (plans.of(rowKeySlot(rowKey)).primary === self) counters.expiredKeys += weight;
   }
 

@@ -16,7 +16,7 @@
 import { type ByteString, equalBytes } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { Storage } from '../../ports/storage.ts';
-import { isReceiptKey } from '../../ring/receipt-keys.ts';
+import { isIdempotencyRecordKey } from '../../ring/idempotency-record-keys.ts';
 import { SLOT_COUNT } from '../../ring/slots.ts';
 import { encodeContext } from '../../rows/causal-context.ts';
 import { isHeadKey, type RowKey, rowKeySlot, rowKeyUserKey, slotStart } from '../../rows/key.ts';
@@ -49,7 +49,7 @@ const readsInFlightMax = 256;
 /** The subset of `NodeContext` that the watcher uses. */
 export interface ExpiryContext extends Pick<NodeContext, 'self' | 'now' | 'wall'> {
   readonly limits: Pick<NodeContext['limits'], 'silenceMaxMs' | 'requestsMax'>;
-  readonly links: Pick<NodeContext['links'], 'isClockDoubted'>;
+  readonly links: Pick<NodeContext['links'], 'isClockSkewed'>;
   readonly replica: Pick<NodeContext['replica'], 'current'>;
   readonly plans: { of(slot: number): { readonly primary: string | undefined } };
 }
@@ -111,23 +111,23 @@ export class ExpiryWatcher {
     if (now >= this.#scanAt) this.#scan(now);
     if (now < this.#checkAt) return;
     this.#checkAt = now + checkIntervalMs;
-    const [wall, isDoubted] = [this.#context.wall(), this.#isClockDoubted()];
+    const [wall, isClockSkewed] = [this.#context.wall(), this.#isClockSkewed()];
     // The clock may have been ahead at startup.
     this.#since = Math.min(this.#since, wall);
     // Anti-entropy and rebalancing also deliver rows that expired long ago, which another replica has
     // reported.
-    const since = isDoubted ? 0 : wall - this.#takeoverMs;
+    const since = isClockSkewed ? 0 : wall - this.#takeoverMs;
     for (const rowKey of this.#changed) this.#track(rowKey, this.#localRow(rowKey), since);
     this.#changed.clear();
-    if (isDoubted) return;
+    if (isClockSkewed) return;
     this.#findDue();
     const readsMax = backgroundConcurrency(readsInFlightMax, this.#context.limits.requestsMax);
     while (this.#due.length > 0 && this.#readsInFlight < readsMax) this.#expire(this.#due.pop()!);
   }
 
-  #isClockDoubted(): boolean {
+  #isClockSkewed(): boolean {
     const { links, now, wall } = this.#context;
-    return links.isClockDoubted(now(), wall());
+    return links.isClockSkewed(now(), wall());
   }
 
   get #takeoverMs(): number {
@@ -145,7 +145,7 @@ export class ExpiryWatcher {
 
   /** Tracks the row's expiry, if it has one at or after `since`. */
   #track(rowKey: RowKey, row: Row | undefined, since = 0): void {
-    if (isReceiptKey(rowKey, 2)) return;
+    if (isIdempotencyRecordKey(rowKey, 2)) return;
     // A delete of the expired value does not cancel its event, nor the retry of a read that has found that delete.
     const [kept, dueAt] = [row === undefined ? 0 : rowExpireAt(row), this.#times.get(rowKey) ?? 0];
     if (kept !== 0 && (isTombstone(row!) ? kept <= dueAt : kept === dueAt)) return;
@@ -171,7 +171,7 @@ export class ExpiryWatcher {
 
   #scan(now: number): void {
     const isNeeded = this.#scanFrom === undefined && this.#until - this.#context.wall() < scanAheadMs;
-    if (isNeeded && !this.#isClockDoubted()) {
+    if (isNeeded && !this.#isClockSkewed()) {
       this.#scanSince = this.#until;
       this.#until = Number.POSITIVE_INFINITY;
       this.#scanFrom = slotStart(0);

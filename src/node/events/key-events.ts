@@ -4,7 +4,7 @@
  * The node that received a request publishes its events once it has succeeded. Each event is thus published
  * once, not once per replica, and never for a failed request. The events of reads and blind writes are named
  * here, and a transaction returns its own with its reply. Only `new` events (class `n`) make a write read the
- * key first, at the slot's coordinator.
+ * key first, at its leader or coordinator.
  *
  * Expiry is not caused by a request; see `expiry-watcher.ts`.
  */

@@ -9,7 +9,7 @@ import { type ByteReader, type ByteString, bytesOf } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import { isLinearizablePolicy, type Policy, quorumOf } from '../../policy/policy.ts';
 import { reachableNodes } from '../../quorum/plan.ts';
-import { isReceiptKey } from '../../ring/receipt-keys.ts';
+import { isIdempotencyRecordKey } from '../../ring/idempotency-record-keys.ts';
 import { evictionTombstone } from '../../rows/eviction-tombstone.ts';
 import {
   isHeadKey,
@@ -229,7 +229,7 @@ export class Evictions {
   }
 
   #report(rowKey: RowKey): void {
-    if (isReceiptKey(rowKey, 2)) return;
+    if (isIdempotencyRecordKey(rowKey, 2)) return;
     this.count++;
     this.#deps.notify(rowKeyUserKey(rowKey));
   }

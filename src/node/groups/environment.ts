@@ -87,9 +87,9 @@ export interface Environment {
 }
 
 /** Returns the round trip that messages to a group's members may take, in milliseconds; 0 within this node's site. */
-export function roundTripMsOf({ topology, self, wideRoundTripMs }: NodeContext, group: Group): number {
+export function roundTripMsOf({ topology, self, interSiteRoundTripMs }: NodeContext, group: Group): number {
   const isNear = !group.isStretched && topology.siteOf(group.members[0]!) === topology.siteOf(self);
-  return isNear ? 0 : wideRoundTripMs;
+  return isNear ? 0 : interSiteRoundTripMs;
 }
 
 export function liveCountOf({ links }: NodeContext, { candidates }: Group): number {

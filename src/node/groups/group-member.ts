@@ -53,9 +53,9 @@ export class GroupMember implements ReplicaListener, Scheduled {
   findLeader(from: NodeId, suspected: Ballot): void {
     const { replica } = this;
     const { log } = replica;
-    const isLed =
+    const hasLeader =
       log.role === 'follower' && log.promised > suspected && replica.isLive(ownerOf(log.promised));
-    if (this.leader !== undefined || isLed) this.#notify(from, log.promised);
+    if (this.leader !== undefined || hasLeader) this.#notify(from, log.promised);
     else {
       log.elect(suspected);
       if (log.role === 'follower' || log.role === 'recovering') this.#notify(from, 0);

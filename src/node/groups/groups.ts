@@ -24,7 +24,7 @@ import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/link.ts';
 import type { Control, ControlOptions, Environment, Scheduled } from './environment.ts';
 import { GroupMember } from './group-member.ts';
-import { receivePiece, sendLargeResults } from './large-results.ts';
+import { receiveFragment, sendLargeResults } from './large-results.ts';
 import type { Group } from './layout.ts';
 import { GroupLayout, unitOf } from './layout.ts';
 import { LeaderDirectory } from './leader-directory.ts';
@@ -34,7 +34,7 @@ import {
   FIND_LEADER,
   FRAMES_LOST,
   LOG,
-  REPLY_PIECE,
+  REPLY_FRAGMENT,
   REQUESTS,
   ROLES,
   readAnswer,
@@ -328,7 +328,7 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
     } else if (type === REQUESTS) this.#onRequests(from, id, readRequestBatch(reader, this.context.scripts));
     else if (type === ANSWER) this.#onAnswer(from, id, readAnswer(reader));
     else if (type === FIND_LEADER) this.#onFind(from, id, reader.f64());
-    else if (type === REPLY_PIECE) this.#onPiece(from, id, reader);
+    else if (type === REPLY_FRAGMENT) this.#onFragment(from, id, reader);
     else if (type === FRAMES_LOST) this.#resendTo(link);
     else if (type === ROLES) this.directory.receive(from, reader);
   }
@@ -357,11 +357,11 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
     if (group !== undefined) this.#router.streamOf(group).receive(from, answer);
   }
 
-  #onPiece(from: NodeId, id: number, reader: ByteReader): void {
+  #onFragment(from: NodeId, id: number, reader: ByteReader): void {
     const stream = this.#router.streams.get(id);
     const request = reader.u48() === stream?.origin ? stream.requests.get(reader.u48()) : undefined;
     const answer =
-      request === undefined || from !== stream?.search.leader ? undefined : receivePiece(request, reader);
+      request === undefined || from !== stream?.search.leader ? undefined : receiveFragment(request, reader);
     if (answer !== undefined) stream?.receive(from, answer);
     else if (request !== undefined && request.options.timeoutMs === undefined)
       this.#router.extend(request, this.context.limits.requestTimeoutMs);

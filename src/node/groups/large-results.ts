@@ -1,7 +1,7 @@
 /**
- * Sends a result with large byte strings in several messages (`reply-pieces.ts`), beside the answers to other requests.
+ * Sends a result with large byte strings in several messages (`reply-fragments.ts`), beside the answers to other requests.
  *
- *   u48 origin | u48 number | u32 transfer | u32 sequence | u8 0, a piece; or u8 1, the ANSWER
+ *   u48 origin | u48 number | u32 transfer | u32 sequence | u8 0, a fragment; or u8 1, the ANSWER
  *
  * A request that is repeated meanwhile gets a second transfer, and its origin then follows that one.
  */
@@ -11,14 +11,19 @@ import { LARGE_BYTES } from '../api/large-values.ts';
 import type { NodeContext } from '../context/context.ts';
 import type { Link } from '../peers/link.ts';
 import { bytesOfReply } from '../requests/forward-codec.ts';
-import { PIECE_BYTES_MIN, PieceSender, ReceivedPieces, stringsAheadOf } from '../requests/reply-pieces.ts';
+import {
+  FRAGMENT_BYTES_MIN,
+  FragmentSender,
+  ReceivedFragments,
+  stringsAheadOf,
+} from '../requests/reply-fragments.ts';
 import type { Answer } from './messages.ts';
-import { REPLY_PIECE, readAnswer, sendMessage, writeAnswer } from './messages.ts';
+import { REPLY_FRAGMENT, readAnswer, sendMessage, writeAnswer } from './messages.ts';
 
 export interface ResultTransfer {
   readonly id: number;
   sequence: number;
-  readonly pieces: ReceivedPieces;
+  readonly fragments: ReceivedFragments;
 }
 
 /** Starts sending the large results of an answer. Returns the answer without them. */
@@ -32,7 +37,7 @@ export function sendLargeResults(context: NodeContext, link: Link, group: number
     const send = (isLast: boolean, write: (writer: ByteWriter) => void): boolean =>
       sendMessage(
         link.generation === generation ? context.links.oneWayWriter(link) : undefined,
-        REPLY_PIECE,
+        REPLY_FRAGMENT,
         group,
         (writer) => {
           writer.u48(answer.origin);
@@ -43,10 +48,10 @@ export function sendLargeResults(context: NodeContext, link: Link, group: number
           write(writer);
         },
       );
-    const sender: PieceSender = new PieceSender(context, link, strings, {
-      sendPiece: (write) => send(false, write),
+    const sender: FragmentSender = new FragmentSender(context, link, strings, {
+      sendFragment: (write) => send(false, write),
       sendRest: () =>
-        send(true, (writer) => writeAnswer(writer, { ...answer, results: [result] }, PIECE_BYTES_MIN)),
+        send(true, (writer) => writeAnswer(writer, { ...answer, results: [result] }, FRAGMENT_BYTES_MIN)),
     });
     sender.start();
     return false;
@@ -55,16 +60,16 @@ export function sendLargeResults(context: NodeContext, link: Link, group: number
 }
 
 /** Reads a message from `transfer` on. Returns the answer once it is complete. */
-export function receivePiece(
+export function receiveFragment(
   request: { transfer: ResultTransfer | undefined },
   reader: ByteReader,
 ): Answer | undefined {
   const [id, sequence, isLast] = [reader.u32(), reader.u32(), reader.u8() === 1];
-  if (sequence === 0) request.transfer = { id, sequence, pieces: new ReceivedPieces() };
+  if (sequence === 0) request.transfer = { id, sequence, fragments: new ReceivedFragments() };
   const { transfer } = request;
   if (transfer?.id !== id || transfer.sequence !== sequence) return undefined;
-  if (isLast) return readAnswer(reader, transfer.pieces.strings);
+  if (isLast) return readAnswer(reader, transfer.fragments.strings);
   transfer.sequence++;
-  transfer.pieces.add(reader);
+  transfer.fragments.add(reader);
   return undefined;
 }

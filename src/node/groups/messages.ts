@@ -32,7 +32,7 @@ export const FIND_LEADER: number = LOG + 1;
 export const REQUESTS: number = LOG + 2;
 export const ANSWER: number = LOG + 3;
 /** See `large-results.ts`. */
-export const REPLY_PIECE: number = LOG + 4;
+export const REPLY_FRAGMENT: number = LOG + 4;
 /** Tells a peer that some of its frames did not arrive. It has no group. */
 export const FRAMES_LOST: number = LOG + 5;
 /** See `leader-directory.ts`. It has no group. */

@@ -23,9 +23,9 @@ import type { HintStats } from '../api/api.ts';
 import type { HintsStatus, HintTargetStatus } from '../api/status.ts';
 import type { NodeContext } from '../context/context.ts';
 import { isTooFarAhead, observeRow, timestampNow } from '../context/context.ts';
-import { PendingAcknowledgement } from '../context/pending-acknowledgement.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/links.ts';
+import { PendingAcknowledgement } from '../requests/pending-acknowledgement.ts';
 import { InFlightRequest } from '../scheduling/in-flight-requests.ts';
 import type { Delivery } from './handoff.ts';
 import { HANDOFF_WINDOW_ROWS, Handoff } from './handoff.ts';
@@ -150,7 +150,8 @@ export class HintHandler implements FamilyHandler {
     const context = this.#context;
     // A removed member may still appear in a partition table. Its hints are accepted and forwarded to the
     // replicas.
-    const isKnown = context.links.get(target) !== undefined || context.topology.ghosts.includes(target);
+    const isKnown =
+      context.links.get(target) !== undefined || context.topology.departedReplicas.includes(target);
     if (target === context.self || !isKnown) {
       return new CodedError('unsupported', 'fail', 'the target of the hint is not a peer of this node');
     }
@@ -282,7 +283,7 @@ export class HintHandler implements FamilyHandler {
     };
   }
 
-  /** Returns counters since startup, and gauges, for `NodeFigures`. */
+  /** Returns counters since startup, and gauges, for `NodeStats`. */
   stats(): HintStats {
     const hints = this.#registry;
     const { rows, bytes, unreadable } = hints.totals();

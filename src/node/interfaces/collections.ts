@@ -13,7 +13,6 @@ import { mergeRows } from '../../rows/merge.ts';
 import type { Row } from '../../rows/row.ts';
 import type { RowVersions } from '../../rows/siblings.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
-import type { InternalRedirect } from './internal-redirect.ts';
 
 /** A collection's head row, as read from a quorum. */
 export interface Head {
@@ -86,7 +85,7 @@ export interface Collections extends FamilyHandler {
    * Returns a redirect if this node is still loading a large collection of the slot that another node has
    * cached.
    */
-  redirectFor(slot: number): InternalRedirect | undefined;
+  redirectFor(slot: number): CodedError | undefined;
   /** Returns true if this node lacks parts of a large collection that a peer has in use, or has not indexed them yet. */
   isCatchingUp(): boolean;
   /** Evicts a collection whose write may have failed. */

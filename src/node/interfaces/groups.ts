@@ -85,7 +85,7 @@ export interface GroupsApi {
   readonly mayWriteLocally: boolean;
   /** Returns true if the slot's partition is lent, so that even updates of leaderless keys must take the log. */
   isLent(isSiteLane: boolean, slot: number): boolean;
-  /** Returns the live replicas that lead the slot or would do so next, in that order. */
+  /** Returns the live replicas that lead the slot's group or would do so next, in that order. */
   leadersOf(isSiteLane: boolean, slot: number): readonly NodeId[];
   /** Calls `proceed` once the entries that this node has received are in its storage, or that has taken too long. */
   afterApplied(proceed: () => void, slotFirst?: number, slotEnd?: number): void;

@@ -43,7 +43,7 @@ const lentBytesMax = 20 * 1024 * 1024;
 const activeMs = 3;
 
 /** A longer measured round trip between sites is taken for congestion, and extends no timeout further. */
-export const WIDE_ROUND_TRIP_MS_MAX = 400;
+export const INTER_SITE_ROUND_TRIP_MS_MAX = 400;
 
 export interface LinkEvents {
   /** Called when `link.live` changes. */
@@ -76,7 +76,7 @@ export class Links implements Liveness, MembershipActions {
   readonly #wake: () => void;
   readonly #majority: ClockMajority;
   /** One member of each other machine, because a machine has one clock. */
-  #clockWitnesses: readonly Link[] = [];
+  #clockPeers: readonly Link[] = [];
   readonly #offset: TimestampOffset;
   #dirty: Link[] = [];
   #pingSequence = 0;
@@ -149,11 +149,11 @@ export class Links implements Liveness, MembershipActions {
     }
     this.#majority.setPeerCount(this.#links.size);
     const { site } = this.#self;
-    this.#majority.judgingSite =
+    this.#majority.votingSite =
       machineCountOf(members.filter((member) => member.site === site)) >= 3 ? site : undefined;
     const machines = Map.groupBy(this.#links.values(), ({ member }) => machineOf(member.id));
     machines.delete(machineOf(this.#self.id));
-    this.#clockWitnesses = [...machines.values()].map(([first]) => first!);
+    this.#clockPeers = [...machines.values()].map(([first]) => first!);
   }
 
   #drop(link: Link): void {
@@ -231,11 +231,11 @@ export class Links implements Liveness, MembershipActions {
   }
 
   /** The longest round trip to a live member of another site, in milliseconds; 0 if there is none. */
-  get wideRoundTripMs(): number {
+  get interSiteRoundTripMs(): number {
     let longest = 0;
     for (const { live, member, clock } of this.#links.values())
       if (live && member.site !== this.#self.site) longest = Math.max(longest, clock.roundTripMinMs ?? 0);
-    return Math.min(longest, WIDE_ROUND_TRIP_MS_MAX);
+    return Math.min(longest, INTER_SITE_ROUND_TRIP_MS_MAX);
   }
 
   /** Returns false for a peer in another site. */
@@ -518,12 +518,12 @@ export class Links implements Liveness, MembershipActions {
     this.#membership.answered(link.number, now);
     link.clock.pongReceived(sequence, peerWall, now);
     link.isNewMember = false;
-    this.#majority.decide(this.#clockWitnesses, now, wall);
+    this.#majority.decide(this.#clockPeers, now, wall);
   }
 
-  /** See `ClockMajority.doubted`. */
-  get clockDoubted(): boolean {
-    return this.#majority.doubted;
+  /** See `ClockMajority.isSelfSkewed`. */
+  get clockSkewed(): boolean {
+    return this.#majority.isSelfSkewed;
   }
 
   /** See `ClockMajority.isOutvoted`. */
@@ -532,18 +532,18 @@ export class Links implements Liveness, MembershipActions {
   }
 
   /**
-   * Returns `clockDoubted`, recomputed if it is outdated, so that a local clock step is detected before a
+   * Returns `clockSkewed`, recomputed if it is outdated, so that a local clock step is detected before a
    * timestamp is issued.
    */
-  isClockDoubted(now: number, wall: number): boolean {
+  isClockSkewed(now: number, wall: number): boolean {
     const majority = this.#majority;
-    if (majority.isOutdated(now, wall)) majority.decide(this.#clockWitnesses, now, wall);
-    return majority.doubted;
+    if (majority.isOutdated(now, wall)) majority.decide(this.#clockPeers, now, wall);
+    return majority.isSelfSkewed;
   }
 
   /** See `ClockMajority.isConfirmed`. */
   isClockConfirmed(now: number, wall: number): boolean {
-    return this.#majority.isConfirmed(this.#clockWitnesses, now, wall);
+    return this.#majority.isConfirmed(this.#clockPeers, now, wall);
   }
 
   /** Returns a member's clock minus ours in milliseconds, or null if the sample is too old. */
@@ -562,7 +562,7 @@ export class Links implements Liveness, MembershipActions {
     this.#now = now;
     this.#wall = wall;
     this.#flushes = flushes;
-    this.isClockDoubted(now, wall);
+    this.isClockSkewed(now, wall);
     for (const link of this.#links.values()) {
       if (!link.up) continue;
       if (link.isDeferred) {

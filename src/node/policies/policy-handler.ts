@@ -305,7 +305,7 @@ export class PolicyHandler implements FamilyHandler {
   /** Returns the error for a change that cannot be accepted now, if any. */
   #checkAvailable(): CodedError | undefined {
     if (!this.open) return notChanged('unavailable', 'this node is starting or stopping');
-    if (this.#context.links.isClockDoubted(this.#context.now(), this.#context.wall())) {
+    if (this.#context.links.isClockSkewed(this.#context.now(), this.#context.wall())) {
       return notChanged('clock-offset', 'the clock of this node differs from most others: use another node');
     }
     const aheadMs = this.#hlc.time - timestampNow(this.#context);

@@ -121,7 +121,7 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
     this.#interest.setLinks(context.links.all());
   }
 
-  get figures(): PubSubStats {
+  get stats(): PubSubStats {
     return {
       channels: this.#own.size(TOPIC_CHANNEL),
       patterns: this.#own.size(TOPIC_PATTERN),

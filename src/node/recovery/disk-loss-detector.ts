@@ -66,7 +66,7 @@ export interface DiskLossStats {
   /** Number of disk losses. */
   readonly generation: number;
   /** Members that have not answered in this run. Any of them may still reveal a loss. */
-  readonly unheard: number;
+  readonly unansweredCount: number;
   /** Replicated partitions that serve no reads, and those that serve only ordinary reads. */
   readonly partitionsNone: number;
   readonly partitionsLoose: number;
@@ -289,10 +289,10 @@ export class DiskLossDetector implements FamilyHandler {
   #settleIfAnswered(): void {
     if (this.#phase !== 'asking' || !this.#context.identity.isReserved) return;
     const waitedMs = this.#context.now() - this.#startedAt;
-    const unheard = [...this.#answers.all()].filter(({ hasAnswered }) => !hasAnswered);
-    const isAnyConnected = unheard.some(({ link }) => link.up);
+    const unanswered = [...this.#answers.all()].filter(({ hasAnswered }) => !hasAnswered);
+    const isAnyConnected = unanswered.some(({ link }) => link.up);
     const timeoutMs = isAnyConnected ? 3 * DISK_RECORD_WAIT_MS : DISK_RECORD_WAIT_MS;
-    if (unheard.length === 0 || waitedMs >= timeoutMs) this.#settle();
+    if (unanswered.length === 0 || waitedMs >= timeoutMs) this.#settle();
   }
 
   #settle(): void {
@@ -430,7 +430,7 @@ export class DiskLossDetector implements FamilyHandler {
   }
 
   /** Number of members that have not answered in this run. */
-  get unheard(): number {
+  get unansweredCount(): number {
     return this.#answers.unansweredCount;
   }
 
@@ -442,7 +442,7 @@ export class DiskLossDetector implements FamilyHandler {
     return {
       state: this.#phase === 'asking' ? 'asking' : (readiness.reason ?? 'sure'),
       generation: identity.generation,
-      unheard: this.#answers.unansweredCount,
+      unansweredCount: this.#answers.unansweredCount,
       partitionsNone,
       partitionsLoose,
       partitionsFull: Math.max(0, partitions - partitionsNone - partitionsLoose),

@@ -100,7 +100,7 @@ export class DiskLoss {
     if (metadata !== undefined) replica.writeMetadata(readinessKey, metadata, { stored: () => {} });
     if (this.#isReplacedDisk) this.#events.diskReplaced();
     identity.start(replica, (error) => {
-      if (error === undefined) this.#storage.lossNoted?.();
+      if (error === undefined) this.#storage.lossRecorded?.();
       else this.#retryAt = now() + retryMs;
       this.#events.stored(error);
     });

@@ -106,10 +106,10 @@ export class PeerAnswers {
   store(replica: Replica): void {
     this.#isDirty = false;
     const answered = this.answered();
-    const unheard = [...this.#answers].flatMap(([id, { expected }]) =>
+    const unanswered = [...this.#answers].flatMap(([id, { expected }]) =>
       expected === undefined ? [] : [{ id, expected }],
     );
-    replica.writeMetadata(expectedRecordsKey, encodeExpected(unheard), {
+    replica.writeMetadata(expectedRecordsKey, encodeExpected(unanswered), {
       stored: (error) => {
         if (error !== undefined) this.#isDirty = true;
         else for (const answer of answered) answer.releaseAcknowledgements();

@@ -71,7 +71,7 @@ export function readHash(reader: ByteReader): NodeHash {
 }
 
 /**
- * The responder's baseline for a wide session. The responder is stateless, so it sends the baseline with its
+ * The responder's baseline for an exact session. The responder is stateless, so it sends the baseline with its
  * first reply, and the initiator repeats it in each further request for the same roots.
  */
 export interface Baseline {
@@ -110,13 +110,13 @@ export function readCount(reader: ByteReader): number {
 }
 
 export function writeNodeHash(writer: ByteWriter, short: ShortHasher, hash: NodeHash): void {
-  if (short.wide) writeHash(writer, hash);
+  if (short.exact) writeHash(writer, hash);
   else writeShortHash(writer, short.node(hash), 3);
 }
 
 /** Reads a tree node's hash, and returns a function that compares it with a local hash. */
 export function readEqualNodeHash(reader: ByteReader, short: ShortHasher): (own: NodeHash) => boolean {
-  if (short.wide) {
+  if (short.exact) {
     const theirs = readHash(reader);
     return (own) => own.a === theirs.a && own.b === theirs.b;
   }
@@ -151,23 +151,23 @@ export function readBucketPart(reader: ByteReader): { item: BucketPart; skipped:
   };
 }
 
-/** An entry's version hash as sent: one number in a narrow session, both lanes in a wide one. */
+/** An entry's version hash as sent: one number in an approximate session, both lanes in an exact one. */
 export interface VersionHash {
   readonly a: number;
   readonly b: number;
 }
 
 export function versionHashOf(hash: RowHash, short: ShortHasher): VersionHash {
-  return short.wide ? { a: hash.a, b: hash.b } : { a: short.version(hash), b: 0 };
+  return short.exact ? { a: hash.a, b: hash.b } : { a: short.version(hash), b: 0 };
 }
 
 export function writeVersionHash(writer: ByteWriter, short: ShortHasher, version: VersionHash): void {
-  if (short.wide) writeHash(writer, version);
+  if (short.exact) writeHash(writer, version);
   else writeShortHash(writer, version.a, 3);
 }
 
 export function readVersionHash(reader: ByteReader, short: ShortHasher): VersionHash {
-  return short.wide ? readHash(reader) : { a: readShortHash(reader, 3), b: 0 };
+  return short.exact ? readHash(reader) : { a: readShortHash(reader, 3), b: 0 };
 }
 
 /** The differences that the responder found in a bucket. Indices refer to the initiator's entries. */
@@ -278,6 +278,6 @@ export function readRow(reader: ByteReader): { rowKey: RowKey; row: Row | undefi
   return { rowKey, row: isRowIntact(rowKey, row) ? row.slice() : undefined };
 }
 
-export function malformed(what: string): CodedError {
-  return new CodedError('protocol', 'none', `malformed anti-entropy message: ${what}`);
+export function malformed(problem: string): CodedError {
+  return new CodedError('protocol', 'none', `malformed anti-entropy message: ${problem}`);
 }

@@ -90,7 +90,7 @@ export interface RequestedRoot {
 /** Reads the requested roots, which are in ascending order of partition. */
 export function readRequestedRoots(
   reader: ByteReader,
-  wide: boolean,
+  exact: boolean,
   partitionCount: number,
 ): RequestedRoot[] {
   const requested: RequestedRoot[] = [];
@@ -102,7 +102,7 @@ export function readRequestedRoots(
     if (partition <= before || partition >= partitionCount) throw malformed('an invalid partition');
     before = partition;
     const { a, b } = readHash(reader);
-    requested.push({ partition, a, b, horizon: wide ? reader.u48() : 0 });
+    requested.push({ partition, a, b, horizon: exact ? reader.u48() : 0 });
   }
   return requested;
 }

@@ -192,7 +192,7 @@ export class Exchange {
     this.#call(
       REPAIR_ENTRIES,
       (writer) => {
-        if (session.wide) {
+        if (session.exact) {
           // A node that only pushes orphaned rows may lack some, so it sends horizon 0: the peer must not
           // infer deletions from its list.
           const { horizonOurs } = this.#options.outcomeOf(buckets[0]!.item.leaf);
@@ -452,7 +452,7 @@ export class Exchange {
         for (const [partition, rows] of groups) {
           const horizon = local.horizonOf(partition);
           writer.u16(partition);
-          if (session.wide) writer.u48(horizon);
+          if (session.exact) writer.u48(horizon);
           else writer.u16(horizonFingerprint(horizon));
           writeCount(writer, rows.length);
           for (const { rowKey, row } of rows) writeRow(writer, rowKey, row);

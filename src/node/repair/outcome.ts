@@ -5,26 +5,26 @@ import type { LocalRows, RepairCall } from './ports.ts';
 
 export interface RepairSessionOptions {
   readonly peer: NodeId;
-  /** In ascending order. A wide session takes exactly one. */
+  /** In ascending order. An exact session takes exactly one. */
   readonly partitions: readonly number[];
-  readonly wide: boolean;
+  readonly exact: boolean;
   readonly urgent: boolean;
   readonly rescan: boolean;
   /** The peer is in another site. */
   readonly isFar?: boolean;
   /**
    * Only pushes orphaned rows to a replica, and fetches nothing. This node may lack rows, so the peer infers
-   * no deletions and no horizon is adopted. Wide sessions only.
+   * no deletions and no horizon is adopted. Exact sessions only.
    */
   readonly isPushOnly?: boolean;
   /**
    * The session is part of rebalancing: rows are fetched at the rebalancing rate, and in bulk if this node
-   * has none yet. Wide sessions only.
+   * has none yet. Exact sessions only.
    */
   readonly moves?: boolean;
   /**
    * Returns the timestamp time at which an earlier session began that repaired the partition; Infinity if this is
-   * no recheck. See `PartitionOutcome.isCaughtUp`. Narrow sessions only.
+   * no recheck. See `PartitionOutcome.isCaughtUp`. Approximate sessions only.
    */
   readonly repairedUpTo?: (partition: number) => number;
   /** 16 bits, different in each session. */

@@ -6,7 +6,7 @@
  * due or on request, a few at a time. The stateless `responder.ts` answers other nodes' sessions.
  * `repairShareMax` limits the time that all of this takes (`repair-rows.ts`).
  *
- * Other handlers use `compare` for a wide session of one partition with one peer (horizons, rebuild,
+ * Other handlers use `compare` for an exact session of one partition with one peer (horizons, rebuild,
  * rebalancing), `pushTo` for orphaned rows, and `request` for on-demand repair. Rounds follow the read table.
  * During a topology change, any two replicas of a partition in either table may be compared.
  */
@@ -44,9 +44,9 @@ import type {
   ActiveSession,
   CompareDone,
   CompareMode,
+  ExactTask,
   OnDemandTask,
   PeerWork,
-  WideTask,
 } from './repair-work.ts';
 import { defaultMode } from './repair-work.ts';
 import { Responder } from './responder.ts';
@@ -93,7 +93,7 @@ export class RepairHandler implements FamilyHandler {
   /** Number of rebalancing sessions among them. */
   #moving = 0;
   readonly #counters: RepairCounters;
-  readonly #wideInProgress: Set<number> = new Set();
+  readonly #exactInProgress: Set<number> = new Set();
   readonly #scanTimeoutMs: number;
   /** Sessions start only once the node has started. */
   open = false;
@@ -123,7 +123,7 @@ export class RepairHandler implements FamilyHandler {
     const firstAt = now() + (this.#random.u32() / 2 ** 32) * Math.min(repairIntervalMs, 60_000);
     const state = new PeerRepairState(self, id, this.#table, repairIntervalMs, firstAt);
     const unavailableSince = Number.NEGATIVE_INFINITY;
-    this.#peers.set(id, { state, wide: [], onDemandTasks: [], sessions: 0, moves: 0, unavailableSince });
+    this.#peers.set(id, { state, exact: [], onDemandTasks: [], sessions: 0, moves: 0, unavailableSince });
   }
 
   get #table(): Table {
@@ -138,7 +138,7 @@ export class RepairHandler implements FamilyHandler {
   // The interface for other handlers.
 
   /**
-   * Compares one partition with one peer in a wide session, exchanges the differences, and raises the lower
+   * Compares one partition with one peer in an exact session, exchanges the differences, and raises the lower
    * horizon. Calls `done` once; an error means that differences remain.
    */
   compare(partition: number, peer: NodeId, done: CompareDone, mode: CompareMode = defaultMode): void {
@@ -146,8 +146,8 @@ export class RepairHandler implements FamilyHandler {
     if (work === undefined || !this.#isPair(partition, peer, mode))
       done(notSharedError(partition, peer), undefined);
     else if (!this.#context.links.isLive(peer)) done(peerUnavailableError(peer), undefined);
-    else if (work.wide.length >= waitingMax) done(busyError(), undefined);
-    else work.wide.push({ partition, done, onDemand: undefined, mode });
+    else if (work.exact.length >= waitingMax) done(busyError(), undefined);
+    else work.exact.push({ partition, done, onDemand: undefined, mode });
   }
 
   /**
@@ -224,7 +224,7 @@ export class RepairHandler implements FamilyHandler {
     const error = peerUnavailableError(link.member.id);
     this.#calls.peerLost(link, error);
     for (const outgoing of this.#sessions) if (outgoing.peer === work) outgoing.session.abandon(error);
-    for (const task of work.wide.splice(0)) this.#wideFailed(task, error);
+    for (const task of work.exact.splice(0)) this.#exactFailed(task, error);
     for (const { run } of work.onDemandTasks.splice(0)) run.pairFailed(error);
   }
 
@@ -243,11 +243,11 @@ export class RepairHandler implements FamilyHandler {
     }
     for (const [id, work] of this.#peers) {
       const isGone = !topology.has(id);
-      const isStillValid = ({ partition, mode }: WideTask): boolean =>
+      const isStillValid = ({ partition, mode }: ExactTask): boolean =>
         !isGone && this.#isPair(partition, id, mode);
-      for (const task of work.wide.splice(0)) {
-        if (isStillValid(task)) work.wide.push(task);
-        else this.#wideFailed(task, replicasChangedError());
+      for (const task of work.exact.splice(0)) {
+        if (isStillValid(task)) work.exact.push(task);
+        else this.#exactFailed(task, replicasChangedError());
       }
       if (!isGone) {
         const isPair = (partition: number): boolean => this.#isPair(partition, id, defaultMode);
@@ -286,23 +286,23 @@ export class RepairHandler implements FamilyHandler {
 
   /** Starts the peer's highest-priority session, if any. @returns true if another may start with it */
   #startNext(peer: NodeId, work: PeerWork, now: number): boolean {
-    const task = this.#takeWide(work);
+    const task = this.#takeExact(work);
     if (task !== undefined) {
-      this.#wideInProgress.add(task.partition);
+      this.#exactInProgress.add(task.partition);
       // Pushing orphaned rows is never urgent.
       const urgent =
         (task.onDemand !== undefined || task.done !== undefined) && task.mode.isPushOnly !== true;
       this.#begin(
         peer,
         work,
-        'wide',
+        'exact',
         [task.partition],
         { urgent, rescan: false, ...task.mode },
-        (outgoing, error, outcomes) => this.#wideDone(outgoing, task, error, outcomes[0]!),
+        (outgoing, error, outcomes) => this.#exactDone(outgoing, task, error, outcomes[0]!),
       );
       return true;
     }
-    if (this.#mayBegin(work, false)) this.#startNarrow(peer, work, now);
+    if (this.#mayBegin(work, false)) this.#startApproximate(peer, work, now);
     return false;
   }
 
@@ -311,9 +311,9 @@ export class RepairHandler implements FamilyHandler {
     return work.sessions < sessionsPeerMax && this.#sessions.size - this.#moving < sessionsMax;
   }
 
-  /** Starts a narrow session of many partitions. Only one runs per peer. */
-  #startNarrow(peer: NodeId, work: PeerWork, now: number): void {
-    for (const { peer: other, kind } of this.#sessions) if (other === work && kind !== 'wide') return;
+  /** Starts an approximate session of many partitions. Only one runs per peer. */
+  #startApproximate(peer: NodeId, work: PeerWork, now: number): void {
+    for (const { peer: other, kind } of this.#sessions) if (other === work && kind !== 'exact') return;
     if (work.onDemandTasks.length > 0) {
       this.#startOnDemand(peer, work);
       return;
@@ -349,17 +349,17 @@ export class RepairHandler implements FamilyHandler {
   }
 
   /**
-   * Dequeues the next wide session whose partition is not being compared with another peer, so that rows are
+   * Dequeues the next exact session whose partition is not being compared with another peer, so that rows are
    * fetched only once.
    */
-  #takeWide(work: PeerWork): WideTask | undefined {
-    if (work.wide.length === 0) return undefined;
+  #takeExact(work: PeerWork): ExactTask | undefined {
+    if (work.exact.length === 0) return undefined;
     const [mayMove, mayCompare] = [this.#mayBegin(work, true), this.#mayBegin(work, false)];
-    const at = work.wide.findIndex(
+    const at = work.exact.findIndex(
       ({ partition, mode }) =>
-        (mode.moves === true ? mayMove : mayCompare) && !this.#wideInProgress.has(partition),
+        (mode.moves === true ? mayMove : mayCompare) && !this.#exactInProgress.has(partition),
     );
-    return at < 0 ? undefined : work.wide.splice(at, 1)[0];
+    return at < 0 ? undefined : work.exact.splice(at, 1)[0];
   }
 
   #startOnDemand(peer: NodeId, work: PeerWork): void {
@@ -398,7 +398,7 @@ export class RepairHandler implements FamilyHandler {
       {
         peer,
         partitions,
-        wide: kind === 'wide',
+        exact: kind === 'exact',
         isFar: this.#isInOtherSite(peer),
         ...mode,
         repairedUpTo: (partition) => beganAtTime - (beganAt - work.state.repairedAt(partition)),
@@ -413,7 +413,7 @@ export class RepairHandler implements FamilyHandler {
         this.#sessions.delete(outgoing!);
         this.#countSession(work, mode, -1);
         if (error !== undefined) this.#counters.failures++;
-        if (kind !== 'wide') work.state.adjustRangeLength(error?.code === 'deadline-exceeded');
+        if (kind !== 'exact') work.state.adjustRangeLength(error?.code === 'deadline-exceeded');
         for (const outcome of outcomes) {
           if (mode.isPushOnly === true) this.#counters.count(outcome);
           else this.#recordOutcome(work, outcome, error, beganAt, kind);
@@ -449,18 +449,18 @@ export class RepairHandler implements FamilyHandler {
     const { partition, compared, horizonOurs, horizonTheirs } = outcome;
     const isRoutine = kind === 'round' || kind === 'soon';
     if (!isRoutine || !compared || horizonOurs === horizonTheirs) return;
-    if (work.wide.length < waitingMax && !work.wide.some((task) => task.partition === partition)) {
-      work.wide.push({ partition, done: undefined, onDemand: undefined, mode: defaultMode });
+    if (work.exact.length < waitingMax && !work.exact.some((task) => task.partition === partition)) {
+      work.exact.push({ partition, done: undefined, onDemand: undefined, mode: defaultMode });
     }
   }
 
-  #wideDone(
+  #exactDone(
     outgoing: ActiveSession,
-    task: WideTask,
+    task: ExactTask,
     error: CodedError | undefined,
     outcome: PartitionOutcome,
   ): void {
-    this.#wideInProgress.delete(task.partition);
+    this.#exactInProgress.delete(task.partition);
     if (task.onDemand !== undefined) this.#onDemandDone(outgoing, task.onDemand, error, outcome);
     if (task.done === undefined) return;
     const unresolvedError =
@@ -470,7 +470,7 @@ export class RepairHandler implements FamilyHandler {
     task.done(error ?? unresolvedError, outcome);
   }
 
-  #wideFailed(task: WideTask, error: CodedError): void {
+  #exactFailed(task: ExactTask, error: CodedError): void {
     task.done?.(error, undefined);
     task.onDemand?.run.pairFailed(error);
   }
@@ -490,7 +490,7 @@ export class RepairHandler implements FamilyHandler {
       run.pairFailed(error ?? new CodedError('unavailable', 'none', 'rows still differ'));
     } else if (outcome.compared && outcome.horizonOurs !== outcome.horizonTheirs && !outcome.settled) {
       const onDemand = { ...task, attempt: attempt + 1 };
-      work.wide.push({ partition, done: undefined, onDemand, mode: defaultMode });
+      work.exact.push({ partition, done: undefined, onDemand, mode: defaultMode });
     } else work.onDemandTasks.push({ ...task, attempt: attempt + 1 });
   }
 

@@ -23,7 +23,7 @@ export type CompareResult = Pick<
   | 'horizonTheirs'
 >;
 
-/** The mode of a wide session: see `SessionOptions`. */
+/** The mode of an exact session: see `SessionOptions`. */
 export interface CompareMode {
   readonly isPushOnly?: boolean;
   readonly moves?: boolean;
@@ -32,8 +32,8 @@ export interface CompareMode {
 /** After an error, `compared` (if present) describes what was exchanged before it. */
 export type CompareDone = (error: CodedError | undefined, compared: CompareResult | undefined) => void;
 
-/** A queued wide session of one partition. */
-export interface WideTask {
+/** A queued exact session of one partition. */
+export interface ExactTask {
   readonly partition: number;
   readonly done: CompareDone | undefined;
   readonly onDemand: OnDemandTask | undefined;
@@ -49,7 +49,7 @@ export interface OnDemandTask {
 
 export interface PeerWork {
   readonly state: PeerRepairState;
-  readonly wide: WideTask[];
+  readonly exact: ExactTask[];
   readonly onDemandTasks: OnDemandTask[];
   /** Sessions in progress with this peer. Rebalancing sessions are counted separately in `moves`. */
   sessions: number;
@@ -60,7 +60,7 @@ export interface PeerWork {
 export interface ActiveSession {
   readonly session: RepairSession;
   readonly peer: PeerWork;
-  readonly kind: 'round' | 'soon' | 'demand' | 'wide';
+  readonly kind: 'round' | 'soon' | 'demand' | 'exact';
   readonly partitions: readonly number[];
   bytes: number;
 }

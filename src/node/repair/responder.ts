@@ -140,26 +140,26 @@ export class Responder {
 
   #scanOptions(header: RepairHeader, withinMs: number = this.#scanTimeoutMs): ScanOptions {
     const now = this.#local.now();
-    const { wide, urgent, rescan } = header;
+    const { exact, urgent, rescan } = header;
     return {
       since: now - header.ageMs,
       rescan,
-      readsFullRows: wide || rescan,
+      readsFullRows: exact || rescan,
       urgent,
       until: now + withinMs,
     };
   }
 
   #roots(peer: NodeId, header: RepairHeader, reader: ByteReader, answer: RepairReply): void {
-    let baseline = header.wide && reader.u8() === 1 ? readBaseline(reader) : undefined;
-    const requested = readRequestedRoots(reader, header.wide, this.#local.partitionCount);
+    let baseline = header.exact && reader.u8() === 1 ? readBaseline(reader) : undefined;
+    const requested = readRequestedRoots(reader, header.exact, this.#local.partitionCount);
     for (const { partition, horizon } of requested) {
       if (horizon <= this.#local.horizonOf(partition)) continue;
       // The fence rose, and a late write may have arrived since hashing began, so take a new baseline.
       if (this.#local.raiseFence(partition, horizon)) baseline = undefined;
     }
     const [first] = requested;
-    if (!header.wide || first === undefined || baseline !== undefined) {
+    if (!header.exact || first === undefined || baseline !== undefined) {
       this.#hashRoots(peer, header, requested, baseline, answer);
       return;
     }
@@ -213,7 +213,7 @@ export class Responder {
     const local = this.#local;
     const differs = requested.map((root) => {
       const own = rootHashOf(this.#local, root.partition);
-      if (header.wide) {
+      if (header.exact) {
         const same = own.a === root.a && own.b === root.b;
         return !same || local.horizonOf(root.partition) !== root.horizon;
       }
@@ -230,7 +230,7 @@ export class Responder {
       requested.forEach(({ partition }, i) => {
         if (!differs[i]) return;
         writer.u48(local.horizonOf(partition));
-        if (header.wide) writeHash(writer, rootHashOf(this.#local, partition));
+        if (header.exact) writeHash(writer, rootHashOf(this.#local, partition));
       });
     });
   }
@@ -244,7 +244,7 @@ export class Responder {
   }
 
   #nodes(header: RepairHeader, reader: ByteReader, answer: RepairReply): void {
-    const short = new ShortHasher(header.wide, header.salt);
+    const short = new ShortHasher(header.exact, header.salt);
     const count = reader.u16();
     if (count > NODES_MAX) throw malformed('too many nodes');
     const nodes: number[] = [];
@@ -275,8 +275,8 @@ export class Responder {
   }
 
   #entries(header: RepairHeader, reader: ByteReader, answer: RepairReply): void {
-    const short = new ShortHasher(header.wide, header.salt);
-    const theirHorizon = header.wide ? reader.u48() : 0;
+    const short = new ShortHasher(header.exact, header.salt);
+    const theirHorizon = header.exact ? reader.u48() : 0;
     const count = reader.u16();
     if (count > FAR_BUCKETS_MAX) throw malformed('too many buckets');
     const requested: RequestedBucket[] = [];
@@ -352,7 +352,7 @@ export class Responder {
   }
 
   #fetch(header: RepairHeader, reader: ByteReader, answer: RepairReply): void {
-    const short = new ShortHasher(header.wide, header.salt);
+    const short = new ShortHasher(header.exact, header.salt);
     const wanted = new Map<number, Set<number>>();
     const count = reader.u16();
     if (count === FETCH_ALL) {
@@ -433,7 +433,7 @@ export class Responder {
       const partition = reader.u16();
       if (partition >= this.#local.partitionCount) throw malformed('an invalid partition');
       const own = this.#local.horizonOf(partition);
-      const isBehind = header.wide ? reader.u48() < own : reader.u16() !== horizonFingerprint(own);
+      const isBehind = header.exact ? reader.u48() < own : reader.u16() !== horizonFingerprint(own);
       for (let left = readCount(reader); left > 0; left--) {
         const { rowKey, row } = readRow(reader);
         const at = partitionOfLeaf(rowKeySlot(rowKey) * 16, this.#local.partitionCount);

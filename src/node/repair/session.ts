@@ -6,8 +6,8 @@
  * work, sends one request, and processes the reply. This keeps the queues short, and rows exchanged early are
  * not lost if the connection breaks later.
  *
- * A *narrow* session compares many partitions with short hashes. A collision hides a difference until the
- * next session, which uses another salt. A *wide* session compares one partition with full hashes and
+ * An *approximate* session compares many partitions with short hashes. A collision hides a difference until the
+ * next session, which uses another salt. An *exact* session compares one partition with full hashes and
  * reconciles the horizons: the replica that is behind deletes the rows that the other has collected, and
  * adopts the higher horizon if no difference remains.
  */
@@ -83,7 +83,7 @@ export class RepairSession {
   constructor(options: RepairSessionOptions, done: SessionDone) {
     this.options = options;
     this.#local = options.local;
-    this.#short = new ShortHasher(options.wide, options.salt);
+    this.#short = new ShortHasher(options.exact, options.salt);
     this.#startedAt = options.local.now();
     this.#roots = [...options.partitions];
     this.#done = done;
@@ -127,9 +127,9 @@ export class RepairSession {
 
   /** Starts or restarts the comparison, discarding hashes computed before now. */
   #restartHashing(): void {
-    const { wide, partitions, peer } = this.options;
+    const { exact, partitions, peer } = this.options;
     this.#since = this.#local.now();
-    if (!wide) {
+    if (!exact) {
       this.#next(undefined);
       return;
     }
@@ -149,14 +149,14 @@ export class RepairSession {
   }
 
   #head(): RepairHeader {
-    const { wide, urgent, rescan, salt } = this.options;
-    return { wide, urgent, rescan, salt, ageMs: this.#local.now() - this.#since };
+    const { exact, urgent, rescan, salt } = this.options;
+    return { exact, urgent, rescan, salt, ageMs: this.#local.now() - this.#since };
   }
 
   #scanOptions(): ScanOptions {
-    const { wide, urgent, rescan, scanTimeoutMs } = this.options;
+    const { exact, urgent, rescan, scanTimeoutMs } = this.options;
     const until = this.#local.now() + scanTimeoutMs;
-    return { since: this.#since, rescan, readsFullRows: wide || rescan, urgent, until };
+    return { since: this.#since, rescan, readsFullRows: exact || rescan, urgent, until };
   }
 
   #next(error: CodedError | undefined): void {
@@ -169,12 +169,12 @@ export class RepairSession {
     } else if (this.#nodes.length > 0) this.#sendNodes();
     else if (this.#exchange.hasBuckets) this.#exchange.bucketsStep();
     else if (this.#roots.length > 0) this.#sendRoots();
-    else if (!this.options.wide) this.#reportCaughtUp();
+    else if (!this.options.exact) this.#reportCaughtUp();
     else if (!this.#isReconciling) this.#reconcileHorizons();
     else this.#finish(undefined);
   }
 
-  /** Ends a narrow session. The peer has seen only that the roots differ, so it is told the result. */
+  /** Ends an approximate session. The peer has seen only that the roots differ, so it is told the result. */
   #reportCaughtUp(): void {
     const caughtUp = [...this.#outcomes.values()].filter(
       ({ partition, equal, unresolved, damaged, rowsDropped, oldestChangeTime }) =>
@@ -226,7 +226,7 @@ export class RepairSession {
       this.#call(
         REPAIR_ROOTS,
         (writer) => {
-          if (this.options.wide) {
+          if (this.options.exact) {
             writer.u8(this.#baseline === undefined ? 0 : 1);
             if (this.#baseline !== undefined) writeBaseline(writer, this.#baseline);
           }
@@ -247,7 +247,7 @@ export class RepairSession {
     const root = rootHashOf(this.#local, partition);
     const horizon = this.#local.horizonOf(partition);
     this.#outcomes.get(partition)!.horizonOurs = horizon;
-    if (this.options.wide) {
+    if (this.options.exact) {
       writeHash(writer, root);
       writer.u48(horizon);
     } else {
@@ -260,7 +260,7 @@ export class RepairSession {
     const done = reader.u16();
     if (done > requested.length) throw malformed('more roots than were requested');
     const differs = readBits(reader, done);
-    if (this.options.wide) this.#baseline = readBaseline(reader);
+    if (this.options.exact) this.#baseline = readBaseline(reader);
     let mustRestart = false;
     this.#roots = this.#roots.slice(done);
     for (let i = 0; i < done; i++) {
@@ -274,7 +274,7 @@ export class RepairSession {
       }
       outcome.horizonTheirs = reader.u48();
       let sameRows = false;
-      if (this.options.wide) {
+      if (this.options.exact) {
         const theirs = readHash(reader);
         if (
           outcome.horizonTheirs > outcome.horizonOurs &&
@@ -288,7 +288,7 @@ export class RepairSession {
         const own = rootHashOf(this.#local, partition);
         sameRows = own.a === theirs.a && own.b === theirs.b;
       } else if (outcome.horizonTheirs !== outcome.horizonOurs) {
-        // A separate wide session reconciles the horizons.
+        // A separate exact session reconciles the horizons.
         outcome.unresolved++;
         continue;
       }

@@ -88,20 +88,20 @@ export function ascending(numbers: Iterable<number>): number[] {
   return [...new Set(numbers)].sort((a, b) => a - b);
 }
 
-/** Size in bytes of the short hash of a key, version or tree node in a narrow session. */
-const narrowBytes = 3;
-const narrowShift = 8;
+/** Size in bytes of the short hash of a key, version or tree node in an approximate session. */
+const shortHashBytes = 3;
+const shortHashShift = 8;
 
 /** Computes the salted short hashes of one session. */
 export class ShortHasher {
-  readonly wide: boolean;
+  readonly exact: boolean;
   readonly salt: number;
   readonly keyBytes: number;
 
-  constructor(wide: boolean, salt: number) {
-    this.wide = wide;
+  constructor(exact: boolean, salt: number) {
+    this.exact = exact;
     this.salt = salt;
-    this.keyBytes = wide ? 4 : narrowBytes;
+    this.keyBytes = exact ? 4 : shortHashBytes;
   }
 
   /** Returns a 32-bit key hash. `key` truncates it for the wire. */
@@ -110,20 +110,20 @@ export class ShortHasher {
   }
 
   key(full: number): number {
-    return this.wide ? full : full >>> narrowShift;
+    return this.exact ? full : full >>> shortHashShift;
   }
 
   /**
-   * Returns a 24-bit version hash. A wide session sends two numbers instead, since a double cannot hold 64
+   * Returns a 24-bit version hash. An exact session sends two numbers instead, since a double cannot hold 64
    * bits.
    */
   version(hash: RowHash): number {
-    return hash.shortVersion(this.salt) >>> narrowShift;
+    return hash.shortVersion(this.salt) >>> shortHashShift;
   }
 
   /** Returns a tree node's short hash. The salt selects the lane, so it varies between sessions. */
   node(hash: { readonly a: number; readonly b: number }): number {
-    return ((this.salt & 1) === 0 ? hash.a : hash.b) >>> narrowShift;
+    return ((this.salt & 1) === 0 ? hash.a : hash.b) >>> shortHashShift;
   }
 }
 

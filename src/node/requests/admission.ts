@@ -8,7 +8,7 @@ import { CodedError } from '../../base/errors.ts';
 import type { Policy } from '../../policy/policy.ts';
 import { KEY_BYTES_MAX, type RequestOptions } from '../api/api.ts';
 import { LARGE_BYTES } from '../api/large-values.ts';
-import { clockDoubtedError, type NodeContext } from '../context/context.ts';
+import { clockSkewError, type NodeContext } from '../context/context.ts';
 import type { UpdateBatches } from './batches/update-batches.ts';
 import type { LargeRequests } from './large-requests.ts';
 import type { Policies } from './policies.ts';
@@ -19,7 +19,7 @@ import type { Path } from './transaction.ts';
 const transferBytesPerMs = 4096;
 
 /** The default timeout allows so many more round trips between sites: elections and loans take several each. */
-export const WIDE_TRIPS = 12;
+export const INTER_SITE_TRIPS = 12;
 
 export class Admission {
   readonly #context: NodeContext;
@@ -84,8 +84,8 @@ export class Admission {
       );
     }
     // Check again, so that a clock that was just corrected is trusted immediately.
-    if (forWrite && links.clockDoubted && links.isClockDoubted(context.now(), context.wall()))
-      return clockDoubtedError(context, 'written');
+    if (forWrite && links.clockSkewed && links.isClockSkewed(context.now(), context.wall()))
+      return clockSkewError(context, 'written');
     if (this.isFull) {
       context.counters.failuresOverload++;
       return new CodedError(
@@ -119,9 +119,10 @@ export class Admission {
   timeoutMs(options: RequestOptions, bytes = 0, argumentCount = 0): number {
     const transferMs = bytes > LARGE_BYTES ? Math.ceil(bytes / transferBytesPerMs) : 0;
     const argumentsMs = Math.max(0, Math.min(argumentCount - 256, 10_000));
-    const { limits, wideRoundTripMs } = this.#context;
+    const { limits, interSiteRoundTripMs } = this.#context;
     return (
-      options.timeoutMs ?? limits.requestTimeoutMs + transferMs + argumentsMs + WIDE_TRIPS * wideRoundTripMs
+      options.timeoutMs ??
+      limits.requestTimeoutMs + transferMs + argumentsMs + INTER_SITE_TRIPS * interSiteRoundTripMs
     );
   }
 

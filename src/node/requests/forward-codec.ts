@@ -21,8 +21,8 @@ export const STATUS_SCRIPT_UNKNOWN = 4;
 export const STATUS_NEEDS_LOG = 5;
 /** Precedes the reply: the slot is busy with long work, and the request has u32 milliseconds from now. */
 export const STATUS_EXTENDED = 6;
-/** Precedes the reply; see `reply-pieces.ts`. */
-export const STATUS_PIECE = 7;
+/** Precedes the reply; see `reply-fragments.ts`. */
+export const STATUS_FRAGMENT = 7;
 export const STATUS_ERROR = 255;
 
 const replyDepthMax = 8;

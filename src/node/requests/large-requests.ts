@@ -76,7 +76,7 @@ export class LargeRequests {
   }
 
   /** Records that a read outside the queue found a large row. */
-  noteLargeRow(): void {
+  recordLargeRow(): void {
     this.#hasStarted = true;
     this.#wake();
   }
@@ -138,7 +138,7 @@ export class LargeRequests {
   #start(request: LargeRequest, options: RequestOptions): void {
     const { bytes } = request;
     this.#inFlightBytes += bytes;
-    this.noteLargeRow();
+    this.recordLargeRow();
     request.start(options, () => {
       this.#inFlightBytes -= bytes;
       this.tick();

@@ -46,8 +46,6 @@ import {
   observeRow,
   observeTimestamp,
 } from '../context/context.ts';
-import { PendingAcknowledgement } from '../context/pending-acknowledgement.ts';
-import { Prefetch } from '../context/prefetch.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/links.ts';
 import type { ForwardedOptions } from './admission.ts';
@@ -60,7 +58,9 @@ import {
   STATUS_WRITTEN,
 } from './forward-codec.ts';
 import type { LocalScans } from './keyspace/local-scans.ts';
+import { PendingAcknowledgement } from './pending-acknowledgement.ts';
 import { PendingForwardReply } from './pending-forward-reply.ts';
+import { Prefetch } from './prefetch.ts';
 import type { Requests } from './requests.ts';
 import { PATHS } from './transaction.ts';
 

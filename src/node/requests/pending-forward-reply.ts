@@ -5,20 +5,20 @@ import type { CodedError } from '../../base/errors.ts';
 import { type ForwardHeader, writeError, writeForwardReplyHeader } from '../../wire/messages.ts';
 import type { UpdateReply, WriteProgress } from '../api/api.ts';
 import type { NodeContext } from '../context/context.ts';
-import { ReturnedRequest } from '../interfaces/returned-request.ts';
 import type { Link } from '../peers/links.ts';
 import {
   STATUS_ERROR,
   STATUS_EXTENDED,
+  STATUS_FRAGMENT,
   STATUS_NEEDS_LOG,
   STATUS_NONE,
-  STATUS_PIECE,
   STATUS_REPLY,
   STATUS_ROW,
   writeReply,
 } from './forward-codec.ts';
-import { PIECE_BYTES_MIN, PieceSender, stringsAheadOf } from './reply-pieces.ts';
+import { FRAGMENT_BYTES_MIN, FragmentSender, stringsAheadOf } from './reply-fragments.ts';
 import type { Requester } from './requester.ts';
+import { ReturnedRequest } from './returned-request.ts';
 
 export class PendingForwardReply implements Requester {
   readonly #context: NodeContext;
@@ -57,9 +57,9 @@ export class PendingForwardReply implements Requester {
     const strings = stringsAheadOf(reply);
     if (strings === undefined) this.send(error, STATUS_REPLY, undefined, reply, progress);
     else {
-      new PieceSender(this.#context, this.#link, strings, {
-        sendPiece: (write) => this.#sendAhead(STATUS_PIECE, write),
-        sendRest: () => this.send(error, STATUS_REPLY, undefined, reply, progress, PIECE_BYTES_MIN),
+      new FragmentSender(this.#context, this.#link, strings, {
+        sendFragment: (write) => this.#sendAhead(STATUS_FRAGMENT, write),
+        sendRest: () => this.send(error, STATUS_REPLY, undefined, reply, progress, FRAGMENT_BYTES_MIN),
       }).start();
     }
   }

@@ -20,7 +20,6 @@ import type { CollectionDone, ReadDone, RequestOptions, ValuesDone, VersionsDone
 import { REQUEST_DEFAULTS } from '../api/api.ts';
 import { LARGE_BYTES, type ReadOptions } from '../api/large-values.ts';
 import type { NodeContext } from '../context/context.ts';
-import { Prefetch } from '../context/prefetch.ts';
 import { readOperation } from '../interfaces/groups.ts';
 import type { RequestDependencies } from './admission.ts';
 import { type Admission, type ForwardedOptions, notAReplica } from './admission.ts';
@@ -33,6 +32,7 @@ import { writeReadCall } from './forward-codec.ts';
 import { HotCopies } from './hot-copies.ts';
 import type { LargeRequests } from './large-requests.ts';
 import type { Policies } from './policies.ts';
+import { Prefetch } from './prefetch.ts';
 import type { ReadRequest } from './quorum/quorum-read.ts';
 import { QuorumRead } from './quorum/quorum-read.ts';
 import { type BatchedRead, type ReadBatches, SHARED_DEADLINE_MS } from './quorum/read-batches.ts';
@@ -350,7 +350,7 @@ export class Reads {
     }
     const read = this.startQuorumRead({ rowKey, plan, policy, deadline }, onRow);
     this.#shared.set(rowKey, read);
-    if (read.localRowBytes > LARGE_BYTES && !read.isFinished) this.#large.noteLargeRow();
+    if (read.localRowBytes > LARGE_BYTES && !read.isFinished) this.#large.recordLargeRow();
   }
 
   startQuorumRead(request: ReadRequest, done: ReadDone): QuorumRead | BatchedRead {
@@ -423,7 +423,7 @@ export class Reads {
     if (row === undefined || (!raw && isTombstone(row))) return null;
     // Read the clock only if the row can expire.
     if (!raw && rowExpireAt(row) !== 0 && !isRowLive(row, context.wall())) return null;
-    if (row.length > LARGE_BYTES) this.#large.noteLargeRow();
+    if (row.length > LARGE_BYTES) this.#large.recordLargeRow();
     return row;
   }
 

@@ -22,21 +22,21 @@ import {
 import type { UpdateReply, WriteProgress } from '../api/api.ts';
 import type { NodeContext } from '../context/context.ts';
 import { deadlineError, quorumError } from '../context/context.ts';
-import { ReturnedRequest, returnedFor } from '../interfaces/returned-request.ts';
 import { InFlightRequest } from '../scheduling/in-flight-requests.ts';
 import {
   readReply,
   readRowReply,
   STATUS_ERROR,
   STATUS_EXTENDED,
+  STATUS_FRAGMENT,
   STATUS_NEEDS_LOG,
-  STATUS_PIECE,
   STATUS_REPLY,
   STATUS_ROW,
   STATUS_SCRIPT_UNKNOWN,
 } from './forward-codec.ts';
-import { ReceivedPieces } from './reply-pieces.ts';
+import { ReceivedFragments } from './reply-fragments.ts';
 import type { Requester } from './requester.ts';
+import { ReturnedRequest, returnedFor } from './returned-request.ts';
 import type { Route } from './routing.ts';
 import { coordinatorOf, NONE_TRIED, plansFor } from './routing.ts';
 import type { Path } from './transaction.ts';
@@ -71,7 +71,7 @@ const siteChangesMax = 2;
 const kindOfRoute = {
   read: FORWARD_READ,
   write: FORWARD_WRITE,
-  'stamped-write': FORWARD_WRITE,
+  'timestamped-write': FORWARD_WRITE,
   update: FORWARD_UPDATE,
 } as const;
 
@@ -89,8 +89,8 @@ export class RoutedRequest extends InFlightRequest implements Requester {
   /** The most informative refusal. */
   #refusal: CodedError | undefined = undefined;
   #includeSources = false;
-  /** The pieces that precede the reply to the current attempt. */
-  #pieces: ReceivedPieces | undefined = undefined;
+  /** The fragments that precede the reply to the current attempt. */
+  #fragments: ReceivedFragments | undefined = undefined;
 
   constructor(context: NodeContext, request: Routable, done: RoutedDone) {
     super(request.deadline);
@@ -176,14 +176,14 @@ export class RoutedRequest extends InFlightRequest implements Requester {
   override forwardReply(peer: NodeId, status: number, body: ByteReader): void {
     if (peer !== this.#target) return;
     if (status === STATUS_EXTENDED) this.extendDeadline(body.u32());
-    else if (status === STATUS_PIECE) this.#addPiece(body);
+    else if (status === STATUS_FRAGMENT) this.#addFragment(body);
     else if (status === STATUS_ERROR) this.#onError(readError(body));
     else if (status === STATUS_NEEDS_LOG) this.#finish(returnedFor('needs-log'));
     else if (status === STATUS_SCRIPT_UNKNOWN) this.#resendWithSources(peer);
     else if (status === STATUS_ROW) this.#finish(undefined, null, undefined, readRowReply(body));
     else {
       // An absent key, a completed write, or an update's reply.
-      const reply = status === STATUS_REPLY ? readReply(body, this.#pieces?.strings) : null;
+      const reply = status === STATUS_REPLY ? readReply(body, this.#fragments?.strings) : null;
       const progress = body.remaining === 0 ? undefined : { acknowledgements: body.u8(), settled: true };
       this.#finish(undefined, reply, progress);
     }
@@ -194,9 +194,9 @@ export class RoutedRequest extends InFlightRequest implements Requester {
     return true;
   }
 
-  #addPiece(body: ByteReader): void {
-    this.#pieces ??= new ReceivedPieces();
-    this.#pieces.add(body);
+  #addFragment(body: ByteReader): void {
+    this.#fragments ??= new ReceivedFragments();
+    this.#fragments.add(body);
     if (this.#request.isExtensible) this.extendDeadline(this.#context.limits.requestTimeoutMs);
   }
 
@@ -209,7 +209,7 @@ export class RoutedRequest extends InFlightRequest implements Requester {
   }
 
   #endAttempt(): void {
-    this.#target = this.#pieces = undefined;
+    this.#target = this.#fragments = undefined;
     if (this.id !== 0) this.#context.inFlight.remove(this);
   }
 

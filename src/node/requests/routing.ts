@@ -10,11 +10,11 @@ import type { NodeContext } from '../context/context.ts';
  * What a request needs of its coordinator:
  *
  * - `read`, `write`: any replica, the nearest first.
- * - `stamped-write`: a write that its origin timestamps, so that no node's death leaves its outcome unknown.
+ * - `timestamped-write`: a write that its origin timestamps, so that no node's death leaves its outcome unknown.
  *   If the origin reaches too few replicas, it is a `write`.
  * - `update`: the first replica in ring order, which serializes the slot's updates without consensus.
  */
-export type Route = 'read' | 'write' | 'stamped-write' | 'update';
+export type Route = 'read' | 'write' | 'timestamped-write' | 'update';
 
 /** Returns the plans of the site that can run a request now. */
 export function plansFor(
@@ -75,11 +75,11 @@ function searchCoordinator(
     const next = replicas.find((id) => (id === self || remotesLive.includes(id)) && !tried.includes(id));
     if (next !== undefined) return next;
   } else {
-    const mayStamp =
-      route === 'stamped-write' &&
+    const mayTimestamp =
+      route === 'timestamped-write' &&
       plan === context.plans.of(slot) &&
       remotesLive.length >= quorumOf(policy.w, replicas.length);
-    if ((selfIsReplica || mayStamp) && !tried.includes(self)) return self;
+    if ((selfIsReplica || mayTimestamp) && !tried.includes(self)) return self;
     const next = remotesLive.find((id) => !tried.includes(id));
     if (next !== undefined) return next;
   }

@@ -7,14 +7,14 @@ import type { Policy } from '../../policy/policy.ts';
 import { isLinearizablePolicy, isLoggedPolicy, isSamePolicy } from '../../policy/policy.ts';
 import { policyText } from '../../policy/policy-text.ts';
 import { databaseOf } from '../../ring/databases.ts';
-import { isReceiptKey } from '../../ring/receipt-keys.ts';
+import { isIdempotencyRecordKey } from '../../ring/idempotency-record-keys.ts';
 import { slotOf } from '../../ring/slots.ts';
 import type { PreparedTransaction, TransactionFunction, UpdateReply } from '../api/api.ts';
 import type { NodeContext } from '../context/context.ts';
 import type { Operation } from '../interfaces/groups.ts';
-import { returnedFor } from '../interfaces/returned-request.ts';
 import type { KeyPolicies, TransactionView } from './batches/transaction-view.ts';
 import type { Policies } from './policies.ts';
+import { returnedFor } from './returned-request.ts';
 import { isSiblingsPolicy } from './visible-value.ts';
 
 /**
@@ -113,9 +113,9 @@ export class Transaction implements KeyPolicies {
     if (this.#isUniform && databaseOf(key) === 0) return operation.policy;
     let policy = this.#policiesOfKeys?.get(key);
     if (policy === undefined) {
-      policy = isReceiptKey(key) ? operation.policy : this.#policies.of(key, this.#override);
+      policy = isIdempotencyRecordKey(key) ? operation.policy : this.#policies.of(key, this.#override);
       this.#checkSlot(key);
-      if (!isReceiptKey(key)) this.#checkPolicy(key, policy);
+      if (!isIdempotencyRecordKey(key)) this.#checkPolicy(key, policy);
       this.#policiesOfKeys ??= new Map();
       this.#policiesOfKeys.set(key, policy);
     }

@@ -11,13 +11,13 @@ import type { RequestOptions, TransactionFunction, UpdateDone } from '../api/api
 import { LARGE_BYTES } from '../api/large-values.ts';
 import type { Operation } from '../interfaces/groups.ts';
 import { updateOperation } from '../interfaces/groups.ts';
-import { ReturnedRequest } from '../interfaces/returned-request.ts';
 import type { ForwardedOptions, RequestDependencies } from './admission.ts';
 import { notAReplica } from './admission.ts';
 import { EVICT_KEY, EVICT_KEY_NAME } from './evict-key.ts';
 import { FETCH_COLLECTION, FETCH_COLLECTION_NAME } from './fetch-collection.ts';
 import { writeUpdateCall } from './forward-codec.ts';
 import type { Requester } from './requester.ts';
+import { ReturnedRequest } from './returned-request.ts';
 import type { Routable } from './routed-request.ts';
 import { RoutedRequest, withOutcome } from './routed-request.ts';
 import { mayCoordinate } from './routing.ts';

@@ -189,7 +189,7 @@ export class Writes {
     const route =
       isElsewhere || seen !== undefined || policy.w === 1 || 2 * policy.w <= context.replicaCount
         ? 'write'
-        : 'stamped-write';
+        : 'timestamped-write';
     // Fast path: a quorum write here is never retried elsewhere.
     if (
       !isElsewhere &&

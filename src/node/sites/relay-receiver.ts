@@ -8,8 +8,8 @@ import { BODY_TOMBSTONE, isRowIntact, ROW_HEADER_BYTES } from '../../rows/row.ts
 import { writeRefused } from '../../wire/messages.ts';
 import type { RelayedRow } from '../../wire/site-messages.ts';
 import { isRowTooFarAhead, type NodeContext, observeRow } from '../context/context.ts';
-import { PendingAcknowledgement } from '../context/pending-acknowledgement.ts';
 import type { Link } from '../peers/links.ts';
+import { PendingAcknowledgement } from '../requests/pending-acknowledgement.ts';
 import { QuorumWrite } from '../requests/quorum/quorum-write.ts';
 
 /** @param context the context of the site lane */

@@ -6,7 +6,7 @@
 import { CodedError } from '../../base/errors.ts';
 import type { FlushMarks } from '../../replica/flush-marks.ts';
 import { databaseOf, keyInDatabase } from '../../ring/databases.ts';
-import { isReceiptKey } from '../../ring/receipt-keys.ts';
+import { isIdempotencyRecordKey } from '../../ring/idempotency-record-keys.ts';
 import { Collection } from '../../rows/collection.ts';
 import { isHeadKey, type RowKey, rowKeySlot, rowKeyUserKey } from '../../rows/key.ts';
 import type { IsAlive } from '../../rows/layout.ts';
@@ -98,7 +98,7 @@ export class KeyAssembler {
   add(rowKey: RowKey, row: Row, keys: SnapshotKey[]): void {
     const large = this.#large;
     if (large !== undefined) large.collection.loadPart(rowKey.slice(large.rowKey.length), row, large.isAlive);
-    else if (!isHeadKey(rowKey) || isReceiptKey(rowKey, 2)) return;
+    else if (!isHeadKey(rowKey) || isIdempotencyRecordKey(rowKey, 2)) return;
     else if (isSiblingsRow(row)) this.#addVersions(rowKey, row, keys);
     else if (isRowLive(row, this.#wall)) keys.push(keyOf(rowKey, rowValue(row), rowExpireAt(row)));
   }

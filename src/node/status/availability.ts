@@ -20,7 +20,7 @@ export interface Availability {
   /** Requests fail: too few nodes are reachable, even with the fallback nodes that the policy allows. */
   readonly withoutQuorum: number;
   /** Requests reach a quorum only with fallback nodes. */
-  readonly onStandIns: number;
+  readonly onFallbacks: number;
   /** Reads succeed only if a rebuilding member has already recovered the partition. */
   readonly onRebuilding: number;
 }
@@ -33,12 +33,12 @@ export function availabilityOf(node: NodeApi): Availability {
   for (let partition = 0; partition < node.table.partitionCount; partition++) {
     const own = checker!.classify(partition);
     const state =
-      own === 'lost' && others.some((other) => other.classify(partition) !== 'lost') ? 'stand-ins' : own;
+      own === 'lost' && others.some((other) => other.classify(partition) !== 'lost') ? 'fallbacks' : own;
     if (state === 'lost') withoutQuorum++;
     else if (state === 'rebuilding') onRebuilding++;
-    else if (state === 'stand-ins') onFallbacks++;
+    else if (state === 'fallbacks') onFallbacks++;
   }
-  return { withoutQuorum, onStandIns: onFallbacks, onRebuilding };
+  return { withoutQuorum, onFallbacks, onRebuilding };
 }
 
 /** Returns the parts of the cluster that may run a request under the default policy, the usual one first. */
@@ -83,7 +83,7 @@ class AvailabilityChecker {
   }
 
   /** Returns a partition's availability. */
-  classify(partition: number): 'well' | 'stand-ins' | 'rebuilding' | 'lost' {
+  classify(partition: number): 'well' | 'fallbacks' | 'rebuilding' | 'lost' {
     const topology = this.#topology;
     const list = topology.read.preferenceListOfPartition(partition);
     const second = topology.isMoving(partition)
@@ -99,7 +99,7 @@ class AvailabilityChecker {
     const fallbacks = this.#policy.strict ? 0 : this.#fallbacksOf(list, second);
     if (reachable + fallbacks < quorum || answering + fallbacks < r || reached + fallbacks < needed)
       return 'lost';
-    return answering - rebuilding + fallbacks < r ? 'rebuilding' : 'stand-ins';
+    return answering - rebuilding + fallbacks < r ? 'rebuilding' : 'fallbacks';
   }
 
   #count(

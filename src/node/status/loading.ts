@@ -13,7 +13,7 @@ import { partitionsWithoutQuorum } from './availability.ts';
 /** A peer that has just started serves no reads while it waits for the members that are down. */
 const peerStartMs = DISK_RECORD_WAIT_MS + 250;
 /** After this many milliseconds it is enough to serve any policy, since the other members may not return soon. */
-const patienceMs = 10_000;
+const graceMs = 10_000;
 
 export class Loading {
   isLoading = true;
@@ -42,7 +42,7 @@ export class Loading {
     const now = node.monotonic();
     if (node.upgradeWaitsFor !== undefined) {
       // With all members present, the conversion is brief. If it stalls, the operator needs the node's status.
-      const isBrief = node.upgradeWaitsFor.length === 0 && now - this.#startedAt < patienceMs;
+      const isBrief = node.upgradeWaitsFor.length === 0 && now - this.#startedAt < graceMs;
       this.#quorumSince = isBrief ? now : undefined;
       return false;
     }
@@ -53,7 +53,7 @@ export class Loading {
       return liveCount === members.length || now - this.#quorumSince >= peerStartMs;
     }
     this.#quorumSince = undefined;
-    if (now - this.#startedAt < patienceMs) return false;
+    if (now - this.#startedAt < graceMs) return false;
     const n = node.replicas;
     return node
       .policies()

@@ -4,7 +4,7 @@
  */
 
 import type { NodeId } from '../../ports/transport.ts';
-import type { MemberView, NodeApi, NodeFigures } from '../api/api.ts';
+import type { MemberView, NodeApi, NodeStats } from '../api/api.ts';
 import type { NodePorts } from '../api/options.ts';
 import type { NodeStatus } from '../api/status.ts';
 import { REFUSED_RECENTLY_MS } from '../api/verdict.ts';
@@ -113,7 +113,7 @@ export class NodeReporter {
     return memberViews(topology.members, links, context.now(), { rebuildingSince, epoch, settledEpoch });
   }
 
-  stats(): NodeFigures {
+  stats(): NodeStats {
     const { context, storage, requests, hints, repair, evictor } = this.#sources;
     const { counters, replica, siblings, inFlight, links } = context;
     return {
@@ -132,7 +132,7 @@ export class NodeReporter {
       evictedKeys: evictor.evictedKeys,
       dataBytes: replica.size.liveBytes,
       tombstoneBytes: replica.size.tombstoneBytes,
-      storage: storage.figures(),
+      storage: storage.stats(),
     };
   }
 
@@ -148,7 +148,7 @@ export class NodeReporter {
       storage,
       failure: replica.failure,
       fullReason: this.#sources.evictor.fullReason,
-      clockDoubted: links.clockDoubted,
+      clockSkewed: links.clockSkewed,
       upgradeWaitsFor: node.upgradeWaitsFor,
       clockSetBackMs: clockSetBackMs(context),
       isOverloaded: context.now() - this.#overloadedAt < REFUSED_RECENTLY_MS,

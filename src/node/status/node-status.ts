@@ -65,6 +65,7 @@ function rounded(value: number): number {
 
 export function nodeStatus(sources: StatusSources): NodeStatus {
   const { node, hints, repair, policies, unsafeUpdates = [], wideShare = 0, sites = [] } = sources;
+  const { withoutQuorum, onFallbacks, onRebuilding } = sources.availability;
   const findings = {
     node: node.id,
     cluster: node.clusterName,
@@ -74,7 +75,9 @@ export function nodeStatus(sources: StatusSources): NodeStatus {
     members: node.members().map((member) => memberStatus(sources, member)),
     partitions: {
       count: node.table.partitionCount,
-      ...sources.availability,
+      withoutQuorum,
+      onStandIns: onFallbacks,
+      onRebuilding,
       strays: node.rebalanceStats().strays,
     },
     storage: storageStatus(sources),
@@ -93,7 +96,7 @@ export function nodeStatus(sources: StatusSources): NodeStatus {
   const reasons = reasonsOf(findings, sources);
   // A table that still names a departed member needs another topology change, which the nodes start by
   // themselves.
-  const hasNoDepartedReplicas = sources.node.topology.ghosts.length === 0;
+  const hasNoDepartedReplicas = sources.node.topology.departedReplicas.length === 0;
   const settled = isSettled(findings) && hasNoDepartedReplicas && !sources.isLogCatchingUp;
   return { ...findings, verdict: verdictOf(reasons), reasons, settled };
 }
@@ -151,7 +154,7 @@ function rebuildStatus({ node, diskLoss }: StatusSources): { past?: RebuildStatu
   const {
     state,
     generation,
-    unheard,
+    unansweredCount,
     partitionsNone,
     partitionsLoose,
     partitionsFull,
@@ -166,7 +169,7 @@ function rebuildStatus({ node, diskLoss }: StatusSources): { past?: RebuildStatu
       whole,
       state,
       generation,
-      unheard,
+      unheard: unansweredCount,
       partitions,
       vouched: partitionsFull,
       vouchedLoosely: partitionsLoose,
@@ -206,7 +209,7 @@ function memberStatus(sources: StatusSources, member: MemberView): MemberStatus 
 }
 
 function storageStatus({ node, storage, failure, fullReason: full }: StatusSources): StorageStatus {
-  const stats = node.figures();
+  const stats = node.stats();
   const { files } = stats.storage;
   const limit = { ...node.sizeLimit, bytes: stats.dataBytes, ...(full === undefined ? {} : { full }) };
   return {

@@ -22,7 +22,7 @@ import {
   isReturningFromSwitch,
   mayFollowSwitch,
   mustRollBack,
-  removeGhosts,
+  removeDepartedReplicas,
   renewEpoch,
   type Transition,
 } from '../../topology/changes.ts';
@@ -352,7 +352,7 @@ export class TopologyDriver {
   get #isNextDue(): boolean {
     const { topology } = this.#context;
     const { phase, change } = topology;
-    const hasNoDepartedReplicas = change === undefined || topology.ghosts.length === 0;
+    const hasNoDepartedReplicas = change === undefined || topology.departedReplicas.length === 0;
     if (phase === 'steady' && hasNoDepartedReplicas && !this.#actions.mustRenew()) return false;
     if (this.#areSettled) return true;
     // Do not wait for members to settle if the change cannot finish, or if this node must regain its vote
@@ -400,7 +400,7 @@ export class TopologyDriver {
     if (topology.phase !== 'steady' && (this.#areSettled || this.#rollsBackAtOnce(topology))) {
       return advanceEpoch(topology);
     }
-    const next = removeGhosts(topology, this.#randomId(), wall());
+    const next = removeDepartedReplicas(topology, this.#randomId(), wall());
     return next ?? (this.#actions.mustRenew() ? renewEpoch(topology) : undefined);
   }
 

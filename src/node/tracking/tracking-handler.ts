@@ -18,7 +18,7 @@
 import type { ByteReader, ByteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import { keyInDatabase } from '../../ring/databases.ts';
-import { isReceiptKey } from '../../ring/receipt-keys.ts';
+import { isIdempotencyRecordKey } from '../../ring/idempotency-record-keys.ts';
 import { type RowKey, rowKeyUserKey } from '../../rows/key.ts';
 import { rowExpireAt } from '../../rows/row.ts';
 import { FAMILY_TRACKING } from '../../wire/messages.ts';
@@ -101,7 +101,7 @@ export class TrackingHandler implements FamilyHandler, TrackingApi {
     pubsub.onInterest = () => this.#refreshPeers();
   }
 
-  get figures(): TrackingStats {
+  get stats(): TrackingStats {
     return {
       clients: this.#clients.size,
       keys: this.#keys.size,
@@ -239,7 +239,7 @@ export class TrackingHandler implements FamilyHandler, TrackingApi {
    *   notification
    */
   rowChanged(rowKey: RowKey, isDeleted: boolean): void {
-    if (isReceiptKey(rowKey, 2) || (isDeleted && this.#context.replica.isDead(rowKey))) return;
+    if (isIdempotencyRecordKey(rowKey, 2) || (isDeleted && this.#context.replica.isDead(rowKey))) return;
     const key = rowKeyUserKey(rowKey);
     for (const link of this.#notified.keys()) this.#notify(link, key);
     for (const link of this.#watches.get(key)?.peers ?? []) this.#notify(link, key);

@@ -3,7 +3,7 @@
  *
  * | Entry | Key suffix | Content, followed by a CRC-32 |
  * |---|---|---|
- * | `piece` | u16 slot, u48 number | rows of a large record, which a page or journal entry names |
+ * | `piece` | u16 slot, u48 number | a fragment: rows of a large record, which a page or journal entry names |
  * | `record` | u16 slot | one record; release 0.2.0 has no other entries, nor has 0.3.0 after a clean stop |
  * | `checkpoint` | u16 page | the records of 64 slots |
  * | `journal` | u48 number | the records that one write batch accepted or truncated |
@@ -48,7 +48,7 @@ export const ENTRY_RANGES: readonly EntryRange[] = (['', 'site:'] as const).flat
 /** Without this `record` entry, pages and journal entries are obsolete: release 0.2.0 has run since they were written. */
 const journalMarker: ByteString = '\xff\x00';
 /** The tag after each slot number in a page or journal entry. Tag 2 is a truncated record with the ballot of the previous one. */
-const tags = { record: 0, truncated: 1, withPieces: 3 } as const;
+const tags = { record: 0, truncated: 1, withFragments: 3 } as const;
 /** Added to the tag of a truncated record that ends with a loan number. */
 const loanFlag = 4;
 /** A record's layout byte is this or 255 if it has receipts. Otherwise it counts the record ids that follow. */
@@ -63,13 +63,13 @@ export function supersedes(record: SlotRecord, other: SlotRecord | undefined): b
 
 /** Decodes the entries of one node. */
 export class EntryDecoder {
-  readonly #pieces: Map<ByteString, Uint8Array> = new Map();
+  readonly #fragments: Map<ByteString, Uint8Array> = new Map();
   readonly #lanesWithJournal: Set<string> = new Set();
 
-  /** @throws CodedError if the entry or one of its pieces is damaged */
+  /** @throws CodedError if the entry or one of its fragments is damaged */
   decode({ kind, lane, prefix }: EntryRange, { key, value }: StorageEntry): readonly SlotRecord[] {
     const suffix = key.slice(prefix.length);
-    if (kind === 'piece') this.#pieces.set(lane + suffix, value);
+    if (kind === 'piece') this.#fragments.set(lane + suffix, value);
     else if (kind === 'record' && suffix === journalMarker) this.#lanesWithJournal.add(lane);
     else if (kind === 'record')
       return [readRecord(bodyOf(value), suffix.charCodeAt(0) * 256 + suffix.charCodeAt(1))];
@@ -84,7 +84,7 @@ export class EntryDecoder {
     while (reader.remaining > 0) {
       const [slot, tag] = [reader.u16(), reader.u8()];
       if (tag === tags.record) records.push(readRecord(reader, slot));
-      else if (tag === tags.withPieces) records.push(this.#readWithPieces(reader, slot, lane));
+      else if (tag === tags.withFragments) records.push(this.#readWithFragments(reader, slot, lane));
       else {
         if ((tag & ~loanFlag) === tags.truncated || ballot === undefined) ballot = readBallot(reader);
         records.push({ slot, ballot, number: reader.u32(), flushes: [], rows: [] });
@@ -95,12 +95,12 @@ export class EntryDecoder {
     return records;
   }
 
-  #readWithPieces(reader: ByteReader, slot: number, lane: string): SlotRecord {
+  #readWithFragments(reader: ByteReader, slot: number, lane: string): SlotRecord {
     const record = readRecord(reader, slot);
     const lists = [record.rows];
     for (let left = reader.u32(); left > 0; left--) {
       const suffix = String.fromCharCode(slot >> 8, slot & 0xff) + byteString(reader.raw(6));
-      lists.push(readRows(bodyOf(this.#pieces.get(lane + suffix)), true));
+      lists.push(readRows(bodyOf(this.#fragments.get(lane + suffix)), true));
     }
     return { ...record, rows: lists.flat() };
   }

@@ -103,9 +103,9 @@ export class DirectoryStore implements ObjectStore {
     const files: StoredObject[] = [];
     try {
       for (const entry of (await readdir(directory).catch(unlessMissing)) ?? []) {
-        const facts = await stat(join(directory, entry)).catch(unlessMissing);
-        if (facts?.isFile())
-          files.push({ name: `${folder}/${entry}`, bytes: facts.size, modifiedAt: facts.mtimeMs });
+        const stats = await stat(join(directory, entry)).catch(unlessMissing);
+        if (stats?.isFile())
+          files.push({ name: `${folder}/${entry}`, bytes: stats.size, modifiedAt: stats.mtimeMs });
       }
     } catch (error) {
       throw failure('list', directory, error);

@@ -205,7 +205,7 @@ export class Import {
     this.#output.say(
       `The source has ${plural(intake.keys, 'key')} (${formatBytes(intake.bytes)} as RDB) and ${librariesText(intake)}.`,
     );
-    const { fits, message } = size?.verdict() ?? { fits: true };
+    const { fits, message } = size?.assess() ?? { fits: true };
     if (message !== undefined) this.#output.say(message);
     if (fits && this.#findings.leftOut === 0) this.#output.say('Every key fits.');
     this.#listLeftOut('would be');

@@ -41,7 +41,7 @@ export class SizeEstimate {
   }
 
   /** Compares the need of the fullest node with its room. */
-  verdict(): { readonly fits: boolean; readonly message: string } {
+  assess(): { readonly fits: boolean; readonly message: string } {
     const sizes = [...this.#bytesByDatabase];
     const total = sizes.reduce((sum, [, bytes]) => sum + bytes, 0);
     // Only database 0 is spread over the nodes.

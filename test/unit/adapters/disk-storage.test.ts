@@ -77,7 +77,7 @@ describe('a machine that went down', () => {
       assert.match(storage.loss ?? '', /machine went down/);
       assert.equal(storage.isLossCertain, false);
       // Killed again before anybody took note of it: the mark says another boot by now.
-      if (start === 1) storage.lossNoted();
+      if (start === 1) storage.lossRecorded();
       await close(storage);
     }
     const storage = open(directory);
@@ -113,7 +113,7 @@ describe('a loss that somebody else wrote down', () => {
       writeFileSync(join(directory, 'loss'), text);
       const storage = open(directory);
       assert.deepEqual([storage.loss, storage.isLossCertain], [words, isCertain]);
-      storage.lossNoted();
+      storage.lossRecorded();
       assert.equal(storage.loss, undefined);
       await close(storage);
       assert.equal(readLoss(directory), undefined);

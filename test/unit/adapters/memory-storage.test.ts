@@ -51,9 +51,9 @@ describe('memory engine: accounting', () => {
     for (let i = 0; i < 1000; i++) rig.put(key(i), 200);
     let expected = 0;
     for (let i = 0; i < 1000; i++) expected += key(i).length + 200 + rowOverheadBytes;
-    assert.equal(rig.storage.figures().bytesMemory, expected);
+    assert.equal(rig.storage.stats().bytesMemory, expected);
     for (let i = 0; i < 1000; i++) rig.write([{ key: key(i), value: undefined }]);
-    assert.equal(rig.storage.figures().bytesMemory, 0);
+    assert.equal(rig.storage.stats().bytesMemory, 0);
   });
 
   it('writes a value over the one before where nobody holds a view of that', () => {
@@ -99,14 +99,14 @@ describe('a snapshot of the memory engine', () => {
     const { storage, put } = rigOf({ snapshotBytesMax: 1500 });
     const all = { from: '', to: '\xff', limit: 10 };
     for (const key of ['a', 'b']) put(key, 1000);
-    const before = storage.figures().bytesMemory;
+    const before = storage.stats().bytesMemory;
     const snapshot = storage.snapshot();
     put('a', 999);
     assert.equal(snapshot.range(all)[0]!.value.length, 1000);
-    assert.ok(storage.figures().bytesMemory > before + 1000);
+    assert.ok(storage.stats().bytesMemory > before + 1000);
     assert.equal(put('b', 1001), undefined);
     assert.throws(() => snapshot.range(all), /memory is full/);
-    assert.equal(storage.figures().bytesMemory, before);
+    assert.equal(storage.stats().bytesMemory, before);
   });
 });
 

@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { type Client, type ConnectOptions, connect } from '../../../client/index.ts';
 import { RequestIds } from '../../../client/request-ids.ts';
 import { bytesOf } from '../../../src/base/bytes.ts';
-import { noIdError } from '../../../src/commands/once/receipts.ts';
+import { noIdError } from '../../../src/commands/once/idempotency-records.ts';
 import { ErrorReply, OK } from '../../../src/resp/value.ts';
 import { failure } from '../../support/failure.ts';
 import { ScriptedCluster, type ScriptedReply } from '../../support/scripted-cluster.ts';

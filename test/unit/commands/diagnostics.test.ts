@@ -78,8 +78,8 @@ describe('diagnostics', () => {
     const node = new FakeNode();
     const { client, serverContext } = fakeServer(node);
     assert.match(client.ask('waitaof 1 1 0'), /^-ERR WAITAOF needs storage\.durability: always/);
-    const figures = serverContext.stats();
-    serverContext.stats = () => ({ ...figures, storageDurable: true, storageDurability: 'always' });
+    const stats = serverContext.stats();
+    serverContext.stats = () => ({ ...stats, storageDurable: true, storageDurability: 'always' });
     client.ask('set a 1');
     assert.equal(client.ask('waitaof 1 2 0'), '*2|:1|:2|');
     assert.match(client.ask('waitaof 2 1 0'), /^-ERR value is out of range/);

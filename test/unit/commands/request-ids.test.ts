@@ -8,7 +8,7 @@ import { EVENTS_METADATA_KEY } from '../../../src/node/api/events.ts';
 import { KeyAssembler, MemoryPartStore } from '../../../src/node/snapshots/key-assembler.ts';
 import { policyFor } from '../../../src/policy/policy.ts';
 import { FlushMarks } from '../../../src/replica/flush-marks.ts';
-import { isReceiptKey, receiptKeyOf } from '../../../src/ring/receipt-keys.ts';
+import { idempotencyRecordKeyOf, isIdempotencyRecordKey } from '../../../src/ring/idempotency-record-keys.ts';
 import { SLOT_COUNT, slotOf } from '../../../src/ring/slots.ts';
 import { rowKeyUserKey } from '../../../src/rows/key.ts';
 import type { SnapshotKey } from '../../../src/rows/snapshot-key.ts';
@@ -49,8 +49,8 @@ function setUp(options: PumpedOptions = {}) {
   return { cluster, ids, ask, leader: leader!, second: second!, third: third! };
 }
 
-function receiptsOf(cluster: PumpedCluster, id: string): string[] {
-  return [...cluster.machine(id).storage.entries.keys()].filter((key) => isReceiptKey(key, 2));
+function idempotencyRecordsOf(cluster: PumpedCluster, id: string): string[] {
+  return [...cluster.machine(id).storage.entries.keys()].filter((key) => isIdempotencyRecordKey(key, 2));
 }
 
 const script = "redis.call('rpush', KEYS[1], 'x') return {redis.call('llen', KEYS[1]), 'done'}";
@@ -148,7 +148,7 @@ describe('a request id', () => {
     const { cluster, ids, ask, second, third } = setUp();
     const first = second.send(once('FIRST', 'BLPOP {t}l 0'));
     cluster.advance(100, 50);
-    assert.deepEqual([first.pending, receiptsOf(cluster, ids[0]!)], [true, []]);
+    assert.deepEqual([first.pending, idempotencyRecordsOf(cluster, ids[0]!)], [true, []]);
     second.held = [];
     ask(third, 'RPUSH {t}l a');
     cluster.advance(100, 50);
@@ -181,13 +181,13 @@ describe('a request id', () => {
   it('shares one transaction among pipelined commands under PC/EL, and retries them one by one', () => {
     const { cluster, ask, leader, third } = setUp({ policy: 'PC/EL' });
     const { session } = leader.client;
-    const before = leader.node.figures().updates;
+    const before = leader.node.stats().updates;
     session.hasMoreInput = true;
     const answers = ['a', 'b', 'c'].map((id) => leader.send(once('FIRST', 'INCR {t}n', id)));
     session.inputEnded();
     cluster.pump();
     assert.deepEqual(answers.map(shown), [':1|', ':2|', ':3|']);
-    assert.equal(leader.node.figures().updates, before + 1);
+    assert.equal(leader.node.stats().updates, before + 1);
     assert.equal(ask(third, once('RETRY', 'INCR {t}n', 'b')), ':2|');
   });
 
@@ -197,7 +197,7 @@ describe('a request id', () => {
     assert.deepEqual([1, 2, 3].map(incr), [':1|', ':2|', ':3|']);
     assert.match(incr(2), /^-NOID a later request/);
     cluster.advance(200, 50);
-    assert.equal(receiptsOf(cluster, ids[0]!).length, 1);
+    assert.equal(idempotencyRecordsOf(cluster, ids[0]!).length, 1);
   });
 
   it('follows the policy and the database of its key', () => {
@@ -222,7 +222,7 @@ describe('a request id', () => {
     cluster.advance(200, 50);
     assert.equal(ask(leader, once('FIRST', 'LPOP {t}l')), '$-1|');
     cluster.advance(200, 50);
-    const [rowKey] = receiptsOf(cluster, ids[0]!);
+    const [rowKey] = idempotencyRecordsOf(cluster, ids[0]!);
     const row = cluster.machine(ids[0]!).storage.entries.get(rowKey!)!;
     assert.equal(isKey(rowKey!, row), false);
     const exported: SnapshotKey[] = [];
@@ -248,11 +248,11 @@ describe('a request id', () => {
     assert.doesNotMatch([...second.client.messages, ...third.client.messages].join(), /receipt/);
   });
 
-  it('finds a receipt key for every slot', () => {
+  it('finds an idempotency record key for every slot', () => {
     const slots = new Set<number>();
     for (let at = 0; slots.size < SLOT_COUNT; at++) {
       const slot = slotOf(String(at));
-      if (!slots.has(slot)) assert.equal(slotOf(receiptKeyOf(String(at), '}{x}')), slot);
+      if (!slots.has(slot)) assert.equal(slotOf(idempotencyRecordKeyOf(String(at), '}{x}')), slot);
       slots.add(slot);
     }
   });
@@ -278,7 +278,7 @@ describe('DURE.ONCE', () => {
     assert.match(ask('RETRY', 'LPOP m'), /^-NOPERM/);
   });
 
-  it('runs only the first attempt of a command that cannot keep a receipt', () => {
+  it('runs only the first attempt of a command that cannot keep an idempotency record', () => {
     const { client, ask } = serve();
     const weak = ['PA/EL', 'PA/EC SIBLINGS'].map((policy) => `DURE.WITH ${policy} DO INCR n`);
     for (const command of [...weak, 'MSET a 1 b 2', 'GET a']) {
@@ -288,7 +288,7 @@ describe('DURE.ONCE', () => {
     assert.equal(client.ask('GET n'), '$1|2|');
   });
 
-  it('runs nothing when the receipt could have expired', () => {
+  it('runs nothing when the idempotency record could have expired', () => {
     const { node, client, ask, startedAt } = serve();
     assert.match(ask('FIRST', 'INCR n', startedAt + 301e6), /^-NOID the time/);
     assert.equal(ask('FIRST', 'INCR n'), ':1|');

@@ -38,7 +38,7 @@ function breakable(onFail: (failure: string) => void): { storage: Storage; break
     get: (key) => memory.get(key),
     range: (query, done) => memory.range(query, done),
     snapshot: () => memory.snapshot(),
-    figures: () => memory.figures(),
+    stats: () => memory.stats(),
     write,
     close,
   };

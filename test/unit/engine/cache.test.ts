@@ -26,9 +26,9 @@ test('a row is read from files until it was asked for twice', () => {
   for (const key of keys) world.write([{ key, value: new Uint8Array(1000).fill(key.length) }]);
   world.advance(10_000);
   const readFromFiles = (): number => {
-    const before = world.engine.figures().files!.getsFromFiles;
+    const before = world.engine.stats().files!.getsFromFiles;
     for (const key of keys) assert.equal(world.engine.get(key)?.[999], key.length);
-    return world.engine.figures().files!.getsFromFiles - before;
+    return world.engine.stats().files!.getsFromFiles - before;
   };
   const first = readFromFiles();
   // The last ones written are in a log that is in memory.

@@ -42,7 +42,7 @@ export function measureDiskUsage(
     for (const content of volume.files().values()) bytes += content.length;
     peak = Math.max(peak, bytes);
   }
-  const written = world.engine.figures().files!.bytesWritten;
+  const written = world.engine.stats().files!.bytesWritten;
   const allowedIfSmall = live + (space.allowanceWalFiles + 4) * logBytes;
   return { peak, allowed: space.amplification * live + 4 * logBytes, allowedIfSmall, written };
 }

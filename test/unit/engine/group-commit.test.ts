@@ -14,7 +14,7 @@ function writeFor(writers: number, syncUs = 3000, pauseUs = 200): { rows: number
   const engine = world.open();
   world.advance(1000);
   let rows = 0;
-  const before = engine.figures().syncs;
+  const before = engine.stats().syncs;
   const write = (n: number): void => {
     engine.write([{ key: `k${n}`, value: new Uint8Array(10) }], 'always', () => {
       rows++;
@@ -24,7 +24,7 @@ function writeFor(writers: number, syncUs = 3000, pauseUs = 200): { rows: number
   // They do not begin together.
   for (let n = 0; n < writers; n++) world.schedule.after((n % 2) * 1000, () => write(n));
   world.advance(1000);
-  return { rows, syncs: engine.figures().syncs - before };
+  return { rows, syncs: engine.stats().syncs - before };
 }
 
 test('writers who come back soon share a sync', () => {

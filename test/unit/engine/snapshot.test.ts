@@ -35,9 +35,9 @@ describe('a snapshot of the engine', () => {
     const { engine, snapshot, expected } = outdatedSnapshot();
     assert.equal(expected.length, keys.length);
     assert.deepEqual(snapshot.range(all), expected);
-    const { bytesDisk } = engine.figures();
+    const { bytesDisk } = engine.stats();
     snapshot.close();
-    assert.ok(bytesDisk - engine.figures().bytesDisk > 50_000);
+    assert.ok(bytesDisk - engine.stats().bytesDisk > 50_000);
     assert.equal(engine.get(keys[0]!)![0], 11);
   });
 

@@ -13,7 +13,7 @@ test('figures of files: what is there, what was read from disk, what was written
     for (let i = 10; i < 60; i++) world.write([{ key: `k${i}`, value: value(i + round) }]);
   }
   world.advance(10_000);
-  const { files } = world.engine.figures();
+  const { files } = world.engine.stats();
   assert.ok(files !== undefined);
   assert.equal(files.bytesTaken, 500 * bytes);
   assert.ok(files.bytesWritten > files.bytesTaken && files.bytesWritten < 4 * files.bytesTaken);
@@ -22,7 +22,7 @@ test('figures of files: what is there, what was read from disk, what was written
   assert.deepEqual([files.gets, files.getsFromFiles], [0, 0]);
   for (let i = 10; i < 60; i++) assert.deepEqual(world.engine.get(`k${i}`), value(i + 9));
   assert.equal(world.engine.get('k99'), undefined);
-  const { gets, getsFromFiles } = world.engine.figures().files!;
+  const { gets, getsFromFiles } = world.engine.stats().files!;
   assert.equal(gets, 51);
   // The last ones written are in memory still.
   assert.ok(getsFromFiles > 20 && getsFromFiles < 50, `${getsFromFiles}`);
@@ -34,7 +34,7 @@ test('dead bytes are those of what was replaced, while its file stays', () => {
   const deadAfter = (keys: readonly string[]): number => {
     for (const key of keys) world.write([{ key, value: new Uint8Array(1000) }]);
     world.advance(10_000);
-    return world.engine.figures().files!.bytesDead;
+    return world.engine.stats().files!.bytesDead;
   };
   const named = (letter: string, count: number, step = 1): string[] =>
     Array.from({ length: count }, (_, i) => `${letter}${i * step}`);
@@ -50,13 +50,13 @@ test('a stall is counted when writes have to wait', () => {
   const world = new EngineWorld(2, {}, { writeLaterShare: 0, delayMinUs: 10_000_000 });
   world.open();
   world.advance(100_000);
-  assert.equal(world.engine.figures().files?.stalls, 0);
+  assert.equal(world.engine.stats().files?.stalls, 0);
   // No log is flushed meanwhile.
   for (let i = 0; i < 200; i++) {
     world.engine.write([{ key: `k${i}`, value: new Uint8Array(1000) }], 'interval', () => {});
     world.advance(1);
   }
-  assert.equal(world.engine.figures().files?.stalls, 1);
+  assert.equal(world.engine.stats().files?.stalls, 1);
 });
 
 test('however much is written, there is a turn between, and writes are slowed and not stopped', () => {
@@ -83,7 +83,7 @@ test('however much is written, there is a turn between, and writes are slowed an
   next();
   world.advance(60_000);
   assert.equal(written, 10_000);
-  assert.equal(engine.figures().files?.stalls, 0);
+  assert.equal(engine.stats().files?.stalls, 0);
   assert.ok(longestUs < 2000, `${longestUs} µs`);
 });
 
@@ -94,7 +94,7 @@ test('a WAL file is flushed for many small keys, but not for as many overwrites 
     for (let at = 0; at < 300; at++) world.write([{ key: keyOf(at), value: Uint8Array.of(1) }]);
     world.advance(10_000);
     // An SSTable's index and filter count as dead bytes, and a WAL file has none.
-    return world.engine.figures().files!.bytesDead > 0;
+    return world.engine.stats().files!.bytesDead > 0;
   };
   assert.deepEqual([isFlushedBy((at) => `k${at}`), isFlushedBy(() => 'k')], [true, false]);
 });

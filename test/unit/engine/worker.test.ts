@@ -88,7 +88,7 @@ test('a worker that dies anywhere in its tasks loses nothing, and leaves no file
   check(world, model);
   const numbered = [...world.volume.files()].filter(([name]) => /^(log|keys|cold)-/.test(name));
   const bytes = numbered.reduce((sum, [, { length }]) => sum + length, 0);
-  assert.equal(bytes, world.engine.figures().bytesDisk);
+  assert.equal(bytes, world.engine.stats().bytesDisk);
   world.open();
   check(world, model);
 });
@@ -126,7 +126,7 @@ function outrun(
   next();
   world.advance(60_000);
   assert.equal(written, rows);
-  return { stalls: engine.figures().files?.stalls, longestUs, runsMost };
+  return { stalls: engine.stats().files?.stalls, longestUs, runsMost };
 }
 
 test('writes wait for a slow worker in short pauses, and are not stopped', () => {

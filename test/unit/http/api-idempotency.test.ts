@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { isReceiptKey } from '../../../src/ring/receipt-keys.ts';
+import { isIdempotencyRecordKey } from '../../../src/ring/idempotency-record-keys.ts';
 import { type HttpApi, withHttpApi } from '../../support/http-api.ts';
 
 type Headers = Readonly<Record<string, string>>;
@@ -87,7 +87,7 @@ describe('Idempotency-Key', () => {
       ];
       assert.deepEqual(new Set(statuses), new Set(['422 idempotency-key-reused']));
       assert.deepEqual(
-        [...api.node.rows.keys()].filter((key) => !isReceiptKey(key)),
+        [...api.node.rows.keys()].filter((key) => !isIdempotencyRecordKey(key)),
         ['k'],
       );
       assert.equal(await read(api, 'k'), '1');

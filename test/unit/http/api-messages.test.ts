@@ -49,7 +49,7 @@ describe('messages over HTTP', () => {
       ]);
       both.close();
       await both.ended;
-      await until(() => api.node.pubsub.figures.channels === 0, 'its subscriptions end');
+      await until(() => api.node.pubsub.stats.channels === 0, 'its subscriptions end');
       assert.equal(redis.ask('PUBLISH news x'), ':0|');
     }));
 
@@ -81,7 +81,7 @@ describe('messages over HTTP', () => {
         // More than it may leave unread: it is cut off.
         browser.kill('SIGSTOP');
         const body = 'x'.repeat(1024 * 1024);
-        while (api.node.pubsub.figures.channels > 0) {
+        while (api.node.pubsub.stats.channels > 0) {
           await api.ask('/v1/messages?channel=news', { method: 'POST', body });
         }
         browser.kill('SIGCONT');

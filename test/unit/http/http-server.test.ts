@@ -4,13 +4,13 @@ import { test } from 'node:test';
 import { Histogram } from '../../../src/base/histogram.ts';
 import { HttpServer } from '../../../src/http/http-server.ts';
 import type { RespServerView } from '../../../src/http/metrics.ts';
-import type { MemberView, NodeFigures } from '../../../src/node/api/api.ts';
+import type { MemberView, NodeStats } from '../../../src/node/api/api.ts';
 import { LOG_SILENT } from '../../../src/ports/log.ts';
 import { Topology } from '../../../src/topology/topology.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 import { until } from '../../support/wait.ts';
 
-const figures: NodeFigures = {
+const stats: NodeStats = {
   reads: 101,
   writes: 102,
   updates: 103,
@@ -32,7 +32,7 @@ const figures: NodeFigures = {
   failuresOverload: 111,
   framesDamaged: 112,
   framesLate: 118,
-  standIns: 0,
+  fallbackWrites: 0,
   siblingWrites: 0,
   siblingsMet: 0,
   siblingsRefused: 0,
@@ -94,8 +94,8 @@ class NodeStub extends FakeNode {
     return this.dead;
   }
 
-  override figures(): NodeFigures {
-    return { ...figures, reads: this.reads };
+  override stats(): NodeStats {
+    return { ...stats, reads: this.reads };
   }
 
   override members(): readonly MemberView[] {
@@ -126,8 +126,8 @@ async function withServer(run: (setup: Setup) => Promise<void>): Promise<void> {
     statistics: {
       connectionsReceived: 201,
       connectionsRejected: 202,
-      connectionsCut: 203,
-      subscribersCut: 209,
+      connectionsDropped: 203,
+      subscribersDropped: 209,
       protocolErrors: 204,
       commands: 205,
       commandsRefused: 206,
@@ -183,7 +183,14 @@ test('a rebuilding node is ready for a load balancer, and for a rollout once it 
   withServer(async (setup) => {
     const codesWith = async (partitionsNone: number, partitionsLoose: number): Promise<number[]> => {
       const partitionsFull = 1024 - partitionsNone - partitionsLoose;
-      const counts = { partitionsNone, partitionsLoose, partitionsFull, generation: 1, unheard: 0, rows: 0 };
+      const counts = {
+        partitionsNone,
+        partitionsLoose,
+        partitionsFull,
+        generation: 1,
+        unansweredCount: 0,
+        rows: 0,
+      };
       setup.node.statusParts = { diskLoss: { state: 'lost', ...counts, sinceWall: 1, reason: 'empty' } };
       const answers = await Promise.all(
         ['', '?rebuilt=true'].map((query) => setup.get(`/health/ready${query}`)),

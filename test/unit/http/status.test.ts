@@ -18,8 +18,8 @@ const respServer: RespServerView = {
   statistics: {
     connectionsReceived: 0,
     connectionsRejected: 0,
-    connectionsCut: 0,
-    subscribersCut: 0,
+    connectionsDropped: 0,
+    subscribersDropped: 0,
     protocolErrors: 0,
     commands: 0,
     commandsRefused: 0,

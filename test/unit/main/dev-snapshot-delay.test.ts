@@ -17,7 +17,7 @@ describe('a snapshot request under a delay between sites', () => {
       t.mock.timers.enable({ apis: ['setTimeout', 'setInterval'] });
       const links = new FaultInjectingTransport({} as TcpTransport, id);
       links.setSites(members);
-      links.set({ isCut: false, delayMs: 0, wide: { isCut: false, delayMs: 150 } });
+      links.set({ isCut: false, delayMs: 0, interSite: { isCut: false, delayMs: 150 } });
       let now = 0;
       const events: unknown[] = [];
       const node: Pick<Node, 'snapshotRequest'> = {

@@ -113,11 +113,11 @@ failure.
       cluster.view(own.node, 'n3').state = 'joining';
       // It holds nothing yet that could be compared.
       if (own.node === 'n3') Object.assign(own.repair, { comparisons: 0, equal: 0, roundAgeMs: null });
-      const figures = own.node === 'n3' ? { partitions: 512, partitionsDone: 320 } : {};
+      const stats = own.node === 'n3' ? { partitions: 512, partitionsDone: 320 } : {};
       own.change = {
         ...{ kind: 'join', nodes: ['n3'], gone: [], cancelled: false, phase: 'copy', sinceMs: 40_000 },
         ...{ busy: ['n3'], waitsFor: [], bytes: 0, bytesLeft: 6_000_000, bytesPerSecond: 100_000 },
-        ...{ partitions: 0, partitionsDone: 0, ...figures },
+        ...{ partitions: 0, partitionsDone: 0, ...stats },
       };
     }
     golden(

@@ -9,11 +9,11 @@ import { partitionsOf } from '../../support/ring-balance.ts';
 
 test('with as many nodes as replicas nobody can stand in', () => {
   const node = new FakeNode(3);
-  assert.deepEqual(availabilityOf(node), { withoutQuorum: 0, onStandIns: 0, onRebuilding: 0 });
+  assert.deepEqual(availabilityOf(node), { withoutQuorum: 0, onFallbacks: 0, onRebuilding: 0 });
   node.dead.add('n2');
-  assert.deepEqual(availabilityOf(node), { withoutQuorum: 0, onStandIns: 0, onRebuilding: 0 });
+  assert.deepEqual(availabilityOf(node), { withoutQuorum: 0, onFallbacks: 0, onRebuilding: 0 });
   node.dead.add('n3');
-  assert.deepEqual(availabilityOf(node), { withoutQuorum: 1024, onStandIns: 0, onRebuilding: 0 });
+  assert.deepEqual(availabilityOf(node), { withoutQuorum: 1024, onFallbacks: 0, onRebuilding: 0 });
 });
 
 test('two of five away: a sloppy policy goes on with stand-ins, a strict one fails where a quorum is away', () => {
@@ -26,25 +26,25 @@ test('two of five away: a sloppy policy goes on with stand-ins, a strict one fai
     if (list.includes('n4') && list.includes('n5')) short++;
   }
   assert.ok(short > 100 && short < 900, `some partitions have lost two of three replicas: ${short}`);
-  assert.deepEqual(availabilityOf(node), { withoutQuorum: 0, onStandIns: short, onRebuilding: 0 });
+  assert.deepEqual(availabilityOf(node), { withoutQuorum: 0, onFallbacks: short, onRebuilding: 0 });
   node.policy = POLICY_PRESETS['PC/EC'];
-  assert.deepEqual(availabilityOf(node), { withoutQuorum: short, onStandIns: 0, onRebuilding: 0 });
+  assert.deepEqual(availabilityOf(node), { withoutQuorum: short, onFallbacks: 0, onRebuilding: 0 });
 });
 
 test('fewer nodes than a quorum: nobody is left to stand in', () => {
   const node = new FakeNode(5);
   for (const id of ['n2', 'n3', 'n4', 'n5']) node.dead.add(id);
-  assert.deepEqual(availabilityOf(node), { withoutQuorum: 1024, onStandIns: 0, onRebuilding: 0 });
+  assert.deepEqual(availabilityOf(node), { withoutQuorum: 1024, onFallbacks: 0, onRebuilding: 0 });
 });
 
 test('a node that lost its disk is no replica to read from', () => {
   const node = new FakeNode(3);
   node.hasLostData = true;
-  assert.deepEqual(availabilityOf(node), { withoutQuorum: 0, onStandIns: 0, onRebuilding: 0 });
+  assert.deepEqual(availabilityOf(node), { withoutQuorum: 0, onFallbacks: 0, onRebuilding: 0 });
   node.dead.add('n2');
-  assert.deepEqual(availabilityOf(node), { withoutQuorum: 1024, onStandIns: 0, onRebuilding: 0 });
+  assert.deepEqual(availabilityOf(node), { withoutQuorum: 1024, onFallbacks: 0, onRebuilding: 0 });
   node.policy = POLICY_PRESETS['PA/EL'];
-  assert.deepEqual(availabilityOf(node), { withoutQuorum: 0, onStandIns: 0, onRebuilding: 0 });
+  assert.deepEqual(availabilityOf(node), { withoutQuorum: 0, onFallbacks: 0, onRebuilding: 0 });
 });
 
 test('of five nodes, others stand in for what one of them lost', () => {
@@ -58,7 +58,7 @@ test('of five nodes, others stand in for what one of them lost', () => {
     if (list.includes('n1') && list.includes('n2')) short++;
   }
   assert.ok(short > 100, `some partitions are on both: ${short}`);
-  assert.deepEqual(availabilityOf(node), { withoutQuorum: 0, onStandIns: short, onRebuilding: 0 });
+  assert.deepEqual(availabilityOf(node), { withoutQuorum: 0, onFallbacks: short, onRebuilding: 0 });
 });
 
 test('a member that is being rebuilt answers reads only as far as it got: that may be too little', () => {
@@ -66,15 +66,15 @@ test('a member that is being rebuilt answers reads only as far as it got: that m
   node.rebuilding.set('n2', 5);
   assert.deepEqual(
     availabilityOf(node),
-    { withoutQuorum: 0, onStandIns: 0, onRebuilding: 0 },
+    { withoutQuorum: 0, onFallbacks: 0, onRebuilding: 0 },
     'two others answer',
   );
   node.dead.add('n3');
-  assert.deepEqual(availabilityOf(node), { withoutQuorum: 0, onStandIns: 0, onRebuilding: 1024 });
+  assert.deepEqual(availabilityOf(node), { withoutQuorum: 0, onFallbacks: 0, onRebuilding: 1024 });
   node.policy = POLICY_PRESETS['PA/EL'];
   assert.deepEqual(
     availabilityOf(node),
-    { withoutQuorum: 0, onStandIns: 0, onRebuilding: 0 },
+    { withoutQuorum: 0, onFallbacks: 0, onRebuilding: 0 },
     'R=1: this node does',
   );
 });
@@ -83,13 +83,13 @@ test('of five nodes, others stand in for the member that is being rebuilt too', 
   const node = new FakeNode(5);
   node.rebuilding.set('n2', 5);
   node.dead.add('n3');
-  const { onStandIns, onRebuilding, withoutQuorum } = availabilityOf(node);
+  const { onFallbacks, onRebuilding, withoutQuorum } = availabilityOf(node);
   assert.ok(
-    onStandIns > 100 && onRebuilding === 0 && withoutQuorum === 0,
+    onFallbacks > 100 && onRebuilding === 0 && withoutQuorum === 0,
     JSON.stringify(availabilityOf(node)),
   );
   node.policy = POLICY_PRESETS['PC/EC'];
-  assert.deepEqual(availabilityOf(node), { withoutQuorum: 0, onStandIns: 0, onRebuilding: onStandIns });
+  assert.deepEqual(availabilityOf(node), { withoutQuorum: 0, onFallbacks: 0, onRebuilding: onFallbacks });
 });
 
 describe('while owners change', () => {
@@ -111,14 +111,14 @@ describe('while owners change', () => {
 
   test('a member that joins is missed by writes to what it is to own, and stands in for nobody', () => {
     const node = changing('copy', 2, ['n1', 'n2', 'n3']);
-    assert.deepEqual(availabilityOf(node), { withoutQuorum: 0, onStandIns: 0, onRebuilding: 0 });
+    assert.deepEqual(availabilityOf(node), { withoutQuorum: 0, onFallbacks: 0, onRebuilding: 0 });
     node.dead.add('n3');
     // W=2 of n1, n2 and n3 is reached without it.
-    assert.deepEqual(availabilityOf(node), { withoutQuorum: 0, onStandIns: 0, onRebuilding: 0 });
+    assert.deepEqual(availabilityOf(node), { withoutQuorum: 0, onFallbacks: 0, onRebuilding: 0 });
     node.dead.delete('n3');
     node.dead.add('n2');
     // R=2 of n1 and n2 is not, and n3 may not help out.
-    assert.deepEqual(availabilityOf(node), { withoutQuorum: 1024, onStandIns: 0, onRebuilding: 0 });
+    assert.deepEqual(availabilityOf(node), { withoutQuorum: 1024, onFallbacks: 0, onRebuilding: 0 });
   });
 
   test('the second list needs its W too', () => {
@@ -129,7 +129,7 @@ describe('while owners change', () => {
       node.topology.next.preferenceListOfPartition(partition).includes('n5'),
     ).length;
     assert.ok(both > 100, `${both} partitions are to move to both`);
-    assert.deepEqual(availabilityOf(node), { withoutQuorum: both, onStandIns: 0, onRebuilding: 0 });
+    assert.deepEqual(availabilityOf(node), { withoutQuorum: both, onFallbacks: 0, onRebuilding: 0 });
   });
 
   test('who is about to go stands in for nobody', () => {
@@ -141,8 +141,8 @@ describe('while owners change', () => {
       const list = read.preferenceListOfPartition(partition);
       const second = next.preferenceListOfPartition(partition);
       const live = (ids: readonly string[]): number => ids.filter((id) => !node.dead.has(id)).length;
-      const standIns = ['n2'].filter((id) => !list.includes(id) && !second.includes(id)).length;
-      if (live(list) + standIns < 2 || live(second) + standIns < 2) lost++;
+      const fallbacks = ['n2'].filter((id) => !list.includes(id) && !second.includes(id)).length;
+      if (live(list) + fallbacks < 2 || live(second) + fallbacks < 2) lost++;
     }
     assert.ok(lost > 700, 'n1 and n2 are there, and n1 may not help out');
     assert.equal(availabilityOf(node).withoutQuorum, lost);

@@ -19,7 +19,7 @@ function peakUntil(cluster: PumpedCluster, id: string, isDone: () => boolean): n
   let peak = 0;
   node.tick = () => {
     tick();
-    peak = Math.max(peak, node.figures().requestsInFlight);
+    peak = Math.max(peak, node.stats().requestsInFlight);
   };
   advanceUntil(cluster, isDone, 20_000);
   return peak;
@@ -66,7 +66,7 @@ describe('requests in flight', () => {
     for (const key of tagged) damage(cluster, 'n4', hintKey('n3', rowKeyOf(key)));
     cluster.restart('n3');
     assert.equal(
-      peakUntil(cluster, 'n4', () => cluster.node('n4').figures().hintBytes === 0),
+      peakUntil(cluster, 'n4', () => cluster.node('n4').stats().hintBytes === 0),
       share,
     );
   });

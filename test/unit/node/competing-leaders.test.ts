@@ -32,7 +32,7 @@ function assertExact(options: PumpedOptions, schedule: Schedule): void {
   cluster.finish();
   for (const id of cluster.ids) {
     assert.equal(textOf(cluster.stored(id, key)), String(calls.length), id);
-    assert.equal(cluster.node(id).figures().updatesWithoutMajority, 0, id);
+    assert.equal(cluster.node(id).stats().updatesWithoutMajority, 0, id);
   }
 }
 

@@ -39,7 +39,7 @@ function begin(options: PumpedOptions = {}) {
     return both.map((line) => client.send(line)).at(-1)!;
   };
   /** Returns the number of partitions that a node has borrowed. */
-  const borrowed = (id: string) => cluster.node(id).figures().slotsBorrowed / cluster.table.slotsPerPartition;
+  const borrowed = (id: string) => cluster.node(id).stats().slotsBorrowed / cluster.table.slotsPerPartition;
   return { cluster, wide, second, shared, lender, follower, near, far, at, both, sendBoth, borrowed, keysOf };
 }
 
@@ -93,7 +93,7 @@ describe('a transaction over several slots', () => {
     const { cluster, wide, second, shared, near, far, at } = begin({
       limits: {
         ...{ horizonMarginMs: 2000, horizonIntervalMs: 500, requestTimeoutMs: 30_000, silenceMaxMs: 60_000 },
-        parts: { headBytes: 40, partBytes: 60, standbyBytes: 100, recordPieceBytes: 1 },
+        parts: { headBytes: 40, partBytes: 60, standbyBytes: 100, entryFragmentBytes: 1 },
       },
     });
     const client = at(wide);
@@ -404,12 +404,12 @@ describe('a transaction over several slots', () => {
   it('keeps its loans when another node dies', () => {
     const { cluster, wide, follower, at, both } = begin();
     at(wide).askAndWait(...both);
-    const { loans } = cluster.node(wide).figures();
+    const { loans } = cluster.node(wide).stats();
     assert.equal(loans, 1);
     cluster.kill(follower);
     cluster.advance(100);
     assert.equal(at(wide).askAndWait(...both), '*2|:2|:2|');
-    assert.equal(cluster.node(wide).figures().loans, loans);
+    assert.equal(cluster.node(wide).stats().loans, loans);
   });
 
   it('returns a slot that is used only alone', () => {
@@ -427,8 +427,7 @@ describe('a transaction over several slots', () => {
   for (const single of ['GET', 'INCR']) {
     it(`leaves ${single} at its own group if most requests for the partition are such`, () => {
       const { cluster, wide, lender, follower, far, at, both, borrowed } = begin();
-      const requestsAt = (id: string) =>
-        cluster.node(id).figures().reads + cluster.node(id).figures().updates;
+      const requestsAt = (id: string) => cluster.node(id).stats().reads + cluster.node(id).stats().updates;
       let count = 0;
       for (let round = 0; round < 5; round++) {
         for (let each = 0; each < 3; each++) at(follower).askAndWait(`${single} ${far}`);
@@ -451,7 +450,7 @@ describe('a transaction over several slots', () => {
       assert.equal(at(follower).askAndWait(`INCR ${far}`), `:${3 * round}|`);
       cluster.advance(300, 50);
     }
-    assert.equal(cluster.node(wide).figures().loans, 1);
+    assert.equal(cluster.node(wide).stats().loans, 1);
     cluster.finish();
   });
 
@@ -577,7 +576,7 @@ describe('without a majority of the wide leader', () => {
       /^-TRYAGAIN /,
     );
     assert.equal(client.askAndWait(`DEL ${near} ${far}`), ':2|');
-    assert.equal(cluster.node(lender).figures().crossSlotWithoutMajority, 6);
+    assert.equal(cluster.node(lender).stats().crossSlotWithoutMajority, 6);
   });
 
   for (const [add, pop] of [
@@ -605,7 +604,7 @@ describe('without a majority of the wide leader', () => {
     cluster.restart('n3');
     advanceUntil(cluster, () => !read.pending);
     assert.equal(shown(read), ':2|');
-    assert.equal(cluster.node('n1').figures().crossSlotWithoutMajority, 0);
+    assert.equal(cluster.node('n1').stats().crossSlotWithoutMajority, 0);
   });
 
   it('a command whose node was frozen past its deadline is not split', () => {
@@ -656,8 +655,8 @@ describe('the mode', () => {
     choose(cluster, 'split');
     advanceUntil(cluster, () => borrowed(wide) === 0);
     cluster.advance(100);
-    const { wideUpdates } = cluster.node(wide).figures();
+    const { wideUpdates } = cluster.node(wide).stats();
     assert.equal(at(wide).askAndWait(`INCR ${far}`), ':2|');
-    assert.equal(cluster.node(wide).figures().wideUpdates, wideUpdates);
+    assert.equal(cluster.node(wide).stats().wideUpdates, wideUpdates);
   });
 });

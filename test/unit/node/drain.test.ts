@@ -28,7 +28,7 @@ describe('a node that drains', () => {
     }
     cluster.pump();
     assert.deepEqual([write.isDone, write.error, read.error], [true, undefined, undefined]);
-    assert.equal(cluster.node('n1').figures().requestsInFlight, 0);
+    assert.equal(cluster.node('n1').stats().requestsInFlight, 0);
     assert.equal(cluster.mustRead('n3', key), 'begun');
     cluster.finish();
   });

@@ -67,7 +67,7 @@ class Cache {
   }
 
   sizes(): number[] {
-    return this.cluster.ids.map((id) => this.cluster.node(id).figures().dataBytes);
+    return this.cluster.ids.map((id) => this.cluster.node(id).stats().dataBytes);
   }
 
   assertWithinLimit(): void {
@@ -76,7 +76,7 @@ class Cache {
   }
 
   get evicted(): number {
-    return this.cluster.ids.reduce((sum, id) => sum + this.cluster.node(id).figures().evictedKeys, 0);
+    return this.cluster.ids.reduce((sum, id) => sum + this.cluster.node(id).stats().evictedKeys, 0);
   }
 }
 

@@ -34,7 +34,7 @@ function settle(cluster: PumpedCluster): void {
     const epoch = Math.max(...nodes.map(({ topology }) => topology.epoch));
     const members = nodes.filter((node) => node.topology.has(node.id));
     const isOver = members.every(({ topology }) => topology.epoch === epoch && topology.phase === 'steady');
-    calm = isOver && members.every((node) => node.figures().hints === 0) ? calm + 1 : 0;
+    calm = isOver && members.every((node) => node.stats().hints === 0) ? calm + 1 : 0;
   }
 }
 
@@ -63,7 +63,7 @@ function onlyHinted(options: PumpedOptions = {}): { cluster: PumpedCluster; owne
   const others = cluster.ids.filter((id) => id !== owner);
   cluster.mustWrite(others[0]!, 'plum', 'blue');
   assert.deepEqual([...holders(cluster, 'plum').keys()], []);
-  const keepers = others.filter((id) => cluster.node(id).figures().hints > 0);
+  const keepers = others.filter((id) => cluster.node(id).stats().hints > 0);
   assert.equal(keepers.length, 1);
   const at = keepers[0]!;
   return { cluster, owner, at };
@@ -76,7 +76,7 @@ describe('rows kept for a member', () => {
     cluster.kill('n3');
     cluster.advance(3000);
     for (const [i, key] of keys.entries()) cluster.mustWrite(`n${[1, 2, 4, 5][i % 4]}`, key, `of ${key}`);
-    const kept = ['n1', 'n2', 'n4', 'n5'].reduce((sum, id) => sum + cluster.node(id).figures().hints, 0);
+    const kept = ['n1', 'n2', 'n4', 'n5'].reduce((sum, id) => sum + cluster.node(id).stats().hints, 0);
     assert.ok(kept > 30, `${kept} hints`);
     ask(cluster, 'n1', { kind: 'remove', ids: ['n3'] });
     cluster.remove('n3');
@@ -149,7 +149,7 @@ test('who is about to go keeps nothing for others', () => {
   cluster.kill('n2');
   cluster.advance(3000);
   for (let i = 0; i < 50; i++) cluster.mustWrite(['n1', 'n3', 'n4'][i % 3]!, `key-${i}`, 'late');
-  assert.equal(cluster.node('n5').figures().hints, 0);
+  assert.equal(cluster.node('n5').stats().hints, 0);
   cluster.restart('n2');
   settle(cluster);
   cluster.finish();

@@ -65,7 +65,7 @@ describe('a HINT', () => {
     const damaged = rowAt(wall).slice();
     damaged[33]! ^= 1;
     assert.equal(hint('n3', damaged), 'corrupt');
-    assert.equal(cluster.node('n1').figures().hints, 1);
+    assert.equal(cluster.node('n1').stats().hints, 1);
     cluster.finish();
   });
 
@@ -86,7 +86,7 @@ describe('a HINT', () => {
       answerTo(cluster, (writer) => writeFamilyHeader(writer, HINT + 9, 77)),
       'reset',
     );
-    assert.equal(cluster.node('n1').figures().hints, 0);
+    assert.equal(cluster.node('n1').stats().hints, 0);
     cluster.finish();
   });
 });

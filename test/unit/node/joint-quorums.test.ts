@@ -292,8 +292,8 @@ describe('stand-ins while a partition moves', () => {
       const write = cluster.write('n1', key, 'new');
       cluster.pump();
       assert.equal(write.error, undefined);
-      assert.equal(cluster.node('n4').figures().hints, w === 2 ? 0 : 1);
-      assert.equal(cluster.node('n1').figures().hints, 0, 'nor is it noted that it missed the row');
+      assert.equal(cluster.node('n4').stats().hints, w === 2 ? 0 : 1);
+      assert.equal(cluster.node('n1').stats().hints, 0, 'nor is it noted that it missed the row');
     });
   }
 });

@@ -122,7 +122,7 @@ function watched(
     now: () => now,
     wall: () => now,
     limits: { silenceMaxMs: 1000, requestsMax: 20_000 },
-    links: { isClockDoubted: () => false },
+    links: { isClockSkewed: () => false },
     replica: { current: (rowKey: string) => rows.get(rowKey) },
     plans: { of: () => ({ primary: 'n1' }) },
   };

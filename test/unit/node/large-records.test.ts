@@ -1,4 +1,4 @@
-/** Writes that rewrite many parts of a collection, and are therefore sent, stored and applied in pieces. */
+/** Writes that rewrite many parts of a collection, and are therefore sent, stored and applied in fragments. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -18,8 +18,8 @@ const removals = fields.filter((_, at) => at % 3 === 0).map((field) => `-${field
 const [before, after] = [fields, kept].map((names) => `${names.length} ${names.join(' ')}`);
 
 /** Returns a cluster in which n1 leads a hash of about 30 KB. Removing a third of its fields rewrites every part. */
-function begin(recordPieceBytes: number) {
-  const parts = { headBytes: 150, partBytes: 400, standbyBytes: 100, recordPieceBytes };
+function begin(entryFragmentBytes: number) {
+  const parts = { headBytes: 150, partBytes: 400, standbyBytes: 100, entryFragmentBytes };
   const cluster = new PumpedCluster({
     updates: updatesWithEdit,
     partitionCount: 4,
@@ -37,8 +37,8 @@ function storedUnder(cluster: PumpedCluster, id: string, prefix: string) {
   return new Map([...cluster.machine(id).storage.entries].filter(([key]) => key.startsWith(prefix)));
 }
 
-/** Returns true if a node's log has a piece that is not applied everywhere. */
-function hasPiece(cluster: PumpedCluster, id: string, key: string): boolean {
+/** Returns true if a node's log has a fragment that is not applied everywhere. */
+function hasFragment(cluster: PumpedCluster, id: string, key: string): boolean {
   return replicaOf(cluster, id, key).log.entries.inMemory.some(({ isContinued }) => isContinued);
 }
 
@@ -51,8 +51,8 @@ function assertSettles(cluster: PumpedCluster, key: string): void {
 }
 
 /** Returns the bytes of the largest frame and write batch of a removal that rewrites 4 MB, and of the next change. */
-function largestOf(recordPieceBytes: number, options: PumpedOptions) {
-  const parts = { ...PART_LIMITS, partBytes: 100_000, recordPieceBytes };
+function largestOf(entryFragmentBytes: number, options: PumpedOptions) {
+  const parts = { ...PART_LIMITS, partBytes: 100_000, entryFragmentBytes };
   const cluster = new PumpedCluster({
     ...options,
     updates: OPERATIONS,
@@ -86,16 +86,19 @@ function largestOf(recordPieceBytes: number, options: PumpedOptions) {
 describe('a large write', () => {
   for (const policy of ['PA/EC', 'PC/EC'] as const) {
     it(`is in no frame or write batch as a whole under ${policy}`, () => {
-      const [whole, pieces] = [largestOf(1e9, { policy }), largestOf(512 * 1024, { policy })];
+      const [whole, fragments] = [largestOf(1e9, { policy }), largestOf(512 * 1024, { policy })];
       assert.ok(whole.frame > 3_000_000 && whole.batch > 3_000_000, JSON.stringify(whole));
-      assert.ok(pieces.frame < whole.frame / 2 && pieces.batch < whole.batch / 2, JSON.stringify(pieces));
+      assert.ok(
+        fragments.frame < whole.frame / 2 && fragments.batch < whole.batch / 2,
+        JSON.stringify(fragments),
+      );
     });
   }
 
-  it('reaches a follower that missed a piece', () => {
+  it('reaches a follower that missed a fragment', () => {
     const { cluster, key, edit } = begin(4000);
     const call = edit('n1', ...removals);
-    while (!hasPiece(cluster, 'n2', key)) assert.ok(deliverOne(cluster));
+    while (!hasFragment(cluster, 'n2', key)) assert.ok(deliverOne(cluster));
     cluster.kill('n2');
     cluster.restart('n2');
     cluster.kill('n3');

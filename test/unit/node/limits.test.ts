@@ -22,7 +22,7 @@ describe('limits', () => {
       [write, read, update, flush].map((call) => call.error?.outcome),
       ['fail', 'none', 'fail', 'fail'],
     );
-    assert.equal(cluster.node('n1').figures().failuresOverload, 5);
+    assert.equal(cluster.node('n1').stats().failuresOverload, 5);
     cluster.releaseAll();
     cluster.pump();
     const reasons = () =>
@@ -40,28 +40,28 @@ describe('limits', () => {
 
   test('answered writes whose slowest replica is late count as no requests, up to four times as many', () => {
     const cluster = new PumpedCluster({ limits: { requestsMax: 3 }, policy: SLOPPY_QUORUMS });
-    const figures = () => cluster.node('n1').figures();
+    const stats = () => cluster.node('n1').stats();
     cluster.hold('n3', 'n1');
     for (let i = 0; i < 12; i++) {
       cluster.mustWrite('n1', `key ${i}`, 'v');
-      assert.equal(figures().requestsInFlight, 0);
-      assert.equal(figures().writesUnsettled, i + 1);
+      assert.equal(stats().requestsInFlight, 0);
+      assert.equal(stats().writesUnsettled, i + 1);
     }
     assert.equal(cluster.write('n1', 'plum', 'v').error?.code, 'overloaded', 'memory stays bounded');
     assert.equal(cluster.read('n1', 'plum').error?.code, 'overloaded');
     cluster.releaseAll();
     cluster.pump();
-    assert.equal(figures().writesUnsettled, 0);
+    assert.equal(stats().writesUnsettled, 0);
     cluster.mustWrite('n1', 'plum', 'v');
     const lost = cluster.write('n1', 'pear', 'v', { policy: { r: 1, w: 1, strict: false }, timeoutMs: 50 });
     cluster.hold('n2', 'n1');
     cluster.hold('n3', 'n1');
     cluster.pump();
     assert.equal(lost.error, undefined);
-    assert.equal(figures().writesUnsettled, 1);
+    assert.equal(stats().writesUnsettled, 1);
     cluster.advance(60);
-    assert.equal(figures().writesUnsettled, 0, 'given up at the deadline');
-    assert.equal(figures().requestsInFlight, 0);
+    assert.equal(stats().writesUnsettled, 0, 'given up at the deadline');
+    assert.equal(stats().requestsInFlight, 0);
     cluster.finish();
   });
 
@@ -97,7 +97,7 @@ describe('limits', () => {
       assert.equal(call.isDone, true);
       assert.notEqual(call.error, undefined);
     }
-    assert.equal(cluster.node('n1').figures().requestsInFlight, 0);
+    assert.equal(cluster.node('n1').stats().requestsInFlight, 0);
     assert.equal(cluster.read('n1', 'plum').error?.code, 'unavailable');
     assert.equal(cluster.write('n1', 'plum', 'v').error?.code, 'unavailable');
     cluster.finish();

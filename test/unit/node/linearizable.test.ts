@@ -44,7 +44,7 @@ describe('repair', () => {
     cluster.pump();
     assert.deepEqual(cluster.trace, ['n2>n1 stored']);
     assert.equal(textOf(read.value), 'new');
-    assert.equal(cluster.node('n1').figures().repairsBlocking, 1);
+    assert.equal(cluster.node('n1').stats().repairsBlocking, 1);
     assert.equal(textOf(cluster.stored('n2', key)), 'new');
     cluster.finish();
   });
@@ -66,7 +66,7 @@ describe('repair', () => {
     cluster.pump();
     assert.equal(textOf(cluster.stored('n2', key)), 'new');
     assert.deepEqual(cluster.trace, ['n1>n2 read', 'n2>n1 readTimestamp', 'n1>n2 write']);
-    assert.equal(cluster.node('n1').figures().repairsAfter, 1);
+    assert.equal(cluster.node('n1').stats().repairsAfter, 1);
     cluster.finish();
   });
 
@@ -172,7 +172,7 @@ describe('repair', () => {
     const read = cluster.read('n1', key);
     cluster.pump();
     cluster.advance(50);
-    assert.equal(cluster.node('n1').figures().hedges, 1);
+    assert.equal(cluster.node('n1').stats().hedges, 1);
     cluster.hold('n1', 'n3');
     cluster.release('n2', 'n1');
     cluster.pump();
@@ -323,7 +323,7 @@ describe('damage', () => {
     assert.equal(cluster.mustRead('n1', 'plum'), 'blue');
     assert.equal(cluster.mustRead('n2', 'plum'), 'blue');
     assert.equal(cluster.mustRead('n3', 'plum'), 'blue');
-    assert.ok(cluster.node('n1').figures().rowsDamaged > 0);
+    assert.ok(cluster.node('n1').stats().rowsDamaged > 0);
     const alone = cluster.read('n1', 'plum', { policy: { r: 1, w: 1, strict: false } });
     cluster.pump();
     assert.equal(textOf(alone.value), 'blue', 'R=1 too');
@@ -338,10 +338,10 @@ describe('damage', () => {
       damage(cluster, 'n1', 'plum');
       assert.equal(cluster.mustRead('n1', 'plum'), 'blue');
       assert.deepEqual(cluster.stored('n1', 'plum'), intact);
-      const { repairsAfter, rowsDamaged } = cluster.node('n1').figures();
+      const { repairsAfter, rowsDamaged } = cluster.node('n1').stats();
       assert.equal(repairsAfter, 1);
       assert.equal(cluster.mustRead('n1', 'plum'), 'blue');
-      assert.equal(cluster.node('n1').figures().rowsDamaged, rowsDamaged, 'it is intact now');
+      assert.equal(cluster.node('n1').stats().rowsDamaged, rowsDamaged, 'it is intact now');
       cluster.finish();
     });
   }
@@ -399,7 +399,7 @@ describe('damage', () => {
     cluster.releaseAll();
     damage(cluster, 'n1', key);
     assert.equal(cluster.mustRead('n1', key), 'new');
-    const { repairsBlocking, repairsAfter } = cluster.node('n1').figures();
+    const { repairsBlocking, repairsAfter } = cluster.node('n1').stats();
     assert.deepEqual([repairsBlocking, repairsAfter], [1, 1]);
     for (const id of cluster.ids) assert.equal(textOf(cluster.stored(id, key)), 'new');
     cluster.finish();

@@ -214,11 +214,11 @@ describe('clocks of members that change', () => {
     assert.ok(confirmed(), 'two strangers are no witnesses');
     around.up('c', 'd');
     assert.ok(confirmed());
-    assert.equal(links.isClockDoubted(around.now, around.wall), false);
+    assert.equal(links.isClockSkewed(around.now, around.wall), false);
     around.answer('c', 60_000);
     around.answer('d', 60_000);
     assert.ok(!confirmed());
-    assert.ok(links.isClockDoubted(around.now, around.wall), 'once they answer they count');
+    assert.ok(links.isClockSkewed(around.now, around.wall), 'once they answer they count');
   });
 
   it('strangers do not hide that those who are known doubt', () => {
@@ -226,10 +226,10 @@ describe('clocks of members that change', () => {
     const { links } = around;
     around.up('a');
     around.answer('a', 60_000);
-    assert.ok(links.clockDoubted);
+    assert.ok(links.clockSkewed);
     links.setMembers(membersOf('a', 'b', 'c', 'd'), around.now);
     around.up('c', 'd');
-    assert.ok(links.isClockDoubted(around.now, around.wall));
+    assert.ok(links.isClockSkewed(around.now, around.wall));
   });
 
   it('a node alone that takes somebody in trusts its own clock until that one answers', () => {

@@ -27,7 +27,7 @@ describe('a cluster with several processes on a machine', () => {
     assert.equal(at('c').askAndWait(`DEL ${keys.slice(20).join(' ')}`), ':20|');
     assert.equal(at('b').askAndWait('FLUSHALL'), '+OK|');
     assert.equal(at('c').askAndWait(`EXISTS ${keys.join(' ')}`), ':0|');
-    assert.equal(cluster.node('b~2').figures().updatesWithoutMajority, 0);
+    assert.equal(cluster.node('b~2').stats().updatesWithoutMajority, 0);
   });
 
   it('refuses a flush while members of two machines are down', () => {

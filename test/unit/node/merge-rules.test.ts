@@ -444,11 +444,11 @@ function play(rule: Rule, size: Size, policy: PolicyPreset, isOneLater: boolean)
   pass(3000);
   check((isOneLater ? rule.readsIfOneIsLater : undefined) ?? rule.reads);
   for (const id of cluster.ids) {
-    const isCounted = cluster.node(id).figures().typeConflicts > 0;
+    const isCounted = cluster.node(id).stats().typeConflicts > 0;
     const alarms = cluster.machine(id).events.filter((event) => event === 'type-conflict');
     assert.equal(alarms.length, isCounted ? 1 : 0, `${where}: alarms of ${id}`);
   }
-  const isAlarm = cluster.ids.some((id) => cluster.node(id).figures().typeConflicts > 0);
+  const isAlarm = cluster.ids.some((id) => cluster.node(id).stats().typeConflicts > 0);
   assert.equal(isAlarm, rule.isAlarm === true, `${where}: an alarm`);
   if (rule.next === undefined) return;
   write('n3', rule.next[0]);

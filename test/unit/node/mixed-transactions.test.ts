@@ -25,7 +25,7 @@ describe('a transaction that meets a key with siblings runs once, without a lead
         assert.equal(reply, isDeclared ? '*2|:2|+OK|' : ':2|');
         for (const id of cluster.ids) assert.ok(isSiblingsRow(cluster.stored(id, cart)!), id);
         assert.equal(client.ask(['INCR', count]), ':3|');
-        assert.equal(cluster.node(origin).figures().updatesWithoutMajority, 0);
+        assert.equal(cluster.node(origin).stats().updatesWithoutMajority, 0);
         cluster.finish();
       });
     }

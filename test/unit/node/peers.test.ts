@@ -94,13 +94,13 @@ describe('a peer that lies', () => {
     const read = cluster.read('n1', key);
     cluster.endIteration('n1');
     const id = idOf(lastFrame(cluster, 'n1', 'n2'), 'read');
-    const before = cluster.node('n1').figures().framesDamaged;
+    const before = cluster.node('n1').stats().framesDamaged;
     cluster.node('n1').frame(
       'n2',
       cluster.forge('n2', 'n1', (writer) => writeReadTimestamp(writer, id, stamp)),
     );
     cluster.pump();
-    assert.equal(cluster.node('n1').figures().framesDamaged, before + 1);
+    assert.equal(cluster.node('n1').stats().framesDamaged, before + 1);
     assert.equal(textOf(read.value), 'v', 'the read went on with the next replica');
     for (const each of cluster.ids) assert.equal(cluster.mustRead(each, 'another key'), 'w');
     cluster.finish();
@@ -132,7 +132,7 @@ describe('a peer that lies', () => {
     cluster.node('n1').frame('n1', new Uint8Array(3));
     cluster.node('n1').peerUp('nobody');
     cluster.node('n1').peerDown('nobody', 'x');
-    assert.equal(cluster.node('n1').figures().framesDamaged, 0);
+    assert.equal(cluster.node('n1').stats().framesDamaged, 0);
     cluster.finish();
   });
 

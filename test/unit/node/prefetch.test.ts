@@ -64,7 +64,7 @@ describe('a cold row on a slow disk', () => {
         cluster.pump();
       }
       assert.equal(textOf(read.value), '1');
-      assert.equal(cluster.node('n1').figures().prefetches, 1);
+      assert.equal(cluster.node('n1').stats().prefetches, 1);
       cluster.finish();
     });
   }

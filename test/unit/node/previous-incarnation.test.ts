@@ -117,10 +117,10 @@ describe('a member that is started anew', () => {
     cluster.hold(a, b);
     const write = cluster.write(a, 'plum', 'blue', sloppy);
     cluster.pump();
-    assert.equal(cluster.node(standIn).figures().hints, 1);
+    assert.equal(cluster.node(standIn).stats().hints, 1);
     wipe(cluster, standIn);
     cluster.restart(standIn);
-    assert.equal(cluster.node(standIn).figures().hints, 1, 'it keeps the row again');
+    assert.equal(cluster.node(standIn).stats().hints, 1, 'it keeps the row again');
     assert.equal(write.isDone, false);
     cluster.release(a, b);
     cluster.pump();

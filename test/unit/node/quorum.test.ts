@@ -63,7 +63,7 @@ describe('all nodes up', () => {
       assert.equal(write.progress?.acknowledgements, count);
       assert.equal(write.progress?.settled, count === 3);
     }
-    assert.equal(cluster.node('n1').figures().requestsInFlight, 0);
+    assert.equal(cluster.node('n1').stats().requestsInFlight, 0);
     cluster.finish();
   });
 
@@ -411,7 +411,7 @@ describe('answers from the past', () => {
       assert.equal(write.progress?.acknowledgements, 3, 'a doubled STORED counts once');
       assert.equal(cluster.mustRead('n3', key), `value ${i}`);
     }
-    for (const id of cluster.ids) assert.ok(cluster.node(id).figures().framesLate > 0);
+    for (const id of cluster.ids) assert.ok(cluster.node(id).stats().framesLate > 0);
     cluster.finish();
   });
 });
@@ -441,7 +441,7 @@ describe('clocks', () => {
     assert.equal(write.error?.outcome, 'unknown', 'n1 itself holds it');
     for (const id of ['n2', 'n3']) {
       assert.equal(textOf(cluster.stored(id, 'plum')), 'today');
-      assert.equal(cluster.node(id).figures().rowsRefusedClock, 1);
+      assert.equal(cluster.node(id).stats().rowsRefusedClock, 1);
       assert.ok(cluster.machine(id).events.includes('row-refused-clock'));
     }
     cluster.machine('n1').clock.wallMs -= 10_000;

@@ -26,7 +26,7 @@ describe('batched reads', () => {
     test(`${policy.strict ? 'strict' : 'sloppy'}: one message and one reply serve all reads after the first`, () => {
       const { cluster, keys, absent } = clusterWithKeys({ policy });
       const reads = [...keys, absent].map((key) => cluster.read('n1', key));
-      assert.equal(cluster.node('n1').figures().requestsInFlight, 4);
+      assert.equal(cluster.node('n1').stats().requestsInFlight, 4);
       cluster.pump();
       assert.deepEqual(valuesOf(reads), ['old', 'old', 'old', undefined]);
       assert.deepEqual(cluster.trace, [
@@ -68,7 +68,7 @@ describe('batched reads', () => {
     const reads = keys.map((key) => cluster.read('n1', key));
     cluster.advance(20);
     assert.deepEqual(valuesOf(reads), ['old', 'old', 'waiting']);
-    assert.equal(cluster.node('n1').figures().hedges, 2);
+    assert.equal(cluster.node('n1').stats().hedges, 2);
     cluster.release('n2', 'n1');
     cluster.pump();
     assert.deepEqual(valuesOf(reads), ['old', 'old', 'old']);

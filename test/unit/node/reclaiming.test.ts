@@ -136,7 +136,7 @@ describe('horizons', () => {
     store.write(1000, BODY_TOMBSTONE);
     store.cluster.advance(270_000, 200);
     assert.equal(store.rows, 300);
-    assert.equal(store.cluster.node('n1').figures().rowsRemoved, 1000);
+    assert.equal(store.cluster.node('n1').stats().rowsRemoved, 1000);
   });
 
   it('get their comparisons paid by the writes, but only while tombstones are many', () => {

@@ -139,7 +139,7 @@ describe('rounds', () => {
       const { repair: status } = cluster.node(id).status();
       assert.equal(status?.equal, status?.comparisons, `${id} found all equal`);
       assert.ok(status!.roundAgeMs !== null && status!.roundAgeMs < 2000, `${id}: ${status!.roundAgeMs}`);
-      assert.equal(cluster.node(id).figures().repairFailures < 100, true);
+      assert.equal(cluster.node(id).stats().repairFailures < 100, true);
     }
     cluster.finish();
   });
@@ -148,10 +148,10 @@ describe('rounds', () => {
     const cluster = new PumpedCluster(often);
     for (const name of keys(30)) cluster.mustWrite('n1', name, 'v');
     cluster.advance(2000);
-    const before = cluster.ids.map((id) => cluster.node(id).figures());
+    const before = cluster.ids.map((id) => cluster.node(id).stats());
     cluster.advance(4000);
     cluster.ids.forEach((id, i) => {
-      const after = cluster.node(id).figures();
+      const after = cluster.node(id).stats();
       assert.equal(
         after.repairRowsSent + after.repairRowsTaken,
         before[i]!.repairRowsSent + before[i]!.repairRowsTaken,

@@ -303,13 +303,13 @@ describe('shared reads', () => {
     cluster.mustWrite('n1', 'plum', 'old');
     for (const id of ['n2', 'n3']) cluster.hold(id, 'n1');
     const together = [cluster.read('n1', 'plum'), cluster.read('n1', 'plum'), cluster.read('n1', 'plum')];
-    assert.equal(cluster.node('n1').figures().readsShared, 2);
+    assert.equal(cluster.node('n1').stats().readsShared, 2);
     const brief = cluster.read('n1', 'plum', { timeoutMs: 50 });
     const own = cluster.read('n1', 'plum', { policy: { r: 3, w: 1, strict: false } });
-    assert.equal(cluster.node('n1').figures().readsShared, 2, 'another policy or deadline, another flight');
+    assert.equal(cluster.node('n1').stats().readsShared, 2, 'another policy or deadline, another flight');
     cluster.endIterations();
     cluster.read('n1', 'plum');
-    assert.equal(cluster.node('n1').figures().readsShared, 2, 'the flight is an older turn');
+    assert.equal(cluster.node('n1').stats().readsShared, 2, 'the flight is an older turn');
     cluster.advance(60);
     assert.equal(brief.error?.code, 'deadline-exceeded', 'in its own time');
     cluster.releaseAll();
@@ -334,12 +334,12 @@ describe('hedges', () => {
     assert.equal(read.isDone, false, 'too early');
     cluster.advance(5);
     assert.equal(textOf(read.value), 'v', 'n3 answered');
-    assert.equal(cluster.node('n1').figures().hedges, 1);
+    assert.equal(cluster.node('n1').stats().hedges, 1);
     for (let i = 0; i < 100; i++) {
       cluster.read('n1', key);
       cluster.advance(5);
     }
-    const { hedges, reads } = cluster.node('n1').figures();
+    const { hedges, reads } = cluster.node('n1').stats();
     assert.ok(hedges > 1 && hedges <= 1 + reads * 0.05, `${hedges} hedges for ${reads} reads`);
     cluster.finish();
   });
@@ -350,7 +350,7 @@ describe('hedges', () => {
     cluster.hold('n2', 'n1');
     cluster.read('n1', key);
     cluster.advance(200);
-    assert.equal(cluster.node('n1').figures().hedges, 0);
+    assert.equal(cluster.node('n1').stats().hedges, 0);
     cluster.finish();
   });
 

@@ -1,4 +1,4 @@
-/** Ballots and loans between sites, where each new one costs wide round trips. See "Ballots" in docs/internals/sites.md. */
+/** Ballots and loans between sites, where each new one costs inter-site round trips. See "Ballots" in docs/internals/sites.md. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -77,7 +77,7 @@ describe('a request for a large collection whose partition stays lent', () => {
     ['if it is linearizable', 'lock:', 'n1', 80],
   ] as const) {
     it(`runs at the wide leader ${name}`, (t) => {
-      t.mock.getter(Links.prototype, 'wideRoundTripMs', () => roundTripMs);
+      t.mock.getter(Links.prototype, 'interSiteRoundTripMs', () => roundTripMs);
       const cluster = new MultiSiteCluster('eu eu eu us us us w us eu', { crossSlot: 'atomic' });
       const wideKey = keyWhere(
         cluster,

@@ -33,7 +33,7 @@ describe('an available key', () => {
     cluster.finish();
   });
 
-  it('crosses the wide link once for each site', () => {
+  it('crosses the inter-site link once for each site', () => {
     const cluster = new MultiSiteCluster();
     const client = new PumpedClient(cluster, 'n1');
     const keys = Array.from({ length: 200 }, (_, at) => `key:${at}`);

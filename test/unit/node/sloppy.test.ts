@@ -18,16 +18,16 @@ function cluster5(options: PumpedOptions = {}): PumpedCluster {
 }
 
 /** A key, its three replicas in ring order, and its stand-ins in the order of the walk. */
-function placeOf(cluster: PumpedCluster, key: string): { replicas: string[]; standIns: string[] } {
+function placeOf(cluster: PumpedCluster, key: string): { replicas: string[]; fallbacks: string[] } {
   const slot = slotOf(key);
   return {
     replicas: [...cluster.table.preferenceList(slot)],
-    standIns: [...cluster.table.fallbacks(slot)],
+    fallbacks: [...cluster.table.fallbacks(slot)],
   };
 }
 
 function hintsAt(cluster: PumpedCluster, id: string): number {
-  return cluster.node(id).figures().hints;
+  return cluster.node(id).stats().hints;
 }
 
 function hintsEverywhere(cluster: PumpedCluster): number {
@@ -37,35 +37,35 @@ function hintsEverywhere(cluster: PumpedCluster): number {
 describe('a replica that is away', () => {
   test('the next node of the ring keeps its row, and hands it over when it is back', () => {
     const cluster = cluster5();
-    const { replicas, standIns } = placeOf(cluster, 'plum');
+    const { replicas, fallbacks } = placeOf(cluster, 'plum');
     const [a, , c] = replicas as [string, string, string];
     cluster.kill(c);
     cluster.mustWrite(a, 'plum', 'blue');
-    const stored = cluster.machine(standIns[0]!).storage.entries.get(hintKey(c, rowKeyOf('plum')));
+    const stored = cluster.machine(fallbacks[0]!).storage.entries.get(hintKey(c, rowKeyOf('plum')));
     assert.ok(stored !== undefined, 'the stand-in stored the row for the dead replica');
     assert.deepEqual(
       cluster.ids.filter((id) => id !== c).map((id) => hintsAt(cluster, id)),
-      cluster.ids.filter((id) => id !== c).map((id) => (id === standIns[0] ? 1 : 0)),
+      cluster.ids.filter((id) => id !== c).map((id) => (id === fallbacks[0] ? 1 : 0)),
     );
     cluster.restart(c);
     cluster.advance(100);
     assert.equal(textOf(cluster.stored(c, 'plum')), 'blue');
     assert.equal(hintsEverywhere(cluster), 0);
-    assert.equal(cluster.machine(standIns[0]!).storage.entries.has(hintKey(c, rowKeyOf('plum'))), false);
-    assert.equal(cluster.stored(standIns[0]!, 'plum'), undefined, 'a stand-in keeps no row as its own');
-    assert.equal(cluster.node(standIns[0]!).figures().hintsDelivered, 1);
+    assert.equal(cluster.machine(fallbacks[0]!).storage.entries.has(hintKey(c, rowKeyOf('plum'))), false);
+    assert.equal(cluster.stored(fallbacks[0]!, 'plum'), undefined, 'a stand-in keeps no row as its own');
+    assert.equal(cluster.node(fallbacks[0]!).stats().hintsDelivered, 1);
     cluster.finish();
   });
 
   test('many writes of one key are one hint: the newest', () => {
     const cluster = cluster5();
-    const { replicas, standIns } = placeOf(cluster, 'plum');
+    const { replicas, fallbacks } = placeOf(cluster, 'plum');
     cluster.kill(replicas[2]!);
     for (let i = 0; i < 20; i++) {
       cluster.advance(5);
       cluster.mustWrite(replicas[i % 2]!, 'plum', `blue ${i}`);
     }
-    assert.equal(hintsAt(cluster, standIns[0]!), 1);
+    assert.equal(hintsAt(cluster, fallbacks[0]!), 1);
     cluster.restart(replicas[2]!);
     cluster.advance(100);
     assert.equal(textOf(cluster.stored(replicas[2]!, 'plum')), 'blue 19');
@@ -95,7 +95,7 @@ describe('a replica that is away', () => {
     cluster.advance(50);
     assert.equal(hintsEverywhere(cluster), 0);
     assert.equal(
-      cluster.ids.reduce((sum, id) => sum + cluster.node(id).figures().standIns, 0),
+      cluster.ids.reduce((sum, id) => sum + cluster.node(id).stats().fallbackWrites, 0),
       0,
     );
     cluster.finish();
@@ -103,7 +103,7 @@ describe('a replica that is away', () => {
 
   test('a replica lost with the row on its way is stood in for before the answer, and noted after it', () => {
     const cluster = cluster5({ policy: { r: 2, w: 3, strict: false, leaderless: true } });
-    const { replicas, standIns } = placeOf(cluster, 'plum');
+    const { replicas, fallbacks } = placeOf(cluster, 'plum');
     const [a, b, c] = replicas as [string, string, string];
     cluster.hold(a, c);
     const write = cluster.write(a, 'plum', 'blue');
@@ -113,7 +113,7 @@ describe('a replica that is away', () => {
     cluster.pump();
     assert.equal(write.error, undefined);
     assert.equal(write.progress?.acknowledgements, 3);
-    assert.equal(hintsAt(cluster, standIns[0]!), 1);
+    assert.equal(hintsAt(cluster, fallbacks[0]!), 1);
     cluster.release(a, c);
     cluster.restart(c);
     cluster.advance(50);
@@ -128,7 +128,7 @@ describe('a replica that is away', () => {
     cluster.kill(c);
     cluster.pump();
     assert.deepEqual(
-      [a, b, standIns[0]!].map((id) => hintsAt(cluster, id)),
+      [a, b, fallbacks[0]!].map((id) => hintsAt(cluster, id)),
       [1, 0, 0],
     );
     cluster.release(a, c);
@@ -143,24 +143,24 @@ describe('a replica that is away', () => {
       policy: { r: 2, w: 3, strict: false, leaderless: true },
       limits: { hintBytesMax: 100 },
     });
-    const { replicas, standIns } = placeOf(cluster, 'plum');
+    const { replicas, fallbacks } = placeOf(cluster, 'plum');
     cluster.kill(replicas[2]!);
     // Too large for anybody's share: both refuse, and nobody drops anything.
     const large = cluster.write(replicas[0]!, 'plum', 'x'.repeat(200));
     cluster.pump();
     assert.equal(large.error?.code, 'overloaded');
     assert.equal(large.error?.outcome, 'unknown');
-    for (const id of standIns) assert.equal(cluster.node(id).figures().hintsRefused, 1, id);
+    for (const id of fallbacks) assert.equal(cluster.node(id).stats().hintsRefused, 1, id);
     assert.equal(hintsEverywhere(cluster), 1, 'only the note of the coordinator');
     // The first one is cut off unnoticed, and then noticed.
-    cluster.hold(replicas[0]!, standIns[0]!);
+    cluster.hold(replicas[0]!, fallbacks[0]!);
     const small = cluster.write(replicas[0]!, 'plum', 'blue');
     cluster.pump();
     assert.equal(small.isDone, false);
-    cluster.kill(standIns[0]!);
+    cluster.kill(fallbacks[0]!);
     cluster.pump();
     assert.equal(small.error, undefined);
-    assert.equal(hintsAt(cluster, standIns[1]!), 1);
+    assert.equal(hintsAt(cluster, fallbacks[1]!), 1);
     cluster.finish();
   });
 });
@@ -168,8 +168,8 @@ describe('a replica that is away', () => {
 describe('no replica at all', () => {
   test('reads, writes and updates go on among the stand-ins, and all is handed over', () => {
     const cluster = cluster5();
-    const { replicas, standIns } = placeOf(cluster, 'plum');
-    const [x, y] = standIns as [string, string];
+    const { replicas, fallbacks } = placeOf(cluster, 'plum');
+    const [x, y] = fallbacks as [string, string];
     for (const id of replicas) cluster.kill(id);
     cluster.mustWrite(x, 'plum', 'blue');
     assert.equal(cluster.mustRead(y, 'plum'), 'blue');
@@ -187,7 +187,7 @@ describe('no replica at all', () => {
     for (const id of replicas) cluster.restart(id);
     cluster.advance(200);
     assert.equal(hintsEverywhere(cluster), 0);
-    for (const id of standIns) assert.equal(cluster.stored(id, 'plum'), undefined);
+    for (const id of fallbacks) assert.equal(cluster.stored(id, 'plum'), undefined);
     assert.equal(
       cluster.mustRead(replicas[0]!, 'plum', { policy: { r: 3, w: 2, strict: false, leaderless: true } }),
       'green!!!',
@@ -197,7 +197,7 @@ describe('no replica at all', () => {
 
   test('a strict policy fails: nothing is acknowledged or answered by stand-ins', () => {
     const cluster = cluster5({ policy: STRICT_QUORUMS });
-    const { replicas, standIns } = placeOf(cluster, 'plum');
+    const { replicas, fallbacks } = placeOf(cluster, 'plum');
     cluster.kill(replicas[1]!);
     cluster.kill(replicas[2]!);
     const write = cluster.write(replicas[0]!, 'plum', 'blue');
@@ -206,7 +206,7 @@ describe('no replica at all', () => {
     assert.equal(write.error?.code, 'quorum-unreachable');
     assert.equal(write.error?.outcome, 'fail');
     assert.equal(read.error?.code, 'quorum-unreachable');
-    const far = cluster.write(standIns[0]!, 'plum', 'blue');
+    const far = cluster.write(fallbacks[0]!, 'plum', 'blue');
     assert.equal(outcomeOf(cluster, far), 'fail');
     assert.equal(hintsEverywhere(cluster), 0);
     cluster.finish();
@@ -214,9 +214,9 @@ describe('no replica at all', () => {
 
   test('a node that reaches more than the replica it forwards to coordinates itself', () => {
     const cluster = cluster5({ policy: { r: 3, w: 3, strict: false, leaderless: true } });
-    const { replicas, standIns } = placeOf(cluster, 'plum');
+    const { replicas, fallbacks } = placeOf(cluster, 'plum');
     const [a, b, c] = replicas as [string, string, string];
-    const [x, y] = standIns as [string, string];
+    const [x, y] = fallbacks as [string, string];
     cluster.kill(b);
     cluster.kill(c);
     // a sees x only; x sees a and y.
@@ -238,9 +238,9 @@ describe('no replica at all', () => {
 describe('reads while a replica is away', () => {
   test('a stand-in is asked when live replicas are too few, and its hint counts', () => {
     const cluster = cluster5();
-    const { replicas, standIns } = placeOf(cluster, 'plum');
+    const { replicas, fallbacks } = placeOf(cluster, 'plum');
     const [a, b, c] = replicas as [string, string, string];
-    const [x, y] = standIns as [string, string];
+    const [x, y] = fallbacks as [string, string];
     cluster.kill(b);
     cluster.kill(c);
     cluster.isolate(a);
@@ -262,16 +262,16 @@ describe('reads while a replica is away', () => {
 
   test('what is read of a hint is durable first', () => {
     const cluster = cluster5();
-    const { replicas, standIns } = placeOf(cluster, 'plum');
-    const [x, y] = standIns as [string, string];
+    const { replicas, fallbacks } = placeOf(cluster, 'plum');
+    const [x, y] = fallbacks as [string, string];
     for (const id of replicas) cluster.kill(id);
-    for (const id of standIns) cluster.machine(id).storage.automatic = false;
+    for (const id of fallbacks) cluster.machine(id).storage.automatic = false;
     const write = cluster.write(x, 'plum', 'blue');
     cluster.pump();
     const read = cluster.read(y, 'plum');
     cluster.pump();
     assert.equal(read.isDone, false, 'both hints are still under way');
-    for (const id of standIns) {
+    for (const id of fallbacks) {
       const { storage } = cluster.machine(id);
       storage.automatic = true;
       while (storage.pending.length > 0) storage.complete();
@@ -284,14 +284,14 @@ describe('reads while a replica is away', () => {
 
   test('a flush hides what stand-ins keep, and it is not brought back', () => {
     const cluster = cluster5();
-    const { replicas, standIns } = placeOf(cluster, 'plum');
+    const { replicas, fallbacks } = placeOf(cluster, 'plum');
     cluster.kill(replicas[2]!);
     cluster.mustWrite(replicas[0]!, 'plum', 'blue');
     cluster.advance(5);
     const flush = cluster.flush(replicas[0]!);
     cluster.pump();
     assert.equal(flush.error, undefined, flush.error?.message);
-    assert.equal(hintsAt(cluster, standIns[0]!), 1);
+    assert.equal(hintsAt(cluster, fallbacks[0]!), 1);
     cluster.restart(replicas[2]!);
     cluster.advance(500);
     assert.equal(hintsEverywhere(cluster), 0);
@@ -306,25 +306,25 @@ describe('reads while a replica is away', () => {
 describe('handoff', () => {
   test('a hint that changes while its row is on the way stays, and goes again', () => {
     const cluster = cluster5();
-    const { replicas, standIns } = placeOf(cluster, 'plum');
+    const { replicas, fallbacks } = placeOf(cluster, 'plum');
     const [a, , c] = replicas as [string, string, string];
-    const standIn = standIns[0]!;
+    const fallback = fallbacks[0]!;
     cluster.kill(c);
     cluster.mustWrite(a, 'plum', 'blue');
     cluster.restart(c);
-    cluster.hold(c, standIn);
+    cluster.hold(c, fallback);
     cluster.advance(20);
     assert.equal(textOf(cluster.stored(c, 'plum')), 'blue', 'handed over, and not signed for yet');
-    assert.equal(hintsAt(cluster, standIn), 1);
+    assert.equal(hintsAt(cluster, fallback), 1);
     // c is cut off from a: a newer row for it comes to the stand-in meanwhile.
     cluster.cut(a, c);
     cluster.cut(c, a);
     cluster.mustWrite(a, 'plum', 'green');
-    assert.equal(hintsAt(cluster, standIn), 1, 'merged');
-    cluster.release(c, standIn);
+    assert.equal(hintsAt(cluster, fallback), 1, 'merged');
+    cluster.release(c, fallback);
     cluster.advance(50);
     assert.equal(textOf(cluster.stored(c, 'plum')), 'green');
-    assert.equal(hintsAt(cluster, standIn), 0);
+    assert.equal(hintsAt(cluster, fallback), 0);
     cluster.finish();
   });
 
@@ -334,11 +334,11 @@ describe('handoff', () => {
     for (let i = 0; i < 200; i++) cluster.mustWrite(`n${1 + (i % 4)}`, `plum-${i}`, `blue ${i}`);
     cluster.pump();
     for (const id of cluster.ids.slice(0, 4)) {
-      const before = cluster.node(id).figures();
+      const before = cluster.node(id).stats();
       cluster.kill(id);
       cluster.restart(id);
       cluster.advance(10);
-      const after = cluster.node(id).figures();
+      const after = cluster.node(id).stats();
       assert.equal(after.hintsLoading, 0);
       assert.deepEqual([after.hints, after.hintBytes], [before.hints, before.hintBytes], id);
     }
@@ -347,7 +347,7 @@ describe('handoff', () => {
     cluster.advance(1000);
     assert.equal(hintsEverywhere(cluster), 0);
     for (const id of cluster.ids.slice(0, 4)) {
-      assert.equal(cluster.node(id).figures().hintBytes, 0);
+      assert.equal(cluster.node(id).stats().hintBytes, 0);
       assert.equal(
         [...cluster.machine(id).storage.entries.keys()].filter((key) => key.startsWith('\xffhint')).length,
         0,
@@ -362,64 +362,64 @@ describe('handoff', () => {
 
   test('a target that refuses is left alone for a while, and nothing is lost', () => {
     const cluster = cluster5();
-    const { replicas, standIns } = placeOf(cluster, 'plum');
+    const { replicas, fallbacks } = placeOf(cluster, 'plum');
     const [a, , c] = replicas as [string, string, string];
     cluster.kill(c);
     cluster.mustWrite(a, 'plum', 'blue');
     cluster.restart(c);
     cluster.machine(c).storage.writeError = new CodedError('storage-full', 'fail', 'full');
     cluster.advance(2000);
-    assert.equal(hintsAt(cluster, standIns[0]!), 1);
-    const tries = cluster.trace.filter((line) => line === `${standIns[0]}>${c} readRepair`).length;
+    assert.equal(hintsAt(cluster, fallbacks[0]!), 1);
+    const tries = cluster.trace.filter((line) => line === `${fallbacks[0]}>${c} readRepair`).length;
     assert.ok(tries >= 2 && tries <= 8, `tried ${tries} times in two seconds`);
     cluster.machine(c).storage.writeError = undefined;
     cluster.advance(6000, 20);
-    assert.equal(hintsAt(cluster, standIns[0]!), 0);
+    assert.equal(hintsAt(cluster, fallbacks[0]!), 0);
     assert.equal(textOf(cluster.stored(c, 'plum')), 'blue');
     cluster.finish();
   });
 
   test('it keeps to its rate', () => {
     const cluster = cluster5({ limits: { handoffBytesPerSecond: 10_000 } });
-    const { replicas, standIns } = placeOf(cluster, '{plum}');
+    const { replicas, fallbacks } = placeOf(cluster, '{plum}');
     const [a, , c] = replicas as [string, string, string];
     cluster.kill(c);
     for (let i = 0; i < 40; i++) cluster.mustWrite(a, `{plum}${i}`, 'x'.repeat(1000));
     cluster.restart(c);
     cluster.advance(1000);
-    const { hintsDelivered } = cluster.node(standIns[0]!).figures();
+    const { hintsDelivered } = cluster.node(fallbacks[0]!).stats();
     assert.ok(hintsDelivered >= 8 && hintsDelivered <= 13, `${hintsDelivered} KB in a second`);
     cluster.advance(4000);
-    assert.equal(hintsAt(cluster, standIns[0]!), 0);
+    assert.equal(hintsAt(cluster, fallbacks[0]!), 0);
     cluster.finish();
   });
 
   test('it gives way to clients that wait, and is never starved by them', () => {
     const cluster = cluster5();
-    const { replicas, standIns } = placeOf(cluster, '{plum}');
+    const { replicas, fallbacks } = placeOf(cluster, '{plum}');
     const [a, b, c] = replicas as [string, string, string];
-    const standIn = standIns[0]!;
+    const fallback = fallbacks[0]!;
     cluster.kill(c);
     for (let i = 0; i < 200; i++) cluster.mustWrite(a, `{plum}${i}`, 'x');
-    const underway = (): number => cluster.node(standIn).figures().writesUnsettled;
-    cluster.hold(standIn, c);
+    const underway = (): number => cluster.node(fallback).stats().writesUnsettled;
+    cluster.hold(fallback, c);
     cluster.restart(c);
     cluster.advance(20);
     assert.equal(underway(), 64, 'a quiet node');
-    cluster.release(standIn, c);
-    cluster.hold(c, standIn);
+    cluster.release(fallback, c);
+    cluster.hold(c, fallback);
     // Clients of the stand-in wait for answers of a and b.
-    for (const id of [a, b]) cluster.hold(id, standIn);
-    const reads = Array.from({ length: 640 }, (_, i) => cluster.read(standIn, `{plum}${i % 200}`));
+    for (const id of [a, b]) cluster.hold(id, fallback);
+    const reads = Array.from({ length: 640 }, (_, i) => cluster.read(fallback, `{plum}${i % 200}`));
     cluster.pump();
-    for (let i = 0; i < 64; i++) if (cluster.waiting(c, standIn).length > 0) cluster.deliver(c, standIn);
+    for (let i = 0; i < 64; i++) if (cluster.waiting(c, fallback).length > 0) cluster.deliver(c, fallback);
     cluster.advance(10);
     assert.equal(underway(), 5, '64 * 64 / (64 + 640)');
     cluster.releaseAll();
     cluster.pump();
     assert.ok(reads.every((read) => read.isDone && read.error === undefined));
     cluster.advance(100);
-    assert.equal(hintsAt(cluster, standIn), 0);
+    assert.equal(hintsAt(cluster, fallback), 0);
     cluster.finish();
   });
 

@@ -132,7 +132,7 @@ describe('a member that is lost while a newcomer is waited for', () => {
     cluster.add('n4', topology);
     const steady = cluster.untilSteady();
     assert.deepEqual(
-      [steady.epoch, steady.ghosts, steady.read.members.map(({ id }) => id)],
+      [steady.epoch, steady.departedReplicas, steady.read.members.map(({ id }) => id)],
       [6, [], ['n1', 'n2', 'n4']],
     );
     for (const name of names) assert.equal(cluster.mustRead('n4', name, strict), `1 of ${name}`);
@@ -145,7 +145,7 @@ describe('a member that is lost while a newcomer is waited for', () => {
     cluster.kill('n3');
     cluster.advance(3000, 20);
     const topology = cluster.mustBegin('n1', { kind: 'replace', id: 'n3', member: pumpedMember('n5') });
-    assert.deepEqual([topology.phase, topology.ghosts], ['enrol', ['n3']]);
+    assert.deepEqual([topology.phase, topology.departedReplicas], ['enrol', ['n3']]);
     use(cluster, 2, 'n3');
     cluster.remove('n3');
     const places = partitionsOf(topology.read, 'n3').length;

@@ -231,7 +231,7 @@ describe('members that come and go', () => {
     cluster.remove('n4');
     cluster.mustBegin('n3', { kind: 'remove', ids: ['n4'] });
     // The change ends, and another takes what the lost one owned away.
-    cluster.until(() => cluster.untilSteady().ghosts.length === 0, 'nobody is named who is gone');
+    cluster.until(() => cluster.untilSteady().departedReplicas.length === 0, 'nobody is named who is gone');
     const steady = cluster.node('n1').topology;
     assert.equal(steady.member('n2')?.weight, 3);
     assert.deepEqual(

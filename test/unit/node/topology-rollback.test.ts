@@ -31,7 +31,7 @@ describe('all who were to own the data are lost', () => {
       assert.equal(force.error, undefined, force.error?.message);
       for (let passed = 0; passed < 20_000; passed += 100) {
         const { topology } = cluster.node('n1');
-        if (topology.phase === 'steady' && topology.ghosts.length === 0) break;
+        if (topology.phase === 'steady' && topology.departedReplicas.length === 0) break;
         cluster.advance(100);
       }
       const { topology } = cluster.node('n1');

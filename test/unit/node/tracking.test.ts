@@ -170,7 +170,7 @@ describe('tracking', () => {
       cache.invalidations.splice(0),
       Array.from({ length: 20 }, (_, at) => `k${at}`),
     );
-    const { keys, items, clients } = tracking.figures;
+    const { keys, items, clients } = tracking.stats;
     assert.deepEqual({ keys, items, clients }, { keys: 10, items: 10, clients: 1 });
     cluster.finish();
   });

@@ -21,7 +21,7 @@ function begin(policy: PumpedOptions['policy'] = 'PA/EL') {
       assert.equal(answer.pending, false, command);
     }
   };
-  const conflicts = () => cluster.ids.map((id) => cluster.node(id).figures().typeConflicts);
+  const conflicts = () => cluster.ids.map((id) => cluster.node(id).stats().typeConflicts);
   return { cluster, write, conflicts };
 }
 

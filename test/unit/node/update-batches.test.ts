@@ -58,7 +58,7 @@ test('updates of rounds that are being written count as requests under way', () 
   }
   cluster.pump();
   assert.equal(calls.filter(({ error }) => error === undefined).length, 300 - refused);
-  assert.equal(cluster.node('n1').figures().requestsInFlight, 0);
+  assert.equal(cluster.node('n1').stats().requestsInFlight, 0);
   cluster.finish();
 });
 

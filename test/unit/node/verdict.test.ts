@@ -14,7 +14,7 @@ import {
 } from '../../../src/node/api/verdict.ts';
 import { type AnswerDraft, type Draft, Statuses } from '../../support/statuses.ts';
 
-const trusted = { clockDoubted: false };
+const trusted = { clockSkewed: false };
 
 /** The codes found by n1 after `change`. */
 function found(change: (own: AnswerDraft, cluster: Statuses) => unknown, context = trusted): string {
@@ -57,7 +57,7 @@ describe('verdict', () => {
 
   it('a doubted clock and a lost quorum are critical', () => {
     assert.equal(
-      found(() => {}, { clockDoubted: true }),
+      found(() => {}, { clockSkewed: true }),
       'clock-doubted critical n1',
     );
     assert.equal(

@@ -141,7 +141,7 @@ describe('the warm-up of a restarted node', () => {
     const leader = leaderOf(cluster, key)!;
     cluster.kill(replicaOf(cluster, 'n1', key).group.members.find((id) => id !== 'n1' && id !== leader)!);
     assert.ok(!reachesFirst(leader));
-    assert.equal(cluster.node(leader).figures().updatesWithoutMajority, 0);
+    assert.equal(cluster.node(leader).stats().updatesWithoutMajority, 0);
   });
 
   it('lets it lead if all replicas are warming up', () => {

@@ -18,7 +18,7 @@ function begin(options: PumpedOptions = {}) {
   const increment = (id: string) => cluster.update(id, key, 'incr');
   replyOf(cluster, increment('n4'));
   const fallbacks = (): number =>
-    cluster.ids.reduce((sum, id) => sum + cluster.node(id).figures().updatesWithoutMajority, 0);
+    cluster.ids.reduce((sum, id) => sum + cluster.node(id).stats().updatesWithoutMajority, 0);
   return { cluster, key, increment, fallbacks };
 }
 
@@ -130,7 +130,7 @@ describe('an update without a majority', () => {
     const { cluster, key, increment, fallbacks } = begin({ policy: 'PC/EC' });
     killFollowers(cluster);
     assert.deepEqual([outcomeOf(cluster, increment('n4')), fallbacks()], ['fail', 0]);
-    const failures = cluster.ids.map((id) => cluster.node(id).figures().failuresQuorum);
+    const failures = cluster.ids.map((id) => cluster.node(id).stats().failuresQuorum);
     assert.deepEqual(failures, [0, 0, 0, 1, 0], 'it counts as one failure, however often it was tried');
     cluster.restart('n1');
     cluster.finish();
@@ -206,7 +206,7 @@ describe('a read without a majority', () => {
     killFollowers(cluster);
     cluster.advance(2 * silenceMaxMs, 20);
     const read = cluster.read('n2', key);
-    assert.deepEqual([read.isDone, cluster.node('n2').figures().requestsInFlight], [false, 1]);
+    assert.deepEqual([read.isDone, cluster.node('n2').stats().requestsInFlight], [false, 1]);
     assert.equal(outcomeOf(cluster, read), 'ok');
     cluster.finish();
   });

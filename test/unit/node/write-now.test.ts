@@ -31,7 +31,7 @@ describe('a write for which one node decides', () => {
     assert.ok(cluster.stored('n1', 'k') !== undefined);
     assert.ok(cluster.node('n1').readNow('k', REQUEST_DEFAULTS) instanceof Uint8Array);
     assert.equal(cluster.node('n1').isQuiet, true);
-    assert.equal(cluster.node('n1').figures().writes, 1);
+    assert.equal(cluster.node('n1').stats().writes, 1);
     cluster.finish();
   });
 

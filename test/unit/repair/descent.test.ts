@@ -18,8 +18,8 @@ describe('the way down a hash tree', () => {
       assert.equal(others.length, 0);
       const { levels, ...rest } = descent!;
       const partition = pair.table.partitionOfSlot(slotOf('only here'));
-      const figures = { rowsDiffering: 1, rowsSent: 1, rowsTaken: 0 };
-      assert.deepEqual(rest, { peer: 'b', partition, ageMs: 200, ...figures });
+      const stats = { rowsDiffering: 1, rowsSent: 1, rowsTaken: 0 };
+      assert.deepEqual(rest, { peer: 'b', partition, ageMs: 200, ...stats });
       assert.equal(levels.at(-1)!.of, 2 ** 18 / partitionCount, 'down to the buckets');
       let above = { of: 1, differing: [0] };
       for (const { of, differing } of levels) {

@@ -13,7 +13,7 @@ import { Pair, type Side, totals, WALL_MS } from '../../support/repair-pair.ts';
 
 const horizonOf = (ms: number): number => WALL_MS - 1_000_000 + ms;
 const done = { stored: () => undefined };
-const gives = { wide: true, isPushOnly: true };
+const gives = { exact: true, isPushOnly: true };
 
 /** The owners are others now. */
 function disown(side: Side): void {
@@ -107,8 +107,8 @@ describe('one who is no owner any more', () => {
     const pair = new Pair({ partitionCount: 1 });
     pair.a.put('key', 10);
     disown(pair.b);
-    for (const wide of [false, true]) {
-      const { error, outcomes } = pair.compare(pair.a, { wide });
+    for (const exact of [false, true]) {
+      const { error, outcomes } = pair.compare(pair.a, { exact });
       assert.notEqual(error, undefined);
       assert.equal(outcomes[0]!.equal, false);
     }
@@ -136,7 +136,7 @@ describe('one who is no owner any more', () => {
       pair.b.put('newer', 200);
       pair.pump();
       const before = pair.messages;
-      const { error } = pair.compare(pair.a, { wide: true });
+      const { error } = pair.compare(pair.a, { exact: true });
       const isOver = pair.b.topology === known;
       assert.equal(error === undefined, isOver, `${error?.message}`);
       for (const key of keys) assert.ok(pair.a.storage.entries!.has(rowKeyOf(key)), key);
@@ -162,7 +162,7 @@ describe('an empty side', () => {
       }
       assert.equal(slots.size, 16);
       const { error, outcomes, bytes } = pair.compare(pair.a, {
-        wide: true,
+        exact: true,
         moves: true,
         partitions: [partition],
       });

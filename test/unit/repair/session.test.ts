@@ -23,15 +23,15 @@ describe('a session', () => {
     assert.ok(bytes / 64 <= 12, `${bytes / 64} bytes a partition`);
   });
 
-  for (const wide of [false, true]) {
-    it(`brings rows where they are lacking or older, both ways (${wide ? 'wide' : 'narrow'})`, () => {
-      const pair = new Pair({ partitionCount: wide ? 1 : 64 });
+  for (const exact of [false, true]) {
+    it(`brings rows where they are lacking or older, both ways (${exact ? 'exact' : 'approximate'})`, () => {
+      const pair = new Pair({ partitionCount: exact ? 1 : 64 });
       for (let i = 0; i < 300; i++) {
         if (i % 7 !== 1) pair.a.put(`key ${i}`, i);
         if (i % 7 !== 2) pair.b.put(`key ${i}`, i % 7 === 3 ? 1000 + i : i);
         if (i % 7 === 4) pair.a.put(`key ${i}`, 2000 + i, null);
       }
-      const first = pair.compare(pair.a, { wide });
+      const first = pair.compare(pair.a, { exact });
       assert.equal(first.error, undefined);
       const sum = totals(first.outcomes);
       const count = (rest: number): number =>
@@ -41,7 +41,7 @@ describe('a session', () => {
       assert.equal(sum.differing, sum.taken + sum.sent);
       assert.equal(sum.unresolved, 0);
       assert.deepEqual(pair.held(pair.a), pair.held(pair.b));
-      const again = pair.compare(pair.b, { wide });
+      const again = pair.compare(pair.b, { exact });
       assert.equal(totals(again.outcomes).equal, pair.table.partitionCount);
       assert.equal(again.messages, 2);
     });
@@ -69,10 +69,10 @@ describe('a session', () => {
     const pair = new Pair({ partitionCount: 1 });
     pair.a.put('old', 10);
     pair.b.put('new', 20);
-    const [outcome] = pair.compare(pair.a, { wide: true }).outcomes;
+    const [outcome] = pair.compare(pair.a, { exact: true }).outcomes;
     assert.equal(outcome!.oldestDifferenceTime, horizonOf(10));
     assert.equal(outcome!.oldestLackingTime, horizonOf(10));
-    const [equal] = pair.compare(pair.a, { wide: true }).outcomes;
+    const [equal] = pair.compare(pair.a, { exact: true }).outcomes;
     assert.equal(equal!.equal, true);
     assert.equal(equal!.oldestDifferenceTime, Number.POSITIVE_INFINITY);
   });
@@ -93,7 +93,7 @@ describe('a session', () => {
       for (const side of [pair.a, pair.b]) side.put('key', 60);
       pair.b.replica.raiseHorizon(0, horizonOf(100), done);
       pair.pump();
-      for (let round = 0; round < 3; round++) pair.compare(pair[asks], { wide: true });
+      for (let round = 0; round < 3; round++) pair.compare(pair[asks], { exact: true });
       assert.equal(slipped, true);
       assert.equal(pair.a.replica.horizons.horizonOf(0), horizonOf(100));
       for (const side of [pair.a, pair.b]) assert.equal(side.storage.get(late), undefined, side.id);
@@ -139,7 +139,7 @@ describe('a session', () => {
     bytes[40]! ^= 1;
     pair.a.storage.entries!.set(rowKey, bytes);
     for (const from of [pair.a, pair.b]) {
-      const { outcomes } = pair.compare(from, { wide: true, rescan: true });
+      const { outcomes } = pair.compare(from, { exact: true, rescan: true });
       assert.equal(outcomes[0]!.equal, false);
       assert.equal(outcomes[0]!.damaged, 1);
       assert.equal(outcomes[0]!.oldestDifferenceTime, 0);
@@ -203,7 +203,7 @@ describe('horizons in a session', () => {
       pair.b.put('new at b', 200);
       pair.a.put('key 6', 210);
       const from = askedByAhead ? pair.a : pair.b;
-      const { error, outcomes } = pair.compare(from, { wide: true });
+      const { error, outcomes } = pair.compare(from, { exact: true });
       assert.equal(error, undefined);
       assert.equal(outcomes[0]!.unresolved, 0);
       assert.equal(outcomes[0]!.rowsDropped, 2);
@@ -214,7 +214,7 @@ describe('horizons in a session', () => {
       assert.equal(pair.held(pair.a).has(rowKeyOf('key 5')), false);
       assert.equal(pair.held(pair.a).has(rowKeyOf('new at b')), true);
       assert.deepEqual(pair.held(pair.a), pair.held(pair.b));
-      assert.equal(totals(pair.compare(pair.b, { wide: true }).outcomes).equal, 1);
+      assert.equal(totals(pair.compare(pair.b, { exact: true }).outcomes).equal, 1);
     });
   }
 
@@ -234,10 +234,10 @@ describe('horizons in a session', () => {
       pair.b.put('only b', 300);
       pair.a.replica.raiseHorizon(0, horizonOf(100), done);
       pair.pump();
-      const first = pair.compare(pair[side], { wide: true });
+      const first = pair.compare(pair[side], { exact: true });
       assert.equal(first.outcomes[0]!.settled, false, side);
       assert.equal(pair.b.replica.horizons.horizonOf(0), 0);
-      const second = pair.compare(pair[side], { wide: true });
+      const second = pair.compare(pair[side], { exact: true });
       assert.equal(second.outcomes[0]!.settled, true, side);
       assert.equal(pair.held(pair.b).has(rowKeyOf('from c')), false);
       assert.equal(pair.held(pair.a).has(rowKeyOf('from c')), false);
@@ -286,7 +286,7 @@ describe('horizons in a session', () => {
         };
       }
       let tries = 0;
-      while (!pair.compare(pair.a, { wide: true }).outcomes[0]!.settled) {
+      while (!pair.compare(pair.a, { exact: true }).outcomes[0]!.settled) {
         assert.ok(++tries < 3, when);
         assert.equal(pair.b.replica.horizons.horizonOf(0), 0);
       }
@@ -306,7 +306,7 @@ describe('horizons in a session', () => {
     bytes[40]! ^= 1;
     pair.a.storage.entries!.set(rowKey, bytes);
     for (const from of [pair.a, pair.b]) {
-      pair.compare(from, { wide: true });
+      pair.compare(from, { exact: true });
       assert.equal(pair.held(pair.b).has(rowKey), true);
     }
   });
@@ -317,13 +317,13 @@ describe('horizons in a session', () => {
       pair.b.put('key', 10);
       pair.a.replica.raiseHorizon(0, WALL_MS + 60_000, done);
       pair.pump();
-      assert.equal(pair.compare(pair[side], { wide: true }).outcomes[0]!.settled, false);
+      assert.equal(pair.compare(pair[side], { exact: true }).outcomes[0]!.settled, false);
       assert.equal(pair.b.replica.horizons.horizonOf(0), 0);
       assert.equal(pair.b.replica.horizons.fenceOf(0), 0);
     }
   });
 
-  it('a narrow session leaves horizons that differ to a wide one', () => {
+  it('an approximate session leaves horizons that differ to an exact one', () => {
     const pair = new Pair({ partitionCount: 1 });
     pair.b.put('only b', 10);
     pair.a.replica.raiseHorizon(0, horizonOf(100), done);
@@ -356,7 +356,7 @@ describe('mutants', () => {
     pair.b.put('deleted elsewhere', 10);
     pair.a.replica.raiseHorizon(0, horizonOf(100), done);
     pair.pump();
-    pair.compare(pair.a, { wide: true });
+    pair.compare(pair.a, { exact: true });
     assert.equal(pair.held(pair.b).size, 1);
   });
 

@@ -41,15 +41,15 @@ test('stand-ins are all other nodes, in the order the ring meets them', () => {
   const table = place(undefined, members(6));
   for (let partition = 0; partition < table.partitionCount; partition++) {
     const slot = table.firstSlotOf(partition);
-    const standIns = table.fallbacks(slot);
-    assert.equal(table.fallbacks(slot), standIns);
-    assert.equal(new Set([...table.preferenceList(slot), ...standIns]).size, 6);
+    const fallbacks = table.fallbacks(slot);
+    assert.equal(table.fallbacks(slot), fallbacks);
+    assert.equal(new Set([...table.preferenceList(slot), ...fallbacks]).size, 6);
     const walk: string[] = [];
-    for (let step = 1; walk.length < standIns.length; step++) {
+    for (let step = 1; walk.length < fallbacks.length; step++) {
       const id = table.members[table.owners[(partition + step) % table.partitionCount]!]!.id;
       if (!walk.includes(id) && !table.isReplica(slot, id)) walk.push(id);
     }
-    assert.deepEqual(standIns, walk);
+    assert.deepEqual(fallbacks, walk);
   }
 });
 

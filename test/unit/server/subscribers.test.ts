@@ -86,7 +86,7 @@ describe('subscribers', () => {
       ];
       deaf.socket.pause();
       const text = 'x'.repeat(MiB / 4);
-      for (let sent = 0; server.statistics.subscribersCut === 0; sent++) {
+      for (let sent = 0; server.statistics.subscribersDropped === 0; sent++) {
         assert.ok(sent < 200, 'it is closed in the end');
         speaker.send(command('PUBLISH', 'c', text));
         await speaker.until(() => speaker.received.endsWith('\r\n'), 'an answer');
@@ -106,7 +106,7 @@ describe('subscribers', () => {
       const speaker = await connect();
       for (let at = 0; at < 8; at++) (await subscribed(fixture)).socket.pause();
       const text = 'x'.repeat(MiB / 4);
-      for (let sent = 0; server.statistics.subscribersCut < 6; sent++) {
+      for (let sent = 0; server.statistics.subscribersDropped < 6; sent++) {
         assert.ok(sent < 200, 'they are closed in the end');
         speaker.send(command('PUBLISH', 'c', text) + command('GET', 'k'));
         await speaker.until(() => speaker.received.endsWith('$-1\r\n'), 'GET is served');

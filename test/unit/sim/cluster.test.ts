@@ -118,7 +118,7 @@ describe('a stopped machine', () => {
       const node = {
         start: (done: () => void) => done(),
         drain: () => {},
-        figures: () => ({ requestsInFlight: 0 }),
+        stats: () => ({ requestsInFlight: 0 }),
         stop: () => {},
         isShutdownAcknowledged: true,
         tick: () => {},

@@ -117,7 +117,7 @@ describe('disk of a simulated machine', () => {
         assert.equal(world.open().loss !== undefined, hasBootId);
         world.disk.crash();
         assert.equal(world.open().loss !== undefined, hasBootId, 'until it is noted');
-        world.storage.lossNoted();
+        world.storage.lossRecorded();
         assert.equal(world.open().loss, undefined);
         world.write('last', 'last', 'interval');
         world.storage.close(() => {});

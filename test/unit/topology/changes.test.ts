@@ -13,7 +13,7 @@ import {
   forceRemove,
   isReturningFromSwitch,
   mustRollBack,
-  removeGhosts,
+  removeDepartedReplicas,
 } from '../../../src/topology/changes.ts';
 import { checkTopology } from '../../../src/topology/checks.ts';
 import { decodeTopology, encodeTopology } from '../../../src/topology/codec.ts';
@@ -237,9 +237,9 @@ describe('members that are gone', () => {
     const copy = begin(five, { kind: 'remove', ids: ['n2', 'n2'] });
     assert.ok(!copy.has('n2') && copy.read.has('n2') && !copy.other!.has('n2'));
     assert.deepEqual(copy.change!.gone, ['n2']);
-    assert.deepEqual(copy.ghosts, ['n2']);
+    assert.deepEqual(copy.departedReplicas, ['n2']);
     const steady = advanceEpoch(advanceEpoch(copy));
-    assert.deepEqual(steady.ghosts, []);
+    assert.deepEqual(steady.departedReplicas, []);
     for (const topology of [copy, advanceEpoch(copy), steady]) {
       checkTopology(topology);
       isSo(topology, { kind: 'remove', ids: ['n2'] });
@@ -274,16 +274,16 @@ describe('members that are gone', () => {
       isSo(without, { kind: 'remove', ids: ['n2'] });
       const turned = without.phase === 'copy' ? advanceEpoch(without) : without;
       const steady = advanceEpoch(turned);
-      assert.deepEqual(steady.ghosts, ['n2']);
+      assert.deepEqual(steady.departedReplicas, ['n2']);
       checkTopology(steady);
       refuses(steady, { kind: 'join', member: memberOf(2) }, 'unavailable', /n2 is being removed/);
-      const clean = removeGhosts(steady, 5, 0)!;
+      const clean = removeDepartedReplicas(steady, 5, 0)!;
       assert.deepEqual([clean.phase, clean.change!.kind, clean.change!.gone], ['copy', 'remove', ['n2']]);
       const end = advanceEpoch(advanceEpoch(clean));
-      assert.deepEqual([end.ghosts, ids(end)], [[], ['n1', 'n3', 'n4', 'n5', 'n6']]);
-      assert.equal(removeGhosts(end, 5, 0), undefined);
+      assert.deepEqual([end.departedReplicas, ids(end)], [[], ['n1', 'n3', 'n4', 'n5', 'n6']]);
+      assert.equal(removeDepartedReplicas(end, 5, 0), undefined);
     }
-    assert.equal(removeGhosts(copy, 5, 0), undefined);
+    assert.equal(removeDepartedReplicas(copy, 5, 0), undefined);
   });
 
   test('before anything is placed own nothing by what is placed', () => {
@@ -295,7 +295,7 @@ describe('members that are gone', () => {
       assert.deepEqual([copy.phase, copy.other!.has('n2'), copy.other!.has('n6')], ['copy', false, true]);
       const steady = advanceEpoch(advanceEpoch(copy));
       const left = kind === 'join' ? ['n1', 'n3', 'n4', 'n5', 'n6'] : ['n3', 'n4', 'n5', 'n6'];
-      assert.deepEqual([ids(steady), steady.ghosts], [left, []]);
+      assert.deepEqual([ids(steady), steady.departedReplicas], [left, []]);
       for (const topology of [without, copy, steady]) checkTopology(topology);
     }
   });
@@ -310,12 +310,12 @@ describe('members that are gone', () => {
       isSo(back, { kind: 'remove', ids: ['n6'] });
     }
     const turned = begin(advanceEpoch(copy), { kind: 'remove', ids: ['n6'] });
-    assert.deepEqual([turned.phase, turned.ghosts], ['switch', ['n6']]);
+    assert.deepEqual([turned.phase, turned.departedReplicas], ['switch', ['n6']]);
     const replacing = begin(five, { kind: 'replace', id: 'n1', member: memberOf(6) });
     for (const during of [replacing, advanceEpoch(replacing)]) {
       const both = begin(during, { kind: 'remove', ids: ['n6', 'n2'] });
       assert.deepEqual([both.phase, ids(both)], ['steady', ['n1', 'n3', 'n4', 'n5']]);
-      assert.deepEqual([both.ghosts, both.change!.gone], [['n2'], ['n2']]);
+      assert.deepEqual([both.departedReplicas, both.change!.gone], [['n2'], ['n2']]);
       checkTopology(both);
     }
   });
@@ -330,7 +330,7 @@ describe('members that are gone', () => {
     assert.deepEqual(next.change!.gone, ['n2']);
     assert.ok(!next.other!.has('n2'));
     checkTopology(next);
-    assert.deepEqual(cancelChange(next).topology.ghosts, ['n2']);
+    assert.deepEqual(cancelChange(next).topology.departedReplicas, ['n2']);
   });
 });
 
@@ -343,7 +343,10 @@ describe('a replace', () => {
     const enrol = begin(five, request);
     const copy = advanceEpoch(enrol);
     for (const topology of [enrol, copy]) checkTopology(topology);
-    assert.deepEqual([enrol.ghosts, enrol.lost, copy.lost], [['n3'], [five.member('n3')], enrol.lost]);
+    assert.deepEqual(
+      [enrol.departedReplicas, enrol.lost, copy.lost],
+      [['n3'], [five.member('n3')], enrol.lost],
+    );
     assert.deepEqual([...copiesOf(copy.read, copy.other!)], [['new', partitionsOf(five.read, 'n3').length]]);
     const steady = advanceEpoch(advanceEpoch(copy));
     for (const topology of [enrol, copy, advanceEpoch(copy), steady]) isSo(topology, request);
@@ -437,15 +440,15 @@ test('a change that would leave a partition to nobody goes back, epoch by epoch'
       epochs.push(topology.phase);
     }
     assert.deepEqual(epochs, during.phase === 'copy' ? ['steady'] : ['copy', 'steady']);
-    assert.deepEqual([ids(topology), topology.ghosts], [['n4'], ['n1', 'n2', 'n3']]);
-    const end = advanceEpoch(advanceEpoch(removeGhosts(topology, 4, 0)!));
+    assert.deepEqual([ids(topology), topology.departedReplicas], [['n4'], ['n1', 'n2', 'n3']]);
+    const end = advanceEpoch(advanceEpoch(removeDepartedReplicas(topology, 4, 0)!));
     assert.deepEqual([ids(end), partitionsOf(end.read, 'n4').length], [['n4'], 64]);
   }
   assert.equal(mustRollBack(copy), false);
   // Two members, of which one leaves and the other is lost: nothing is asked of a majority that could refuse.
   const leaving = begin(bootstrapTopologyOfSize(2), { kind: 'leave', id: 'n2' });
   const back = begin(leaving, { kind: 'remove', ids: ['n1'] });
-  assert.deepEqual([back.phase, ids(back), back.ghosts], ['steady', ['n2'], ['n1']]);
+  assert.deepEqual([back.phase, ids(back), back.departedReplicas], ['steady', ['n2'], ['n1']]);
 });
 
 test('a newcomer that is lost by force is not waited for', () => {
@@ -455,7 +458,7 @@ test('a newcomer that is lost by force is not waited for', () => {
     const { topology } = forceRemove(during, ['n4'], 3, 0);
     assert.deepEqual([topology.phase, mustRollBack(topology)], [during.phase, true]);
     const back = advanceEpoch(topology);
-    assert.deepEqual([back.phase, ids(back), back.ghosts], ['steady', ['n1', 'n2', 'n3'], []]);
+    assert.deepEqual([back.phase, ids(back), back.departedReplicas], ['steady', ['n1', 'n2', 'n3'], []]);
     assert.equal(back.change!.isCancelled, true);
   }
 });
@@ -475,7 +478,7 @@ test('a newcomer goes on alone when all the others are lost by force', () => {
     checkTopology(topology);
     assert.equal(topology.phase, phase);
   }
-  assert.deepEqual([ids(topology), topology.ghosts], [['n3'], []]);
+  assert.deepEqual([ids(topology), topology.departedReplicas], [['n3'], []]);
 });
 
 test('a change is not cancelled when nobody of before is left to go back to', () => {

@@ -10,9 +10,9 @@ import { WIDE_SLOT } from '../../../ring/slots.ts';
 import type { RowKey } from '../../../rows/key.ts';
 import { rowKeySlot } from '../../../rows/key.ts';
 import type { NodeContext } from '../../context/context.ts';
-import { returnedFor } from '../../interfaces/returned-request.ts';
-import { WIDE_TRIPS } from '../../requests/admission.ts';
+import { INTER_SITE_TRIPS } from '../../requests/admission.ts';
 import type { KeyState } from '../../requests/batches/transaction-view.ts';
+import { returnedFor } from '../../requests/returned-request.ts';
 import type { LoanReport } from '../environment.ts';
 import { liveCountOf, roundTripMsOf } from '../environment.ts';
 import type { Group } from '../layout.ts';
@@ -217,7 +217,7 @@ export class Borrower {
     loan.jobs = loan.jobs.filter(({ phase }) => phase === 'pending');
     const idleMs =
       (context.limits.loanIdleMs ?? idleMsByMode[context.crossSlot]) +
-      WIDE_TRIPS * roundTripMsOf(context, loan.owner);
+      INTER_SITE_TRIPS * roundTripMsOf(context, loan.owner);
     // A loan from this group itself moves no request to another leader.
     const isWanted = balance > 0 || loan.owner.id === replica.group.id;
     if (isWanted && this.#now - loan.usedAt < idleMs) return 'kept';

@@ -22,7 +22,7 @@ import { Overlay } from './overlay.ts';
 /** A larger reply is not logged, so a request that loses it with its leader has an unknown outcome. */
 export const RECEIPT_BYTES_MAX: number = 1024 * 1024;
 /** The parts of collections beyond so many bytes go ahead in entries of that size, which no node blocks on for long. */
-const pieceBytesDefault = 512 * 1024;
+const fragmentBytesDefault = 512 * 1024;
 
 const resultWriter = new ByteWriter(16 * 1024);
 const slab = new Slab();
@@ -128,24 +128,24 @@ export class Draft {
 
   #send(to: number, all: readonly LoggedRow[], isCopy: boolean): void {
     const index = this.replica.log.entries.last.index + 1;
-    for (const rows of this.#piecesOf(all))
+    for (const rows of this.#fragmentsOf(all))
       if (rows.length > 0) this.change({ type: 'send', to, index, epoch: this.state.epoch, isCopy, rows });
   }
 
-  /** Divides rows into pieces. The last has all head rows, which make the others visible. */
-  #piecesOf(rows: readonly LoggedRow[]): (readonly LoggedRow[])[] {
-    const pieceBytes = this.environment.context.limits.parts?.recordPieceBytes ?? pieceBytesDefault;
-    if (this.bytes <= pieceBytes) return [rows];
-    const pieces: LoggedRow[][] = [[]];
+  /** Divides rows into fragments. The last has all head rows, which make the others visible. */
+  #fragmentsOf(rows: readonly LoggedRow[]): (readonly LoggedRow[])[] {
+    const fragmentBytes = this.environment.context.limits.parts?.entryFragmentBytes ?? fragmentBytesDefault;
+    if (this.bytes <= fragmentBytes) return [rows];
+    const fragments: LoggedRow[][] = [[]];
     let bytes = 0;
     for (const part of rows.filter(({ rowKey }) => !isHeadKey(rowKey))) {
-      pieces.at(-1)!.push(part);
+      fragments.at(-1)!.push(part);
       bytes += part.row.length;
-      if (bytes < pieceBytes) continue;
-      pieces.push([]);
+      if (bytes < fragmentBytes) continue;
+      fragments.push([]);
       bytes = 0;
     }
-    return pieces.with(-1, [...pieces.at(-1)!, ...rows.filter(({ rowKey }) => isHeadKey(rowKey))]);
+    return fragments.with(-1, [...fragments.at(-1)!, ...rows.filter(({ rowKey }) => isHeadKey(rowKey))]);
   }
 
   /** Appends the entry to the log. Returns false if it is empty. */
@@ -153,13 +153,13 @@ export class Draft {
     const { isEmpty } = this;
     if (!isEmpty) {
       const { time } = this.state;
-      const pieces = this.replica.isSole ? [this.#rows] : this.#piecesOf(this.#rows);
-      const rows = pieces.pop()!;
-      for (const piece of pieces) this.#append({ ...CONTENT_NONE, time, rows: piece }, true);
+      const fragments = this.replica.isSole ? [this.#rows] : this.#fragmentsOf(this.#rows);
+      const rows = fragments.pop()!;
+      for (const fragment of fragments) this.#append({ ...CONTENT_NONE, time, rows: fragment }, true);
       let changes: Change[] = [];
       for (const change of this.#changes) {
         changes.push(change);
-        if (change.type !== 'send' || this.replica.isSole || bytesOfRows(change.rows) < pieceBytesDefault)
+        if (change.type !== 'send' || this.replica.isSole || bytesOfRows(change.rows) < fragmentBytesDefault)
           continue;
         this.#append({ ...CONTENT_NONE, time, changes }, true);
         changes = [];

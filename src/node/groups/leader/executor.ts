@@ -2,8 +2,8 @@
 
 import { CodedError } from '../../../base/errors.ts';
 import { isLinearizablePolicy } from '../../../policy/policy.ts';
-import { returnedFor } from '../../interfaces/returned-request.ts';
 import { BATCH_BYTES_MAX } from '../../requests/batches/update-batch.ts';
+import { returnedFor } from '../../requests/returned-request.ts';
 import type { BatchOwner } from './batch.ts';
 import { Batch } from './batch.ts';
 import { Borrower } from './borrower.ts';

@@ -5,7 +5,7 @@ import type { CodedError } from '../../../base/errors.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { UpdateReply } from '../../api/api.ts';
 import type { Operation } from '../../interfaces/groups.ts';
-import { RETURN_REASONS, ReturnedRequest } from '../../interfaces/returned-request.ts';
+import { RETURN_REASONS, ReturnedRequest } from '../../requests/returned-request.ts';
 import type { Transaction } from '../../requests/transaction.ts';
 import type { Answered, Attempt, Result, ResultStatus } from '../messages.ts';
 import { valueOfError } from '../messages.ts';

@@ -11,13 +11,13 @@ import { rowKeySlot } from '../../../rows/key.ts';
 import type { Row } from '../../../rows/row.ts';
 import { rowTimestamp } from '../../../rows/row.ts';
 import type { ReadDone } from '../../api/api.ts';
+import { InternalRedirect } from '../../collections/internal-redirect.ts';
 import type { NodeContext } from '../../context/context.ts';
-import { Prefetch } from '../../context/prefetch.ts';
 import type { PartReader } from '../../interfaces/collections.ts';
 import { withPending } from '../../interfaces/collections.ts';
-import { InternalRedirect } from '../../interfaces/internal-redirect.ts';
-import { returnedFor } from '../../interfaces/returned-request.ts';
 import type { KeyState } from '../../requests/batches/transaction-view.ts';
+import { Prefetch } from '../../requests/prefetch.ts';
+import { returnedFor } from '../../requests/returned-request.ts';
 import type { BorrowedRows } from './borrowed-rows.ts';
 import type { Draft } from './draft.ts';
 

@@ -10,9 +10,9 @@ import { YOUNG_COPY_EVERY_MS, youngCopy } from '../../../base/young-map.ts';
 import { readsThroughLog } from '../../../policy/policy.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { LARGE_BYTES } from '../../api/large-values.ts';
-import { clockDoubtedError } from '../../context/context.ts';
-import { RETURN_REASONS, returnedFor } from '../../interfaces/returned-request.ts';
+import { clockSkewError } from '../../context/context.ts';
 import { ERROR_LARGE_ROW } from '../../requests/reads.ts';
+import { RETURN_REASONS, returnedFor } from '../../requests/returned-request.ts';
 import type { Environment } from '../environment.ts';
 import type { Attempt, RequestBatch, Result, ResultStatus } from '../messages.ts';
 import { readResult, valueOfError } from '../messages.ts';
@@ -151,8 +151,7 @@ export class Leader implements ExecutorListener, ControlledLeader {
   #writeRefusal(): CodedError | undefined {
     const replica = this.#replica;
     const { context } = this.#environment;
-    if (context.links.isClockDoubted(context.now(), context.wall()))
-      return clockDoubtedError(context, 'written');
+    if (context.links.isClockSkewed(context.now(), context.wall())) return clockSkewError(context, 'written');
     return (
       this.#storageRefusal ??
       (this.executor.queue.length < replica.group.members.length * context.limits.requestsMax

@@ -13,7 +13,7 @@ import type { Timestamp } from '../../../rows/row.ts';
 import { encodeTimestamp } from '../../../rows/row.ts';
 import type { FlushDone, UpdateReply } from '../../api/api.ts';
 import type { NodeContext } from '../../context/context.ts';
-import { WIDE_TRIPS } from '../../requests/admission.ts';
+import { INTER_SITE_TRIPS } from '../../requests/admission.ts';
 import { nextTimestamp } from '../../requests/quorum/quorum-write.ts';
 import type { Control, Environment } from '../environment.ts';
 import { liveCountOf } from '../environment.ts';
@@ -59,7 +59,7 @@ export function flushGroups(
     const id = random.u32();
     const { silenceMaxMs, requestTimeoutMs } = context.limits;
     const timeoutMs = Math.ceil(
-      Math.min(silenceMaxMs, requestTimeoutMs) + WIDE_TRIPS * context.wideRoundTripMs,
+      Math.min(silenceMaxMs, requestTimeoutMs) + INTER_SITE_TRIPS * context.interSiteRoundTripMs,
     );
     askAll(groups, { type: 'pause', id, timeoutMs }, (paused) => {
       const mark = [...paused.values()].find((reply) => reply instanceof CodedError) ?? chooseMark(context);

@@ -13,7 +13,7 @@ import type { Answer } from '../messages.ts';
 
 const askEveryMs = 40;
 /** A leader or candidate may be silent for this share of `limits.silenceMaxMs`. */
-const patienceShare = 0.5;
+const timeoutShare = 0.5;
 /** The backoff outlasts a search, because the election that a timeout has started may depose the leader just found. */
 const backoffKeptMs = 10_000;
 
@@ -39,9 +39,9 @@ export class LeaderSearch {
     this.group = group;
   }
 
-  get #patienceMs(): number {
+  get #timeoutMs(): number {
     const { context } = this.#environment;
-    return patienceShare * context.limits.silenceMaxMs + 4 * roundTripMsOf(context, this.group);
+    return timeoutShare * context.limits.silenceMaxMs + 4 * roundTripMsOf(context, this.group);
   }
 
   get #owner(): NodeId | undefined {
@@ -51,7 +51,7 @@ export class LeaderSearch {
   /** Like `find`, but also asks a known leader now and then, which may have stepped down without notice. */
   verify(now: number): void {
     if (this.leader === undefined) this.find(now);
-    else if (now >= this.#askAt + this.#patienceMs) this.#ask(this.leader, now);
+    else if (now >= this.#askAt + this.#timeoutMs) this.#ask(this.leader, now);
   }
 
   /** Starts or continues the search. */
@@ -71,7 +71,7 @@ export class LeaderSearch {
     // Slow disks may need longer for an election, and another would interrupt it.
     if (
       this.#target !== undefined &&
-      now - this.#targetSince > this.#patienceMs * 2 ** Math.min(this.#timeouts, 2)
+      now - this.#targetSince > this.#timeoutMs * 2 ** Math.min(this.#timeouts, 2)
     ) {
       this.#timeouts++;
       this.#timedOutAt = now;
@@ -110,12 +110,12 @@ export class LeaderSearch {
     if (leader === undefined || leader === self) return;
     const link = links.get(leader);
     const silenceMs = now - Math.max(waitingSince, link?.heardAt ?? 0);
-    if (link?.live !== true || silenceMs > this.#patienceMs) {
+    if (link?.live !== true || silenceMs > this.#timeoutMs) {
       this.leader = undefined;
       this.#suspected = this.ballot;
       this.#askAt = 0;
       if (link?.live) this.#failed.push(leader);
-    } else if (silenceMs > this.#patienceMs / 4 && now >= this.#askAt) this.#ask(leader, now);
+    } else if (silenceMs > this.#timeoutMs / 4 && now >= this.#askAt) this.#ask(leader, now);
   }
 
   answered(from: NodeId, { isLeader, ballot }: Answer): void {

@@ -3,7 +3,7 @@
 import { CodedError } from '../../../base/errors.ts';
 import { isLinearizablePolicy, isLoggedPolicy } from '../../../policy/policy.ts';
 import { quorumError } from '../../context/context.ts';
-import { WIDE_TRIPS } from '../../requests/admission.ts';
+import { INTER_SITE_TRIPS } from '../../requests/admission.ts';
 import { liveCountOf } from '../environment.ts';
 import type { LogRequest } from './request.ts';
 
@@ -18,10 +18,10 @@ export function graceMsOf(request: LogRequest, roundTripMs: number, isLive: bool
   const needsLog = operation.policy.strict || options.needsMajority === true || options.spansSlots === true;
   if (!isLive && !needsLog && !isUpdate) return 0;
   // A live replica that has just restarted votes only after waiting a second for the members that are down.
-  const patienceMs = isLive ? 2 * silenceMaxMs + WIDE_TRIPS * roundTripMs : silenceMaxMs;
+  const waitMsMax = isLive ? 2 * silenceMaxMs + INTER_SITE_TRIPS * roundTripMs : silenceMaxMs;
   // A linearizable request needs no time to fall back, and only enough to report the cause.
   const share = isLive && isLinearizablePolicy(operation.policy, lane.context.n) ? 0.9 : 0.5;
-  return Math.min(patienceMs, share * (request.deadline - request.startedAt));
+  return Math.min(waitMsMax, share * (request.deadline - request.startedAt));
 }
 
 /** Returns true if the request may continue on plain quorums. */

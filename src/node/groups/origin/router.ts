@@ -19,14 +19,14 @@ import type { ReadOptions } from '../../api/large-values.ts';
 import { LARGE_BYTES } from '../../api/large-values.ts';
 import type { NodeContext } from '../../context/context.ts';
 import { deadlineError, quorumError } from '../../context/context.ts';
-import { Prefetch } from '../../context/prefetch.ts';
 import type { Operation } from '../../interfaces/groups.ts';
 import { readOperation, updateOperation } from '../../interfaces/groups.ts';
-import type { ReturnReason } from '../../interfaces/returned-request.ts';
-import { RETURN_REASONS, ReturnedRequest, returnedFor } from '../../interfaces/returned-request.ts';
-import { WIDE_TRIPS } from '../../requests/admission.ts';
+import { INTER_SITE_TRIPS } from '../../requests/admission.ts';
+import { Prefetch } from '../../requests/prefetch.ts';
 import { ERROR_LARGE_ROW } from '../../requests/reads.ts';
 import type { Requests } from '../../requests/requests.ts';
+import type { ReturnReason } from '../../requests/returned-request.ts';
+import { RETURN_REASONS, ReturnedRequest, returnedFor } from '../../requests/returned-request.ts';
 import { extendedDeadline, withOutcome } from '../../requests/routed-request.ts';
 import { plansFor } from '../../requests/routing.ts';
 import type { Control, ControlOptions, Environment, Scheduled } from '../environment.ts';
@@ -314,7 +314,7 @@ export class Router implements StreamListener, Scheduled {
       new Prefetch(context, request.deadline, () => this.#retry(request)).start(rowKey, 'value');
       return;
     } else if (replica.serves(context, request.slot)) reply = readIntact(context, rowKey);
-    if (reply instanceof Uint8Array && reply.length > LARGE_BYTES) large.noteLargeRow();
+    if (reply instanceof Uint8Array && reply.length > LARGE_BYTES) large.recordLargeRow();
     request.mayReadLocally = false;
     if (reply === undefined) this.#return(request);
     else this.#finish(request, undefined, reply);
@@ -550,17 +550,17 @@ export class Router implements StreamListener, Scheduled {
 
   #expire(request: LogRequest, now: number): void {
     const { context } = request.lane;
-    const { wideRoundTripMs, inFlight, links } = context;
+    const { interSiteRoundTripMs, inFlight, links } = context;
     // An election and a loan take several round trips between sites each. Retries would keep a full link overloaded.
     const mayExtend =
-      wideRoundTripMs > 0 &&
+      interSiteRoundTripMs > 0 &&
       !inFlight.closed &&
       request.options.timeoutMs === undefined &&
       links.overflowedAt < request.startedAt;
     if (mayExtend && now - request.startedAt < extendedMsMax && this.#isLive(request)) {
       request.refusal = undefined;
       request.failingSince = Number.POSITIVE_INFINITY;
-      this.extend(request, WIDE_TRIPS * wideRoundTripMs);
+      this.extend(request, INTER_SITE_TRIPS * interSiteRoundTripMs);
       if (request.phase === 'unsent') this.streamOf(request.group!).resend();
       else if (request.phase === 'waiting') this.#retry(request);
     } else if (request.needsReceipt && !inFlight.closed && !this.#isLive(request))

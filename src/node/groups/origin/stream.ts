@@ -7,7 +7,7 @@ import { Fifo } from '../../../base/fifo.ts';
 import { YOUNG_COPY_EVERY_MS, youngCopy } from '../../../base/young-map.ts';
 import type { Ballot } from '../../../log/messages.ts';
 import type { NodeId } from '../../../ports/transport.ts';
-import { clockDoubtedError, observeTime } from '../../context/context.ts';
+import { clockSkewError, observeTime } from '../../context/context.ts';
 import { compareMarks } from '../../identity/identity.ts';
 import type { Environment, Scheduled } from '../environment.ts';
 import type { Group } from '../layout.ts';
@@ -182,7 +182,7 @@ export class Stream implements Scheduled {
         this.#includesSources ||= result.status === 'script-unknown';
       } else if (request.operation.kind === 'control' && compareMarks(time, context.identity.hlc) > 0) {
         // A group that takes over a partition must write later timestamps than the one before it.
-        result = { ...result, status: 'failed', value: valueOfError(clockDoubtedError(context, 'done')) };
+        result = { ...result, status: 'failed', value: valueOfError(clockSkewError(context, 'done')) };
       }
       this.#listener.onResult(request, result, progress);
       isAnyRepeated ||= request.phase === 'unsent';

@@ -218,7 +218,7 @@ export class GroupReplica implements LogHost<GroupEntry>, StoredWaiter {
     const context = this.#context;
     const { links } = context;
     const refusals = (this.failure === undefined ? 0 : CANNOT_STORE) | (this.#rejectsTime ? REJECTS_TIME : 0);
-    const hasBadClock = links.clockDoubted || (this.group.isStretched && links.isClockOutvoted);
+    const hasBadClock = links.clockSkewed || (this.group.isStretched && links.isClockOutvoted);
     if (this.failure !== undefined || hasBadClock || !this.#environment.lane(false).admission.open)
       return refusals;
     if (!this.isComplete) return refusals | FITNESS.incomplete;

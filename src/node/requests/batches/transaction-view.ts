@@ -13,7 +13,7 @@ import { type CausalContext, contextOf } from '../../../causality/version-set.ts
 import { isLinearizablePolicy, type Policy, quorumOf } from '../../../policy/policy.ts';
 import { reachableNodes, reachableOthers } from '../../../quorum/plan.ts';
 import type { Replica } from '../../../replica/replica.ts';
-import { isReceiptKey } from '../../../ring/receipt-keys.ts';
+import { isIdempotencyRecordKey } from '../../../ring/idempotency-record-keys.ts';
 import { Collection, type NameReader, type WriterMark } from '../../../rows/collection.ts';
 import { isEvictionTombstone } from '../../../rows/eviction-tombstone.ts';
 import { type RowKey, rowKeySlot } from '../../../rows/key.ts';
@@ -48,7 +48,7 @@ import {
 } from '../../api/api.ts';
 import { isTooFarAhead, type NodeContext, quorumError } from '../../context/context.ts';
 import { newestOf, type PendingRows } from '../../interfaces/collections.ts';
-import { returnedFor } from '../../interfaces/returned-request.ts';
+import { returnedFor } from '../returned-request.ts';
 import { pairError } from '../size-limit.ts';
 import { isSiblingsPolicy, visibleRow, visibleVersions, withDefaultExpiry } from '../visible-value.ts';
 import { stringCounterOf, visibleString } from './string-counter.ts';
@@ -97,7 +97,7 @@ function marksOf(context: NodeContext): () => WriterMark {
     if (reading === undefined) {
       const wall = context.wall();
       // If peers doubt this node's clock, the write will be refused. The HLC must not absorb the wrong time.
-      reading = links.isClockDoubted(now(), wall) ? 0 : wall + identity.offset.ms;
+      reading = links.isClockSkewed(now(), wall) ? 0 : wall + identity.offset.ms;
     }
     const { time, logical } = identity.hlc.next(reading);
     return { time, logical, actor: identity.actor };
@@ -592,9 +592,9 @@ export class TransactionView implements KeysView {
     }
   }
 
-  /** Estimates the bytes that the transaction adds to a key. The receipt of a request id must not block a delete. */
+  /** Estimates the bytes that the transaction adds to a key. An idempotency record must not block a delete. */
   #growthOf({ key, rowKey, row, written, uncommitted, opened }: KeyState): number {
-    if (this.#exemptKeys?.includes(key) || isReceiptKey(key)) return 0;
+    if (this.#exemptKeys?.includes(key) || isIdempotencyRecordKey(key)) return 0;
     const { size } = this.#context.replica;
     const bytesOf = (valueBytes: number): number => size.bytesOf(rowKey, ROW_HEADER_BYTES + valueBytes);
     const bytesOfBody = ({ kind, value }: RowBody): number =>

@@ -18,9 +18,9 @@ import {
   WouldBlock,
   type WriteProgress,
 } from '../../api/api.ts';
+import { InternalRedirect } from '../../collections/internal-redirect.ts';
 import { deadlineError, type NodeContext } from '../../context/context.ts';
-import { Prefetch } from '../../context/prefetch.ts';
-import { InternalRedirect } from '../../interfaces/internal-redirect.ts';
+import { Prefetch } from '../prefetch.ts';
 import type { Requester } from '../requester.ts';
 import type { Transaction } from '../transaction.ts';
 import type { DeferredDeletes } from './deferred-deletes.ts';

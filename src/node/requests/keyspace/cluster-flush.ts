@@ -30,7 +30,7 @@ import { TIMESTAMP_NONE } from '../../../rows/row.ts';
 import { writeFlushedUpTo } from '../../../wire/messages.ts';
 import type { FlushDone } from '../../api/api.ts';
 import type { NodeContext } from '../../context/context.ts';
-import { clockDoubtedError, deadlineError, observeTimestamp } from '../../context/context.ts';
+import { clockSkewError, deadlineError, observeTimestamp } from '../../context/context.ts';
 import type { Link } from '../../peers/links.ts';
 import { InFlightRequest } from '../../scheduling/in-flight-requests.ts';
 
@@ -120,8 +120,8 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
 
   start(): void {
     const context = this.#context;
-    if (context.links.isClockDoubted(context.now(), context.wall())) {
-      this.#answer(clockDoubtedError(context, 'flushed'));
+    if (context.links.isClockSkewed(context.now(), context.wall())) {
+      this.#answer(clockSkewError(context, 'flushed'));
       return;
     }
     context.inFlight.add(this);

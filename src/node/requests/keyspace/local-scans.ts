@@ -8,7 +8,7 @@ import type { Storage, StorageEntry } from '../../../ports/storage.ts';
 import type { Replica } from '../../../replica/replica.ts';
 import { peekStored } from '../../../replica/stored-bytes.ts';
 import { DATABASE_COUNT, databaseOf, databasePrefix, slotOfCountPosition } from '../../../ring/databases.ts';
-import { isReceiptKey } from '../../../ring/receipt-keys.ts';
+import { isIdempotencyRecordKey } from '../../../ring/idempotency-record-keys.ts';
 import { SLOT_COUNT } from '../../../ring/slots.ts';
 import type { RowKey } from '../../../rows/key.ts';
 import { rowKeyElement, rowKeySlot, rowKeyUserKey, slotStart } from '../../../rows/key.ts';
@@ -254,7 +254,7 @@ export class LocalScans {
 
   #scanRow({ key: rowKey, value }: StorageEntry, slot: number): ScannedRow | undefined {
     if (rowKeyElement(rowKey) !== '' || value.length < ROW_HEADER_BYTES) return undefined;
-    if (isReceiptKey(rowKey, 2)) return undefined;
+    if (isIdempotencyRecordKey(rowKey, 2)) return undefined;
     const key = rowKeyUserKey(rowKey);
     const live = this.#isLive(rowKey, value);
     const [timestamp, expireAt] = [rowTimestamp(value), rowExpireAt(value)];
@@ -375,7 +375,7 @@ export class LocalScans {
   }
 
   #isLiveKey({ key, value }: StorageEntry): boolean {
-    return rowKeyElement(key) === '' && !isReceiptKey(key, 2) && this.#isLive(key, value);
+    return rowKeyElement(key) === '' && !isIdempotencyRecordKey(key, 2) && this.#isLive(key, value);
   }
 
   /** Continues a count at `from`, which is in the range at index `at` or in the gap before it. */

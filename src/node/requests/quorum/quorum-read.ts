@@ -340,7 +340,7 @@ export class QuorumRead extends InFlightRequest implements ReadWaiter {
     this.#askedAt = context.now();
     if (this.#askedLast === '') this.#askedFirstAt = this.#askedAt;
     this.#askedLast = peer;
-    this.#hedgeAt = this.#askedAt + hedgeDelayMs(link.replyTime.p95Ms) + context.wideRoundTripMs;
+    this.#hedgeAt = this.#askedAt + hedgeDelayMs(link.replyTime.p95Ms) + context.interSiteRoundTripMs;
     this.#waiting.push(peer);
     const isStrict = hasStrictQuorumOverlap(this.policy, context.n);
     writeRead(

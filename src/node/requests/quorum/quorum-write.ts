@@ -46,8 +46,8 @@ import { writeOver, writeWrite } from '../../../wire/messages.ts';
 import type { WriteDone, WriteProgress } from '../../api/api.ts';
 import type { NodeContext } from '../../context/context.ts';
 import {
-  clockDoubtedError,
   clockSetBackMs,
+  clockSkewError,
   deadlineError,
   isTooFarAhead,
   quorumError,
@@ -331,7 +331,7 @@ export class QuorumWrite extends InFlightRequest implements StoredWaiter, WriteP
       const writer = here ? undefined : this.#writerTo(peer);
       if (!here && writer === undefined) continue;
       tracker.assignFallback(peer, target);
-      context.counters.standIns++;
+      context.counters.fallbackWrites++;
       if (writer === undefined) {
         context.hints.accept(target, this.#rowKey, row, this.#newLocalWaiter());
       } else {
@@ -604,7 +604,7 @@ export function nextTimestamp(context: NodeContext, consequence: string, done: s
 /** Returns the time for `Identity.next`. @throws CodedError as `nextTimestamp` */
 export function checkedTimestampNow(context: NodeContext, consequence: string, done: string): number {
   const wall = context.wall();
-  if (context.links.isClockDoubted(context.now(), wall)) throw clockDoubtedError(context, done);
+  if (context.links.isClockSkewed(context.now(), wall)) throw clockSkewError(context, done);
   const now = wall + context.identity.offset.ms;
   const behindMs = clockSetBackMs(context, now);
   if (behindMs > 0) {

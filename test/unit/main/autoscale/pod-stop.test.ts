@@ -36,7 +36,7 @@ class Cluster implements PodEnvironment {
   /** Runs the hook, and returns how and when it ended. */
   async stop(ordinal: number, dataLostOn: Pod['dataLostOn'] = 'never'): Promise<string> {
     this.#id = `shop-${ordinal}`;
-    const pod = { id: this.#id, statefulSet: 'shop', founders: 3, dataLostOn, waitMs: 600_000 };
+    const pod = { id: this.#id, statefulSet: 'shop', bootstrapPods: 3, dataLostOn, waitMs: 600_000 };
     try {
       return `${(await prepareToStop(pod, this)) ? 'left' : 'member'} after ${this.seconds} s`;
     } catch (error) {

@@ -1,8 +1,8 @@
 /**
- * The keys of receipt rows, which record the replies to requests that carry an id
- * (`src/commands/once/receipts.ts`).
+ * The keys of idempotency records, which hold the replies to requests that carry an id
+ * (`src/commands/once/idempotency-records.ts`).
  *
- * A receipt is an ordinary row, so it is replicated, repaired, rebalanced and flushed with the keys of its
+ * A record is an ordinary row, so it is replicated, repaired, rebalanced and flushed with the keys of its
  * request. Its key is `database prefix | marker | hash tag | name`. Client keys that begin with the marker are
  * rejected, and scans, counts, snapshots and notifications skip them.
  */
@@ -12,17 +12,18 @@ import { crc16Step } from '../base/crc16.ts';
 import { DATABASE_PREFIX_BYTES, databaseOf, databasePrefix } from './databases.ts';
 import { SLOT_COUNT, slotOf } from './slots.ts';
 
+/** Part of the stored keys, so it cannot change. */
 const marker = '\xff\xfereceipt';
 const closeBrace = 0x7d;
 
-/** Returns true if the stored key that starts at offset `at` belongs to a receipt. */
-export function isReceiptKey(key: ByteString, at = 0): boolean {
+/** Returns true if the stored key that starts at offset `at` belongs to an idempotency record. */
+export function isIdempotencyRecordKey(key: ByteString, at = 0): boolean {
   if (key.charCodeAt(at) !== 0xff) return false;
   return key.startsWith(marker, databaseOf(key, at) === 0 ? at : at + DATABASE_PREFIX_BYTES);
 }
 
-/** Returns the key of a receipt in the database and slot of the stored key `beside`. */
-export function receiptKeyOf(beside: ByteString, name: ByteString): ByteString {
+/** Returns the key of an idempotency record in the database and slot of the stored key `beside`. */
+export function idempotencyRecordKeyOf(beside: ByteString, name: ByteString): ByteString {
   return `${databasePrefix(databaseOf(beside))}${marker}${hashTagOf(slotOf(beside))}${name}`;
 }
 

@@ -9,9 +9,9 @@
 import type { CodedError } from '../../base/errors.ts';
 import type { StoredWaiter } from '../../replica/write-batch.ts';
 import { writeRefused, writeStored } from '../../wire/messages.ts';
+import type { NodeContext } from '../context/context.ts';
+import { refusalCode } from '../context/context.ts';
 import type { Link } from '../peers/links.ts';
-import type { NodeContext } from './context.ts';
-import { refusalCode } from './context.ts';
 
 export class PendingAcknowledgement implements StoredWaiter {
   readonly #context: NodeContext;

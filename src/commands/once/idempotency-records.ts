@@ -1,7 +1,7 @@
 /**
- * Receipt rows make a request with an id run at most once, whichever nodes receive its attempts. The slot's
- * coordinator reads the row in the request's own transaction: it returns the recorded reply, or else executes
- * the request and records the reply. See "Request ids" in docs/internals/client.md.
+ * Idempotency records make a request with an id run at most once, whichever nodes receive its attempts. The leader
+ * reads the record's row in the request's own transaction: it returns the recorded reply, or else executes the
+ * request and records the reply. See "Request ids" in docs/internals/client.md.
  *
  * A row holds the time of one request and its reply. A later request with the same id replaces it, so a client
  * needs only as many rows in a slot as it has concurrent requests there.
@@ -11,25 +11,25 @@ import { ByteReader, type ByteString, byteString, bytesOf, transientWriter } fro
 import type { KeysView } from '../../node/api/api.ts';
 import { isLinearizablePolicy, isLoggedPolicy, type Policy } from '../../policy/policy.ts';
 import { ErrorReply } from '../../resp/value.ts';
-import { receiptKeyOf } from '../../ring/receipt-keys.ts';
+import { idempotencyRecordKeyOf } from '../../ring/idempotency-record-keys.ts';
 import type { Table } from '../../ring/table.ts';
 import { KIND_STRING } from '../../rows/row.ts';
 
-export interface Receipt {
+export interface IdempotencyRecord {
   readonly key: ByteString;
   /** The client's clock at its first attempt, in Unix microseconds; `UNTIMED` for an id that is never reused. */
   readonly time: number;
-  /** One trial of a blocked command: a reply without data is not recorded, so that a later trial can run. */
-  readonly isTrial: boolean;
+  /** One poll of a blocked command: a reply without data is not recorded, so that a later poll can run. */
+  readonly isPoll: boolean;
 }
 
 export const UNTIMED = 0;
 
-/** A timed request is rejected if its time differs from the coordinator's clock by more than this. */
+/** A timed request is rejected if its time differs from the leader's clock by more than this. */
 const windowMs = 5 * 60_000;
-/** A receipt outlives its window by this margin, which covers the clock skew between coordinators. */
+/** A record outlives its window by this margin, which covers the clock skew between leaders. */
 const marginMs = 60_000;
-/** The lifetime of an untimed receipt. */
+/** The lifetime of an untimed record. */
 export const UNTIMED_RETENTION_MS: number = 24 * 3_600_000;
 
 /** A larger reply is not recorded. */
@@ -53,26 +53,29 @@ const errorNotRecorded = new ErrorReply(
 );
 
 /**
- * Returns true if receipts work under a policy: one coordinator at a time orders its updates, and a
+ * Returns true if idempotency records work under a policy: one node at a time orders its updates, and a
  * successor sees them all.
  */
-export function supportsReceipts(policy: Policy, { members, replicaCount: n }: Table): boolean {
+export function supportsRequestIds(policy: Policy, { members, replicaCount: n }: Table): boolean {
   if (members.length === 1) return policy.conflicts !== 'siblings';
   return isLoggedPolicy(policy, n);
 }
 
 /**
- * Returns the key of a request's receipt. With sites, linearizable keys have other replicas than the rest,
+ * Returns the key of a request's record. With sites, linearizable keys have other replicas than the rest,
  * so the two never share a row.
  * @param key a stored key of the request, and `policy` its policy
  * @param name unique to the user and the id
  */
-export function receiptKeyFor(key: ByteString, policy: Policy, n: number, name: ByteString): ByteString {
-  return receiptKeyOf(key, (isLinearizablePolicy(policy, n) ? 'C' : 'A') + name);
+export function recordKeyFor(key: ByteString, policy: Policy, n: number, name: ByteString): ByteString {
+  return idempotencyRecordKeyOf(key, (isLinearizablePolicy(policy, n) ? 'C' : 'A') + name);
 }
 
 /** Returns the recorded reply, an error if the request must not run, or undefined if it has not run yet. */
-export function readReceipt(view: KeysView, { key, time }: Receipt): Uint8Array | ErrorReply | undefined {
+export function readRecord(
+  view: KeysView,
+  { key, time }: IdempotencyRecord,
+): Uint8Array | ErrorReply | undefined {
   if (key.length + timeBytes > view.pairBytesMax) return errorNoRoom;
   const value = view.get(key)?.value;
   if (value !== undefined) {
@@ -80,12 +83,12 @@ export function readReceipt(view: KeysView, { key, time }: Receipt): Uint8Array 
     if (recordedTime > time) return errorSuperseded;
     if (recordedTime === time) return value.length > timeBytes ? value.slice(timeBytes) : errorNotRecorded;
   }
-  // An attempt that waited in a frozen node for longer than this could otherwise outlive its receipt.
+  // An attempt that waited in a frozen node for longer than this could otherwise outlive its record.
   return time !== UNTIMED && Math.abs(view.wall - time / 1000) > windowMs ? errorWindow : undefined;
 }
 
 /** Records that the request has run. @param reply not empty */
-export function writeReceipt(view: KeysView, { key, time }: Receipt, reply: Uint8Array): void {
+export function writeRecord(view: KeysView, { key, time }: IdempotencyRecord, reply: Uint8Array): void {
   const fits = reply.length <= Math.min(replyBytesMax, view.pairBytesMax - key.length - timeBytes);
   const writer = transientWriter(timeBytes + (fits ? reply.length : 0));
   writer.f64(time);
@@ -95,18 +98,18 @@ export function writeReceipt(view: KeysView, { key, time }: Receipt, reply: Uint
   view.put(key, { kind: KIND_STRING, value: writer.view(), expireAt }, true);
 }
 
-/** Encodes a receipt as one argument of a transaction. The layout is part of the peer protocol. */
-export function encodeReceipt({ key, time, isTrial }: Receipt): Uint8Array {
+/** Encodes an idempotency record as one argument of a transaction. The layout is part of the peer protocol. */
+export function encodeRecord({ key, time, isPoll }: IdempotencyRecord): Uint8Array {
   const writer = transientWriter(timeBytes + 1 + key.length);
   writer.f64(time);
-  writer.u8(isTrial ? 1 : 0);
+  writer.u8(isPoll ? 1 : 0);
   writer.raw(bytesOf(key));
   return writer.view();
 }
 
-export function decodeReceipt(bytes: Uint8Array): Receipt {
+export function decodeRecord(bytes: Uint8Array): IdempotencyRecord {
   const reader = new ByteReader(bytes);
   const time = reader.f64();
-  const isTrial = reader.u8() === 1;
-  return { key: byteString(bytes.subarray(timeBytes + 1)), time, isTrial };
+  const isPoll = reader.u8() === 1;
+  return { key: byteString(bytes.subarray(timeBytes + 1)), time, isPoll };
 }

@@ -1,14 +1,14 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import fc from 'fast-check';
-import { FenceKeys } from '../../../src/engine/ordered-keys.ts';
+import { SortedKeys } from '../../../src/engine/ordered-keys.ts';
 
 it('fence keys count like a linear search, also with short keys and equal prefixes', () => {
   const key = fc.string({ unit: fc.constantFrom('\x00', 'a', '\xff'), maxLength: 4 });
   fc.assert(
     fc.property(fc.uniqueArray(key), key, (keys, sought) => {
       const expected = keys.filter((each) => each <= sought).length;
-      assert.equal(new FenceKeys(keys.toSorted()).countUpTo(sought), expected);
+      assert.equal(new SortedKeys(keys.toSorted()).countUpTo(sought), expected);
     }),
     { numRuns: 1000 },
   );

@@ -1,8 +1,8 @@
 /**
- * Sends the large byte strings of a forwarded reply ahead of it, in pieces. One frame for all would block both nodes
+ * Sends the large byte strings of a forwarded reply ahead of it, in fragments. One frame for all would block both nodes
  * while it is copied and checked, and delay their other messages behind it.
  *
- *   piece: u32 length of its byte string | bytes
+ *   fragment: u32 length of its byte string | bytes
  *
  * The reply then has a placeholder for each byte string, in the same order (`forward-codec.ts`).
  */
@@ -17,8 +17,8 @@ import { InFlightRequest } from '../scheduling/in-flight-requests.ts';
 import { bytesOfReply } from './forward-codec.ts';
 
 /** Shorter byte strings stay in the reply. */
-export const PIECE_BYTES_MIN: number = 64 * 1024;
-const pieceBytesMax = 512 * 1024;
+export const FRAGMENT_BYTES_MIN: number = 64 * 1024;
+const fragmentBytesMax = 512 * 1024;
 /** The most bytes that are sent in one tick, or left queued for the peer. */
 const queuedBytesMax = 2 * 1024 * 1024;
 /** A reply whose peer takes nothing for this many request timeouts is abandoned. */
@@ -30,29 +30,29 @@ export function stringsAheadOf(reply: UpdateReply): readonly Uint8Array[] | unde
   const strings: Uint8Array[] = [];
   const collect = (item: UpdateReply): void => {
     if (Array.isArray(item)) for (const each of item) collect(each);
-    else if (item instanceof Uint8Array && item.length >= PIECE_BYTES_MIN) strings.push(item);
+    else if (item instanceof Uint8Array && item.length >= FRAGMENT_BYTES_MIN) strings.push(item);
   };
   collect(reply);
   return strings.length === 0 ? undefined : strings;
 }
 
 /** Writes the messages of one reply. */
-export interface PieceSink {
+export interface FragmentSink {
   /** Returns false if the connection is gone. */
-  sendPiece(write: (writer: ByteWriter) => void): boolean;
-  /** Called after the last piece. */
+  sendFragment(write: (writer: ByteWriter) => void): boolean;
+  /** Called after the last fragment. */
   sendRest(): void;
 }
 
-export class PieceSender extends InFlightRequest {
+export class FragmentSender extends InFlightRequest {
   readonly #context: NodeContext;
   readonly #link: Link;
   readonly #strings: readonly Uint8Array[];
-  readonly #sink: PieceSink;
+  readonly #sink: FragmentSink;
   #index = 0;
   #offset = 0;
 
-  constructor(context: NodeContext, link: Link, strings: readonly Uint8Array[], sink: PieceSink) {
+  constructor(context: NodeContext, link: Link, strings: readonly Uint8Array[], sink: FragmentSink) {
     super(context.now() + stalledTimeoutsMax * context.limits.requestTimeoutMs);
     this.#context = context;
     this.#link = link;
@@ -70,17 +70,17 @@ export class PieceSender extends InFlightRequest {
     let room = queuedBytesMax - links.queuedBytesTo(this.#link);
     while (room > 0 && this.#index < this.#strings.length) {
       const whole = this.#strings[this.#index]!;
-      const piece = whole.subarray(this.#offset, this.#offset + pieceBytesMax);
-      const isSent = this.#sink.sendPiece((writer) => {
+      const fragment = whole.subarray(this.#offset, this.#offset + fragmentBytesMax);
+      const isSent = this.#sink.sendFragment((writer) => {
         writer.u32(whole.length);
-        writer.raw(piece);
+        writer.raw(fragment);
       });
       if (!isSent) {
         this.expire();
         return;
       }
-      room -= piece.length;
-      this.#offset = (this.#offset + piece.length) % whole.length;
+      room -= fragment.length;
+      this.#offset = (this.#offset + fragment.length) % whole.length;
       if (this.#offset === 0) this.#index++;
       this.deadline = now + stalledTimeoutsMax * limits.requestTimeoutMs;
     }
@@ -96,25 +96,25 @@ export class PieceSender extends InFlightRequest {
 }
 
 /** Reassembles the byte strings at the origin. */
-export class ReceivedPieces {
+export class ReceivedFragments {
   /** The complete ones. */
   readonly strings: Uint8Array[] = [];
   #partial: Uint8Array | undefined = undefined;
   #filled = 0;
 
-  /** @throws CodedError `protocol` if the piece does not continue the previous ones */
+  /** @throws CodedError `protocol` if the fragment does not continue the previous ones */
   add(reader: ByteReader): void {
     const length = reader.u32();
-    const piece = reader.raw(reader.remaining);
-    if (this.#partial === undefined && piece.length === length) {
-      this.strings.push(piece);
+    const fragment = reader.raw(reader.remaining);
+    if (this.#partial === undefined && fragment.length === length) {
+      this.strings.push(fragment);
       return;
     }
     this.#partial ??= new Uint8Array(length);
-    if (this.#partial.length !== length || this.#filled + piece.length > length)
-      throw new CodedError('protocol', 'unknown', 'a piece of a reply does not follow the previous one');
-    this.#partial.set(piece, this.#filled);
-    this.#filled += piece.length;
+    if (this.#partial.length !== length || this.#filled + fragment.length > length)
+      throw new CodedError('protocol', 'unknown', 'a fragment of a reply does not follow the previous one');
+    this.#partial.set(fragment, this.#filled);
+    this.#filled += fragment.length;
     if (this.#filled < length) return;
     this.strings.push(this.#partial);
     this.#partial = undefined;

@@ -6,8 +6,8 @@
 import type { CodedError } from '../../base/errors.ts';
 import type { ReadExtent } from '../../ports/storage.ts';
 import type { RowKey } from '../../rows/key.ts';
+import { deadlineError, type NodeContext } from '../context/context.ts';
 import { InFlightRequest } from '../scheduling/in-flight-requests.ts';
-import { deadlineError, type NodeContext } from './context.ts';
 
 /** Receives an error if the deadline has passed, or the node is stopping. */
 export type PrefetchDone = (error: CodedError | undefined) => void;
