@@ -103,3 +103,18 @@ describe('a coordinator that lacks parts under W=1', () => {
     assert.deepEqual(change('n2'), fields);
   });
 });
+
+describe('a leaderless transaction that finds a part missing when it commits', () => {
+  it('writes none of its keys before it runs again', () => {
+    const cluster = new PumpedCluster({ updates: OPERATIONS, policy, limits });
+    const key = cluster.keyOf('n1', 'n2');
+    const client = new PumpedClient(cluster, 'n1');
+    for (const field of fields) client.askAndWait(`SADD ${key} ${field}`);
+    cluster.advance(100);
+    deleteParts(cluster, 'n1', key);
+    const remove = `SREM ${key} ${fields.slice(1).join(' ')}`;
+    assert.equal(client.askAndWait('MULTI', `INCR {${key}}count`, remove, 'EXEC'), '*2|:1|:11|');
+    assert.equal(client.askAndWait(`SCARD ${key}`), ':1|');
+    cluster.finish();
+  });
+});

@@ -9,7 +9,7 @@ import type { Plan } from '../../../quorum/plan.ts';
 import { Collection } from '../../../rows/collection.ts';
 import { BODY_TOMBSTONE, rowTimestamp } from '../../../rows/row.ts';
 import type { WriteProgress } from '../../api/api.ts';
-import type { ChangedRows, CollectionChange } from '../../conflicts/sibling-composer.ts';
+import type { ChangedRows } from '../../conflicts/sibling-composer.ts';
 import type { NodeContext } from '../../context/context.ts';
 import type { PartReader } from '../../interfaces/collections.ts';
 import { QuorumRead } from '../quorum/quorum-read.ts';
@@ -117,15 +117,26 @@ export class QuorumPath {
       state.outcome = outcome;
       if (--left === 0) this.#listener.ended();
     };
+    // All changes are composed first, because that can fail, and must not leave half of a transaction written.
+    let changes: readonly (ChangedRows | undefined)[];
+    try {
+      changes = states.map((state) => this.#compose(state));
+    } catch (thrown) {
+      if (!(thrown instanceof CodedError)) throw thrown;
+      const error = new CodedError(thrown.code, 'fail', thrown.message);
+      for (const state of states) if (isVersionedWrite(state)) context.collections.evict(state.rowKey);
+      for (const state of states) onKeyDone(state, { error, progress: undefined });
+      return;
+    }
     // Collections, counters and siblings are sent only once they are durable here. If the other rows went ahead, a replica
     // would hold half of a transaction.
     const isLocalFirst =
       states.length > 1 && states.some((state) => isVersionedWrite(state) || state.seen !== undefined);
     for (let at = 0; at < states.length; at++) {
       const state = states[at]!;
-      const { body = BODY_TOMBSTONE, collection, counter } = state.written!;
+      const { body = BODY_TOMBSTONE } = state.written!;
       const staysWithPrevious = at > 0;
-      const change = counter === undefined ? collection : counterChangeOf(body, counter);
+      const change = changes[at];
       if (change !== undefined) this.#writeChange(state, change, staysWithPrevious, onKeyDone);
       else {
         const { rowKey, policy, seen } = state;
@@ -139,28 +150,34 @@ export class QuorumPath {
     }
   }
 
+  /** Returns the changed rows of a collection or counter. @throws CodedError if a stored row is damaged or missing */
+  #compose(state: KeyState): ChangedRows | undefined {
+    const context = this.#context;
+    const { body = BODY_TOMBSTONE, collection, counter } = state.written!;
+    const changed = counter === undefined ? collection : counterChangeOf(body, counter);
+    if (changed === undefined) return undefined;
+    const timestamp = nextTimestamp(context, 'rejects writes', 'written');
+    const change = {
+      collection: changed,
+      row: state.row,
+      seen: state.versions,
+      prune: vectorPruner(context),
+    };
+    const rows = context.siblings.composeChange(
+      context,
+      state.rowKey,
+      change,
+      timestamp,
+      this.#plan.replicas,
+    );
+    if (changed instanceof Collection) context.collections.wrote(state.rowKey, changed, rows.rows);
+    return rows;
+  }
+
   /** Writes the changed rows of a collection or counter individually, each to this node first. */
-  #writeChange(
-    state: KeyState,
-    collection: CollectionChange['collection'],
-    followsKey: boolean,
-    onKeyDone: KeyDone,
-  ): void {
+  #writeChange(state: KeyState, { rows, bases }: ChangedRows, followsKey: boolean, onKeyDone: KeyDone): void {
     const context = this.#context;
     const { rowKey, policy } = state;
-    let changed: ChangedRows;
-    try {
-      const timestamp = nextTimestamp(context, 'rejects writes', 'written');
-      const change = { collection, row: state.row, seen: state.versions, prune: vectorPruner(context) };
-      changed = context.siblings.composeChange(context, rowKey, change, timestamp, this.#plan.replicas);
-    } catch (error) {
-      if (!(error instanceof CodedError)) throw error;
-      context.collections.evict(rowKey);
-      onKeyDone(state, { error: new CodedError(error.code, 'fail', error.message), progress: undefined });
-      return;
-    }
-    const { rows, bases } = changed;
-    if (collection instanceof Collection) context.collections.wrote(rowKey, collection, rows);
     const [body, plan, deadline] = [BODY_TOMBSTONE, this.#plan, this.#deadline];
     const seen = contextOf(state.versions);
     const outcomes: KeyWriteResult[] = [];
