@@ -3,7 +3,7 @@
 import type { Prng } from '../src/base/prng.ts';
 import type { Site } from '../src/ring/sites.ts';
 import type { ChurnPlan, PlanChange } from './churn-plan.ts';
-import type { PlanFault } from './faults.ts';
+import { causesDataLoss, type PlanFault } from './faults.ts';
 import type { Plan, SitesPlan } from './plan-types.ts';
 
 export interface SiteLayout {
@@ -57,7 +57,10 @@ export function withSites(prng: Prng, plan: Plan, layout: SiteLayout): Plan {
   const isLinearizable =
     plan.strict && plan.r + plan.w > plan.n && plan.siblings === undefined && !plan.leaderless;
   const hasHome = !isLinearizable && (plan.failover !== undefined || prng.chance(0.3));
-  const isNamedLater = sizes.length === 1 && prng.chance(0.7);
+  // Naming a site changes the topology, for which a majority of the voters must keep their disks.
+  const lossy = plan.faults.filter(({ kind }) => causesDataLoss(kind, plan.durability));
+  const keepsMajority = 2 * new Set(lossy.map(({ node }) => node)).size < plan.nodes;
+  const isNamedLater = sizes.length === 1 && prng.chance(0.7) && keepsMajority;
   const addsSite = plan.churn !== undefined && !isNamedLater && prng.chance(0.4);
   const spares = Array.from({ length: plan.churn?.spares ?? 0 }, () =>
     addsSite ? addedName : prng.pick(full),
