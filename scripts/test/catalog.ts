@@ -26,10 +26,10 @@ export const ALWAYS_IN_CI: readonly string[] = [
   ...under('released', 'conversion upgrade'),
   ...under('sim', 'hot-readers'),
   ...under('property', 'invalid-contexts cached-collections paxos splice topology'),
-  ...under('unit/adapters', 'peer-tls tcp-transport'),
+  ...under('unit/adapters', 'directory-lock peer-tls tcp-transport'),
   ...under('unit', 'client/collections commands/dumps embed/embed node/*'),
   ...under('unit/http', 'api-keys api-values'),
-  ...under('unit/main', 'directory-lock v8-tuning'),
+  'unit/main/v8-tuning',
 ];
 
 /** In-process tests that take more than about five seconds. */
@@ -48,7 +48,7 @@ export const SLOW_IN_PROCESS: readonly string[] = [
   ...under('unit/node', 'eviction large-collections large-records leader-death long-names merge-rules'),
   ...under('unit/node', 'rebalancing repair-under-load siblings-limits site-counters sites sole-member'),
   ...under('unit/node', 'topology-failures tracking joint-quorums vector-pruning'),
-  ...under('unit', 'main/autoscale/pod-start membership/detection membership/membership resp/fuzz'),
+  ...under('unit', 'main/pod-start membership/detection membership/membership resp/fuzz'),
   'unit/sim/linearizability-search',
 ];
 
@@ -222,7 +222,7 @@ export const AREAS: readonly Area[] = [
       ...under('src', 'autoscale autoscaler main/config/autoscale.ts main/dev/autoscale.ts'),
       ...under('src/main/cli', 'autoscale.ts pod-start.ts pod-stop.ts'),
     ],
-    tests: [...under('integration', 'autoscale kubernetes*'), 'unit/main/autoscale/*'],
+    tests: [...under('integration', 'autoscale kubernetes*'), 'unit/main/pod-start'],
   },
   // Interfaces
   {

@@ -3,9 +3,9 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { Command } from 'commander';
-import { addAutoscaleSettings, localAutoscaleOf } from '../../../../src/main/cli/autoscale-commands.ts';
-import { ProcessProvisioner } from '../../../../src/main/dev/autoscale.ts';
-import type { Child, Supervisor } from '../../../../src/main/dev/supervisor.ts';
+import { addAutoscaleSettings, localAutoscaleOf } from '../../../src/main/cli/autoscale-commands.ts';
+import { ProcessProvisioner } from '../../../src/main/dev/autoscale.ts';
+import type { Child, Supervisor } from '../../../src/main/dev/supervisor.ts';
 
 type FakeHand = { -readonly [K in keyof Child]: Child[K] };
 

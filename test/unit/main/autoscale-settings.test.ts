@@ -5,11 +5,11 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, test } from 'node:test';
-import { Controller } from '../../../../src/autoscale/controller.ts';
-import { AUTOSCALE_DEFAULTS } from '../../../../src/autoscale/settings.ts';
-import { actionLine, decisionLine } from '../../../../src/autoscaler/decision-lines.ts';
-import { AUTOSCALE_SETTINGS, loadAutoscale } from '../../../../src/main/config/autoscale.ts';
-import { BUSY_CLUSTER } from '../../../support/observation.ts';
+import { Controller } from '../../../src/autoscale/controller.ts';
+import { AUTOSCALE_DEFAULTS } from '../../../src/autoscale/settings.ts';
+import { actionLine, decisionLine } from '../../../src/autoscaler/decision-lines.ts';
+import { AUTOSCALE_SETTINGS, loadAutoscale } from '../../../src/main/config/autoscale.ts';
+import { BUSY_CLUSTER } from '../../support/observation.ts';
 
 describe('settings of the autoscaler', () => {
   const directory = mkdtempSync(join(tmpdir(), 'dure-autoscale-'));

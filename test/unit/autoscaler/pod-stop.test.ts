@@ -2,10 +2,10 @@
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { ApiRefusal } from '../../../../src/autoscaler/kubernetes.ts';
-import { type Pod, type PodEnvironment, prepareToStop } from '../../../../src/autoscaler/pod-stop.ts';
-import type { NodeReport } from '../../../../src/http/client/status-fetch.ts';
-import type { StatusResponse } from '../../../../src/http/status.ts';
+import { ApiRefusal } from '../../../src/autoscaler/kubernetes.ts';
+import { type Pod, type PodEnvironment, prepareToStop } from '../../../src/autoscaler/pod-stop.ts';
+import type { NodeReport } from '../../../src/http/client/status-fetch.ts';
+import type { StatusResponse } from '../../../src/http/status.ts';
 
 /** `loose`: it has read all live replicas, and would complete its rebuild if no member were down. */
 type State = 'up' | 'down' | 'draining' | 'rebuilding' | 'loose';

@@ -2,10 +2,10 @@
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { Controller } from '../../../../src/autoscale/controller.ts';
-import { AUTOSCALE_DEFAULTS } from '../../../../src/autoscale/settings.ts';
-import { AutoscaleEndpoints, listenAddressOf } from '../../../../src/autoscaler/endpoints.ts';
-import { BUSY_CLUSTER } from '../../../support/observation.ts';
+import { Controller } from '../../../src/autoscale/controller.ts';
+import { AUTOSCALE_DEFAULTS } from '../../../src/autoscale/settings.ts';
+import { AutoscaleEndpoints, listenAddressOf } from '../../../src/autoscaler/endpoints.ts';
+import { BUSY_CLUSTER } from '../../support/observation.ts';
 
 describe('the page of the autoscaler', () => {
   async function withPage(

@@ -5,9 +5,9 @@ import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, test } from 'node:test';
-import { kubernetesProvisioner } from '../../../../src/autoscaler/kubernetes.ts';
-import type { Provisioner } from '../../../../src/autoscaler/provisioner.ts';
-import { FakeKubernetes } from '../../../support/fake-kubernetes.ts';
+import { kubernetesProvisioner } from '../../../src/autoscaler/kubernetes.ts';
+import type { Provisioner } from '../../../src/autoscaler/provisioner.ts';
+import { FakeKubernetes } from '../../support/fake-kubernetes.ts';
 
 describe('the provisioner of Kubernetes', () => {
   let server: FakeKubernetes;

@@ -5,11 +5,11 @@ import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync } from 'node:fs
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, test } from 'node:test';
-import { createNode, type EmbeddedNode } from '../../../../embed/index.ts';
-import { httpCall, readBodyText } from '../../../../src/http/client/http-call.ts';
-import { emptyIfLeft } from '../../../../src/main/cli/pod-start.ts';
-import { freePortBase } from '../../../support/ports.ts';
-import { until } from '../../../support/wait.ts';
+import { createNode, type EmbeddedNode } from '../../../embed/index.ts';
+import { httpCall, readBodyText } from '../../../src/http/client/http-call.ts';
+import { emptyIfLeft } from '../../../src/main/cli/pod-start.ts';
+import { freePortBase } from '../../support/ports.ts';
+import { until } from '../../support/wait.ts';
 
 describe('a new pod', () => {
   const directory = mkdtempSync(join(tmpdir(), 'dure-pod-start-'));

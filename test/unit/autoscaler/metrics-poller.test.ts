@@ -4,9 +4,9 @@ import assert from 'node:assert/strict';
 import { createServer, type Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { afterEach, describe, test } from 'node:test';
-import { MetricsPoller } from '../../../../src/autoscaler/metrics-poller.ts';
-import { NO_REBALANCING } from '../../../../src/node/api/rebalance-stats.ts';
-import { withHttpApi } from '../../../support/http-api.ts';
+import { MetricsPoller } from '../../../src/autoscaler/metrics-poller.ts';
+import { NO_REBALANCING } from '../../../src/node/api/rebalance-stats.ts';
+import { withHttpApi } from '../../support/http-api.ts';
 
 const metrics =
   'process_uptime_seconds 5\ndure_reads_total 1\ndure_writes_total 2\ndure_updates_total 3\ndure_forwards_total 2\n';

@@ -2,14 +2,14 @@
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { Controller } from '../../../../src/autoscale/controller.ts';
-import type { Decision } from '../../../../src/autoscale/decision-log.ts';
-import { AUTOSCALE_DEFAULTS, type AutoscaleSettings } from '../../../../src/autoscale/settings.ts';
-import { Autoscaler, type ScalingAction } from '../../../../src/autoscaler/autoscaler.ts';
-import { kubernetesProvisioner } from '../../../../src/autoscaler/kubernetes.ts';
-import type { Instance, Provisioner } from '../../../../src/autoscaler/provisioner.ts';
-import { FakeKubernetes } from '../../../support/fake-kubernetes.ts';
-import { FakeTopology } from '../../../support/fake-topology.ts';
+import { Controller } from '../../../src/autoscale/controller.ts';
+import type { Decision } from '../../../src/autoscale/decision-log.ts';
+import { AUTOSCALE_DEFAULTS, type AutoscaleSettings } from '../../../src/autoscale/settings.ts';
+import { Autoscaler, type ScalingAction } from '../../../src/autoscaler/autoscaler.ts';
+import { kubernetesProvisioner } from '../../../src/autoscaler/kubernetes.ts';
+import type { Instance, Provisioner } from '../../../src/autoscaler/provisioner.ts';
+import { FakeKubernetes } from '../../support/fake-kubernetes.ts';
+import { FakeTopology } from '../../support/fake-topology.ts';
 
 const settings: AutoscaleSettings = {
   ...AUTOSCALE_DEFAULTS,
