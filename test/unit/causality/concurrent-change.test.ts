@@ -16,7 +16,7 @@ function survivors({ changeIn }: typeof original): string[] {
   );
 }
 
-it('a removal spares a concurrent element', async () => {
+it('a removal keeps an element that was added concurrently', async () => {
   assert.deepEqual(survivors(original), ['unseen']);
   assert.deepEqual(
     survivors(await loadMutant('collection-removes-unseen', 'src/causality/version-set.ts')),

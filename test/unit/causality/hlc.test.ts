@@ -1,4 +1,4 @@
-/** The hybrid logical clock: always forward, never the same twice, whatever the wall clock does. */
+/** The hybrid logical clock is strictly monotonic, whatever the wall clock does. */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -11,7 +11,7 @@ const isAfter = (a: HlcReading, b: HlcReading): boolean =>
 const inRange = ({ time, logical }: HlcReading): boolean =>
   Number.isInteger(time) && Number.isInteger(logical) && logical >= 0 && logical <= 0xffff;
 
-test('readings rise through jumps of the wall clock and readings from elsewhere', () => {
+test('readings increase despite jumps of the wall clock and remote readings', () => {
   const step = fc.oneof(
     fc.record({ wall: fc.nat(2000) }),
     fc.record({ time: fc.nat(2000), logical: fc.constantFrom(0, 1, 0xfffe, 0xffff) }),
@@ -25,7 +25,7 @@ test('readings rise through jumps of the wall clock and readings from elsewhere'
           const reading = clock.next(each.wall);
           assert.ok(isAfter(reading, highest), 'greater than any issued or observed');
           assert.ok(inRange(reading));
-          assert.ok(reading.time >= each.wall, 'not behind the wall');
+          assert.ok(reading.time >= each.wall, 'not behind the wall clock');
           highest = reading;
         } else {
           clock.observe(each.time, each.logical);
@@ -37,7 +37,7 @@ test('readings rise through jumps of the wall clock and readings from elsewhere'
   );
 });
 
-test('a wall clock that advances is followed; one that stands or falls back is not', () => {
+test('the clock follows an advancing wall clock, and counts logically when it stalls or goes back', () => {
   const clock = new Hlc();
   assert.deepEqual(clock.next(1000), { time: 1000, logical: 0 });
   assert.deepEqual(clock.next(1000), { time: 1000, logical: 1 });
@@ -45,7 +45,7 @@ test('a wall clock that advances is followed; one that stands or falls back is n
   assert.deepEqual(clock.next(1001), { time: 1001, logical: 0 });
 });
 
-test('a millisecond that is used up moves time on by one', () => {
+test('an overflow of the logical counter advances the time by one millisecond', () => {
   const clock = new Hlc();
   let last = clock.next(5);
   for (let i = 0; i < 0xffff; i++) last = clock.next(5);
@@ -58,7 +58,7 @@ test('a millisecond that is used up moves time on by one', () => {
   assert.deepEqual(observer.next(3), { time: 10, logical: 0 });
 });
 
-test('a lower reading from elsewhere changes nothing', () => {
+test('a lower remote reading does not change the clock', () => {
   const clock = new Hlc();
   clock.observe(100, 7);
   clock.observe(100, 3);

@@ -1,4 +1,4 @@
-/** Handoff: its window, its order, its rate, and what each answer leads to. */
+/** Hinted handoff: its window, order and rate, and how it handles each kind of reply. */
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
@@ -16,7 +16,7 @@ interface Sent {
   readonly row: Row;
 }
 
-class Mover {
+class HandoffDriver {
   readonly fixture: HintFixture;
   readonly budget: Budget;
   readonly handoff: Handoff;
@@ -46,7 +46,7 @@ class Mover {
     this.now += ms;
     this.budget.fill(ms);
     this.handoff.tick(this.now, live);
-    // A page comes between two calls.
+    // A page of hints arrives from storage between two calls.
     for (let i = 0; i < 3; i++) this.handoff.pump(this.now, rowsMax);
     this.fixture.replica.commit();
   }
@@ -73,121 +73,121 @@ function filled(count: number): HintFixture {
 }
 
 describe('a handoff', () => {
-  test('waits for its target, goes in key order, and no more is under way than the window', () => {
-    const mover = new Mover(filled(200));
-    mover.tick(5, 64, false);
-    assert.equal(mover.sent.length, 0);
-    mover.tick();
-    assert.equal(mover.sent.length, 64);
-    const order = mover.sent.map(({ delivery }) => delivery.rowKey);
+  test('waits until its target is live, sends in key order, and keeps at most one window in flight', () => {
+    const driver = new HandoffDriver(filled(200));
+    driver.tick(5, 64, false);
+    assert.equal(driver.sent.length, 0);
+    driver.tick();
+    assert.equal(driver.sent.length, 64);
+    const order = driver.sent.map(({ delivery }) => delivery.rowKey);
     assert.deepEqual(order, order.toSorted());
-    mover.tick();
-    assert.equal(mover.sent.length, 64);
-    for (let i = 0; i < 10; i++) mover.answer((delivery) => mover.handoff.stored(delivery));
-    assert.equal(mover.rows, 190);
-    mover.tick(5, 2);
-    assert.equal(mover.sent.length, 54, 'a smaller window while the node is busy');
-    while (mover.sent.length > 0) {
-      mover.answer((delivery) => mover.handoff.stored(delivery));
-      mover.tick();
+    driver.tick();
+    assert.equal(driver.sent.length, 64);
+    for (let i = 0; i < 10; i++) driver.answer((delivery) => driver.handoff.stored(delivery));
+    assert.equal(driver.rows, 190);
+    driver.tick(5, 2);
+    assert.equal(driver.sent.length, 54, 'the window is smaller while the node is busy');
+    while (driver.sent.length > 0) {
+      driver.answer((delivery) => driver.handoff.stored(delivery));
+      driver.tick();
     }
-    assert.equal(mover.rows, 0);
-    assert.equal(mover.handoff.rowsDelivered, 200);
+    assert.equal(driver.rows, 0);
+    assert.equal(driver.handoff.rowsDelivered, 200);
   });
 
-  test('rows of 10 KiB: a window of bytes', () => {
+  test('limits the bytes in flight when rows are large', () => {
     const fixture = new HintFixture(10_000_000);
     for (let i = 0; i < 60; i++) fixture.accept('x', `plum-${i}`, fixture.row(`plum-${i}`, T + i, 10_000));
-    const mover = new Mover(fixture);
-    mover.tick();
-    assert.ok(mover.sent.length >= 26 && mover.sent.length <= 27, `${mover.sent.length}`);
+    const driver = new HandoffDriver(fixture);
+    driver.tick();
+    assert.ok(driver.sent.length >= 26 && driver.sent.length <= 27, `${driver.sent.length}`);
   });
 
-  test('a reference sends what the replica holds now, and is worth nothing without it', () => {
+  test('sends the current row for a reference hint, and drops the reference if there is no row', () => {
     const fixture = new HintFixture();
     fixture.hold('plum', fixture.row('plum', T + 7));
     fixture.registry.refer('x', rowKeyOf('plum'), T + 3);
     fixture.registry.refer('x', rowKeyOf('pear'), T + 3);
     fixture.replica.commit();
-    const mover = new Mover(fixture);
-    mover.tick();
-    assert.deepEqual(mover.keys(), ['plum']);
-    assert.equal(rowTime(mover.sent[0]!.row), T + 7);
-    assert.equal(mover.rows, 1);
-    mover.answer((delivery) => mover.handoff.stored(delivery));
-    assert.equal(mover.rows, 0);
+    const driver = new HandoffDriver(fixture);
+    driver.tick();
+    assert.deepEqual(driver.keys(), ['plum']);
+    assert.equal(rowTime(driver.sent[0]!.row), T + 7);
+    assert.equal(driver.rows, 1);
+    driver.answer((delivery) => driver.handoff.stored(delivery));
+    assert.equal(driver.rows, 0);
   });
 
-  test('a hint or a reference that changed while its row was on the way stays, and goes again', () => {
+  test('keeps and resends a hint that changed while its row was in flight', () => {
     const fixture = filled(1);
     fixture.hold('pear', fixture.row('pear', T + 1));
     fixture.registry.refer('x', rowKeyOf('pear'), T + 1);
     fixture.replica.commit();
-    const mover = new Mover(fixture);
-    mover.tick();
-    assert.equal(mover.sent.length, 2);
+    const driver = new HandoffDriver(fixture);
+    driver.tick();
+    assert.equal(driver.sent.length, 2);
     fixture.accept('x', 'plum-0', fixture.row('plum-0', T + 500));
     fixture.hold('pear', fixture.row('pear', T + 600));
     fixture.registry.refer('x', rowKeyOf('pear'), T + 600);
-    for (let i = 0; i < 2; i++) mover.answer((delivery) => mover.handoff.stored(delivery));
-    assert.equal(mover.rows, 2);
-    mover.tick();
-    assert.deepEqual(mover.sent.map(({ row }) => rowTime(row)).toSorted(), [T + 500, T + 600]);
-    for (let i = 0; i < 2; i++) mover.answer((delivery) => mover.handoff.stored(delivery));
-    assert.equal(mover.rows, 0);
+    for (let i = 0; i < 2; i++) driver.answer((delivery) => driver.handoff.stored(delivery));
+    assert.equal(driver.rows, 2);
+    driver.tick();
+    assert.deepEqual(driver.sent.map(({ row }) => rowTime(row)).toSorted(), [T + 500, T + 600]);
+    for (let i = 0; i < 2; i++) driver.answer((delivery) => driver.handoff.stored(delivery));
+    assert.equal(driver.rows, 0);
   });
 
-  test('a straggler is dead elsewhere: the hint goes, and is counted', () => {
-    const mover = new Mover(filled(1));
-    mover.tick();
-    mover.answer((delivery) => mover.handoff.rejected(delivery, 'straggler', mover.now));
-    assert.equal(mover.rows, 0);
-    assert.equal(mover.handoff.stragglers, 1);
-    assert.equal(mover.handoff.rowsDelivered, 0);
+  test('deletes and counts a hint that its target rejects as behind the fence', () => {
+    const driver = new HandoffDriver(filled(1));
+    driver.tick();
+    driver.answer((delivery) => driver.handoff.rejected(delivery, 'straggler', driver.now));
+    assert.equal(driver.rows, 0);
+    assert.equal(driver.handoff.stragglers, 1);
+    assert.equal(driver.handoff.rowsDelivered, 0);
   });
 
-  test('refusals make it wait, twice as long each time; nothing is deleted', () => {
-    const mover = new Mover(filled(100));
+  test('backs off exponentially after rejections, and deletes no hint', () => {
+    const driver = new HandoffDriver(filled(100));
     const pauses: number[] = [];
     for (let round = 0; round < 8; round++) {
-      const since = mover.now;
-      while (mover.sent.length === 0) mover.tick(10);
-      if (round > 0) pauses.push(mover.now - since);
-      while (mover.sent.length > 0) {
-        mover.answer((delivery) => mover.handoff.rejected(delivery, 'storage-full', mover.now));
+      const since = driver.now;
+      while (driver.sent.length === 0) driver.tick(10);
+      if (round > 0) pauses.push(driver.now - since);
+      while (driver.sent.length > 0) {
+        driver.answer((delivery) => driver.handoff.rejected(delivery, 'storage-full', driver.now));
       }
     }
-    assert.equal(mover.rows, 100);
+    assert.equal(driver.rows, 100);
     assert.deepEqual(pauses.slice(0, 4), [100, 200, 400, 800]);
     assert.ok(pauses.every((pause) => pause <= 5100));
-    // A new life of the target begins afresh.
-    mover.tick(10, 64, false);
-    mover.tick(10);
-    assert.equal(mover.sent.length, 64);
-    for (const { delivery } of mover.sent.splice(0)) mover.handoff.lost(delivery, mover.now);
-    assert.equal(mover.rows, 100, 'no answer is no signature');
+    // The backoff is reset when the target restarts.
+    driver.tick(10, 64, false);
+    driver.tick(10);
+    assert.equal(driver.sent.length, 64);
+    for (const { delivery } of driver.sent.splice(0)) driver.handoff.lost(delivery, driver.now);
+    assert.equal(driver.rows, 100, 'a delivery without a reply is not acknowledged');
   });
 
-  test('a target whose pipe is full is tried again later', () => {
-    const mover = new Mover(filled(3));
-    mover.open = false;
-    mover.tick();
-    assert.equal(mover.sent.length, 0);
-    mover.open = true;
-    mover.tick(50);
-    assert.equal(mover.sent.length, 0);
-    mover.tick(100);
-    mover.tick(1200);
-    assert.equal(mover.sent.length, 3);
+  test('retries later when the send buffer to its target is full', () => {
+    const driver = new HandoffDriver(filled(3));
+    driver.open = false;
+    driver.tick();
+    assert.equal(driver.sent.length, 0);
+    driver.open = true;
+    driver.tick(50);
+    assert.equal(driver.sent.length, 0);
+    driver.tick(100);
+    driver.tick(1200);
+    assert.equal(driver.sent.length, 3);
   });
 
-  test('it keeps to its rate', () => {
-    const mover = new Mover(filled(200), 2000);
+  test('stays within its rate limit', () => {
+    const driver = new HandoffDriver(filled(200), 2000);
     for (let i = 0; i < 200; i++) {
-      mover.tick(10);
-      while (mover.sent.length > 0) mover.answer((delivery) => mover.handoff.stored(delivery));
+      driver.tick(10);
+      while (driver.sent.length > 0) driver.answer((delivery) => driver.handoff.stored(delivery));
     }
-    const { bytesDelivered, rowsPerSecond } = mover.handoff;
+    const { bytesDelivered, rowsPerSecond } = driver.handoff;
     assert.ok(bytesDelivered >= 3700 && bytesDelivered <= 4400, `${bytesDelivered} bytes in two seconds`);
     assert.ok(rowsPerSecond >= 10 && rowsPerSecond <= 17, `${rowsPerSecond} rows a second`);
   });

@@ -1,4 +1,4 @@
-/** The hint book: what it takes, what it refuses, what it serves, and the floor it announces. */
+/** The hint registry: which hints it accepts, rejects and serves, and the watermark that it announces. */
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
@@ -14,8 +14,8 @@ import { HintFixture, WALL_MS } from './hint-fixture.ts';
 
 const T = WALL_MS;
 
-describe('taking', () => {
-  test('one hint a row and target, the greatest row; an older one is as good as kept', () => {
+describe('the hint registry', () => {
+  test('keeps only the newest row for each key and target, and acknowledges an older one', () => {
     const fixture = new HintFixture();
     fixture.accept('x', 'plum', fixture.row('plum', T + 5));
     fixture.accept('x', 'plum', fixture.row('plum', T + 9, 30));
@@ -27,7 +27,7 @@ describe('taking', () => {
     assert.equal(fixture.read('plum'), T + 9);
   });
 
-  test('at the bound it refuses, drops nothing, and still merges what fits', () => {
+  test('rejects new hints at its size limit, evicts none, and still accepts a replacement that fits', () => {
     const fixture = new HintFixture(400);
     for (let i = 0; i < 20; i++) fixture.accept('x', `plum-${i}`, fixture.row(`plum-${i}`, T + i));
     const kept = fixture.answers.filter((answer) => answer === 'ok').length;
@@ -43,12 +43,12 @@ describe('taking', () => {
     assert.equal(fixture.answers.at(-1), 'overloaded', 'a larger row does not fit');
     assert.equal(fixture.read('plum-0'), T + 100);
     fixture.registry.refer('x', rowKeyOf('plum-19'), T);
-    assert.equal(fixture.registry.referencesSkipped, 0, 'a slip of paper fits');
+    assert.equal(fixture.registry.referencesSkipped, 0, 'a small reference hint still fits');
     fixture.registry.refer('x', rowKeyOf('p'.repeat(300)), T);
     assert.equal(fixture.registry.referencesSkipped, 1);
   });
 
-  test('a reference keeps the time of the first row missed; a full hint takes its place', () => {
+  test('keeps the time of the first missed row in a reference hint, until a hint with a row replaces it', () => {
     const fixture = new HintFixture();
     fixture.registry.refer('x', rowKeyOf('plum'), T + 20_000);
     fixture.registry.refer('x', rowKeyOf('plum'), T + 90_000);
@@ -57,13 +57,13 @@ describe('taking', () => {
     assert.equal(target.full.size, 0);
     const oldest = target.oldestTime()!;
     assert.ok(oldest <= T + 20_000 && oldest > T + 15_000);
-    assert.equal(fixture.read('plum'), 0, 'a reference holds nothing to serve');
+    assert.equal(fixture.read('plum'), 0, 'a reference hint has no row to serve');
     fixture.accept('x', 'plum', fixture.row('plum', T + 90_000));
     assert.deepEqual([target.rows, target.full.size, target.references.size], [1, 1, 0]);
     assert.equal(fixture.read('plum'), T + 90_000);
   });
 
-  test('a damaged hint is not served, and gives way to an intact one', () => {
+  test('does not serve a damaged hint, and replaces it only with a newer row', () => {
     const fixture = new HintFixture();
     fixture.accept('x', 'plum', fixture.row('plum', T + 5, 40));
     const stored = fixture.storage.entries.get(hintKey('x', rowKeyOf('plum')))!;
@@ -77,14 +77,14 @@ describe('taking', () => {
       'it is counted once',
     );
     fixture.accept('x', 'plum', fixture.row('plum', T + 3));
-    assert.equal(fixture.answers.at(-1), 'corrupt', 'a late row does not take the place of a newer one');
+    assert.equal(fixture.answers.at(-1), 'corrupt', 'an older row does not replace the damaged one');
     fixture.accept('x', 'plum', fixture.row('plum', T + 6));
     assert.equal(fixture.answers.at(-1), 'ok');
     assert.equal(fixture.read('plum'), T + 6);
     assert.equal(fixture.registry.totals().unreadable, 0);
   });
 
-  test('one whose bytes are lost is given up, and the others count as before', () => {
+  test('drops a hint whose value storage has lost, and keeps the others', () => {
     const fixture = new HintFixture();
     fixture.accept('x', 'plum', fixture.row('plum', T + 5, 40));
     fixture.accept('x', 'pear', fixture.row('pear', T + 6, 40));
@@ -102,7 +102,7 @@ describe('taking', () => {
     assert.ok(fixture.registry.rowToSend('x', rowKeyOf('pear')) !== undefined);
   });
 
-  test('siblings that storage shows before they are durable are handed over afterwards', () => {
+  test('hands off a siblings row only once it is durable, even if storage returns it earlier', () => {
     const fixture = new HintFixture();
     const key = rowKeyOf('plum');
     const event = { time: T, logical: 0, actor: 7, counter: 1 };
@@ -117,7 +117,7 @@ describe('taking', () => {
     assert.deepEqual(fixture.registry.rowToSend('x', key), new Uint8Array(row));
   });
 
-  test('siblings take the place of no damaged hint: it may have had some that they do not know', () => {
+  test('does not replace a damaged hint with a siblings row, which may lack some of its values', () => {
     const fixture = new HintFixture();
     const key = rowKeyOf('plum');
     const siblings = (actor: number, time: number): Row => {
@@ -131,10 +131,10 @@ describe('taking', () => {
     fixture.accept('x', 'plum', siblings(2, T + 6));
     assert.equal(fixture.answers.at(-1), 'corrupt');
     fixture.accept('x', 'plum', fixture.row('plum', T + 7));
-    assert.equal(fixture.answers.at(-1), 'ok', 'a plain write is later than all of them');
+    assert.equal(fixture.answers.at(-1), 'ok', 'a last-write-wins row supersedes all of them');
   });
 
-  test('hints that storage had refused and holds after all are counted when it was opened anew', () => {
+  test('counts, after storage is reopened, hints that were stored although their write failed', () => {
     const fixture = new HintFixture();
     fixture.accept('x', 'plum', fixture.row('plum', T + 5));
     const refused = fixture.row('pear', T + 6);
@@ -150,59 +150,59 @@ describe('taking', () => {
     assert.deepEqual(fixture.registry.totals(), { rows: 0, bytes: 0, unreadable: 0 });
   });
 
-  test('what a flush declared dead is not kept, and not served', () => {
+  test('neither stores nor serves a row at or below the flush mark', () => {
     const fixture = new HintFixture();
     fixture.accept('x', 'plum', fixture.row('plum', T + 5));
     fixture.replica.flushUpTo(encodeTimestamp({ time: T + 50, logical: 0, actor: 0, counter: 0 }), undefined);
     fixture.replica.commit();
-    assert.equal(fixture.read('plum'), T + 50, 'the floor answers');
+    assert.equal(fixture.read('plum'), T + 50, 'the read returns the flush mark');
     fixture.accept('x', 'pear', fixture.row('pear', T + 6));
-    assert.equal(fixture.answers.at(-1), 'ok', 'dead on arrival');
+    assert.equal(fixture.answers.at(-1), 'ok', 'a flushed row is acknowledged but not stored');
     assert.equal(fixture.registry.totals().rows, 1);
     assert.equal(fixture.registry.rowToSend('x', rowKeyOf('plum')), undefined);
-    assert.equal(fixture.registry.totals().rows, 0, 'deleted when met');
+    assert.equal(fixture.registry.totals().rows, 0, 'a flushed hint is deleted when handoff reaches it');
   });
 });
 
-describe('the floor', () => {
-  test('is behind the clock by the margin, and below every full hint; it never goes back', () => {
+describe('the hint watermark', () => {
+  test('trails the clock by the margin, stays below every hinted row, and never falls', () => {
     const fixture = new HintFixture();
     assert.equal(fixture.raise(T + 50_000), T + 40_000);
-    assert.equal(fixture.raise(T + 20_000), T + 40_000, 'the clock went back, the word stands');
+    assert.equal(fixture.raise(T + 20_000), T + 40_000, 'the watermark stays when the clock is set back');
     fixture.accept('x', 'plum', fixture.row('plum', T + 45_000));
     fixture.registry.refer('x', rowKeyOf('pear'), T + 41_000);
     const held = fixture.raise(T + 500_000);
     assert.ok(
       held < T + 45_000 && held >= T + 45_000 - 4097,
-      `a hint holds it, a reference does not: ${held - T}`,
+      `a hinted row holds it back, but a reference hint does not: ${held - T}`,
     );
     fixture.registry.delete('x', rowKeyOf('plum'));
     fixture.replica.commit();
     assert.equal(fixture.raise(T + 500_000), T + 490_000);
   });
 
-  test('a hint at or below what was announced is refused for good', () => {
+  test('makes the registry reject hints at or below it', () => {
     const fixture = new HintFixture();
-    const floor = fixture.raise(T + 50_000);
-    fixture.accept('x', 'plum', fixture.row('plum', floor));
-    fixture.accept('x', 'plum', fixture.row('plum', floor + 1));
+    const watermark = fixture.raise(T + 50_000);
+    fixture.accept('x', 'plum', fixture.row('plum', watermark));
+    fixture.accept('x', 'plum', fixture.row('plum', watermark + 1));
     assert.deepEqual(fixture.answers, ['straggler', 'ok']);
   });
 });
 
-describe('the floor of a former life', () => {
-  test('binds the next: hints up to it are refused before anything is announced', () => {
+describe('the stored hint watermark', () => {
+  test('is enforced immediately after a restart', () => {
     const fixture = new HintFixture();
-    const floor = fixture.raise(T + 50_000);
-    assert.equal(floor, T + 40_000);
+    const watermark = fixture.raise(T + 50_000);
+    assert.equal(watermark, T + 40_000);
     const next = fixture.restart();
-    assert.equal(next.registry.hintsClosedUpTo, floor);
-    next.accept('x', 'plum', next.row('plum', floor));
-    next.accept('x', 'plum', next.row('plum', floor + 1));
+    assert.equal(next.registry.hintsClosedUpTo, watermark);
+    next.accept('x', 'plum', next.row('plum', watermark));
+    next.accept('x', 'plum', next.row('plum', watermark + 1));
     assert.deepEqual(next.answers, ['straggler', 'ok']);
   });
 
-  test('is announced when its note is durable, and refused from the moment it is laid down', () => {
+  test('is enforced before it is durable, and announced only afterwards', () => {
     const fixture = new HintFixture();
     fixture.registry.raiseWatermark(T + 50_000);
     assert.equal(fixture.registry.hintsClosedUpTo, 0);
@@ -210,16 +210,16 @@ describe('the floor of a former life', () => {
     assert.deepEqual(fixture.answers, ['straggler']);
     assert.equal(fixture.registry.hintsClosedUpTo, T + 40_000);
     fixture.storage.writeError = new CodedError('storage-full', 'fail', 'full');
-    assert.equal(fixture.raise(T + 90_000), T + 40_000, 'the note was refused');
+    assert.equal(fixture.raise(T + 90_000), T + 40_000, 'storage rejected the new watermark');
     fixture.storage.writeError = undefined;
     assert.equal(fixture.raise(T + 190_000), T + 180_000);
   });
 
-  test('is not announced over an older hint that a refused batch brought back', () => {
+  test('is not announced above an older hint that a failed write batch left in place', () => {
     const fixture = new HintFixture();
     fixture.accept('x', 'plum', fixture.row('plum', T + 10_000));
     fixture.storage.automatic = false;
-    // A newer row takes the hint's place, and the floor follows; then the first of the two batches is refused.
+    // A newer row replaces the hint, and the watermark follows. Then the first of the two write batches fails.
     fixture.accept('x', 'plum', fixture.row('plum', T + 80_000));
     fixture.registry.raiseWatermark(T + 60_000);
     fixture.storage.complete(new CodedError('storage-full', 'fail', 'full'));
@@ -227,15 +227,15 @@ describe('the floor of a former life', () => {
     fixture.storage.complete();
     assert.deepEqual(fixture.answers, ['ok', 'storage-full']);
     assert.equal(fixture.read('plum'), T + 10_000);
-    assert.ok(fixture.registry.hintsClosedUpTo < T + 10_000, 'the old hint is there');
+    assert.ok(fixture.registry.hintsClosedUpTo < T + 10_000, 'the old hint holds the watermark back');
     const next = fixture.restart();
-    assert.ok(next.registry.hintsClosedUpTo < T + 10_000, 'also for the next life');
+    assert.ok(next.registry.hintsClosedUpTo < T + 10_000, 'the old hint holds it back after a restart too');
     assert.ok(next.registry.delete('x', rowKeyOf('plum')));
     next.replica.commit();
     assert.equal(next.registry.hintsClosedUpTo, T + 50_000);
   });
 
-  test('a note that is damaged says nothing, and that is said', () => {
+  test('is ignored, and the damage is logged, if its record is damaged', () => {
     const fixture = new HintFixture();
     fixture.raise(T + 50_000);
     fixture.storage.entries.get(hintWatermarkKey)![2]! ^= 1;
@@ -245,22 +245,23 @@ describe('the floor of a former life', () => {
   });
 });
 
-test('the oldest of many times is told, at most four seconds early', () => {
-  const kept = new OldestTime();
-  assert.equal(kept.oldest(), undefined);
+test('OldestTime returns the oldest of its times, rounded down by at most four seconds', () => {
+  const tracker = new OldestTime();
+  assert.equal(tracker.oldest(), undefined);
   const times = [T + 30_000, T, T + 5000, T, T + 60_000];
-  for (const time of times) kept.add(time);
-  for (const [gone, oldest] of [
+  for (const time of times) tracker.add(time);
+  for (const [removed, oldest] of [
     [T, T],
     [T + 60_000, T],
     [T, T + 5000],
     [T + 5000, T + 30_000],
     [T + 30_000, undefined],
   ] as const) {
-    kept.remove(gone);
-    const told = kept.oldest();
-    if (oldest === undefined) assert.equal(told, undefined);
-    else assert.ok(told !== undefined && told <= oldest && told > oldest - 4096, `${gone - T}`);
+    tracker.remove(removed);
+    const reported = tracker.oldest();
+    if (oldest === undefined) assert.equal(reported, undefined);
+    else
+      assert.ok(reported !== undefined && reported <= oldest && reported > oldest - 4096, `${removed - T}`);
   }
-  assert.equal(kept.size, 0);
+  assert.equal(tracker.size, 0);
 });

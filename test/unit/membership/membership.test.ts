@@ -1,4 +1,7 @@
-/** The membership machine on a virtual network: deaths, freezes, cuts, pauses, and mutants that spoil them. */
+/**
+ * The membership state machine on a virtual network: crashes, freezes, network partitions and pauses, and the mutants
+ * that mishandle them.
+ */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -7,146 +10,158 @@ import { Membership, type PeerView } from '../../../src/membership/membership.ts
 import { membershipTimes } from '../../../src/membership/times.ts';
 import { VirtualNetwork } from './virtual-network.ts';
 
-const calm = { loss: 0, freezeEveryMs: 0 };
+const faultFree = { loss: 0, freezeEveryMs: 0 };
 
-/** A network of nodes with a mutant. */
-async function networkWith(bug: string): Promise<typeof VirtualNetwork> {
+/** Returns the network class, loaded with a mutant. */
+async function networkWith(mutant: string): Promise<typeof VirtualNetwork> {
   const file = 'test/unit/membership/virtual-network.ts';
-  return (await loadMutant<typeof import('./virtual-network.ts')>(bug, file)).VirtualNetwork;
+  return (await loadMutant<typeof import('./virtual-network.ts')>(mutant, file)).VirtualNetwork;
 }
 
-function seen(network: VirtualNetwork, observer: number, peer: number): PeerView {
+function viewOf(network: VirtualNetwork, observer: number, peer: number): PeerView {
   return network.nodes[observer]!.core.view(peer, network.now)!;
 }
 
-function cut(network: VirtualNetwork, a: number, b: number): void {
+function partition(network: VirtualNetwork, a: number, b: number): void {
   network.cut.add(a * 65536 + b);
   network.cut.add(b * 65536 + a);
 }
 
-/** The first time within `withinMs` that `what` holds, in steps of 10 ms; -1 for never. */
-function after(network: VirtualNetwork, withinMs: number, what: () => boolean): number {
+/** Runs the network in steps of 10 ms until `condition` holds. Returns the time taken, or -1 after `withinMs`. */
+function timeUntil(network: VirtualNetwork, withinMs: number, condition: () => boolean): number {
   const start = network.now;
   while (network.now - start < withinMs) {
-    if (what()) return network.now - start;
+    if (condition()) return network.now - start;
     network.run(10);
   }
-  return what() ? network.now - start : -1;
+  return condition() ? network.now - start : -1;
 }
 
 for (const size of [2, 3, 5]) {
-  test(`${size} nodes: a dead one is avoided after about a second, suspected, down within 5 s; back at once`, () => {
-    const network = new VirtualNetwork({ size, seed: size, ...calm });
+  test(`${size} nodes: a dead node is avoided after about 1 s, suspected, down within 5 s, and used within 1 s of its return`, () => {
+    const network = new VirtualNetwork({ size, seed: size, ...faultFree });
     network.run(10_000);
     network.kill(0);
-    const avoided = after(network, 3000, () => seen(network, 1, 0).avoided);
+    const avoided = timeUntil(network, 3000, () => viewOf(network, 1, 0).avoided);
     assert.ok(avoided >= 600 && avoided <= 1400, `avoided after ${avoided} ms`);
-    assert.notEqual(seen(network, 1, 0).status, 'down');
-    assert.ok(after(network, 2000, () => seen(network, 1, 0).status === 'suspect') >= 0);
-    const down = after(network, 5000, () => seen(network, 1, 0).status === 'down');
+    assert.notEqual(viewOf(network, 1, 0).status, 'down');
+    assert.ok(timeUntil(network, 2000, () => viewOf(network, 1, 0).status === 'suspect') >= 0);
+    const down = timeUntil(network, 5000, () => viewOf(network, 1, 0).status === 'down');
     assert.ok(down >= 0 && avoided + down < 5000, `down after ${avoided + down} ms`);
-    const incarnation = seen(network, 1, 0).incarnation;
+    const incarnation = viewOf(network, 1, 0).incarnation;
     network.revive(0);
-    const back = after(network, 3000, () => !seen(network, 1, 0).avoided);
+    const back = timeUntil(network, 3000, () => !viewOf(network, 1, 0).avoided);
     assert.ok(back >= 0 && back <= 1000, `back after ${back} ms`);
-    assert.equal(seen(network, 1, 0).status, 'alive');
-    assert.ok(seen(network, 1, 0).incarnation > incarnation);
+    assert.equal(viewOf(network, 1, 0).status, 'alive');
+    assert.ok(viewOf(network, 1, 0).incarnation > incarnation);
   });
 }
 
 test('a node frozen for 2 s is suspected and avoided but never down, and raises its incarnation', () => {
-  const network = new VirtualNetwork({ size: 5, seed: 4, ...calm });
+  const network = new VirtualNetwork({ size: 5, seed: 4, ...faultFree });
   network.run(10_000);
-  const before = seen(network, 1, 0).incarnation;
+  const before = viewOf(network, 1, 0).incarnation;
   network.freeze(0, 2000);
   network.run(1900);
-  assert.ok(seen(network, 1, 0).avoided);
+  assert.ok(viewOf(network, 1, 0).avoided);
   assert.ok(network.suspicions > 0);
   network.run(3000);
   assert.equal(network.falseDowns, 0);
   for (let peer = 1; peer < 5; peer++) {
-    assert.equal(seen(network, peer, 0).status, 'alive');
-    assert.ok(!seen(network, peer, 0).avoided);
-    assert.ok(!seen(network, 0, peer).avoided);
-    assert.ok(seen(network, peer, 0).incarnation > before);
+    assert.equal(viewOf(network, peer, 0).status, 'alive');
+    assert.ok(!viewOf(network, peer, 0).avoided);
+    assert.ok(!viewOf(network, 0, peer).avoided);
+    assert.ok(viewOf(network, peer, 0).incarnation > before);
   }
 });
 
-test('A and B cut off from each other, both seen by C: unreachable from here, alive through C', () => {
-  const network = new VirtualNetwork({ size: 3, seed: 6, ...calm });
+test('two nodes partitioned from each other avoid their link, but stay alive through a third', () => {
+  const network = new VirtualNetwork({ size: 3, seed: 6, ...faultFree });
   network.run(10_000);
-  cut(network, 0, 1);
+  partition(network, 0, 1);
   network.run(60_000);
   assert.equal(network.falseDowns, 0);
   assert.equal(network.suspicions, 0);
-  const view = seen(network, 0, 1);
+  const view = viewOf(network, 0, 1);
   assert.equal(view.status, 'alive');
   assert.ok(view.avoided);
   assert.equal(view.seenThrough, network.idOf(2));
-  assert.ok(!seen(network, 0, 2).avoided);
+  assert.ok(!viewOf(network, 0, 2).avoided);
   network.cut.clear();
-  const healed = after(network, 3000, () => !seen(network, 0, 1).avoided && !seen(network, 1, 0).avoided);
+  const healed = timeUntil(
+    network,
+    3000,
+    () => !viewOf(network, 0, 1).avoided && !viewOf(network, 1, 0).avoided,
+  );
   assert.ok(healed >= 0 && healed <= 1000, `used again after ${healed} ms`);
-  assert.equal(seen(network, 0, 1).seenThrough, undefined);
+  assert.equal(viewOf(network, 0, 1).seenThrough, undefined);
 });
 
-test('one direction is cut: both sides avoid the link, nobody is suspected', () => {
+test('after a one-way partition, both sides avoid the link and no node is suspected', () => {
   for (const size of [3, 30]) {
-    const network = new VirtualNetwork({ size, seed: 16, ...calm });
+    const network = new VirtualNetwork({ size, seed: 16, ...faultFree });
     network.run(20_000);
     network.cut.add(0 * 65536 + 1);
-    const avoided = after(network, 12_000, () => seen(network, 0, 1).avoided && seen(network, 1, 0).avoided);
+    const avoided = timeUntil(
+      network,
+      12_000,
+      () => viewOf(network, 0, 1).avoided && viewOf(network, 1, 0).avoided,
+    );
     assert.ok(avoided >= 0, `avoided after ${avoided} ms`);
     network.run(20_000);
     assert.equal(network.suspicions, 0);
-    assert.ok(seen(network, 0, 1).avoided && seen(network, 1, 0).avoided);
+    assert.ok(viewOf(network, 0, 1).avoided && viewOf(network, 1, 0).avoided);
     network.cut.clear();
-    const healed = after(network, 3000, () => !seen(network, 0, 1).avoided && !seen(network, 1, 0).avoided);
+    const healed = timeUntil(
+      network,
+      3000,
+      () => !viewOf(network, 0, 1).avoided && !viewOf(network, 1, 0).avoided,
+    );
     assert.ok(healed >= 0 && healed <= 1000, `used again after ${healed} ms`);
   }
 });
 
-test('a member to which something was sent is asked out of turn, whatever the size of the cluster', () => {
-  const noticed = (wanted: boolean): number => {
-    const network = new VirtualNetwork({ size: 100, seed: 17, ...calm });
+test('a member that owes a reply is probed early, even among 100 nodes', () => {
+  const detectionMs = (expectsReply: boolean): number => {
+    const network = new VirtualNetwork({ size: 100, seed: 17, ...faultFree });
     network.run(20_000);
     network.cut.add(0 * 65536 + 1);
     network.cut.add(1 * 65536 + 0);
-    if (wanted) network.nodes[0]!.core.expectReply(1, network.now);
-    return after(network, 15_000, () => seen(network, 0, 1).avoided);
+    if (expectsReply) network.nodes[0]!.core.expectReply(1, network.now);
+    return timeUntil(network, 15_000, () => viewOf(network, 0, 1).avoided);
   };
-  const ms = noticed(true);
+  const ms = detectionMs(true);
   assert.ok(ms >= 0 && ms <= 1700, `after ${ms} ms`);
-  // The path is worth its keep: without it, it takes as long as the turn of the pings.
-  assert.ok(noticed(false) > 1700);
+  // Without the early probe, detection waits until the rotation of pings reaches the member.
+  assert.ok(detectionMs(false) > 1700);
 });
 
-test('the same among 30 nodes, where others are asked to probe', () => {
-  const network = new VirtualNetwork({ size: 30, seed: 7, ...calm });
+test('two nodes partitioned from each other stay alive through indirect probes among 30 nodes', () => {
+  const network = new VirtualNetwork({ size: 30, seed: 7, ...faultFree });
   network.run(20_000);
-  cut(network, 0, 1);
+  partition(network, 0, 1);
   network.run(60_000);
   assert.equal(network.falseDowns, 0);
-  assert.ok(seen(network, 0, 1).avoided);
-  assert.notEqual(seen(network, 0, 1).seenThrough, undefined);
+  assert.ok(viewOf(network, 0, 1).avoided);
+  assert.notEqual(viewOf(network, 0, 1).seenThrough, undefined);
 });
 
-test('a node cut off from all calls them down, is called down, and is believed nothing when it is back', () => {
-  const network = new VirtualNetwork({ size: 5, seed: 8, ...calm });
+test('an isolated node and its peers declare each other down, and its stale view harms no peer when it returns', () => {
+  const network = new VirtualNetwork({ size: 5, seed: 8, ...faultFree });
   network.run(10_000);
-  for (let peer = 1; peer < 5; peer++) cut(network, 0, peer);
+  for (let peer = 1; peer < 5; peer++) partition(network, 0, peer);
   network.run(10_000);
   for (let peer = 1; peer < 5; peer++) {
-    assert.equal(seen(network, 0, peer).status, 'down');
-    assert.equal(seen(network, peer, 0).status, 'down');
+    assert.equal(viewOf(network, 0, peer).status, 'down');
+    assert.equal(viewOf(network, peer, 0).status, 'down');
   }
   network.cut.clear();
-  const healed = after(network, 3000, () => {
+  const healed = timeUntil(network, 3000, () => {
     for (let peer = 1; peer < 5; peer++) {
-      if (seen(network, peer, 0).avoided || seen(network, 0, peer).avoided) return false;
-      // Its rumours about the others harm nobody.
+      if (viewOf(network, peer, 0).avoided || viewOf(network, 0, peer).avoided) return false;
+      // The returning node's gossip must not mark the others as down.
       for (let other = 1; other < 5; other++) {
-        if (other !== peer) assert.equal(seen(network, peer, other).status, 'alive');
+        if (other !== peer) assert.equal(viewOf(network, peer, other).status, 'alive');
       }
     }
     return true;
@@ -155,13 +170,13 @@ test('a node cut off from all calls them down, is called down, and is believed n
   network.run(5000);
   for (let peer = 0; peer < 5; peer++) {
     for (let other = 0; other < 5; other++) {
-      if (other !== peer) assert.equal(seen(network, peer, other).status, 'alive');
+      if (other !== peer) assert.equal(viewOf(network, peer, other).status, 'alive');
     }
   }
 });
 
-test('a third of 100 nodes dies at once: nearly all know of all within 8 s, everybody within 20 s', () => {
-  const network = new VirtualNetwork({ size: 100, seed: 9, ...calm });
+test('when 33 of 100 nodes die at once, 99 % of the views are correct within 8 s, and all within 20 s', () => {
+  const network = new VirtualNetwork({ size: 100, seed: 9, ...faultFree });
   network.run(20_000);
   for (let node = 0; node < 33; node++) network.kill(node);
   const unknown = (): number => {
@@ -169,8 +184,8 @@ test('a third of 100 nodes dies at once: nearly all know of all within 8 s, ever
     for (let observer = 33; observer < 100; observer++) {
       for (let node = 0; node < 100; node++) {
         if (node === observer) continue;
-        const { status } = seen(network, observer, node);
-        if (node >= 33) assert.notEqual(status, 'down', `${observer} takes ${node} for dead`);
+        const { status } = viewOf(network, observer, node);
+        if (node >= 33) assert.notEqual(status, 'down', `${observer} declared the live node ${node} down`);
         else if (status !== 'down') count++;
       }
     }
@@ -182,22 +197,22 @@ test('a third of 100 nodes dies at once: nearly all know of all within 8 s, ever
   assert.equal(unknown(), 0);
 });
 
-test('who says goodbye has left, at once, and is not suspected', () => {
-  const network = new VirtualNetwork({ size: 5, seed: 10, ...calm });
+test('a node that announces its departure is marked as left, and never suspected', () => {
+  const network = new VirtualNetwork({ size: 5, seed: 10, ...faultFree });
   network.run(10_000);
   network.nodes[0]!.core.leave();
   network.run(500);
   network.kill(0);
   network.run(10_000);
-  for (let peer = 1; peer < 5; peer++) assert.equal(seen(network, peer, 0).status, 'left');
+  for (let peer = 1; peer < 5; peer++) assert.equal(viewOf(network, peer, 0).status, 'left');
   assert.equal(network.suspicions, 0);
   network.revive(0);
   network.run(3000);
-  for (let peer = 1; peer < 5; peer++) assert.equal(seen(network, peer, 0).status, 'alive');
+  for (let peer = 1; peer < 5; peer++) assert.equal(viewOf(network, peer, 0).status, 'alive');
 });
 
-test('facts spread, newest last', () => {
-  const network = new VirtualNetwork({ size: 30, seed: 11, ...calm });
+test('the latest reported state of a node reaches all members', () => {
+  const network = new VirtualNetwork({ size: 30, seed: 11, ...faultFree });
   network.run(10_000);
   network.nodes[3]!.core.setReportedState({
     epoch: 5,
@@ -215,7 +230,7 @@ test('facts spread, newest last', () => {
   network.run(5000);
   for (let peer = 0; peer < 30; peer++) {
     if (peer === 3) continue;
-    const { epoch, rebuildingSince, hintsClosedUpTo } = seen(network, peer, 3);
+    const { epoch, rebuildingSince, hintsClosedUpTo } = viewOf(network, peer, 3);
     assert.deepEqual(
       { epoch, rebuildingSince, hintsClosedUpTo },
       { epoch: 6, rebuildingSince: 0, hintsClosedUpTo: 1_700_000_000_001 },
@@ -223,27 +238,27 @@ test('facts spread, newest last', () => {
   }
 });
 
-/** A node that sleeps for `pauseMs`, with what the others sent behind its door: whom does it call down? */
+/** Freezes all nodes for about `pauseMs`. Counts the false downs, and how often the first to wake avoids a peer. */
 function downsAfterPause(pauseMs: number, networkClass = VirtualNetwork): number {
-  const network = new networkClass({ size: 3, seed: 12, ...calm });
+  const network = new networkClass({ size: 3, seed: 12, ...faultFree });
   network.run(10_000);
-  // It is frozen, and the others too a little later: nothing new waits for it when it wakes.
+  // The others wake slightly later, so the first node finds no new messages waiting.
   for (let node = 0; node < 3; node++) network.freeze(node, pauseMs + node * 150);
   let avoidances = 0;
   const end = pauseMs + 1000;
   for (let at = 0; at < end; at += 10) {
     network.run(10);
-    for (let peer = 1; peer < 3; peer++) if (seen(network, 0, peer).avoided) avoidances++;
+    for (let peer = 1; peer < 3; peer++) if (viewOf(network, 0, peer).avoided) avoidances++;
   }
   return network.falseDowns + avoidances;
 }
 
-test('after a pause of its own a node blames itself; mutant own-pause-ignored is found', async () => {
+test('a node does not blame its peers for its own pause; mutant own-pause-ignored is found', async () => {
   assert.equal(downsAfterPause(6000), 0);
   assert.ok(downsAfterPause(6000, await networkWith('own-pause-ignored')) > 0);
 });
 
-test('a node that is late all the time finds the dead too, in its own time', () => {
+test('a node whose ticks are always late still detects a dead peer, only later', () => {
   let now = 0;
   const random = { u32: () => 0x1234_5678 };
   const actions = { ping() {}, pingRequest() {}, confirm() {}, changed() {}, refuted() {} };
@@ -258,34 +273,34 @@ test('a node that is late all the time finds the dead too, in its own time', () 
   assert.ok(now > 5000 && now < 20_000, `down after ${now} ms`);
 });
 
-/** A cut between two nodes that a third sees, and a short freeze: nobody may be called down. */
-function downsWithoutReason(networkClass = VirtualNetwork): number {
-  const network = new networkClass({ size: 3, seed: 13, ...calm });
+/** Freezes a node for 2 s, and counts the false downs. */
+function downsAfterFreeze(networkClass = VirtualNetwork): number {
+  const network = new networkClass({ size: 3, seed: 13, ...faultFree });
   network.run(10_000);
   network.freeze(0, 2000);
   network.run(5000);
   return network.falseDowns;
 }
 
-test('nobody is called down for a freeze of 2 s; mutant down-without-probe is found', async () => {
-  assert.equal(downsWithoutReason(), 0);
-  assert.ok(downsWithoutReason(await networkWith('down-without-probe')) > 0);
+test('no node is declared down for a freeze of 2 s; mutant down-without-probe is found', async () => {
+  assert.equal(downsAfterFreeze(), 0);
+  assert.ok(downsAfterFreeze(await networkWith('down-without-probe')) > 0);
 });
 
-/** How often an observer goes back to a life it knew to be over, while a node comes back again and again. */
-function stepsBack(networkClass = VirtualNetwork): number {
-  const network = new networkClass({ size: 10, seed: 14, ...calm });
+/** Counts how often an observer reverts to an older incarnation of a node that restarts repeatedly. */
+function incarnationRegressions(networkClass = VirtualNetwork): number {
+  const network = new networkClass({ size: 10, seed: 14, ...faultFree });
   network.run(10_000);
   const newest = Array.from({ length: 10 }, () => 0);
   let back = 0;
-  for (let life = 0; life < 3; life++) {
+  for (let restart = 0; restart < 3; restart++) {
     network.kill(0);
     network.run(6000);
     network.revive(0);
     for (let step = 0; step < 200; step++) {
       network.run(10);
       for (let peer = 1; peer < 10; peer++) {
-        const { incarnation } = seen(network, peer, 0);
+        const { incarnation } = viewOf(network, peer, 0);
         if (incarnation < newest[peer]!) back++;
         newest[peer] = incarnation;
       }
@@ -294,12 +309,12 @@ function stepsBack(networkClass = VirtualNetwork): number {
   return back;
 }
 
-test('an old life never returns; mutant gossip-old-incarnation-wins is found', async () => {
-  assert.equal(stepsBack(), 0);
-  assert.ok(stepsBack(await networkWith('gossip-old-incarnation-wins')) > 0);
+test('a view never reverts to an older incarnation; mutant gossip-old-incarnation-wins is found', async () => {
+  assert.equal(incarnationRegressions(), 0);
+  assert.ok(incarnationRegressions(await networkWith('gossip-old-incarnation-wins')) > 0);
 });
 
-test('one seed is one run', () => {
+test('the virtual network is deterministic for a given seed', () => {
   const run = (): number[] => {
     const network = new VirtualNetwork({ size: 7, seed: 15, loss: 0.05, freezeEveryMs: 10_000 });
     network.run(60_000);

@@ -1,4 +1,4 @@
-/** Phi-accrual: what it makes of rhythms, bursts, pauses and silence. */
+/** The phi accrual failure detector under regular and irregular heartbeats, bursts, pauses and silence. */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -32,7 +32,7 @@ test('phi is -log10 of the tail of the normal distribution', () => {
   assert.ok(Number.isFinite(phiOf(1e6)));
 });
 
-test('with heartbeats of 200 ms phi passes 8 after about a second of silence, and rises on', () => {
+test('with heartbeats every 200 ms, phi exceeds 8 after about a second of silence, and keeps rising', () => {
   const { phi, at } = regular(200, 50);
   assert.equal(phi.phi(at), 0);
   assert.ok(phi.phi(at + 850) < 8);
@@ -53,7 +53,7 @@ test('a slower, less regular peer is given more time', () => {
   assert.ok(phi.phi(at + 2000) < 8);
 });
 
-test('the window forgets: after a slow hour a quick minute counts', () => {
+test('old intervals leave the window, so the mean follows recent heartbeats', () => {
   const { phi, at } = regular(2000, 100);
   let now = at;
   for (let i = 0; i < 16; i++) {
@@ -64,7 +64,7 @@ test('the window forgets: after a slow hour a quick minute counts', () => {
   assert.ok(phi.phi(now + 1050) >= 8);
 });
 
-test('a burst of signs ends the silence and says nothing about the rhythm', () => {
+test('a burst of messages ends the silence, but does not change the mean interval', () => {
   const { phi, at } = regular(200, 50);
   for (let i = 1; i <= 1000; i++) phi.heard(at + i * 0.05);
   assert.ok(Math.abs(phi.meanMs - 200) < 1);
@@ -72,7 +72,7 @@ test('a burst of signs ends the silence and says nothing about the rhythm', () =
   assert.ok(phi.phi(at + 50 + 1050) >= 8);
 });
 
-test('a pause of our own is not their silence, nor part of the rhythm', () => {
+test('a local pause counts neither as the peer’s silence nor as an interval', () => {
   const { phi, at } = regular(200, 50);
   phi.creditPause(5000, at + 5000);
   assert.equal(phi.phi(at + 5100), 0);
@@ -80,7 +80,7 @@ test('a pause of our own is not their silence, nor part of the rhythm', () => {
   assert.ok(phi.meanMs < 210);
 });
 
-test('a sterner rhythm makes no silence strange that was usual; what is remembered counts on', () => {
+test('changing the expected interval restarts the silence, and keeps the window', () => {
   const { phi, at } = regular(200, 50);
   phi.adapt({ ...options, intervalMs: 1000, deviationMinMs: 400 }, at + 900);
   assert.ok(phi.phi(at + 900) < 1);
@@ -89,6 +89,6 @@ test('a sterner rhythm makes no silence strange that was usual; what is remember
   assert.ok(before < 8);
   assert.equal(phi.phi(at + 1500), 0);
   assert.ok(phi.phi(at + 1500 + 850) < 8);
-  assert.ok(phi.phi(at + 1500 + 1050) >= 8, 'silence counts from the change on');
+  assert.ok(phi.phi(at + 1500 + 1050) >= 8, 'silence is measured from the change');
   assert.ok(Math.abs(phi.meanMs - 200) < 1e-6, 'the window is kept');
 });

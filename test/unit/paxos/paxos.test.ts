@@ -1,4 +1,7 @@
-/** Single steps of the acceptor and the proposer: what must be durable, what counts, and what is taken over. */
+/**
+ * Single steps of the Paxos acceptor and proposer: what must be durable, which replies count, and which value is
+ * adopted.
+ */
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
@@ -17,13 +20,13 @@ function newProposer(): Proposer {
   return new Proposer({ node: 'p', acceptors: ['a', 'b', 'c'], value: own });
 }
 
-test('ballots are ordered by round, then by name, then by what was drawn', () => {
+test('ballots are ordered by round, then by node, then by random draw', () => {
   const sorted = [ballot(1, 'a', 9), ballot(1, 'b', 1), ballot(1, 'b', 2), ballot(2, 'a', 0)];
   assert.deepEqual(sorted.toReversed().sort(compareBallots), sorted);
 });
 
 describe('an acceptor', () => {
-  test('asks for its promise to be stored, and again while it is not', () => {
+  test('requires its promise to be stored until the write has completed', () => {
     const acceptor = new Acceptor(ACCEPTOR_NEW);
     const first = acceptor.prepare(ballot(1));
     assert.deepEqual(first.answer, { kind: 'promised', ballot: ballot(1), vote: undefined });
@@ -33,7 +36,7 @@ describe('an acceptor', () => {
     assert.equal(acceptor.prepare(ballot(1)).mustStore, false);
   });
 
-  test('is not content with an older state on the disk', () => {
+  test('still requires a write when only an older state has been stored', () => {
     const acceptor = new Acceptor(ACCEPTOR_NEW);
     const first = acceptor.prepare(ballot(1));
     const second = acceptor.prepare(ballot(2));
@@ -43,7 +46,7 @@ describe('an acceptor', () => {
     assert.equal(acceptor.prepare(ballot(2)).mustStore, false);
   });
 
-  test('refuses what is below its promise, votes at it and above, and tells its highest vote', () => {
+  test('refuses ballots below its promise, accepts the others, and reports its highest vote', () => {
     const acceptor = new Acceptor(ACCEPTOR_NEW);
     acceptor.prepare(ballot(5));
     assert.deepEqual(acceptor.prepare(ballot(4)).answer, {
@@ -65,7 +68,7 @@ describe('an acceptor', () => {
 });
 
 describe('a proposer', () => {
-  test('puts forward its own value when a majority never voted', () => {
+  test('proposes its own value when a majority has never voted', () => {
     const proposer = newProposer();
     const ours = proposer.attempt(1);
     assert.equal(proposer.promised('a', ours, undefined), false);
@@ -79,7 +82,7 @@ describe('a proposer', () => {
     assert.equal(proposer.value, own);
   });
 
-  test('takes up the vote of the highest ballot it hears of, in whatever order', () => {
+  test('adopts the reported vote with the highest ballot, in any order of replies', () => {
     const votes = [vote(3, theirs), vote(2, others)];
     for (const [first, second] of [votes, votes.toReversed()]) {
       const proposer = newProposer();
@@ -91,7 +94,7 @@ describe('a proposer', () => {
     }
   });
 
-  test('counts an acceptor once, no stranger, and no answer to an older ballot', () => {
+  test('ignores duplicate replies, replies from non-acceptors and replies to an older ballot', () => {
     const proposer = newProposer();
     const older = proposer.attempt(1);
     const ours = proposer.attempt(2);
@@ -104,12 +107,12 @@ describe('a proposer', () => {
     assert.equal(proposer.accepted('a', ours), false);
     assert.equal(proposer.accepted('x', ours), false);
     assert.equal(proposer.accepted('b', older), false);
-    // What is left of the first phase says nothing in the second.
+    // A late promise does not count in the accept phase.
     assert.equal(proposer.promised('c', ours, undefined), false);
     assert.equal(proposer.accepted('c', ours), true);
   });
 
-  test('gives an attempt up when too many refuse, and goes above what it heard of', () => {
+  test('abandons an attempt that a majority refuses, and retries above the highest promise reported', () => {
     const proposer = newProposer();
     const ours = proposer.attempt(1);
     assert.equal(proposer.refused('x', ours, ballot(1000)), false);
@@ -122,7 +125,7 @@ describe('a proposer', () => {
     assert.equal(proposer.value, own);
   });
 
-  test('of one is its own majority', () => {
+  test('chooses a value with one reply if there is only one acceptor', () => {
     const proposer = new Proposer({ node: 'p', acceptors: ['p'], value: own });
     const ours = proposer.attempt(1);
     assert.equal(proposer.promised('p', ours, undefined), true);

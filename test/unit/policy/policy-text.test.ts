@@ -1,4 +1,4 @@
-/** The one grammar of policies: what it takes, what it refuses, and in which words. */
+/** The grammar of policies: what it accepts, what it rejects, and its error messages. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -19,17 +19,17 @@ import {
 
 const day = 86_400_000;
 
-function refused(read: () => unknown, words: RegExp): void {
+function refused(read: () => unknown, pattern: RegExp): void {
   assert.throws(read, (error) => {
     assert.ok(error instanceof CodedError, String(error));
     assert.equal(error.code, 'invalid');
-    assert.match(error.message, words);
+    assert.match(error.message, pattern);
     return true;
   });
 }
 
-describe('policies as text', () => {
-  it('takes LEADERLESS, which is neither logged nor linearizable', () => {
+describe('the policy grammar', () => {
+  it('accepts LEADERLESS, which is neither logged nor linearizable', () => {
     const policy = policyFromText('R=2 W=2 STRICT leaderless HOME=eu', 3);
     assert.deepEqual(policy, { r: 2, w: 2, strict: true, leaderless: true, home: 'eu' });
     assert.equal(policyText(policy, 3), 'PC/EC LEADERLESS HOME=eu');
@@ -44,7 +44,7 @@ describe('policies as text', () => {
     refused(() => policyFromValue({ policy: 'PA/EC', leaderless: 1 }, 3), /true or false for leaderless/);
   });
 
-  it('takes presets, numbers, and presets with changes', () => {
+  it('accepts presets, explicit quorums, and presets with modifiers', () => {
     for (const preset of Object.keys(POLICY_PRESETS) as PolicyPreset[]) {
       assert.deepEqual(policyFromText(preset, 3), POLICY_PRESETS[preset]);
     }
@@ -68,7 +68,7 @@ describe('policies as text', () => {
     });
   });
 
-  it('takes the same as objects', () => {
+  it('accepts policies as objects', () => {
     assert.deepEqual(policyFromValue('PC/EL', 3), POLICY_PRESETS['PC/EL']);
     assert.deepEqual(policyFromValue({ r: 1, w: 2 }, 3), { r: 1, w: 2, strict: false });
     assert.deepEqual(policyFromValue({ policy: 'PA/EC SIBLINGS', w: 3, siblingsRead: 'newest' }, 3), {
@@ -87,7 +87,7 @@ describe('policies as text', () => {
     assert.equal(policyFromValue({ r: 1, w: 1, ttl: 1500 }, 3).ttlMs, 1500);
   });
 
-  it('says why a policy is impossible, and what there is', () => {
+  it('explains why a policy is invalid, and what is expected', () => {
     refused(() => policyFromText('R=2 W=4', 3), /W=4 is impossible with N=3: it must be from 1 to 3/);
     refused(() => policyFromText('PA/EC R=3', 2), /R=3 is impossible with N=2/);
     refused(() => policyFromText('R=0 W=1', 3), /whole number from 1 to N for R; found "R=0"/);
@@ -116,7 +116,7 @@ describe('policies as text', () => {
     refused(() => policyFromValue({ policy: 'PA/EC', ttl: -1 }, 3), /at most 36500d/);
   });
 
-  it('writes them with a preset where one fits', () => {
+  it('formats a policy with a preset where one fits', () => {
     assert.equal(policyText({ r: 2, w: 2, strict: true }, 3), 'PC/EC');
     assert.equal(policyText({ r: 2, w: 2, strict: true }, 5), 'R=2 W=2 STRICT');
     assert.equal(policyText({ r: 3, w: 1, strict: false, ttlMs: 90_000 }, 3), 'R=3 W=1 SLOPPY TTL=90s');

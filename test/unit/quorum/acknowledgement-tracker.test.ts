@@ -1,6 +1,6 @@
 /**
- * Quorums of epochs of the topology that follow each other, all of them: whatever makes a write acknowledged by one
- * epoch is met by whatever makes a read by the epoch before, the same, or the one after.
+ * An exhaustive check of quorums during a topology change: every write quorum of an epoch intersects every read quorum
+ * of the same, the previous and the next epoch.
  */
 
 import assert from 'node:assert/strict';
@@ -24,7 +24,7 @@ const shapes: readonly Owners[] = [
   { old: ['n1'], next: ['n1', 'n2', 'n3'], members: ['n1', 'n2', 'n3'] },
 ];
 
-/** All with R+W>N. */
+/** Policies with R+W>N. */
 const policies: readonly Policy[] = [
   { r: 2, w: 2, strict: true },
   { r: 1, w: 3, strict: true },
@@ -38,31 +38,31 @@ function subsets(ids: readonly NodeId[]): NodeId[][] {
 
 function plansOf(owners: Owners): Plan[] {
   const liveness = { isLive: () => true, zoneOf: () => 'z' };
-  // Seen from nobody who takes part: all owners are others.
+  // The coordinator is not a replica, so all replicas are remote.
   return epochsOf(owners).map((topology) => new PlanCache('n9', topology, liveness).of(0));
 }
 
-/** What acknowledgements of these nodes come to. */
+/** Returns true if acknowledgements from the nodes in `by` complete the write. */
 function isAcknowledged(plan: Plan, { w }: Policy, by: readonly NodeId[]): boolean {
-  const roll = new AcknowledgementTracker(
+  const tracker = new AcknowledgementTracker(
     plan,
     quorumOf(w, plan.replicas.length),
     quorumOf(w, plan.otherLength),
   );
-  for (const id of plan.targets) roll.sent(id);
+  for (const id of plan.targets) tracker.sent(id);
   for (const id of by) {
-    assert.equal(roll.stopWaitingFor(id), true);
-    roll.storedBy(id);
+    assert.equal(tracker.stopWaitingFor(id), true);
+    tracker.storedBy(id);
   }
-  return roll.state === 'reached';
+  return tracker.state === 'reached';
 }
 
-function meets(a: readonly NodeId[], b: readonly NodeId[]): boolean {
+function intersects(a: readonly NodeId[], b: readonly NodeId[]): boolean {
   return a.some((id) => b.includes(id));
 }
 
-describe('epochs that follow each other', () => {
-  test('every read quorum of one meets every write quorum of the other', () => {
+describe('adjacent epochs', () => {
+  test('every read quorum intersects every write quorum', () => {
     let pairs = 0;
     for (const owners of shapes) {
       const plans = plansOf(owners);
@@ -72,9 +72,9 @@ describe('epochs that follow each other', () => {
           assert.ok(writes.length > 0);
           for (const reading of plans.slice(Math.max(0, at - 1), at + 2)) {
             const r = quorumOf(policy.r, reading.replicas.length);
-            for (const asked of subsets(reading.replicas).filter(({ length }) => length === r)) {
+            for (const readQuorum of subsets(reading.replicas).filter(({ length }) => length === r)) {
               for (const by of writes) {
-                assert.ok(meets(asked, by), `${asked} reads past what ${by} hold`);
+                assert.ok(intersects(readQuorum, by), `read quorum ${readQuorum} misses write quorum ${by}`);
                 pairs++;
               }
             }
@@ -85,7 +85,7 @@ describe('epochs that follow each other', () => {
     assert.ok(pairs > 1500, `${pairs} pairs`);
   });
 
-  test('what a linearizable read shows is held by enough for every reader on an epoch beside', () => {
+  test('the holders of a row that a linearizable read returns intersect every read quorum', () => {
     for (const owners of shapes) {
       const plans = plansOf(owners);
       for (const policy of policies) {
@@ -100,9 +100,9 @@ describe('epochs that follow each other', () => {
             );
           for (const reading of plans.slice(Math.max(0, at - 1), at + 2)) {
             const r = quorumOf(policy.r, reading.replicas.length);
-            for (const asked of subsets(reading.replicas).filter(({ length }) => length === r)) {
+            for (const readQuorum of subsets(reading.replicas).filter(({ length }) => length === r)) {
               for (const by of subsets(targets).filter(isHeld))
-                assert.ok(meets(asked, by), `${asked} and ${by}`);
+                assert.ok(intersects(readQuorum, by), `${readQuorum} and ${by}`);
             }
           }
         }
@@ -110,16 +110,16 @@ describe('epochs that follow each other', () => {
     }
   });
 
-  test('epochs further apart do not go together: that is why no two nodes ever are', () => {
+  test('are the limit: quorums of epochs further apart may be disjoint', () => {
     const [before, , , after] = plansOf(shapes[2]!);
     const policy = policies[0]!;
     assert.equal(isAcknowledged(before!, policy, ['n1', 'n2']), true);
-    assert.equal(meets(['n1', 'n2'], after!.replicas), false);
+    assert.equal(intersects(['n1', 'n2'], after!.replicas), false);
   });
 });
 
 describe('the acknowledgements of a write', () => {
-  test('a new tracker keeps who holds the row, and who was sent it; a stand-in counts for whom it stands in', () => {
+  test('carry over to a new epoch, and a fallback node counts for the replica that it replaces', () => {
     const [steady, copy] = plansOf({ ...shapes[0]!, members: ['n1', 'n2', 'n3', 'n4', 'n5'] });
     const before = new AcknowledgementTracker(steady!, 2, 0);
     before.sent('n1');
@@ -137,7 +137,11 @@ describe('the acknowledgements of a write', () => {
     assert.equal(after.holds('n1'), true);
     assert.equal(after.acknowledgementsLeast, 0);
     after.stopWaitingFor('n5');
-    assert.equal(after.storedBy('n5'), 'waiting', 'for n3, who is on both lists: two, and one');
+    assert.equal(
+      after.storedBy('n5'),
+      'waiting',
+      'n5 counts for n3 in both sets: two acknowledgements in the old set, one in the new',
+    );
     after.stopWaitingFor('n2');
     assert.equal(after.storedBy('n2'), 'reached');
     assert.equal(after.onRestart('n2'), true);

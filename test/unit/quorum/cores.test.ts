@@ -1,7 +1,4 @@
-/**
- * The values a coordinator decides with: quorum cores, plans, policies, reply times and the hedge
- * budget. No messages and no time in here.
- */
+/** The pure parts of a coordinator: quorum counting, plans, policies, reply times and the hedge budget. */
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
@@ -33,13 +30,13 @@ import {
 import { rowOfVersions } from '../../../src/rows/siblings.ts';
 import { Topology } from '../../../src/topology/topology.ts';
 
-function stamp(time: number): Timestamp {
+function timestampAt(time: number): Timestamp {
   return time === 0 ? TIMESTAMP_NONE : encodeTimestamp({ time, logical: 0, actor: 1, counter: 1 });
 }
 
 const momentMs = 1000;
 
-/** A row of siblings, a value a dot, all written at one moment. */
+/** Returns a siblings row with one value for each dot, all written at the same time. */
 function siblingsRow(dots: readonly { readonly actor: number; readonly counter: number }[]): Row {
   let row: Row | undefined;
   for (const { actor, counter } of dots) {
@@ -52,27 +49,27 @@ function siblingsRow(dots: readonly { readonly actor: number; readonly counter: 
 }
 
 describe('ReadCore', () => {
-  test('any order of answers gives the same winner, holders and laggards', () => {
-    const answers = fc.uniqueArray(fc.record({ from: fc.nat(9), time: fc.nat(4) }), {
-      selector: (answer) => answer.from,
+  test('finds the same newest row, holders and stale replicas in any order of replies', () => {
+    const replies = fc.uniqueArray(fc.record({ from: fc.nat(9), time: fc.nat(4) }), {
+      selector: (reply) => reply.from,
       minLength: 1,
       maxLength: 7,
     });
     fc.assert(
-      fc.property(answers, fc.infiniteStream(fc.nat()), (given, picks) => {
+      fc.property(replies, fc.infiniteStream(fc.nat()), (given, picks) => {
         const shuffled = [...given].sort(() => (picks.next().value % 2 === 0 ? 1 : -1));
         const rows = new Map(given.map(({ time }) => [time, new Uint8Array([time]) as Row]));
-        const max = Math.max(...given.map((answer) => answer.time));
+        const max = Math.max(...given.map((reply) => reply.time));
         for (const order of [given, shuffled]) {
           const core = new ReadCore(given.length, 'k');
           for (const [i, { from, time }] of order.entries()) {
             assert.equal(core.hasQuorum, i >= given.length);
-            core.add(`n${from}`, stamp(time), time === 0 ? undefined : rows.get(time));
+            core.add(`n${from}`, timestampAt(time), time === 0 ? undefined : rows.get(time));
           }
           assert.equal(core.hasQuorum, true);
-          assert.equal(compareTimestamps(core.timestamp, stamp(max)), 0);
+          assert.equal(compareTimestamps(core.timestamp, timestampAt(max)), 0);
           assert.equal(core.row?.[0], max === 0 ? undefined : max);
-          const behind = given.filter((answer) => answer.time < max).map((answer) => `n${answer.from}`);
+          const behind = given.filter((reply) => reply.time < max).map((reply) => `n${reply.from}`);
           assert.deepEqual(core.staleReplicas().sort(), behind.sort());
           assert.equal(core.holders(), given.length - behind.length);
           for (const from of behind) core.repaired(from);
@@ -86,14 +83,14 @@ describe('ReadCore', () => {
     );
   });
 
-  test('who was started anew is no holder until it holds the winner again, and its answer still counts', () => {
+  test('does not count a restarted replica as a holder until it is repaired, but keeps its reply', () => {
     const core = new ReadCore(2, 'k');
-    core.add('n1', stamp(5), new Uint8Array([5]) as Row);
-    core.add('n2', stamp(5), undefined);
+    core.add('n1', timestampAt(5), new Uint8Array([5]) as Row);
+    core.add('n2', timestampAt(5), undefined);
     assert.equal(core.holders(), 2);
     assert.equal(core.onRestart('n2'), true);
-    assert.equal(core.onRestart('n2'), false, 'it is known already');
-    assert.equal(core.onRestart('n3'), false, 'it said nothing');
+    assert.equal(core.onRestart('n2'), false, 'the restart is already known');
+    assert.equal(core.onRestart('n3'), false, 'n3 never replied');
     assert.equal(core.hasQuorum, true);
     assert.equal(core.holders(), 1);
     assert.deepEqual(core.staleReplicas(), ['n2']);
@@ -102,12 +99,12 @@ describe('ReadCore', () => {
     assert.deepEqual(core.staleReplicas(), []);
   });
 
-  test('of siblings any order of answers gives all that was told, whoever says only that they hold the same', () => {
+  test('merges all siblings in any order of replies, including replies that carry only a timestamp', () => {
     const dots = fc.record({
       actor: fc.integer({ min: 1, max: 3 }),
       counter: fc.integer({ min: 1, max: 3 }),
     });
-    // Writes of one moment: then the digests alone order the stamps.
+    // All writes have the same time, so only their digests order the timestamps.
     const holdings = fc.array(
       fc.uniqueArray(dots, { minLength: 1, maxLength: 3, selector: (dot) => dot.actor }),
       {
@@ -120,11 +117,11 @@ describe('ReadCore', () => {
         const rows = given.map((held) => siblingsRow(held));
         const all = rows.reduce((a, b) => mergeRows('k', a, b));
         const core = new ReadCore(2 * rows.length, 'k');
-        const told: Row[] = [];
+        const received: Row[] = [];
         for (const [i, row] of rows.entries()) {
           core.add(`n${i}`, rowTimestamp(row), row);
-          told.push(row);
-          const same = told[picks[i]! % told.length]!;
+          received.push(row);
+          const same = received[picks[i]! % received.length]!;
           core.add(`same${i}`, rowTimestamp(same), undefined);
         }
         assert.deepEqual(core.row, all);
@@ -133,7 +130,7 @@ describe('ReadCore', () => {
     );
   });
 
-  test('a flush above siblings is the winner, one below them is not', () => {
+  test('hides siblings below a flush mark, but not those above it', () => {
     const row = siblingsRow([{ actor: 1, counter: 1 }]);
     for (const [time, isWinner] of [
       [momentMs - 1, false],
@@ -142,24 +139,24 @@ describe('ReadCore', () => {
       for (const rowFirst of [true, false]) {
         const core = new ReadCore(2, 'k');
         if (rowFirst) core.add('a', rowTimestamp(row), row);
-        core.add('b', stamp(time), undefined);
+        core.add('b', timestampAt(time), undefined);
         if (!rowFirst) core.add('a', rowTimestamp(row), row);
         assert.equal(core.row === undefined, isWinner);
       }
     }
   });
 
-  test('an equal stamp without the row does not take the row away', () => {
+  test('keeps the row when a later reply has the same timestamp and no row', () => {
     const core = new ReadCore(2, 'k');
     const row = new Uint8Array([1]);
-    core.add('n1', stamp(5), row);
-    core.add('n2', stamp(5), undefined);
+    core.add('n1', timestampAt(5), row);
+    core.add('n2', timestampAt(5), undefined);
     assert.equal(core.row, row);
   });
 });
 
 describe('WriteCore', () => {
-  test('a write is reached when enough of each list hold it, impossible when too few of one can, and settled at the last answer', () => {
+  test('is reached when both sets have a quorum, impossible when one cannot, and settled at the last reply', () => {
     const target = fc.record({ lists: fc.constantFrom('read', 'other', 'both'), holds: fc.boolean() });
     fc.assert(
       fc.property(
@@ -189,7 +186,7 @@ describe('WriteCore', () => {
     );
   });
 
-  test('who acknowledges twice counts once, and not at all once that is taken back', () => {
+  test('counts a duplicate acknowledgement once, and a retracted one not at all', () => {
     const core = new WriteCore({ readMask: 0b111, otherMask: 0, otherLength: 0 }, 2, 0);
     core.acknowledge(0b001);
     assert.equal(core.acknowledge(0b001), 'waiting');
@@ -205,17 +202,17 @@ describe('PlanCache', () => {
   const addresses = { host: '127.0.0.1', respPort: 6371, peerPort: 7371, httpPort: 0 };
   const addressed = members.map((member) => ({ ...member, ...addresses }));
 
-  function book(self: string, dead: Set<string>): PlanCache {
+  function planCacheOf(self: string, dead: Set<string>): PlanCache {
     return new PlanCache(self, Topology.bootstrap(addressed, table), {
       isLive: (id) => id === self || !dead.has(id),
       zoneOf: (id) => members.find((member) => member.id === id)!.zone,
     });
   }
 
-  test('replicas by liveness, own zone first, primary the first live one', () => {
+  test('splits replicas by liveness, lists the local zone first, and makes the first live replica the primary', () => {
     const dead = new Set<string>();
     for (const self of ['n1', 'n3', 'n5']) {
-      const plans = book(self, dead);
+      const plans = planCacheOf(self, dead);
       for (const gone of [[], ['n2'], ['n1', 'n4'], ['n1', 'n2', 'n3', 'n4', 'n5']]) {
         dead.clear();
         for (const id of gone) dead.add(id);
@@ -239,15 +236,15 @@ describe('PlanCache', () => {
           assert.deepEqual(
             isNear,
             [...isNear].sort((a, b) => Number(b) - Number(a)),
-            'near ones first',
+            'replicas in the local zone come first',
           );
         }
       }
     }
   });
 
-  test('a plan is kept for all slots of a partition, until liveness changes', () => {
-    const plans = book('n1', new Set());
+  test('caches one plan for all slots of a partition, until it is invalidated', () => {
+    const plans = planCacheOf('n1', new Set());
     const plan = plans.of(0);
     assert.equal(plans.of(255), plan);
     assert.notEqual(plans.of(16_383), plan);
@@ -299,7 +296,7 @@ describe('policies', () => {
     }
   });
 
-  test('presets fit any N, and the quorums of those that promise to overlap do', () => {
+  test('presets are valid for N from 1 to 7, and PC/EC has overlapping strict quorums', () => {
     for (let n = 1; n <= 7; n++) {
       for (const preset of ['PA/EL', 'PA/EC', 'PC/EL', 'PC/EC'] as const) {
         checkPolicy(policyFor(preset, n), n);
@@ -312,7 +309,7 @@ describe('policies', () => {
 });
 
 describe('ReplyTime', () => {
-  test('settles near the 95th percentile, and follows when the times change', () => {
+  test('converges near the 95th percentile, and follows a change of the distribution', () => {
     const prng = new Prng(7);
     const time = new ReplyTime();
     assert.equal(time.p95Ms, 0);
@@ -330,7 +327,7 @@ describe('ReplyTime', () => {
     }
   });
 
-  test('never below a small positive floor, so that the delay never is zero or worse', () => {
+  test('stays above a small minimum, so that the hedge delay is always positive', () => {
     const time = new ReplyTime();
     for (let i = 0; i < 1000; i++) time.sample(0);
     time.sample(1);
@@ -342,7 +339,7 @@ describe('ReplyTime', () => {
 });
 
 describe('HedgeBudget', () => {
-  test('hedges are never more than one, plus the share of the reads', () => {
+  test('allows at most one hedge plus its share of the reads', () => {
     fc.assert(
       fc.property(
         fc.constantFrom(0.01, 0.05, 0.25, 1),
@@ -363,7 +360,7 @@ describe('HedgeBudget', () => {
     );
   });
 
-  test('a share of 0 allows none; a long calm saves up a bounded burst', () => {
+  test('allows no hedge with a share of 0, and only a bounded burst after a long quiet period', () => {
     assert.equal(new HedgeBudget(0).spend(), false);
     const budget = new HedgeBudget(0.05);
     for (let i = 0; i < 1_000_000; i++) budget.earn();

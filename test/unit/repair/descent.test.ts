@@ -1,4 +1,4 @@
-/** What people are shown of the way from the root of a hash tree to the rows that differ. */
+/** The descents that the status reports: the path from the root of a Merkle tree to the rows that differ. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -6,7 +6,7 @@ import { Descents } from '../../../src/node/repair/descent.ts';
 import { slotOf } from '../../../src/ring/slots.ts';
 import { Pair } from '../../support/repair-pair.ts';
 
-describe('the way down a hash tree', () => {
+describe('a recorded Merkle tree descent', () => {
   for (const partitionCount of [64, 512]) {
     it(`leads from the root to the bucket of the row that differs (${partitionCount} partitions)`, () => {
       const pair = new Pair({ partitionCount });
@@ -20,19 +20,23 @@ describe('the way down a hash tree', () => {
       const partition = pair.table.partitionOfSlot(slotOf('only here'));
       const stats = { rowsDiffering: 1, rowsSent: 1, rowsTaken: 0 };
       assert.deepEqual(rest, { peer: 'b', partition, ageMs: 200, ...stats });
-      assert.equal(levels.at(-1)!.of, 2 ** 18 / partitionCount, 'down to the buckets');
+      assert.equal(levels.at(-1)!.of, 2 ** 18 / partitionCount, 'the last level is that of the buckets');
       let above = { of: 1, differing: [0] };
       for (const { of, differing } of levels) {
         assert.equal(differing.length, 1);
         const step = of / above.of;
         assert.ok(step === 4 || (step === 2 && of === levels.at(-1)!.of));
-        assert.equal(Math.floor(differing[0]! / step), above.differing[0], 'below the one that differed');
+        assert.equal(
+          Math.floor(differing[0]! / step),
+          above.differing[0],
+          'the node is a child of the one that differed',
+        );
         above = { of, differing: [...differing] };
       }
     });
   }
 
-  it('is remembered of the last comparisons that found something, and of no others', () => {
+  it('is kept only for the last four comparisons that found a difference', () => {
     const pair = new Pair();
     const descents = new Descents(64);
     for (let round = 0; round < 6; round++) {

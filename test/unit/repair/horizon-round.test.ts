@@ -1,4 +1,4 @@
-/** A horizon round as a value: nothing is committed before every replica is fenced and proved equal. */
+/** The state machine of a horizon round: it commits only after every replica is fenced and proved equal. */
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
@@ -7,16 +7,16 @@ import { HorizonRound } from '../../../src/node/tombstones/horizon-round.ts';
 const never = Number.POSITIVE_INFINITY;
 
 describe('a horizon round', () => {
-  test('settles, fences, proves, commits, each with everybody', () => {
+  test('advances through settle, fence, prove and commit only when all replicas have finished each step', () => {
     const round = new HorizonRound(3, 1000, ['b', 'c']);
     assert.equal(round.compared('b', 500), false);
-    assert.equal(round.compared('b', 500), false, 'an answer twice is one answer');
+    assert.equal(round.compared('b', 500), false, 'a duplicate reply counts once');
     assert.deepEqual(round.missing, ['c']);
     assert.equal(round.compared('c', never), true);
     assert.equal(round.step, 'fence');
     assert.equal(round.compared('b', never), false, 'a comparison from before the fence proves nothing');
     assert.equal(round.fenced('b'), false);
-    assert.equal(round.fenced('c'), false, 'our own fence is missing');
+    assert.equal(round.fenced('c'), false, 'the local fence is missing');
     assert.equal(round.fenced(''), true);
     assert.equal(round.step, 'prove');
     assert.equal(round.compared('c', 1001), false);
@@ -24,7 +24,7 @@ describe('a horizon round', () => {
     assert.equal(round.step, 'commit');
   });
 
-  test('our own fence may be durable first', () => {
+  test('accepts the local fence before those of the peers', () => {
     const round = new HorizonRound(3, 1000, ['b']);
     assert.equal(round.compared('b', never), true);
     assert.equal(round.fenced(''), false);
@@ -32,7 +32,7 @@ describe('a horizon round', () => {
     assert.equal(round.step, 'prove');
   });
 
-  test('a row that differs behind the fence ends the round', () => {
+  test('is abandoned if a row differs at or below the fence', () => {
     const round = new HorizonRound(3, 1000, ['b']);
     round.compared('b', 7);
     round.fenced('b');
@@ -43,7 +43,7 @@ describe('a horizon round', () => {
     assert.equal(round.fenced('b'), false);
   });
 
-  test('the only replica needs nobody', () => {
+  test('commits after the local fence if there is no other replica', () => {
     const round = new HorizonRound(3, 1000, []);
     assert.equal(round.step, 'fence');
     assert.equal(round.fenced(''), true);

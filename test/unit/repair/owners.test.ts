@@ -1,6 +1,6 @@
 /**
- * Comparisons while owners change: rows are given away by one who is no owner any more, nobody learns from such a
- * one what was deleted, and an empty side gets all rows for little more than their bytes.
+ * Anti-entropy while ownership changes. A former owner only pushes rows, no peer infers deletions from the rows that it
+ * lacks, and an empty replica receives all rows with little overhead.
  */
 
 import assert from 'node:assert/strict';
@@ -13,9 +13,9 @@ import { Pair, type Side, totals, WALL_MS } from '../../support/repair-pair.ts';
 
 const horizonOf = (ms: number): number => WALL_MS - 1_000_000 + ms;
 const done = { stored: () => undefined };
-const gives = { exact: true, isPushOnly: true };
+const pushOnly = { exact: true, isPushOnly: true };
 
-/** The owners are others now. */
+/** Gives `side` a topology in which it owns no partition. */
 function disown(side: Side): void {
   const members = ['x', 'y'].map((id) => ({ id, weight: 1, zone: 'z' }));
   const { partitionCount } = side.table;
@@ -28,8 +28,8 @@ function damage(side: Side, key: string): void {
   side.forest.markRange(0, 16_384);
 }
 
-describe('a session that gives', () => {
-  it('brings the owner what it lacks or has older, and takes nothing', () => {
+describe('a push-only session', () => {
+  it('sends the rows that are missing or stale at the owner, and fetches none', () => {
     const pair = new Pair({ partitionCount: 1 });
     for (let i = 0; i < 300; i++) {
       if (i % 3 !== 1) pair.a.put(`key ${i}`, i % 5 === 0 ? 1000 + i : i);
@@ -37,7 +37,7 @@ describe('a session that gives', () => {
     }
     const before = pair.held(pair.a);
     disown(pair.a);
-    const { error, outcomes } = pair.compare(pair.a, gives);
+    const { error, outcomes } = pair.compare(pair.a, pushOnly);
     assert.equal(error, undefined);
     assert.equal(totals(outcomes).unresolved, 0);
     assert.ok(totals(outcomes).sent > 100);
@@ -52,58 +52,62 @@ describe('a session that gives', () => {
       const key = rowKeyOf(`key ${i}`);
       assert.deepEqual(pair.b.storage.entries!.get(key), winner.storage.entries!.get(key), `key ${i}`);
     }
-    // Once more: the owner has everything, and is asked for nothing.
-    const again = pair.compare(pair.a, gives);
+    // A second session finds nothing to send.
+    const again = pair.compare(pair.a, pushOnly);
     assert.equal(totals(again.outcomes).sent, 0);
     assert.equal(totals(again.outcomes).unresolved, 0);
   });
 
-  it('deletes nothing at the owner, whatever is lacking here, and raises nobody’s horizon', () => {
+  it('deletes no row at the owner and does not raise its horizon', () => {
     const pair = new Pair({ partitionCount: 1 });
     pair.b.put('only theirs', 50);
     pair.a.put('only ours', 60);
     pair.a.replica.raiseHorizon(0, horizonOf(100), done);
     pair.pump();
-    const { error, outcomes } = pair.compare(pair.a, gives);
+    const { error, outcomes } = pair.compare(pair.a, pushOnly);
     assert.equal(error, undefined);
     assert.equal(totals(outcomes).dropped, 0);
     assert.ok(pair.b.storage.entries!.has(rowKeyOf('only theirs')));
     assert.equal(pair.b.replica.horizons.horizonOf(0), 0);
     assert.ok(
       pair.b.storage.entries!.has(rowKeyOf('only ours')),
-      'we agreed with all replicas that it lives',
+      'a row below the sender’s horizon was proved live on all replicas',
     );
   });
 
-  it('drops here what was deleted and collected at the owner, and takes over no horizon', () => {
+  it('drops local rows that the owner has deleted and collected, without adopting its horizon', () => {
     const pair = new Pair({ partitionCount: 1 });
     for (const side of [pair.a, pair.b]) side.put('kept', 40);
     pair.a.put('deleted there', 50);
     pair.a.put('written since', 150);
     pair.b.replica.raiseHorizon(0, horizonOf(100), done);
     pair.pump();
-    const { error, outcomes } = pair.compare(pair.a, gives);
+    const { error, outcomes } = pair.compare(pair.a, pushOnly);
     assert.equal(error, undefined);
     assert.equal(totals(outcomes).unresolved, 0);
     assert.equal(pair.b.storage.entries!.has(rowKeyOf('deleted there')), false);
     assert.equal(pair.a.storage.entries!.has(rowKeyOf('deleted there')), false);
     assert.ok(pair.b.storage.entries!.has(rowKeyOf('written since')));
     assert.equal(pair.a.replica.horizons.horizonOf(0), 0);
-    assert.equal(pair.a.replica.horizons.fenceOf(0), horizonOf(100), 'nothing late slips in behind it');
+    assert.equal(
+      pair.a.replica.horizons.fenceOf(0),
+      horizonOf(100),
+      'the fence is raised, so late rows are rejected',
+    );
   });
 
-  it('is not done while the owner’s row is damaged, and does not wait for one of its own', () => {
+  it('stays unresolved while the owner’s row is damaged, but not for a damaged local row', () => {
     const pair = new Pair({ partitionCount: 1 });
     for (const key of ['one', 'two']) for (const side of [pair.a, pair.b]) side.put(key, 10);
     damage(pair.a, 'one');
-    assert.equal(totals(pair.compare(pair.a, gives).outcomes).unresolved, 0);
+    assert.equal(totals(pair.compare(pair.a, pushOnly).outcomes).unresolved, 0);
     damage(pair.b, 'two');
-    assert.ok(totals(pair.compare(pair.a, gives).outcomes).unresolved > 0);
+    assert.ok(totals(pair.compare(pair.a, pushOnly).outcomes).unresolved > 0);
   });
 });
 
-describe('one who is no owner any more', () => {
-  it('answers no question', () => {
+describe('a former owner', () => {
+  it('rejects comparisons', () => {
     const pair = new Pair({ partitionCount: 1 });
     pair.a.put('key', 10);
     disown(pair.b);
@@ -115,14 +119,14 @@ describe('one who is no owner any more', () => {
   });
 
   for (const at of [3, 5, 7, 9, 11, 13]) {
-    it(`answers no more from message ${at} of a comparison on, and nothing is taken for deleted`, () => {
+    it(`that loses the partition at message ${at} of a session causes no deletion at its peer`, () => {
       let messages = 0;
       const pair: Pair = new Pair({
         partitionCount: 1,
         between: () => {
           messages = pair.messages - before;
           if (messages < at || pair.b.topology !== known) return;
-          // It was shown to its owners, and the first rows are dropped.
+          // `b` has handed the partition to its new owners, and begins to drop its rows.
           disown(pair.b);
           for (const key of keys.slice(0, 30)) pair.b.storage.entries!.delete(rowKeyOf(key));
         },
@@ -131,7 +135,7 @@ describe('one who is no owner any more', () => {
       const keys = Array.from({ length: 40 }, (_, i) => `key ${i}`);
       for (const key of keys) for (const side of [pair.a, pair.b]) side.put(key, 10);
       pair.a.put('another', 20);
-      // What was settled at `b` is not at `a`: rows that `b` lacks would be taken for deleted ones.
+      // `b` has a higher horizon than `a`, so `a` would infer that the rows that `b` lacks were deleted.
       pair.b.replica.raiseHorizon(0, horizonOf(100), done);
       pair.b.put('newer', 200);
       pair.pump();
@@ -144,12 +148,12 @@ describe('one who is no owner any more', () => {
   }
 });
 
-describe('an empty side', () => {
+describe('an empty replica', () => {
   for (const [name, perSlot] of [
     ['few', 0.2],
     ['many', 20],
   ] as const) {
-    it(`gets ${name} rows of 1 KiB for at most 1.1 times their bytes`, () => {
+    it(`receives ${name} rows of 1 KiB with at most 10 % overhead`, () => {
       const pair = new Pair({ partitionCount: 1024 });
       const text = 'x'.repeat(1000);
       const partition = 77;

@@ -1,4 +1,4 @@
-/** When what is compared with a peer, and what is known of the agreement with it. */
+/** The anti-entropy state for one peer: when each partition is compared, and what the last comparison found. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -35,104 +35,105 @@ function outcome(partition: number, more: Partial<PartitionOutcome> = {}): Parti
   };
 }
 
-describe('a peer book', () => {
-  it('of all nodes together walks each pair of replicas once', () => {
-    let walked = 0;
+describe('the repair state of a peer', () => {
+  it('assigns each pair of replicas of a partition to exactly one initiator', () => {
+    let initiated = 0;
     for (const { id } of members) {
       for (const { id: peer } of members) {
-        if (peer !== id) walked += new PeerRepairState(id, peer, table, intervalMs, 0).initiated.length;
+        if (peer !== id) initiated += new PeerRepairState(id, peer, table, intervalMs, 0).initiated.length;
       }
     }
-    assert.equal(walked, 1024 * 3);
+    assert.equal(initiated, 1024 * 3);
   });
 
-  it('spreads a round over the interval, and begins the next one after it', () => {
-    const book = new PeerRepairState('a', 'b', table, intervalMs, 1000);
-    book.adjustRangeLength(true);
-    const met = new Map<number, number>();
+  it('spreads a round over the interval, and then begins the next', () => {
+    const state = new PeerRepairState('a', 'b', table, intervalMs, 1000);
+    state.adjustRangeLength(true);
+    const visits = new Map<number, number>();
     const times: number[] = [];
     for (let now = 0; now < 1000 + 2 * intervalMs - 1; now += 1000) {
-      const stretch = book.takeRange(now);
-      if (stretch.length === 0) continue;
+      const range = state.takeRange(now);
+      if (range.length === 0) continue;
       times.push(now);
-      assert.deepEqual(book.takeRange(now), [], 'one stretch at a time');
-      for (const partition of stretch) met.set(partition, (met.get(partition) ?? 0) + 1);
-      book.rangeDone(true, now);
+      assert.deepEqual(state.takeRange(now), [], 'only one range is in progress at a time');
+      for (const partition of range) visits.set(partition, (visits.get(partition) ?? 0) + 1);
+      state.rangeDone(true, now);
     }
-    assert.deepEqual(new Set(met.keys()), new Set(book.initiated));
-    assert.deepEqual(new Set(met.values()), new Set([2]));
-    assert.equal(book.rounds, 2);
+    assert.deepEqual(new Set(visits.keys()), new Set(state.initiated));
+    assert.deepEqual(new Set(visits.values()), new Set([2]));
+    assert.equal(state.rounds, 2);
     for (let i = 1; i < times.length; i++) assert.ok(times[i]! - times[i - 1]! >= 60_000, `${times}`);
   });
 
-  it('does not count a round in which something was not compared', () => {
-    const book = new PeerRepairState('a', 'b', table, 1000, 0);
-    for (let now = 0, stretches = 0; now < 1000; now += 10) {
-      if (book.takeRange(now).length > 0) book.rangeDone(stretches++ > 0, now);
+  it('does not count a round in which a range failed', () => {
+    const state = new PeerRepairState('a', 'b', table, 1000, 0);
+    for (let now = 0, ranges = 0; now < 1000; now += 10) {
+      if (state.takeRange(now).length > 0) state.rangeDone(ranges++ > 0, now);
     }
-    assert.equal(book.rounds, 0);
-    assert.equal(book.roundBeganAt, Number.NEGATIVE_INFINITY);
-    for (let now = 1000; now < 2000; now += 10) if (book.takeRange(now).length > 0) book.rangeDone(true, now);
-    assert.equal(book.rounds, 1);
-    assert.ok(book.roundBeganAt >= 1000);
+    assert.equal(state.rounds, 0);
+    assert.equal(state.roundBeganAt, Number.NEGATIVE_INFINITY);
+    for (let now = 1000; now < 2000; now += 10)
+      if (state.takeRange(now).length > 0) state.rangeDone(true, now);
+    assert.equal(state.rounds, 1);
+    assert.ok(state.roundBeganAt >= 1000);
   });
 
-  it('looks again once where something differed, and everywhere when the member is back', () => {
-    const book = new PeerRepairState('a', 'b', table, intervalMs, 1e9);
-    const [first, second] = book.initiated;
-    book.record(outcome(first!, { equal: false, differing: 1 }), false, 0, 0);
-    book.record(outcome(second!), false, 0, 0);
-    assert.deepEqual(book.takeSoon(book.recheckMs - 1), []);
-    assert.deepEqual(book.takeSoon(book.recheckMs), [first]);
-    book.record(outcome(first!, { equal: false, differing: 1 }), false, 6000, 6000);
-    assert.deepEqual(book.takeSoon(1e6), [], 'a third time only when there is time');
-    assert.deepEqual(book.takeLater(1e6), [first]);
-    assert.deepEqual(book.takeLater(2e6), []);
-    book.compareAllSoon(2e6);
-    assert.deepEqual(book.takeSoon(2e6 - 1), []);
+  it('rechecks a differing partition soon, but only once, and all partitions when the peer returns', () => {
+    const state = new PeerRepairState('a', 'b', table, intervalMs, 1e9);
+    const [first, second] = state.initiated;
+    state.record(outcome(first!, { equal: false, differing: 1 }), false, 0, 0);
+    state.record(outcome(second!), false, 0, 0);
+    assert.deepEqual(state.takeSoon(state.recheckMs - 1), []);
+    assert.deepEqual(state.takeSoon(state.recheckMs), [first]);
+    state.record(outcome(first!, { equal: false, differing: 1 }), false, 6000, 6000);
+    assert.deepEqual(state.takeSoon(1e6), [], 'a third comparison has low priority');
+    assert.deepEqual(state.takeLater(1e6), [first]);
+    assert.deepEqual(state.takeLater(2e6), []);
+    state.compareAllSoon(2e6);
+    assert.deepEqual(state.takeSoon(2e6 - 1), []);
     const soon: number[] = [];
-    for (let taken = book.takeSoon(2e6); taken.length > 0; taken = book.takeSoon(2e6)) soon.push(...taken);
+    for (let taken = state.takeSoon(2e6); taken.length > 0; taken = state.takeSoon(2e6)) soon.push(...taken);
     assert.deepEqual(
       soon.toSorted((a, b) => a - b),
-      [...book.initiated],
+      [...state.initiated],
     );
   });
 
-  it('holds a partition for unknown from when a row was handed over, and looks when no more come', () => {
-    const book = new PeerRepairState('a', 'b', table, intervalMs, 1e9);
-    const notWalked = book.shared.find((partition) => !book.initiated.includes(partition))!;
-    for (const partition of book.shared) book.comparedByPeer(partition, true, 0);
-    assert.equal(book.counts().unknown, 0);
-    book.hintDelivered(notWalked, 1000);
-    assert.equal(book.counts().unknown, 1);
-    book.hintDelivered(notWalked, 2000);
-    book.record(outcome(notWalked), false, 900, 2000);
-    assert.equal(book.counts().unknown, 1, 'the comparison began before');
-    assert.deepEqual(book.takeSoon(1999 + book.recheckMs), []);
-    assert.deepEqual(book.takeSoon(2000 + book.recheckMs), [notWalked]);
-    book.record(outcome(notWalked), false, 2000 + book.recheckMs, 9000);
-    assert.equal(book.counts().unknown, 0);
+  it('counts a partition as unknown after a hint is delivered, and rechecks it once deliveries stop', () => {
+    const state = new PeerRepairState('a', 'b', table, intervalMs, 1e9);
+    const notInitiated = state.shared.find((partition) => !state.initiated.includes(partition))!;
+    for (const partition of state.shared) state.comparedByPeer(partition, true, 0);
+    assert.equal(state.counts().unknown, 0);
+    state.hintDelivered(notInitiated, 1000);
+    assert.equal(state.counts().unknown, 1);
+    state.hintDelivered(notInitiated, 2000);
+    state.record(outcome(notInitiated), false, 900, 2000);
+    assert.equal(state.counts().unknown, 1, 'the comparison began before the last delivery');
+    assert.deepEqual(state.takeSoon(1999 + state.recheckMs), []);
+    assert.deepEqual(state.takeSoon(2000 + state.recheckMs), [notInitiated]);
+    state.record(outcome(notInitiated), false, 2000 + state.recheckMs, 9000);
+    assert.equal(state.counts().unknown, 0);
   });
 
-  it('knows what is equal, differing, unknown and lacking', () => {
-    const book = new PeerRepairState('a', 'b', table, intervalMs, 0);
-    const [x, y, z] = book.shared;
-    assert.deepEqual(book.counts(), { equal: 0, differing: 0, unknown: book.shared.length });
-    book.record(outcome(x!), false, 10, 20);
-    book.record(outcome(y!, { equal: false, differing: 2, oldestLackingTime: 77 }), true, 10, 20);
-    book.comparedByPeer(z!, true, 30);
-    assert.deepEqual(book.counts(), { equal: 2, differing: 1, unknown: book.shared.length - 3 });
-    assert.equal(book.oldestLackingTime(), 77);
-    assert.equal(book.completedAt(x!), 10);
-    assert.equal(book.completedAt(y!), Number.NEGATIVE_INFINITY);
-    assert.equal(book.completedAt(z!), 30);
-    book.record(outcome(y!, { equal: false, differing: 2, oldestLackingTime: 77 }), false, 40, 50);
-    assert.equal(book.oldestLackingTime(), Number.POSITIVE_INFINITY);
-    assert.equal(book.completedAt(y!), 40);
+  it('counts equal, differing and unknown partitions, and tracks the oldest row that the peer lacks', () => {
+    const state = new PeerRepairState('a', 'b', table, intervalMs, 0);
+    const [x, y, z] = state.shared;
+    assert.deepEqual(state.counts(), { equal: 0, differing: 0, unknown: state.shared.length });
+    state.record(outcome(x!), false, 10, 20);
+    state.record(outcome(y!, { equal: false, differing: 2, oldestLackingTime: 77 }), true, 10, 20);
+    state.comparedByPeer(z!, true, 30);
+    assert.deepEqual(state.counts(), { equal: 2, differing: 1, unknown: state.shared.length - 3 });
+    assert.equal(state.oldestLackingTime(), 77);
+    assert.equal(state.completedAt(x!), 10);
+    assert.equal(state.completedAt(y!), Number.NEGATIVE_INFINITY);
+    assert.equal(state.completedAt(z!), 30);
+    state.record(outcome(y!, { equal: false, differing: 2, oldestLackingTime: 77 }), false, 40, 50);
+    assert.equal(state.oldestLackingTime(), Number.POSITIVE_INFINITY);
+    assert.equal(state.completedAt(y!), 40);
   });
 });
 
-describe('a peer book when owners change', () => {
+describe('the repair state of a peer, when ownership changes,', () => {
   const without = (id: string): typeof table =>
     place(
       table,
@@ -144,63 +145,67 @@ describe('a peer book when owners change', () => {
     (partition) =>
       tables.some((one) => ['a', 'b'].every((id) => one.preferenceListOfPartition(partition).includes(id)));
 
-  it('keeps what is known of pairs that stay, and forgets the others', () => {
-    const book = new PeerRepairState('a', 'b', table, intervalMs, 1e9);
-    for (const partition of book.shared) book.record(outcome(partition), false, 10, 20);
-    const before = book.shared;
+  it('keeps the results for partitions that are still shared, and discards the others', () => {
+    const state = new PeerRepairState('a', 'b', table, intervalMs, 1e9);
+    for (const partition of state.shared) state.record(outcome(partition), false, 10, 20);
+    const before = state.shared;
     const next = without('d');
-    book.setTable(next, pairOf(next), 100);
-    assert.equal(book.shared.length, 1024, 'three members hold everything');
-    assert.equal(book.counts().equal, before.length);
-    assert.equal(book.counts().unknown, 1024 - before.length);
-    for (const partition of before) assert.equal(book.completedAt(partition), 10);
-    book.setTable(table, pairOf(table), 200);
-    assert.equal(book.counts().equal, before.length);
-    book.setTable(without('b'), pairOf(), 300);
-    assert.deepEqual(book.shared, []);
-    book.setTable(table, pairOf(table), 400);
-    assert.equal(book.counts().equal, 0);
-    assert.equal(book.completedAt(before[0]!), Number.NEGATIVE_INFINITY);
+    state.setTable(next, pairOf(next), 100);
+    assert.equal(state.shared.length, 1024, 'each of three members holds every partition');
+    assert.equal(state.counts().equal, before.length);
+    assert.equal(state.counts().unknown, 1024 - before.length);
+    for (const partition of before) assert.equal(state.completedAt(partition), 10);
+    state.setTable(table, pairOf(table), 200);
+    assert.equal(state.counts().equal, before.length);
+    state.setTable(without('b'), pairOf(), 300);
+    assert.deepEqual(state.shared, []);
+    state.setTable(table, pairOf(table), 400);
+    assert.equal(state.counts().equal, 0);
+    assert.equal(state.completedAt(before[0]!), Number.NEGATIVE_INFINITY);
   });
 
-  it('keeps what is known of pairs that another table in force names', () => {
-    const book = new PeerRepairState('a', 'b', table, intervalMs, 1e9);
+  it('keeps the results for partitions that are shared only in the next table', () => {
+    const state = new PeerRepairState('a', 'b', table, intervalMs, 1e9);
     const next = without('d');
-    const gained = partitionsOf(next, 'a').find((partition) => !book.shared.includes(partition))!;
-    book.setTable(table, pairOf(table, next), 100);
-    book.record(outcome(gained), false, 110, 120);
-    book.record(outcome(gained, { equal: false, differing: 3 }), false, 115, 120);
-    assert.deepEqual(book.takeSoon(1e9 - 1), [], 'a pair that no round walks is not looked at again');
-    book.record(outcome(gained), false, 130, 140);
-    book.setTable(next, pairOf(next), 200);
-    assert.equal(book.completedAt(gained), 130);
+    const gained = partitionsOf(next, 'a').find((partition) => !state.shared.includes(partition))!;
+    state.setTable(table, pairOf(table, next), 100);
+    state.record(outcome(gained), false, 110, 120);
+    state.record(outcome(gained, { equal: false, differing: 3 }), false, 115, 120);
+    assert.deepEqual(state.takeSoon(1e9 - 1), [], 'a partition outside the rounds is not rechecked');
+    state.record(outcome(gained), false, 130, 140);
+    state.setTable(next, pairOf(next), 200);
+    assert.equal(state.completedAt(gained), 130);
   });
 
-  it('walks soon what was not walked before, and begins a round under way anew', () => {
-    const book = new PeerRepairState('a', 'b', table, intervalMs, 0);
-    book.adjustRangeLength(true);
-    const first = book.takeRange(0);
-    assert.ok(first.length > 0 && first.length < book.initiated.length);
-    const walked = new Set(book.initiated);
+  it('soon compares newly assigned partitions, and restarts the round in progress', () => {
+    const state = new PeerRepairState('a', 'b', table, intervalMs, 0);
+    state.adjustRangeLength(true);
+    const first = state.takeRange(0);
+    assert.ok(first.length > 0 && first.length < state.initiated.length);
+    const initiated = new Set(state.initiated);
     const next = without('d');
-    book.setTable(next, pairOf(next), 1000);
-    book.rangeDone(true, 1001);
-    assert.equal(book.rounds, 0);
+    state.setTable(next, pairOf(next), 1000);
+    state.rangeDone(true, 1001);
+    assert.equal(state.rounds, 0);
     const soon = new Set<number>();
-    for (let now = 1000 + book.recheckMs, left = 100; left > 0; now += 100, left--) {
-      for (const partition of book.takeSoon(now)) soon.add(partition);
+    for (let now = 1000 + state.recheckMs, left = 100; left > 0; now += 100, left--) {
+      for (const partition of state.takeSoon(now)) soon.add(partition);
     }
-    assert.deepEqual(soon, new Set(book.initiated.filter((partition) => !walked.has(partition))));
-    assert.deepEqual(book.takeRange(2000), book.initiated.slice(0, 64), 'from the first');
+    assert.deepEqual(soon, new Set(state.initiated.filter((partition) => !initiated.has(partition))));
+    assert.deepEqual(
+      state.takeRange(2000),
+      state.initiated.slice(0, 64),
+      'the round restarts at the first partition',
+    );
   });
 
-  it('counts no round whose last stretch was out when nothing is left to walk', () => {
-    const book = new PeerRepairState('a', 'b', table, intervalMs, 0);
-    assert.ok(book.takeRange(0).length > 0);
-    book.setTable(without('b'), pairOf(), 10);
-    book.rangeDone(true, 20);
-    assert.equal(book.rounds, 0);
-    assert.deepEqual(book.takeRange(1e9), []);
+  it('does not count a round whose partitions all moved away while a range was in progress', () => {
+    const state = new PeerRepairState('a', 'b', table, intervalMs, 0);
+    assert.ok(state.takeRange(0).length > 0);
+    state.setTable(without('b'), pairOf(), 10);
+    state.rangeDone(true, 20);
+    assert.equal(state.rounds, 0);
+    assert.deepEqual(state.takeRange(1e9), []);
   });
 });
 

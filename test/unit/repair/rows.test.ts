@@ -1,4 +1,4 @@
-/** How leaves stay right: writes during a reading, batches that fail, restarts, storage that fails. */
+/** Merkle leaves stay correct under concurrent writes, failed write batches, restarts and read errors. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -12,7 +12,7 @@ import { rowKeyOf } from '../../../src/rows/key.ts';
 import { ManualStorage } from '../../support/manual-storage.ts';
 import { Pair, rowOf, type Side, totals } from '../../support/repair-pair.ts';
 
-/** A storage whose pages are read when they are asked for, and handed out when the test says so. */
+/** A storage that reads a page at once, but can delay the callback until the test releases it. */
 class HeldStorage extends ManualStorage {
   held: (() => void)[] | undefined = undefined;
   pages = 0;
@@ -39,7 +39,7 @@ function pairOn(storage: HeldStorage): Pair {
 
 const slot = slotOf('key');
 
-function needOf(side: Side, more: Partial<ScanOptions> = {}): ScanOptions {
+function scanOptions(side: Side, more: Partial<ScanOptions> = {}): ScanOptions {
   return {
     since: side.nowMs,
     rescan: false,
@@ -50,38 +50,38 @@ function needOf(side: Side, more: Partial<ScanOptions> = {}): ScanOptions {
   };
 }
 
-/** Weighs the slot of the key and gives its hash. */
-function weigh(side: Side, more: Partial<ScanOptions> = {}): string {
-  let told: CodedError | 'done' | undefined;
-  side.rows.refresh([{ first: slot, end: slot + 1 }], needOf(side, more), (error) => {
-    told = error ?? 'done';
+/** Refreshes the leaves of the key's slot, and returns their hash. */
+function hashSlot(side: Side, more: Partial<ScanOptions> = {}): string {
+  let result: CodedError | 'done' | undefined;
+  side.rows.refresh([{ first: slot, end: slot + 1 }], scanOptions(side, more), (error) => {
+    result = error ?? 'done';
   });
-  for (let step = 0; told === undefined && step < 100; step++) side.advance(5);
-  assert.equal(told, 'done');
+  for (let step = 0; result === undefined && step < 100; step++) side.advance(5);
+  assert.equal(result, 'done');
   const { a, b } = side.rows.sum(slot * 16, 16);
   return `${a} ${b}`;
 }
 
-describe('leaves', () => {
-  it('that were summed up by stamps alone are read whole where damage has to show', () => {
+describe('hashing Merkle leaves', () => {
+  it('detects a damaged value only when it reads full rows, not just timestamps', () => {
     const { a } = pairOn(new HeldStorage());
     a.put('key', 1, 'x'.repeat(500));
-    const sum = weigh(a);
+    const sum = hashSlot(a);
     const row = a.storage.entries!.get(rowKeyOf('key'))!;
     row[row.length - 1]! ^= 1;
     a.forest.mark(slot);
-    assert.equal(weigh(a, { readsFullRows: false }), sum);
+    assert.equal(hashSlot(a, { readsFullRows: false }), sum);
     assert.equal(a.rows.rowsDamaged, 0);
-    assert.notEqual(weigh(a), sum);
+    assert.notEqual(hashSlot(a), sum);
     assert.equal(a.rows.rowsDamaged, 1);
   });
 
-  it('of slots without rows are read many at a time, and of others a few', () => {
+  it('reads many empty slots per page, but few populated ones', () => {
     const all = [{ first: 0, end: 16_384 }];
     const pagesOf = (storage: HeldStorage): number => {
       const { a } = pairOn(storage);
       let isDone = false;
-      a.rows.refresh(all, needOf(a), () => {
+      a.rows.refresh(all, scanOptions(a), () => {
         isDone = true;
       });
       for (let step = 0; !isDone && step < 10_000; step++) a.advance(5);
@@ -93,13 +93,13 @@ describe('leaves', () => {
     assert.ok(pagesOf(new HeldStorage(new Map(keys.map((key) => [key, rowOf(key, 1, 'v')])))) >= 100);
   });
 
-  it('are zero again when the last row of a slot is gone', () => {
+  it('resets a leaf to zero when its last row is removed', () => {
     const { a } = pairOn(new HeldStorage());
     const rowKey = a.put('key', 1);
     const around = [{ first: slot - 1, end: slot + 2 }];
     const leaves = (): boolean[] => {
       a.nowMs += 1;
-      a.rows.refresh(around, needOf(a), (error) => assert.equal(error, undefined));
+      a.rows.refresh(around, scanOptions(a), (error) => assert.equal(error, undefined));
       return Array.from({ length: 16 }, (_, i) => a.rows.sum(slot * 16 + i, 1).a !== 0);
     };
     assert.equal(leaves().filter(Boolean).length, 1);
@@ -109,96 +109,96 @@ describe('leaves', () => {
     assert.equal(a.rows.sum(slot * 16, 16).a, 0);
   });
 
-  it('a write that is handed in while its slot is read is seen the next time', () => {
+  it('leaves a slot dirty if it is written while being read', () => {
     const storage = new HeldStorage();
     const pair = pairOn(storage);
     pair.a.put('key', 1);
     storage.held = [];
     let done = false;
-    pair.a.rows.refresh([{ first: slot, end: slot + 1 }], needOf(pair.a), () => {
+    pair.a.rows.refresh([{ first: slot, end: slot + 1 }], scanOptions(pair.a), () => {
       done = true;
     });
     assert.equal(storage.held.length, 1);
     pair.a.put('key', 2);
-    for (const hand of storage.held) hand();
+    for (const release of storage.held) release();
     storage.held = undefined;
     assert.equal(done, true);
-    assert.equal(pair.a.forest.isMarked(slot), true, 'the slot is to be weighed once more');
+    assert.equal(pair.a.forest.isMarked(slot), true, 'the slot must be hashed again');
     pair.a.nowMs += 1;
-    const seen = weigh(pair.a);
+    const seen = hashSlot(pair.a);
     pair.b.put('key', 2);
-    assert.equal(weigh(pair.b), seen);
+    assert.equal(hashSlot(pair.b), seen);
     assert.equal(totals(pair.compare(pair.a).outcomes).equal, 64);
   });
 
-  it('are not read again when nothing was written, and are when something was', () => {
+  it('rereads a slot only after a write, on a rescan, or after four intervals', () => {
     const storage = new HeldStorage();
     const pair = pairOn(storage);
     pair.a.put('key', 1);
-    const first = weigh(pair.a);
+    const first = hashSlot(pair.a);
     const { pages } = storage;
     pair.a.nowMs += 1000;
-    assert.equal(weigh(pair.a), first);
+    assert.equal(hashSlot(pair.a), first);
     assert.equal(storage.pages, pages);
     pair.a.put('key', 2);
-    assert.notEqual(weigh(pair.a), first);
+    assert.notEqual(hashSlot(pair.a), first);
     assert.equal(storage.pages, pages + 1);
-    // Somebody asks for every row to be read.
+    // A rescan reads every row.
     pair.a.nowMs += 1;
-    weigh(pair.a, { rescan: true });
+    hashSlot(pair.a, { rescan: true });
     assert.equal(storage.pages, pages + 2);
-    // Or it was long ago.
+    // So does a refresh after four repair intervals.
     pair.a.nowMs += 4 * 600_000 + 1;
-    weigh(pair.a);
+    hashSlot(pair.a);
     assert.equal(storage.pages, pages + 3);
   });
 
-  it('a batch that fails marks its slots again', () => {
+  it('marks the slots of a failed write batch dirty again', () => {
     const storage = new HeldStorage();
     const pair = pairOn(storage);
     pair.a.put('key', 1);
-    weigh(pair.a);
+    hashSlot(pair.a);
     storage.automatic = false;
     const rowKey = rowKeyOf('key');
     pair.a.replica.merge(rowKey, rowOf(rowKey, 2, 'lost'), undefined);
     pair.pump();
-    // A comparison that is past its roots reads the slot meanwhile.
+    // Meanwhile, a session that has descended below the roots reads the slot.
     const leaves = Array.from({ length: 16 }, (_, bucket) => slot * 16 + bucket);
     const ignored = (): void => undefined;
-    pair.a.rows.collect(leaves, needOf(pair.a), ignored, ignored);
+    pair.a.rows.collect(leaves, scanOptions(pair.a), ignored, ignored);
     assert.equal(pair.a.forest.isMarked(slot), false);
     storage.complete(new CodedError('storage-full', 'fail', 'full'));
     assert.equal(pair.a.forest.isMarked(slot), true);
   });
 
-  it('after a restart all slots are to be weighed', () => {
+  it('starts with dirty slots after a restart, and yields the same hash', () => {
     const storage = new HeldStorage();
     const before = pairOn(storage);
     before.a.put('key', 1);
-    const hash = weigh(before.a);
+    const hash = hashSlot(before.a);
     const after = pairOn(new HeldStorage(storage.entries));
     assert.equal(after.a.forest.isMarked(slot), true);
-    assert.equal(weigh(after.a), hash);
+    assert.equal(hashSlot(after.a), hash);
   });
 
-  it('a page that fails leaves the rest of its slots marked', () => {
+  it('leaves a slot dirty if reading its page fails', () => {
     const storage = new HeldStorage();
     const pair = pairOn(storage);
     pair.a.put('key', 1);
     storage.rangeError = new CodedError('corrupt', 'none', 'a block fails its checksum');
-    let told: CodedError | undefined;
-    pair.a.rows.refresh([{ first: slot, end: slot + 1 }], needOf(pair.a), (error) => {
-      told = error;
+    let result: CodedError | undefined;
+    pair.a.rows.refresh([{ first: slot, end: slot + 1 }], scanOptions(pair.a), (error) => {
+      result = error;
     });
-    assert.equal(told?.code, 'corrupt');
+    assert.equal(result?.code, 'corrupt');
     assert.equal(pair.a.forest.isMarked(slot), true);
     storage.rangeError = undefined;
-    const hash = weigh(pair.a);
+    const hash = hashSlot(pair.a);
     pair.b.put('key', 1);
-    assert.equal(weigh(pair.b), hash);
+    assert.equal(hashSlot(pair.b), hash);
   });
 
-  it('a job that is not done in time is given up, and goes on where it was when asked again', () => {
+  it('fails at its deadline, and completes on a retry', () => {
     const storage = new HeldStorage();
     const pair = pairOn(storage);
     const rowKey = rowKeyOf('key');
@@ -208,24 +208,24 @@ describe('leaves', () => {
     }
     pair.pump();
     storage.held = [];
-    let told: CodedError | undefined;
+    let result: CodedError | undefined;
     pair.a.rows.refresh(
       [{ first: slot, end: slot + 2 }],
-      needOf(pair.a, { until: pair.a.nowMs + 10 }),
+      scanOptions(pair.a, { until: pair.a.nowMs + 10 }),
       (error) => {
-        told = error;
+        result = error;
       },
     );
     pair.a.nowMs += 20;
-    for (const hand of storage.held.splice(0)) hand();
-    assert.equal(told?.code, 'deadline-exceeded');
+    for (const release of storage.held.splice(0)) release();
+    assert.equal(result?.code, 'deadline-exceeded');
     assert.equal(pair.a.forest.isMarked(slot), true);
     storage.held = undefined;
-    weigh(pair.a);
+    hashSlot(pair.a);
     assert.equal(pair.a.forest.isMarked(slot), false);
   });
 
-  it('more jobs than the bound are refused', () => {
+  it('rejects jobs beyond the limit of its queue', () => {
     const storage = new HeldStorage();
     const pair = pairOn(storage);
     storage.held = [];
@@ -233,28 +233,33 @@ describe('leaves', () => {
     for (let i = 0; i < 262; i++)
       pair.a.rows.refresh(
         [{ first: slot, end: slot + 1 }],
-        needOf(pair.a),
+        scanOptions(pair.a),
         (error) => void codes.push(error?.code),
       );
     assert.deepEqual(new Set(codes), new Set(['overloaded']));
     assert.equal(codes.length, 6);
-    for (let i = 0; storage.held.length > 0 && i < 10; i++) for (const hand of storage.held.splice(0)) hand();
+    for (let i = 0; storage.held.length > 0 && i < 10; i++)
+      for (const release of storage.held.splice(0)) release();
     storage.held = undefined;
     for (let i = 0; i < 20; i++) pair.a.advance(5);
     assert.equal(codes.length, 262);
   });
 
-  it('patient work waits while the token bucket is empty', () => {
+  it('delays routine work while the token bucket is empty', () => {
     const storage = new HeldStorage();
     const pair = pairOn(storage);
-    // 10 MB at the price of 10 ms a megabyte, at a share of 5 %: two seconds.
+    // 10 MB at 10 ms per megabyte and a share of 5 % take two seconds.
     pair.a.throttle.tick(pair.a.nowMs, 0, 0);
     pair.a.throttle.whenAllowed(false, 10_000_000, () => undefined);
     let done = false;
     const until = pair.a.nowMs + 60_000;
-    pair.a.rows.refresh([{ first: slot, end: slot + 1 }], needOf(pair.a, { urgent: false, until }), () => {
-      done = true;
-    });
+    pair.a.rows.refresh(
+      [{ first: slot, end: slot + 1 }],
+      scanOptions(pair.a, { urgent: false, until }),
+      () => {
+        done = true;
+      },
+    );
     for (let ms = 0; ms < 1500; ms += 5) pair.a.advance(5);
     assert.equal(done, false);
     for (let ms = 0; ms < 1000; ms += 5) pair.a.advance(5);
@@ -262,23 +267,23 @@ describe('leaves', () => {
   });
 });
 
-describe('rows that move', () => {
-  it('are fetched at the rate that is allowed, and no faster', () => {
+describe('rows that are rebalanced', () => {
+  it('are fetched at no more than the configured rate', () => {
     const { rows, throttle, nowMs } = pairOn(new HeldStorage()).a;
-    const piece = 256 * 1024;
+    const pageBytes = 256 * 1024;
     let fetched = 0;
-    let isAsked = false;
+    let isRequested = false;
     const began = nowMs;
     const fetch = (): void => {
-      isAsked = false;
-      fetched += piece;
-      throttle.fetched(piece);
+      isRequested = false;
+      fetched += pageBytes;
+      throttle.fetched(pageBytes);
     };
     for (let now = began; now < began + 10_000; now += 5) {
       throttle.tick(now, 0, 0);
       rows.tick(now);
-      if (isAsked) continue;
-      isAsked = true;
+      if (isRequested) continue;
+      isRequested = true;
       throttle.whenFetchAllowed(fetch);
     }
     const perSecond = fetched / 10;
@@ -286,7 +291,7 @@ describe('rows that move', () => {
     assert.ok(perSecond >= NODE_LIMITS_DEFAULT.moveBytesPerSecond * 0.5, `${perSecond} bytes a second`);
   });
 
-  it('come in pages of so many bytes, in order, without those that are damaged or gone', () => {
+  it('are paged in key order within a byte limit, skipping damaged rows', () => {
     const pair = pairOn(new HeldStorage());
     const names: string[] = [];
     for (let i = 0; names.length < 300; i++) {
@@ -294,26 +299,26 @@ describe('rows that move', () => {
       names.push(`key ${i}`);
       pair.a.put(`key ${i}`, i, 'x'.repeat(500));
     }
-    const broken = rowKeyOf(names[10]!);
-    pair.a.storage.entries!.get(broken)![40]! ^= 1;
-    const met: string[] = [];
+    const damaged = rowKeyOf(names[10]!);
+    pair.a.storage.entries!.get(damaged)![40]! ^= 1;
+    const received: string[] = [];
     const sizes: number[] = [];
     for (let after = '', more = true; more; ) {
       let isDone = false;
       pair.a.rows.page(5, after, 20_000, true, (error, rows, rest) => {
         assert.equal(error, undefined);
         sizes.push(rows.reduce((sum, { rowKey, row }) => sum + rowKey.length + row.length, 0));
-        for (const { rowKey } of rows) met.push(rowKey);
-        after = met.at(-1)!;
+        for (const { rowKey } of rows) received.push(rowKey);
+        after = received.at(-1)!;
         more = rest;
         isDone = true;
       });
       for (let i = 0; i < 1000 && !isDone; i++) pair.a.advance(5);
       assert.ok(isDone);
     }
-    const expected = names.map((name) => rowKeyOf(name)).filter((key) => key !== broken);
+    const expected = names.map((name) => rowKeyOf(name)).filter((key) => key !== damaged);
     assert.deepEqual(
-      met,
+      received,
       expected.toSorted((x, y) => (x < y ? -1 : 1)),
     );
     for (const size of sizes) assert.ok(size <= 20_000, `${size}`);

@@ -1,4 +1,7 @@
-/** Comparisons of two sides: what is exchanged, what it costs, and what happens in between. */
+/**
+ * Anti-entropy sessions between two replicas: what they exchange, what that costs, and how they handle concurrent
+ * writes.
+ */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -13,18 +16,18 @@ const horizonOf = (ms: number): number => WALL_MS - 1_000_000 + ms;
 const done = { stored: () => undefined };
 
 describe('a session', () => {
-  it('of equal sides exchanges roots and nothing else', () => {
+  it('between equal replicas exchanges only the roots', () => {
     const pair = new Pair();
     for (let i = 0; i < 500; i++) for (const side of [pair.a, pair.b]) side.put(`key ${i}`, i);
     const { error, outcomes, bytes, messages } = pair.compare(pair.a);
     assert.equal(error, undefined);
     assert.equal(totals(outcomes).equal, 64);
     assert.equal(messages, 2);
-    assert.ok(bytes / 64 <= 12, `${bytes / 64} bytes a partition`);
+    assert.ok(bytes / 64 <= 12, `${bytes / 64} bytes per partition`);
   });
 
   for (const exact of [false, true]) {
-    it(`brings rows where they are lacking or older, both ways (${exact ? 'exact' : 'approximate'})`, () => {
+    it(`repairs missing and stale rows in both directions (${exact ? 'exact' : 'approximate'})`, () => {
       const pair = new Pair({ partitionCount: exact ? 1 : 64 });
       for (let i = 0; i < 300; i++) {
         if (i % 7 !== 1) pair.a.put(`key ${i}`, i);
@@ -48,11 +51,11 @@ describe('a session', () => {
   }
 
   it('leaves nothing unresolved if a write in flight arrives during the descent', () => {
-    let questions = 0;
+    let requests = 0;
     const pair: Pair = new Pair({
       partitionCount: 1,
       between: ({ b }) => {
-        if (++questions !== 2) return;
+        if (++requests !== 2) return;
         b.put('in flight', 10);
         // Another session brings the responder's leaves up to date.
         pair.compare(b);
@@ -65,7 +68,7 @@ describe('a session', () => {
     assert.deepEqual({ equal, differing, unresolved }, { equal: 0, differing: 0, unresolved: 0 });
   });
 
-  it('tells the oldest difference, and what the peer lacked', () => {
+  it('reports the times of the oldest difference and of the oldest row that the peer lacked', () => {
     const pair = new Pair({ partitionCount: 1 });
     pair.a.put('old', 10);
     pair.b.put('new', 20);
@@ -77,8 +80,8 @@ describe('a session', () => {
     assert.equal(equal!.oldestDifferenceTime, Number.POSITIVE_INFINITY);
   });
 
-  for (const asks of ['a', 'b'] as const) {
-    it(`a late request that slips in before the fence is up is found, and dropped (${asks} asks)`, () => {
+  for (const initiator of ['a', 'b'] as const) {
+    it(`finds and drops a late write that arrived before the fence was raised (initiator: ${initiator})`, () => {
       let slipped = false;
       const late = rowKeyOf('late');
       const pair = new Pair({
@@ -86,21 +89,21 @@ describe('a session', () => {
         between: ({ a }) => {
           if (slipped) return;
           slipped = true;
-          // Deleted long ago, and its tombstone collected; side a has not heard of the horizon.
+          // The key was deleted long ago and its tombstone collected, but side a does not know the horizon yet.
           a.replica.merge(late, rowOf(late, 50, 'deleted'), undefined, 'request');
         },
       });
       for (const side of [pair.a, pair.b]) side.put('key', 60);
       pair.b.replica.raiseHorizon(0, horizonOf(100), done);
       pair.pump();
-      for (let round = 0; round < 3; round++) pair.compare(pair[asks], { exact: true });
+      for (let round = 0; round < 3; round++) pair.compare(pair[initiator], { exact: true });
       assert.equal(slipped, true);
       assert.equal(pair.a.replica.horizons.horizonOf(0), horizonOf(100));
       for (const side of [pair.a, pair.b]) assert.equal(side.storage.get(late), undefined, side.id);
     });
   }
 
-  it('splits buckets that hold more than a message takes', () => {
+  it('splits buckets that do not fit in one message', () => {
     const pair = new Pair();
     const rows = Array.from({ length: 40_000 }, (_, i) => `{tag}${i}`);
     for (const key of rows) {
@@ -115,7 +118,7 @@ describe('a session', () => {
     assert.deepEqual(pair.held(pair.a), pair.held(pair.b));
   });
 
-  it('meets writes that come in between: what it knew stays true, the next round has the rest', () => {
+  it('converges over later rounds when writes arrive between its messages', () => {
     let writes = 0;
     const pair: Pair = new Pair({
       between: (both) => {
@@ -131,7 +134,7 @@ describe('a session', () => {
     assert.equal(totals(pair.compare(pair.a).outcomes).equal, 64);
   });
 
-  it('never sends a damaged row, and leaves it to be mended', () => {
+  it('never sends a damaged row, and reports it for repair', () => {
     const pair = new Pair({ partitionCount: 1 });
     for (let i = 0; i < 50; i++) for (const side of [pair.a, pair.b]) side.put(`key ${i}`, i);
     const rowKey = rowKeyOf('key 7');
@@ -147,19 +150,19 @@ describe('a session', () => {
     }
     assert.equal(pair.a.rows.takeDamaged(), rowKey);
     assert.deepEqual(pair.b.storage.entries!.get(rowKey), rowOf(rowKey, 7, 'value key 7 7'));
-    // Without a rescan nobody looks: the leaves were weighed before.
+    // Two sessions met the row, but it is reported only once.
     assert.equal(pair.a.rows.takeDamaged(), undefined);
   });
 
-  it('does not count rows that a flush declared dead', () => {
+  it('ignores rows at or below the flush mark', () => {
     const pair = new Pair();
     for (let i = 0; i < 100; i++) pair.a.put(`key ${i}`, i);
     pair.compare(pair.a);
-    const floor = rowOf(rowKeyOf('x'), 500, null).slice(2, 22);
-    pair.a.replica.flushUpTo(floor, undefined);
+    const flushMark = rowOf(rowKeyOf('x'), 500, null).slice(2, 22);
+    pair.a.replica.flushUpTo(flushMark, undefined);
     pair.pump();
     pair.b.put('key 3', 600);
-    pair.b.replica.flushUpTo(floor, undefined);
+    pair.b.replica.flushUpTo(flushMark, undefined);
     pair.pump();
     pair.compare(pair.b);
     const { outcomes } = pair.compare(pair.a);
@@ -168,7 +171,7 @@ describe('a session', () => {
   });
 });
 
-/** A storage that says when it is about to be read. */
+/** A storage that calls a hook before each range read. */
 class HookedStorage extends ManualStorage {
   before: (() => void) | undefined = undefined;
 
@@ -178,31 +181,31 @@ class HookedStorage extends ManualStorage {
   }
 }
 
-/** A key of a slot that is weighed early. */
-function keyInFront(): string {
+/** Returns a key in one of the first slots, which are hashed first. */
+function keyInFirstSlots(): string {
   for (let i = 0; i < 100_000; i++) if (slotOf(`key ${i}`) < 64) return `key ${i}`;
-  assert.fail('no key lies in front');
+  assert.fail('no key is in the first 64 slots');
 }
 
-/** A third member hands over a row that was deleted long ago. */
-function takeFromThird(side: Side, rowKey: RowKey, pair: Pair): void {
+/** Merges a row from a third member. The key was deleted long ago. */
+function mergeFromThird(side: Side, rowKey: RowKey, pair: Pair): void {
   side.rows.merge('c', rowKey, rowOf(rowKey, 10, 'deleted long ago'), 'sync', () => undefined);
   pair.pump();
 }
 
-describe('horizons in a session', () => {
-  for (const askedByAhead of [true, false]) {
-    it(`whoever is behind drops what was collected, and catches up (asked by ${askedByAhead ? 'the one ahead' : 'the one behind'})`, () => {
+describe('a session between replicas with different horizons', () => {
+  for (const isInitiatorAhead of [true, false]) {
+    it(`makes the lagging replica drop collected rows and adopt the horizon (initiator: ${isInitiatorAhead ? 'ahead' : 'behind'})`, () => {
       const pair = new Pair({ partitionCount: 1 });
       for (let i = 0; i < 40; i++) for (const side of [pair.a, pair.b]) side.put(`key ${i}`, i);
-      // Deleted, proved equal and collected at a; b has an old copy of its disk, and an old tombstone.
+      // The key was deleted, proved equal and collected at a. Side b runs on an old disk image, with an old tombstone.
       pair.a.put('key 5', 50, null);
       pair.b.put('buried', 60, null);
       pair.a.replica.raiseHorizon(0, horizonOf(100), done);
       pair.pump();
       pair.b.put('new at b', 200);
       pair.a.put('key 6', 210);
-      const from = askedByAhead ? pair.a : pair.b;
+      const from = isInitiatorAhead ? pair.a : pair.b;
       const { error, outcomes } = pair.compare(from, { exact: true });
       assert.equal(error, undefined);
       assert.equal(outcomes[0]!.unresolved, 0);
@@ -218,13 +221,13 @@ describe('horizons in a session', () => {
     });
   }
 
-  it('a horizon is not caught up with if rows came from elsewhere meanwhile', () => {
+  it('does not adopt the horizon if a row arrived from a third member meanwhile', () => {
     for (const side of ['a', 'b'] as const) {
-      let asked = 0;
+      let requests = 0;
       const pair: Pair = new Pair({
         partitionCount: 1,
         between: (both) => {
-          if (++asked !== 3) return;
+          if (++requests !== 3) return;
           const rowKey = rowKeyOf('from c');
           both.b.rows.merge('c', rowKey, rowOf(rowKey, 10, 'deleted long ago'), 'sync', () => undefined);
           both.pump();
@@ -244,31 +247,31 @@ describe('horizons in a session', () => {
     }
   });
 
-  it('what others handed over is in the hashes, or the horizon is not taken over, however old they are', () => {
-    const rowKey = rowKeyOf(keyInFront());
-    for (const when of ['weighed for another', 'asked again'] as const) {
+  it('does not adopt the horizon on hashes that predate a row from a third member', () => {
+    const rowKey = rowKeyOf(keyInFirstSlots());
+    for (const when of ['hashed for a third member', 'requested again'] as const) {
       const [atA, atB] = [new HookedStorage(true), new HookedStorage(true)];
-      let asked = 0;
+      let requests = 0;
       const pair: Pair = new Pair({
         partitionCount: 1,
         storages: [atA, atB],
         between: ({ a, b }) => {
-          asked++;
-          if (asked === 1) for (const side of [a, b]) side.nowMs += 10;
-          if (asked === 2 && when === 'asked again') takeFromThird(b, rowKey, pair);
+          requests++;
+          if (requests === 1) for (const side of [a, b]) side.nowMs += 10;
+          if (requests === 2 && when === 'requested again') mergeFromThird(b, rowKey, pair);
         },
       });
       for (const side of [pair.a, pair.b]) side.put('key', 60);
       pair.a.replica.raiseHorizon(0, horizonOf(100), done);
       pair.pump();
-      if (when === 'asked again') {
-        // Half of it is weighed, then the token bucket is empty for 4 s: the rest is asked about again.
+      if (when === 'requested again') {
+        // After half of the slots, the token bucket is empty for 4 s, so the initiator requests the rest again.
         let pages = 0;
         atB.before = () => {
           if (++pages === 100) pair.b.throttle.whenAllowed(true, 120_000_000, () => undefined);
         };
       } else {
-        // While side a weighs, side b weighs for a third member, and is then handed a row by it.
+        // While side a hashes, side b hashes for a third member, and then receives a row from it.
         atA.before = () => {
           atA.before = undefined;
           for (const side of [pair.a, pair.b]) side.nowMs += 1000;
@@ -281,7 +284,7 @@ describe('horizons in a session', () => {
           };
           pair.b.rows.refresh([{ first: 0, end: 16_384 }], need, (error) => {
             assert.equal(error, undefined);
-            takeFromThird(pair.b, rowKey, pair);
+            mergeFromThird(pair.b, rowKey, pair);
           });
         };
       }
@@ -290,13 +293,13 @@ describe('horizons in a session', () => {
         assert.ok(++tries < 3, when);
         assert.equal(pair.b.replica.horizons.horizonOf(0), 0);
       }
-      assert.ok(asked > 2, when);
+      assert.ok(requests > 2, when);
       assert.equal(pair.b.replica.horizons.horizonOf(0), horizonOf(100));
       assert.equal(pair.held(pair.b).has(rowKey), false, when);
     }
   });
 
-  it('keeps a row of the side behind that the side ahead holds damaged', () => {
+  it('keeps a row of the lagging replica if the other replica’s copy is damaged', () => {
     const pair = new Pair({ partitionCount: 1 });
     for (let i = 0; i < 20; i++) for (const side of [pair.a, pair.b]) side.put(`key ${i}`, i);
     pair.a.replica.raiseHorizon(0, horizonOf(100), done);
@@ -311,7 +314,7 @@ describe('horizons in a session', () => {
     }
   });
 
-  it('a horizon in the future is not believed', () => {
+  it('does not adopt a horizon in the future', () => {
     for (const side of ['a', 'b'] as const) {
       const pair = new Pair({ partitionCount: 1 });
       pair.b.put('key', 10);
@@ -323,7 +326,7 @@ describe('horizons in a session', () => {
     }
   });
 
-  it('an approximate session leaves horizons that differ to an exact one', () => {
+  it('neither adopts the horizon nor fetches rows if it is approximate', () => {
     const pair = new Pair({ partitionCount: 1 });
     pair.b.put('only b', 10);
     pair.a.replica.raiseHorizon(0, horizonOf(100), done);
@@ -338,20 +341,20 @@ describe('horizons in a session', () => {
 });
 
 describe('mutants', () => {
-  const pairWith = async (bug: string, partitionCount?: number): Promise<Pair> => {
+  const pairWith = async (name: string, partitionCount?: number): Promise<Pair> => {
     const file = 'test/support/repair-pair.ts';
-    const broken = await loadMutant<typeof import('../../support/repair-pair.ts')>(bug, file);
-    return new broken.Pair(partitionCount === undefined ? {} : { partitionCount });
+    const mutant = await loadMutant<typeof import('../../support/repair-pair.ts')>(name, file);
+    return new mutant.Pair(partitionCount === undefined ? {} : { partitionCount });
   };
 
-  it('sync-skips-older: rows that the asking side has newer never arrive', async () => {
+  it('sync-skips-older: the initiator’s newer rows never reach the responder', async () => {
     const pair = await pairWith('sync-skips-older');
     pair.a.put('key', 1);
     pair.compare(pair.a);
     assert.equal(pair.held(pair.b).size, 0);
   });
 
-  it('horizon-not-caught-up: a deleted row stays', async () => {
+  it('horizon-not-caught-up: a deleted row is not dropped', async () => {
     const pair = await pairWith('horizon-not-caught-up', 1);
     pair.b.put('deleted elsewhere', 10);
     pair.a.replica.raiseHorizon(0, horizonOf(100), done);
@@ -360,7 +363,7 @@ describe('mutants', () => {
     assert.equal(pair.held(pair.b).size, 1);
   });
 
-  it('tree-not-marked: a side does not see its own writes', async () => {
+  it('tree-not-marked: new writes are missing from the Merkle tree', async () => {
     const pair = await pairWith('tree-not-marked');
     pair.compare(pair.a);
     for (let i = 0; i < 30; i++) pair.a.put(`key ${i}`, i);

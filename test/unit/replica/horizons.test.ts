@@ -1,6 +1,6 @@
 /**
- * Horizons and fences at the replica: what is too old to be taken from a message, what counts as gone,
- * and that both lines survive a restart.
+ * Horizons and fences at a replica: which rows are too old to accept, which can be collected, and what survives a
+ * restart.
  */
 
 import assert from 'node:assert/strict';
@@ -47,70 +47,82 @@ function replicaOn(storage: ManualStorage, replicaClass = Replica): Replica {
   return replica;
 }
 
-/** Replicas with a mutant; sound ones if it is undefined. */
-async function replicasWith(bug: string | undefined): Promise<typeof Replica> {
-  if (bug === undefined) return Replica;
+/** Returns the Replica class with the mutant applied, or the unchanged class if `mutant` is undefined. */
+async function replicasWith(mutant: string | undefined): Promise<typeof Replica> {
+  if (mutant === undefined) return Replica;
   const file = 'src/replica/replica.ts';
-  return (await loadMutant<typeof import('../../../src/replica/replica.ts')>(bug, file)).Replica;
+  return (await loadMutant<typeof import('../../../src/replica/replica.ts')>(mutant, file)).Replica;
 }
 
-/** Merges and commits; the code of the refusal, or 'ok'. */
-function taken(replica: Replica, merged: Row, source: MergeSource = 'request'): string {
-  let answer = 'nothing';
+/** Merges and commits a row. Returns the error code, or 'ok'. */
+function mergeResult(replica: Replica, merged: Row, source: MergeSource = 'request'): string {
+  let result = 'nothing';
   replica.merge(
     key,
     merged,
-    { stored: (error: CodedError | undefined) => (answer = error?.code ?? 'ok') },
+    { stored: (error: CodedError | undefined) => (result = error?.code ?? 'ok') },
     source,
   );
   replica.commit();
-  return answer;
+  return result;
 }
 
 const ignored = { stored: (): void => {} };
 
 describe('horizons', () => {
-  test('behind the fence a row that is not held is refused from a message, and taken from a replica', () => {
+  test('behind the fence, an unknown row is rejected from a request but accepted from anti-entropy', () => {
     const storage = new ManualStorage(true);
     const replica = replicaOn(storage);
     replica.raiseFence(partition, 100, ignored);
     replica.commit();
-    assert.equal(taken(replica, row(100)), 'straggler');
+    assert.equal(mergeResult(replica, row(100)), 'straggler');
     assert.equal(storage.get(key), undefined);
-    assert.equal(taken(replica, row(101)), 'ok');
-    assert.equal(taken(replica, row(90)), 'ok', 'an older row than the one held is no news');
+    assert.equal(mergeResult(replica, row(101)), 'ok');
+    assert.equal(mergeResult(replica, row(90)), 'ok', 'a row older than the stored one is acknowledged');
     const other = replicaOn(new ManualStorage(true));
     other.raiseFence(partition, 100, ignored);
-    assert.equal(taken(other, row(100), 'sync'), 'ok');
+    assert.equal(mergeResult(other, row(100), 'sync'), 'ok');
   });
 
-  test('a row that a read hands on is taken as the word of its holder, if the holder is not behind', () => {
-    const handed = (ours: number, theirs: number, body: Row = row(50)): string => {
+  test('behind the fence, a read-repair row is accepted only if its source’s horizon is not below the local one', () => {
+    const readRepair = (ours: number, theirs: number, body: Row = row(50)): string => {
       const storage = new ManualStorage(true);
       const replica = replicaOn(storage);
       if (ours > 0) replica.raiseHorizon(partition, ours, ignored);
       replica.raiseFence(partition, 100, ignored);
       replica.commit();
-      let answer = 'nothing';
-      mergeReadRepair(replica, key, body, theirs, { stored: (error) => (answer = error?.code ?? 'ok') });
+      let result = 'nothing';
+      mergeReadRepair(replica, key, body, theirs, { stored: (error) => (result = error?.code ?? 'ok') });
       replica.commit();
       const held = storage.get(key) === undefined ? 'not held' : 'held';
-      return `${answer}, ${held}, ${replica.horizons.readRepairsBehindFence(partition)}`;
+      return `${result}, ${held}, ${replica.horizons.readRepairsBehindFence(partition)}`;
     };
-    assert.equal(handed(80, 80), 'ok, held, 1');
-    assert.equal(handed(80, 90), 'ok, held, 1');
-    assert.equal(handed(80, 79), 'straggler, not held, 0', 'it may have been deleted between the horizons');
-    assert.equal(handed(0, 90), 'straggler, not held, 0', 'our own may be forgotten');
-    assert.equal(handed(80, 0), 'straggler, not held, 0', 'nobody vouches for it');
-    assert.equal(handed(80, 80, row(50, KIND_TOMBSTONE)), 'ok, not held, 0', 'it is gone');
-    assert.equal(handed(80, 70, row(50, KIND_TOMBSTONE)), 'ok, not held, 0', 'its holder is a round behind');
-    assert.equal(handed(80, 0, row(101)), 'ok, held, 0', 'before the fence nobody asks');
+    assert.equal(readRepair(80, 80), 'ok, held, 1');
+    assert.equal(readRepair(80, 90), 'ok, held, 1');
+    assert.equal(
+      readRepair(80, 79),
+      'straggler, not held, 0',
+      'the row may have been deleted between the two horizons',
+    );
+    assert.equal(readRepair(0, 90), 'straggler, not held, 0', 'the local horizon may have been lost');
+    assert.equal(readRepair(80, 0), 'straggler, not held, 0', 'the source has no horizon');
+    assert.equal(
+      readRepair(80, 80, row(50, KIND_TOMBSTONE)),
+      'ok, not held, 0',
+      'a collectable tombstone is not stored',
+    );
+    assert.equal(
+      readRepair(80, 70, row(50, KIND_TOMBSTONE)),
+      'ok, not held, 0',
+      'a collectable tombstone is acknowledged even if its source is a round behind',
+    );
+    assert.equal(readRepair(80, 0, row(101)), 'ok, held, 0', 'above the fence, horizons do not matter');
   });
 
-  test('a row that is about to be deleted is held under no horizon', () => {
+  test('a row that is about to be dropped is reported with horizon 0', () => {
     const replica = replicaOn(new ManualStorage(true));
     const held = row(50);
-    assert.equal(taken(replica, held), 'ok');
+    assert.equal(mergeResult(replica, held), 'ok');
     replica.raiseHorizon(partition, 80, ignored);
     replica.commit();
     assert.equal(horizonOfRow(replica, key), 80);
@@ -118,19 +130,19 @@ describe('horizons', () => {
     assert.equal(horizonOfRow(replica, key), 0);
   });
 
-  test('a slot that was quiet before the fence rose has no fast way past it', () => {
+  test('the fence also rejects a row that is above its slot’s earlier high-water mark', () => {
     const replica = replicaOn(new ManualStorage(true));
-    assert.equal(taken(replica, row(10)), 'ok');
+    assert.equal(mergeResult(replica, row(10)), 'ok');
     replica.raiseFence(partition, 100, ignored);
-    assert.equal(taken(replica, row(50)), 'straggler');
-    assert.equal(taken(replica, row(50, KIND_TOMBSTONE)), 'straggler');
+    assert.equal(mergeResult(replica, row(50)), 'straggler');
+    assert.equal(mergeResult(replica, row(50, KIND_TOMBSTONE)), 'straggler');
   });
 
-  test('only the partition that was fenced is', () => {
+  test('a fence applies only to its own partition', () => {
     const replica = replicaOn(new ManualStorage(true));
     replica.raiseFence(partition + 1, 100, ignored);
     replica.raiseFence(partition - 1, 100, ignored);
-    assert.equal(taken(replica, row(50)), 'ok');
+    assert.equal(mergeResult(replica, row(50)), 'ok');
   });
 
   test('fence and horizon survive a restart', async () => {
@@ -139,33 +151,37 @@ describe('horizons', () => {
     replica.raiseHorizon(partition, 80, ignored);
     replica.raiseFence(partition, 100, ignored);
     replica.commit();
-    const again = replicaOn(storage);
-    assert.equal(again.horizons.fenceOf(partition), 100);
-    assert.equal(again.horizons.horizonOf(partition), 80);
-    assert.equal(taken(again, row(100)), 'straggler');
-    const forgetful = await replicasWith('fence-not-stored');
-    assert.equal(taken(replicaOn(storage, forgetful), row(90)), 'ok');
+    const restarted = replicaOn(storage);
+    assert.equal(restarted.horizons.fenceOf(partition), 100);
+    assert.equal(restarted.horizons.horizonOf(partition), 80);
+    assert.equal(mergeResult(restarted, row(100)), 'straggler');
+    const mutated = await replicasWith('fence-not-stored');
+    assert.equal(mergeResult(replicaOn(storage, mutated), row(90)), 'ok');
   });
 
-  test('what died before the horizon counts as gone, and is cleaned up', () => {
+  test('a tombstone at or below the horizon is collected, and not stored again', () => {
     const storage = new ManualStorage(true);
     const replica = replicaOn(storage);
-    assert.equal(taken(replica, row(50, KIND_TOMBSTONE)), 'ok');
+    assert.equal(mergeResult(replica, row(50, KIND_TOMBSTONE)), 'ok');
     replica.raiseHorizon(partition, 49, ignored);
     replica.commit();
     assert.equal(replica.isGone(key, row(50, KIND_TOMBSTONE)), false);
     assert.equal(replica.cleanUp([{ key, value: row(50, KIND_TOMBSTONE) }], 0), 0);
     replica.raiseHorizon(partition, 50, ignored);
     assert.equal(replica.isGone(key, row(50, KIND_TOMBSTONE)), true);
-    assert.equal(replica.isGone(key, row(50)), false, 'a living row stays');
+    assert.equal(replica.isGone(key, row(50)), false, 'a live row stays');
     assert.equal(replica.cleanUp([{ key, value: row(50, KIND_TOMBSTONE) }], 0), 1);
     replica.commit();
     assert.equal(storage.get(key), undefined);
-    assert.equal(taken(replica, row(50, KIND_TOMBSTONE), 'sync'), 'ok', 'nothing to keep, so all is well');
+    assert.equal(
+      mergeResult(replica, row(50, KIND_TOMBSTONE), 'sync'),
+      'ok',
+      'a collected tombstone is acknowledged',
+    );
     assert.equal(storage.get(key), undefined);
   });
 
-  test('an expired row is gone only when it expired before the horizon, and its tombstone knows when', () => {
+  test('an expired row and its tombstone are collectable only once the horizon reaches the expiry time', () => {
     const storage = new ManualStorage(true);
     const replica = replicaOn(storage);
     const expiring = row(50, KIND_STRING, 70);
@@ -180,23 +196,23 @@ describe('horizons', () => {
     replica.raiseHorizon(partition, 70, ignored);
     assert.equal(replica.isGone(key, expiring), true);
     assert.equal(replica.isGone(key, tombstone), true);
-    assert.equal(rowDeathTime(row(50, KIND_STRING, 20), 0), 50, 'nothing dies before it is written');
+    assert.equal(rowDeathTime(row(50, KIND_STRING, 20), 0), 50, 'a row cannot die before it is written');
     assert.equal(rowDeathTime(row(50), 0), Number.POSITIVE_INFINITY);
   });
 
-  test('rows are dropped only as they were seen', () => {
+  test('a row is dropped only if its timestamp is unchanged', () => {
     const storage = new ManualStorage(true);
     const replica = replicaOn(storage);
-    taken(replica, row(50));
+    mergeResult(replica, row(50));
     const timestamp = row(50).slice(2, 22);
-    taken(replica, row(60));
+    mergeResult(replica, row(60));
     assert.equal(replica.dropRows([{ key, timestamp }], undefined), 0);
     assert.equal(replica.dropRows([{ key, timestamp: row(60).slice(2, 22) }], undefined), 1);
     replica.commit();
     assert.equal(storage.get(key), undefined);
   });
 
-  test('the watcher is told of every row that changes, and not of notes', () => {
+  test('the watcher is notified of every changed row, but not of metadata', () => {
     const changed: string[] = [];
     const storage = new ManualStorage(true);
     const replica = new Replica({
@@ -208,7 +224,7 @@ describe('horizons', () => {
       watcher: { rowChanged: (rowKey) => changed.push(rowKey) },
     });
     replica.start({ time: 0, logical: 0 });
-    taken(replica, row(50));
+    mergeResult(replica, row(50));
     replica.dropRows([{ key, timestamp: row(50).slice(2, 22) }], undefined);
     replica.commit();
     assert.deepEqual(changed, [key, key]);
@@ -229,7 +245,7 @@ describe('siblings behind the horizon', () => {
   const shownTimes = (replica: Replica): number[] =>
     versionsOfRow(replica.current(key)).siblings.map((one) => one.event.time);
 
-  /** The sweep that deletes what may be. */
+  /** Runs the sweep on the key. */
   const sweep = (replica: Replica, storage: ManualStorage): void => {
     const entries = [...storage.entries].filter(([name]) => name === key);
     replica.cleanUp(
@@ -243,62 +259,66 @@ describe('siblings behind the horizon', () => {
     replica.commit();
   };
 
-  test('a dead row is deleted when a second horizon stands beyond the proof of the first', async () => {
-    for (const bug of [undefined, 'sibling-collected-early']) {
+  test('a deleted row is collected only when a second horizon passes the time at which the first was proved', async () => {
+    for (const mutant of [undefined, 'sibling-collected-early']) {
       const storage = new ManualStorage(true);
-      const replica = replicaOn(storage, await replicasWith(bug));
-      assert.equal(taken(replica, siblings([event(100)], [])), 'ok');
+      const replica = replicaOn(storage, await replicasWith(mutant));
+      assert.equal(mergeResult(replica, siblings([event(100)], [])), 'ok');
       raise(replica, 150, 10_000);
       sweep(replica, storage);
-      assert.equal(storage.entries.has(key), bug === undefined, 'the first horizon covers it');
+      assert.equal(storage.entries.has(key), mutant === undefined, 'the first horizon is not enough');
       raise(replica, 9000, 11_000);
       sweep(replica, storage);
-      assert.equal(storage.entries.has(key), bug === undefined, 'not beyond the moment of the proof');
+      assert.equal(
+        storage.entries.has(key),
+        mutant === undefined,
+        'the second horizon is still below the time of the first proof',
+      );
       raise(replica, 13_000, 15_000);
       sweep(replica, storage);
       assert.equal(storage.entries.has(key), false);
     }
   });
 
-  test('a value from before it that is not held was overwritten, whatever a younger row says', async () => {
-    const young = siblings([event(100), event(300, 8)], [event(100), event(300, 8)]);
-    for (const [bug, times] of [
+  test('an unknown value below the horizon is ignored, even inside a newer row', async () => {
+    const newer = siblings([event(100), event(300, 8)], [event(100), event(300, 8)]);
+    for (const [mutant, times] of [
       [undefined, [300]],
       ['old-sibling-resurrected', [100, 300]],
     ] as const) {
-      const replica = replicaOn(new ManualStorage(true), await replicasWith(bug));
+      const replica = replicaOn(new ManualStorage(true), await replicasWith(mutant));
       raise(replica, 150, 10_000);
-      assert.equal(taken(replica, young, 'sync'), 'ok');
+      assert.equal(mergeResult(replica, newer, 'sync'), 'ok');
       assert.deepEqual(shownTimes(replica), times);
     }
   });
 
-  test('a value from before it that is held stays, and one from after it is taken', () => {
+  test('a stored value below the horizon stays, and values above it are accepted', () => {
     const replica = replicaOn(new ManualStorage(true));
-    assert.equal(taken(replica, siblings([event(100)], [event(100)])), 'ok');
+    assert.equal(mergeResult(replica, siblings([event(100)], [event(100)])), 'ok');
     raise(replica, 150, 10_000);
-    const young = siblings(
+    const newer = siblings(
       [event(100), event(200, 8), event(300, 9)],
       [event(100), event(200, 8), event(300, 9)],
     );
-    assert.equal(taken(replica, young), 'ok');
+    assert.equal(mergeResult(replica, newer), 'ok');
     assert.deepEqual(shownTimes(replica), [100, 200, 300]);
   });
 
-  test('what mends a damaged row brings its values back', () => {
+  test('repairing a damaged row restores its values below the horizon', () => {
     const storage = new ManualStorage(true);
     const replica = replicaOn(storage);
     const held = siblings([event(100)], [event(100)]);
-    assert.equal(taken(replica, held), 'ok');
+    assert.equal(mergeResult(replica, held), 'ok');
     raise(replica, 150, 10_000);
-    const rotten = held.slice();
-    rotten[rotten.length - 1]! ^= 1;
-    storage.entries.set(key, rotten);
-    const younger = siblings([event(120, 8)], [event(120, 8)]);
+    const damaged = held.slice();
+    damaged[damaged.length - 1]! ^= 1;
+    storage.entries.set(key, damaged);
+    const newer = siblings([event(120, 8)], [event(120, 8)]);
     assert.equal(
-      replica.replaceDamaged(key, younger, 130),
+      replica.replaceDamaged(key, newer, 130),
       false,
-      'a write under way may count on what rotted',
+      'a write in flight may depend on the damaged row',
     );
     assert.equal(replica.replaceDamaged(key, held, Number.POSITIVE_INFINITY), true);
     replica.commit();

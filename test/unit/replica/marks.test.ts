@@ -1,6 +1,6 @@
 /**
- * Slot marks: a row stamped above its slot's mark is taken without a look at what is stored. That is only
- * right if no stored row is ever above the mark, also after a restart.
+ * High-water marks of slots. A row above its slot's mark is stored without a lookup. That is safe only if no stored row
+ * is ever above the mark, even after a restart.
  */
 
 import assert from 'node:assert/strict';
@@ -31,7 +31,7 @@ function row(time: number, logical = 0, actor = 7): Row {
   return encodeRow(key, body, { time, logical, actor, counter: 0 });
 }
 
-/** A replica on `storage` as it is after a restart, told that nothing there is above `mark`. */
+/** Restarts a replica on `storage`, with `mark` as the upper bound of the stored timestamps. */
 function replicaOn(storage: ManualStorage, mark: HlcReading | undefined): Replica {
   const replica = new Replica({
     storage,
@@ -44,7 +44,7 @@ function replicaOn(storage: ManualStorage, mark: HlcReading | undefined): Replic
   return replica;
 }
 
-function take(replica: Replica, merged: Row): void {
+function merge(replica: Replica, merged: Row): void {
   replica.merge(key, merged, undefined);
   replica.commit();
 }
@@ -55,23 +55,23 @@ function stored(storage: ManualStorage): Row {
   return held;
 }
 
-describe('slot marks', () => {
-  test('whatever the order rows come in, the greatest stays', () => {
+describe('high-water marks of slots', () => {
+  test('the newest row wins in any order of arrival', () => {
     const rows = [row(5), row(3), row(5, 1), row(5, 1, 9), row(5, 1, 8), row(4, 9)];
     for (let round = 0; round < 50; round++) {
       const storage = new ManualStorage(true);
       const replica = replicaOn(storage, { time: 0, logical: 0 });
       const order = rows.map((_, index) => rows[(index * 5 + round) % rows.length]!);
-      for (const merged of order) take(replica, merged);
+      for (const merged of order) merge(replica, merged);
       assert.equal(compareRowTimestamps(stored(storage), row(5, 1, 9)), 0);
     }
   });
 
-  test('rule out a later version without a lookup, unless they are unknown or a flush is later', () => {
+  test('a mark rules out a later version without a lookup, unless it is unknown or a flush is later', () => {
     const at = (time: number, logical: number) => encodeTimestamp({ time, logical, actor: 0, counter: 0 });
     const storage = new ManualStorage(true);
     const replica = replicaOn(storage, { time: 0, logical: 0 });
-    take(replica, row(5, 1));
+    merge(replica, row(5, 1));
     const restarted = replicaOn(storage, undefined);
     storage.getError = new CodedError('corrupt', 'none', 'a lookup');
     const answers = () =>
@@ -84,23 +84,23 @@ describe('slot marks', () => {
     assert.equal(restarted.holdsNothingAbove(key, at(8, 0)), false);
   });
 
-  test('after a restart an older row does not replace a newer one, with the mark or without', () => {
+  test('after a restart, an older row does not replace a newer one, with or without a mark', () => {
     for (const mark of [{ time: 9, logical: 2 }, undefined]) {
       const storage = new ManualStorage(true);
-      take(replicaOn(storage, { time: 0, logical: 0 }), row(9, 2));
-      take(replicaOn(storage, mark), row(9, 1));
+      merge(replicaOn(storage, { time: 0, logical: 0 }), row(9, 2));
+      merge(replicaOn(storage, mark), row(9, 1));
       assert.equal(compareRowTimestamps(stored(storage), row(9, 2)), 0);
     }
   });
 
-  test('a mark below what is stored would lose it: this is what the clock note is for', () => {
+  test('a mark below a stored row lets an older row replace it, which is why the clock reading is stored', () => {
     const storage = new ManualStorage(true);
-    take(replicaOn(storage, { time: 0, logical: 0 }), row(9, 2));
-    take(replicaOn(storage, { time: 0, logical: 0 }), row(9, 1));
+    merge(replicaOn(storage, { time: 0, logical: 0 }), row(9, 2));
+    merge(replicaOn(storage, { time: 0, logical: 0 }), row(9, 1));
     assert.equal(compareRowTimestamps(stored(storage), row(9, 1)), 0);
   });
 
-  test('the note stored with a batch is never below a row in storage, on any node', () => {
+  test('the clock reading stored with a write batch is never below a stored row, on any node', () => {
     const cluster = new PumpedCluster({ policy: 'PA/EC' });
     for (let i = 0; i < 30; i++) {
       cluster.mustWrite(`n${(i % 3) + 1}`, `key${i % 7}`, `value ${i}`);

@@ -1,4 +1,4 @@
-/** The levels of readiness: what may be answered, and the note that keeps them. */
+/** Partition readiness: which reads each level allows, and the metadata record that stores the levels. */
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
@@ -11,15 +11,15 @@ import {
 } from '../../../src/replica/partition-readiness.ts';
 import { ManualStorage } from '../../support/manual-storage.ts';
 
-/** Sixteen partitions of 1024 slots, of a node that has heard the others. */
-function sure(): PartitionReadiness {
+/** Returns the readiness of sixteen partitions of 1024 slots, on a node that has passed its disk check. */
+function verified(): PartitionReadiness {
   const readiness = new PartitionReadiness(16);
   readiness.setVerified(false);
   return readiness;
 }
 
 describe('partition readiness', () => {
-  test('answers nothing before the others were heard, and everything after', () => {
+  test('allows no reads before the disk check, and strict reads only after all members have replied', () => {
     const readiness = new PartitionReadiness(16);
     assert.deepEqual(
       [readiness.servesAllReads, readiness.mayServeRead(5, false), readiness.mayList(0, 16_384)],
@@ -31,8 +31,8 @@ describe('partition readiness', () => {
     assert.deepEqual([readiness.servesAllReads, readiness.mayServeRead(5, true)], [true, true]);
   });
 
-  test('is won back a partition at a time: first loosely, then for linearizable reads', () => {
-    const readiness = sure();
+  test('is regained one partition at a time: first for ordinary reads, then for linearizable ones', () => {
+    const readiness = verified();
     readiness.markUnready('lost', [2, 3], 77);
     assert.equal(readiness.servesAllReads, false);
     const levels = (slot: number): boolean[] => [
@@ -59,28 +59,28 @@ describe('partition readiness', () => {
     );
   });
 
-  test('a new disk answers loosely from the start', () => {
-    const readiness = sure();
+  test('allows ordinary reads from a new disk at once', () => {
+    const readiness = verified();
     readiness.markUnready('new', [0], 1);
     assert.deepEqual([readiness.mayServeRead(0, false), readiness.mayServeRead(0, true)], [true, false]);
   });
 
-  test('the note keeps levels, reason and time, and one that is damaged is not believed', () => {
-    const readiness = sure();
+  test('is stored with its reason and time, and a damaged record is rejected', () => {
+    const readiness = verified();
     readiness.markUnready('lost', [1, 7, 15], 1234);
     readiness.raise(7, READY_LOOSE);
-    const note = readiness.encode();
-    assert.ok(note !== undefined);
-    for (let at = -1; at < note.length; at++) {
-      const bytes = new Uint8Array(note);
+    const record = readiness.encode();
+    assert.ok(record !== undefined);
+    for (let at = -1; at < record.length; at++) {
+      const bytes = new Uint8Array(record);
       if (at >= 0) bytes[at]! ^= 1;
-      const again = new PartitionReadiness(16);
+      const loaded = new PartitionReadiness(16);
       const storage = new ManualStorage(true, new Map([[readinessKey, bytes]]));
-      assert.equal(again.load(storage), at < 0, `byte ${at}`);
+      assert.equal(loaded.load(storage), at < 0, `byte ${at}`);
       if (at >= 0) continue;
-      assert.deepEqual([again.reason, again.sinceWall], ['lost', 1234]);
+      assert.deepEqual([loaded.reason, loaded.sinceWall], ['lost', 1234]);
       for (let partition = 0; partition < 16; partition++) {
-        assert.equal(again.level(partition), readiness.level(partition));
+        assert.equal(loaded.level(partition), readiness.level(partition));
       }
     }
   });

@@ -1,4 +1,4 @@
-/** The lookup of an update serves its merge too, and never changes the result. */
+/** An update's lookup is cached for its merge, and the cache never changes the result. */
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
@@ -58,7 +58,7 @@ it('an update looks its row up once, unless it takes many ticks', (context) => {
   assert.deepEqual(counts, [1, 1, 2]);
 });
 
-it('a replica stores the same with and without the lookups of updates', () => {
+it('a replica stores the same rows with and without cached lookups', () => {
   const step = fc.record({
     kind: fc.constantFrom('read', 'merge', 'merge', 'store', 'submit', 'complete', 'fail', 'drop', 'flush'),
     actor: fc.integer({ min: 1, max: 2 }),

@@ -1,6 +1,6 @@
 /**
- * The replica over a storage that completes when told to: group commit, who is told what and when, the
- * floor, clean-up, damage, and a storage that fails.
+ * The replica on a storage whose writes the test completes: group commit, when waiters are notified, flush marks, the
+ * sweep, damaged rows and storage failures.
  */
 
 import assert from 'node:assert/strict';
@@ -32,7 +32,7 @@ function row(time: number, text = `at ${time}`, key = rowKey, expireAt = 0): Row
   return encodeRow(key, body, { time, logical: 0, actor: 7, counter: time });
 }
 
-function stamp(time: number): Timestamp {
+function timestampAt(time: number): Timestamp {
   return encodeTimestamp({ time, logical: 0, actor: 7, counter: 0 });
 }
 
@@ -41,7 +41,7 @@ class Stored implements StoredWaiter {
   error: CodedError | undefined = undefined;
   stored(error: CodedError | undefined): void {
     this.times++;
-    assert.equal(this.times, 1, 'told once');
+    assert.equal(this.times, 1, 'a waiter is notified once');
     this.error = error;
   }
   /** `waiting`, `stored`, or the code of the error. */
@@ -53,18 +53,18 @@ class Stored implements StoredWaiter {
 class Read implements ReadWaiter {
   times = 0;
   error: CodedError | undefined = undefined;
-  stamp: Timestamp = TIMESTAMP_NONE;
+  timestamp: Timestamp = TIMESTAMP_NONE;
   row: Row | undefined = undefined;
-  local(error: CodedError | undefined, stampHeld: Timestamp, rowHeld: Row | undefined): void {
+  local(error: CodedError | undefined, heldTimestamp: Timestamp, heldRow: Row | undefined): void {
     this.times++;
-    assert.equal(this.times, 1, 'told once');
+    assert.equal(this.times, 1, 'a reader is notified once');
     this.error = error;
-    this.stamp = stampHeld;
-    this.row = rowHeld;
+    this.timestamp = heldTimestamp;
+    this.row = heldRow;
   }
 }
 
-interface FamilyHandler {
+interface ReplicaFixture {
   readonly replica: Replica;
   readonly storage: ManualStorage;
   wakes: number;
@@ -73,14 +73,14 @@ interface FamilyHandler {
   raise(time: number): Stored;
 }
 
-function handler(storage: ManualStorage = new ManualStorage(false)): FamilyHandler {
-  const made: FamilyHandler = {
+function newFixture(storage: ManualStorage = new ManualStorage(false)): ReplicaFixture {
+  const fixture: ReplicaFixture = {
     replica: new Replica({
       storage,
       durability: 'always',
       log: LOG_SILENT,
       wake: () => {
-        made.wakes++;
+        fixture.wakes++;
       },
       commitMetadata: () => undefined,
     }),
@@ -88,32 +88,36 @@ function handler(storage: ManualStorage = new ManualStorage(false)): FamilyHandl
     wakes: 0,
     merge(merged, key = rowKey) {
       const waiter = new Stored();
-      made.replica.merge(key, merged, waiter);
+      fixture.replica.merge(key, merged, waiter);
       return waiter;
     },
     read(key = rowKey) {
       const waiter = new Read();
-      made.replica.read(key, waiter);
+      fixture.replica.read(key, waiter);
       return waiter;
     },
     raise(time) {
       const waiter = new Stored();
-      made.replica.flushUpTo(stamp(time), waiter);
+      fixture.replica.flushUpTo(timestampAt(time), waiter);
       return waiter;
     },
   };
-  made.replica.start();
-  return made;
+  fixture.replica.start();
+  return fixture;
 }
 
 const full = new CodedError('storage-full', 'fail', 'the disk is full');
 const failed = new CodedError('storage-failed', 'unknown', 'fsync failed');
 
 describe('group commit', () => {
-  test('one batch is under way; what comes meanwhile shares the next', () => {
-    const { replica, storage, merge } = handler();
+  test('one write batch is in flight at a time, and later writes share the next', () => {
+    const { replica, storage, merge } = newFixture();
     const first = merge(row(1));
-    assert.equal(storage.pending.length, 0, 'nothing goes to storage before the end of the turn');
+    assert.equal(
+      storage.pending.length,
+      0,
+      'nothing reaches storage before the end of the event-loop iteration',
+    );
     replica.commit();
     const second = merge(row(2));
     const third = merge(row(3, 'other', otherKey), otherKey);
@@ -124,29 +128,29 @@ describe('group commit', () => {
     storage.complete();
     assert.deepEqual([first.state, second.state, third.state], ['stored', 'waiting', 'waiting']);
     replica.commit();
-    assert.equal(storage.pending[0]!.batch.length, 2, 'both rows in one batch');
+    assert.equal(storage.pending[0]!.batch.length, 2, 'both rows are in one batch');
     storage.complete();
     assert.deepEqual([second.state, third.state], ['stored', 'stored']);
     assert.equal(storage.pendingMax, 1);
   });
 
-  test('the end of a batch asks for the next turn when something waits, and only then', () => {
-    const made = handler();
-    made.merge(row(1));
-    made.replica.commit();
-    made.merge(row(2));
-    const before = made.wakes;
-    made.storage.complete();
-    assert.equal(made.wakes, before + 1);
-    made.replica.commit();
-    made.storage.complete();
-    assert.equal(made.wakes, before + 1, 'nothing is left: no turn is asked for');
-    made.replica.commit();
-    assert.equal(made.storage.pending.length, 0, 'an empty batch is not committed');
+  test('a completed batch wakes the event loop only if writes are waiting', () => {
+    const fixture = newFixture();
+    fixture.merge(row(1));
+    fixture.replica.commit();
+    fixture.merge(row(2));
+    const before = fixture.wakes;
+    fixture.storage.complete();
+    assert.equal(fixture.wakes, before + 1);
+    fixture.replica.commit();
+    fixture.storage.complete();
+    assert.equal(fixture.wakes, before + 1, 'no write is waiting, so there is no wake-up');
+    fixture.replica.commit();
+    assert.equal(fixture.storage.pending.length, 0, 'an empty batch is not committed');
   });
 
-  test('rows of one key in one batch are one write of the winner', () => {
-    const { replica, storage, merge } = handler();
+  test('several rows of one key in a batch cause one write, of the newest', () => {
+    const { replica, storage, merge } = newFixture();
     const waiters = [merge(row(5)), merge(row(3)), merge(row(9)), merge(row(9)), merge(row(7))];
     replica.commit();
     assert.equal(storage.pending[0]!.batch.length, 1);
@@ -155,41 +159,41 @@ describe('group commit', () => {
     assert.ok(waiters.every((waiter) => waiter.state === 'stored'));
   });
 
-  test('a storage that completes within write, and waiters that merge again at once', () => {
-    const { replica, storage } = handler(new ManualStorage(true));
-    const told: number[] = [];
-    const again = (time: number): StoredWaiter => ({
+  test('a waiter can merge again from its callback when storage completes synchronously', () => {
+    const { replica, storage } = newFixture(new ManualStorage(true));
+    const notified: number[] = [];
+    const mergingWaiter = (time: number): StoredWaiter => ({
       stored: () => {
-        told.push(time);
-        if (time < 5) replica.merge(rowKey, row(time + 1), again(time + 1));
+        notified.push(time);
+        if (time < 5) replica.merge(rowKey, row(time + 1), mergingWaiter(time + 1));
       },
     });
-    replica.merge(rowKey, row(1), again(1));
-    for (let turn = 0; turn < 5; turn++) replica.commit();
-    assert.deepEqual(told, [1, 2, 3, 4, 5]);
+    replica.merge(rowKey, row(1), mergingWaiter(1));
+    for (let iteration = 0; iteration < 5; iteration++) replica.commit();
+    assert.deepEqual(notified, [1, 2, 3, 4, 5]);
     assert.deepEqual(storage.entries.get(rowKey), row(5));
   });
 });
 
-describe('nobody is told before it is durable', () => {
+describe('replies wait for durability', () => {
   test('a read waits for the batch of its row, and not for other rows', () => {
-    const { replica, storage, merge, read } = handler();
+    const { replica, storage, merge, read } = newFixture();
     storage.entries.set(otherKey, row(1, 'other', otherKey));
     merge(row(4));
     assert.equal(replica.hasUnpersistedChange(rowKey), true);
-    const onTray = read();
-    assert.equal(read(otherKey).times, 1, 'a row that is in no batch is read at once');
+    const queued = read();
+    assert.equal(read(otherKey).times, 1, 'a row without a pending write is read at once');
     replica.commit();
-    const underway = read();
-    assert.deepEqual([onTray.times, underway.times], [0, 0]);
+    const inFlight = read();
+    assert.deepEqual([queued.times, inFlight.times], [0, 0]);
     storage.complete();
-    assert.deepEqual(onTray.row, row(4));
-    assert.deepEqual(underway.row, row(4));
+    assert.deepEqual(queued.row, row(4));
+    assert.deepEqual(inFlight.row, row(4));
     assert.equal(replica.hasUnpersistedChange(rowKey), false);
   });
 
-  test('a read of a row in both batches waits for the later one', () => {
-    const { replica, storage, merge, read } = handler();
+  test('a read of a row that is in both batches waits for the later one', () => {
+    const { replica, storage, merge, read } = newFixture();
     merge(row(4));
     replica.commit();
     merge(row(6));
@@ -201,21 +205,21 @@ describe('nobody is told before it is durable', () => {
     assert.deepEqual(reader.row, row(6));
   });
 
-  test('an older row is acknowledged with the newer one that is under way, and not before', () => {
-    const { replica, storage, merge } = handler();
+  test('an older row is acknowledged only when the newer one in flight is durable', () => {
+    const { replica, storage, merge } = newFixture();
     merge(row(6));
     replica.commit();
     const older = merge(row(4));
     assert.equal(older.state, 'waiting');
     storage.complete();
     assert.equal(older.state, 'stored');
-    assert.equal(merge(row(5)).state, 'stored', 'a newer row is durable: nothing to wait for');
+    assert.equal(merge(row(5)).state, 'stored', 'a newer row is already durable');
   });
 });
 
-describe('a storage that refuses or fails', () => {
-  test('full: waiters get the error, the row is not there, and later rows are taken again', () => {
-    const { replica, storage, merge, read } = handler();
+describe('storage errors', () => {
+  test('a full disk fails the waiters of the batch, and later writes succeed', () => {
+    const { replica, storage, merge, read } = newFixture();
     storage.entries.set(rowKey, row(1));
     const writer = merge(row(2));
     const older = merge(row(1, 'a greater value of the same stamp'));
@@ -223,9 +227,9 @@ describe('a storage that refuses or fails', () => {
     const reader = read();
     storage.complete(full);
     assert.equal(writer.state, 'storage-full');
-    assert.equal(older.state, 'storage-full', 'what leant on the row stands or falls with it');
+    assert.equal(older.state, 'storage-full', 'an acknowledgement that depended on the row fails with it');
     assert.equal(reader.error?.code, 'storage-full');
-    assert.deepEqual(read().row, row(1), 'what is durable is served');
+    assert.deepEqual(read().row, row(1), 'the durable row is served');
     assert.equal(replica.failure, undefined);
     const later = merge(row(3));
     replica.commit();
@@ -233,51 +237,51 @@ describe('a storage that refuses or fails', () => {
     assert.equal(later.state, 'stored');
   });
 
-  test('failed: nothing is believed from then on, and nothing more is written', () => {
-    const { replica, storage, merge, read, raise } = handler();
+  test('after a storage failure, all reads and writes fail, and nothing more is written', () => {
+    const { replica, storage, merge, read, raise } = newFixture();
     storage.entries.set(otherKey, row(1, 'other', otherKey));
     const first = merge(row(2));
     replica.commit();
-    const nextTray = merge(row(3));
+    const nextWrite = merge(row(3));
     const nextReader = read();
-    const floor = raise(9);
+    const flush = raise(9);
     storage.complete(failed);
     assert.equal(first.state, 'storage-failed');
     replica.commit();
     assert.equal(storage.pending.length, 0, 'the next batch does not go to the failed engine');
-    assert.equal(nextTray.state, 'storage-failed');
+    assert.equal(nextWrite.state, 'storage-failed');
     assert.equal(nextReader.error?.code, 'storage-failed');
-    assert.equal(floor.state, 'storage-failed');
+    assert.equal(flush.state, 'storage-failed');
     assert.equal(merge(row(4)).state, 'storage-failed');
     assert.equal(read(otherKey).error?.code, 'storage-failed');
     assert.throws(() => replica.peek(otherKey), CodedError);
     assert.equal(replica.failure, failed);
   });
 
-  test('a read that fails within a merge is answered, not thrown', () => {
-    const { storage, merge } = handler();
+  test('a read error during a merge goes to the waiter, and is not thrown', () => {
+    const { storage, merge } = newFixture();
     storage.getError = new CodedError('storage-failed', 'none', 'read error');
     assert.equal(merge(row(1)).state, 'storage-failed');
   });
 
-  test('a storage that hangs: batches do not grow for ever', () => {
-    const { replica, merge, read } = handler();
+  test('pending writes are bounded while storage hangs', () => {
+    const { replica, merge, read } = newFixture();
     const value = 'x'.repeat(1024 * 1024);
     merge(row(1));
     replica.commit();
-    let taken = 0;
+    let accepted = 0;
     for (let i = 0; i < 100; i++) {
       const key = rowKeyOf(`large-${i}`);
       const waiter = merge(row(2, value, key), key);
-      if (waiter.state === 'waiting') taken++;
+      if (waiter.state === 'waiting') accepted++;
       else assert.equal(waiter.state, 'overloaded');
     }
-    assert.ok(taken >= 64 && taken <= 66, `${taken} rows of 1 MiB were taken`);
+    assert.ok(accepted >= 64 && accepted <= 66, `${accepted} rows of 1 MiB were accepted`);
     assert.equal(read().error?.code, 'overloaded', 'a read that must wait is refused too');
   });
 
   test('backpressure admits the rows of a transaction together, or rejects them together', () => {
-    const { replica, merge } = handler();
+    const { replica, merge } = newFixture();
     const transaction = (time: number): string[] =>
       ['{tag}1', '{tag}2'].map(rowKeyOf).map((key) => merge(row(time, 'value', key), key).state);
     merge(row(1));
@@ -291,9 +295,9 @@ describe('a storage that refuses or fails', () => {
   });
 });
 
-describe('the floor', () => {
-  test('rows not above it are dead, a missing row reads as a tombstone of its stamp', () => {
-    const { replica, storage, merge, read, raise } = handler();
+describe('the flush mark', () => {
+  test('makes older and missing rows read as a tombstone at the mark', () => {
+    const { replica, storage, merge, read, raise } = newFixture();
     storage.entries.set(rowKey, row(4));
     const flush = raise(5);
     replica.commit();
@@ -302,49 +306,53 @@ describe('the floor', () => {
     for (const key of [rowKey, otherKey]) {
       const reader = read(key);
       assert.equal(reader.row, undefined);
-      assert.equal(compareTimestamps(reader.stamp, stamp(5)), 0);
+      assert.equal(compareTimestamps(reader.timestamp, timestampAt(5)), 0);
       assert.equal(replica.peek(key), undefined);
     }
-    assert.equal(merge(row(4, 'late')).state, 'stored', 'a late row is acknowledged: the floor answers');
+    assert.equal(
+      merge(row(4, 'late')).state,
+      'stored',
+      'a late row is acknowledged, since the mark supersedes it',
+    );
     replica.commit();
-    assert.equal(storage.pending.length, 0, 'and it is not stored');
+    assert.equal(storage.pending.length, 0, 'the late row is not stored');
     merge(row(6));
     replica.commit();
     storage.complete();
     assert.deepEqual(read().row, row(6));
   });
 
-  test('it never falls, and is there after a restart', () => {
-    const { replica, storage, raise } = handler();
+  test('never falls, and survives a restart', () => {
+    const { replica, storage, raise } = newFixture();
     raise(5);
     replica.commit();
     storage.complete();
     assert.equal(raise(3).state, 'stored');
-    assert.equal(compareTimestamps(replica.flushes.least, stamp(5)), 0);
-    const later = handler(new ManualStorage(false, storage.entries));
-    assert.equal(compareTimestamps(later.replica.flushes.least, stamp(5)), 0);
+    assert.equal(compareTimestamps(replica.flushes.least, timestampAt(5)), 0);
+    const later = newFixture(new ManualStorage(false, storage.entries));
+    assert.equal(compareTimestamps(later.replica.flushes.least, timestampAt(5)), 0);
     assert.equal(later.read().row, undefined);
-    assert.equal(compareTimestamps(later.read().stamp, stamp(5)), 0);
+    assert.equal(compareTimestamps(later.read().timestamp, timestampAt(5)), 0);
   });
 
-  test('nothing that rests on it is told before it is durable', () => {
-    const { replica, storage, merge, read, raise } = handler();
+  test('delays the replies that depend on it until it is durable', () => {
+    const { replica, storage, merge, read, raise } = newFixture();
     storage.entries.set(rowKey, row(4));
     const flush = raise(5);
     const dead = read();
     const missing = read(otherKey);
     const late = merge(row(3));
-    assert.equal(replica.hasUnpersistedChange(rowKey), true, 'no fast read either');
+    assert.equal(replica.hasUnpersistedChange(rowKey), true, 'the synchronous read path is closed too');
     assert.deepEqual([flush.state, dead.times, missing.times, late.state], ['waiting', 0, 0, 'waiting']);
     replica.commit();
-    assert.equal(read().times, 0, 'under way is not durable');
+    assert.equal(read().times, 0, 'a mark in flight is not durable yet');
     storage.complete();
     assert.deepEqual([flush.state, dead.times, missing.times, late.state], ['stored', 1, 1, 'stored']);
-    assert.equal(compareTimestamps(dead.stamp, stamp(5)), 0);
+    assert.equal(compareTimestamps(dead.timestamp, timestampAt(5)), 0);
   });
 
-  test('a floor that could not be stored is stored again before anybody is told of it', () => {
-    const { replica, storage, raise, read } = handler();
+  test('is written again after a failed write, before any reply depends on it', () => {
+    const { replica, storage, raise, read } = newFixture();
     const first = raise(5);
     replica.commit();
     storage.complete(full);
@@ -352,18 +360,21 @@ describe('the floor', () => {
     const second = raise(5);
     const reader = read();
     replica.commit();
-    assert.equal(storage.pending.length, 1, 'the note is written again');
+    assert.equal(storage.pending.length, 1, 'the mark is written again');
     assert.deepEqual([second.state, reader.times], ['waiting', 0]);
     storage.complete();
     assert.deepEqual([second.state, reader.times], ['stored', 1]);
     assert.equal(
-      compareTimestamps(handler(new ManualStorage(false, storage.entries)).replica.flushes.least, stamp(5)),
+      compareTimestamps(
+        newFixture(new ManualStorage(false, storage.entries)).replica.flushes.least,
+        timestampAt(5),
+      ),
       0,
     );
   });
 
-  test('a higher floor in the same turn, and one while the first is under way', () => {
-    const { replica, storage, raise } = handler();
+  test('can be raised again in the same iteration, and while an earlier mark is in flight', () => {
+    const { replica, storage, raise } = newFixture();
     const five = raise(5);
     const six = raise(6);
     replica.commit();
@@ -374,31 +385,34 @@ describe('the floor', () => {
     storage.complete();
     assert.equal(seven.state, 'stored');
     assert.equal(
-      compareTimestamps(handler(new ManualStorage(false, storage.entries)).replica.flushes.least, stamp(7)),
+      compareTimestamps(
+        newFixture(new ManualStorage(false, storage.entries)).replica.flushes.least,
+        timestampAt(7),
+      ),
       0,
     );
   });
 
-  test('a row in the batch when the flush stamp rises above it is dead when its reader is told', () => {
-    const { replica, storage, merge, read, raise } = handler();
+  test('hides a row in flight from a reader that was already waiting for it', () => {
+    const { replica, storage, merge, read, raise } = newFixture();
     merge(row(4));
     const reader = read();
     replica.commit();
     raise(5);
     storage.complete();
-    assert.equal(reader.times, 0, 'the floor is not durable yet');
+    assert.equal(reader.times, 0, 'the mark is not durable yet');
     replica.commit();
     storage.complete();
     assert.equal(reader.row, undefined);
-    assert.equal(compareTimestamps(reader.stamp, stamp(5)), 0);
+    assert.equal(compareTimestamps(reader.timestamp, timestampAt(5)), 0);
   });
 });
 
-describe('clean-up', () => {
+describe('the sweep', () => {
   const entry = (value: Row, key = rowKey): { key: string; value: Row } => ({ key, value });
 
-  test('deletes rows below the floor, and what is left of expired rows is a tombstone', () => {
-    const { replica, storage, raise, read } = handler();
+  test('deletes rows below the flush mark, and turns expired rows into tombstones', () => {
+    const { replica, storage, raise, read } = newFixture();
     const expired = row(8, 'old news', otherKey, 100);
     storage.entries.set(rowKey, row(4));
     storage.entries.set(otherKey, expired);
@@ -412,27 +426,27 @@ describe('clean-up', () => {
     const left = storage.entries.get(otherKey)!;
     assert.equal(rowKind(left), KIND_TOMBSTONE);
     assert.equal(compareTimestamps(rowTimestamp(left), rowTimestamp(expired)), 0);
-    assert.equal(compareTimestamps(read().stamp, stamp(5)), 0);
+    assert.equal(compareTimestamps(read().timestamp, timestampAt(5)), 0);
   });
 
-  test('never replaces a newer row: in the batch, under way, or stored since the page was read', () => {
-    const { replica, storage, merge, raise } = handler();
+  test('never deletes a newer row that is queued, in flight, or stored since the page was read', () => {
+    const { replica, storage, merge, raise } = newFixture();
     raise(5);
     replica.commit();
     storage.complete();
     const page = [entry(row(4))];
     storage.entries.set(rowKey, row(4));
     merge(row(8));
-    assert.equal(replica.cleanUp(page, 0), 0, 'in the batch');
+    assert.equal(replica.cleanUp(page, 0), 0, 'queued');
     replica.commit();
-    assert.equal(replica.cleanUp(page, 0), 0, 'under way');
+    assert.equal(replica.cleanUp(page, 0), 0, 'in flight');
     storage.complete();
     assert.equal(replica.cleanUp(page, 0), 0, 'stored');
     assert.deepEqual(storage.entries.get(rowKey), row(8));
   });
 
-  test('a row written in the same turn survives its own clean-up', () => {
-    const { replica, storage, merge, raise } = handler();
+  test('does not delete a row that is written later in the same iteration', () => {
+    const { replica, storage, merge, raise } = newFixture();
     storage.entries.set(rowKey, row(4));
     raise(5);
     replica.commit();
@@ -444,17 +458,17 @@ describe('clean-up', () => {
     assert.deepEqual(storage.entries.get(rowKey), row(8));
   });
 
-  test('rows are not deleted for a floor that is not durable', () => {
-    const { replica, storage, raise } = handler();
+  test('deletes no rows for a flush mark that is not durable', () => {
+    const { replica, storage, raise } = newFixture();
     storage.entries.set(rowKey, row(4));
     raise(5);
     assert.equal(replica.cleanUp([entry(row(4))], 0), 0);
   });
 });
 
-describe('damage', () => {
-  test('a damaged row is refused and counted, and an intact one takes its place', () => {
-    const { replica, storage, merge, read } = handler();
+describe('damaged rows', () => {
+  test('a damaged row is counted and not served, and an intact copy replaces it', () => {
+    const { replica, storage, merge, read } = newFixture();
     const damaged = new Uint8Array(row(4, 'some words'));
     damaged[35]! ^= 1;
     storage.entries.set(rowKey, damaged);
@@ -468,8 +482,8 @@ describe('damage', () => {
     assert.deepEqual(read().row, row(4, 'some words'));
   });
 
-  test('a late row older than the damaged one does not take its place; one hour older, it does', () => {
-    const { replica, storage, merge, read } = handler();
+  test('an older row does not replace a damaged one, unless the damaged timestamp is implausibly far ahead', () => {
+    const { replica, storage, merge, read } = newFixture();
     const damaged = new Uint8Array(row(10_000_000, 'newest'));
     damaged[35]! ^= 1;
     storage.entries.set(rowKey, damaged);
@@ -483,13 +497,17 @@ describe('damage', () => {
     const absurd = new Uint8Array(row(10_000_002));
     absurd[2]! ^= 0x80;
     storage.entries.set(rowKey, absurd);
-    assert.equal(merge(row(10_000_003)).state, 'waiting', 'a damaged stamp does not keep the key for ever');
+    assert.equal(
+      merge(row(10_000_003)).state,
+      'waiting',
+      'a damaged timestamp does not block the key forever',
+    );
   });
 
-  test('however late: with marks a row of days ago does not take the place of a damaged newer one', () => {
+  test('with high-water marks, even a row that is days older does not replace a damaged one', () => {
     const day = 86_400_000;
     const storage = new ManualStorage(false);
-    const { replica, merge, read } = handler(storage);
+    const { replica, merge, read } = newFixture(storage);
     replica.start({ time: 10 * day, logical: 0 });
     const damaged = new Uint8Array(row(9 * day, 'newest'));
     damaged[35]! ^= 1;
@@ -500,36 +518,36 @@ describe('damage', () => {
     const fresh = merge(row(10 * day + 1));
     replica.commit();
     storage.complete();
-    assert.equal(fresh.state, 'stored', 'a damaged stamp does not keep a new write from the key');
+    assert.equal(fresh.state, 'stored', 'a damaged timestamp does not block a new write');
   });
 
-  describe('mended with what a quorum of the others holds', () => {
+  describe('repair with the row of a quorum', () => {
     const longAfter = 10_000_000;
 
-    function damaged(time: number): { handler: FamilyHandler; bytes: Uint8Array } {
-      const made = handler();
+    function damaged(time: number): { fixture: ReplicaFixture; bytes: Uint8Array } {
+      const fixture = newFixture();
       const bytes = new Uint8Array(row(time, 'newest'));
       bytes[35]! ^= 1;
-      made.storage.entries.set(rowKey, bytes);
-      return { handler: made, bytes };
+      fixture.storage.entries.set(rowKey, bytes);
+      return { fixture, bytes };
     }
 
-    test('an older row takes the place of a damaged newer one', () => {
-      const { replica, storage, read, merge } = damaged(1000).handler;
+    test('replaces a damaged row with an older one', () => {
+      const { replica, storage, read, merge } = damaged(1000).fixture;
       assert.equal(replica.replaceDamaged(rowKey, row(900), longAfter), true);
       replica.commit();
       storage.complete();
       assert.deepEqual(read().row, row(900));
-      assert.equal(replica.replaceDamaged(rowKey, row(800), longAfter), false, 'it is intact now');
+      assert.equal(replica.replaceDamaged(rowKey, row(800), longAfter), false, 'the row is intact now');
       merge(row(1000));
       replica.commit();
       storage.complete();
-      assert.deepEqual(read().row, row(1000), 'the newer one is still welcome');
+      assert.deepEqual(read().row, row(1000), 'the newer row is still accepted');
     });
 
-    test('not one stamped about now, which a write under way may count on; but by a row not older', () => {
-      const { handler: made, bytes } = damaged(1000);
-      const { replica, storage } = made;
+    test('does not replace a recent damaged row with an older one, since a write in flight may depend on it', () => {
+      const { fixture, bytes } = damaged(1000);
+      const { replica, storage } = fixture;
       for (const wall of [900, 1000, 60_000]) {
         assert.equal(replica.replaceDamaged(rowKey, row(900), wall), false);
         assert.equal(replica.replaceDamaged(rowKey, undefined, wall), false);
@@ -540,17 +558,21 @@ describe('damage', () => {
       assert.equal(replica.replaceDamaged(rowKey, row(1000), 1000), true);
     });
 
-    test('nothing there, or what a flush declared dead: it is deleted', () => {
-      const { replica, storage } = damaged(1000).handler;
+    test('deletes the damaged row if the quorum has no row, or a flushed one', () => {
+      const { replica, storage } = damaged(1000).fixture;
       assert.equal(replica.replaceDamaged(rowKey, undefined, longAfter), true);
       replica.commit();
       storage.complete();
       assert.equal(storage.entries.has(rowKey), false);
       assert.equal(replica.replaceDamaged(rowKey, row(5), longAfter), false, 'a missing row is not damaged');
 
-      const other = damaged(1000).handler;
+      const other = damaged(1000).fixture;
       other.raise(950);
-      assert.equal(other.replica.replaceDamaged(rowKey, row(900), longAfter), false, 'the floor may yet go');
+      assert.equal(
+        other.replica.replaceDamaged(rowKey, row(900), longAfter),
+        false,
+        'the flush mark is not durable yet',
+      );
       other.replica.commit();
       other.storage.complete();
       assert.equal(other.replica.replaceDamaged(rowKey, row(900), longAfter), true);
@@ -559,8 +581,8 @@ describe('damage', () => {
       assert.equal(other.storage.entries.has(rowKey), false);
     });
 
-    test('a row on its way is left alone, and one the engine gives no bytes of is not', () => {
-      const { replica, storage, merge, read } = damaged(1000).handler;
+    test('skips a key with a pending write, but replaces a row that the engine reports as corrupt', () => {
+      const { replica, storage, merge, read } = damaged(1000).fixture;
       merge(row(1001));
       assert.equal(replica.replaceDamaged(rowKey, row(900), longAfter), false);
       replica.commit();
@@ -577,8 +599,8 @@ describe('damage', () => {
     });
   });
 
-  test('a row meant for another key is damage too', () => {
-    const { storage, read } = handler();
+  test('a row that is stored under the wrong key counts as damaged', () => {
+    const { storage, read } = newFixture();
     storage.entries.set(rowKey, row(4, 'other', otherKey));
     assert.equal(read().error?.code, 'corrupt');
   });
@@ -586,49 +608,49 @@ describe('damage', () => {
 
 describe('a deferred change', () => {
   function deferred() {
-    const made = handler(new ManualStorage(true));
+    const fixture = newFixture(new ManualStorage(true));
     let waiter = new Stored();
-    made.replica.deferring(() => {
-      waiter = made.merge(row(5));
+    fixture.replica.deferring(() => {
+      waiter = fixture.merge(row(5));
     });
     const stateAfterCommit = (): string => {
-      made.replica.commit();
+      fixture.replica.commit();
       return waiter.state;
     };
-    assert.deepEqual([made.wakes, stateAfterCommit()], [0, 'waiting']);
-    return { made, stateAfterCommit };
+    assert.deepEqual([fixture.wakes, stateAfterCommit()], [0, 'waiting']);
+    return { made: fixture, stateAfterCommit };
   }
 
-  const triggers: Record<string, (made: FamilyHandler) => unknown> = {
-    'another change': (made) => made.merge(row(6, 'other', otherKey), otherKey),
-    'an older row of its key': (made) => made.merge(row(4)),
-    'a read of its key': (made) => made.read(),
-    'a tick': (made) => made.replica.submitDeferred(),
+  const triggers: Record<string, (fixture: ReplicaFixture) => unknown> = {
+    'another change': (fixture) => fixture.merge(row(6, 'other', otherKey), otherKey),
+    'an older row of its key': (fixture) => fixture.merge(row(4)),
+    'a read of its key': (fixture) => fixture.read(),
+    'a tick': (fixture) => fixture.replica.submitDeferred(),
   };
   for (const [name, trigger] of Object.entries(triggers)) {
     test(`is stored after ${name}, in one write`, () => {
-      const { made, stateAfterCommit } = deferred();
-      const { commits } = made.storage;
-      trigger(made);
-      assert.ok(made.wakes > 0);
-      assert.deepEqual([stateAfterCommit(), made.storage.commits - commits], ['stored', 1]);
+      const { made: fixture, stateAfterCommit } = deferred();
+      const { commits } = fixture.storage;
+      trigger(fixture);
+      assert.ok(fixture.wakes > 0);
+      assert.deepEqual([stateAfterCommit(), fixture.storage.commits - commits], ['stored', 1]);
     });
   }
 
   test('skips one tick at most', () => {
-    const { made, stateAfterCommit } = deferred();
+    const { made: fixture, stateAfterCommit } = deferred();
     const states = [1, 2].map(() => {
-      made.replica.submitDeferred(true);
+      fixture.replica.submitDeferred(true);
       return stateAfterCommit();
     });
     assert.deepEqual(states, ['waiting', 'stored']);
   });
 
-  test('does not hold up a change that came before it', () => {
-    const made = handler(new ManualStorage(true));
-    const first = made.merge(row(6, 'other', otherKey), otherKey);
-    made.replica.deferring(() => made.merge(row(5)));
-    made.replica.commit();
+  test('does not delay an earlier change', () => {
+    const fixture = newFixture(new ManualStorage(true));
+    const first = fixture.merge(row(6, 'other', otherKey), otherKey);
+    fixture.replica.deferring(() => fixture.merge(row(5)));
+    fixture.replica.commit();
     assert.equal(first.state, 'stored');
   });
 });

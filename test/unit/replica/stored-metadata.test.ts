@@ -1,4 +1,4 @@
-/** Notes longer than the engine keeps beside their keys, whose bytes it finds damaged. */
+/** Metadata records that are large enough for the value log, where the engine itself detects their damage. */
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
@@ -15,7 +15,7 @@ const failing = (code: 'corrupt' | 'storage-failed'): Storage =>
     },
   }) as unknown as Storage;
 
-it('a note that the engine finds damaged is lost, and the node starts', () => {
+it('metadata that the engine reports as corrupt loads as lost, but a storage failure is thrown', () => {
   const damaged = failing('corrupt');
   assert.equal(new FlushMarks().load(damaged).length, 2);
   assert.equal(new PartitionReadiness(1024).load(damaged), false);

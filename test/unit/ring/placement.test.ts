@@ -1,6 +1,6 @@
 /**
- * The figures that placement promises (docs/internals/ring.md). Fair shares are worked out here in another way than
- * placement does it.
+ * The balance and movement that placement guarantees (docs/internals/ring.md). The test computes fair shares
+ * independently of the code under test.
  */
 
 import assert from 'node:assert/strict';
@@ -41,7 +41,7 @@ function topologyOf(table: Table): Topology {
   );
 }
 
-/** The partitions of the groups that prefer each member as their leader. */
+/** Returns, for each member, the number of partitions whose group prefers it as leader. */
 function ledCounts(table: Table): number[] {
   const counts = table.members.map(() => 0);
   for (const { candidates, partitions } of new GroupLayout(topologyOf(table)).groups.values())
@@ -67,12 +67,12 @@ function cappedShares(weights: readonly number[], total: number, cap: number): n
 function assertBalanced(table: Table, replicasRatio: number, leadersRatio: number): void {
   const weights = table.members.map(({ weight }) => weight);
   const { partitionCount, listLength } = table;
-  for (const [what, counts, places, ratio] of [
+  for (const [kind, counts, copies, ratio] of [
     ['replicas', table.replicaCounts(), listLength, replicasRatio],
     ['leaders', ledCounts(table), 1, leadersRatio],
   ] as const) {
-    for (const [n, share] of cappedShares(weights, places * partitionCount, partitionCount).entries())
-      assert.ok(counts[n]! < share * ratio + 1, `${what} of ${weights.length}: ${counts[n]} for ${share}`);
+    for (const [n, share] of cappedShares(weights, copies * partitionCount, partitionCount).entries())
+      assert.ok(counts[n]! < share * ratio + 1, `${kind} of ${weights.length}: ${counts[n]} for ${share}`);
   }
 }
 
@@ -80,7 +80,7 @@ function assertMoves(before: Table, after: Table, ratio: number): void {
   const { replicasMoved, replicasMovedMin } = movementOf(before, after);
   assert.ok(
     replicasMoved <= ratio * replicasMovedMin,
-    `${replicasMoved} moved, ${replicasMovedMin} would do`,
+    `${replicasMoved} moved, the minimum is ${replicasMovedMin}`,
   );
 }
 
@@ -178,7 +178,7 @@ test('N may grow and shrink', () => {
   assertBalanced(place(five, cluster(8), { replicaCount: 2 }), 1.05, 1.1);
 });
 
-test('a scattered table stays so in ordinary changes, which move little, until it is converted', () => {
+test('a scattered table stays scattered in ordinary changes, which move little, until it is converted', () => {
   const released = place(undefined, cluster(12), { style: 'released' });
   assertBalanced(released, 1, 1.05);
   const joined = place(released, cluster(13));
@@ -193,7 +193,7 @@ test('a scattered table stays so in ordinary changes, which move little, until i
   assert.ok(movementOf(left, converted).replicasMoved < 0.4 * 3 * 1024);
 });
 
-test('the sets of three sites stay aligned while the sites grow and shrink in turns', () => {
+test('the sets of three sites stay aligned while the sites grow and shrink alternately', () => {
   const sites = ['a', 'b', 'c'].map((name): Site => ({ name, role: 'full' }));
   const membersOf = (sizes: readonly number[]): RingMember[] =>
     sites.flatMap(({ name }, at) =>
@@ -233,7 +233,7 @@ test('zone bounds are as even as zone sizes allow', () => {
   assert.deepEqual(zoneBounds([5], 3), { low: [3], high: [4] });
 });
 
-test('fair shares pour over full nodes and full zones', () => {
+test('fair shares redistribute the excess of full nodes and full zones', () => {
   const near = (found: readonly number[], wanted: readonly number[]): void => {
     assert.equal(found.length, wanted.length);
     found.forEach((share, n) => {

@@ -49,7 +49,7 @@ test('the released table never changes, and is also that of a new cluster with o
   }
 });
 
-test('neither does the released table of sites', () => {
+test('the released table of a cluster with sites never changes', () => {
   const members = membersOf(11).map((member, at) => ({
     ...member,
     zone: 'z',
@@ -63,7 +63,7 @@ test('neither does the released table of sites', () => {
   assert.equal(place(undefined, members, { sites, style: 'released' }).hash, 3757001635);
 });
 
-test('nor does that of irregular clusters, which needs chains of moves through incomplete lists', () => {
+test('the released table of irregular clusters, which need chains of moves, never changes', () => {
   const cases = [
     ['1 1 1 1 1 1 1 1 1 1 7 1 7 1 1 1 1 1 7 1 1 1 1 7 1', '0010100111000011001000011', 8, 3719392714],
     [

@@ -1,4 +1,4 @@
-/** Slots against the values Redis Cluster gives (`CLUSTER KEYSLOT`). */
+/** Hash slots, compared with the values of Redis Cluster's `CLUSTER KEYSLOT`. */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -16,7 +16,7 @@ test('known keys have the slots Redis gives them', () => {
   for (const [key, slot] of VECTORS) assert.equal(slotOf(key), slot, key);
 });
 
-test('a hash tag alone decides', () => {
+test('only the hash tag determines the slot', () => {
   assert.equal(slotOf('{user1000}.following'), slotOf('user1000'));
   assert.equal(slotOf('{user1000}.following'), slotOf('{user1000}.followers'));
   assert.equal(slotOf('a{foo}b{bar}'), slotOf('foo'));
@@ -29,7 +29,7 @@ test('the tag ends at the first closing brace after the first opening one', () =
   assert.equal(slotOf('}{foo}'), slotOf('foo'));
 });
 
-test('an empty tag is no tag: the whole key counts', () => {
+test('an empty tag is ignored, and the whole key is hashed', () => {
   assert.equal(slotOf('foo{}{bar}'), 8363);
   assert.notEqual(slotOf('{}a'), slotOf('{}b'));
   assert.notEqual(slotOf('foo{}{bar}'), slotOf('bar'));

@@ -1,4 +1,4 @@
-/** The table as a value: lookups, stand-ins, equality and what it refuses, differences. */
+/** The ring table: lookups, fallback nodes, equality, validation and movement. */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -11,7 +11,7 @@ function members(count: number): RingMember[] {
   return Array.from({ length: count }, (_, n) => ({ id: `n${n}`, weight: 1, zone: 'z' }));
 }
 
-test('a founding table of three nodes and N = 3 has every node in every list, primaries even', () => {
+test('the first table of three nodes with N=3 has every node in every list, and balanced primaries', () => {
   const table = place(undefined, members(3));
   assert.equal(table.epoch, 1);
   assert.equal(table.partitionCount, 1024);
@@ -37,7 +37,7 @@ test('all slots of a partition share one frozen list, and the owner comes first'
   }
 });
 
-test('stand-ins are all other nodes, in the order the ring meets them', () => {
+test('the fallback nodes of a slot are all non-replicas, in ring order', () => {
   const table = place(undefined, members(6));
   for (let partition = 0; partition < table.partitionCount; partition++) {
     const slot = table.firstSlotOf(partition);
@@ -53,7 +53,7 @@ test('stand-ins are all other nodes, in the order the ring meets them', () => {
   }
 });
 
-test('fewer members than N: every member in every list', () => {
+test('with fewer members than N, every member is in every list', () => {
   const table = place(undefined, members(2), { replicaCount: 3 });
   assert.equal(table.replicaCount, 3);
   assert.equal(table.listLength, 2);
@@ -61,7 +61,7 @@ test('fewer members than N: every member in every list', () => {
   assert.equal(place(table, members(3)).listLength, 3);
 });
 
-test('sharesOf counts what the lists say, and gives the same value each time', () => {
+test('sharesOf agrees with the preference lists, and caches its result', () => {
   const table = place(undefined, members(5), { partitionCount: 64 });
   for (const { id } of table.members) {
     const lists = partitionsOf(table, id).map((partition) => table.preferenceListOfPartition(partition));
@@ -72,7 +72,7 @@ test('sharesOf counts what the lists say, and gives the same value each time', (
   assert.deepEqual(table.sharesOf('stranger'), { primaries: 0, replicas: 0 });
 });
 
-/** The content of a table of four members, changed. */
+/** Returns the content of `table` with `changes` applied. */
 function content(table: Table, changes: Partial<TableContent> = {}): TableContent {
   const { epoch, partitionCount, replicaCount } = table;
   const lists = Uint16Array.from(
@@ -81,7 +81,7 @@ function content(table: Table, changes: Partial<TableContent> = {}): TableConten
   return { epoch, partitionCount, replicaCount, members: table.members, lists, ...changes };
 }
 
-test('equality and hash see the epoch, a weight and a list', () => {
+test('equality and hash depend on the epoch, the weights and the lists', () => {
   const table = place(undefined, members(4), { partitionCount: 16 });
   const same = content(table);
   assert.ok(new Table(same).equals(table));
@@ -98,7 +98,7 @@ test('equality and hash see the epoch, a weight and a list', () => {
   }
 });
 
-test('content that is not a table is refused with the fault', () => {
+test('invalid table content is rejected with the reason', () => {
   const table = place(undefined, members(4), { partitionCount: 4 });
   const { members: four, lists } = content(table);
   const first = (...list: number[]): Uint16Array => Uint16Array.from([...list, ...lists.subarray(3)]);
@@ -121,7 +121,7 @@ test('content that is not a table is refused with the fault', () => {
   }
 });
 
-test('placement refuses members and shapes it cannot use', () => {
+test('placement rejects invalid members, partition counts and replica counts', () => {
   const invalid = { name: 'CodedError', code: 'invalid' };
   assert.throws(() => place(undefined, []), invalid);
   assert.throws(() => place(undefined, [...members(2), ...members(1)]), invalid);

@@ -1,4 +1,4 @@
-/** Machines of the simulation: a slow one, and what the others are told of it. */
+/** Simulated machines: a slow CPU, and a graceful stop. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -11,15 +11,15 @@ import { Trace } from '../../../sim/trace.ts';
 
 const openedAtMs = 1000;
 
-interface Bench {
+interface Fixture {
   readonly schedule: Schedule;
   readonly cluster: Cluster;
-  /** When inputs were handled, milliseconds. */
+  /** The times at which inputs were handled, in milliseconds. */
   readonly handled: number[];
 }
 
-/** One machine whose node does nothing but take note of the time, from when its storage is open. */
-function benchOf(): Bench {
+/** Starts one machine with an idle node, and runs until its storage is open. */
+function newFixture(): Fixture {
   const schedule = new Schedule();
   const plan = { ...drawPlan(1, {}), nodes: 1, n: 1, r: 1, w: 1 };
   const handled: number[] = [];
@@ -41,8 +41,8 @@ function benchOf(): Bench {
 }
 
 describe('a slow machine', () => {
-  it('works one input off after another, in order, and is as fast as before when it is told so', () => {
-    const { schedule, cluster, handled } = benchOf();
+  it('handles its inputs one at a time and in order, and returns to full speed when the fault ends', () => {
+    const { schedule, cluster, handled } = newFixture();
     const input = () =>
       cluster.input(cluster.machines[0]!, () => void handled.push(schedule.now / 1000 - openedAtMs));
     input();
@@ -52,15 +52,15 @@ describe('a slow machine', () => {
     assert.deepEqual(handled, [0, 5, 10]);
     cluster.slowCpu(0, 0);
     input();
-    assert.equal(handled.length, 3, 'what waits goes first');
+    assert.equal(handled.length, 3, 'queued inputs go first');
     schedule.runUntil(openedAtMs * 1000 + 20_000);
     assert.deepEqual(handled, [0, 5, 10, 15, 15]);
     input();
     assert.deepEqual(handled, [0, 5, 10, 15, 15, 20]);
   });
 
-  it('is never behind by more than 0.6 s, and forgets what it was given when it dies', () => {
-    const { schedule, cluster, handled } = benchOf();
+  it('lags by at most 0.6 s, and loses its queued inputs when it crashes', () => {
+    const { schedule, cluster, handled } = newFixture();
     const input = () =>
       cluster.input(cluster.machines[0]!, () => void handled.push(schedule.now / 1000 - openedAtMs));
     cluster.slowCpu(0, 10_000);
@@ -75,8 +75,8 @@ describe('a slow machine', () => {
     assert.equal(handled.length, 500);
   });
 
-  it('keeps what it was given while it is frozen', () => {
-    const { schedule, cluster, handled } = benchOf();
+  it('keeps its queued inputs while it is frozen', () => {
+    const { schedule, cluster, handled } = newFixture();
     const input = () =>
       cluster.input(cluster.machines[0]!, () => void handled.push(schedule.now / 1000 - openedAtMs));
     cluster.slowCpu(0, 10_000);
@@ -93,12 +93,12 @@ describe('a slow machine', () => {
 });
 
 describe('a stopped machine', () => {
-  it('ends its turn once more, and then nothing is written to the storage it closed (seed 302912)', () => {
+  it('stores its last event-loop iteration, and then cannot write to its closed storage (seed 302912)', () => {
     const schedule = new Schedule();
     const plan = { ...drawPlan(1, {}), nodes: 1, n: 1, r: 1, w: 1 };
     const written: number[] = [];
-    let write = (_place: number): void => {};
-    let turns = 0;
+    let write = (_iteration: number): void => {};
+    let iterations = 0;
     const config = {
       seed: 1,
       ids: simMembers(1).map((member) => member.id),
@@ -110,9 +110,9 @@ describe('a stopped machine', () => {
       iterationUs: 0,
     };
     const cluster = new Cluster(schedule, new Trace(), config, (_options, ports) => {
-      write = (place) => {
-        written.push(place);
-        const batch = [{ key: 'k' as never, value: new Uint8Array([place]) }];
+      write = (iteration) => {
+        written.push(iteration);
+        const batch = [{ key: 'k' as never, value: new Uint8Array([iteration]) }];
         ports.storage.write(batch, 'interval', () => {});
       };
       const node = {
@@ -122,14 +122,14 @@ describe('a stopped machine', () => {
         stop: () => {},
         isShutdownAcknowledged: true,
         tick: () => {},
-        endIteration: () => write(++turns),
+        endIteration: () => write(++iterations),
       };
       return node as unknown as SimulatedNode;
     });
     cluster.start(0);
     const machine = cluster.machines[0]!;
-    const told: number[] = [];
-    machine.disk.onEntry = (_key, value) => void told.push(value![0]!);
+    const reported: number[] = [];
+    machine.disk.onEntry = (_key, value) => void reported.push(value![0]!);
     cluster.slowCpu(0, 1000);
     cluster.stop(0);
     cluster.stop(0);
@@ -141,7 +141,11 @@ describe('a stopped machine', () => {
       assert.throws(() => write(9), /closed engine/);
     });
     schedule.runUntil(1_000_000);
-    assert.deepEqual(told, upToLast, 'the last turn is on the disk, and the disk monitor knows of it');
+    assert.deepEqual(
+      reported,
+      upToLast,
+      'the last iteration is on the disk, and was reported to the disk monitor',
+    );
     assert.deepEqual(
       [...machine.disk.entries()].map(([, value]) => value[0]),
       upToLast.slice(-1),

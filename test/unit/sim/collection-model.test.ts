@@ -11,27 +11,27 @@ interface Step {
   readonly operation: CollectionOperation;
   readonly name?: string;
   readonly target?: number;
-  /** What was there before, what was taken, and the number it was told. */
+  /** The reply: the elements before the request, the elements popped, and the count. */
   readonly before?: readonly number[];
   readonly given?: readonly number[];
   readonly count?: number;
-  /** Steps of one time overlap. */
+  /** Steps with the same time are concurrent. */
   readonly at?: number;
   readonly isLost?: boolean;
 }
 
-/** Each step is a request: the first adds #1. */
+/** Turns each step into a request. The first has element id 1. */
 function operationsOf(family: Family, steps: readonly Step[]): Operation<CollectionAction>[] {
   const elements = (ids: readonly number[] = []) =>
     ids.map((id) => ({ id, name: family === 'hash' ? (steps[id - 1]!.name ?? '') : '' }));
   return steps.map((step, i): Operation<CollectionAction> => {
     const { operation, name = '', target = 0, before, given, count, at = i, isLost = false } = step;
-    const told = {
+    const result = {
       before: before === undefined ? undefined : elements(before),
       popped: elements(given),
       count,
     };
-    const action = { family, operation, name, id: i + 1, target, result: isLost ? undefined : told };
+    const action = { family, operation, name, id: i + 1, target, result: isLost ? undefined : result };
     return { invoke: 10 * at, return: isLost ? Number.POSITIVE_INFINITY : 10 * at + 5, action };
   });
 }
@@ -41,7 +41,9 @@ function verdictOf(family: Family, steps: readonly Step[]): string {
   return search(COLLECTION, operationsOf(family, steps), tight).verdict;
 }
 
-/** Requests on a stream, four at a time, and half of the time one of them is shown two entries in the wrong order, or one less. */
+/**
+ * Returns requests on a stream, four at a time. Half of the time, one of them sees two entries swapped, or one missing.
+ */
 function streamSteps(prng: Prng): Step[] {
   let entries: readonly number[] = [];
   const steps = Array.from({ length: 12 }, (_, i): Step => {
@@ -70,9 +72,9 @@ function streamSteps(prng: Prng): Step[] {
     if (operation === 'clear') entries = [];
     return { ...step, count: operation === 'remove' ? before.length - entries.length : before.length };
   });
-  const looking = steps.filter(({ before }) => before !== undefined && before.length > 1);
-  if (looking.length === 0 || prng.chance(0.5)) return steps;
-  const wrong = prng.pick(looking);
+  const observers = steps.filter(({ before }) => before !== undefined && before.length > 1);
+  if (observers.length === 0 || prng.chance(0.5)) return steps;
+  const wrong = prng.pick(observers);
   const [first, second, ...rest] = wrong.before!;
   const before = prng.chance(0.5) ? [second!, first!, ...rest] : [second!, ...rest];
   return steps.with(steps.indexOf(wrong), { ...wrong, before });
@@ -111,7 +113,7 @@ function listSteps(prng: Prng): Step[] {
 const add = (count: number): Step => ({ operation: 'add', count });
 
 describe('the model of collections', () => {
-  it('knows lists', () => {
+  it('accepts valid histories of a list, and rejects invalid ones', () => {
     const pushed = [add(1), { operation: 'add-first', count: 2 }, add(3)] as const;
     const right: Step[] = [...pushed, { operation: 'read', before: [2, 1, 3], count: 3 }];
     assert.equal(verdictOf('list', right), 'linearizable');
@@ -125,12 +127,12 @@ describe('the model of collections', () => {
       'linearizable',
     );
     assert.equal(verdictOf('list', [...pushed, popped, popped]), 'violated');
-    // Two that overlap may have come in either order; who never heard may have taken one.
+    // A pop with an unknown outcome may have taken an element.
     const lost: Step = { operation: 'take', isLost: true };
     assert.equal(verdictOf('list', [...pushed, lost, { operation: 'take', given: [1] }]), 'linearizable');
   });
 
-  it('knows hashes and sets', () => {
+  it('accepts valid histories of hashes and sets, and rejects invalid ones', () => {
     const hash: Step[] = [
       { operation: 'add', name: 'a', count: 1 },
       { operation: 'add', name: 'b', count: 1 },
@@ -146,7 +148,7 @@ describe('the model of collections', () => {
     assert.equal(verdictOf('set', [add(1), gone, gone]), 'violated');
   });
 
-  it('gives each entry of a stream to a group once', () => {
+  it('requires that each entry of a stream is delivered to a consumer group exactly once', () => {
     const entries: Step[] = [{ operation: 'add' }, { operation: 'add' }, { operation: 'add' }];
     const first: Step = { operation: 'take', given: [1, 2] };
     assert.equal(verdictOf('stream', [...entries, first, { operation: 'take', given: [3] }]), 'linearizable');
@@ -154,7 +156,7 @@ describe('the model of collections', () => {
     assert.equal(verdictOf('stream', [...entries, first, { operation: 'take', given: [] }]), 'violated');
   });
 
-  it('does not try all orders of entries that were added to a stream at once, or never answered', () => {
+  it('does not try all orders of concurrent or unanswered additions to a stream', () => {
     const lost = Array.from({ length: 8 }, (): Step => ({ operation: 'add', at: 1, isLost: true }));
     const atOnce = Array.from({ length: 20 }, (): Step => ({ operation: 'add', at: 2 }));
     const steps: Step[] = [{ operation: 'add' }, ...lost, ...atOnce];

@@ -1,10 +1,10 @@
-/** A sweep fails if an oracle skips too many keys, and not by the chance of a small sample. */
+/** A sweep fails if an oracle skips too many keys, but not because a small sample was unlucky. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { Coverage, type CoveredOracle, SHARES_MIN, SweepCoverage } from '../../../sim/coverage.ts';
 
-/** A sweep in which all oracles judge all keys, except that `linearizable` skips its keys in every n-th run. */
+/** Returns a sweep in which all oracles check all keys, except that `linearizable` skips its keys in every n-th run. */
 function sweepOf(runs: number, skipsEvery: number): SweepCoverage {
   const sweep = new SweepCoverage();
   for (let run = 0; run < runs; run++) {
@@ -17,7 +17,7 @@ function sweepOf(runs: number, skipsEvery: number): SweepCoverage {
 }
 
 describe('the coverage of a sweep', () => {
-  it('lists the keys that each oracle judged and skipped', () => {
+  it('lists how many keys each oracle checked and skipped', () => {
     assert.match(sweepOf(100, 10).lines().join('\n'), /^linearizable +100 +270 +30 +90\.0 % +\d+\.0 %$/m);
   });
 
@@ -29,7 +29,7 @@ describe('the coverage of a sweep', () => {
     );
   });
 
-  it('does not fall short by a few unlucky runs', () => {
+  it('does not fall short in a very small sample', () => {
     assert.deepEqual(sweepOf(5, 1).shortfalls(), []);
     assert.equal(sweepOf(20, 1).shortfalls().length, 1);
   });

@@ -1,4 +1,4 @@
-/** The simulated volume: it conforms, and it is as bad as it says. */
+/** The simulated volume passes the conformance suite, and produces every fault that it is meant to. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -21,15 +21,15 @@ for (const writeLaterShare of [0, 0.5, 1]) {
   );
 }
 
-/** What was seen over many seeds: each run tells one word. */
-function seen(run: (volume: SimVolume, wait: () => void) => string): Set<string> {
-  const words = new Set<string>();
+/** Runs a scenario with 200 seeds, and returns the set of its outcomes. */
+function outcomesOf(run: (volume: SimVolume, wait: () => void) => string): Set<string> {
+  const outcomes = new Set<string>();
   for (let seed = 0; seed < 200; seed++) {
     const schedule = new Schedule();
     const volume = new SimVolume(schedule, new Prng(seed), { ...VOLUME_PROFILE_IDLE, writeLaterShare: 0 });
-    words.add(run(volume, () => schedule.runUntil(schedule.now + 1e9)));
+    outcomes.add(run(volume, () => schedule.runUntil(schedule.now + 1e9)));
   }
-  return words;
+  return outcomes;
 }
 
 const none = () => {};
@@ -40,8 +40,8 @@ function textOf(volume: SimVolume, name: string): string {
 }
 
 describe('simulated volume', () => {
-  it('keeps what was synced, and any sectors of what was not', () => {
-    const states = seen((volume, wait) => {
+  it('keeps synced data after a power loss, and any subset of the unsynced sectors', () => {
+    const states = outcomesOf((volume, wait) => {
       const disk = volume.open();
       const file = disk.create('a');
       file.write(0, bytesOf('s'.repeat(512)), none);
@@ -60,8 +60,8 @@ describe('simulated volume', () => {
     assert.deepEqual([...states].sort(), ['kept,kept', 'kept,lost', 'lost,kept', 'lost,lost']);
   });
 
-  it('loses or keeps names until they are synced', () => {
-    const states = seen((volume, wait) => {
+  it('may keep or lose unsynced directory changes after a power loss', () => {
+    const states = outcomesOf((volume, wait) => {
       const disk = volume.open();
       disk.create('old').close();
       disk.syncNames(none);
@@ -75,8 +75,8 @@ describe('simulated volume', () => {
     assert.deepEqual([...states].sort(), ['', 'new', 'new,old', 'old']);
   });
 
-  it('keeps names that were synced, whatever syncs are still under way', () => {
-    const states = seen((volume, wait) => {
+  it('keeps synced directory entries even while other syncs are in flight', () => {
+    const states = outcomesOf((volume, wait) => {
       const disk = volume.open();
       let isDone = false;
       disk.syncNames(none);
@@ -86,7 +86,7 @@ describe('simulated volume', () => {
       });
       wait();
       assert.ok(isDone);
-      // Of a process that ends: nothing may happen on the disk any more.
+      // This sync belongs to a process that ends, so it must have no later effect on the disk.
       disk.syncNames(none);
       volume.open().create('newer').close();
       wait();
@@ -96,8 +96,8 @@ describe('simulated volume', () => {
     assert.deepEqual([...states].sort(), ['new', 'new,newer']);
   });
 
-  it('may lose after a failed sync what a later one says is there', () => {
-    const states = seen((volume, wait) => {
+  it('may lose data after a failed sync, even though a later sync succeeds', () => {
+    const states = outcomesOf((volume, wait) => {
       const disk = volume.open();
       const file = disk.create('a');
       disk.syncNames(none);
@@ -117,8 +117,8 @@ describe('simulated volume', () => {
     assert.deepEqual([...states].sort(), ['kept', 'lost']);
   });
 
-  it('stores a part of a write that fails', () => {
-    const states = seen((volume) => {
+  it('may store any prefix of a failed write', () => {
+    const states = outcomesOf((volume) => {
       const file = volume.open().create('a');
       volume.writesFail = 1;
       let code: string | undefined;
@@ -131,21 +131,21 @@ describe('simulated volume', () => {
     assert.deepEqual([...states].sort(), ['', '1', '12']);
   });
 
-  it('keeps all that was done when a process is killed, and a part of what was under way', () => {
-    const states = seen((volume) => {
+  it('keeps completed writes when a process is killed, and any prefix of the write in flight', () => {
+    const states = outcomesOf((volume) => {
       const file = volume.open().create('a');
       file.write(0, bytesOf('done'), none);
       volume.onStep = () => {
         volume.onStep = undefined;
         volume.crash();
       };
-      file.write(4, bytesOf('12'), () => assert.fail('a process that ended hears no more'));
+      file.write(4, bytesOf('12'), () => assert.fail('a killed process gets no callback'));
       return textOf(volume, 'a');
     });
     assert.deepEqual([...states].sort(), ['done', 'done1', 'done12']);
   });
 
-  it('stores a part of what does not fit, flips bits, and cannot read broken sectors', () => {
+  it('stores a prefix when it is full, flips bits, and fails reads of bad sectors', () => {
     const volume = new SimVolume(new Schedule(), new Prng(1), { ...VOLUME_PROFILE_IDLE, writeLaterShare: 0 });
     const file = volume.open().create('a');
     volume.bytesMax = 3;

@@ -1,4 +1,7 @@
-/** The disk of a simulated machine: what oracles see on it, and what its faults do. The volume below it has tests of its own. */
+/**
+ * The disk of a simulated machine: what oracles see on it, and what its faults do. Its volume is tested in
+ * disk-volume.test.ts.
+ */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -14,14 +17,14 @@ class World {
   readonly schedule = new Schedule();
   readonly prng: Prng;
   readonly disk: SimDisk;
-  /** Keys of entries that the disk monitor was told of. */
-  readonly told = new Set<string>();
+  /** The keys of the entries that were reported to the disk monitor. */
+  readonly reported = new Set<string>();
   storage: SimStorage;
 
   constructor(seed: number, profile: Partial<DiskProfile> = {}) {
     this.prng = new Prng(seed);
     this.disk = new SimDisk(this.schedule, this.prng.fork(), { ...DISK_PROFILE_IDLE, ...profile });
-    this.disk.onEntry = (key) => this.told.add(key);
+    this.disk.onEntry = (key) => this.reported.add(key);
     this.storage = this.open();
   }
 
@@ -30,7 +33,7 @@ class World {
     return this.storage;
   }
 
-  pass(milliseconds: number): void {
+  advance(milliseconds: number): void {
     this.schedule.runUntil(this.schedule.now + milliseconds * 1000);
   }
 
@@ -40,7 +43,7 @@ class World {
     this.storage.write([{ key, value: bytesOf(text) }], durability, (error) => {
       result = error;
     });
-    this.pass(500);
+    this.advance(500);
     assert.notEqual(result, 'nothing');
     return result as unknown as CodedError | undefined;
   }
@@ -51,7 +54,7 @@ class World {
 }
 
 describe('disk of a simulated machine', () => {
-  it('shows what a process would find that opened the store now, whoever runs', () => {
+  it('lists the entries that a process would find if it opened the store now', () => {
     for (let seed = 1; seed <= 20; seed++) {
       const world = new World(seed, { logBytes: 4096, writeLaterShare: 0.5 });
       const { prng, disk } = world;
@@ -62,7 +65,7 @@ describe('disk of a simulated machine', () => {
           prng.pick(['always', 'interval']),
           () => {},
         );
-        if (prng.chance(0.3)) world.pass(prng.pick([0.1, 1, 20]));
+        if (prng.chance(0.3)) world.advance(prng.pick([0.1, 1, 20]));
         if (prng.chance(0.02)) {
           disk.crash();
           assert.deepEqual(new Map(disk.entries()), disk.readFromCopy());
@@ -74,35 +77,35 @@ describe('disk of a simulated machine', () => {
     }
   });
 
-  it('tells the disk monitor of all that is stored, also when the process died before it knew', () => {
-    let unheard = 0;
+  it('reports every stored entry to the disk monitor, even if the process crashed before the write completed', () => {
+    let uncompleted = 0;
     for (let seed = 1; seed <= 50; seed++) {
       const world = new World(seed, { writeLaterShare: 1 });
-      world.pass(100);
+      world.advance(100);
       const done: string[] = [];
       for (const key of ['a', 'b', 'c', 'd']) {
         world.storage.write([{ key, value: bytesOf(key) }], 'always', () => done.push(key));
-        world.pass(0.2);
+        world.advance(0.2);
       }
       world.disk.crash();
-      assert.deepEqual([...world.told].sort(), world.held);
-      if (world.held.length > done.length) unheard++;
+      assert.deepEqual([...world.reported].sort(), world.held);
+      if (world.held.length > done.length) uncompleted++;
     }
-    assert.ok(unheard > 5, 'some were stored unheard');
+    assert.ok(uncompleted > 5, 'some writes were stored but never completed');
   });
 
-  it('tells the disk monitor of a write that failed and is stored all the same', () => {
+  it('reports to the disk monitor a write that failed but was stored', () => {
     const world = new World(1);
     world.write('a');
     world.disk.volume.syncsFail = 1;
     assert.equal(world.write('b')?.code, 'storage-failed');
-    assert.deepEqual([...world.told], ['a']);
+    assert.deepEqual([...world.reported], ['a']);
     world.disk.crash();
     assert.deepEqual(world.held, ['a', 'b']);
-    assert.deepEqual([...world.told], ['a', 'b']);
+    assert.deepEqual([...world.reported], ['a', 'b']);
   });
 
-  it('may lose with the power what was not synced, and says so if the machine tells its boots apart', () => {
+  it('may lose unsynced writes in a power loss, and reports the loss if the machine has a boot id', () => {
     for (const hasBootId of [false, true]) {
       let lost = 0;
       for (let seed = 1; seed <= 30; seed++) {
@@ -116,12 +119,12 @@ describe('disk of a simulated machine', () => {
         if (!world.held.includes('late')) lost++;
         assert.equal(world.open().loss !== undefined, hasBootId);
         world.disk.crash();
-        assert.equal(world.open().loss !== undefined, hasBootId, 'until it is noted');
+        assert.equal(world.open().loss !== undefined, hasBootId, 'the loss is reported until it is recorded');
         world.storage.lossRecorded();
         assert.equal(world.open().loss, undefined);
         world.write('last', 'last', 'interval');
         world.storage.close(() => {});
-        world.pass(500);
+        world.advance(500);
         world.disk.losePower();
         assert.ok(world.held.includes('last'));
         assert.equal(world.open().loss, undefined, 'an engine that was closed has lost nothing');
@@ -130,7 +133,7 @@ describe('disk of a simulated machine', () => {
     }
   });
 
-  it('refuses writes while it is full, and fails for good when a sync fails', () => {
+  it('rejects writes while it is full, and after a failed sync until it is reopened', () => {
     const world = new World(1);
     world.write('a');
     world.disk.full = true;
@@ -148,7 +151,7 @@ describe('disk of a simulated machine', () => {
     );
   });
 
-  it('is put back to what was stored when the copy was made, and is empty after a wipe', () => {
+  it('returns to the content of a snapshot on restore, and is empty after a wipe', () => {
     const world = new World(1);
     world.write('a');
     const copy = world.disk.snapshot();
@@ -156,7 +159,7 @@ describe('disk of a simulated machine', () => {
     world.disk.restore(copy);
     assert.deepEqual(world.held, ['a']);
     world.disk.losePower(true);
-    assert.deepEqual(world.held, ['a'], 'what was put back is durable');
+    assert.deepEqual(world.held, ['a'], 'the restored content is durable');
     assert.equal(world.open().loss, undefined);
     world.disk.wipe();
     assert.deepEqual(world.held, []);
@@ -164,7 +167,7 @@ describe('disk of a simulated machine', () => {
     assert.deepEqual(world.held, []);
   });
 
-  it('rots one bit of one value that is not being written', () => {
+  it('corrupts one bit of a value, unless that value is being written', () => {
     const world = new World(1);
     world.write('abc');
     assert.equal(world.disk.rot('nothing there', 3), false);
@@ -179,14 +182,14 @@ describe('disk of a simulated machine', () => {
     }
     world.storage.write([{ key: 'abc', value: bytesOf('new') }], 'always', () => {});
     assert.equal(world.disk.rot('abc', 1), false);
-    world.pass(500);
+    world.advance(500);
     assert.equal(byteString(world.storage.get('abc')!), 'new');
     world.storage.close(() => {});
-    assert.equal(world.disk.rot('abc', 1), false, 'a process that ends writes nothing');
-    world.pass(500);
+    assert.equal(world.disk.rot('abc', 1), false, 'a store that is closing is not changed');
+    world.advance(500);
   });
 
-  it('decays anywhere: what cannot be read is not shown, and the engine says that something is lost', () => {
+  it('omits unreadable entries after random corruption, and the engine reports the loss', () => {
     let losses = 0;
     for (let seed = 1; seed <= 60; seed++) {
       const world = new World(seed, { logBytes: 2048 });
@@ -195,7 +198,7 @@ describe('disk of a simulated machine', () => {
       const held = world.held.length;
       world.open();
       const found = world.storage.all()!;
-      world.pass(100);
+      world.advance(100);
       if (world.storage.loss === undefined) assert.equal(found.size, 20);
       else losses++;
       assert.equal(world.held.length, held);

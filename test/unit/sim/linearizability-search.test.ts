@@ -1,7 +1,7 @@
 /**
- * The search for a linearization, against a naive one that tries every order: on every history of up to
- * four operations with every choice of values and open ends, on random longer ones, and against the test
- * of zones, which decides the same question by other means. An order that the search gives is checked.
+ * The search for a linearization is compared with brute force, on every short history and on random longer ones, and
+ * with the zone test, which decides the same question by another method. Each order that the search returns is
+ * verified.
  */
 
 import assert from 'node:assert/strict';
@@ -20,8 +20,8 @@ import { type Operation, SEARCH_LIMITS_DEFAULT, search } from '../../../sim/line
 import { type RegisterOp, registerViolation } from '../../../sim/oracles/linearizable.ts';
 import { Prng } from '../../../src/base/prng.ts';
 
-/** Tries every order of every choice of lost operations that respects real time. */
-function byForce<A>(model: Model<KeyValue, A>, operations: readonly Operation<A>[]): boolean {
+/** Tries every order that respects real time, with every subset of the lost operations. */
+function bruteForce<A>(model: Model<KeyValue, A>, operations: readonly Operation<A>[]): boolean {
   const left = new Set(operations);
   const go = (state: KeyValue): boolean => {
     if ([...left].every((operation) => operation.return === Infinity)) return true;
@@ -39,7 +39,7 @@ function byForce<A>(model: Model<KeyValue, A>, operations: readonly Operation<A>
   return go(model.initial);
 }
 
-/** An order must hold every operation that returned, once, respect real time, and fit the model. */
+/** An order must contain each returned operation once, respect real time, and satisfy the model. */
 function checkOrder<A>(
   model: Model<KeyValue, A>,
   operations: readonly Operation<A>[],
@@ -69,7 +69,7 @@ interface Counts {
 
 function compare<A>(model: Model<KeyValue, A>, operations: readonly Operation<A>[], counts: Counts): void {
   const { verdict, order } = search(model, operations);
-  const expected = byForce(model, operations);
+  const expected = bruteForce(model, operations);
   if (verdict !== (expected ? 'linearizable' : 'violated')) {
     assert.fail(`search: ${verdict}, brute force: ${expected}, on ${JSON.stringify(operations)}`);
   }
@@ -79,7 +79,7 @@ function compare<A>(model: Model<KeyValue, A>, operations: readonly Operation<A>
   } else counts.no++;
 }
 
-/** All ways in which `count` intervals may overlap, the first to begin first. */
+/** Yields all ways in which `count` intervals can overlap, ordered by their start. */
 function* overlaps(count: number): Generator<readonly (readonly [number, number])[]> {
   const ends: [number, number][] = [];
   function* place(time: number, open: readonly number[]): Generator<[number, number][]> {
@@ -103,7 +103,7 @@ function* overlaps(count: number): Generator<readonly (readonly [number, number]
   yield* place(0, []);
 }
 
-/** Every history of `count` operations, each one of `actions`, those that are not reads lost or not. */
+/** Yields every history of `count` operations from `actions`. With `lost`, each write may also be unanswered. */
 function* histories<A>(
   model: Model<KeyValue, A>,
   actions: readonly A[],
@@ -152,7 +152,7 @@ describe('the search for a linearization of a register', () => {
     for (let count = 1; count <= 3; count++) {
       for (const history of histories(REGISTER, actions, count, true)) compare(REGISTER, history, counts);
     }
-    // 9 choices an operation; 1, 3 and 15 ways to overlap.
+    // There are 9 choices for each operation, and 1, 3 and 15 ways to overlap.
     assert.equal(counts.yes + counts.no, 9 + 81 * 3 + 729 * 15);
     assert.ok(counts.yes > 2000 && counts.no > 2000, JSON.stringify(counts));
   });
@@ -208,7 +208,7 @@ describe('the search for a linearization of a register', () => {
     assert.equal(search(REGISTER, [...deletes, ...pairs(31)], tight).verdict, 'violated');
   });
 
-  it('does not try the orders of concurrent writes that are each read at once', () => {
+  it('does not try the orders of concurrent writes that each have a concurrent read', () => {
     const pairs = Array.from({ length: 30 }, (_, i) => [write(i + 1), read(i + 1)]).flat();
     const operations = [
       ...pairs.map((action, invoke) => ({ action, invoke, return: 100 + invoke })),
@@ -219,7 +219,7 @@ describe('the search for a linearization of a register', () => {
     assert.ok(configurations < 100, `${configurations}`);
   });
 
-  it('agrees with the test of zones on thousands of random histories', () => {
+  it('agrees with the zone test on thousands of random histories', () => {
     const prng = new Prng(5);
     const counts = { yes: 0, no: 0 };
     for (let round = 0; round < 6000; round++) {
@@ -238,7 +238,7 @@ describe('the search for a linearization of a register', () => {
     assert.ok(counts.yes > 1000 && counts.no > 1000, JSON.stringify(counts));
   });
 
-  it('takes operations that touch at one moment as overlapping', () => {
+  it('treats operations that touch at one instant as concurrent', () => {
     const history = [
       { invoke: 0, return: 5, action: write(1) },
       { invoke: 5, return: 6, action: read(null) },
@@ -249,7 +249,7 @@ describe('the search for a linearization of a register', () => {
   });
 });
 
-/** Any actions at any times. */
+/** Returns random actions at random times. */
 function randomHistory(prng: Prng): Operation<RegisterAction>[] {
   const values = [null, 1, 2, 3];
   return Array.from({ length: prng.between(6, 9) }, () => {
@@ -265,8 +265,8 @@ function randomHistory(prng: Prng): Operation<RegisterAction>[] {
 }
 
 /**
- * Unique writes and reads of a real register, each at a moment within its interval; in half of the
- * histories one read sees another value than it should.
+ * Returns unique writes and reads of a correct register, each taking effect within its interval. In half of the
+ * histories, one read returns a random value instead.
  */
 function likelyRegisterHistory(prng: Prng, count: number): RegisterOp[] {
   const ops: (RegisterOp & { at: number; lost: boolean })[] = [];
@@ -280,7 +280,7 @@ function likelyRegisterHistory(prng: Prng, count: number): RegisterOp[] {
       invoke: at - prng.unit() * 10,
       return: lost ? Infinity : at + prng.unit() * 10,
       at,
-      // Half of the lost ones never take effect.
+      // Half of the lost writes never take effect.
       lost: lost && prng.chance(0.5),
     });
   }
@@ -318,7 +318,7 @@ describe('the search on updates', () => {
     assert.ok(counts.yes > 1000 && counts.no > 1000, JSON.stringify(counts));
   });
 
-  it('agrees with brute force on random histories in which many do the same', () => {
+  it('agrees with brute force on random histories with many identical operations', () => {
     const counts = { yes: 0, no: 0 };
     const prng = new Prng(7);
     for (let round = 0; round < 3000; round++) {
@@ -369,7 +369,7 @@ describe('the search on updates', () => {
     assert.equal(search(UPDATES, history, tight).verdict, 'unknown');
   });
 
-  it('does not try the orders of deletes that lie within each other', () => {
+  it('does not try the orders of deletes whose intervals are nested', () => {
     const deletes = Array.from({ length: 30 }, (_, i) => ({ invoke: i, return: 1000 - i, action: remove }));
     // Each of these but the first needs a delete before it.
     const firsts = (count: number) =>
@@ -383,7 +383,7 @@ describe('the search on updates', () => {
     assert.equal(search(UPDATES, [...deletes, ...firsts(32)], tight).verdict, 'violated');
   });
 
-  it('finds two clients that both got one lock, and an increment that was lost', () => {
+  it('detects a lock that two clients acquired, and a lost increment', () => {
     const lock = [1, 2].map((value) => ({
       invoke: value,
       return: value + 5,
@@ -400,7 +400,7 @@ describe('the search on updates', () => {
     assert.equal(search(UPDATES, sums).verdict, 'linearizable');
   });
 
-  it('an update of unknown outcome may be why the next was refused', () => {
+  it('accepts an update of unknown outcome as the reason why the next was refused', () => {
     const history = [
       {
         invoke: 0,
@@ -415,7 +415,7 @@ describe('the search on updates', () => {
 });
 
 describe('verdicts', () => {
-  /** A write that a read saw, and a later read that saw the value before (Herlihy and Wing's example). */
+  /** One read sees a write, and a later read sees the previous value (Herlihy and Wing's example). */
   const backwards = [
     { invoke: 0, return: 1, action: write(1) },
     { invoke: 2, return: 9, action: write(2) },
@@ -441,7 +441,7 @@ describe('verdicts', () => {
     assert.match(checkKey('k', REGISTER, history).text, /can include\n {4}read 1 \(5 to 6\)/);
   });
 
-  it('name what was under way and does not help, and not what came later', () => {
+  it('list the concurrent operations, but not later ones', () => {
     const history = [...backwards, { invoke: 5, return: Infinity, action: write(7) }];
     history.push({ invoke: 20, return: 21, action: read(7) });
     const { text } = checkKey('k', REGISTER, history);
@@ -449,7 +449,7 @@ describe('verdicts', () => {
     assert.match(text, /concurrent operations:\n {4}write 7 \(5 to never answered\)$/);
   });
 
-  it('are given key by key', () => {
+  it('are given for each key', () => {
     const good = backwards.slice(0, 3);
     const verdicts = checkKeys(
       REGISTER,
@@ -467,8 +467,8 @@ describe('verdicts', () => {
     );
   });
 
-  it('are unknown, never passed, when the bound is reached', () => {
-    // Updates that all overlap in any order, and a read that none of the orders explains.
+  it('are unknown, not linearizable, when the search reaches a limit', () => {
+    // Concurrent updates, and a read that no order of them explains.
     const history: Operation<UpdateAction>[] = [];
     for (let i = 1; i <= 14; i++) {
       history.push({ invoke: i / 100, return: 100 + i, action: { kind: 'write', value: i % 7 } });
@@ -483,7 +483,7 @@ describe('verdicts', () => {
     assert.equal(search(UPDATES, history, { ...SEARCH_LIMITS_DEFAULT, setBytesMax: 100 }).verdict, 'unknown');
   });
 
-  it('come where dozens of writes overlap', () => {
+  it('are reached when dozens of writes overlap', () => {
     const history: Operation<RegisterAction>[] = [];
     for (let i = 1; i <= 60; i++) history.push({ invoke: i / 100, return: 100 + i, action: write(i) });
     for (const value of [7, 50, 3]) {
@@ -497,7 +497,7 @@ describe('verdicts', () => {
     assert.equal(search(REGISTER, history).verdict, 'violated');
   });
 
-  it('come quickly on long histories with many lost writes', () => {
+  it('are reached quickly on long histories with many lost writes', () => {
     const prng = new Prng(3);
     const operations = likelyRegisterHistory(prng, 20_000).map(toOperation);
     const from = performance.now();

@@ -1,6 +1,6 @@
 /**
- * The checker of P6 against brute force: on every history of up to three requests (and of four
- * without open ends), and on random longer ones, both must say the same.
+ * The linearizability checker (P6) is compared with brute force: on every history of up to three requests, on those of
+ * four in which all requests return, and on random longer ones.
  */
 
 import assert from 'node:assert/strict';
@@ -14,7 +14,7 @@ import {
 import { Prng } from '../../../src/base/prng.ts';
 
 /** Tries every order that respects real time. Writes that never returned may be left out. */
-function isLinearizableByForce(ops: readonly (RegisterOp & Partial<SetnxOp>)[]): boolean {
+function isLinearizableByBruteForce(ops: readonly (RegisterOp & Partial<SetnxOp>)[]): boolean {
   const left = new Set(ops);
   const search = (value: number): boolean => {
     let open = false;
@@ -57,7 +57,10 @@ function* intervals(count: number): Generator<[number, number][]> {
   yield* place(0, free);
 }
 
-/** All ways to make `count` requests writes of own values or reads of a written value or of nothing. */
+/**
+ * Yields all ways to make each of `count` requests a write of a unique value, or a read of a written value or of
+ * nothing.
+ */
 function* roles(count: number): Generator<{ write: boolean; value: number }[]> {
   for (let mask = 0; mask < 1 << count; mask++) {
     const written = Array.from({ length: count }, (_, i) => i).filter((i) => mask & (1 << i));
@@ -76,16 +79,18 @@ function* roles(count: number): Generator<{ write: boolean; value: number }[]> {
 }
 
 function compare(ops: readonly RegisterOp[]): boolean {
-  const fault = registerViolation(ops);
-  const expected = isLinearizableByForce(ops);
-  if ((fault === undefined) !== expected) {
-    assert.fail(`checker: ${fault ?? 'linearizable'}, brute force: ${expected}, on ${JSON.stringify(ops)}`);
+  const violation = registerViolation(ops);
+  const expected = isLinearizableByBruteForce(ops);
+  if ((violation === undefined) !== expected) {
+    assert.fail(
+      `checker: ${violation ?? 'linearizable'}, brute force: ${expected}, on ${JSON.stringify(ops)}`,
+    );
   }
   return expected;
 }
 
-describe('linearizability of a register', () => {
-  it('agrees with brute force on every history of up to three requests, open writes included', () => {
+describe('the linearizability checker of a register', () => {
+  it('agrees with brute force on every history of up to three requests, including unanswered writes', () => {
     const counts = { yes: 0, no: 0 };
     for (let count = 1; count <= 3; count++) {
       for (const places of intervals(count)) {
@@ -111,7 +116,7 @@ describe('linearizability of a register', () => {
 
   it('agrees with brute force on every history of four requests', () => {
     const counts = { yes: 0, no: 0 };
-    // Intervals are taken in order of their beginning: renaming requests changes nothing.
+    // Intervals are ordered by their start, since renaming the requests changes nothing.
     const ordered = [...intervals(4)].filter((places) =>
       places.every(([a], i) => i === 0 || places[i - 1]![0] < a),
     );
@@ -147,7 +152,7 @@ describe('linearizability of a register', () => {
     assert.ok(counts.yes > 300 && counts.no > 300, JSON.stringify(counts));
   });
 
-  it('names the values at fault', () => {
+  it('names the values that violate linearizability', () => {
     const ops = [
       { write: true, value: 1, invoke: 0, return: 1 },
       { write: true, value: 2, invoke: 2, return: 3 },
@@ -162,14 +167,14 @@ describe('linearizability of a register', () => {
   });
 });
 
-describe('linearizability of a register that some set if nothing is there', () => {
+describe('the linearizability checker of a register with SETNX', () => {
   it('agrees with brute force on random histories', () => {
     const prng = new Prng(11);
     const counts = { yes: 0, no: 0 };
     for (let round = 0; round < 20_000; round++) {
       const ops: RegisterOp[] = [];
       const tries: SetnxOp[] = [];
-      // Times are places among all invocations and returns, as in a run.
+      // Times are positions in the order of all invocations and returns, as in a run.
       const places = Array.from({ length: 12 }, (_, i) => i);
       const place = (): number => places.splice(prng.below(places.length), 1)[0]!;
       for (let value = 1; value <= 6; value++) {
@@ -184,9 +189,13 @@ describe('linearizability of a register that some set if nothing is there', () =
       }
       const written = [0, ...[...tries, ...ops].flatMap((op) => (op.write ? [op.value] : []))];
       const known = ops.filter(({ value }) => written.includes(value));
-      const fault = setnxViolation(known, tries);
-      const expected = isLinearizableByForce([...known, ...tries]);
-      assert.equal(fault === undefined, expected, `${fault}, on ${JSON.stringify([...known, ...tries])}`);
+      const violation = setnxViolation(known, tries);
+      const expected = isLinearizableByBruteForce([...known, ...tries]);
+      assert.equal(
+        violation === undefined,
+        expected,
+        `${violation}, on ${JSON.stringify([...known, ...tries])}`,
+      );
       if (expected) counts.yes++;
       else counts.no++;
     }

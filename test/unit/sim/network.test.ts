@@ -1,4 +1,4 @@
-/** The simulated network: the conformance suite, and the ways it goes wrong. */
+/** The simulated network: the conformance suite, and each of its faults. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -22,13 +22,13 @@ const PROFILE: NetworkProfile = {
   queueFramesMax: 500,
 };
 
-interface Bench {
+interface Fixture {
   readonly schedule: Schedule;
   readonly network: SimNetwork;
   readonly handlers: (TransportHandler | undefined)[];
 }
 
-function benchOf(ids: readonly NodeId[], seed = 1, profile: NetworkProfile = PROFILE): Bench {
+function newFixture(ids: readonly NodeId[], seed = 1, profile: NetworkProfile = PROFILE): Fixture {
   const schedule = new Schedule();
   const handlers: (TransportHandler | undefined)[] = ids.map(() => undefined);
   const network = new SimNetwork(schedule, new Prng(seed), new Trace(), profile, ids, {
@@ -42,7 +42,7 @@ function benchOf(ids: readonly NodeId[], seed = 1, profile: NetworkProfile = PRO
 }
 
 function harnessOf(ids: readonly NodeId[]): TransportHarness {
-  const { schedule, network, handlers } = benchOf(ids);
+  const { schedule, network, handlers } = newFixture(ids);
   const cuts = new Map<string, () => void>();
   const address = (_from: NodeId, id: NodeId, elsewhere = false) => {
     return { id, host: 'simulated', peerPort: elsewhere ? 2 : 1 };
@@ -67,10 +67,10 @@ function harnessOf(ids: readonly NodeId[]): TransportHarness {
     heal(from, to) {
       cuts.get(`${from}${to}`)?.();
     },
-    async until(condition, what) {
+    async until(condition, description) {
       const deadline = schedule.now + 10_000_000;
       while (!condition()) {
-        if (schedule.now > deadline) assert.fail(`${what}: not within 10 s`);
+        if (schedule.now > deadline) assert.fail(`${description}: not within 10 s`);
         schedule.runUntil(schedule.now + 1000);
       }
     },
@@ -88,33 +88,33 @@ function harnessOf(ids: readonly NodeId[]): TransportHarness {
 transportConformance('simulated network', async (ids) => harnessOf(ids));
 
 describe('simulated network', () => {
-  const up = (seed: number): Bench & { a: RecordingHandler; b: RecordingHandler; transport: Transport } => {
-    const bench = benchOf(['a', 'b'], seed);
+  const up = (seed: number): Fixture & { a: RecordingHandler; b: RecordingHandler; transport: Transport } => {
+    const fixture = newFixture(['a', 'b'], seed);
     const a = new RecordingHandler();
     const b = new RecordingHandler();
-    bench.handlers[0] = a;
-    bench.handlers[1] = b;
-    const transport = bench.network.attach(0, ['a', 'b']);
-    bench.network.attach(1, ['a', 'b']);
-    bench.schedule.runUntil(1_000_000);
+    fixture.handlers[0] = a;
+    fixture.handlers[1] = b;
+    const transport = fixture.network.attach(0, ['a', 'b']);
+    fixture.network.attach(1, ['a', 'b']);
+    fixture.schedule.runUntil(1_000_000);
     assert.deepEqual([a.events, b.events], [['up b'], ['up a']]);
-    return { ...bench, a, b, transport };
+    return { ...fixture, a, b, transport };
   };
   const received = (handler: RecordingHandler): number[] => handler.frames.map(({ bytes }) => bytes[10]!);
 
-  it('holds frames back while a link is cut, and delivers them in order when it heals', () => {
+  it('holds frames back while a link is blocked, and delivers them in order when it heals', () => {
     const { schedule, network, a, b, transport } = up(1);
     network.block(0, 1);
     for (let i = 0; i < 10; i++) transport.send('b', sampleFrame(20, i));
     schedule.runUntil(schedule.now + 5_000_000);
     assert.deepEqual(received(b), []);
-    assert.deepEqual(a.events, ['up b'], 'a cut is silent');
+    assert.deepEqual(a.events, ['up b'], 'a blocked link causes no event');
     network.unblock(0, 1);
     schedule.runUntil(schedule.now + 5_000_000);
     assert.deepEqual(received(b), [0, 1, 2, 3, 4, 5, 6, 7, 8, 9]);
   });
 
-  it('loses the tail of a broken pipe, delivers nothing twice, and comes up again', () => {
+  it('loses the tail of a broken connection, delivers nothing twice, and reconnects', () => {
     const kept = new Set<number>();
     for (let seed = 1; seed <= 40; seed++) {
       const { schedule, network, a, b, transport } = up(seed);
@@ -130,11 +130,11 @@ describe('simulated network', () => {
       kept.add(frames.length);
       assert.deepEqual(a.events, ['up b', 'down b', 'up b']);
     }
-    assert.ok(kept.size > 4, 'different runs lose differently');
+    assert.ok(kept.size > 4, 'different seeds lose different numbers of frames');
   });
 
-  it('refuses what is more than a pipe holds, unless pipes are roomy', () => {
-    const { schedule, network, handlers } = benchOf(['a', 'b'], 1, { ...PROFILE, queueFramesMax: 8 });
+  it('rejects frames beyond the queue limit, unless the limit is switched off', () => {
+    const { schedule, network, handlers } = newFixture(['a', 'b'], 1, { ...PROFILE, queueFramesMax: 8 });
     const b = new RecordingHandler();
     handlers[0] = new RecordingHandler();
     handlers[1] = b;
@@ -155,7 +155,7 @@ describe('simulated network', () => {
     assert.equal(sent(12), 8);
   });
 
-  it('damages frames on demand, without touching the bytes of the sender', () => {
+  it('corrupts frames on demand, without changing the sender’s bytes', () => {
     const { schedule, network, b, transport } = up(1);
     network.corrupt(0, 1, 2);
     const frames = [0, 1, 2].map((fill) => sampleFrame(50, fill));
@@ -167,17 +167,17 @@ describe('simulated network', () => {
     assert.equal(network.framesCorrupted, 2);
   });
 
-  it('loses, doubles and reorders single frames on demand, and stops when healed', () => {
+  it('drops, duplicates and reorders single frames on demand, until it is healed', () => {
     const frames = Array.from({ length: 200 }, (_, i) => i);
-    const through = (trouble: Partial<LinkFaults>): number[] => {
+    const through = (faults: Partial<LinkFaults>): number[] => {
       const { schedule, network, a, b, transport } = up(5);
-      network.setLinkFaults(0, 1, trouble);
+      network.setLinkFaults(0, 1, faults);
       for (const i of frames) {
         transport.send('b', sampleFrame(20, i));
         schedule.runUntil(schedule.now + 1000);
       }
       schedule.runUntil(schedule.now + 1_000_000);
-      assert.deepEqual(a.events, ['up b'], 'the pipe stays up');
+      assert.deepEqual(a.events, ['up b'], 'the connection stays up');
       const before = b.frames.length;
       network.healAll();
       for (const i of frames) transport.send('b', sampleFrame(20, i));
@@ -189,9 +189,9 @@ describe('simulated network', () => {
     const dropped = through({ drop: 0.3 });
     assert.ok(dropped.length > 100 && dropped.length < 180, `${dropped.length} of 200 arrived`);
     assert.deepEqual(dropped, sorted(dropped), 'the others in order');
-    const doubled = through({ double: 0.3 });
-    assert.ok(doubled.length > 220 && doubled.length < 300, `${doubled.length} arrived of 200`);
-    assert.deepEqual([...new Set(sorted(doubled))], frames, 'each at least once');
+    const duplicated = through({ double: 0.3 });
+    assert.ok(duplicated.length > 220 && duplicated.length < 300, `${duplicated.length} arrived of 200`);
+    assert.deepEqual([...new Set(sorted(duplicated))], frames, 'each at least once');
     const reordered = through({ reorder: 0.3 });
     assert.deepEqual(sorted(reordered), frames, 'each once');
     assert.notDeepEqual(reordered, frames);
@@ -211,12 +211,12 @@ describe('simulated network', () => {
     assert.deepEqual(received(b), [1]);
   });
 
-  it('lets a half-open pipe swallow everything, until its sender asks for a fresh one', () => {
+  it('drops all frames on a half-open connection until the sender resets it', () => {
     const { schedule, network, a, b, transport } = up(1);
     network.halfOpen(0, 1);
     assert.equal(transport.send('b', sampleFrame(20, 1)), true);
     schedule.runUntil(schedule.now + 60_000_000);
-    assert.deepEqual([received(b), a.events], [[], ['up b']], 'nobody is told');
+    assert.deepEqual([received(b), a.events], [[], ['up b']], 'neither side is notified');
     transport.reset('b', 'no answers');
     schedule.runUntil(schedule.now + 1_000_000);
     assert.deepEqual(a.events, ['up b', 'down b', 'up b']);
@@ -225,7 +225,7 @@ describe('simulated network', () => {
     assert.deepEqual(received(b), [2]);
   });
 
-  it('tells of a lost process soon, and of lost power only after a long silence', () => {
+  it('reports a crashed process quickly, but a power loss only after a long silence', () => {
     for (const silent of [false, true]) {
       const { schedule, network, handlers, a } = up(2);
       handlers[1] = undefined;
@@ -237,16 +237,16 @@ describe('simulated network', () => {
     }
   });
 
-  it('never delivers to a new process what was sent to the one before', () => {
+  it('never delivers frames for one process to its successor', () => {
     for (let seed = 1; seed <= 40; seed++) {
       const { schedule, network, handlers, transport } = up(seed);
       for (let i = 0; i < 10; i++) transport.send('b', sampleFrame(20, i));
       network.detach(1, false);
-      const again = new RecordingHandler();
-      handlers[1] = again;
+      const restarted = new RecordingHandler();
+      handlers[1] = restarted;
       network.attach(1, ['a', 'b']);
       schedule.runUntil(schedule.now + 5_000_000);
-      assert.deepEqual(received(again), []);
+      assert.deepEqual(received(restarted), []);
     }
   });
 });

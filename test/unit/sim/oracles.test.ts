@@ -16,8 +16,8 @@ import { drawPlan } from '../../../sim/plan.ts';
 
 type Step = Partial<OpRecord> & Pick<OpRecord, 'kind'>;
 
-/** Judges requests that follow each other at intervals of one second. */
-function judged(oracle: Oracle, strict: boolean, steps: readonly Step[], more: Partial<RunRecord> = {}) {
+/** Runs an oracle on sequential requests, one second apart. */
+function runOracle(oracle: Oracle, strict: boolean, steps: readonly Step[], more: Partial<RunRecord> = {}) {
   const history = steps.map((step, at) => ({
     ...{ id: at + 1, key: 0, node: 0, phase: 'workload', outcome: 'ok', seen: 0, reply: 0 },
     ...{ invokedAt: at * 1e6, returnedAt: at * 1e6, invokeOrder: 2 * at, returnOrder: 2 * at + 1 },
@@ -37,12 +37,15 @@ describe('a counter', () => {
     { kind: 'incr', outcome: 'fail' },
   ];
   const withSum = (strict: boolean, reply: number): string =>
-    judged(checkCounters, strict, [...increments, { kind: 'sum', phase: 'repair', reply }]).text;
+    runOracle(checkCounters, strict, [...increments, { kind: 'sum', phase: 'repair', reply }]).text;
 
   it('never exceeds the acknowledged and unknown increments', () => {
     assert.equal(withSum(false, 2), '');
     assert.match(withSum(false, 3), /returned 3, and only 2 increments/);
-    assert.match(judged(checkCounters, false, [{ kind: 'incr', reply: 2 }, ...increments]).text, /only 1 /);
+    assert.match(
+      runOracle(checkCounters, false, [{ kind: 'incr', reply: 2 }, ...increments]).text,
+      /only 1 /,
+    );
   });
 
   it('is read together with its twin, so that a damaged twin is found and repaired', () => {
@@ -68,8 +71,8 @@ describe('a counter', () => {
 describe('a read of two keys', () => {
   it('must be a snapshot, except after a flush of unknown outcome, which skips the keys', () => {
     const torn: Step = { kind: 'read', isTorn: true };
-    assert.match(judged(checkSnapshots, true, [torn]).text, /half of an atomic write/);
-    assert.deepEqual(judged(checkSnapshots, true, [{ kind: 'flush', outcome: 'unknown' }, torn]), {
+    assert.match(runOracle(checkSnapshots, true, [torn]).text, /half of an atomic write/);
+    assert.deepEqual(runOracle(checkSnapshots, true, [{ kind: 'flush', outcome: 'unknown' }, torn]), {
       text: '',
       counts: { snapshots: { checked: 0, skipped: 1 } },
     });
@@ -80,9 +83,9 @@ describe('a linearizable key', () => {
   const expiring: Step = { kind: 'expire', expireAt: EPOCH_MS + 2000 };
   const [found, missing]: Step[] = [{ kind: 'read', seen: 1 }, { kind: 'read' }];
   const text = (...steps: (Step | undefined)[]): string =>
-    judged(checkLinearizable, true, steps as Step[]).text;
+    runOracle(checkLinearizable, true, steps as Step[]).text;
 
-  it('with a time to live is there before its time, and gone after it', () => {
+  it('with a TTL must exist before its expiry time, and not after it', () => {
     assert.equal(text(expiring, found, found, missing), '');
     assert.equal(text(expiring, found, missing, missing), '');
     assert.match(text(expiring, missing), /not linearizable/);
@@ -90,7 +93,7 @@ describe('a linearizable key', () => {
     assert.match(text(expiring, { kind: 'write' }, missing), /not linearizable/);
   });
 
-  it('is gone after DEL', () => {
+  it('must be absent after DEL', () => {
     assert.equal(text({ kind: 'write' }, { kind: 'del' }, missing), '');
     assert.match(text({ kind: 'write' }, { kind: 'del' }, found), /not linearizable/);
   });
@@ -103,7 +106,11 @@ describe('a linearizable key', () => {
 
   it('is counted as skipped if too many conditional writes have an unknown outcome', () => {
     const lost = Array.from({ length: 9 }, (): Step => ({ kind: 'setnx', outcome: 'unknown' }));
-    const { counts } = judged(checkLinearizable, true, [...lost, { kind: 'del' }, { kind: 'write', key: 1 }]);
+    const { counts } = runOracle(checkLinearizable, true, [
+      ...lost,
+      { kind: 'del' },
+      { kind: 'write', key: 1 },
+    ]);
     assert.deepEqual(counts, { linearizable: { checked: 1, skipped: 1 } });
   });
 });
@@ -111,14 +118,14 @@ describe('a linearizable key', () => {
 describe('a session', () => {
   const open: Step = { kind: 'open', expireAt: EPOCH_MS + 1200 };
   const text = (renewal: Partial<Step>, reply: number, more = {}): string =>
-    judged(
+    runOracle(
       checkSessions,
       false,
       [open, { kind: 'renew', ...renewal }, { kind: 'check', phase: 'repair', reply }],
       more,
     ).text;
 
-  it('stays if it was renewed, and expires if not', () => {
+  it('must exist if it was renewed, and expire otherwise', () => {
     assert.equal(text({ reply: 1 }, 1), '');
     assert.match(text({ reply: 1 }, 0), /found no key/);
     assert.match(text({ outcome: 'fail' }, 1), /has expired/);
@@ -145,14 +152,14 @@ describe('a fault-free run', () => {
   };
   const text = (steps: readonly Step[], firstFallback?: RunRecord['firstFallback']): string => {
     const more = { plan, firstFallback, faults: [], leftovers: [], diskMonitor: { violations: [] } };
-    return judged(checkBounds, false, steps, more as unknown as RunRecord).text;
+    return runOracle(checkBounds, false, steps, more as unknown as RunRecord).text;
   };
 
-  it('lets no update answer UNKNOWN, even if it overlaps a flush', () => {
+  it('fails if an update returns UNKNOWN, even one that overlaps a flush', () => {
     assert.match(text([inDoubt, { kind: 'flush' }]), /returned unknown/);
   });
 
-  it('lets no request fall back', () => {
+  it('fails if a request falls back', () => {
     assert.equal(text([]), '');
     assert.match(text([], { node: 'a', after: 0, until: 1 }), /without a majority/);
   });
@@ -167,8 +174,8 @@ describe('a register under the default policy', () => {
       { kind: 'write' },
     ];
     const text = (after: number): string =>
-      judged(checkLinearizable, false, stale, { firstFallback: { node: 'a', after, until: after } }).text;
-    assert.match(judged(checkLinearizable, false, stale).text, /not linearizable/);
+      runOracle(checkLinearizable, false, stale, { firstFallback: { node: 'a', after, until: after } }).text;
+    assert.match(runOracle(checkLinearizable, false, stale).text, /not linearizable/);
     assert.match(text(2.5e6), /not linearizable/);
     assert.equal(text(1.5e6), '');
   });

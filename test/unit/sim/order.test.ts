@@ -1,4 +1,6 @@
-/** The oracle of stamps: which writes must be stamped above one that was acknowledged before they were sent. */
+/**
+ * The timestamp oracle: a write must have a higher timestamp than any write that was acknowledged before it was sent.
+ */
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
@@ -7,7 +9,10 @@ import type { RunRecord } from '../../../sim/oracles/oracle.ts';
 import { checkOrder } from '../../../sim/oracles/order.ts';
 import { encodeTimestamp } from '../../../src/rows/row.ts';
 
-/** Findings where the second of two writes has the lower stamp. @param isMerged it was seen among rows, and not only in a redo record */
+/**
+ * Counts the findings when the second of two writes has the lower timestamp. `isMerged` is true if that write was seen
+ * among the rows, and not only in a redo record.
+ */
 function findings(outcome: string, isMerged: boolean): number {
   const diskMonitor = new DiskMonitor();
   const history = ['ok', outcome].map((each, at) => {
@@ -29,6 +34,6 @@ function findings(outcome: string, isMerged: boolean): number {
   return checkOrder({ plan, history, diskMonitor } as unknown as RunRecord).length;
 }
 
-it('a lower stamp is found of a write that was acknowledged or took effect, and not of a record that came to nothing', () => {
+it('a lower timestamp is a violation if its write was acknowledged or took effect, but not if it was only logged', () => {
   assert.deepEqual([findings('ok', false), findings('unknown', true), findings('unknown', false)], [1, 1, 0]);
 });

@@ -43,14 +43,14 @@ describe('a blind write that races with an update', () => {
     ['getset', 5],
   ];
 
-  it('may be overwritten unseen only if it is a SET, and a request has fallen back', () => {
+  it('may be overwritten unobserved only if it is a SET and a request has fallen back', () => {
     assert.equal(check(race('set'), 1, {}, Infinity), 'P6');
     assert.equal(check(race('set'), 1), '');
     assert.equal(check(race('set'), 1, { strict: true }), 'P6');
     assert.equal(check(race('set'), 0, { strict: true }), '');
   });
 
-  it('must be ordered with it if it is an MSET, unless that is split by slot', () => {
+  it('must be ordered with the update if it is an MSET that is not split by slot', () => {
     assert.equal(check(race('mset'), 0), '');
     assert.equal(
       check(
@@ -68,7 +68,7 @@ describe('a blind write that races with an update', () => {
 });
 
 describe('a key with blind writes and updates', () => {
-  it('loses no update to another, which is not blamed on an MSET', () => {
+  it('violates exactly-once, not P14, if one update overwrites another after an MSET', () => {
     assert.equal(
       check(
         [
@@ -87,7 +87,7 @@ describe('a key with blind writes and updates', () => {
     assert.equal(check([['set', 0, null, 'fail']], 0), 'P2');
   });
 
-  it('loses no SET that races with nothing', () => {
+  it('must keep a SET that races with no other request', () => {
     assert.equal(
       check(
         [

@@ -1,4 +1,4 @@
-/** What the simulation takes for a lie of the nodes: all say that nothing is outstanding, and the replicas differ. */
+/** The simulation reports a status mismatch when all nodes claim to be settled although their replicas differ. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -14,14 +14,14 @@ import { textBody } from '../../support/pumped-values.ts';
 import { bootstrapTopologyOfSize } from '../../support/topologies.ts';
 
 const key = rowKeyOf('key0');
-const stamp = { time: 1, logical: 0, actor: 1, counter: 1 };
+const timestamp = { time: 1, logical: 0, actor: 1, counter: 1 };
 
-/** Two nodes that say that all is well and that they compared everything a second ago, while one lacks a row. */
+/** Two nodes report that they are settled and compared everything a second ago, but one of them lacks a row. */
 function recoveryAfter(workload: { pending: number; answeredAt: number }): Recovery {
   const schedule = new Schedule();
   schedule.now = 10_000_000;
   const topology = bootstrapTopologyOfSize(2);
-  const row = encodeRow(key, textBody('value'), stamp);
+  const row = encodeRow(key, textBody('value'), timestamp);
   const present = [new Map<string, Row>([[key, row]]), new Map<string, Row>()].map((rows, at) => ({
     id: `n${at + 1}`,
     ready: true,
@@ -34,14 +34,14 @@ function recoveryAfter(workload: { pending: number; answeredAt: number }): Recov
   return new Recovery(schedule, cluster, workload as Workload, plan, topology.read, {} as Churn);
 }
 
-describe('nodes that say they are settled', () => {
-  it('lie if their replicas differ although they compared them since the last write', () => {
-    const lies = recoveryAfter({ pending: 0, answeredAt: 8_500_000 }).statusMismatches(5_000_000);
-    assert.equal(lies.length, 1);
-    assert.match(lies[0]!, /every node reports settled, but the replicas differ for key0/);
+describe('nodes that report being settled', () => {
+  it('are a mismatch if their replicas differ although they were compared after the last write', () => {
+    const mismatches = recoveryAfter({ pending: 0, answeredAt: 8_500_000 }).statusMismatches(5_000_000);
+    assert.equal(mismatches.length, 1);
+    assert.match(mismatches[0]!, /every node reports settled, but the replicas differ for key0/);
   });
 
-  it('do not if a request wrote later, or may write yet', () => {
+  it('are no mismatch if a request wrote after the comparison, or is still pending', () => {
     assert.deepEqual(recoveryAfter({ pending: 0, answeredAt: 9_500_000 }).statusMismatches(5_000_000), []);
     assert.deepEqual(recoveryAfter({ pending: 1, answeredAt: 8_500_000 }).statusMismatches(5_000_000), []);
   });

@@ -1,4 +1,4 @@
-/** Virtual time: alarms ring by time, then in the order they were set; clocks bend and jump. */
+/** Virtual time: the order of scheduled events, skewed and drifting clocks, and the trace hash. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -8,7 +8,7 @@ import { EVENT, Trace } from '../../../sim/trace.ts';
 import { Prng } from '../../../src/base/prng.ts';
 
 describe('schedule', () => {
-  it('rings alarms by time and, at one time, in the order they were set', () => {
+  it('runs events in order of time, and simultaneous ones in the order in which they were scheduled', () => {
     const schedule = new Schedule();
     const prng = new Prng(3);
     const happened: { time: number; order: number }[] = [];
@@ -29,7 +29,7 @@ describe('schedule', () => {
     assert.equal(schedule.size, 0);
   });
 
-  it('rings what is set for the past or by an alarm at once, after what is due already', () => {
+  it('runs events for the past or the present after those that are already due', () => {
     const schedule = new Schedule();
     const happened: string[] = [];
     schedule.at(10, () => {
@@ -42,7 +42,7 @@ describe('schedule', () => {
     assert.deepEqual(happened, ['first', 'second', 'late', 'after']);
   });
 
-  it('has no time between two microseconds, so that nothing comes before its time', () => {
+  it('keeps whole microseconds, so that no event runs early', () => {
     const schedule = new Schedule();
     schedule.runUntil((320 + 1948.104) * 1000 + 0.3);
     const due = schedule.now + 1000;
@@ -56,7 +56,7 @@ describe('schedule', () => {
 });
 
 describe('simulated clock', () => {
-  it('skews, drifts and jumps by the wall, and only drifts by the monotonic time', () => {
+  it('applies skew, drift and jumps to the wall clock, but only drift to the monotonic clock', () => {
     const schedule = new Schedule();
     const clock = new SimClock(schedule, { skewMs: -150, driftPpm: 1000 });
     assert.equal(clock.wall(), EPOCH_MS - 150);
@@ -72,7 +72,7 @@ describe('simulated clock', () => {
 });
 
 describe('trace', () => {
-  it('tells runs apart by any part of an event and by order', () => {
+  it('has a hash that depends on every field of an event, and on the order of events', () => {
     const hash = (events: readonly (readonly [number, number, number, number])[]): string => {
       const trace = new Trace();
       for (const [now, node, detail, more] of events) trace.add(now, EVENT.frame, node, detail, more);

@@ -1,4 +1,4 @@
-/** The oracle of collections on sorted sets, by histories that are written by hand: which scores may be shown, and which not. */
+/** The collection oracle on sorted sets, with short written histories: which scores a read may return. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -21,17 +21,20 @@ function elementsOf(text: string): Element[] {
   return [...text.matchAll(/([a-z])(\d+)/g)].map(([, name, id]) => ({ name: name!, id: Number(id) }));
 }
 
-/** Requests one after the other, of which the first gives score 1, and a read at rest. @param isSerial each sees those before */
-function findings(steps: readonly Step[], atRest: string, isSerial = false): string {
-  const all: Step[] = [...steps, { operation: 'read', before: atRest }];
+/**
+ * Checks sequential requests, followed by a final read. A write's score is its position, from 1. With `isSerial`, the
+ * policy is strict, so each request sees all earlier ones.
+ */
+function findings(steps: readonly Step[], finalRead: string, isSerial = false): string {
+  const all: Step[] = [...steps, { operation: 'read', before: finalRead }];
   const history = all.map(({ operation, name = '', before, given = '', outcome = 'ok' }, at) => {
     const found = before === undefined ? undefined : elementsOf(before);
-    const told = { before: found, popped: elementsOf(given), count: found?.length };
+    const result = { before: found, popped: elementsOf(given), count: found?.length };
     return {
       ...{ id: at + 1, kind: 'collection', key: collectionKey('sorted'), collection: { operation, name } },
       ...{ node: 0, invokedAt: 0, invokeOrder: 2 * at, returnOrder: 2 * at + 1 },
       ...{ phase: at === steps.length ? 'repair' : 'workload', outcome },
-      result: outcome === 'ok' ? told : undefined,
+      result: outcome === 'ok' ? result : undefined,
     };
   });
   const plan = { strict: isSerial, n: 3, r: 2, w: 2, nodes: 3, faults: [{ kind: 'cut' }] };
@@ -44,7 +47,7 @@ const a: Step = { operation: 'add', name: 'a' };
 const b: Step = { operation: 'add', name: 'b' };
 
 describe('the score of a member', () => {
-  it('is one that a write gave it which did not fail', () => {
+  it('must come from a write of that member that did not fail', () => {
     assert.equal(findings([a, { ...b, outcome: 'unknown' }], 'a1 b2'), '');
     assert.match(findings([a, { ...a, outcome: 'fail' }], 'a2'), /which had failed/);
     assert.match(findings([a], 'a7'), /which was never added/);
@@ -52,12 +55,12 @@ describe('the score of a member', () => {
     assert.match(findings([a, a], 'a1 a2'), /returned a twice/);
   });
 
-  it('is none that a write saw and replaced', () => {
+  it('must not be one that a later write observed and replaced', () => {
     assert.equal(findings([a, { ...a, before: 'a1' }], 'a2'), '');
     assert.match(findings([a, { ...a, before: 'a1' }], 'a1'), /found #1, which #2 .* had removed/);
   });
 
-  it('may be that of an earlier write, unless each sees those before', () => {
+  it('may be that of an earlier write, unless requests are serial', () => {
     assert.equal(findings([a, a], 'a1'), '');
     assert.match(findings([a, a], 'a1', true), /found #1, which #2 .* had removed/);
     assert.equal(findings([a, { ...a, outcome: 'unknown' }], 'a1', true), '');
@@ -69,7 +72,7 @@ describe('the score of a member', () => {
     assert.notEqual(findings([a, b, { operation: 'take', before: 'b2', given: 'b2' }], ''), '');
   });
 
-  it('says where it is listed, and whether it is popped', () => {
+  it('determines its position in a listing, and whether it is popped', () => {
     assert.match(findings([a, b], 'b2 a1'), /not in score order/);
     assert.equal(findings([a, b, { operation: 'take', before: 'a1 b2', given: 'a1' }], 'b2'), '');
     assert.match(

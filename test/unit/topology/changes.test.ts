@@ -1,4 +1,4 @@
-/** Changes of the topology one by one: what each epoch says, and what is refused with which words. */
+/** Each kind of topology change: the content of its epochs, and the errors of invalid requests. */
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
@@ -33,21 +33,21 @@ import {
 
 const three = bootstrapTopologyOfSize(3);
 
-function refuses(topology: Topology, request: TopologyRequest, code: ErrorCode, words: RegExp): void {
+function refuses(topology: Topology, request: TopologyRequest, code: ErrorCode, pattern: RegExp): void {
   assert.throws(
     () => applyRequest(topology, request, 7, 61_000),
     (error) => {
       assert.ok(error instanceof CodedError);
       assert.equal(error.code, code);
       assert.equal(error.outcome, 'fail');
-      assert.match(error.message, words);
+      assert.match(error.message, pattern);
       return true;
     },
   );
 }
 
-/** Asked again, nothing happens. */
-function isSo(topology: Topology, request: TopologyRequest): void {
+/** Asserts that the request is already satisfied, and leaves the topology unchanged. */
+function assertNoChange(topology: Topology, request: TopologyRequest): void {
   assert.equal(applyRequest(topology, request, 8, 2_000).topology, topology);
 }
 
@@ -56,7 +56,7 @@ const ids = (topology: Topology): string[] => topology.members.map(({ id }) => i
 describe('a join', () => {
   const request: TopologyRequest = { kind: 'join', member: memberOf(4) };
 
-  test('waits for the newcomer, then goes through copy and switch to a table with it', () => {
+  test('goes through enrol, copy and switch to a table that includes the joining node', () => {
     const enrol = begin(three, request, 42);
     assert.deepEqual([enrol.epoch, enrol.phase, ids(enrol)], [2, 'enrol', ['n1', 'n2', 'n3', 'n4']]);
     assert.deepEqual(
@@ -75,21 +75,21 @@ describe('a join', () => {
     assert.ok(copy.other!.has('n4'));
     const change = { kind: 'join', id: 42, nodes: ['n4'], gone: [], epoch: 2, beganAt: 1000 };
     assert.deepEqual(copy.change, change);
-    const turned = advanceEpoch(copy);
-    assert.deepEqual([turned.epoch, turned.phase], [4, 'switch']);
-    assert.equal(turned.read, copy.other);
-    assert.equal(turned.other, copy.read);
-    const steady = advanceEpoch(turned);
+    const switched = advanceEpoch(copy);
+    assert.deepEqual([switched.epoch, switched.phase], [4, 'switch']);
+    assert.equal(switched.read, copy.other);
+    assert.equal(switched.other, copy.read);
+    const steady = advanceEpoch(switched);
     assert.deepEqual([steady.epoch, steady.phase, steady.other], [5, 'steady', undefined]);
     assert.equal(steady.read, copy.other);
     assert.deepEqual(steady.change, change);
-    for (const topology of [enrol, copy, turned, steady]) {
+    for (const topology of [enrol, copy, switched, steady]) {
       checkTopology(topology);
-      isSo(topology, request);
+      assertNoChange(topology, request);
     }
   });
 
-  test('that is taken in by an epoch that says nothing of it is no topology', () => {
+  test('fails validation if its epoch does not describe the joining node consistently', () => {
     const enrol = begin(three, request);
     const { epoch, phase, members, read, other, change } = enrol;
     const content = { epoch, phase, members, read, other, change };
@@ -100,10 +100,10 @@ describe('a join', () => {
       [{ change: undefined }, /no change is in progress/],
       [{ change: { ...change, kind: 'replace' } }, /exactly one lost member/],
     ];
-    for (const [part, words] of wrong) assert.throws(() => checkTopology({ ...content, ...part }), words);
+    for (const [part, pattern] of wrong) assert.throws(() => checkTopology({ ...content, ...part }), pattern);
   });
 
-  test('is refused for a member that has another address, weight or zone', () => {
+  test('is refused if repeated with another address, weight or zone', () => {
     const { member } = request as { member: ReturnType<typeof memberOf> };
     const enrol = begin(three, request);
     refuses(
@@ -122,9 +122,9 @@ describe('a join', () => {
     refuses(copy, { kind: 'join', member: { ...member, zone: 'y' } }, 'invalid', /a different zone/);
   });
 
-  test('is refused for what is no member, and for an address that is taken', () => {
-    const bad = (part: object, words: RegExp): void =>
-      refuses(three, { kind: 'join', member: { ...memberOf(4), ...part } }, 'invalid', words);
+  test('is refused for an invalid member, and for an address that is in use', () => {
+    const bad = (part: object, pattern: RegExp): void =>
+      refuses(three, { kind: 'join', member: { ...memberOf(4), ...part } }, 'invalid', pattern);
     bad({ id: 'a b' }, /a node ID is/);
     bad({ id: '' }, /a node ID is/);
     bad({ host: 'two words' }, /not a valid host/);
@@ -137,25 +137,25 @@ describe('a join', () => {
     bad({ host: '10.0.0.2', respPort: 1, peerPort: 2, httpPort: 6371 }, /10\.0\.0\.2:6371/);
   });
 
-  test('takes port 0 for no port', () => {
+  test('treats port 0 as unassigned', () => {
     const ports = { respPort: 0, peerPort: 0, httpPort: 0 };
-    const founding = bootstrapTopology(
+    const initial = bootstrapTopology(
       [1, 2, 3].map((number) => ({ ...memberOf(number), host: 'h', ...ports })),
     );
-    assert.equal(begin(founding, { kind: 'join', member: { ...memberOf(4), host: 'h', ...ports } }).epoch, 2);
+    assert.equal(begin(initial, { kind: 'join', member: { ...memberOf(4), host: 'h', ...ports } }).epoch, 2);
   });
 });
 
 describe('a leave', () => {
-  test('keeps the member until the end, and no longer', () => {
+  test('keeps the member until the change is complete', () => {
     const four = bootstrapTopologyOfSize(4);
     const copy = begin(four, { kind: 'leave', id: 'n2' });
     assert.ok(copy.has('n2') && copy.read.has('n2') && !copy.other!.has('n2'));
-    const turned = advanceEpoch(copy);
-    assert.ok(turned.has('n2'));
-    const steady = advanceEpoch(turned);
+    const switched = advanceEpoch(copy);
+    assert.ok(switched.has('n2'));
+    const steady = advanceEpoch(switched);
     assert.deepEqual(ids(steady), ['n1', 'n3', 'n4']);
-    for (const topology of [copy, turned, steady]) isSo(topology, { kind: 'leave', id: 'n2' });
+    for (const topology of [copy, switched, steady]) assertNoChange(topology, { kind: 'leave', id: 'n2' });
     refuses(
       steady,
       { kind: 'leave', id: 'n9' },
@@ -164,7 +164,7 @@ describe('a leave', () => {
     );
   });
 
-  test('below N is allowed and said', () => {
+  test('is allowed with a warning if fewer than N members remain', () => {
     const { topology, warnings } = applyRequest(three, { kind: 'leave', id: 'n2' }, 1, 0);
     assert.equal(topology.next.listLength, 2);
     assert.match(warnings.join(), /Only 2 members will be left: keys have 2 replicas instead of 3/);
@@ -174,52 +174,52 @@ describe('a leave', () => {
     );
   });
 
-  test('is refused to the last', () => {
+  test('is refused for the last member', () => {
     const one = bootstrapTopologyOfSize(1);
     refuses(one, { kind: 'leave', id: 'n1' }, 'invalid', /n1 is the last member/);
     refuses(one, { kind: 'remove', ids: ['n1'] }, 'invalid', /at least one member must remain/);
   });
 });
 
-describe('a change under way', () => {
+describe('a change in progress', () => {
   const enrol = begin(three, { kind: 'join', member: memberOf(4) }, 99);
   const copy = advanceEpoch(enrol);
 
-  test('is named to whoever asks for another', () => {
-    const words = /join n4 \(change 99, phase copy, started 1m ago\); wait for it, or cancel it/;
-    refuses(copy, { kind: 'join', member: memberOf(5) }, 'unavailable', words);
-    refuses(copy, { kind: 'leave', id: 'n1' }, 'unavailable', words);
-    refuses(copy, { kind: 'weight', id: 'n1', weight: 2 }, 'unavailable', words);
-    refuses(copy, { kind: 'replace', id: 'n1', member: memberOf(5) }, 'unavailable', words);
+  test('is named in the error that refuses another change', () => {
+    const pattern = /join n4 \(change 99, phase copy, started 1m ago\); wait for it, or cancel it/;
+    refuses(copy, { kind: 'join', member: memberOf(5) }, 'unavailable', pattern);
+    refuses(copy, { kind: 'leave', id: 'n1' }, 'unavailable', pattern);
+    refuses(copy, { kind: 'weight', id: 'n1', weight: 2 }, 'unavailable', pattern);
+    refuses(copy, { kind: 'replace', id: 'n1', member: memberOf(5) }, 'unavailable', pattern);
     refuses(advanceEpoch(copy), { kind: 'leave', id: 'n1' }, 'unavailable', /phase switch.*; wait for it;/);
     const enrolling = /phase enrol, started 1m ago\); wait for it, or cancel it/;
     refuses(enrol, { kind: 'weight', id: 'n4', weight: 2 }, 'unavailable', enrolling);
     refuses(enrol, { kind: 'leave', id: 'n4' }, 'unavailable', enrolling);
   });
 
-  test('is cancelled back to the very table and members, and only before the switch', () => {
+  test('can be cancelled only before the switch, which restores the table and the members', () => {
     for (const during of [enrol, copy]) {
       const back = cancelChange(during).topology;
       assert.deepEqual([back.epoch, back.phase, ids(back)], [during.epoch + 1, 'steady', ['n1', 'n2', 'n3']]);
       assert.equal(back.read, three.read);
       assert.equal(back.change!.isCancelled, true);
       checkTopology(back);
-      isSo(back, { kind: 'cancel' });
+      assertNoChange(back, { kind: 'cancel' });
     }
     const back = cancelChange(copy).topology;
     refuses(advanceEpoch(copy), { kind: 'cancel' }, 'unavailable', /can no longer be cancelled/);
     refuses(three, { kind: 'cancel' }, 'invalid', /no change in progress/);
     const again = beginCopy(back, { kind: 'join', member: memberOf(4) });
     assert.equal(again.epoch, 6);
-    // Tables of different epochs never have one number.
+    // Each table carries the number of its own epoch.
     assert.equal(again.other!.epoch, 6);
     assert.equal(copy.other!.epoch, 3);
   });
 
-  test('that is cancelled gives back weights, and members that were taken for gone', () => {
-    const weighed = begin(three, { kind: 'weight', id: 'n1', weight: 3 });
-    assert.equal(weighed.member('n1')!.weight, 3);
-    assert.deepEqual(cancelChange(weighed).topology.members, three.members);
+  test('restores weights and removed members when it is cancelled', () => {
+    const reweighted = begin(three, { kind: 'weight', id: 'n1', weight: 3 });
+    assert.equal(reweighted.member('n1')!.weight, 3);
+    assert.deepEqual(cancelChange(reweighted).topology.members, three.members);
     const four = bootstrapTopologyOfSize(4);
     const removing = begin(four, { kind: 'remove', ids: ['n3'] });
     assert.deepEqual(cancelChange(removing).topology.members, four.members);
@@ -230,10 +230,10 @@ describe('a change under way', () => {
   });
 });
 
-describe('members that are gone', () => {
+describe('removed members', () => {
   const five = bootstrapTopologyOfSize(5);
 
-  test('are members no more from the first epoch, and owners until the switch', () => {
+  test('cease to be members in the first epoch, but own partitions until the switch', () => {
     const copy = begin(five, { kind: 'remove', ids: ['n2', 'n2'] });
     assert.ok(!copy.has('n2') && copy.read.has('n2') && !copy.other!.has('n2'));
     assert.deepEqual(copy.change!.gone, ['n2']);
@@ -242,11 +242,11 @@ describe('members that are gone', () => {
     assert.deepEqual(steady.departedReplicas, []);
     for (const topology of [copy, advanceEpoch(copy), steady]) {
       checkTopology(topology);
-      isSo(topology, { kind: 'remove', ids: ['n2'] });
+      assertNoChange(topology, { kind: 'remove', ids: ['n2'] });
     }
   });
 
-  test('are refused when nobody else holds what they hold', () => {
+  test('are refused if they hold the last replica of a partition', () => {
     refuses(
       five,
       { kind: 'remove', ids: five.read.preferenceList(0) },
@@ -260,7 +260,7 @@ describe('members that are gone', () => {
     refuses(five, { kind: 'remove', ids: ['n1', 'n9'] }, 'invalid', /n9 is not a member/);
   });
 
-  test('in the middle of a change are asked nothing more, and taken out afterwards', () => {
+  test('are only marked as gone during another change, and leave the tables afterwards', () => {
     const copy = beginCopy(five, { kind: 'join', member: memberOf(6) });
     for (const during of [copy, advanceEpoch(copy)]) {
       const without = begin(during, { kind: 'remove', ids: ['n2'] });
@@ -271,9 +271,9 @@ describe('members that are gone', () => {
       assert.ok(!without.has('n2') && without.change!.gone.includes('n2'));
       assert.deepEqual(without.change!.nodes, ['n6']);
       checkTopology(without);
-      isSo(without, { kind: 'remove', ids: ['n2'] });
-      const turned = without.phase === 'copy' ? advanceEpoch(without) : without;
-      const steady = advanceEpoch(turned);
+      assertNoChange(without, { kind: 'remove', ids: ['n2'] });
+      const switched = without.phase === 'copy' ? advanceEpoch(without) : without;
+      const steady = advanceEpoch(switched);
       assert.deepEqual(steady.departedReplicas, ['n2']);
       checkTopology(steady);
       refuses(steady, { kind: 'join', member: memberOf(2) }, 'unavailable', /n2 is being removed/);
@@ -286,7 +286,7 @@ describe('members that are gone', () => {
     assert.equal(removeDepartedReplicas(copy, 5, 0), undefined);
   });
 
-  test('before anything is placed own nothing by what is placed', () => {
+  test('get no partitions in the new table if they are removed during enrol', () => {
     for (const kind of ['join', 'replace'] as const) {
       const enrol = begin(five, { kind, id: 'n1', member: memberOf(6) });
       const without = begin(enrol, { kind: 'remove', ids: ['n2'] });
@@ -300,17 +300,17 @@ describe('members that are gone', () => {
     }
   });
 
-  test('that a change was for end it', () => {
+  test('cancel their own join if they are removed before the switch', () => {
     const enrol = begin(five, { kind: 'join', member: memberOf(6) });
     const copy = advanceEpoch(enrol);
     for (const during of [enrol, copy]) {
       const back = begin(during, { kind: 'remove', ids: ['n6'] });
       assert.deepEqual([back.phase, back.change!.isCancelled, ids(back)], ['steady', true, ids(five)]);
       assert.equal(back.read, five.read);
-      isSo(back, { kind: 'remove', ids: ['n6'] });
+      assertNoChange(back, { kind: 'remove', ids: ['n6'] });
     }
-    const turned = begin(advanceEpoch(copy), { kind: 'remove', ids: ['n6'] });
-    assert.deepEqual([turned.phase, turned.departedReplicas], ['switch', ['n6']]);
+    const switched = begin(advanceEpoch(copy), { kind: 'remove', ids: ['n6'] });
+    assert.deepEqual([switched.phase, switched.departedReplicas], ['switch', ['n6']]);
     const replacing = begin(five, { kind: 'replace', id: 'n1', member: memberOf(6) });
     for (const during of [replacing, advanceEpoch(replacing)]) {
       const both = begin(during, { kind: 'remove', ids: ['n6', 'n2'] });
@@ -320,7 +320,7 @@ describe('members that are gone', () => {
     }
   });
 
-  test('are carried into whatever change comes next', () => {
+  test('that are still in the table are dropped by the next change of any kind', () => {
     const copy = begin(beginCopy(five, { kind: 'join', member: memberOf(6) }), {
       kind: 'remove',
       ids: ['n2'],
@@ -334,8 +334,8 @@ describe('members that are gone', () => {
   });
 });
 
-describe('a replace', () => {
-  test('moves what the other held, and nothing else, and may take over its address', () => {
+describe('a replacement', () => {
+  test('takes exactly the replicas of the replaced member, and may reuse its address', () => {
     const five = bootstrapTopologyOfSize(5, 5);
     const member = { ...memberOf(3), id: 'new' };
     const zoned = { ...member, zone: five.member('n3')!.zone };
@@ -349,12 +349,12 @@ describe('a replace', () => {
     );
     assert.deepEqual([...copiesOf(copy.read, copy.other!)], [['new', partitionsOf(five.read, 'n3').length]]);
     const steady = advanceEpoch(advanceEpoch(copy));
-    for (const topology of [enrol, copy, advanceEpoch(copy), steady]) isSo(topology, request);
+    for (const topology of [enrol, copy, advanceEpoch(copy), steady]) assertNoChange(topology, request);
     const renamed = listsOf(five).map((list) => list.map((id) => (id === 'n3' ? 'new' : id)));
     assert.deepEqual(listsOf(steady), renamed);
   });
 
-  test('is refused with a member, with itself, and of nobody', () => {
+  test('is refused by an existing member, under the same id, of an unknown member, or at a used address', () => {
     refuses(three, { kind: 'replace', id: 'n1', member: memberOf(2) }, 'invalid', /n2 is already a member/);
     refuses(three, { kind: 'replace', id: 'n1', member: memberOf(1) }, 'invalid', /just restart it/);
     refuses(three, { kind: 'replace', id: 'n9', member: memberOf(4) }, 'invalid', /n9 is not a member/);
@@ -363,14 +363,18 @@ describe('a replace', () => {
   });
 });
 
-describe('a weight', () => {
-  test('changes shares, and is no change when it is so already', () => {
+describe('a weight change', () => {
+  test('changes the member’s share, and does nothing if the weight is the same', () => {
     const five = bootstrapTopologyOfSize(5, 1, 1024);
     const steady = completeChange(five, { kind: 'weight', id: 'n1', weight: 0.5 });
     const counts = steady.read.replicaCounts();
     assert.ok(Math.abs(counts[0]! / (3 * 1024) - 0.5 / 4.5) < 0.01, `${counts}`);
-    isSo(steady, { kind: 'weight', id: 'n1', weight: 0.5 });
-    isSo(begin(five, { kind: 'weight', id: 'n1', weight: 2 }), { kind: 'weight', id: 'n1', weight: 2 });
+    assertNoChange(steady, { kind: 'weight', id: 'n1', weight: 0.5 });
+    assertNoChange(begin(five, { kind: 'weight', id: 'n1', weight: 2 }), {
+      kind: 'weight',
+      id: 'n1',
+      weight: 2,
+    });
     refuses(five, { kind: 'weight', id: 'n1', weight: -1 }, 'invalid', /above 0/);
     refuses(five, { kind: 'weight', id: 'n9', weight: 1 }, 'invalid', /not a member/);
   });
@@ -384,20 +388,20 @@ describe('a rebalance', () => {
     const copy = begin(released, { kind: 'rebalance' });
     assert.deepEqual([copy.phase, setCountOf(copy.read), setCountOf(copy.next)], ['copy', 20, 6]);
     assert.deepEqual(decodeTopology(encodeTopology(copy)).change, copy.change);
-    isSo(copy, { kind: 'rebalance' });
-    isSo(completeChange(released, { kind: 'rebalance' }), { kind: 'rebalance' });
-    isSo(bootstrapTopology(members), { kind: 'rebalance' });
+    assertNoChange(copy, { kind: 'rebalance' });
+    assertNoChange(completeChange(released, { kind: 'rebalance' }), { kind: 'rebalance' });
+    assertNoChange(bootstrapTopology(members), { kind: 'rebalance' });
     assert.equal(begin(copy, { kind: 'cancel' }).read, released.read);
   });
 
-  test('waits for another change, which does not convert', () => {
+  test('is refused while another change is in progress', () => {
     const leaving = begin(released, { kind: 'leave', id: 'n1' });
     refuses(leaving, { kind: 'rebalance' }, 'unavailable', /another change is in progress: leave n1/);
   });
 });
 
-describe('force', () => {
-  test('goes on a thousand epochs later, without those that are lost', () => {
+describe('a forced removal', () => {
+  test('continues a thousand epochs later, without the lost members', () => {
     const five = bootstrapTopologyOfSize(5);
     const gone = five.read.preferenceList(0);
     const { topology, warnings } = forceRemove(five, gone, 3, 0);
@@ -409,11 +413,11 @@ describe('force', () => {
     );
     assert.match(warnings[1]!, /Only 2 members will be left/);
     checkTopology(topology);
-    isSo(topology, { kind: 'force', gone });
+    assertNoChange(topology, { kind: 'force', gone });
     refuses(five, { kind: 'force', gone: ids(five) }, 'invalid', /at least one member must remain/);
   });
 
-  test('in the middle of a change leaves its tables as they are', () => {
+  test('keeps the phase and tables of a change in progress', () => {
     const enrol = begin(bootstrapTopologyOfSize(5), { kind: 'join', member: memberOf(6) });
     for (const during of [enrol, advanceEpoch(enrol), advanceEpoch(advanceEpoch(enrol))]) {
       const { topology } = forceRemove(during, ['n1', 'n2', 'n3'], 3, 0);
@@ -427,7 +431,7 @@ describe('force', () => {
   });
 });
 
-test('a change that would leave a partition to nobody goes back, epoch by epoch', () => {
+test('a change is rolled back phase by phase if all new replicas of a partition are lost', () => {
   const copy = begin(bootstrapTopologyOfSize(4), { kind: 'leave', id: 'n4' });
   for (const during of [copy, advanceEpoch(copy)]) {
     let { topology } = forceRemove(during, ['n1', 'n2', 'n3'], 3, 0);
@@ -445,13 +449,13 @@ test('a change that would leave a partition to nobody goes back, epoch by epoch'
     assert.deepEqual([ids(end), partitionsOf(end.read, 'n4').length], [['n4'], 64]);
   }
   assert.equal(mustRollBack(copy), false);
-  // Two members, of which one leaves and the other is lost: nothing is asked of a majority that could refuse.
+  // One of two members leaves and the other is lost. The leave is cancelled without --force.
   const leaving = begin(bootstrapTopologyOfSize(2), { kind: 'leave', id: 'n2' });
   const back = begin(leaving, { kind: 'remove', ids: ['n1'] });
   assert.deepEqual([back.phase, ids(back), back.departedReplicas], ['steady', ['n2'], ['n1']]);
 });
 
-test('a newcomer that is lost by force is not waited for', () => {
+test('a join is rolled back when its joining node is removed by force', () => {
   const enrol = begin(bootstrapTopologyOfSize(3), { kind: 'join', member: memberOf(4) });
   for (const during of [enrol, advanceEpoch(enrol)]) {
     assert.equal(mustRollBack(during), false);
@@ -469,7 +473,7 @@ test('the loss of a joining node does not end a forced `copy` at once, since oth
   assert.deepEqual([without.phase, isReturningFromSwitch(without)], ['copy', true]);
 });
 
-test('a newcomer goes on alone when all the others are lost by force', () => {
+test('a joining node continues alone when all other members are removed by force', () => {
   const enrol = begin(bootstrapTopologyOfSize(2), { kind: 'join', member: memberOf(3) });
   let { topology } = forceRemove(enrol, ['n1', 'n2'], 3, 0);
   assert.deepEqual([topology.voters.map(({ id }) => id), mustRollBack(topology)], [['n3'], false]);
@@ -481,13 +485,13 @@ test('a newcomer goes on alone when all the others are lost by force', () => {
   assert.deepEqual([ids(topology), topology.departedReplicas], [['n3'], []]);
 });
 
-test('a change is not cancelled when nobody of before is left to go back to', () => {
+test('a change cannot be cancelled when none of the earlier members is left', () => {
   const copy = begin(bootstrapTopologyOfSize(1), { kind: 'join', member: memberOf(2) });
   const { topology } = forceRemove(copy, ['n1'], 3, 0);
   refuses(topology, { kind: 'cancel' }, 'invalid', /none of the members from before/);
 });
 
-test('epochs end where frames can carry them no more', () => {
+test('a change is refused at the highest epoch number that a frame can carry', () => {
   const { members, read } = three;
   const last = new Topology({
     epoch: EPOCH_MAX,

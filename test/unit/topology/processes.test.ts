@@ -36,7 +36,7 @@ test('a machine leaves, is removed, is replaced or changes its weight with all i
   assert.deepEqual(after({ kind: 'weight', id: 'n1', weight: 2 }), ['n1*2', 'n1~2*2', 'n1~3*2', ...others]);
 });
 
-test('a further process leaves alone', () => {
+test('an additional process can leave without its machine', () => {
   assert.deepEqual(after({ kind: 'leave', id: 'n1~3' }), ['n1', 'n1~2', 'n2', 'n3', 'n4']);
 });
 
@@ -44,7 +44,7 @@ test('the only machine cannot leave', () => {
   assert.throws(() => begin(withProcesses(1), { kind: 'leave', id: 'n1' }), /n1 is the last member/);
 });
 
-test('the first process has a Redis port of its own only beside others', () => {
+test('the first process gets its own Redis port only if its machine has several processes', () => {
   const ports = withOwnPorts(withProcesses(2).members).map((each) => [each.respPort, each.peerPort]);
   assert.deepEqual(ports, [
     [6381, 7371],

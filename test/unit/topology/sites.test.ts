@@ -70,7 +70,7 @@ describe('a table with sites', () => {
 });
 
 describe('changes of sites', () => {
-  it('name the first site, add a second, retire the first and remove a lost one', () => {
+  it('can name the first site, add a second, retire the first and remove a lost one', () => {
     const plain = bootstrap('eu1 eu2 eu3 eu4');
     let topology = changed(plain, { kind: 'site', ...full('eu') });
     assert.deepEqual(topology.read.preferenceList(77), plain.read.preferenceList(77));
@@ -92,7 +92,7 @@ describe('changes of sites', () => {
     ]);
   });
 
-  it('are refused with the reason', () => {
+  it('are refused with the reason if they are invalid', () => {
     const five = bootstrap('a1 a2 a3 b1 b2 b3 c1 c2 c3 d1 d2 d3 e1 e2 e3', [...'abcde'].map(full));
     const sixth = changed(five, { kind: 'join', member: member('f1') });
     const one = changed(bootstrap('eu1', [full('eu')]), { kind: 'join', member: member('us1') });

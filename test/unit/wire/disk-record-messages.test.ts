@@ -1,4 +1,4 @@
-/** Messages about what disks hold: there and back, and cut short. */
+/** Encoding and decoding of the messages about disk records. */
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
@@ -38,23 +38,23 @@ function read(write: (writer: ByteWriter) => void): {
 }
 
 describe('messages about disk records', () => {
-  test('are read as they were written, to the last byte', () => {
-    const ask = read((writer) => writeDiskRecordRequest(writer, 7));
-    assert.deepEqual([ask.type, ask.id, ask.body.remaining], [DISK_RECORD_REQUEST, 7, 0]);
+  test('round-trip, and leave no bytes unread', () => {
+    const request = read((writer) => writeDiskRecordRequest(writer, 7));
+    assert.deepEqual([request.type, request.id, request.body.remaining], [DISK_RECORD_REQUEST, 7, 0]);
     const known = read((writer) => writeDiskRecordReply(writer, 8, flushedUpTo, record));
     assert.deepEqual([known.type, known.id], [DISK_RECORD_REPLY, 8]);
     assert.deepEqual(readDiskRecordReply(known.body), { flushedUpTo, record });
     assert.equal(known.body.remaining, 0);
-    const stranger = read((writer) => writeDiskRecordReply(writer, 9, flushedUpTo, undefined));
-    assert.deepEqual(readDiskRecordReply(stranger.body), { flushedUpTo, record: undefined });
-    assert.equal(stranger.body.remaining, 0);
+    const unknown = read((writer) => writeDiskRecordReply(writer, 9, flushedUpTo, undefined));
+    assert.deepEqual(readDiskRecordReply(unknown.body), { flushedUpTo, record: undefined });
+    assert.equal(unknown.body.remaining, 0);
     const mark = read((writer) => writeDiskRecordMark(writer, record));
     assert.equal(mark.type, DISK_RECORD_MARK);
     assert.deepEqual(readDiskRecord(mark.body), record);
     assert.equal(mark.body.remaining, 0);
   });
 
-  test('cut short anywhere they are an error of the protocol', () => {
+  test('cause a protocol error if they are truncated', () => {
     const { bytes } = read((writer) => writeDiskRecordReply(writer, 8, flushedUpTo, record));
     for (let end = 5; end < bytes.length; end++) {
       assert.throws(() => readDiskRecordReply(new ByteReader(bytes, 5, end)), { code: 'protocol' });

@@ -17,18 +17,18 @@ function concat(parts: readonly Uint8Array[]): Uint8Array {
 }
 
 describe('FrameSplitter', () => {
-  it('gives the same frames however the stream is cut', () => {
+  it('yields the same frames however the stream is split into chunks', () => {
     fc.assert(
       fc.property(
         fc.array(fc.integer({ min: 9, max: 300 }), { maxLength: 12 }),
         fc.array(fc.integer({ min: 1, max: 64 }), { minLength: 1, maxLength: 20 }),
-        (lengths, cuts) => {
+        (lengths, chunkLengths) => {
           const frames = lengths.map((length, i) => frameOf(length, i + 1));
           const stream = concat(frames);
           const got: Uint8Array[] = [];
           const splitter = new FrameSplitter((frame) => got.push(frame));
           for (let at = 0, i = 0; at < stream.length; i++) {
-            const end = Math.min(stream.length, at + cuts[i % cuts.length]!);
+            const end = Math.min(stream.length, at + chunkLengths[i % chunkLengths.length]!);
             splitter.push(stream.subarray(at, end));
             at = end;
           }
@@ -40,14 +40,14 @@ describe('FrameSplitter', () => {
     );
   });
 
-  it('hands out a frame inside one chunk as a view of it', () => {
+  it('yields a frame that lies within one chunk without copying it', () => {
     const stream = concat([frameOf(9, 1), frameOf(30, 2)]);
     const got: Uint8Array[] = [];
     new FrameSplitter((frame) => got.push(frame)).push(stream);
     assert.ok(got.every((frame) => frame.buffer === stream.buffer));
   });
 
-  it('does not allocate a declared length ahead', () => {
+  it('does not allocate a declared length in advance', () => {
     const splitter = new FrameSplitter(() => assert.fail('no frame is complete'));
     const start = new Uint8Array(100);
     writeU32(start, 0, FRAME_BYTES_MAX);
@@ -90,7 +90,7 @@ describe('FrameSplitter', () => {
     }
   });
 
-  it('takes a limit changed within a frame for the next frame on', () => {
+  it('applies a limit that its callback changes to the next frame', () => {
     const got: number[] = [];
     const splitter: FrameSplitter = new FrameSplitter((frame) => {
       got.push(frame.length);

@@ -14,7 +14,7 @@ import {
   isVersionRefusal,
 } from '../../../src/wire/handshake.ts';
 
-const mine: HandshakeIdentity = {
+const local: HandshakeIdentity = {
   protocolVersion: 5,
   protocolVersionLeast: 4,
   clusterName: 'farm',
@@ -34,7 +34,7 @@ const hello: Hello = {
 };
 
 describe('handshake codec', () => {
-  it('reads back what it writes', () => {
+  it('round-trips every message', () => {
     for (const message of [
       hello,
       { kind: 'welcome', nodeId: 'n1', bootId: 0xffffffff },
@@ -51,7 +51,7 @@ describe('handshake codec', () => {
     assert.equal(decodeHandshake(frame).kind, 'refusal');
   });
 
-  it('refuses any flipped bit and any cut with a coded error', () => {
+  it('rejects any flipped bit and any truncation with a coded error', () => {
     const frame = encodeHandshake(hello);
     fc.assert(
       fc.property(fc.nat(frame.length - 1), fc.nat(7), (at, bit) => {
@@ -70,7 +70,7 @@ describe('checkWelcome', () => {
   /** Returns true if either node refuses the other. Each is given by its first table, that table's hash, and its epoch. */
   function isRefused(...nodes: readonly (readonly ['released' | 'new', number, number])[]): boolean {
     const [a, b] = nodes.map(([kind, hash, epoch]) => ({
-      ...mine,
+      ...local,
       epoch,
       firstTable: { isReleased: kind === 'released', hash },
     }));
@@ -94,8 +94,8 @@ describe('checkWelcome', () => {
 });
 
 describe('checkHello', () => {
-  it('welcomes a member that reached whom it meant', () => {
-    assert.equal(checkHello(mine, hello), undefined);
+  it('accepts a member that dialled the right node', () => {
+    assert.equal(checkHello(local, hello), undefined);
   });
 
   const refusals: [string, Partial<Hello>, RegExp][] = [
@@ -107,7 +107,7 @@ describe('checkHello', () => {
       /^wrong protocol version: "n2" speaks 3, "n1" speaks 4 to 5/,
     ],
     [
-      'a stranger',
+      'an unknown node',
       { nodeId: 'n9' },
       /unknown node: "n9".*"n1" knows in epoch 7 \(n1, n2, n3\); .*joined yet/,
     ],
@@ -115,29 +115,29 @@ describe('checkHello', () => {
     ['its own id from another process', { nodeId: 'n1', bootId: 5 }, /duplicate id.*"n1"/],
     ['itself', { nodeId: 'n1', bootId: 11 }, /dialled itself/],
   ];
-  for (const [name, change, words] of refusals) {
+  for (const [name, change, pattern] of refusals) {
     it(`refuses ${name}`, () => {
-      assert.match(checkHello(mine, { ...hello, ...change }) ?? '', words);
+      assert.match(checkHello(local, { ...hello, ...change }) ?? '', pattern);
     });
   }
 
-  it('refuses every other version where it speaks only one', () => {
-    const reason = checkHello({ ...mine, protocolVersionLeast: 5 }, { ...hello, protocolVersion: 4 }) ?? '';
+  it('refuses an older version if it supports only the current one', () => {
+    const reason = checkHello({ ...local, protocolVersionLeast: 5 }, { ...hello, protocolVersion: 4 }) ?? '';
     assert.match(reason, /^wrong protocol version: "n2" speaks 4, "n1" speaks 5; run the same release/);
   });
 
-  it('knows a refusal for the version, by the words that no release may change', () => {
-    const words = 'wrong protocol version: "b" speaks 5, "a" speaks 4; run the same release on both';
-    const older = { ...mine, protocolVersion: 4, nodeId: 'a' };
+  it('refuses a version with the text that all releases recognise', () => {
+    const text = 'wrong protocol version: "b" speaks 5, "a" speaks 4; run the same release on both';
+    const older = { ...local, protocolVersion: 4, nodeId: 'a' };
     const refusal = checkHello(older, { ...hello, nodeId: 'b', nodeIdExpected: 'a' });
-    assert.equal(refusal, words);
-    assert.equal(isVersionRefusal(words), true);
+    assert.equal(refusal, text);
+    assert.equal(isVersionRefusal(text), true);
     assert.equal(isVersionRefusal('wrong cluster: "wrong protocol version"'), false);
   });
 
-  it('names a few members of many', () => {
+  it('lists only the first members of a large cluster in a refusal', () => {
     const memberIds = new Set(Array.from({ length: 100 }, (_, i) => `n${i}`));
-    const reason = checkHello({ ...mine, memberIds }, { ...hello, nodeId: 'x' }) ?? '';
+    const reason = checkHello({ ...local, memberIds }, { ...hello, nodeId: 'x' }) ?? '';
     assert.match(reason, /\(n0, n1, n10, n11, n12, n13, n14, n15 and 92 more\)/);
   });
 });

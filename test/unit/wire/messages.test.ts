@@ -1,6 +1,4 @@
-/**
- * Frames and messages one by one: the bytes that are promised to other versions, and what is refused.
- */
+/** Frames and messages: the byte layout that other versions rely on, and the rejection of invalid input. */
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
@@ -31,8 +29,8 @@ function sealed(write: (writer: ByteWriter) => void): Uint8Array {
   return sealFrame(writer, 0xabcdef01, 0x010203040506, 0x0a0b0c0d);
 }
 
-/** A handler that notes calls. */
-function noting(): { calls: unknown[][]; handler: MessageHandler<string> } {
+/** Returns a handler that records its calls. */
+function recordingHandler(): { calls: unknown[][]; handler: MessageHandler<string> } {
   const calls: unknown[][] = [];
   const handler = new Proxy({} as MessageHandler<string>, {
     get:
@@ -49,7 +47,7 @@ const isCoded =
     error instanceof CodedError && error.code === code;
 
 describe('frames', () => {
-  test('a sealed frame is whole; the writer starts over in new bytes', () => {
+  test('a sealed frame is valid, and the writer continues in a new buffer', () => {
     const writer = new ByteWriter();
     openFrame(writer);
     writeStored(writer, 7);
@@ -58,15 +56,15 @@ describe('frames', () => {
     const copy = new Uint8Array(frame);
     openFrame(writer);
     writer.blobEnd(writePongHeader(writer, 1, 2));
-    assert.deepEqual(frame, copy, 'a frame that was handed out is never written again');
+    assert.deepEqual(frame, copy, 'a sealed frame is never overwritten');
     checkFrame(frame);
     checkFrame(sealFrame(writer, 1, 2));
   });
 
-  test('the layout other nodes rely on', () => {
+  test('the header has the byte layout that other nodes rely on', () => {
     const frame = sealed((writer) => writeStored(writer, 0x01020304));
     assert.equal(FRAME_HEADER_BYTES, 23);
-    assert.deepEqual([...frame.subarray(0, 4)], [0, 0, 0, 28], 'length of the whole');
+    assert.deepEqual([...frame.subarray(0, 4)], [0, 0, 0, 28], 'total length');
     assert.deepEqual([...frame.subarray(8, 13)], [8, 0xab, 0xcd, 0xef, 0x01], 'version, boot id');
     assert.deepEqual([...frame.subarray(13, 19)], [1, 2, 3, 4, 5, 6], 'sequence number');
     assert.deepEqual([...frame.subarray(19, 23)], [10, 11, 12, 13], 'epoch');
@@ -74,7 +72,7 @@ describe('frames', () => {
     assert.equal(frameEpoch(frame), 0x0a0b0c0d);
   });
 
-  test('a wrong length, a wrong checksum, another version', () => {
+  test('a wrong length, a wrong checksum and another version are rejected', () => {
     const frame = sealed((writer) => writeStored(writer, 1));
     assert.throws(() => checkFrame(frame.subarray(0, frame.length - 1)), isCoded('protocol'));
     assert.throws(() => checkFrame(frame.subarray(0, 5)), isCoded('protocol'));
@@ -89,8 +87,8 @@ describe('frames', () => {
     }
   });
 
-  test('a frame of no messages is no error', () => {
-    const { calls, handler } = noting();
+  test('a frame without messages is valid', () => {
+    const { calls, handler } = recordingHandler();
     const frame = sealed(() => {});
     checkFrame(frame);
     decodeMessages(frame, 'n2', handler);
@@ -98,20 +96,22 @@ describe('frames', () => {
   });
 });
 
-/** Frames, given as boot id and number: of a process that is new, or `gap`, `next`, or `late` if they are not taken. */
+/**
+ * Classifies frames, given as boot id and sequence number: `first`, `restarted`, `next`, `gap`, or `late` if rejected.
+ */
 function order(frames: readonly (readonly [number, number])[]): string[] {
   const order = new FrameOrder();
   return frames.map(([bootId, sequence]) => {
     const writer = new ByteWriter();
     openFrame(writer);
     if (!order.accept(sealFrame(writer, bootId, sequence))) return 'late';
-    if (order.isFirst) return order.hasRestarted ? 'reborn' : 'first';
+    if (order.isFirst) return order.hasRestarted ? 'restarted' : 'first';
     return order.hasGap ? 'gap' : 'next';
   });
 }
 
 describe('the order of frames', () => {
-  test('numbers rise within a process, with gaps; what is doubled or late is turned away', () => {
+  test('sequence numbers may have gaps, but duplicate and late frames are rejected', () => {
     const sent = [
       [7, 1],
       [7, 2],
@@ -125,7 +125,7 @@ describe('the order of frames', () => {
     assert.deepEqual(order(sent), ['first', 'next', 'late', 'gap', 'late', 'late', 'gap', 'late']);
   });
 
-  test('a process that was started anew begins at any number, whatever its boot id', () => {
+  test('a restarted process may begin at any sequence number, with any boot id', () => {
     const sent = [
       [7, 500],
       [8, 3],
@@ -134,19 +134,19 @@ describe('the order of frames', () => {
       [2, 0],
       [2, 0],
     ] as const;
-    assert.deepEqual(order(sent), ['first', 'reborn', 'late', 'next', 'reborn', 'late']);
+    assert.deepEqual(order(sent), ['first', 'restarted', 'late', 'next', 'restarted', 'late']);
   });
 });
 
 describe('messages', () => {
-  test('every cut of a frame of many messages is a coded error or a shorter list, never anything else', () => {
+  test('a truncated frame yields a protocol error or fewer messages', () => {
     const frame = sealed((writer) => {
       writeRead(writer, 9, 100, false, 'some row key', new Uint8Array(20));
       writeStored(writer, 3);
       writer.blobEnd(writePongHeader(writer, 4, 5));
     });
     for (let length = FRAME_HEADER_BYTES; length < frame.length; length++) {
-      const { calls, handler } = noting();
+      const { calls, handler } = recordingHandler();
       try {
         decodeMessages(frame.subarray(0, length), 'n2', handler);
       } catch (error) {
@@ -162,39 +162,39 @@ describe('messages', () => {
       writer.u8(19);
       writer.u32(1);
     });
-    const { calls, handler } = noting();
+    const { calls, handler } = recordingHandler();
     assert.throws(() => decodeMessages(frame, 'n2', handler), isCoded('protocol'));
     assert.equal(calls.length, 1);
   });
 
-  test('a list that announces four thousand million rows allocates nothing', () => {
+  test('a list that declares four billion rows is rejected as a protocol error', () => {
     const frame = sealed((writer) => {
       writer.u8(15);
       writer.u32(1);
       writer.u48(0);
       writer.u32(0xffff_ffff);
     });
-    assert.throws(() => decodeMessages(frame, 'n2', noting().handler), isCoded('protocol'));
+    assert.throws(() => decodeMessages(frame, 'n2', recordingHandler().handler), isCoded('protocol'));
   });
 
-  test('times are clamped to what the form can say, and are never zero', () => {
-    for (const [given, said] of [
+  test('timeouts are rounded up and clamped to their field, and are never zero', () => {
+    for (const [given, decoded] of [
       [-5, 1],
       [0.2, 1],
       [17.2, 18],
       [1e9, 0xffff],
       [Number.POSITIVE_INFINITY, 0xffff],
     ] as const) {
-      const { calls, handler } = noting();
+      const { calls, handler } = recordingHandler();
       const frame = sealed((writer) => writeRead(writer, 1, given, true, 'k', new Uint8Array(20)));
       decodeMessages(frame, 'n2', handler);
-      assert.equal(calls[0]![3], said);
+      assert.equal(calls[0]![3], decoded);
     }
   });
 });
 
 describe('errors', () => {
-  // As a record, so that the compiler asks for a code that is new: it needs a number on the wire.
+  // A record, so that the compiler requires an entry for each new code, which needs a number on the wire.
   const known: Readonly<Record<ErrorCode, true>> = {
     'quorum-unreachable': true,
     'deadline-exceeded': true,
@@ -214,7 +214,7 @@ describe('errors', () => {
   };
   const codes = Object.keys(known) as ErrorCode[];
 
-  test('every code and outcome comes back', () => {
+  test('every code and outcome round-trips', () => {
     for (const code of codes) {
       for (const outcome of ['fail', 'unknown', 'none'] as const) {
         const writer = new ByteWriter();
@@ -225,7 +225,7 @@ describe('errors', () => {
     }
   });
 
-  test('a message too long or of odd chars travels in a plain form; an unknown outcome is unknown', () => {
+  test('a long or non-ASCII message is truncated and sanitised, and unknown codes decode as a protocol error', () => {
     const writer = new ByteWriter();
     writeError(writer, new CodedError('invalid', 'none', `두레\n${'x'.repeat(70_000)}`));
     const read = readError(new ByteReader(writer.view()));

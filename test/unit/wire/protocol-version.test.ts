@@ -1,7 +1,7 @@
 /**
- * The bytes that go with the protocol version. Nodes take each other's messages and rows as they come, so whoever
- * changes their bytes must raise `PROTOCOL_VERSION` (`src/wire/frame.ts`), note the checksum of the new version here,
- * and still write the bytes of the version before to a peer that speaks it.
+ * Pins the bytes of the protocol version. Nodes use each other's messages and rows without conversion. A change to
+ * their bytes must therefore raise `PROTOCOL_VERSION` (`src/wire/frame.ts`), record the new version's checksum here,
+ * and keep writing the previous format to peers of the previous version.
  */
 
 import assert from 'node:assert/strict';
@@ -21,7 +21,7 @@ import { writePolicyChange, writePolicyRules } from '../../../src/wire/policy-me
 
 const checksums: Readonly<Record<number, number>> = { 8: 118100114 };
 
-/** One of each message whose bytes hold more than numbers. */
+/** Encodes one of each message that contains more than numbers. */
 function sample(): Uint8Array {
   const writer = new ByteWriter(4096);
   const rowKey = rowKeyOf('cart');
@@ -71,6 +71,6 @@ function sample(): Uint8Array {
 
 test('messages and rows have the bytes that belong to the protocol version', () => {
   const found = crc32(sample());
-  const why = `bytes between nodes changed: raise PROTOCOL_VERSION, and note ${found} for it`;
-  assert.equal(found, checksums[PROTOCOL_VERSION], why);
+  const message = `bytes between nodes changed: raise PROTOCOL_VERSION, and record ${found} for it`;
+  assert.equal(found, checksums[PROTOCOL_VERSION], message);
 });

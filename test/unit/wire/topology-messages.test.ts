@@ -1,4 +1,4 @@
-/** Messages about the topology: what is written is read, and nonsense is refused. */
+/** Topology messages: round trips, and the rejection of invalid input. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -29,7 +29,7 @@ const ballot = { round: 7, node: 'nöde', draw: 0xffff_ffff };
 const other = { round: 9, node: 'n2', draw: 0 };
 const value = new Uint8Array([1, 2, 3]);
 
-/** The body of a message, after checking its head. */
+/** Returns the body of a message, after checking its header. */
 function bodyOf(type: number, write: (writer: ByteWriter) => void): ByteReader {
   const writer = new ByteWriter();
   write(writer);
@@ -39,25 +39,25 @@ function bodyOf(type: number, write: (writer: ByteWriter) => void): ByteReader {
   return reader;
 }
 
-function whole<T>(reader: ByteReader, read: (reader: ByteReader) => T): T {
+function readAll<T>(reader: ByteReader, read: (reader: ByteReader) => T): T {
   const message = read(reader);
-  assert.equal(reader.remaining, 0, 'all of it and no more');
+  assert.equal(reader.remaining, 0, 'no bytes are left unread');
   return message;
 }
 
 describe('messages about the topology', () => {
-  it('come back as they were', () => {
+  it('round-trip', () => {
     const prepare = bodyOf(TOPOLOGY_PREPARE, (writer) => writePrepare(writer, 5, ballot));
-    assert.deepEqual(whole(prepare, readPrepare), { epoch: 5, ballot });
+    assert.deepEqual(readAll(prepare, readPrepare), { epoch: 5, ballot });
     const accept = bodyOf(TOPOLOGY_ACCEPT, (writer) => writeAccept(writer, 5, ballot, value));
-    assert.deepEqual(whole(accept, readAccept), { epoch: 5, ballot, value });
+    assert.deepEqual(readAll(accept, readAccept), { epoch: 5, ballot, value });
     const ask = bodyOf(TOPOLOGY_ASK, (writer) => writeAsk(writer, 0xffff_ffff));
-    assert.equal(whole(ask, readAsk), 0xffff_ffff);
+    assert.equal(readAll(ask, readAsk), 0xffff_ffff);
     const topology = bodyOf(TOPOLOGY_TOPOLOGY, (writer) => writeTopology(writer, value));
-    assert.deepEqual(whole(topology, readTopology), value);
+    assert.deepEqual(readAll(topology, readTopology), value);
   });
 
-  it('answers come back as they were', () => {
+  it('round-trip the replies of an acceptor', () => {
     const answers: [number, AcceptorAnswer][] = [
       [TOPOLOGY_PROMISE, { kind: 'promised', ballot, vote: undefined }],
       [TOPOLOGY_PROMISE, { kind: 'promised', ballot, vote: { ballot: other, value } }],
@@ -67,13 +67,13 @@ describe('messages about the topology', () => {
     for (const [type, answer] of answers) {
       const reader = bodyOf(type, (writer) => writeAnswer(writer, 3, answer));
       assert.deepEqual(
-        whole(reader, (body) => readAnswer(type, body)),
+        readAll(reader, (body) => readAnswer(type, body)),
         { epoch: 3, answer },
       );
     }
   });
 
-  it('are not believed when they are cut short, or say what makes no sense', () => {
+  it('cause a protocol error if they are truncated or invalid', () => {
     const writer = new ByteWriter();
     writeAnswer(writer, 3, { kind: 'promised', ballot, vote: { ballot: other, value } });
     const bytes = writer.take().slice(5);
@@ -82,15 +82,15 @@ describe('messages about the topology', () => {
       assert.throws(() => readAnswer(TOPOLOGY_PROMISE, reader), { code: 'protocol' }, `${length} bytes`);
     }
     bytes[bytes.length - value.length - 4 - 12 - 1]! = 2;
-    const strange = new ByteReader(bytes);
-    assert.throws(() => readAnswer(TOPOLOGY_PROMISE, strange), { code: 'protocol' });
+    const invalid = new ByteReader(bytes);
+    assert.throws(() => readAnswer(TOPOLOGY_PROMISE, invalid), { code: 'protocol' });
     const long = bodyOf(TOPOLOGY_TOPOLOGY, (body) =>
       writeTopology(body, new Uint8Array(VALUE_BYTES_MAX + 1)),
     );
     assert.throws(() => readTopology(long), { code: 'protocol' });
   });
 
-  it('bring values that outlive their frame', () => {
+  it('copy their values out of the frame', () => {
     const writer = new ByteWriter();
     writeTopology(writer, value);
     const frame = writer.take();
