@@ -1,4 +1,4 @@
-/** Clients with caches in simulated clusters: at rest they keep nothing that the store does not hold, whatever went wrong. */
+/** Client-side caches in simulated clusters: once faults have stopped, every cached value equals the stored one. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -8,31 +8,31 @@ import { mutantRunner } from '../../sim/mutant-search.ts';
 import { drawPlan, type PlanBias } from '../../sim/plan.ts';
 import { runPlan } from '../../sim/run.ts';
 
-/** One replica a key, of four nodes: while it is away, others answer for it, who may know nothing. */
-const oneCopy: PlanBias = { n: 1, r: 1, w: 1, strict: false, nodes: [4], keys: 6, ops: 150 };
-/** One of three answers, and may lag. */
-const oneAnswer: PlanBias = { ...oneCopy, n: 3, nodes: [3, 5] };
+/** N=1 on four nodes. While a key's replica is down, fallback nodes answer, and they may lack the key. */
+const singleReplica: PlanBias = { n: 1, r: 1, w: 1, strict: false, nodes: [4], keys: 6, ops: 150 };
+/** R=1 with three replicas, so a read may come from a stale replica. */
+const singleReply: PlanBias = { ...singleReplica, n: 3, nodes: [3, 5] };
 
-/** @returns what is wrong, and how much was compared */
-function judged(
+/** Returns the findings of a run, and the number of cached values that were compared. */
+function runWithCaches(
   seed: number,
   bias: PlanBias,
   run = runPlan,
 ): { findings: readonly string[]; compared: number } {
   const plan = drawPlan(seed, bias);
-  // Whose clock is off by hours drops what expires by hours too late.
+  // A node whose clock is hours off invalidates expired keys hours too late.
   if (hasLargeClockJumps(plan)) return { findings: [], compared: 0 };
   const extension = new Caches(plan);
   const { findings } = run(plan, { extension });
   return { findings: findings.map(({ text }) => text), compared: extension.compared };
 }
 
-describe('caches in simulated clusters', () => {
-  for (const [name, bias] of Object.entries({ 'one copy': oneCopy, 'one answer': oneAnswer })) {
-    it(`hold what the store holds, with ${name}`, () => {
+describe('client-side caches in simulated clusters', () => {
+  for (const [name, bias] of Object.entries({ 'N=1': singleReplica, 'R=1': singleReply })) {
+    it(`hold no stale value once faults have stopped, with ${name}`, () => {
       let compared = 0;
       for (const seed of [11, 24, 31, 43, 48, 50]) {
-        const run = judged(seed, bias);
+        const run = runWithCaches(seed, bias);
         assert.deepEqual(run.findings, [], `seed ${seed}`);
         compared += run.compared;
       }
@@ -40,9 +40,9 @@ describe('caches in simulated clusters', () => {
     });
   }
 
-  it('do not where a replica that learns late says nothing', async () => {
+  it('hold stale values with the mutant only-coordinator-invalidates', async () => {
     const run = await mutantRunner('only-coordinator-invalidates');
     const seeds = Array.from({ length: 40 }, (_, at) => at + 1);
-    assert.ok(seeds.some((seed) => judged(seed, oneAnswer, run).findings.length > 0));
+    assert.ok(seeds.some((seed) => runWithCaches(seed, singleReply, run).findings.length > 0));
   });
 });

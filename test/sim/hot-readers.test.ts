@@ -20,14 +20,14 @@ function runWithReaders(seed: number, run = runPlan) {
 
 describe('copies of a hot key', () => {
   for (const seed of [1, 2, 3, 4]) {
-    it(`show a write in time, seed ${seed}`, () => {
+    it(`reflect a write within the staleness bound, with seed ${seed}`, () => {
       const { findings, served } = runWithReaders(seed);
       assert.deepEqual(findings, []);
       assert.ok(served > 1000, `${served} reads were served from copies`);
     });
   }
 
-  it('do not if they are never refreshed', async () => {
+  it('become stale with the mutant copy-never-expires', async () => {
     assert.notDeepEqual(runWithReaders(1, await mutantRunner('copy-never-expires')).findings, []);
   });
 });

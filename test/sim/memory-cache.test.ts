@@ -7,9 +7,9 @@ import { loadMutant } from '../../sim/mutants/load.ts';
 
 const { DURE_TEST_RUNS: runs = '7' } = process.env;
 
-describe('a simulated memory cache with a member away', () => {
+describe('a simulated memory cache with an unreachable member', () => {
   for (let seed = 1; seed <= Number(runs); seed++) {
-    it(`flushes only what may be evicted, and revives nothing, with seed ${seed}`, (test) => {
+    it(`flushes only evictable keys, and resurrects none, with seed ${seed}`, (test) => {
       const { description, findings } = runMemoryCache(seed);
       test.diagnostic(description);
       assert.deepEqual(findings, []);
@@ -21,7 +21,7 @@ describe('a simulated memory cache with a member away', () => {
     ['protected-prefix-flushed', 5, /is protected, and is gone/],
     ['persistent-key-flushed', 7, /is protected, and is gone/],
   ] as const) {
-    it(`reveals the mutant ${mutant}`, async () => {
+    it(`fails with the mutant ${mutant}`, async () => {
       const mutated = await loadMutant<{ runMemoryCache: typeof runMemoryCache }>(
         mutant,
         'sim/memory-cache.ts',

@@ -25,35 +25,35 @@ describe('mutants', () => {
     assert.deepEqual(seedsToTry(2, 7), [1, 2]);
   });
 
-  for (const bug of MUTANTS) {
-    it(`${bug.name} applies`, () => {
-      assert.ok(bug.patches.length > 0);
-      for (const file of new Set(bug.patches.map((patch) => patch.file))) {
+  for (const mutant of MUTANTS) {
+    it(`${mutant.name} applies`, () => {
+      assert.ok(mutant.patches.length > 0);
+      for (const file of new Set(mutant.patches.map((patch) => patch.file))) {
         const source = sourceOf(file);
-        assert.notEqual(applyMutant(bug, file, source), source);
+        assert.notEqual(applyMutant(mutant, file, source), source);
       }
     });
   }
 
-  it('that do not apply any more are named, with the file', () => {
+  it('throw an error that names the mutant and the file if a patch no longer applies', () => {
     const patch = { file: 'src/a.ts', original: 'x = 1;', mutated: 'x = 2;' };
-    const bug = { name: 'wrong-x', description: 'x is wrong', patches: [patch] };
-    assert.equal(applyMutant(bug, 'src/a.ts', 'let x = 1;'), 'let x = 2;');
-    assert.equal(applyMutant(bug, 'src/b.ts', 'let x = 1;'), 'let x = 1;');
+    const mutant = { name: 'wrong-x', description: 'x is wrong', patches: [patch] };
+    assert.equal(applyMutant(mutant, 'src/a.ts', 'let x = 1;'), 'let x = 2;');
+    assert.equal(applyMutant(mutant, 'src/b.ts', 'let x = 1;'), 'let x = 1;');
     assert.throws(
-      () => applyMutant(bug, 'src/a.ts', 'let x = 3;'),
+      () => applyMutant(mutant, 'src/a.ts', 'let x = 3;'),
       /wrong-x no longer applies to src\/a\.ts/,
     );
-    assert.throws(() => applyMutant(bug, 'src/a.ts', 'x = 1; x = 1;'), /wrong-x .* occurs 2 times/);
+    assert.throws(() => applyMutant(mutant, 'src/a.ts', 'x = 1; x = 1;'), /wrong-x .* occurs 2 times/);
   });
 
-  it('are in the modules that were asked for with them, and in no other', async () => {
-    const sound = await import('../../src/paxos/proposer.ts');
+  it('affect only the modules that are loaded with them', async () => {
+    const original = await import('../../src/paxos/proposer.ts');
     const file = 'src/paxos/proposer.ts';
-    const broken = await loadMutant<typeof sound>('paxos-majority-wrong', file);
+    const mutated = await loadMutant<typeof original>('paxos-majority-wrong', file);
     const options = { node: 'a', acceptors: ['a', 'b', 'c', 'd'], value: new Uint8Array() };
-    assert.equal(new broken.Proposer(options).majority, 2);
-    assert.equal(new sound.Proposer(options).majority, 3);
+    assert.equal(new mutated.Proposer(options).majority, 2);
+    assert.equal(new original.Proposer(options).majority, 3);
     await assert.rejects(loadMutant('paxos-majority-wrong', 'src/paxos/acceptor.ts'), /patches neither/);
   });
 });

@@ -1,4 +1,4 @@
-/** The traffic of a node and of a request does not grow with the cluster. docs/operating/sizing.md has the figures. */
+/** The traffic of a node and of a request does not grow with the cluster. */
 
 import assert from 'node:assert/strict';
 import { it, type TestContext } from 'node:test';
@@ -20,7 +20,7 @@ it('frames and log entries for each request level off from 3 to 100 nodes', (tes
     to.requests[workload]![count] / from.requests[workload]![count];
   for (const workload of workloads) assert.ok(growth(at12!, at100!, workload, 'entries') <= 1.2, workload);
   assert.ok(growth(at12!, at100!, 'routed INCR', 'frames') <= 1.2);
-  // A pipeline is split among the leaders. That ends when each request and its answer have frames of their own.
+  // A pipeline is split among the leaders, so frames grow until each request and its reply have their own.
   assert.ok(growth(at30!, at100!, 'INCR', 'frames') <= 1.2);
   // Three nodes have one log, whose entries hold the requests of all three.
   assert.ok(growth(at3!, at100!, 'routed INCR', 'entries') <= 3.5);

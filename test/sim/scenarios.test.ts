@@ -17,8 +17,8 @@ describe('scenarios', () => {
       it(`${name.replace('.txt', '')} (${path})`, () => runScenario(text, path));
   }
 
-  it('fails a story that goes otherwise than told', () => {
-    const story = 'nodes 3\nwrite k v1 at a -> ok\nadvance 100ms\n';
+  it('fail if an expected result does not occur', () => {
+    const setup = 'nodes 3\nwrite k v1 at a -> ok\nadvance 100ms\n';
     for (const wrong of [
       'read k at b -> v2',
       'expect a holds k v9',
@@ -39,11 +39,11 @@ describe('scenarios', () => {
       'join c at a -> fail',
       'lose c\nexpect steady',
     ]) {
-      assert.throws(() => runScenario(story + wrong), ScenarioError, wrong);
+      assert.throws(() => runScenario(setup + wrong), ScenarioError, wrong);
     }
   });
 
-  it('names the line of what is not in the language', () => {
+  it('report the line number of a syntax error', () => {
     for (const wrong of [
       'frobnicate a',
       'cut a z',
@@ -63,7 +63,7 @@ describe('scenarios', () => {
     }
   });
 
-  for (const [name, bug] of [
+  for (const [name, mutant] of [
     ['read-repair', 'repair-skipped'],
     ['flush-is-final', 'flush-mark-ignored'],
     ['clock-skew', 'write-without-timestamp-query'],
@@ -126,12 +126,12 @@ describe('scenarios', () => {
     ['transaction-never-committed', 'delivery-before-commit'],
     ['rebuild-from-damaged-row', 'horizon-adopted-despite-damage'],
   ] as const) {
-    it(`${name} fails with the mutant ${bug}`, async () => {
-      const broken = await loadMutant<typeof import('../../sim/scenario.ts')>(bug, 'sim/scenario.ts');
-      const story = readFileSync(new URL(`${name}.txt`, folder), 'utf8');
+    it(`${name} fails with the mutant ${mutant}`, async () => {
+      const mutated = await loadMutant<typeof import('../../sim/scenario.ts')>(mutant, 'sim/scenario.ts');
+      const text = readFileSync(new URL(`${name}.txt`, folder), 'utf8');
       assert.throws(() => {
-        for (const path of pathsOf(story)) broken.runScenario(story, path);
-      }, broken.ScenarioError);
+        for (const path of pathsOf(text)) mutated.runScenario(text, path);
+      }, mutated.ScenarioError);
     });
   }
 });

@@ -1,4 +1,4 @@
-/** The simulation as a whole: one plan gives one run, plans survive printing, failures shrink. */
+/** The simulator itself: a plan determines its run, plans can be serialized, and failing plans shrink. */
 
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
@@ -17,7 +17,7 @@ function sim(...args: string[]): { status: number | null; stdout: string } {
 }
 
 describe('plans', () => {
-  it('are the same for the same seed, differ between seeds, and survive printing', () => {
+  it('are determined by their seed, differ between seeds, and survive serialization', () => {
     const texts = new Set<string>();
     for (let seed = 1; seed <= 50; seed++) {
       const plan = drawPlan(seed);
@@ -43,7 +43,7 @@ describe('plans', () => {
     );
   });
 
-  it('draw every kind of fault, each quorum that P6 speaks of, and only faults their promises bear', () => {
+  it('draw every kind of fault, and only the quorums and faults under which their guarantees hold', () => {
     const kinds = new Set<string>();
     const allowed = new Set<string>();
     for (let seed = 1; seed <= 400; seed++) {
@@ -51,11 +51,14 @@ describe('plans', () => {
       for (const fault of plan.faults) kinds.add(fault.kind);
       // Only failover plans use PC/EL.
       if (plan.strict && plan.failover === undefined) assert.ok(plan.r + plan.w > plan.n);
-      const forgetful = plan.faults.filter(
+      const dataLosses = plan.faults.filter(
         ({ kind }) => causesDataLoss(kind, plan.durability) || kind === 'rot',
       );
-      const machines = new Set(forgetful.map((fault) => fault.node));
-      assert.ok(machines.size === 0 || machines.size < plan.w, `seed ${seed} forgets too much`);
+      const machines = new Set(dataLosses.map((fault) => fault.node));
+      assert.ok(
+        machines.size === 0 || machines.size < plan.w,
+        `seed ${seed} loses the data of W or more machines`,
+      );
       for (const { kind } of plan.faults) assert.ok(isAllowed(kind, plan), `seed ${seed}: ${kind}`);
       for (const kind of FAULT_KINDS) if (isAllowed(kind, plan)) allowed.add(kind);
     }
@@ -65,25 +68,25 @@ describe('plans', () => {
 
 describe('runs', () => {
   // `--ci` compares runs across processes.
-  it('are the same for a plan that was printed and read back', () => {
+  it('are the same for a plan that was serialized and parsed', () => {
     const [first, second] = [drawPlan(501), readPlan(writePlan(drawPlan(501)))].map((plan) => runPlan(plan));
     assert.deepEqual([second!.hash, second!.events], [first!.hash, first!.events]);
     assert.notEqual(runPlan(drawPlan(502)).hash, first!.hash);
   });
 
-  it('are not changed by being watched', () => {
+  it('are not changed by tracing', () => {
     const lines: string[] = [];
     const plan = drawPlan(501);
-    const watched = runPlan(plan, { sink: (line) => lines.push(line) });
-    assert.equal(watched.hash, runPlan(plan).hash);
+    const traced = runPlan(plan, { sink: (line) => lines.push(line) });
+    assert.equal(traced.hash, runPlan(plan).hash);
     assert.ok(lines.some((line) => line.includes('HEALED')));
     assert.ok(lines.length > 100);
   });
 });
 
 describe('clocks that are wrong by hours', () => {
-  it('cost answers, never linearizability', () => {
-    let answered = 0;
+  it('never break linearizability, and let requests succeed', () => {
+    let succeeded = 0;
     for (let seed = 1; seed <= 8; seed++) {
       const faultKinds = ['clock-jump', 'crash', 'cut'] as const;
       const plan = drawPlan(seed, {
@@ -95,9 +98,9 @@ describe('clocks that are wrong by hours', () => {
       });
       const result = runPlan(plan);
       assert.deepEqual(result.findings, [], `seed ${seed}`);
-      answered += result.opsOk;
+      succeeded += result.opsOk;
     }
-    assert.ok(answered > 400);
+    assert.ok(succeeded > 400);
   });
 });
 
@@ -144,32 +147,32 @@ describe('snapshots', () => {
     const faults = [{ kind: 'crash', atMs: 0, forMs: 60_000, node: 0, peer: 0, amount: 0 }] as const;
     for (const seed of [1, 2, 3])
       assert.deepEqual(runPlan({ ...drawPlan(seed, bias), faults }, { sink }).findings, [], `seed ${seed}`);
-    assert.ok(withoutNode >= 3, `only ${withoutNode} did`);
+    assert.ok(withoutNode >= 3, `only ${withoutNode} snapshots completed without a node`);
   });
 });
 
-describe('failures', async () => {
+describe('failing plans', async () => {
   const { bias } = mutantSearchOf('repair-skipped');
-  const runBroken = await mutantRunner('repair-skipped');
+  const runMutated = await mutantRunner('repair-skipped');
   const seed = [1, 2, 3, 4, 5, 6, 7, 8, 9, 10].find(
-    (one) => runBroken(drawPlan(one, bias)).findings.length > 0,
+    (one) => runMutated(drawPlan(one, bias)).findings.length > 0,
   );
 
   it('shrink to a plan that is much smaller and fails the same way', () => {
     const plan = drawPlan(seed!, bias);
-    const before = runBroken(plan).findings[0]!.oracle;
-    const shrunk = shrinkPlan(plan, runBroken, 600);
+    const before = runMutated(plan).findings[0]!.oracle;
+    const shrunk = shrinkPlan(plan, runMutated, 600);
     assert.ok(
       shrunk.plan.ops.length + shrunk.plan.faults.length < (plan.ops.length + plan.faults.length) / 4,
     );
-    assert.equal(runBroken(readPlan(writePlan(shrunk.plan))).findings[0]?.oracle, before);
-    assert.deepEqual(runPlan(shrunk.plan).findings, [], 'the smallest plan passes without the bug');
+    assert.equal(runMutated(readPlan(writePlan(shrunk.plan))).findings[0]?.oracle, before);
+    assert.deepEqual(runPlan(shrunk.plan).findings, [], 'the shrunk plan passes without the mutant');
   });
 
-  it('shrink to few changes of the members, and to machines that are there', async () => {
-    const bug = 'epoch-skips-adoption';
-    const run = await mutantRunner(bug);
-    const plans = Array.from({ length: 100 }, (_, at) => drawPlan(at + 1, mutantSearchOf(bug).bias));
+  it('shrink to fewer membership changes, with one clock for each remaining machine', async () => {
+    const mutant = 'epoch-skips-adoption';
+    const run = await mutantRunner(mutant);
+    const plans = Array.from({ length: 100 }, (_, at) => drawPlan(at + 1, mutantSearchOf(mutant).bias));
     const plan = plans.find((one) => one.churn!.changes.length > 2 && run(one).findings.length > 0)!;
     const { plan: small } = shrinkPlan(plan, run, 40);
     assert.ok(small.churn !== undefined && small.churn.changes.length < plan.churn!.changes.length);
@@ -178,7 +181,7 @@ describe('failures', async () => {
     assert.deepEqual(runPlan(small).findings, []);
   });
 
-  it('end the command with code 1, and say how to see them again', () => {
+  it('make the command exit with code 1 and print a replay command', () => {
     const failed = sim('--seed', String(seed), '--mutant', 'repair-skipped');
     assert.equal(failed.status, 1);
     assert.match(
