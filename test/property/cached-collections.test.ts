@@ -1,4 +1,7 @@
-/** A large collection that is kept in mind while others write it: it shows what is read anew, and pays for what changed. */
+/**
+ * A cached large collection that receives the writes of other replicas. It equals a freshly read one, and an update
+ * costs time only for the elements that changed.
+ */
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
@@ -50,18 +53,18 @@ class Rows {
     change(collection);
     const head = versionsOfRow(this.rows.get(rowKey));
     const event = { time: ++writes, logical: 0, actor, counter: writes };
-    this.take(collection.rowsOfChange(rowKey, head, head, event));
+    this.merge(collection.rowsOfChange(rowKey, head, head, event));
   }
 
-  take(rows: ReadonlyMap<RowKey, Row>): void {
+  merge(rows: ReadonlyMap<RowKey, Row>): void {
     for (const [key, row] of rows) this.rows.set(key, mergeRows(key, this.rows.get(key) ?? row, row));
   }
 
-  layOn(kept: Collection): void {
+  applyTo(cached: Collection): void {
     const isAlive = isAliveInPart(versionsOfRow(this.rows.get(rowKey)), this.wall, TIMESTAMP_NONE);
     for (const [key, row] of this.rows)
-      if (key !== rowKey) kept.loadPart(key.slice(rowKey.length), row, isAlive);
-    kept.expire(this.wall);
+      if (key !== rowKey) cached.loadPart(key.slice(rowKey.length), row, isAlive);
+    cached.expire(this.wall);
   }
 }
 
@@ -69,96 +72,96 @@ function scoresOf({ byScore }: Collection): [string, number][] {
   return byScore.slice().map((entry) => [entry.name, scoreOfEntry(entry)]);
 }
 
-describe('a collection that follows what others write', () => {
+describe('a cached collection', () => {
   for (const kind of [KIND_SORTED_SET, KIND_HASH]) {
-    test(`shows what is read anew: ${kind === KIND_HASH ? 'fields that expire' : 'scores'}`, () => {
+    test(`equals a freshly read one after writes: ${kind === KIND_HASH ? 'fields that expire' : 'scores'}`, () => {
       const random = new Prng(kind);
-      const here = Rows.filled(kind);
-      const there = new Rows(here.rows);
-      const kept = here.open();
+      const local = Rows.filled(kind);
+      const remote = new Rows(local.rows);
+      const cached = local.open();
       const change = (collection: Collection): void => {
         for (let left = random.between(1, 4); left > 0; left--) {
           const name = `n${random.below(30) * 15}`;
-          const expireAt = kind === KIND_HASH && random.chance(0.3) ? here.wall + random.between(1, 9) : 0;
+          const expireAt = kind === KIND_HASH && random.chance(0.3) ? local.wall + random.between(1, 9) : 0;
           if (random.chance(0.2)) collection.delete(name);
           else collection.set(name, bytesOf(random.pick([0, -0, 1, 2, 500])), expireAt);
         }
       };
       for (let step = 0; step < 300; step++) {
-        there.wall = ++here.wall;
-        here.write(change);
-        // Fields of one name with several times are left to the tests of merging.
-        if (kind !== KIND_HASH) there.write(change, 2);
-        if (random.chance(0.3)) here.take(there.rows);
-        if (random.chance(0.3)) there.take(here.rows);
+        remote.wall = ++local.wall;
+        local.write(change);
+        // Concurrent writes of a field with different expiries are covered by the tests of merging.
+        if (kind !== KIND_HASH) remote.write(change, 2);
+        if (random.chance(0.3)) local.merge(remote.rows);
+        if (random.chance(0.3)) remote.merge(local.rows);
         if (random.chance(0.3)) continue;
-        here.layOn(kept);
-        assert.deepEqual(kept.pairs(), here.open().pairs());
-        if (kind !== KIND_HASH) assert.deepEqual(scoresOf(kept), scoresOf(here.open()));
+        local.applyTo(cached);
+        assert.deepEqual(cached.pairs(), local.open().pairs());
+        if (kind !== KIND_HASH) assert.deepEqual(scoresOf(cached), scoresOf(local.open()));
       }
     });
   }
 
-  test('fetches the row of a part twice at most for all its values', () => {
+  test('fetches each part row at most twice to read all values', () => {
     const rows = Rows.filled(KIND_LIST);
-    const kept = rows.open();
+    const cached = rows.open();
     let fetched = 0;
-    kept.readParts((element) => {
+    cached.readParts((element) => {
       fetched++;
       return rows.rows.get(rowKey + element);
     });
-    assert.deepEqual(kept.pairs(), rows.open().pairs());
+    assert.deepEqual(cached.pairs(), rows.open().pairs());
     assert.ok(fetched > 0 && fetched <= 2 * rows.rows.size, `${fetched} times for ${rows.rows.size} rows`);
   });
 
-  test('looks at no field that expires before its time', (context) => {
+  test('reads no field with an expiry before that expiry is due', (context) => {
     const rows = Rows.filled(KIND_HASH);
     rows.write((collection) => {
       for (let i = 0; i < nameCount; i++) collection.set(`n${i}`, bytesOf(i), 10_000 + i);
     });
-    const kept = rows.open();
+    const cached = rows.open();
     const { mock } = context.mock.method(Layout.prototype, 'valueOf');
-    kept.expire(9999);
-    assert.deepEqual([kept.size, mock.callCount()], [nameCount, 0]);
-    kept.expire(10_002);
-    assert.deepEqual([kept.size, mock.callCount()], [nameCount - 3, 3]);
+    cached.expire(9999);
+    assert.deepEqual([cached.size, mock.callCount()], [nameCount, 0]);
+    cached.expire(10_002);
+    assert.deepEqual([cached.size, mock.callCount()], [nameCount - 3, 3]);
   });
 
-  test('looks for no value in its orders but those that changed', (context) => {
+  test('searches its indexes only for the values that changed', (context) => {
     for (const kind of [KIND_SORTED_SET, KIND_HASH, KIND_SET, KIND_LIST]) {
       const rows = Rows.filled(kind);
-      const kept = rows.open();
+      const cached = rows.open();
       rows.write((collection) => collection.set('n7', bytesOf(1000)));
       const { mock } = context.mock.method(EntryIndex.prototype, 'spotOf');
-      rows.layOn(kept);
-      assert.ok(mock.callCount() <= 4, `${mock.callCount()} looks`);
+      rows.applyTo(cached);
+      assert.ok(mock.callCount() <= 4, `${mock.callCount()} searches`);
       mock.restore();
     }
   });
 
-  test('is written without a look for the other values of a part', (context) => {
+  test('is written without searching for the other values of the part', (context) => {
     const rows = Rows.filled(KIND_SORTED_SET);
-    const kept = rows.open();
+    const cached = rows.open();
     const { mock } = context.mock.method(EntryIndex.prototype, 'spotOf');
-    rows.write((collection) => collection.set('n7', bytesOf(1000)), 1, kept);
-    assert.ok(mock.callCount() <= 4, `${mock.callCount()} looks`);
+    rows.write((collection) => collection.set('n7', bytesOf(1000)), 1, cached);
+    assert.ok(mock.callCount() <= 4, `${mock.callCount()} searches`);
   });
 
-  test('is given up if a part is only half shown, since another one cannot be read', () => {
-    const here = Rows.filled(KIND_SORTED_SET);
-    const there = new Rows(here.rows);
-    // So many that each side makes parts of its own for them.
+  test('is invalidated if a part is only half applied because another part is unreadable', () => {
+    const local = Rows.filled(KIND_SORTED_SET);
+    const remote = new Rows(local.rows);
+    // Enough elements that each replica creates parts of its own.
     const addMany = (collection: Collection): void => {
       for (let i = 0; i < nameCount; i++) collection.set(`twice${i}`, bytesOf(i));
     };
-    here.write(addMany);
-    there.write(addMany, 2);
-    const kept = here.open();
-    here.take(there.rows);
-    kept.readParts(() => {
+    local.write(addMany);
+    remote.write(addMany, 2);
+    const cached = local.open();
+    local.merge(remote.rows);
+    cached.readParts(() => {
       throw new CodedError('corrupt', 'none', 'a row is damaged');
     });
-    assert.throws(() => here.layOn(kept), /damaged/);
-    assert.equal(kept.isLost, true);
+    assert.throws(() => local.applyTo(cached), /damaged/);
+    assert.equal(cached.isLost, true);
   });
 });

@@ -1,7 +1,7 @@
 /**
- * Collections against a model: replicas change them on what they see, exchange rows in any order, late or twice, and end equal, with what
- * an observed-remove set holds. In the model each value remembers which writes had been seen when it was written; a merge that is wrong in
- * one place is shown to be caught.
+ * Collections against a model of an observed-remove set. Replicas change their own copy, and exchange rows in any
+ * order, late or twice. They must converge, and always match the model, in which each write records the writes that it
+ * had seen. A faulty merge shows that the test can fail.
  */
 
 import assert from 'node:assert/strict';
@@ -39,7 +39,7 @@ const steps = fc.array(
   { minLength: 5, maxLength: 40 },
 );
 
-/** A write of the model: which value it gave a name, and which writes of that name it had seen. */
+/** A write in the model: the value that it gave a name, and the writes of that name that it had seen. */
 interface Written {
   readonly name: string;
   readonly value: string | undefined;
@@ -49,16 +49,16 @@ interface Written {
 
 interface Replica {
   row: Row | undefined;
-  /** Every write that it knows of. */
+  /** Every write that the replica has received. */
   known: Set<Written>;
 }
 
-function shown(known: ReadonlySet<Written>): Record<string, string> {
-  const living = [...known].filter(
+function expectedFields(known: ReadonlySet<Written>): Record<string, string> {
+  const live = [...known].filter(
     (one) => one.value !== undefined && ![...known].some(({ over }) => over.has(one)),
   );
   const newest = new Map<string, Written>();
-  for (const one of living) if ((newest.get(one.name)?.time ?? 0) < one.time) newest.set(one.name, one);
+  for (const one of live) if ((newest.get(one.name)?.time ?? 0) < one.time) newest.set(one.name, one);
   return Object.fromEntries([...newest].sort().map(([name, { value }]) => [name, value!]));
 }
 
@@ -67,7 +67,7 @@ function fieldsOf(row: Row | undefined): Record<string, string> {
   return Object.fromEntries(hash.names().map((name) => [name, byteString(hash.get(name)!.value)]));
 }
 
-function play(history: readonly Step[], merge: Merge): void {
+function checkHistory(history: readonly Step[], merge: Merge): void {
   let time = 0;
   const replicas: Replica[] = Array.from({ length: replicaCount }, () => ({
     row: undefined,
@@ -93,7 +93,7 @@ function play(history: readonly Step[], merge: Merge): void {
     if (hash.changes > 0) replica.row = hash.rowsOfChange(rowKey, versions, versions, event).get(rowKey);
     sent.push({ row: replica.row, known: new Set(replica.known) });
   };
-  const take = (replica: Replica, from: Replica): void => {
+  const receive = (replica: Replica, from: Replica): void => {
     if (from.row !== undefined)
       replica.row = replica.row === undefined ? from.row : merge(replica.row, from.row);
     for (const one of from.known) replica.known.add(one);
@@ -105,24 +105,24 @@ function play(history: readonly Step[], merge: Merge): void {
     else if (kind === 'several') change(replica, at, new Map(names.map((each) => [each, `${time}${each}`])));
     else if (kind === 'delete') change(replica, at, new Map([[one, undefined]]));
     else if (kind === 'clear') change(replica, at, new Map(names.map((each) => [each, undefined])));
-    else if (kind === 'sync') take(replica, replicas[other]!);
-    else if (sent.length > 0) take(replica, sent[(name * 7 + other) % sent.length]!);
-    assert.deepEqual(fieldsOf(replica.row), shown(replica.known));
+    else if (kind === 'sync') receive(replica, replicas[other]!);
+    else if (sent.length > 0) receive(replica, sent[(name * 7 + other) % sent.length]!);
+    assert.deepEqual(fieldsOf(replica.row), expectedFields(replica.known));
   }
-  for (const from of replicas) for (const to of replicas) take(to, from);
-  for (const from of replicas) for (const to of replicas) take(to, from);
+  for (const from of replicas) for (const to of replicas) receive(to, from);
+  for (const from of replicas) for (const to of replicas) receive(to, from);
   for (const { row } of replicas) assert.deepEqual(row, replicas[0]!.row);
 }
 
 describe('collections', () => {
   test('merge as observed-remove sets do', () => {
     fc.assert(
-      fc.property(steps, (history) => play(history, (a, b) => mergeRows(rowKey, a, b))),
+      fc.property(steps, (history) => checkHistory(history, (a, b) => mergeRows(rowKey, a, b))),
       { numRuns: 400 },
     );
   });
 
-  test('that expired do not come back with what the other side had added', () => {
+  test('do not resurrect elements that another replica added before the collection expired', () => {
     let counter = 0;
     const change = (
       row: Row | undefined,
@@ -138,28 +138,28 @@ describe('collections', () => {
       return hash.rowsOfChange(rowKey, versions, versions, event).get(rowKey)!;
     };
     const set = (name: string) => (hash: Collection) => hash.set(name, bytesOf('1'));
-    const begun = change(undefined, 10, 1, (hash) => {
+    const created = change(undefined, 10, 1, (hash) => {
       set('a')(hash);
       hash.expireAt = 50;
     });
-    const other = change(begun, 20, 2, set('b'));
-    const anew = change(begun, 60, 1, set('c'));
+    const other = change(created, 20, 2, set('b'));
+    const recreated = change(created, 60, 1, set('c'));
     const names = (row: Row, time: number) =>
       new Collection(versionsOfRow(row), time, TIMESTAMP_NONE).names().join('');
-    assert.equal(names(mergeRows(rowKey, begun, other), 40), 'ab');
-    assert.equal(names(mergeRows(rowKey, anew, other), 60), 'c');
-    const lasting = change(anew, 70, 1, (hash) => {
+    assert.equal(names(mergeRows(rowKey, created, other), 40), 'ab');
+    assert.equal(names(mergeRows(rowKey, recreated, other), 60), 'c');
+    const extended = change(recreated, 70, 1, (hash) => {
       hash.expireAt = 100;
     });
-    assert.equal(names(mergeRows(rowKey, lasting, other), 70), 'c');
-    const deleted = change(anew, 70, 1, (hash) => hash.clear());
+    assert.equal(names(mergeRows(rowKey, extended, other), 70), 'c');
+    const deleted = change(recreated, 70, 1, (hash) => hash.clear());
     assert.equal(names(mergeRows(rowKey, deleted, other), 70), '');
   });
 
-  test('that took the later row alone would be found out', () => {
+  test('fail the model check with a merge that keeps only the later row', () => {
     const wrong: Merge = (a, b) => (a[7]! >= b[7]! ? a : b);
     const { failed } = fc.check(
-      fc.property(steps, (history) => play(history, wrong)),
+      fc.property(steps, (history) => checkHistory(history, wrong)),
       { numRuns: 400 },
     );
     assert.ok(failed);

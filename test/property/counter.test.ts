@@ -109,7 +109,7 @@ describe('a counter that several sites change', () => {
     ['counter-outlives-set', /is undone/],
     ['counter-compared-by-last-increment', /is undone/],
   ] as const) {
-    it(`does not with the mutant ${mutant}`, async () => {
+    it(`fails the check with the mutant ${mutant}`, async () => {
       const mutated = await loadMutant<typeof sound>(mutant, 'src/node/requests/batches/string-counter.ts');
       assert.throws(() => {
         for (let seed = 1; seed <= 500; seed++) check(seed, mutated);
@@ -128,7 +128,7 @@ describe('decimal sums', () => {
     assert.equal(decimalSum(Array(11).fill('999999999999999')), '10999999999999989');
   });
 
-  it('take only finite decimal numbers', () => {
+  it('accept only finite decimal numbers', () => {
     for (const text of ['', '.', '-', 'e5', '1e', '0x10', 'inf', 'Infinity', 'NaN', ' 1', '1\n', '1e99999'])
       assert.equal(isDecimal(text), false, text);
   });

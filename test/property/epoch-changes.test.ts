@@ -1,10 +1,10 @@
 /**
- * Clients of a key under `PC/EC`, or its quorums without the log, while its owners change, at nodes that adopt the epochs of the topology one by one and
- * each when it likes, as long as no two of them are more than an epoch apart. Messages and disks take any order; some
- * nodes do not hear of others for a while, or never. Whatever happens, the key is one register: no read misses a write
- * that was acknowledged before it, and none goes back behind another.
+ * Reads and writes of one key while its replica set changes, under `PC/EC` and under the same quorums without the log.
+ * Nodes adopt each topology epoch at random times, but are never more than one epoch apart. Messages and disk writes
+ * complete in any order, and messages may be delayed or lost. The history of the key must be linearizable.
  *
- * A new owner compares itself with each old one between the epochs, as the move handler would; all else is the node.
+ * Between the epochs, the test copies the row from each old replica to each new one, as rebalancing would. Everything
+ * else is the node's own code.
  */
 
 import assert from 'node:assert/strict';
@@ -39,37 +39,37 @@ const shapes: readonly Owners[] = [
 interface Request {
   readonly invoke: number;
   return: number;
-  /** What a write wrote; undefined for a read. */
+  /** The value of a write; undefined for a read. */
   readonly text: string | undefined;
   readonly call: Call<never>;
 }
 
-/** One run: what its clients saw. */
+/** One run, which yields the history that its clients observed. */
 class Run {
   readonly #prng: Prng;
   readonly #owners: Owners;
   readonly #cluster: MovingPartitionCluster;
   readonly #requests: Request[] = [];
-  /** Every new owner has compared itself with every old one since all know the epoch. */
-  #isCompared: boolean;
-  /** Epochs are adopted while the run goes on; else some nodes are an epoch ahead of the others all the time. */
-  readonly #turnsPages: boolean;
+  /** Whether every new replica has copied from every old one since all nodes adopted the `copy` epoch. */
+  #isCopied: boolean;
+  /** Whether epochs advance during the run. Otherwise some nodes stay one epoch ahead throughout. */
+  readonly #advancesEpochs: boolean;
   readonly #isLogged: boolean;
-  /** The new owners that have asked the old group whether they may copy, with its answer. */
+  /** The new replicas that have asked the old group for permission to copy, with its reply. */
   readonly #mayCopy: Map<NodeId, boolean> = new Map();
   #now = 0;
 
   constructor(seed: number, options: PumpedOptions) {
     this.#prng = new Prng(seed);
     this.#isLogged = options.policy === undefined;
-    // Where nobody owns it on both sides, what is wrong shows soonest.
+    // Disjoint replica sets reveal bugs soonest.
     this.#owners = this.#chance(50) ? shapes[0]! : this.#pick(shapes);
     const isMixed = this.#chance(60);
     const first = isMixed ? this.#pick([1, 2, 2, 3, 3]) : this.#pick([1, 2]);
-    this.#turnsPages = !isMixed;
+    this.#advancesEpochs = !isMixed;
     this.#cluster = new MovingPartitionCluster(first, { ...options, storageAutomatic: false }, this.#owners);
-    // While nothing was written yet all are equal.
-    this.#isCompared = first > 1;
+    // Before the first write, all replicas are equal.
+    this.#isCopied = first > 1;
     if (!isMixed || (first === 3 && this.#owners.next.length < 3)) return;
     for (const id of this.#cluster.ids) if (this.#chance(50)) this.#cluster.learn(first + 1, id);
   }
@@ -84,28 +84,28 @@ class Run {
 
   run(): readonly Operation<RegisterAction>[] {
     while (this.#requests.length < requestsMax) {
-      if (this.#chance(25)) this.#turnPage(this.#pick(this.#cluster.ids));
-      else this.#bout();
+      if (this.#chance(25)) this.#advanceEpoch(this.#pick(this.#cluster.ids));
+      else this.#runRequest();
     }
-    // Hardly any time passes, so what was lost without a word is waited for in vain.
+    // Almost no time passes, so a request whose messages were lost never times out.
     this.#cluster.abandon(...this.#requests.map(({ call }) => call));
     return this.#history();
   }
 
-  /** A request, and no more messages than it takes to answer it; the others are lost, or come much later. */
-  #bout(): void {
+  /** Starts a request and delivers just enough messages to complete it. The others are lost or arrive much later. */
+  #runRequest(): void {
     // Leaderless writes are ordered by their clocks.
     this.#cluster.advanceClocks(1);
     const request = this.#request();
-    // Some are given up half-way: what they have done by then stays, or comes to light late.
-    const turns = this.#pick([0, 0, 20]);
+    // Some requests are abandoned half-way. Their partial effects remain, and may become visible later.
+    const advancePercent = this.#pick([0, 0, 20]);
     const movesMax = this.#chance(25) ? 4 + (this.#prng.u32() % 6) : 200;
     for (let moves = 0, ticks = 0; moves < movesMax; moves++) {
-      this.#rest();
+      this.#quiesce();
       if (request.call.isDone && !this.#chance(10)) break;
-      if (this.#chance(turns)) this.#turnPage(this.#pick(this.#cluster.ids));
-      const pipes = this.#waiting();
-      if (pipes.length > 0) this.#cluster.deliver(...this.#pick(pipes));
+      if (this.#chance(advancePercent)) this.#advanceEpoch(this.#pick(this.#cluster.ids));
+      const links = this.#waiting();
+      if (links.length > 0) this.#cluster.deliver(...this.#pick(links));
       else if (this.#isLogged && ticks++ < 8) this.#tickGroups();
       else break;
     }
@@ -129,7 +129,7 @@ class Run {
   #areLogsSettled(epoch: number): boolean {
     const nodes = this.#cluster.ids.map((id) => this.#cluster.node(id));
     if (nodes.some(({ topology }) => topology.epoch > epoch)) return true;
-    if (epoch !== 2 || this.#isCompared) return nodes.every(({ groups }) => groups.isSettled);
+    if (epoch !== 2 || this.#isCopied) return nodes.every(({ groups }) => groups.isSettled);
     for (const id of this.#owners.next.filter((each) => !this.#mayCopy.has(each))) {
       this.#mayCopy.set(id, false);
       this.#cluster
@@ -141,22 +141,22 @@ class Run {
     return this.#owners.next.every((id) => this.#mayCopy.get(id));
   }
 
-  /** Directions in which messages lie. */
+  /** Returns the links that have undelivered messages. */
   #waiting(): readonly [NodeId, NodeId][] {
     const { ids } = this.#cluster;
-    const pipes: [NodeId, NodeId][] = [];
+    const links: [NodeId, NodeId][] = [];
     for (const from of ids) {
       for (const to of ids)
-        if (from !== to && this.#cluster.waiting(from, to).length > 0) pipes.push([from, to]);
+        if (from !== to && this.#cluster.waiting(from, to).length > 0) links.push([from, to]);
     }
-    return pipes;
+    return links;
   }
 
-  /** Turns end and batches become durable, until nobody has anything to do but wait for messages. */
-  #rest(): void {
+  /** Ends iterations and completes storage writes until every node is waiting for messages. */
+  #quiesce(): void {
     this.#cluster.dial();
-    for (let rounds = 0; this.#act(); rounds++) assert.ok(rounds < 1000, 'the cluster comes to rest');
-    this.#note();
+    for (let rounds = 0; this.#act(); rounds++) assert.ok(rounds < 1000, 'the cluster becomes quiescent');
+    this.#recordReturns();
   }
 
   #act(): boolean {
@@ -179,19 +179,19 @@ class Run {
     return request;
   }
 
-  /** A node adopts the epoch, or compares itself with an old owner, if it may. */
-  #turnPage(id: NodeId): void {
-    if (!this.#turnsPages) return;
+  /** Lets a node adopt the next epoch, or copies the row to the new replicas, if the protocol allows it. */
+  #advanceEpoch(id: NodeId): void {
+    if (!this.#advancesEpochs) return;
     const cluster = this.#cluster;
     const epochOf = (each: NodeId): number => cluster.node(each).topology.epoch;
     const epoch = epochOf(id);
-    // On the last epoch of all, who owns nothing is no member any more.
+    // In the last epoch, a node without partitions is no longer a member.
     const last = this.#owners.next.length < 3 ? 3 : 4;
     if (epoch === last || cluster.ids.some((each) => epochOf(each) < epoch)) return;
     if (this.#isLogged && !this.#areLogsSettled(epoch)) return;
-    if (epoch === 2 && !this.#isCompared) {
-      this.#isCompared = true;
-      // Where nobody new comes, those who stay take what those who go hold.
+    if (epoch === 2 && !this.#isCopied) {
+      this.#isCopied = true;
+      // If there is no new replica, the remaining replicas copy from the departing ones.
       for (const next of this.#owners.next) {
         for (const old of this.#owners.old) if (next !== old) cluster.exchange(old, next, key);
       }
@@ -200,7 +200,7 @@ class Run {
     cluster.learn(epoch + 1, id);
   }
 
-  #note(): void {
+  #recordReturns(): void {
     this.#now++;
     for (const request of this.#requests) {
       if (request.call.isDone && request.return === Number.POSITIVE_INFINITY) request.return = this.#now;
@@ -227,8 +227,8 @@ class Run {
   }
 }
 
-/** What is wrong with a run, in words; and how many requests were answered. */
-function judge(seed: number, options: PumpedOptions = {}): { answered: number; text: string } {
+/** Returns the number of completed requests, and a description of the linearizability violation, if any. */
+function checkRun(seed: number, options: PumpedOptions = {}): { answered: number; text: string } {
   const history = new Run(seed, options).run();
   const { verdict, text } = checkKey(key, REGISTER, history);
   assert.notEqual(verdict, 'unknown');
@@ -236,17 +236,17 @@ function judge(seed: number, options: PumpedOptions = {}): { answered: number; t
   return { answered, text };
 }
 
-describe('a key whose owners change, epoch by epoch', () => {
+describe('a key whose replica set changes', () => {
   for (const [name, options] of [
     ['through the log', {}],
     ['with joint quorums', { policy: STRICT_QUORUMS }],
   ] as const) {
-    test(`is one register at nodes that are an epoch apart, ${name}`, () => {
+    test(`is linearizable while nodes are one epoch apart, ${name}`, () => {
       let answered = 0;
       const runs = 80;
       fc.assert(
         fc.property(fc.integer({ min: 1, max: 1_000_000 }), (seed) => {
-          const result = judge(seed, options);
+          const result = checkRun(seed, options);
           answered += result.answered;
           assert.equal(result.text, '');
         }),
@@ -257,12 +257,12 @@ describe('a key whose owners change, epoch by epoch', () => {
   }
 
   // The rarer bugs are found step by step in test/unit/node/joint-quorums.test.ts.
-  for (const bug of ['joint-write-one-set', 'read-old-owners']) {
-    test(`mutant ${bug} is seen`, async () => {
-      const broken = { ...(await nodesWithMutant(bug)), policy: STRICT_QUORUMS };
+  for (const mutant of ['joint-write-one-set', 'read-old-owners']) {
+    test(`is not linearizable with the mutant ${mutant}`, async () => {
+      const mutated = { ...(await nodesWithMutant(mutant)), policy: STRICT_QUORUMS };
       let seed = 1;
-      while (seed <= 150 && judge(seed, broken).text === '') seed++;
-      assert.ok(seed <= 150, `no run of 150 showed ${bug}`);
+      while (seed <= 150 && checkRun(seed, mutated).text === '') seed++;
+      assert.ok(seed <= 150, `none of 150 runs detected ${mutant}`);
     });
   }
 });

@@ -1,7 +1,6 @@
 /**
- * The hint book counts exactly, whatever happens: rows taken in and handed over, batches that storage
- * refuses, and a book read back page by page while it changes. The model is plain: what lies in storage,
- * covered by what is in the write batches.
+ * The hint registry's counts stay exact while hints are accepted and delivered, storage rejects batches, and the
+ * registry is loaded page by page. The model is the content of storage, overlaid with the pending write batches.
  */
 
 import assert from 'node:assert/strict';
@@ -23,21 +22,21 @@ const rowKeys = Array.from({ length: 12 }, (_, i) => rowKeyOf(`key-${i}`));
 
 type RangeDone = (error: CodedError | undefined, entries: readonly StorageEntry[]) => void;
 
-/** Answers a range when told to, with what had been handed in when it was asked. */
+/** Delays the reply to a range query. The reply contains the writes that were submitted before the query. */
 class SlowStorage extends ManualStorage {
-  readonly asked: (() => void)[] = [];
+  readonly delayedReplies: (() => void)[] = [];
 
   override range(query: RangeQuery, done: RangeDone): void {
     const seen = new ManualStorage(true, this.entries);
     for (const { batch } of this.pending) seen.write(batch, 'always', () => {});
-    seen.range(query, (error, entries) => this.asked.push(() => done(error, entries)));
+    seen.range(query, (error, entries) => this.delayedReplies.push(() => done(error, entries)));
   }
 }
 
-class House {
+class Fixture {
   storage = new SlowStorage(false);
   replica!: Replica;
-  book!: HintRegistry;
+  registry!: HintRegistry;
   time = 1_700_000_000_000;
 
   constructor() {
@@ -53,7 +52,7 @@ class House {
       commitMetadata: () => undefined,
     });
     this.replica.start();
-    this.book = new HintRegistry({
+    this.registry = new HintRegistry({
       storage: this.storage,
       store: this.replica,
       log: LOG_SILENT,
@@ -61,10 +60,10 @@ class House {
       marginMs: 1000,
       pageRows: 3,
     });
-    this.book.load();
+    this.registry.load();
   }
 
-  /** What each target's hints are, by storage and the write batches over it. */
+  /** Sums the hints of each target from storage and the pending write batches. */
   model(): Map<string, { rows: number; bytes: number; full: number }> {
     const sums = new Map(targets.map((id) => [id, { rows: 0, bytes: 0, full: 0 }]));
     for (const id of targets) {
@@ -83,9 +82,9 @@ class House {
   }
 
   check(): void {
-    if (this.book.isLoading) return;
+    if (this.registry.isLoading) return;
     for (const [id, sum] of this.model()) {
-      const target = this.book.target(id);
+      const target = this.registry.target(id);
       const counted = { rows: target?.rows ?? 0, bytes: target?.bytes ?? 0, full: target?.full.size ?? 0 };
       assert.deepEqual(counted, sum, `hints for ${id}`);
     }
@@ -116,56 +115,56 @@ const step = fc.oneof(
   { weight: 1, arbitrary: fc.record({ do: fc.constant('restart' as const) }) },
 );
 
-test('rows, bytes and full hints of each target are exact at any time', () => {
+test('the registry counts the rows, bytes and full hints of each target exactly after every step', () => {
   let refusedAtBound = 0;
   let restarts = 0;
   fc.assert(
     fc.property(fc.array(step, { minLength: 40, maxLength: 120, size: 'max' }), (steps) => {
-      const house = new House();
+      const fixture = new Fixture();
       for (const one of steps) {
         if (one.do === 'accept') {
           const rowKey = rowKeys[one.key]!;
-          const stamp = { time: house.time++, logical: 0, actor: 1, counter: house.time };
+          const timestamp = { time: fixture.time++, logical: 0, actor: 1, counter: fixture.time };
           const body = { kind: KIND_STRING, value: new Uint8Array(one.bytes), expireAt: 0 };
-          const { accepted, isLoading } = house.book;
+          const { accepted, isLoading } = fixture.registry;
           const id = targets[one.target]!;
-          house.book.accept(id, rowKey, encodeRow(rowKey, body, stamp), { stored: () => {} });
-          house.book.endIteration();
-          // While the book is read back it takes hints in without knowing of all there are.
-          if (!isLoading && house.book.accepted > accepted) {
-            assert.ok(house.book.target(id)!.bytes <= bytesMax, 'within the bound');
+          fixture.registry.accept(id, rowKey, encodeRow(rowKey, body, timestamp), { stored: () => {} });
+          fixture.registry.endIteration();
+          // A loading registry accepts hints without knowing its total size.
+          if (!isLoading && fixture.registry.accepted > accepted) {
+            assert.ok(fixture.registry.target(id)!.bytes <= bytesMax, 'the hints are within the size limit');
           }
         } else if (one.do === 'refer')
-          house.book.refer(targets[one.target]!, rowKeys[one.key]!, house.time++);
-        else if (one.do === 'forget') house.book.delete(targets[one.target]!, rowKeys[one.key]!);
-        else if (one.do === 'commit') house.replica.commit();
-        else if (one.do === 'complete' && house.storage.pending.length > 0) {
-          house.storage.complete(one.full ? new CodedError('storage-full', 'fail', 'full') : undefined);
-        } else if (one.do === 'page') house.storage.asked.shift()?.();
+          fixture.registry.refer(targets[one.target]!, rowKeys[one.key]!, fixture.time++);
+        else if (one.do === 'forget') fixture.registry.delete(targets[one.target]!, rowKeys[one.key]!);
+        else if (one.do === 'commit') fixture.replica.commit();
+        else if (one.do === 'complete' && fixture.storage.pending.length > 0) {
+          fixture.storage.complete(one.full ? new CodedError('storage-full', 'fail', 'full') : undefined);
+        } else if (one.do === 'page') fixture.storage.delayedReplies.shift()?.();
         else if (one.do === 'restart') {
-          refusedAtBound += house.book.rejected;
+          refusedAtBound += fixture.registry.rejected;
           restarts++;
-          const old = house.storage;
-          house.storage = new SlowStorage(false);
-          for (const [key, value] of old.entries) house.storage.entries.set(key, value);
-          house.start();
+          const old = fixture.storage;
+          fixture.storage = new SlowStorage(false);
+          for (const [key, value] of old.entries) fixture.storage.entries.set(key, value);
+          fixture.start();
         }
-        house.check();
+        fixture.check();
       }
-      refusedAtBound += house.book.rejected;
-      while (house.storage.asked.length > 0) house.storage.asked.shift()!();
-      assert.equal(house.book.isLoading, false);
-      house.check();
-      // And at rest the storage itself agrees.
+      refusedAtBound += fixture.registry.rejected;
+      while (fixture.storage.delayedReplies.length > 0) fixture.storage.delayedReplies.shift()!();
+      assert.equal(fixture.registry.isLoading, false);
+      fixture.check();
+      // Once all batches have completed, storage alone matches the counts.
       for (let i = 0; i < 3; i++) {
-        house.replica.commit();
-        while (house.storage.pending.length > 0) house.storage.complete();
+        fixture.replica.commit();
+        while (fixture.storage.pending.length > 0) fixture.storage.complete();
       }
-      house.check();
-      const stored = [...house.storage.entries.keys()].filter((key) => key.startsWith(HINTS_FIRST));
-      assert.equal(stored.length, house.book.totals().rows);
+      fixture.check();
+      const stored = [...fixture.storage.entries.keys()].filter((key) => key.startsWith(HINTS_FIRST));
+      assert.equal(stored.length, fixture.registry.totals().rows);
     }),
     { numRuns: 300 },
   );
-  assert.ok(refusedAtBound > 0 && restarts > 0, 'the bound and restarts were met');
+  assert.ok(refusedAtBound > 0 && restarts > 0, 'the runs reached the size limit and included restarts');
 });

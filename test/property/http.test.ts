@@ -1,6 +1,6 @@
 /**
- * The HTTP server over wild requests and broken bytes (test/fuzz/http-fuzz.ts): never a failure of its own, never
- * silence, never an event loop that stands still; and afterwards it serves as before.
+ * The HTTP server under random requests and malformed bytes (test/fuzz/http-fuzz.ts). It has no internal error, answers
+ * every request, never blocks the event loop, and still serves afterwards.
  */
 
 import assert from 'node:assert/strict';
@@ -13,9 +13,9 @@ import { FakeNode } from '../support/fake-node.ts';
 import { type HttpApi, putSiblings, withHttpApi } from '../support/http-api.ts';
 import { sendRaw } from '../support/http-raw.ts';
 
-/** No request keeps the others waiting for so long, milliseconds of CPU time. */
+/** The most CPU time for which a request may block the event loop. */
 const blockedMsMax = 500;
-/** For silence: no answer to wait for takes so long, on a busy machine either. */
+/** A reply that takes this long counts as missing, even on a busy machine. */
 const timeoutMs = 60_000;
 
 async function fuzz(run: (api: HttpApi) => Promise<void>): Promise<void> {
@@ -26,10 +26,13 @@ async function fuzz(run: (api: HttpApi) => Promise<void>): Promise<void> {
   ]);
   await withHttpApi(
     async (api) => {
-      const turns = new IterationCpuTime();
-      await run(api).finally(() => turns.end());
-      assert.ok(turns.longestMs < blockedMsMax, `the event loop stood still for ${turns.longestMs} ms`);
-      assert.deepEqual(api.logged, [], 'no error that nobody expected');
+      const iterations = new IterationCpuTime();
+      await run(api).finally(() => iterations.end());
+      assert.ok(
+        iterations.longestMs < blockedMsMax,
+        `the event loop was blocked for ${iterations.longestMs} ms`,
+      );
+      assert.deepEqual(api.logged, [], 'the server logs no unexpected error');
       const put = await sendRaw(api.port, '/v1/keys/after', { method: 'PUT', body: 'all' });
       assert.equal(put.status, 204);
       assert.equal((await sendRaw(api.port, '/v1/keys/after?as=text')).text, 'all');
@@ -39,12 +42,12 @@ async function fuzz(run: (api: HttpApi) => Promise<void>): Promise<void> {
   );
 }
 
-test('20,000 wild requests: each is answered, none with a failure', () =>
+test('the server answers 20,000 random requests without an internal error', () =>
   fuzz(async (api) => {
-    const conversation = fc.array(randomRequest, { minLength: 40, maxLength: 40 });
+    const pipeline = fc.array(randomRequest, { minLength: 40, maxLength: 40 });
     await fc.assert(
-      fc.asyncProperty(conversation, async (requests) => {
-        // A listing of many keys would be what takes the time.
+      fc.asyncProperty(pipeline, async (requests) => {
+        // Listing many keys would dominate the running time.
         if (api.node.rows.size > 100) api.node.rows.clear();
         await checkPipeline(api.port, requests, timeoutMs);
       }),
@@ -52,7 +55,7 @@ test('20,000 wild requests: each is answered, none with a failure', () =>
     );
   }));
 
-test('2,000 connections with broken bytes: closed, and nothing else is touched', () =>
+test('the server closes 2,000 connections that send malformed bytes, and keeps serving', () =>
   fuzz(async (api) => {
     await fc.assert(
       fc.asyncProperty(fc.array(brokenBytes, { minLength: 10, maxLength: 10 }), async (all) => {

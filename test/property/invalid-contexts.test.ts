@@ -1,6 +1,6 @@
 /**
- * Causal contexts from hostile hands: bytes that are no context are refused with the one error for it; a forged one
- * (its checksum is no seal) may replace what is there, as any client may, and hides nothing that is written later.
+ * Invalid causal contexts. Malformed bytes are always rejected with the same error. The checksum does not authenticate,
+ * so a forged context may replace existing siblings, as any client may, but it must not hide later writes.
  */
 
 import assert from 'node:assert/strict';
@@ -21,8 +21,8 @@ const rowKey = rowKeyOf('k');
 const now = 1_700_000_000_000;
 const siblings: Policy = { r: 2, w: 2, strict: false, conflicts: 'siblings' };
 
-/** True if it was taken for a context. Any error but the one for bad contexts fails the test. */
-function isTaken(bytes: Uint8Array): boolean {
+/** Returns true if the bytes decode as a context. Any error but the one for invalid contexts fails the test. */
+function isAccepted(bytes: Uint8Array): boolean {
   try {
     const { vector } = decodeContext(rowKey, bytes, now);
     for (const { actor, time } of vector) {
@@ -37,8 +37,8 @@ function isTaken(bytes: Uint8Array): boolean {
   }
 }
 
-/** Bytes with the head and the checksum of a context of the key. */
-function sealed(body: Uint8Array): Uint8Array {
+/** Wraps a body in the header and checksum of a context of the key. */
+function withChecksum(body: Uint8Array): Uint8Array {
   const bytes = new Uint8Array(body.length + 9);
   const view = new DataView(bytes.buffer);
   bytes[0] = 1;
@@ -58,20 +58,20 @@ const event: fc.Arbitrary<WriteEvent> = fc.record({
 const vectorOf = (events: readonly WriteEvent[]): WriteEvent[] =>
   [...new Map(events.map((each) => [each.actor, each])).values()].sort((a, b) => a.actor - b.actor);
 
-describe('contexts from hostile hands', () => {
-  test('any bytes, with a right checksum or not, are a context or the one error', () => {
-    let taken = 0;
+describe('invalid causal contexts', () => {
+  test('arbitrary bytes either decode or yield the invalid-context error, with or without a valid checksum', () => {
+    let accepted = 0;
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 200 }), (bytes) => {
-        assert.equal(isTaken(bytes), false, 'nobody guesses a checksum');
-        if (isTaken(sealed(bytes))) taken++;
+        assert.equal(isAccepted(bytes), false, 'random bytes have no valid checksum');
+        if (isAccepted(withChecksum(bytes))) accepted++;
       }),
       { numRuns: 2000, seed: 4, examples: [[new Uint8Array(3)], [new Uint8Array(CONTEXT_BYTES_MAX)]] },
     );
-    assert.ok(taken > 0, 'the empty context is among them');
+    assert.ok(accepted > 0, 'at least the empty context is accepted');
   });
 
-  test('a context with a bit turned, cut or lengthened is refused', () => {
+  test('a context that has a flipped bit, or is truncated or extended, is rejected', () => {
     fc.assert(
       fc.property(fc.array(event, { maxLength: 5 }), fc.nat(), fc.nat(), (events, at, kind) => {
         const context = encodeContext(rowKey, {
@@ -79,22 +79,22 @@ describe('contexts from hostile hands', () => {
           register: undefined,
           siblings: [],
         });
-        assert.equal(isTaken(context), true);
-        const turned = context.slice();
-        turned[at % turned.length]! ^= 1 << (kind % 8);
+        assert.equal(isAccepted(context), true);
+        const flipped = context.slice();
+        flipped[at % flipped.length]! ^= 1 << (kind % 8);
         for (const wrong of [
-          turned,
+          flipped,
           context.subarray(0, at % context.length),
           Uint8Array.from([...context, 0]),
         ]) {
-          assert.equal(isTaken(wrong), false);
+          assert.equal(isAccepted(wrong), false);
         }
       }),
       { numRuns: 300, seed: 4 },
     );
   });
 
-  test('after writes with forged contexts, what is written at any node is seen at all', () => {
+  test('forged contexts do not hide later writes from any node', () => {
     fc.assert(
       fc.property(
         fc.array(fc.tuple(fc.nat(2), fc.nat(2 ** 20), fc.nat(2)), { maxLength: 6 }),
@@ -124,7 +124,7 @@ describe('contexts from hostile hands', () => {
           };
           for (const id of ['n1', 'n2', 'n3']) assert.equal(write(id, `first-${id}`), undefined);
           for (const [index, ahead, by] of forgeries) {
-            // The actors of this cluster, with writes they have not made.
+            // The forgery names this cluster's actors, with writes that they have not made.
             const real = decodeContext(rowKey, read('n1').context, cluster.node('n1').wall() + 500).vector;
             const forged = real.map((each, i) =>
               i === index % real.length ? { ...each, counter: each.counter + ahead } : each,

@@ -1,7 +1,7 @@
 /**
- * Collections in many rows against a model. Replicas change them on what they see and exchange rows one by one or together, in any order,
- * late or twice. In the end they are equal, and hold all that was written and that nobody who saw it replaced or removed. A merge that
- * is wrong, and a deletion that forgets what it saw, are shown to be caught.
+ * Collections that span several rows, against a model. Replicas change their own copy, and exchange rows singly or
+ * together, in any order, late or twice. They must converge on all values that no later write saw and replaced or
+ * removed. Two faulty merges show that the test can fail.
  */
 
 import assert from 'node:assert/strict';
@@ -29,13 +29,13 @@ type Merge = (key: RowKey, a: Row, b: Row) => Row;
 
 const merge: Merge = (key, a, b) => mergeRows(key, a, b);
 
-/** What replicas held before the last change of each row. */
+/** The version of each row that a replica held before its last change. */
 const earlier: WeakMap<Rows, Rows> = new WeakMap();
 
-function take(rows: Rows, key: RowKey, row: Row, how: Merge): void {
+function receive(rows: Rows, key: RowKey, row: Row, mergeRow: Merge): void {
   const held = rows.get(key);
   if (held !== undefined) earlier.set(rows, (earlier.get(rows) ?? new Map()).set(key, held));
-  rows.set(key, held === undefined ? row : how(key, held, row));
+  rows.set(key, held === undefined ? row : mergeRow(key, held, row));
 }
 
 function open(rows: Rows): Collection {
@@ -45,7 +45,7 @@ function open(rows: Rows): Collection {
   return openFrom(collection, head, rowKey, rows, 0, earlier.get(rows));
 }
 
-/** Every value that counts, by its name and its write: `a 17`. */
+/** Returns the live values of each name, identified by name and write: `a 17`. */
 function valuesIn(rows: Rows): Map<string, string[]> {
   const head = versionsOfRow(rows.get(rowKey));
   const values: Map<string, string[]> = new Map();
@@ -71,24 +71,24 @@ function shownIn(collection: Collection): Record<string, string> {
   );
 }
 
-interface Figures {
+interface Coverage {
   parts: number;
   clears: number;
-  doubles: number;
-  kept: number;
+  conflicts: number;
+  cached: number;
 }
 
-function play(random: Prng, how: Merge, figures: Figures): void {
+function checkRun(random: Prng, mergeRow: Merge, coverage: Coverage): void {
   let time = 0;
   const replicas: Rows[] = Array.from({ length: replicaCount }, () => new Map());
-  /** Collections that are kept and follow what comes, as the coordinator of a key does it. */
-  const kept: (Collection | undefined)[] = replicas.map(() => undefined);
+  /** Cached collections that are updated from incoming rows, as at a key's coordinator. */
+  const cached: (Collection | undefined)[] = replicas.map(() => undefined);
   const groups: [RowKey, Row][][] = [];
   const written: Set<string> = new Set();
   const replaced: Set<string> = new Set();
   const kind = random.chance(0.5) ? KIND_HASH : KIND_SET;
   const exchange = (to: Rows, from: Rows): void => {
-    for (const [key, row] of from) take(to, key, row, how);
+    for (const [key, row] of from) receive(to, key, row, mergeRow);
   };
   const change = (at: number): void => {
     const rows = replicas[at]!;
@@ -97,17 +97,21 @@ function play(random: Prng, how: Merge, figures: Figures): void {
       for (const other of replicas) exchange(rows, other);
       collection = open(rows);
     }
-    const before = kept[at];
+    const before = cached[at];
     const head = versionsOfRow(rows.get(rowKey));
     if (before?.refresh(head, 0, TIMESTAMP_NONE) === true) {
       const isAlive = isAliveInPart(head, 0, TIMESTAMP_NONE);
       for (const [key, row] of rows)
         if (key !== rowKey) before.loadPart(key.slice(rowKey.length), row, isAlive);
-      assert.deepEqual(shownIn(before), shownIn(collection), 'what is kept shows the same as what is read');
+      assert.deepEqual(
+        shownIn(before),
+        shownIn(collection),
+        'the cached collection equals a freshly read one',
+      );
       collection = before;
-      figures.kept++;
+      coverage.cached++;
     }
-    const there = valuesIn(rows);
+    const existing = valuesIn(rows);
     time++;
     const event: WriteEvent = { time, logical: 0, actor: at + 1, counter: time };
     collection.kindNew = kind;
@@ -116,25 +120,25 @@ function play(random: Prng, how: Merge, figures: Figures): void {
       if (kind === KIND_SET && collection.get(name) !== undefined) collection.reaffirm(name);
       else collection.set(name, kind === KIND_SET ? new Uint8Array(0) : bytesOf(`${time}`));
       written.add(`${letterOf(kind)}${name} ${time}`);
-      for (const id of there.get(name) ?? []) replaced.add(id);
+      for (const id of existing.get(name) ?? []) replaced.add(id);
     };
-    const what = random.below(20);
+    const choice = random.below(20);
     const count = random.chance(0.2) ? 20 : 1 + random.below(3);
-    if (what === 0 && collection.kind !== 0) {
-      figures.clears++;
+    if (choice === 0 && collection.kind !== 0) {
+      coverage.clears++;
       collection.clear();
-      for (const ids of there.values()) for (const id of ids) replaced.add(id);
+      for (const ids of existing.values()) for (const id of ids) replaced.add(id);
       if (random.chance(0.5)) set(`n${random.below(nameCount)}`);
-    } else if (what < 9) {
+    } else if (choice < 9) {
       for (let i = 0; i < count; i++) {
         const name = `n${random.below(nameCount)}`;
         if (!collection.delete(name)) continue;
-        for (const id of there.get(name) ?? []) replaced.add(id);
+        for (const id of existing.get(name) ?? []) replaced.add(id);
       }
     } else for (let i = 0; i < count; i++) set(`n${random.below(nameCount)}`);
     if (collection.changes === 0) return;
     if (random.chance(0.1)) {
-      // A program that failed leaves nothing behind.
+      // A failed transaction is rolled back completely.
       const shown = shownIn(collection);
       const { changes } = collection;
       for (let i = 0; i < 5; i++) collection.delete(`n${random.below(nameCount)}`);
@@ -144,73 +148,77 @@ function play(random: Prng, how: Merge, figures: Figures): void {
     }
     const shown = shownIn(collection);
     const made = collection.rowsOfChange(rowKey, head, head, event);
-    for (const [key, row] of made) take(rows, key, row, how);
+    for (const [key, row] of made) receive(rows, key, row, mergeRow);
     groups.push([...made]);
-    kept[at] = made.size > 1 || collection.bytes > 200 ? collection : undefined;
-    kept[at]?.readParts((element) => rows.get(rowKey + element));
-    assert.deepEqual(shownIn(open(rows)), shown, 'what was written is read again');
-    assert.ok(open(rows).hasAll(versionsOfRow(rows.get(rowKey)), 0, TIMESTAMP_NONE), 'and nothing is missed');
+    cached[at] = made.size > 1 || collection.bytes > 200 ? collection : undefined;
+    cached[at]?.readParts((element) => rows.get(rowKey + element));
+    assert.deepEqual(shownIn(open(rows)), shown, 'the written rows read back as the collection');
+    assert.ok(
+      open(rows).hasAll(versionsOfRow(rows.get(rowKey)), 0, TIMESTAMP_NONE),
+      'the written rows include every part',
+    );
   };
   for (let step = 0; step < 60; step++) {
     const at = random.below(replicaCount);
     const other = replicas[random.below(replicaCount)]!;
-    const what = random.below(10);
-    if (what < 6) change(at);
-    else if (what < 7) exchange(replicas[at]!, other);
-    else if (what < 8 && groups.length > 0) {
-      for (const [key, row] of groups[random.below(groups.length)]!) take(replicas[at]!, key, row, how);
+    const choice = random.below(10);
+    if (choice < 6) change(at);
+    else if (choice < 7) exchange(replicas[at]!, other);
+    else if (choice < 8 && groups.length > 0) {
+      for (const [key, row] of groups[random.below(groups.length)]!)
+        receive(replicas[at]!, key, row, mergeRow);
     } else if (other.size > 0) {
       const [key, row] = [...other][random.below(other.size)]!;
-      take(replicas[at]!, key, row, how);
+      receive(replicas[at]!, key, row, mergeRow);
     }
   }
   for (let round = 0; round < 2; round++)
     for (const from of replicas) for (const to of replicas) exchange(to, from);
   const sorted = (rows: Rows): [RowKey, Row][] => [...rows].sort(([a], [b]) => (a < b ? -1 : 1));
-  for (const rows of replicas) assert.deepEqual(sorted(rows), sorted(replicas[0]!), 'replicas end equal');
-  figures.parts = Math.max(figures.parts, replicas[0]!.size - 1);
+  for (const rows of replicas) assert.deepEqual(sorted(rows), sorted(replicas[0]!), 'the replicas converge');
+  coverage.parts = Math.max(coverage.parts, replicas[0]!.size - 1);
   const values = valuesIn(replicas[0]!);
   const ids = [...values.values()].flat().sort();
   assert.deepEqual(ids, [...written].filter((id) => !replaced.has(id)).sort());
-  for (const each of values.values()) if (each.length > 1) figures.doubles++;
+  for (const each of values.values()) if (each.length > 1) coverage.conflicts++;
   assert.deepEqual(open(replicas[0]!).names(), [...values.keys()].sort());
 }
 
-function playMany(seed: number, rounds: number, how: Merge): Figures {
-  const figures = { parts: 0, clears: 0, doubles: 0, kept: 0 };
+function checkRuns(seed: number, rounds: number, mergeRow: Merge): Coverage {
+  const coverage = { parts: 0, clears: 0, conflicts: 0, cached: 0 };
   for (let round = 0; round < rounds; round++) {
     try {
-      play(new Prng(seed + round), how, figures);
+      checkRun(new Prng(seed + round), mergeRow, coverage);
     } catch (error) {
       throw new Error(`seed ${seed + round}`, { cause: error });
     }
   }
-  return figures;
+  return coverage;
 }
 
 const rounds = Number(process.env.DURE_TEST_RUNS ?? 300);
 
-describe('collections in many rows', () => {
-  test('lose nothing that was added, and what a remove took stays away', () => {
-    const figures = playMany(1, rounds, merge);
+describe('collections that span several rows', () => {
+  test('lose no added element, and resurrect no removed one', () => {
+    const coverage = checkRuns(1, rounds, merge);
     assert.ok(
-      figures.parts > 10 && figures.clears > 10 && figures.doubles > 10 && figures.kept > 10,
-      JSON.stringify(figures),
+      coverage.parts > 10 && coverage.clears > 10 && coverage.conflicts > 10 && coverage.cached > 10,
+      JSON.stringify(coverage),
     );
   });
 
-  test('that took the later row alone would be found out', () => {
+  test('fail the model check with a merge that keeps only the later row', () => {
     const later: Merge = (_, a, b) => (a[7]! >= b[7]! ? a : b);
-    assert.throws(() => playMany(1, rounds, later));
+    assert.throws(() => checkRuns(1, rounds, later));
   });
 
-  test('whose heads forgot what was deleted would be found out', () => {
-    const forgetful: Merge = (key, a, b) => {
+  test('fail the model check with a merge that drops the record of deletions', () => {
+    const withoutDeletions: Merge = (key, a, b) => {
       const set = versionsOfRow(mergeRows(key, a, b));
       const siblings = set.siblings.filter(({ name }) => name !== DELETED_NAME);
       return rowOfVersions(key, { ...set, siblings })!;
     };
-    assert.throws(() => playMany(1, rounds, forgetful));
+    assert.throws(() => checkRuns(1, rounds, withoutDeletions));
   });
 
   test('return no value from a part row that is older than the index', () => {
@@ -229,7 +237,7 @@ describe('collections in many rows', () => {
     assert.equal(byteString(collection.get('n7')!.value), 'new');
   });
 
-  test('know when the row that was written has values of others that were not seen', () => {
+  test('detect that the written row contains values of other writers that they have not seen', () => {
     const write = (
       collection: Collection,
       name: string,
@@ -256,8 +264,8 @@ describe('collections in many rows', () => {
   });
 });
 
-describe('a queue in parts', () => {
-  test('that is filled and emptied again and again takes no more rows than the first time', () => {
+describe('a queue that spans several rows', () => {
+  test('does not gain rows when it is repeatedly filled and emptied', () => {
     const rows: Rows = new Map();
     const collection = new Collection(versionsOfRow(undefined), 0, TIMESTAMP_NONE);
     collection.maySplit = true;
@@ -270,7 +278,7 @@ describe('a queue in parts', () => {
       for (const [key, row] of collection.rowsOfChange(rowKey, head, head, event)) rows.set(key, row);
       collection.readParts((element) => rows.get(rowKey + element));
     };
-    const nameOf = (place: number): string => String(place).padStart(8, '0');
+    const nameOf = (position: number): string => String(position).padStart(8, '0');
     let [first, end] = [0, 0];
     const counts: number[] = [];
     for (let round = 0; round < 8; round++) {

@@ -1,6 +1,6 @@
 /**
- * Lists that are written on several sides of a partition: when the sides are merged, in any order, all have the same list, nothing
- * pushed is lost or doubled, and what one side pushed is in its order and together.
+ * Lists that are written on several sides of a network partition. After merging in any order, all sides have the same
+ * list, no pushed element is lost or duplicated, and the elements of one side stay adjacent and in order.
  */
 
 import assert from 'node:assert/strict';
@@ -15,8 +15,8 @@ import { type FakeClient, fakeServer } from '../support/fake-server.ts';
 type Merge = (a: Row, b: Row) => Row;
 const merge: Merge = (a, b) => mergeRows(rowKeyOf('l'), a, b);
 
-/** A part of a cluster that is cut off from the others. */
-class Part {
+/** One side of a network partition. */
+class Side {
   readonly node = new FakeNode();
   readonly client: FakeClient = fakeServer(this.node).client;
 
@@ -35,28 +35,28 @@ class Part {
       .filter((_, at) => at % 2 === 0);
   }
 
-  take(from: Part, how: Merge): void {
+  receive(from: Side, mergeRow: Merge): void {
     const [own, other] = [this.node.rows.get('l'), from.node.rows.get('l')];
-    if (other !== undefined) this.node.rows.set('l', own === undefined ? other : how(own, other));
+    if (other !== undefined) this.node.rows.set('l', own === undefined ? other : mergeRow(own, other));
   }
 }
 
-function mergeAll(parts: readonly Part[], how: Merge): string[] {
+function mergeAll(sides: readonly Side[], mergeRow: Merge): string[] {
   for (let round = 0; round < 2; round++) {
-    for (const from of parts) for (const to of parts) if (to !== from) to.take(from, how);
+    for (const from of sides) for (const to of sides) if (to !== from) to.receive(from, mergeRow);
   }
-  for (const part of parts) assert.deepEqual(part.node.rows.get('l'), parts[0]!.node.rows.get('l'));
-  return parts[0]!.list();
+  for (const side of sides) assert.deepEqual(side.node.rows.get('l'), sides[0]!.node.rows.get('l'));
+  return sides[0]!.list();
 }
 
-const part = fc.nat({ max: 2 });
+const anySide = fc.nat({ max: 2 });
 const steps = fc.array(
   fc.record({
     kind: fc.constantFrom('rpush', 'rpush', 'lpush', 'insert', 'pop', 'set', 'remove', 'sync'),
-    at: part,
-    other: part,
+    at: anySide,
+    other: anySide,
     place: fc.nat({ max: 9 }),
-    /** Clocks of the parts go as they like. */
+    /** Each side's clock advances independently. */
     later: fc.nat({ max: 2 }),
   }),
   { maxLength: 40 },
@@ -67,18 +67,21 @@ function idOf(element: string): string {
   return element.split('=')[0]!;
 }
 
-function play(history: typeof steps extends fc.Arbitrary<infer T> ? T : never, how: Merge): void {
-  const parts = [new Part(5), new Part(3), new Part(9)];
+function checkHistory(
+  history: typeof steps extends fc.Arbitrary<infer T> ? T : never,
+  mergeRow: Merge,
+): void {
+  const sides = [new Side(5), new Side(3), new Side(9)];
   const pushed: string[] = [];
-  const gone = new Set<string>();
+  const removed = new Set<string>();
   const changed = new Set<string>();
-  for (const [turn, { kind, at, other, place, later }] of history.entries()) {
-    const own = parts[at]!;
+  for (const [step, { kind, at, other, place, later }] of history.entries()) {
+    const own = sides[at]!;
     own.node.now += later;
     const before = own.list();
     const chosen = before[place % Math.max(1, before.length)];
-    const id = `${kind[0]}${at}.${turn}`;
-    if (kind === 'sync') own.take(parts[other]!, how);
+    const id = `${kind[0]}${at}.${step}`;
+    if (kind === 'sync') own.receive(sides[other]!, mergeRow);
     else if (kind === 'rpush' || kind === 'lpush') {
       pushed.push(id, `${id}b`);
       own.ask(kind, 'l', id, `${id}b`);
@@ -91,70 +94,70 @@ function play(history: typeof steps extends fc.Arbitrary<infer T> ? T : never, h
       assert.deepEqual(own.list(), before.toSpliced(where, 0, id));
     } else if (kind === 'set') {
       changed.add(idOf(chosen));
-      own.ask('lset', 'l', String(before.indexOf(chosen)), `${idOf(chosen)}=${turn}`);
+      own.ask('lset', 'l', String(before.indexOf(chosen)), `${idOf(chosen)}=${step}`);
     } else {
       const lost = kind === 'remove' ? chosen : other > 0 ? before.at(-1)! : before[0]!;
-      gone.add(idOf(lost));
+      removed.add(idOf(lost));
       own.ask(...(kind === 'remove' ? ['lrem', 'l', '0', lost] : [other > 0 ? 'rpop' : 'lpop', 'l']));
       assert.deepEqual(own.list(), before.toSpliced(before.indexOf(lost), 1));
     }
   }
-  const ids = mergeAll(parts, how).map(idOf);
-  assert.equal(new Set(ids).size, ids.length, 'nothing is doubled');
+  const ids = mergeAll(sides, mergeRow).map(idOf);
+  assert.equal(new Set(ids).size, ids.length, 'no element is duplicated');
   for (const id of pushed) {
-    if (!gone.has(id)) assert.ok(ids.includes(id), `${id} was pushed and nobody took it`);
-    else if (!changed.has(id)) assert.ok(!ids.includes(id), `${id} was taken`);
+    if (!removed.has(id)) assert.ok(ids.includes(id), `${id} was pushed and not removed, but is missing`);
+    else if (!changed.has(id)) assert.ok(!ids.includes(id), `${id} was removed, but is present`);
   }
   for (const at of [0, 1, 2]) {
-    const ofPart = (kind: string): string[] =>
-      pushed.filter((id) => id.startsWith(`${kind}${at}.`) && ids.includes(id) && !gone.has(id));
+    const ofSide = (kind: string): string[] =>
+      pushed.filter((id) => id.startsWith(`${kind}${at}.`) && ids.includes(id) && !removed.has(id));
     assert.deepEqual(
-      ids.filter((id) => ofPart('r').includes(id)),
-      ofPart('r'),
+      ids.filter((id) => ofSide('r').includes(id)),
+      ofSide('r'),
     );
     assert.deepEqual(
-      ids.filter((id) => ofPart('l').includes(id)),
-      ofPart('l').reverse(),
+      ids.filter((id) => ofSide('l').includes(id)),
+      ofSide('l').reverse(),
     );
   }
 }
 
 describe('lists', () => {
-  test('merge without a loss, and keep the order of each side', () => {
+  test('merge without losing an element, and keep the order of each side', () => {
     fc.assert(
-      fc.property(steps, (history) => play(history, merge)),
+      fc.property(steps, (history) => checkHistory(history, merge)),
       { numRuns: 120 },
     );
   });
 
-  test('that took the later row alone would be found out', () => {
+  test('fail the model check with a merge that keeps only the later row', () => {
     const wrong: Merge = (a, b) => (a[7]! >= b[7]! ? a : b);
     const { failed } = fc.check(
-      fc.property(steps, (history) => play(history, wrong)),
+      fc.property(steps, (history) => checkHistory(history, wrong)),
       { numRuns: 120 },
     );
     assert.ok(failed);
   });
 
-  test('keep together what one side pushed or inserted, whatever the clocks say', () => {
+  test('do not interleave the pushes or inserts of two sides, whatever their clocks', () => {
     const kinds = ['rpush', 'lpush', 'after', 'before'] as const;
-    const turns = fc.array(fc.record({ at: fc.nat({ max: 1 }), later: fc.nat({ max: 3 }) }), {
+    const writes = fc.array(fc.record({ at: fc.nat({ max: 1 }), later: fc.nat({ max: 3 }) }), {
       minLength: 2,
       maxLength: 20,
     });
     fc.assert(
-      fc.property(fc.constantFrom(...kinds), turns, fc.boolean(), (kind, history, isFirst) => {
-        const parts = [new Part(5), new Part(3)];
-        parts[isFirst ? 0 : 1]!.ask('rpush', 'l', 'one', 'two');
-        mergeAll(parts, merge);
-        for (const [turn, { at, later }] of history.entries()) {
-          parts[at]!.node.now += later;
-          if (kind === 'rpush' || kind === 'lpush') parts[at]!.ask(kind, 'l', `${at}.${turn}`);
-          else parts[at]!.ask('linsert', 'l', kind, kind === 'after' ? 'one' : 'two', `${at}.${turn}`);
+      fc.property(fc.constantFrom(...kinds), writes, fc.boolean(), (kind, history, isFirst) => {
+        const sides = [new Side(5), new Side(3)];
+        sides[isFirst ? 0 : 1]!.ask('rpush', 'l', 'one', 'two');
+        mergeAll(sides, merge);
+        for (const [step, { at, later }] of history.entries()) {
+          sides[at]!.node.now += later;
+          if (kind === 'rpush' || kind === 'lpush') sides[at]!.ask(kind, 'l', `${at}.${step}`);
+          else sides[at]!.ask('linsert', 'l', kind, kind === 'after' ? 'one' : 'two', `${at}.${step}`);
         }
-        const sides = mergeAll(parts, merge).flatMap((id) => (id.includes('.') ? [id[0]] : []));
-        const turnsOver = sides.filter((side, at) => at > 0 && side !== sides[at - 1]).length;
-        assert.ok(turnsOver < 2, sides.join(''));
+        const writers = mergeAll(sides, merge).flatMap((id) => (id.includes('.') ? [id[0]] : []));
+        const switches = writers.filter((side, at) => at > 0 && side !== writers[at - 1]).length;
+        assert.ok(switches < 2, writers.join(''));
       }),
       { numRuns: 60 },
     );

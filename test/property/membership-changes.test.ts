@@ -1,7 +1,7 @@
 /**
- * Membership while the list of members changes: processes that come and go, each with the list it knows just now,
- * on a network that delays and loses. Whatever the order, those who live are never taken for dead, all end with
- * the same list, and who was dropped stays dropped.
+ * Gossip while the member list changes. Processes join and leave, and learn each new list at different times, on a
+ * network that delays and loses messages. No live member is ever declared down, all members converge on one list, and
+ * removed members do not reappear.
  */
 
 import assert from 'node:assert/strict';
@@ -24,7 +24,7 @@ class Process {
   readonly id: string;
   core: Membership;
   members: readonly string[];
-  /** The list it is to know, and from when on. */
+  /** The lists that the process is yet to learn, and when. */
   next: { readonly members: readonly string[]; readonly at: number }[] = [];
 
   constructor(id: string, members: readonly string[], core: Membership) {
@@ -42,19 +42,19 @@ class Process {
   }
 }
 
-interface Letter {
+interface Message {
   readonly at: number;
   readonly from: string;
-  /** The process that sent it: with it its pipes end. */
+  /** The sending process. Its messages are lost when it ends. */
   readonly sender: Process;
   readonly to: string;
   readonly kind: 'ping' | 'pong' | 'request' | 'confirm';
-  /** About whom. */
+  /** The member that an indirect ping is about. */
   readonly target: string;
   readonly bytes: Uint8Array;
 }
 
-/** The processes and the letters between them. */
+/** The processes and the messages in flight between them. */
 class World {
   now = 0;
   readonly processes: Map<string, Process> = new Map();
@@ -62,7 +62,7 @@ class World {
   readonly #random: Prng;
   readonly #loss: number;
   readonly #adopt: Adopt;
-  #letters: Letter[] = [];
+  #messages: Message[] = [];
   readonly #starts: Map<string, number> = new Map();
 
   constructor(seed: number, loss: number, members: readonly string[], adopt: Adopt) {
@@ -85,8 +85,8 @@ class World {
         ping: (peer) => this.#gossip('ping', process, process.idOf(peer)),
         pingRequest: (via, target) =>
           this.#send('request', process, process.idOf(via), process.idOf(target), new Uint8Array()),
-        confirm: (asker, target) =>
-          this.#send('confirm', process, process.idOf(asker), process.idOf(target), new Uint8Array()),
+        confirm: (requester, target) =>
+          this.#send('confirm', process, process.idOf(requester), process.idOf(target), new Uint8Array()),
         changed: () => {},
         refuted: () => {},
       },
@@ -101,13 +101,13 @@ class World {
     this.#send(kind, from, to, '', writer.take());
   }
 
-  #send(kind: Letter['kind'], sender: Process, to: string, target: string, bytes: Uint8Array): void {
+  #send(kind: Message['kind'], sender: Process, to: string, target: string, bytes: Uint8Array): void {
     if (this.#random.chance(this.#loss)) return;
     const at = this.now + this.#random.between(1, 80);
-    this.#letters.push({ at, from: sender.id, sender, to, kind, target, bytes });
+    this.#messages.push({ at, from: sender.id, sender, to, kind, target, bytes });
   }
 
-  /** Another list: somebody knows it at once, the others within `lagMs`; newcomers are started with it. */
+  /** Changes the list. One member learns it at once, the others within `lagMs`, and joining members start with it. */
   change(members: readonly string[]): void {
     const before = this.members;
     this.members = members;
@@ -117,7 +117,7 @@ class World {
       if (!before.includes(id)) continue;
       const at = id === first ? this.now : this.now + this.#random.below(lagMs);
       const { next } = this.processes.get(id)!;
-      // A list that is older than another one is not taken any more.
+      // A process learns the lists in order.
       next.push({ members, at: Math.max(at, next.at(-1)?.at ?? 0) });
     }
   }
@@ -129,25 +129,26 @@ class World {
         process.next = process.next.filter(({ at }) => at > this.now);
         process.core.tick(this.now);
       }
-      const due = this.#letters.filter(({ at }) => at <= this.now);
-      this.#letters = this.#letters.filter(({ at }) => at > this.now);
-      for (const letter of due) this.#deliver(letter);
+      const due = this.#messages.filter(({ at }) => at <= this.now);
+      this.#messages = this.#messages.filter(({ at }) => at > this.now);
+      for (const message of due) this.#deliver(message);
       this.#check();
     }
   }
 
   #learn(process: Process, members: readonly string[]): void {
-    const before = new Map(process.members.map((id) => [id, this.#known(process, id)]));
+    const before = new Map(process.members.map((id) => [id, this.#stateOf(process, id)]));
     this.#adopt(process, members, this.now);
     process.members = members;
     for (const id of members) {
       const known = before.get(id);
-      if (known !== undefined) assert.deepEqual(this.#known(process, id), known, `${process.id} knows ${id}`);
+      if (known !== undefined)
+        assert.deepEqual(this.#stateOf(process, id), known, `${process.id} keeps its state of ${id}`);
     }
   }
 
-  /** What must be the same after a change of the list. */
-  #known(process: Process, id: string): unknown {
+  /** Returns the state of a member that a change of the list must preserve. */
+  #stateOf(process: Process, id: string): unknown {
     const number = process.numberOf(id);
     const entry = new GossipEntry();
     copyEntry(entry, process.core.list.entries[number]!);
@@ -155,31 +156,31 @@ class World {
     return { entry, status: view?.status, avoided: view?.avoided };
   }
 
-  #deliver(letter: Letter): void {
-    const process = this.processes.get(letter.to);
-    const from = process?.numberOf(letter.from) ?? -1;
-    // From a stranger nothing is taken.
-    if (process === undefined || from === -1 || this.processes.get(letter.from) !== letter.sender) return;
+  #deliver(message: Message): void {
+    const process = this.processes.get(message.to);
+    const from = process?.numberOf(message.from) ?? -1;
+    // Messages from non-members are ignored.
+    if (process === undefined || from === -1 || this.processes.get(message.from) !== message.sender) return;
     const { core } = process;
     core.heard(from, this.now);
-    if (letter.kind === 'request') core.pingRequested(from, process.numberOf(letter.target), this.now);
-    else if (letter.kind === 'confirm') core.confirmed(from, process.numberOf(letter.target), this.now);
+    if (message.kind === 'request') core.pingRequested(from, process.numberOf(message.target), this.now);
+    else if (message.kind === 'confirm') core.confirmed(from, process.numberOf(message.target), this.now);
     else {
-      core.readGossip(new ByteReader(letter.bytes), from, this.now);
-      if (letter.kind === 'ping') this.#gossip('pong', process, letter.from);
+      core.readGossip(new ByteReader(message.bytes), from, this.now);
+      if (message.kind === 'ping') this.#gossip('pong', process, message.from);
       else core.answered(from, this.now);
     }
   }
 
-  /** Nobody who lives is taken for dead by those who have them for a member. */
+  /** Asserts that no process considers a live member down. */
   #check(): void {
     for (const id of this.members) {
       const process = this.processes.get(id)!;
       for (const other of process.members) {
         const number = process.numberOf(other);
         if (other === id || !this.processes.has(other)) continue;
-        assert.notEqual(process.core.view(number, this.now)?.status, 'down', `${id} thinks ${other} down`);
-        assert.ok(process.core.list.entries[number]!.status < STATUS_DOWN, `${other} is said to be down`);
+        assert.notEqual(process.core.view(number, this.now)?.status, 'down', `${id} considers ${other} down`);
+        assert.ok(process.core.list.entries[number]!.status < STATUS_DOWN, `gossip reports ${other} as down`);
       }
     }
   }
@@ -195,20 +196,20 @@ const history = fc.record({
     fc.record({
       toggled: fc.uniqueArray(fc.nat(universe.length - 1), { minLength: 1, maxLength: 2 }),
       waitMs: fc.integer({ min: 100, max: 4000 }),
-      /** Whether those who are dropped go on talking. */
+      /** Whether removed members keep running and sending messages. */
       zombies: fc.boolean(),
     }),
     { minLength: 1, maxLength: 6 },
   ),
 });
 
-function play(run: typeof history extends fc.Arbitrary<infer T> ? T : never, adopt: Adopt): void {
+function checkHistory(run: typeof history extends fc.Arbitrary<infer T> ? T : never, adopt: Adopt): void {
   const world = new World(run.seed, run.loss, universe.slice(0, run.first), adopt);
   world.run(2000);
   for (const { toggled, waitMs, zombies } of run.changes) {
     const before = world.members;
     const members = universe.filter((id, i) => before.includes(id) !== toggled.includes(i));
-    // Somebody stays, as in every change of a topology.
+    // At least one member remains, as in every topology change.
     if (!members.some((id) => before.includes(id))) continue;
     world.change(members);
     if (!zombies) for (const id of before) if (!members.includes(id)) world.processes.delete(id);
@@ -217,33 +218,35 @@ function play(run: typeof history extends fc.Arbitrary<infer T> ? T : never, ado
   world.run(lagMs + 4000);
   for (const id of world.members) {
     const { core, numberOf } = world.processes.get(id)!;
-    assert.deepEqual(core.list.index.ids, world.members, `${id} has the list`);
+    assert.deepEqual(core.list.index.ids, world.members, `${id} has the final member list`);
     for (const other of world.members) {
       if (other === id) continue;
       const view = core.view(numberOf.call(world.processes.get(id), other), world.now)!;
-      assert.equal(view.status, 'alive', `${id} hears ${other}`);
+      assert.equal(view.status, 'alive', `${id} considers ${other} alive`);
       assert.equal(view.avoided, false, `${id} reaches ${other}`);
       assert.equal(view.incarnation, world.processes.get(other)!.core.list.own.incarnation);
     }
   }
 }
 
-test('members come and go in any order: all end with one list, the living are never down, the dropped stay away', () => {
+test('members converge on one list after any joins and removals, and never declare a live member down', () => {
   fc.assert(
-    fc.property(history, (run) => play(run, ({ core }, members, now) => core.setMembers(members, now))),
+    fc.property(history, (run) =>
+      checkHistory(run, ({ core }, members, now) => core.setMembers(members, now)),
+    ),
     { numRuns: 100 },
   );
 });
 
-test('a machine that begins anew with each list is caught', () => {
-  const anew: Adopt = ({ id, core }, members, now) => {
-    // Who is not in a list is forgotten.
+test('the property detects a process that discards its membership state with each new list', () => {
+  const resetting: Adopt = ({ id, core }, members, now) => {
+    // A member that is not in the list loses its state.
     core.setMembers([id], now);
     core.setMembers(members, now);
   };
   assert.throws(() =>
     fc.assert(
-      fc.property(history, (run) => play(run, anew)),
+      fc.property(history, (run) => checkHistory(run, resetting)),
       { numRuns: 100 },
     ),
   );

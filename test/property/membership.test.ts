@@ -1,4 +1,7 @@
-/** Laws of the membership list: its merge is a join, old state never returns, names are cleared, all is bounded. */
+/**
+ * Properties of the gossip list: its merge is a join, old state never returns, live members refute accusations, and
+ * messages are bounded.
+ */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -18,7 +21,7 @@ import {
 } from '../../src/membership/entry.ts';
 import { type GossipLimits, GossipList } from '../../src/membership/gossip-list.ts';
 
-/** Small numbers, so that they collide. The facts follow from incarnation and counter, as of an honest member. */
+/** Small numbers, so that entries collide. The other fields derive from the counter, as they do for a correct member. */
 const entries = fc
   .record({
     incarnation: fc.nat(3),
@@ -46,14 +49,14 @@ function merged(a: GossipEntry, b: GossipEntry, merge = mergeEntry): GossipEntry
   return into;
 }
 
-/** The laws of a join, for one way to merge. */
-function laws(merge: (a: GossipEntry, b: GossipEntry) => GossipEntry): void {
+/** Checks that a merge function is a join. */
+function checkLaws(merge: (a: GossipEntry, b: GossipEntry) => GossipEntry): void {
   fc.assert(
     fc.property(entries, entries, entries, (a, b, c) => {
       assert.deepEqual(merge(a, b), merge(b, a));
       assert.deepEqual(merge(merge(a, b), c), merge(a, merge(b, c)));
       assert.deepEqual(merge(a, a), a);
-      // What was learned is not unlearned.
+      // The merge is monotonic.
       const after = merge(a, b);
       assert.ok(after.incarnation >= a.incarnation);
       if (after.incarnation === a.incarnation) {
@@ -64,22 +67,22 @@ function laws(merge: (a: GossipEntry, b: GossipEntry) => GossipEntry): void {
   );
 }
 
-/** The mutant by which an entry that comes last wins, whatever its incarnation. */
+/** The mutant in which the last entry to arrive wins, whatever its incarnation. */
 const oldWins = 'gossip-old-incarnation-wins';
 
-test('merging entries is commutative, associative, idempotent, and never goes back', () => {
-  laws((a, b) => merged(a, b));
+test('merging entries is commutative, associative, idempotent and monotonic', () => {
+  checkLaws((a, b) => merged(a, b));
 });
 
-test('the laws notice a merge by which an old incarnation wins', async () => {
+test('the laws detect a merge in which an old incarnation wins', async () => {
   const file = 'src/membership/entry.ts';
-  const broken = await loadMutant<typeof import('../../src/membership/entry.ts')>(oldWins, file);
-  assert.throws(() => laws((a, b) => merged(a, b, broken.mergeEntry)));
+  const mutated = await loadMutant<typeof import('../../src/membership/entry.ts')>(oldWins, file);
+  assert.throws(() => checkLaws((a, b) => merged(a, b, mutated.mergeEntry)));
 });
 
-test('the laws notice a merge by which a counter clears a name', () => {
+test('the laws detect a merge in which a higher counter clears an accusation', () => {
   assert.throws(() =>
-    laws((a, b) => {
+    checkLaws((a, b) => {
       const into = merged(a, b);
       if (a.incarnation === b.incarnation && b.counter > a.counter) into.status = b.status;
       return into;
@@ -87,7 +90,7 @@ test('the laws notice a merge by which a counter clears a name', () => {
   );
 });
 
-test('what merge says of a change is what changed', () => {
+test('the flags that a merge returns match the fields that it changed', () => {
   fc.assert(
     fc.property(entries, entries, (a, b) => {
       const into = new GossipEntry();
@@ -104,7 +107,7 @@ const facts = { epoch: 0, settledEpoch: 0, rebuildingSince: 0, hintsClosedUpTo: 
 const limits: GossipLimits = { entriesMax: 8, entriesUsual: 3 };
 const idsOf = (size: number): string[] => Array.from({ length: size }, (_, i) => `n${i}`);
 
-/** A cluster of lists that send to each other in any order, and lose and repeat what they like. */
+/** The gossip lists of a cluster, whose messages may be reordered, lost or duplicated. */
 class Lists {
   readonly lists: GossipList[];
   constructor(size: number, listClass = GossipList) {
@@ -135,8 +138,8 @@ const steps = fc.array(
   { minLength: 20, maxLength: 80 },
 );
 
-/** Runs the steps with repeated old messages; nothing may ever go back; in the end every name is clear. */
-function history(run: readonly Step[], listClass = GossipList): void {
+/** Runs the steps, redelivering old messages. No entry may regress, and every accusation must be refuted in the end. */
+function checkHistory(run: readonly Step[], listClass = GossipList): void {
   const world = new Lists(5, listClass);
   const sent: { message: Uint8Array; from: number; to: number }[] = [];
   const before = world.lists.map((list) => list.entries.map((entry) => merged(entry, new GossipEntry())));
@@ -144,9 +147,12 @@ function history(run: readonly Step[], listClass = GossipList): void {
     for (const [observer, list] of world.lists.entries()) {
       for (const [member, entry] of list.entries.entries()) {
         const old = before[observer]![member]!;
-        assert.ok(entry.incarnation >= old.incarnation, 'an old incarnation came back');
+        assert.ok(entry.incarnation >= old.incarnation, 'an entry regressed to an old incarnation');
         if (entry.incarnation === old.incarnation && member !== observer) {
-          assert.ok(entry.status >= old.status && entry.counter >= old.counter, 'an old state came back');
+          assert.ok(
+            entry.status >= old.status && entry.counter >= old.counter,
+            'an entry regressed to an old state',
+          );
         }
         copyEntry(old, entry);
       }
@@ -161,8 +167,8 @@ function history(run: readonly Step[], listClass = GossipList): void {
     sent.push({ message, from, to });
     world.deliver(message, from, to);
     check();
-    const again = sent[repeat % sent.length]!;
-    world.deliver(again.message, again.from, again.to);
+    const duplicate = sent[repeat % sent.length]!;
+    world.deliver(duplicate.message, duplicate.from, duplicate.to);
     check();
   }
   for (let round = 0; round < 6; round++) {
@@ -172,35 +178,35 @@ function history(run: readonly Step[], listClass = GossipList): void {
   }
   for (const list of world.lists) {
     for (const entry of list.entries)
-      assert.equal(entry.status, STATUS_ALIVE, 'a living member cleared its name');
+      assert.equal(entry.status, STATUS_ALIVE, 'a live member has refuted its accusation');
   }
 }
 
-test('whatever is repeated and however rumours fly, old state never returns and the living clear their names', () => {
+test('entries never regress and live members refute accusations, despite duplicated messages', () => {
   fc.assert(
-    fc.property(steps, (run) => history(run)),
+    fc.property(steps, (run) => checkHistory(run)),
     { numRuns: 200 },
   );
 });
 
-test('an old state that returns is noticed', async () => {
+test('the property detects a list in which an old incarnation wins', async () => {
   const file = 'src/membership/gossip-list.ts';
-  const broken = await loadMutant<typeof import('../../src/membership/gossip-list.ts')>(oldWins, file);
+  const mutated = await loadMutant<typeof import('../../src/membership/gossip-list.ts')>(oldWins, file);
   assert.throws(() =>
     fc.assert(
-      fc.property(steps, (run) => history(run, broken.GossipList)),
+      fc.property(steps, (run) => checkHistory(run, mutated.GossipList)),
       { numRuns: 200 },
     ),
   );
 });
 
-test('a node that lost its disk raises its incarnation above the one it forgot', () => {
+test('a node that lost its disk raises its incarnation above the one that its peers remember', () => {
   const world = new Lists(3);
   const list = world.lists[1]!;
   const later = new GossipEntry();
   Object.assign(later, { incarnation: bootNumberOfStart(700_000), counter: 99 });
   copyEntry(list.entries[0]!, later);
-  // It speaks of itself as of an older life, and is told.
+  // The node gossips an older incarnation, and learns the newer one from its peer.
   world.deliver(world.message(0, 1), 0, 1);
   assert.equal(list.entries[0]!.incarnation, later.incarnation);
   world.deliver(world.message(1, 0), 1, 0);
@@ -210,7 +216,7 @@ test('a node that lost its disk raises its incarnation above the one it forgot',
   assert.equal(list.entries[0]!.status, STATUS_ALIVE);
 });
 
-test('a message has the same bound in any cluster, and damaged ones are refused, not obeyed', () => {
+test('a message has the same size bound in any cluster, and a damaged one throws only coded errors', () => {
   for (const size of [1, 2, 3, 10, 100, 1000]) {
     const world = new Lists(Math.min(size, 12));
     const list = new GossipList('n0', idsOf(size), 1, limits);

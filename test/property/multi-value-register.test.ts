@@ -1,6 +1,6 @@
 /**
- * Joined notes: all copies end up the same, in whatever order they are merged, and a change stands until one that has seen
- * it takes its place. That the later change wins, as for policies, is shown to break the second law.
+ * Multi-value registers converge in any merge order, and keep a write until a write that has seen it replaces it. A
+ * last-write-wins merge, which policies use, is shown to break the second property.
  */
 
 import assert from 'node:assert/strict';
@@ -16,7 +16,7 @@ import {
 
 const nodes = ['a', 'b', 'c'];
 
-/** A node changes its copy, or hears of that of another. */
+/** A node writes its copy, or merges the copy of another node. */
 type Event = { readonly at: number; readonly from: number | undefined };
 
 const events: fc.Arbitrary<readonly Event[]> = fc.array(
@@ -31,12 +31,12 @@ type Merge = (a: Uint8Array, b: Uint8Array) => Uint8Array;
 
 interface History {
   readonly copies: readonly (Uint8Array | undefined)[];
-  /** Versions that no later one has seen, by their number. */
+  /** The numbers of the writes that no later write has seen. */
   readonly unseen: ReadonlySet<string>;
 }
 
-/** Clocks differ: a later change may have the earlier time. */
-function happen(all: readonly Event[], merge: Merge): History {
+/** Applies the events. The clocks are skewed, so a later write may have an earlier time. */
+function applyEvents(all: readonly Event[], merge: Merge): History {
   const copies: (Uint8Array | undefined)[] = [undefined, undefined, undefined];
   const clocks = [1000, 500, 0];
   const seen: Set<string>[] = [new Set(), new Set(), new Set()];
@@ -44,8 +44,8 @@ function happen(all: readonly Event[], merge: Merge): History {
   for (const [number, { at, from }] of all.entries()) {
     if (from === undefined) {
       clocks[at]!++;
-      const stamp: VersionId = { time: clocks[at]!, logical: 0, node: nodes[at]! };
-      copies[at] = writeRegister(copies[at], bytesOf(String(number)), stamp);
+      const id: VersionId = { time: clocks[at]!, logical: 0, node: nodes[at]! };
+      copies[at] = writeRegister(copies[at], bytesOf(String(number)), id);
       for (const known of seen[at]!) unseen.delete(known);
       unseen.add(String(number));
       seen[at]!.add(String(number));
@@ -58,28 +58,29 @@ function happen(all: readonly Event[], merge: Merge): History {
   return { copies, unseen };
 }
 
-const numbersOf = (note: Uint8Array): string[] => versionsOf(note).map((version) => byteString(version));
+const numbersOf = (register: Uint8Array): string[] =>
+  versionsOf(register).map((version) => byteString(version));
 
-/** Merged in any order, the copies have just the changes that none has seen since. */
+/** Checks that the copies, merged in any order, hold exactly the writes that no later write has seen. */
 function checkLaws(merge: Merge): void {
   fc.assert(
     fc.property(events, fc.shuffledSubarray([0, 1, 2], { minLength: 3 }), (all, order) => {
-      const { copies, unseen } = happen(all, merge);
+      const { copies, unseen } = applyEvents(all, merge);
       const known = order.flatMap((at) => copies[at] ?? []);
       if (known.length === 0) return;
-      const whole = known.reduce(merge);
-      assert.deepEqual(numbersOf(whole).sort(), [...unseen].sort());
-      assert.deepEqual(known.toReversed().reduce(merge), whole);
-      for (const copy of known) assert.deepEqual(merge(whole, copy), whole);
+      const merged = known.reduce(merge);
+      assert.deepEqual(numbersOf(merged).sort(), [...unseen].sort());
+      assert.deepEqual(known.toReversed().reduce(merge), merged);
+      for (const copy of known) assert.deepEqual(merge(merged, copy), merged);
     }),
   );
 }
 
-test('no change is lost to one that has not seen it, and all copies end the same', () => {
+test('copies converge, and lose no write to a concurrent one', () => {
   checkLaws(mergeRegisters);
 });
 
-test('were the later change to win, it would be', () => {
-  const latest = (note: Uint8Array): number => Number(numbersOf(note).at(-1));
+test('the laws detect a last-write-wins merge', () => {
+  const latest = (register: Uint8Array): number => Number(numbersOf(register).at(-1));
   assert.throws(() => checkLaws((a, b) => (latest(a) >= latest(b) ? a : b)));
 });

@@ -1,7 +1,7 @@
 /**
- * Paxos by its own model: some thousand random runs of `test/support/paxos-world.ts`, with messages lost,
- * doubled and late, acceptors that crash and know only what was durable, proposers that forget themselves.
- * Agreement, validity, and an end once the storm is over; and each way to get it wrong is seen.
+ * Paxos in thousands of random runs of `test/support/paxos-world.ts`. Messages are lost, duplicated and delayed,
+ * acceptors crash and keep only their durable state, and proposers restart without state. The runs check agreement,
+ * validity, and termination once faults stop. Mutants show that the checks can fail.
  */
 
 import assert from 'node:assert/strict';
@@ -13,7 +13,7 @@ import { type AcceptorState, decodeAcceptor, encodeAcceptor } from '../../src/pa
 import type { Ballot } from '../../src/paxos/ballot.ts';
 import { type PaxosOutcome, PaxosWorld, type PaxosWorldOptions } from '../support/paxos-world.ts';
 
-/** The runs of each test: a mutant must be seen within as many as the true one is clean over. */
+/** The number of runs in each test. A mutant must be detected within as many runs as the original code passes. */
 const seedCount = 4000;
 
 function run(seed: number, misuse?: PaxosWorldOptions['misuse'], worldClass = PaxosWorld): PaxosOutcome {
@@ -28,7 +28,7 @@ function run(seed: number, misuse?: PaxosWorldOptions['misuse'], worldClass = Pa
   }).run();
 }
 
-test('one value is chosen, one that was proposed, and everybody comes to know it', () => {
+test('exactly one proposed value is chosen, and every proposer learns it', () => {
   let refusals = 0;
   let adoptions = 0;
   let crashes = 0;
@@ -41,15 +41,15 @@ test('one value is chosen, one that was proposed, and everybody comes to know it
   }
   // Runs in which nothing happens would prove nothing.
   assert.ok(refusals > 10 * seedCount, `${refusals} refusals`);
-  assert.ok(adoptions > seedCount, `${adoptions} values taken over`);
+  assert.ok(adoptions > seedCount, `${adoptions} values were adopted from earlier votes`);
   assert.ok(crashes > 10 * seedCount, `${crashes} crashes`);
 });
 
-describe('each way to get it wrong is seen', () => {
-  function mustBeSeen(isWrong: (seed: number) => boolean): void {
+describe('the checks detect the bug', () => {
+  function assertDetected(isWrong: (seed: number) => boolean): void {
     let seed = 0;
     while (seed < seedCount && !isWrong(seed)) seed++;
-    assert.ok(seed < seedCount, `not seen in ${seedCount} runs`);
+    assert.ok(seed < seedCount, `not detected in ${seedCount} runs`);
   }
 
   for (const name of [
@@ -65,12 +65,12 @@ describe('each way to get it wrong is seen', () => {
   ]) {
     test(name, async () => {
       const file = 'test/support/paxos-world.ts';
-      const broken = await loadMutant<typeof import('../support/paxos-world.ts')>(name, file);
-      mustBeSeen((seed) => run(seed, undefined, broken.PaxosWorld).fault !== undefined);
+      const mutated = await loadMutant<typeof import('../support/paxos-world.ts')>(name, file);
+      assertDetected((seed) => run(seed, undefined, mutated.PaxosWorld).fault !== undefined);
     });
   }
   for (const misuse of ['ballot-reused', 'wrong-epoch'] as const) {
-    test(misuse, () => mustBeSeen((seed) => run(seed, misuse).fault !== undefined));
+    test(misuse, () => assertDetected((seed) => run(seed, misuse).fault !== undefined));
   }
 });
 
@@ -97,7 +97,7 @@ const stateArbitrary: fc.Arbitrary<AcceptorState> = fc.record(
   { noNullPrototype: true },
 );
 
-test('what an acceptor remembers, written down and read again, is the same', () => {
+test('the state of an acceptor survives encoding and decoding', () => {
   fc.assert(
     fc.property(stateArbitrary, (state) => {
       assert.deepEqual(decodeAcceptor(encodeAcceptor(state)), state);
@@ -105,14 +105,14 @@ test('what an acceptor remembers, written down and read again, is the same', () 
   );
 });
 
-test('damaged memory is an error, never an acceptor that promised nothing', () => {
+test('decoding a damaged acceptor state throws, instead of returning an acceptor without promises', () => {
   const isCorrupt = (error: unknown): boolean => error instanceof CodedError && error.code === 'corrupt';
   fc.assert(
     fc.property(stateArbitrary, fc.nat(), fc.integer({ min: 1, max: 255 }), (state, at, flip) => {
-      const note = encodeAcceptor(state);
-      note[at % note.length]! ^= flip;
-      assert.throws(() => decodeAcceptor(note), isCorrupt);
-      assert.throws(() => decodeAcceptor(note.subarray(0, at % note.length)), isCorrupt);
+      const bytes = encodeAcceptor(state);
+      bytes[at % bytes.length]! ^= flip;
+      assert.throws(() => decodeAcceptor(bytes), isCorrupt);
+      assert.throws(() => decodeAcceptor(bytes.subarray(0, at % bytes.length)), isCorrupt);
     }),
   );
 });

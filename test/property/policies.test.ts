@@ -1,4 +1,4 @@
-/** Laws of policies: what is written reads back. */
+/** Policies survive their text, JSON and binary encodings, and policy documents merge as a join. */
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
@@ -41,16 +41,16 @@ function policies(n: number): fc.Arbitrary<Policy> {
 const policyAndN = replicas.chain((n) => policies(n).map((policy) => ({ n, policy })));
 
 describe('policies', () => {
-  test('text reads back as the policy it was made of, in any case of its letters', () => {
+  test('survive formatting and parsing as text, in upper or lower case', () => {
     fc.assert(
-      fc.property(policyAndN, fc.boolean(), ({ n, policy }, small) => {
+      fc.property(policyAndN, fc.boolean(), ({ n, policy }, isLowerCase) => {
         const text = policyText(policy, n);
-        assert.deepEqual(policyFromText(small ? text.toLowerCase() : text, n), policy);
+        assert.deepEqual(policyFromText(isLowerCase ? text.toLowerCase() : text, n), policy);
       }),
     );
   });
 
-  test('what JSON shows reads back as a policy that means the same', () => {
+  test('survive conversion to JSON and back', () => {
     fc.assert(
       fc.property(policyAndN, ({ n, policy }) => {
         const full = { conflicts: 'last-write-wins', siblingsRead: 'newest', ttlMs: 0, ...policy };
@@ -59,7 +59,7 @@ describe('policies', () => {
     );
   });
 
-  test('any text is a policy that can be, or refused as invalid', () => {
+  test('parse from arbitrary text with valid quorums, or are rejected as invalid', () => {
     const words = fc.constantFrom(
       'PA/EC',
       'PC/EL',
@@ -90,18 +90,18 @@ describe('policies', () => {
 });
 
 const actors = fc.constantFrom('n1', 'n2', 'n3');
-const stampedRules = fc.record({
+const ruleRecords = fc.record({
   prefix: fc.constantFrom('', 'a', 'b', 'b:'),
   policy: fc.option(policies(9), { nil: undefined }),
   time: fc.integer({ min: 0, max: 3 }),
   logical: fc.integer({ min: 0, max: 1 }),
   node: actors,
 });
-const stampedRule: fc.Arbitrary<TimestampedRule> = stampedRules.map((rule) => ({ ...rule }));
-const document = fc.array(stampedRule, { maxLength: 8 }).map((rules) => PolicyDocument.EMPTY.with(rules));
+const timestampedRule: fc.Arbitrary<TimestampedRule> = ruleRecords.map((rule) => ({ ...rule }));
+const document = fc.array(timestampedRule, { maxLength: 8 }).map((rules) => PolicyDocument.EMPTY.with(rules));
 
-describe('documents of policies', () => {
-  test('merge is commutative, associative and idempotent', () => {
+describe('policy documents', () => {
+  test('merge commutatively, associatively and idempotently', () => {
     const equal = (a: PolicyDocument, b: PolicyDocument): void => {
       assert.deepEqual(a.rules(), b.rules());
       assert.deepEqual(a.digest, b.digest);
@@ -110,18 +110,22 @@ describe('documents of policies', () => {
       fc.property(document, document, document, (a, b, c) => {
         equal(a.with(b.rules()), b.with(a.rules()));
         equal(a.with(b.rules()).with(c.rules()), a.with(b.with(c.rules()).rules()));
-        assert.equal(a.with(a.rules()), a, 'the same object: nothing to store');
+        assert.equal(
+          a.with(a.rules()),
+          a,
+          'an unchanged document is the same object, so it is not stored again',
+        );
       }),
     );
   });
 
-  test('notes and messages come back as they were written; a flipped bit is no document', () => {
+  test('survive their storage and wire encodings, and are rejected if a stored bit flips', () => {
     fc.assert(
       fc.property(document, fc.nat(), (given, at) => {
-        const note = given.encode();
-        assert.deepEqual(PolicyDocument.decode(note)?.rules(), given.rules());
-        note[at % note.length]! ^= 1 << (at & 7);
-        assert.equal(PolicyDocument.decode(note), undefined);
+        const bytes = given.encode();
+        assert.deepEqual(PolicyDocument.decode(bytes)?.rules(), given.rules());
+        bytes[at % bytes.length]! ^= 1 << (at & 7);
+        assert.equal(PolicyDocument.decode(bytes), undefined);
         const writer = new ByteWriter(64);
         const page = {
           isLast: (at & 1) === 0,
@@ -130,7 +134,7 @@ describe('documents of policies', () => {
           rules: given.rules(),
         };
         writePolicyRules(writer, page);
-        // Behind type and id.
+        // Skip the message type and id.
         const reader = new ByteReader(writer.view(), 5);
         assert.deepEqual(readPolicyRules(reader), page);
         assert.equal(reader.remaining, 0);

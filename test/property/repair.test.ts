@@ -1,6 +1,6 @@
 /**
- * Laws of comparisons, for any two stores: after sessions all rows are equal, each the winner of what
- * there was; nothing is sent that was not needed; equal stores cost nothing but roots.
+ * Properties of anti-entropy between any two stores. After a session both hold the merged version of every row, no row
+ * was sent needlessly, and a second session finds every partition equal.
  */
 
 import assert from 'node:assert/strict';
@@ -21,13 +21,13 @@ const rowsOfSide = fc.array(
       ms: fc.integer({ min: 1, max: 500 }),
       dead: fc.boolean(),
     })
-    // No two writes have one stamp: what is dead differs in its time from what is not.
+    // No two writes may share a timestamp, so tombstones get odd times and values even ones.
     .map(({ key, ms, dead }) => ({ key, ms: 2 * ms + (dead ? 1 : 0), dead })),
   { maxLength: 60 },
 );
 const partitionCount = fc.constantFrom(1, 2, 8, 64, 1024, 16_384);
 
-function winners(
+function mergedRows(
   ...sides: readonly (readonly { key: string; ms: number; dead: boolean }[])[]
 ): Map<string, Row> {
   const all = new Map<string, Row>();
@@ -40,8 +40,8 @@ function winners(
   return all;
 }
 
-describe('comparisons', () => {
-  it('make any two stores equal, to the winner of each row, in one session and no more rows than needed', () => {
+describe('anti-entropy sessions', () => {
+  it('bring two stores to the merged version of each row in one session, and send only the rows that differ', () => {
     fc.assert(
       fc.property(rowsOfSide, rowsOfSide, partitionCount, fc.boolean(), (ofA, ofB, count, exact) => {
         const pair = new Pair({ partitionCount: exact ? 1 : count });
@@ -50,13 +50,13 @@ describe('comparisons', () => {
         const before = [pair.held(pair.a), pair.held(pair.b)] as const;
         const { error, outcomes } = pair.compare(pair.a, { exact });
         assert.equal(error, undefined);
-        const expected = new Map([...winners(ofA, ofB)].sort(([x], [y]) => (x < y ? -1 : 1)));
+        const expected = new Map([...mergedRows(ofA, ofB)].sort(([x], [y]) => (x < y ? -1 : 1)));
         const asText = new Map([...expected].map(([key, row]) => [key, [...row].join()]));
         assert.deepEqual(pair.held(pair.a), asText);
         assert.deepEqual(pair.held(pair.b), asText);
         const sum = totals(outcomes);
         const lacking = (held: ReadonlyMap<string, string>): number =>
-          [...asText].filter(([key, row]) => !isSameStamp(held.get(key), row)).length;
+          [...asText].filter(([key, row]) => !isSameTimestamp(held.get(key), row)).length;
         assert.equal(sum.taken, lacking(before[0]));
         assert.equal(sum.sent, lacking(before[1]));
         assert.equal(totals(pair.compare(pair.b, { exact }).outcomes).equal, pair.table.partitionCount);
@@ -65,7 +65,7 @@ describe('comparisons', () => {
     );
   });
 
-  it('never lose or resurrect under any horizons: what is deleted behind a horizon stays deleted', () => {
+  it('neither lose nor resurrect rows when one replica has a tombstone horizon', () => {
     fc.assert(
       fc.property(
         rowsOfSide,
@@ -74,19 +74,19 @@ describe('comparisons', () => {
         fc.boolean(),
         (common, later, horizonMs, byA) => {
           const pair = new Pair({ partitionCount: 1 });
-          // b has an old copy of what both had; a went on, and closed its past at the horizon.
+          // b has an old copy of the common rows. a has later writes too, and has advanced its horizon.
           for (const { key, ms, dead } of common)
             for (const side of [pair.a, pair.b]) side.put(key, ms, dead ? null : undefined);
           for (const { key, ms, dead } of later) pair.a.put(key, ms, dead ? null : undefined);
-          const held = winners(common, later);
+          const held = mergedRows(common, later);
           pair.a.replica.raiseHorizon(0, 1_700_000_000_000 - 1_000_000 + horizonMs, {
             stored: () => undefined,
           });
           pair.pump();
           const expected = pair.held(pair.a);
           for (let round = 0; round < 3; round++) pair.compare(byA ? pair.a : pair.b, { exact: true });
-          assert.deepEqual(pair.held(pair.a), expected, 'the side ahead keeps what it had');
-          assert.deepEqual(pair.held(pair.b), expected, 'the side behind holds the same');
+          assert.deepEqual(pair.held(pair.a), expected, 'the up-to-date replica keeps its rows');
+          assert.deepEqual(pair.held(pair.b), expected, 'the stale replica ends with the same rows');
           for (const [key, row] of held)
             if (row[1] === 0) assert.equal(isAlive(pair.held(pair.b).get(key)), false);
         },
@@ -96,8 +96,8 @@ describe('comparisons', () => {
   });
 });
 
-describe('the hash forest', () => {
-  it('is the same in whatever order rows are added, and tells any change of a key or stamp', () => {
+describe('the Merkle forest', () => {
+  it('has the same hash for any insertion order, and another one if a row is missing or its timestamp differs', () => {
     const hash = new RowHash();
     fc.assert(
       fc.property(
@@ -134,8 +134,8 @@ describe('the hash forest', () => {
   });
 });
 
-/** Rows as text (`Pair.held`): kind and stamp are the bytes 1 to 21. */
-function isSameStamp(a: string | undefined, b: string): boolean {
+/** Compares rows in the text form of `Pair.held`, in which bytes 2 to 21 are the timestamp. */
+function isSameTimestamp(a: string | undefined, b: string): boolean {
   return a?.split(',').slice(2, 22).join() === b.split(',').slice(2, 22).join();
 }
 

@@ -1,4 +1,4 @@
-/** Laws of the Redis protocol codec, over values and cuts that fast-check draws and shrinks. */
+/** Properties of the RESP codec, for values and split points that fast-check generates. */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -24,12 +24,12 @@ import {
 } from '../../src/resp/value.ts';
 
 const bytes = fc.uint8Array({ maxLength: 300 });
-const cuts = fc.array(fc.nat(), { maxLength: 12 });
+const splitPoints = fc.array(fc.nat(), { maxLength: 12 });
 
-/** `whole` in pieces, cut at `at` modulo its length. */
-function cut(whole: Uint8Array, at: readonly number[]): Uint8Array[] {
-  const places = [0, ...at.map((place) => place % (whole.length + 1)), whole.length].sort((a, b) => a - b);
-  return places.slice(1).map((end, i) => whole.subarray(places[i], end));
+/** Splits `whole` at the offsets `at`, taken modulo its length. */
+function split(whole: Uint8Array, at: readonly number[]): Uint8Array[] {
+  const offsets = [0, ...at.map((offset) => offset % (whole.length + 1)), whole.length].sort((a, b) => a - b);
+  return offsets.slice(1).map((end, i) => whole.subarray(offsets[i], end));
 }
 
 function joined(write: (writer: ByteWriter) => void): Uint8Array {
@@ -38,17 +38,17 @@ function joined(write: (writer: ByteWriter) => void): Uint8Array {
   return writer.take();
 }
 
-test('a command encoded and cut anywhere is the same command', () => {
+test('an encoded command parses to the same command, wherever its bytes are split', () => {
   const commands = fc.array(fc.array(bytes, { minLength: 1, maxLength: 6 }), { maxLength: 5 });
   fc.assert(
-    fc.property(commands, cuts, (sent, at) => {
+    fc.property(commands, splitPoints, (sent, at) => {
       const whole = joined((writer) => {
         for (const words of sent) encodeReply(writer, words, 2);
       });
       const parser = new RequestParser();
       const got: Uint8Array[][] = [];
-      for (const piece of cut(whole, at)) {
-        parser.push(piece);
+      for (const chunk of split(whole, at)) {
+        parser.push(chunk);
         for (let words = parser.next(); words !== undefined; words = parser.next()) got.push(words);
       }
       assert.deepEqual(got, sent);
@@ -79,17 +79,17 @@ const { reply } = fc.letrec<{ reply: RespValue; items: RespValue[] }>((tie) => (
   ),
 }));
 
-test('in RESP3 a reply encoded and cut anywhere is the same reply', () => {
+test('a RESP3 reply parses to the same reply, wherever its bytes are split', () => {
   fc.assert(
-    fc.property(reply, reply, cuts, (first, second, at) => {
+    fc.property(reply, reply, splitPoints, (first, second, at) => {
       const whole = joined((writer) => {
         encodeReply(writer, first, 3);
         encodeReply(writer, second, 3);
       });
       const parser = new ReplyParser();
       const got: RespValue[] = [];
-      for (const piece of cut(whole, at)) {
-        parser.push(piece);
+      for (const chunk of split(whole, at)) {
+        parser.push(chunk);
         for (let value = parser.next(); value !== undefined; value = parser.next()) got.push(value);
       }
       assert.deepEqual(got, [first, second]);
@@ -98,7 +98,7 @@ test('in RESP3 a reply encoded and cut anywhere is the same reply', () => {
   );
 });
 
-test('in RESP2 every reply is one well-formed reply', () => {
+test('every reply encodes as exactly one well-formed RESP2 reply', () => {
   fc.assert(
     fc.property(reply, (value) => {
       const parser = new ReplyParser();
@@ -110,7 +110,7 @@ test('in RESP2 every reply is one well-formed reply', () => {
   );
 });
 
-test('an integer is taken if and only if printing it gives the same text', () => {
+test('an integer is accepted if and only if it is in canonical form and fits 64 bits', () => {
   const text = fc.oneof(
     fc.bigInt({ min: -(2n ** 64n), max: 2n ** 64n }).map(String),
     fc.stringMatching(/^[-+ 0]{0,2}[0-9]{0,20}$/),
@@ -155,7 +155,7 @@ test('a reply that was encoded in chunks reaches a client as the same bytes, and
 
 test('a bulk string is encoded in steps of 64 KiB, and neither protocol copies it again', () => {
   for (const length of [0, 65_535, 65_536, 65_537, 1_000_000]) {
-    // Line ends in the string must not be taken for those of the protocol.
+    // Line ends in the string must not be mistaken for those of the protocol.
     const bytes = Uint8Array.from({ length }, (_, at) => '\r\n~1'.charCodeAt(at % 4));
     assert.equal([...encodedBulk(bytes)].length, Math.ceil(length / 65_536));
     const long = runToEnd(encodedBulk(bytes));

@@ -1,7 +1,4 @@
-/**
- * Properties of the ring at random sizes, weights, zones and histories: what every table must hold to,
- * whatever led to it.
- */
+/** Properties of placement tables with random sizes, weights, zones and membership changes. */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -32,7 +29,7 @@ const optionsArbitrary = fc.record({
   replicaCount: fc.oneof(fc.integer({ min: 1, max: 5 }), fc.integer({ min: 1, max: 15 })),
 });
 
-/** Members now and members next: some leave, some join. */
+/** The members before and after a change in which some leave and some join. */
 const changeArbitrary = fc
   .tuple(membersArbitrary, membersArbitrary, fc.integer({ min: 0, max: 24 }))
   .map(([now, others, gone]) => {
@@ -63,7 +60,7 @@ function assertEven(table: Table): void {
     assert.ok(counts[at]! <= 1.5 * share + 3, `${counts[at]} replicas for a share of ${share}`);
 }
 
-test('few lists name distinct machines in as many zones as there can be; replicas are even', () => {
+test('a new table is compact and balanced, and its lists span distinct machines and as many zones as possible', () => {
   fc.assert(
     fc.property(membersArbitrary, optionsArbitrary, (members, options) => {
       const table = place(undefined, members, options);
@@ -75,7 +72,7 @@ test('few lists name distinct machines in as many zones as there can be; replica
   );
 });
 
-test('so they are after any change, and the table does not depend on the order of members', () => {
+test('a table stays compact, balanced and spread after any change, and does not depend on the order of members', () => {
   fc.assert(
     fc.property(changeArbitrary, optionsArbitrary, ({ now, next }, options) => {
       const before = place(undefined, now, options);

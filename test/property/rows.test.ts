@@ -1,6 +1,6 @@
 /**
- * Rows and their merge, the heart: the laws that replication rests on, over random rows, and what the
- * bytes of a row and of a row key promise. A merge that breaks the laws is shown to be caught.
+ * The laws of merging rows, on which replication rests, and the formats of rows and row keys. Faulty merges show that
+ * the laws can fail.
  */
 
 import assert from 'node:assert/strict';
@@ -50,7 +50,7 @@ import {
 
 const u48Max = 2 ** 48 - 1;
 
-/** A record as the code under test makes them, with a prototype. */
+/** Generates records with a prototype, as the code under test creates them. */
 function record<T>(model: { [K in keyof T]: fc.Arbitrary<T[K]> }): fc.Arbitrary<T> {
   return fc.record<T>(model, { noNullPrototype: true }) as fc.Arbitrary<T>;
 }
@@ -59,21 +59,21 @@ const u48: fc.Arbitrary<number> = fc.oneof(
   fc.constantFrom(0, 1, 255, 256, 2 ** 31, 2 ** 32 - 1, 2 ** 32, u48Max),
   fc.maxSafeNat().map((value) => value % (u48Max + 1)),
 );
-const anyStamp: fc.Arbitrary<TimestampParts> = record({
+const anyTimestamp: fc.Arbitrary<TimestampParts> = record({
   time: u48,
   logical: fc.nat(0xffff),
   actor: u48,
   counter: u48,
 });
-/** Stamps that differ in a part or two. */
-const closeStamp: fc.Arbitrary<TimestampParts> = record({
+/** Timestamps that differ in only one or two fields. */
+const closeTimestamp: fc.Arbitrary<TimestampParts> = record({
   time: fc.nat(1),
   logical: fc.nat(1),
   actor: fc.nat(1),
   counter: fc.nat(1),
 });
-/** So few that equal ones meet in a fourth of all pairs. */
-const fewStamps: fc.Arbitrary<TimestampParts> = fc.constantFrom(
+/** So few timestamps that a quarter of all pairs are equal. */
+const fewTimestamps: fc.Arbitrary<TimestampParts> = fc.constantFrom(
   { time: 1, logical: 0, actor: 1, counter: 1 },
   { time: 1, logical: 0, actor: 2, counter: 1 },
   { time: 1, logical: 1, actor: 1, counter: 2 },
@@ -81,7 +81,7 @@ const fewStamps: fc.Arbitrary<TimestampParts> = fc.constantFrom(
 );
 const anyBody: fc.Arbitrary<RowBody> = record({
   kind: fc.constantFrom(KIND_TOMBSTONE, KIND_STRING),
-  // Short and long values are checksummed in two ways: both must come up.
+  // Short and long values are checksummed differently, so both must occur.
   value: fc.uint8Array({ maxLength: 150, size: 'max' }),
   expireAt: fc.oneof(fc.constant(0), u48),
 });
@@ -90,7 +90,7 @@ const closeBody: fc.Arbitrary<RowBody> = record({
   value: fc.uint8Array({ maxLength: 2, max: 1 }),
   expireAt: fc.nat(1),
 });
-/** Keys in which zero bytes, ones and 0xff are common: where escaping can go wrong. */
+/** Keys with many 0, 1 and 0xff bytes, which exercise escaping. */
 const anyKey: fc.Arbitrary<ByteString> = fc
   .array(fc.oneof(fc.constantFrom(0, 1, 2, 0xff, 0x7b, 0x7d), fc.nat(255)), { maxLength: 12 })
   .map((bytes) => byteString(Uint8Array.from(bytes)));
@@ -100,14 +100,14 @@ const merged: Merge = (a, b) => mergeRows(mergeKey, a, b);
 
 const anyRow: fc.Arbitrary<Row> = fc
   .oneof(
-    { weight: 3, arbitrary: fc.tuple(closeBody, fewStamps) },
-    { weight: 1, arbitrary: fc.tuple(anyBody, anyStamp) },
+    { weight: 3, arbitrary: fc.tuple(closeBody, fewTimestamps) },
+    { weight: 1, arbitrary: fc.tuple(anyBody, anyTimestamp) },
   )
-  .map(([body, stamp]) => encodeRow(mergeKey, body, stamp));
+  .map(([body, timestamp]) => encodeRow(mergeKey, body, timestamp));
 
 type Merge = (a: Row, b: Row) => Row;
 
-/** The three laws, and that nothing is made up and nothing newer is lost. */
+/** The three laws of a join, and that a merge returns the input with the greater timestamp. */
 const laws: Readonly<Record<string, (merge: Merge) => void>> = {
   commutative: (merge) =>
     fc.assert(fc.property(anyRow, anyRow, (a, b) => assert.deepEqual(merge(a, b), merge(b, a)))),
@@ -126,7 +126,7 @@ const laws: Readonly<Record<string, (merge: Merge) => void>> = {
         assert.deepEqual(merge(merged, b), merged);
       }),
     ),
-  'of the greatest stamp': (merge) =>
+  'last-write-wins': (merge) =>
     fc.assert(
       fc.property(anyRow, anyRow, (a, b) => {
         const merged = merge(a, b);
@@ -136,7 +136,7 @@ const laws: Readonly<Record<string, (merge: Merge) => void>> = {
     ),
 };
 
-/** Names of the laws that a merge breaks. */
+/** Returns the names of the laws that a merge breaks. */
 function lawsBroken(merge: Merge): string[] {
   return Object.keys(laws).filter((name) => {
     try {
@@ -171,13 +171,13 @@ describe('merge', () => {
     );
   });
 
-  test('a merge that breaks a law is caught', () => {
+  test('is distinguished by the laws from six faulty merges', () => {
     assert.deepEqual(lawsBroken(merged), []);
     const byTimeAlone: Merge = (a, b) => (rowTime(a) >= rowTime(b) ? a : b);
     const brokenMerges: Readonly<Record<string, Merge>> = {
       'last arrival wins': (_, b) => b,
       'first arrival wins': (a) => a,
-      'equal stamps: the first wins': (a, b) => (compareRowTimestamps(a, b) >= 0 ? a : b),
+      'equal timestamps: the first wins': (a, b) => (compareRowTimestamps(a, b) >= 0 ? a : b),
       'only the time counts': byTimeAlone,
       'the larger value wins': (a, b) => (a.length >= b.length ? a : b),
       'tombstones lose': (a, b) => {
@@ -188,16 +188,16 @@ describe('merge', () => {
     for (const [name, merge] of Object.entries(brokenMerges))
       assert.notDeepEqual(lawsBroken(merge), [], name);
     assert.ok(lawsBroken(brokenMerges['last arrival wins']!).includes('commutative'));
-    assert.ok(lawsBroken(brokenMerges['equal stamps: the first wins']!).includes('commutative'));
-    assert.deepEqual(lawsBroken(brokenMerges['tombstones lose']!), ['of the greatest stamp']);
+    assert.ok(lawsBroken(brokenMerges['equal timestamps: the first wins']!).includes('commutative'));
+    assert.deepEqual(lawsBroken(brokenMerges['tombstones lose']!), ['last-write-wins']);
   });
 });
 
-describe('row', () => {
-  test('encodes and reads back', () => {
+describe('a row', () => {
+  test('decodes to the fields that were encoded', () => {
     fc.assert(
-      fc.property(anyKey, anyBody, anyStamp, fc.nat(7), (key, body, stamp, offset) => {
-        const encoded = encodeRow(rowKeyOf(key), body, stamp);
+      fc.property(anyKey, anyBody, anyTimestamp, fc.nat(7), (key, body, timestamp, offset) => {
+        const encoded = encodeRow(rowKeyOf(key), body, timestamp);
         // A row read from a frame or from disk is a view into something larger.
         const around = new Uint8Array(encoded.length + offset + 3).fill(0xaa);
         around.set(encoded, offset);
@@ -207,26 +207,26 @@ describe('row', () => {
         assert.deepEqual({ kind: rowKind(row), value: rowValue(row), expireAt: rowExpireAt(row) }, body);
         assert.deepEqual(
           { time: rowTime(row), logical: rowLogical(row), actor: rowActor(row), counter: rowCounter(row) },
-          stamp,
+          timestamp,
         );
-        assert.deepEqual(rowTimestamp(row), encodeTimestamp(stamp));
-        assert.equal(timestampTime(rowTimestamp(row)), stamp.time);
-        assert.equal(timestampLogical(rowTimestamp(row)), stamp.logical);
+        assert.deepEqual(rowTimestamp(row), encodeTimestamp(timestamp));
+        assert.equal(timestampTime(rowTimestamp(row)), timestamp.time);
+        assert.equal(timestampLogical(rowTimestamp(row)), timestamp.logical);
       }),
     );
   });
 
-  test('owns its bytes: the value handed in may change afterwards', () => {
+  test('copies its value, so the caller may change the original', () => {
     const value = Uint8Array.of(1, 2, 3);
-    const row = encodeRow(mergeKey, { kind: KIND_STRING, value, expireAt: 0 }, stampOf(1));
+    const row = encodeRow(mergeKey, { kind: KIND_STRING, value, expireAt: 0 }, timestampOf(1));
     value[0] = 9;
     assert.deepEqual(rowValue(row), Uint8Array.of(1, 2, 3));
   });
 
-  test('any single flipped bit, any cut and any other key is noticed', () => {
+  test('fails its checksum after any bit flip or truncation, and under any other key', () => {
     for (const length of [0, 1, 63, 64, 65, 300]) {
       const value = Uint8Array.from({ length }, (_, i) => (i * 37) & 0xff);
-      const row = encodeRow(mergeKey, { kind: KIND_STRING, value, expireAt: 12345 }, stampOf(77));
+      const row = encodeRow(mergeKey, { kind: KIND_STRING, value, expireAt: 12345 }, timestampOf(77));
       assert.ok(isRowIntact(mergeKey, row));
       for (let bit = 0; bit < row.length * 8; bit++) {
         const damaged = row.slice();
@@ -234,7 +234,7 @@ describe('row', () => {
         assert.ok(!isRowIntact(mergeKey, damaged), `bit ${bit} of a row with a value of ${length} bytes`);
       }
       for (let end = 0; end < row.length; end++) {
-        assert.ok(!isRowIntact(mergeKey, row.subarray(0, end)), `cut at ${end} of ${row.length}`);
+        assert.ok(!isRowIntact(mergeKey, row.subarray(0, end)), `truncated to ${end} of ${row.length} bytes`);
       }
       const keyBytes = bytesOf(mergeKey);
       for (let bit = 0; bit < keyBytes.length * 8; bit++) {
@@ -245,20 +245,20 @@ describe('row', () => {
     }
   });
 
-  test('a row of another format version is refused, though its checksum is right', () => {
-    const row = encodeRow(mergeKey, { kind: KIND_STRING, value: bytesOf('v'), expireAt: 0 }, stampOf(1));
-    const sign = (): void => {
-      const signed = `${mergeKey}${byteString(row, 0, 28)}${byteString(row, ROW_HEADER_BYTES)}`;
-      writeU32(row, 28, crc32Text(signed));
+  test('is rejected if it has another format version, even with a valid checksum', () => {
+    const row = encodeRow(mergeKey, { kind: KIND_STRING, value: bytesOf('v'), expireAt: 0 }, timestampOf(1));
+    const setChecksum = (): void => {
+      const covered = `${mergeKey}${byteString(row, 0, 28)}${byteString(row, ROW_HEADER_BYTES)}`;
+      writeU32(row, 28, crc32Text(covered));
     };
-    sign();
-    assert.ok(isRowIntact(mergeKey, row), 'the checksum is that of row key, header and value');
+    setChecksum();
+    assert.ok(isRowIntact(mergeKey, row), 'the checksum covers the row key, the header and the value');
     row[0] = 2;
-    sign();
+    setChecksum();
     assert.equal(isRowIntact(mergeKey, row), false);
   });
 
-  test('random bytes are refused or read, never a crash', () => {
+  test('is rejected without an exception if it consists of random bytes', () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 80 }), (bytes) => {
         assert.equal(isRowIntact(mergeKey, bytes), false);
@@ -266,10 +266,10 @@ describe('row', () => {
     );
   });
 
-  test('is live until its time, and a tombstone never', () => {
+  test('is live until its expiry, unless it is a tombstone', () => {
     fc.assert(
       fc.property(anyBody, u48, (body, wall) => {
-        const row = encodeRow(mergeKey, body, stampOf(1));
+        const row = encodeRow(mergeKey, body, timestampOf(1));
         const live = body.kind !== KIND_TOMBSTONE && (body.expireAt === 0 || wall < body.expireAt);
         assert.equal(isRowLive(row, wall), live);
         assert.deepEqual(liveBody(row, wall), live ? body : undefined);
@@ -278,7 +278,7 @@ describe('row', () => {
     const row = encodeRow(
       mergeKey,
       { kind: KIND_STRING, value: new Uint8Array(0), expireAt: 100 },
-      stampOf(1),
+      timestampOf(1),
     );
     assert.deepEqual(
       [99, 100, 101].map((wall) => isRowLive(row, wall)),
@@ -289,12 +289,12 @@ describe('row', () => {
   });
 });
 
-describe('stamp', () => {
+describe('a timestamp', () => {
   const numeric = (a: TimestampParts, b: TimestampParts): number =>
     a.time - b.time || a.logical - b.logical || a.actor - b.actor || a.counter - b.counter;
 
-  test('byte order is numeric order', () => {
-    const either = fc.oneof(closeStamp, anyStamp);
+  test('sorts bytewise in its numeric order', () => {
+    const either = fc.oneof(closeTimestamp, anyTimestamp);
     fc.assert(
       fc.property(either, either, anyBody, anyBody, (a, b, bodyA, bodyB) => {
         const expected = Math.sign(numeric(a, b));
@@ -307,10 +307,10 @@ describe('stamp', () => {
     );
   });
 
-  test('none is below every other', () => {
+  test('is never below TIMESTAMP_NONE', () => {
     fc.assert(
-      fc.property(anyStamp, (stamp) => {
-        const bytes = encodeTimestamp(stamp);
+      fc.property(anyTimestamp, (timestamp) => {
+        const bytes = encodeTimestamp(timestamp);
         const zero = bytes.every((byte) => byte === 0);
         assert.equal(Math.sign(compareTimestamps(TIMESTAMP_NONE, bytes)), zero ? 0 : -1);
       }),
@@ -318,8 +318,8 @@ describe('stamp', () => {
   });
 });
 
-describe('row key', () => {
-  test('gives back slot, key and element', () => {
+describe('a row key', () => {
+  test('decodes to its slot, key and element', () => {
     fc.assert(
       fc.property(anyKey, anyKey, (key, element) => {
         const head = rowKeyOf(key);
@@ -335,8 +335,8 @@ describe('row key', () => {
     );
   });
 
-  test('order is that of slot, key and element, zero bytes or not', () => {
-    // One hash tag keeps the keys in one slot, so that it is the keys that decide.
+  test('sorts by slot, key and element, even with zero bytes', () => {
+    // A hash tag keeps the keys in one slot, so that the keys decide the order.
     const tagged = anyKey.map((key) => `{t}${key}`);
     const order = (a: ByteString, b: ByteString): number => (a < b ? -1 : a > b ? 1 : 0);
     fc.assert(
@@ -348,7 +348,7 @@ describe('row key', () => {
     );
   });
 
-  test('lies between the ends of its slot, and notes of the node after all rows', () => {
+  test('sorts within the range of its slot, and before the metadata of the node', () => {
     fc.assert(
       fc.property(anyKey, anyKey, (key, element) => {
         const rowKey = elementRowKeyOf(key, element);
@@ -359,7 +359,7 @@ describe('row key', () => {
     assert.ok(slotStart(16_384) <= META_PREFIX);
   });
 
-  test('a form that no key has is refused', () => {
+  test('is rejected if no key encodes to it', () => {
     const refused: RowKey[] = [
       '',
       '\0\0',
@@ -378,14 +378,14 @@ describe('row key', () => {
         if (!isRowKey(text)) return;
         const key = rowKeyUserKey(text);
         const expected = elementRowKeyOf(key, rowKeyElement(text)).slice(2);
-        assert.equal(text.slice(2), expected, 'one key has one form');
+        assert.equal(text.slice(2), expected, 'each key has exactly one encoding');
       }),
       { numRuns: 2000 },
     );
   });
 });
 
-function stampOf(time: number): TimestampParts {
+function timestampOf(time: number): TimestampParts {
   return { time, logical: 1, actor: 2, counter: 3 };
 }
 

@@ -48,10 +48,11 @@ function change(collection: Collection, seed: number, time: number): void {
   for (let left = 1 + prng.below(4); left > 0; left--) {
     const savepoint = collection.changes;
     const name = prng.pick(names);
-    const kept = collection.get(name);
+    const existing = collection.get(name);
     if (prng.chance(0.2)) collection.delete(name);
     else if (prng.chance(0.1)) collection.reaffirm(name);
-    else if (kept !== undefined && prng.chance(0.25)) collection.setExpiry(name, prng.pick([0, time + 30]));
+    else if (existing !== undefined && prng.chance(0.25))
+      collection.setExpiry(name, prng.pick([0, time + 30]));
     else collection.set(name, bytesOf(`${time}`.repeat(prng.below(8))), prng.chance(0.1) ? time + 20 : 0);
     if (prng.chance(0.1)) collection.rollBack(savepoint);
   }
@@ -59,9 +60,9 @@ function change(collection: Collection, seed: number, time: number): void {
     collection.expireAt = prng.pick([0, time + 3, time + 1000]);
 }
 
-test('through expiry, flushes, merges, new writers and pruning', () => {
+test('splicing a row equals decoding it, through expiry, flushes, merges, new writers and pruning', () => {
   const prng = new Prng(20_261_229);
-  const ways = { spliced: 0, withNewActor: 0, withExpiry: 0, decoded: 0 };
+  const paths = { spliced: 0, withNewActor: 0, withExpiry: 0, decoded: 0 };
   for (let run = 0; run < 500; run++) {
     const rows: (Row | undefined)[] = [undefined, undefined];
     for (let time = 1; time <= 30; time++) {
@@ -91,17 +92,17 @@ test('through expiry, flushes, merges, new writers and pruning', () => {
       assert.deepEqual(actual, write(versionsOfRow(rows[at])), `run ${run}, time ${time}`);
       let row = actual.written.get(rowKey)!;
       if (watched?.isDecoded === false) {
-        ways.spliced++;
-        if (!watched.vector.some(({ actor }) => actor === event.actor)) ways.withNewActor++;
-        if (versionsOfRow(row).siblings.some(({ name }) => name === 't')) ways.withExpiry++;
-      } else ways.decoded++;
+        paths.spliced++;
+        if (!watched.vector.some(({ actor }) => actor === event.actor)) paths.withNewActor++;
+        if (versionsOfRow(row).siblings.some(({ name }) => name === 't')) paths.withExpiry++;
+      } else paths.decoded++;
       const other = rows[1 - at];
       if (other !== undefined && prng.chance(0.1)) row = mergeRows(rowKey, row, other);
       rows[at] = prng.chance(0.01) ? encodeRow(rowKey, textBody('plain'), event) : row;
     }
   }
   assert.ok(
-    Object.values(ways).every((count) => count > 500),
-    JSON.stringify(ways),
+    Object.values(paths).every((count) => count > 500),
+    JSON.stringify(paths),
   );
 });

@@ -1,6 +1,6 @@
 /**
- * Topologies over random histories of changes: what every epoch must hold to, whatever led to it, that bytes
- * there and back say the same, and that bytes from anywhere are an error at most.
+ * Topologies under random histories of changes. Every epoch satisfies the invariants, survives encoding, and damaged
+ * bytes decode to a valid topology or throw a coded error.
  */
 
 import assert from 'node:assert/strict';
@@ -21,9 +21,9 @@ import type { Topology } from '../../src/topology/topology.ts';
 import { balanceOf, movementOf } from '../support/ring-balance.ts';
 import { beginCopy, bootstrapTopology, memberOf } from '../support/topologies.ts';
 
-/** What happens to a cluster: a request made of dice, and then steps of the change. */
+/** A random membership request, or one step of the change in progress. */
 interface Event {
-  readonly what: 'join' | 'leave' | 'remove' | 'replace' | 'weight' | 'cancel' | 'force' | 'step';
+  readonly kind: 'join' | 'leave' | 'remove' | 'replace' | 'weight' | 'cancel' | 'force' | 'step';
   readonly pick: number;
   readonly weight: number;
 }
@@ -31,7 +31,7 @@ interface Event {
 const zones = ['a', 'b', 'c', 'd'];
 
 const eventArbitrary: fc.Arbitrary<Event> = fc.record({
-  what: fc.constantFrom(
+  kind: fc.constantFrom(
     'join' as const,
     'leave' as const,
     'remove' as const,
@@ -55,11 +55,11 @@ const historyArbitrary = fc.record({
   events: fc.array(eventArbitrary, { maxLength: 25 }),
 });
 
-function requestOf({ what, pick, weight }: Event, topology: Topology, next: number): TopologyRequest {
+function requestOf({ kind, pick, weight }: Event, topology: Topology, next: number): TopologyRequest {
   const { members } = topology;
   const { id } = members[pick % members.length]!;
   const member = memberOf(next, zones[pick % zones.length]!, weight);
-  switch (what) {
+  switch (kind) {
     case 'join':
       return { kind: 'join', member };
     case 'replace':
@@ -77,18 +77,18 @@ function requestOf({ what, pick, weight }: Event, topology: Topology, next: numb
   }
 }
 
-/** All epochs of a history, and the epoch before each. */
+/** Returns all epochs of a history, each with its predecessor. */
 function epochsOf(
   history: typeof historyArbitrary extends fc.Arbitrary<infer T> ? T : never,
 ): [Topology, Topology][] {
   const { size, zoneCount, replicaCount, events } = history;
-  const founders = Array.from({ length: size }, (_, at) => memberOf(at + 1, zones[at % zoneCount]!));
-  let topology = bootstrapTopology(founders, 64, replicaCount);
+  const bootstrapMembers = Array.from({ length: size }, (_, at) => memberOf(at + 1, zones[at % zoneCount]!));
+  let topology = bootstrapTopology(bootstrapMembers, 64, replicaCount);
   const epochs: [Topology, Topology][] = [[topology, topology]];
   let next = size + 1;
   for (const event of events) {
     let after: Topology | undefined;
-    if (event.what === 'step') {
+    if (event.kind === 'step') {
       after =
         topology.phase === 'steady'
           ? removeDepartedReplicas(topology, event.pick, 0)
@@ -97,7 +97,7 @@ function epochsOf(
       try {
         after = applyRequest(topology, requestOf(event, topology, next++), event.pick, 5).topology;
       } catch (error) {
-        // What cannot be done is refused in words, and changes nothing.
+        // An impossible request is rejected with a coded error, and changes nothing.
         assert.ok(error instanceof CodedError && error.outcome === 'fail');
         assert.ok(error.code === 'invalid' || error.code === 'unavailable');
       }
@@ -109,7 +109,7 @@ function epochsOf(
   return epochs;
 }
 
-/** N distinct owners a partition, in as many zones as there can be. */
+/** Asserts that each partition has N distinct replicas, in as many zones as possible. */
 function assertLists(table: Table): void {
   const zoneOf = new Map(table.members.map((member) => [member.id, member.zone]));
   const zoneCount = new Set(zoneOf.values()).size;
@@ -124,7 +124,7 @@ function assertHeld(before: Topology, now: Topology): void {
   for (let partition = 0; partition < now.partitionCount; partition++) {
     const isHeld = (table: Table, members: Topology): boolean =>
       table.preferenceListOfPartition(partition).some((id) => members.has(id));
-    // Whoever comes holds a partition when the copying is done, and not before.
+    // A new replica holds a partition only once the copying is done.
     const isCopied = before.phase === 'switch' && isHeld(before.next, before);
     if (isCopied || isHeld(before.old ?? before.read, before)) {
       assert.ok(isHeld(now.read, now), `partition ${partition}`);
@@ -132,7 +132,7 @@ function assertHeld(before: Topology, now: Topology): void {
   }
 }
 
-test('every epoch of any history holds together, and follows from the one before', () => {
+test('every epoch of any history is valid, and is a valid successor of the previous one', () => {
   let longest = 0;
   fc.assert(
     fc.property(historyArbitrary, (history) => {
@@ -143,16 +143,17 @@ test('every epoch of any history holds together, and follows from the one before
         assertLists(now.next);
         const steps = now.epoch - before.epoch;
         assert.ok(now === before || steps === 1 || steps === 1000);
-        // What reads ask changes only where the copying is done.
-        const isTurn = before.other !== undefined && now.other !== undefined && before.phase !== now.phase;
-        if (!isTurn) assert.equal(now.read, before.read);
-        // A partition that somebody of before still holds is never left to members that are gone.
+        // The table for reads changes only between the phases of a change.
+        const isPhaseChange =
+          before.other !== undefined && now.other !== undefined && before.phase !== now.phase;
+        if (!isPhaseChange) assert.equal(now.read, before.read);
+        // A partition that a previous member still holds is never assigned only to departed members.
         if (now.phase === 'steady' && now !== before) assertHeld(before, now);
-        // Nobody who has to answer for the data gives it up before the others have it.
+        // The old replicas remain responsible for the data until the new ones have it.
         if (now.phase === 'copy') assert.equal(now.old, before.old ?? before.read);
-        // Whoever comes is counted on only by an epoch that follows one on which it is a member.
+        // A node is assigned partitions only if it was already a member in the previous epoch.
         for (const { id } of now.other?.members ?? []) {
-          if (now.has(id)) assert.ok(before.has(id), `${id} is to hold rows before it was waited for`);
+          if (now.has(id)) assert.ok(before.has(id), `${id} is assigned partitions before it is enrolled`);
         }
         for (const { id } of before.members) {
           const isDone = now.phase === 'steady';
@@ -165,7 +166,7 @@ test('every epoch of any history holds together, and follows from the one before
   assert.ok(longest > 6, `the longest history has ${longest} epochs`);
 });
 
-test('a change that is cancelled leaves table and members as they were', () => {
+test('cancelling a change restores the table and the members', () => {
   let cancellations = 0;
   fc.assert(
     fc.property(historyArbitrary, (history) => {
@@ -198,14 +199,14 @@ test('with equal weights and one zone a change stays balanced, and moves a bound
         1024,
       );
       let next = size + 1;
-      for (const [kind, pick] of steps) {
-        const what = topology.members.length < 5 && kind !== 'replace' ? 'join' : kind;
-        const event = { what, pick, weight: 1 } as Event;
+      for (const [drawn, pick] of steps) {
+        const kind = topology.members.length < 5 && drawn !== 'replace' ? 'join' : drawn;
+        const event = { kind, pick, weight: 1 } as Event;
         const request = requestOf(event, topology, next++);
         const even = 'member' in request ? { ...request, member: { ...request.member, zone: 'z' } } : request;
         const copy = beginCopy(topology, even);
         const { replicasMoved, replicasMovedMin } = movementOf(copy.read, copy.next);
-        assert.ok(replicasMoved <= 2.5 * replicasMovedMin, `${what}: ${replicasMoved}, ${replicasMovedMin}`);
+        assert.ok(replicasMoved <= 2.5 * replicasMovedMin, `${kind}: ${replicasMoved}, ${replicasMovedMin}`);
         const { primaries, replicas } = balanceOf(copy.next);
         assert.ok(primaries.ratioMax <= 1.15 && replicas.ratioMax <= 1.1);
         topology = advanceEpoch(advanceEpoch(copy));
@@ -215,7 +216,7 @@ test('with equal weights and one zone a change stays balanced, and moves a bound
   );
 });
 
-test('bytes there and back are the same topology', () => {
+test('a topology survives encoding and decoding', () => {
   fc.assert(
     fc.property(historyArbitrary, (history) => {
       for (const [, topology] of epochsOf(history)) {
@@ -242,7 +243,7 @@ test('bytes there and back are the same topology', () => {
   );
 });
 
-test('bytes from anywhere are a topology that holds together, or an error', () => {
+test('damaged or random bytes decode to a valid topology, or throw a coded error', () => {
   const decode = (bytes: Uint8Array): boolean => {
     try {
       checkTopology(decodeTopology(bytes));
@@ -252,15 +253,19 @@ test('bytes from anywhere are a topology that holds together, or an error', () =
       return false;
     }
   };
-  const damage = fc.record({ at: fc.nat(), flip: fc.integer({ min: 1, max: 255 }), cut: fc.boolean() });
+  const damage = fc.record({
+    at: fc.nat(),
+    flip: fc.integer({ min: 1, max: 255 }),
+    isTruncated: fc.boolean(),
+  });
   let refused = 0;
   fc.assert(
     fc.property(historyArbitrary, fc.array(damage, { minLength: 20, maxLength: 20 }), (history, damages) => {
       const bytes = encodeTopology(epochsOf(history).at(-1)![1]);
-      for (const { at, flip, cut } of damages) {
-        const damaged = cut ? bytes.slice(0, at % bytes.length) : bytes.slice();
-        // Most of the bytes are lists; the head is where the interesting ones are.
-        if (!cut) damaged[(at % 2 === 0 ? at : at % 200) % damaged.length]! ^= flip;
+      for (const { at, flip, isTruncated } of damages) {
+        const damaged = isTruncated ? bytes.slice(0, at % bytes.length) : bytes.slice();
+        // Most bytes are preference lists, so half of the flips target the header.
+        if (!isTruncated) damaged[(at % 2 === 0 ? at : at % 200) % damaged.length]! ^= flip;
         if (!decode(damaged)) refused++;
       }
       decode(Uint8Array.of(...bytes, 0));

@@ -1,4 +1,4 @@
-/** Values that are read where they lie in a row are those that a collection made of the row shows. */
+/** Values that are read in place from a row equal those of a collection that is decoded from it. */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -31,7 +31,7 @@ function shown(values: Values): unknown {
   };
 }
 
-/** One write by one of two replicas, which now and then differ in the kind, or let something expire. */
+/** Applies one random write. The two replicas sometimes choose different types, and sometimes set expiries. */
 function changed(prng: Prng, row: Row | undefined, actor: number, time: number): Row {
   const event = { time, logical: 0, actor, counter: time };
   if (prng.chance(0.02)) return encodeRow(rowKey, textBody('plain'), event);
@@ -46,16 +46,16 @@ function changed(prng: Prng, row: Row | undefined, actor: number, time: number):
     else collection.set(prng.pick(names), value, prng.chance(0.1) ? time + prng.below(8) : 0);
   }
   const name = prng.pick(names);
-  const kept = prng.chance(0.3) ? collection.get(name) : undefined;
-  if (kept !== undefined) collection.setExpiry(name, prng.pick([0, time + 8]));
+  const existing = prng.chance(0.3) ? collection.get(name) : undefined;
+  if (existing !== undefined) collection.setExpiry(name, prng.pick([0, time + 8]));
   if (collection.isCollection && prng.chance(0.15))
     collection.expireAt = prng.pick([0, time + 3, time + 1000]);
   return collection.rowsOfChange(rowKey, set, set, event).get(rowKey)!;
 }
 
-test('values in a row, through expiry, flushes and merges', () => {
+test('values read in place equal the decoded collection, through expiry, flushes and merges', () => {
   const prng = new Prng(20_261_225);
-  const ways = { inRow: 0, collection: 0 };
+  const paths = { inRow: 0, collection: 0 };
   for (let run = 0; run < 600; run++) {
     const rows: (Row | undefined)[] = [undefined, undefined];
     for (let time = 1; time <= 20; time++) {
@@ -70,8 +70,8 @@ test('values in a row, through expiry, flushes and merges', () => {
       const values = valuesOfRow(row, wall, flushedUpTo);
       const expected = new Collection(versionsOfRow(row), wall, flushedUpTo);
       assert.deepEqual(shown(values), shown(expected), `run ${run}, time ${time}`);
-      ways[values instanceof Collection ? 'collection' : 'inRow']++;
+      paths[values instanceof Collection ? 'collection' : 'inRow']++;
     }
   }
-  assert.ok(ways.inRow > 2000 && ways.collection > 2000, JSON.stringify(ways));
+  assert.ok(paths.inRow > 2000 && paths.collection > 2000, JSON.stringify(paths));
 });

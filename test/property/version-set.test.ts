@@ -1,10 +1,10 @@
 /**
- * Version sets against a model that knows everything. In the model each write carries the whole set of writes
- * before it, by name; a board then shows exactly the writes that are in nobody's past. Several replicas write, under
- * their own names, blindly or with any earlier context, delete, write under last-write-wins, lend a stand-in, and
- * are merged in any order; after every step each of them shows what the model says. The same once more with each set
- * stored as a row and read back, and with contexts as the bytes a client holds. Merges that are wrong in one
- * place are shown to be caught.
+ * Version sets against a model with full causal histories. In the model each write carries the names of all writes
+ * before it, and a replica shows exactly the writes that no other known write has seen.
+ *
+ * Replicas write with any earlier context or none, delete, write under last-write-wins, exchange sets with a fallback
+ * node, and merge in any order. After every step each must match the model. The same is checked with sets stored as
+ * rows and contexts encoded as bytes. Faulty merges show that the test can fail.
  */
 
 import assert from 'node:assert/strict';
@@ -54,7 +54,7 @@ const replicaCount = 3;
 
 type Merge = (a: RowVersions, b: RowVersions) => RowVersions;
 
-/** What happens, drawn at random. Indices are taken modulo what there is. */
+/** A random step. Indices are taken modulo the number of candidates. */
 interface Step {
   readonly kind:
     | 'write'
@@ -63,14 +63,14 @@ interface Step {
     | 'plain-delete'
     | 'read'
     | 'sync'
-    | 'stand-in'
+    | 'fallback'
     | 'lend'
     | 'return'
     | 'settle'
     | 'prune';
   readonly at: number;
   readonly other: number;
-  /** Which of the contexts read so far; 0 for none. */
+  /** The index of a context that was read earlier; 0 for none. */
   readonly context: number;
 }
 
@@ -85,7 +85,7 @@ const kinds: readonly Step['kind'][] = [
   'read',
   'sync',
   'sync',
-  'stand-in',
+  'fallback',
   'lend',
   'return',
   'settle',
@@ -105,24 +105,24 @@ const steps: fc.Arbitrary<Step[]> = fc.array(
   { minLength: 1, maxLength: 40 },
 );
 
-/** A write as the model knows it. */
-interface Known {
+/** A write in the model. */
+interface ModelWrite {
   readonly event: WriteEvent;
   readonly name: string;
   readonly isPlain: boolean;
   readonly isDelete: boolean;
-  /** Names of all writes before it. */
+  /** The names of the writes in its causal past. */
   readonly past: ReadonlySet<string>;
 }
 
-/** Somebody who holds a set: a replica, or a stand-in's hint. */
+/** A replica, or the hint at a fallback node. */
 class Holder {
   set: RowVersions = emptySet();
-  /** Names of all writes it has heard of. */
+  /** The names of all writes that it has received. */
   known: ReadonlySet<string> = new Set();
 }
 
-interface Ticket {
+interface ReadResult {
   readonly context: CausalContext;
   readonly known: ReadonlySet<string>;
 }
@@ -130,15 +130,15 @@ interface Ticket {
 class World {
   readonly replicas: readonly Holder[] = Array.from({ length: replicaCount }, () => new Holder());
   hint = new Holder();
-  readonly tickets: Ticket[] = [{ context: CONTEXT_NONE, known: new Set() }];
-  readonly writes: Map<string, Known> = new Map();
+  readonly readResults: ReadResult[] = [{ context: CONTEXT_NONE, known: new Set() }];
+  readonly writes: Map<string, ModelWrite> = new Map();
   readonly #merge: Merge;
   readonly #throughRows: boolean;
   readonly #counters: number[] = Array.from({ length: replicaCount }, () => 0);
   #fallbacks = 0;
-  /** All replicas have heard of all writes before it, and no more are made. */
+  /** All replicas have received every write before this time, and no new write is older. */
   #horizon = 0;
-  /** How often a vector got shorter. */
+  /** The number of times that pruning shortened a vector. */
   pruned = 0;
 
   constructor(merge: Merge, throughRows: boolean) {
@@ -148,12 +148,12 @@ class World {
 
   play(step: Step): void {
     const at = this.replicas[step.at]!;
-    const ticket = this.tickets[step.context % this.tickets.length]!;
-    if (step.kind === 'write' || step.kind === 'delete') this.#write(step, at, ticket, step.at + 1);
+    const readResult = this.readResults[step.context % this.readResults.length]!;
+    if (step.kind === 'write' || step.kind === 'delete') this.#write(step, at, readResult, step.at + 1);
     else if (step.kind === 'plain' || step.kind === 'plain-delete') this.#plain(step, at);
-    else if (step.kind === 'stand-in') {
-      // A name of its own for each write: see `sibling-composer.ts`.
-      this.#write(step, this.hint, ticket, 100 + this.#fallbacks++);
+    else if (step.kind === 'fallback') {
+      // A fallback node uses a new actor for each write: see `sibling-composer.ts`.
+      this.#write(step, this.hint, readResult, 100 + this.#fallbacks++);
     } else if (step.kind === 'lend') this.#sync(at, this.hint);
     else if (step.kind === 'return') {
       this.#sync(this.hint, at);
@@ -161,14 +161,14 @@ class World {
     } else if (step.kind === 'sync') this.#sync(at, this.replicas[step.other]!);
     else if (step.kind === 'settle') this.#settle();
     else if (step.kind === 'prune') {
-      this.#write(step, at, ticket, step.at + 1);
+      this.#write(step, at, readResult, step.at + 1);
       const before = at.set.vector.length;
       at.set = this.#stored(withHorizon(at.set, this.#horizon));
       if (at.set.vector.length < before) this.pruned++;
     } else this.#read(at);
   }
 
-  /** The hint stays as it is, as an old copy of a disk would. */
+  /** Synchronizes all replicas and advances the horizon. The hint stays stale, like an old copy of a disk. */
   #settle(): void {
     for (const to of this.replicas) for (const from of [this.hint, ...this.replicas]) this.#sync(from, to);
     for (const { event } of this.writes.values()) this.#horizon = Math.max(this.#horizon, event.time + 1);
@@ -177,17 +177,17 @@ class World {
   #read(at: Holder): void {
     let context = contextOf(at.set);
     if (this.#throughRows) context = decodeContext(rowKey, encodeContext(rowKey, at.set), 1e12);
-    this.tickets.push({ context, known: at.known });
+    this.readResults.push({ context, known: at.known });
   }
 
-  /** A clock reading above all that a holder has seen: the hybrid clock's rule, with a stuck wall clock. */
+  /** Returns an event later than all that the holder has seen, as a hybrid clock does when its wall clock stands still. */
   #eventAt(holder: Holder, seen: CausalContext, actor: number, skew: number): WriteEvent {
     let time = Math.max(1000, this.#horizon + 1) + skew;
     const { register } = holder.set;
-    const heard = [...holder.set.vector, ...seen.vector];
-    for (const event of [register?.event, seen.register]) if (event !== undefined) heard.push(event);
-    for (const event of heard) time = Math.max(time, event.time + (event.actor % 2));
-    const logical = heard.reduce(
+    const received = [...holder.set.vector, ...seen.vector];
+    for (const event of [register?.event, seen.register]) if (event !== undefined) received.push(event);
+    for (const event of received) time = Math.max(time, event.time + (event.actor % 2));
+    const logical = received.reduce(
       (most, event) => Math.max(most, event.time === time ? event.logical + 1 : 0),
       0,
     );
@@ -195,17 +195,17 @@ class World {
     return { time, logical, actor, counter };
   }
 
-  #write({ kind, other }: Step, holder: Holder, ticket: Ticket, actor: number): void {
-    const event = this.#eventAt(holder, ticket.context, actor, other);
+  #write({ kind, other }: Step, holder: Holder, readResult: ReadResult, actor: number): void {
+    const event = this.#eventAt(holder, readResult.context, actor, other);
     const name = `w${this.writes.size}`;
     const isDelete = kind === 'delete';
-    this.writes.set(name, { event, name, isPlain: false, isDelete, past: ticket.known });
+    this.writes.set(name, { event, name, isPlain: false, isDelete, past: readResult.known });
     const value: SiblingValue = { kind: KIND_STRING, value: bytesOf(name), expireAt: 0 };
-    holder.known = new Set([...holder.known, ...ticket.known, name]);
-    holder.set = this.#stored(writeInto(holder.set, ticket.context, event, isDelete ? undefined : value));
+    holder.known = new Set([...holder.known, ...readResult.known, name]);
+    holder.set = this.#stored(writeInto(holder.set, readResult.context, event, isDelete ? undefined : value));
   }
 
-  /** A write under last-write-wins: it knows nothing, and ends all that is before it by the clock. */
+  /** A last-write-wins write, which has no context, and supersedes all writes with an earlier timestamp. */
   #plain({ kind, other }: Step, holder: Holder): void {
     const event = this.#eventAt(new Holder(), CONTEXT_NONE, 50 + this.writes.size, other * 2);
     const name = `w${this.writes.size}`;
@@ -228,12 +228,15 @@ class World {
     return row === undefined ? set : versionsOfRow(row);
   }
 
-  /** The names a holder must show: what nobody it has heard of has seen, and no later plain write has ended. */
+  /**
+   * Returns the writes that a holder must show: those that no known write has seen, and no later plain write
+   * supersedes.
+   */
   expected(holder: Holder): string[] {
-    const heard = [...holder.known].map((name) => this.writes.get(name)!);
-    const alive = heard.filter(({ event, name, isDelete }) => {
-      if (isDelete || heard.some(({ past }) => past.has(name))) return false;
-      return !heard.some((other) => other.isPlain && compareEvents(other.event, event) > 0);
+    const received = [...holder.known].map((name) => this.writes.get(name)!);
+    const alive = received.filter(({ event, name, isDelete }) => {
+      if (isDelete || received.some(({ past }) => past.has(name))) return false;
+      return !received.some((other) => other.isPlain && compareEvents(other.event, event) > 0);
     });
     return alive.map(({ name }) => name).sort();
   }
@@ -245,15 +248,15 @@ function shown(set: RowVersions): string[] {
     .sort();
 }
 
-/** Plays a story; after each step every holder shows what the model says, and at the end all of them alike. */
-function playAll(story: readonly Step[], merge: Merge, throughRows: boolean): World {
+/** Runs a history. Every holder must match the model after each step, and the replicas must converge in the end. */
+function checkHistory(history: readonly Step[], merge: Merge, throughRows: boolean): World {
   const world = new World(merge, throughRows);
   const check = (): void => {
     for (const holder of [...world.replicas, world.hint]) {
       assert.deepEqual(shown(holder.set), world.expected(holder));
     }
   };
-  for (const step of story) {
+  for (const step of history) {
     world.play(step);
     check();
   }
@@ -269,44 +272,44 @@ function playAll(story: readonly Step[], merge: Merge, throughRows: boolean): Wo
   return world;
 }
 
-/** Three sets that stories can bring about. */
-const reachable: fc.Arbitrary<[RowVersions, RowVersions, RowVersions]> = steps.map((story) => {
+/** Three sets that result from one history. */
+const reachable: fc.Arbitrary<[RowVersions, RowVersions, RowVersions]> = steps.map((history) => {
   const world = new World(mergeSets, false);
-  for (const step of story) world.play(step);
+  for (const step of history) world.play(step);
   const [a, b, c] = world.replicas;
   return [a!.set, b!.set, c!.set];
 });
 
 describe('version sets', () => {
-  test('after every step a set shows what is in nobody’s past', () => {
+  test('show exactly the writes that no other write has seen, after every step', () => {
     fc.assert(
-      fc.property(steps, (story) => void playAll(story, mergeSets, false)),
+      fc.property(steps, (history) => void checkHistory(history, mergeSets, false)),
       { numRuns: 1500 },
     );
   });
 
-  test('the same through rows, and contexts as bytes', () => {
+  test('match the model when stored as rows, with contexts encoded as bytes', () => {
     const merge: Merge = (a, b) => {
       const [left, right] = [rowOfVersions(rowKey, a), rowOfVersions(rowKey, b)];
       if (left === undefined || right === undefined) return left === undefined ? b : a;
       return versionsOfRow(mergeRows(rowKey, left, right));
     };
     fc.assert(
-      fc.property(steps, (story) => void playAll(story, merge, true)),
+      fc.property(steps, (history) => void checkHistory(history, merge, true)),
       { numRuns: 1500 },
     );
   });
 
-  test('long stories in which vectors are pruned lose nothing, bring nothing back, and merge in any order', () => {
+  test('lose and resurrect nothing in long histories with pruning, and merge in any order', () => {
     let pruned = 0;
     const long = fc.array(steps, { minLength: 12, maxLength: 12 }).map((parts) => parts.flat());
     fc.assert(
       fc.property(long, (all) => {
-        // Each plain write empties the vector: a few are enough.
-        const story = all.filter(({ kind, context }) => !kind.startsWith('plain') || context === 5);
-        playAll(story, mergeSets, true);
+        // Each plain write empties the vector, so keep only a few.
+        const history = all.filter(({ kind, context }) => !kind.startsWith('plain') || context === 5);
+        checkHistory(history, mergeSets, true);
         const world = new World(mergeSets, false);
-        const states = story.map((step) => {
+        const states = history.map((step) => {
           world.play(step);
           return world.replicas[step.at]!.set;
         });
@@ -322,7 +325,7 @@ describe('version sets', () => {
     assert.ok(pruned > 30, `${pruned} vectors were pruned`);
   });
 
-  test('merge is commutative, associative and idempotent', () => {
+  test('merge commutatively, associatively and idempotently', () => {
     fc.assert(
       fc.property(reachable, ([a, b, c]) => {
         assert.deepEqual(mergeSets(a, b), mergeSets(b, a));
@@ -335,21 +338,25 @@ describe('version sets', () => {
     );
   });
 
-  test('it is so too for a register that expired on one board, was overwritten on another, and lives on a third', () => {
-    const worn = (set: RowVersions, how: number): RowVersions => {
+  test('keep the merge laws for a register that is expired, overwritten or live at different replicas', () => {
+    const inState = (set: RowVersions, state: number): RowVersions => {
       const { register } = set;
       if (register?.value === undefined) return set;
       const expireAt = register.event.time + 5;
-      const living = { ...set, register: { ...register, expireAt, value: { ...register.value, expireAt } } };
-      if (how === 0) return living;
-      if (how === 1) return withoutDead(living, (event) => event === register.event);
+      const live = { ...set, register: { ...register, expireAt, value: { ...register.value, expireAt } } };
+      if (state === 0) return live;
+      if (state === 1) return withoutDead(live, (event) => event === register.event);
       const seen = { event: register.event, expireAt: 0, value: undefined };
-      return mergeSets(living, { vector: [], register: seen, siblings: [] });
+      return mergeSets(live, { vector: [], register: seen, siblings: [] });
     };
-    const hows = fc.tuple(fc.nat(2), fc.nat(2), fc.nat(2));
+    const states = fc.tuple(fc.nat(2), fc.nat(2), fc.nat(2));
     fc.assert(
-      fc.property(reachable, hows, (sets, how) => {
-        const [a, b, c] = sets.map((set, i) => worn(set, how[i]!)) as [RowVersions, RowVersions, RowVersions];
+      fc.property(reachable, states, (sets, state) => {
+        const [a, b, c] = sets.map((set, i) => inState(set, state[i]!)) as [
+          RowVersions,
+          RowVersions,
+          RowVersions,
+        ];
         assert.deepEqual(mergeSets(a, b), mergeSets(b, a));
         assert.deepEqual(mergeSets(mergeSets(a, b), c), mergeSets(a, mergeSets(b, c)));
         const both = mergeSets(a, b);
@@ -359,11 +366,11 @@ describe('version sets', () => {
     );
   });
 
-  test('a write is covered, replaces what it saw, and leaves the rest', () => {
+  test('cover a new write, which replaces only the siblings in its context', () => {
     fc.assert(
       fc.property(reachable, fc.boolean(), ([a, b], isDelete) => {
-        const heard = [...a.vector, ...b.vector, a.register?.event, b.register?.event];
-        const time = heard.reduce((most, event) => Math.max(most, event?.time ?? 0), 0) + 1;
+        const received = [...a.vector, ...b.vector, a.register?.event, b.register?.event];
+        const time = received.reduce((most, event) => Math.max(most, event?.time ?? 0), 0) + 1;
         const event: WriteEvent = { time, logical: 0, actor: 777, counter: 1 };
         const value: SiblingValue = { kind: KIND_STRING, value: bytesOf('new'), expireAt: 0 };
         const after = writeInto(a, contextOf(b), event, isDelete ? undefined : value);
@@ -373,7 +380,7 @@ describe('version sets', () => {
           assert.ok(covers(after.vector, entry) || isEnded);
         }
         assert.equal(shown(after).includes('new'), !isDelete);
-        // What both hold it has seen; what only `a` holds and `b` does not cover it has not.
+        // The write has seen the siblings that `b` covers, but not those that only `a` has.
         const kept = shown(
           mergeSets(
             a,
@@ -384,26 +391,26 @@ describe('version sets', () => {
           shown(after).filter((name) => name !== 'new'),
           kept,
         );
-        // Whoever merges it with what it was made of has it as it is.
+        // Merging the result with the original set changes nothing.
         assert.deepEqual(mergeSets(after, a), after);
       }),
     );
   });
 
-  test('what is dead stays covered and does not come back', () => {
+  test('do not resurrect a removed sibling in a merge', () => {
     fc.assert(
       fc.property(reachable, fc.nat(3), ([a, b], odd) => {
         const merged = mergeSets(a, b);
-        const living = withoutDead(merged, ({ counter }) => counter % 3 === odd);
-        const again = mergeSets(living, a);
-        assert.deepEqual(shown(again), shown(living));
+        const live = withoutDead(merged, ({ counter }) => counter % 3 === odd);
+        const again = mergeSets(live, a);
+        assert.deepEqual(shown(again), shown(live));
       }),
     );
   });
 
   const brokenMerges: readonly [string, Merge][] = [
     [
-      'keeps what was overwritten (union only)',
+      'keeps overwritten siblings',
       (a, b) => {
         const merged = mergeSets(a, b);
         const all = [...a.siblings, ...b.siblings].filter(
@@ -413,7 +420,7 @@ describe('version sets', () => {
       },
     ],
     [
-      'drops what the other does not hold',
+      'drops siblings that only one side has',
       (a, b) => {
         const merged = mergeSets(a, b);
         const held = (set: RowVersions, event: WriteEvent): boolean =>
@@ -424,35 +431,29 @@ describe('version sets', () => {
         };
       },
     ],
-    ['takes the one with the longer book', (a, b) => (a.vector.length >= b.vector.length ? a : b)],
+    ['takes the side with the longer vector', (a, b) => (a.vector.length >= b.vector.length ? a : b)],
+    ['drops the register', (a, b) => mergeSets(a.siblings.length > 0 ? { ...a, register: undefined } : a, b)],
+    ['keeps an overwritten register', (a, b) => ({ ...mergeSets(a, b), register: a.register ?? b.register })],
     [
-      'forgets the register',
-      (a, b) => mergeSets(a.siblings.length > 0 ? { ...a, register: undefined } : a, b),
-    ],
-    [
-      'lets an overwritten register live',
-      (a, b) => ({ ...mergeSets(a, b), register: a.register ?? b.register }),
-    ],
-    [
-      'forgets whom it has read',
+      'drops the vector entries of actors without siblings',
       (a, b) => {
         const merged = mergeSets(a, b);
-        const living = new Set(merged.siblings.map(({ event }) => event.actor));
-        return { ...merged, vector: merged.vector.filter(({ actor }) => living.has(actor)) };
+        const live = new Set(merged.siblings.map(({ event }) => event.actor));
+        return { ...merged, vector: merged.vector.filter(({ actor }) => live.has(actor)) };
       },
     ],
   ];
   for (const [name, merge] of brokenMerges) {
-    test(`a merge that ${name} is caught`, () => {
+    test(`fail the model check with a merge that ${name}`, () => {
       const details = fc.check(
-        fc.property(steps, (story) => void playAll(story, merge, false)),
+        fc.property(steps, (history) => void checkHistory(history, merge, false)),
         { numRuns: 2000, seed: 7 },
       );
-      assert.ok(details.failed, 'no story tells it from the right one');
+      assert.ok(details.failed, 'no history detects the faulty merge');
     });
   }
 
-  test('an actor that forgot what it wrote hides it: why it must take another name', () => {
+  test('lose a write if an actor is reused after it has lost its data', () => {
     const value = (name: string): SiblingValue => ({ kind: KIND_STRING, value: bytesOf(name), expireAt: 0 });
     const first = writeInto<SiblingValue>(
       emptySet(),
@@ -460,15 +461,19 @@ describe('version sets', () => {
       { time: 1, logical: 0, actor: 9, counter: 1 },
       value('a'),
     );
-    const forgot = (actor: number): RowVersions =>
+    const writeAfterDataLoss = (actor: number): RowVersions =>
       writeInto<SiblingValue>(
         emptySet(),
         CONTEXT_NONE,
         { time: 2, logical: 0, actor, counter: 2 },
         value('b'),
       );
-    assert.deepEqual(shown(mergeSets(first, forgot(9))), ['b'], 'the first is gone, and nobody had seen it');
-    assert.deepEqual(shown(mergeSets(first, forgot(10))), ['a', 'b']);
+    assert.deepEqual(
+      shown(mergeSets(first, writeAfterDataLoss(9))),
+      ['b'],
+      'the first write is lost, although no write had seen it',
+    );
+    assert.deepEqual(shown(mergeSets(first, writeAfterDataLoss(10))), ['a', 'b']);
   });
 });
 
@@ -482,7 +487,7 @@ describe('rows of siblings', () => {
   /** Rows of all kinds, of one key. */
   const rows: fc.Arbitrary<Row[]> = reachable.map(rowsOf);
 
-  test('a set survives its row, and the row is intact', () => {
+  test('are intact, and decode to the set that was encoded', () => {
     fc.assert(
       fc.property(reachable, (sets) => {
         for (const set of sets) {
@@ -498,7 +503,7 @@ describe('rows of siblings', () => {
             assert.ok(isDerivedTimestamp(rowTimestamp(row)));
             for (const { time } of set.vector) assert.ok(rowTime(row) >= time);
           } else {
-            // A last-write-wins write that is later than all others: its own row, as it was.
+            // A last-write-wins write that is later than all others keeps its plain row.
             assert.ok(!isDerivedTimestamp(rowTimestamp(row)));
             assert.deepEqual(read.register, set.register);
             assert.deepEqual(set.siblings, []);
@@ -512,7 +517,7 @@ describe('rows of siblings', () => {
     );
   });
 
-  test('merge of rows of all kinds is commutative, associative and idempotent', () => {
+  test('merge with rows of any kind commutatively, associatively and idempotently', () => {
     fc.assert(
       fc.property(rows, ([a, b, c]) => {
         if (a === undefined || b === undefined) return;
@@ -527,7 +532,7 @@ describe('rows of siblings', () => {
     );
   });
 
-  test('stamps are equal if and only if rows are', () => {
+  test('have equal timestamps if and only if they are equal', () => {
     fc.assert(
       fc.property(rows, (all) => {
         for (const a of all) {
@@ -538,7 +543,7 @@ describe('rows of siblings', () => {
     );
   });
 
-  test('what a merge adds is above what it was made of, or beside it: never below its reading', () => {
+  test('have the later time of their two inputs after a merge', () => {
     fc.assert(
       fc.property(rows, ([a, b]) => {
         if (a === undefined || b === undefined) return;
@@ -548,7 +553,7 @@ describe('rows of siblings', () => {
     );
   });
 
-  test('a damaged payload is a coded error and nothing else', () => {
+  test('throw only coded errors if their payload is damaged', () => {
     fc.assert(
       fc.property(rows, fc.nat(400), fc.nat(255), ([row], at, byte) => {
         if (row === undefined || !isSiblingsRow(row)) return;
@@ -563,15 +568,15 @@ describe('rows of siblings', () => {
     );
   });
 
-  test('a register alone is a plain row', () => {
-    const stamp = { time: 5, logical: 1, actor: 3, counter: 9 };
-    const plain = encodeRow(rowKey, { kind: KIND_STRING, value: bytesOf('v'), expireAt: 77 }, stamp);
+  test('are encoded as a plain row if they hold only a register', () => {
+    const timestamp = { time: 5, logical: 1, actor: 3, counter: 9 };
+    const plain = encodeRow(rowKey, { kind: KIND_STRING, value: bytesOf('v'), expireAt: 77 }, timestamp);
     assert.deepEqual(rowOfVersions(rowKey, versionsOfRow(plain)), plain);
   });
 });
 
 describe('contexts', () => {
-  test('survive their bytes, and no other bytes are taken', () => {
+  test('survive encoding, and are rejected if damaged, of another key or from the future', () => {
     fc.assert(
       fc.property(reachable, fc.nat(), fc.integer({ min: 1, max: 255 }), ([set], at, flip) => {
         const bytes = encodeContext(rowKey, set);
@@ -587,7 +592,7 @@ describe('contexts', () => {
     );
   });
 
-  test('merged vectors cover what either covers, and no more', () => {
+  test('cover exactly what either vector covers after a merge', () => {
     fc.assert(
       fc.property(reachable, ([a, b]) => {
         const merged = mergeVectors(a.vector, b.vector);

@@ -1,6 +1,6 @@
 /**
- * The wire between nodes: every message comes back as it was sent, no flipped bit gets through, and
- * whatever bytes a peer sends, a node neither throws, nor hangs, nor grows (promise P8).
+ * The peer protocol: every message survives encoding, every flipped bit is detected, and no bytes from a peer make a
+ * node throw, hang or grow (promise P8).
  */
 
 import assert from 'node:assert/strict';
@@ -37,7 +37,7 @@ const bytes = fc.uint8Array({ maxLength: 200 });
 const text = bytes.map((array) => String.fromCharCode(...array));
 const code = fc.constantFrom('overloaded', 'storage-full', 'invalid', 'quorum-unreachable' as const);
 
-/** A message as its name and arguments, and how it is written. */
+/** A message's name and arguments, and the function that writes it. */
 interface Sent {
   readonly call: readonly unknown[];
   readonly write: (writer: ByteWriter) => void;
@@ -135,7 +135,7 @@ function decoded(frame: Uint8Array): unknown[][] {
   return calls;
 }
 
-test('frames of any messages come back as they were sent', () => {
+test('a frame decodes to the messages that were written', () => {
   fc.assert(
     fc.property(fc.array(anyMessage, { maxLength: 12 }), (messages) => {
       const frame = sealed(messages);
@@ -148,7 +148,7 @@ test('frames of any messages come back as they were sent', () => {
   );
 });
 
-test('every flipped bit of a frame is refused', () => {
+test('a frame with any flipped bit is rejected', () => {
   fc.assert(
     fc.property(fc.array(anyMessage, { minLength: 1, maxLength: 3 }), (messages) => {
       const frame = sealed(messages);
@@ -162,7 +162,7 @@ test('every flipped bit of a frame is refused', () => {
   );
 });
 
-test('a frame cut anywhere within its messages is a coded error or whole messages fewer', () => {
+test('a truncated frame throws a protocol error, or decodes to fewer complete messages', () => {
   fc.assert(
     fc.property(fc.array(anyMessage, { minLength: 1, maxLength: 3 }), fc.nat(), (messages, at) => {
       const frame = sealed(messages);
@@ -189,7 +189,7 @@ const reply: fc.Arbitrary<UpdateReply> = fc.letrec((tie) => ({
   ),
 })).reply as fc.Arbitrary<UpdateReply>;
 
-test('replies of updates, their calls, and bodies come back as they were sent', () => {
+test('update replies, update calls and write calls survive encoding', () => {
   fc.assert(
     fc.property(reply, text, fc.array(bytes, { maxLength: 5 }), bytes, u48, (sent, name, args, value, at) => {
       const writer = new ByteWriter(16);
@@ -208,7 +208,7 @@ test('replies of updates, their calls, and bodies come back as they were sent', 
   );
 });
 
-test('random bytes for a reply are a coded error or a reply', () => {
+test('random bytes decode as a reply or call, or throw a protocol error', () => {
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 60 }), (random) => {
       const readUpdate = (reader: ByteReader) => readUpdateCall(reader, new ScriptRegistry());
@@ -224,8 +224,8 @@ test('random bytes for a reply are a coded error or a reply', () => {
   );
 });
 
-/** Frames as a hostile peer would make them: real forms, sound checksums, values that lie. */
-class Hostile {
+/** Generates the frames of a faulty peer: mostly well-formed and with valid checksums, but with arbitrary values. */
+class FaultyPeer {
   readonly #prng: Prng;
   readonly #ids: number[] = [];
 
@@ -233,7 +233,7 @@ class Hostile {
     this.#prng = new Prng(seed);
   }
 
-  /** Learns the ids under way at the victim from what it sends. */
+  /** Collects the ids of in-flight requests from a frame that the node under test sent. */
   learn(frame: Uint8Array): void {
     for (const [, id] of decoded(frame)) if (typeof id === 'number') this.#ids.push(id);
   }
@@ -254,7 +254,7 @@ class Hostile {
     return Uint8Array.from({ length }, () => this.#prng.below(256));
   }
 
-  #stamp(): Uint8Array {
+  #timestamp(): Uint8Array {
     return this.#prng.chance(0.3) ? new Uint8Array(20) : this.#bytes(20);
   }
 
@@ -275,7 +275,7 @@ class Hostile {
     return this.#prng.chance(0.6) ? whole : this.#bytes(this.#prng.below(50));
   }
 
-  /** A frame of lies that passes for one of `from`. */
+  /** Returns a forged frame that appears to come from `from`. */
   frame(cluster: PumpedCluster, from: string, to: string): Uint8Array {
     const prng = this.#prng;
     const frame = cluster.forge(from, to, (writer) => {
@@ -293,20 +293,20 @@ class Hostile {
       key: this.#key(),
       kind: prng.below(4),
       live: prng.chance(0.5),
-      timestamp: this.#stamp(),
+      timestamp: this.#timestamp(),
     });
     const list = <T>(make: () => T): T[] => Array.from({ length: prng.below(4) }, make);
     const forms: (() => void)[] = [
-      () => wire.writeRead(writer, id, this.#number(), prng.chance(0.5), this.#key(), this.#stamp()),
+      () => wire.writeRead(writer, id, this.#number(), prng.chance(0.5), this.#key(), this.#timestamp()),
       () => wire.writeReadEqual(writer, id),
-      () => wire.writeReadTimestamp(writer, id, this.#stamp()),
+      () => wire.writeReadTimestamp(writer, id, this.#timestamp()),
       () => wire.writeReadRow(writer, id, this.#row()),
-      () => wire.writeReadFlushedUpTo(writer, id, this.#stamp()),
+      () => wire.writeReadFlushedUpTo(writer, id, this.#timestamp()),
       () => wire.writeWrite(writer, id, this.#key(), this.#row()),
       () => wire.writeStored(writer, id),
       () => wire.writeRefused(writer, id, prng.pick(['corrupt', 'storage-full', 'invalid'])),
       () => {
-        const at = wire.writePingHeader(writer, id, this.#number(), this.#stamp());
+        const at = wire.writePingHeader(writer, id, this.#number(), this.#timestamp());
         writer.raw(this.#bytes(prng.below(60)));
         writer.blobEnd(at);
       },
@@ -315,7 +315,7 @@ class Hostile {
         writer.raw(this.#bytes(prng.below(60)));
         writer.blobEnd(at);
       },
-      () => wire.writeFlushedUpTo(writer, id, this.#stamp()),
+      () => wire.writeFlushedUpTo(writer, id, this.#timestamp()),
       () => this.#forward(writer, id),
       () => {
         const at = wire.writeForwardReplyHeader(writer, id, prng.pick([0, 1, 2, 3, 255, 77]));
@@ -363,11 +363,11 @@ class Hostile {
   }
 }
 
-test('a hostile peer: the node never throws, answers every request once, and leaves nothing over', () => {
+test('a node that receives forged frames never throws, answers every request once, and leaks no request', () => {
   for (let seed = 1; seed <= 30; seed++) {
     const policy = (['PA/EL', 'PA/EC', 'PC/EC', SLOPPY_QUORUMS, STRICT_QUORUMS] as const)[seed % 5]!;
     const cluster = new PumpedCluster({ nodes: seed % 2 === 0 ? 3 : 5, policy });
-    const hostile = new Hostile(seed);
+    const faulty = new FaultyPeer(seed);
     const far = seed % 2 === 0 ? 'plum' : cluster.keyNotAt('n1');
     for (let round = 0; round < 60; round++) {
       const calls = [
@@ -379,14 +379,14 @@ test('a hostile peer: the node never throws, answers every request once, and lea
       ];
       if (round % 10 === 0) calls.push(cluster.flush('n1', { timeoutMs: 20 }));
       cluster.endIteration('n1');
-      for (const frame of cluster.waiting('n1', 'n2')) hostile.learn(frame);
+      for (const frame of cluster.waiting('n1', 'n2')) faulty.learn(frame);
       for (let i = 0; i < 10; i++) {
-        cluster.machine('n1').node.frame('n2', hostile.frame(cluster, 'n2', 'n1'));
+        cluster.machine('n1').node.frame('n2', faulty.frame(cluster, 'n2', 'n1'));
         if (i % 3 === 0) cluster.endIteration('n1');
       }
       cluster.advance(25);
       for (const call of calls) assert.equal(call.isDone, true, `seed ${seed}, round ${round}`);
-      // Whoever gets a row looks into it.
+      // A row that the read returns must decode.
       if (calls[0]!.error === undefined) textOf(calls[0]!.value);
     }
     // Resets lost frames in both directions. The test network numbers frames on delivery, so add the gaps that show it.
@@ -395,8 +395,12 @@ test('a hostile peer: the node never throws, answers every request once, and lea
     // The node's own requests have the default timeout.
     cluster.advance(NODE_LIMITS_DEFAULT.requestTimeoutMs + 100, 100);
     const { framesDamaged, requestsInFlight } = cluster.node('n1').stats();
-    assert.ok(framesDamaged > 0, 'damage is counted');
-    assert.equal(cluster.machine('n1').resets.length >= framesDamaged, true, 'and the pipe starts over');
+    assert.ok(framesDamaged > 0, 'damaged frames are counted');
+    assert.equal(
+      cluster.machine('n1').resets.length >= framesDamaged,
+      true,
+      'each damaged frame resets the connection',
+    );
     assert.equal(requestsInFlight, 0);
     // n1 may have passed a forged request on to its leader, with a timeout of up to 16 bits.
     if (cluster.ids.some((id) => cluster.node(id).stats().requestsInFlight > 0)) cluster.advance(0xffff, 100);
