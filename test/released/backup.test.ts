@@ -29,7 +29,7 @@ describe('the backups of 0.3.0', () => {
   }
   const atNode = (): string[] => ['--node', `127.0.0.1:${nodes.httpPort('new')}`];
 
-  it('are restored: the incremental one, with policies, functions and users', async () => {
+  it('restore from the incremental backup, with policies, functions and users', async () => {
     await dure('restore', location, '--policies', '--functions', '--users', ...atNode());
     const unchanged = cluster.entries.filter(({ key }) => !changes.some((change) => change.key === key));
     const entries = [...unchanged, ...changes];
@@ -39,7 +39,7 @@ describe('the backups of 0.3.0', () => {
     await checkPolicies(nodes, 'new', cluster.policies);
   });
 
-  it('are restored: the full one, over the later data', async () => {
+  it('restore from the full backup, replacing the later data', async () => {
     await dure('restore', location, '--backup', full, '--replace', ...atNode());
     await readByRedis(nodes, 'new', cluster.entries);
     await replay(nodes, 'new', cluster.reads!);

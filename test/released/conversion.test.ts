@@ -113,7 +113,7 @@ describe('the conversion', () => {
     old.assertConverted({ k: 'acknowledged', '{k}2': undefined });
   });
 
-  it('does not revive the rows of a record that another replica has truncated', () => {
+  it('does not resurrect the rows of a record that another replica has truncated', () => {
     const old = new OldCluster();
     old.accept('n1', 1, { k: 'deleted since' });
     old.accept('n2', 1, {});

@@ -1,10 +1,10 @@
 /**
- * Data directories that nodes of each release wrote (`test/fixtures/released/`), opened by the present code: every row
- * is served as it was, by Redis commands and by HTTP, what was deleted, flushed or has expired stays away, siblings are
- * siblings, policies hold, and rows that were kept for a member that was away reach it. Collections, databases, users and
- * functions give the replies that the release gave, and a write that was stored only in a redo record is applied.
+ * The present code opens the data directories that each release wrote (`test/fixtures/released/`). It serves every row
+ * unchanged over RESP and HTTP, resurrects no deleted, flushed or expired key, keeps siblings and policies, and
+ * delivers stored hints. Collections, databases, users and functions give the replies that the release gave, and a
+ * write that was stored only in a redo record is applied.
  *
- * A change of the format of the data is good when this passes, unchanged.
+ * A change to the data format must pass this test without changing it.
  */
 
 import assert from 'node:assert/strict';
@@ -25,22 +25,22 @@ import {
 } from './stored.ts';
 import { compareSurface, readSurface } from './surface.ts';
 
-function testLone(release: Release, stored: Directories): void {
+function testSingleNode(release: Release, stored: Directories): void {
   const { entries, policies, collections = [], reads = [], updates } = stored;
   const nodes = nodesOnArchive(release, 'lone.tar.br', stored);
   before(() => nodes.settled());
 
-  it('is read whole by Redis commands', async () => {
+  it('is served completely over RESP', async () => {
     await readByRedis(nodes, 'lone', entries);
     await replay(nodes, 'lone', reads);
     await checkKeyListing(nodes, 'lone', entries, collections);
   });
 
-  it('is read whole by HTTP', () => readByHttp(nodes, 'lone', entries));
+  it('is served completely over HTTP', () => readByHttp(nodes, 'lone', entries));
 
-  it('has the policies that were set while it ran', () => checkPolicies(nodes, 'lone', policies));
+  it('has the policies that were set at run time', () => checkPolicies(nodes, 'lone', policies));
 
-  it('takes a context that a client has kept', async () => {
+  it('accepts a causal context that the release issued', async () => {
     const { key, context } = entries.find(({ siblings }) => siblings !== undefined)!;
     await nodes.ask('lone', 'SET', keyBytes(key), 'unseen');
     assert.equal(await nodes.ask('lone', 'DURE.SET', keyBytes(key), 'merged', 'CONTEXT', context!), 'OK');
@@ -48,20 +48,20 @@ function testLone(release: Release, stored: Directories): void {
     assert.equal(await nodes.ask('lone', 'DEL', keyBytes(key)), '(integer) 1');
   });
 
-  it('is there after another restart, with what was written since', async () => {
+  it('survives another restart, together with later writes', async () => {
     await nodes.ask('lone', 'SET', 'new', 'by the present code');
     await nodes.stop('lone');
     nodes.spawn('lone', DURE);
     await nodes.ready('lone');
     const [{ key }] = entries.filter(({ siblings }) => siblings !== undefined) as [Entry];
-    const now = entries.map((entry) => (entry.key === key ? { key, value: null } : entry));
-    now.push({ key: 'new', value: 'by the present code' });
-    await readByRedis(nodes, 'lone', now);
+    const current = entries.map((entry) => (entry.key === key ? { key, value: null } : entry));
+    current.push({ key: 'new', value: 'by the present code' });
+    await readByRedis(nodes, 'lone', current);
     await replay(nodes, 'lone', reads);
-    await checkKeyListing(nodes, 'lone', now, collections);
+    await checkKeyListing(nodes, 'lone', current, collections);
   });
 
-  if (updates) it('is updated as the release updates it', () => replay(nodes, 'lone', updates));
+  if (updates) it('gives the same replies to updates as the release', () => replay(nodes, 'lone', updates));
 }
 
 function testCluster(release: Release, stored: Directories): void {
@@ -74,7 +74,7 @@ function testCluster(release: Release, stored: Directories): void {
     });
   }
 
-  it('is read whole at every node', async () => {
+  it('is served completely by every node', async () => {
     await nodes.settled();
     for (const name of names) await readByRedis(nodes, name, entries);
     for (const name of names) await replay(nodes, name, reads);
@@ -85,7 +85,7 @@ function testCluster(release: Release, stored: Directories): void {
     for (const name of names) await checkPolicies(nodes, name, policies);
   });
 
-  it('had rows for the member that was away, and hands them over', async () => {
+  it('has hints for the member that was down, which are delivered', async () => {
     const sum = async (metric: string): Promise<number> => {
       let total = 0;
       for (const name of names) {
@@ -106,20 +106,21 @@ function testCluster(release: Release, stored: Directories): void {
     await checkKeyListing(nodes, 'n3', entries, collections);
   });
 
-  it('has nodes that show what those of the release did', () => compareSurface(readSurface(release), nodes));
+  it('is served by nodes that expose everything that the release exposed', () =>
+    compareSurface(readSurface(release), nodes));
 
-  if (updates) it('is updated as the release updates it', () => replay(nodes, 'n3', updates));
+  if (updates) it('gives the same replies to updates as the release', () => replay(nodes, 'n3', updates));
 
   const [mode, reply] = crossesSlots(release) ? ['atomic', /^\(nil\)$/] : ['split', /CROSSSLOT/];
-  it(`keeps the mode ${mode}`, async () => {
+  it(`keeps the cross-slot mode ${mode}`, async () => {
     for (const name of names) assert.match(await nodes.ask(name, 'LMOVE', 'a', 'b', 'LEFT', 'LEFT'), reply);
   });
 }
 
 for (const release of RELEASES) {
   const { lone, cluster } = readManifest(release);
-  describe(`the data of a lone node of ${release.version}, killed at its work`, () =>
-    testLone(release, lone));
-  describe(`the data of three nodes of ${release.version}, of which one was away when the others were killed`, () =>
+  describe(`the data of a single node of ${release.version} that was killed`, () =>
+    testSingleNode(release, lone));
+  describe(`the data of three nodes of ${release.version}, of which one was down when the others were killed`, () =>
     testCluster(release, cluster));
 }

@@ -1,6 +1,6 @@
 /**
- * The code samples in the guides of a release are programs that were written against it. Unchanged but for their ports,
- * they must print what the guides say with the present package. `surface.test.ts` compiles them.
+ * The code samples in the guides of a release are programs that were written against it. With the present package, and
+ * only their ports changed, they must print what the guides say. `surface.test.ts` compiles them.
  */
 
 import { describe, it } from 'node:test';
@@ -10,7 +10,7 @@ import { DURE } from '../support/process.ts';
 import { guidePrograms, RELEASES } from './package.ts';
 import { temporaryNodes } from './stored.ts';
 
-// A machine that is busy with other tests is no fault of a release.
+// Long timeouts, so that a busy machine does not fail the test.
 const settings = { partitions: 16, limits: { requestTimeoutMs: '10s', silenceMaxMs: '3s' } };
 
 for (const release of RELEASES.filter(({ guides }) => guides !== undefined)) {
@@ -18,7 +18,7 @@ for (const release of RELEASES.filter(({ guides }) => guides !== undefined)) {
     const { directory, nodes } = temporaryNodes({ nodes: ['n1', 'n2', 'n3'], settings });
     const { client, embedding } = guidePrograms(release, directory)!;
 
-    it('to the client', async () => {
+    it('have client samples that print what they document', async () => {
       await nodes.startAll(DURE);
       await nodes.settled();
       const program = client.replace(
@@ -28,7 +28,7 @@ for (const release of RELEASES.filter(({ guides }) => guides !== undefined)) {
       await checkPrinted(directory, program, { name: 'dure/client', entry: 'client/index.ts', linesMin: 11 });
     });
 
-    it('to embedding', async () => {
+    it('have embedding samples that print what they document', async () => {
       const base = await freePortBase(3);
       const program = embedding.replace(
         /peerPort: 700(\d)/g,

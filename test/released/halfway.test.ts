@@ -1,6 +1,6 @@
 /**
- * Nodes of the release that were killed while rows came to them, started again as the present code on what they had
- * stored: one whose disk was lost, and one that joins. The others are upgraded with it.
+ * A node of 0.3.0 is killed during a rebuild, and another during its join. Each must resume from its stored state after
+ * the cluster is upgraded to the present code.
  */
 
 import assert from 'node:assert/strict';
@@ -44,8 +44,8 @@ async function moves(nodes: Nodes, name: string): Promise<{ phase: string; moves
   return (await (await fetch(nodes.url(name, '/v1/topology'))).json()) as never;
 }
 
-/** Every key is at every one of its replicas. */
-async function assertWhole(nodes: Nodes, name: string): Promise<void> {
+/** Asserts that every key is readable through the node, and that the node has logged no loss or damage. */
+async function assertAllKeys(nodes: Nodes, name: string): Promise<void> {
   for (const key of keys) {
     const read = await nodes.ask(name, 'DURE.WITH', 'PC/EC', 'DO', 'GET', key);
     assert.ok(read === key.repeat(400), `${key}: ${read.slice(0, 80)}`);
@@ -59,19 +59,19 @@ async function assertWhole(nodes: Nodes, name: string): Promise<void> {
 describe('a node of 0.3.0 that was killed during a rebuild', () => {
   const { installed, nodes } = oldCluster(bootstrapNodes);
 
-  it('goes on winning back what its disk lost', async () => {
+  it('resumes the rebuild after the upgrade', async () => {
     await nodes.stop('n3');
     await nodes.stop('n2');
     rmSync(nodes.dataOf('n2'), { recursive: true });
     nodes.spawn('n2', installed.command, bootstrapNodes);
     await nodes.ready('n2');
-    // Without n3 it gets no further.
+    // The rebuild cannot finish without n3.
     await until(
       async () => (await nodes.status('n2')).past?.vouchedLoosely === 16,
-      'n2 has all that n1 holds',
+      'n2 has copied all partitions from n1',
     );
-    // What it knows is stored once a second.
-    await until(async () => (await nodes.status('n2')).past!.sinceMs > 5000, 'that is stored');
+    // The progress is stored once a second.
+    await until(async () => (await nodes.status('n2')).past!.sinceMs > 5000, 'n2 has stored its progress');
     await nodes.stop('n2', 'SIGKILL');
     nodes.spawn('n2', DURE, bootstrapNodes);
     await nodes.ready('n2');
@@ -79,21 +79,21 @@ describe('a node of 0.3.0 that was killed during a rebuild', () => {
     assert.deepEqual([past?.state, past?.generation, past?.vouchedLoosely], ['lost', 1, 16]);
     await nodes.stop('n1');
     await nodes.start(['n1', 'n3'], DURE);
-    await until(async () => (await nodes.status('n2')).past?.whole === true, 'n2 is whole');
+    await until(async () => (await nodes.status('n2')).past?.whole === true, 'n2 is rebuilt');
     await nodes.settled();
-    await assertWhole(nodes, 'n2');
+    await assertAllKeys(nodes, 'n2');
   });
 });
 
 describe('a node of 0.3.0 that was killed during its join', () => {
   const { installed, limits, nodes } = oldCluster([...bootstrapNodes, 'n4']);
 
-  it('goes on joining', async () => {
+  it('resumes the join after the upgrade', async () => {
     nodes.spawn('n4', installed.command, bootstrapNodes);
     await nodes.ready('n4');
     await until(
       async () => (await moves(nodes, 'n4')).moves.partitionsDone >= 3,
-      'some partitions are there',
+      'n4 has copied some partitions',
       60_000,
     );
     await nodes.stop('n4', 'SIGKILL');
@@ -102,6 +102,6 @@ describe('a node of 0.3.0 that was killed during its join', () => {
     await nodes.restartAll(DURE, bootstrapNodes);
     await until(async () => (await moves(nodes, 'n4')).phase === 'steady', 'the change has ended');
     await nodes.settled();
-    await assertWhole(nodes, 'n4');
+    await assertAllKeys(nodes, 'n4');
   });
 });

@@ -1,8 +1,9 @@
 /**
- * Four nodes of 0.3.0 that were killed under load, opened by the present code. Some acknowledged writes are only in their
- * consensus journals: updates of strings and collections, and transactions across slots, whose loans are outstanding.
+ * Four nodes of 0.3.0 that were killed under load, opened by the present code. Some acknowledged writes are only in
+ * their consensus journals: updates of strings and collections, and transactions across slots, whose loans are
+ * outstanding.
  *
- * The second suite proves that of the fixture: without the journals, the release itself has lost every one of them.
+ * The second suite validates the fixture: without the journals, the release itself lacks every one of those writes.
  */
 
 import assert from 'node:assert/strict';
@@ -39,10 +40,10 @@ describe('the data of four nodes of 0.3.0, killed under load', () => {
     }
   });
 
-  it('is updated as the release updates it, also in the slots that were lent', () =>
+  it('gives the same replies to updates as the release, also in the slots that were lent', () =>
     replay(nodes, 'n2', updates));
 
-  it('does not go back to the journals after another kill', async () => {
+  it('does not reapply the journals after another kill', async () => {
     const reads = updates.filter(({ words }) => journaled.some((probe) => `${probe.words}` === `${words}`));
     assert.equal(reads.length, journaled.length);
     await Promise.all(names.map((name) => nodes.stop(name, 'SIGKILL')));
@@ -64,11 +65,11 @@ describe('the same data without its consensus records', () => {
     await nodes.settled();
   });
 
-  it('had loans, and such writes in every kind of entry', () => {
+  it('had loans, and every kind of record, before they were deleted', () => {
     assert.deepEqual(deleted, ['checkpoint page', 'journal entry', 'loan', 'piece', 'slot entry']);
   });
 
-  it('lacks all of those writes', async () => {
+  it('lacks all journaled writes', async () => {
     const lost = journaled.map(({ words, before }) => {
       // One key of this transaction was delivered to its own replicas, so the transaction is now torn.
       const isTorn = words.some((word) => word.includes('delivered'));

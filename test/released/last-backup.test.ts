@@ -28,7 +28,7 @@ it('the record of the last backup survives an upgrade', async (context) => {
   const status = [...DURE, 'status', '--node', `127.0.0.1:${nodes.httpPort('n2')}`];
   await until(
     async () => /^Last backup: 3h.* ago \(nightly\)$/m.test((await run(status)).stdout),
-    'dure status shows it',
+    'dure status shows the last backup',
   );
   assert.match(
     await (await fetch(nodes.url('n3', '/metrics'))).text(),

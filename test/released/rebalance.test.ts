@@ -56,7 +56,7 @@ describe('four nodes of 0.3.0 with two replicas', () => {
     for (const name of names) assert.deepEqual(await listsOf(name), lists);
   });
 
-  it('convert it with dure rebalance, once', async () => {
+  it('convert their ring with dure rebalance, and a second run changes nothing', async () => {
     assert.match(
       await rebalance('--plan'),
       /copies of partitions would move[\s\S]*There would be 4 replica sets, not 6\./,

@@ -2,7 +2,7 @@
  * Two sites and a witness of 0.3.0, opened by the present code. Each site changed the same counters while the other was
  * down, and was killed with acknowledged writes that only its consensus journals hold.
  *
- * The second suite proves that of the fixture: without the journals, the release itself has lost those writes.
+ * The second suite validates the fixture: without the journals, the release itself lacks those writes.
  */
 
 import assert from 'node:assert/strict';
@@ -36,10 +36,10 @@ describe('the data of two sites and a witness of 0.3.0', () => {
     for (const name of names) await checkPolicies(nodes, name, policies);
   });
 
-  it('has nodes that show what those of the release did', () =>
+  it('is served by nodes that expose everything that the release exposed', () =>
     compareSurface(readSurface(THIRD_RELEASE).withSites!, nodes));
 
-  it('goes on counting in both sites', async () => {
+  it('merges new increments from both sites', async () => {
     await Promise.all([
       nodes.ask('eu2', 'INCRBY', 'shares', '20000'),
       nodes.ask('us2', 'INCRBY', 'shares', '300000'),

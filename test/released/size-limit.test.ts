@@ -33,7 +33,7 @@ describe('the data of two nodes of 0.3.0 with a size limit', () => {
     }
   });
 
-  it('has nodes that show what those of the release did', () =>
+  it('is served by nodes that expose everything that the release exposed', () =>
     compareSurface(readSurface(THIRD_RELEASE).withSizeLimit!, nodes));
 
   it('evicts to stay within the limit, but no protected key', async () => {

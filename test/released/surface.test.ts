@@ -1,7 +1,7 @@
 /**
- * What users of each release hold on to is still there: settings with their defaults, the command line, exports and
- * types. Additions are fine; what is missing is named, with what a user would lose. (What running nodes show is
- * compared in `data.test.ts`, which has some.)
+ * The public interface of each release still exists: settings with their defaults, the command line, exports and types.
+ * Additions are allowed. A failure names what is missing, and how that affects users. `data.test.ts` compares what
+ * running nodes expose.
  */
 
 import assert from 'node:assert/strict';
@@ -44,11 +44,11 @@ let commandLine: readonly string[] | undefined;
 
 type Settings = Readonly<Record<string, SettingSurface>>;
 
-/** As a value stands on a command line or in a variable. */
-const written = (value: unknown): string => (typeof value === 'string' ? value : JSON.stringify(value));
+/** Formats a value for a flag or an environment variable. */
+const formatted = (value: unknown): string => (typeof value === 'string' ? value : JSON.stringify(value));
 
 /** The settings as a file, as flags, and as variables. */
-function waysToSay(settings: Settings): { file: string; flags: string[]; env: Record<string, string> } {
+function settingSources(settings: Settings): { file: string; flags: string[]; env: Record<string, string> } {
   const tree: Record<string, unknown> = {};
   for (const [path, { value }] of Object.entries(settings)) {
     const [section, key] = path.split('.') as [string, string | undefined];
@@ -60,38 +60,38 @@ function waysToSay(settings: Settings): { file: string; flags: string[]; env: Re
   const all = Object.values(settings);
   return {
     file,
-    flags: all.map(({ flag, value }) => `--${flag}=${written(value)}`),
-    env: Object.fromEntries(all.map(({ variable, value }) => [variable, written(value)])),
+    flags: all.map(({ flag, value }) => `--${flag}=${formatted(value)}`),
+    env: Object.fromEntries(all.map(({ variable, value }) => [variable, formatted(value)])),
   };
 }
 
 async function checkSettings(settings: Settings): Promise<void> {
-  const { file, flags, env } = waysToSay(settings);
-  // All three are read, and every problem of any of them is told.
+  const { file, flags, env } = settingSources(settings);
+  // The command reads all three sources, and reports the problems of each.
   const { code, stderr } = await run([...DURE, 'config', 'check', '--config', file, ...flags], {
     env,
     cwd: directory,
   });
   assert.equal(code, 0, `a node with this configuration of the release would not start:\n${stderr}`);
-  const strange = Object.keys(env).filter((name) => stderr.includes(`the variable ${name} is not a setting`));
-  assertNothingLost(strange, 'nodes would start without what these variables say');
+  const unknown = Object.keys(env).filter((name) => stderr.includes(`the variable ${name} is not a setting`));
+  assertNothingLost(unknown, 'nodes would ignore these environment variables');
 }
 
 function testSurface(release: Release): void {
   const surface = readSurface(release);
 
-  it('every setting is taken, with its default, from a file, a flag and a variable', async () => {
+  it('accepts every setting, with its default, from a file, a flag and a variable', async () => {
     const { passwordFile, ...settings } = surface.settings;
     await checkSettings(settings);
-    // It excludes `password`.
+    // `passwordFile` and `password` are mutually exclusive.
     if (passwordFile) await checkSettings({ passwordFile });
   });
 
-  it('and so is every setting of the autoscaler', async () => {
-    const { file, flags, env } = waysToSay(surface.autoscale);
+  it('accepts every setting of the autoscaler', async () => {
+    const { file, flags, env } = settingSources(surface.autoscale);
     const words = [...DURE, 'autoscale', '--autoscale-settings', file, ...flags];
     const { stderr } = await run(words, { env });
-    // It was not told who makes nodes, and asks for that once the settings are good.
+    // The autoscaler has no provider, which it reports only after it has accepted the settings.
     assert.match(
       stderr,
       /no way to create nodes/,
@@ -99,15 +99,15 @@ function testSurface(release: Release): void {
     );
   });
 
-  it('every command of the command line has its flags', () => {
+  it('has every command and flag of the command line', () => {
     commandLine ??= commandLineOf(presentCli);
     const lost = missing(surface.commandLine, commandLine);
-    assertNothingLost(lost, 'scripts that say this on the command line would fail');
+    assertNothingLost(lost, 'scripts that use these commands or flags would fail');
   });
 
-  it('every export is there, and what it is', async () => {
+  it('has every export, with the same kind of value', async () => {
     const lost = missing(surface.exports, exportsOf(await presentModules()));
-    assertNothingLost(lost, 'programs that import or call this would fail');
+    assertNothingLost(lost, 'programs that import or call these exports would fail');
   });
 }
 
@@ -154,11 +154,11 @@ async function compilePrograms(): Promise<void> {
 }
 
 const pathOf = (name: string): string => fileURLToPath(new URL(`../../${name}`, import.meta.url));
-/** Gets the declarations of the present code. */
+/** The folder for the declarations of the present code. */
 const present = join(directory, 'present');
 const [client, embed] = [join(present, 'client/index.js'), join(present, 'embed/index.js')];
 
-/** A module that takes from the present code every name, of a type or a value, that the package at `root` exports. */
+/** Returns a module that imports from the present code every type and value that the package at `root` exports. */
 function importsOfEveryName(root: string): string {
   const lines = ['client', 'embed'].map((part) => {
     const declared = readFileSync(join(root, 'dist', part, 'index.d.ts'), 'utf8');
@@ -172,33 +172,33 @@ function importsOfEveryName(root: string): string {
   return lines.join('\n');
 }
 
-/** Whatever the client of the release took must be taken, and what it told must be told: name by name. */
+/** Type checks: the present client accepts every input of the released one, and its outputs fit the released types. */
 const inputs = `
 import type * as Old from 'dure/client';
 import type * as New from '${client}';
 
-type Taken<Released extends Present, Present> = Released;
-type Told<Present extends Released, Released> = Present;
+type Accepts<Released extends Present, Present> = Released;
+type Returns<Present extends Released, Released> = Present;
 type Value = { readonly name: string };
 
 export type Inputs = [
-  Taken<Omit<Old.ConnectOptions<Value>, 'dial'>, New.ConnectOptions<Value>>,
-  Taken<Old.SpaceOptions<Value>, New.SpaceOptions<Value>>,
-  Taken<Old.GetOptions<Value>, New.GetOptions<Value>>,
-  Taken<Old.PutOptions, New.PutOptions>,
-  Taken<Old.UpdateOptions<Value>, New.UpdateOptions<Value>>,
-  Taken<Old.ScanOptions, New.ScanOptions>,
-  Taken<Old.BatchOperation<Value>, New.BatchOperation<Value>>,
-  Taken<Old.BatchOptions, New.BatchOptions>,
+  Accepts<Omit<Old.ConnectOptions<Value>, 'dial'>, New.ConnectOptions<Value>>,
+  Accepts<Old.SpaceOptions<Value>, New.SpaceOptions<Value>>,
+  Accepts<Old.GetOptions<Value>, New.GetOptions<Value>>,
+  Accepts<Old.PutOptions, New.PutOptions>,
+  Accepts<Old.UpdateOptions<Value>, New.UpdateOptions<Value>>,
+  Accepts<Old.ScanOptions, New.ScanOptions>,
+  Accepts<Old.BatchOperation<Value>, New.BatchOperation<Value>>,
+  Accepts<Old.BatchOptions, New.BatchOptions>,
 ];
 export type Outputs = [
-  Told<New.ClientMetrics, Old.ClientMetrics>,
-  Told<New.Versions<Value>, Old.Versions<Value>>,
-  Told<New.BatchResult<Value>, Old.BatchResult<Value>>,
+  Returns<New.ClientMetrics, Old.ClientMetrics>,
+  Returns<New.Versions<Value>, Old.Versions<Value>>,
+  Returns<New.BatchResult<Value>, Old.BatchResult<Value>>,
 ];
 `;
 
 for (const release of RELEASES)
-  describe(`what users of ${release.version} hold on to`, () => testSurface(release));
+  describe(`the public interface of ${release.version}`, () => testSurface(release));
 
 it('programs with all types of each release, and those of its guides, compile', compilePrograms);

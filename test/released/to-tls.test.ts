@@ -1,6 +1,6 @@
 /**
- * A cluster of the release is upgraded, and brought to TLS between its nodes, one node at a time, while it is read and written, by the steps of
- * `docs/operating/security.md`: first both kinds of connection, then TLS only.
+ * A cluster of 0.2.0 is upgraded, and then switched to TLS between its nodes, one node at a time and under load. It
+ * follows the steps of `docs/operating/security.md`: first both kinds of connection, then TLS only.
  */
 
 import assert from 'node:assert/strict';
@@ -19,11 +19,11 @@ import { presentClient } from './programs.ts';
 
 const names = ['n1', 'n2', 'n3'];
 
-describe('from 0.2.0 in plain text to TLS between nodes, one node at a time', () => {
+describe('a cluster of 0.2.0 that switches to TLS between nodes, one node at a time', () => {
   const directory = mkdtempSync(join(tmpdir(), 'dure-to-tls-'));
   const nodes = new Nodes(directory, names, {
     partitions: 16,
-    // A machine that is busy with other tests is no fault of a release.
+    // Long timeouts, so that a busy machine does not fail the test.
     limits: { requestTimeoutMs: '10s', silenceMaxMs: '3s', repairIntervalMs: '5s' },
   });
   const load = new Load();
@@ -58,12 +58,12 @@ describe('from 0.2.0 in plain text to TLS between nodes, one node at a time', ()
     nodes.extraSettings.set(name, settings);
     nodes.spawn(name, DURE);
     await nodes.ready(name);
-    // Replicas that are compared while a busy machine writes on may differ each time.
+    // Under continuous writes on a busy machine, replicas may differ in every comparison.
     await load.pausedFor(() => nodes.settled());
   }
 
-  /** Who speaks plain text still, as the others tell. */
-  async function unproven(): Promise<string[]> {
+  /** Returns the nodes that their peers report as still using plain text. */
+  async function plainTextNodes(): Promise<string[]> {
     const found = new Set<string>();
     for (const name of names) {
       const { reasons }: NodeStatus = await nodes.status(name);
@@ -72,35 +72,35 @@ describe('from 0.2.0 in plain text to TLS between nodes, one node at a time', ()
     return [...found].sort();
   }
 
-  it('takes both at first, and tells who is missing', async () => {
+  it('first accepts both kinds of connection, and reports the nodes without TLS', async () => {
     for (const [name, missing] of [
       ['n1', ['n2', 'n3']],
       ['n2', ['n3']],
       ['n3', []],
     ] as const) {
       await restart(name, { peers, insecure: true });
-      let told: string[] = [];
+      let reported: string[] = [];
       await until(
         async () => {
-          told = await unproven();
-          return told.join() === missing.join();
+          reported = await plainTextNodes();
+          return reported.join() === missing.join();
         },
-        () => `${missing} are missing, told is ${told}`,
+        () => `the nodes without TLS are ${missing}, not ${reported}`,
         60_000,
       );
     }
   });
 
-  it('takes TLS only in the end', async () => {
+  it('finally accepts only TLS', async () => {
     for (const name of names) await restart(name, { peers });
-    // One that comes as it was before is not let in any more.
+    // A node that restarts with its plain-text settings is rejected.
     await nodes.stop('n3');
     nodes.extraSettings.set('n3', { insecure: true });
     rmSync(join(nodes.dataOf('n3'), 'peers'), { recursive: true });
     nodes.spawn('n3', DURE);
     await until(
       () => /"n3\\" uses plain text/.test(nodes.processes.get('n1')!.stdout),
-      'n1 refuses it',
+      'n1 rejects n3',
       60_000,
     );
     await nodes.processes.get('n3')!.end('SIGKILL');
@@ -110,7 +110,7 @@ describe('from 0.2.0 in plain text to TLS between nodes, one node at a time', ()
     await load.pausedFor(() => nodes.settled());
   });
 
-  it('lost no acknowledged write, and failed no request', async () => {
+  it('has lost no acknowledged write, and failed no request', async () => {
     await load.proceed();
     await load.end();
     assert.deepEqual(load.failures, []);
