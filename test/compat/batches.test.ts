@@ -1,6 +1,6 @@
 /**
- * Batches, transactions and locks of unmodified libraries: keyv, redis-py and Django's cache, all at work when the node that
- * they are connected to is killed. They reach the cluster by one address, as that of a balancer or a Service of Kubernetes.
+ * Batches, transactions and locks of keyv, redis-py and Django's cache, unmodified, while the node that they are
+ * connected to is killed. They reach the cluster through one address, as with a load balancer or a Kubernetes Service.
  */
 
 import assert from 'node:assert/strict';
@@ -16,18 +16,18 @@ import { type Python, pythonWithDjango } from '../support/tools.ts';
 import { until } from '../support/wait.ts';
 
 const program = fileURLToPath(new URL('python/batches.py', import.meta.url));
-/** Good rounds of each before the node is killed, and after. */
+/** The successful rounds that each library must run before the kill, and after it. */
 const rounds = 10;
-const patienceMs = 60_000;
+const timeoutMs = 60_000;
 
-/** A library at work. */
-interface Work {
-  /** Good rounds so far, the least of all its parts. */
+/** The running workload of one library. */
+interface Workload {
+  /** The successful rounds so far; the minimum if there are several kinds. */
   readonly rounds: () => number;
 }
 
-/** Batches of keyv, round after round, each read back. */
-class KeyvBatches implements Work {
+/** Runs rounds of keyv batches, and reads each back. */
+class KeyvBatches implements Workload {
   readonly keyv: Keyv<unknown>;
   readonly errors: unknown[] = [];
   #rounds = 0;
@@ -38,7 +38,7 @@ class KeyvBatches implements Work {
     this.keyv = createKeyv(url, { namespace: 'batch', throwOnErrors: true });
     this.keyv.on('error', () => {});
     this.#end = this.#run();
-    // Whoever calls `end` is told.
+    // `end` reports the error.
     this.#end.catch(() => {});
   }
 
@@ -71,34 +71,34 @@ class KeyvBatches implements Work {
   }
 }
 
-/** A run of `python/batches.py`, and what it found. */
-class PythonBatches implements Work {
-  readonly #started: TestProcess;
+/** A run of `python/batches.py`. */
+class PythonBatches implements Workload {
+  readonly #process: TestProcess;
   readonly #parts: number;
 
-  /** @param parts kinds of rounds that are counted */
+  /** @param parts the number of kinds of rounds that the program counts */
   constructor({ argv, env }: Python, library: string, port: number, parts: number) {
-    this.#started = new TestProcess([...argv, program, library, String(port)], { env });
+    this.#process = new TestProcess([...argv, program, library, String(port)], { env });
     this.#parts = parts;
   }
 
   readonly rounds = (): number => {
-    assert.ok(!this.#started.ended, this.#started.stderr);
+    assert.ok(!this.#process.ended, this.#process.stderr);
     const latest = new Map(
-      [...this.#started.stdout.matchAll(/^(\w+) (\d+)$/gm)].map(([, name, round]) => [name, Number(round)]),
+      [...this.#process.stdout.matchAll(/^(\w+) (\d+)$/gm)].map(([, name, round]) => [name, Number(round)]),
     );
     return latest.size < this.#parts ? 0 : Math.min(...latest.values());
   };
 
   async end(): Promise<Record<string, unknown> & { readonly errors: string[] }> {
-    this.#started.child.stdin!.end();
-    const { code, stdout, stderr } = await this.#started.finished(patienceMs);
+    this.#process.child.stdin!.end();
+    const { code, stdout, stderr } = await this.#process.finished(timeoutMs);
     assert.equal(code, 0, stderr);
     return JSON.parse(stdout.trimEnd().split('\n').at(-1)!);
   }
 
   kill(): void {
-    this.#started.child.kill('SIGKILL');
+    this.#process.child.kill('SIGKILL');
   }
 }
 
@@ -121,28 +121,29 @@ describe('batches and transactions of libraries, when a node is killed', () => {
     admin.destroy();
 
     keyv = new KeyvBatches(`redis://127.0.0.1:${port}`);
-    const works: Work[] = [keyv];
+    const workloads: Workload[] = [keyv];
     if (python !== undefined) {
       redisPy = new PythonBatches(python, 'redis', port, 4);
       django = new PythonBatches(python, 'django', port, 2);
-      works.push(redisPy, django);
+      workloads.push(redisPy, django);
     }
-    const reach = (goals: readonly number[], what: string): Promise<void> =>
+    const untilRounds = (goals: readonly number[], description: string): Promise<void> =>
       until(
-        () => works.every((work, i) => work.rounds() >= goals[i]!),
-        () => `${what}: ${works.map((work, i) => `${work.rounds()} of ${goals[i]} rounds`).join(', ')}`,
-        patienceMs,
+        () => workloads.every((workload, i) => workload.rounds() >= goals[i]!),
+        () =>
+          `${description}: ${workloads.map((workload, i) => `${workload.rounds()} of ${goals[i]} rounds`).join(', ')}`,
+        timeoutMs,
       );
-    await reach(
-      works.map(() => rounds),
-      'every library is at work',
+    await untilRounds(
+      workloads.map(() => rounds),
+      'every library has run its first rounds',
     );
     await cluster.kill(0);
     balancer.retarget(cluster.respPort(1));
-    // The round that the node took with it is not counted.
-    await reach(
-      works.map((work) => work.rounds() + rounds + 1),
-      'every library goes on without the node',
+    // The round that the kill interrupted does not count.
+    await untilRounds(
+      workloads.map((workload) => workload.rounds() + rounds + 1),
+      'every library continues after the kill',
     );
   });
   after(async () => {
@@ -154,12 +155,12 @@ describe('batches and transactions of libraries, when a node is killed', () => {
     await cluster?.close();
   });
 
-  it('keyv: setMany, getMany and deleteMany of keys in many slots', async (test) => {
+  it('keyv reads back its setMany and deleteMany of keys in many slots', async (test) => {
     await keyv.end();
     test.diagnostic(`${keyv.rounds()} rounds, ${keyv.errors.length} calls failed: ${keyv.errors.join('; ')}`);
   });
 
-  it('redis-py: pipeline() as it is, lock(), and a loop around WATCH that sells no ticket twice', {
+  it('redis-py runs its default pipeline() and lock(), and its WATCH loop sells no ticket twice', {
     skip,
   }, async (test) => {
     const { sold, numbers, gone, unknown, errors, ...rest } = await redisPy.end();
@@ -167,14 +168,19 @@ describe('batches and transactions of libraries, when a node is killed', () => {
     assert.deepEqual(rest, { wrong: [] });
     assert.equal(numbers, sold, 'no ticket is sold twice');
     const [least, most] = [Number(sold), Number(sold) + Number(unknown)];
-    assert.ok(least <= Number(gone) && Number(gone) <= most, `${gone} gone, of ${least} to ${most}`);
+    assert.ok(
+      least <= Number(gone) && Number(gone) <= most,
+      `the stock fell by ${gone}, not by ${least} to ${most}`,
+    );
   });
 
-  it("Django's cache: set_many, get_many, delete_many, and add as a lock", { skip }, async (test) => {
+  it("Django's cache runs set_many, get_many and delete_many, and add grants no lock twice", {
+    skip,
+  }, async (test) => {
     const { won, jobs, errors, ...rest } = await django.end();
     test.diagnostic(`${won} locks, ${errors.length} calls failed: ${errors.join('; ')}`);
     assert.deepEqual(rest, { wrong: [] });
-    assert.equal(won, jobs, 'no lock is given twice');
+    assert.equal(won, jobs, 'no lock is granted twice');
     assert.ok(Number(jobs) > 0);
   });
 });

@@ -86,7 +86,7 @@ describe('a cluster client of four nodes', () => {
       const client = plain(index);
       await until(
         async () => (await client.info('dure')).includes('dure_members_live:3'),
-        'the node is down',
+        'the killed node is reported down',
       );
     }
     const client = routing({ slotsRefreshInterval: 2000 });
@@ -101,7 +101,7 @@ describe('a cluster client of four nodes', () => {
       const returned = plain(3);
       await until(
         async () => /cmdstat_incr:calls=\d\d/.test(await returned.info('commandstats')),
-        'the node gets calls',
+        'the restarted node receives calls',
       );
     })().finally(() => {
       isRunning = false;

@@ -23,7 +23,7 @@ type Fault = (typeof faults)[number];
 
 const nodes = [0, 1, 2];
 const pauseMaxMs = 10_000;
-/** A node stays away for at least this long, so that its peers and the load balancer notice and react. */
+/** A node stays down for at least this long, so that its peers and the load balancer notice and react. */
 const absenceMinMs = { restart: 0, kill: 2000, freeze: 4000 } as const;
 /** The applications are busy for this long before a signal, and after it. */
 const busyMs = { before: 200, after: 1000 } as const;
@@ -52,7 +52,7 @@ interface Outcome {
 }
 
 /** The phrases of the manual's table, and what each allows. */
-const promises: Readonly<Record<string, (outcome: Outcome, callers: number) => boolean>> = {
+const allowedOutcomes: Readonly<Record<string, (outcome: Outcome, callers: number) => boolean>> = {
   'no error': ({ errors, repeated }) => errors.length === 0 && repeated === 0,
   'closed connection': ({ errors, repeated }, callers) =>
     errors.length <= callers && errors.every((error) => closedConnection.test(error)) && repeated === 0,
@@ -61,7 +61,7 @@ const promises: Readonly<Record<string, (outcome: Outcome, callers: number) => b
 };
 
 /** Returns the phrase of the manual's table for a setup and a fault. */
-function promiseOf(name: string, fault: Fault, isOwn: boolean): string {
+function phraseOf(name: string, fault: Fault, isOwn: boolean): string {
   const row = MANUAL.split('\n').find((line) => line.startsWith(`| [${name}]`));
   const [, , , another, ...own] = row!.split('|').map((cell) => cell.split(',')[0]!.trim());
   return isOwn ? own[faults.indexOf(fault)]! : another!;
@@ -71,7 +71,7 @@ function summaryOf({ errors, lost, repeated, pauseMs, late }: Outcome): string {
   const counts = Object.entries({ lost, repeated, errors: errors.length, late });
   return [
     `${(pauseMs / 1000).toFixed(1)} s`,
-    ...counts.filter(([, count]) => count > 0).map(([what, count]) => `${count} ${what}`),
+    ...counts.filter(([, count]) => count > 0).map(([label, count]) => `${count} ${label}`),
     ...[...new Set(errors)].slice(0, 3),
   ].join(', ');
 }
@@ -81,9 +81,9 @@ describe('the table of client setups', () => {
     const rows = [...MANUAL.matchAll(/^\| \[([\w-]+)\]\(#/gm)].map(([, name]) => name);
     assert.deepEqual(rows, Object.keys(SETUPS));
     for (const name of Object.keys(SETUPS)) {
-      assert.equal(promiseOf(name, 'kill', false), 'no error');
-      assert.match(promiseOf(name, 'restart', true), /^(no error|closed connection)$/);
-      if (name !== 'go-redis-sentinel') assert.match(promiseOf(name, 'freeze', true), /^(resent|errors)$/);
+      assert.equal(phraseOf(name, 'kill', false), 'no error');
+      assert.match(phraseOf(name, 'restart', true), /^(no error|closed connection)$/);
+      if (name !== 'go-redis-sentinel') assert.match(phraseOf(name, 'freeze', true), /^(resent|errors)$/);
     }
   });
 });
@@ -116,7 +116,10 @@ describe('the client setups of the manual', { skip }, () => {
     return time;
   }
 
-  /** Takes a node away until all applications work without it, and brings it back. Returns the outcome of each application. */
+  /**
+   * Injects a fault until all applications work without the node, and then restores it. Returns each application's
+   * outcome.
+   */
   async function inject(victim: number, fault: Fault): Promise<Outcome[]> {
     const time = await signal(victim, fault);
     let recoveredAt: number[];
@@ -174,7 +177,7 @@ describe('the client setups of the manual', { skip }, () => {
 
   for (const fault of faults) {
     it(`survive a ${fault} of their own node and of another`, async (test) => {
-      const hanging = applications.filter(({ name }) => promiseOf(name, fault, true) === 'can hang');
+      const hanging = applications.filter(({ name }) => phraseOf(name, fault, true) === 'can hang');
       await Promise.all(hanging.map((each) => each.close()));
       applications = applications.filter((each) => !hanging.includes(each));
       const names = applications.map(({ name }) => name);
@@ -184,7 +187,7 @@ describe('the client setups of the manual', { skip }, () => {
         ...nodes,
         ...names.flatMap((name) => [caseOf(name, true), caseOf(name, false)]),
       ]);
-      const broken: string[] = [];
+      const violations: string[] = [];
       for (let round = 0; round < roundsMax && untested.size > 0; round++) {
         const ownPorts = await Promise.all(applications.map((each) => each.ownPort()));
         const isOwn = (index: number, node: number): boolean => ownPorts[index] === cluster.respPort(node);
@@ -197,15 +200,15 @@ describe('the client setups of the manual', { skip }, () => {
 
         for (const [index, outcome] of (await inject(victim, fault)).entries()) {
           const { name, callers } = applications[index]!;
-          const promise = promiseOf(name, fault, isOwn(index, victim));
+          const phrase = phraseOf(name, fault, isOwn(index, victim));
           const report = `${fault} of n${victim + 1}: ${casesOf(victim)[index]}: ${summaryOf(outcome)}`;
           test.diagnostic(report);
           const hasRecovered = outcome.pauseMs <= pauseMaxMs && outcome.late === 0;
-          if (!hasRecovered || outcome.lost > 0 || !promises[promise]!(outcome, callers))
-            broken.push(`${report} (the manual says "${promise}")`);
+          if (!hasRecovered || outcome.lost > 0 || !allowedOutcomes[phrase]!(outcome, callers))
+            violations.push(`${report} (the manual says "${phrase}")`);
         }
       }
-      assert.deepEqual(broken, []);
+      assert.deepEqual(violations, []);
       assert.deepEqual([...untested], []);
     });
   }

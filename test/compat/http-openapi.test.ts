@@ -1,6 +1,6 @@
 /**
- * A client that was made from the OpenAPI document, by a tool that knows nothing of Dure, against a cluster of real
- * processes: write, read, list, batch, delete, each at another node than the one before.
+ * A client that a third-party tool generates from the OpenAPI document, against a cluster of real processes.
+ * Consecutive calls go to different nodes.
  */
 
 import assert from 'node:assert/strict';
@@ -9,9 +9,9 @@ import OpenApiClientAxios, { type Document, type OpenAPIClient } from 'openapi-c
 import { TestCluster } from '../support/cluster.ts';
 
 let cluster: TestCluster;
-/** One client a node. */
+/** One client for each node. */
 const clients: OpenAPIClient[] = [];
-let turn = 0;
+let callCount = 0;
 
 before(async () => {
   cluster = await TestCluster.start({ hasLongTimeouts: true });
@@ -28,7 +28,7 @@ before(async () => {
 
 after(() => cluster?.close());
 
-interface Answer {
+interface ApiResponse {
   readonly status: number;
   readonly headers: Readonly<Record<string, string>>;
   // biome-ignore lint/suspicious/noExplicitAny: the client was made at run time, and knows no types
@@ -41,20 +41,20 @@ async function call(
   parameters: Readonly<Record<string, string | number>> = {},
   body?: unknown,
   headers: Readonly<Record<string, string>> = {},
-): Promise<Answer> {
-  const client = clients[turn++ % clients.length]!;
+): Promise<ApiResponse> {
+  const client = clients[callCount++ % clients.length]!;
   const method = client[operation];
   assert.equal(typeof method, 'function', `the client has the operation ${operation}`);
   const list = Object.entries(parameters).map(([name, value]) => ({
     name,
     value,
-    in: placeOf(operation, name),
+    in: locationOf(operation, name),
   }));
-  return (await method!(list as never, body as never, { headers })) as unknown as Answer;
+  return (await method!(list as never, body as never, { headers })) as unknown as ApiResponse;
 }
 
-/** Where the document says that a parameter goes. */
-function placeOf(operation: string, name: string): 'path' | 'query' | 'header' {
+/** Returns the location of a parameter according to the document. */
+function locationOf(operation: string, name: string): 'path' | 'query' | 'header' {
   const found = clients[0]!.api.getOperation(operation)!.parameters!.find((each) => {
     return 'name' in each && each.name.toLowerCase() === name.toLowerCase();
   });
@@ -64,7 +64,7 @@ function placeOf(operation: string, name: string): 'path' | 'query' | 'header' {
 
 const strong = { consistency: 'PC/EC' };
 
-test('write, read, change only what was read, and delete', async () => {
+test('a generated client writes, reads, conditionally updates and deletes a key', async () => {
   const value = { name: 'Ada', tags: ['a', 'b'], born: 1815 };
   const json = { 'Content-Type': 'application/json' };
   const key = 'users/7 ä%';
@@ -88,7 +88,7 @@ test('write, read, change only what was read, and delete', async () => {
   assert.deepEqual([gone.status, gone.data.code], [404, 'not-found']);
 });
 
-test('batch and list, page by page', async () => {
+test('a generated client runs batches, and lists keys page by page', async () => {
   const keys = Array.from({ length: 50 }, (_, i) => `list:${i}`);
   const puts = keys.map((key, i) => ({ op: 'put', key, value: { i }, ifNoneMatch: '*' }));
   const put = await call('batch', strong, { operations: puts });
@@ -97,16 +97,16 @@ test('batch and list, page by page', async () => {
     put.data.results.map(({ status }: { status: number }) => status),
     keys.map(() => 201),
   );
-  const met: string[] = [];
+  const listed: string[] = [];
   let cursor: string | null = '';
   for (let pages = 0; cursor !== null; pages++) {
-    assert.ok(pages < 1000, 'a listing ends');
+    assert.ok(pages < 1000, 'the listing ends');
     const page = await call('listKeys', { prefix: 'list:', limit: 7, ...(cursor === '' ? {} : { cursor }) });
     assert.equal(page.status, 200);
-    met.push(...page.data.keys.map(({ key }: { key: string }) => key));
+    listed.push(...page.data.keys.map(({ key }: { key: string }) => key));
     cursor = page.data.cursor;
   }
-  assert.deepEqual([...new Set(met)].sort(), [...keys].sort());
+  assert.deepEqual([...new Set(listed)].sort(), [...keys].sort());
   const mixed = await call('batch', strong, {
     operations: [
       { op: 'get', key: 'list:1' },
@@ -119,7 +119,7 @@ test('batch and list, page by page', async () => {
   assert.equal((await call('getKey', { key: 'list:2', ...strong })).status, 404);
 });
 
-test('concurrent writes are 300 with all siblings, and one write with their ETag replaces them', async () => {
+test('concurrent writes are read as siblings with status 300, and a write with their ETag replaces them', async () => {
   assert.equal(
     (await call('setPolicy', { prefix: 'cart:' }, { policy: 'PA/EC', conflicts: 'siblings' })).status,
     200,
@@ -134,7 +134,7 @@ test('concurrent writes are 300 with all siblings, and one write with their ETag
   assert.equal((await call('getKey', { key, ...strong })).data, 'apple pear');
 });
 
-test('a mistake is told in words, and the parameters are checked as declared', async () => {
+test('an out-of-range or unknown parameter is rejected with status 400', async () => {
   const wrong = await call('getKey', { key: 'a', r: 16 });
   assert.deepEqual([wrong.status, wrong.data.code], [400, 'invalid']);
   const unknown = await clients[0]!.get('/v1/keys?limt=1');

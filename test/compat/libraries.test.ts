@@ -1,9 +1,9 @@
 /**
- * Libraries for sessions and caches, unmodified and set up as their own documentation shows, on a cluster of real
- * processes: used, then used again after `kill -9` of the node that they are connected to.
+ * Session and cache libraries, unmodified and configured as their documentation shows, on a cluster of real processes.
+ * They are used before and after `kill -9` of the node that they are connected to.
  *
- * Those that take the address of one server are given that of a balancer, as a Service of Kubernetes is one; those that
- * know Redis Cluster find the nodes by themselves.
+ * Libraries that take a single address connect through a load balancer, as with a Kubernetes Service. Those that
+ * support Redis Cluster discover the nodes themselves.
  */
 
 import assert from 'node:assert/strict';
@@ -24,7 +24,7 @@ import { TestCluster } from '../support/cluster.ts';
 import { Link } from '../support/link.ts';
 import { until } from '../support/wait.ts';
 
-// They bring no types.
+// These packages have no type declarations.
 const require = createRequire(import.meta.url);
 const express = require('express');
 const session = require('express-session');
@@ -35,7 +35,7 @@ const host = '127.0.0.1';
 
 interface Visit {
   readonly session: { cart?: string; visits?: number };
-  readonly params: { readonly deed: string };
+  readonly params: { readonly action: string };
 }
 
 /** An application with sessions, and its visitors. */
@@ -47,25 +47,25 @@ class Shop {
   constructor(store: RedisStore) {
     this.store = store;
     const app = express();
-    // Errors are answered, and not printed as well.
+    // In this environment Express does not print the errors that it returns.
     app.set('env', 'test');
     app.use(session({ store, resave: false, saveUninitialized: false, secret: 'keyboard cat' }));
-    app.get('/:deed', ({ session, params }: Visit, response: { json(body: unknown): void }) => {
-      if (params.deed === 'fill') session.cart = cart;
-      if (params.deed === 'count') session.visits = (session.visits ?? 0) + 1;
+    app.get('/:action', ({ session, params }: Visit, response: { json(body: unknown): void }) => {
+      if (params.action === 'fill') session.cart = cart;
+      if (params.action === 'count') session.visits = (session.visits ?? 0) + 1;
       response.json({ isFull: session.cart === cart, visits: session.visits });
     });
     this.#server = createServer(app).listen(0, host);
     this.#listening = once(this.#server, 'listening');
   }
 
-  async visit(deed: string, cookie = ''): Promise<{ seen: unknown; cookie: string }> {
+  async visit(action: string, cookie = ''): Promise<{ seen: unknown; cookie: string }> {
     await this.#listening;
     const { port } = this.#server.address() as AddressInfo;
-    const answer = await fetch(`http://${host}:${port}/${deed}`, { headers: { cookie } });
-    const text = await answer.text();
-    assert.equal(answer.status, 200, text.slice(0, 500));
-    return { seen: JSON.parse(text), cookie: answer.headers.get('set-cookie')?.split(';')[0] ?? cookie };
+    const response = await fetch(`http://${host}:${port}/${action}`, { headers: { cookie } });
+    const text = await response.text();
+    assert.equal(response.status, 200, text.slice(0, 500));
+    return { seen: JSON.parse(text), cookie: response.headers.get('set-cookie')?.split(';')[0] ?? cookie };
   }
 
   close(): void {
@@ -105,7 +105,7 @@ describe('libraries for sessions and caches', () => {
     const ports = [0, 1, 2].map((index) => cluster.respPort(index));
 
     plain = createClient({ url });
-    // Without a listener a connection that is lost ends the process.
+    // Without an error listener, a lost connection ends the process.
     plain.on('error', () => {});
     await plain.connect();
     shop = new Shop(new RedisStore({ client: plain, prefix: 'myapp:' }));
@@ -145,25 +145,25 @@ describe('libraries for sessions and caches', () => {
       }
     });
 
-    it(`keyv goes on, ${round}`, async () => {
+    it(`keyv sets, gets, deletes and iterates keys, ${round}`, async () => {
       assert.equal(await keyv.get('kept'), round.startsWith('after') ? 'x' : undefined);
       await useKeyv(keyv);
     });
 
-    it(`cache-manager goes on, ${round}`, async () => {
-      let made = 0;
-      const make = async () => ({ made: ++made });
-      assert.deepEqual(await cache.wrap(`report ${round}`, make, 60_000), { made: 1 });
-      assert.deepEqual(await cache.wrap(`report ${round}`, make, 60_000), { made: 1 });
-      assert.equal(made, 1, 'the second time it came from the cache');
+    it(`cache-manager caches, expires and deletes values, ${round}`, async () => {
+      let computed = 0;
+      const compute = async () => ({ made: ++computed });
+      assert.deepEqual(await cache.wrap(`report ${round}`, compute, 60_000), { made: 1 });
+      assert.deepEqual(await cache.wrap(`report ${round}`, compute, 60_000), { made: 1 });
+      assert.equal(computed, 1, 'the second call is served from the cache');
       await cache.set('short', 'x', 50);
-      await until(async () => (await cache.get('short')) === undefined, 'it expires');
+      await until(async () => (await cache.get('short')) === undefined, 'the value expires');
       await cache.set('one', 1);
       await cache.del('one');
       assert.equal(await cache.get('one'), undefined);
     });
 
-    it(`pages of Next.js are kept and go with their tags, ${round}`, async () => {
+    it(`the Next.js cache handler stores pages and invalidates them by tag, ${round}`, async () => {
       const pages = createRedisHandler({ client: plain as never, keyPrefix: 'nextjs:' });
       const context = { implicitTags: [] };
       const seen = async (paths: readonly string[]): Promise<(string | undefined)[]> =>
@@ -181,7 +181,7 @@ describe('libraries for sessions and caches', () => {
       assert.deepEqual(await seen([...shop, '/blog']), [undefined, undefined, undefined, 'blog']);
     });
 
-    it(`unstorage goes on, ${round}`, async () => {
+    it(`unstorage sets, lists and removes items, ${round}`, async () => {
       for (const storage of Object.values(storages)) {
         const keys = Array.from({ length: 30 }, (_, i) => `posts:${i}`);
         await Promise.all(keys.map((key, i) => storage.setItem(key, { i, round })));
@@ -207,7 +207,7 @@ describe('libraries for sessions and caches', () => {
     });
 
     if (round.startsWith('while')) {
-      it('keyv finds the nodes by itself', async () => {
+      it('keyv works with a cluster client', async () => {
         const rootNodes = [1, 2].map((index) => ({ url: `redis://${host}:${cluster.respPort(index)}` }));
         const store = new KeyvRedis(createCluster({ rootNodes }) as never);
         const users = new Keyv({ store, namespace: 'users' });
@@ -217,14 +217,14 @@ describe('libraries for sessions and caches', () => {
         await users.disconnect();
       });
 
-      it('loses the node that they are connected to', async () => {
+      it('setup: the node that the libraries are connected to is killed', async () => {
         await cluster.kill(0);
         balancer.retarget(cluster.respPort(1));
       });
     }
   }
 
-  it('each clears what is its own, and nothing else', async () => {
+  it('each library clears only its own keys', async () => {
     const { store } = shop;
     const before = await store.length();
     for (let i = 0; i < 3; i++) await shop.visit('count');
@@ -243,7 +243,7 @@ describe('libraries for sessions and caches', () => {
     assert.equal(await store.length(), 0);
   });
 
-  it('keyv and cache-manager take many keys at once, in a transaction', async () => {
+  it('keyv and cache-manager set many keys in one transaction', async () => {
     await keyv.setMany([
       { key: 'a', value: 1 },
       { key: 'b', value: 2 },

@@ -1,6 +1,7 @@
 /**
- * Publish and subscribe over real processes: libraries that live by it, unmodified and set up as their own documentation
- * shows, and clients of a cluster; used, then used again after `kill -9` of a node that they are connected to.
+ * Publish/subscribe on a cluster of real processes, with cluster clients and with libraries that are unmodified and
+ * configured as their documentation shows. They are used before and after `kill -9` of a node that they are connected
+ * to.
  */
 
 import assert from 'node:assert/strict';
@@ -26,18 +27,18 @@ type Adapter = ReturnType<typeof createAdapter> | ReturnType<typeof createSharde
 const clusterOf = (nodes: readonly { port: number }[]) =>
   createCluster({ rootNodes: nodes.map(({ port }) => ({ url: `redis://${host}:${port}` })) });
 
-/** One process of a chat, and a visitor of it. */
+/** A Socket.IO server with one connected client. */
 class Chat {
   readonly server: Server;
-  readonly visitor: Socket;
-  readonly heard: unknown[] = [];
+  readonly client: Socket;
+  readonly received: unknown[] = [];
 
   private constructor(server: Server, port: number) {
     this.server = server;
     server.on('connection', (socket) => void socket.join('room'));
     server.on('sum', (a: number, reply: (sum: number) => void) => reply(a + 1));
-    this.visitor = io(`http://${host}:${port}`, { transports: ['websocket'] });
-    this.visitor.on('said', (words) => this.heard.push(words));
+    this.client = io(`http://${host}:${port}`, { transports: ['websocket'] });
+    this.client.on('said', (message) => this.received.push(message));
   }
 
   static async open(adapter: Adapter): Promise<Chat> {
@@ -47,43 +48,47 @@ class Chat {
       new Server(http, { adapter: adapter as never }),
       (http.address() as AddressInfo).port,
     );
-    await new Promise<void>((resolve) => chat.visitor.once('connect', resolve));
+    await new Promise<void>((resolve) => chat.client.once('connect', resolve));
     return chat;
   }
 
   async close(): Promise<void> {
-    this.visitor.close();
+    this.client.close();
     await this.server.close();
   }
 }
 
-/** What one says is heard by the visitors of all, once. */
-async function talk(chats: readonly Chat[], round: string): Promise<void> {
+/** Broadcasts from each server, and asserts that the clients of all servers receive the message once. */
+async function checkBroadcast(chats: readonly Chat[], round: string): Promise<void> {
   for (const [at, { server }] of chats.entries()) {
-    const words = `${round} ${at}`;
-    server.to('room').emit('said', words);
-    await until(() => chats.every(({ heard }) => heard.includes(words)), `all hear "${words}"`);
+    const message = `${round} ${at}`;
+    server.to('room').emit('said', message);
+    await until(
+      () => chats.every(({ received }) => received.includes(message)),
+      `all clients receive "${message}"`,
+    );
   }
-  for (const { heard } of chats) assert.equal(new Set(heard).size, heard.length, 'nothing comes twice');
+  for (const { received } of chats)
+    assert.equal(new Set(received).size, received.length, 'no message arrives twice');
 }
 
 let tries = 0;
 
-/** Waits until the clients are connected and subscribed, to each of their channels: until then messages are lost. */
-async function untilTalking(chats: readonly Chat[]): Promise<void> {
-  const isHeard = async (): Promise<boolean> => {
-    const words = chats.map((_, at) => `try ${tries} of ${at}`);
+/** Waits until the adapters are connected and subscribed to all their channels. Until then, messages are lost. */
+async function untilSubscribed(chats: readonly Chat[]): Promise<void> {
+  const isReceived = async (): Promise<boolean> => {
+    const message = chats.map((_, at) => `try ${tries} of ${at}`);
     tries++;
-    for (const [at, { server }] of chats.entries()) server.to('room').emit('said', words[at]);
+    for (const [at, { server }] of chats.entries()) server.to('room').emit('said', message[at]);
     await delay(100);
-    return chats.every(({ heard }) => words.every((said) => heard.includes(said)));
+    return chats.every(({ received }) => message.every((sent) => received.includes(sent)));
   };
-  await until(isHeard, 'all are subscribed', 30_000);
+  await until(isReceived, 'all adapters are subscribed', 30_000);
   const isSeen = async (): Promise<boolean> => {
     const seen = await Promise.all(chats.map(({ server }) => server.fetchSockets().catch(() => [])));
     return seen.every(({ length }) => length === chats.length);
   };
-  await until(isSeen, 'all answer each other', 30_000);
+  await until(isSeen, 'every server sees the sockets of all servers', 30_000);
 }
 
 describe('libraries for publish and subscribe', () => {
@@ -91,8 +96,8 @@ describe('libraries for publish and subscribe', () => {
   let balancer: Link;
   let nodes: { host: string; port: number }[];
   const closers: (() => unknown)[] = [];
-  const silent = <T extends { on(event: 'error', listener: () => void): unknown }>(client: T): T => {
-    // Without a listener a connection that is lost ends the process.
+  const ignoringErrors = <T extends { on(event: 'error', listener: () => void): unknown }>(client: T): T => {
+    // Without an error listener, a lost connection ends the process.
     client.on('error', () => {});
     return client;
   };
@@ -113,25 +118,25 @@ describe('libraries for publish and subscribe', () => {
   let graphql: RedisPubSub[];
   const news: unknown[] = [];
   let nodeRedis: ReturnType<typeof clusterOf>[];
-  const heard: string[] = [];
+  const received: string[] = [];
 
-  it('are set up', async () => {
+  it('connect and subscribe', async () => {
     const url = `redis://${host}:${balancer.port}`;
-    const redis = [createClient({ url }), createClient({ url })].map(silent);
+    const redis = [createClient({ url }), createClient({ url })].map(ignoringErrors);
     await Promise.all(redis.map((client) => client.connect()));
-    const ioredis = [new Redis(nodes[1]!), new Redis(nodes[2]!)].map(silent);
+    const ioredis = [new Redis(nodes[1]!), new Redis(nodes[2]!)].map(ignoringErrors);
     chats.push(
       await Chat.open(createAdapter(redis[0], redis[1])),
       await Chat.open(createAdapter(ioredis[0], ioredis[1])),
     );
     const options = { shardedSubscribers: true };
-    const clusters = Array.from({ length: 4 }, () => silent(new Cluster(nodes, options)));
-    nodeRedis = [clusterOf(nodes), clusterOf(nodes)].map(silent);
+    const clusters = Array.from({ length: 4 }, () => ignoringErrors(new Cluster(nodes, options)));
+    nodeRedis = [clusterOf(nodes), clusterOf(nodes)].map(ignoringErrors);
     for (const client of nodeRedis) await client.connect();
     for (let at = 0; at < 8; at++) {
-      await nodeRedis[0]!.sSubscribe(`shard ${at}`, (text, channel) => heard.push(`${channel}: ${text}`));
+      await nodeRedis[0]!.sSubscribe(`shard ${at}`, (text, channel) => received.push(`${channel}: ${text}`));
     }
-    await nodeRedis[0]!.subscribe('all', (text, channel) => heard.push(`${channel}: ${text}`));
+    await nodeRedis[0]!.subscribe('all', (text, channel) => received.push(`${channel}: ${text}`));
     sharded.push(
       await Chat.open(createShardedAdapter(clusters[0], clusters[1])),
       await Chat.open(createShardedAdapter(clusters[2], clusters[3])),
@@ -142,7 +147,7 @@ describe('libraries for publish and subscribe', () => {
     );
     closers.push(
       ...[...chats, ...sharded].map((chat) => () => chat.close()),
-      // Socket.IO does not wait until it has unsubscribed: these do, or that would fail after the tests.
+      // Socket.IO does not wait for its unsubscriptions. These calls do, so that none fails after the tests.
       ...[...redis, ...nodeRedis].map((client) => () => client.close()),
       ...[...ioredis, ...clusters].map((client) => () => client.quit()),
       ...graphql.map((pubsub) => () => pubsub.close()),
@@ -154,13 +159,13 @@ describe('libraries for publish and subscribe', () => {
     void (async () => {
       for await (const { data } of stream) news.push(data?.news);
     })();
-    await untilTalking(chats);
-    await untilTalking(sharded);
+    await untilSubscribed(chats);
+    await untilSubscribed(sharded);
   });
 
   for (const round of ['first', 'after the death of a node']) {
-    it(`Socket.IO reaches the visitors of all processes, ${round}`, async () => {
-      await talk(chats, round);
+    it(`Socket.IO broadcasts to the clients of all servers, ${round}`, async () => {
+      await checkBroadcast(chats, round);
       const seen = await Promise.all(chats.map(({ server }) => server.fetchSockets()));
       assert.deepEqual(
         seen.map((sockets) => sockets.length),
@@ -169,8 +174,8 @@ describe('libraries for publish and subscribe', () => {
       assert.deepEqual(await chats[0]!.server.serverSideEmitWithAck('sum', 1), [2]);
     });
 
-    it(`Socket.IO with shard channels does, over clients of a cluster, ${round}`, async () => {
-      await talk(sharded, round);
+    it(`Socket.IO broadcasts over shard channels with cluster clients, ${round}`, async () => {
+      await checkBroadcast(sharded, round);
       const seen = await Promise.all(sharded.map(({ server }) => server.fetchSockets()));
       assert.deepEqual(
         seen.map((sockets) => sockets.length),
@@ -178,36 +183,36 @@ describe('libraries for publish and subscribe', () => {
       );
     });
 
-    it(`GraphQL subscriptions go on, ${round}`, async () => {
+    it(`a GraphQL subscription receives a published event, ${round}`, async () => {
       await graphql[1]!.publish('NEWS', { news: round });
-      await until(() => news.includes(round), 'it arrives');
+      await until(() => news.includes(round), 'the event arrives');
     });
 
-    it(`node-redis hears channels of all shards, ${round}`, async () => {
+    it(`node-redis receives messages on channels of all shards, ${round}`, async () => {
       const channels = ['all', ...Array.from({ length: 8 }, (_, at) => `shard ${at}`)];
       for (const channel of channels) {
-        // Calls that are under way when a node dies fail, and messages are lost until it has subscribed anew.
-        const isHeard = async (): Promise<boolean> => {
-          const [, speaker] = nodeRedis;
-          const said =
-            channel === 'all' ? speaker!.publish(channel, round) : speaker!.sPublish(channel, round);
-          await said.catch(() => {});
+        // Calls in flight fail when a node dies, and messages are lost until the client has subscribed again.
+        const isReceived = async (): Promise<boolean> => {
+          const [, publisher] = nodeRedis;
+          const sent =
+            channel === 'all' ? publisher!.publish(channel, round) : publisher!.sPublish(channel, round);
+          await sent.catch(() => {});
           await delay(20);
-          return heard.includes(`${channel}: ${round}`);
+          return received.includes(`${channel}: ${round}`);
         };
-        await until(isHeard, `"${channel}" is heard`, 30_000);
+        await until(isReceived, `a message arrives on "${channel}"`, 30_000);
       }
     });
 
     if (round !== 'first') continue;
-    it('loses a node that they are connected to', async () => {
+    it('subscribe again after a node that they are connected to is killed', async () => {
       const left = [1, 2].map((index) => cluster.node(index).httpPort);
       const { id } = cluster.node(0);
       await cluster.kill(0);
       balancer.retarget(cluster.respPort(1));
       await untilUnreachable(left, id);
-      await untilTalking(chats);
-      await untilTalking(sharded);
+      await untilSubscribed(chats);
+      await untilSubscribed(sharded);
       await until(async () => {
         await graphql[1]!.publish('NEWS', { news: 'again' });
         await delay(50);

@@ -1,6 +1,6 @@
 /**
- * Libraries for queues, unmodified and set up as their own documentation shows, in database 1 (docs/coding/queues.md), on
- * a cluster of real processes: the node that they are connected to is killed while jobs are added and carried out.
+ * Queue libraries, unmodified and configured as their documentation shows, in database 1 (docs/coding/queues.md) of a
+ * cluster of real processes. The node that they are connected to is killed while jobs are added and processed.
  */
 
 import assert from 'node:assert/strict';
@@ -19,20 +19,21 @@ import { pythonWithCelery } from '../support/tools.ts';
 import { until } from '../support/wait.ts';
 
 const host = '127.0.0.1';
-/** What each library carries out before the node dies, and after. */
-const turns = 15;
-/** How long a job belongs to a worker that is not heard of, milliseconds. */
+/** The jobs that each library processes before the kill, and after it. */
+const jobsPerPhase = 15;
+/** How long an unresponsive worker keeps the lock of a job. */
 const lockMs = 5000;
 const stalledMs = 1000;
-/** Libraries give a job up that stalls again and again, which it may here. */
+/** The libraries fail a job that stalls too often, and here a job may stall repeatedly. */
 const stallsMax = 20;
-/** A busy machine is no reason to fail. */
-const patienceMs = 120_000;
+/** Long enough that a busy machine does not fail the test. */
+const timeoutMs = 120_000;
 const python = pythonWithCelery();
 
 /**
- * Celery takes a task from its list, and then notes that it has it: the one whose answer is under way when a node dies is lost, with
- * Redis as well. So the node dies while the worker has its hands full and takes none.
+ * Celery pops a task from its list, and only then records it as unacknowledged. A task whose reply is in flight when
+ * the node dies is therefore lost, with Redis too. So the node is killed while the worker is saturated and pops no
+ * task.
  */
 class Celery {
   readonly #worker: TestProcess;
@@ -55,22 +56,22 @@ class Celery {
 
   async add(count: number): Promise<void> {
     for (let i = 0; i < count; i++) this.#producer.child.stdin!.write(`${++this.#count}\n`);
-    await this.#producer.waitForOutput(new RegExp(`added ${this.#count}\n`), patienceMs);
+    await this.#producer.waitForOutput(new RegExp(`added ${this.#count}\n`), timeoutMs);
   }
 
-  /** Waits until the worker does one task, has noted that it holds another one, and leaves the others where they are. */
+  /** Waits until the worker runs one task, has recorded a second as prefetched, and leaves the others in the queue. */
   async fill(): Promise<void> {
     await this.add(6);
     const isFull = async (): Promise<boolean> =>
       (await this.#client.llen('celery')) === 4 && (await this.#client.hlen('unacked')) === 1;
-    await until(isFull, 'the worker takes two tasks', patienceMs);
+    await until(isFull, 'the worker takes two tasks', timeoutMs);
   }
 
-  /** Lets it go on, until all that was added has a result. */
+  /** Unblocks the worker, and waits until every task has a result. */
   async finish(): Promise<void> {
     writeFileSync(this.#go, '');
     this.#producer.child.stdin!.end();
-    const { stdout, stderr } = await this.#producer.finished(patienceMs).catch((error: Error) => {
+    const { stdout, stderr } = await this.#producer.finished(timeoutMs).catch((error: Error) => {
       throw new Error(`${error.message}\nthe worker:\n${this.#worker.stdout}\n${this.#worker.stderr}`);
     });
     const results = Array.from({ length: this.#count }, (_, at) => 2 * (at + 1));
@@ -82,7 +83,7 @@ class Celery {
     await Promise.allSettled([this.#worker.end('SIGKILL'), this.#producer.end('SIGKILL')]);
   }
 
-  /** Tasks that were done several times. The one that the worker only held is given out again, as it says. */
+  /** The tasks that ran more than once, except the prefetched one, which Celery redelivers by design. */
   get duplicates(): string[] {
     const { stdout, stderr } = this.#worker;
     const done = [...(stdout + stderr).matchAll(/did (\d+)$/gm)].map(([, number]) => number!);
@@ -158,24 +159,24 @@ describe('libraries for queues', () => {
     await cluster?.close();
   });
 
-  it('go on when a node dies, and lose no job', async () => {
-    const reach = async (): Promise<void> => {
+  it('continue after a node is killed, and lose no job', async () => {
+    const untilProgress = async (): Promise<void> => {
       const from = all.map(({ count }) => count);
       await until(
-        () => all.every(({ count }, at) => count >= from[at]! + turns),
+        () => all.every(({ count }, at) => count >= from[at]! + jobsPerPhase),
         () => JSON.stringify(all.map(({ name, count }) => ({ name, count }))),
-        patienceMs,
+        timeoutMs,
       );
     };
     for (const jobs of all) jobs.begin();
-    await Promise.all([reach(), celery?.fill()]);
+    await Promise.all([untilProgress(), celery?.fill()]);
     await cluster.kill(0);
     balancer.retarget(cluster.respPort(1));
-    await reach();
-    await Promise.all(all.map((jobs) => jobs.finish(patienceMs)));
+    await untilProgress();
+    await Promise.all(all.map((jobs) => jobs.finish(timeoutMs)));
   });
 
-  it('carry out no job twice that they did not say had stalled', () => {
+  it('run a job twice only if they reported it as stalled', () => {
     for (const { name, duplicates } of all) assert.deepEqual(duplicates, [], name);
   });
 
@@ -192,7 +193,7 @@ describe('libraries for queues', () => {
     }
   });
 
-  it('Celery gives all results, and does no task twice that it did not give out again', {
+  it('Celery returns all results, and runs a task twice only if it redelivered it', {
     skip: python ? false : 'SKIPPED: python3-celery is not installed (node scripts/ensure-tools.ts)',
   }, async () => {
     await celery!.add(2);

@@ -1,6 +1,6 @@
 /**
- * Libraries that live by scripts, unmodified and set up as their own documentation shows, on a cluster of real processes of
- * which one is killed in the middle: a limit lets through as many as it says, and a lock one at a time.
+ * Script-based libraries, unmodified and configured as their documentation shows, on a cluster of real processes of
+ * which one is killed. Rate limiters must admit exactly their limit, and locks must be mutually exclusive.
  */
 
 import assert from 'node:assert/strict';
@@ -21,30 +21,30 @@ import { TestProcess } from '../support/process.ts';
 import { pythonWithRedis } from '../support/tools.ts';
 import { delay, until } from '../support/wait.ts';
 
-// They bring no types.
+// These packages have no type declarations.
 const require = createRequire(import.meta.url);
 const express = require('express');
 const Redlock = require('redlock');
 
 const host = '127.0.0.1';
 const allowed = 3;
-/** What each library does before the node dies, and after. */
-const turns = 8;
+/** The iterations that each library runs before the kill, and after it. */
+const iterations = 8;
 const python = pythonWithRedis();
 
-/** Work that goes on until it is told to end. */
-class Work {
+/** A workload that runs until `isOver` is set. */
+class Workload {
   count = 0;
-  /** What must never be. */
-  fault: string | undefined;
+  /** A violation of the library's guarantee. */
+  violation: string | undefined;
   isOver = false;
   readonly done: Promise<unknown>;
 
-  /** @param turn does one piece, again and again; what it throws is repeated, as an application would */
-  constructor(workers: number, turn: (work: Work, at: number) => Promise<void>) {
+  /** @param iterate runs one iteration, which is retried if it throws, as an application would do */
+  constructor(workers: number, iterate: (workload: Workload, at: number) => Promise<void>) {
     const loop = async (): Promise<void> => {
       while (!this.isOver) {
-        await turn(this, this.count).then(
+        await iterate(this, this.count).then(
           () => this.count++,
           () => delay(5),
         );
@@ -54,12 +54,12 @@ class Work {
   }
 }
 
-/** Takes turns by a lock, which must keep all others out. */
-function takingTurns(hold: (section: () => Promise<void>) => Promise<void>): Work {
+/** Returns a workload whose workers compete for a lock, and check mutual exclusion. */
+function lockWorkload(hold: (section: () => Promise<void>) => Promise<void>): Workload {
   let inside = 0;
-  return new Work(3, async (work) => {
+  return new Workload(3, async (workload) => {
     await hold(async () => {
-      if (++inside > 1) work.fault = 'two at once';
+      if (++inside > 1) workload.violation = 'two workers held the lock at once';
       await delay(1);
       inside--;
     });
@@ -67,12 +67,12 @@ function takingTurns(hold: (section: () => Promise<void>) => Promise<void>): Wor
 }
 
 /**
- * Asks a limiter for one key until it refuses.
- * @param closed how many connections of the client were closed so far. ioredis sends again, and does not say so, what was not
- * answered on one: so that may be counted twice, as with Redis.
+ * Returns a workload that calls a limiter with one key until it refuses.
+ * @param closed returns the number of the client's connections that have closed. ioredis silently resends the
+ * unanswered calls of a closed connection, so they may count twice, as with Redis.
  */
-function askingLimiter(closed: () => number, ask: (key: string) => Promise<boolean>): Work {
-  return new Work(1, async (work, at) => {
+function limiterWorkload(closed: () => number, ask: (key: string) => Promise<boolean>): Workload {
+  return new Workload(1, async (workload, at) => {
     const closedBefore = closed();
     let passed = 0;
     let hasFailed = false;
@@ -81,23 +81,23 @@ function askingLimiter(closed: () => number, ask: (key: string) => Promise<boole
         isPassed = await ask(`visitor${at}`);
         if (isPassed) passed++;
       } catch {
-        // It may have been counted.
+        // The failed call may have been counted.
         hasFailed = true;
         await delay(5);
       }
     }
     const least = hasFailed ? 0 : closed() > closedBefore ? allowed - 1 : allowed;
-    if (passed > allowed || passed < least) work.fault = `${passed} of ${allowed} passed`;
+    if (passed > allowed || passed < least) workload.violation = `${passed} of ${allowed} passed`;
   });
 }
 
-describe('libraries that live by scripts', () => {
+describe('script-based libraries', () => {
   let cluster: TestCluster;
   let client: Cluster;
   let server: Server;
   let balancer: Link;
   let locks: TestProcess | undefined;
-  const works: Record<string, Work> = {};
+  const workloads: Record<string, Workload> = {};
 
   before(async () => {
     cluster = await TestCluster.start({ flags: ['--partitions', '64', '--policy', 'PC/EC'] });
@@ -113,7 +113,7 @@ describe('libraries that live by scripts', () => {
       duration: 600,
       keyPrefix: 'flexible',
     });
-    works['rate-limiter-flexible'] = askingLimiter(closed, async (key) => {
+    workloads['rate-limiter-flexible'] = limiterWorkload(closed, async (key) => {
       try {
         await limiter.consume(key);
         return true;
@@ -139,7 +139,7 @@ describe('libraries that live by scripts', () => {
     server = createServer(app).listen(0, host);
     await once(server, 'listening');
     const { port } = server.address() as AddressInfo;
-    works['rate-limit-redis with express-rate-limit'] = askingLimiter(closed, async (key) => {
+    workloads['rate-limit-redis with express-rate-limit'] = limiterWorkload(closed, async (key) => {
       const { status } = await fetch(`http://${host}:${port}/${key}`);
       if (status !== 200 && status !== 429) throw new Error(`status ${status}`);
       return status === 200;
@@ -147,13 +147,13 @@ describe('libraries that live by scripts', () => {
 
     const redlock = new Redlock([client], { retryCount: -1, retryDelay: 10, retryJitter: 5 });
     redlock.on('clientError', () => {});
-    works.redlock = takingTurns(async (section) => {
+    workloads.redlock = lockWorkload(async (section) => {
       const lock = await redlock.lock('turn:redlock', 3000);
       await section();
       await lock.unlock();
     });
 
-    works['the mutex of redis-semaphore'] = takingTurns(async (section) => {
+    workloads['the mutex of redis-semaphore'] = lockWorkload(async (section) => {
       const mutex = new Mutex(client, 'turn', { lockTimeout: 3000, onLockLost: () => {} });
       await mutex.acquire();
       await section();
@@ -168,8 +168,8 @@ describe('libraries that live by scripts', () => {
   });
 
   after(async () => {
-    for (const work of Object.values(works)) work.isOver = true;
-    await Promise.allSettled(Object.values(works).map(({ done }) => done));
+    for (const workload of Object.values(workloads)) workload.isOver = true;
+    await Promise.allSettled(Object.values(workloads).map(({ done }) => done));
     await locks?.end('SIGKILL');
     server?.close();
     client?.disconnect();
@@ -177,25 +177,25 @@ describe('libraries that live by scripts', () => {
     await cluster?.close();
   });
 
-  const pythonTurns = (): number => locks!.stdout.split('turn\n').length - 1;
+  const pythonIterations = (): number => locks!.stdout.split('turn\n').length - 1;
 
-  it('go on when a node dies, and keep what they promise', async () => {
-    const reach = (least: Readonly<Record<string, number>>): Promise<void> =>
+  it('continue after a node is killed', async () => {
+    const untilProgress = (least: Readonly<Record<string, number>>): Promise<void> =>
       until(
         () =>
-          Object.entries(works).every(([name, { count }]) => count >= least[name]! + turns) &&
-          (locks === undefined || pythonTurns() >= least.python! + turns),
+          Object.entries(workloads).every(([name, { count }]) => count >= least[name]! + iterations) &&
+          (locks === undefined || pythonIterations() >= least.python! + iterations),
         () => JSON.stringify({ ...counts(), least }),
         60_000,
       );
     const counts = (): Record<string, number> => ({
-      ...Object.fromEntries(Object.entries(works).map(([name, { count }]) => [name, count])),
-      python: locks === undefined ? 0 : pythonTurns(),
+      ...Object.fromEntries(Object.entries(workloads).map(([name, { count }]) => [name, count])),
+      python: locks === undefined ? 0 : pythonIterations(),
     });
-    await reach(Object.fromEntries([...Object.keys(works), 'python'].map((name) => [name, 0])));
+    await untilProgress(Object.fromEntries([...Object.keys(workloads), 'python'].map((name) => [name, 0])));
     await cluster.kill(0);
     balancer.retarget(cluster.respPort(1));
-    await reach(counts());
+    await untilProgress(counts());
   });
 
   for (const name of [
@@ -204,10 +204,10 @@ describe('libraries that live by scripts', () => {
     'redlock',
     'the mutex of redis-semaphore',
   ]) {
-    it(name, () => assert.equal(works[name]!.fault, undefined));
+    it(`${name} keeps its guarantee`, () => assert.equal(workloads[name]!.violation, undefined));
   }
 
-  it('lock() of redis-py', {
+  it('lock() of redis-py is mutually exclusive', {
     skip: python ? false : 'SKIPPED: python3-redis is not installed (node scripts/ensure-tools.ts)',
   }, () => {
     assert.doesNotMatch(locks!.stdout, /two at once/);

@@ -92,7 +92,7 @@ class Application {
     for (const { stdout, stderr, ended, child } of [...this.#workers, ...this.#producers]) {
       const output = `${this.name}:\n${stdout}\n${stderr}`;
       assert.ok(!this.#complaint.test(stdout + stderr), output);
-      assert.ok(!ended || (child.stdin!.writableEnded && child.exitCode === 0), `it ended; ${output}`);
+      assert.ok(!ended || (child.stdin!.writableEnded && child.exitCode === 0), `a program ended; ${output}`);
     }
   }
 
@@ -181,7 +181,7 @@ describe('applications connected to a node that survives', { skip }, () => {
     }
   });
 
-  it('go on while a node joins', async () => {
+  it('keep running jobs while a node joins', async () => {
     const port = await freePortBase(1);
     const httpPorts = cluster.file().nodes.map(({ httpPort }) => httpPort);
     joined = new TestProcess([
