@@ -90,7 +90,7 @@ describe('backups in S3', { skip: skipWithout('weed') }, () => {
     assert.equal(Versions?.length, 2);
   });
 
-  it('names the bucket in the host name on request, and says when a server needs that', async (t) => {
+  it('uses virtual-hosted addressing on request, and recommends it if the server requires it', async (t) => {
     const { lookup } = dns;
     t.mock.method(dns, 'lookup', (_name: string, ...rest: unknown[]) =>
       Reflect.apply(lookup, dns, ['127.0.0.1', ...rest]),
@@ -141,7 +141,7 @@ describe('backups in S3', { skip: skipWithout('weed') }, () => {
     assert.deepEqual(await readBack(store), small);
   });
 
-  it('the commands back up a cluster, and explain what is wrong', async (t) => {
+  it('the commands back up a cluster, and explain a truncated file, a missing bucket and wrong credentials', async (t) => {
     const cluster = await TestCluster.start({ nodes: 1, hasLongTimeouts: true });
     t.after(() => cluster.close());
     const connection = await connectTo(cluster.respPort(0));

@@ -26,7 +26,7 @@ describe('a series of backups', () => {
 
 describe('prune', () => {
   for (const paused of ['backup', 'prune']) {
-    it(`and a backup do not harm each other, wherever the ${paused} pauses`, async () => {
+    it(`and a backup do not corrupt each other, wherever the ${paused} pauses`, async () => {
       const contents = keys(12);
       for (let pauseAt = 0; ; pauseAt++) {
         const store = new MemoryStore();

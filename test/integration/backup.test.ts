@@ -183,7 +183,7 @@ describe('dure backup', () => {
     assert.deepEqual(files(), ['data/foreign.partial']);
   });
 
-  it('needs its permission, and records the metadata that the user may not read', async () => {
+  it('needs its permission, and records which metadata the user may not read', async () => {
     const location = newLocation();
     const asUser = (): Promise<ProcessResult> =>
       runDure(cluster, ['backup', location, '--user', 'backup'], { env: { DURE_PASSWORD: 'secret' } });
@@ -194,7 +194,7 @@ describe('dure backup', () => {
         const other = await connectTo(cluster.respPort(index));
         await until(
           async () => String(await ask(other, 'ACL', 'LIST')) === expected,
-          'the user on every node',
+          'every node has the user',
         );
         other.close();
       }

@@ -1,6 +1,6 @@
 /**
- * Clients that wait for work, on a cluster of three processes: redis-cli, ioredis and redis-py, each at another node than who
- * brings the work, and a queue that loses no job when a node is killed.
+ * Blocking commands on three processes. redis-cli, ioredis and redis-py block at one node and are woken by a push at
+ * another, and a queue loses no job when a node is killed.
  */
 
 import assert from 'node:assert/strict';
@@ -14,14 +14,14 @@ import { delay, until } from '../support/wait.ts';
 
 const run = promisify(execFile);
 const python = pythonWithRedis();
-/** Less than a key is tried without a word, should one be lost. */
+/** Less than the interval at which a blocked key is polled in case a notification was lost. */
 const soonMs = 900;
 
-describe('waiting for work', () => {
+describe('blocking commands', () => {
   let cluster: TestCluster;
   const open: Redis[] = [];
 
-  /** A client of one node, or of the others when that is gone. */
+  /** Connects to the first node, and to the next one after each disconnection. */
   const connect = (...nodes: number[]): Redis => {
     let at = 0;
     const client = new Redis({
@@ -38,10 +38,10 @@ describe('waiting for work', () => {
     return client;
   };
 
-  const hasBlocked = (client: Redis, count: number): Promise<void> =>
+  const untilBlocked = (client: Redis, count: number): Promise<void> =>
     until(
       async () => (await client.info('clients')).includes(`blocked_clients:${count}\r\n`),
-      `${count} clients wait`,
+      `${count} clients are blocked`,
     );
 
   before(async () => {
@@ -53,47 +53,47 @@ describe('waiting for work', () => {
     await cluster.close();
   });
 
-  it('redis-cli gets what is pushed at another node, and an error when it is unblocked with one', {
+  it('redis-cli receives an element pushed at another node, and an error from CLIENT UNBLOCK ERROR', {
     skip: skipWithout('redis-cli'),
   }, async () => {
-    const [here, there] = [connect(0), connect(1)];
+    const [local, remote] = [connect(0), connect(1)];
     const pops = (): Promise<{ stdout: string }> =>
       run('redis-cli', ['-p', String(cluster.respPort(0)), 'BLPOP', 'cli:1', 'cli:2', '20']);
     const popped = pops();
-    await hasBlocked(here, 1);
-    await there.rpush('cli:2', 'work');
+    await untilBlocked(local, 1);
+    await remote.rpush('cli:2', 'work');
     assert.equal((await popped).stdout, 'cli:2\nwork\n');
     const refused = pops();
-    await hasBlocked(here, 1);
-    const line = String(await here.client('LIST'))
+    await untilBlocked(local, 1);
+    const line = String(await local.client('LIST'))
       .split('\n')
       .find((each) => each.includes('cmd=blpop'));
     assert.match(line!, /flags=b/);
-    assert.equal(await here.call('CLIENT', 'UNBLOCK', /id=(\d+)/.exec(line!)![1]!, 'ERROR'), 1);
+    assert.equal(await local.call('CLIENT', 'UNBLOCK', /id=(\d+)/.exec(line!)![1]!, 'ERROR'), 1);
     assert.match((await refused).stdout, /UNBLOCKED/);
   });
 
-  it('ioredis: is woken by a word, not by the clock, and holds what it sent behind', async () => {
-    const [waiting, other, there] = [connect(0), connect(0), connect(2)];
+  it('ioredis is woken by a notification rather than a poll, and its next command waits until then', async () => {
+    const [waiting, other, remote] = [connect(0), connect(0), connect(2)];
     const times: number[] = [];
-    for (let turn = 0; turn < 9; turn++) {
-      const popped = waiting.blpop(`io:${turn}`, 20);
-      const behind = waiting.get(`io:${turn}:key`);
-      await hasBlocked(other, 1);
+    for (let round = 0; round < 9; round++) {
+      const popped = waiting.blpop(`io:${round}`, 20);
+      const queued = waiting.get(`io:${round}:key`);
+      await untilBlocked(other, 1);
       await delay(50);
-      await there.set(`io:${turn}:key`, 'seen');
-      await there.lpush(`io:${turn}`, 'work');
+      await remote.set(`io:${round}:key`, 'seen');
+      await remote.lpush(`io:${round}`, 'work');
       const at = performance.now();
-      assert.deepEqual(await popped, [`io:${turn}`, 'work']);
+      assert.deepEqual(await popped, [`io:${round}`, 'work']);
       times.push(performance.now() - at);
-      assert.equal(await behind, 'seen');
+      assert.equal(await queued, 'seen');
     }
     times.sort((a, b) => a - b);
     assert.ok(times[4]! < soonMs / 2, `${times.map(Math.round)} ms`);
     assert.equal(await waiting.blpop('io:none', 0.05), null);
   });
 
-  it('redis-py: blocks with fractions of seconds, and moves to another list', {
+  it('redis-py blocks with a fractional timeout, and runs BLPOP, BRPOP, BLMOVE and BLMPOP', {
     skip: python === undefined && 'SKIPPED: the package redis of Python is not installed',
   }, async () => {
     const program = `
@@ -119,7 +119,7 @@ print('done')`;
       const own = `{jobs}of:${at}`;
       while (!isOver) {
         try {
-          // What was taken and not finished, since an answer was lost, is done first.
+          // First process a job that was moved here by a command whose reply was lost.
           const job = (await client.lindex(own, -1)) ?? (await client.blmove(queue, own, 'LEFT', 'LEFT', 1));
           if (job === null) continue;
           done.set(job, (done.get(job) ?? 0) + 1);
@@ -137,7 +137,7 @@ print('done')`;
         await producer.rpush(queue, `job ${job}`);
         pushed.push(`job ${job}`);
       } catch {
-        // It may be there or not: nobody was told that it is.
+        // The push was not acknowledged, so the job may be missing.
       }
     }
     await until(

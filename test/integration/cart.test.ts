@@ -1,6 +1,6 @@
 /**
- * The shopping cart of `examples/cart.ts` on real processes: two sides of a cut network change one cart, and
- * nothing is lost; the same under last-write-wins loses what one side did.
+ * The shopping cart of `examples/cart.ts` on real processes. Both sides of a network partition change one cart. With
+ * siblings no change is lost; under last-write-wins the changes of one side are.
  */
 
 import assert from 'node:assert/strict';
@@ -22,7 +22,7 @@ describe('the shopping cart', () => {
   const directory = mkdtempSync(join(tmpdir(), 'dure-cart-'));
   const clients: Client<unknown>[] = [];
   let cluster: NemesisCluster;
-  /** Knows the node on one side only, and one of the two on the other. */
+  /** Each client connects to a single node, on its own side of the partition. */
   let left: Client<unknown>;
   let right: Client<unknown>;
 
@@ -54,75 +54,81 @@ describe('the shopping cart', () => {
     return client;
   }
 
-  /** Cuts off node 0, or heals that; resolves when all know. */
-  async function cutOff(isCut: boolean): Promise<void> {
+  /** Isolates node 0, or reconnects it, and waits until every node has detected that. */
+  async function setIsolated(isIsolated: boolean): Promise<void> {
     for (const other of [1, 2]) {
       for (const link of [cluster.link(0, other), cluster.link(other, 0)]) {
-        if (isCut) link.cut('reset');
+        if (isIsolated) link.cut('reset');
         else link.heal();
       }
     }
-    const live = isCut ? [1, 2, 2] : [3, 3, 3];
+    const live = isIsolated ? [1, 2, 2] : [3, 3, 3];
     await until(
       async () => {
         const seen = await Promise.all(cluster.nodes.map(liveSeenBy));
         return seen.every(({ size }, i) => size === live[i]);
       },
-      'all know of the cut',
+      'every node has detected the change of connectivity',
       30_000,
     );
   }
 
-  /** What both sides do to a cart that has milk in it while they cannot hear of each other. */
+  /** Puts milk in a cart, and then changes the cart on both sides of a network partition. */
   async function changeBoth(id: string, spaces: readonly [Space<Cart>, Space<Cart>]): Promise<void> {
-    const [there, here] = spaces;
-    await there.update(id, (cart = emptyCart) => putIn(cart, 'milk'));
-    await until(async () => contents(await here.get(id)).milk === 1, 'the other side has the milk');
-    await cutOff(true);
-    await there.update(id, (cart = emptyCart) => putIn(takeOut(cart, 'milk'), 'bread'));
-    await here.update(id, (cart = emptyCart) => putIn(putIn(cart, 'milk', 5), 'tea'));
-    assert.deepEqual(contents(await there.get(id)), { bread: 1 });
-    assert.deepEqual(contents(await here.get(id)), { milk: 6, tea: 1 });
-    await cutOff(false);
+    const [isolated, connected] = spaces;
+    await isolated.update(id, (cart = emptyCart) => putIn(cart, 'milk'));
+    await until(async () => contents(await connected.get(id)).milk === 1, 'the other side has the milk');
+    await setIsolated(true);
+    await isolated.update(id, (cart = emptyCart) => putIn(takeOut(cart, 'milk'), 'bread'));
+    await connected.update(id, (cart = emptyCart) => putIn(putIn(cart, 'milk', 5), 'tea'));
+    assert.deepEqual(contents(await isolated.get(id)), { bread: 1 });
+    assert.deepEqual(contents(await connected.get(id)), { milk: 6, tea: 1 });
+    await setIsolated(false);
   }
 
-  it('loses nothing that was put in, and what was taken out stays out', async () => {
+  it('keeps the additions and removals of both sides with siblings', async () => {
     const spaces = [cartsOf(left), cartsOf(right)] as const;
     await changeBoth('1', spaces);
     for (const space of spaces) {
-      await until(async () => (await space.getVersions('1')).values.length === 2, 'both carts are there');
+      await until(
+        async () => (await space.getVersions('1')).values.length === 2,
+        'both siblings are visible',
+      );
     }
-    // The milk that both had seen is out; the five that were put in meanwhile are in.
-    const whole = { bread: 1, milk: 5, tea: 1 };
-    assert.deepEqual(contents(await spaces[0].get('1')), whole);
+    // The milk that both sides had seen is removed; the five added concurrently remain.
+    const merged = { bread: 1, milk: 5, tea: 1 };
+    assert.deepEqual(contents(await spaces[0].get('1')), merged);
     assert.equal(left.metrics().mergesWritten, 1);
     for (const space of spaces) {
       await until(
         async () => (await space.getVersions('1')).values.length === 1,
-        'the merged one replaced both',
+        'the merged cart has replaced both siblings',
       );
-      assert.deepEqual(contents(await space.get('1')), whole);
+      assert.deepEqual(contents(await space.get('1')), merged);
     }
   });
 
-  it('the same under last-write-wins loses what one side did', async () => {
+  it('loses the changes of one side under last-write-wins', async () => {
     const spaces = [left, right].map((client) => client.space<Cart>('plain:', { merge: mergeCarts }));
     await changeBoth('1', spaces as [Space<Cart>, Space<Cart>]);
-    await until(async () => contents(await spaces[0]!.get('1')).tea === 1, 'the later one is on both sides');
+    await until(
+      async () => contents(await spaces[0]!.get('1')).tea === 1,
+      'the later write has reached the other side',
+    );
     assert.deepEqual(
       contents(await spaces[0]!.get('1')),
       { milk: 6, tea: 1 },
-      'no bread, and the milk is back',
+      'the bread is lost, and the removed milk is back',
     );
   });
 
-  it('says how to start a cluster where there is none', async () => {
+  it('says how to start a cluster if no node is reachable', async () => {
     const { code, stderr } = await run([process.execPath, script, '127.0.0.1:1']);
     assert.equal(code, 1);
     assert.match(stderr, /^no node could be reached .*ECONNREFUSED.*\n"npm start" in another terminal/);
   });
 
-  it('runs as a program, and leaves nothing behind', async () => {
+  it('runs as a program, and prints the expected carts', async () => {
     const addresses = cluster.nodes.map(({ respPort }) => `127.0.0.1:${respPort}`);
     const { code, stdout, stderr } = await run([process.execPath, script, ...addresses]);
     assert.equal(code, 0, stderr);

@@ -1,7 +1,7 @@
 /**
- * Three nodes become five and three again, under load and with tens of thousands of keys of 1 KiB in them: nothing acknowledged is
- * lost, no client sees an error, and no more is moved than must be. The second newcomer is killed half-way
- * and started again. `DURE_CHURN_ROWS` says how many keys.
+ * A cluster with tens of thousands of keys of 1 KiB grows from three nodes to five and shrinks again, under load. No
+ * acknowledged write is lost, no client sees an error, and the data moved is bounded. The second joining node is killed
+ * half-way and restarted. `DURE_CHURN_ROWS` sets the number of keys.
  */
 
 import assert from 'node:assert/strict';
@@ -24,34 +24,31 @@ import { delay, until } from '../support/wait.ts';
 
 const rows = Number(process.env.DURE_CHURN_ROWS ?? 30_000);
 const valueBytes = 1024;
-const atOnce = 500;
-/** A change of so many rows takes so long at most, milliseconds. */
+const concurrency = 500;
+/** The longest time that a membership change may take. */
 const changeMaxMs = 240_000;
 const movedShareMax = 1.1;
 const p99FactorMax = 3;
-/**
- * Below it a factor says nothing: all nodes and the clients share two cores here, and other programs may want them, too;
- * docs/reference/benchmarks.md has the figures.
- */
+/** Below this latency a ratio is only noise, because the nodes, the clients and other programs share the cores. */
 const p99FloorMs = 250;
 
 const keyOf = (i: number): string => `row:${i}`;
 
-/** Runs `act` for 0 to `count` - 1, some at once. */
+/** Runs `act` for 0 to `count` - 1, with bounded concurrency. */
 async function forAll(count: number, act: (i: number) => Promise<void>): Promise<void> {
   let next = 0;
   const work = async (): Promise<void> => {
     while (next < count) await act(next++);
   };
-  await Promise.all(Array.from({ length: atOnce }, work));
+  await Promise.all(Array.from({ length: concurrency }, work));
 }
 
-function ask(client: Client, words: readonly string[]): Promise<Answer> {
-  return new Promise((done) => client.send(words, done));
+function ask(client: Client, states: readonly string[]): Promise<Answer> {
+  return new Promise((done) => client.send(states, done));
 }
 
-/** Waits until all nodes know one steady epoch with so many members, and everything is cleaned up. */
-async function steady(cluster: NemesisCluster, members: number): Promise<void> {
+/** Waits until all nodes have the same steady epoch with this many members, and no orphaned rows. */
+async function untilSteady(cluster: NemesisCluster, members: number): Promise<void> {
   const deadline = performance.now() + changeMaxMs;
   for (;;) {
     const answers = await Promise.all(cluster.nodes.map((node) => topologyOf(node)));
@@ -62,8 +59,8 @@ async function steady(cluster: NemesisCluster, members: number): Promise<void> {
     );
     if (isSteady && epochs.size === 1) return;
     if (performance.now() > deadline) {
-      const words = answers.map((answer) => JSON.stringify([answer?.epoch, answer?.phase, answer?.moves]));
-      throw new Error(`no steady epoch of ${members} members:\n${words.join('\n')}`);
+      const states = answers.map((answer) => JSON.stringify([answer?.epoch, answer?.phase, answer?.moves]));
+      throw new Error(`no steady epoch of ${members} members:\n${states.join('\n')}`);
     }
     await delay(200);
   }
@@ -98,7 +95,7 @@ function bytesToMove(before: Table, after: Table, history: readonly Op[]): numbe
   return bytes;
 }
 
-class Figures {
+class ChangeChecker {
   readonly #test: TestContext;
   readonly #cluster: NemesisCluster;
   readonly #workload: Workload;
@@ -119,46 +116,46 @@ class Figures {
   }
 
   /**
-   * A change of the members, from `begin` until it is over everywhere: its time, its p99, its bytes.
-   * @param begin tells how many bytes were moved to a process that is gone, and counts them no more
+   * Runs a membership change until it has ended on all nodes, and checks its balance, bytes moved and p99 latency.
+   * @param begin starts the change, and returns the bytes moved that were counted by a process that has since ended
    */
   async change(name: string, members: number, begin: () => Promise<number>): Promise<void> {
     const [first] = this.#cluster.nodes as [NemesisNode];
     const before = await tableOf(first);
     const bytesBefore = await movedBytes(this.#cluster);
     const from = this.#workload.now();
-    const bytesForgotten = await begin();
-    await steady(this.#cluster, members);
+    const bytesUncounted = await begin();
+    await untilSteady(this.#cluster, members);
     const to = this.#workload.now();
-    const bytes = (await movedBytes(this.#cluster)) - bytesBefore + bytesForgotten;
+    const bytes = (await movedBytes(this.#cluster)) - bytesBefore + bytesUncounted;
     const after = await tableOf(first);
-    const least = bytesToMove(before, after, this.#workload.history);
+    const bytesMin = bytesToMove(before, after, this.#workload.history);
     const { replicas, primaries } = balanceOf(after);
     const { replicasMoved, replicasMovedMin } = movementOf(before, after);
-    const movedOverLeast = replicasMoved / replicasMovedMin;
+    const movedRatio = replicasMoved / replicasMovedMin;
     const p99 = this.p99(from, to);
     this.#test.diagnostic(
       `${name}: ${((to - from) / 1000).toFixed(1)} s, ${(bytes / 2 ** 20).toFixed(1)} MiB moved, ` +
-        `${(bytes / least).toFixed(3)} of what ${(least / 2 ** 20).toFixed(1)} MiB of values need; p99 ${p99.toFixed(1)} ms ` +
+        `${(bytes / bytesMin).toFixed(3)} times the minimum of ${(bytesMin / 2 ** 20).toFixed(1)} MiB; p99 ${p99.toFixed(1)} ms ` +
         `(before ${this.beforeP99.toFixed(1)} ms); replicas ${replicas.ratioMax.toFixed(3)}, primaries ` +
-        `${primaries.ratioMax.toFixed(3)} of a fair share at most, partitions moved ${movedOverLeast.toFixed(3)} of the least`,
+        `${primaries.ratioMax.toFixed(3)} of a fair share at most, partitions moved ${movedRatio.toFixed(3)} times the minimum`,
     );
     assert.ok(
       replicas.ratioMax <= 1.05 && primaries.ratioMax <= 1.05,
       JSON.stringify({ replicas, primaries }),
     );
-    assert.ok(movedOverLeast <= 2, `${replicasMoved} partitions moved, ${replicasMovedMin} had to`);
+    assert.ok(movedRatio <= 2, `${replicasMoved} partitions moved, for a minimum of ${replicasMovedMin}`);
     assert.ok(
-      bytes > least * 0.9,
-      `${bytes} bytes moved for ${least} bytes of values: they were not counted`,
+      bytes > bytesMin * 0.9,
+      `only ${bytes} bytes were counted as moved, for ${bytesMin} bytes of values`,
     );
-    assert.ok(bytes <= least * movedShareMax, `${bytes} bytes moved where ${least} bytes of values need to`);
+    assert.ok(bytes <= bytesMin * movedShareMax, `${bytes} bytes moved, for ${bytesMin} bytes of values`);
     const limit = p99FactorMax * Math.max(p99FloorMs, this.beforeP99);
     assert.ok(p99 <= limit, `p99 ${p99} ms during ${name}, ${this.beforeP99} ms before`);
   }
 }
 
-it('3 -> 5 -> 3 nodes under load: nothing lost, no errors, little moved', async (test) => {
+it('growing from 3 to 5 nodes and back under load loses no write, fails no request, and moves a bounded amount of data', async (test) => {
   const directory = process.env.DURE_CHURN_DIR;
   const fixture = await FaultFreeCluster.open({ name: 'churn', nodes: 3, spares: 2, directory });
   test.after(() => fixture.close());
@@ -172,7 +169,7 @@ it('3 -> 5 -> 3 nodes under load: nothing lost, no errors, little moved', async 
 
   const workload = new Workload({ seed: 7, clients, rate: 400, deadlineMs: 1000 });
   test.after(() => workload.end());
-  const figures = new Figures(test, cluster, workload);
+  const checker = new ChangeChecker(test, cluster, workload);
   workload.begin();
   const progress = (count: number): Promise<void> => {
     const before = workload.history.length;
@@ -181,29 +178,29 @@ it('3 -> 5 -> 3 nodes under load: nothing lost, no errors, little moved', async 
   await progress(800);
   const from = workload.now();
   await progress(2000);
-  figures.beforeP99 = figures.p99(from, workload.now());
+  checker.beforeP99 = checker.p99(from, workload.now());
 
   let fourth: NemesisNode | undefined;
   let fifth: NemesisNode | undefined;
-  await figures.change('the fourth joins', 4, async () => {
+  await checker.change('n4 joins', 4, async () => {
     fourth = await cluster.join(cluster.nodes.slice(0, 1));
     return 0;
   });
-  await figures.change('the fifth joins, killed half-way', 5, async () => {
+  await checker.change('n5 joins, and is killed half-way', 5, async () => {
     fifth = await cluster.join(cluster.nodes.slice(3));
-    let forgotten = 0;
+    let bytesBeforeKill = 0;
     await until(async () => {
       const answer = await topologyOf(fifth!);
       const moves = answer?.moves;
-      forgotten = moves?.bytesTotal ?? forgotten;
+      bytesBeforeKill = moves?.bytesTotal ?? bytesBeforeKill;
       return moves !== undefined && moves.partitions > 0 && moves.partitionsDone * 3 > moves.partitions;
-    }, 'a third of its ranges are there');
+    }, 'n5 has copied a third of its partitions');
     await cluster.kill(fifth);
     await cluster.startNode(fifth);
-    return forgotten;
+    return bytesBeforeKill;
   });
   for (const node of [fifth!, fourth!]) {
-    await figures.change(`${node.name} leaves`, cluster.nodes.length - 1, async () => {
+    await checker.change(`${node.name} leaves`, cluster.nodes.length - 1, async () => {
       const gone = (await topologyOf(node))!.moves.bytesTotal;
       await decommission(cluster, node, changeMaxMs);
       return gone;
@@ -222,7 +219,7 @@ it('3 -> 5 -> 3 nodes under load: nothing lost, no errors, little moved', async 
     const answer = await ask(clients[3 + ((i + 1) % 3)]!, ['GET', keyOf(i)]);
     if (answer.value !== value) missing++;
   });
-  assert.equal(missing, 0, 'every row is there');
+  assert.equal(missing, 0, 'every row is readable');
   assert.deepEqual(errors.slice(0, 5), [], 'no client sees an error');
   assert.deepEqual(cluster.crashes, []);
 });

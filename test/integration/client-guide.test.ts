@@ -1,4 +1,7 @@
-/** docs/coding/typescript-client.md is true: its code runs as one program and prints what it says, and its table has every option. */
+/**
+ * The code of docs/coding/typescript-client.md runs as one program and prints what the page says, and the page names
+ * every option.
+ */
 
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -19,7 +22,7 @@ const title = 'docs/coding/typescript-client.md';
 const guide = textOf(title);
 const client = { name: 'dure/client', entry: 'client/index.ts' };
 
-describe('the guide of the client', () => {
+describe('the client guide', () => {
   const directory = mkdtempSync(join(tmpdir(), 'dure-guide-'));
   let cluster: TestCluster;
 
@@ -32,7 +35,7 @@ describe('the guide of the client', () => {
     rmSync(directory, { recursive: true, force: true });
   });
 
-  it('runs, and prints what it says', async () => {
+  it('has samples that print what they document', async () => {
     const program = programOf(guide, 11).replace(
       /127\.0\.0\.1:637(\d)/g,
       (_, node: string) => `127.0.0.1:${cluster.respPort(Number(node) - 1)}`,
@@ -40,9 +43,9 @@ describe('the guide of the client', () => {
     await checkPrinted(directory, program, { ...client, linesMin: 11 });
   });
 
-  it('has the types it should have', () => checkTyped(directory, programOf(guide, 11), client));
+  it('has samples that type-check', () => checkTyped(directory, programOf(guide, 11), client));
 
-  it('has every option, event, metric and code of an error', () => {
+  it('names every option, event, metric and error code', () => {
     for (const name of [
       ...namesIn('client/options.ts', /interface ConnectOptions<T> \{(.*?)^\}/ms, PROPERTY),
       ...namesIn('client/near-cache.ts', /interface NearCacheOptions \{(.*?)^\}/ms, PROPERTY),

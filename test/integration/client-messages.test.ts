@@ -1,6 +1,5 @@
 /**
- * What the client is told without asking, over real processes: messages, and that values of its near cache are old; with a node killed
- * under it. And scripts, which the nodes forget.
+ * The client's subscriptions, near-cache invalidations and scripts, on real processes, including the death of its node.
  */
 
 import assert from 'node:assert/strict';
@@ -18,7 +17,7 @@ import { Prng } from '../../src/base/prng.ts';
 import { TestCluster } from '../support/cluster.ts';
 import { delay, until } from '../support/wait.ts';
 
-describe('a client that is told', () => {
+describe('the client', () => {
   let cluster: TestCluster;
   let nodes: string[];
   let one: Client<unknown>;
@@ -36,8 +35,8 @@ describe('a client that is told', () => {
     await cluster.close();
   });
 
-  /** The node through which the first client hears messages. */
-  async function hearing(): Promise<number> {
+  /** Returns the index of the node that has the first client's subscriptions. */
+  async function subscribedNode(): Promise<number> {
     for (const at of [0, 1, 2]) {
       const client = createClient({ url: `redis://${nodes[at]}` });
       await client.connect();
@@ -45,10 +44,10 @@ describe('a client that is told', () => {
       client.destroy();
       if (String(list) !== '') return at;
     }
-    return assert.fail('a node has a subscriber');
+    return assert.fail('no node has a subscriber');
   }
 
-  it('takes messages in a loop, which it leaves', async () => {
+  it('iterates over messages, and unsubscribes when the loop is left', async () => {
     await using news = await one.subscribe<number>('news');
     await using texts = await one.subscribe<string>({ patterns: ['n*'] }, { codec: textCodec });
     for (let at = 0; at < 3; at++) assert.equal(await two.publish('news', at), 2);
@@ -61,10 +60,10 @@ describe('a client that is told', () => {
     assert.equal(news.isEnded, true);
     const first = await texts[Symbol.asyncIterator]().next();
     assert.deepEqual(first.value, { channel: 'news', pattern: 'n*', value: '0' });
-    await until(async () => (await two.publish('news', 0)) === 1, 'the nodes know that the loop was left');
+    await until(async () => (await two.publish('news', 0)) === 1, 'the nodes have removed the subscription');
   });
 
-  it('ends with its signal, with the client, and when it does not keep up', async () => {
+  it('ends a subscription when it is aborted, the client closes, or its buffer overflows', async () => {
     const aborting = new AbortController();
     const ended = await one.subscribe('a', { signal: aborting.signal });
     setTimeout(() => aborting.abort(), 10);
@@ -85,19 +84,19 @@ describe('a client that is told', () => {
     await assert.rejects(one.subscribe([]), { code: 'invalid' });
   });
 
-  it('hears what is no JSON, and what other channels say in a function', async () => {
-    const heard: Message<unknown>[] = [];
-    await using _ = await one.subscribe(['b', 'c'], (message) => heard.push(message));
+  it('passes JSON and other messages of several channels to a callback', async () => {
+    const received: Message<unknown>[] = [];
+    await using _ = await one.subscribe(['b', 'c'], (message) => received.push(message));
     await two.publish('b', 'hello', { codec: textCodec });
     await two.publish('c', { hello: 1 });
-    await until(() => heard.length === 2, 'both are heard');
+    await until(() => received.length === 2, 'both messages arrive');
     assert.deepEqual(
-      heard.map(({ value }) => value),
+      received.map(({ value }) => value),
       ['hello', { hello: 1 }],
     );
   });
 
-  it('runs scripts that the nodes do not know, or not any more', async () => {
+  it('loads scripts that the nodes lack, also after SCRIPT FLUSH, and reports their errors', async () => {
     const add = defineScript({
       lua: "return redis.call('INCRBY', KEYS[1], ARGV[1]) + redis.call('INCRBY', KEYS[2], ARGV[1])",
       keys: 2,
@@ -111,11 +110,15 @@ describe('a client that is told', () => {
     await plain.connect();
     await plain.sendCommand(['SCRIPT', 'FLUSH']);
     plain.destroy();
-    assert.equal(await two.run(add, ['{s}a', '{s}b'], [0]), 4, 'the nodes have forgotten it');
-    // @ts-expect-error A script of two keys takes two.
+    assert.equal(await two.run(add, ['{s}a', '{s}b'], [0]), 4, 'the script runs after SCRIPT FLUSH');
+    // @ts-expect-error The script needs two keys.
     await assert.rejects(two.run(add, ['{s}a']), { code: 'invalid' });
-    const look = defineScript({ lua: "return { redis.call('GET', KEYS[1]), 1 }", keys: 1, isReadOnly: true });
-    assert.deepEqual(await two.run(look, ['{s}b'], [], { consistency: 'PC/EC' }), ['3', 1]);
+    const readOnly = defineScript({
+      lua: "return { redis.call('GET', KEYS[1]), 1 }",
+      keys: 1,
+      isReadOnly: true,
+    });
+    assert.deepEqual(await two.run(readOnly, ['{s}b'], [], { consistency: 'PC/EC' }), ['3', 1]);
     const wrong = defineScript({
       lua: "redis.call('SET', KEYS[1], 1) return redis.error_reply('NO luck')",
       keys: 1,
@@ -126,13 +129,15 @@ describe('a client that is told', () => {
     await assert.rejects(two.run(defineScript({ function: 'unheard', keys: 1 }), ['x']), { code: 'ERR' });
   });
 
-  it('keeps no value that another client has replaced, and goes on hearing, when a node is killed', async () => {
+  it('keeps its near cache fresh and its subscriptions working when its node is killed', async () => {
     const random = new Prng(3);
     const keys = Array.from({ length: 40 }, (_, at) => `near ${at}`);
     let gaps = 0;
-    const heard = new Set<unknown>();
+    const received = new Set<unknown>();
     const names = Array.from({ length: 5 }, (_, at) => `channel ${at}`);
-    await using _ = await one.subscribe(names, ({ value }) => heard.add(value), { onGap: () => void gaps++ });
+    await using _ = await one.subscribe(names, ({ value }) => received.add(value), {
+      onGap: () => void gaps++,
+    });
     const reading = { isOver: false };
     const reader = (async () => {
       while (!reading.isOver) {
@@ -142,7 +147,7 @@ describe('a client that is told', () => {
     })();
     for (let step = 0; step < 600; step++) {
       if (step === 300) {
-        await cluster.kill(await hearing());
+        await cluster.kill(await subscribedNode());
       }
       await two.put(random.pick(keys), step);
     }
@@ -150,18 +155,18 @@ describe('a client that is told', () => {
     await reader;
     const before = one.metrics().nearHits;
     await until(async () => {
-      const [kept, held] = await Promise.all(
+      const [cached, stored] = await Promise.all(
         [one, two].map((each) => Promise.all(keys.map((key) => each.get(key)))),
       );
-      return JSON.stringify(kept) === JSON.stringify(held);
-    }, 'the near cache holds what the store holds');
+      return JSON.stringify(cached) === JSON.stringify(stored);
+    }, 'the near cache matches the store');
     await delay(100);
     for (const key of keys) await one.get(key);
-    assert.ok(one.metrics().nearHits > before, 'it is used');
+    assert.ok(one.metrics().nearHits > before, 'the near cache serves reads');
     await until(async () => {
       for (const name of names) await two.publish(name, name).catch(() => {});
-      return names.every((name) => heard.has(name));
-    }, 'it hears all channels again');
-    assert.equal(gaps, 1, 'it was told that it may have missed something');
+      return names.every((name) => received.has(name));
+    }, 'all channels are subscribed again');
+    assert.equal(gaps, 1, 'the gap in the messages is reported once');
   });
 });

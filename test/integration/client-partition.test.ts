@@ -1,6 +1,6 @@
 /**
- * A client that reaches all nodes while one of them is cut off from the others: that one refuses everything, and
- * calls go on through the others without using up the budget of repetitions.
+ * The client reaches all nodes, but one of them is isolated from its peers and rejects every request. Calls continue
+ * through the other nodes without exhausting the retry budget.
  */
 
 import assert from 'node:assert/strict';
@@ -14,7 +14,7 @@ import { delay, until } from '../support/wait.ts';
 
 const workers = 16;
 
-describe('the client while a node is cut off', () => {
+describe('the client while a node is isolated from its peers', () => {
   const directory = mkdtempSync(join(tmpdir(), 'dure-client-cut-'));
   let cluster: NemesisCluster;
 
@@ -29,7 +29,7 @@ describe('the client while a node is cut off', () => {
     rmSync(directory, { recursive: true, force: true });
   });
 
-  it('calls go on, and repetitions are few', async () => {
+  it('fails no call, and retries few', async () => {
     const nodes = cluster.nodes.map(({ respPort }) => `127.0.0.1:${respPort}`);
     const client = await connect<number>({
       nodes,
@@ -61,16 +61,19 @@ describe('the client while a node is cut off', () => {
         cluster.link(other, 0).cut('reset');
       }
       const cutAt = calls;
-      // A busy machine needs longer for as many.
-      await Promise.all([delay(5000), until(() => calls > cutAt + 1000, 'calls while the node is cut off')]);
+      // Wait for a number of calls too, because a busy machine makes fewer in the same time.
+      await Promise.all([
+        delay(5000),
+        until(() => calls > cutAt + 1000, 'calls succeed while the node is isolated'),
+      ]);
       const whileCut = calls - cutAt;
       const { retries } = client.metrics();
       console.log({ whileCut, retries, refusals: Object.fromEntries(refusals) });
       assert.deepEqual(failures.slice(0, 3), []);
-      assert.ok(retries > 0 && retries < whileCut / 10, `${retries} repetitions`);
+      assert.ok(retries > 0 && retries < whileCut / 10, `${retries} retries`);
       await cluster.healAll();
       await cluster.linked(60_000);
-      // The node is tried again, and serves.
+      // The client uses the node again, and it no longer rejects requests.
       const before = refusals.get(nodes[0]!) ?? 0;
       await delay(2500);
       const healed = (refusals.get(nodes[0]!) ?? 0) - before;

@@ -1,6 +1,7 @@
 /**
- * Strict keys through the client, on real processes, judged as registers (`sim/linearizability`): a write of unknown
- * outcome that is retried with its request id keeps a register one, and a blind repetition breaks it (docs/internals/client.md).
+ * Histories of strict keys through the client, on real processes, checked for linearizability (`sim/linearizability`).
+ * Retrying a write of unknown outcome with its request id keeps the history linearizable, and a blind retry does not
+ * (docs/internals/client.md).
  */
 
 import assert from 'node:assert/strict';
@@ -12,8 +13,8 @@ import type { Op } from '../nemesis/history.ts';
 import { TestCluster } from '../support/cluster.ts';
 import { delay, until } from '../support/wait.ts';
 
-/** A client that remembers what it was told. */
-class Witness {
+/** A client that records its operations in a history. */
+class RecordingClient {
   readonly #client: Client<string>;
   readonly #name: string;
   readonly #history: Op[];
@@ -25,17 +26,17 @@ class Witness {
   }
 
   read(key: string): Promise<Op> {
-    return this.#note('read', key, '', async () => (await this.#client.get(key)) ?? null);
+    return this.#record('read', key, '', async () => (await this.#client.get(key)) ?? null);
   }
 
   write(key: string, value: string, repeat?: boolean): Promise<Op> {
-    return this.#note('write', key, value, async () => {
+    return this.#record('write', key, value, async () => {
       await this.#client.put(key, value, { repeat });
       return null;
     });
   }
 
-  async #note(
+  async #record(
     kind: 'read' | 'write',
     key: string,
     value: string,
@@ -43,7 +44,7 @@ class Witness {
   ): Promise<Op> {
     const at = performance.now();
     const [id, client] = [this.#history.length, this.#name];
-    const told = {
+    const pending = {
       end: Number.NaN,
       outcome: 'pending',
       code: '',
@@ -51,7 +52,7 @@ class Witness {
       removed: false,
       expireAt: 0,
     } as const;
-    const op: Op = { id, group: 'strict', key, kind, value, client, at, ...told };
+    const op: Op = { id, group: 'strict', key, kind, value, client, at, ...pending };
     this.#history.push(op);
     try {
       op.seen = await act();
@@ -66,28 +67,28 @@ class Witness {
   }
 }
 
-/** Connections whose replies can be held back, and which can be cut. */
-class Holding {
-  isHeld = false;
-  #open: { readonly pipe: Transport; readonly closed: (reason: string) => void }[] = [];
+/** Connections whose replies can be dropped, and which can be closed. */
+class FaultyConnections {
+  dropsReplies = false;
+  #open: { readonly transport: Transport; readonly closed: (reason: string) => void }[] = [];
 
   readonly dial: Dial = (host, port, events) => {
-    const pipe = dialTcp(host, port, {
+    const transport = dialTcp(host, port, {
       opened: () => events.opened(),
       data: (chunk) => {
-        if (!this.isHeld) events.data(chunk);
+        if (!this.dropsReplies) events.data(chunk);
       },
       drained: () => events.drained(),
       closed: (reason) => events.closed(reason),
     });
-    this.#open.push({ pipe, closed: (reason) => events.closed(reason) });
-    return pipe;
+    this.#open.push({ transport, closed: (reason) => events.closed(reason) });
+    return transport;
   };
 
   cut(): void {
-    this.isHeld = false;
-    for (const { pipe, closed } of this.#open.splice(0)) {
-      pipe.destroy();
+    this.dropsReplies = false;
+    for (const { transport, closed } of this.#open.splice(0)) {
+      transport.destroy();
       closed('cut by the test');
     }
   }
@@ -106,22 +107,22 @@ describe('strict keys through the client', () => {
   after(() => cluster.close());
 
   for (const repeat of [undefined, true]) {
-    it(`an answer that is lost, ${repeat ? 'and the write repeated: no register any more' : 'by default: the register holds'}`, async () => {
+    it(`${repeat ? 'are not linearizable if a write is retried blindly' : 'stay linearizable with default retries'} after a lost reply`, async () => {
       const history: Op[] = [];
-      const holding = new Holding();
+      const connections = new FaultyConnections();
       const [near, far] = [
-        await connect<string>({ nodes, dial: holding.dial }),
+        await connect<string>({ nodes, dial: connections.dial }),
         await connect<string>({ nodes }),
       ];
-      const [a, b] = [new Witness(near, 'a', history), new Witness(far, 'b', history)];
+      const [a, b] = [new RecordingClient(near, 'a', history), new RecordingClient(far, 'b', history)];
       const key = `register:${repeat}`;
       try {
-        holding.isHeld = true;
+        connections.dropsReplies = true;
         const writing = a.write(key, 'first', repeat);
-        await until(async () => (await b.read(key)).seen === 'first', 'it was applied');
+        await until(async () => (await b.read(key)).seen === 'first', 'the first write is applied');
         assert.equal((await b.write(key, 'second')).outcome, 'ok');
         assert.equal((await b.read(key)).seen, 'second');
-        holding.cut();
+        connections.cut();
         const { outcome, code } = await writing;
         assert.deepEqual([outcome, code], ['ok', '']);
         assert.equal((await b.read(key)).seen, repeat ? 'first' : 'second');
@@ -132,16 +133,16 @@ describe('strict keys through the client', () => {
     });
   }
 
-  it('registers hold while nodes are killed one after the other', async () => {
+  it('stay linearizable while nodes are killed one after the other', async () => {
     const history: Op[] = [];
     const clients = await Promise.all([0, 1, 2].map(() => connect<string>({ nodes, deadlineMs: 2000 })));
     let isOver = false;
     const work = async (w: number): Promise<void> => {
-      const witness = new Witness(clients[w % clients.length]!, `c${w}`, history);
+      const recorder = new RecordingClient(clients[w % clients.length]!, `c${w}`, history);
       for (let i = 0; !isOver; i++) {
         const key = `register:${(w + i) % 3}`;
-        if ((w + i) % 2 === 0) await witness.write(key, `${w}.${i}`);
-        else await witness.read(key);
+        if ((w + i) % 2 === 0) await recorder.write(key, `${w}.${i}`);
+        else await recorder.read(key);
         await delay(5);
       }
     };
@@ -163,10 +164,10 @@ describe('strict keys through the client', () => {
       await Promise.all(working);
       await Promise.all(clients.map((client) => client.close()));
     }
-    const judgement = checkHistory(history, []);
+    const result = checkHistory(history, []);
     const unknown = history.filter(({ outcome }) => outcome === 'unknown').length;
-    console.log({ operations: judgement.strictOperations, unknown });
-    assert.deepEqual([judgement.strictViolated, judgement.strictUnknown, judgement.strictKeys], [0, 0, 3]);
-    assert.ok(judgement.strictOperations > 200);
+    console.log({ operations: result.strictOperations, unknown });
+    assert.deepEqual([result.strictViolated, result.strictUnknown, result.strictKeys], [0, 0, 3]);
+    assert.ok(result.strictOperations > 200);
   });
 });

@@ -10,10 +10,10 @@ const cluster = await TestCluster.start({ hasLongTimeouts: true });
 after(() => cluster.close());
 const nodes = [0, 1, 2].map((index) => `127.0.0.1:${cluster.respPort(index)}`);
 
-const lanes = 24;
+const workers = 24;
 const increment = defineScript({ lua: "return redis.call('INCR', KEYS[1])", keys: 1, read: Number });
 
-/** Each lane counts up one counter, and passes numbers through one list. Any duplicate or loss shows in a reply. */
+/** Each worker counts up one counter, and passes numbers through one list. Any duplicate or loss shows in a reply. */
 class Load {
   rounds = 0;
   readonly problems: string[] = [];
@@ -21,8 +21,8 @@ class Load {
   readonly #done: readonly Promise<void>[];
 
   constructor(client: Client<unknown>, name: string) {
-    this.#done = Array.from({ length: lanes }, (_, lane) =>
-      this.#run(client, `${name}:${lane}`).catch((error: DureError) => {
+    this.#done = Array.from({ length: workers }, (_, worker) =>
+      this.#run(client, `${name}:${worker}`).catch((error: DureError) => {
         this.problems.push(`${error.outcome ?? 'wrong'}: ${error.message}`);
       }),
     );
@@ -45,7 +45,7 @@ class Load {
   }
 }
 
-it("kill -9 of the client's node is invisible with request ids, and not without", async () => {
+it("kill -9 of the client's node fails no call with request ids, and fails some without", async () => {
   const options = { nodes, deadlineMs: 60_000, silenceMsMax: 60_000, retryBudget: { attemptsMax: 100 } };
   await using client = await connect(options);
   await using strict = await connect({ ...options, consistency: 'PC/EC' });
@@ -53,7 +53,7 @@ it("kill -9 of the client's node is invisible with request ids, and not without"
   const loads = [new Load(client, 'default'), new Load(strict, 'strict')];
   const control = new Load(bare, 'control');
   const progress = async (): Promise<void> => {
-    const goals = loads.map(({ rounds }) => rounds + 2 * lanes);
+    const goals = loads.map(({ rounds }) => rounds + 2 * workers);
     await until(
       () => loads.every(({ rounds, problems }, at) => rounds >= goals[at]! || problems.length > 0),
       'the load runs',
@@ -73,6 +73,6 @@ it("kill -9 of the client's node is invisible with request ids, and not without"
     loads.flatMap(({ problems }) => problems),
     [],
   );
-  assert.ok(client.metrics().retries > 0 && strict.metrics().retries > 0, 'the kills were felt');
+  assert.ok(client.metrics().retries > 0 && strict.metrics().retries > 0, 'the kills caused retries');
   assert.ok(failuresWithoutIds > 0, 'calls fail without request ids');
 });

@@ -9,7 +9,7 @@ import { failure } from '../support/failure.ts';
 import { until } from '../support/wait.ts';
 
 const siblingsMax = 8;
-/** A busy machine is no reason to fail. */
+/** Long enough that a busy machine does not fail the test. */
 const deadlineMs = 60_000;
 const policies = [
   { prefix: 'set:', policy: 'PA/EC SIBLINGS' },
@@ -46,7 +46,7 @@ describe('siblings through the client', () => {
     await cluster.close();
   });
 
-  it('a write with a context replaces what it has seen and nothing else', async () => {
+  it('a write with a context replaces only the siblings that the context has seen', async () => {
     await blind.put('a', ['milk']);
     await blind.put('a', ['bread']);
     const { values, context } = await sets.getVersions('a');
@@ -59,14 +59,14 @@ describe('siblings through the client', () => {
     assert.equal(
       (await sets.getVersions('a')).values.length,
       2,
-      'a delete takes what it has seen, which is gone',
+      'a delete removes only the siblings that its context has seen, which are already gone',
     );
     await sets.delete('a', { context: (await sets.getVersions('a')).context });
     assert.deepEqual((await sets.getVersions('a')).values, []);
     assert.equal((await failure(sets.put('a', [], { context: Uint8Array.of(1, 2, 3) }))).outcome, 'fail');
   });
 
-  it('a resolver makes one value of several, which is written back in their place', async () => {
+  it('a resolver merges the siblings, and the result is written back', async () => {
     for (const item of ['c', 'a', 'b']) await blind.put('m', [item]);
     const before = client.metrics().mergesWritten;
     assert.deepEqual(await sets.get('m'), ['a', 'b', 'c']);
@@ -74,14 +74,14 @@ describe('siblings through the client', () => {
     assert.deepEqual((await blind.getVersions('m')).values, [['a', 'b', 'c']]);
     assert.deepEqual(await sets.get('m'), ['a', 'b', 'c']);
     assert.equal(client.metrics().mergesWritten, before + 1, 'one value needs no merge');
-    // The TTL of the space is that of the merged value too.
+    // The merged value gets the TTL of the space.
     const redis = new Redis({ host: '127.0.0.1', port: cluster.respPort(0) });
     const ttlMs = await redis.pttl('set:m');
     redis.disconnect();
     assert.ok(ttlMs > 3_000_000 && ttlMs <= 3_600_000, `${ttlMs} ms left`);
   });
 
-  it('without a resolver the policy says what a get answers', async () => {
+  it('without a resolver, the policy decides whether a get returns the newest sibling or an error', async () => {
     for (const prefix of ['set:', 'one:']) {
       const space = other.space<string>(prefix);
       await space.put('two', 'earlier');
@@ -94,7 +94,7 @@ describe('siblings through the client', () => {
     }
   });
 
-  it('beyond the cap a write is refused with what to do, and a merge makes room', async () => {
+  it('a write beyond the sibling limit is rejected, and succeeds after a merge', async () => {
     for (let i = 0; i < siblingsMax; i++) await blind.put('full', [`i${i}`]);
     const error = await failure(blind.put('full', ['more']));
     assert.deepEqual([error.code, error.outcome, error.retryable], ['SIBLINGS', 'fail', false]);
@@ -104,7 +104,7 @@ describe('siblings through the client', () => {
     assert.deepEqual((await sets.get('full'))!.includes('more'), true);
   });
 
-  it('updates at once are all kept', async () => {
+  it('concurrent updates are all kept', async () => {
     const items = ['a', 'b', 'c', 'd', 'e', 'f'];
     await Promise.all(
       items.map((item, i) =>
@@ -116,7 +116,7 @@ describe('siblings through the client', () => {
     assert.deepEqual(await sets.get('at-once'), items);
   });
 
-  it('a resolver that fails says so, and the values stay', async () => {
+  it('a resolver that throws fails the get, and the siblings remain', async () => {
     await blind.put('bad', ['a']);
     await blind.put('bad', ['b']);
     const merge = (): string[] => {
@@ -129,15 +129,17 @@ describe('siblings through the client', () => {
     assert.deepEqual(line, { ok: true, value: ['a', 'b'] });
   });
 
-  it('a request says its own consistency, which leaves open what it does not say', async () => {
+  it('a request overrides only the parts of the policy that its consistency names', async () => {
     const plain = client.space<string>('plain:');
-    const kept = other.space<string>('plain:', { consistency: { preset: 'PA/EC', conflicts: 'siblings' } });
-    await kept.put('k', 'a');
-    await kept.put('k', 'b');
+    const withSiblings = other.space<string>('plain:', {
+      consistency: { preset: 'PA/EC', conflicts: 'siblings' },
+    });
+    await withSiblings.put('k', 'a');
+    await withSiblings.put('k', 'b');
     assert.equal((await plain.getVersions('k')).values.length, 2);
     await plain.put('k', 'c');
-    assert.deepEqual((await plain.getVersions('k')).values, ['c'], 'last-write-wins, as the policy has it');
-    // The other way round: other numbers, and the siblings of the policy.
+    assert.deepEqual((await plain.getVersions('k')).values, ['c'], "the policy's last-write-wins applies");
+    // Conversely, these requests override the quorums, and keep the policy's siblings.
     await blind.put('w', ['a'], { consistency: { r: 1, w: 3 } });
     await blind.put('w', ['b'], { consistency: 'PC/EC' });
     assert.equal((await blind.getVersions('w', { consistency: 'PA/EL' })).values.length, 2);
@@ -150,7 +152,7 @@ describe('siblings through the client', () => {
     assert.equal(await plain.get('k', { consistency: 'PC/EC' }), 'c');
   });
 
-  it('a policy that becomes strict at run time is known to the client soon', async () => {
+  it('the near cache stops serving a key whose policy becomes strict at run time', async () => {
     const nodes = [`127.0.0.1:${cluster.respPort(2)}`];
     const nearCache = { entriesMax: 100, bytesMax: 100_000, ttlMs: 60_000 };
     const near = await connect({ nodes, deadlineMs, nearCache, topologyRefreshMs: 100 });
@@ -162,19 +164,19 @@ describe('siblings through the client', () => {
     };
     try {
       await near.put('turned:k', 1);
-      // For a moment the replicas tell of this write.
-      await until(async () => (await hits()) > 0, 'notes');
+      // The invalidations for this write may still be arriving.
+      await until(async () => (await hits()) > 0, 'the near cache serves the key');
       await redis.call('DURE.POLICY', 'SET', 'turned:', 'PC/EC');
-      await until(async () => (await hits()) === 0, 'no notes of a strict key');
+      await until(async () => (await hits()) === 0, 'the near cache no longer serves the strict key');
       await redis.call('DURE.POLICY', 'UNSET', 'turned:');
-      await until(async () => (await hits()) > 0, 'notes again');
+      await until(async () => (await hits()) > 0, 'the near cache serves the key again');
     } finally {
       redis.disconnect();
       await near.close();
     }
   });
 
-  it('a large batch and a scan of all nodes', async () => {
+  it('a batch writes and reads 3,000 keys, and a scan finds them all', async () => {
     const numbers = client.space<number>('n:');
     const count = 3000;
     const lines = Array.from({ length: count }, (_, i) => ({ put: `k${i}`, value: i }));
@@ -188,8 +190,8 @@ describe('siblings through the client', () => {
       read.map((line) => line.ok && line.value),
       lines.map(({ value }) => value),
     );
-    const met = new Set<string>();
-    for await (const key of other.space('n:').scan({ count: 200 })) met.add(key);
-    assert.equal(met.size, count);
+    const scanned = new Set<string>();
+    for await (const key of other.space('n:').scan({ count: 200 })) scanned.add(key);
+    assert.equal(scanned.size, count);
   });
 });

@@ -1,6 +1,6 @@
 /**
- * Caches in programs that are told when what they keep is old: node-redis with its own cache at three nodes, one of which is
- * killed; and the words and messages of CLIENT TRACKING beside those of a `redis-server`.
+ * Client-side caching: node-redis with its built-in cache at three nodes, one of which is killed, and the replies and
+ * invalidations of CLIENT TRACKING compared with those of `redis-server`.
  */
 
 import assert from 'node:assert/strict';
@@ -45,20 +45,20 @@ describe('the cache of node-redis', () => {
     await cluster.close();
   });
 
-  /** Until all caches answer what the store holds, from their own memory. */
-  async function untilRight(living: readonly number[]): Promise<void> {
-    const isRight = async (): Promise<boolean> => {
-      const values = await writers[living[0]!]!.mGet(keys);
-      for (const at of living.flatMap((each) => [each, each + 3])) {
-        const kept = await Promise.all(keys.map((key) => caches[at]!.get(key)));
-        if (kept.some((value, index) => value !== values[index])) return false;
+  /** Waits until the clients of the live nodes all read the stored values. */
+  async function untilFresh(liveNodes: readonly number[]): Promise<void> {
+    const isFresh = async (): Promise<boolean> => {
+      const values = await writers[liveNodes[0]!]!.mGet(keys);
+      for (const at of liveNodes.flatMap((each) => [each, each + 3])) {
+        const cached = await Promise.all(keys.map((key) => caches[at]!.get(key)));
+        if (cached.some((value, index) => value !== values[index])) return false;
       }
       return true;
     };
-    await until(isRight, 'all caches hold what the store holds');
+    await until(isFresh, 'all caches match the store');
   }
 
-  it('answers from memory, until a key is written through another node', async () => {
+  it('serves reads from memory until the key is written through another node', async () => {
     const [reader] = caches;
     await writers[1]!.set('a', '1');
     await until(async () => (await reader!.get('a')) === '1', 'it reads the first value');
@@ -74,37 +74,37 @@ describe('the cache of node-redis', () => {
     assert.equal(clients, '2');
   });
 
-  it('holds what the store holds in the end, though a node is killed in the middle', async () => {
+  it('converges to the store although a node is killed during the writes', async () => {
     const random = new Prng(7);
     const isOver = { value: false };
-    const living = [0, 1, 2];
+    const liveNodes = [0, 1, 2];
     const reading = caches.map(async (cache, at) => {
       while (!isOver.value) {
-        if (living.includes(at % 3)) await cache.get(random.pick(keys)).catch(() => {});
+        if (liveNodes.includes(at % 3)) await cache.get(random.pick(keys)).catch(() => {});
         else await delay(5);
         if (random.below(10) === 0) await delay(2);
       }
     });
     for (let at = 0; at < 500; at++) {
       if (at === 250) {
-        living.splice(2, 1);
+        liveNodes.splice(2, 1);
         await cluster.kill(2);
       }
-      const writer = writers[random.pick(living)]!;
+      const writer = writers[random.pick(liveNodes)]!;
       const key = random.pick(keys);
-      const said = random.below(8) === 0 ? writer.del(key) : writer.set(key, String(at));
-      await said.catch(() => {});
+      const write = random.below(8) === 0 ? writer.del(key) : writer.set(key, String(at));
+      await write.catch(() => {});
     }
     isOver.value = true;
     for (const at of [2, 5]) caches[at]!.destroy();
     await Promise.all(reading);
-    await untilRight(living);
+    await untilFresh(liveNodes);
     await cluster.restart(2);
     await writers[0]!.flushAll();
-    await untilRight(living);
+    await untilFresh(liveNodes);
   });
 
-  it('works with a client of a cluster', async () => {
+  it('is invalidated in a cluster client too', async () => {
     const reader = createCluster({
       rootNodes: [{ url: `redis://${host}:${cluster.respPort(0)}` }],
       RESP: 3,
@@ -118,7 +118,7 @@ describe('the cache of node-redis', () => {
         const values = await Promise.all(keys.map((key) => reader.get(key)));
         return values.every((value) => value === `${round}`);
       };
-      await until(isRead, `it reads what was written in round ${round}`);
+      await until(isRead, `the client reads the values of round ${round}`);
     }
   });
 
@@ -136,7 +136,7 @@ describe('the cache of node-redis', () => {
       const read = reader.get('crossed');
       await until(() => requests.held!.includes('crossed'), 'the read is sent');
       await invalidateAll();
-      await until(() => cache.size() === 0, 'the client forgets its read');
+      await until(() => cache.size() === 0, 'the client has cleared its cache');
       await writers[0]!.set('crossed', 'old');
       // Later full invalidations for the same cause would hide a missed one.
       await delay(1500);
@@ -156,8 +156,8 @@ describe('the cache of node-redis', () => {
 });
 
 /** One connection tracks (`t`), another writes (`w`), a third listens (`l`). */
-const stories: Readonly<Record<string, readonly string[]>> = {
-  'by what was read': [
+const cases: Readonly<Record<string, readonly string[]>> = {
+  'for keys that were read': [
     't HELLO 3',
     't CLIENT TRACKING ON',
     't GET a',
@@ -178,7 +178,7 @@ const stories: Readonly<Record<string, readonly string[]>> = {
     't CLIENT TRACKING OFF',
     'w SET g 1',
   ],
-  'in a transaction': [
+  'for keys that were read in a transaction or script': [
     't HELLO 3',
     't CLIENT TRACKING ON',
     't MULTI',
@@ -190,7 +190,7 @@ const stories: Readonly<Record<string, readonly string[]>> = {
     't EVAL return(redis.call("GET",KEYS[1])) 1 c',
     'w SET c 1',
   ],
-  'by prefix': [
+  'in broadcast mode': [
     't HELLO 3',
     't CLIENT TRACKING ON BCAST PREFIX user: PREFIX item:',
     'w SET user:1 1',
@@ -202,7 +202,7 @@ const stories: Readonly<Record<string, readonly string[]>> = {
     't CLIENT TRACKING ON BCAST PREFIX user:1',
     't CLIENT TRACKING ON',
   ],
-  'by choice': [
+  'with OPTIN and OPTOUT': [
     't HELLO 3',
     't CLIENT TRACKING ON OPTIN',
     't GET a',
@@ -222,7 +222,7 @@ const stories: Readonly<Record<string, readonly string[]>> = {
     'w SET b 2',
     't CLIENT CACHING YES',
   ],
-  'but for what it wrote itself': [
+  'with NOLOOP': [
     't HELLO 3',
     't CLIENT TRACKING ON BCAST NOLOOP',
     't SET a 1',
@@ -232,7 +232,7 @@ const stories: Readonly<Record<string, readonly string[]>> = {
     'w SET a 3',
     't CLIENT TRACKINGINFO',
   ],
-  'through another connection': [
+  'with REDIRECT': [
     't CLIENT TRACKING ON REDIRECT 999999',
     'l SUBSCRIBE __redis__:invalidate',
     't CLIENT TRACKING ON REDIRECT {l}',
@@ -250,7 +250,7 @@ const stories: Readonly<Record<string, readonly string[]>> = {
   ],
 };
 
-describe('CLIENT TRACKING as redis-server does', { skip: skipWithout('redis-server') }, () => {
+describe('CLIENT TRACKING', { skip: skipWithout('redis-server') }, () => {
   let server: RedisServer;
   let cluster: TestCluster;
   const ports: number[] = [];
@@ -266,35 +266,35 @@ describe('CLIENT TRACKING as redis-server does', { skip: skipWithout('redis-serv
     await server?.end();
   });
 
-  /** What each connection is sent after each line, by the server at a port. */
-  async function tell(port: number, lines: readonly string[]): Promise<readonly string[]> {
+  /** Runs the lines against a server, and returns what each connection received after each line. */
+  async function transcriptOf(port: number, lines: readonly string[]): Promise<readonly string[]> {
     const clients = new Map<string, RawClient>();
     const ids = new Map<string, string>();
     for (const name of ['t', 'w', 'l']) {
       const client = await RawClient.connect(port);
       clients.set(name, client);
       client.send(command('CLIENT', 'ID'));
-      await client.until(() => client.received.endsWith('\r\n'), 'its number');
+      await client.until(() => client.received.endsWith('\r\n'), 'the reply to CLIENT ID');
       ids.set(name, client.received.slice(1, -2));
       client.received = '';
     }
-    const heard: string[] = [];
-    let mark0 = 0;
+    const transcript: string[] = [];
+    let markCount = 0;
     let isQueuing = false;
     clients.get('w')!.send(command('FLUSHALL'));
     await clients.get('w')!.expect('+OK\r\n');
     for (const line of lines) {
       const [name, ...words] = line.replace('{l}', ids.get('l')!).split(' ');
-      const speaker = clients.get(name!)!;
-      speaker.send(command(...words));
-      await speaker.until(() => speaker.received !== '' || speaker.closed, `an answer to ${line}`);
+      const sender = clients.get(name!)!;
+      sender.send(command(...words));
+      await sender.until(() => sender.received !== '' || sender.closed, `the reply to ${line}`);
       if (line.includes(' PX ')) await delay(300);
       if (words[0] === 'MULTI') isQueuing = true;
       if (words[0] === 'EXEC') isQueuing = false;
-      const mark = `mark${mark0++}`;
+      const mark = `mark${markCount++}`;
       for (const client of clients.values()) {
-        // Behind all that was said before; who is in a transaction hears nothing.
-        if (client.closed || (isQueuing && client === speaker)) continue;
+        // A PING arrives after all earlier output. A connection inside MULTI would only queue it.
+        if (client.closed || (isQueuing && client === sender)) continue;
         client.send(command('PING', mark));
         await client.until(() => client.received.endsWith(`${mark}\r\n`) || client.closed, mark);
         client.received = client.received.replace(/(\*2\r\n\$4\r\npong\r\n)?\$\d+\r\nmark\d+\r\n$/, '');
@@ -303,25 +303,25 @@ describe('CLIENT TRACKING as redis-server does', { skip: skipWithout('redis-serv
         let text = client.received.replaceAll('\r\n', ' ');
         client.received = '';
         if (words[0] === 'HELLO' && each === name) text = 'a greeting';
-        // Before all is to be dropped, we name what was read last.
+        // Dure may invalidate the last keys that were read just before it invalidates everything.
         if (words[0]!.startsWith('FLUSH') && each !== name) {
           text = text.slice(Math.max(0, text.lastIndexOf('>2 '), text.lastIndexOf('*3 ')));
         }
         if (/INFO|broken/.test(line + text)) text = text.replace(`:${ids.get('l')} `, ':{l} ');
-        if (text !== '') heard.push(`${line} | ${each}: ${text}`);
+        if (text !== '') transcript.push(`${line} | ${each}: ${text}`);
       }
     }
     for (const client of clients.values()) client.socket.destroy();
-    return heard;
+    return transcript;
   }
 
-  for (const [name, lines] of Object.entries(stories)) {
-    it(`tells ${name}`, async () => {
-      const [theirs, ours] = await Promise.all(ports.map((port) => tell(port, lines)));
+  for (const [name, lines] of Object.entries(cases)) {
+    it(`sends the same replies and invalidations as redis-server, ${name}`, async () => {
+      const [theirs, ours] = await Promise.all(ports.map((port) => transcriptOf(port, lines)));
       assert.deepEqual(ours, theirs);
       assert.ok(
         theirs!.some((line) => line.includes('invalidate')),
-        'something was compared',
+        'the transcript contains an invalidation',
       );
     });
   }

@@ -1,4 +1,7 @@
-/** The client against real processes: a node killed under load, freezes, the near cache, connections back. */
+/**
+ * The client against real processes: nodes that are killed, frozen or restarted under load, the near cache, and
+ * deadlines.
+ */
 
 import assert from 'node:assert/strict';
 import { after, describe, it } from 'node:test';
@@ -8,7 +11,7 @@ import { delay, until } from '../support/wait.ts';
 
 const workers = 32;
 
-/** Workers that put and get until told to stop, and check that each reads what it put. */
+/** Workers that put and get until they are stopped, and check that each get returns the preceding put. */
 class Load {
   calls = 0;
   readonly failures: string[] = [];
@@ -47,9 +50,9 @@ describe('the client and a cluster of three', async () => {
   after(() => cluster.close());
   const nodes = [0, 1, 2].map((index) => `127.0.0.1:${cluster.respPort(index)}`);
 
-  it('kill -9 of one node under load shows no failed call, and without repetitions it does', async () => {
+  it('kill -9 of one node under load fails no call with retries, and fails some without', async () => {
     const client = await connect<number>({ nodes });
-    // The control: the same load at the same time. If it does not fail, the kill was not felt.
+    // The control runs the same load without retries. If it does not fail, the kill hit no call.
     const bare = await connect<number>({ nodes, retryBudget: { share: 0, reserve: 0 } });
     try {
       await until(() => client.metrics().connectionsMade === 3, 'connected to all');
@@ -72,15 +75,15 @@ describe('the client and a cluster of three', async () => {
       console.log({ calls: load.calls, without, retries, retriesRefused, latency });
       console.log({ control: control.calls, failed: control.failures.length, ...bare.metrics().latency });
       assert.deepEqual(load.failures.slice(0, 5), []);
-      assert.ok(retries > 0, 'the kill was felt');
-      assert.ok(control.failures.length > 0, 'calls fail without a budget of repetitions');
+      assert.ok(retries > 0, 'the kill caused retries');
+      assert.ok(control.failures.length > 0, 'calls fail without a retry budget');
       assert.ok(bare.metrics().retriesRefused > 0 && bare.metrics().retries === 0);
     } finally {
       await Promise.all([client.close(), bare.close()]);
     }
   });
 
-  it('a frozen node is left alone, and nothing fails', async () => {
+  it('a frozen node is avoided, and no call fails', async () => {
     const client = await connect<number>({ nodes, silenceMsMax: 1500 });
     try {
       const load = new Load(client, 'freeze');
@@ -102,7 +105,7 @@ describe('the client and a cluster of three', async () => {
     }
   });
 
-  it('a node that is stopped in good order and started again fails no call', async () => {
+  it('a graceful restart of a node fails no call', async () => {
     const client = await connect<number>({ nodes });
     try {
       await until(() => client.metrics().connectionsMade === 3, 'connected to all');
@@ -110,7 +113,7 @@ describe('the client and a cluster of three', async () => {
       await until(() => load.calls > 500, 'the load runs');
       await cluster.kill(2, 'SIGTERM');
       const stoppedAt = load.calls;
-      await until(() => load.calls > stoppedAt + 500, 'the load goes on');
+      await until(() => load.calls > stoppedAt + 500, 'the load continues');
       await cluster.restart(2);
       await until(
         () => client.metrics().connectionsMade >= 4,
@@ -131,14 +134,14 @@ describe('the client and a cluster of three', async () => {
       nearCache: { entriesMax: 10, bytesMax: 10_000, ttlMs },
     });
     const writer = await connect<number>({ nodes });
-    /** `confirmedAt[i]`: when the put of i was known to be done. */
+    /** `confirmedAt[i]` is the time at which the put of i was acknowledged. */
     const confirmedAt: number[] = [];
     try {
       await writer.put('near', 0);
       confirmedAt.push(performance.now());
       let isWriting = true;
       const writing = (async () => {
-        // Each write makes the cache forget the value.
+        // Each write invalidates the cached value.
         for (let i = 1; i < 50; i++) {
           await writer.put('near', i);
           confirmedAt.push(performance.now());
@@ -165,13 +168,13 @@ describe('the client and a cluster of three', async () => {
     }
   });
 
-  it('abort and deadline against a cluster without a quorum', async () => {
+  it('a call without a quorum ends at its deadline, or when it is aborted', async () => {
     const client = await connect<number>({ nodes });
     try {
       await cluster.kill(0);
       await cluster.kill(1);
       const put = client.put('k', 1, { consistency: 'PC/EC', deadlineMs: 700 });
-      // Against a timer, not the clock: where this process stands still both are late, and keep their order.
+      // Race against a timer rather than the clock: if this process stalls, both timers are late but keep their order.
       await assert.rejects(Promise.race([put, delay(1000)]), (error) => error instanceof DureError);
       const controller = new AbortController();
       setTimeout(() => controller.abort(), 30);

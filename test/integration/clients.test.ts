@@ -25,13 +25,13 @@ describe('clients', () => {
   };
   const port = (index: number): string => String(cluster.respPort(index));
 
-  it('redis-cli: SET on one node, GET on another', { skip: skipWithout('redis-cli') }, async () => {
+  it('redis-cli reads on one node what it wrote on another', { skip: skipWithout('redis-cli') }, async () => {
     assert.equal(await cli(['-p', port(0), 'SET', 'a', '1']), 'OK');
     assert.equal(await cli(['-p', port(2), 'GET', 'a']), '1');
     assert.equal(await cli(['-p', port(1), 'GET', 'absent']), '');
   });
 
-  it('redis-cli -c and -3, and commands from standard input', {
+  it('redis-cli works in cluster mode and RESP3, with commands from standard input, and with --scan', {
     skip: skipWithout('redis-cli'),
   }, async () => {
     const keys = Array.from({ length: 20 }, (_, i) => `cli:${i}`);
@@ -44,7 +44,7 @@ describe('clients', () => {
     assert.deepEqual(all.split('\n').sort(), [...keys].sort());
   });
 
-  it('ioredis, plain', async () => {
+  it('ioredis runs commands and pipelines on single nodes', async () => {
     const clients = [0, 1, 2].map((i) => new Redis({ port: cluster.respPort(i), host: '127.0.0.1' }));
     try {
       const [first, second, third] = clients as [Redis, Redis, Redis];
@@ -71,7 +71,7 @@ describe('clients', () => {
     }
   });
 
-  it('ioredis Cluster', async () => {
+  it('ioredis Cluster discovers all nodes, and writes and reads keys', async () => {
     const client = new Cluster([{ host: '127.0.0.1', port: cluster.respPort(1) }]);
     try {
       const keys = Array.from({ length: 200 }, (_, i) => `ioc:${i}`);
@@ -87,7 +87,7 @@ describe('clients', () => {
     }
   });
 
-  it('node-redis, plain', async () => {
+  it('node-redis runs commands and scans on single nodes', async () => {
     const client = createClient({ url: `redis://127.0.0.1:${cluster.respPort(0)}` });
     const other = createClient({ url: `redis://127.0.0.1:${cluster.respPort(2)}` });
     await Promise.all([client.connect(), other.connect()]);
@@ -107,7 +107,7 @@ describe('clients', () => {
     }
   });
 
-  it('node-redis cluster', async () => {
+  it('node-redis cluster discovers all nodes, and writes and reads keys', async () => {
     const client = createCluster({ rootNodes: [{ url: `redis://127.0.0.1:${cluster.respPort(2)}` }] });
     await client.connect();
     try {
@@ -125,7 +125,7 @@ describe('clients', () => {
   });
 
   const python = pythonWithRedis();
-  it('python3-redis', {
+  it('redis-py works as a plain client and as a cluster client', {
     skip: python ? false : 'SKIPPED: python3-redis is not installed (node scripts/ensure-tools.ts)',
   }, async () => {
     const program = `
@@ -150,7 +150,7 @@ print("good")
 
   for (const flags of [[], ['--cluster']]) {
     const name = ['redis-benchmark', ...flags].join(' ');
-    it(name, { skip: skipWithout('redis-benchmark') }, async () => {
+    it(`${name} runs without an error`, { skip: skipWithout('redis-benchmark') }, async () => {
       const words = [
         '-p',
         port(0),
@@ -171,7 +171,7 @@ print("good")
     });
   }
 
-  describe('the tools of Redis for moving keys', { skip: skipWithout('redis-server') }, () => {
+  describe("Redis's tools for moving keys", { skip: skipWithout('redis-server') }, () => {
     let server: RedisServer;
     let redis: RedisClient;
     let dure: RedisClient;
@@ -199,7 +199,7 @@ print("good")
       assert.ok(Number(await dure.ask(['TTL', 'text'])) > 900);
       const copy = ['MIGRATE', ...to, '', '3', '10000', 'COPY', 'KEYS', 'list', 'set'];
       assert.equal(show(await redis.ask(copy)), '+OK');
-      assert.match(show(await redis.ask(copy)), /BUSYKEY/, 'they are there now');
+      assert.match(show(await redis.ask(copy)), /BUSYKEY/, 'the keys already exist');
       await dure.ask(['SELECT', '3']);
       assert.equal(show(await dure.ask(['LRANGE', 'list', '0', '-1'])), '["a", "b"]');
       assert.equal(show(await dure.ask(['SCARD', 'set'])), '2');
@@ -217,7 +217,7 @@ print("good")
     });
   });
 
-  it('tells its health and its figures over HTTP', async () => {
+  it('an HTTP client gets the readiness and the metrics of a node', async () => {
     const base = `http://127.0.0.1:${cluster.node(1).httpPort}`;
     const ready = (await (await fetch(`${base}/health/ready`)).json()) as { ready: boolean };
     assert.equal(ready.ready, true);

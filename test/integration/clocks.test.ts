@@ -30,7 +30,7 @@ test('writes resume and win after all nodes ran a day ahead, and keys expire by 
     assert.ok(Number(seconds) > Date.now() / 1000 + 80_000, 'the nodes have the wrong date');
     await until(
       async () => (await send(ports[0]!, 'SET', 'k', 'ahead')) === 'OK',
-      'a write of the wrong day',
+      'a write succeeds under the wrong date',
     );
     await cluster.stop();
     await cluster.restartAll();

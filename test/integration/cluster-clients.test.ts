@@ -1,6 +1,6 @@
 /**
- * Clients of Redis Cluster, each as its users have it by default, while a node joins and another leaves: no call fails,
- * and the maps that nodes show (CLUSTER SLOTS, SHARDS, NODES) have the replicas of the topology.
+ * Redis Cluster clients with default settings, while one node joins and another leaves. No call fails, and the slot
+ * maps (CLUSTER SLOTS, SHARDS, NODES) match the topology.
  */
 
 import assert from 'node:assert/strict';
@@ -16,24 +16,24 @@ import { skipWithout } from '../support/tools.ts';
 import { delay, until } from '../support/wait.ts';
 
 const host = '127.0.0.1';
-/** Calls of a client under way at a time. */
+/** The concurrent calls of each client. */
 const callers = 8;
 const rows = 4000;
 const valueBytes = 1024;
 const changeMaxMs = 90_000;
-/** A map is right so long after the epoch is in force, milliseconds. */
+/** The slot maps must be correct this long after an epoch takes effect. */
 const mapMaxMs = 1000;
 const slotCount = 16_384;
 
-/** A client, as far as this test uses it. */
-interface Driven {
+/** The part of a client that this test uses. */
+interface ClusterClient {
   readonly name: string;
   set(key: string, value: string): Promise<unknown>;
   get(key: string): Promise<string | null>;
   close(): Promise<void>;
 }
 
-function ioredisCluster(ports: readonly number[]): Driven {
+function ioredisCluster(ports: readonly number[]): ClusterClient {
   const client = new Cluster(ports.map((port) => ({ host, port })));
   client.on('error', () => {});
   return {
@@ -44,7 +44,7 @@ function ioredisCluster(ports: readonly number[]): Driven {
   };
 }
 
-async function nodeRedisCluster(ports: readonly number[], refreshMs = 5000): Promise<Driven> {
+async function nodeRedisCluster(ports: readonly number[], refreshMs = 5000): Promise<ClusterClient> {
   const client = createCluster({
     rootNodes: ports.map((port) => ({ url: `redis://${host}:${port}` })),
     topologyRefreshOnReconnectionAttemptStrategy: refreshMs,
@@ -59,17 +59,17 @@ async function nodeRedisCluster(ports: readonly number[], refreshMs = 5000): Pro
   };
 }
 
-/** Callers who each do one thing after the other, and check what they are answered. */
+/** Concurrent callers, each of which runs sequential commands and checks their replies. */
 class Load {
-  readonly driven: Driven;
+  readonly client: ClusterClient;
   readonly errors: string[] = [];
   calls = 0;
   slowestMs = 0;
   #isOver = false;
   #callers: Promise<void>[] = [];
 
-  constructor(driven: Driven) {
-    this.driven = driven;
+  constructor(client: ClusterClient) {
+    this.client = client;
   }
 
   begin(): void {
@@ -82,22 +82,22 @@ class Load {
   }
 
   async #run(caller: number): Promise<void> {
-    const { driven } = this;
-    /** What a key may hold: the last value that was acknowledged, and those of which nothing is known since. */
+    const { client } = this;
+    /** The values that a key may have: the last acknowledged one, and later ones of unknown outcome. */
     const possible = new Map<string, readonly (string | null)[]>();
     for (let round = 0; !this.#isOver; round++) {
-      const key = `${driven.name}:${caller}:${round % 500}`;
+      const key = `${client.name}:${caller}:${round % 500}`;
       const value = `v${round}`;
-      const isAcknowledged = await this.#call(`set ${key}`, () => driven.set(key, value), ['OK']);
+      const isAcknowledged = await this.#call(`set ${key}`, () => client.set(key, value), ['OK']);
       possible.set(key, isAcknowledged ? [value] : [...(possible.get(key) ?? [null]), value]);
-      await this.#call(`get ${key}`, () => driven.get(key), possible.get(key)!);
+      await this.#call(`get ${key}`, () => client.get(key), possible.get(key)!);
       await delay(4);
     }
   }
 
-  /** @returns whether it was answered with one of what was wanted; an error is noted if not */
+  /** Returns true if the reply is one of `wanted`, and otherwise records an error. */
   async #call(
-    what: string,
+    label: string,
     call: () => Promise<unknown>,
     wanted: readonly (string | null)[],
   ): Promise<boolean> {
@@ -107,9 +107,9 @@ class Load {
     try {
       const answer = (await call()) as string | null;
       if (!wanted.includes(answer))
-        this.errors.push(`${what}: ${String(answer)} where ${wanted.join(' or ')} was expected`);
+        this.errors.push(`${label}: ${String(answer)} where ${wanted.join(' or ')} was expected`);
     } catch (error) {
-      this.errors.push(`${what}: ${String(error)}`);
+      this.errors.push(`${label}: ${String(error)}`);
     }
     this.slowestMs = Math.max(this.slowestMs, performance.now() - from);
     return this.errors.length === errorsBefore;
@@ -117,9 +117,9 @@ class Load {
 }
 
 /** The RESP ports of the replicas of each slot, sorted. The last slots are left out: a node that leads nothing has one. */
-type Map16 = readonly (readonly number[])[];
+type SlotMap = readonly (readonly number[])[];
 
-function mapOfTopology({ lists, members }: TopologyResponse): Map16 {
+function mapOfTopology({ lists, members }: TopologyResponse): SlotMap {
   const { ids, read } = lists!;
   const portOf = new Map(members.map(({ id, respPort }) => [id, respPort!]));
   const slotsEach = slotCount / read.length;
@@ -128,8 +128,8 @@ function mapOfTopology({ lists, members }: TopologyResponse): Map16 {
   );
 }
 
-/** What CLUSTER SLOTS, SHARDS and NODES of a node say at one moment; they must say the same. */
-async function mapOfClients(client: Redis): Promise<Map16> {
+/** Returns a node's slot map, and asserts that CLUSTER SLOTS, SHARDS and NODES agree on it. */
+async function mapOfClients(client: Redis): Promise<SlotMap> {
   const map: number[][] = new Array(slotCount);
   const names = ['SLOTS', 'SHARDS', 'NODES'];
   const replies = await client.pipeline(names.map((name) => ['cluster', name])).exec();
@@ -157,8 +157,8 @@ async function mapOfClients(client: Redis): Promise<Map16> {
   return map.slice(0, slotCount - 8).map((ports) => ports.toSorted());
 }
 
-/** Waits until everybody knows a steady epoch of so many members, and checks the maps as soon as they do. */
-async function steady(test: TestContext, cluster: NemesisCluster, members: number): Promise<void> {
+/** Waits until all nodes have a steady epoch with this many members, and then checks their slot maps. */
+async function untilSteady(test: TestContext, cluster: NemesisCluster, members: number): Promise<void> {
   const deadline = performance.now() + changeMaxMs;
   const answers = async (): Promise<readonly (TopologyResponse | undefined)[]> =>
     Promise.all(cluster.nodes.map((node) => topologyOf(node, '?lists=true')));
@@ -183,7 +183,7 @@ async function steady(test: TestContext, cluster: NemesisCluster, members: numbe
     }),
   );
   test.diagnostic(
-    `epoch ${seen[0]!.epoch}: all maps right after ${Math.round(performance.now() - inForceAt)} ms`,
+    `epoch ${seen[0]!.epoch}: all slot maps correct after ${Math.round(performance.now() - inForceAt)} ms`,
   );
 }
 
@@ -196,14 +196,14 @@ async function fill(port: number): Promise<void> {
   client.disconnect();
 }
 
-/** Calls of node-redis that its own closing of a socket may fail. */
-const closedMost = 10;
+/** The most calls that node-redis may fail by closing a socket itself. */
+const closedCallsMax = 10;
 
 function isClosed(error: string): boolean {
   return /Socket closed unexpectedly|Disconnects client|The client is closed/.test(error);
 }
 
-describe('clients of Redis Cluster while nodes come and go', () => {
+describe('Redis Cluster clients during membership changes', () => {
   let fixture: FaultFreeCluster | undefined;
   let cluster: NemesisCluster;
 
@@ -220,11 +220,11 @@ describe('clients of Redis Cluster while nodes come and go', () => {
   });
   after(() => fixture?.close());
 
-  it('ioredis Cluster and node-redis cluster see no error, though one of the nodes they know leaves', async (test) => {
+  it('ioredis Cluster and node-redis cluster get no error while a node joins and one of their seeds leaves', async (test) => {
     const ports = cluster.nodes.map(({ respPort }) => respPort);
     const loads = [new Load(ioredisCluster(ports)), new Load(await nodeRedisCluster(ports))];
     test.after(async () => {
-      for (const { driven } of loads) await driven.close();
+      for (const { client } of loads) await client.close();
     });
     const progress = (): Promise<void> => {
       const before = loads.map(({ calls }) => calls);
@@ -236,31 +236,31 @@ describe('clients of Redis Cluster while nodes come and go', () => {
     for (const load of loads) load.begin();
     await progress();
     await cluster.join();
-    await steady(test, cluster, 4);
+    await untilSteady(test, cluster, 4);
     await progress();
     await decommission(cluster, cluster.nodes[1]!, changeMaxMs);
-    await steady(test, cluster, 3);
+    await untilSteady(test, cluster, 3);
     await progress();
     for (const load of loads) await load.end();
-    for (const { driven, calls, errors, slowestMs } of loads) {
+    for (const { client, calls, errors, slowestMs } of loads) {
       test.diagnostic(
-        `${driven.name}: ${calls} calls, ${errors.length} errors, slowest ${Math.round(slowestMs)} ms`,
+        `${client.name}: ${calls} calls, ${errors.length} errors, slowest ${Math.round(slowestMs)} ms`,
       );
     }
-    // node-redis, told that a node is gone, closes its socket to it with calls still in flight, which then fail: a few,
-    // now and then, and whatever the server does. Seen: none in most runs, 2 of 18,702 calls in one.
-    // Nothing else is let pass: what a write that failed so may have left is known to whoever reads next.
-    for (const { driven, errors } of loads) {
-      const closed = driven.name.includes('node-redis') ? errors.filter(isClosed) : [];
-      assert.ok(closed.length <= closedMost, `${closed.length} calls on closed sockets: ${closed[0]}`);
+    // When node-redis learns that a node has left, it closes that socket with calls in flight, which fail whatever the
+    // server does. That is rare (none in most runs, 2 of 18,702 calls in one), and no other error is tolerated. The
+    // next read allows for the unknown outcome of such a write.
+    for (const { client, errors } of loads) {
+      const closed = client.name.includes('node-redis') ? errors.filter(isClosed) : [];
+      assert.ok(closed.length <= closedCallsMax, `${closed.length} calls on closed sockets: ${closed[0]}`);
       assert.deepEqual(errors.filter((error) => !closed.includes(error)).slice(0, 5), []);
     }
     assert.deepEqual(cluster.crashes, []);
   });
 
-  // It fetches the map once, and ends with an error when a node of it goes away, with Redis as well: so the node that
-  // leaves is one that came after it began.
-  it('redis-benchmark --cluster goes on while a node joins and leaves again', {
+  // redis-benchmark fetches the slot map once, and exits if a node in it goes away, with Redis too. So the node that
+  // leaves is one that joined after the benchmark began.
+  it('redis-benchmark --cluster keeps running while a node joins and leaves again', {
     skip: skipWithout('redis-benchmark'),
   }, async (test) => {
     const { respPort } = cluster.nodes[0]!;
@@ -278,11 +278,11 @@ describe('clients of Redis Cluster while nodes come and go', () => {
       '6',
     ];
     const child = spawn('redis-benchmark', [...words, '-l'], { stdio: ['ignore', 'ignore', 'pipe'] });
-    let complained = '';
+    let stderr = '';
     child.stderr.on('data', (bytes) => {
-      complained += bytes;
+      stderr += bytes;
     });
-    // What it says of its progress stays in a buffer: the node tells how much it does.
+    // The benchmark's progress output is buffered, so ask the node how many commands it has processed.
     const client = new Redis({ host, port: respPort });
     test.after(() => client.disconnect());
     const served = async (): Promise<number> =>
@@ -292,23 +292,23 @@ describe('clients of Redis Cluster while nodes come and go', () => {
     const progress = async (): Promise<void> => {
       let own = await served();
       // Each poll is a command too.
-      const hasAsked = async (): Promise<boolean> => (await served()) - ++own > 200;
-      await until(hasAsked, () => `redis-benchmark sends commands: ${complained}`, 60_000);
+      const hasProgressed = async (): Promise<boolean> => (await served()) - ++own > 200;
+      await until(hasProgressed, () => `redis-benchmark sends commands: ${stderr}`, 60_000);
     };
     await progress();
     const node = await cluster.join();
-    await steady(test, cluster, 4);
+    await untilSteady(test, cluster, 4);
     await decommission(cluster, node, changeMaxMs);
-    await steady(test, cluster, 3);
+    await untilSteady(test, cluster, 3);
     await progress();
-    assert.equal(child.exitCode, null, complained);
+    assert.equal(child.exitCode, null, stderr);
     child.kill('SIGTERM');
     await ended;
-    assert.equal(complained, '');
+    assert.equal(stderr, '');
     assert.deepEqual(cluster.crashes, []);
   });
 
-  it('ioredis Cluster and node-redis cluster go on when the leader of three nodes, their only seed, dies', async (test) => {
+  it('ioredis Cluster and node-redis cluster recover when the leader of three nodes, their only seed, dies', async (test) => {
     const client = new Redis({ host, port: cluster.nodes[0]!.respPort });
     const [[, , [, port]]] = (await client.cluster('SLOTS')) as unknown as [[0, 0, [string, number]]];
     client.disconnect();

@@ -1,4 +1,4 @@
-/** All nodes were down. The first to return says that it is loading, so clients wait instead of failing. */
+/** After all nodes were down, the first to return reports that it is loading, so that clients wait instead of failing. */
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
@@ -20,9 +20,13 @@ it('a node is loading until it has a quorum, and the first commands after that s
   await Promise.all([0, 1, 2].map((index) => cluster.kill(index)));
   await cluster.restart(0);
 
-  const impatient = connect(false);
-  assert.match(await impatient.info('persistence'), /^loading:1\r$/m);
-  for (const call of [() => impatient.get('before'), () => impatient.set('k', 'v'), () => impatient.ping()])
+  const withoutReadyCheck = connect(false);
+  assert.match(await withoutReadyCheck.info('persistence'), /^loading:1\r$/m);
+  for (const call of [
+    () => withoutReadyCheck.get('before'),
+    () => withoutReadyCheck.set('k', 'v'),
+    () => withoutReadyCheck.ping(),
+  ])
     await assert.rejects(call, /^ReplyError: LOADING .*nothing was done/);
   assert.equal((await getJson(cluster.respPort(0) + 2000, '/health/ready', 10_000))?.status, 503);
 

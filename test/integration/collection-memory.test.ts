@@ -1,6 +1,6 @@
 /**
  * Nodes with a small memory budget are sent collections that exceed it. `DURE_MEMORY_MIB=5120` writes that much to three
- * nodes, and prints the figures for docs/reference/benchmarks.md.
+ * nodes, and prints the measurements for docs/reference/benchmarks.md.
  */
 
 import assert from 'node:assert/strict';
@@ -85,7 +85,7 @@ it('sets, sorted sets and hashes that exceed the budget are written and read', {
   await assert.rejects(client.hgetall('HSET'), /ERR the values are more than \d+ bytes/);
   await assert.rejects(client.rename('HSET', '{HSET}other'), /ERR .*nothing was written/);
   assert.equal(await client.hlen('HSET'), count);
-  checkPeak('whole reads refused');
+  checkPeak('after the rejected reads of whole collections');
 });
 
 it('sets whose indexes exceed the budget stop growing, and no node ends', { skip }, async (test) => {

@@ -1,4 +1,4 @@
-/** `dure completion`: real shells complete with what it writes. */
+/** `dure completion`: its scripts complete commands and flags in real shells. */
 
 import assert from 'node:assert/strict';
 import { execFileSync, spawnSync } from 'node:child_process';
@@ -15,7 +15,7 @@ function dure(...words: readonly string[]): string {
   return execFileSync(DURE[0]!, [...DURE.slice(1), ...words], { encoding: 'utf8' });
 }
 
-/** How a shell is asked to complete the last of some words, and tells the answers, one a line. */
+/** The arguments that make each shell print the completions of the last word, one per line. */
 const shells: Readonly<Record<string, (script: string, words: readonly string[]) => readonly string[]>> = {
   bash: (script, words) => [
     '--norc',
@@ -24,7 +24,7 @@ const shells: Readonly<Record<string, (script: string, words: readonly string[])
     'bash',
     ...words,
   ],
-  // Its own functions need a terminal: these say what they are told.
+  // zsh's completion functions need a terminal, so these replacements print their arguments.
   zsh: (script, words) => [
     '-f',
     '-c',
@@ -37,18 +37,18 @@ const shells: Readonly<Record<string, (script: string, words: readonly string[])
   fish: (script, words) => ['--no-config', '-c', `source ${script}; complete -C '${words.join(' ')}'`],
 };
 
-for (const [shell, asking] of Object.entries(shells)) {
-  const isThere = spawnSync(shell, ['--version'], { stdio: 'ignore' }).status === 0;
-  const skip = isThere ? false : `SKIPPED: ${shell} is not installed (node scripts/ensure-tools.ts)`;
+for (const [shell, argumentsFor] of Object.entries(shells)) {
+  const isInstalled = spawnSync(shell, ['--version'], { stdio: 'ignore' }).status === 0;
+  const skip = isInstalled ? false : `SKIPPED: ${shell} is not installed (node scripts/ensure-tools.ts)`;
   describe(`completion in ${shell}`, { skip }, () => {
     const script = join(directory, shell);
     const completed = (...words: readonly string[]): readonly string[] =>
-      execFileSync(shell, asking(script, words), { encoding: 'utf8' })
+      execFileSync(shell, argumentsFor(script, words), { encoding: 'utf8' })
         .split('\n')
         .map((line) => line.split('\t')[0]!.trim())
         .filter((word) => word.startsWith(words.at(-1)!));
 
-    test('has every command, and every flag that --help has', () => {
+    test('offers commands, and every flag that --help lists', () => {
       writeFileSync(script, dure('completion', shell));
       assert.deepEqual([...completed('dure', 'node', 'l')].sort(), ['leave', 'list']);
       assert.ok(completed('dure', '').includes('status'));
@@ -66,7 +66,7 @@ for (const [shell, asking] of Object.entries(shells)) {
       }
     });
 
-    test('knows the words that a setting takes, and files where one is meant', () => {
+    test('offers the allowed values of a setting, and files for a path', () => {
       const engines = completed('dure', 'start', '--node-id', 'n4', '--storage-engine', '');
       assert.deepEqual([...engines].filter((word) => word !== '').sort(), [
         'classic-level',

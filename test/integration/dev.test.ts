@@ -1,4 +1,4 @@
-/** `dure dev` as a user meets it: starting, stopping, mistakes, and what dies. */
+/** `dure dev`: starting and stopping, invalid flags, and the death of its nodes or of itself. */
 
 import assert from 'node:assert/strict';
 import { existsSync, mkdtempSync, readFileSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
@@ -36,7 +36,7 @@ describe('dure dev', () => {
     return started;
   }
 
-  it('writes down what runs, and how to start each node alone', async () => {
+  it('records its nodes in cluster.json, with the configuration and command to start each alone', async () => {
     process.env.DURE_STORAGE_DURABILITY = 'always';
     ends.push(() => delete process.env.DURE_STORAGE_DURABILITY);
     const { dev, ...rest } = await cluster(3, ['--policy', 'PC/EC', '--storage-cache-bytes', '8MiB']);
@@ -76,7 +76,7 @@ describe('dure dev', () => {
     });
   });
 
-  it('keeps the data over a stop, and leaves no process behind', async () => {
+  it('keeps the data across a stop, and leaves no process running', async () => {
     const one = await cluster(2);
     const pids = one.file().nodes.map(({ pid }) => pid);
     await withClient(one.respPort(0), (client) => client.set('stay', 'here'));
@@ -89,7 +89,7 @@ describe('dure dev', () => {
     assert.equal(await withClient(one.respPort(1), (client) => client.get('stay')), 'here');
   });
 
-  it('ends, with its nodes, when nobody reads its output any more', async () => {
+  it('exits with its nodes when its standard output is closed', async () => {
     const directory = mkdtempSync(join(tmpdir(), 'dure-test-'));
     ends.push(() => rmSync(directory, { recursive: true, maxRetries: 5 }));
     const port = String(await freePortBase(1));
@@ -116,7 +116,7 @@ describe('dure dev', () => {
     assert.equal(existsSync(join(elsewhere, 'n1')), false, 'nothing was written');
   });
 
-  it('tells all mistakes on its command line at once, with exit code 2', async () => {
+  it('reports all errors in its command line at once, with exit code 2', async () => {
     const directory = mkdtempSync(join(tmpdir(), 'dure-test-'));
     ends.push(() => rmSync(directory, { recursive: true }));
     const words = ['--nodes', 'three', '--policy', 'PC/XX', '--storage-engin', 'memory', '--replicas', '0'];
@@ -134,7 +134,7 @@ describe('dure dev', () => {
     assert.equal(existsSync(join(directory, 'd')), false);
   });
 
-  it('says how to restart a dead node, counts one that was started by hand, starts one on request, and ends both', async () => {
+  it('says how to restart a dead node, adopts one that was started manually, restarts one on request, and stops both', async () => {
     const one = await cluster(3);
     const restart = (id: string) =>
       run([...DURE, 'dev', 'restart', id, '--data-dir', one.directory], { timeoutMs: 90_000 });
@@ -144,11 +144,11 @@ describe('dure dev', () => {
     const command = /To start it again:\n {2}(.+)\n/.exec(one.dev.stderr)?.[1];
     assert.equal(command, one.node(1).argv.join(' '));
     await withClient(one.respPort(2), (client) => client.set('during', '2'));
-    const byHand = new TestProcess([...one.node(1).argv]);
-    ends.push(() => byHand.end('SIGKILL'));
-    await one.dev.waitForOutput(new RegExp(`n2 was restarted, as process ${byHand.pid}`));
-    assert.equal(one.node(1).pid, byHand.pid);
-    await byHand.waitForOutput(/node-ready/);
+    const manual = new TestProcess([...one.node(1).argv]);
+    ends.push(() => manual.end('SIGKILL'));
+    await one.dev.waitForOutput(new RegExp(`n2 was restarted, as process ${manual.pid}`));
+    assert.equal(one.node(1).pid, manual.pid);
+    await manual.waitForOutput(/node-ready/);
     await withClient(one.respPort(1), async (client) => {
       assert.deepEqual(await client.mget('before', 'during'), ['1', '2']);
     });
@@ -159,12 +159,12 @@ describe('dure dev', () => {
     const back = await restart('n1');
     assert.equal(back.code, 0, back.stderr);
     assert.equal(back.stdout, `n1 is running again, as process ${one.node(0).pid}.\n`);
-    // One that runs is ended first, whoever started it.
+    // A running node is stopped first, even if it was started manually.
     assert.equal((await restart('n2')).code, 0);
-    assert.equal((await byHand.finished()).code, 0);
-    const strange = await restart('n9');
-    assert.equal(strange.code, 1);
-    assert.match(strange.stderr, /there is no node n9 .* there are n1, n2, n3/);
+    assert.equal((await manual.finished()).code, 0);
+    const unknownNode = await restart('n9');
+    assert.equal(unknownNode.code, 1);
+    assert.match(unknownNode.stderr, /there is no node n9 .* there are n1, n2, n3/);
     await one.kill(2);
     const last = new TestProcess([...one.node(2).argv]);
     ends.push(() => last.end('SIGKILL'));
@@ -209,7 +209,7 @@ describe('dure dev', () => {
     assert.match(failed.stderr, /every node has exited/);
   });
 
-  it('takes its nodes with it when it is killed, and starts on what is left: a node that runs, and damaged files', async () => {
+  it('ends its nodes when it is killed, and starts again despite a leftover process or truncated files', async () => {
     const one = await cluster(3);
     const pids = one.file().nodes.map(({ pid }) => pid);
     await withClient(one.respPort(0), (client) => client.set('kept', '1'));
@@ -217,19 +217,19 @@ describe('dure dev', () => {
     await until(() => pids.every((pid) => !isAlive(pid)), 'the nodes have ended', 15_000);
     await one.restartAll();
     await one.kill(1);
-    const byHand = new TestProcess([...one.node(1).argv]);
-    ends.push(() => byHand.end('SIGKILL'));
-    await byHand.waitForOutput(/node-ready/);
+    const manual = new TestProcess([...one.node(1).argv]);
+    ends.push(() => manual.end('SIGKILL'));
+    await manual.waitForOutput(/node-ready/);
     // The next run starts at once, and waits for the nodes that are still exiting.
     await one.dev.end('SIGKILL');
     await one.restartAll();
     assert.match(
       one.dev.stdout,
-      new RegExp(`n2 is still running from an earlier run, as process ${byHand.pid}`),
+      new RegExp(`n2 is still running from an earlier run, as process ${manual.pid}`),
     );
-    assert.equal((await byHand.finished()).code, 0);
+    assert.equal((await manual.finished()).code, 0);
     await one.dev.end();
-    // As an earlier release left them after a power cut.
+    // An earlier release could leave these files empty after a power loss.
     const damaged = ['cluster.json'];
     for (const id of ['n1', 'n2', 'n3']) {
       damaged.push(`${id}/node.yaml`, `${id}/data/identity.json`, `${id}/data/members.json`);
@@ -241,7 +241,7 @@ describe('dure dev', () => {
     assert.equal(readFileSync(join(one.directory, '.gitignore'), 'utf8'), '*\n');
   });
 
-  it('lets go of a node that was removed while it did not run, and adds none for it', async () => {
+  it('drops a node that was removed while it was down, and does not replace it', async () => {
     const one = await cluster(3);
     await one.kill(2);
     await one.dev.waitForOutput(/2 of 3 nodes are still running/);
@@ -261,7 +261,7 @@ describe('dure dev', () => {
     );
   });
 
-  it('asks for the password where one is set', async () => {
+  it('requires the password if one is set', async () => {
     const one = await cluster(1, ['--password', 'sesame']);
     const plain = await run(['redis-cli', '-p', String(one.port), 'GET', 'a']).catch(() => undefined);
     if (plain !== undefined) assert.match(plain.stdout, /NOAUTH/);
@@ -270,11 +270,11 @@ describe('dure dev', () => {
     client.disconnect();
   });
 
-  it('a node tells which of its ports is taken', async () => {
+  it('a node reports which of its ports is in use', async () => {
     const base = await freePortBase(1);
-    const thief = createServer().listen(base + 1000, '127.0.0.1');
-    ends.push(() => thief.close());
-    await until(() => thief.listening, 'the port is taken');
+    const occupant = createServer().listen(base + 1000, '127.0.0.1');
+    ends.push(() => occupant.close());
+    await until(() => occupant.listening, 'the port is taken');
     const directory = mkdtempSync(join(tmpdir(), 'dure-test-'));
     ends.push(() => rmSync(directory, { recursive: true }));
     const { code, stderr } = await run([

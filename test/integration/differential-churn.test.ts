@@ -1,6 +1,7 @@
 /**
- * Collections of all kinds against the real thing, while nodes stop, die, join and leave: random commands get the replies that
- * `redis-server` gives, and after each event every node tells the same content as it. No command is under way during an event.
+ * Collections of all types, compared with Redis while nodes stop, die, join and leave. Random commands must get the
+ * replies that `redis-server` gives, and after each event every node must return the same contents. No command is in
+ * flight during an event.
  */
 
 import assert from 'node:assert/strict';
@@ -33,10 +34,10 @@ const skip = skipWithout('redis-server');
 type Command = readonly string[];
 
 const groups = 8;
-/** Per group, between two events. */
+/** The commands of each key group between two events. */
 const commandsEach = 120;
-/** A node that is late on a busy machine is waited for. */
-const patient = [
+/** Long timeouts, so that a node that is slow on a busy machine is not suspected. */
+const longTimeouts = [
   ...['--limits-request-timeout-ms', '50s', '--limits-silence-max-ms', '50s'],
   ...['--limits-clock-offset-max-ms', '30s'],
 ];
@@ -45,7 +46,7 @@ function comparableOfAny(args: Command, reply: RespValue): string {
   return args[0]!.startsWith('X') ? comparableOfStream(args, reply) : comparable(args, reply);
 }
 
-/** Connections to some ports, for as long as they are used. */
+/** Runs `use` with a connection to each port, and closes them afterwards. */
 async function withClients<T>(
   ports: readonly number[],
   use: (clients: RedisClient[]) => Promise<T>,
@@ -64,8 +65,8 @@ class KeyGroup {
   readonly #prng: Prng;
   readonly #collections: CollectionCommands;
   readonly #lists: ListCommands;
-  readonly #story: string[] = [];
-  #streamTurn = 100;
+  readonly #transcript: string[] = [];
+  #streamStep = 100;
 
   constructor(tag: string, prng: Prng) {
     this.#tag = tag;
@@ -74,34 +75,34 @@ class KeyGroup {
     this.#lists = new ListCommands(prng);
   }
 
-  /** Gives each command to Redis and to any of the nodes. */
+  /** Sends each command to Redis and to a random node, and compares the replies. */
   async compare(redis: RedisClient, nodes: readonly RedisClient[], when: string): Promise<void> {
     for (const plain of Array.from({ length: commandsEach }, () => this.#next()).flat()) {
       const args = plain.map((word) => word.replace('{t}', this.#tag));
       const replies = await Promise.all([redis.ask(args), this.#prng.pick(nodes).ask(args)]);
       const [theirs, ours] = replies.map((reply) => comparableOfAny(plain, reply));
-      this.#story.push(`${JSON.stringify(args).slice(0, 160)} → ${theirs!.slice(0, 160)}`);
-      assert.equal(ours, theirs, `${when}:\n${this.#story.slice(-30).join('\n')}`);
+      this.#transcript.push(`${JSON.stringify(args).slice(0, 160)} → ${theirs!.slice(0, 160)}`);
+      assert.equal(ours, theirs, `${when}:\n${this.#transcript.slice(-30).join('\n')}`);
     }
   }
 
   #next(): readonly Command[] {
     const prng = this.#prng;
     if (prng.chance(0.03)) return this.#growth();
-    if (prng.chance(0.25)) return [streamCommand(prng, this.#streamTurn++)];
+    if (prng.chance(0.25)) return [streamCommand(prng, this.#streamStep++)];
     const args = prng.chance(0.25) ? this.#lists.next() : this.#collections.next();
     const name = args[0]!.toLowerCase();
-    // Redis takes a negative cursor for a large one.
+    // Redis reads a negative cursor as a large one.
     if (!isOfSlot(args) || (name.endsWith('scan') && args[2] === '-1')) return [];
-    // Both draw others: they go on without the key.
+    // The two servers pop different members, so delete the key afterwards.
     return name === 'spop' && args.length > 1 ? [args, ['DEL', args[1]!]] : [args];
   }
 
-  /** Makes a collection that the other commands meet too large for one row. Names are few: a scan stays one page. */
+  /** Grows one of the collections in use beyond a single row. There are few names, so a scan still takes one page. */
   #growth(): readonly Command[] {
     const prng = this.#prng;
     const long = Array.from({ length: 30 }, () => `${prng.below(60)}`.padEnd(300, '.'));
-    const id = `${Math.floor(this.#streamTurn / 20)}-*`;
+    const id = `${Math.floor(this.#streamStep / 20)}-*`;
     return prng.pick([
       [['HSET', '{t}h1', ...long.flatMap((name) => [name.padEnd(1200, '.'), `${prng.below(100)}`])]],
       [['SADD', '{t}s1', ...long]],
@@ -126,21 +127,21 @@ const readsOf: Readonly<Record<string, (key: string) => readonly Command[]>> = {
   ],
 };
 
-/** Of each key its type, what it holds, and whether it expires. */
+/** Returns the type and contents of each key, and whether it expires. */
 async function contentOf(client: RedisClient): Promise<Map<string, string[]>> {
   const keys = await client.ask(['KEYS', '*']);
   const content = new Map<string, string[]>();
   for (const name of itemsOf(keys) ?? assert.fail(show(keys))) {
     const key = byteString(name as Uint8Array);
-    const told = [show(await client.ask(['TYPE', key]))];
-    for (const args of [...(readsOf[told[0]!]?.(key) ?? []), ['TTL', key]])
-      told.push(comparableOfAny(args, await client.ask(args)));
-    content.set(key, told);
+    const replies = [show(await client.ask(['TYPE', key]))];
+    for (const args of [...(readsOf[replies[0]!]?.(key) ?? []), ['TTL', key]])
+      replies.push(comparableOfAny(args, await client.ask(args)));
+    content.set(key, replies);
   }
   return content;
 }
 
-/** Waits until a node tells what Redis holds when it asks no other: a quorum would hide what did not move to it. */
+/** Waits until a node has Redis's contents under R=1. A quorum read would hide rows that did not move to the node. */
 async function untilHeld(redisPort: number, port: number): Promise<void> {
   await withClients([redisPort, port], async ([redis, node]) => {
     assert.equal(show(await node!.ask(['DURE.CONSISTENCY', 'R=1', 'W=1'])), '+OK');
@@ -152,16 +153,16 @@ async function untilHeld(redisPort: number, port: number): Promise<void> {
         other = [...theirs.keys()].filter((key) => !isDeepStrictEqual(ours.get(key), theirs.get(key)));
         return other.length === 0;
       },
-      () => `the node at port ${port} holds ${other.join(', ')}`,
+      () => `the node at port ${port} has the same ${other.join(', ')} as Redis`,
       60_000,
     );
   });
 }
 
-async function play(seed: number, test: TestContext): Promise<void> {
+async function compareThroughChanges(seed: number, test: TestContext): Promise<void> {
   const server = await RedisServer.start();
   test.after(() => server.end());
-  const cluster = await TestCluster.start({ flags: ['--partitions', '32', ...patient] });
+  const cluster = await TestCluster.start({ flags: ['--partitions', '32', ...longTimeouts] });
   let fourth: TestProcess | undefined;
   test.after(async () => {
     await fourth?.end('SIGKILL');
@@ -183,7 +184,7 @@ async function play(seed: number, test: TestContext): Promise<void> {
       ),
     );
   };
-  const sameContent = async (when: string): Promise<void> => {
+  const assertSameContent = async (when: string): Promise<void> => {
     const [theirs, ...ours] = await withClients([server.port, ...ports.values()], (clients) =>
       Promise.all(clients.map(contentOf)),
     );
@@ -199,9 +200,9 @@ async function play(seed: number, test: TestContext): Promise<void> {
       for (const size of ['small', 'large'])
         assert.ok(sizes.includes(`${size} ${type}`), `${when}: there is no ${size} ${type}`);
   };
-  const goOn = async (when: string): Promise<void> => {
+  const checkAndContinue = async (when: string): Promise<void> => {
     await untilConnected(httpPorts());
-    await sameContent(when);
+    await assertSameContent(when);
     await commands(when);
   };
 
@@ -211,15 +212,23 @@ async function play(seed: number, test: TestContext): Promise<void> {
     const id = `n${index + 1}`;
     await cluster.kill(index, signal as NodeJS.Signals);
     ports.delete(id);
-    await commands(`while ${id} is away after ${signal}`);
+    await commands(`while ${id} is down after ${signal}`);
     await cluster.restart(index);
     ports.set(id, cluster.respPort(index));
-    await goOn(`when ${id} is back after ${signal}`);
+    await checkAndContinue(`when ${id} is back after ${signal}`);
   }
 
   const port = await freePortBase(1);
   fourth = new TestProcess([
-    ...[...DURE, 'start', '--node-id', 'n4', '--data-dir', join(cluster.directory, 'joined'), ...patient],
+    ...[
+      ...DURE,
+      'start',
+      '--node-id',
+      'n4',
+      '--data-dir',
+      join(cluster.directory, 'joined'),
+      ...longTimeouts,
+    ],
     ...['--ports-resp', `${port}`, '--ports-peer', `${port + 1000}`, '--ports-http', `${port + 2000}`],
     ...['--join', `http://127.0.0.1:${httpPorts()[0]}`],
   ]);
@@ -227,21 +236,23 @@ async function play(seed: number, test: TestContext): Promise<void> {
   ports.set('n4', port);
   await steadyTopology(httpPorts(), ['n1', 'n2', 'n3', 'n4']);
   await untilHeld(server.port, port);
-  await goOn('when n4 has joined');
+  await checkAndContinue('when n4 has joined');
 
-  // Not the one that came: so every partition has moved in the end.
+  // Remove an original node rather than the new one, so that every partition has moved in the end.
   ports.delete('n1');
   const call = { method: 'POST', timeoutMs: 60_000 } as const;
   const answer = await httpCall(`127.0.0.1:${httpPorts()[0]}`, '/v1/nodes/n1/leave', call);
   assert.equal(answer.status, 200, await readBodyText(answer));
   await steadyTopology(httpPorts(), ['n2', 'n3', 'n4']);
   await untilHeld(server.port, port);
-  await goOn('when n1 has left');
-  await sameContent('in the end');
+  await checkAndContinue('when n1 has left');
+  await assertSameContent('in the end');
 }
 
 for (const seed of seedsUpTo(1)) {
-  it(`collections stay those of redis-server through restarts and moves, seed ${seed}`, { skip }, (test) =>
-    play(seed, test),
+  it(
+    `collections match redis-server through restarts and membership changes, with seed ${seed}`,
+    { skip },
+    (test) => compareThroughChanges(seed, test),
   );
 }

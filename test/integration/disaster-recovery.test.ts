@@ -26,7 +26,9 @@ async function checkSession(block: string, cluster: TestCluster, cwd: string): P
   }
 }
 
-test('the disaster recovery drill', { skip: skipWithout('redis-cli') }, async (context) => {
+test('the disaster recovery drill runs as documented', {
+  skip: skipWithout('redis-cli'),
+}, async (context) => {
   const directory = mkdtempSync(join(tmpdir(), 'dure-drill-'));
   let cluster: TestCluster | undefined;
   context.after(async () => {

@@ -1,6 +1,6 @@
 /**
- * Disks that are lost, restored from a copy, damaged and cut short, under a real cluster of three with strict
- * reads going on at all of its nodes: what was acknowledged is read, always, and the node is made whole.
+ * One node of three has its disk lost, restored from an old copy, damaged or truncated, while strict reads run at all
+ * nodes. Every read returns the acknowledged value, and the node is rebuilt.
  */
 
 import assert from 'node:assert/strict';
@@ -13,10 +13,10 @@ import { TestCluster } from '../support/cluster.ts';
 import type { TestProcess } from '../support/process.ts';
 import { delay, until } from '../support/wait.ts';
 
-/** A node of ten thousand rows is whole again within this. */
-const wholeWithinMs = 20_000;
+/** The longest time that the rebuild may take. */
+const rebuildMsMax = 20_000;
 
-/** Reads and writes keys at every node, strictly, and holds each answer against what was acknowledged. */
+/** Strict reads and writes at every node. Each read is compared with the last acknowledged write. */
 class Load {
   readonly values: Map<string, string> = new Map();
   readonly wrong: string[] = [];
@@ -55,7 +55,7 @@ class Load {
       this.values.set(key, value);
     } catch {
       this.failures++;
-      // It may be either: no longer judged.
+      // The outcome is unknown, so the key is no longer checked.
       this.values.delete(key);
     }
   }
@@ -72,7 +72,7 @@ class Load {
     }
   }
 
-  /** Each loop reads and writes keys of its own, so that what it expects is certain. */
+  /** Each loop has its own keys, so that their expected values are certain. */
   begin(): void {
     this.#stop = false;
     this.#loops = [0, 1, 2].map((client) => this.#loop(client));
@@ -94,7 +94,7 @@ class Load {
     assert.deepEqual(this.wrong, []);
   }
 
-  /** Everything that was acknowledged, read through one node. */
+  /** Reads every acknowledged value through one node. */
   async readAll(client: number): Promise<void> {
     await until(() => this.#clients[client]!.status === 'ready', 'the client is connected');
     const before = this.failures;
@@ -145,19 +145,19 @@ describe('lost and damaged disks', () => {
     return past;
   }
 
-  /** Kills the node, does something to its disk, starts it, and waits until it is whole. */
-  async function harm(what: () => void): Promise<{ tookMs: number; generation: number }> {
+  /** Kills the node, applies `damage` to its disk, restarts it, and waits until it is rebuilt. */
+  async function rebuildAfter(damage: () => void): Promise<{ tookMs: number; generation: number }> {
     const readsBefore = load.reads;
     load.begin();
     await until(() => load.reads > readsBefore + 200, 'the load runs');
     await cluster.kill(node);
-    what();
+    damage();
     const from = performance.now();
     started = await cluster.restart(node);
-    let whole = await past().catch(() => undefined);
+    let progress = await past().catch(() => undefined);
     await until(
       async () => {
-        // A storage that finds its tables damaged ends the process; a supervisor starts it again.
+        // A node that finds damaged SSTables exits, and a supervisor would restart it.
         if (started.ended) {
           assert.equal(
             started.child.exitCode ?? started.child.signalCode,
@@ -167,66 +167,66 @@ describe('lost and damaged disks', () => {
           await cluster.kill(node);
           started = await cluster.restart(node);
         }
-        whole = await past().catch(() => undefined);
-        return whole?.whole === true;
+        progress = await past().catch(() => undefined);
+        return progress?.whole === true;
       },
-      () => `${JSON.stringify(whole)}\n${started.stdout}`,
-      wholeWithinMs,
+      () => `${JSON.stringify(progress)}\n${started.stdout}`,
+      rebuildMsMax,
     );
     const tookMs = performance.now() - from;
     await load.end();
     await load.readAll(node);
-    return { tookMs, generation: whole!.generation };
+    return { tookMs, generation: progress!.generation };
   }
 
-  it('an empty disk is filled again', async (test) => {
-    const { tookMs, generation } = await harm(() => rmSync(dataDir(), { recursive: true }));
+  it('an empty disk is rebuilt', async (test) => {
+    const { tookMs, generation } = await rebuildAfter(() => rmSync(dataDir(), { recursive: true }));
     assert.equal(generation, 1);
     assert.match(started.stdout, /disk-lost-rows/);
     test.diagnostic(
-      `whole after ${Math.round(tookMs)} ms, ${load.reads} strict reads, ${load.failures} failed`,
+      `rebuilt after ${Math.round(tookMs)} ms, ${load.reads} strict reads, ${load.failures} failed`,
     );
   });
 
-  it('an older copy is found out', async (test) => {
+  it('an older copy of the disk is detected and rebuilt', async (test) => {
     const copy = join(cluster.directory, 'copy');
     await cluster.kill(node, 'SIGTERM');
     cpSync(dataDir(), copy, { recursive: true });
     await cluster.restart(node);
-    const { tookMs, generation } = await harm(() => {
+    const { tookMs, generation } = await rebuildAfter(() => {
       rmSync(dataDir(), { recursive: true });
       cpSync(copy, dataDir(), { recursive: true });
     });
     assert.equal(generation, 2);
     assert.match(started.stdout, /older copy/);
-    test.diagnostic(`whole after ${Math.round(tookMs)} ms`);
+    test.diagnostic(`rebuilt after ${Math.round(tookMs)} ms`);
   });
 
-  it('a commit log that was cut short is found out by the node itself', async () => {
-    const { generation } = await harm(() => {
+  it('a truncated WAL is detected by the node itself', async () => {
+    const { generation } = await rebuildAfter(() => {
       for (const log of storeFiles('log-')) truncateSync(log, 0);
     });
     assert.equal(generation, 3);
     assert.match(started.stdout, /were durable but are missing/);
   });
 
-  it('a database that does not open is kept, and an empty one filled', async () => {
-    const { generation } = await harm(() => {
-      // Without its first log and its manifests nobody can say what belongs to it.
+  it('a store that cannot be opened is quarantined, and a new one is rebuilt', async () => {
+    const { generation } = await rebuildAfter(() => {
+      // Without its WAL and its manifests, the store cannot know which files belong to it.
       for (const file of [...storeFiles('log-'), ...storeFiles('manifest-')]) writeFileSync(file, 'nonsense');
       writeFileSync(join(dataDir(), 'store', 'keys-99'), 'nonsense');
     });
     assert.equal(generation, 4);
     assert.match(started.stdout, /"event":"storage-quarantined"/);
     assert.match(started.stdout, /"deprecatedBy":"storage-quarantined".*"event":"storage-set-aside"/);
-    const kept = readdirSync(dataDir()).filter((name) => name.startsWith('damaged-'));
-    assert.equal(kept.length, 1);
-    assert.ok(existsSync(join(dataDir(), kept[0]!, 'store', 'manifest-0')));
+    const quarantined = readdirSync(dataDir()).filter((name) => name.startsWith('damaged-'));
+    assert.equal(quarantined.length, 1);
+    assert.ok(existsSync(join(dataDir(), quarantined[0]!, 'store', 'manifest-0')));
   });
 
   it('flipped bytes in files are never served', async (test) => {
     let flipped = 0;
-    const { tookMs } = await harm(() => {
+    const { tookMs } = await rebuildAfter(() => {
       for (const file of ['log-', 'keys-', 'cold-'].flatMap(storeFiles)) {
         const bytes = readFileSync(file);
         for (let at = 500; at < bytes.length; at += 4096, flipped++) bytes[at]! ^= 0x10;
@@ -234,10 +234,10 @@ describe('lost and damaged disks', () => {
       }
     });
     assert.ok(flipped > 10, `${flipped} bytes flipped`);
-    test.diagnostic(`${flipped} bytes flipped, whole after ${Math.round(tookMs)} ms`);
+    test.diagnostic(`${flipped} bytes flipped, rebuilt after ${Math.round(tookMs)} ms`);
   });
 
-  it('after all of it, the node alone holds every row', async () => {
+  it('the rebuilt node serves every row without its peers', async () => {
     for (const index of [0, 1, node]) await cluster.kill(index, 'SIGTERM');
     await cluster.restart(node, ['--policy', 'PA/EL']);
     await load.readAll(node);

@@ -18,9 +18,11 @@ import { delay, until } from '../support/wait.ts';
 
 const rate = 300;
 const startMaxMs = 60_000;
-/** A node that was just started may stand still for a second on a busy machine: that is to make requests slow, and not their outcome unknown. */
+/**
+ * A node that has just started may stall for a second on a busy machine. That should delay requests, not time them out.
+ */
 const requestTimeoutMs = 10_000;
-/** A stop without grace takes so long at most, milliseconds, on a machine that has much else to do. */
+/** The longest time that a stop without a grace period may take on a busy machine. */
 const stopMaxMs = 15_000;
 /** The codes of a command that found no connection. */
 const unsent: ReadonlySet<string> = new Set(['not-sent', 'no-connection']);
@@ -64,12 +66,12 @@ function resendingLoad(port: number): () => Promise<void> {
   };
 }
 
-it('a rolling restart under load: no error reply, nothing lost, and nothing executed without a reply', async (test) => {
+it('a rolling restart under load gives no error reply, loses no write, and executes no command without replying', async (test) => {
   const settings = { limits: { requestTimeoutMs, silenceMaxMs: requestTimeoutMs } };
   const fixture = await FaultFreeCluster.open({ name: 'drain', nodes: 3, settings });
   test.after(() => fixture.close());
   const { cluster } = fixture;
-  // What a cluster client makes of it is for cluster-clients.test.ts.
+  // cluster-clients.test.ts covers cluster clients.
   const clients = await fixture.clients(nodeClients);
   const workload = new Workload({ seed: 11, clients, rate, deadlineMs: requestTimeoutMs + 2000 });
   test.after(() => workload.end());
@@ -79,7 +81,7 @@ it('a rolling restart under load: no error reply, nothing lost, and nothing exec
   const stops: number[] = [];
   for (const node of cluster.nodes) {
     const from = performance.now();
-    assert.equal(await cluster.stop(node), 0, `${node.name} ends in good order`);
+    assert.equal(await cluster.stop(node), 0, `${node.name} exits with code 0`);
     stops.push(performance.now() - from);
     await cluster.startNode(node);
     await cluster.linked(startMaxMs);
@@ -105,16 +107,16 @@ it('a rolling restart under load: no error reply, nothing lost, and nothing exec
   assert.deepEqual(cluster.crashes, []);
   assert.ok(Math.max(...stops) < stopMaxMs, `a stop took ${Math.max(...stops)} ms`);
 
-  // Beforehand, by hand, with a grace in which health says so already and clients are served on.
+  // A manual drain with a grace period, during which the node is not ready but still serves its clients.
   const [first, second] = cluster.nodes as [(typeof cluster.nodes)[0], (typeof cluster.nodes)[0]];
   const client = clients[3]!;
   const write = (key: string): Promise<string> =>
     new Promise((done) =>
       client.send(['SET', key, 'v'], ({ outcome, code }) => done(`${outcome} ${code}`.trim())),
     );
-  const follower = new Redis({ host: '127.0.0.1', port: first.respPort }).on('error', () => {});
-  test.after(() => follower.disconnect());
-  await follower.cluster('SLOTS');
+  const clusterClient = new Redis({ host: '127.0.0.1', port: first.respPort }).on('error', () => {});
+  test.after(() => clusterClient.disconnect());
+  await clusterClient.cluster('SLOTS');
   const command = [
     ...DURE,
     'node',
@@ -128,7 +130,7 @@ it('a rolling restart under load: no error reply, nothing lost, and nothing exec
   const draining = run(command);
   await until(
     async () => (await getJson(first.httpPort, '/health/ready', 500))?.status === 503,
-    'health tells that it drains',
+    'the draining node is not ready',
   );
   assert.equal(await write('in-grace'), 'ok');
   const { code, stdout } = await draining;
@@ -138,6 +140,6 @@ it('a rolling restart under load: no error reply, nothing lost, and nothing exec
     /keeps serving for 5 s …\nn1 is drained: it accepts no requests\. Stop its process now/,
   );
   await until(() => !client.isUp(), 'the plain client is disconnected');
-  await assert.rejects(follower.set('after-grace', 'v'), /^ReplyError: ASK /);
+  await assert.rejects(clusterClient.set('after-grace', 'v'), /^ReplyError: ASK /);
   assert.equal(await cluster.stop(first), 0);
 });

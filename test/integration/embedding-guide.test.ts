@@ -1,4 +1,7 @@
-/** docs/coding/embedding.md is true: its code runs as one program and prints what it says, and it has every option and event. */
+/**
+ * The code of docs/coding/embedding.md runs as one program and prints what the page says, and the page names every
+ * option and event.
+ */
 
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -19,12 +22,12 @@ const title = 'docs/coding/embedding.md';
 const guide = textOf(title);
 const dure = { name: 'dure', entry: 'embed/index.ts' };
 
-describe('the guide to embedding', () => {
+describe('the embedding guide', () => {
   const directory = mkdtempSync(join(tmpdir(), 'dure-guide-'));
 
   after(() => rmSync(directory, { recursive: true, force: true }));
 
-  it('runs, and prints what it says', async () => {
+  it('has samples that print what they document', async () => {
     const base = await freePortBase(3);
     const program = programOf(guide, 6).replace(
       /peerPort: 700(\d)/g,
@@ -33,9 +36,9 @@ describe('the guide to embedding', () => {
     await checkPrinted(directory, program, { ...dure, linesMin: 9 });
   });
 
-  it('has the types it should have', () => checkTyped(directory, programOf(guide, 6), dure));
+  it('has samples that type-check', () => checkTyped(directory, programOf(guide, 6), dure));
 
-  it('has every option, event and code of an error', () => {
+  it('names every option, event and error code', () => {
     for (const name of [
       ...namesIn('embed/options.ts', /interface NodeOptions<T> \{(.*?)^\}/ms, PROPERTY),
       ...namesIn('embed/options.ts', /interface MemberOptions \{(.*?)^\}/ms, PROPERTY),

@@ -118,7 +118,7 @@ describe('a cache beside protected keys', () => {
 });
 
 describe('a cluster whose limit is set at run time', () => {
-  it('publishes each eviction once, and keeps the limit over a restart', async (t) => {
+  it('publishes each eviction once, and keeps the limit across a restart', async (t) => {
     const cluster = await startCluster(t, 'disk');
     const ports = [0, 1, 2].map((at) => cluster.respPort(at));
     const [writer, subscriber, reader] = connect(t, ports, 3) as [Redis, Redis, Redis];

@@ -16,7 +16,7 @@ import {
 } from '../../scripts/docs/consistency.ts';
 import { run } from '../support/process.ts';
 
-/** Lines that each experiment is about: they must be there whatever the page says, in this order. */
+/** The key lines of each experiment, which must appear in this order whatever the page says. */
 const essential: Readonly<Record<string, readonly string[]>> = {
   '01-quorum': [
     '"zero"',
@@ -113,7 +113,7 @@ describe('the experiments of docs/concepts/consistency.md', { concurrency: 2 }, 
   const document = consistencyDocument();
 
   for (const name of EXPERIMENTS) {
-    it(name, async () => {
+    it(`${name} prints the documented transcript`, async () => {
       const { code, stdout, stderr } = await run([process.execPath, experimentFile(name)], {
         timeoutMs: 120_000,
       });
@@ -128,7 +128,7 @@ describe('the experiments of docs/concepts/consistency.md', { concurrency: 2 }, 
     });
   }
 
-  it('are all of the scripts there are, and the page says how to run each', () => {
+  it('include every script in the folder, and the page and the script say how to run each', () => {
     const folder = fileURLToPath(new URL('../../examples/consistency', import.meta.url));
     const scripts = readdirSync(folder).filter((file) => /^\d/.test(file));
     assert.deepEqual(
@@ -146,7 +146,7 @@ describe('the experiments of docs/concepts/consistency.md', { concurrency: 2 }, 
   });
 });
 
-/** A round trip takes 80 ms. The quickest request waits for a whole number of them, however busy the machine. */
+/** A round trip takes 80 ms. The fastest request takes a whole number of round trips, however busy the machine. */
 function checkLatencies(stdout: string): void {
   const row = (preset: string): number[] =>
     times(new RegExp(`^${preset}.*$`, 'm').exec(stdout)?.[0] ?? '', 'ms');

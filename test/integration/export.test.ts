@@ -1,6 +1,6 @@
 /**
- * The way out: `dure export` and `redis-cli --rdb` against a cluster. The same commands run on Dure and on Redis, and a
- * second Redis that loads the file must have the digest of the first.
+ * `dure export` and `redis-cli --rdb` against a cluster. The same commands run on Dure and on Redis, and a second Redis
+ * that loads the exported file must have the digest of the first.
  */
 
 import assert from 'node:assert/strict';

@@ -77,7 +77,7 @@ describe('counters, locks and queues', () => {
     await load.progress();
   });
 
-  it('lose nothing, and do nothing twice', async (test) => {
+  it('have lost no command, and run none twice', async (test) => {
     await load.detachAll();
     test.diagnostic(await load.verify(fixture.ports[0]!));
     assert.deepEqual(fixture.cluster.crashes, []);

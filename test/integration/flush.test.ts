@@ -1,4 +1,7 @@
-/** Clients at three real processes count on a linearizable key while another flushes: the flush is one step among their increments. */
+/**
+ * Clients at three real processes increment a linearizable key while one of them flushes. The history must be
+ * linearizable.
+ */
 
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
@@ -11,7 +14,7 @@ import { RedisClient, show } from '../support/redis-client.ts';
 const historiesWanted = 150;
 const historiesMax = 1500;
 
-describe('a flush among increments', () => {
+describe('a flush during increments', () => {
   let cluster: TestCluster;
   let clients: RedisClient[];
 
@@ -25,40 +28,40 @@ describe('a flush among increments', () => {
     return cluster.close();
   });
 
-  /** Undefined if a request failed, as it may on a busy machine. */
-  async function history(turn: number): Promise<Operation<UpdateAction>[] | undefined> {
-    const flusher = clients[turn % clients.length]!;
+  /** Runs one history. Returns undefined if a request failed, as it may on a busy machine. */
+  async function history(round: number): Promise<Operation<UpdateAction>[] | undefined> {
+    const flusher = clients[round % clients.length]!;
     const operations: Operation<UpdateAction>[] = [];
-    let place = 0;
-    let isWhole = true;
+    let step = 0;
+    let isComplete = true;
     const count = async (client: RedisClient) => {
-      const invoke = place++;
-      const result = await client.ask(['DURE.WITH', 'PC/EC', 'DO', 'INCR', `counter${turn}`]);
-      if (typeof result !== 'number') isWhole = false;
-      else operations.push({ invoke, return: place++, action: { kind: 'increment', by: 1, result } });
+      const invoke = step++;
+      const result = await client.ask(['DURE.WITH', 'PC/EC', 'DO', 'INCR', `counter${round}`]);
+      if (typeof result !== 'number') isComplete = false;
+      else operations.push({ invoke, return: step++, action: { kind: 'increment', by: 1, result } });
     };
     const work = async (client: RedisClient) => {
       for (let i = 0; i < 8; i++) {
         await count(client);
         if (client !== flusher || i !== 2) continue;
-        const invoke = place++;
-        if (show(await client.ask([turn % 2 === 0 ? 'FLUSHALL' : 'FLUSHDB'])) !== '+OK') isWhole = false;
-        operations.push({ invoke, return: place++, action: { kind: 'delete' } });
+        const invoke = step++;
+        if (show(await client.ask([round % 2 === 0 ? 'FLUSHALL' : 'FLUSHDB'])) !== '+OK') isComplete = false;
+        operations.push({ invoke, return: step++, action: { kind: 'delete' } });
       }
     };
     await Promise.all(clients.map(work));
-    return isWhole ? operations : undefined;
+    return isComplete ? operations : undefined;
   }
 
-  it('lets none go on from the flushed sum', async () => {
-    let judged = 0;
-    for (let turn = 0; judged < historiesWanted; turn++) {
-      assert.ok(turn < historiesMax, `requests failed in all but ${judged} of ${turn} histories`);
-      const operations = await history(turn);
+  it('is linearizable, so no later increment continues from the flushed value', async () => {
+    let checked = 0;
+    for (let round = 0; checked < historiesWanted; round++) {
+      assert.ok(round < historiesMax, `requests failed in all but ${checked} of ${round} histories`);
+      const operations = await history(round);
       if (operations === undefined) continue;
-      const { verdict, text } = checkKey(turn, UPDATES, operations);
+      const { verdict, text } = checkKey(round, UPDATES, operations);
       assert.equal(verdict, 'linearizable', text);
-      judged++;
+      checked++;
     }
   });
 });

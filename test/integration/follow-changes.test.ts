@@ -204,11 +204,17 @@ describe('a live import', { skip: skipWithout('redis-server') }, () => {
       await run(third, 'CONFIG', 'SET', 'masterauth', 'wrong');
       await run(third, 'CLIENT', 'KILL', 'TYPE', 'master');
       await run(second, 'SET', `${lowTag}lost`, 1);
-      await until(async () => (await ask(dure, 'EXISTS', `${lowTag}lost`)) === 1, 'the write that is lost');
+      await until(
+        async () => (await ask(dure, 'EXISTS', `${lowTag}lost`)) === 1,
+        'Dure has the write that the failover will lose',
+      );
       await second.server.end();
       await run(third, 'CLUSTER', 'FAILOVER', 'TAKEOVER');
       await moves(third);
-      await until(async () => (await ask(dure, 'EXISTS', `${lowTag}lost`)) === 0, 'its deletion');
+      await until(
+        async () => (await ask(dure, 'EXISTS', `${lowTag}lost`)) === 0,
+        'the lost write is deleted from Dure',
+      );
     });
 
     // The import looks for failovers every 2 s, so the cut-over is likely to be the first to see this one.
@@ -263,7 +269,7 @@ describe('a live import', { skip: skipWithout('redis-server') }, () => {
       ['EXEC'],
     ]);
     await until(async () => (await ask(dure, 'EXISTS', 'reloaded')) === 1, 'a full synchronization');
-    // As a stalled node would, which executes an earlier attempt.
+    // Simulates a stalled node that executes an earlier attempt late.
     await ask(dure, 'FUNCTION', 'LOAD', 'REPLACE', libraryOf('kept', 1));
     followed.signal('SIGINT');
     await ended(followed, 0);
@@ -272,7 +278,7 @@ describe('a live import', { skip: skipWithout('redis-server') }, () => {
     await becomes(() => Promise.all(['own', 'kept', 'gone'].map(call)), [1, 2, true]);
   });
 
-  it("stops before it applies the source's writes to a database of Dure's own keys", async () => {
+  it("stops before it applies the source's writes to a database that has Dure's own keys", async () => {
     const redis = await start();
     await ask(dure, 'SET', 'counter', 10);
     await atEachNode((node) => ask(node, 'KEYS', '*'), ['counter']);

@@ -57,7 +57,8 @@ describe('an import from a standalone server', { skip: skipWithout('redis-server
   async function startSentinel(t: TestContext, { server }: Redis): Promise<Pick<Redis, 'connection'>> {
     const directory = await mkdtemp(join(tmpdir(), 'dure-sentinel-'));
     const [file, port] = [join(directory, 'sentinel.conf'), await freePortBase(1)];
-    // With a quorum of two it fails over only on request. It then waits until it takes the import for a dead replica.
+    // With a quorum of two, Sentinel fails over only on request. It then waits until it considers the import a dead
+    // replica.
     const monitor = `sentinel monitor shop 127.0.0.1 ${server.port} 2\nsentinel down-after-milliseconds shop 5000`;
     await writeFile(file, `port ${port}\nbind 127.0.0.1\ndir ${directory}\n${monitor}\n`);
     const process = new TestProcess([reference('redis-server'), file, '--sentinel']);
@@ -183,7 +184,7 @@ describe('an import from a standalone server', { skip: skipWithout('redis-server
     await refusesCutOver(followed, /is a replica, and its master \S+ refuses INFO \(NOAUTH/);
   });
 
-  it('follows a replica, and takes from its master what it lacks at the cut-over', async () => {
+  it('follows a replica, and fetches the missing writes from its master at the cut-over', async () => {
     const [master, replica] = await startPair();
     const followed = await follow(replica);
     assert.match(await run(master, 'INFO', 'replication'), /connected_slaves:1/);
@@ -247,7 +248,7 @@ describe('an import from a standalone server', { skip: skipWithout('redis-server
     assert.doesNotMatch(await run(source, 'INFO', 'commandstats'), /cmdstat_dump/);
   });
 
-  it('copies the keys of such commands in the mode split, and says how to avoid that', async (t) => {
+  it('copies the keys of such commands if cross-slot is split, and says how to avoid that', async (t) => {
     await ask(dure, 'CONFIG', 'SET', 'cross-slot', 'split');
     t.after(() => ask(dure, 'CONFIG', 'SET', 'cross-slot', 'atomic'));
     const source = await start();

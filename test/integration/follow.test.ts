@@ -151,7 +151,10 @@ describe('following Redis', { skip: skipWithout('redis-server') }, () => {
     const writer = await connectTo(master.port);
     t.after(() => master.end());
     await run(`REPLICAOF 127.0.0.1 ${master.port}`);
-    await until(async () => /master_link_status:up/.test((await ask(redis, 'INFO')) as string), 'its link');
+    await until(
+      async () => /master_link_status:up/.test((await ask(redis, 'INFO')) as string),
+      'the replica has connected to its master',
+    );
     await askAll(writer, [
       ['SELECT', 7],
       ['INCR', 'n'],
@@ -178,7 +181,10 @@ describe('following Redis', { skip: skipWithout('redis-server') }, () => {
 
     await askAll(redis, [['MULTI'], cut, ['FLUSHDB'], ...Array(9).fill(filler), ['EXEC']]);
     await write();
-    await followed.until(() => followed.loads === 2, 'a link that is cut beyond the backlog');
+    await followed.until(
+      () => followed.loads === 2,
+      'a second load, after a disconnection that outlasted the backlog',
+    );
     await run('CONFIG SET repl-backlog-size 64mb');
 
     const resumed = await statistic('sync_partial_ok');

@@ -1,7 +1,6 @@
 /**
- * From one node to three, as somebody does it who begins small: `dure start` alone, and two processes more that join
- * it, with the policy that is there by default. Clients write and read all the while; W is what the members there are
- * allow: 1 of one, 2 of two, 2 of three.
+ * A cluster grows from one node to three under load, with the default policy: `dure start` alone, and then two
+ * processes that join it. W follows the number of members: 1 of one, 2 of two, 2 of three.
  */
 
 import assert from 'node:assert/strict';
@@ -18,8 +17,8 @@ import { untilUnreachable } from '../support/reachability.ts';
 import { steadyTopology, topologyAt } from '../support/topology-polling.ts';
 import { until } from '../support/wait.ts';
 
-/** Nodes as processes, at ports one after the other. */
-class House {
+/** Node processes on consecutive ports. */
+class GrowingCluster {
   readonly directory: string = mkdtempSync(join(tmpdir(), 'dure-one-three-'));
   readonly running: (TestProcess | undefined)[] = [];
   readonly base: number;
@@ -29,12 +28,12 @@ class House {
     this.base = base;
   }
 
-  /** Starts node `n<number>`; the first one founds the cluster, the others join it. */
+  /** Starts node `n<number>`. The first bootstraps the cluster, and the others join it. */
   async start(number: number): Promise<void> {
     await this.begin(number).waitForOutput(/node-ready/);
   }
 
-  /** As `start`, without waiting for anything. */
+  /** Like `start`, but does not wait until the node is ready. */
   begin(number: number): TestProcess {
     const ports = { resp: this.base, peer: this.base + 1000, http: this.base + 2000 };
     const argv = [
@@ -68,8 +67,8 @@ class House {
     return this.base + 1999 + number;
   }
 
-  /** Waits until the first `count` nodes reach each other: one that has just started is not known to be there yet. */
-  async linked(count: number): Promise<void> {
+  /** Waits until the first `count` nodes reach each other. A node that has just started is not yet known to be up. */
+  async untilConnected(count: number): Promise<void> {
     for (let number = 1; number <= count; number++) {
       const url = `http://127.0.0.1:${this.httpPort(number)}/status`;
       await until(async () => {
@@ -79,27 +78,27 @@ class House {
     }
   }
 
-  /** A load on one node, which ends with the house at the latest. */
+  /** Starts a load on one node. `close` ends it at the latest. */
   load(port: number): LightLoad {
     const load = new LightLoad([port]);
     this.#loads.push(load);
     return load;
   }
 
-  /** Waits until the first `count` nodes are the members of one steady epoch, and owners of what they are to own. */
-  async steady(count: number): Promise<void> {
+  /** Waits until the first `count` nodes are the members of one steady epoch, and hold their partitions. */
+  async untilSteady(count: number): Promise<void> {
     const numbers = Array.from({ length: count }, (_, at) => at + 1);
     const ids = numbers.map((number) => `n${number}`);
     const seen = await steadyTopology(
       numbers.map((number) => this.httpPort(number)),
       ids,
     );
-    // One table names all of them for every key.
+    // Every member is a replica of every partition.
     for (const { members } of seen) for (const { replicas } of members) assert.equal(replicas, 64);
   }
 }
 
-/** A load on one node; every failure of it is one of the test. */
+/** Ends a load, and asserts that none of its requests failed. */
 async function end(writer: LightLoad): Promise<void> {
   await writer.end();
   assert.deepEqual(writer.failures.slice(0, 3), [], `${writer.failures.length} failures`);
@@ -115,69 +114,69 @@ async function checkAll(port: number, writers: readonly LightLoad[]): Promise<vo
   client.disconnect();
 }
 
-it('one node becomes three, in use from the first moment, and W follows', async () => {
-  const house = new House(await freePortBase(3));
-  const [first, second, third] = [house.base, house.base + 1, house.base + 2];
-  after(() => house.close());
-  await house.start(1);
-  const writers = [house.load(first)];
+it('one node grows to three under load, and W follows the number of members', async () => {
+  const cluster = new GrowingCluster(await freePortBase(3));
+  const [first, second, third] = [cluster.base, cluster.base + 1, cluster.base + 2];
+  after(() => cluster.close());
+  await cluster.start(1);
+  const writers = [cluster.load(first)];
   await until(() => writers[0]!.operations > 50, 'the first node serves');
-  await house.start(2);
-  writers.push(house.load(second));
-  await house.steady(2);
+  await cluster.start(2);
+  writers.push(cluster.load(second));
+  await cluster.untilSteady(2);
   for (const writer of writers) await end(writer);
   for (const port of [first, second]) await checkAll(port, writers);
 
-  // Of two both must hold what is acknowledged: one alone reads and acknowledges nothing under this policy.
-  await house.kill(2);
-  await untilUnreachable([house.httpPort(1)], 'n2');
+  // With two members a write needs both, so the survivor acknowledges none.
+  await cluster.kill(2);
+  await untilUnreachable([cluster.httpPort(1)], 'n2');
   const alone = plainRedis(first);
   await assert.rejects(alone.set('alone', '1'), /TRYAGAIN only 1 of 2 replicas .* the write needs 2/);
   alone.disconnect();
-  await house.start(2);
-  await house.linked(2);
-  const more = [house.load(first), house.load(second)];
-  await house.start(3);
-  more.push(house.load(third));
-  await house.steady(3);
+  await cluster.start(2);
+  await cluster.untilConnected(2);
+  const more = [cluster.load(first), cluster.load(second)];
+  await cluster.start(3);
+  more.push(cluster.load(third));
+  await cluster.untilSteady(3);
   for (const writer of more) await end(writer);
   writers.push(...more.reverse());
   for (const port of [first, second, third]) await checkAll(port, more);
 
-  // Any one of three may fail, the one that began as well; and it comes back to what the cluster is now.
-  await house.kill(1);
-  const rest = [house.load(second), house.load(third)];
+  // Any one of three may fail, including the bootstrap node, which then returns to the current topology.
+  await cluster.kill(1);
+  const rest = [cluster.load(second), cluster.load(third)];
   await until(() => rest.every(({ operations }) => operations > 100), 'two nodes serve');
   for (const writer of rest) {
-    // Until it is known to be dead a request may wait for it in vain.
+    // Until the node is detected as down, a request may time out waiting for it.
     assert.ok(writer.failures.length <= 3, `${writer.failures}`);
     writer.failures.length = 0;
     await end(writer);
   }
   for (const port of [second, third]) await checkAll(port, rest);
-  await house.start(1);
-  await house.linked(3);
-  await house.steady(3);
+  await cluster.start(1);
+  await cluster.untilConnected(3);
+  await cluster.untilSteady(3);
   await checkAll(first, rest);
 });
 
-it('a node that is given up while it starts ends, and says that it is no member', async () => {
-  const house = new House(await freePortBase(2));
-  after(() => house.close());
-  await house.start(1);
-  const second = house.begin(2);
+it('a node whose join is cancelled during its start exits, and reports that it is not a member', async () => {
+  const cluster = new GrowingCluster(await freePortBase(2));
+  after(() => cluster.close());
+  await cluster.start(1);
+  const second = cluster.begin(2);
   await second.waitForOutput(/"event":"joined"/);
-  // Nobody counts on it yet: a write does not wait for it, and the change is given up at once.
-  const client = plainRedis(house.base);
+  // The node is in no quorum yet, so a write does not wait for it, and the change can be cancelled at once.
+  const client = plainRedis(cluster.base);
   assert.equal(await client.set('key', 'value'), 'OK');
   const call = { method: 'POST', timeoutMs: 5000 } as const;
-  const answer = await httpCall(`127.0.0.1:${house.httpPort(1)}`, '/v1/topology/cancel', call);
-  assert.equal(answer.status, 200, await readBodyText(answer));
+  const response = await httpCall(`127.0.0.1:${cluster.httpPort(1)}`, '/v1/topology/cancel', call);
+  assert.equal(response.status, 200, await readBodyText(response));
   const { code, stderr, stdout } = await second.finished(30_000);
   assert.equal(code, 5, `${stdout}\n${stderr}`);
   assert.match(`${stdout}${stderr}`, /no longer a member of cluster|the cluster continues without this node/);
   assert.equal(await client.get('key'), 'value');
   client.disconnect();
-  const { phase, members } = await topologyAt(house.httpPort(1));
+  const { phase, members } = await topologyAt(cluster.httpPort(1));
   assert.deepEqual([phase, members.map(({ id }) => id)], ['steady', ['n1']]);
 });

@@ -1,6 +1,6 @@
 /**
- * Growing and shrinking as an operator meets it: nodes that are started with `join`, that leave, that are started again
- * half-way or after they left; and `dure dev`, which does it all by a number. Real processes, with clients on them.
+ * Growing and shrinking a cluster of real processes under load: nodes that join, leave, or restart half-way or after
+ * they have left; and `dure dev`, which resizes to a given number of nodes.
  */
 
 import assert from 'node:assert/strict';
@@ -17,33 +17,33 @@ import { steadyTopology, topologyAt } from '../support/topology-polling.ts';
 import { until } from '../support/wait.ts';
 
 const changeMaxMs = 60_000;
-/** Few partitions: comparing them takes most of the time of a change. Who joins is told how many there are. */
+/** Few partitions, because comparing them takes most of the time of a change. A joining node learns their number. */
 const flags: readonly string[] = ['--partitions', '128', ...FREEZE_TIMEOUT_FLAGS];
-const keysMost = 3000;
+const keyCount = 3000;
 const keyOf = (i: number): string => `key:${i}`;
 
 async function post(httpPort: number, path: string): Promise<{ status: number; text: string }> {
-  const answer = await httpCall(`127.0.0.1:${httpPort}`, path, { method: 'POST', timeoutMs: 20_000 });
-  return { status: answer.status, text: await readBodyText(answer) };
+  const response = await httpCall(`127.0.0.1:${httpPort}`, path, { method: 'POST', timeoutMs: 20_000 });
+  return { status: response.status, text: await readBodyText(response) };
 }
 
 async function fill(port: number): Promise<void> {
   await withRedis(port, async (client) => {
-    for (let from = 0; from < keysMost; from += 500) {
+    for (let from = 0; from < keyCount; from += 500) {
       const batch = client.pipeline();
       for (let i = from; i < from + 500; i++) batch.set(keyOf(i), `value ${i} ${'x'.repeat(100)}`);
-      const answers = await batch.exec();
-      assert.ok(answers!.every(([error]) => error === null));
+      const replies = await batch.exec();
+      assert.ok(replies!.every(([error]) => error === null));
     }
   });
 }
 
-/** All keys can be read through a node, with what was written last. */
+/** Asserts that every key has its last written value when read through a node. */
 async function checkAll(port: number, load?: LightLoad): Promise<void> {
   await withRedis(port, async (client) => {
     const batch = client.pipeline();
     const wanted: string[] = [];
-    for (let i = 0; i < keysMost; i++) {
+    for (let i = 0; i < keyCount; i++) {
       batch.get(keyOf(i));
       wanted.push(`value ${i} ${'x'.repeat(100)}`);
     }
@@ -51,8 +51,8 @@ async function checkAll(port: number, load?: LightLoad): Promise<void> {
       batch.get(key);
       wanted.push(value);
     }
-    const answers = await batch.exec();
-    const wrong = answers!.filter(([error, value], i) => error !== null || value !== wanted[i]);
+    const replies = await batch.exec();
+    const wrong = replies!.filter(([error, value], i) => error !== null || value !== wanted[i]);
     assert.deepEqual(wrong.slice(0, 5), [], `${wrong.length} of ${wanted.length} keys at port ${port}`);
   });
 }
@@ -77,7 +77,7 @@ describe('a cluster of processes', () => {
     await fill(port);
   });
 
-  /** A process of its own that joins, as an operator would start it. */
+  /** Returns a function that starts a joining node, as an operator would. */
   function starter(
     base: number,
     number: number,
@@ -91,7 +91,7 @@ describe('a cluster of processes', () => {
       '--ports-resp': base + number - 1,
       '--ports-peer': base + 1000 + number - 1,
       '--ports-http': base + 2000 + number - 1,
-      // Nobody listens at the first address: a seed that is gone for good.
+      // Nothing listens at the first address, which stands for a seed that no longer exists.
       '--join': `http://127.0.0.1:${base + 3900},http://127.0.0.1:${through}`,
     };
     const flags = Object.entries(own).flatMap(([name, value]) => [name, String(value)]);
@@ -102,21 +102,21 @@ describe('a cluster of processes', () => {
     };
   }
 
-  it('does not take in a node with the id of a member', async () => {
-    const twin = starter(await freePortBase(1), 1, http[0]!);
-    const { code, stderr } = await twin().finished();
+  it('rejects a joining node that has the id of a member', async () => {
+    const duplicate = starter(await freePortBase(1), 1, http[0]!);
+    const { code, stderr } = await duplicate().finished();
     assert.equal(code, 1);
     assert.match(stderr, /knows n1 at another address/);
   });
 
-  it('takes a node in through any member, serves through it at once, and lets it go again', async () => {
+  it('adds a node through any member, serves through it at once, and decommissions it again', async () => {
     const load = new LightLoad([port, port + 1, port + 2]);
     ends.push(() => load.end());
     const start = starter(port, 4, http[2]!);
     const fourth = start();
     await fourth.waitForOutput(/node-ready/);
     assert.match(fourth.stdout, /"epoch":2,"members":4,"event":"joined"/);
-    // While it fetches it forwards what it does not hold.
+    // While it copies its partitions, it forwards requests for those that it lacks.
     await checkAll(port + 3);
     const [grown] = await steadyTopology([...http, port + 2003], ['n1', 'n2', 'n3', 'n4']);
     assert.deepEqual(
@@ -129,8 +129,8 @@ describe('a cluster of processes', () => {
 
     const second = new LightLoad([port, port + 1, port + 2]);
     ends.push(() => second.end());
-    const asked = await post(http[1]!, '/v1/nodes/n4/leave');
-    assert.equal(asked.status, 200, asked.text);
+    const accepted = await post(http[1]!, '/v1/nodes/n4/leave');
+    assert.equal(accepted.status, 200, accepted.text);
     const { code, stdout } = await fourth.finished(changeMaxMs);
     assert.equal(code, 0, stdout.slice(-2000));
     assert.match(stdout, /may be deleted.*node-left/);
@@ -140,23 +140,23 @@ describe('a cluster of processes', () => {
     assert.ok(second.operations > 20);
     for (const at of [0, 1, 2]) await checkAll(port + at, second);
 
-    // It has no part in the cluster any more, and says so; its data stay.
+    // A restart of the decommissioned node fails with an explanation.
     const late = await start().finished();
     assert.equal(late.code, 5, late.stderr);
     assert.match(late.stderr, /n4 is no longer a member of cluster dure/);
-    // What it did before it was told to stop is asked of every node alike.
+    // The remaining nodes keep the topology and the data across a restart.
     await cluster.stop();
     await cluster.restartAll();
     await steadyTopology(http, ['n1', 'n2', 'n3']);
     await checkAll(port + 1, second);
   });
 
-  it('goes on with a node that was killed half-way and started again, and with a whole stop in the middle', async () => {
-    // Slow enough to be met in the middle.
+  it('completes a join although the joining node is killed half-way, and all nodes are then restarted', async () => {
+    // Slow enough that the kill interrupts the copy.
     const start = starter(port, 5, http[0]!);
     const slow = ['--limits-move-bytes-per-second', '65536'];
     const first = start(slow);
-    await until(async () => (await topologyAt(http[0]!)).phase === 'copy', 'it is being taken in');
+    await until(async () => (await topologyAt(http[0]!)).phase === 'copy', 'the join has begun to copy');
     await first.end('SIGKILL');
     const second = start(slow);
     await second.waitForOutput(/node-ready/);
@@ -170,10 +170,10 @@ describe('a cluster of processes', () => {
     for (const at of [0, 4]) await checkAll(port + at);
   });
 
-  it('goes on without a node that is removed, which ends when it is started again, or when it is up alone', async () => {
+  it('continues without a removed node, which exits when it is restarted or thawed', async () => {
     await cluster.kill(2);
-    const asked = await post(http[0]!, '/v1/nodes/n3/remove');
-    assert.equal(asked.status, 200, asked.text);
+    const accepted = await post(http[0]!, '/v1/nodes/n3/remove');
+    assert.equal(accepted.status, 200, accepted.text);
     await steadyTopology([http[0]!, http[1]!, port + 2004], ['n1', 'n2', 'n5']);
     await checkAll(port + 4);
     const { argv } = cluster.node(2);
@@ -181,12 +181,12 @@ describe('a cluster of processes', () => {
     assert.equal(code, 5, stderr);
     const alive = await post(http[0]!, '/v1/nodes/n5/remove');
     assert.equal(alive.status, 400, alive.text);
-    // Its process only sleeps: nobody talks to it when it wakes up, and it finds out by itself.
+    // The process is only frozen. No peer contacts it after it thaws, so it must detect its removal itself.
     fifth.child.kill('SIGSTOP');
     ends.push(() => fifth.child.kill('SIGCONT'));
-    const isHeard = async (): Promise<boolean> =>
+    const isLive = async (): Promise<boolean> =>
       (await topologyAt(http[0]!)).members.some(({ id, live }) => id === 'n5' && live === true);
-    await until(async () => !(await isHeard()), 'n5 is taken for dead');
+    await until(async () => !(await isLive()), 'n5 is detected as down');
     const gone = await post(http[0]!, '/v1/nodes/n5/remove');
     assert.equal(gone.status, 200, gone.text);
     await steadyTopology([http[0]!, http[1]!], ['n1', 'n2']);
@@ -214,10 +214,10 @@ describe('dure dev', () => {
     return started;
   }
 
-  const nodesNoted = (): { id: string; pid: number; joined?: boolean }[] =>
+  const recordedNodes = (): { id: string; pid: number; joined?: boolean }[] =>
     JSON.parse(readFileSync(join(directory, 'cluster.json'), 'utf8')).nodes;
 
-  it('makes a cluster of three one of five, and of three again', async () => {
+  it('grows from three nodes to five, and shrinks to three again', async () => {
     const port = await freePortBase(6);
     const http = [0, 1, 2].map((i) => port + 2000 + i);
     const three = dev('--nodes', '3', '--port', String(port), ...flags);
@@ -230,14 +230,14 @@ describe('dure dev', () => {
     assert.match(five.stdout, /Next: {2}it grows to 5 while serving requests/);
     assert.match(five.stdout, /n4 joins, at port[\s\S]*n5 joins, at port/);
     assert.deepEqual(
-      nodesNoted().map(({ id, pid, joined }) => [id, isAlive(pid), joined === true]),
+      recordedNodes().map(({ id, pid, joined }) => [id, isAlive(pid), joined === true]),
       [1, 2, 3, 4, 5].map((i) => [`n${i}`, true, i > 3]),
     );
     await steadyTopology([...http, port + 2003, port + 2004], ['n1', 'n2', 'n3', 'n4', 'n5']);
     await checkAll(port + 4);
     assert.equal((await five.end('SIGINT')).code, 0);
 
-    // As it was, without a number; and only where it was.
+    // A restart keeps the size without --nodes, and must use the same ports.
     const elsewhere = await run([...DURE, 'dev', '--data-dir', directory, '--port', String(port + 100)]);
     assert.equal(elsewhere.code, 1);
     assert.match(elsewhere.stderr, /first node is at port \d+, and --port is \d+/);
@@ -252,7 +252,7 @@ describe('dure dev', () => {
     await smaller.waitForOutput(/3 members in 1 zone/);
     await steadyTopology(http, ['n1', 'n2', 'n3']);
     assert.deepEqual(
-      nodesNoted().map(({ id }) => id),
+      recordedNodes().map(({ id }) => id),
       ['n1', 'n2', 'n3'],
     );
     assert.equal(existsSync(join(directory, 'n5')), false);

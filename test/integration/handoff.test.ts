@@ -1,7 +1,6 @@
 /**
- * Hinted handoff among real processes: a node is killed, leaderless writes go on, and when it is back everything it
- * missed is brought to it at a bounded pace, by itself, and then no replica differs from another. With
- * `DURE_HANDOFF_ROWS=100000` this is the measurement of docs/reference/benchmarks.md.
+ * Hinted handoff on real processes. A node is killed while leaderless writes continue. After its restart it receives
+ * all hints automatically, and then all replicas are equal. `DURE_HANDOFF_ROWS` sets the number of writes.
  */
 
 import assert from 'node:assert/strict';
@@ -14,8 +13,8 @@ import { until } from '../support/wait.ts';
 
 const rows = Number(process.env.DURE_HANDOFF_ROWS ?? 3000);
 const valueBytes = 1024;
-const atOnce = 200;
-/** From the start of the node until no hint is left, and until a comparison finds all roots equal. */
+const concurrency = 200;
+/** The longest time from the node's restart until no hint is left and a comparison finds all replicas equal. */
 const healedWithinMs = 30_000;
 
 async function hintsOf(cluster: TestCluster, index: number): Promise<NodeStatus['hints']> {
@@ -38,37 +37,37 @@ async function totals(
   return { count, bytes };
 }
 
-interface Compared {
+interface RepairSummary {
   readonly pairs: number;
   readonly equal: number;
   readonly rowsDiffering: number;
 }
 
-/** All rows are read again and all replicas compared: what `dure repair` says in the end. */
-async function compareAll(cluster: TestCluster): Promise<Compared | undefined> {
+/** Runs `dure repair`, which rereads all rows and compares all replicas, and returns its final summary. */
+async function compareAll(cluster: TestCluster): Promise<RepairSummary | undefined> {
   const argv = [...DURE, 'repair', '--data-dir', cluster.directory, '--json'];
   const { code, stdout } = await run(argv, { timeoutMs: 60_000 });
   const last = stdout.trim().split('\n').at(-1) ?? '';
-  return code === 0 ? (JSON.parse(last) as Compared) : undefined;
+  return code === 0 ? (JSON.parse(last) as RepairSummary) : undefined;
 }
 
-/** Runs `act` for 0 to `count` - 1, some at once. */
+/** Runs `act` for 0 to `count` - 1, with bounded concurrency. */
 async function forAll(count: number, act: (i: number) => Promise<void>): Promise<void> {
   let next = 0;
   const work = async (): Promise<void> => {
     while (next < count) await act(next++);
   };
-  await Promise.all(Array.from({ length: atOnce }, work));
+  await Promise.all(Array.from({ length: concurrency }, work));
 }
 
-describe('handoff', () => {
+describe('hinted handoff', () => {
   const ends: (() => unknown)[] = [];
   after(async () => {
     for (const end of ends.reverse()) await end();
   });
 
   for (const nodes of [3, 5]) {
-    it(`of ${nodes} nodes one is away for ${rows} writes, and is brought all it missed`, async (t) => {
+    it(`delivers ${rows} writes to the one of ${nodes} nodes that was down`, async (t) => {
       const cluster = await TestCluster.start({
         nodes,
         hasLongTimeouts: true,
@@ -87,16 +86,20 @@ describe('handoff', () => {
         assert.equal(await client.set(`plum:${i}`, `${i}:${value}`), 'OK');
       });
       const wroteMs = performance.now() - writing;
-      const kept = await totals(cluster, others);
-      assert.ok(kept.count >= rows * (3 / nodes) * 0.8, `${kept.count} hints for ${rows} writes`);
+      const pending = await totals(cluster, others);
+      assert.ok(pending.count >= rows * (3 / nodes) * 0.8, `${pending.count} hints for ${rows} writes`);
 
       const restarted = performance.now();
       await cluster.restart(last);
       const readyMs = performance.now() - restarted;
-      await until(async () => (await totals(cluster, others)).count === 0, 'hints are zero', healedWithinMs);
+      await until(
+        async () => (await totals(cluster, others)).count === 0,
+        'all hints are delivered',
+        healedWithinMs,
+      );
       const doneMs = performance.now() - restarted;
-      // Whatever it would mend shows that something differed: then it was too early, and is asked again.
-      let compared: Compared | undefined;
+      // A repair that finds differences ran too early, so it is repeated.
+      let compared: RepairSummary | undefined;
       await until(
         async () => {
           compared = await compareAll(cluster);
@@ -110,17 +113,17 @@ describe('handoff', () => {
       assert.equal(compared!.equal, compared!.pairs);
       assert.ok(compared!.pairs > 0);
       t.diagnostic(
-        `${rows} writes in ${Math.round(wroteMs)} ms; ${kept.count} hints, ${kept.bytes} bytes; ` +
+        `${rows} writes in ${Math.round(wroteMs)} ms; ${pending.count} hints, ${pending.bytes} bytes; ` +
           `ready after ${Math.round(readyMs)} ms, hints zero after ${Math.round(doneMs)} ms, ` +
           `roots equal after ${Math.round(equalMs)} ms (${compared!.pairs} pairs)`,
       );
 
       let delivered = 0;
       for (const index of others) delivered += (await hintsOf(cluster, index))?.delivered ?? 0;
-      assert.ok(delivered >= kept.count, `${delivered} rows delivered for ${kept.count} hints`);
+      assert.ok(delivered >= pending.count, `${delivered} rows delivered for ${pending.count} hints`);
 
       if (nodes > 3) return;
-      // What the node counts now it holds by itself: everybody else is gone.
+      // With its peers gone, the node can count only its own rows.
       for (const index of others) await cluster.kill(index);
       const alone = new Redis({
         host: '127.0.0.1',

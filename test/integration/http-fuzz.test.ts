@@ -1,6 +1,6 @@
 /**
- * Wild requests and broken bytes (test/fuzz/http-fuzz.ts) against the HTTP server of real processes: none of them
- * ends, hangs or says that it failed, others are answered meanwhile, and the cluster serves as before.
+ * Random requests and malformed bytes (test/fuzz/http-fuzz.ts) against the HTTP servers of real processes. No node
+ * exits, hangs or logs a failure, other requests are answered meanwhile, and the cluster still serves afterwards.
  */
 
 import assert from 'node:assert/strict';
@@ -21,8 +21,8 @@ before(async () => {
 
 after(() => cluster?.close());
 
-/** Asks for health again and again until it is stopped; gives the longest time that an answer took, milliseconds. */
-function watch(port: number): () => Promise<number> {
+/** Polls the liveness endpoint. The returned function stops that, and returns the longest latency in milliseconds. */
+function pollLiveness(port: number): () => Promise<number> {
   let stopped = false;
   let longest = 0;
   const done = (async () => {
@@ -40,9 +40,9 @@ function watch(port: number): () => Promise<number> {
   };
 }
 
-test('3,000 wild requests and 600 broken connections leave three real nodes as they were', async () => {
+test('three nodes keep serving through 3,000 random requests and 600 connections with malformed bytes', async () => {
   const ports = [0, 1, 2].map((i) => cluster.node(i).httpPort);
-  const stop = watch(ports[0]!);
+  const stop = pollLiveness(ports[0]!);
   let count = 0;
   let longest: number;
   try {
@@ -53,10 +53,10 @@ test('3,000 wild requests and 600 broken connections leave three real nodes as t
           maxLength: 3,
         }),
         fc.array(brokenBytes, { minLength: 9, maxLength: 9 }),
-        async (conversations, bytes) => {
-          count += conversations.flat().length;
+        async (pipelines, bytes) => {
+          count += pipelines.flat().length;
           await Promise.all([
-            ...conversations.map((requests, i) => checkPipeline(ports[i]!, requests, timeoutMs)),
+            ...pipelines.map((requests, i) => checkPipeline(ports[i]!, requests, timeoutMs)),
             ...bytes.map((text, i) => checkBytes(ports[i % 3]!, text, timeoutMs)),
           ]);
         },
@@ -67,9 +67,9 @@ test('3,000 wild requests and 600 broken connections leave three real nodes as t
     longest = await stop();
   }
   assert.ok(count >= 3000, `${count} requests`);
-  assert.ok(longest < 3000, `health was answered within ${Math.round(longest)} ms`);
+  assert.ok(longest < 3000, `a liveness check took ${Math.round(longest)} ms`);
 
-  for (let i = 0; i < 3; i++) assert.ok(isAlive(cluster.node(i).pid), `node ${i} is the process it was`);
+  for (let i = 0; i < 3; i++) assert.ok(isAlive(cluster.node(i).pid), `node ${i} is still running`);
   const output = cluster.dev.stdout + cluster.dev.stderr;
   assert.doesNotMatch(output, /http-(request|batch)-failed|uncaught|unhandled|assert/i);
   const key = '/v1/keys/after?consistency=PC/EC';

@@ -1,6 +1,6 @@
 /**
- * The data API of three real nodes: the same bytes as over RESP, conditions under concurrency, siblings written
- * through two nodes, listings while keys are written, and what is left when nodes are killed.
+ * The HTTP data API of three real nodes: the same bytes as over RESP, concurrent conditional writes, siblings written
+ * through two nodes, listings during writes, and the behaviour after nodes are killed.
  */
 
 import assert from 'node:assert/strict';
@@ -14,8 +14,8 @@ type Json = Record<string, unknown>;
 
 const SIBLINGS = `consistency=${encodeURIComponent('PA/EC SIBLINGS')}`;
 const JSON_TYPE = { 'content-type': 'application/json' };
-/** Of a key that is read, and then waited for to expire: a busy machine may stand still in between. */
-const shortLifeMs = 3000;
+/** The TTL of a key that is read before it expires. A busy machine may stall in between. */
+const shortTtlMs = 3000;
 
 describe('the data API of three nodes', async () => {
   const cluster = await TestCluster.start({
@@ -53,17 +53,17 @@ describe('the data API of three nodes', async () => {
     for (const [i, text] of texts.entries()) {
       assert.equal(await put(i % 3, `json:${i}`, text, JSON_TYPE), 204);
       assert.equal(await redis.get(`json:${i}`), text);
-      const answer = await ask((i + 1) % 3, `/keys/json:${i}`);
-      assert.equal(answer.headers.get('content-type'), 'application/json');
-      assert.equal(await answer.text(), text);
+      const response = await ask((i + 1) % 3, `/keys/json:${i}`);
+      assert.equal(response.headers.get('content-type'), 'application/json');
+      assert.equal(await response.text(), text);
     }
     const bytes = Uint8Array.from({ length: 256 }, (_, i) => i);
     assert.equal(await put(0, 'bytes', bytes, { 'content-type': 'image/png' }), 204);
     assert.deepEqual(new Uint8Array((await redis.getBuffer('bytes'))!), bytes);
     await redis.set('from-redis', Buffer.from(bytes));
-    const answer = await ask(2, '/keys/from-redis');
-    assert.equal(answer.headers.get('content-type'), 'application/octet-stream');
-    assert.deepEqual(new Uint8Array(await answer.arrayBuffer()), bytes);
+    const response = await ask(2, '/keys/from-redis');
+    assert.equal(response.headers.get('content-type'), 'application/octet-stream');
+    assert.deepEqual(new Uint8Array(await response.arrayBuffer()), bytes);
   });
 
   it('keys of any bytes are the same keys over RESP', async () => {
@@ -81,7 +81,7 @@ describe('the data API of three nodes', async () => {
     assert.deepEqual((await batch(0, [{ op: 'get', key: '', as: 'text' }]))[0]!.text, 'empty');
   });
 
-  it('a pair of 256 KiB is stored, one byte more is not', async () => {
+  it('a key and value of 256 KiB are stored, and one more byte is rejected', async () => {
     const value = 'x'.repeat(256 * 1024 - 3);
     assert.equal(await put(0, 'big', value), 204);
     assert.equal(await redis.strlen('big'), value.length);
@@ -92,15 +92,15 @@ describe('the data API of three nodes', async () => {
     assert.equal(conditional, 413);
   });
 
-  it('a time to live is that of EXPIRE, and the key is gone afterwards', async () => {
+  it('a TTL is the same over HTTP and RESP, and the key is absent after it', async () => {
     assert.equal(await put(0, 'ttl?ttl=60s', 'x'), 204);
     const left = await redis.pttl('ttl');
     assert.ok(left > 50_000 && left <= 60_000, `${left} ms`);
     const from = Date.now();
-    await redis.set('ttl', 'x', 'PX', shortLifeMs);
+    await redis.set('ttl', 'x', 'PX', shortTtlMs);
     const to = Date.now();
     const end = (await ask(2, '/keys/ttl')).headers.get('dure-expires-at')!;
-    const setAt = Date.parse(end) - shortLifeMs;
+    const setAt = Date.parse(end) - shortTtlMs;
     assert.ok(from <= setAt && setAt <= to, `${end}: set at ${setAt}, not from ${from} to ${to}`);
     await until(async () => (await ask(1, '/keys/ttl')).status === 404, 'the key has expired');
     assert.ok(Date.now() >= Date.parse(end));
@@ -115,12 +115,12 @@ describe('the data API of three nodes', async () => {
     assert.equal((await ask(2, '/keys/gone', { method: 'DELETE' })).status, 204);
   });
 
-  it('consistency by query: what this cluster can do is done, the rest is refused with the reason', async () => {
+  it('consistency parameters are accepted if the cluster can meet them, and otherwise rejected with the reason', async () => {
     for (const query of ['consistency=PC/EC', 'r=3&w=1', 'w=3', 'r=1', 'quorum=strict', 'timeout=5s']) {
       assert.equal(await put(0, `dial?${query}`, query), 204, query);
-      const answer = await ask(1, `/keys/dial?${query}`);
-      assert.equal(answer.status, 200, query);
-      await answer.arrayBuffer();
+      const response = await ask(1, `/keys/dial?${query}`);
+      assert.equal(response.status, 200, query);
+      await response.arrayBuffer();
     }
     for (const [query, reason] of [
       ['w=4', /W=4 is impossible with N=3/],
@@ -131,32 +131,32 @@ describe('the data API of three nodes', async () => {
       ['timeout=5', /with its unit/],
     ] as const) {
       for (const method of ['GET', 'PUT', 'DELETE']) {
-        const answer = await ask(
+        const response = await ask(
           0,
           `/keys/dial?${query}`,
           method === 'PUT' ? { method, body: 'x' } : { method },
         );
-        const { code, detail } = (await answer.json()) as Json;
-        assert.deepEqual([answer.status, code], [400, 'invalid'], `${method} ${query}`);
+        const { code, detail } = (await response.json()) as Json;
+        assert.deepEqual([response.status, code], [400, 'invalid'], `${method} ${query}`);
         assert.match(detail as string, reason);
       }
     }
     assert.equal(await redis.get('dial'), 'timeout=5s');
   });
 
-  /** A key as `checkOneWins` and its like want it: writers go through all nodes, and reads too. */
+  /** Adapts a key for `checkOneWins` and similar checks. Writes and reads rotate through all nodes. */
   function keyThroughAllNodes(key: string, query = ''): MatchedKey {
     let reads = 0;
     return {
       put: (writer, value, headers) => put(writer % 3, `${key}?${query}`, value, headers),
       get: async () => {
-        const answer = await ask(reads++ % 3, `/keys/${key}?as=text&${query}`);
-        return { etag: answer.headers.get('etag') ?? '', value: await answer.text() };
+        const response = await ask(reads++ % 3, `/keys/${key}?as=text&${query}`);
+        return { etag: response.headers.get('etag') ?? '', value: await response.text() };
       },
     };
   }
 
-  it('If-Match: refused when somebody wrote in between, by any server', async () => {
+  it('If-Match fails after any intervening write, over HTTP or RESP', async () => {
     for (const query of ['', 'consistency=PC/EC', 'r=1&w=3', 'r=3&w=1']) {
       await checkChangeIsDetected(keyThroughAllNodes(`change:${query}`.replaceAll('&', ','), query));
     }
@@ -164,7 +164,11 @@ describe('the data API of three nodes', async () => {
     const tag = async (): Promise<string> => (await ask(1, '/keys/doc')).headers.get('etag')!;
     const first = await tag();
     await redis.set('doc', '1');
-    assert.equal(await put(0, 'doc', '2', { 'if-match': first }), 412, 'the same bytes, by RESP');
+    assert.equal(
+      await put(0, 'doc', '2', { 'if-match': first }),
+      412,
+      'a write of the same bytes over RESP changes the ETag',
+    );
     const second = await tag();
     assert.equal((await ask(2, '/keys/doc', { headers: { 'if-none-match': second } })).status, 304);
     assert.equal((await ask(2, '/keys/doc', { headers: { 'if-none-match': first } })).status, 200);
@@ -180,7 +184,7 @@ describe('the data API of three nodes', async () => {
     assert.equal(await redis.get('doc'), '5');
   });
 
-  it('of many concurrent If-Match writes through all nodes just one wins, each time', async () => {
+  it('exactly one of many concurrent conditional writes through all nodes succeeds', async () => {
     await put(0, 'race', 'start');
     for (let round = 0; round < 6; round++) {
       const race = keyThroughAllNodes('race');
@@ -189,22 +193,22 @@ describe('the data API of three nodes', async () => {
     }
   });
 
-  it('a counter by read, If-Match and again loses no increment', async () => {
+  it('a counter that retries reads and If-Match writes loses no increment', async () => {
     const collisions = await checkCounter(keyThroughAllNodes('counter'), 4, 15);
     assert.equal(await redis.get('counter'), '60');
-    assert.ok(collisions > 0, 'they raced');
+    assert.ok(collisions > 0, 'the writers collided');
   });
 
   it('an ETag of a value that has expired matches nothing', async () => {
-    await put(0, `session?ttl=${shortLifeMs}ms`, 'x');
+    await put(0, `session?ttl=${shortTtlMs}ms`, 'x');
     const tag = (await ask(1, '/keys/session')).headers.get('etag');
-    assert.ok(tag !== null, 'it was read in time');
-    await until(async () => (await ask(2, '/keys/session')).status === 404, 'it has expired');
+    assert.ok(tag !== null, 'the key was read before it expired');
+    await until(async () => (await ask(2, '/keys/session')).status === 404, 'the key has expired');
     assert.equal(await put(0, 'session', 'y', { 'if-match': tag }), 412);
     assert.equal((await ask(1, '/keys/session')).status, 404);
   });
 
-  it('siblings: two blind writes are both shown, and a write with their context replaces both', async () => {
+  it('two blind writes become siblings, and a write with their context replaces both', async () => {
     assert.equal(await put(0, `cart?${SIBLINGS}`, '["eggs"]', JSON_TYPE), 204);
     assert.equal(await put(1, `cart?${SIBLINGS}`, Uint8Array.of(0xff), {}), 204);
     const read = await ask(2, '/keys/cart');
@@ -233,10 +237,10 @@ describe('the data API of three nodes', async () => {
     const merged = await ask(0, '/keys/cart');
     assert.equal(merged.status, 200);
     assert.equal(await merged.text(), '["eggs","milk"]');
-    // Who comes late with the old context stands beside what they have not seen.
+    // A later write with the old context becomes a sibling of the value that it has not seen.
     assert.equal(await put(2, `cart?${SIBLINGS}`, '["late"]', { ...JSON_TYPE, 'if-match': etag }), 204);
     assert.equal((await ask(0, '/keys/cart')).status, 300);
-    // A delete takes away what its context saw; without one, all that its coordinator sees.
+    // A delete removes the siblings that its context has seen; without a context, all that its coordinator sees.
     const old = { method: 'DELETE', headers: { 'if-match': merged.headers.get('etag')! } };
     assert.equal((await ask(0, `/keys/cart?${SIBLINGS}`, old)).status, 204);
     assert.equal(await (await ask(1, '/keys/cart')).text(), '["late"]');
@@ -259,7 +263,7 @@ describe('the data API of three nodes', async () => {
     }
   });
 
-  it('siblings by Dure-Context, and a context of another key is refused', async () => {
+  it('Dure-Context replaces siblings, and a context of another key is rejected', async () => {
     await put(0, `a?${SIBLINGS}`, '1');
     await put(1, `a?${SIBLINGS}`, '2');
     const context = (await ask(0, '/keys/a')).headers.get('dure-context')!;
@@ -269,7 +273,7 @@ describe('the data API of three nodes', async () => {
     assert.equal(await (await ask(1, '/keys/a')).text(), '3');
   });
 
-  it('a batch: each operation has its own answer, those that fail do not hold up the others', async () => {
+  it('each operation of a batch has its own result, and a failed one does not affect the others', async () => {
     await put(0, 'batch:cas', 'x');
     const stale = (await ask(0, '/keys/batch:cas')).headers.get('etag')!;
     await put(0, 'batch:cas', 'y');
@@ -320,8 +324,8 @@ describe('the data API of three nodes', async () => {
       let pages = 0;
       for (; cursor !== null && pages < 5000; pages++) {
         const more: string = cursor === '' ? '' : `&cursor=${cursor}`;
-        const answer = await ask(node, `/keys?prefix=list:&limit=${limit}${more}`);
-        const page = (await answer.json()) as { keys: { key: string }[]; cursor: string | null };
+        const response = await ask(node, `/keys?prefix=list:&limit=${limit}${more}`);
+        const page = (await response.json()) as { keys: { key: string }[]; cursor: string | null };
         for (const { key } of page.keys) listed.add(key);
         cursor = page.cursor;
       }
@@ -339,7 +343,7 @@ describe('the data API of three nodes', async () => {
     await churn;
   });
 
-  it('one node killed: everything is still answered at the default policy; what needs it says so', async () => {
+  it('the default policy survives one killed node, and requests without their quorum fail with their outcome', async () => {
     await put(0, 'kill', 'before');
     await cluster.kill(2);
     const statuses: number[] = [];
@@ -379,12 +383,12 @@ describe('the data API of three nodes', async () => {
 
     await until(
       async () => {
-        const answer = await ask(0, '/keys/kill?w=3&timeout=500ms', { method: 'PUT', body: 'all' });
-        const problem = (await answer.json()) as Json;
+        const response = await ask(0, '/keys/kill?w=3&timeout=500ms', { method: 'PUT', body: 'all' });
+        const problem = (await response.json()) as Json;
         assert.ok(problem.outcome === 'unknown' || problem.outcome === 'fail', JSON.stringify(problem));
-        return answer.status === 503 && problem.outcome === 'fail';
+        return response.status === 503 && problem.outcome === 'fail';
       },
-      'the dead node is known, and the write refused before anything is written',
+      'the node is detected as down, so the write is rejected before anything is written',
       15_000,
     );
     assert.equal(await (await ask(1, '/keys/kill')).text(), 'after');
@@ -396,7 +400,7 @@ describe('the data API of three nodes', async () => {
       15_000,
     );
     const alone = await ask(0, '/keys/kill?r=1');
-    assert.equal(alone.status, 200, 'R=1 is answered by what is at hand');
+    assert.equal(alone.status, 200, 'R=1 is served by the remaining replica');
     await alone.arrayBuffer();
     const write = await ask(0, '/keys/kill?timeout=500ms', { method: 'PUT', body: 'x' });
     const writeProblem = (await write.json()) as Json;

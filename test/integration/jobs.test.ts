@@ -1,6 +1,6 @@
 /**
- * Collections of the client on three processes: the queue of `examples/jobs.ts` while a node and a worker are killed, who waits while
- * nodes come and go, and the same values over HTTP.
+ * The client's collections on three processes: the queue of `examples/jobs.ts` while a node and a worker are killed,
+ * blocked calls whose node is killed, and the same values over HTTP.
  */
 
 import assert from 'node:assert/strict';
@@ -14,16 +14,16 @@ import { until } from '../support/wait.ts';
 
 const program = fileURLToPath(new URL('../support/job-worker.ts', import.meta.url));
 
-/** What a worker tells. */
-interface Told {
+/** An event that a worker prints. */
+interface WorkerEvent {
   readonly what: 'begins' | 'ends';
   readonly id: string;
   readonly worker: string;
-  /** Wall time, milliseconds: all are on one machine. */
+  /** Wall time in milliseconds, which is comparable because all workers run on one machine. */
   readonly at: number;
 }
 
-describe('collections of the client on three processes', () => {
+describe("the client's collections on three processes", () => {
   let cluster: TestCluster;
   let client: Client<unknown>;
   let nodes: string[];
@@ -39,35 +39,36 @@ describe('collections of the client on three processes', () => {
     await cluster?.close();
   });
 
-  it('get gives what HTTP shows', async () => {
+  it('get returns the same value as HTTP', async () => {
     await client.hash('hash').set({ name: 'Ada', age: 36 });
     await client.list('list').pushMany(['a', 1, { b: null }]);
     await client.sortedSet('scores').set('a', 1.5);
     await client.stream('stream').add({ item: 'tea' });
     for (const [at, key] of ['hash', 'list', 'scores', 'stream'].entries()) {
       const { httpPort } = cluster.node(at % 3);
-      const answer = await fetch(`http://127.0.0.1:${httpPort}/v1/keys/${key}`);
-      assert.deepEqual(await client.get(key), await answer.json(), key);
+      const response = await fetch(`http://127.0.0.1:${httpPort}/v1/keys/${key}`);
+      assert.deepEqual(await client.get(key), await response.json(), key);
     }
   });
 
-  it('no job is lost, and none is done by two at once, while a worker and a node are killed', async () => {
+  it('no job is lost or run by two workers at once, while a worker and a node are killed', async () => {
     const workers = ['ann', 'bob', 'cid'].map(
       (name) => new TestProcess([process.execPath, program, name, ...nodes]),
     );
-    const told = (): Told[] =>
+    const workerEvents = (): WorkerEvent[] =>
       workers.flatMap(({ stdout }) =>
         stdout
           .split('\n')
           .slice(0, -1)
-          .map((line) => JSON.parse(line) as Told),
+          .map((line) => JSON.parse(line) as WorkerEvent),
       );
-    const done = (): Set<string> => new Set(told().flatMap(({ what, id }) => (what === 'ends' ? [id] : [])));
+    const done = (): Set<string> =>
+      new Set(workerEvents().flatMap(({ what, id }) => (what === 'ends' ? [id] : [])));
     try {
       await using strict = await connect({ nodes, consistency: 'PC/EC' });
       const queue = new JobQueue(strict, 'jobs');
       const ids = Array.from({ length: 90 }, (_, i) => `job ${i}`);
-      // As a producer does that cannot tell whether a job was added: it may be there twice, and then two may do it at a time.
+      // A producer retries an add of unknown outcome. The job may then be queued twice, and run by two workers at once.
       const addedAgain = new Set<string>();
       const add = async (id: string): Promise<void> => {
         await queue.add({ id, what: 'count' }).catch((error: DureError) => {
@@ -81,14 +82,14 @@ describe('collections of the client on three processes', () => {
       })();
       await until(() => done().size > 20, 'some jobs are done');
       const [victim] = workers;
-      const lastOf = (): Told | undefined => told().findLast(({ worker }) => worker === 'ann');
-      await until(() => lastOf()?.what === 'begins', 'it is in the middle of a job');
+      const lastOf = (): WorkerEvent | undefined => workerEvents().findLast(({ worker }) => worker === 'ann');
+      await until(() => lastOf()?.what === 'begins', 'the victim is in the middle of a job');
       victim!.child.kill('SIGKILL');
       await cluster.kill(2);
       await adding;
       await until(() => done().size === ids.length, 'all jobs are done');
-      assert.ok(addedAgain.size < 10, 'most jobs are there once');
-      checkAlone(told().filter(({ id }) => !addedAgain.has(id)));
+      assert.ok(addedAgain.size < 10, 'most jobs were added only once');
+      assertExclusive(workerEvents().filter(({ id }) => !addedAgain.has(id)));
       assert.deepEqual(await client.list('{jobs}waiting').slice(), []);
     } finally {
       for (const worker of workers) await worker.end('SIGKILL');
@@ -96,11 +97,11 @@ describe('collections of the client on three processes', () => {
     }
   });
 
-  it('who waits goes on waiting when their node is killed', async () => {
-    // They lie in many slots, and so wait at all nodes.
+  it('a blocked take keeps waiting when its node is killed', async () => {
+    // The lists are in many slots, so calls may block at any node.
     const lists = Array.from({ length: 12 }, (_, i) => client.list<number>(`later:${i}`));
     const taken = lists.map((list) => list.take({ waitMs: Infinity }));
-    await until(async () => client.metrics().requests > 20, 'all wait');
+    await until(async () => client.metrics().requests > 20, 'all takes have been sent');
     await cluster.kill(0);
     for (const [i, list] of lists.entries()) await list.push(i, { repeat: true });
     assert.deepEqual(
@@ -111,15 +112,15 @@ describe('collections of the client on three processes', () => {
   });
 });
 
-/** Between beginning and end of a job nobody else begins it; what a dead worker began has no end. */
-function checkAlone(told: readonly Told[]): void {
-  const byId = Map.groupBy(told, ({ id }) => id);
+/** Asserts that no worker begins a job while another runs it. A job that a killed worker began has no end. */
+function assertExclusive(all: readonly WorkerEvent[]): void {
+  const byId = Map.groupBy(all, ({ id }) => id);
   for (const [id, events] of byId) {
     const spans = events
       .filter(({ what }) => what === 'begins')
       .map((begins) => {
         const { worker, at } = begins;
-        // Who lost its lock in the middle may begin the job once more.
+        // A worker that lost its lock during a job may begin it again.
         const own = events.filter((each) => each.worker === worker);
         const next = own[own.indexOf(begins) + 1];
         return { worker, from: at, to: next?.what === 'ends' ? next.at : at };

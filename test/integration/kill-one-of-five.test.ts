@@ -15,7 +15,7 @@ import { delay } from '../support/wait.ts';
 const deadlineMs = 1000;
 const connectionCodes: ReadonlySet<string> = new Set(['connection-lost', 'not-sent', 'no-connection']);
 
-it('kill -9 of one of five nodes under load: nothing late, no error at the other nodes, nothing lost', async (test) => {
+it('kill -9 of one of five nodes under load misses no deadline, fails no request at the other nodes, and loses no write', async (test) => {
   const fixture = await FaultFreeCluster.open({ name: 'kill-five', nodes: 5 });
   test.after(() => fixture.close());
   const { cluster } = fixture;
@@ -32,7 +32,7 @@ it('kill -9 of one of five nodes under load: nothing late, no error at the other
   await workload.end();
 
   const ops = workload.history;
-  const away = ops.filter(({ at }) => at >= killedAt && at < startedAt);
+  const duringOutage = ops.filter(({ at }) => at >= killedAt && at < startedAt);
   // Only a connection to the killed node may fail, and that yields no error reply.
   const survivors = new Set(
     clients.filter(({ node }) => node !== undefined && node !== 2).map(({ name }) => name),
@@ -40,15 +40,15 @@ it('kill -9 of one of five nodes under load: nothing late, no error at the other
   const failed = ops.filter(({ outcome }) => outcome !== 'ok');
   const errors = failed.filter(({ client, code }) => survivors.has(client) || !connectionCodes.has(code));
   const late = ops.filter(({ at, end, code }) => code === 'deadline' || end - at > deadlineMs);
-  const latencies = away.map(({ at, end }) => end - at).sort((a, b) => a - b);
+  const latencies = duringOutage.map(({ at, end }) => end - at).sort((a, b) => a - b);
   const gap = worstGap(
-    away.filter(({ outcome }) => outcome === 'ok'),
+    duringOutage.filter(({ outcome }) => outcome === 'ok'),
     killedAt,
     startedAt,
   );
   test.diagnostic(
-    `${errorSummary(ops)}; ${away.length} while the node was away; ` +
-      `while away p50 ${percentile(latencies, 0.5).toFixed(1)} ms, p99 ${percentile(latencies, 0.99).toFixed(1)} ms, ` +
+    `${errorSummary(ops)}; ${duringOutage.length} while the node was down; ` +
+      `during the outage p50 ${percentile(latencies, 0.5).toFixed(1)} ms, p99 ${percentile(latencies, 0.99).toFixed(1)} ms, ` +
       `longest ${latencies.at(-1)!.toFixed(0)} ms, worst gap ${gap.ms.toFixed(0)} ms; ` +
       `the load generator itself was late by ${workload.ownLagMs.toFixed(0)} ms at most`,
   );

@@ -24,7 +24,7 @@ interface Acknowledged {
   readonly value: string;
 }
 
-/** Writers that write until told to stop, each its own keys, and keep what was acknowledged. */
+/** Writers that run until they are stopped. Each has its own keys, and records its acknowledged writes. */
 class Load {
   readonly acknowledged: Acknowledged[] = [];
   #stop = false;
@@ -42,7 +42,7 @@ class Load {
       try {
         assert.equal(await client.set(key, `v${i}`), 'OK');
         this.acknowledged.push({ key, value: `v${i}` });
-        // Some thousands of writes a second are plenty: all of them are read back.
+        // A few thousand writes per second are enough, since all of them are read back.
         await delay(2);
       } catch {
         await delay(5);
@@ -56,7 +56,7 @@ class Load {
   }
 }
 
-/** How many of the pairs a client does not read back. */
+/** Returns the acknowledged writes that a client cannot read back. */
 async function missing(client: Redis, pairs: readonly Acknowledged[]): Promise<string[]> {
   const wrong: string[] = [];
   for (let start = 0; start < pairs.length; start += 200) {
@@ -89,11 +89,11 @@ describe('kill -9', () => {
   }
 
   for (const durability of ['interval', 'always']) {
-    it(`of every process at once, with durability ${durability}, loses nothing`, async () => {
+    it(`of every process at once loses no acknowledged write, with durability ${durability}`, async () => {
       const { cluster, clients } = await clusterWith(['--durability', durability]);
       const load = new Load(clients, 3);
       await until(() => load.acknowledged.length > 1000, 'a thousand writes');
-      // The children first and at once, then their parent.
+      // Kill the nodes first, and then their supervisor.
       for (const { pid } of cluster.file().nodes) process.kill(pid, 'SIGKILL');
       cluster.dev.child.kill('SIGKILL');
       await cluster.dev.finished();

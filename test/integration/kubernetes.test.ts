@@ -32,7 +32,7 @@ const four = `${three} shop-3`;
 const five = `${four} shop-4`;
 
 /** Waits until these are the members, and the only pods. */
-async function reach(cluster: ChartReleases, ids: string): Promise<void> {
+async function untilPods(cluster: ChartReleases, ids: string): Promise<void> {
   await cluster.hasMembers(ids);
   await cluster.until(() => cluster.kubelet.pods.join(' ') === ids, `the pods ${ids}`);
 }
@@ -54,26 +54,26 @@ async function createSecrets(cluster: ChartReleases): Promise<void> {
 describe('scaling on Kubernetes', { skip: skipWithoutApiServer() }, () => {
   const open = useControlPlane();
 
-  test('pods bootstrap, join and leave, by load and by hand', async (context) => {
+  test('pods bootstrap, join and leave, through the autoscaler and through kubectl scale', async (context) => {
     const cluster = await open(context);
     await cluster.install({ autoscaler });
     const scaler = await cluster.startAutoscaler();
     const load = new OpenLoop([cluster.port], addressOf('shop-0'));
     context.after(() => load.close());
     load.rate = 3 * target * 1.4;
-    await reach(cluster, four);
+    await untilPods(cluster, four);
     assert.equal(await cluster.size(), 4);
     load.rate = target;
-    await reach(cluster, three);
+    await untilPods(cluster, three);
     assert.equal(await cluster.size(), 3);
     await load.end();
     await scaler.end('SIGTERM');
     await cluster.scale(5);
-    await reach(cluster, five);
+    await untilPods(cluster, five);
     assert.match(cluster.kubelet.pod('shop-3').output, /shop-3 had left the cluster .* was emptied/);
     // Only the hooks of the two pods ask their nodes to leave.
     await cluster.scale(3);
-    await reach(cluster, three);
+    await untilPods(cluster, three);
     assert.deepEqual(load.failures, []);
     assert.equal(await load.lost(), 0);
   });
@@ -89,15 +89,15 @@ describe('scaling on Kubernetes', { skip: skipWithoutApiServer() }, () => {
       tls: { secretName: 'tls' },
       config: { tls: { required: true, clientAuthorityFile: '/etc/dure-tls/ca.crt' } },
     });
-    await reach(cluster, four);
+    await untilPods(cluster, four);
     // The preStop hook makes the node leave.
     await cluster.scale(3);
-    await reach(cluster, three);
+    await untilPods(cluster, three);
     await cluster.scale(4);
-    await reach(cluster, four);
+    await untilPods(cluster, four);
     // Without load the autoscaler makes it leave.
     await cluster.startAutoscaler();
-    await reach(cluster, three);
+    await untilPods(cluster, three);
     assert.equal(await cluster.size(), 3);
   });
 
@@ -112,16 +112,16 @@ describe('scaling on Kubernetes', { skip: skipWithoutApiServer() }, () => {
     await addSite('eu');
     await cluster.install({ autoscaler, site: { name: 'us', join: [through] } }, 'west');
     const six = `${three} west-0 west-1 west-2`;
-    await reach(cluster, six);
+    await untilPods(cluster, six);
     await addSite('us');
     await cluster.startAutoscaler('west');
     const load = new OpenLoop([cluster.port], addressOf('west-0'));
     context.after(() => load.close());
     load.rate = 3 * target * 1.4;
-    await reach(cluster, `${six} west-3`);
+    await untilPods(cluster, `${six} west-3`);
     assert.equal(await cluster.size('west'), 4);
     load.rate = target;
-    await reach(cluster, six);
+    await untilPods(cluster, six);
     await load.end();
     assert.deepEqual(load.failures, []);
     assert.equal(await load.lost(), 0);

@@ -13,7 +13,7 @@ import { DURE, run } from '../support/process.ts';
 import { until } from '../support/wait.ts';
 
 const MiB = 1024 * 1024;
-const founders = ['n1', 'n2', 'n3'];
+const bootstrapNodes = ['n1', 'n2', 'n3'];
 const prng = new Prng(8);
 const base = Buffer.from(Uint32Array.from({ length: 2 * MiB }, () => prng.u32()).buffer);
 
@@ -33,7 +33,7 @@ function assertValue(found: unknown, name: string): void {
 
 describe('values of 8 MiB', () => {
   const directory = mkdtempSync(join(tmpdir(), 'dure-large-values-'));
-  const nodes = new Nodes(directory, [...founders, 'n4'], {
+  const nodes = new Nodes(directory, [...bootstrapNodes, 'n4'], {
     partitions: 16,
     limits: {
       requestTimeoutMs: '20s',
@@ -54,7 +54,7 @@ describe('values of 8 MiB', () => {
   }
 
   async function start(name: string): Promise<void> {
-    nodes.spawn(name, DURE, founders);
+    nodes.spawn(name, DURE, bootstrapNodes);
     await nodes.ready(name);
   }
 
@@ -68,7 +68,7 @@ describe('values of 8 MiB', () => {
 
   before(async () => {
     await nodes.choosePorts();
-    await Promise.all(founders.map(start));
+    await Promise.all(bootstrapNodes.map(start));
     await nodes.settled();
     assert.match(await nodes.ask('n1', 'DURE.POLICY', 'SET', 'strict:', 'PC/EC'), /missed, \[]/);
     assert.match(await nodes.ask('n1', 'DURE.POLICY', 'SET', 'cart:', 'PA/EC', 'SIBLINGS'), /missed, \[]/);
@@ -156,11 +156,11 @@ describe('values of 8 MiB', () => {
     const redis = client('n1');
     await until(
       async () => (await nodes.status('n1')).members.some(({ reachable }) => !reachable),
-      'n3 is missed',
+      'n3 is detected as unreachable',
     );
     for (const key of keys) await redis.set(key, largeValue(`${key}1`));
     for (const name of ['n1', 'n2']) await nodes.stop(name, 'SIGKILL');
-    await Promise.all(founders.map(start));
+    await Promise.all(bootstrapNodes.map(start));
     await nodes.settled();
     for (const key of keys) assertValue(await client('n2').getBuffer(key), `${key}1`);
     const { code, stderr } = await run([...DURE, 'repair', '--config', join(directory, 'n1.json')], {

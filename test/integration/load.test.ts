@@ -73,13 +73,13 @@ describe('loading keys', { skip: skipWithout('redis-server') }, () => {
     for (const key of keys) await assertSame(`loaded ${key}`, key);
   });
 
-  it('takes them from MIGRATE, which pipelines RESTORE', async () => {
+  it('accepts large collections from MIGRATE, which pipelines RESTORE', async () => {
     const target: Argument[] = ['127.0.0.1', nodes.respPort(0), '', 0, 120_000];
     assert.equal(await ask(source, 'MIGRATE', ...target, 'COPY', 'KEYS', ...keys), 'OK');
     for (const key of keys) await assertSame(key, key);
   });
 
-  it('ends right when the coordinator of a list and other keys is killed, under PA/EC and PC/EC', async () => {
+  it('loads every key correctly although the primary of a list is killed, under PA/EC and PC/EC', async () => {
     assert.ok(!((await cluster.call(['DURE.POLICY', 'SET', 'strict', 'PC/EC'])) instanceof ErrorReply));
     const lists = ['default{list}', 'strict{list}'];
     const elements = numbered(60_000);

@@ -127,7 +127,7 @@ test('the processes share the Redis port, the limits and the HTTP port of their 
   ]);
 });
 
-test('a crashed process returns, and its machine is not ready until then', async () => {
+test('a crashed process is restarted, and its machine is not ready until then', async () => {
   process.kill(lockOwner(dataOf(3, 2))!, 'SIGKILL');
   await running.get(3)!.waitForOutput(/n3~2 was killed by SIGKILL/);
   const { status, text } = await get(3, '/health/ready');
@@ -170,7 +170,7 @@ test('a machine is decommissioned with all its processes', async () => {
   assert.deepEqual(await texts(portOf(3), 'MGET', ...keys), keys);
 });
 
-test('a machine drains as one, and no process outlives its supervisor', async () => {
+test('a machine drains all its processes together, and no process outlives its supervisor', async () => {
   await readBodyText(await httpCall(httpOf(1), '/v1/nodes/n1/drain', { method: 'POST' }));
   assert.match((await get(1, '/health/ready')).text, /n1~2: the node is draining/);
   // The processes hold its output open, so this also waits for them.

@@ -1,6 +1,6 @@
 /**
- * What monitoring tools ask of a real node: node-redis reads the replies of LATENCY, HOTKEYS and SLOWLOG, and the fields of INFO,
- * CLIENT LIST and CLUSTER that Redis Insight shows are there, in the form in which it reads them.
+ * The requests of monitoring tools to a real node. node-redis parses the replies of LATENCY, HOTKEYS and SLOWLOG, and
+ * INFO, CLIENT LIST and CLUSTER have the fields that Redis Insight shows, in the format that it expects.
  */
 
 import assert from 'node:assert/strict';
@@ -9,7 +9,7 @@ import { createClient } from 'redis';
 import { TestCluster } from '../support/cluster.ts';
 import { until } from '../support/wait.ts';
 
-/** Sections of INFO, and their fields. */
+/** Parses INFO into its sections and their fields. */
 function sectionsOf(info: string): Map<string, Map<string, string>> {
   const sections = new Map<string, Map<string, string>>();
   let fields = new Map<string, string>();
@@ -23,7 +23,7 @@ function sectionsOf(info: string): Map<string, Map<string, string>> {
   return sections;
 }
 
-/** `total_keys: sum of db0, db1, …` and the like: numbers that are drawn. */
+/** The numeric fields that Redis Insight displays, by section. */
 const shownNumbers: Readonly<Record<string, readonly string[]>> = {
   server: ['uptime_in_seconds', 'uptime_in_days'],
   memory: ['used_memory'],
@@ -37,7 +37,7 @@ const shownNumbers: Readonly<Record<string, readonly string[]>> = {
 };
 
 /** What Redis Insight 2.70 sends: on connecting, in its browser, in its analysis and workbench, and for its slow log. */
-const insightAsks = `
+const insightCommands = `
   info | hello | module list | config get databases | client list | dbsize | command info json.get
   scan 0 MATCH * COUNT 10000 | scan 0 MATCH * COUNT 500 TYPE hash
   ttl str | memory usage str samples 0 | type str | exists str | strlen str | getrange str 0 4999 | set str v XX
@@ -68,14 +68,14 @@ describe('monitoring tools', () => {
     await cluster?.close();
   });
 
-  test('find the figures that they show', async () => {
+  test('find the fields that they display', async () => {
     await client.set('cart:7', 'milk');
     let sections = sectionsOf(await client.info());
     await until(async () => {
       await client.get('cart:7');
       sections = sectionsOf(await client.info());
       return Number(sections.get('stats')!.get('instantaneous_input_kbps')) > 0;
-    }, 'the rate of what comes in is measured');
+    }, 'the input rate is measured');
     for (const [section, names] of Object.entries(shownNumbers)) {
       for (const name of names) {
         assert.match(sections.get(section)!.get(name) ?? '', /^\d+(\.\d+)?$/, `${section}: ${name}`);
@@ -95,20 +95,20 @@ describe('monitoring tools', () => {
     assert.deepEqual(Object.keys(shard), ['slots', 'nodes']);
   });
 
-  test('Redis Insight is answered all that it asks on its pages', async () => {
+  test('get no error for any command that Redis Insight sends', async () => {
     await client.set('str', 'v');
     await client.hSet('hash', 'a', '1');
     await client.rPush('list', ['a', 'b', 'c']);
     await client.sAdd('set', 'a');
     await client.zAdd('zset', { score: 1, value: 'a' });
     await client.xAdd('stream', '*', { a: '1' });
-    for (const words of insightAsks.split(/[|\n]/)) {
+    for (const words of insightCommands.split(/[|\n]/)) {
       if (words.trim() === '') continue;
       await assert.doesNotReject(client.sendCommand(words.trim().split(' ')), words);
     }
   });
 
-  test('Redis Insight takes a node for a Sentinel, or for a plain Redis where it may not ask', async () => {
+  test('get Sentinel replies, or NOPERM as a user that makes Redis Insight treat the node as a plain Redis', async () => {
     const [master] = (await client.sendCommand(['SENTINEL', 'MASTERS'])) as unknown as [object];
     const fields = new Map(Object.entries(master));
     for (const name of ['name', 'ip', 'port', 'flags', 'num-slaves']) assert.ok(fields.has(name), name);
@@ -126,7 +126,7 @@ describe('monitoring tools', () => {
     plain.destroy();
   });
 
-  test('are told what was slow, and what was large', async () => {
+  test('get slow commands, latency events and large requests', async () => {
     await client.configSet({ 'slowlog-log-slower-than': '0', 'latency-monitor-threshold': '1' });
     for (let i = 0; i < 200; i++) await client.get('cart:7');
     const slow = (await client.sendCommand(['SLOWLOG', 'GET', '5'])) as unknown as [
@@ -145,18 +145,18 @@ describe('monitoring tools', () => {
     const histogram = await client.latencyHistogram('GET');
     assert.ok(histogram.get!.calls >= 200);
     assert.equal(Object.values(histogram.get!.histogram_usec).at(-1), histogram.get!.calls);
-    // A process that does not run for a moment is an event: somebody froze it, or it was busy.
+    // A pause of the process is a latency event, whether it was frozen or busy.
     const { pid } = cluster.node(0);
     process.kill(pid, 'SIGSTOP');
     setTimeout(() => process.kill(pid, 'SIGCONT'), 300);
     await client.get('cart:7');
     await until(
       async () => (await client.latencyHistory('event-loop' as 'command')).length > 0,
-      'it is noted',
+      'the pause is recorded',
     );
     const latest = await client.latencyLatest();
     const frozen = latest.find(([name]) => String(name) === 'event-loop')!;
-    assert.ok(Number(frozen[3]) >= 200, `${frozen[3]} ms at most`);
+    assert.ok(Number(frozen[3]) >= 200, `the longest recorded pause is ${frozen[3]} ms`);
     assert.match(await client.latencyDoctor(), /event-loop/);
     assert.ok((await client.latencyReset()) >= 1);
 
@@ -167,17 +167,17 @@ describe('monitoring tools', () => {
     assert.ok(Number(large[2]) >= 200_000);
   });
 
-  test('are told which keys cost most', async () => {
+  test('get the keys that use the most CPU time and bandwidth', async () => {
     await client.hotkeysStart({ METRICS: { count: 2, CPU: true, NET: true }, COUNT: 3 });
     for (let i = 0; i < 300; i++) await client.get(i % 3 === 0 ? `other:${i}` : 'cart:7');
     await client.get('large');
     await client.hotkeysStop();
-    const told = (await client.hotkeysGet())!;
-    assert.deepEqual([told.trackingActive, told.sampleRatio], [0, 1]);
-    assert.deepEqual(told.selectedSlots, [{ start: 0, end: 16_383 }]);
-    assert.equal(told.byNetBytes![0]!.key, 'large');
-    assert.equal(told.byNetBytes!.length, 3);
-    assert.ok(told.byCpuTimeUs!.some(({ key }) => key === 'cart:7'));
+    const hotKeys = (await client.hotkeysGet())!;
+    assert.deepEqual([hotKeys.trackingActive, hotKeys.sampleRatio], [0, 1]);
+    assert.deepEqual(hotKeys.selectedSlots, [{ start: 0, end: 16_383 }]);
+    assert.equal(hotKeys.byNetBytes![0]!.key, 'large');
+    assert.equal(hotKeys.byNetBytes!.length, 3);
+    assert.ok(hotKeys.byCpuTimeUs!.some(({ key }) => key === 'cart:7'));
     await client.hotkeysReset();
     assert.equal(await client.hotkeysGet(), null);
   });

@@ -22,7 +22,7 @@ it(`a chaos test of ${minutes * 60} s violates no guarantee`, async (test) => {
   const json = join(directory, 'nemesis.json');
   const options = ['--minutes', String(minutes), '--seed', '20', '--html', html, '--json', json];
   const nemesis = new TestProcess([process.execPath, main, ...options]);
-  // Should this test be ended, SIGTERM lets the nemesis end its nodes.
+  // If this test is aborted, SIGTERM lets the nemesis stop its nodes.
   test.signal.addEventListener('abort', () => nemesis.child.kill('SIGTERM'));
   const { code, stdout, stderr } = await nemesis.finished(300_000);
   assert.equal(code, 0, `${stdout}\n${stderr}`);

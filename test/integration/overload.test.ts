@@ -108,7 +108,7 @@ describe('an overloaded cluster', () => {
         assert.deepEqual([...steady.errors, ...flood.errors], []);
         assert.ok(
           (await metricMax('dure_resp_saturated_seconds_total')) > saturatedBefore,
-          'it was overloaded',
+          'the cluster was saturated',
         );
       });
     }

@@ -1,7 +1,7 @@
 /**
- * The package as others get it: packed by npm, unpacked where programs have their packages, used from plain
- * JavaScript and from TypeScript with strict settings, and its `dure` command run. Nothing is fetched: the packages
- * it depends on are those of this checkout, and no others are to be seen.
+ * The package as users get it: packed by npm, unpacked into `node_modules`, used from plain JavaScript and from strict
+ * TypeScript, and run as the `dure` command. Nothing is downloaded: its dependencies are links into this checkout, and
+ * no other package is visible.
  */
 
 import assert from 'node:assert/strict';
@@ -87,7 +87,7 @@ export async function main(): Promise<number> {
   const cart: Cart | undefined = await carts.get('1', { deadlineMs: 100, signal: AbortSignal.timeout(50) });
   const texts = node.space<string>('t:', { codec: textCodec });
   const text: string | undefined = texts.peek('x')?.value;
-  // @ts-expect-error a cart is no number
+  // @ts-expect-error a number is not a cart
   await carts.put('1', 7);
   for await (const key of carts.scan()) console.log(key.length);
   const client: Client<Cart> = await connect({ nodes: ['127.0.0.1:6371'], codec: jsonCodec<Cart>(), merge });
@@ -100,23 +100,23 @@ export async function main(): Promise<number> {
   await stock.set({ tea: 7, place: 'shelf' });
   const tea: number = (await stock.get('tea')) ?? (await stock.increment('tea'));
   const place: string | undefined = (await stock.getAll()).place;
-  // @ts-expect-error tea is counted
+  // @ts-expect-error tea is a number
   await stock.set('tea', 'seven');
   // @ts-expect-error there is no such field
   await stock.get('rice');
-  // @ts-expect-error a place is no number
+  // @ts-expect-error a place is not a number
   await stock.increment('place');
   const queue = node.list<Cart>('queue');
   const next: Cart | undefined = await queue.take({ waitMs: tea + (place?.length ?? 0) });
-  // @ts-expect-error a cart is no number
+  // @ts-expect-error a number is not a cart
   await queue.push(7);
-  // @ts-expect-error lists of other values
+  // @ts-expect-error the lists have different element types
   await queue.move(node.list<number>('numbers'));
   for await (const { id, fields } of node.stream<Stock>('deliveries').group('shop').consume('a')) {
     console.log(id.length, fields.tea.toFixed(), next?.items);
     break;
   }
-  // @ts-expect-error an entry has all its fields
+  // @ts-expect-error an entry needs all its fields
   await node.stream<Stock>('deliveries').add({ tea: 1 });
   await client.close();
   await node.close({ graceMs: 100 });
@@ -134,7 +134,7 @@ const settings = {
     noUncheckedIndexedAccess: true,
     exactOptionalPropertyTypes: true,
     noPropertyAccessFromIndexSignature: true,
-    // The types of the package are looked at as well.
+    // Also check the package's own declarations.
     skipLibCheck: false,
   },
   files: ['consumer.ts'],
@@ -182,7 +182,7 @@ describe('the package', {
 
   after(() => rmSync(directory, { recursive: true, force: true, maxRetries: 3 }));
 
-  test('is private, and holds what was built and no sources', () => {
+  test('is private, and contains the build but no sources', () => {
     assert.equal(manifest.private, true);
     assert.ok(existsSync(join(installed, 'dist', 'embed', 'index.js')));
     assert.ok(existsSync(join(installed, 'dist', 'client', 'index.d.ts')));
@@ -190,7 +190,7 @@ describe('the package', {
     assert.ok(!existsSync(join(installed, 'test')));
   });
 
-  test('plain JavaScript makes a node, and a client uses it', async () => {
+  test('lets plain JavaScript create a node and use it through a client', async () => {
     const base = await freePortBase(1);
     const ports = [String(base), String(base + 2000)];
     const { code, stdout, stderr } = await run([process.execPath, 'program.js', ...ports], {
@@ -206,12 +206,12 @@ describe('the package', {
     });
   });
 
-  test('TypeScript with strict settings takes its types', async () => {
+  test('has types that compile under strict TypeScript settings', async () => {
     const { code, stdout } = await run([join(own, '.bin', 'tsc'), '-p', directory], { timeoutMs: 60_000 });
     assert.equal(code, 0, stdout);
   });
 
-  test('its command runs a cluster', async () => {
+  test('has a command that runs a cluster', async () => {
     const command = [process.execPath, join(installed, manifest.bin.dure!)];
     const version = await run([...command, '--version']);
     assert.match(version.stdout, /^\d+\.\d+\.\d+/);
@@ -226,7 +226,7 @@ describe('the package', {
     }
   });
 
-  test('its bundled node runs scripts, serves the page, and flushes memtables in a thread', async () => {
+  test('has a bundled node that runs scripts, serves the page, and flushes memtables in a thread', async () => {
     const port = await freePortBase(1);
     const words = ['start', '--ports-resp', String(port), '--data-dir', join(directory, 'disk')];
     const node = new TestProcess([process.execPath, join(installed, manifest.bin.dure!), ...words], {
@@ -254,14 +254,14 @@ describe('the package', {
   const installAdvice = (name: string): string =>
     `run "npm install ${name}@${manifest.peerDependencies[name]![1]}" where Dure is installed`;
 
-  test('without the client of Kubernetes it says how to get it', async () => {
+  test('says how to install the Kubernetes client if it is missing', async () => {
     const words = ['autoscale', '--kubernetes', 'shop', '--through', '127.0.0.1:1'];
     const { code, stderr } = await run([process.execPath, join(installed, manifest.bin.dure!), ...words]);
     assert.equal(code, 1);
     assert.ok(stderr.includes(installAdvice('@kubernetes/client-node')), stderr);
   });
 
-  test('without the S3 client it says how to get it', async () => {
+  test('says how to install the S3 client if it is missing', async () => {
     const words = ['backup', 'list', 's3://bucket/prefix', '--s3-endpoint', 'http://127.0.0.1:1'];
     const env = {
       AWS_ACCESS_KEY_ID: 'id',

@@ -1,6 +1,6 @@
 /**
- * The page that every node serves at `/`, in a real browser, on three real nodes. The tests follow one another: the second
- * kills a node while the page is open, the last kills the one that the page came from.
+ * The status page that every node serves at `/`, in a real browser, on three real nodes. The tests share one open page
+ * and run in order; the last kills the node that served it.
  */
 
 import assert from 'node:assert/strict';
@@ -19,10 +19,10 @@ import { until } from '../support/wait.ts';
 
 const textOf = (reply: unknown): string => Buffer.from(reply as Uint8Array).toString();
 
-/** A key that would do something if it were taken for HTML. */
-const hostileKey = '<img src=x onerror="document.title=1">';
+/** A key that would run a script if it were rendered as HTML. */
+const htmlKey = '<img src=x onerror="document.title=1">';
 
-describe('the page of a node', { skip: skipWithoutBrowser }, () => {
+describe('the status page', { skip: skipWithoutBrowser }, () => {
   let cluster: TestCluster;
   let browser: Browser;
   let page: Page;
@@ -39,38 +39,38 @@ describe('the page of a node', { skip: skipWithoutBrowser }, () => {
   });
 
   const pageOf = (index: number): string => `http://127.0.0.1:${cluster.node(index).httpPort}/`;
-  /** What a node makes of a member. */
+  /** Returns the status of a member as one node sees it. */
   const statusOf = async (index: number, id: string): Promise<string | undefined> => {
     const { members } = (await (await fetch(`${pageOf(index)}status`)).json()) as StatusResponse;
     return members.find((member) => member.id === id)?.status;
   };
-  /** What the buttons of the page do. */
-  const treat = async (id: string, treatment: string): Promise<void> => {
+  /** Injects a fault as the page's buttons do. */
+  const inject = async (id: string, fault: string): Promise<void> => {
     const headers = { 'content-type': 'application/json' };
-    const body = JSON.stringify({ id, treatment });
-    const answer = await fetch(`${pageOf(0)}app/nodes`, { method: 'POST', headers, body });
-    assert.ok(answer.ok, await answer.text());
+    const body = JSON.stringify({ id, treatment: fault });
+    const response = await fetch(`${pageOf(0)}app/nodes`, { method: 'POST', headers, body });
+    assert.ok(response.ok, await response.text());
   };
   const node = (id: string): ReturnType<Page['locator']> => page.locator(`[data-node="${id}"]`);
 
-  test('says that all is well, and who is there', async () => {
+  test('shows a healthy cluster and all its nodes', async () => {
     await page.getByRole('heading', { name: /^All is well/ }).waitFor();
     for (const id of ['n1', 'n2', 'n3']) await node(id).getByText(/^up /).waitFor();
   });
 
-  test('names the keys that are asked for most, whatever they are called', async () => {
+  test('lists hot and large keys, and escapes their names', async () => {
     const client = new RedisClient(cluster.respPort(1));
-    await client.ask(['SET', hostileKey, 'v']);
+    await client.ask(['SET', htmlKey, 'v']);
     await client.ask(['COMMAND', 'DOCS']);
     await client.ask(['SET', 'catalogue', 'x'.repeat(150_000)]);
     await page.getByRole('region', { name: 'Large keys' }).getByText('SET catalogue').waitFor();
     assert.equal(await page.getByRole('region', { name: 'Large keys' }).getByText('COMMAND').count(), 0);
     let isOver = false;
     const load = (async () => {
-      while (!isOver) await client.ask(['GET', hostileKey]);
+      while (!isOver) await client.ask(['GET', htmlKey]);
     })();
     const keys = page.getByRole('region', { name: 'Hot keys' });
-    await keys.getByText(hostileKey).waitFor();
+    await keys.getByText(htmlKey).waitFor();
     await page
       .getByRole('region', { name: 'Commands', exact: true })
       .getByRole('rowheader', { name: 'get' })
@@ -82,7 +82,7 @@ describe('the page of a node', { skip: skipWithoutBrowser }, () => {
     assert.equal(await keys.locator('img').count(), 0);
   });
 
-  test('says which node is down, what to do, and how much waits for it', async () => {
+  test('shows a node that is down, with its remedy and its pending hints', async () => {
     const client = new RedisClient(cluster.respPort(0));
     await client.ask(['DURE.POLICY', 'SET', 'while-away:', 'PA/EC', 'LEADERLESS']);
     await cluster.kill(2);
@@ -92,28 +92,32 @@ describe('the page of a node', { skip: skipWithoutBrowser }, () => {
       .getByText(/\d+ hints pending/)
       .waitFor();
     await page.getByText(/start n3 again/).waitFor();
-    assert.equal(await node('n3').getByRole('link').count(), 0, 'its own page is down too');
-    await treat('n3', 'revive');
+    assert.equal(
+      await node('n3').getByRole('link').count(),
+      0,
+      'a node that is down has no link to its page',
+    );
+    await inject('n3', 'revive');
     await node('n3').getByText(/^up /).waitFor();
     await node('n3').getByText('no hints pending').waitFor();
     await client.ask(['DURE.POLICY', 'UNSET', 'while-away:']);
     client.end();
   });
 
-  test('shows where a key lies', async () => {
+  test('shows the slot and replicas of a key', async () => {
     const client = new RedisClient(cluster.respPort(1));
     const slot = Number(await client.ask(['CLUSTER', 'KEYSLOT', 'cart:7']));
     client.end();
-    const answer = await fetch(`${pageOf(1)}v1/topology?lists=true`);
-    const { partitions, lists } = (await answer.json()) as TopologyResponse;
-    const owners = lists!.read[Math.floor((slot / 16_384) * partitions)]!.map((index) => lists!.ids[index]);
+    const response = await fetch(`${pageOf(1)}v1/topology?lists=true`);
+    const { partitions, lists } = (await response.json()) as TopologyResponse;
+    const replicas = lists!.read[Math.floor((slot / 16_384) * partitions)]!.map((index) => lists!.ids[index]);
     await page.getByRole('link', { name: 'Ring' }).click();
     await page.getByLabel('Where is this key stored?').fill('cart:7');
     await page.getByText(`slot ${slot},`).waitFor();
-    assert.deepEqual(await page.locator('.place li').allInnerTexts(), owners);
+    assert.deepEqual(await page.locator('.place li').allInnerTexts(), replicas);
   });
 
-  test('finds a key, and changes and deletes it, but not over the work of others', async () => {
+  test('finds, edits and deletes a key, and does not overwrite a concurrent change', async () => {
     const client = new RedisClient(cluster.respPort(1));
     const key = 'note:<script>document.title=1</script>';
     await client.ask(['SET', key, '<script>document.title=2</script>', 'EX', '5000']);
@@ -128,7 +132,7 @@ describe('the page of a node', { skip: skipWithoutBrowser }, () => {
     await page.getByText('Saved.').waitFor();
     assert.equal(textOf(await client.ask(['GET', key])), 'changed');
     const seconds = Number(await client.ask(['TTL', key]));
-    assert.ok(seconds > 1000 && seconds <= 5000, `it lives on for ${seconds} s`);
+    assert.ok(seconds > 1000 && seconds <= 5000, `the key keeps its TTL, which is ${seconds} s`);
     await client.ask(['SET', key, 'of somebody else']);
     await value.fill('of one who has not seen that');
     await page.getByRole('button', { name: 'Save' }).click();
@@ -136,7 +140,7 @@ describe('the page of a node', { skip: skipWithoutBrowser }, () => {
     assert.equal(textOf(await client.ask(['GET', key])), 'of somebody else');
     await page.getByRole('button', { name: 'Reload' }).click();
     const isRead = async (): Promise<boolean> => (await value.inputValue()) === 'of somebody else';
-    await until(isRead, 'it is read again', BROWSER_MS);
+    await until(isRead, 'the value is reloaded', BROWSER_MS);
     await page.getByRole('button', { name: 'Delete', exact: true }).click();
     await page.getByRole('button', { name: 'Delete it permanently?' }).click();
     await page.getByText('Deleted.').waitFor();
@@ -145,7 +149,7 @@ describe('the page of a node', { skip: skipWithoutBrowser }, () => {
     client.end();
   });
 
-  test('shows collections, and values that were written without knowing of each other', async () => {
+  test('shows collections and siblings', async () => {
     const client = new RedisClient(cluster.respPort(1));
     await client.ask(['HSET', 'user:1', 'name', 'Ada']);
     for (const text of ['eggs', 'milk']) {
@@ -162,7 +166,7 @@ describe('the page of a node', { skip: skipWithoutBrowser }, () => {
     client.end();
   });
 
-  test('kills, freezes and brings back nodes by a click, under load', async () => {
+  test('kills, freezes, isolates and revives nodes under load', async () => {
     await page.getByRole('link', { name: 'Fault injection' }).click();
     await page.getByRole('slider').fill('80');
     await page.getByText(/^[1-9]\d* requests per second/).waitFor();
@@ -177,27 +181,27 @@ describe('the page of a node', { skip: skipWithoutBrowser }, () => {
     await lag.waitFor({ state: 'hidden' });
     await node('n2').getByRole('button', { name: 'Freeze' }).click();
     await node('n2').getByText('down', { exact: true }).waitFor();
-    assert.ok(isAlive(cluster.node(1).pid), 'it is frozen, not dead');
+    assert.ok(isAlive(cluster.node(1).pid), 'the frozen process is still alive');
     await node('n2').getByRole('button', { name: 'Revive' }).click();
     await node('n2').getByText(/^up /).waitFor();
     await node('n2').getByRole('button', { name: 'Isolate' }).click();
-    await until(async () => (await statusOf(0, 'n2')) === 'down', 'the others miss n2', BROWSER_MS);
-    assert.notEqual(await statusOf(1, 'n2'), 'down', 'it runs, and takes requests');
+    await until(async () => (await statusOf(0, 'n2')) === 'down', 'n1 considers n2 down', BROWSER_MS);
+    assert.notEqual(await statusOf(1, 'n2'), 'down', 'the isolated node still answers requests');
     await node('n2').getByRole('button', { name: 'Restore links' }).click();
-    await until(async () => (await statusOf(0, 'n2')) === 'alive', 'the others hear n2', BROWSER_MS);
+    await until(async () => (await statusOf(0, 'n2')) === 'alive', 'n1 considers n2 alive', BROWSER_MS);
     await lag.waitFor({ state: 'hidden' });
     await page.getByRole('slider').fill('0');
     await page.getByRole('link', { name: 'Overview' }).click();
   });
 
-  test('slows a node down by a click, and mends its links', async () => {
+  test('delays the links of a node, and restores them', async () => {
     const put = async (): Promise<number> => {
       const began = performance.now();
-      const answer = await fetch(`${pageOf(0)}v1/keys/slow?w=2`, { method: 'PUT', body: 'v' });
-      await answer.text();
+      const response = await fetch(`${pageOf(0)}v1/keys/slow?w=2`, { method: 'PUT', body: 'v' });
+      await response.text();
       return performance.now() - began;
     };
-    // Each way takes 100 ms longer, and a second copy is waited for.
+    // Each direction takes 100 ms longer, and the write waits for a second replica.
     const roundTripMs = 200;
     await page.getByRole('link', { name: 'Fault injection' }).click();
     await page.getByRole('slider').fill('40');
@@ -208,23 +212,23 @@ describe('the page of a node', { skip: skipWithoutBrowser }, () => {
       slow = (await put()) >= roundTripMs ? slow + 1 : 0;
       return slow === 5;
     };
-    await until(isSlow, 'no write is quicker than the way there and back', BROWSER_MS);
+    await until(isSlow, 'five consecutive writes take at least a round trip', BROWSER_MS);
     await page.getByRole('slider').fill('0');
     await node('n1').getByRole('button', { name: 'Restore links' }).click();
-    await until(async () => (await put()) < roundTripMs, 'n1 is quick again', BROWSER_MS);
+    await until(async () => (await put()) < roundTripMs, 'n1 is fast again', BROWSER_MS);
     await node('n1').getByRole('button', { name: 'Slow down' }).waitFor();
     await page.getByRole('link', { name: 'Overview' }).click();
   });
 
-  test('brings back a node that was killed a moment before', async () => {
+  test('revives a node immediately after it was killed', async () => {
     const { pid } = cluster.node(1);
     const isUp = async (): Promise<boolean> => (await statusOf(1, 'n2').catch(() => 'down')) === 'alive';
-    for (const treatment of ['kill', 'revive']) await treat('n2', treatment);
+    for (const fault of ['kill', 'revive']) await inject('n2', fault);
     await until(() => !isAlive(pid), 'n2 is killed', BROWSER_MS);
     await until(isUp, 'n2 is back', BROWSER_MS);
   });
 
-  test('takes a node in and out, and says first what that moves', async () => {
+  test('adds and removes a node, and first shows how much data moves', async () => {
     await page.getByRole('link', { name: 'Manage', exact: true }).click();
     const member = (id: string) => page.locator(`[data-member="${id}"]`);
     const plan = page.getByRole('form', { name: 'Planned change' });
@@ -238,10 +242,10 @@ describe('the page of a node', { skip: skipWithoutBrowser }, () => {
     await plan.getByText('n4: holds 75 % of the keys now, 0 % afterwards').waitFor();
     const [npx, dure, ...words] = (await plan.locator('code').textContent())!.split(' ');
     assert.deepEqual([npx, dure], ['npx', 'dure']);
-    const told = execFileSync(DURE[0]!, [...DURE.slice(1), ...words, '--plan'], {
+    const planOutput = execFileSync(DURE[0]!, [...DURE.slice(1), ...words, '--plan'], {
       encoding: 'utf8',
     });
-    assert.match(told, /n4 holds 0 % of the keys, not 75 %[\s\S]*Nothing was changed/);
+    assert.match(planOutput, /n4 holds 0 % of the keys, not 75 %[\s\S]*Nothing was changed/);
     await plan.getByRole('button', { name: 'Cancel', exact: true }).click();
 
     await page.getByRole('link', { name: 'Fault injection' }).click();
@@ -251,7 +255,7 @@ describe('the page of a node', { skip: skipWithoutBrowser }, () => {
     await member('n4').getByRole('button', { name: 'Remove…' }).click();
     await plan.getByText('n4: holds 75 % of the keys now, 0 % afterwards').waitFor();
     const button = plan.getByRole('button', { name: 'Apply' });
-    assert.ok(await button.isDisabled(), 'data may be lost: the name is to be typed');
+    assert.ok(await button.isDisabled(), 'a removal that may lose data requires typing the name');
     await plan.getByLabel(/Type n4 to continue/).fill('n4');
     await button.click();
     await member('n4').waitFor({ state: 'detached' });
@@ -260,34 +264,34 @@ describe('the page of a node', { skip: skipWithoutBrowser }, () => {
     }
   });
 
-  test('says who asked for a change of members, also of another node', async () => {
+  test('shows which user requested a membership change, also at another node', async () => {
     const post = async (path: string, body: object): Promise<void> => {
       const headers = { 'content-type': 'application/json' };
-      const answer = await fetch(`${pageOf(1)}v1/${path}`, {
+      const response = await fetch(`${pageOf(1)}v1/${path}`, {
         method: 'POST',
         headers,
         body: JSON.stringify(body),
       });
-      assert.ok(answer.ok, await answer.text());
+      assert.ok(response.ok, await response.text());
     };
     const isSteady = async (): Promise<boolean> =>
       ((await (await fetch(`${pageOf(1)}status`)).json()) as StatusResponse).change === undefined;
     await page.getByRole('link', { name: 'Overview' }).click();
-    await until(isSteady, 'the change before is over', BROWSER_MS);
-    // The newcomer never says a word, so the change stays under way.
-    const mute = createServer((socket) => socket.destroy())
+    await until(isSteady, 'the previous change has ended', BROWSER_MS);
+    // The joining node never responds, so the change stays in progress.
+    const unresponsive = createServer((socket) => socket.destroy())
       .listen(0, '127.0.0.1')
       .unref();
-    await once(mute, 'listening');
-    const { port } = mute.address() as AddressInfo;
+    await once(unresponsive, 'listening');
+    const { port } = unresponsive.address() as AddressInfo;
     await post('nodes', { id: 'n9', host: '127.0.0.1', peerPort: port, respPort: 0, httpPort: 0 });
     await page.getByText(/Requested by user default from 127\.0\.0\.1:\d+, at n2/).waitFor();
     await post('topology/cancel', {});
     await page.getByText('Membership change in progress').waitFor({ state: 'hidden' });
-    mute.close();
+    unresponsive.close();
   });
 
-  test('sets a policy, and takes it back', async () => {
+  test('sets a policy, and resets it', async () => {
     await page.getByRole('link', { name: 'Manage', exact: true }).click();
     const policies = page.getByRole('region', { name: 'Policies' });
     const plan = policies.getByRole('form', { name: 'Planned change' });
@@ -314,7 +318,7 @@ describe('the page of a node', { skip: skipWithoutBrowser }, () => {
     await page.getByRole('link', { name: 'Overview' }).click();
   });
 
-  test('speaks Korean to a Korean browser, on a phone, and English when asked to', async () => {
+  test('is in Korean for a Korean browser, fits a phone, and switches to English on request', async () => {
     const phone = { locale: 'ko-KR', viewport: { width: 360, height: 740 }, colorScheme: 'dark' } as const;
     const { page: korean } = await openPage(browser, pageOf(1), phone);
     await korean.getByRole('heading', { name: /모두 정상/ }).waitFor();
@@ -326,16 +330,19 @@ describe('the page of a node', { skip: skipWithoutBrowser }, () => {
     assert.ok(Number(width) <= 360, `nothing is wider than the phone: ${width}`);
     await korean.getByRole('button', { name: 'English' }).click();
     await korean.getByRole('heading', { name: /^All is well/ }).waitFor();
-    assert.ok(Number(await korean.evaluate('document.documentElement.scrollWidth')) <= 360, 'in English too');
+    assert.ok(
+      Number(await korean.evaluate('document.documentElement.scrollWidth')) <= 360,
+      'the English page fits the phone too',
+    );
     await korean.getByRole('link', { name: 'Data' }).click();
     await korean.locator('.keys button').first().click();
-    const isInSight = async (): Promise<boolean> =>
+    const isVisible = async (): Promise<boolean> =>
       (await korean.locator('.facts').boundingBox())!.y < phone.viewport.height - 50;
-    await until(isInSight, 'a key that is chosen comes into sight', BROWSER_MS);
+    await until(isVisible, 'the selected key is scrolled into view', BROWSER_MS);
     await korean.context().close();
   });
 
-  test('leads to the pages of other nodes when its own has died', async () => {
+  test('links to the pages of other nodes when its own has died', async () => {
     await cluster.kill(0);
     await page
       .getByRole('alert')
@@ -348,7 +355,7 @@ describe('the page of a node', { skip: skipWithoutBrowser }, () => {
   });
 });
 
-describe('the page of a cluster with a password', { skip: skipWithoutBrowser }, () => {
+describe('the status page of a cluster with a password', { skip: skipWithoutBrowser }, () => {
   let cluster: TestCluster;
   let browser: Browser;
 
@@ -361,7 +368,7 @@ describe('the page of a cluster with a password', { skip: skipWithoutBrowser }, 
     await cluster?.close();
   });
 
-  test('says how the cluster is, and shows and changes no data before one logs in', async () => {
+  test("shows the cluster's status, but neither shows nor changes data before a login", async () => {
     const url = `http://127.0.0.1:${cluster.node(0).httpPort}/`;
     const { page, errors } = await openPage(browser, url);
     await page.locator('[data-node="n1"]').getByText(/^up /).waitFor();
@@ -385,11 +392,11 @@ describe('the page of a cluster with a password', { skip: skipWithoutBrowser }, 
     await page.getByRole('link', { name: 'Overview' }).click();
     await page.getByRole('region', { name: 'Commands', exact: true }).waitFor();
     assert.deepEqual(errors, []);
-    // To look is no work on the cluster: a page that is left open must not fill the audit log.
+    // Polling is not an administrative action, so an open page must not fill the audit log.
     assert.doesNotMatch(cluster.dev.stdout + cluster.dev.stderr, /audit.*token|token.*audit/);
   });
 
-  test('shows a user who is no administrator the data that they may read, and not what others do', async () => {
+  test('shows a non-administrator no client activity, and rejects a write that the user may not make', async () => {
     const client = new RedisClient(cluster.respPort(0));
     await client.ask(['AUTH', 'open sesame']);
     await client.ask(['SET', 'note:1', 'for all']);

@@ -1,6 +1,6 @@
 /**
- * A cluster whose nodes know each other by certificates that it makes itself: founded by one node, joined with tokens, and told from
- * strangers. On loopback that is asked for by `insecure: false`.
+ * A cluster whose nodes authenticate each other with certificates that it issues itself. One node bootstraps it, others
+ * join with tokens, and nodes without a certificate are rejected. On loopback, `insecure: false` enables this.
  */
 
 import assert from 'node:assert/strict';
@@ -13,7 +13,7 @@ import { freePortBase } from '../support/ports.ts';
 import { DURE, run, TestProcess } from '../support/process.ts';
 import { until } from '../support/wait.ts';
 
-describe('a cluster that makes its own certificates', () => {
+describe('a cluster that issues its own certificates', () => {
   const folder = mkdtempSync(join(tmpdir(), 'dure-peer-tls-'));
   const nodes = new Map<string, TestProcess>();
   let base = 0;
@@ -40,7 +40,7 @@ describe('a cluster that makes its own certificates', () => {
 
   const ready = (id: string): Promise<unknown> => nodes.get(id)!.waitForOutput(/node-ready/, 60_000);
 
-  it('is founded by one node, and takes in another by a token alone', async () => {
+  it('is bootstrapped by one node, and admits another with a single-use token', async () => {
     base = await freePortBase(4);
     start('n1', '--insecure', 'false', '--cluster-name', 'shop');
     await ready('n1');
@@ -49,19 +49,19 @@ describe('a cluster that makes its own certificates', () => {
     await ready('n2');
     const [first, second] = ['n1', 'n2'].map((id) => new Redis(portOf(id)));
     await first!.set('a', '1');
-    await until(async () => (await second!.get('a')) === '1', 'the other has it');
+    await until(async () => (await second!.get('a')) === '1', 'n2 reads the key');
     await Promise.all([first!.quit(), second!.quit()]);
-    // Its own key, and not that of the authority.
+    // n2 has its own private key, but not that of the certificate authority.
     const secrets = readdirSync(join(folder, 'n2', 'peers')).filter((name) => name.endsWith('.key'));
     assert.deepEqual(secrets, ['node.key']);
 
     const { code, stderr } = await start('n3', '--join', used).finished(60_000);
     assert.equal(code, 1);
     assert.match(stderr, /the token was already used by "n2"/);
-    await until(() => /join-rejected/.test(nodes.get('n1')!.stdout), 'it is logged');
+    await until(() => /join-rejected/.test(nodes.get('n1')!.stdout), 'the rejection is logged');
   });
 
-  it('has no place for a node without a certificate', async () => {
+  it('rejects a node without a certificate', async () => {
     const plain = start('n3', '--cluster-name', 'shop', '--join', `http://${http('n1')}`);
     const { code, stderr } = await plain.finished(60_000);
     assert.equal(code, 1);
@@ -72,7 +72,7 @@ describe('a cluster that makes its own certificates', () => {
     assert.equal(members.length, 2);
   });
 
-  it('lets a node back in that was restarted, and one that lost its disk by a token for its name', async () => {
+  it('readmits a restarted node, and one that lost its disk if it has a token for its name', async () => {
     await nodes.get('n2')!.end();
     rmSync(join(folder, 'n2'), { recursive: true });
     const foreign = await start('n2', '--join', await token()).finished(60_000);

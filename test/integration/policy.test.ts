@@ -1,6 +1,6 @@
 /**
- * Policies at run time on real processes: set by one node they hold on all, outlive kill -9 and restarts, end
- * equal when two nodes set at once; and what becomes of data that is there when its policy changes.
+ * Run-time policies on real processes. A policy set at one node applies on all, survives kill -9 and restarts, and
+ * converges after concurrent changes. Also covers existing data whose policy changes.
  */
 
 import assert from 'node:assert/strict';
@@ -17,7 +17,7 @@ import { until } from '../support/wait.ts';
 
 type Pairs = Readonly<Record<string, unknown>>;
 
-/** A reply that is a map, as RESP2 sends it. */
+/** Converts a map reply from its flat RESP2 form. */
 function mapOf(reply: unknown): Pairs {
   const flat = reply as readonly unknown[];
   return Object.fromEntries(flat.flatMap((name, i) => (i % 2 === 0 ? [[String(name), flat[i + 1]]] : [])));
@@ -58,7 +58,7 @@ describe('policies at run time', () => {
     return mapOf(await at(index).call('DURE.POLICY', 'SET', prefix, ...words));
   }
 
-  /** The words by which a node goes for a key. */
+  /** Returns the text of the policy that a node applies to a key. */
   async function policyAt(index: number, key: string): Promise<string> {
     return String(mapOf(await at(index).call('DURE.POLICY', 'GET', key)).policy);
   }
@@ -67,22 +67,22 @@ describe('policies at run time', () => {
     return JSON.stringify(await at(index).call('DURE.POLICY', 'LIST'));
   }
 
-  async function knownAt(index: number): Promise<PoliciesStatus> {
-    const answer = await fetch(`http://127.0.0.1:${cluster.node(index).httpPort}/status`);
-    return ((await answer.json()) as { policies: PoliciesStatus }).policies;
+  async function policyStatusAt(index: number): Promise<PoliciesStatus> {
+    const response = await fetch(`http://127.0.0.1:${cluster.node(index).httpPort}/status`);
+    return ((await response.json()) as { policies: PoliciesStatus }).policies;
   }
 
   async function agree(): Promise<boolean> {
     const lists = await Promise.all([0, 1, 2].map(listAt));
-    const known = await Promise.all([0, 1, 2].map(knownAt));
+    const known = await Promise.all([0, 1, 2].map(policyStatusAt));
     return new Set(lists).size === 1 && new Set(known.map(({ inForce }) => inForce)).size === 1;
   }
 
-  function dure(...words: readonly string[]): { code: number | null; out: string; complaints: string } {
+  function dure(...words: readonly string[]): { code: number | null; stdout: string; stderr: string } {
     const [program, ...first] = DURE;
     const args = [...first, ...words, '--data-dir', cluster.directory];
     const { status, stdout, stderr } = spawnSync(program!, args, { encoding: 'utf8', timeout: 20_000 });
-    return { code: status, out: stdout, complaints: stderr };
+    return { code: status, stdout, stderr };
   }
 
   async function valuesAt(index: number, key: string): Promise<{ values: string[]; context: Buffer }> {
@@ -93,7 +93,7 @@ describe('policies at run time', () => {
     };
   }
 
-  it('set by one node hold on all at once, for what is asked next', async (test) => {
+  it('apply on all nodes as soon as the change is acknowledged', async (test) => {
     const began = performance.now();
     assert.deepEqual(await set(0, 'short:', 'PA/EC', 'TTL=90s'), {
       acknowledged: ['n1', 'n2', 'n3'],
@@ -110,14 +110,14 @@ describe('policies at run time', () => {
     assert.equal(await at(1).ttl('other'), -2);
   });
 
-  it('by the command line and by HTTP: the same policies, and clear words', async () => {
+  it('are the same through the command line and HTTP, with clear errors', async () => {
     const set = dure('policy', 'set', 'cart:', 'PA/EC', 'siblings');
-    assert.equal(set.complaints, '');
-    assert.equal(set.out, 'PA/EC SIBLINGS for keys that begin with cart:, on n1, n2, n3.\n');
+    assert.equal(set.stderr, '');
+    assert.equal(set.stdout, 'PA/EC SIBLINGS for keys that begin with cart:, on n1, n2, n3.\n');
     assert.equal(await policyAt(2, 'cart:1'), 'PA/EC SIBLINGS');
     const impossible = dure('policy', 'set', 'cart:', 'R=1', 'W=4');
     assert.deepEqual(
-      [impossible.code, impossible.complaints],
+      [impossible.code, impossible.stderr],
       [1, 'dure: W=4 is impossible with N=3: it must be from 1 to 3\n'],
     );
     const url = `http://127.0.0.1:${cluster.node(1).httpPort}/v1/policies`;
@@ -130,8 +130,8 @@ describe('policies at run time', () => {
       missed: [],
     });
     const list = dure('policy', 'list');
-    assert.match(list.out, /cart: +PA\/EC SIBLINGS .*run-time, .* ago\nlock: +PC\/EC .* strict /);
-    const view = JSON.parse(dure('policy', 'list', '--json').out);
+    assert.match(list.stdout, /cart: +PA\/EC SIBLINGS .*run-time, .* ago\nlock: +PC\/EC .* strict /);
+    const view = JSON.parse(dure('policy', 'list', '--json').stdout);
     assert.equal(view.agreed, true);
     assert.deepEqual(
       view.policies.map(({ prefix }: { prefix: string }) => prefix),
@@ -147,14 +147,14 @@ describe('policies at run time', () => {
     assert.equal(await policyAt(0, 'lock:'), 'PA/EC');
   });
 
-  it('two nodes that set at once end equal, whoever was later', async () => {
+  it('converge after concurrent changes at different nodes', async () => {
     const rounds = 20;
     for (let round = 0; round < rounds; round++) {
       const both = ['PA/EL', 'PC/EL', 'PC/EC'].map((words, index) => set(index, 'race:', words));
       const own = [0, 1, 2].map((index) => set(index, `own${index}:`, 'PC/EC', `TTL=${round + 1}s`));
       await Promise.all([...both, ...own]);
     }
-    await until(agree, 'all nodes go by the same');
+    await until(agree, 'all nodes have the same policies');
     const winner = await policyAt(0, 'race:');
     assert.ok(['PA/EL', 'PC/EL', 'PC/EC'].includes(winner), winner);
     for (const index of [0, 1, 2]) assert.equal(await policyAt(1, `own${index}:`), `PC/EC TTL=${rounds}s`);
@@ -166,7 +166,7 @@ describe('policies at run time', () => {
     ]);
   });
 
-  it('kill -9 of one node while policies are set: whatever was acknowledged it knows again', async (test) => {
+  it('reach a node that was killed while they were set', async (test) => {
     let last = 0;
     let stop = false;
     const missed: string[] = [];
@@ -177,103 +177,110 @@ describe('policies at run time', () => {
         last = i;
       }
     })();
-    await until(() => last >= 3, 'changes that all nodes get');
+    await until(() => last >= 3, 'all nodes have received some changes');
     await cluster.kill(2);
-    await until(() => missed.length >= 3, 'changes that n3 misses');
+    await until(() => missed.length >= 3, 'n3 has missed some changes');
     const before = last;
     await cluster.restart(2);
     const began = performance.now();
     await connect(2);
-    await until(() => last > before + 3, 'changes go on');
+    await until(() => last > before + 3, 'the changes continue');
     stop = true;
     await setting;
-    await until(
-      async () => (await policyAt(2, 'count:')) === `PA/EC TTL=${last}s`,
-      'n3 knows the last change',
-    );
+    await until(async () => (await policyAt(2, 'count:')) === `PA/EC TTL=${last}s`, 'n3 has the last change');
     test.diagnostic(`${last} changes, known ${(performance.now() - began).toFixed(0)} ms after n3 was ready`);
     assert.deepEqual(new Set(missed), new Set(['n3']));
-    await until(agree, 'all nodes go by the same');
+    await until(agree, 'all nodes have the same policies');
   });
 
-  it('kill -9 of the node that takes the changes: those it answered hold everywhere', async () => {
-    let answered = 0;
+  it('keep their acknowledged changes when the node that accepted them is killed', async () => {
+    let acknowledged = 0;
     const setting = (async () => {
       try {
         for (let i = 1; ; i++) {
           await set(1, 'taken:', 'PA/EC', `TTL=${i}s`);
-          answered = i;
+          acknowledged = i;
         }
       } catch {
-        // The connection went with the node.
+        // The connection closed when the node was killed.
       }
     })();
-    await until(() => answered >= 20, 'some changes');
+    await until(() => acknowledged >= 20, '20 changes are acknowledged');
     await cluster.kill(1);
     await setting;
     const at0 = Number(/TTL=(\d+)s/.exec(await policyAt(0, 'taken:'))![1]);
-    // The one under way when it died may have gone out, or not.
-    assert.ok(at0 === answered || at0 === answered + 1, `${at0} of ${answered} answered`);
-    assert.match(dure('policy', 'set', 'absent:', 'PC/EL').out, /Missed: n2\. It uses the previous policy/);
+    // The change in flight at the kill may or may not have been replicated.
+    assert.ok(at0 === acknowledged || at0 === acknowledged + 1, `${at0} of ${acknowledged} answered`);
+    assert.match(
+      dure('policy', 'set', 'absent:', 'PC/EL').stdout,
+      /Missed: n2\. It uses the previous policy/,
+    );
     await cluster.restart(1);
     await connect(1);
-    await until(agree, 'all nodes go by the same');
-    assert.equal(await policyAt(1, 'absent:'), 'PC/EL', 'set while it was away');
+    await until(agree, 'all nodes have the same policies');
+    assert.equal(await policyAt(1, 'absent:'), 'PC/EL', 'n2 has the policy that was set while it was down');
   });
 
-  it('kill -9 of all: kept', async () => {
+  it('survive kill -9 of all nodes', async () => {
     const before = await listAt(0);
-    const { fingerprint } = await knownAt(0);
+    const { fingerprint } = await policyStatusAt(0);
     await Promise.all([0, 1, 2].map((index) => cluster.kill(index)));
     await Promise.all([0, 1, 2].map((index) => cluster.restart(index)));
     for (const index of [0, 1, 2]) await connect(index);
     for (const index of [0, 1, 2]) {
       assert.equal(await listAt(index), before);
-      assert.equal((await knownAt(index)).fingerprint, fingerprint);
+      assert.equal((await policyStatusAt(index)).fingerprint, fingerprint);
     }
   });
 
-  it('last-write-wins to siblings and back, over data that is there: nothing is lost by the change', async () => {
+  it('lose no existing data when they switch from last-write-wins to siblings and back', async () => {
     const keys = Array.from({ length: 50 }, (_, i) => `doc:${i}`);
     await Promise.all(keys.map((key, i) => at(i % 3).set(key, 'old')));
     await set(0, 'doc:', 'PA/EC', 'SIBLINGS');
     for (const [i, key] of keys.entries()) assert.deepEqual((await valuesAt(i % 3, key)).values, ['old']);
 
-    // A blind write has not seen what was there before the change either: both stay.
+    // A blind write has not seen the earlier value, so both remain.
     await Promise.all(keys.map((key, i) => at((i + 1) % 3).set(key, 'new')));
     for (const [i, key] of keys.entries()) {
       assert.deepEqual((await valuesAt(i % 3, key)).values, ['new', 'old'], key);
     }
-    // One with the context of a read replaces what that saw, as ever.
+    // A write with a context replaces the values that the context has seen.
     const { context } = await valuesAt(0, 'doc:0');
     await at(1).call('DURE.SET', 'doc:0', 'merged', 'CONTEXT', context);
     assert.deepEqual((await valuesAt(2, 'doc:0')).values, ['merged']);
 
     await set(2, 'doc:', 'PA/EC', 'LWW');
     for (const [i, key] of keys.slice(1).entries()) {
-      assert.deepEqual((await valuesAt(i % 3, key)).values, ['new', 'old'], 'still there for who looks');
-      assert.equal(await at(i % 3).get(key), 'new', 'the newest for who asks for one');
+      assert.deepEqual(
+        (await valuesAt(i % 3, key)).values,
+        ['new', 'old'],
+        'DURE.GET still returns both siblings',
+      );
+      assert.equal(await at(i % 3).get(key), 'new', 'GET returns the newest sibling');
     }
-    // The first write under last-write-wins is later than both, and so they go.
+    // The first write under last-write-wins is later than both siblings, and replaces them.
     await at(0).set('doc:1', 'last');
     assert.deepEqual((await valuesAt(1, 'doc:1')).values, ['last']);
     assert.equal(await at(1).del('doc:2'), 1);
     assert.deepEqual((await valuesAt(0, 'doc:2')).values, []);
-    assert.equal(await at(2).append('doc:3', '!'), 4, 'an update goes on from the newest');
+    assert.equal(await at(2).append('doc:3', '!'), 4, 'an update starts from the newest sibling');
     assert.deepEqual((await valuesAt(0, 'doc:3')).values, ['new!']);
-    // And to siblings again: what is there stands as one value.
+    // After switching back to siblings, the existing value is one sibling.
     await set(1, 'doc:', 'PA/EC', 'SIBLINGS');
     await at(2).set('doc:1', 'beside');
     assert.deepEqual((await valuesAt(0, 'doc:1')).values, ['beside', 'last']);
   });
 
-  it('for one command: by pipelines, RESP3 clients and our own, with one node away', async () => {
+  it('are overridden for one command, in pipelines, RESP3 and the TypeScript client, with one node down', async () => {
     await cluster.kill(2);
-    await until(async () => (await awayAt(0)) === 1 && (await awayAt(1)) === 1, 'n3 is known to be away');
+    await until(
+      async () => (await unreachableAt(0)) === 1 && (await unreachableAt(1)) === 1,
+      'n3 is detected as unreachable',
+    );
     const resp3 = createClient({ url: `redis://127.0.0.1:${cluster.respPort(1)}`, RESP: 3 });
     const own = await connectDure<string>({ nodes: [`127.0.0.1:${cluster.respPort(0)}`] });
     try {
-      // Strict, and all three are needed: refused, while the same command by itself goes through.
+      // A strict write that needs all three replicas is rejected, while the same command under the policy succeeds.
       const all = ['DURE.WITH', 'R=1', 'W=3', 'STRICT', 'DO'] as const;
       const replies = await at(0)
         .pipeline()
@@ -317,10 +324,10 @@ describe('policies at run time', () => {
     await connect(2);
   });
 
-  it('to strict without a gap: set, see that nobody was missed, repair', async () => {
+  it('serve all earlier writes after a switch to strict that missed no node and was followed by a repair', async () => {
     await set(0, 'gap:', 'PA/EL');
     await Promise.all([1, 2].map((index) => cluster.kill(index)));
-    await until(async () => (await awayAt(0)) === 2, 'n1 is alone');
+    await until(async () => (await unreachableAt(0)) === 2, 'n1 has detected both peers as unreachable');
     const keys = Array.from({ length: 30 }, (_, i) => `gap:${i}`);
     await Promise.all(keys.map((key) => at(0).set(key, 'early')));
     await Promise.all([1, 2].map((index) => cluster.restart(index)));
@@ -328,40 +335,50 @@ describe('policies at run time', () => {
     await untilConnected([0, 1, 2].map((index) => cluster.node(index).httpPort));
     assert.deepEqual((await set(1, 'gap:', 'PC/EC')).missed, []);
     const repair = dure('repair');
-    assert.equal(repair.code, 0, repair.complaints);
+    assert.equal(repair.code, 0, repair.stderr);
     await cluster.kill(0);
     for (const key of keys) assert.equal(await at(2).get(key), 'early', key);
     await cluster.restart(0);
     await connect(0);
   });
 
-  it('a strict read does not vouch for what was written with W=1 before', async () => {
+  it('let a strict read miss an earlier write with W=1, until its replica returns', async () => {
     await set(0, 'early:', 'PA/EL');
-    const away = [1, 2].map((index) => cluster.node(index));
-    // They were started anew above: their processes are not those of cluster.json any more.
-    const pids = away.map(({ httpPort }) => pidAt(httpPort));
+    const frozen = [1, 2].map((index) => cluster.node(index));
+    // Earlier tests restarted these nodes, so their pids are no longer those in cluster.json.
+    const pids = frozen.map(({ httpPort }) => pidAt(httpPort));
     for (const pid of pids) process.kill(await pid, 'SIGSTOP');
     try {
-      await until(async () => (await awayAt(0)) === 2, 'n1 takes the two for dead');
-      assert.equal(await at(0).set('early:k', 'acknowledged'), 'OK', 'W=1: by n1 alone');
+      await until(async () => (await unreachableAt(0)) === 2, 'n1 has detected both peers as unreachable');
+      assert.equal(
+        await at(0).set('early:k', 'acknowledged'),
+        'OK',
+        'n1 alone acknowledges a write with W=1',
+      );
       await cluster.kill(0);
     } finally {
       for (const pid of pids) process.kill(await pid, 'SIGCONT');
     }
-    await until(async () => (await awayAt(1)) === 1 && (await awayAt(2)) === 1, 'n2 and n3 have each other');
+    await until(
+      async () => (await unreachableAt(1)) === 1 && (await unreachableAt(2)) === 1,
+      'n2 and n3 reach each other',
+    );
     assert.deepEqual(await set(1, 'early:', 'PC/EC'), { acknowledged: ['n2', 'n3'], missed: ['n1'] });
-    assert.equal(await at(2).get('early:k'), null, 'two of three never heard of it, and may answer');
+    assert.equal(await at(2).get('early:k'), null, 'the quorum of n2 and n3 never received the write');
     await cluster.restart(0);
     await connect(0);
     assert.equal(await policyAt(0, 'early:k'), 'PC/EC');
-    await until(async () => (await at(2).get('early:k')) === 'acknowledged', 'not lost: n1 had it');
-    // From here on it is on a quorum, and stays seen.
+    await until(
+      async () => (await at(2).get('early:k')) === 'acknowledged',
+      'the write is readable once n1 is back',
+    );
+    // The write is now on a quorum, so it stays visible.
     for (const index of [0, 1, 2]) assert.equal(await at(index).get('early:k'), 'acknowledged');
   });
 
-  async function awayAt(index: number): Promise<number> {
-    const answer = await fetch(`http://127.0.0.1:${cluster.node(index).httpPort}/status`);
-    const { members } = (await answer.json()) as { members: readonly { reachable: boolean }[] };
+  async function unreachableAt(index: number): Promise<number> {
+    const response = await fetch(`http://127.0.0.1:${cluster.node(index).httpPort}/status`);
+    const { members } = (await response.json()) as { members: readonly { reachable: boolean }[] };
     return members.filter(({ reachable }) => !reachable).length;
   }
 

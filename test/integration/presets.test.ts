@@ -1,6 +1,6 @@
 /**
- * What each policy does on each side of a cut, and what is seen after it: measured on real processes, held
- * against the rules of the design, and against the tables in docs/concepts/consistency.md.
+ * The behaviour of each policy on each side of a network partition and after it, measured on real processes. It must
+ * match the rules of the design and the tables in docs/concepts/consistency.md.
  */
 
 import assert from 'node:assert/strict';
@@ -20,7 +20,7 @@ import { closeHttp } from '../nemesis/http.ts';
 
 const n = 3;
 
-/** What the rules of the design say. */
+/** Returns the outcome that the rules of the design predict. */
 function expected(text: string, { nodes, sides, replicas }: Situation): Outcome {
   const { r, w, strict, conflicts } = policyFromText(text, n);
   // Linearizable: a read or write needs a majority, or R or W if that is more.
@@ -29,7 +29,7 @@ function expected(text: string, { nodes, sides, replicas }: Situation): Outcome 
     ? [Math.max(r, Math.floor(n / 2) + 1), Math.max(w, Math.floor(n / 2) + 1)]
     : [r, w];
   const outcomes = sides.map((side, i) => {
-    // Nobody can stand in where all nodes are replicas.
+    // There are no fallback nodes if all nodes are replicas.
     const reached = strict || nodes === n ? replicas[i]! : side.length;
     const write = reached >= writeNeeds ? 'ok' : 'TRYAGAIN';
     return { write, read: reached < readNeeds ? 'TRYAGAIN' : write === 'ok' ? 'own' : 'old' };
@@ -39,7 +39,7 @@ function expected(text: string, { nodes, sides, replicas }: Situation): Outcome 
   return { sides: outcomes, healed: kept.length === 0 ? 'old' : kept.join(' + ') };
 }
 
-/** Rows spelled out, so that a mistake in the rule above cannot hide one in the system. */
+/** Explicit outcomes, so that a mistake in the rule above cannot hide one in the system. */
 const spelledOut: readonly [policy: string, situation: string, sides: string, healed: string][] = [
   ['PA/EL', '2|1', 'ok own, ok own', 'side 2'],
   ['PA/EC', '2|1', 'ok own, TRYAGAIN TRYAGAIN', 'side 1'],
@@ -52,19 +52,19 @@ const spelledOut: readonly [policy: string, situation: string, sides: string, he
   ['PA/EC SIBLINGS', '2|2 of four nodes', 'ok own, ok own', 'side 1 + side 2'],
 ];
 
-describe('policies while the network is cut', async () => {
+describe('policies during a network partition', async () => {
   after(closeHttp);
   const measured: Measured = await measure();
 
   for (const situation of SITUATIONS) {
-    it(`${situation.name}: each policy does what the design says`, () => {
+    it(`behave as the design predicts: ${situation.name}`, () => {
       for (const policy of POLICIES) {
         assert.deepEqual(measured.get(policy)!.get(situation.name), expected(policy, situation), policy);
       }
     });
   }
 
-  it('the rows that matter most, word by word', () => {
+  it('have the explicitly listed outcomes in the most important cases', () => {
     for (const [policy, situation, sides, healed] of spelledOut) {
       const outcome = measured.get(policy)!.get(situation)!;
       const text = outcome.sides.map(({ write, read }) => `${write} ${read}`).join(', ');
@@ -72,7 +72,7 @@ describe('policies while the network is cut', async () => {
     }
   });
 
-  it('docs/concepts/consistency.md has these tables (npm run docs -- policies makes them)', () => {
+  it('match the tables of docs/concepts/consistency.md (npm run docs -- policies regenerates them)', () => {
     assert.equal(documentedTables(consistencyDocument()), presetTables(measured));
   });
 });

@@ -71,7 +71,7 @@ describe('RDB files of a real server', { skip: skipWithout('redis-server') }, ()
       ],
     ],
   ] as const) {
-    it(`large collections are cut into small pieces, with ${name}`, async (context) => {
+    it(`large collections are split into small pieces, with ${name}`, async (context) => {
       const redis = await start(context);
       for (const setting of settings) await redis.ask(['CONFIG', 'SET', ...setting]);
       assert.ok(!((await redis.ask(['EVAL', fill, '0'])) instanceof ErrorReply));

@@ -17,7 +17,7 @@ const fromNothing = 'ACL SETUSER shop on >s3cret ~shop:* +get +set'.split(' ');
 const shop = { username: 'shop', password: 's3cret' };
 const finder = { username: 'finder', password: 'f1nd' };
 
-describe('the rights that docs/operating/users.md recommends', () => {
+describe('the permissions that docs/operating/users.md recommends', () => {
   let cluster: TestCluster;
   let admin: RedisClient;
 
@@ -97,8 +97,8 @@ describe('the rights that docs/operating/users.md recommends', () => {
       for (const args of [['ACL', 'SETUSER', 'shop', 'reset'], user, forLibraries!])
         assert.equal(show(await admin.ask(args)), '+OK');
       for (const words of ['CLIENT KILL ID 1', 'CLIENT LIST', 'CLIENT UNBLOCK 1', 'FLUSHALL', 'GET other'])
-        for (const who of ['shop', 'finder'])
-          assert.equal(await isAllowed(who, words), false, `${who}: ${words}`);
+        for (const username of ['shop', 'finder'])
+          assert.equal(await isAllowed(username, words), false, `${username}: ${words}`);
       // Lettuce and StackExchange.Redis find the nodes by CLUSTER NODES, and redis-py asks for COMMAND.
       for (const words of ['CLUSTER NODES', 'CLUSTER SHARDS', 'COMMAND', 'READONLY'])
         assert.equal(await isAllowed('shop', words), true, words);

@@ -1,8 +1,8 @@
 /**
- * Links between real nodes over real sockets that are cut and heal: a link is used again within a second,
- * however it was cut and for however long; and while it is cut, the third node says that both live.
+ * Links between real nodes over real sockets are interrupted and restored. A link is in use again within a second,
+ * however it failed and for how long. Meanwhile both ends stay alive through indirect probes by the third node.
  *
- * `DURE_CUT_SECONDS=4,60` takes other lengths of the cut than those of `npm test`.
+ * `DURE_CUT_SECONDS=4,60` sets the durations of the interruption.
  */
 
 import assert from 'node:assert/strict';
@@ -27,16 +27,16 @@ const clock = new SystemClock();
 const random = new SecureRandom();
 const cutSeconds = (process.env.DURE_CUT_SECONDS ?? '4').split(',').map(Number);
 
-interface PumpedMachine {
+interface RunningNode {
   readonly node: Node;
   stop(): Promise<void>;
 }
 
-async function machine(
+async function startNode(
   id: string,
   members: readonly Member[],
   proxies: Map<string, Link>,
-): Promise<PumpedMachine> {
+): Promise<RunningNode> {
   const driver = new NodeDriver({ clock });
   const own = members.find((member) => member.id === id)!;
   const transport = new TcpTransport({
@@ -83,17 +83,17 @@ async function machine(
   };
 }
 
-describe('a link between two nodes is cut and heals', () => {
+describe('an interrupted link between two nodes', () => {
   const proxies = new Map<string, Link>();
-  const machines = new Map<string, PumpedMachine>();
+  const nodes = new Map<string, RunningNode>();
 
   const view = (observer: string, peer: string): MemberView =>
-    machines
+    nodes
       .get(observer)!
       .node.members()
       .find((member) => member.id === peer)!;
   const allLive = (): boolean =>
-    [...machines.values()].every(({ node }) => node.members().every((member) => member.live));
+    [...nodes.values()].every(({ node }) => node.members().every((member) => member.live));
   const proxiesOf = (a: string, b: string): Link[] => [proxies.get(`${a}>${b}`)!, proxies.get(`${b}>${a}`)!];
 
   before(async () => {
@@ -113,24 +113,24 @@ describe('a link between two nodes is cut and heals', () => {
         proxies.set(`${from.id}>${to.id}`, await Link.open(to.peerPort));
       }
     }
-    for (const id of ids) machines.set(id, await machine(id, members, proxies));
-    await until(allLive, 'all see each other');
+    for (const id of ids) nodes.set(id, await startNode(id, members, proxies));
+    await until(allLive, 'all nodes reach each other');
   });
 
   after(async () => {
-    for (const { stop } of machines.values()) await stop();
+    for (const { stop } of nodes.values()) await stop();
     for (const proxy of proxies.values()) await proxy.close();
   });
 
   for (const seconds of cutSeconds) {
-    for (const how of ['silent', 'reset'] as const) {
-      const words = how === 'silent' ? 'swallows everything' : 'refuses connections';
-      it(`a link that ${words} for ${seconds} s is used again within a second`, async () => {
-        for (const proxy of proxiesOf('a', 'b')) proxy.cut(how);
+    for (const mode of ['silent', 'reset'] as const) {
+      const behaviour = mode === 'silent' ? 'drops all traffic' : 'refuses connections';
+      it(`is in use again within a second, after it ${behaviour} for ${seconds} s`, async () => {
+        for (const proxy of proxiesOf('a', 'b')) proxy.cut(mode);
         const cutAt = performance.now();
-        await until(() => !view('a', 'b').live && !view('b', 'a').live, 'the cut is noticed', 2500);
-        const noticedMs = performance.now() - cutAt;
-        await delay(seconds * 1000 - noticedMs);
+        await until(() => !view('a', 'b').live && !view('b', 'a').live, 'the interruption is detected', 2500);
+        const detectedMs = performance.now() - cutAt;
+        await delay(seconds * 1000 - detectedMs);
         for (const [one, other] of [
           ['a', 'b'],
           ['b', 'a'],
@@ -142,24 +142,24 @@ describe('a link between two nodes is cut and heals', () => {
         for (const proxy of proxiesOf('a', 'b')) proxy.heal();
         const healedAt = performance.now();
         await until(allLive, 'the link is used again', 5000);
-        const againMs = performance.now() - healedAt;
-        assert.ok(againMs <= 1000, `used again after ${Math.round(againMs)} ms`);
-        // And it stays in use.
-        const calmUntil = performance.now() + 500;
-        while (performance.now() < calmUntil) {
-          assert.ok(allLive(), 'a link that healed stays in use');
+        const recoveredMs = performance.now() - healedAt;
+        assert.ok(recoveredMs <= 1000, `used again after ${Math.round(recoveredMs)} ms`);
+        // The link must not flap.
+        const stableUntil = performance.now() + 500;
+        while (performance.now() < stableUntil) {
+          assert.ok(allLive(), 'a restored link stays in use');
           await delay(10);
         }
       });
     }
   }
 
-  it('one direction swallows everything: both sides avoid the link, and use it again', async () => {
-    const [there] = proxiesOf('a', 'b');
-    there!.cut('silent');
-    await until(() => !view('a', 'b').live && !view('b', 'a').live, 'the cut is noticed', 4000);
+  it('is avoided by both sides if one direction drops all traffic, and is then used again', async () => {
+    const [outbound] = proxiesOf('a', 'b');
+    outbound!.cut('silent');
+    await until(() => !view('a', 'b').live && !view('b', 'a').live, 'the interruption is detected', 4000);
     assert.equal(view('a', 'b').status, 'alive');
-    there!.heal();
+    outbound!.heal();
     const healedAt = performance.now();
     await until(allLive, 'the link is used again', 5000);
     assert.ok(performance.now() - healedAt <= 1000);

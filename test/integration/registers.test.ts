@@ -1,7 +1,7 @@
 /**
- * Keys as registers, on real processes, judged by the search in `sim/linearizability`: with a strict quorum and
- * R+W>N no read is stale and none goes backwards, whatever is done to the nodes; with the same numbers and a
- * sloppy quorum one can be made stale at will.
+ * Histories of keys on real processes, checked for linearizability (`sim/linearizability`). With a strict quorum and
+ * R+W>N, no read is stale or goes backwards under any fault. With a sloppy quorum of the same sizes, a stale read can
+ * be produced on purpose.
  */
 
 import assert from 'node:assert/strict';
@@ -18,20 +18,20 @@ import { closeHttp } from '../nemesis/http.ts';
 import { RegisterLoad } from '../support/register-load.ts';
 import { delay, until } from '../support/wait.ts';
 
-/** Policies that promise registers, by prefix. */
+/** The policies that guarantee linearizability, by prefix. */
 const strict: Readonly<Record<string, string>> = {
   'r2w2:': 'PC/EC',
   'r1w3:': 'R=1 W=3 STRICT',
   'r3w1:': 'R=3 W=1 STRICT',
   'r2w3:': 'R=2 W=3 STRICT',
 };
-/** And those that do not, under the same faults: that the judge finds them out shows that it can. */
-const loose: Readonly<Record<string, string>> = { 'r1w1:': 'R=1 W=1 STRICT', 'pael:': 'PA/EL' };
+/** Policies that do not. They run under the same faults, to show that the checker can detect a violation. */
+const weak: Readonly<Record<string, string>> = { 'r1w1:': 'R=1 W=1 STRICT', 'pael:': 'PA/EL' };
 const keysOfPrefix = 4;
 const workers = 8;
 
-/** Faults one after the other; a node each time, or links. */
-async function torment(cluster: NemesisCluster): Promise<void> {
+/** Injects a sequence of faults into nodes and links. */
+async function injectFaults(cluster: NemesisCluster): Promise<void> {
   const [n1, n2, n3] = cluster.nodes as [NemesisNode, NemesisNode, NemesisNode];
   const cut = (mode: 'reset' | 'silent', ...links: [NemesisNode, NemesisNode][]): void => {
     for (const [a, b] of links) {
@@ -39,13 +39,13 @@ async function torment(cluster: NemesisCluster): Promise<void> {
       cluster.link(b.index, a.index).cut(mode);
     }
   };
-  const killed = async (node: NemesisNode, ms: number): Promise<void> => {
+  const killAndRestart = async (node: NemesisNode, ms: number): Promise<void> => {
     await cluster.kill(node);
     await delay(ms);
     await cluster.startNode(node);
   };
   await delay(1000);
-  await killed(n1, 1500);
+  await killAndRestart(n1, 1500);
   await delay(1000);
   cut('reset', [n2, n1], [n2, n3]);
   await delay(2500);
@@ -59,10 +59,10 @@ async function torment(cluster: NemesisCluster): Promise<void> {
   await delay(2500);
   await cluster.healAll();
   cluster.link(n2.index, n3.index).cut('reset');
-  await killed(n1, 500);
+  await killAndRestart(n1, 500);
   await delay(1000);
   await cluster.healAll();
-  await Promise.all(cluster.nodes.map((node) => killed(node, 300)));
+  await Promise.all(cluster.nodes.map((node) => killAndRestart(node, 300)));
   await delay(500);
   cut('reset', [n1, n2], [n1, n3], [n2, n3]);
   await delay(1000);
@@ -74,10 +74,10 @@ async function torment(cluster: NemesisCluster): Promise<void> {
 describe('registers on real processes', () => {
   after(closeHttp);
 
-  it('strict R+W>N: no stale read and none backwards, through kills, cuts and freezes', async (test) => {
+  it('a strict quorum with R+W>N is linearizable through kills, network partitions and freezes', async (test) => {
     const directory = mkdtempSync(join(tmpdir(), 'dure-registers-'));
     test.after(() => rmSync(directory, { recursive: true, force: true, maxRetries: 3 }));
-    const policies = Object.entries({ ...strict, ...loose }).map(([prefix, policy]) => ({ prefix, policy }));
+    const policies = Object.entries({ ...strict, ...weak }).map(([prefix, policy]) => ({ prefix, policy }));
     const cluster = await NemesisCluster.start({
       ...{ nodes: 3, directory, smallDisks: [], links: true, strictPolicy: 'PC/EC' },
       settings: { clusterName: 'registers', policies },
@@ -91,7 +91,7 @@ describe('registers on real processes', () => {
     const keys = policies.flatMap(({ prefix }) => Array.from({ length: keysOfPrefix }, (_, i) => prefix + i));
     const load = new RegisterLoad(7, clients, keys);
     load.begin(workers);
-    await torment(cluster);
+    await injectFaults(cluster);
     await load.end();
     assert.deepEqual(cluster.crashes, []);
 
@@ -102,22 +102,25 @@ describe('registers on real processes', () => {
       const good = ops.filter(({ outcome }) => outcome === 'ok').length;
       test.diagnostic(`${policy}: ${ops.length} requests, ${good} ok`);
       assert.deepEqual(checkHistory(ops, []).violations, [], policy);
-      // Those that need all three replicas are answered between the faults only.
+      // Policies that need all three replicas succeed only between the faults.
       const goodMin = policy === 'PC/EC' ? 200 : 40;
       assert.ok(good > goodMin, `${policy}: only ${good} of ${ops.length} requests were answered`);
     }
     const control = checkHistory(
-      load.history.filter((op) => isOf(op, loose)),
+      load.history.filter((op) => isOf(op, weak)),
       [],
     );
     const { readsBackwards, strictViolated } = control;
     test.diagnostic(
       `R=1 W=1: ${readsBackwards} stale or backward reads, ${strictViolated} of 8 keys violated`,
     );
-    assert.ok(strictViolated > 0 && readsBackwards > 0, 'the faults were felt, and the judge sees it');
+    assert.ok(
+      strictViolated > 0 && readsBackwards > 0,
+      'the checker detects violations under the weak policies',
+    );
   });
 
-  it('sloppy with the same numbers: a stale read, made on purpose', async (test) => {
+  it('a sloppy quorum with R+W>N serves a stale read during a network partition', async (test) => {
     const policies = { 'sloppy:': 'R=2 W=2 SLOPPY', 'strict:': 'R=2 W=2 STRICT' };
     await Experiment.run({ nodes: 5, policies, print: () => {} }, async (experiment) => {
       const clients = experiment.cluster.nodes.map(
@@ -129,37 +132,37 @@ describe('registers on real processes', () => {
       await until(() => clients.every((client) => client.isUp()), 'every client is connected');
       const sloppy = 'sloppy:{account}';
       const other = 'strict:{account}';
-      const owners = await experiment.replicasOf(sloppy);
+      const replicas = await experiment.replicasOf(sloppy);
       assert.deepEqual(
         await experiment.replicasOf(other),
-        owners,
+        replicas,
         'the tag puts both keys on the same nodes',
       );
-      const others = [1, 2, 3, 4, 5].filter((node) => !owners.includes(node));
-      const [owner, standIn] = [clients[owners[0]! - 1]!, clients[others[0]! - 1]!];
+      const others = [1, 2, 3, 4, 5].filter((node) => !replicas.includes(node));
+      const [replica, fallback] = [clients[replicas[0]! - 1]!, clients[others[0]! - 1]!];
       const load = new RegisterLoad(1, clients, [sloppy, other]);
-      for (const key of [sloppy, other]) assert.equal((await load.request(owner, key, true)).outcome, 'ok');
+      for (const key of [sloppy, other]) assert.equal((await load.request(replica, key, true)).outcome, 'ok');
 
-      await experiment.partition(owners, others);
-      const write = await load.request(standIn, sloppy, true);
-      const read = await load.request(owner, sloppy, false);
-      assert.equal(write.outcome, 'ok', 'two stand-ins acknowledge: W=2');
+      await experiment.partition(replicas, others);
+      const write = await load.request(fallback, sloppy, true);
+      const read = await load.request(replica, sloppy, false);
+      assert.equal(write.outcome, 'ok', 'two fallback nodes acknowledge the write, which meets W=2');
       assert.deepEqual(
         [read.outcome, read.seen],
         ['ok', 'v0.'],
-        'two owners answer, R=2, with the value before',
+        'two replicas meet R=2, and return the previous value',
       );
-      const refused = await load.request(standIn, other, true);
+      const refused = await load.request(fallback, other, true);
       assert.deepEqual(
         [refused.outcome, refused.code],
         ['fail', 'TRYAGAIN'],
-        'strict: stand-ins do not count',
+        'fallback nodes do not count towards a strict quorum',
       );
-      await load.request(owner, other, false);
+      await load.request(replica, other, false);
 
       await experiment.heal();
-      const healed = await load.request(owner, sloppy, false);
-      assert.equal(healed.seen, write.value, 'the hint was handed over: nothing acknowledged is lost');
+      const healed = await load.request(replica, sloppy, false);
+      assert.equal(healed.seen, write.value, 'the hint was delivered, so the acknowledged write is not lost');
       const byKey = (key: string): Op[] => load.history.filter((op) => op.key === key);
       assert.deepEqual(
         checkHistory(byKey(sloppy), []).violations.map(({ guarantee }) => guarantee),

@@ -1,6 +1,6 @@
 /**
- * `dure repair` on real processes: rows vanish from one disk behind the node's back, and are there again
- * after it, on the disk itself; and what it says while nothing is to be done, or cannot be.
+ * `dure repair` on real processes. It restores rows that were deleted from the disk of a stopped node, and reports when
+ * there is nothing to repair or a member is down.
  */
 
 import assert from 'node:assert/strict';
@@ -35,10 +35,11 @@ describe('dure repair', () => {
     return run(argv, { env: { NO_COLOR: '1' }, timeoutMs: 60_000 });
   }
 
-  const linked = (): Promise<void> => untilConnected(cluster.file().nodes.map(({ httpPort }) => httpPort));
+  const untilAllConnected = (): Promise<void> =>
+    untilConnected(cluster.file().nodes.map(({ httpPort }) => httpPort));
 
-  /** The disk of a node that is stopped. */
-  async function disk<T>(index: number, look: (storage: Storage) => Promise<T>): Promise<T> {
+  /** Opens the storage of a stopped node. */
+  async function withStorage<T>(index: number, use: (storage: Storage) => Promise<T>): Promise<T> {
     const directory = join(cluster.directory, cluster.node(index).id, 'data');
     const storage = new DiskStorage(directory, {
       random: new SecureRandom(),
@@ -46,7 +47,7 @@ describe('dure repair', () => {
       durability: 'always',
     });
     try {
-      return await look(storage);
+      return await use(storage);
     } finally {
       await new Promise<void>((resolve) => storage.close(() => resolve()));
     }
@@ -59,8 +60,8 @@ describe('dure repair', () => {
       );
     });
 
-  it('says what it did in one line, and what is wrong with the words it is given', async () => {
-    await linked();
+  it('prints a one-line summary, and rejects invalid arguments', async () => {
+    await untilAllConnected();
     const all = await repair();
     assert.equal(all.code, 0, all.stderr);
     assert.match(
@@ -72,18 +73,18 @@ describe('dure repair', () => {
     assert.equal((await repair('--node', '127.0.0.1:1')).code, 1);
   });
 
-  it('brings back what a disk lost', async () => {
+  it('restores the rows that a disk has lost', async () => {
     await cluster.kill(2, 'SIGTERM');
-    const lost = await disk(2, async (storage) => {
+    const lost = await withStorage(2, async (storage) => {
       const rows = await rowsOf(storage);
       const batch = rows.filter((_, i) => i % 2 === 0).map(({ key }) => ({ key, value: undefined }));
       await new Promise<void>((resolve) => storage.write(batch, 'always', () => resolve()));
       assert.equal((await rowsOf(storage)).length, rows.length - batch.length);
       return batch.length;
     });
-    assert.ok(lost >= rowsWritten / 2 - 1, `${lost} rows taken away`);
+    assert.ok(lost >= rowsWritten / 2 - 1, `${lost} rows were deleted`);
     await cluster.restart(2);
-    await linked();
+    await untilAllConnected();
     const { code, stdout, stderr } = await repair('--json');
     assert.equal(code, 0, stderr);
     const lines = stdout
@@ -96,11 +97,11 @@ describe('dure repair', () => {
     assert.equal(last.equal, 3072);
     assert.ok(lines.length > 2);
     await cluster.kill(2, 'SIGTERM');
-    const held = await disk(2, rowsOf);
+    const held = await withStorage(2, rowsOf);
     assert.equal(held.length, rowsWritten);
   });
 
-  it('tells which pairs it could not repair while a member is away', async () => {
+  it('fails and names the member if one is down', async () => {
     // The previous test left n3 stopped.
     const { code, stderr } = await repair();
     assert.equal(code, 1);

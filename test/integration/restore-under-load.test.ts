@@ -44,7 +44,7 @@ function transfer({ accounts, usesScript }: Bank, round: number): Argument[][] {
   return [['MULTI'], ...accounts.map((account, at) => ['INCRBY', account, amounts[at]!]), ['EXEC']];
 }
 
-test('a backup under load, with kill -9 of a node, restores the right totals', async (context) => {
+test('a backup under load, with kill -9 of a node, restores the correct totals and all acknowledged writes', async (context) => {
   const location = mkdtempSync(join(tmpdir(), 'dure-restore-load-'));
   const source = await TestCluster.start({ hasLongTimeouts: true });
   let target: TestCluster | undefined;
@@ -71,8 +71,8 @@ test('a backup under load, with kill -9 of a node, restores the right totals', a
     ]);
   }
 
-  // Each client has its own bank, and writes a receipt after each transfer. None is connected to the node that is killed.
-  const receipts: string[][] = banks.map(() => []);
+  // Each client has its own bank, and writes a marker key after each transfer. None is connected to the killed node.
+  const markers: string[][] = banks.map(() => []);
   let isRunning = true;
   const clients = banks.map(async (bank, at) => {
     const client = await connectTo(source.respPort(at % 2));
@@ -80,9 +80,9 @@ test('a backup under load, with kill -9 of a node, restores the right totals', a
     try {
       for (let round = 1; isRunning; round++) {
         await client.pipeline(transfer(bank, round), 120_000);
-        const receipt = `${bank.accounts[0]!.slice(0, 5)}:receipt:${at}:${round}`;
-        if (!((await client.call(['SET', receipt, 1], 120_000)) instanceof ErrorReply))
-          receipts[at]!.push(receipt);
+        const marker = `${bank.accounts[0]!.slice(0, 5)}:receipt:${at}:${round}`;
+        if (!((await client.call(['SET', marker, 1], 120_000)) instanceof ErrorReply))
+          markers[at]!.push(marker);
       }
     } catch (error) {
       if (!(error instanceof ConnectionError) || isRunning) throw error;
@@ -93,10 +93,10 @@ test('a backup under load, with kill -9 of a node, restores the right totals', a
 
   let acknowledged: string[][];
   try {
-    await until(() => receipts.every(({ length }) => length >= 10), 'all clients make progress');
+    await until(() => markers.every(({ length }) => length >= 10), 'all clients make progress');
     // The backup starts again if it ends before the node can be killed.
     for (;;) {
-      acknowledged = structuredClone(receipts);
+      acknowledged = structuredClone(markers);
       const backup = startDure(source, ['backup', location, '--rate', '512KiB']);
       await backup.waitForOutput(/\d+% /);
       if (backup.ended) continue;

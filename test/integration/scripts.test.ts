@@ -1,4 +1,7 @@
-/** Scripts on three processes: what one node was told all know, and one that takes too long harms nobody. */
+/**
+ * Scripts on three processes: one that is loaded at any node is known to all, and one that runs too long is stopped
+ * safely.
+ */
 
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
@@ -14,11 +17,12 @@ describe('scripts on three nodes', () => {
   let cluster: TestCluster;
   let clients: RedisClient[] = [];
   const ask = async (at: number, ...args: string[]): Promise<string> => show(await clients[at]!.ask(args));
-  /** A node tells and asks only those that it reaches. */
-  const linked = (): Promise<void> => untilConnected([0, 1, 2].map((index) => cluster.node(index).httpPort));
+  /** A node sends and fetches scripts only among the peers that it reaches. */
+  const untilAllConnected = (): Promise<void> =>
+    untilConnected([0, 1, 2].map((index) => cluster.node(index).httpPort));
 
   before(async () => {
-    // Where much else runs, the processor time of a script takes its time.
+    // On a busy machine, the CPU time that a script may use takes much longer in wall time.
     cluster = await TestCluster.start({ hasLongTimeouts: true, flags: ['--limits-script-time-ms', '1s'] });
     clients = [0, 1, 2].map((index) => new RedisClient(cluster.respPort(index)));
   });
@@ -28,17 +32,17 @@ describe('scripts on three nodes', () => {
     await cluster?.close();
   });
 
-  it('are known by all when one was told, also to who starts later', async () => {
+  it('are known to all nodes once loaded at one, also to a node that restarts later', async () => {
     assert.equal(await ask(0, 'SCRIPT', 'LOAD', 'return 1'), `"${one}"`);
     for (const at of [1, 2]) assert.equal(await ask(at, 'EVALSHA', one, '1', 'a'), '1');
     await cluster.kill(0);
     await cluster.restart(0);
-    await linked();
+    await untilAllConnected();
     clients[0]!.end();
     clients[0] = new RedisClient(cluster.respPort(0));
     await until(
       async () => (await ask(0, 'EVALSHA', one, '1', 'a')) === '1',
-      'the node that started anew finds it',
+      'the restarted node has the script',
     );
     const ran = 'return redis.call("INCR", KEYS[1])';
     await ask(1, 'EVAL', ran, '1', 'n');
@@ -51,7 +55,7 @@ describe('scripts on three nodes', () => {
     assert.match(await ask(1, 'EVALSHA', one, '0'), /^-NOSCRIPT/);
   });
 
-  it('are kept as functions: on all nodes, and when all of them were started anew', async () => {
+  it('persist as functions on all nodes, also across a restart of all', async () => {
     const source = (more: string): string =>
       `#!lua name=mine\nredis.register_function('add', function(keys, args) return redis.call('INCRBY', keys[1], args[1])${more} end)`;
     assert.equal(await ask(0, 'FUNCTION', 'LOAD', source('')), '"mine"');
@@ -64,17 +68,17 @@ describe('scripts on three nodes', () => {
     clients[2] = new RedisClient(cluster.respPort(2));
     await until(
       async () => (await ask(2, 'FCALL', 'add', '1', 'sum', '0')) === '1015',
-      'the node that was away learns of the change',
+      'the node that was down has the new function',
     );
     for (const at of [0, 1, 2]) await cluster.kill(at);
     await Promise.all([0, 1, 2].map((at) => cluster.restart(at)));
-    await linked();
+    await untilAllConnected();
     for (const client of clients) client.end();
     clients = [0, 1, 2].map((index) => new RedisClient(cluster.respPort(index)));
     for (const at of [0, 1, 2]) {
       await until(
         async () => (await ask(at, 'FCALL', 'add', '1', 'sum', '0')) === '1015',
-        `node ${at} has kept it`,
+        `node ${at} still has the function`,
       );
     }
     assert.equal(await ask(2, 'FUNCTION', 'DELETE', 'mine'), '+OK');
@@ -82,7 +86,7 @@ describe('scripts on three nodes', () => {
       assert.equal(await ask(at, 'FCALL', 'add', '1', 'sum', '0'), '-ERR Function not found');
   });
 
-  it('are ended when their time is up, store nothing, and let others wait no longer', async () => {
+  it('are killed at their time limit, write nothing, and do not block other clients', async () => {
     await ask(0, 'SET', 'loop', 'before');
     const endless = ['EVAL', 'while true do redis.call("SET", KEYS[1], "x") end', '1', 'loop'];
     let isOver = false;
@@ -99,7 +103,7 @@ describe('scripts on three nodes', () => {
     assert.equal(await ask(2, 'GET', 'loop'), '"before"');
   });
 
-  it('that are long can be killed, and their node serves other keys meanwhile', async () => {
+  it('can be stopped by SCRIPT KILL, and their node serves other keys meanwhile', async () => {
     assert.equal(await ask(0, 'CONFIG', 'GET', 'busy-reply-threshold'), '["busy-reply-threshold", "1000"]');
     const other = new RedisClient(cluster.respPort(0));
     let reply = '';

@@ -41,7 +41,7 @@ describe('clients in Sentinel mode', () => {
     assert.notEqual(portOf(await replica.info('server')), portOf(await master.info('server')));
   });
 
-  it('leave a master that falls silent, without any timeout of their own', async (test) => {
+  it('move away from a frozen master, without any timeout of their own', async (test) => {
     const client = createSentinel({ name, sentinelRootNodes: sentinels }).on('error', () => {});
     await client.connect();
     test.after(() => client.destroy());

@@ -1,6 +1,6 @@
 /**
- * The example of three application processes that share a cache (`examples/shared-cache.ts`), with kill -9 of one of
- * them under load: no read of the others fails, what was cached stays cached, and the one that comes back has it again.
+ * Three application processes that share a cache (`examples/shared-cache.ts`), with kill -9 of one under load. No read
+ * at the others fails, no cached page is lost, and the restarted process gets all pages back.
  */
 
 import assert from 'node:assert/strict';
@@ -60,7 +60,7 @@ describe('three processes that share a cache', () => {
     (await ask<{ page: unknown }>(n, `/cached/${id}`)).page !== null;
   const ids = Array.from({ length: 40 }, (_, i) => i);
 
-  it('what one made, all read from their own memory; what one deletes, all make anew', async () => {
+  it('read from their own memory the pages that one has rendered, and render a deleted page again', async () => {
     await Promise.all(ids.map((id) => page(1, id)));
     for (const n of [2, 3]) {
       for (const id of ids) {
@@ -71,20 +71,20 @@ describe('three processes that share a cache', () => {
     }
     const { localReads, requests } = await stats(2);
     assert.ok(localReads >= 40, `${localReads} reads were local`);
-    // Requests are its writes, and it made nothing.
+    // Only writes cause requests, and this process has rendered no page.
     assert.ok(requests <= 2, `${requests} requests`);
     await ask(3, '/page/7', 'DELETE');
     await until(async () => !(await isCached(1, 7)), 'the delete has arrived');
     assert.equal((await page(1, 7)).from, 'made');
   });
 
-  it('kill -9 of one: no read fails, nothing cached is lost, new pages are shared; it comes back with all', async () => {
+  it('fail no read and lose no page when one is killed, and that one gets all pages back after its restart', async () => {
     const from = { cache: 0, made: 0 };
     let reads = 0;
     let running = true;
     const load = [2, 3].map(async (n) => {
       for (let i = 0; running; i++) {
-        // Page 7 was deleted before, and may be made anew by anybody.
+        // The previous test deleted page 7, so any process may render it again.
         const id = ids[i % ids.length]!;
         if (id === 7) continue;
         const answer = await page(n, id);
@@ -98,7 +98,7 @@ describe('three processes that share a cache', () => {
       running = false;
     }
     await Promise.all(load);
-    assert.equal(from.made, 0, 'nothing was made a second time');
+    assert.equal(from.made, 0, 'no page was rendered a second time');
     for (const n of [1, 2, 3]) assert.equal((await stats(n)).failures, 0);
   });
 
@@ -106,18 +106,18 @@ describe('three processes that share a cache', () => {
     await until(() => reads() > 200, 'the load runs');
     await processes[0]!.end('SIGKILL');
     const readsAtKill = reads();
-    await until(async () => !(await stats(2)).live.includes('app1'), 'its death is seen');
+    await until(async () => !(await stats(2)).live.includes('app1'), 'app1 is detected as down');
     assert.equal((await page(2, 1000)).from, 'made');
     await until(() => isCached(3, 1000), 'the new page is shared');
     assert.equal((await page(3, 1000)).madeBy, 'app2');
-    await until(() => reads() > readsAtKill + 500, 'the load goes on');
+    await until(() => reads() > readsAtKill + 500, 'the load continues');
 
     processes[0] = start(1);
     await processes[0].waitForOutput(/http:/);
     for (const n of [1, 2, 3]) {
       await until(async () => (await stats(n)).live.length === 3, `process ${n} sees all again`);
     }
-    // It reads through the others until its memory is whole again.
+    // The restarted process reads through its peers until it is rebuilt.
     for (const id of [...ids, 1000]) {
       if (id !== 7) assert.equal((await page(1, id)).from, 'cache', `page ${id}`);
     }
@@ -127,7 +127,7 @@ describe('three processes that share a cache', () => {
         await page(1, 1000);
         return (await stats(1)).localReads > before.localReads;
       },
-      'it reads from its own memory again',
+      'the restarted process reads from its own memory again',
       30_000,
     );
   }

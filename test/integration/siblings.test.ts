@@ -1,6 +1,6 @@
 /**
- * Siblings on three real processes, by ioredis: what concurrent clients wrote is all there through kill -9 of a node,
- * a restart of all and the loss of a disk, and a write with a context replaces what that context has seen.
+ * Siblings on three real processes, through ioredis. Concurrent writes survive kill -9 of a node, a restart of all
+ * nodes and the loss of a disk, and a write with a context replaces the siblings that the context has seen.
  */
 
 import assert from 'node:assert/strict';
@@ -72,7 +72,7 @@ describe('siblings on real processes', () => {
     return (await (await fetch(`http://127.0.0.1:${httpPort}/status`)).json()) as StatusResponse;
   }
 
-  async function settled(indexes: readonly number[]): Promise<void> {
+  async function untilSettled(indexes: readonly number[]): Promise<void> {
     const isSettled = async (): Promise<boolean> => {
       const answers = await Promise.all(indexes.map((i) => status(i).catch(() => undefined)));
       return answers.every((answer) => answer?.settled === true);
@@ -81,10 +81,10 @@ describe('siblings on real processes', () => {
   }
 
   const key = (i: number): string => `cart:${i}`;
-  /** What must be there of each key. */
+  /** The expected siblings of each key. */
   const expected = new Map<string, string[]>();
 
-  async function allThere(indexes: readonly number[], when: string): Promise<void> {
+  async function assertSiblings(indexes: readonly number[], when: string): Promise<void> {
     for (const index of indexes) {
       for (const [name, values] of expected) {
         assert.deepEqual((await versions(index, name)).values, values, `${name} at node ${index} ${when}`);
@@ -96,7 +96,7 @@ describe('siblings on real processes', () => {
     let killed: Promise<void> | undefined;
     for (let i = 0; i < keyCount; i++) {
       if (i === 10) killed = cluster.kill(2);
-      // A write whose outcome is not known is written again: it may then be there twice, never less than once.
+      // A write of unknown outcome is retried, so its value may appear twice, but is never missing.
       await Promise.all([write(0, key(i), `a${i}`), write(1, key(i), `b${i}`)]);
       expected.set(key(i), [`a${i}`, `b${i}`]);
     }
@@ -109,8 +109,8 @@ describe('siblings on real processes', () => {
       }
     }
     await cluster.restart(2);
-    await settled(allNodes);
-    await allThere(allNodes, 'after the third is back');
+    await untilSettled(allNodes);
+    await assertSiblings(allNodes, 'after the third node has restarted');
   });
 
   async function write(index: number, name: string, value: string): Promise<void> {
@@ -125,7 +125,7 @@ describe('siblings on real processes', () => {
     assert.fail('the write did not succeed in 50 tries');
   }
 
-  it('a write with a context replaces what it saw, at every node, and a delete too', async () => {
+  it('a write or delete with a context replaces only the siblings that it has seen, at every node', async () => {
     for (let i = 0; i < keyCount; i += 3) {
       const seen = await versions(i % 3, key(i));
       assert.equal(await at((i + 1) % 3).call('SET', key(i), 'unseen'), 'OK');
@@ -137,10 +137,10 @@ describe('siblings on real processes', () => {
       assert.equal(await at((i + 1) % 3).call('DURE.DEL', key(i), 'CONTEXT', seen.context), 'OK');
       expected.set(key(i), []);
     }
-    await allThere(allNodes, 'after the writes');
+    await assertSiblings(allNodes, 'after the writes');
   });
 
-  it('plain commands see the newest, or an error that names DURE.GET, as the policy says', async () => {
+  it('plain commands get the newest sibling or an error that names DURE.GET, depending on the policy', async () => {
     for (const index of allNodes) {
       await at(index).set('cart:plain', `v${index}`);
       await at(index).set('sure:plain', `v${index}`);
@@ -157,10 +157,10 @@ describe('siblings on real processes', () => {
     assert.equal(await at(1).append('cart:plain', '!'), 3);
     expected.set('cart:plain', ['v2!']);
     expected.set('sure:plain', ['v0', 'v1', 'v2']);
-    await allThere(allNodes, 'after an update');
+    await assertSiblings(allNodes, 'after an update');
   });
 
-  it('a full key refuses what adds a value, and status, metrics and log say so', async () => {
+  it('a key at the sibling limit rejects another value, and the status, metrics and log report that', async () => {
     for (let i = 0; i < siblingsMax; i++) await at(i % 3).set('cart:full', `v${i}`);
     for (let i = 0; i < 20; i++)
       await assert.rejects(at(1).set('cart:full', 'more'), /SIBLINGS the key is full/);
@@ -180,29 +180,29 @@ describe('siblings on real processes', () => {
     assert.equal(cluster.dev.stdout.match(/siblings-full/g)?.length, 1, 'one alarm for twenty refusals');
   });
 
-  it('a restart of all nodes keeps them', async () => {
+  it('a restart of all nodes keeps the siblings', async () => {
     await cluster.stop();
     await cluster.restartAll();
-    await settled(allNodes);
-    await allThere(allNodes, 'after the restart');
-    // An actor that goes on after a restart hides nothing of what it wrote before.
+    await untilSettled(allNodes);
+    await assertSiblings(allNodes, 'after the restart');
+    // An actor that continues after a restart must not supersede its own earlier writes.
     await at(0).set('cart:plain', 'again');
     expected.set('cart:plain', ['again', 'v2!']);
-    await allThere(allNodes, 'after a write of the next life');
+    await assertSiblings(allNodes, 'after a write by the next incarnation');
   });
 
-  it('a node that lost its disk gets them back, and what it writes then hides nothing', async () => {
+  it('a node that lost its disk gets the siblings back, and its new writes supersede none', async () => {
     await cluster.kill(1);
     const data = join(cluster.directory, cluster.node(1).id, 'data');
     assert.ok(existsSync(data), data);
     rmSync(data, { recursive: true });
     await cluster.restart(1);
-    // While it is made whole, too.
+    // This write may arrive during the rebuild.
     await write(1, 'cart:0', 'reborn');
     expected.set('cart:0', ['merged', 'reborn', 'unseen']);
-    await settled(allNodes);
-    await allThere(allNodes, 'after the loss');
-    // What it holds itself: nobody else is asked, and nobody else can be.
+    await untilSettled(allNodes);
+    await assertSiblings(allNodes, 'after the loss');
+    // With R=1 and its peers killed, the node reads only its own disk.
     await cluster.kill(0);
     await cluster.kill(2);
     for (const [name, values] of expected) {

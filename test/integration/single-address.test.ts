@@ -1,6 +1,6 @@
 /**
- * Plain clients that were given the address of one node, and that node dies: those that ask SENTINEL go on at another
- * one, and no call fails.
+ * Clients that know the address of only one node, which is then killed. In Sentinel mode they continue at another node,
+ * and no call fails.
  */
 
 import assert from 'node:assert/strict';
@@ -20,7 +20,7 @@ describe('clients with one address', () => {
   });
   after(() => cluster.close());
 
-  it('go on when its node is killed, if they take it for their Sentinel', async () => {
+  it('continue after that node is killed, if they use it as their Sentinel', async () => {
     const sentinels = [{ host, port: cluster.respPort(0) }];
     const io = new Redis({ sentinels, name });
     const node = createSentinel({ name, sentinelRootNodes: sentinels });
@@ -29,7 +29,7 @@ describe('clients with one address', () => {
     await node.connect();
     const done = [0, 0];
     let isOver = false;
-    /** Each key is written and read back, one after the other. */
+    /** Writes keys one at a time, and reads each back. */
     const use = async (
       index: number,
       set: (key: string, value: string) => Promise<unknown>,
@@ -56,7 +56,10 @@ describe('clients with one address', () => {
     ]);
     const more = async (count: number): Promise<void> => {
       const wanted = done.map((calls) => calls + count);
-      const reached = until(() => done.every((calls, i) => calls >= wanted[i]!), 'both go on');
+      const reached = until(
+        () => done.every((calls, i) => calls >= wanted[i]!),
+        'both clients make progress',
+      );
       await Promise.race([reached, users]);
     };
     try {

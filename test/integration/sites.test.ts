@@ -1,4 +1,4 @@
-/** Sites with real processes: the loss of a whole site under load, and the way from one site to two and a witness. */
+/** Sites on real processes: the loss of a whole site under load, and growth from one site to two and a witness. */
 
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
@@ -56,13 +56,13 @@ describe('dure dev --sites 3', () => {
     );
   const http = (index: number): number => cluster.node(index).httpPort;
 
-  async function treat(id: string, treatment: string): Promise<void> {
-    const answer = await fetch(`http://${host}:${http(b)}/app/nodes`, {
+  async function inject(id: string, fault: string): Promise<void> {
+    const response = await fetch(`http://${host}:${http(b)}/app/nodes`, {
       method: 'POST',
       headers: { 'content-type': 'application/json' },
-      body: JSON.stringify({ id, treatment }),
+      body: JSON.stringify({ id, treatment: fault }),
     });
-    assert.ok(answer.ok, await answer.text());
+    assert.ok(response.ok, await response.text());
   }
 
   before(async () => {
@@ -81,7 +81,7 @@ describe('dure dev --sites 3', () => {
     await cluster?.close();
   });
 
-  it('tells a client of its own site only, and replicates to the others', async () => {
+  it('shows a client only the nodes of its own site, and replicates to the other sites', async () => {
     assert.equal(
       cluster
         .file()
@@ -98,8 +98,8 @@ describe('dure dev --sites 3', () => {
     for (const { roundTripMs } of to) assert.ok(roundTripMs! >= 19, `round trip of ${roundTripMs} ms`);
   });
 
-  it('serves both sides of a cut, and reports the lag', async () => {
-    await treat('n7', 'cut-site');
+  it('serves both sides of a network partition, and reports the lag', async () => {
+    await inject('n7', 'cut-site');
     await writeAll(cluster.respPort(c), 'cut off');
     assert.deepEqual(new Set(await readAll(cluster.respPort(c + 1))), new Set(['cut off']));
     assert.deepEqual(new Set(await readAll(cluster.respPort(b))), new Set(['first']));
@@ -107,7 +107,7 @@ describe('dure dev --sites 3', () => {
       const sites = await sitesAt(http(b));
       return sites[2]!.to.every(({ lagMs }) => lagMs > 500) && !sites[0]!.isLossSurvived;
     }, 'the lag of site c is reported');
-    await treat('n7', 'mend-site');
+    await inject('n7', 'mend-site');
     for (const site of [a, b]) await untilRead(cluster.respPort(site), 'cut off');
     await until(
       async () => (await sitesAt(http(b))).every(({ isLossSurvived }) => isLossSurvived),
@@ -115,7 +115,7 @@ describe('dure dev --sites 3', () => {
     );
   });
 
-  it('adds up the increments of all sites, through a cut', async () => {
+  it('adds up the increments of all sites across a network partition', async () => {
     let [count, isRunning] = [0, true];
     const writers = [a, b, c].map((site) =>
       withRedis(cluster.respPort(site), async (client) => {
@@ -124,10 +124,10 @@ describe('dure dev --sites 3', () => {
       }),
     );
     try {
-      for (const treatment of ['cut-site', 'mend-site', undefined]) {
+      for (const fault of ['cut-site', 'mend-site', undefined]) {
         const goal = count + 150;
-        await until(() => count >= goal, 'the increments go on');
-        if (treatment !== undefined) await treat('n7', treatment);
+        await until(() => count >= goal, 'the increments continue');
+        if (fault !== undefined) await inject('n7', fault);
       }
     } finally {
       isRunning = false;
@@ -151,7 +151,7 @@ describe('dure dev --sites 3', () => {
     );
   });
 
-  it('loses nothing and answers no error when the site of the leaders is killed', async (t) => {
+  it('loses no write and returns no error when the site of the leaders is killed', async (t) => {
     for (const site of [b, c]) load.attach(cluster.respPort(site));
     await load.progress();
     await Promise.all([a, a + 1, a + 2].map((index) => cluster.kill(index)));
@@ -225,7 +225,7 @@ describe('a cluster without sites', () => {
     await Promise.all(members.map((_, index) => start(index, { members })));
     await until(
       async () => (await topologyAt(http(0))).members.every(({ live }) => live === true),
-      'all see each other',
+      'all nodes reach each other',
     );
     await writeAll(base, 'first');
   });
@@ -264,13 +264,13 @@ describe('a cluster without sites', () => {
     assert.deepEqual(new Set(await readAll(base + 3)), new Set(['first']));
   });
 
-  it('does not give up a site that still answers', async () => {
+  it('refuses to remove a site as lost while it still answers', async () => {
     const { code, stderr } = await dure(http(3), 'site', 'remove', 'eu', '--lost');
     assert.notEqual(code, 0);
     assert.match(stderr, /n1, n2, n3 in eu still answered/);
   });
 
-  it('goes on without its first site, which is then removed', async () => {
+  it('continues without its first site, which is then removed', async () => {
     await Promise.all(processes.slice(0, 3).map((each) => each.end('SIGKILL')));
     await load.verify(base + 4);
     await change(3, 'remove', 'eu', '--lost');

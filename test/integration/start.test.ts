@@ -1,4 +1,4 @@
-/** `dure start`: configurations, the data directory it belongs to, and storage that lost something. */
+/** `dure start`: its configuration, the ownership of its data directory, and storage that has lost data. */
 
 import assert from 'node:assert/strict';
 import { existsSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
@@ -18,7 +18,7 @@ describe('dure start', () => {
     rmSync(directory, { recursive: true, maxRetries: 3 });
   });
 
-  /** A configuration file of one node with data of its own. */
+  /** Writes the configuration file of a single node with its own data directory. */
   async function config(
     more = '',
     dataDir = `data${names}`,
@@ -45,7 +45,7 @@ describe('dure start', () => {
     }
   }
 
-  it('tells every problem of a bad configuration and exits with 2, nothing started', async () => {
+  it('reports every problem of an invalid configuration, starts nothing, and exits with code 2', async () => {
     const { path, data } = await config('storage: {engine: rocks}\nreplicas: 0\nclusterNam: x\n');
     for (const command of [['start'], ['config', 'check']]) {
       const { code, stderr } = await run([
@@ -72,27 +72,27 @@ describe('dure start', () => {
     assert.equal(existsSync(data), false);
   });
 
-  it('a mistake on the command line names the help that helps', async () => {
+  it('points to the relevant help after an error in the command line', async () => {
     const cases: readonly (readonly [string, RegExp])[] = [
       ['polcy', /Did you mean policy.*\n\(dure --help lists the commands\)/],
       ['status --foo', /unknown option '--foo'\n\(dure status --help shows the usage\)/],
       ['policy set cart:', /missing required argument 'words'\n\(dure policy set --help shows the usage\)/],
     ];
-    for (const [words, complaint] of cases) {
+    for (const [words, message] of cases) {
       const { code, stderr } = await run([...DURE, ...words.split(' ')]);
       assert.equal(code, 2, words);
-      assert.match(stderr, complaint);
+      assert.match(stderr, message);
     }
   });
 
-  it('config check says when all is well', async () => {
+  it('config check reports a valid configuration', async () => {
     const { path } = await config();
     const { code, stdout } = await run([...DURE, 'config', 'check', '--config', path]);
     assert.equal(code, 0);
     assert.match(stdout, /The configuration is valid: node n1 of cluster dure, 1 member/);
   });
 
-  it('runs one node alone, by file, variable and flag, and stops at SIGTERM', async () => {
+  it('runs a single node configured by file, variable and flag, and stops on SIGTERM', async () => {
     const { path, port } = await config();
     const started = new TestProcess([...DURE, 'start', '--limits-pair-bytes-max', '200'], {
       env: { DURE_CONFIG: path, DURE_STORAGE_ENGINE: 'memory' },
@@ -132,14 +132,14 @@ describe('dure start', () => {
     assert.match(stderr, /partitions was 1024 and is now 64/);
   });
 
-  it('waits to be taken in, and ends at once when it is told to', async () => {
+  it('keeps trying to join an unreachable cluster, and exits cleanly when it is stopped', async () => {
     const { path } = await config('join: http://127.0.0.1:1\n', 'joining');
     const joining = new TestProcess([...DURE, 'start', '--config', path]);
     await joining.waitForOutput(/nothing listens there.*"joining"/);
     assert.equal((await joining.end()).code, 0);
   });
 
-  it('refuses with exit code 3 when storage lost what it had promised, until that is accepted', async () => {
+  it('exits with code 3 if its storage has lost durable writes, until the loss is accepted', async () => {
     const { path, port, data } = await config('storage: {durability: always}\n', 'lossy');
     const first = await start(path);
     await withClient(port, async (client) => {

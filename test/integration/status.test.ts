@@ -1,4 +1,7 @@
-/** `dure status` against a real cluster: all well, one node killed under writes, back again, and nobody there. */
+/**
+ * `dure status` against a real cluster: healthy, with a node killed during writes, after its return, and with no node
+ * reachable.
+ */
 
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -13,7 +16,7 @@ import { freePortBase } from '../support/ports.ts';
 import { DURE, type ProcessResult, run, TestProcess } from '../support/process.ts';
 import { until } from '../support/wait.ts';
 
-interface Told extends Omit<ClusterView, 'nodes'> {
+interface StatusReport extends Omit<ClusterView, 'nodes'> {
   readonly nodes: readonly (Omit<NodeView, 'answer'> & {
     readonly answers: boolean;
     readonly status: StatusResponse | null;
@@ -28,47 +31,51 @@ describe('dure status', () => {
   });
   after(() => cluster.close());
 
-  /** As from a shell, in the directory of the cluster. */
+  /** Runs `dure status` on the directory of the cluster. */
   function status(...words: readonly string[]): Promise<ProcessResult> {
     return run([...DURE, 'status', '--data-dir', cluster.directory, ...words], { env: { NO_COLOR: '1' } });
   }
 
-  async function told(...words: readonly string[]): Promise<Told> {
+  async function report(...words: readonly string[]): Promise<StatusReport> {
     const { code, stdout, stderr } = await status('--json', ...words);
     assert.equal(code, 0, stderr);
-    return JSON.parse(stdout) as Told;
+    return JSON.parse(stdout) as StatusReport;
   }
 
   /** Waits until the command reports `wanted`. It polls the running nodes first, since each run of the command is a process. */
-  async function untilTold(
+  async function untilReported(
     running: readonly number[],
-    wanted: (told: Told | StatusResponse) => boolean,
-    what: string,
+    wanted: (report: StatusReport | StatusResponse) => boolean,
+    description: string,
   ): Promise<void> {
     for (const index of running) {
       const url = `http://127.0.0.1:${cluster.node(index).httpPort}/status`;
-      await until(async () => wanted((await (await fetch(url)).json()) as StatusResponse), what, 40_000);
+      await until(
+        async () => wanted((await (await fetch(url)).json()) as StatusResponse),
+        description,
+        40_000,
+      );
     }
-    let last: Told | undefined;
+    let last: StatusReport | undefined;
     await until(
       async () => {
-        last = await told();
+        last = await report();
         return wanted(last);
       },
-      () => `${what}; the last was ${JSON.stringify(last?.reasons)}`,
+      () => `${description}; the last was ${JSON.stringify(last?.reasons)}`,
       40_000,
     );
   }
 
-  /** A line of the table, by its first cell. */
+  /** Returns the line of the table that begins with `id`. */
   function lineOf(text: string, id: string): string {
     const line = text.split('\n').find((each) => each.trimStart().startsWith(`${id} `));
     assert.ok(line !== undefined, `a line of ${id} in\n${text}`);
     return line;
   }
 
-  it('finds the nodes by cluster.json, shows each, and all is well', async () => {
-    await untilTold([0, 1, 2], ({ verdict }) => verdict === 'well', 'all is well');
+  it('finds the nodes through cluster.json, and shows each of a healthy cluster', async () => {
+    await untilReported([0, 1, 2], ({ verdict }) => verdict === 'well', 'the cluster is healthy');
     const { code, stdout, stderr } = await status('--check');
     assert.equal(code, 0, stdout);
     assert.equal(stderr, '');
@@ -77,11 +84,11 @@ describe('dure status', () => {
     for (const id of ['n1', 'n2', 'n3']) {
       assert.match(lineOf(stdout, id), /^ +n\d +default +up \d.*alive.* yes /);
     }
-    assert.ok(!stdout.includes('\x1b'), 'no colours where nobody can see them');
+    assert.ok(!stdout.includes('\x1b'), 'the output has no colours');
   });
 
-  it('one node is enough to find the others', async () => {
-    const { nodes } = await told('--node', `127.0.0.1:${cluster.node(1).httpPort}`);
+  it('discovers all nodes from the address of one', async () => {
+    const { nodes } = await report('--node', `127.0.0.1:${cluster.node(1).httpPort}`);
     assert.deepEqual(
       nodes.map(({ id, answers }) => [id, answers]),
       [
@@ -99,7 +106,7 @@ describe('dure status', () => {
     );
   });
 
-  it('says which policy locks and counters need, until they have it', async () => {
+  it('recommends PC/EC for locks and counters until they have it', async () => {
     const client = new Redis({ host: '127.0.0.1', port: cluster.respPort(1) });
     const advice = /^Locks and unique numbers need policy PC\/EC/m;
     try {
@@ -107,7 +114,7 @@ describe('dure status', () => {
       await client.call('DURE.POLICY', 'SET', 'safe:', 'PC/EC');
       await client.set('safe:lock', 'x', 'NX');
       await client.multi().set('plain:2', 'x').exec();
-      assert.doesNotMatch((await status()).stdout, advice, 'nothing of that needs another one');
+      assert.doesNotMatch((await status()).stdout, advice, 'these commands need no other policy');
       await client.set('lock:1', 'x', 'PX', 60_000, 'NX');
       await client.incr('id:1');
       await client.watch('cart:1');
@@ -126,33 +133,33 @@ describe('dure status', () => {
     }
   });
 
-  it('one killed under writes: what the others say, what waits for it, and what to do', async () => {
+  it("shows a killed node's state, hints and lag, and the remedy", async () => {
     const client = new Redis({ host: '127.0.0.1', port: cluster.respPort(0) });
     client.on('error', () => {});
     try {
       await client.call('DURE.POLICY', 'SET', 'hinted:', 'PA/EC', 'LEADERLESS');
       await cluster.kill(2);
       await client.set('logged', 'value');
-      const lags = async (): Promise<boolean> => (await told()).nodes[2]!.others.lagMs > 0;
-      await until(lags, 'a missed entry of the log is lag', 40_000);
+      const lags = async (): Promise<boolean> => (await report()).nodes[2]!.others.lagMs > 0;
+      await until(lags, 'a missed log entry counts as lag', 40_000);
       for (let i = 0; i < 200; i++) await client.set(`hinted:${i}`, `value${i}`);
     } finally {
       client.disconnect();
     }
-    await untilTold(
+    await untilReported(
       [0, 1],
       ({ reasons }) => reasons.some(({ code, subject }) => code === 'member-down' && subject === 'n3'),
       'n3 is down',
     );
-    const { verdict, settled, nodes } = await told();
+    const { verdict, settled, nodes } = await report();
     assert.deepEqual([verdict, settled], ['degraded', false]);
     const n3 = nodes.find(({ id }) => id === 'n3')!;
     assert.deepEqual([n3.answers, n3.problem, n3.others.down], [false, 'nothing listens there', 2]);
     assert.ok(n3.others.phiMax > 1, `phi rises: ${n3.others.phiMax}`);
-    assert.ok(n3.others.hints >= 200, `every write waits for it: ${n3.others.hints}`);
+    assert.ok(n3.others.hints >= 200, `each missed write has a hint: ${n3.others.hints}`);
     assert.ok(
       n3.others.lagMs > 0 && n3.others.lagMs < 60_000,
-      `and the oldest is its lag: ${n3.others.lagMs}`,
+      `the lag is the age of the oldest missed write: ${n3.others.lagMs}`,
     );
     const { code, stdout } = await status('--check');
     assert.equal(code, 2);
@@ -160,33 +167,35 @@ describe('dure status', () => {
     assert.match(stdout, /^Degraded: /m);
     assert.match(stdout, /^! {2}n3 is down, silent for .*\(n1, n2 say\)$/m);
     assert.match(stdout, /^ {3}Do: {4}npx dure dev restart n3 --data-dir \S+; it catches up automatically/m);
-    assert.equal((await status()).code, 0, 'without --check it only shows');
+    assert.equal((await status()).code, 0, 'without --check the exit code is 0');
   });
 
-  it('back again: what waited is handed over, and the nodes find themselves equal', async () => {
+  it('shows no hints or lag once the restarted node has caught up', async () => {
     await cluster.restart(2);
-    await untilTold([0, 1, 2], ({ settled }) => settled, 'nothing is outstanding');
-    const { verdict, nodes } = await told();
+    await untilReported([0, 1, 2], ({ settled }) => settled, 'nothing is outstanding');
+    const { verdict, nodes } = await report();
     assert.equal(verdict, 'well');
     for (const { others } of nodes) assert.deepEqual([others.hints, others.lagMs], [0, 0]);
     const delivered = nodes.reduce((sum, { status: own }) => sum + (own?.hints?.delivered ?? 0), 0);
-    assert.ok(delivered >= 200, `handed over: ${delivered}`);
+    assert.ok(delivered >= 200, `${delivered} hints were delivered`);
   });
 
-  it('watches, line by line where there is no terminal', async () => {
+  it('prints one line per poll with --watch and --json', async () => {
     const watching = new TestProcess(
       [...DURE, 'status', '--data-dir', cluster.directory, '--json', '--watch', '0.2'],
       {},
     );
-    await until(() => watching.stdout.split('\n').length > 2, 'two looks');
+    await until(() => watching.stdout.split('\n').length > 2, 'two polls are printed');
     const { signal } = await watching.end('SIGINT');
     assert.equal(signal, 'SIGINT');
-    const [first, second] = watching.stdout.split('\n').map((line) => JSON.parse(line || '{}') as Told);
+    const [first, second] = watching.stdout
+      .split('\n')
+      .map((line) => JSON.parse(line || '{}') as StatusReport);
     assert.equal(first!.nodes.length, 3);
     assert.equal(second!.nodes.length, 3);
   });
 
-  it('says clearly that nobody answers, with exit code 1', async () => {
+  it('exits with code 1 and an explanation if no node answers or an argument is invalid', async () => {
     const port = (await freePortBase(1)) + 1;
     const { code, stdout, stderr } = await status('--node', `127.0.0.1:${port}`);
     assert.deepEqual([code, stdout], [1, '']);

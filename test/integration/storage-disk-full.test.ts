@@ -1,6 +1,6 @@
 /**
- * A disk that becomes full and gets space back, for real: a file system of 48 MiB in a mount namespace
- * of its own. Skipped, and said so, where such a one cannot be made (not Linux, no right to).
+ * A real disk that fills up and then regains space: a file system of 48 MiB in its own mount namespace. The tests are
+ * skipped where it cannot be mounted, which needs Linux and the permission to create a namespace.
  */
 
 import assert from 'node:assert/strict';
@@ -10,16 +10,16 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { it } from 'node:test';
 
-const ways = [['--user', '--map-root-user', '--mount'], ['--mount']];
+const unshareFlags = [['--user', '--map-root-user', '--mount'], ['--mount']];
 
-/** Runs `command` (with $0 the directory) where `directory` is a small file system; undefined if it cannot. */
+/** Runs `command` with a small file system mounted on `directory`, which is $0. Returns undefined if the mount fails. */
 function onSmallDisk(directory: string, command: string, rest: string[]): string | undefined {
-  for (const way of ways) {
+  for (const flags of unshareFlags) {
     const mount = 'mount -t tmpfs -o size=48m tmpfs "$0"';
-    if (spawnSync('unshare', [...way, 'sh', '-c', mount, directory]).status !== 0) continue;
+    if (spawnSync('unshare', [...flags, 'sh', '-c', mount, directory]).status !== 0) continue;
     const run = spawnSync(
       'unshare',
-      [...way, 'sh', '-c', `${mount} && exec ${command}`, directory, ...rest],
+      [...flags, 'sh', '-c', `${mount} && exec ${command}`, directory, ...rest],
       {
         encoding: 'utf8',
         timeout: 60_000,
@@ -31,7 +31,7 @@ function onSmallDisk(directory: string, command: string, rest: string[]): string
   return undefined;
 }
 
-it('disk full: writes fail clearly, reads go on, and it recovers by itself', async (context) => {
+it('a full disk rejects writes with a clear error, still serves reads, and recovers automatically', async (context) => {
   const directory = await mkdtemp(join(tmpdir(), 'dure-full-'));
   context.after(() => rm(directory, { recursive: true, force: true }));
   const script = join(import.meta.dirname, '../support/disk-full.ts');
@@ -48,12 +48,12 @@ it('disk full: writes fail clearly, reads go on, and it recovers by itself', asy
   assert.equal(report.readableAfter, report.acknowledged);
   assert.equal(report.readableAgain, report.acknowledged);
   assert.ok(report.recoveredMs < 10_000);
-  assert.equal(report.phantom, false, 'a refused write never shows up');
+  assert.equal(report.phantom, false, 'a rejected write never becomes visible');
   assert.equal(report.loss, undefined);
   assert.deepEqual(report.events, ['storage-full', 'storage-space-recovered']);
 });
 
-it('disk full: data of an earlier release is not converted, stays as it is, and is once there is space', async (context) => {
+it('a full disk leaves the data of an earlier release unchanged, and it is converted once there is space', async (context) => {
   const directory = await mkdtemp(join(tmpdir(), 'dure-full-'));
   context.after(() => rm(directory, { recursive: true, force: true }));
   const script = join(import.meta.dirname, '../support/convert-on-full-disk.ts');

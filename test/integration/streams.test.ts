@@ -1,4 +1,7 @@
-/** Streams on a cluster of three processes: readers wait at other nodes than who writes, and a group handles every entry though a node dies. */
+/**
+ * Streams on three processes: blocked readers are woken by a write at another node, and a consumer group survives a
+ * killed node.
+ */
 
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
@@ -8,14 +11,14 @@ import { delay, until } from '../support/wait.ts';
 
 const entryCount = 200;
 
-/** What XREADGROUP answers of one stream. */
+/** The reply of XREADGROUP. */
 type Read = [key: string, entries: [id: string, fields: string[]][]][] | null;
 
 describe('streams', () => {
   let cluster: TestCluster;
   const open: Redis[] = [];
 
-  /** A client of one node, or of the next one when that is gone. */
+  /** Connects to one node, and to the next one after each disconnection. */
   const connect = (first: number): Redis => {
     let at = first;
     const client = new Redis({
@@ -41,22 +44,22 @@ describe('streams', () => {
     await cluster.close();
   });
 
-  it('wake all who wait for the next entry', async () => {
+  it('wake all readers that are blocked on the next entry', async () => {
     const readers = [0, 1, 1, 2].map(connect);
     const reads = readers.map((reader) => reader.xread('BLOCK', 20_000, 'STREAMS', 'news', '$'));
     for (const [index, count] of [1, 2, 1].entries()) {
-      const looker = connect(index);
+      const observer = connect(index);
       const isWaiting = async (): Promise<boolean> =>
-        (await looker.info('clients')).includes(`blocked_clients:${count}\r\n`);
-      await until(isWaiting, `${count} wait at node ${index}`);
+        (await observer.info('clients')).includes(`blocked_clients:${count}\r\n`);
+      await until(isWaiting, `${count} clients are blocked at node ${index}`);
     }
-    // They count as waiting while they look which entry is the last.
+    // A reader already counts as blocked while it resolves `$` to the last entry.
     await delay(300);
     const id = await connect(2).xadd('news', '*', 'title', 'rain');
     for (const read of reads) assert.deepEqual(await read, [['news', [[id, ['title', 'rain']]]]]);
   });
 
-  it('a group handles every entry while a node is killed', async () => {
+  it('deliver every entry to a consumer group while a node is killed', async () => {
     const writer = connect(0);
     await writer.xgroup('CREATE', 'jobs', 'workers', '0', 'MKSTREAM');
     const handled = new Map<string, number>();
@@ -85,11 +88,11 @@ describe('streams', () => {
         await writer.xadd('jobs', '*', 'job', String(job));
         added.push(String(job));
       } catch {
-        // It may be there or not: nobody was told that it is.
+        // The write was not acknowledged, so the entry may be missing.
       }
     }
     assert.ok(added.length > entryCount * 0.9, `${added.length} entries`);
-    // What was delivered to somebody whose answer was lost is claimed, as workers do.
+    // Claim the entries whose delivery was lost with its reply, as real workers do.
     const left = (): string[] => added.filter((job) => !handled.has(job));
     await until(
       async () => {

@@ -21,7 +21,7 @@ import { until } from '../support/wait.ts';
 
 const password = 'open-sesame';
 const env = { DURE_PASSWORD: password };
-const patienceMs = 90_000;
+const timeoutMs = 90_000;
 
 describe('a cluster that requires TLS', () => {
   const folder = mkdtempSync(join(tmpdir(), 'dure-tls-required-'));
@@ -60,7 +60,7 @@ describe('a cluster that requires TLS', () => {
   }
 
   async function assertNotJoined(node: TestProcess, words: RegExp): Promise<void> {
-    assert.match((await node.finished(patienceMs)).stderr, words);
+    assert.match((await node.finished(timeoutMs)).stderr, words);
     assert.equal((await get<{ epoch: number }>('/v1/topology')).epoch, 1);
   }
 
@@ -74,7 +74,7 @@ describe('a cluster that requires TLS', () => {
     const { cert, key } = writeCertificate(folder, await (await TestAuthority.make()).sign());
     tls = { 'tls-certificate-file': cert, 'tls-key-file': key, 'tls-required': 'true', insecure: 'false' };
     relay = await startRelay(base + 2000);
-    await start('n1', {}).waitForOutput(/node-ready/, patienceMs);
+    await start('n1', {}).waitForOutput(/node-ready/, timeoutMs);
   });
   after(async () => {
     relay.close();
@@ -95,7 +95,7 @@ describe('a cluster that requires TLS', () => {
     ['peerPort', 1000],
     ['httpPort', 2000],
   ] as const) {
-    it(`does not take in a node whose ${name} is in use`, async (t) => {
+    it(`does not admit a node whose ${name} is in use`, async (t) => {
       const other = createServer((socket) => socket.destroy());
       await once(other.listen(base + 1 + offset, '127.0.0.1'), 'listening');
       t.after(() => other.close());
@@ -103,7 +103,7 @@ describe('a cluster that requires TLS', () => {
     });
   }
 
-  it('does not take in a node whose certificates are unusable', async () => {
+  it('does not admit a node whose certificates are unusable', async () => {
     const missing = { join: token, 'tls-key-file': join(folder, 'missing.key') };
     await assertNotJoined(start('n2', missing), /TLS cannot be used/);
     const at = (name: string): string => join(folder, 'n1', 'peers', name);
@@ -117,12 +117,12 @@ describe('a cluster that requires TLS', () => {
     await assertNotJoined(start('n3', misnamed), /lacks the DNS name "n3"/);
   });
 
-  it('takes in a node over the peer port, which needs no trust in the HTTPS certificate', async () => {
+  it('admits a node over the peer port, which needs no trust in the HTTPS certificate', async () => {
     const unrelated = join(folder, 'unrelated.crt');
     writeFileSync(unrelated, (await TestAuthority.make()).certificate.cert);
     await start('n2', { join: token, 'tls-authority-file': unrelated }).waitForOutput(
       /node-ready/,
-      patienceMs,
+      timeoutMs,
     );
     assertNoSecretSeen();
   });
@@ -130,6 +130,6 @@ describe('a cluster that requires TLS', () => {
   it('shows the activity of all nodes on the page', async () => {
     const shown = async (): Promise<number> =>
       (await get<ClusterOverview>('/app/look')).nodes.filter(({ activity }) => activity !== undefined).length;
-    await until(async () => (await shown()) === 2, 'both nodes report their activity', patienceMs);
+    await until(async () => (await shown()) === 2, 'both nodes report their activity', timeoutMs);
   });
 });

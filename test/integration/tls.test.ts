@@ -1,6 +1,6 @@
 /**
- * Clients that connect by TLS, unmodified and as their documentation shows, while a node dies; and HTTPS on the port of HTTP. The
- * nodes speak TLS with each other, too.
+ * Unmodified clients that connect over TLS as their documentation shows, while a node dies; and HTTPS on the HTTP port.
+ * The nodes also use TLS with each other.
  */
 
 import assert from 'node:assert/strict';
@@ -47,14 +47,16 @@ describe('TLS for clients', () => {
     rmSync(folder, { recursive: true });
   });
 
-  it('serves redis-cli, in plain text too', { skip: skipWithout('redis-cli') }, async () => {
+  it('serves redis-cli over TLS, and in plain text on loopback', {
+    skip: skipWithout('redis-cli'),
+  }, async () => {
     const port = String(cluster.respPort(0));
     const words = ['-h', host, '-p', port, '--tls', '--cacert', ca];
     assert.equal((await run('redis-cli', [...words, 'SET', 'a', '1'])).stdout, 'OK\n');
     assert.equal((await run('redis-cli', ['-p', port, 'GET', 'a'])).stdout, '1\n');
   });
 
-  it('serves HTTPS, and says in time that the certificate ends', async () => {
+  it('serves HTTPS, and warns before the certificate expires', async () => {
     const get = (path: string): Promise<string> =>
       new Promise((resolve, reject) => {
         const sent = request(`https://${host}:${cluster.node(0).httpPort}${path}`, {
@@ -75,9 +77,9 @@ describe('TLS for clients', () => {
     assert.match(metrics, /^dure_verdict 1$/m);
   });
 
-  /** Writes with redis-py, and goes on when it is told to. */
+  /** Starts a redis-py program that writes one round of keys, and another after a line of input. */
   function startPython(): TestProcess | undefined {
-    // That of Debian cannot ask for the map of a cluster again: the one beside Django is newer.
+    // Debian's redis-py cannot refresh the slot map, so use the newer one that is installed with Django.
     const python = pythonWithDjango();
     if (python === undefined) return undefined;
     const program = `
@@ -91,26 +93,26 @@ for round in ("1", "2"):
     return new TestProcess([...python.argv, '-c', program], { env: python.env });
   }
 
-  /** Lets clients in by this name alone, with the rights that libraries need. */
-  async function nameUser(): Promise<void> {
+  /** Creates the user with the permissions that libraries need, and disables the default user. */
+  async function createUser(): Promise<void> {
     const admin = new Redis({ host, port: cluster.respPort(0), tls: { ca: authority } });
-    const rights = ['~*', '+@read', '+@write', '+@connection', '+info', '+cluster', '+command'];
+    const permissions = ['~*', '+@read', '+@write', '+@connection', '+info', '+cluster', '+command'];
     assert.equal(
-      await admin.call('ACL', 'SETUSER', login.username, 'on', `>${login.password}`, ...rights),
+      await admin.call('ACL', 'SETUSER', login.username, 'on', `>${login.password}`, ...permissions),
       'OK',
     );
     assert.equal(await admin.call('ACL', 'SETUSER', 'default', 'off'), 'OK');
     admin.disconnect();
   }
 
-  it('goes on with ioredis, node-redis, redis-py, redis-cli and the client of Dure, as a named user, when a node dies', async (t) => {
-    await nameUser();
+  it("keeps serving ioredis, node-redis, redis-py, redis-cli and Dure's client, as a named user, when a node dies", async (t) => {
+    await createUser();
     const python = startPython();
     if (python === undefined) t.diagnostic('SKIPPED: no redis-py of Django');
     closers.push(() => python?.end('SIGKILL'));
     const nodes = [0, 1, 2].map((index) => ({ host, port: cluster.respPort(index) }));
     const tls = { ca: authority };
-    // On a busy machine a handshake takes its time.
+    // A handshake is slow on a busy machine.
     const ioredis = new Cluster(nodes, { redisOptions: { tls, ...login }, slotsRefreshTimeout: 10_000 });
     const plain = new Redis({ ...nodes[1]!, tls, ...login });
     const nodeRedis = createCluster({

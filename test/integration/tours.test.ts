@@ -1,4 +1,7 @@
-/** The guided tours of the page, in a real browser, on the nodes of `dure dev`: what each step shows. */
+/**
+ * The guided tours of the status page, in a real browser, on the nodes of `dure dev`. Each step must show the expected
+ * result.
+ */
 
 import assert from 'node:assert/strict';
 import { after, before, describe, test } from 'node:test';
@@ -7,7 +10,7 @@ import { BROWSER_MS, openBrowser, openPage, skipWithoutBrowser } from '../suppor
 import { TestCluster } from '../support/cluster.ts';
 
 const refused = /→ TRYAGAIN only \d of 3 replicas/;
-/** By the beginning of the name: what the steps show, in part. The fourth takes a node in, which stays. */
+/** The start of each tour's name, and parts of the output of each step. The fourth tour adds a node, which remains. */
 const tours: readonly (readonly [name: RegExp, results: readonly (readonly RegExp[])[]])[] = [
   [/^N, R, W/, [[/two .*→ OK/], [/→ "one"/], [/→ "two"/, refused], [refused, /three .*→ OK/]]],
   [/^Network partition/, [[/ann .*→ OK/], [/GET/, refused, /bob/, refused], [/→ "free"/], [/→ "ann"/]]],
@@ -20,7 +23,7 @@ const tours: readonly (readonly [name: RegExp, results: readonly (readonly RegEx
       [/name.*→ "bob"/, /visits.*→ "1"/, /lock.*→ "bob"/],
     ],
   ],
-  // There and back takes 200 ms at least.
+  // A round trip takes at least 200 ms.
   [/^Latency/, [[/PA\/EL: SET/, /PC\/EC: SET ([2-9]\d\dms|\d+\.\ds), GET/], [/PC\/EC: SET/]]],
   [
     /^Deletes/,
@@ -59,7 +62,7 @@ describe('guided tours', { skip: skipWithoutBrowser }, () => {
     browser = await openBrowser();
     const url = `http://127.0.0.1:${cluster.node(0).httpPort}/#trial`;
     ({ page, errors } = await openPage(browser, url));
-    // A step waits itself until nodes have noticed what was done to them.
+    // Each step waits until the nodes have detected its fault.
     page.setDefaultTimeout(3 * BROWSER_MS);
   });
   after(async () => {
@@ -68,7 +71,7 @@ describe('guided tours', { skip: skipWithoutBrowser }, () => {
   });
 
   for (const [name, results] of tours) {
-    test(String(name).replaceAll(/[/^]/g, ''), async () => {
+    test(`the tour "${String(name).replaceAll(/[/^]/g, '')}" shows the expected result at each step`, async () => {
       const region = page.getByRole('region', { name: 'Guided tours' });
       await region.getByRole('button', { name }).click();
       for (const [index, parts] of results.entries()) {
@@ -81,14 +84,14 @@ describe('guided tours', { skip: skipWithoutBrowser }, () => {
     });
   }
 
-  test('hash trees are drawn down to the buckets of the keys that differed', async () => {
+  test('Merkle trees are drawn down to the buckets of the keys that differed', async () => {
     const trees = page.getByRole('region', { name: 'Merkle trees' });
     // Several comparisons may have found some of the keys.
     await trees
       .getByText(/hashes on 5 levels were compared, and [1-4] keys differed/)
       .first()
       .waitFor();
-    assert.ok((await trees.locator('rect.differs').count()) >= 5, 'one on each level');
+    assert.ok((await trees.locator('rect.differs').count()) >= 5, 'each level has a differing hash');
     assert.deepEqual(errors, []);
   });
 });

@@ -1,7 +1,7 @@
 /**
- * Transactions of programs that do not speak Redis, on three real processes. Money moves between accounts over HTTP and
- * through the client, and whoever looks sees all of it. Two clients fight for a lock while nodes are killed and frozen: never do
- * two hold it, and each holder has a greater number than those before.
+ * Transactions and locks without the Redis protocol, on three real processes. Money moves between accounts over HTTP
+ * and through the client, and every reader sees the same total. Two clients compete for a lock while nodes are killed
+ * and frozen: they never both hold it, and each holder gets a greater fencing token than the previous ones.
  */
 
 import assert from 'node:assert/strict';
@@ -20,41 +20,41 @@ type Library = typeof import('../../client/index.ts');
 const ttlMs = 2000;
 const deadlineMs = 20_000;
 
-/** What the lock protects: it notes who comes, and when two do. */
-class Protected {
-  readonly fences: number[] = [];
+/** The resource that the lock protects. It records each holder's fencing token, and any overlap of holders. */
+class Resource {
+  readonly tokens: number[] = [];
   readonly holders: Set<string> = new Set();
   readonly overlaps: string[] = [];
   lost = 0;
 
-  enter(who: string, fence: number): void {
-    if (this.holders.size > 0) this.overlaps.push(`${who} beside ${[...this.holders]}`);
-    this.holders.add(who);
-    this.fences.push(fence);
+  enter(holder: string, token: number): void {
+    if (this.holders.size > 0) this.overlaps.push(`${holder} overlaps with ${[...this.holders]}`);
+    this.holders.add(holder);
+    this.tokens.push(token);
   }
 }
 
-/** Takes the lock again and again until `ends`. */
-async function fight(
+/** Acquires and releases the lock repeatedly until `ends` is aborted. */
+async function compete(
   { connect, DureError }: Library,
   cluster: TestCluster,
-  who: string,
-  place: Protected,
+  holder: string,
+  resource: Resource,
   ends: AbortSignal,
 ): Promise<void> {
   const nodes = [0, 1, 2].map((index) => `127.0.0.1:${cluster.respPort(index)}`);
   await using client = await connect({ nodes, deadlineMs });
-  for (let turn = 0; !ends.aborted; turn++) {
+  for (let round = 0; !ends.aborted; round++) {
     try {
       await using lock = await client.lock('prize', { ttlMs, waitMs: deadlineMs });
-      place.enter(who, lock.fence);
+      resource.enter(holder, lock.fence);
       lock.signal.addEventListener('abort', () => {
-        place.lost += 1;
-        place.holders.delete(who);
+        resource.lost += 1;
+        resource.holders.delete(holder);
       });
-      // Now and then for so long that the lock has to be renewed.
-      await delay(turn % 24 === 12 ? 1.5 * ttlMs : 10);
-      place.holders.delete(who);
+      // Sometimes hold the lock for so long that it must be renewed.
+      await delay(round % 24 === 12 ? 1.5 * ttlMs : 10);
+      resource.holders.delete(holder);
     } catch (error) {
       if (!(error instanceof DureError)) throw error;
       assert.notEqual(error.outcome, 'none', String(error));
@@ -62,14 +62,14 @@ async function fight(
   }
 }
 
-/** The nodes that hold the lock's key, the one that leads its slot first. */
-async function ownersOf(cluster: TestCluster): Promise<readonly number[]> {
+/** Returns the replicas of the lock's key, with its primary first. */
+async function replicasOf(cluster: TestCluster): Promise<readonly number[]> {
   const client = new RedisClient(cluster.respPort(0));
   try {
-    const told = (await client.ask(['DURE.TOPOLOGY', 'KEY', 'lock:{prize}'])) as readonly unknown[];
-    const names = told.map((each) => (each instanceof Uint8Array ? byteString(each) : each));
-    const owners = names[names.indexOf('owners') + 1] as readonly Uint8Array[];
-    return owners.map((owner) => Number(byteString(owner).slice(1)) - 1);
+    const reply = (await client.ask(['DURE.TOPOLOGY', 'KEY', 'lock:{prize}'])) as readonly unknown[];
+    const names = reply.map((each) => (each instanceof Uint8Array ? byteString(each) : each));
+    const replicas = names[names.indexOf('owners') + 1] as readonly Uint8Array[];
+    return replicas.map((replica) => Number(byteString(replica).slice(1)) - 1);
   } finally {
     client.end();
   }
@@ -78,14 +78,14 @@ async function ownersOf(cluster: TestCluster): Promise<readonly number[]> {
 const accounts = ['{bank}a', '{bank}b', '{bank}c', '{bank}d'];
 const deposit = 100;
 
-/** Two accounts, and what goes from one to the other. */
-function transferOf(turn: number): { readonly from: string; readonly to: string; readonly amount: number } {
-  const from = turn % accounts.length;
-  const to = (from + 1 + (turn % (accounts.length - 1))) % accounts.length;
-  return { from: accounts[from]!, to: accounts[to]!, amount: 1 + (turn % 7) };
+/** Returns the accounts and the amount of a transfer. */
+function transferOf(round: number): { readonly from: string; readonly to: string; readonly amount: number } {
+  const from = round % accounts.length;
+  const to = (from + 1 + (round % (accounts.length - 1))) % accounts.length;
+  return { from: accounts[from]!, to: accounts[to]!, amount: 1 + (round % 7) };
 }
 
-describe('transactions without Redis', () => {
+describe('transactions over HTTP and through the client', () => {
   let cluster: TestCluster;
 
   before(async () => {
@@ -103,15 +103,15 @@ describe('transactions without Redis', () => {
     return (JSON.parse(text) as { results: { value: number }[] }).results.map(({ value }) => value);
   }
 
-  it('move money over HTTP and through the client, and nobody sees half of it', async () => {
+  it('move money atomically, so that every reader sees the same total', async () => {
     const nodes = [`127.0.0.1:${cluster.respPort(0)}`];
-    // However long others are in the way: the machine may be busy.
+    // A long deadline, because conflicts may cause many retries on a busy machine.
     await using client = await connect({ nodes, consistency: 'PC/EC', deadlineMs: 60_000 });
     await client.transaction(accounts.map((put) => ({ put, value: deposit })));
-    const turns = Array.from({ length: 40 }, (_, turn) => turn);
+    const rounds = Array.from({ length: 40 }, (_, round) => round);
     const byHttp = async (index: number): Promise<void> => {
-      for (const turn of turns) {
-        const { from, to, amount } = transferOf(turn + index);
+      for (const round of rounds) {
+        const { from, to, amount } = transferOf(round + index);
         await transact(index, [
           { op: 'increment', key: from, by: -amount },
           { op: 'increment', key: to, by: amount },
@@ -119,8 +119,8 @@ describe('transactions without Redis', () => {
       }
     };
     const byClient = async (shift: number): Promise<void> => {
-      for (const turn of turns) {
-        const { from, to, amount } = transferOf(turn + shift);
+      for (const round of rounds) {
+        const { from, to, amount } = transferOf(round + shift);
         await client.transaction(async (transaction) => {
           const [one, other] = await Promise.all([transaction.get(from), transaction.get(to)]);
           transaction.put(from, (one as number) - amount);
@@ -130,7 +130,7 @@ describe('transactions without Redis', () => {
     };
     const sums = new Set<number>();
     let isOver = false;
-    const look = async (): Promise<void> => {
+    const readTotals = async (): Promise<void> => {
       while (!isOver) {
         const values = await transact(
           2,
@@ -139,15 +139,15 @@ describe('transactions without Redis', () => {
         sums.add(values.reduce((sum, value) => sum + value, 0));
       }
     };
-    const looking = look();
+    const reading = readTotals();
     await Promise.all([byHttp(1), byHttp(2), byClient(0), byClient(3)]).finally(() => {
       isOver = true;
     });
-    await looking;
+    await reading;
     assert.deepEqual([...sums], [accounts.length * deposit]);
   });
 
-  it('sell each seat once in examples/tickets.ts, and one program counts the money', async () => {
+  it('sell each seat once in examples/tickets.ts, and exactly one program counts the money', async () => {
     const nodes = [0, 1, 2].map((index) => `127.0.0.1:${cluster.respPort(index)}`);
     const script = fileURLToPath(new URL('../../examples/tickets.ts', import.meta.url));
     const shows = Array.from({ length: 3 }, () => run([process.execPath, script, 'hamlet', ...nodes]));
@@ -170,59 +170,64 @@ describe('a lock of the client', () => {
   let cluster: TestCluster;
 
   before(async () => {
-    // Not patient: the others are to take over from a node that is frozen.
+    // Default timeouts, so that the other nodes take over from a frozen one.
     cluster = await TestCluster.start();
   });
 
   after(() => cluster.close());
 
-  async function watch(library: Library, during: (place: Protected) => Promise<void>): Promise<Protected> {
-    const place = new Protected();
+  async function competeDuring(
+    library: Library,
+    during: (resource: Resource) => Promise<void>,
+  ): Promise<Resource> {
+    const resource = new Resource();
     const end = new AbortController();
-    const fights = ['a', 'b'].map((who) => fight(library, cluster, who, place, end.signal));
+    const competitors = ['a', 'b'].map((holder) => compete(library, cluster, holder, resource, end.signal));
     try {
-      await during(place);
+      await during(resource);
     } finally {
       end.abort();
-      await Promise.all(fights);
+      await Promise.all(competitors);
     }
-    return place;
+    return resource;
   }
 
-  const more = (place: Protected, count: number): Promise<void> => {
-    const wanted = place.fences.length + count;
+  const more = (resource: Resource, count: number): Promise<void> => {
+    const wanted = resource.tokens.length + count;
     return until(
-      () => place.fences.length >= wanted || place.overlaps.length > 0,
+      () => resource.tokens.length >= wanted || resource.overlaps.length > 0,
       `${count} more holders`,
       60_000,
     );
   };
 
-  it('is held by one at a time while the node that leads its slot is killed, and frozen', async () => {
-    const owners = await ownersOf(cluster);
-    assert.equal(owners.length, 3);
-    const place = await watch(await import('../../client/index.ts'), async (seen) => {
-      for (const index of owners.slice(0, 2)) {
+  it('has one holder at a time and increasing tokens while replicas of its key are killed and frozen', async () => {
+    const replicas = await replicasOf(cluster);
+    assert.equal(replicas.length, 3);
+    const resource = await competeDuring(await import('../../client/index.ts'), async (seen) => {
+      for (const index of replicas.slice(0, 2)) {
         await more(seen, 8);
         await cluster.kill(index);
         await more(seen, 8);
         const { pid } = await cluster.restart(index);
         await more(seen, 8);
-        // It goes on with what it was about to do, long after others took over.
+        // After it thaws, the node resumes its pending work, long after the others have taken over.
         process.kill(pid, 'SIGSTOP');
         await more(seen, 8);
         process.kill(pid, 'SIGCONT');
       }
     });
-    assert.deepEqual(place.overlaps, []);
-    assert.ok(place.fences.length >= 64, `${place.fences.length} holders`);
-    const sorted = [...new Set(place.fences)].toSorted((a, b) => a - b);
-    assert.deepEqual(place.fences, sorted, 'each number is greater than those before');
+    assert.deepEqual(resource.overlaps, []);
+    assert.ok(resource.tokens.length >= 64, `${resource.tokens.length} holders`);
+    const sorted = [...new Set(resource.tokens)].toSorted((a, b) => a - b);
+    assert.deepEqual(resource.tokens, sorted, 'each fencing token is greater than the previous ones');
   });
 
-  it('mutant lock-taken-over: two hold it', async () => {
-    const broken = await loadMutant<Library>('lock-taken-over', 'client/index.ts');
-    const place = await watch(broken, (seen) => until(() => seen.overlaps.length > 0, 'two hold it'));
-    assert.ok(place.overlaps.length > 0);
+  it('has two holders with the mutant lock-taken-over', async () => {
+    const mutated = await loadMutant<Library>('lock-taken-over', 'client/index.ts');
+    const resource = await competeDuring(mutated, (seen) =>
+      until(() => seen.overlaps.length > 0, 'two clients hold the lock'),
+    );
+    assert.ok(resource.overlaps.length > 0);
   });
 });

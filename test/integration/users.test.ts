@@ -1,5 +1,6 @@
 /**
- * Users on real processes: known to all nodes within a second, by all clients, through the death of nodes and a restart of all.
+ * Users on real processes: replicated to all nodes, usable by all clients, and kept across the death of a node and a
+ * restart of all.
  */
 
 import assert from 'node:assert/strict';
@@ -48,23 +49,23 @@ describe('users of a cluster', () => {
     return client;
   }
 
-  async function mayCome(index: number, user: string, password: string): Promise<boolean> {
+  async function canLogIn(index: number, user: string, password: string): Promise<boolean> {
     const reply = await at(index)
       .call('AUTH', user, password)
       .catch((error: Error) => error.message);
     return reply === 'OK';
   }
 
-  it('are known to all nodes when they are answered', async () => {
+  it('can log in at all nodes as soon as ACL SETUSER is acknowledged', async () => {
     const admin = at(0);
     for (let i = 0; i < 10; i++) {
       assert.equal(await admin.call('ACL', 'SETUSER', 'shop', 'reset', `>${i}`, ...rules), 'OK');
       for (const index of [0, 1, 2])
-        assert.equal(await mayCome(index, 'shop', String(i)), true, `n${index + 1}`);
+        assert.equal(await canLogIn(index, 'shop', String(i)), true, `n${index + 1}`);
     }
   });
 
-  it('come by ioredis, node-redis, the client and HTTP, and may do the same', async () => {
+  it('have the same permissions through ioredis, node-redis, the client and HTTP', async () => {
     const byIoredis = at(1, 'shop', 's3cret');
     assert.equal(await byIoredis.set('shop:1', 'x'), 'OK');
     await assert.rejects(byIoredis.set('other', 'x'), /^ReplyError: NOPERM No permissions to access a key$/);
@@ -86,7 +87,7 @@ describe('users of a cluster', () => {
     assert.deepEqual([await statusOf('shop:1'), await statusOf('other')], [200, 403]);
   });
 
-  it('come by redis-cli', { skip: skipWithout('redis-cli') }, () => {
+  it('have their permissions through redis-cli', { skip: skipWithout('redis-cli') }, () => {
     const args = [
       '-p',
       String(cluster.respPort(1)),
@@ -102,7 +103,9 @@ describe('users of a cluster', () => {
     assert.match(ask('GET', 'other'), /^NOPERM/);
   });
 
-  it('come by redis-py', { skip: pythonWithRedis() === undefined && 'SKIPPED: no redis-py' }, () => {
+  it('have their permissions through redis-py, which can also manage them', {
+    skip: pythonWithRedis() === undefined && 'SKIPPED: no redis-py',
+  }, () => {
     const program = `import redis
 r = redis.Redis(port=${cluster.respPort(2)}, username='shop', password='s3cret', decode_responses=True)
 print(r.get('shop:1'))
@@ -117,7 +120,7 @@ print(a.acl_setuser('py', enabled=True, nopass=True, keys=['p*'], commands=['+ge
     assert.match(stdout, /^x\nrefused\nTrue \[.*\] 1\n$/, stderr);
   });
 
-  it('give dure commands their rights', () => {
+  it('have their permissions in dure commands', () => {
     const run = (user: string, password: string): string => {
       const [program, ...first] = DURE;
       const args = [
@@ -141,7 +144,7 @@ print(a.acl_setuser('py', enabled=True, nopass=True, keys=['p*'], commands=['+ge
     assert.match(run('shop', 'wrong'), /rejected this password/);
   });
 
-  it('are told of a node that was missed, which knows them when it is back', async () => {
+  it('are changed with an error that names a node that is down, which catches up after its restart', async () => {
     await cluster.kill(2);
     const admin = at(0);
     const isMissed = async (): Promise<boolean> =>
@@ -152,12 +155,12 @@ print(a.acl_setuser('py', enabled=True, nopass=True, keys=['p*'], commands=['+ge
       /^MISSED deleted, but not yet known to n3/,
     );
     await cluster.restart(2);
-    await until(async () => !(await mayCome(2, 'shop', 's3cret')), 'n3 has heard it', 60_000);
+    await until(async () => !(await canLogIn(2, 'shop', 's3cret')), 'n3 has deleted the user', 60_000);
     assert.deepEqual(await at(2).call('ACL', 'USERS'), ['default']);
   });
 
-  it('are there after a restart of all, and so is what was said of the default user', async () => {
-    // Else the node that was away may still be missed.
+  it('survive a restart of all nodes, as do changes to the default user', async () => {
+    // Otherwise the next change may miss the restarted node.
     await untilConnected([0, 1, 2].map((index) => cluster.node(index).httpPort));
     const admin = at(1);
     assert.equal(await admin.call('ACL', 'SETUSER', 'shop', ...rules), 'OK');
@@ -165,9 +168,9 @@ print(a.acl_setuser('py', enabled=True, nopass=True, keys=['p*'], commands=['+ge
     for (const index of [0, 1, 2]) await cluster.kill(index);
     await Promise.all([0, 1, 2].map((index) => cluster.restart(index)));
     for (const index of [0, 1, 2]) {
-      assert.equal(await mayCome(index, 'shop', 's3cret'), true);
-      for (const password of ['root', 'more']) assert.equal(await mayCome(index, 'default', password), true);
-      assert.equal(await mayCome(index, 'default', 'other'), false);
+      assert.equal(await canLogIn(index, 'shop', 's3cret'), true);
+      for (const password of ['root', 'more']) assert.equal(await canLogIn(index, 'default', password), true);
+      assert.equal(await canLogIn(index, 'default', 'other'), false);
     }
   });
 });

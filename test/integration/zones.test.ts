@@ -1,6 +1,6 @@
 /**
- * Six nodes in three zones: every key has a replica in each, so that a whole zone may fail under R = W = 2. Who joins
- * is placed by its zone as well.
+ * Six nodes in three zones. Every key has a replica in each zone, so a whole zone may fail under R = W = 2. Placement
+ * also respects the zone of a joining node.
  */
 
 import assert from 'node:assert/strict';
@@ -45,12 +45,12 @@ describe('three zones', () => {
         httpPort: base + 2000 + i,
       });
     }
-    const founders = nodes.slice(0, 6);
+    const bootstrapNodes = nodes.slice(0, 6);
     await Promise.all(
-      founders.map((node) =>
+      bootstrapNodes.map((node) =>
         start(node, {
           partitions: 64,
-          members: founders.map(({ process: _, ...each }) => ({ ...each, host })),
+          members: bootstrapNodes.map(({ process: _, ...each }) => ({ ...each, host })),
         }),
       ),
     );
@@ -64,9 +64,9 @@ describe('three zones', () => {
   async function start(node: ZoneNode, settings: Readonly<Record<string, unknown>>): Promise<void> {
     const file = join(directory, `${node.id}.json`);
     const common = { nodeId: node.id, clusterName: 'zones', dataDir: join(directory, node.id), replicas: 3 };
-    // R = W = 2 of three, and no stand-in may take the place of a zone.
+    // A strict quorum of two out of three, so that no fallback node replaces a zone.
     const policy = { r: 2, w: 2, quorum: 'strict' };
-    // Seven nodes share the machine, and one may stand still for a second.
+    // Seven nodes share the machine, and one may stall for a second.
     const limits = { requestTimeoutMs: '20s', silenceMaxMs: '20s' };
     writeFileSync(file, JSON.stringify({ ...common, policy, limits, log: { format: 'json' }, ...settings }));
     node.process = new TestProcess([...DURE, 'start', '--config', file]);
@@ -80,7 +80,7 @@ describe('three zones', () => {
     return client;
   }
 
-  /** Every partition has its three replicas in three zones, as DURE.TOPOLOGY tells of keys too. */
+  /** Asserts that every partition has its replicas in three zones, and that DURE.TOPOLOGY KEY reports the same. */
   async function checkSpread(through: ZoneNode): Promise<void> {
     const zoneOf = new Map(nodes.map(({ id, zone }) => [id, zone]));
     const { lists } = await topologyAt(through.httpPort, '?lists=true');
@@ -94,19 +94,19 @@ describe('three zones', () => {
     }
     const client = clientOf(through);
     for (let i = 0; i < 20; i++) {
-      const told = (await client.call('DURE.TOPOLOGY', 'KEY', keyOf(i))) as unknown[];
-      const owners = told[told.indexOf('owners') + 1] as string[];
-      assert.deepEqual([...new Set(owners.map((id) => zoneOf.get(id)))].sort(), [...zones], keyOf(i));
+      const reply = (await client.call('DURE.TOPOLOGY', 'KEY', keyOf(i))) as unknown[];
+      const replicas = reply[reply.indexOf('owners') + 1] as string[];
+      assert.deepEqual([...new Set(replicas.map((id) => zoneOf.get(id)))].sort(), [...zones], keyOf(i));
     }
   }
 
-  it('hold a replica of every key each', async () => {
+  it('each hold a replica of every key', async () => {
     await until(
       async () => {
         const seen = await Promise.all(nodes.slice(0, 6).map(({ httpPort }) => topologyAt(httpPort)));
         return seen.every(({ members }) => members.every(({ live }) => live === true));
       },
-      'all see each other',
+      'all nodes reach each other',
       30_000,
     );
     await checkSpread(nodes[0]!);
@@ -114,11 +114,11 @@ describe('three zones', () => {
     await Promise.all(Array.from({ length: keys }, (_, i) => client.set(keyOf(i), `v${i}`)));
   });
 
-  it('one of them joined by a seventh node, still do', async () => {
-    const newcomer = nodes[6]!;
-    assert.equal(newcomer.zone, 'a');
-    const { respPort, peerPort, httpPort, zone } = newcomer;
-    await start(newcomer, {
+  it('still each hold a replica of every key after a seventh node joins', async () => {
+    const joining = nodes[6]!;
+    assert.equal(joining.zone, 'a');
+    const { respPort, peerPort, httpPort, zone } = joining;
+    await start(joining, {
       host,
       zone,
       ports: { resp: respPort, peer: peerPort, http: httpPort },
@@ -129,19 +129,19 @@ describe('three zones', () => {
         const seen = await Promise.all(nodes.map(({ httpPort }) => topologyAt(httpPort)));
         return seen.every(({ phase, members }) => phase === 'steady' && members.length === 7);
       },
-      'the seventh is a member',
+      'n7 is a member',
       60_000,
     );
-    await checkSpread(newcomer);
-    // Room was made in its own zone, and the other zones hold what they held.
-    const { members } = await topologyAt(newcomer.httpPort);
+    await checkSpread(joining);
+    // The new node's partitions came from its own zone, so each zone still has one replica of every partition.
+    const { members } = await topologyAt(joining.httpPort);
     const replicasIn = (name: string): number =>
       members.filter((each) => each.zone === name).reduce((sum, each) => sum + each.replicas, 0);
-    const partitions = (await topologyAt(newcomer.httpPort)).partitions;
+    const partitions = (await topologyAt(joining.httpPort)).partitions;
     for (const name of zones) assert.equal(replicasIn(name), partitions, `zone ${name}`);
   });
 
-  it('one of them may fail as a whole: every key is read and written', async () => {
+  it('serve reads and writes of every key after a whole zone fails', async () => {
     const lost = nodes.filter(({ zone }) => zone === 'b');
     assert.equal(lost.length, 2);
     await Promise.all(lost.map((node) => node.process!.end('SIGKILL')));
@@ -151,7 +151,7 @@ describe('three zones', () => {
         const seen = await Promise.all(left.map(({ httpPort }) => topologyAt(httpPort)));
         return seen.every(({ members }) => members.filter(({ live }) => live === true).length === 5);
       },
-      'the others miss them',
+      'both nodes are detected as down',
       30_000,
     );
     const through = left.map(clientOf);
