@@ -660,3 +660,20 @@ describe('the mode', () => {
     assert.equal(cluster.node(wide).stats().wideUpdates, wideUpdates);
   });
 });
+
+describe('a script that starts in the wide group', () => {
+  itGives(
+    'loads a large collection of a borrowed partition that it has not declared',
+    '*2|:2|:13|',
+    ({ cluster, wide, near, far, at }) => {
+      const client = at(wide);
+      for (let count = 0; count < 12; count++) client.askAndWait(`RPUSH {${far}}list ${'v'.repeat(50)}`);
+      cluster.advance(50);
+      // Requests across groups make the wide leader keep the loan.
+      for (let count = 0; count < 16; count++) client.askAndWait(`MSET ${near} 1 ${far} 1`);
+      const script = `return{redis.call('INCR',KEYS[1]),redis.call('RPUSH','{${far}}list','v')}`;
+      return client.askAndWait(`EVAL ${script} 1 ${near}`);
+    },
+    { limits: { parts: { headBytes: 150, partBytes: 200, standbyBytes: 100_000 } } },
+  );
+});

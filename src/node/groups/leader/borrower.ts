@@ -6,7 +6,7 @@
 import { CodedError } from '../../../base/errors.ts';
 import { isLoggedPolicy } from '../../../policy/policy.ts';
 import type { NodeId } from '../../../ports/transport.ts';
-import { WIDE_SLOT } from '../../../ring/slots.ts';
+import { slotOf, WIDE_SLOT } from '../../../ring/slots.ts';
 import type { RowKey } from '../../../rows/key.ts';
 import { rowKeySlot } from '../../../rows/key.ts';
 import type { NodeContext } from '../../context/context.ts';
@@ -166,10 +166,13 @@ export class Borrower {
 
   /** @throws ReturnedRequest if the owner should rather serve a large collection, which it need not fetch */
   beforeLoading(lane: NodeContext, job: Job, rowKey: RowKey): void {
-    const loan = this.#loans.get(unitOf(lane, rowKeySlot(rowKey)));
+    const unit = unitOf(lane, rowKeySlot(rowKey));
+    const loan = this.#loans.get(unit);
     if (
       loan === undefined ||
       job.attempt.mayBorrow ||
+      // The origin would send it here again.
+      unit !== unitOf(lane, slotOf(job.operation.key)) ||
       loan.owner.members.includes(lane.self) ||
       lane.collections.isCached(rowKey)
     )
