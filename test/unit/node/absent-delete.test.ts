@@ -53,7 +53,7 @@ class Replicas {
     return this.owners[2]!;
   }
 
-  /** Takes the key from the two replicas that a quorum asks. */
+  /** Removes the key from the two replicas that a read quorum uses. */
   leaveOnLast(): void {
     this.cluster.advance(200, 20);
     for (const id of this.owners.slice(0, 2)) this.cluster.machine(id).storage.entries.delete(rowKeyOf(key));
@@ -66,7 +66,7 @@ class Replicas {
     return call.reply;
   }
 
-  assertGone(): void {
+  assertDeleted(): void {
     const { cluster } = this;
     cluster.healAll();
     cluster.releaseAll();
@@ -90,7 +90,7 @@ for (const [setting, policy, nodes] of [
         replicas.cluster.mustWrite(replicas.last, key, 'old');
         replicas.leaveOnLast();
         replicas.run(operation, ...args);
-        replicas.assertGone();
+        replicas.assertDeleted();
       });
     }
 
@@ -99,7 +99,7 @@ for (const [setting, policy, nodes] of [
       replicas.run('edit', key, '+a', '+b');
       replicas.leaveOnLast();
       replicas.run('del');
-      replicas.assertGone();
+      replicas.assertDeleted();
     });
   });
 }
@@ -135,7 +135,7 @@ it('a delete reaches a write that only fallback nodes acknowledged', () => {
   cluster.mustWrite(fallbacks[0]!, key, 'old');
   assert.equal(replicas.run('del'), 0);
   cluster.advance(1000, 50);
-  replicas.assertGone();
+  replicas.assertDeleted();
 });
 
 describe('a delete under R=1 W=1 that cannot reach the last replica', () => {
@@ -159,7 +159,7 @@ describe('a delete under R=1 W=1 that cannot reach the last replica', () => {
     assert.equal(replicas.run('del'), 0);
     replicas.cluster.advance(1000, 50);
     for (const id of replicas.owners.slice(0, 2)) assert.equal(replicas.cluster.stored(id, key), undefined);
-    replicas.assertGone();
+    replicas.assertDeleted();
   });
 
   it('leaves a later string', () => {

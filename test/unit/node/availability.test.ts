@@ -7,7 +7,7 @@ import { Topology } from '../../../src/topology/topology.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 import { partitionsOf } from '../../support/ring-balance.ts';
 
-test('with as many nodes as replicas nobody can stand in', () => {
+test('with as many nodes as replicas, there are no fallback nodes', () => {
   const node = new FakeNode(3);
   assert.deepEqual(availabilityOf(node), { withoutQuorum: 0, onFallbacks: 0, onRebuilding: 0 });
   node.dead.add('n2');
@@ -16,7 +16,7 @@ test('with as many nodes as replicas nobody can stand in', () => {
   assert.deepEqual(availabilityOf(node), { withoutQuorum: 1024, onFallbacks: 0, onRebuilding: 0 });
 });
 
-test('two of five away: a sloppy policy goes on with stand-ins, a strict one fails where a quorum is away', () => {
+test('with two of five nodes down, a sloppy policy uses fallback nodes, and a strict one loses some quorums', () => {
   const node = new FakeNode(5);
   node.dead.add('n4').add('n5');
   const { table } = node;
@@ -31,13 +31,13 @@ test('two of five away: a sloppy policy goes on with stand-ins, a strict one fai
   assert.deepEqual(availabilityOf(node), { withoutQuorum: short, onFallbacks: 0, onRebuilding: 0 });
 });
 
-test('fewer nodes than a quorum: nobody is left to stand in', () => {
+test('with fewer live nodes than a quorum, no partition is available', () => {
   const node = new FakeNode(5);
   for (const id of ['n2', 'n3', 'n4', 'n5']) node.dead.add(id);
   assert.deepEqual(availabilityOf(node), { withoutQuorum: 1024, onFallbacks: 0, onRebuilding: 0 });
 });
 
-test('a node that lost its disk is no replica to read from', () => {
+test('a node that lost its disk does not count towards a read quorum', () => {
   const node = new FakeNode(3);
   node.hasLostData = true;
   assert.deepEqual(availabilityOf(node), { withoutQuorum: 0, onFallbacks: 0, onRebuilding: 0 });
@@ -47,7 +47,7 @@ test('a node that lost its disk is no replica to read from', () => {
   assert.deepEqual(availabilityOf(node), { withoutQuorum: 0, onFallbacks: 0, onRebuilding: 0 });
 });
 
-test('of five nodes, others stand in for what one of them lost', () => {
+test('among five nodes, fallback nodes replace a node that lost its disk', () => {
   const node = new FakeNode(5);
   node.hasLostData = true;
   node.dead.add('n2');
@@ -61,13 +61,13 @@ test('of five nodes, others stand in for what one of them lost', () => {
   assert.deepEqual(availabilityOf(node), { withoutQuorum: 0, onFallbacks: short, onRebuilding: 0 });
 });
 
-test('a member that is being rebuilt answers reads only as far as it got: that may be too little', () => {
+test('partitions whose read quorum needs a rebuilding member are counted as onRebuilding', () => {
   const node = new FakeNode(3);
   node.rebuilding.set('n2', 5);
   assert.deepEqual(
     availabilityOf(node),
     { withoutQuorum: 0, onFallbacks: 0, onRebuilding: 0 },
-    'two others answer',
+    'two other replicas serve reads',
   );
   node.dead.add('n3');
   assert.deepEqual(availabilityOf(node), { withoutQuorum: 0, onFallbacks: 0, onRebuilding: 1024 });
@@ -75,11 +75,11 @@ test('a member that is being rebuilt answers reads only as far as it got: that m
   assert.deepEqual(
     availabilityOf(node),
     { withoutQuorum: 0, onFallbacks: 0, onRebuilding: 0 },
-    'R=1: this node does',
+    'with R=1, the local replica is enough',
   );
 });
 
-test('of five nodes, others stand in for the member that is being rebuilt too', () => {
+test('among five nodes, fallback nodes replace a rebuilding member, except under a strict policy', () => {
   const node = new FakeNode(5);
   node.rebuilding.set('n2', 5);
   node.dead.add('n3');
@@ -92,9 +92,9 @@ test('of five nodes, others stand in for the member that is being rebuilt too', 
   assert.deepEqual(availabilityOf(node), { withoutQuorum: 0, onFallbacks: 0, onRebuilding: onFallbacks });
 });
 
-describe('while owners change', () => {
-  /** A node of a cluster in which n4 joins, or n1 leaves, with as many members as that takes. */
-  function changing(phase: 'copy' | 'switch', before: number, after: readonly string[]): FakeNode {
+describe('availability while ownership changes', () => {
+  /** Returns a node of a cluster that changes from its first `before` members to the members in `after`. */
+  function nodeDuringChange(phase: 'copy' | 'switch', before: number, after: readonly string[]): FakeNode {
     const node = new FakeNode(Math.max(before, after.length));
     const members = node.members();
     const settings = { partitionCount: 1024, replicaCount: 3 };
@@ -109,20 +109,20 @@ describe('while owners change', () => {
     return node;
   }
 
-  test('a member that joins is missed by writes to what it is to own, and stands in for nobody', () => {
-    const node = changing('copy', 2, ['n1', 'n2', 'n3']);
+  test('a joining member does not count towards a read quorum, even as a fallback node', () => {
+    const node = nodeDuringChange('copy', 2, ['n1', 'n2', 'n3']);
     assert.deepEqual(availabilityOf(node), { withoutQuorum: 0, onFallbacks: 0, onRebuilding: 0 });
     node.dead.add('n3');
-    // W=2 of n1, n2 and n3 is reached without it.
+    // n1 and n2 satisfy W=2 in the new set without n3.
     assert.deepEqual(availabilityOf(node), { withoutQuorum: 0, onFallbacks: 0, onRebuilding: 0 });
     node.dead.delete('n3');
     node.dead.add('n2');
-    // R=2 of n1 and n2 is not, and n3 may not help out.
+    // R=2 of n1 and n2 cannot be met, and n3 is not a fallback node.
     assert.deepEqual(availabilityOf(node), { withoutQuorum: 1024, onFallbacks: 0, onRebuilding: 0 });
   });
 
-  test('the second list needs its W too', () => {
-    const node = changing('copy', 3, ['n1', 'n2', 'n3', 'n4', 'n5']);
+  test('a write also needs W live replicas in the new set', () => {
+    const node = nodeDuringChange('copy', 3, ['n1', 'n2', 'n3', 'n4', 'n5']);
     node.policy = POLICY_PRESETS['PC/EC'];
     node.dead.add('n4').add('n5');
     const both = partitionsOf(node.topology.next, 'n4').filter((partition) =>
@@ -132,8 +132,8 @@ describe('while owners change', () => {
     assert.deepEqual(availabilityOf(node), { withoutQuorum: both, onFallbacks: 0, onRebuilding: 0 });
   });
 
-  test('who is about to go stands in for nobody', () => {
-    const node = changing('copy', 5, ['n2', 'n3', 'n4', 'n5']);
+  test('a leaving member is not a fallback node', () => {
+    const node = nodeDuringChange('copy', 5, ['n2', 'n3', 'n4', 'n5']);
     node.dead.add('n3').add('n4').add('n5');
     const { read, next } = node.topology;
     let lost = 0;
@@ -144,7 +144,7 @@ describe('while owners change', () => {
       const fallbacks = ['n2'].filter((id) => !list.includes(id) && !second.includes(id)).length;
       if (live(list) + fallbacks < 2 || live(second) + fallbacks < 2) lost++;
     }
-    assert.ok(lost > 700, 'n1 and n2 are there, and n1 may not help out');
+    assert.ok(lost > 700, 'n1 and n2 are live, but n1 is not a fallback node');
     assert.equal(availabilityOf(node).withoutQuorum, lost);
   });
 });

@@ -32,8 +32,8 @@ function damage(cluster: PumpedCluster, id: string, storageKey: string): void {
   entries.set(storageKey, bytes);
 }
 
-describe('requests in flight', () => {
-  it('of row repair', () => {
+describe('a background job keeps to its share of the requests in flight', () => {
+  it('when it repairs damaged rows', () => {
     const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS, limits });
     for (const key of keys) cluster.mustWrite('n1', key, 'value');
     cluster.advance(10_000, 100);
@@ -56,7 +56,7 @@ describe('requests in flight', () => {
     );
   });
 
-  it('of hint repair', () => {
+  it('when it repairs damaged hints', () => {
     const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS, limits, nodes: 4 });
     const tagged = keys.map((key) => `{${cluster.keyOf('n1', 'n2', 'n3')}}${key}`);
     cluster.kill('n3');

@@ -36,8 +36,8 @@ function shift(cluster: PumpedCluster, ms: number, ids = cluster.ids) {
   for (const id of ids) cluster.machine(id).clock.wallMs += ms;
 }
 
-/** All clocks are a day ahead for long enough to raise horizons. */
-function wrongDay(cluster: PumpedCluster, meanwhile = () => {}) {
+/** Sets all clocks a day ahead for long enough to raise horizons, and then corrects them. */
+function runADayAhead(cluster: PumpedCluster, meanwhile = () => {}) {
   shift(cluster, dayMs);
   cluster.advance(1000, 50);
   meanwhile();
@@ -45,7 +45,7 @@ function wrongDay(cluster: PumpedCluster, meanwhile = () => {}) {
   shift(cluster, -dayMs);
 }
 
-function answered<T extends { isDone: boolean }>(cluster: PumpedCluster, call: T): T {
+function awaitCall<T extends { isDone: boolean }>(cluster: PumpedCluster, call: T): T {
   cluster.pump();
   for (let i = 0; i < 100 && !call.isDone; i++) cluster.advance(50, 50);
   assert.ok(call.isDone);
@@ -53,7 +53,7 @@ function answered<T extends { isDone: boolean }>(cluster: PumpedCluster, call: T
 }
 
 function edit(cluster: PumpedCluster, key: string, ...steps: string[]) {
-  const call = answered(cluster, cluster.update('n1', key, 'edit', [key, ...steps]));
+  const call = awaitCall(cluster, cluster.update('n1', key, 'edit', [key, ...steps]));
   assert.equal(call.error, undefined, call.error?.message);
   return call.reply;
 }
@@ -74,14 +74,14 @@ for (const [nodes, policy] of [
   [3, 'PC/EC'],
   [5, 'PA/EC'],
 ] as const) {
-  test(`${nodes} node(s), ${policy}: writes resume after all clocks were a day ahead, and win`, () => {
+  test(`${nodes} node(s), ${policy}: after all clocks were a day ahead, writes resume and supersede those of that day`, () => {
     const cluster = clusterOf({ nodes, policy, replicas: Math.min(3, nodes) });
-    wrongDay(cluster, () => {
+    runADayAhead(cluster, () => {
       cluster.mustWrite('n1', 'k', 'ahead');
       cluster.mustWrite('n1', 'gone', 'ahead');
     });
     cluster.advance(1000, 50);
-    assert.equal(answered(cluster, cluster.write('n1', 'k', 'refused')).error?.code, 'clock-offset');
+    assert.equal(awaitCall(cluster, cluster.write('n1', 'k', 'refused')).error?.code, 'clock-offset');
     assert.deepEqual(codesOf(cluster, 'n1'), ['clock-set-back']);
     assert.equal(isReady(cluster, 'n1'), false);
 
@@ -103,7 +103,7 @@ for (const [nodes, policy] of [
 
 test('writes resume when only horizons rose while the clocks were ahead, and with one node down', () => {
   const cluster = clusterOf();
-  wrongDay(cluster);
+  runADayAhead(cluster);
   cluster.kill('n3');
   cluster.advance(5000, 50);
   cluster.mustWrite('n1', 'k', 'first');
@@ -116,7 +116,7 @@ test('writes resume when only horizons rose while the clocks were ahead, and wit
 
 test('the offset survives a restart of all nodes', () => {
   const cluster = clusterOf();
-  wrongDay(cluster, () => cluster.mustWrite('n1', 'k', 'ahead'));
+  runADayAhead(cluster, () => cluster.mustWrite('n1', 'k', 'ahead'));
   cluster.advance(5000, 50);
   cluster.mustWrite('n1', 'k', 'corrected');
   for (const id of cluster.ids) cluster.kill(id);
@@ -147,13 +147,16 @@ test('one node that wrote alone with a wrong clock recovers, and no key with a t
   cluster.finish();
 });
 
-test('a node whose clock jumps takes no timestamp from it, and needs no offset afterwards', () => {
+test('a node whose clock jumps issues no timestamp from it, and needs no offset afterwards', () => {
   const cluster = clusterOf();
   const key = cluster.keyOf('n1');
   elect(cluster, 'n1', key);
   shift(cluster, dayMs, ['n1']);
   assert.equal(edit(cluster, key, '+a'), '1 a', 'another node takes over as the leader');
-  assert.equal(answered(cluster, cluster.update('n1', key, 'edit', [key, '+b'])).error?.code, 'clock-offset');
+  assert.equal(
+    awaitCall(cluster, cluster.update('n1', key, 'edit', [key, '+b'])).error?.code,
+    'clock-offset',
+  );
   assert.deepEqual(codesOf(cluster, 'n1'), ['clock-doubted']);
   assert.equal(isReady(cluster, 'n1'), false);
   shift(cluster, -dayMs, ['n1']);
@@ -165,18 +168,18 @@ test('a node whose clock jumps takes no timestamp from it, and needs no offset a
   cluster.finish();
 });
 
-test('of two nodes, the one with the right clock takes writes again once the other is stopped', () => {
+test('of two nodes, the one with the correct clock accepts writes again once the other is stopped', () => {
   const cluster = clusterOf({ nodes: 2, replicas: 2, policy: 'PA/EL' });
   shift(cluster, -dayMs, ['n2']);
   cluster.advance(1000, 50);
-  assert.equal(answered(cluster, cluster.write('n1', 'k', 'v')).error?.code, 'clock-offset');
+  assert.equal(awaitCall(cluster, cluster.write('n1', 'k', 'v')).error?.code, 'clock-offset');
   cluster.kill('n2');
   cluster.advance(11_000, 100);
   cluster.mustWrite('n1', 'k', 'v');
   cluster.finish();
 });
 
-test('a write that would lose against one of the wrong day is not acknowledged', () => {
+test('a write is not acknowledged if it would lose to one from while the clocks were ahead', () => {
   const cluster = clusterOf();
   shift(cluster, dayMs, ['n1', 'n2']);
   cluster.isolate('n3');
@@ -185,7 +188,7 @@ test('a write that would lose against one of the wrong day is not acknowledged',
   shift(cluster, -dayMs, ['n1', 'n2']);
   cluster.healAll();
   cluster.advance(1000, 50);
-  assert.notEqual(answered(cluster, cluster.write('n3', 'k', 'early')).error, undefined);
+  assert.notEqual(awaitCall(cluster, cluster.write('n3', 'k', 'early')).error, undefined);
   cluster.advance(4000, 50);
   cluster.mustWrite('n3', 'k', 'later');
   assert.equal(cluster.mustRead('n1', 'k'), 'later');
@@ -194,7 +197,7 @@ test('a write that would lose against one of the wrong day is not acknowledged',
 
 test('with an offset, strings and collections expire by the wall clock', () => {
   const cluster = clusterOf();
-  wrongDay(cluster);
+  runADayAhead(cluster);
   cluster.advance(5000, 50);
   const node = cluster.node('n1');
   const writtenAt = node.wall();
@@ -204,7 +207,7 @@ test('with an offset, strings and collections expire by the wall clock', () => {
   assert.equal(
     cluster.mustRead('n2', 's'),
     'x',
-    'not taken for collected, although the horizon is past its expiry time',
+    'the key is live, although the horizon is past its expiry time',
   );
   let shownAt: number | undefined;
   node.readVersions('s', {}, (_, read) => {
@@ -228,11 +231,14 @@ test('with an offset, strings and collections expire by the wall clock', () => {
 
 test('with an offset, the parts of a large collection stay until it expires by the wall clock', () => {
   const cluster = clusterOf();
-  wrongDay(cluster);
+  runADayAhead(cluster);
   cluster.advance(5000, 50);
   for (let i = 0; i < 10; i++)
     edit(cluster, 'big', ...Array.from({ length: 20 }, (_, j) => `+${i}-${j}-${'x'.repeat(1000)}`));
-  assert.equal(answered(cluster, cluster.update('n1', 'big', 'expire', ['big', '3600000'])).error, undefined);
+  assert.equal(
+    awaitCall(cluster, cluster.update('n1', 'big', 'expire', ['big', '3600000'])).error,
+    undefined,
+  );
   assert.ok(
     [...cluster.machine('n1').storage.entries.keys()].filter((key) => key.startsWith(rowKeyOf('big')))
       .length > 1,
@@ -242,11 +248,11 @@ test('with an offset, the parts of a large collection stay until it expires by t
   cluster.finish();
 });
 
-test('an expired collection that only one replica has collected does not keep the replicas apart', () => {
+test('an expired collection that only one replica has collected does not block the horizon', () => {
   const cluster = clusterOf();
   edit(cluster, 'h', '+a');
-  assert.equal(answered(cluster, cluster.update('n1', 'h', 'expire', ['h', '20000'])).error, undefined);
-  wrongDay(cluster);
+  assert.equal(awaitCall(cluster, cluster.update('n1', 'h', 'expire', ['h', '20000'])).error, undefined);
+  runADayAhead(cluster);
   cluster.kill('n3');
   assert.ok(cluster.machine('n3').storage.entries.delete(rowKeyOf('h')));
   cluster.restart('n3');
@@ -257,7 +263,7 @@ test('an expired collection that only one replica has collected does not keep th
   cluster.finish();
 });
 
-test('policies can be changed again, and a flush of the wrong day does not take later writes', () => {
+test('after clocks are corrected, policies can change again, and an earlier flush does not delete new writes', () => {
   const cluster = clusterOf();
   const change = (preset: 'PA/EL' | 'PC/EC') => {
     let outcome = 'unanswered';
@@ -267,9 +273,9 @@ test('policies can be changed again, and a flush of the wrong day does not take 
     cluster.advance(100, 50);
     return outcome;
   };
-  wrongDay(cluster, () => {
+  runADayAhead(cluster, () => {
     assert.equal(change('PA/EL'), 'ok');
-    assert.equal(answered(cluster, cluster.flush('n1')).error, undefined);
+    assert.equal(awaitCall(cluster, cluster.flush('n1')).error, undefined);
   });
   cluster.advance(5000, 50);
   assert.equal(change('PC/EC'), 'ok');
@@ -279,7 +285,7 @@ test('policies can be changed again, and a flush of the wrong day does not take 
   cluster.finish();
 });
 
-test('a pause in the middle of a tick is not taken for a jump of the wall clock', (t) => {
+test('a pause in the middle of a tick is not mistaken for a jump of the wall clock', (t) => {
   const cluster = clusterOf();
   t.mock.method(Requests.prototype, 'tick', () => cluster.advanceClocks(2000), { times: 1 });
   cluster.node('n1').tick();

@@ -1,6 +1,6 @@
 /**
- * Compare-and-set by causal context, in a cluster moved by hand: of all who read the same state and want to write
- * over it, one may win, also where their updates meet in one round of the key's queue.
+ * Compare-and-set by causal context, in a pumped cluster. Of all writers that read the same state, only one succeeds,
+ * even if their updates share a batch.
  */
 
 import assert from 'node:assert/strict';
@@ -33,7 +33,7 @@ function withKey(run: (cluster: PumpedCluster, key: string, context: string) => 
 }
 
 describe('compare-and-set by context', () => {
-  test('two in one round with the same context: the first wins, the second is told that the key changed', () =>
+  test('lets only the first of two writes with the same context in one batch succeed', () =>
     withKey((cluster, key, context) => {
       const a = cluster.update('n1', key, 'putmatch', [context, 'a', '0']);
       const b = cluster.update('n1', key, 'putmatch', [context, 'b', '0']);
@@ -42,22 +42,22 @@ describe('compare-and-set by context', () => {
       for (const id of ids) assert.equal(cluster.mustRead(id, key), 'a');
     }));
 
-  test('a delete and a write in one round, either way round', () =>
+  test('lets only the first of a delete and a write in one batch succeed, in either order', () =>
     withKey((cluster, key, context) => {
       const removed = cluster.update('n1', key, 'delmatch', [context]);
       const put = cluster.update('n1', key, 'putmatch', [context, 'b', '0']);
       cluster.pump();
       assert.deepEqual([removed.reply, put.reply], [1, 0]);
       assert.equal(cluster.mustRead('n2', key), undefined);
-      const gone = contextOf(cluster, key);
-      const again = cluster.update('n1', key, 'putmatch', [gone, 'c', '0']);
-      const late = cluster.update('n1', key, 'delmatch', [gone]);
+      const deletedContext = contextOf(cluster, key);
+      const again = cluster.update('n1', key, 'putmatch', [deletedContext, 'c', '0']);
+      const late = cluster.update('n1', key, 'delmatch', [deletedContext]);
       cluster.pump();
       assert.deepEqual([again.reply, late.reply], [1, 0]);
       assert.equal(cluster.mustRead('n3', key), 'c');
     }));
 
-  test('behind an increment of the same round, which no context can have seen', () =>
+  test('fails after an increment in the same batch, which its context cannot include', () =>
     withKey((cluster, key) => {
       cluster.mustWrite('n1', key, '7');
       const context = contextOf(cluster, key);
@@ -68,7 +68,7 @@ describe('compare-and-set by context', () => {
       assert.equal(cluster.mustRead('n2', key), '8');
     }));
 
-  test('from three nodes at once: one wins, and its value is what all see', () =>
+  test('lets exactly one of three nodes succeed, and all nodes read its value', () =>
     withKey((cluster, key, context) => {
       const calls = ids.map((id) => cluster.update(id, key, 'putmatch', [context, `by-${id}`, '0']));
       cluster.pump();
@@ -78,7 +78,7 @@ describe('compare-and-set by context', () => {
       for (const id of ids) assert.equal(cluster.mustRead(id, key), `by-${winners[0]}`);
     }));
 
-  test('one that failed its own limit changes nothing for the next of its round', () =>
+  test('succeeds after an oversized write with the same context has failed in its batch', () =>
     withKey((cluster, key, context) => {
       const options = { order: new ConnectionOrder() };
       const large = cluster.update('n1', key, 'putmatch', [context, 'x'.repeat(9 * 2 ** 20), '0'], options);
@@ -89,7 +89,7 @@ describe('compare-and-set by context', () => {
       assert.equal(cluster.mustRead('n1', key), 'small');
     }));
 
-  test('an old context does not match, nor does an empty one or one of another key', () =>
+  test('fails with a stale context, an empty one, or that of another key', () =>
     withKey((cluster, key, context) => {
       cluster.mustWrite('n2', key, 'second');
       const other = cluster.keyOf('n2');

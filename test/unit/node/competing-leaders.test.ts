@@ -36,7 +36,7 @@ function assertExact(options: PumpedOptions, schedule: Schedule): void {
   }
 }
 
-/** @param directions such as `n1>n2 n2>n1` */
+/** Delivers the waiting frames of each link in `directions`, such as `n1>n2 n2>n1`. */
 function deliver(cluster: PumpedCluster, directions: string): void {
   for (const direction of directions.split(' '))
     deliverAll(cluster, ...(direction.split('>') as [string, string]));
@@ -44,11 +44,11 @@ function deliver(cluster: PumpedCluster, directions: string): void {
 
 for (const policy of ['PA/EC', 'PC/EC'] as const) {
   describe(`under ${policy}, no increment is lost or repeated`, () => {
-    for (const [what, delayMs] of [
+    for (const [when, delayMs] of [
       ['at once', 0],
       ['after a pause', 60],
     ] as const) {
-      it(`if the leader drains with an entry in flight, and the next replica takes over ${what}`, () =>
+      it(`if the leader drains with an entry in flight, and the next replica takes over ${when}`, () =>
         assertExact({ policy }, (cluster, increment) => {
           holdAll(cluster);
           increment('n1');
@@ -72,7 +72,7 @@ for (const policy of ['PA/EC', 'PC/EC'] as const) {
         }));
     }
 
-    it('if one coordinator is delayed after its read, while the other goes on', () =>
+    it('if one coordinator is delayed after its read, while the other continues', () =>
       assertExact({ policy }, (cluster, increment) => {
         cutBetween(cluster, 'n1', 'n2');
         replyOf(cluster, increment('n2'));

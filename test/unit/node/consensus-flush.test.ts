@@ -20,8 +20,8 @@ function counter(nodes = 3) {
   return { cluster, key };
 }
 
-/** n2 flushes with n3, while n1 hears nothing and still considers itself the leader. */
-function unheard() {
+/** n2 flushes with n3, while n1 receives nothing and still considers itself the leader. */
+function missedFlush() {
   const { cluster, key } = counter();
   cutBetween(cluster, 'n1', 'n2');
   const thaw = freeze(cluster, 'n1');
@@ -32,7 +32,7 @@ function unheard() {
 }
 
 /** A flush of several groups from n4 has paused the counter's group, and its further frames wait. */
-function halfway() {
+function pausedFlush() {
   const { cluster, key } = counter(4);
   const flush = cluster.flush('n4');
   while (replicaOf(cluster, 'n1', key).state.pauses.size === 0) assert.ok(deliverOne(cluster));
@@ -40,20 +40,20 @@ function halfway() {
   return { cluster, key, flush };
 }
 
-describe('a leader that did not hear of a flush', () => {
+describe('a leader that missed a flush', () => {
   for (const [name, operation, reply] of [
     ['counts from zero', 'incr', 1],
-    ['does not show the deleted value', 'get', null],
+    ['does not return the deleted value', 'get', null],
   ] as const) {
     it(name, () => {
-      const { cluster, key } = unheard();
+      const { cluster, key } = missedFlush();
       assert.equal(replyOf(cluster, cluster.update('n1', key, operation)), reply);
       cluster.finish();
     });
   }
 
-  it('leaves no entry for the next one to commit', () => {
-    const { cluster, key } = unheard();
+  it('leaves no entry for the next leader to commit', () => {
+    const { cluster, key } = missedFlush();
     cluster.hold('n1', 'n3');
     cluster.abandon(cluster.update('n1', key, 'incr'));
     cluster.pump();
@@ -66,9 +66,9 @@ describe('a leader that did not hear of a flush', () => {
   });
 });
 
-describe('a write that comes between the pause of a flush and its mark', () => {
-  it('waits, and is executed after it', () => {
-    const { cluster, key, flush } = halfway();
+describe('a write that arrives between the pause of a flush and its mark', () => {
+  it('waits, and is executed after the flush', () => {
+    const { cluster, key, flush } = pausedFlush();
     const count = cluster.update('n1', key, 'incr');
     cluster.advance(10, 5);
     assert.equal(count.isDone, false);
@@ -78,8 +78,8 @@ describe('a write that comes between the pause of a flush and its mark', () => {
     cluster.finish();
   });
 
-  it('goes on without a flush that is late, and makes it answer that it may be partial', () => {
-    const { cluster, key, flush } = halfway();
+  it('proceeds if the flush is too late, and the flush then has an unknown outcome', () => {
+    const { cluster, key, flush } = pausedFlush();
     assert.equal(replyOf(cluster, cluster.update('n1', key, 'incr')), 6);
     cluster.releaseAll();
     assert.equal(outcomeOf(cluster, flush), 'unknown');
@@ -87,7 +87,7 @@ describe('a write that comes between the pause of a flush and its mark', () => {
   });
 
   it('does not also wait for a flush that begins meanwhile', () => {
-    const { cluster, key, flush } = halfway();
+    const { cluster, key, flush } = pausedFlush();
     const count = cluster.update('n1', key, 'incr');
     const next = cluster.flush('n2');
     cluster.release('n4', 'n2');
@@ -102,8 +102,8 @@ describe('a write that comes between the pause of a flush and its mark', () => {
     cluster.finish();
   });
 
-  it('succeeds if the node dies with its flush', () => {
-    const { cluster, key, flush } = halfway();
+  it('succeeds if the node that runs the flush dies', () => {
+    const { cluster, key, flush } = pausedFlush();
     const count = cluster.update('n1', key, 'incr');
     cluster.abandon(flush);
     cluster.kill('n4');
@@ -113,7 +113,7 @@ describe('a write that comes between the pause of a flush and its mark', () => {
 });
 
 describe('a write after a flush', () => {
-  it('is kept by a next leader whose clock is too slow to believe in that flush at first', () => {
+  it('is kept by a new leader whose clock is too slow to accept the flush mark at first', () => {
     const { cluster, key } = counter();
     cluster.machine('n1').clock.wallMs += 400;
     cluster.machine('n2').clock.wallMs -= 400;
@@ -122,7 +122,7 @@ describe('a write after a flush', () => {
     cluster.pump();
     cluster.update('n1', key, 'get');
     cluster.pump();
-    // n1 decides it with n3, and dies before it has said so.
+    // n1 commits the write with n3, and dies before it announces the commit.
     cluster.hold('n1', 'n2');
     cluster.hold('n1', 'n3');
     const write = cluster.write('n1', key, '41');
@@ -145,10 +145,10 @@ describe('a write after a flush', () => {
 
 describe('a read of a collection at any step of a flush', () => {
   for (const [where, flusher, nodes] of [
-    ['an owner', 'n1', 3],
-    ['no owner', 'n4', 4],
+    ['a replica', 'n1', 3],
+    ['a non-replica', 'n4', 4],
   ] as const) {
-    it(`is followed by no read of an earlier state, at ${where}`, () => {
+    it(`never sees an earlier state than a previous read, when the flush runs at ${where}`, () => {
       const cluster = new PumpedCluster({ policy: strict, updates: updatesWithEdit, nodes });
       const key = cluster.keyOf('n1', 'n2', 'n3');
       cluster.advance(3000, 100);
@@ -171,8 +171,8 @@ describe('a read of a collection at any step of a flush', () => {
   }
 });
 
-describe('a flush by a linearizable policy of its own', () => {
-  it('needs a majority, though writes of that policy name fewer', () => {
+describe('a flush under its own linearizable policy', () => {
+  it('needs a majority, even if the policy has a smaller W', () => {
     const { cluster } = counter();
     cluster.isolate('n2');
     cluster.advance(5000, 100);

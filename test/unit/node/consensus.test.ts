@@ -14,7 +14,7 @@ import { completeChange } from '../../support/topologies.ts';
 
 const strict: Policy = { r: 2, w: 2, strict: true };
 
-/** Plays on until the call is answered, and not a frame longer. Of what a node sends, the last node gets it first. */
+/** Delivers frames until `isDone` holds, and no further. The last node receives each sender's frames first. */
 function until(cluster: PumpedCluster, isDone: () => boolean): void {
   for (let round = 0; round < 200 && !isDone(); round++) {
     for (const id of cluster.ids) {
@@ -28,8 +28,8 @@ function until(cluster: PumpedCluster, isDone: () => boolean): void {
   assert.ok(isDone());
 }
 
-function keyThat(isSuch: (slot: number) => boolean): string {
-  for (let at = 0; ; at++) if (isSuch(slotOf(`key-${at}`))) return `key-${at}`;
+function keyWhere(isWanted: (slot: number) => boolean): string {
+  for (let at = 0; ; at++) if (isWanted(slotOf(`key-${at}`))) return `key-${at}`;
 }
 
 /** Returns true if a node's stored logs contain a value. */
@@ -40,7 +40,7 @@ function isLogged(cluster: PumpedCluster, id: string, text: string): boolean {
 }
 
 describe('a strict counter', () => {
-  it('counts each increment once, whoever is asked and whoever goes', () => {
+  it('counts each increment once through any node, across the crash and restart of its leader', () => {
     const cluster = new PumpedCluster({ policy: strict });
     const key = cluster.keyOf('n1', 'n2', 'n3');
     const replies: unknown[] = [];
@@ -62,22 +62,22 @@ describe('a strict counter', () => {
     cluster.finish();
   });
 
-  it('of five owners is read only at its leader, also after a restart', () => {
+  it('with five replicas is updated without reading from followers, even after a restart', () => {
     const cluster = new PumpedCluster({ policy: { r: 3, w: 3, strict: true }, nodes: 5, replicas: 5 });
     const key = cluster.keyOf('n1', 'n2', 'n3');
-    const asksOthers = (): boolean => {
+    const readsFromPeers = (): boolean => {
       const from = cluster.trace.length;
       const call = cluster.update('n1', key, 'incr');
       cluster.advance(100, 10);
       assert.equal(call.error, undefined);
       return cluster.trace.slice(from).some((line) => / read$/.test(line));
     };
-    assert.deepEqual([asksOthers(), asksOthers(), asksOthers()], [false, false, false]);
+    assert.deepEqual([readsFromPeers(), readsFromPeers(), readsFromPeers()], [false, false, false]);
     cluster.advance(1000, 50);
     cluster.kill('n1');
     cluster.restart('n1');
     cluster.advance(3000, 100);
-    assert.equal(asksOthers(), false);
+    assert.equal(readsFromPeers(), false);
     assert.equal(cluster.mustRead('n2', key), '4');
     cluster.finish();
   });
@@ -85,7 +85,7 @@ describe('a strict counter', () => {
   it('does not count an entry that only a dead leader held, even when that node returns', () => {
     const cluster = new PumpedCluster({ policy: strict });
     const key = cluster.keyOf('n1', 'n2', 'n3');
-    const near = keyThat((slot) => slot === (slotOf(key) ^ 1));
+    const near = keyWhere((slot) => slot === (slotOf(key) ^ 1));
     const count = (id: string, one: string): unknown => {
       const call = cluster.update(id, one, 'incr');
       cluster.advance(300, 10);
@@ -107,7 +107,7 @@ describe('a strict counter', () => {
     cluster.finish();
   });
 
-  it('is not shown with an old value by a former leader', () => {
+  it('is not read with a stale value at a deposed leader', () => {
     const cluster = new PumpedCluster({ policy: strict });
     const key = cluster.keyOf('n1');
     assert.equal(replyOf(cluster, cluster.update('n1', key, 'incr')), 1);
@@ -116,11 +116,8 @@ describe('a strict counter', () => {
     assert.equal(replyOf(cluster, cluster.update('n2', key, 'incr')), 2);
     thaw();
     assert.equal(replicaOf(cluster, 'n1', key).log.role, 'leader');
-    const [read, look] = [cluster.read('n1', key), cluster.update('n1', key, 'get')];
-    assert.deepEqual(
-      [replyOf(cluster, look), outcomeOf(cluster, read), textOf(read.value)],
-      ['2', 'ok', '2'],
-    );
+    const [read, get] = [cluster.read('n1', key), cluster.update('n1', key, 'get')];
+    assert.deepEqual([replyOf(cluster, get), outcomeOf(cluster, read), textOf(read.value)], ['2', 'ok', '2']);
     cluster.finish();
   });
 });
@@ -135,7 +132,7 @@ describe('a strict write', () => {
     storage.automatic = false;
     const write = cluster.write('n1', key, 'new');
     until(cluster, () => write.isDone);
-    // The leader's disk has the entry only now, and the row not yet.
+    // The leader now stores the entry, but has not applied its row.
     cluster.hold('n1', 'n3');
     storage.complete();
     cluster.advance(300, 50);
@@ -148,13 +145,13 @@ describe('a strict write', () => {
     cluster.finish();
   });
 
-  it('that its leader left half-way is finished, or gone, for good', () => {
+  it('that was in flight when its leader died has one outcome for all later reads', () => {
     const cluster = new PumpedCluster({ policy: strict });
     const key = cluster.keyOf('n1', 'n2', 'n3');
     cluster.mustWrite('n1', key, 'old');
     cluster.advance(1000, 50);
     const write = cluster.write('n1', key, 'new');
-    // It reaches n2 and nobody hears of it.
+    // The entry reaches n2, whose acknowledgement is lost.
     cluster.hold('n2', 'n1');
     cluster.hold('n1', 'n3');
     cluster.pump();
@@ -170,11 +167,11 @@ describe('a strict write', () => {
     cluster.finish();
   });
 
-  it('leaves nothing at a node whose slot went to others while it was down', () => {
+  it('leaves no log entry on a node whose slot moved while it was down', () => {
     const cluster = new PumpedCluster({ policy: strict, nodes: 4 });
     const { topology } = cluster.node('n1');
     const moved = completeChange(topology, { kind: 'weight', id: 'n4', weight: 3 });
-    const key = keyThat((slot) => {
+    const key = keyWhere((slot) => {
       const owns = ({ read }: Topology): boolean => read.preferenceList(slot).includes('n1');
       return owns(topology) && !owns(moved);
     });
@@ -188,7 +185,7 @@ describe('a strict write', () => {
     cluster.finish();
   });
 
-  it('leaves nodes settled, unless an owner lacks it for more than a second', () => {
+  it('leaves the nodes settled, unless a replica lacks it for more than a second', () => {
     const cluster = new PumpedCluster({ policy: strict, limits: { repairIntervalMs: 300 } });
     const key = cluster.keyOf('n1', 'n2', 'n3');
     cluster.advance(2000, 50);
@@ -197,13 +194,13 @@ describe('a strict write', () => {
     const write = cluster.write('n1', key, 'value');
     until(cluster, () => write.isDone);
     cluster.endIteration('n1');
-    // It is committed, and no disk has its row yet.
+    // The entry is committed, but no disk has its row yet.
     for (const id of ['n2', 'n3']) while (cluster.waiting('n1', id).length > 0) cluster.deliver('n1', id);
     assert.deepEqual(
       cluster.ids.map((id) => textOf(cluster.stored(id, key))),
       [undefined, undefined, undefined],
     );
-    assert.ok(areSettled(), 'a write is no trouble');
+    assert.ok(areSettled(), 'a write in flight does not unsettle the nodes');
     for (const { storage } of cluster.machines.values()) storage.automatic = false;
     const other = cluster.write('n1', key, 'other');
     for (let i = 0; i < 20 && !other.isDone; i++) {
@@ -234,7 +231,7 @@ describe('a strict write', () => {
     elect(cluster, 'n1', tag);
     const writes = Array.from({ length: 100 }, (_, i) => {
       const write = cluster.write('n1', `${tag}${i}`, 'x'.repeat(1000));
-      // Another one waits whenever a round ends.
+      // A new write is waiting whenever a round trip ends.
       for (let step = 0; step < 2; step++) {
         cluster.endIterations();
         for (const [from, to] of [
@@ -253,7 +250,7 @@ describe('a strict write', () => {
     cluster.finish();
   });
 
-  it('leaves no entry behind', () => {
+  it('is removed from the log once all replicas have applied it', () => {
     const cluster = new PumpedCluster({ policy: strict });
     cluster.mustWrite('n1', 'key', 'value');
     for (const id of cluster.ids) assert.ok(isLogged(cluster, id, 'value'));

@@ -1,4 +1,4 @@
-/** A count of keys that is under way when another epoch comes into force: what is left of it is divided anew. */
+/** When a new epoch takes effect during a key count, the remaining partitions are assigned again. */
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
@@ -13,7 +13,10 @@ const ids: readonly NodeId[] = ['n1', 'n2', 'n3'];
 const partitionCount = 8;
 const keyCount = 200;
 
-/** All hold everything. @param firstOf the place in `ids` of who counts a partition */
+/**
+ * Returns a table in which all nodes hold all partitions. `firstOf` gives the index of the node that counts a
+ * partition.
+ */
 function tableOf(epoch: number, firstOf: (partition: number) => number): Table {
   const lists = Uint16Array.from(
     { length: partitionCount * 3 },
@@ -23,12 +26,12 @@ function tableOf(epoch: number, firstOf: (partition: number) => number): Table {
   return new Table({ epoch, partitionCount, replicaCount: 3, members, lists });
 }
 
-describe('a count under way when one node comes to count what two did in turns', () => {
-  for (const heir of ids) {
-    test(`meets each key once, and is no nonsense to anybody: ${heir}`, () => {
+describe('a key count in progress when one node becomes the primary of all partitions', () => {
+  for (const primary of ids) {
+    test(`counts each key once, and causes no protocol error: ${primary}`, () => {
       const old = tableOf(1, (partition) => partition % 3);
-      const next = tableOf(2, () => ids.indexOf(heir));
-      const change = { kind: 'weight', id: 1, nodes: [heir], gone: [], epoch: 2, beganAt: 0 } as const;
+      const next = tableOf(2, () => ids.indexOf(primary));
+      const change = { kind: 'weight', id: 1, nodes: [primary], gone: [], epoch: 2, beganAt: 0 } as const;
       const both = { members: ids.map((id) => pumpedMember(id)), change };
       const copy = new Topology({ ...both, epoch: 2, phase: 'copy', read: old, other: next });
       const switched = new Topology({ ...both, epoch: 3, phase: 'switch', read: next, other: old });
@@ -38,14 +41,14 @@ describe('a count under way when one node comes to count what two did in turns',
       const count = cluster.count('n1');
       cluster.pump();
       assert.equal(count.isDone, false);
-      const told = cluster.forge('n2', 'n1', (writer) => writeTopology(writer, encodeTopology(switched)));
-      cluster.node('n1').frame('n2', told);
+      const frame = cluster.forge('n2', 'n1', (writer) => writeTopology(writer, encodeTopology(switched)));
+      cluster.node('n1').frame('n2', frame);
       cluster.pump();
       assert.equal(cluster.node('n1').topology.epoch, 3);
       cluster.releaseAll();
       cluster.pump();
       assert.deepEqual([count.error, count.value], [undefined, keyCount]);
-      for (const id of ids) assert.deepEqual(cluster.machine(id).resets, [], `${id} cut nobody off`);
+      for (const id of ids) assert.deepEqual(cluster.machine(id).resets, [], `${id} reset no connection`);
       cluster.finish();
     });
   }

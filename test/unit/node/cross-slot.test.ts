@@ -43,24 +43,24 @@ function begin(options: PumpedOptions = {}) {
   return { cluster, wide, second, shared, lender, follower, near, far, at, both, sendBoth, borrowed, keysOf };
 }
 
-type Scene = ReturnType<typeof begin>;
+type Fixture = ReturnType<typeof begin>;
 
 /** Tests the result of a scenario. */
 function itGives(
   name: string,
   expected: unknown,
-  run: (scene: Scene) => unknown,
+  run: (fixture: Fixture) => unknown,
   options: PumpedOptions = {},
 ) {
   it(name, () => {
-    const scene = begin(options);
-    assert.deepEqual(run(scene), expected);
-    scene.cluster.finish();
+    const fixture = begin(options);
+    assert.deepEqual(run(fixture), expected);
+    fixture.cluster.finish();
   });
 }
 
 /** Increments both keys, and then commits a second increment whose row of `far` does not reach the two other nodes yet. */
-function commitUndelivered({ cluster, wide, lender, follower, near, at, both, sendBoth }: Scene): void {
+function commitUndelivered({ cluster, wide, lender, follower, near, at, both, sendBoth }: Fixture): void {
   at(wide).askAndWait(...both);
   cluster.advance(50);
   const answer = sendBoth(wide);
@@ -71,7 +71,7 @@ function commitUndelivered({ cluster, wide, lender, follower, near, at, both, se
 }
 
 /** Increments `far` at its owner and then at the wide leader, and waits until it is returned. */
-function updateDuringLoan({ cluster, wide, lender, far, at, both, borrowed }: Scene): void {
+function updateDuringLoan({ cluster, wide, lender, far, at, both, borrowed }: Fixture): void {
   at(lender).askAndWait(`INCR ${far}`);
   at(wide).askAndWait(...both);
   advanceUntil(cluster, () => borrowed(wide) === 0);
@@ -79,7 +79,7 @@ function updateDuringLoan({ cluster, wide, lender, far, at, both, borrowed }: Sc
 }
 
 /** Increments `far` alone and in a transaction at the same time, and returns its value. */
-function race({ cluster, lender, far, at, sendBoth }: Scene, origin: string): string {
+function race({ cluster, lender, far, at, sendBoth }: Fixture, origin: string): string {
   const answers = [sendBoth(origin), at(lender).send(`INCR ${far}`)];
   advanceUntil(cluster, () => answers.every(({ pending }) => !pending));
   return at(lender).askAndWait(`GET ${far}`);
@@ -89,7 +89,7 @@ const diskFull = new CodedError('storage-full', 'fail', 'the disk is full');
 const returning = { limits: { loanIdleMs: 300 } };
 
 describe('a transaction over several slots', () => {
-  it('is stored whole although a horizon passes its first timestamps while its entries are uncommitted', () => {
+  it('is stored atomically although a horizon passes its first timestamps while its entries are uncommitted', () => {
     const { cluster, wide, second, shared, near, far, at } = begin({
       limits: {
         ...{ horizonMarginMs: 2000, horizonIntervalMs: 500, requestTimeoutMs: 30_000, silenceMaxMs: 60_000 },
@@ -112,9 +112,9 @@ describe('a transaction over several slots', () => {
     cluster.finish();
   });
 
-  itGives('is not seen in part by successive reads', ['$1|2|', '$1|2|'], (scene) => {
-    const { cluster, second, lender, near, far, at } = scene;
-    commitUndelivered(scene);
+  itGives('is never partly visible to successive reads', ['$1|2|', '$1|2|'], (fixture) => {
+    const { cluster, second, lender, near, far, at } = fixture;
+    commitUndelivered(fixture);
     const first = at(second).ask(`GET ${near}`);
     const later = at(lender).send(`GET ${far}`);
     cluster.pump();
@@ -123,17 +123,17 @@ describe('a transaction over several slots', () => {
     return [first, shown(later)];
   });
 
-  itGives('is completed by the next wide leader', true, (scene) => {
-    const { cluster, wide, second, lender, follower, near, far, at } = scene;
-    commitUndelivered(scene);
+  itGives('is completed by the next wide leader', true, (fixture) => {
+    const { cluster, wide, second, lender, follower, near, far, at } = fixture;
+    commitUndelivered(fixture);
     cluster.kill(wide);
     at(second).askAndWait(`INCR ${near}`);
     cluster.advance(50);
     return [lender, follower].some((id) => textOf(cluster.stored(id, far)) === '2');
   });
 
-  itGives('sees an update that its group has not applied', '*2|:1|:4|', (scene) => {
-    const { cluster, wide, shared, lender, follower, far, at, sendBoth } = scene;
+  itGives('sees an update that its group has not applied', '*2|:1|:4|', (fixture) => {
+    const { cluster, wide, shared, lender, follower, far, at, sendBoth } = fixture;
     at(lender).askAndWait(`INCR ${far}`, `INCR ${far}`);
     cluster.advance(50);
     for (const id of [follower, shared]) cluster.hold(lender, id);
@@ -152,9 +152,9 @@ describe('a transaction over several slots', () => {
   itGives(
     'is seen by the lender after the return',
     ':3|',
-    (scene) => {
-      updateDuringLoan(scene);
-      return scene.at(scene.lender).askAndWait(`INCR ${scene.far}`);
+    (fixture) => {
+      updateDuringLoan(fixture);
+      return fixture.at(fixture.lender).askAndWait(`INCR ${fixture.far}`);
     },
     returning,
   );
@@ -162,18 +162,18 @@ describe('a transaction over several slots', () => {
   itGives(
     'is overwritten by a later SET on a slower clock',
     '$3|new|',
-    (scene) => {
-      const { cluster, wide, lender, far, at } = scene;
+    (fixture) => {
+      const { cluster, wide, lender, far, at } = fixture;
       cluster.machine(wide).clock.wallMs += 450;
-      updateDuringLoan(scene);
+      updateDuringLoan(fixture);
       at(lender).askAndWait(`SET ${far} new`);
       return at(lender).askAndWait(`GET ${far}`);
     },
     returning,
   );
 
-  itGives('borrows again after another wide leader', ':25|', (scene) => {
-    const { cluster, wide, second, lender, far, at, both } = scene;
+  itGives('borrows again after another wide leader', ':25|', (fixture) => {
+    const { cluster, wide, second, lender, far, at, both } = fixture;
     at(wide).askAndWait(...both);
     const thaw = freeze(cluster, wide);
     at(second).askAndWait(...both);
@@ -183,8 +183,8 @@ describe('a transaction over several slots', () => {
     }
     thaw();
     cluster.advance(200);
-    elect(cluster, wide, scene.near);
-    commitUndelivered(scene);
+    elect(cluster, wide, fixture.near);
+    commitUndelivered(fixture);
     const update = at(lender).send(`INCR ${far}`);
     cluster.advance(20);
     cluster.releaseAll();
@@ -195,8 +195,8 @@ describe('a transaction over several slots', () => {
   itGives(
     'keeps its loan when a deposed leader returns an earlier one',
     '$1|4|',
-    (scene) => {
-      const { cluster, wide, second, lender, at, both, borrowed } = scene;
+    (fixture) => {
+      const { cluster, wide, second, lender, at, both, borrowed } = fixture;
       at(wide).askAndWait(...both);
       cluster.advance(250);
       cluster.hold(wide, lender);
@@ -207,14 +207,14 @@ describe('a transaction over several slots', () => {
       deliverAll(cluster, wide, lender);
       cluster.pump();
       cluster.kill(wide);
-      return race(scene, second);
+      return race(fixture, second);
     },
     returning,
   );
 
   for (const form of ['MSET', 'a MULTI of SETs', 'DEL']) {
     /** Starts an INCR after each number of the write's messages in turn. Returns the results that no serial order gives. */
-    const lostWrites = ({ cluster, wide, shared, lender, follower, near, at, keysOf }: Scene): string[] => {
+    const lostWrites = ({ cluster, wide, shared, lender, follower, near, at, keysOf }: Fixture): string[] => {
       const serial = form === 'DEL' ? [':6|$-1|', ':1|$1|1|'] : [':6|$3|100|', ':101|$3|101|'];
       return keysOf(lender, follower, shared)
         .slice(0, 24)
@@ -242,9 +242,9 @@ describe('a transaction over several slots', () => {
     itGives(`is isolated from an INCR as ${form}`, [], lostWrites, { policy: 'PA/EC' });
   }
 
-  itGives('overwrites an earlier SET on a faster clock', '$3|new|', (scene) => {
-    const { cluster, wide, lender, follower, near, far, at } = scene;
-    for (const id of [lender, follower, scene.shared]) cluster.hold(id, wide);
+  itGives('overwrites an earlier SET on a faster clock', '$3|new|', (fixture) => {
+    const { cluster, wide, lender, follower, near, far, at } = fixture;
+    for (const id of [lender, follower, fixture.shared]) cluster.hold(id, wide);
     cluster.machine(lender).clock.wallMs += 450;
     at(lender).askAndWait(`SET ${far} old`);
     const write = at(wide).send(`MSET ${near} new ${far} new`);
@@ -254,27 +254,27 @@ describe('a transaction over several slots', () => {
     return at(lender).askAndWait(`GET ${far}`);
   });
 
-  itGives('keeps its loan however long it is unused', '$1|3|', (scene) => {
-    scene.at(scene.wide).askAndWait(...scene.both);
-    scene.cluster.advance(600);
-    return race(scene, scene.wide);
+  itGives('keeps its loan however long it is unused', '$1|3|', (fixture) => {
+    fixture.at(fixture.wide).askAndWait(...fixture.both);
+    fixture.cluster.advance(600);
+    return race(fixture, fixture.wide);
   });
 
-  itGives('keeps its loan under a leader that missed it', '$1|4|', (scene) => {
-    const { cluster, wide, lender, follower, far, at, both } = scene;
+  itGives('keeps its loan under a leader that missed it', '$1|4|', (fixture) => {
+    const { cluster, wide, lender, follower, far, at, both } = fixture;
     cluster.machine(follower).storage.writeError = diskFull;
     at(wide).askAndWait(...both);
     cluster.machine(follower).storage.writeError = undefined;
     cluster.cut(follower, lender);
     cluster.advance(1500);
     at(wide).askAndWait(...both);
-    const answers = [scene.sendBoth(wide), at(follower).send(`INCR ${far}`)];
+    const answers = [fixture.sendBoth(wide), at(follower).send(`INCR ${far}`)];
     advanceUntil(cluster, () => answers.every(({ pending }) => !pending));
     return at(wide).askAndWait(`GET ${far}`);
   });
 
-  itGives('reads an update that its group has not applied', '*2|$-1|$1|2|', (scene) => {
-    const { cluster, wide, shared, lender, follower, near, far, at } = scene;
+  itGives('reads an update that its group has not applied', '*2|$-1|$1|2|', (fixture) => {
+    const { cluster, wide, shared, lender, follower, near, far, at } = fixture;
     at(lender).askAndWait(`INCR ${far}`);
     cluster.advance(50);
     for (const id of [follower, shared, wide]) cluster.hold(lender, id);
@@ -294,9 +294,9 @@ describe('a transaction over several slots', () => {
   itGives(
     'sees a SET that followed a row that the next wide leader recovers',
     '*2|:3|:11|',
-    (scene) => {
-      const { cluster, wide, second, far, at, both } = scene;
-      commitUndelivered(scene);
+    (fixture) => {
+      const { cluster, wide, second, far, at, both } = fixture;
+      commitUndelivered(fixture);
       at(second).askAndWait(`SET ${far} 10`);
       cluster.kill(wide);
       return at(second).askAndWait(...both);
@@ -304,8 +304,8 @@ describe('a transaction over several slots', () => {
     { policy: 'PA/EC' },
   );
 
-  itGives('leaves nothing if its entry is lost', '*2|$1|1|$1|1|', (scene) => {
-    const { cluster, wide, second, shared, near, far, at, both, sendBoth } = scene;
+  itGives('leaves nothing if its entry is lost', '*2|$1|1|$1|1|', (fixture) => {
+    const { cluster, wide, second, shared, near, far, at, both, sendBoth } = fixture;
     at(wide).askAndWait(...both);
     cluster.advance(50);
     for (const id of [second, shared]) cluster.hold(wide, id);
@@ -316,9 +316,9 @@ describe('a transaction over several slots', () => {
     return at(second).askAndWait(`MGET ${near} ${far}`);
   });
 
-  itGives('is read at replicas that have not applied it', '$1|2|', (scene) => {
-    const { cluster, wide, second, shared, near, at } = scene;
-    const other = scene.keysOf(second, wide, shared)[1]!;
+  itGives('is read at replicas that have not applied it', '$1|2|', (fixture) => {
+    const { cluster, wide, second, shared, near, at } = fixture;
+    const other = fixture.keysOf(second, wide, shared)[1]!;
     at(wide).askAndWait(`MSETNX ${near} 1 ${other} 1`);
     cluster.advance(50);
     for (const id of [second, shared]) cluster.hold(wide, id);
@@ -425,7 +425,7 @@ describe('a transaction over several slots', () => {
   });
 
   for (const single of ['GET', 'INCR']) {
-    it(`leaves ${single} at its own group if most requests for the partition are such`, () => {
+    it(`leaves ${single} at its own group if most requests for the partition have one key`, () => {
       const { cluster, wide, lender, follower, far, at, both, borrowed } = begin();
       const requestsAt = (id: string) => cluster.node(id).stats().reads + cluster.node(id).stats().updates;
       let count = 0;
@@ -468,7 +468,7 @@ describe('a transaction over several slots', () => {
     cluster.finish();
   });
 
-  it('runs a script again only if a key that it took for absent exists', (t) => {
+  it('runs a script again only if a key that it assumed to be absent exists', (t) => {
     const { cluster, wide, near, far, at, both } = begin();
     at(wide).askAndWait(`SET {${far}}old 1`, ...both, ...both);
     const runs = t.mock.method(TransactionView.prototype, 'commit');
@@ -535,7 +535,7 @@ describe('a script without declared keys', () => {
 });
 
 describe('a pipeline', () => {
-  it('does not read a key before WATCH has', () => {
+  it('does not read a key before an earlier WATCH has read it', () => {
     const { cluster, lender, far, at } = begin();
     const client = at(lender);
     client.held = [];
@@ -551,11 +551,11 @@ describe('a pipeline', () => {
 });
 
 describe('without a majority of the wide leader', () => {
-  function withoutMajority(policy: NonNullable<PumpedOptions['policy']>): Scene {
-    const scene = begin({ policy });
-    scene.at(scene.lender).askAndWait(...scene.both);
-    for (const id of [scene.wide, scene.second]) scene.cluster.kill(id);
-    return scene;
+  function withoutMajority(policy: NonNullable<PumpedOptions['policy']>): Fixture {
+    const fixture = begin({ policy });
+    fixture.at(fixture.lender).askAndWait(...fixture.both);
+    for (const id of [fixture.wide, fixture.second]) fixture.cluster.kill(id);
+    return fixture;
   }
 
   it('an update of a lent key under a strict leaderless policy needs only its own quorum', () => {
@@ -618,35 +618,35 @@ describe('without a majority of the wide leader', () => {
     assert.match(shown(write), /^-TRYAGAIN the write did not finish in time; nothing was written/);
   });
 
-  it('linearizable ones are refused, and write nothing', () => {
+  it('linearizable transactions are refused, and write nothing', () => {
     const { cluster, lender, far, at, both } = withoutMajority('PC/EC');
     assert.match(at(lender).askAndWait(...both), /^-TRYAGAIN /);
     assert.equal(textOf(cluster.stored(lender, far)), '1');
   });
 });
 
-describe('the mode', () => {
+describe('the cross-slot mode', () => {
   const choose = (cluster: PumpedCluster, mode: string) =>
     cluster.node('n1').setMetadata(new Map([[CROSS_SLOT_METADATA_KEY, bytesOf(mode)]]), assert.ifError);
-  const modes = ({ cluster }: Scene) => new Set(cluster.ids.map((id) => cluster.node(id).mayCrossSlots));
-  const move = ({ at, lender, near, far }: Scene) =>
+  const modes = ({ cluster }: Fixture) => new Set(cluster.ids.map((id) => cluster.node(id).mayCrossSlots));
+  const move = ({ at, lender, near, far }: Fixture) =>
     at(lender).askAndWait(`LPUSH ${near} job`, `LMOVE ${near} ${far} LEFT LEFT`);
 
   it('is atomic in a new cluster', () => {
-    const scene = begin({ crossSlot: 'auto' });
-    scene.cluster.advance(200);
-    assert.equal(move(scene), '$3|job|');
+    const fixture = begin({ crossSlot: 'auto' });
+    fixture.cluster.advance(200);
+    assert.equal(move(fixture), '$3|job|');
   });
 
   it('is split on all nodes if one was upgraded, until it is switched', () => {
-    const scene = begin({ crossSlot: 'auto', upgraded: ['n2'] });
-    scene.cluster.advance(1500);
-    assert.deepEqual(modes(scene), new Set([false]));
-    assert.match(move(scene), /^-CROSSSLOT .*database 1.*CONFIG SET cross-slot atomic/);
-    choose(scene.cluster, 'atomic');
-    scene.cluster.advance(1500);
-    assert.deepEqual(modes(scene), new Set([true]));
-    assert.equal(move(scene), '$3|job|');
+    const fixture = begin({ crossSlot: 'auto', upgraded: ['n2'] });
+    fixture.cluster.advance(1500);
+    assert.deepEqual(modes(fixture), new Set([false]));
+    assert.match(move(fixture), /^-CROSSSLOT .*database 1.*CONFIG SET cross-slot atomic/);
+    choose(fixture.cluster, 'atomic');
+    fixture.cluster.advance(1500);
+    assert.deepEqual(modes(fixture), new Set([true]));
+    assert.equal(move(fixture), '$3|job|');
   });
 
   it('returns all slots when it is switched to split', () => {

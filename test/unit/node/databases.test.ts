@@ -1,4 +1,7 @@
-/** Databases on several nodes: a flush of one spares the others, and reaches whoever was away; counts and scans keep to one. */
+/**
+ * Databases on several nodes: a flush of one leaves the others and reaches a node that was unreachable, and counts and
+ * scans cover only one.
+ */
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
@@ -16,7 +19,7 @@ function flushOf(cluster: PumpedCluster, id: string, database: number): void {
 }
 
 describe('a flush of one database', () => {
-  test('spares the others, also at a node that was away and after a restart', () => {
+  test('leaves the other databases, also on a node that was isolated and then restarts', () => {
     const cluster = new PumpedCluster({ policy: 'PC/EC' });
     for (const key of ['key', first, second]) cluster.mustWrite('n1', key, 'old');
     cluster.isolate('n3');
@@ -33,7 +36,7 @@ describe('a flush of one database', () => {
     cluster.restart('n3');
     cluster.healAll();
     cluster.advance(4000);
-    assert.equal(cluster.stored('n3', first), undefined, 'it was cleaned up');
+    assert.equal(cluster.stored('n3', first), undefined, 'the sweep removed the flushed row');
     assert.notEqual(cluster.stored('n3', second), undefined);
     for (const id of ['n1', 'n2', 'n3']) assert.equal(cluster.mustRead(id, first), undefined);
     cluster.mustWrite('n2', first, 'new');
@@ -49,7 +52,7 @@ describe('a flush of one database', () => {
 });
 
 describe('counts and scans', () => {
-  test('keep to one database', () => {
+  test('cover only one database', () => {
     const cluster = new PumpedCluster({ nodes: 5 });
     const sizes = [30, 7, 50];
     for (const [database, size] of sizes.entries()) {

@@ -1,6 +1,4 @@
-/**
- * Lost, restored and damaged disks: what a node does when it finds that its disk is not the one it had.
- */
+/** Lost, restored and damaged disks: how a node detects that it has lost data, and how it rebuilds. */
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
@@ -26,13 +24,13 @@ import type { UpdateFunction } from '../../support/update-functions.ts';
 
 const strict = { policy: { r: 2, w: 2, strict: true } };
 const leaderless = { policy: STRICT_QUORUMS };
-const loose = { policy: { r: 2, w: 2, strict: false } };
+const sloppy = { policy: { r: 2, w: 2, strict: false } };
 const one = { policy: { r: 1, w: 1, strict: false } };
 
-/** Longer than a start waits for the others' word. */
+/** Longer than a starting node waits for its peers' disk records. */
 const waitMs = 1200;
 
-class Disks extends PumpedCluster {
+class DiskLossCluster extends PumpedCluster {
   constructor(options: PumpedOptions = {}) {
     super({ partitionCount: 16, limits: { repairIntervalMs: 60_000 }, ...options });
     this.advance(600);
@@ -48,14 +46,14 @@ class Disks extends PumpedCluster {
     return new Map(this.machine(id).storage.entries);
   }
 
-  /** Kills a node and starts it on another disk. */
-  swap(id: string, entries: ReadonlyMap<ByteString, Uint8Array> = new Map()): void {
+  /** Kills a node and restarts it on another disk. */
+  replaceDisk(id: string, entries: ReadonlyMap<ByteString, Uint8Array> = new Map()): void {
     this.kill(id);
     this.put(id, entries);
     this.restart(id);
   }
 
-  /** Puts another disk into a node that is not running. */
+  /** Replaces the disk of a node that is not running. */
   put(id: string, entries: ReadonlyMap<ByteString, Uint8Array> = new Map()): void {
     const held = this.machine(id).storage.entries;
     held.clear();
@@ -63,22 +61,22 @@ class Disks extends PumpedCluster {
   }
 
   actor(id: string): number {
-    const note = this.machine(id).storage.entries.get(identityKey);
-    assert.ok(note !== undefined);
-    return readU48(note, 0);
+    const record = this.machine(id).storage.entries.get(identityKey);
+    assert.ok(record !== undefined);
+    return readU48(record, 0);
   }
 
   alarms(id: string): number {
     return this.machine(id).events.filter((event) => event === 'disk-lost-rows').length;
   }
 
-  /** Lets time pass until a node is whole. */
-  untilWhole(id: string): void {
+  /** Advances time until a node has finished its rebuild. */
+  untilRebuilt(id: string): void {
     for (let i = 0; i < 100 && !this.past(id).whole; i++) this.advance(100);
-    assert.equal(this.past(id).whole, true, `${id} is whole again`);
+    assert.equal(this.past(id).whole, true, `${id} has been rebuilt`);
   }
 
-  /** What a read answers: the text, undefined for no such key, or the code of its error. */
+  /** Returns the result of a read: the text, undefined for a missing key, or the error code. */
   outcome(id: string, key: string, options: typeof strict): string | undefined {
     const call = this.read(id, key, options);
     this.pump();
@@ -100,12 +98,12 @@ const setField: TransactionFunction = {
 };
 
 describe('a power failure', () => {
-  test('that takes a round which the others have is no lost disk', () => {
+  test('that loses an entry which the followers hold is not treated as a lost disk', () => {
     const updates = new Map<string, UpdateFunction | TransactionFunction>([
       ...updatesForTests,
       ['set-field', setField],
     ]);
-    const cluster = new Disks({ updates, policy: strict.policy });
+    const cluster = new DiskLossCluster({ updates, policy: strict.policy });
     const key = cluster.keyOf('n1');
     const set = (field: string): void => {
       const call = cluster.update('n1', key, 'set-field', [key, field]);
@@ -123,9 +121,9 @@ describe('a power failure', () => {
   });
 });
 
-describe('a founding cluster', () => {
-  test('vouches for everything as soon as everybody said that they never met', () => {
-    const cluster = new Disks();
+describe('a new cluster', () => {
+  test('is ready for all partitions once all members have replied that they have no disk records', () => {
+    const cluster = new DiskLossCluster();
     for (const id of cluster.ids) {
       assert.equal(cluster.past(id).state, 'sure');
       assert.equal(cluster.past(id).generation, 0);
@@ -137,8 +135,8 @@ describe('a founding cluster', () => {
     cluster.finish();
   });
 
-  test('counts the members that did not tell since the start: one of them may know of a loss', () => {
-    const cluster = new Disks();
+  test('counts the members that have not answered the disk check, since one may know of a loss', () => {
+    const cluster = new DiskLossCluster();
     cluster.kill('n1');
     cluster.kill('n3');
     cluster.restart('n1');
@@ -151,20 +149,21 @@ describe('a founding cluster', () => {
     cluster.finish();
   });
 
-  test('with one member that never came up serves all but linearizable reads, until that one comes', () => {
-    const cluster = new Disks();
+  test('serves all but linearizable reads until its last member has started once', () => {
+    const cluster = new DiskLossCluster();
     for (const id of cluster.ids) cluster.kill(id);
     for (const id of cluster.ids) cluster.put(id);
     cluster.restart('n1');
     cluster.restart('n2');
     cluster.advance(waitMs);
     // Only the first request of each node waits for an election.
-    for (const id of ['n1', 'n2']) assert.equal(outcomeOf(cluster, cluster.write(id, 'k', 'u', loose)), 'ok');
-    cluster.mustWrite('n1', 'k', 'v', loose);
-    assert.equal(cluster.mustRead('n2', 'k', loose), 'v');
+    for (const id of ['n1', 'n2'])
+      assert.equal(outcomeOf(cluster, cluster.write(id, 'k', 'u', sloppy)), 'ok');
+    cluster.mustWrite('n1', 'k', 'v', sloppy);
+    assert.equal(cluster.mustRead('n2', 'k', sloppy), 'v');
     assert.equal(cluster.past('n1').state, 'new');
     assert.equal(cluster.outcome('n1', 'k', strict), 'quorum-unreachable');
-    // The same after a restart: the disk is not new to look at any more.
+    // The state survives a restart, although the disk is no longer empty.
     cluster.kill('n1');
     cluster.restart('n1');
     cluster.advance(waitMs);
@@ -180,48 +179,51 @@ describe('a founding cluster', () => {
 });
 
 describe('an empty disk', () => {
-  /** An acknowledged strict write that n3 missed; then n1 loses its disk while n2 cannot be reached. */
-  function amnesia(options: PumpedOptions = {}): Disks {
-    const cluster = new Disks(options);
+  /** n3 misses an acknowledged strict write. Then n1 loses its disk while n2 is unreachable. */
+  function clusterWithEmptyDisk(options: PumpedOptions = {}): DiskLossCluster {
+    const cluster = new DiskLossCluster(options);
     cluster.isolate('n3');
     cluster.mustWrite('n1', 'k', 'v', strict);
     cluster.advance(300);
     cluster.healAll();
     cluster.isolate('n2');
-    cluster.swap('n1');
+    cluster.replaceDisk('n1');
     cluster.advance(waitMs);
     return cluster;
   }
 
   test('is not counted in a read quorum', () => {
-    const cluster = amnesia();
+    const cluster = clusterWithEmptyDisk();
     assert.equal(cluster.past('n1').state, 'lost');
-    // n3 can reach it, and says why that does not help.
-    const unled = cluster.read('n3', 'k', strict);
-    advanceUntil(cluster, () => unled.isDone);
-    assert.match(unled.error?.message ?? '', /no leader: too few are ready, because they .* have lost data/);
+    // n3 reaches n1, and its error explains why that is not enough.
+    const strictRead = cluster.read('n3', 'k', strict);
+    advanceUntil(cluster, () => strictRead.isDone);
+    assert.match(
+      strictRead.error?.message ?? '',
+      /no leader: too few are ready, because they .* have lost data/,
+    );
     const refused = cluster.read('n3', 'k', leaderless);
     advanceUntil(cluster, () => refused.isDone);
     assert.match(
       refused.error?.message ?? '',
       /^only 1 of 3 .* can answer .* 1 more is reachable but not ready/,
     );
-    const said = cluster.node('n3').status();
-    const n1 = said.members.find(({ id }) => id === 'n1')!;
-    assert.ok(n1.rebuildingMs > 0 && n1.lagMs >= n1.rebuildingMs, `its lag is not 0 but ${n1.lagMs}`);
-    const reason = said.reasons.find(({ code }) => code === 'rebuilding');
+    const status = cluster.node('n3').status();
+    const n1 = status.members.find(({ id }) => id === 'n1')!;
+    assert.ok(n1.rebuildingMs > 0 && n1.lagMs >= n1.rebuildingMs, `the lag of n1 is ${n1.lagMs}`);
+    const reason = status.reasons.find(({ code }) => code === 'rebuilding');
     assert.deepEqual(
-      [reason?.subject, reason?.severity, said.partitions.onRebuilding],
+      [reason?.subject, reason?.severity, status.partitions.onRebuilding],
       ['n1', 'critical', 16],
     );
     for (const id of ['n1', 'n3']) {
       assert.equal(cluster.outcome(id, 'k', strict), 'quorum-unreachable');
       const write = cluster.write(id, 'k', 'w', strict);
       cluster.advance(1500);
-      assert.notEqual(write.error, undefined, 'a strict write learns the greatest stamp first');
+      assert.notEqual(write.error, undefined, 'a strict write needs the latest timestamp from a quorum');
     }
     cluster.healAll();
-    cluster.untilWhole('n1');
+    cluster.untilRebuilt('n1');
     assert.equal(cluster.mustRead('n1', 'k', strict), 'v');
     cluster.advance(2500);
     assert.equal(
@@ -234,22 +236,22 @@ describe('an empty disk', () => {
     cluster.finish();
   });
 
-  test('is counted by nodes with a bug, and the write is gone', async () => {
+  test('loses the write under mutant read-before-rebuild', async () => {
     assert.equal(
-      amnesia(await nodesWithMutant('read-before-rebuild')).outcome('n3', 'k', leaderless),
+      clusterWithEmptyDisk(await nodesWithMutant('read-before-rebuild')).outcome('n3', 'k', leaderless),
       undefined,
     );
   });
 
-  test('is made whole: rows equal, a new actor, its notes removed, the alarm and the end of it told', () => {
-    const cluster = new Disks();
+  test('is rebuilt under a new actor, logs the loss and the completion, and deletes its readiness record', () => {
+    const cluster = new DiskLossCluster();
     for (let i = 0; i < 40; i++) cluster.mustWrite(`n${(i % 3) + 1}`, `k${i}`, `v${i}`);
     cluster.mustWrite('n2', 'k7', undefined);
     const actorBefore = cluster.actor('n1');
-    cluster.swap('n1');
+    cluster.replaceDisk('n1');
     assert.equal(cluster.past('n1').state, 'lost');
     assert.equal(cluster.alarms('n1'), 1);
-    cluster.untilWhole('n1');
+    cluster.untilRebuilt('n1');
     assert.notEqual(cluster.actor('n1'), actorBefore);
     assert.equal(cluster.past('n1').generation, 1);
     assert.ok(cluster.machine('n1').events.includes('rebuild-completed'));
@@ -265,36 +267,36 @@ describe('an empty disk', () => {
     cluster.finish();
   });
 
-  test('stamps go on above those of the lost life although the clock went back', () => {
-    const cluster = new Disks({ nodes: 3 });
+  test('issues timestamps above those of the lost disk, although the clock went back', () => {
+    const cluster = new DiskLossCluster({ nodes: 3 });
     cluster.machine('n1').clock.wallMs += 300;
-    cluster.mustWrite('n1', 'k', 'old', loose);
+    cluster.mustWrite('n1', 'k', 'old', sloppy);
     cluster.advance(300);
     cluster.machine('n1').clock.wallMs -= 300;
-    cluster.swap('n1');
+    cluster.replaceDisk('n1');
     cluster.advance(waitMs);
-    cluster.mustWrite('n1', 'k', 'new', loose);
-    assert.equal(cluster.mustRead('n2', 'k', loose), 'new');
+    cluster.mustWrite('n1', 'k', 'new', sloppy);
+    assert.equal(cluster.mustRead('n2', 'k', sloppy), 'new');
     cluster.finish();
   });
 
-  test('a flush is known again before a read is answered', () => {
-    const cluster = new Disks();
+  test('does not bring back a flushed key', () => {
+    const cluster = new DiskLossCluster();
     cluster.mustWrite('n2', 'k', 'v');
     const flush = cluster.flush('n1');
     cluster.pump();
     assert.equal(flush.error, undefined);
-    cluster.swap('n1');
-    cluster.untilWhole('n1');
+    cluster.replaceDisk('n1');
+    cluster.untilRebuilt('n1');
     assert.equal(cluster.mustRead('n1', 'k', one), undefined);
     cluster.finish();
   });
 
-  test('lists and counts nothing away while it is being made whole', () => {
-    const cluster = new Disks();
+  test('hides no keys from scans and counts during its rebuild', () => {
+    const cluster = new DiskLossCluster();
     const keys = Array.from({ length: 30 }, (_, i) => `k${i}`);
     for (const key of keys) cluster.mustWrite('n1', key, 'v');
-    cluster.swap('n1');
+    cluster.replaceDisk('n1');
     assert.equal(cluster.past('n1').vouched, 0);
     for (const id of cluster.ids) {
       assert.deepEqual(cluster.mustScan(id, 100).sort(), [...keys].sort());
@@ -305,14 +307,14 @@ describe('an empty disk', () => {
     cluster.finish();
   });
 
-  test('a crash during the rebuild resumes it', () => {
-    const cluster = new Disks();
+  test('resumes its rebuild after a crash', () => {
+    const cluster = new DiskLossCluster();
     for (let i = 0; i < 20; i++) cluster.mustWrite('n2', `k${i}`, 'v');
     cluster.isolate('n3');
-    cluster.swap('n1');
+    cluster.replaceDisk('n1');
     cluster.heal('n1', 'n2');
     cluster.heal('n2', 'n1');
-    // From n2 alone: good enough for what is not linearizable.
+    // A comparison with n2 alone is enough for reads that are not linearizable.
     for (let i = 0; i < 100 && cluster.past('n1').vouchedLoosely < 16; i++) cluster.advance(100);
     assert.equal(cluster.past('n1').vouchedLoosely, 16);
     assert.equal(cluster.mustRead('n1', 'k3', one), 'v');
@@ -322,27 +324,27 @@ describe('an empty disk', () => {
     cluster.restart('n1');
     cluster.advance(waitMs);
     assert.equal(cluster.past('n1').state, 'lost');
-    assert.equal(cluster.actor('n1'), actor, 'one loss, one new actor');
+    assert.equal(cluster.actor('n1'), actor, 'one loss causes only one new actor');
     assert.equal(cluster.past('n1').generation, 1);
     assert.equal(cluster.outcome('n1', 'k3', strict), 'quorum-unreachable');
     cluster.healAll();
-    cluster.untilWhole('n1');
+    cluster.untilRebuilt('n1');
     assert.equal(cluster.alarms('n1'), 1);
     cluster.finish();
   });
 
-  test('waits for no partition that went to others just before the node ended', () => {
-    const cluster = new Disks({ nodes: 4 });
+  test('does not wait to rebuild partitions that moved away just before a crash', () => {
+    const cluster = new DiskLossCluster({ nodes: 4 });
     const partitions = Array.from({ length: 16 }, (_, partition) => partition);
     const gone = partitions.filter((each) => !cluster.table.preferenceListOfPartition(each).includes('n1'));
     assert.ok(gone.length > 0);
-    // The epoch was stored, and the note of what is to be won back was not yet.
+    // The epoch was stored, but the readiness record was not yet updated.
     const readiness = new PartitionReadiness(16);
     readiness.markUnready('lost', gone, 1);
     cluster.kill('n1');
     cluster.machine('n1').storage.entries.set(readinessKey, readiness.encode()!);
     cluster.restart('n1');
-    cluster.untilWhole('n1');
+    cluster.untilRebuilt('n1');
     cluster.advance(waitMs);
     assert.equal(cluster.machine('n1').storage.entries.has(readinessKey), false);
     cluster.finish();
@@ -350,8 +352,8 @@ describe('an empty disk', () => {
 });
 
 describe('an older copy of the disk', () => {
-  test('is found out, gets a new actor, and brings nothing back', () => {
-    const cluster = new Disks();
+  test('is detected, gets a new actor, and resurrects nothing', () => {
+    const cluster = new DiskLossCluster();
     for (let i = 0; i < 10; i++) cluster.mustWrite('n1', `k${i}`, 'old');
     cluster.advance(1000);
     const copy = cluster.copy('n1');
@@ -359,10 +361,10 @@ describe('an older copy of the disk', () => {
     cluster.mustWrite('n1', 'k9', undefined);
     cluster.advance(500);
     const actor = cluster.actor('n1');
-    cluster.swap('n1', copy);
+    cluster.replaceDisk('n1', copy);
     assert.equal(cluster.past('n1').state, 'lost');
     assert.match(cluster.past('n1').reason, /older copy/);
-    cluster.untilWhole('n1');
+    cluster.untilRebuilt('n1');
     assert.notEqual(cluster.actor('n1'), actor);
     for (let i = 0; i < 10; i++) {
       assert.equal(cluster.mustRead('n1', `k${i}`, one), i < 5 ? 'new' : i === 9 ? undefined : 'old');
@@ -371,27 +373,27 @@ describe('an older copy of the disk', () => {
     cluster.finish();
   });
 
-  test('that lacks one acknowledged row is found out by the member it was acknowledged to', () => {
-    const cluster = new Disks();
+  test('that lacks one acknowledged row is detected by that write’s coordinator', () => {
+    const cluster = new DiskLossCluster();
     cluster.mustWrite('n2', 'k', 'one');
     cluster.advance(600);
     const copy = cluster.copy('n1');
-    // Acknowledged to n2, and no mark was told since.
+    // n1 acknowledges this write to n2, and sends no progress report afterwards.
     cluster.mustWrite('n2', 'k', 'two');
-    cluster.swap('n1', copy);
+    cluster.replaceDisk('n1', copy);
     assert.equal(cluster.past('n1').state, 'lost');
-    cluster.untilWhole('n1');
+    cluster.untilRebuilt('n1');
     assert.equal(cluster.mustRead('n1', 'k', one), 'two');
     cluster.finish();
   });
 
-  test('a disk that lacks nothing is taken for what it is, after kill -9 in the middle of writes as well', () => {
-    const cluster = new Disks();
+  test('is not reported for an intact disk, even after kill -9 in the middle of writes', () => {
+    const cluster = new DiskLossCluster();
     for (let round = 0; round < 5; round++) {
       for (let i = 0; i < 5; i++) cluster.mustWrite(`n${(i % 3) + 1}`, `k${i}`, `${round}`);
-      // Sent to the others, and never stored here.
+      // This write reaches the peers, but is never stored on n1.
       cluster.machine('n1').storage.automatic = false;
-      cluster.write('n1', 'k0', 'lost', loose);
+      cluster.write('n1', 'k0', 'lost', sloppy);
       cluster.pump();
       cluster.kill('n1');
       cluster.restart('n1');
@@ -401,15 +403,15 @@ describe('an older copy of the disk', () => {
     }
   });
 
-  test('is found out although it went on alone first, and was started again', () => {
-    const cluster = new Disks();
+  test('is detected although the node first ran in isolation and restarted', () => {
+    const cluster = new DiskLossCluster();
     const copy = cluster.copy('n1');
     for (let i = 0; i < 5; i++) cluster.mustWrite('n2', `k${i}`, 'v');
     cluster.advance(500);
     cluster.isolate('n1');
-    cluster.swap('n1', copy);
+    cluster.replaceDisk('n1', copy);
     cluster.advance(waitMs);
-    // Nobody can say otherwise: it takes itself for whole, and rows stamped now reach its disk.
+    // With no peer to contradict it, the node trusts its disk, and stores rows with new timestamps.
     cluster.mustWrite('n1', 'alone', 'v', one);
     cluster.kill('n1');
     cluster.restart('n1');
@@ -417,23 +419,23 @@ describe('an older copy of the disk', () => {
     cluster.healAll();
     cluster.advance(300);
     assert.equal(cluster.alarms('n1'), 1);
-    cluster.untilWhole('n1');
+    cluster.untilRebuilt('n1');
     assert.equal(cluster.mustRead('n1', 'k3', one), 'v');
     assert.equal(cluster.mustRead('n2', 'alone', { policy: { r: 3, w: 1, strict: false } }), 'v');
     cluster.finish();
   });
 
-  /** Dots of rows written at n1 before its copy was restored, and after. */
-  function reused(options: PumpedOptions = {}): boolean {
-    const cluster = new Disks(options);
+  /** Returns true if n1 writes under the same dot before and after an old copy of its disk is restored. */
+  function reusesDot(options: PumpedOptions = {}): boolean {
+    const cluster = new DiskLossCluster(options);
     const copy = cluster.copy('n1');
-    // Another life in between, whose counters begin where those of the copy end.
+    // This run's counters begin where those of the copy end.
     cluster.kill('n1');
     cluster.restart('n1');
     cluster.advance(300);
     cluster.mustWrite('n1', 'before', 'v', leaderless);
     const before = cluster.stored('n2', 'before')!;
-    cluster.swap('n1', copy);
+    cluster.replaceDisk('n1', copy);
     cluster.advance(300);
     cluster.mustWrite('n1', 'after', 'v', leaderless);
     const after = cluster.stored('n2', 'after')!;
@@ -443,27 +445,27 @@ describe('an older copy of the disk', () => {
     );
   }
 
-  test('issues no dot a second time', async () => {
-    assert.equal(reused(), false);
-    assert.equal(reused(await nodesWithMutant('actor-kept-after-loss')), true);
+  test('does not reuse a dot; mutant actor-kept-after-loss is found', async () => {
+    assert.equal(reusesDot(), false);
+    assert.equal(reusesDot(await nodesWithMutant('actor-kept-after-loss')), true);
   });
 });
 
-describe('a disk that knows of its loss', () => {
-  test('is not believed, and says so once', () => {
-    const cluster = new Disks();
+describe('a loss that is detected locally', () => {
+  test('by the engine starts a rebuild, and is then cleared', () => {
+    const cluster = new DiskLossCluster();
     cluster.mustWrite('n2', 'k', 'v');
     cluster.kill('n1');
     cluster.restart('n1', 'the log has a hole');
     assert.equal(cluster.past('n1').state, 'lost');
     assert.equal(cluster.past('n1').reason, 'the log has a hole');
-    assert.equal(cluster.machine('n1').storage.loss, undefined, 'the engine need not say so again');
-    cluster.untilWhole('n1');
+    assert.equal(cluster.machine('n1').storage.loss, undefined, 'the engine no longer reports the loss');
+    cluster.untilRebuilt('n1');
     cluster.finish();
   });
 
-  test('that a lone node finds while it runs costs it nothing but the rows', () => {
-    const cluster = new Disks({ nodes: 1, replicas: 1 });
+  test('on a running sole member changes its actor, and writes continue', () => {
+    const cluster = new DiskLossCluster({ nodes: 1, replicas: 1 });
     cluster.mustWrite('n1', 'k', 'v');
     const actor = cluster.actor('n1');
     const storage: Storage = cluster.machine('n1').storage;
@@ -473,19 +475,19 @@ describe('a disk that knows of its loss', () => {
       cluster.advance(100);
       const { state, generation: counted } = cluster.past('n1');
       assert.deepEqual([state, counted], ['sure', generation]);
-      assert.equal(storage.loss, undefined, 'noted');
+      assert.equal(storage.loss, undefined, 'the loss was recorded');
       assert.notEqual(cluster.actor('n1'), actor);
       cluster.mustWrite('n1', 'k', 'w');
     }
     cluster.finish();
   });
 
-  test('its horizons take nothing away from those who hold what it lost', () => {
-    const cluster = new Disks();
+  test('discards the node’s horizons, so that its peers keep the rows that it lost', () => {
+    const cluster = new DiskLossCluster();
     cluster.mustWrite('n2', 'k', 'v');
     cluster.kill('n1');
     const { entries } = cluster.machine('n1').storage;
-    // The round was committed here, the others were not told of it yet, and then rows of the log were lost.
+    // A horizon was committed here, but not yet on the peers. Then rows of the write-ahead log were lost.
     const partition = cluster.table.partitionOfSlot(slotOf('k'));
     const horizons = new Horizons(cluster.table.partitionCount);
     horizons.raiseFence(partition, cluster.machine('n1').clock.wallMs);
@@ -494,14 +496,14 @@ describe('a disk that knows of its loss', () => {
     entries.delete(rowKeyOf('k'));
     cluster.advance(20);
     cluster.restart('n1', 'the log has a hole');
-    cluster.untilWhole('n1');
+    cluster.untilRebuilt('n1');
     for (const id of cluster.ids) assert.equal(textOf(cluster.stored(id, 'k')), 'v', id);
     assert.equal(cluster.mustRead('n1', 'k', strict), 'v');
     cluster.kill('n1');
     assert.deepEqual(new Horizons(64).load(cluster.machine('n1').storage), []);
     const kept = new Horizons(cluster.table.partitionCount);
     kept.load(cluster.machine('n1').storage);
-    assert.equal(kept.horizonOf(partition), 0, 'it is forgotten for good');
+    assert.equal(kept.horizonOf(partition), 0, 'the horizon is durably discarded');
     cluster.finish();
   });
 
@@ -509,28 +511,28 @@ describe('a disk that knows of its loss', () => {
   for (const [name, pattern, bytesMin] of [
     ['identity', identityKey],
     ['clock', '\xffclock'],
-    ['vouching', readinessKey],
-    ['baselines', expectedRecordsKey],
-    ['floor', '\xfffloor', 24],
-    ['flushes', '\xffflushes', 324],
+    ['readiness', readinessKey],
+    ['expected-records', expectedRecordsKey],
+    ['flush mark', '\xfffloor', 24],
+    ['database flush marks', '\xffflushes', 324],
     ['horizon', '\xffhorizon\x00\x05', 16],
     ['log header', logRecord('h')],
     ['log checkpoint', logRecord('c')],
     ['log entry', logRecord('e')],
   ] as const) {
-    test(`a damaged ${name} note is a loss, once`, () => {
-      const cluster = new Disks();
+    test(`in a damaged ${name} record starts one rebuild, and no second after a restart`, () => {
+      const cluster = new DiskLossCluster();
       cluster.mustWrite('n1', 'k', 'v');
       cluster.kill('n1');
       const { entries } = cluster.machine('n1').storage;
-      const note =
+      const record =
         typeof pattern === 'string' ? pattern : [...entries.keys()].findLast((key) => pattern.test(key))!;
-      const bytes = new Uint8Array(entries.get(note) ?? new Uint8Array(bytesMin ?? 20));
+      const bytes = new Uint8Array(entries.get(record) ?? new Uint8Array(bytesMin ?? 20));
       bytes[1]! ^= 4;
-      entries.set(note, bytes);
+      entries.set(record, bytes);
       cluster.restart('n1');
       assert.equal(cluster.past('n1').state, 'lost');
-      cluster.untilWhole('n1');
+      cluster.untilRebuilt('n1');
       const alarms = cluster.alarms('n1');
       cluster.kill('n1');
       cluster.restart('n1');
@@ -541,9 +543,9 @@ describe('a disk that knows of its loss', () => {
   }
 });
 
-describe('a start without the others', () => {
-  test('goes on after a bounded time, and answers what it holds', () => {
-    const cluster = new Disks();
+describe('a node that starts without reaching its peers', () => {
+  test('serves its own rows after a bounded wait', () => {
+    const cluster = new DiskLossCluster();
     cluster.mustWrite('n1', 'k', 'v');
     cluster.advance(20);
     for (const id of cluster.ids) cluster.kill(id);
@@ -559,8 +561,8 @@ describe('a start without the others', () => {
     cluster.finish();
   });
 
-  test('no stamp is issued before the others were heard', () => {
-    const cluster = new Disks();
+  test('rejects writes until its disk check has finished', () => {
+    const cluster = new DiskLossCluster();
     cluster.kill('n1');
     for (const other of ['n2', 'n3']) {
       cluster.hold(other, 'n1');
@@ -578,8 +580,8 @@ describe('a start without the others', () => {
 });
 
 describe('a row that fails its checksum', () => {
-  function damaged(options: PumpedOptions = {}): Disks {
-    const cluster = new Disks(options);
+  function damaged(options: PumpedOptions = {}): DiskLossCluster {
+    const cluster = new DiskLossCluster(options);
     cluster.mustWrite('n1', 'k', 'value');
     cluster.advance(300);
     const { entries } = cluster.machine('n3').storage;
@@ -589,9 +591,9 @@ describe('a row that fails its checksum', () => {
     return cluster;
   }
 
-  test('is never served, and is mended soon when another node met it', () => {
+  test('is never served, and is repaired soon after another node reads it', () => {
     const cluster = damaged();
-    // n1 coordinates and asks everybody.
+    // n1 coordinates, and reads from all replicas.
     const all = { policy: { r: 3, w: 1, strict: false } };
     const call = cluster.read('n1', 'k', all);
     cluster.pump();
@@ -604,27 +606,27 @@ describe('a row that fails its checksum', () => {
     cluster.finish();
   });
 
-  test('is mended without anybody reading it', () => {
+  test('is repaired even if no client reads it', () => {
     const cluster = damaged();
     cluster.advance(32_000, 50);
     assert.deepEqual(cluster.stored('n3', 'k'), cluster.stored('n1', 'k'));
     cluster.finish();
   });
 
-  test('is served by nodes with a bug', async () => {
+  test('is served under mutant damaged-row-served', async () => {
     assert.notEqual(damaged(await nodesWithMutant('damaged-row-served')).mustRead('n3', 'k', one), 'value');
   });
 });
 
-for (const [name, options] of Object.entries({ strict, loose, leaderless })) {
-  test(`a disk that lost only the last write is found out by who coordinated it (${name})`, () => {
-    const cluster = new Disks();
+for (const [name, options] of Object.entries({ strict, sloppy, leaderless })) {
+  test(`a disk that lost only the last write is detected by that write’s coordinator (${name})`, () => {
+    const cluster = new DiskLossCluster();
     const key = cluster.keyOf('n1');
     cluster.mustWrite('n1', key, 'before', options);
     cluster.advance(1000);
     const copy = cluster.copy('n2');
     cluster.mustWrite('n1', key, 'after', options);
-    cluster.swap('n2', copy);
+    cluster.replaceDisk('n2', copy);
     cluster.advance(waitMs);
     assert.equal(cluster.alarms('n2'), 1);
     cluster.finish();

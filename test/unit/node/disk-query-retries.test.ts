@@ -1,6 +1,7 @@
 /**
- * A node that asks what is remembered of its disk, and whose question or its answer comes late: until then it lets the
- * other know nothing of its disk. So an intact disk is never taken for one that lost what it had just acknowledged.
+ * A starting node asks each member for its disk record. If the request or the reply is lost, it sends that member no
+ * acknowledgement until a retry succeeds. Otherwise an intact disk could appear to lack a write that it has just
+ * acknowledged.
  */
 
 import assert from 'node:assert/strict';
@@ -13,7 +14,7 @@ import { elect } from '../../support/pumped-logs.ts';
 
 const all = { policy: { r: 1, w: 3, strict: false, leaderless: true }, timeoutMs: 30_000 };
 
-class Asking extends PumpedCluster {
+class DiskCheckCluster extends PumpedCluster {
   constructor(options: PumpedOptions = {}) {
     super({ partitionCount: 16, limits: { repairIntervalMs: 60_000 }, ...options });
     this.advance(600);
@@ -21,8 +22,8 @@ class Asking extends PumpedCluster {
     this.advance(1500);
   }
 
-  /** n1 starts, it and n3 hear each other's greeting, and what they say next does not arrive that way. */
-  startUnheard(from: string, to: string): void {
+  /** Restarts n1. It completes the handshake with n3, but the next frames from `from` to `to` are lost. */
+  restartWithLostFrames(from: string, to: string): void {
     this.kill('n1');
     this.hold(from, to);
     this.hold(to, from);
@@ -34,7 +35,7 @@ class Asking extends PumpedCluster {
     this.release(from, to);
   }
 
-  get unheard(): number {
+  get unanswered(): number {
     return this.node('n1').status().past!.unheard;
   }
 
@@ -43,66 +44,66 @@ class Asking extends PumpedCluster {
   }
 }
 
-describe('a member that did not tell yet what it remembers of a disk', () => {
-  for (const [what, from, to] of [
-    ['question', 'n1', 'n3'],
-    ['answer', 'n3', 'n1'],
+describe('a member that has not answered the disk check', () => {
+  for (const [message, from, to] of [
+    ['request', 'n1', 'n3'],
+    ['reply', 'n3', 'n1'],
   ] as const) {
-    test(`is acknowledged nothing, and everything once it told: the first ${what} was lost`, () => {
-      const cluster = new Asking();
-      cluster.startUnheard(from, to);
+    test(`gets no acknowledgement until it has answered, if the first ${message} was lost`, () => {
+      const cluster = new DiskCheckCluster();
+      cluster.restartWithLostFrames(from, to);
       const write = cluster.write('n3', 'k', 'new', all);
       cluster.pump();
       assert.equal(textOf(cluster.stored('n1', 'k')), 'new');
-      assert.deepEqual([write.isDone, cluster.unheard], [false, 1]);
-      // The next question is asked after 200 ms.
+      assert.deepEqual([write.isDone, cluster.unanswered], [false, 1]);
+      // The request is retried after 200 ms.
       cluster.advance(300);
-      assert.deepEqual([write.isDone, write.error, cluster.unheard], [true, undefined, 0]);
+      assert.deepEqual([write.isDone, write.error, cluster.unanswered], [true, undefined, 0]);
       cluster.advance(3000);
       assert.equal(cluster.losses, 0);
       cluster.finish();
     });
   }
 
-  test('has its log entries ignored until it has told', () => {
-    const cluster = new Asking();
+  test('has its log entries ignored until it has answered', () => {
+    const cluster = new DiskCheckCluster();
     elect(cluster, 'n3', 'k');
-    cluster.startUnheard('n3', 'n1');
+    cluster.restartWithLostFrames('n3', 'n1');
     const write = cluster.write('n3', 'k', 'new', { policy: { r: 1, w: 3, strict: true } });
     cluster.pump();
     assert.deepEqual([write.isDone, textOf(cluster.stored('n1', 'k'))], [false, 'old']);
     assert.equal(outcomeOf(cluster, write), 'ok');
-    assert.deepEqual([textOf(cluster.stored('n1', 'k')), cluster.unheard, cluster.losses], ['new', 0, 0]);
+    assert.deepEqual([textOf(cluster.stored('n1', 'k')), cluster.unanswered, cluster.losses], ['new', 0, 0]);
     cluster.finish();
   });
 
-  /** How often an intact disk is taken for lost whose node is killed each time before it noted whom it heard. */
-  function lossesOfIntact(options: PumpedOptions = {}): number {
-    const cluster = new Asking(options);
+  /** Counts false disk losses of a node that is repeatedly killed before it has stored its peer's reply. */
+  function falseLosses(options: PumpedOptions = {}): number {
+    const cluster = new DiskCheckCluster(options);
     for (let round = 0; round < 3; round++) {
-      cluster.startUnheard('n3', 'n1');
+      cluster.restartWithLostFrames('n3', 'n1');
       cluster.write('n3', `k${round}`, 'v', all);
       cluster.pump();
       assert.equal(textOf(cluster.stored('n1', `k${round}`)), 'v');
       cluster.machine('n1').storage.automatic = false;
       cluster.advance(300);
-      assert.equal(cluster.unheard, 0);
+      assert.equal(cluster.unanswered, 0);
     }
     cluster.kill('n1');
     cluster.restart('n1');
     cluster.advance(3000);
-    assert.equal(cluster.unheard, 0);
+    assert.equal(cluster.unanswered, 0);
     return cluster.losses;
   }
 
-  test('takes no intact disk for lost, however often its node is killed before that is noted', async () => {
-    assert.equal(lossesOfIntact(), 0);
-    assert.ok(lossesOfIntact(await nodesWithMutant('ack-before-disk-check')) > 0);
+  test('causes no false disk loss, however often the node is killed; mutant ack-before-disk-check is found', async () => {
+    assert.equal(falseLosses(), 0);
+    assert.ok(falseLosses(await nodesWithMutant('ack-before-disk-check')) > 0);
   });
 
-  test('tells the next start all that was acknowledged: a disk without the row is found out', () => {
-    const cluster = new Asking();
-    cluster.startUnheard('n3', 'n1');
+  test('still records later acknowledgements, so a disk that lacks the row is detected', () => {
+    const cluster = new DiskCheckCluster();
+    cluster.restartWithLostFrames('n3', 'n1');
     const before: ReadonlyMap<ByteString, Uint8Array> = new Map(cluster.machine('n1').storage.entries);
     const write = cluster.write('n3', 'k', 'new', all);
     cluster.advance(300);
@@ -113,7 +114,7 @@ describe('a member that did not tell yet what it remembers of a disk', () => {
     for (const [key, value] of before) entries.set(key, value);
     cluster.restart('n1');
     cluster.advance(3000);
-    assert.deepEqual([cluster.unheard, cluster.losses], [0, 1]);
+    assert.deepEqual([cluster.unanswered, cluster.losses], [0, 1]);
     cluster.finish();
   });
 });

@@ -1,6 +1,4 @@
-/**
- * A node that drains, and one that says goodbye: nothing new is taken, and what was begun is finished.
- */
+/** A node that drains or announces its shutdown accepts no new requests, and finishes those in flight. */
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
@@ -9,7 +7,7 @@ import { PumpedCluster } from '../../support/pumped-cluster.ts';
 import { elect, leaderOf } from '../../support/pumped-logs.ts';
 
 describe('a node that drains', () => {
-  test('answers what is under way, and refuses what is new with the word that nothing was done', () => {
+  test('finishes requests in flight, and refuses new ones with an error that says nothing was done', () => {
     const cluster = new PumpedCluster();
     const key = cluster.keyOf('n1', 'n2', 'n3');
     cluster.mustWrite('n2', key, 'before');
@@ -33,11 +31,11 @@ describe('a node that drains', () => {
     cluster.finish();
   });
 
-  test('is passed over by those who send on what their clients ask', () => {
+  test('is skipped by nodes that forward requests', () => {
     const cluster = new PumpedCluster({ nodes: 4 });
     const key = cluster.keyOf('n1', 'n2', 'n3');
     cluster.node('n1').drain();
-    // n4 holds no replica, and n2 is not the first of the list: both send the update to n1 first.
+    // n4 is not a replica, and n2 is not the primary, so both would send the update to n1 first.
     for (const [at, sum] of [
       ['n4', 1],
       ['n2', 2],
@@ -62,7 +60,7 @@ describe('a node that drains', () => {
     cluster.finish();
   });
 
-  test('goes on holding its replicas: a write that needs all of them is acknowledged', () => {
+  test('still acts as a replica, so a write with W=N is acknowledged', () => {
     const cluster = new PumpedCluster({ policy: { r: 1, w: 3, strict: true } });
     cluster.node('n1').drain();
     cluster.mustWrite('n2', cluster.keyOf('n2', 'n1', 'n3'), 'v');
@@ -70,9 +68,9 @@ describe('a node that drains', () => {
   });
 });
 
-describe('a node that says goodbye', () => {
-  /** A write at n2 that needs n1, which has it on its way to the disk as it says goodbye. */
-  const underWay = () => {
+describe('a node that announces its shutdown', () => {
+  /** Starts a write at n2 that needs n1. n1 is still storing the row when it announces its shutdown. */
+  const writeInFlight = () => {
     const cluster = new PumpedCluster({ policy: { r: 1, w: 3, strict: false, leaderless: true } });
     const key = cluster.keyOf('n2', 'n1', 'n3');
     cluster.machine('n1').storage.automatic = false;
@@ -82,12 +80,12 @@ describe('a node that says goodbye', () => {
     cluster.pump();
     const seen = cluster.node('n2').members();
     assert.equal(seen.find(({ id }) => id === 'n1')?.status, 'left');
-    assert.equal(call.isDone, false, 'it waits for n1 as long as there is a pipe');
+    assert.equal(call.isDone, false, 'the write waits while n1 is connected');
     return { cluster, key, call };
   };
 
-  test('is not lost while its pipe is there: what it answers late still counts', () => {
-    const { cluster, call } = underWay();
+  test('still has its acknowledgements counted while it is connected', () => {
+    const { cluster, call } = writeInFlight();
     const { storage } = cluster.machine('n1');
     while (storage.pending.length > 0) storage.complete();
     cluster.pump();
@@ -96,15 +94,15 @@ describe('a node that says goodbye', () => {
     cluster.finish();
   });
 
-  test('is lost with its pipe: whether it has the row is not known', () => {
-    const { cluster, call } = underWay();
+  test('makes the outcome of a pending write unknown when it disconnects', () => {
+    const { cluster, call } = writeInFlight();
     cluster.kill('n1');
     assert.deepEqual([call.isDone, call.error?.outcome], [true, 'unknown']);
     cluster.finish();
   });
 
-  test('is asked nothing new', () => {
-    const { cluster, key } = underWay();
+  test('is sent no new requests', () => {
+    const { cluster, key } = writeInFlight();
     cluster.trace.length = 0;
     const next = cluster.write('n2', key, 'w', { policy: SLOPPY_QUORUMS });
     cluster.pump();

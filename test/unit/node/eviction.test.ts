@@ -1,4 +1,4 @@
-/** The size limit and eviction, on real nodes that are moved by hand. */
+/** The size limit and eviction, in a pumped cluster. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -81,7 +81,7 @@ class Cache {
 }
 
 describe('without eviction', () => {
-  it('a write that does not fit is refused, and stored nowhere', () => {
+  it('a write that does not fit is refused, and stored on no replica', () => {
     const cache = new Cache('noeviction');
     const { stored, error } = cache.fillUp('k');
     assert.match(error, /^-OOM .*used memory > 'maxmemory' at n1; nothing was written/);
@@ -94,7 +94,7 @@ describe('without eviction', () => {
     assert.deepEqual([reason?.code, reason?.what], ['storage-full', 'the data of n1 has reached maxmemory']);
   });
 
-  it('a node above its limit takes writes that add nothing, and lets consumers drain a stream', () => {
+  it('a node above its limit accepts writes that add no data, and lets consumers drain a stream', () => {
     const cache = new Cache('noeviction');
     for (const command of [`RPUSH {q}a ${value} ${value}`, 'XADD s 1-1 f v', 'XGROUP CREATE s g 0'])
       cache.ask(command);
@@ -109,7 +109,7 @@ describe('without eviction', () => {
     assert.equal(cache.ask('XACK s g 1-1'), ':1');
   });
 
-  it('a store that was emptied takes its former load under other names', () => {
+  it('a store that was emptied has its full capacity for other keys', () => {
     const cache = new Cache('noeviction');
     for (const prefix of ['a', 'b', 'c']) {
       const { stored } = cache.fillUp(prefix);
@@ -157,7 +157,7 @@ describe('without eviction', () => {
     assert.ok(bytesLeft(5) > 3 * value.length);
   });
 
-  it('a node that is no replica refuses writes to a full one, until that has room or is gone', () => {
+  it('a non-replica refuses writes to a full replica until that has room', () => {
     const cache = new Cache('noeviction', { nodes: 5 });
     const { cluster } = cache;
     const tag = names('t', 100).find((each) => !cluster.table.isReplica(slotOf(each), 'n1'))!;
@@ -221,7 +221,7 @@ describe('the eviction policies', () => {
     });
   }
 
-  it('expired values go before live ones', () => {
+  it('expired values are reclaimed before live keys are evicted', () => {
     const cache = new Cache('allkeys-lru');
     cache.fill(names('old', 40));
     cache.fill(names('short', 55), ' PX 700');
@@ -281,7 +281,7 @@ describe('the eviction policies', () => {
 });
 
 describe('eviction by prefix', () => {
-  it('follows the longest prefix that says EVICT or NOEVICT', () => {
+  it('follows the longest prefix with EVICT or NOEVICT', () => {
     const cache = new Cache('allkeys-lru');
     const rules = ['session: PA/EC NOEVICT', 'session:admin: PC/EC', 'session:view: PA/EL EVICT'];
     for (const rule of rules) assert.doesNotMatch(cache.ask(`DURE.POLICY SET ${rule}`), /^-/);
@@ -290,7 +290,7 @@ describe('eviction by prefix', () => {
     assert.deepEqual(cache.present([...kept, ...names('session:view:', 10)]), kept);
   });
 
-  it('keeps NOEVICT when the policy of the prefix is replaced, unless that says EVICT', () => {
+  it('keeps NOEVICT when the policy of the prefix is replaced, unless the new one has EVICT', () => {
     const cache = new Cache('allkeys-lru', { policy: policyFromText('PA/EC NOEVICT', 3) });
     const evictOf = (policy: string): boolean | undefined => {
       cache.client.askAndWait(['DURE.POLICY', 'SET', '', ...policy.split(' ')]);
@@ -304,7 +304,7 @@ describe('eviction by prefix', () => {
     ]);
   });
 
-  it('is refused for a request', () => {
+  it('cannot be set for a single request or connection', () => {
     const cache = new Cache('allkeys-lru');
     for (const command of ['DURE.WITH PA/EC NOEVICT DO SET k v', 'DURE.CONSISTENCY PA/EC EVICT'])
       assert.match(cache.ask(command), /^-ERR .*apply to a prefix, not to a request/);
@@ -312,7 +312,7 @@ describe('eviction by prefix', () => {
 });
 
 describe('an eviction that only one replica knows of', () => {
-  /** Makes n3 evict `key` while the others do not hear from it. */
+  /** Makes n3 evict `key` while it is isolated. */
   function evictAtLast(cache: Cache, key: string, ...between: readonly string[]): void {
     const { cluster } = cache;
     cache.fill([key], ' EX 1000');
@@ -335,7 +335,7 @@ describe('an eviction that only one replica knows of', () => {
     });
   }
 
-  it('does not make a DEL write nothing', () => {
+  it('does not stop a DEL from writing a real tombstone', () => {
     const cache = new Cache('volatile-lru', { limits: { repairShareMax: 0 } });
     const { cluster } = cache;
     const key = names('k', 100).find((each) => cluster.table.preferenceList(slotOf(each))[0] === 'n3')!;
@@ -381,7 +381,7 @@ describe('the tombstones of evicted keys', () => {
   });
 
   /** Writes until a reply is an error, at most so many keys that their tombstones would almost fill the memory twice. */
-  function outlast(policy: EvictionPolicy, options: PumpedOptions = {}, down = ['n3']) {
+  function fillWithTombstones(policy: EvictionPolicy, options: PumpedOptions = {}, down = ['n3']) {
     const cache = new Cache(policy, { limits: { memoryBudgetBytes: 0 }, ...options });
     const { cluster } = cache;
     for (const { storage } of cluster.machines.values()) Object.assign(storage, { durable: false });
@@ -402,7 +402,7 @@ describe('the tombstones of evicted keys', () => {
   }
 
   it('are flushed from a memory cache whose member stays down, which then returns without its old keys', () => {
-    const { cache, reply, flushes } = outlast('allkeys-lru');
+    const { cache, reply, flushes } = fillWithTombstones('allkeys-lru');
     assert.equal(reply, '+OK');
     assert.ok(flushes >= 2 && flushes <= 4, `${flushes}`);
     cache.cluster.healAll();
@@ -415,9 +415,11 @@ describe('the tombstones of evicted keys', () => {
     ['a protected prefix', 'allkeys-lru', { rules }],
     ['keys without a TTL', 'volatile-lru'],
     ['only a minority', 'allkeys-lru', { policy: 'PA/EL' }, ['n2', 'n3']],
-  ] satisfies [string, ...Parameters<typeof outlast>][]) {
-    it(`end the writes of a memory cache with ${name}, and say why`, () => {
-      const { cache, count, reply, flushes } = outlast(...(setting as Parameters<typeof outlast>));
+  ] satisfies [string, ...Parameters<typeof fillWithTombstones>][]) {
+    it(`make a memory cache with ${name} refuse writes, with the reason`, () => {
+      const { cache, count, reply, flushes } = fillWithTombstones(
+        ...(setting as Parameters<typeof fillWithTombstones>),
+      );
       assert.match(reply, /^-OOM .*tombstones .* restart or remove any member that is down/);
       assert.deepEqual([count > 1100, flushes], [true, 0]);
       if (name !== 'only a minority') assert.equal(cache.ask('GET safe:kept'), '$1|v');

@@ -1,6 +1,5 @@
 /**
- * Clean-up of expired rows: the value is taken out of a row for good, so no clock that is alone with its
- * opinion may do it.
+ * Reclaiming an expired row removes its value irreversibly, so a node does it only while its peers confirm its clock.
  */
 
 import assert from 'node:assert/strict';
@@ -8,9 +7,9 @@ import { describe, test } from 'node:test';
 import type { CodedError } from '../../../src/base/errors.ts';
 import { PumpedCluster, type PumpedOptions, textOf } from '../../support/pumped-cluster.ts';
 
-describe('clean-up of expired rows', () => {
-  /** A row that expires in ten minutes lies on all nodes. */
-  function lasting(options: PumpedOptions = {}): PumpedCluster {
+describe('reclaiming expired rows', () => {
+  /** Returns a cluster in which all nodes hold a row that expires in ten minutes. */
+  function withExpiringRow(options: PumpedOptions = {}): PumpedCluster {
     const cluster = new PumpedCluster(options);
     const expireAt = cluster.machine('n1').clock.wallMs + 600_000;
     const call = cluster.call<(error?: CodedError) => void>('a write that expires');
@@ -20,10 +19,10 @@ describe('clean-up of expired rows', () => {
     return cluster;
   }
 
-  test('a clock that jumps ahead takes no value out of any row, and one that is right does', () => {
-    const cluster = lasting();
+  test('removes no value when the clock jumps ahead, but does once the row has really expired', () => {
+    const cluster = withExpiringRow();
     cluster.machine('n1').clock.wallMs += 3_600_000;
-    // Ticks before any peer was asked about the clock since the jump, and long after.
+    // The node ticks before it has compared clocks with any peer since the jump, and again long after.
     cluster.machine('n1').clock.monotonicMs += 60_000;
     for (let i = 0; i < 5; i++) {
       cluster.machine('n1').clock.monotonicMs += 300;
@@ -41,8 +40,8 @@ describe('clean-up of expired rows', () => {
     cluster.finish();
   });
 
-  test('under memory pressure, a value goes within two seconds of its expiry, and not before', () => {
-    const cluster = lasting({ sizeLimit: { bytesMax: 60, policy: 'noeviction' } });
+  test('removes a value within two seconds of its expiry under memory pressure, and not before', () => {
+    const cluster = withExpiringRow({ sizeLimit: { bytesMax: 60, policy: 'noeviction' } });
     const held = () => cluster.ids.map((id) => textOf(cluster.stored(id, 'plum')));
     cluster.advance(598_900, 100);
     assert.deepEqual(held(), ['A', 'A', 'A']);
@@ -50,10 +49,10 @@ describe('clean-up of expired rows', () => {
     assert.deepEqual(held(), ['', '', '']);
   });
 
-  test('a jump between two heartbeats is seen at once', () => {
-    const cluster = lasting();
+  test('removes no value after a clock jump between two heartbeats', () => {
+    const cluster = withExpiringRow();
     const { clock, node } = cluster.machine('n1');
-    // The slow walk pauses for 30 s after its first round: go there with everybody in agreement.
+    // The sweep pauses for 30 s after its first round. Advance to the end of that pause while all clocks agree.
     cluster.advance(29_000, 100);
     clock.wallMs += 3_600_000;
     for (const other of ['n2', 'n3']) cluster.hold(other, 'n1');
@@ -69,12 +68,12 @@ describe('clean-up of expired rows', () => {
     cluster.finish();
   });
 
-  test('without most of the others it waits; a node alone goes by its own clock', () => {
-    const cluster = lasting();
+  test('waits until most peers confirm the clock, except on a sole member', () => {
+    const cluster = withExpiringRow();
     cluster.isolate('n1');
     cluster.advance(800_000, 200);
-    assert.equal(textOf(cluster.stored('n1', 'plum')), 'A', 'nobody confirms its clock');
-    assert.equal(textOf(cluster.stored('n2', 'plum')), 'A', 'one of two is not most');
+    assert.equal(textOf(cluster.stored('n1', 'plum')), 'A', 'no peer confirms its clock');
+    assert.equal(textOf(cluster.stored('n2', 'plum')), 'A', 'one of two peers is not a majority');
     cluster.healAll();
     cluster.advance(35_000, 100);
     for (const id of cluster.ids) assert.equal(textOf(cluster.stored(id, 'plum')), '');

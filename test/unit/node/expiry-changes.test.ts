@@ -53,7 +53,7 @@ function heal(cluster: PumpedCluster, milliseconds = 12_000): void {
 }
 
 describe('between sites', () => {
-  it('the change of the value wins, although it is the earlier one', () => {
+  it('a change of the value wins over a later change of the expiry', () => {
     const cluster = new MultiSiteCluster();
     const { run, assertChanged } = prepare(cluster);
     cluster.isolateSite(us);
@@ -63,7 +63,7 @@ describe('between sites', () => {
     assertChanged();
   });
 
-  it('the later of two expiries holds, and an increment of an earlier number does not change a text', () => {
+  it('the later of two expiries wins, and an increment of an older number does not change a string', () => {
     const cluster = new MultiSiteCluster();
     for (const command of ['SET a text EX 100', 'SET b 5']) cluster.ask('n1', command);
     cluster.advance(100);
@@ -126,7 +126,7 @@ describe('in one site with a network partition', () => {
     });
   }
 
-  it('the test notices a node that ignores the partition', async () => {
+  it('mutant expiry-ignores-partition is found', async () => {
     const { cluster, run, assertChanged } = partitioned(await nodesWithMutant('expiry-ignores-partition'));
     run('n4', blind);
     run('n1', ({ renewal }) => renewal);

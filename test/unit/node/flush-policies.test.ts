@@ -1,6 +1,6 @@
 /**
- * FLUSHALL where prefixes have policies of their own: what it is acknowledged by must suit the strictest of them, or
- * a linearizable read shows afterwards what was flushed.
+ * FLUSHALL when prefixes have their own policies. Its quorum must suit the strictest of them, or a later linearizable
+ * read could return flushed data.
  */
 
 import assert from 'node:assert/strict';
@@ -25,14 +25,14 @@ function keyOf(cluster: PumpedCluster, prefix: string, ...first: readonly string
   throw new Error('no such key');
 }
 
-describe('FLUSHALL under policies of prefixes', () => {
-  test('no strict read after it shows what was there before', () => {
+describe('FLUSHALL with per-prefix policies', () => {
+  test('is not followed by a strict read of the old value', () => {
     const cluster = new PumpedCluster({ policy: fast, rules: [{ prefix: 'money:', policy: strict }] });
     const key = keyOf(cluster, 'money:', 'n2', 'n3');
     cluster.mustWrite('n1', key, 'old');
     const flush = cluster.flush('n1');
     cluster.endIterations();
-    // The clocks are asked for; the floor itself does not come through.
+    // The request for the clocks arrives, but the flush mark does not.
     for (const peer of ['n2', 'n3']) {
       cluster.deliver('n1', peer);
       cluster.hold('n1', peer);
@@ -40,14 +40,17 @@ describe('FLUSHALL under policies of prefixes', () => {
     cluster.pump();
     const read = cluster.read('n2', key);
     assert.equal(outcomeOf(cluster, read), 'ok');
-    assert.ok(!flush.isDone || flush.error !== undefined || read.value === undefined, 'flushed, and read');
+    assert.ok(
+      !flush.isDone || flush.error !== undefined || read.value === undefined,
+      'a flushed value was read',
+    );
     cluster.releaseAll();
     assert.equal(outcomeOf(cluster, flush), 'ok');
     for (const id of ['n1', 'n2', 'n3']) assert.equal(cluster.mustRead(id, key), undefined);
     cluster.finish();
   });
 
-  test('a slow clock that asks too few does not flush below what a prefix acknowledged', () => {
+  test('at a node with a slow clock covers a write that was acknowledged under a prefix’s smaller quorum', () => {
     const cluster = new PumpedCluster({ policy: all, rules: [{ prefix: 'money:', policy: strict }] });
     for (const id of ['n2', 'n3']) cluster.machine(id).clock.wallMs += 400;
     const key = keyOf(cluster, 'money:', 'n2', 'n3');
@@ -65,7 +68,7 @@ describe('FLUSHALL under policies of prefixes', () => {
     cluster.finish();
   });
 
-  test('a flush covers a write that only an unreachable member with a faster clock holds', () => {
+  test('covers a write that only an unreachable member with a faster clock holds', () => {
     const cluster = new PumpedCluster({ policy: fast });
     cluster.machine('n2').clock.wallMs += 400;
     cluster.isolate('n2');
@@ -78,7 +81,7 @@ describe('FLUSHALL under policies of prefixes', () => {
     cluster.finish();
   });
 
-  test('the quorum of a flush follows the policies in force; weak ones do not lower it', () => {
+  test('derives its quorum from the current policies, and weaker ones do not lower it', () => {
     const policies = new Policies(new PolicyTable(fast, [], 3));
     assert.deepEqual([policies.flushW, policies.flushWLeast], [1, 1]);
     const rule = { time: 1, logical: 0, node: 'n1' };
@@ -95,7 +98,7 @@ describe('FLUSHALL under policies of prefixes', () => {
     assert.deepEqual(
       [policies.flushW, policies.flushWLeast],
       [3, 2],
-      'b promises nothing that a flush could break',
+      'prefix b has no guarantee that a flush could break',
     );
   });
 });

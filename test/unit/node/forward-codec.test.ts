@@ -12,7 +12,7 @@ import {
   writeUpdateCall,
 } from '../../../src/node/requests/forward-codec.ts';
 
-it('consecutive updates with similar arguments decode to their own', () => {
+it('consecutive updates with similar arguments each decode to their own arguments', () => {
   const scripts = new ScriptRegistry();
   const args = fc.array(fc.uint8Array({ max: 1, maxLength: 2 }), { maxLength: 5 });
   const call = fc

@@ -1,4 +1,4 @@
-/** The source of a script travels to a coordinator once; from then on its hash does. */
+/** A script's source is sent to a coordinator once. Later requests carry only its hash. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -10,7 +10,7 @@ import { textBody } from '../../support/pumped-values.ts';
 const sha = 'a'.repeat(40);
 const text = '-- a long script\n'.repeat(1000);
 
-/** Counts its runs under a key, and says what it was given. */
+/** Counts its runs in a key, and describes its arguments. */
 const count: TransactionFunction = {
   keysOf: ([key]) => [byteString(key!)],
   run(view, [key, ...others]) {
@@ -24,7 +24,9 @@ function begin() {
   const cluster = new PumpedCluster({ updates: new Map([['count', count]]) });
   const key = cluster.keyOf('n1');
   const node = cluster.node('n2');
-  /** Sends the program from another node than its coordinator. @returns the answer, and the bytes that it took at first */
+  /**
+   * Sends the transaction from a node that is not its coordinator. Returns the reply, and whether the source was sent.
+   */
   const send = () => {
     let [source, reply]: [Uint8Array | undefined, UpdateReply] = [undefined, null];
     node.scripts.note({ sha, source: bytesOf(text) });
@@ -46,14 +48,14 @@ function begin() {
 }
 
 describe('a script that is run at another node', () => {
-  it('is sent along the first time, and runs once each time', () => {
+  it('has its source sent only the first time, and runs once per request', () => {
     const { cluster, send } = begin();
     assert.deepEqual(send(), { reply: '1: source 0 source 600', isSent: true });
     assert.deepEqual(send(), { reply: '2: source 0 source 600', isSent: false });
     cluster.finish();
   });
 
-  it('is sent again when that node has forgotten it', () => {
+  it('has its source sent again after SCRIPT FLUSH', () => {
     const { cluster, send } = begin();
     send();
     cluster.node('n3').scripts.flush(() => {});
@@ -63,7 +65,7 @@ describe('a script that is run at another node', () => {
   });
 });
 
-it('a node that alone knows a script is waited for as long as for any request', () => {
+it('a script lookup waits for a slow node that is the only one with the source', () => {
   const cluster = new PumpedCluster();
   cluster.node('n1').scripts.note({ sha, source: bytesOf(text) });
   cluster.hold('n1', 'n2');

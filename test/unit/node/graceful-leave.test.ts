@@ -1,4 +1,4 @@
-/** Who goes stays an owner until those who stay have adopted the epoch, in clusters moved by hand. */
+/** A leaving node remains a replica until the remaining members have adopted the last epoch. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -11,14 +11,14 @@ import { nodesWithMutant } from '../../support/mutant-nodes.ts';
 import { type PumpedOptions, pumpedMember } from '../../support/pumped-cluster.ts';
 import { TopologyCluster } from '../../support/topology-cluster.ts';
 
-/** One replica a key, linearizable: where a partition moves, its old owner and its new one are both needed. */
-const alone = { replicas: 1, policy: { r: 1, w: 1, strict: true } } as const;
-const leaderless = { policy: { ...alone.policy, leaderless: true } };
+/** N=1 with a strict quorum, so a write to a moving partition needs both its old and its new owner. */
+const singleReplica = { replicas: 1, policy: { r: 1, w: 1, strict: true } } as const;
+const leaderless = { policy: { ...singleReplica.policy, leaderless: true } };
 const full = new CodedError('storage-full', 'fail', 'the disk is full');
 
-function stepUntil(cluster: TopologyCluster, what: string, isSo: () => boolean): void {
-  for (let steps = 0; !isSo(); steps++) {
-    assert.ok(steps < 20_000, what);
+function stepUntil(cluster: TopologyCluster, description: string, condition: () => boolean): void {
+  for (let steps = 0; !condition(); steps++) {
+    assert.ok(steps < 20_000, description);
     if (!cluster.step()) cluster.advance(5);
   }
 }
@@ -33,7 +33,7 @@ function untilAllAt(
   );
 }
 
-/** A key that `from` owns by one list of the epoch that n2 goes by, and n2 by the other. */
+/** Returns a key that `from` owns in one table of n2's epoch, and n2 in the other. */
 function keyBetween(cluster: TopologyCluster, from: string): ByteString {
   const { read, other } = cluster.node('n2').topology;
   const owners = [from, 'n2'].join();
@@ -46,8 +46,8 @@ function keyBetween(cluster: TopologyCluster, from: string): ByteString {
 }
 
 /** n4 leaves, and all but n2 have adopted the last epoch. */
-function lateCopy(options: PumpedOptions = {}): TopologyCluster {
-  const cluster = new TopologyCluster({ nodes: 4, ...alone, ...options });
+function withLaggingNode(options: PumpedOptions = {}): TopologyCluster {
+  const cluster = new TopologyCluster({ nodes: 4, ...singleReplica, ...options });
   cluster.mustBegin('n1', { kind: 'leave', id: 'n4' });
   untilAllAt(cluster, 'switch');
   cluster.machine('n2').storage.writeError = full;
@@ -62,9 +62,9 @@ function hasLeft(cluster: TopologyCluster, id: string): boolean {
   return !node.topology.has(id);
 }
 
-describe('who goes', () => {
-  it('stays an owner for a node that copies the last epoch later than the others, and takes no requests', () => {
-    const cluster = lateCopy();
+describe('a leaving node', () => {
+  it('remains a replica for a node that adopts the last epoch late, but accepts no client requests', () => {
+    const cluster = withLaggingNode();
     const key = keyBetween(cluster, 'n4');
     cluster.machine('n2').storage.writeError = undefined;
     cluster.mustWrite('n2', key, 'first', leaderless);
@@ -75,7 +75,7 @@ describe('who goes', () => {
     const refused = cluster.write('n4', key, 'other');
     assert.deepEqual([refused.error?.code, refused.error?.outcome], ['unavailable', 'fail']);
     assert.equal(hasLeft(cluster, 'n4'), false);
-    // n2 tries its disk again, adopts the epoch, and is seen to.
+    // n2 retries its disk and adopts the epoch, and n4 learns of that.
     cluster.advance(600);
     assert.equal(cluster.untilSteady().has('n4'), false);
     assert.equal(hasLeft(cluster, 'n4'), true);
@@ -83,8 +83,8 @@ describe('who goes', () => {
     cluster.finish();
   });
 
-  it('would leave a leaderless write without an owner if it went at once', async () => {
-    const cluster = lateCopy(await nodesWithMutant('leaving-node-exits-early'));
+  it('makes a leaderless write fail if it exits at once (mutant leaving-node-exits-early)', async () => {
+    const cluster = withLaggingNode(await nodesWithMutant('leaving-node-exits-early'));
     const key = keyBetween(cluster, 'n4');
     assert.equal(hasLeft(cluster, 'n4'), true);
     cluster.machine('n2').storage.writeError = undefined;
@@ -96,8 +96,8 @@ describe('who goes', () => {
     cluster.finish();
   });
 
-  it('stays for two seconds and no longer', () => {
-    const cluster = lateCopy();
+  it('waits at most two seconds for a node that has not adopted the last epoch', () => {
+    const cluster = withLaggingNode();
     cluster.advance(1500);
     assert.equal(hasLeft(cluster, 'n4'), false);
     cluster.advance(700);
@@ -110,8 +110,8 @@ describe('who goes', () => {
   });
 
   for (const nodes of [2, 3]) {
-    it(`is not waited for by ${nodes - 1} that voted for its leave and ended before they stored it`, () => {
-      const cluster = new TopologyCluster({ nodes, ...alone });
+    it(`is not needed by ${nodes - 1} member(s) that voted for its leave and crashed before storing it`, () => {
+      const cluster = new TopologyCluster({ nodes, ...singleReplica });
       const staying = cluster.ids.slice(1);
       cluster.mustBegin('n1', { kind: 'leave', id: 'n1' });
       const knowsLast = () =>
@@ -132,7 +132,7 @@ describe('who goes', () => {
   }
 
   it('does not wait for a node that is down', () => {
-    const cluster = lateCopy();
+    const cluster = withLaggingNode();
     cluster.kill('n2');
     cluster.advance(50);
     assert.equal(hasLeft(cluster, 'n4'), true);
@@ -143,8 +143,8 @@ describe('who goes', () => {
     cluster.finish();
   });
 
-  it('tells a node that heard of the epoch from nobody else', () => {
-    const cluster = new TopologyCluster({ nodes: 4, ...alone });
+  it('sends the last epoch to a node that no other member reaches', () => {
+    const cluster = new TopologyCluster({ nodes: 4, ...singleReplica });
     cluster.mustBegin('n1', { kind: 'leave', id: 'n4' });
     untilAllAt(cluster, 'switch');
     for (const id of ['n1', 'n3']) cluster.hold(id, 'n2');
@@ -159,8 +159,8 @@ describe('who goes', () => {
     cluster.finish();
   });
 
-  it('is as well the newcomer of a change that is given up', () => {
-    const cluster = new TopologyCluster({ nodes: 3, ...alone });
+  it('also waits if it is the joining node of a cancelled change', () => {
+    const cluster = new TopologyCluster({ nodes: 3, ...singleReplica });
     const joining = cluster.mustBegin('n1', { kind: 'join', member: pumpedMember('n4') });
     cluster.add('n4', joining);
     untilAllAt(cluster, 'copy');

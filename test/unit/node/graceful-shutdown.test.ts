@@ -1,4 +1,7 @@
-/** A node that stops goes on answering until the others know, and one that starts is asked when it can answer. */
+/**
+ * A stopping node keeps serving until its peers have acknowledged its shutdown, and a starting node gets requests only
+ * once it can reply.
+ */
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
@@ -6,7 +9,7 @@ import { SLOPPY_QUORUMS } from '../../support/leaderless-policies.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
 import { elect } from '../../support/pumped-logs.ts';
 
-it('knows when its goodbye was heard, and answers what was sent before it', () => {
+it('a shutdown counts as acknowledged only after the requests that were sent before it have arrived', () => {
   const cluster = new PumpedCluster({ policy: { r: 2, w: 2, strict: true } });
   cluster.advance(600);
   const key = cluster.keyOf('n1');
@@ -16,7 +19,7 @@ it('knows when its goodbye was heard, and answers what was sent before it', () =
   const node = cluster.node('n1');
   node.stop();
   cluster.pump();
-  assert.equal(node.isShutdownAcknowledged, false, 'a request of n2 is still on its way');
+  assert.equal(node.isShutdownAcknowledged, false, 'a request from n2 is still in flight');
   cluster.releaseAll();
   cluster.pump();
   assert.equal(node.isShutdownAcknowledged, true);
@@ -29,7 +32,7 @@ it('knows when its goodbye was heard, and answers what was sent before it', () =
   cluster.finish();
 });
 
-it('leaves an unread update to the next leader, and does not run it again', () => {
+it('a stopping leader leaves an unread update to the next leader, and does not run it too', () => {
   const cluster = new PumpedCluster();
   elect(cluster, 'n1', 'count');
   cluster.hold('n2', 'n1');
@@ -44,7 +47,7 @@ it('leaves an unread update to the next leader, and does not run it again', () =
   cluster.finish();
 });
 
-it('is waited for by who sent it a leaderless write, however long ago they connected', () => {
+it('a leaderless update that was sent to a stopping node waits for its reply, even on an old connection', () => {
   const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS });
   cluster.advance(5000, 50);
   cluster.hold('n2', 'n1');
@@ -60,7 +63,7 @@ it('is waited for by who sent it a leaderless write, however long ago they conne
   cluster.finish();
 });
 
-it('is sent no request after its restart before it has a connection to answer on', () => {
+it('a restarted node is sent no request until it has a connection to reply on', () => {
   const cluster = new PumpedCluster();
   cluster.advance(600);
   cluster.kill('n1');

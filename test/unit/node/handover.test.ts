@@ -75,7 +75,7 @@ describe('a moving partition', () => {
     cluster.finish();
   });
 
-  it('shows no half of a transaction at a node that receives its rows from the new group first', () => {
+  it('shows no partial transaction at a node that receives its rows from the new group first', () => {
     const { cluster, keys } = copying();
     const readerOf = ({ from, to }: (typeof keys)[number]) =>
       to?.candidates[0] === from.candidates[0]
@@ -250,7 +250,7 @@ describe('a read between two writes of a pipeline', () => {
 });
 
 describe('requests that wait for those of an earlier epoch', () => {
-  it('are not overtaken by one that the failure of the first sets off', () => {
+  it('are not overtaken by a request that the first one’s failure triggers', () => {
     const cluster = new MovingPartitionCluster(1, options);
     elect(cluster, 'n1', 'key');
     cluster.mustWrite('n4', 'key', '0');

@@ -1,6 +1,6 @@
 /**
- * Rows kept for members that go, in clusters moved by hand: a hint that may be the only copy of a write reaches
- * those who own its row in the end.
+ * Hints for members that depart, in a pumped cluster. A hint may be the only copy of a write, so it must reach the
+ * row's final owners.
  */
 
 import assert from 'node:assert/strict';
@@ -13,11 +13,11 @@ import { PumpedCluster, type PumpedOptions, textOf } from '../../support/pumped-
 const sloppy: PumpedOptions = {
   nodes: 5,
   policy: { r: 1, w: 1, strict: false },
-  // Anti-entropy does not come to help.
+  // Anti-entropy must not repair the rows instead.
   limits: { repairIntervalMs: 3_600_000 },
 };
 
-function ask(cluster: PumpedCluster, at: string, request: TopologyRequest): void {
+function requestChange(cluster: PumpedCluster, at: string, request: TopologyRequest): void {
   const call = cluster.call<never>(`change ${request.kind}`);
   cluster.node(at).changeTopology(request, call.done);
   cluster.advance(300);
@@ -25,20 +25,20 @@ function ask(cluster: PumpedCluster, at: string, request: TopologyRequest): void
   assert.equal(call.isDone, true, 'the first epoch is chosen');
 }
 
-/** Until nobody takes part in a change, and no row is kept for anybody. */
+/** Advances until no change is in progress and no member holds hints. */
 function settle(cluster: PumpedCluster): void {
-  for (let passed = 0, calm = 0; calm < 5; passed += 100) {
-    assert.ok(passed < 40_000, 'the change comes to an end');
+  for (let passed = 0, quietChecks = 0; quietChecks < 5; passed += 100) {
+    assert.ok(passed < 40_000, 'the change completes');
     cluster.advance(100);
     const nodes = [...cluster.machines.values()].filter(({ running }) => running).map(({ node }) => node);
     const epoch = Math.max(...nodes.map(({ topology }) => topology.epoch));
     const members = nodes.filter((node) => node.topology.has(node.id));
     const isOver = members.every(({ topology }) => topology.epoch === epoch && topology.phase === 'steady');
-    calm = isOver && members.every((node) => node.stats().hints === 0) ? calm + 1 : 0;
+    quietChecks = isOver && members.every((node) => node.stats().hints === 0) ? quietChecks + 1 : 0;
   }
 }
 
-/** Texts of a key by holder. */
+/** Returns the key's value on each node that stores it. */
 function holders(cluster: PumpedCluster, key: string): Map<string, string | undefined> {
   const found = new Map<string, string | undefined>();
   for (const id of cluster.ids) {
@@ -48,13 +48,13 @@ function holders(cluster: PumpedCluster, key: string): Map<string, string | unde
   return found;
 }
 
-function assertWhole(cluster: PumpedCluster, at: string, key: string, text: string): void {
+function assertOnAllReplicas(cluster: PumpedCluster, at: string, key: string, text: string): void {
   const owners = cluster.node(at).topology.read.preferenceList(slotOf(key));
   const found = holders(cluster, key);
   for (const id of owners) assert.equal(found.get(id), text, `${key} at ${id}`);
 }
 
-/** With one replica a key, kept by another since its owner is down: the one copy there is. */
+/** With N=1 and the owner down, writes a key whose only copy is a hint on a fallback node. */
 function onlyHinted(options: PumpedOptions = {}): { cluster: PumpedCluster; owner: string; at: string } {
   const cluster = new PumpedCluster({ ...sloppy, replicas: 1, ...options });
   const owner = cluster.table.preferenceList(slotOf('plum'))[0]!;
@@ -63,14 +63,14 @@ function onlyHinted(options: PumpedOptions = {}): { cluster: PumpedCluster; owne
   const others = cluster.ids.filter((id) => id !== owner);
   cluster.mustWrite(others[0]!, 'plum', 'blue');
   assert.deepEqual([...holders(cluster, 'plum').keys()], []);
-  const keepers = others.filter((id) => cluster.node(id).stats().hints > 0);
-  assert.equal(keepers.length, 1);
-  const at = keepers[0]!;
+  const hintHolders = others.filter((id) => cluster.node(id).stats().hints > 0);
+  assert.equal(hintHolders.length, 1);
+  const at = hintHolders[0]!;
   return { cluster, owner, at };
 }
 
-describe('rows kept for a member', () => {
-  test('that is removed go to those who take its place', () => {
+describe('hints for a member', () => {
+  test('that is removed reach the new owners', () => {
     const cluster = new PumpedCluster(sloppy);
     const keys = Array.from({ length: 100 }, (_, i) => `key-${i}`);
     cluster.kill('n3');
@@ -78,37 +78,40 @@ describe('rows kept for a member', () => {
     for (const [i, key] of keys.entries()) cluster.mustWrite(`n${[1, 2, 4, 5][i % 4]}`, key, `of ${key}`);
     const kept = ['n1', 'n2', 'n4', 'n5'].reduce((sum, id) => sum + cluster.node(id).stats().hints, 0);
     assert.ok(kept > 30, `${kept} hints`);
-    ask(cluster, 'n1', { kind: 'remove', ids: ['n3'] });
+    requestChange(cluster, 'n1', { kind: 'remove', ids: ['n3'] });
     cluster.remove('n3');
     settle(cluster);
-    for (const key of keys) assertWhole(cluster, 'n1', key, `of ${key}`);
+    for (const key of keys) assertOnAllReplicas(cluster, 'n1', key, `of ${key}`);
     cluster.finish();
   });
 
-  test('that leaves are with the new owner when it is gone', () => {
+  test('that leaves reach the new owner', () => {
     const { cluster, owner, at } = onlyHinted();
-    // Whoever keeps the row does not reach its owner again, while the others do.
+    // The hint's holder cannot reach the restarted owner, but the other nodes can.
     cluster.cut(at, owner);
     cluster.cut(owner, at);
     cluster.restart(owner);
     cluster.advance(3000);
     assert.deepEqual([...holders(cluster, 'plum').keys()], []);
-    ask(cluster, cluster.ids.find((id) => id !== at && id !== owner)!, { kind: 'leave', id: owner });
+    requestChange(cluster, cluster.ids.find((id) => id !== at && id !== owner)!, {
+      kind: 'leave',
+      id: owner,
+    });
     assert.equal(cluster.node(at).topology.phase, 'copy');
     cluster.heal(at, owner);
     cluster.heal(owner, at);
     settle(cluster);
     cluster.remove(owner);
-    assertWhole(cluster, at, 'plum', 'blue');
+    assertOnAllReplicas(cluster, at, 'plum', 'blue');
     cluster.finish();
   });
 
-  test('that is lost for good outlive it, even when they are the only copy', () => {
+  test('that is removed by force reach the new owner, even if they are the only copy', () => {
     const { cluster, owner, at } = onlyHinted();
-    ask(cluster, at, { kind: 'force', gone: [owner] });
+    requestChange(cluster, at, { kind: 'force', gone: [owner] });
     cluster.remove(owner);
     settle(cluster);
-    assertWhole(cluster, at, 'plum', 'blue');
+    assertOnAllReplicas(cluster, at, 'plum', 'blue');
     assert.equal(cluster.mustRead(at, 'plum'), 'blue');
     cluster.finish();
   });
@@ -120,17 +123,17 @@ describe('rows kept for a member', () => {
     cluster.kill(at);
     cluster.restart(at);
     cluster.advance(3000);
-    ask(cluster, at, { kind: 'force', gone: [owner] });
+    requestChange(cluster, at, { kind: 'force', gone: [owner] });
     cluster.remove(owner);
     settle(cluster);
-    assert.ok(!holders(cluster, 'plum').has(at), 'the holder of the hint is no replica');
-    assertWhole(cluster, at, 'plum', 'blue');
+    assert.ok(!holders(cluster, 'plum').has(at), 'the holder of the hint is not a replica');
+    assertOnAllReplicas(cluster, at, 'plum', 'blue');
     cluster.finish();
   });
 
-  test('are lost by nodes that drop them, and that is seen', async () => {
+  test('are lost under mutant hint-not-forwarded', async () => {
     const { cluster, owner, at } = onlyHinted(await nodesWithMutant('hint-not-forwarded'));
-    ask(cluster, at, { kind: 'force', gone: [owner] });
+    requestChange(cluster, at, { kind: 'force', gone: [owner] });
     cluster.remove(owner);
     settle(cluster);
     assert.deepEqual([...holders(cluster, 'plum').keys()], []);
@@ -138,12 +141,12 @@ describe('rows kept for a member', () => {
   });
 });
 
-test('who is about to go keeps nothing for others', () => {
+test('a leaving member accepts no hints in `switch`', () => {
   const cluster = new PumpedCluster({ ...sloppy, nodes: 5 });
   const call = cluster.call<never>('leave');
   cluster.node('n1').changeTopology({ kind: 'leave', id: 'n5' }, call.done);
   for (let passed = 0; cluster.node('n5').topology.phase !== 'switch'; passed += 5) {
-    assert.ok(passed < 5000, 'the change gets to its second half');
+    assert.ok(passed < 5000, 'the change reaches `switch`');
     cluster.advance(5);
   }
   cluster.kill('n2');

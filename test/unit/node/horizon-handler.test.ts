@@ -1,6 +1,5 @@
 /**
- * The horizon handler as leader, with comparisons answered by hand: the proof holds for all replicas at one
- * moment, or there is none.
+ * The horizon handler, with comparisons that the test completes. A proof must hold for all replicas at the same moment.
  */
 
 import assert from 'node:assert/strict';
@@ -26,11 +25,11 @@ import { begin } from '../../support/topologies.ts';
 const wall = 1_700_000_000_000;
 const equal: ComparedPartition = { oldestDifferenceTime: Number.POSITIVE_INFINITY };
 
-/** The leader of the one partition of three replicas, and what it asked of its neighbours. */
-class Leader {
+/** The first replica of a partition with three replicas, and the comparisons that it has requested. */
+class HorizonNode {
   readonly replica: Replica;
   readonly handler: HorizonHandler;
-  readonly asked: { readonly peer: string; readonly equal: () => void }[] = [];
+  readonly comparisons: { readonly peer: string; readonly equal: () => void }[] = [];
   readonly peers: readonly string[];
   readonly key = rowKeyOf('plum');
   readonly partition: number;
@@ -77,41 +76,41 @@ class Leader {
     this.handler = new HorizonHandler(context, {
       compare: (partition, peer, done) => {
         if (partition !== this.partition) done(new CodedError('unavailable', 'none', 'not now'), undefined);
-        else this.asked.push({ peer, equal: () => done(undefined, equal) });
+        else this.comparisons.push({ peer, equal: () => done(undefined, equal) });
       },
       hintsClosedUpToOf: () => wall,
       isReady: () => true,
       isClockConfirmed: () => true,
       hasManyTombstones: () => false,
     });
-    for (let now = 1000; this.asked.length < 2; now += 1) {
+    for (let now = 1000; this.comparisons.length < 2; now += 1) {
       assert.ok(now < 1200, 'a round of the partition begins');
       this.handler.tick(now);
     }
   }
 
-  answer(): void {
-    this.asked.shift()!.equal();
+  completeComparison(): void {
+    this.comparisons.shift()!.equal();
   }
 
-  /** The other peer than the first goes: every partition loses an owner. */
+  /** Begins the leave of the second peer, so every partition loses an owner. */
   change(): void {
     const before = this.topology;
     this.topology = begin(before, { kind: 'leave', id: this.peers[1]! });
     this.handler.topologyChanged(before, this.topology);
   }
 
-  /** A message of a round that a peer leads. */
-  hear(type: number, id: number, time: number): void {
+  /** Delivers a message of a round that a peer initiates. */
+  receive(type: number, id: number, time: number): void {
     const writer = new ByteWriter();
     writer.u16(this.partition);
     writer.u48(time);
     const link = { member: { id: this.peers[0]! }, generation: 1 } as Link;
-    this.handler.message(link, type, id, new ByteReader(writer.take()));
+    this.handler.message(link, type, id, new ByteReader(writer.mergeOldTombstone()));
     this.replica.commit();
   }
 
-  /** Both peers have raised their fences, and so have we. */
+  /** Reports that both peers and this node have raised their fences. */
   fenced(id: number): void {
     this.replica.commit();
     for (const peer of this.peers) {
@@ -119,7 +118,7 @@ class Leader {
     }
   }
 
-  /** The id of the round: they are numbered from 1. */
+  /** Reports the fences for every possible round id, which count from 1. */
   fencedAll(): void {
     for (let id = 1; id <= 64; id++) this.fenced(id);
   }
@@ -129,123 +128,123 @@ class Leader {
   }
 
   /** A tombstone from before the fence arrives from a replica that holds it. */
-  take(): void {
-    const stamp = { time: wall - 3_600_000, logical: 0, actor: 7, counter: 1 };
+  mergeOldTombstone(): void {
+    const timestamp = { time: wall - 3_600_000, logical: 0, actor: 7, counter: 1 };
     const body = { kind: KIND_TOMBSTONE, value: bytesOf(''), expireAt: 0 };
-    this.replica.merge(this.key, encodeRow(this.key, body, stamp), undefined, 'sync');
+    this.replica.merge(this.key, encodeRow(this.key, body, timestamp), undefined, 'sync');
     this.replica.commit();
   }
 }
 
-describe('the leader of a round', () => {
+describe('the initiator of a horizon round', () => {
   test('raises the horizon when all replicas are fenced and equal', () => {
-    const leader = new Leader();
-    leader.answer();
-    leader.answer();
-    leader.fencedAll();
-    assert.equal(leader.asked.length, 2, 'the proof begins');
-    leader.answer();
-    assert.equal(leader.horizon, 0);
-    leader.answer();
-    assert.equal(leader.horizon, wall - NODE_LIMITS_DEFAULT.horizonMarginMs);
+    const initiator = new HorizonNode();
+    initiator.completeComparison();
+    initiator.completeComparison();
+    initiator.fencedAll();
+    assert.equal(initiator.comparisons.length, 2, 'the proof begins');
+    initiator.completeComparison();
+    assert.equal(initiator.horizon, 0);
+    initiator.completeComparison();
+    assert.equal(initiator.horizon, wall - NODE_LIMITS_DEFAULT.horizonMarginMs);
   });
 
-  test('a delete that another comparison brings between two proofs was not seen by the first', () => {
-    const leader = new Leader();
-    leader.answer();
-    leader.answer();
-    leader.fencedAll();
-    leader.answer();
-    // One peer lacks it, and still holds the row; the other has just handed it to us.
-    leader.take();
-    const { abandoned } = leader.handler.status;
-    leader.answer();
-    assert.equal(leader.horizon, 0, 'the first peer would bring the row back');
-    assert.equal(leader.handler.status.raised, 0);
-    assert.equal(leader.handler.status.abandoned, abandoned + 1);
+  test('abandons the round if a tombstone behind the fence arrives between two comparisons of the proof', () => {
+    const initiator = new HorizonNode();
+    initiator.completeComparison();
+    initiator.completeComparison();
+    initiator.fencedAll();
+    initiator.completeComparison();
+    // The first peer lacks the tombstone and still holds the row. The second has just sent it here.
+    initiator.mergeOldTombstone();
+    const { abandoned } = initiator.handler.status;
+    initiator.completeComparison();
+    assert.equal(initiator.horizon, 0, 'the first peer would resurrect the row');
+    assert.equal(initiator.handler.status.raised, 0);
+    assert.equal(initiator.handler.status.abandoned, abandoned + 1);
   });
 
   test('raises no horizon if it has lost rows during the proof', () => {
-    const leader = new Leader();
-    leader.answer();
-    leader.answer();
-    leader.fencedAll();
-    leader.answer();
-    leader.identity.generation++;
-    leader.answer();
-    assert.equal(leader.horizon, 0);
+    const initiator = new HorizonNode();
+    initiator.completeComparison();
+    initiator.completeComparison();
+    initiator.fencedAll();
+    initiator.completeComparison();
+    initiator.identity.generation++;
+    initiator.completeComparison();
+    assert.equal(initiator.horizon, 0);
   });
 
-  test('what came before the proof does not hold it up', () => {
-    const leader = new Leader();
-    leader.answer();
-    leader.answer();
-    leader.take();
-    leader.fencedAll();
-    leader.answer();
-    leader.answer();
-    assert.equal(leader.horizon, wall - NODE_LIMITS_DEFAULT.horizonMarginMs);
+  test('raises the horizon if an old tombstone arrived before the proof', () => {
+    const initiator = new HorizonNode();
+    initiator.completeComparison();
+    initiator.completeComparison();
+    initiator.mergeOldTombstone();
+    initiator.fencedAll();
+    initiator.completeComparison();
+    initiator.completeComparison();
+    assert.equal(initiator.horizon, wall - NODE_LIMITS_DEFAULT.horizonMarginMs);
   });
 
-  test('gives a round up when the owners change, and begins none while they do', () => {
-    const leader = new Leader();
-    leader.answer();
-    leader.answer();
-    leader.fencedAll();
-    const proofs = leader.asked.splice(0);
+  test('abandons the round when ownership changes, and begins none during the change', () => {
+    const initiator = new HorizonNode();
+    initiator.completeComparison();
+    initiator.completeComparison();
+    initiator.fencedAll();
+    const proofs = initiator.comparisons.splice(0);
     assert.equal(proofs.length, 2);
-    leader.change();
-    for (const { equal: answer } of proofs) answer();
-    assert.equal(leader.horizon, 0);
-    for (let now = 2000; now < 3000; now++) leader.handler.tick(now);
-    assert.equal(leader.asked.length, 0);
+    initiator.change();
+    for (const { equal: complete } of proofs) complete();
+    assert.equal(initiator.horizon, 0);
+    for (let now = 2000; now < 3000; now++) initiator.handler.tick(now);
+    assert.equal(initiator.comparisons.length, 0);
   });
 });
 
-test('no round begins while a member that a change takes for gone may come back with its hints', () => {
-  const leader = new Leader();
-  leader.asked.splice(0);
-  const { members, read } = leader.topology;
+test('no round begins while a member that is being replaced could still return with its hints', () => {
+  const initiator = new HorizonNode();
+  initiator.comparisons.splice(0);
+  const { members, read } = initiator.topology;
   const d = { ...members[0]!, id: 'd' };
   const change = { kind: 'replace', id: 1, nodes: ['e'], gone: ['d'], epoch: 2, beganAt: 0 } as const;
   const content = { phase: 'enrol', members, read, other: undefined, change } as const;
-  const turnTo = (topology: Topology): void => {
-    const before = leader.topology;
-    leader.topology = topology;
-    leader.handler.topologyChanged(before, topology);
+  const adopt = (topology: Topology): void => {
+    const before = initiator.topology;
+    initiator.topology = topology;
+    initiator.handler.topologyChanged(before, topology);
   };
-  turnTo(new Topology({ ...content, epoch: 2, lost: [d] }));
-  // The round that was under way waits for answers that do not come.
-  for (let now = 20_000; now < 20_200; now++) leader.handler.tick(now);
-  assert.equal(leader.asked.length, 0);
-  assert.equal(leader.handler.status.heldBy, 'd');
-  turnTo(new Topology({ ...content, epoch: 3 }));
-  for (let now = 40_000; leader.asked.length < 2; now++) {
+  adopt(new Topology({ ...content, epoch: 2, lost: [d] }));
+  // The round in progress times out, since its comparisons never complete.
+  for (let now = 20_000; now < 20_200; now++) initiator.handler.tick(now);
+  assert.equal(initiator.comparisons.length, 0);
+  assert.equal(initiator.handler.status.heldBy, 'd');
+  adopt(new Topology({ ...content, epoch: 3 }));
+  for (let now = 40_000; initiator.comparisons.length < 2; now++) {
     assert.ok(now < 40_200, 'a round begins');
-    leader.handler.tick(now);
+    initiator.handler.tick(now);
   }
 });
 
-describe('a replica in a round of others', () => {
+describe('a replica in a peer’s horizon round', () => {
   const time = wall - NODE_LIMITS_DEFAULT.horizonMarginMs;
 
-  test('believes the commit of the round it raised its fence for', () => {
-    const replica = new Leader();
-    replica.hear(FENCE, 900, time);
+  test('accepts only the commit of the round for which it raised its fence', () => {
+    const replica = new HorizonNode();
+    replica.receive(FENCE, 900, time);
     assert.equal(replica.replica.horizons.fenceOf(replica.partition), time);
-    replica.hear(HORIZON, 901, time);
+    replica.receive(HORIZON, 901, time);
     assert.equal(replica.horizon, 0);
-    replica.hear(HORIZON, 900, time);
+    replica.receive(HORIZON, 900, time);
     assert.equal(replica.horizon, time);
   });
 
-  test('raises no fence while owners change, and believes no commit of a round from before', () => {
-    const replica = new Leader();
-    replica.hear(FENCE, 900, time - 1000);
+  test('raises no fence while ownership changes, and ignores the commit of an earlier round', () => {
+    const replica = new HorizonNode();
+    replica.receive(FENCE, 900, time - 1000);
     replica.change();
-    replica.hear(HORIZON, 900, time - 1000);
+    replica.receive(HORIZON, 900, time - 1000);
     assert.equal(replica.horizon, 0);
-    replica.hear(FENCE, 902, time);
+    replica.receive(FENCE, 902, time);
     assert.equal(replica.replica.horizons.fenceOf(replica.partition), time - 1000);
   });
 });
@@ -253,10 +252,10 @@ describe('a replica in a round of others', () => {
 test('a replica that has lost rows since its fence ignores the commit', () => {
   const time = wall - NODE_LIMITS_DEFAULT.horizonMarginMs;
   for (const losses of [0, 1]) {
-    const replica = new Leader();
-    replica.hear(FENCE, 900, time);
+    const replica = new HorizonNode();
+    replica.receive(FENCE, 900, time);
     replica.identity.generation += losses;
-    replica.hear(HORIZON, 900, time);
+    replica.receive(HORIZON, 900, time);
     assert.equal(replica.horizon, losses === 0 ? time : 0);
   }
 });

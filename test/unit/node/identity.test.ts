@@ -1,6 +1,4 @@
-/**
- * The identity note on a disk: the actor, and below which counter its dots may be used up.
- */
+/** The identity record on disk: the actor, and the counter below which its dots may have been used. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -13,31 +11,31 @@ import type { Replica } from '../../../src/replica/replica.ts';
 
 type Stored = (error?: CodedError) => void;
 
-/** A disk with notes on it, which are durable when the test says so, in order. */
-class NoteDisk {
-  readonly notes: Map<string, Uint8Array> = new Map();
-  readonly #slips: { readonly key: string; readonly value: Uint8Array; readonly stored: Stored }[] = [];
+/** A disk of metadata records, whose writes become durable in order when the test completes them. */
+class MetadataDisk {
+  readonly records: Map<string, Uint8Array> = new Map();
+  readonly #pending: { readonly key: string; readonly value: Uint8Array; readonly stored: Stored }[] = [];
 
   get replica(): Replica {
     const writeMetadata = (key: string, value: Uint8Array, { stored }: { readonly stored: Stored }): void => {
-      this.#slips.push({ key, value: value.slice(), stored });
+      this.#pending.push({ key, value: value.slice(), stored });
     };
     return { writeMetadata } as unknown as Replica;
   }
 
   get storage(): Storage {
-    return { get: (key: string) => this.notes.get(key) } as unknown as Storage;
+    return { get: (key: string) => this.records.get(key) } as unknown as Storage;
   }
 
-  /** The oldest slip is durable. */
-  dry(): void {
-    const { key, value, stored } = this.#slips.shift()!;
-    this.notes.set(key, value);
+  /** Makes the oldest pending write durable. */
+  complete(): void {
+    const { key, value, stored } = this.#pending.shift()!;
+    this.records.set(key, value);
     stored();
   }
 
   get waiting(): number {
-    return this.#slips.length;
+    return this.#pending.length;
   }
 }
 
@@ -46,7 +44,7 @@ function randomOf(seed: number): Random {
   return { u32: () => prng.below(0x1_0000_0000) } as unknown as Random;
 }
 
-function opened(disk: NoteDisk, random: Random): Identity {
+function opened(disk: MetadataDisk, random: Random): Identity {
   const identity = new Identity();
   identity.open(disk.storage, random);
   identity.isSettled = true;
@@ -54,65 +52,69 @@ function opened(disk: NoteDisk, random: Random): Identity {
 }
 
 describe('counters of an actor', () => {
-  it('a note that is written while a reservation is on its way does not take it back (seed 312775)', () => {
-    const disk = new NoteDisk();
+  it('are not reissued if the identity is rewritten while a reservation is in flight (seed 312775)', () => {
+    const disk = new MetadataDisk();
     const random = randomOf(1);
     const first = opened(disk, random);
-    // A loss is found: a new actor, whose first block is on its way when the identity is noted once more.
+    // After a loss, the new actor's first reservation is still in flight when the identity is stored again.
     first.renew(random);
     first.start(disk.replica, () => {});
     first.persist(disk.replica, () => {});
-    disk.dry();
+    disk.complete();
     const issued = first.next(1000, disk.replica);
-    disk.dry();
+    disk.complete();
 
     const second = opened(disk, random);
     second.start(disk.replica, () => {});
-    disk.dry();
+    disk.complete();
     const again = second.next(2000, disk.replica);
     assert.equal(again.actor, issued.actor);
-    assert.ok(again.counter > issued.counter, `${again.counter} was given out before`);
+    assert.ok(again.counter > issued.counter, `counter ${again.counter} was issued before`);
   });
 
-  it('nor does it when the next block is on its way', () => {
-    const disk = new NoteDisk();
+  it('are not reissued if the identity is rewritten while the next block is being reserved', () => {
+    const disk = new MetadataDisk();
     const random = randomOf(2);
     const first = opened(disk, random);
     first.start(disk.replica, () => {});
-    disk.dry();
+    disk.complete();
     let last = first.next(1000, disk.replica);
-    // Half of a block used: the next is handed in, and behind it goes a note.
+    // When half of a block is used, the next is reserved. Another write of the identity follows that one.
     while (disk.waiting === 0) last = first.next(1000, disk.replica);
     first.persist(disk.replica, () => {});
-    disk.dry();
-    disk.dry();
-    // The next block is durable, and used until the one after it is handed in.
+    disk.complete();
+    disk.complete();
+    // The next block is durable, and is used until the one after it is reserved.
     while (disk.waiting === 0) last = first.next(1000, disk.replica);
 
     const second = opened(disk, randomOf(3));
-    assert.ok(second.opened.reserved > last.counter, `${last.counter} may come again`);
+    assert.ok(second.opened.reserved > last.counter, `counter ${last.counter} could be reissued`);
   });
 });
 
-describe('what others may remember of an identity', () => {
-  it('is durable once the actor and its generation are, as they are now', () => {
-    const disk = new NoteDisk();
+describe('an identity', () => {
+  it('counts as durable only when its current actor and generation are stored', () => {
+    const disk = new MetadataDisk();
     const random = randomOf(4);
     const identity = opened(disk, random);
     assert.deepEqual([identity.isReserved, identity.isDurable], [false, false]);
     identity.start(disk.replica, () => {});
-    // Rows turn out to be missing before that is durable.
+    // A loss of rows is detected before that write is durable.
     identity.generation = 1;
     identity.renew(random);
     identity.start(disk.replica, () => {});
-    disk.dry();
-    assert.deepEqual([identity.isReserved, identity.isDurable], [false, false], 'of the actor before');
-    disk.dry();
+    disk.complete();
+    assert.deepEqual(
+      [identity.isReserved, identity.isDurable],
+      [false, false],
+      'the previous actor was stored',
+    );
+    disk.complete();
     assert.deepEqual([identity.isReserved, identity.isDurable], [true, true]);
     identity.generation = 5;
     identity.persist(disk.replica, () => {});
     assert.deepEqual([identity.isReserved, identity.isDurable], [true, false]);
-    disk.dry();
+    disk.complete();
     assert.equal(identity.isDurable, true);
   });
 });

@@ -31,7 +31,7 @@ function begin() {
   return { cluster, parts, keyOf, fill, ask };
 }
 
-describe('the memory of collection indexes', () => {
+describe('the memory limit of collection indexes', () => {
   it('stops a collection from growing while it can still be loaded', () => {
     const { fill, ask } = begin();
     const added = fill('full', 1000);

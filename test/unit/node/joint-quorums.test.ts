@@ -1,6 +1,6 @@
 /**
- * Leaderless requests while a change of the topology moves their partition: two lists of owners, and nodes that stand on two
- * epochs that follow each other.
+ * Leaderless requests while a topology change moves their partition: there are two replica sets, and nodes may be on
+ * adjacent epochs.
  */
 
 import assert from 'node:assert/strict';
@@ -21,10 +21,10 @@ import { textOf } from '../../support/pumped-cluster.ts';
 const key = 'key';
 const quorums = { policy: STRICT_QUORUMS };
 
-/** Two acknowledgements, of owners, and nothing is read before. */
+/** A write that needs two acknowledgements from replicas, and reads nothing first. */
 const blind: RequestOptions = { policy: { r: 1, w: 2, strict: true, leaderless: true } };
 
-/** Frames of `from` wait, all of them or those to `to`. */
+/** Holds the frames from `from` to each node of `to`. */
 function holdFrom(cluster: MovingPartitionCluster, from: NodeId, ...to: readonly NodeId[]): void {
   for (const other of to) cluster.hold(from, other);
 }
@@ -34,44 +34,44 @@ function dropFrom(cluster: MovingPartitionCluster, from: NodeId, ...to: readonly
 }
 
 describe('a write while its partition moves', () => {
-  for (const bug of [undefined, 'joint-write-one-set']) {
-    const isRight = bug === undefined;
-    test(`${isRight ? 'waits' : `mutant ${bug}: does not wait`} for W of both lists`, async () => {
-      const cluster = new MovingPartitionCluster(2, { ...quorums, ...(await nodesWithMutant(bug)) });
+  for (const mutant of [undefined, 'joint-write-one-set']) {
+    const isCorrect = mutant === undefined;
+    test(`${isCorrect ? 'waits' : `mutant ${mutant}: does not wait`} for W acknowledgements from both replica sets`, async () => {
+      const cluster = new MovingPartitionCluster(2, { ...quorums, ...(await nodesWithMutant(mutant)) });
       holdFrom(cluster, 'n1', 'n3', 'n4');
       const write = cluster.write('n1', key, 'new', blind);
       cluster.pump();
-      // n1 and n2 are two of the old three, and n2 alone is one of the new.
-      assert.equal(write.isDone, !isRight);
-      if (isRight) {
+      // n1 and n2 are a quorum of the old set, but only n2 is in the new one.
+      assert.equal(write.isDone, !isCorrect);
+      if (isCorrect) {
         cluster.release('n1', 'n4');
         cluster.pump();
         assert.equal(write.isDone, true);
         assert.equal(write.error, undefined);
       }
-      dropFrom(cluster, 'n1', 'n3', ...(isRight ? [] : ['n4']));
+      dropFrom(cluster, 'n1', 'n3', ...(isCorrect ? [] : ['n4']));
       cluster.releaseAll();
       cluster.learn(3);
       cluster.isolate('n2');
-      // Whoever reads by the new list meets it, with any R that meets W.
+      // A read quorum of the new set must intersect the write.
       const read = cluster.read('n3', key);
       cluster.pump();
-      assert.equal(textOf(read.value), isRight ? 'new' : undefined);
+      assert.equal(textOf(read.value), isCorrect ? 'new' : undefined);
       cluster.finish();
     });
   }
 
-  test('one that is under way is planned anew: what was acknowledged counts, who came is sent the row', () => {
+  test('is replanned in a new epoch: acknowledgements are kept, and the new replica is sent the row', () => {
     const cluster = new MovingPartitionCluster(1, { policy: SLOPPY_QUORUMS });
     holdFrom(cluster, 'n1', 'n2', 'n3');
     const write = cluster.write('n1', key, 'new');
     cluster.pump();
-    assert.equal(write.isDone, false, 'it is durable at n1 alone');
+    assert.equal(write.isDone, false, 'only n1 has stored the row');
     cluster.trace = [];
     cluster.learn(2, 'n1');
     cluster.release('n1', 'n3');
     cluster.pump();
-    // n1 and n3 of the old list, n3 and n4 of the new one.
+    // n1 and n3 are a quorum of the old set, and n3 and n4 of the new one.
     assert.deepEqual(cluster.trace.filter((line) => line.startsWith('n1>')).sort(), [
       'n1>n3 write',
       'n1>n4 write',
@@ -82,12 +82,12 @@ describe('a write while its partition moves', () => {
     cluster.finish();
   });
 
-  for (const bug of [undefined, 'request-not-replanned']) {
-    const isRight = bug === undefined;
-    test(`${isRight ? 'it is not acknowledged' : `mutant ${bug}: it is acknowledged`} by an epoch that is over`, async () => {
+  for (const mutant of [undefined, 'request-not-replanned']) {
+    const isCorrect = mutant === undefined;
+    test(`${isCorrect ? 'is not acknowledged' : `mutant ${mutant}: is acknowledged`} by a quorum of a past epoch`, async () => {
       const cluster = new MovingPartitionCluster(
         1,
-        { ...quorums, ...(await nodesWithMutant(bug)) },
+        { ...quorums, ...(await nodesWithMutant(mutant)) },
         {
           old: ['n1', 'n2', 'n3'],
           next: ['n1', 'n3', 'n4'],
@@ -100,7 +100,7 @@ describe('a write while its partition moves', () => {
       cluster.machine('n1').storage.writeError = undefined;
       assert.equal(write.isDone, false);
       cluster.learn(2);
-      // All know the epoch, and n4 compares itself with every old owner: none of them has the row.
+      // All nodes know the epoch, and n4 compares itself with every old replica. None of them has the row.
       for (const id of ['n1', 'n2', 'n3']) assert.equal(cluster.stored(id, key), undefined);
       cluster.hold('n1', 'n4');
       cluster.learn(3);
@@ -109,8 +109,8 @@ describe('a write while its partition moves', () => {
       cluster.pump();
       assert.equal(
         write.isDone,
-        !isRight,
-        'n2 and n3 are two of the old owners, and n3 alone is one of the new',
+        !isCorrect,
+        'n2 and n3 are a quorum of the old set, but only n3 is in the new one',
       );
       cluster.release('n1', 'n4');
       cluster.pump();
@@ -118,12 +118,12 @@ describe('a write while its partition moves', () => {
       cluster.isolate('n3');
       const read = cluster.read('n4', key);
       cluster.pump();
-      assert.equal(textOf(read.value), isRight ? 'new' : undefined);
+      assert.equal(textOf(read.value), isCorrect ? 'new' : undefined);
       cluster.finish();
     });
   }
 
-  test('fails before anything is sent where one list is too few', () => {
+  test('fails without sending anything if one set has too few live replicas', () => {
     const cluster = new MovingPartitionCluster(2, quorums);
     for (const id of ['n3', 'n4']) cluster.kill(id);
     const write = cluster.write('n1', key, 'new', blind);
@@ -135,7 +135,7 @@ describe('a write while its partition moves', () => {
     cluster.finish();
   });
 
-  test('is unknown when one list loses too many on the way', () => {
+  test('has an unknown outcome if one set loses its quorum while it is in flight', () => {
     const cluster = new MovingPartitionCluster(2, quorums);
     holdFrom(cluster, 'n1', 'n3', 'n4');
     const write = cluster.write('n1', key, 'new', blind);
@@ -148,7 +148,7 @@ describe('a write while its partition moves', () => {
     cluster.finish();
   });
 
-  test('counts an owner of both lists that was started anew in neither, until it has the row again', () => {
+  test('counts a restarted replica in neither set until it has acknowledged the row again', () => {
     const cluster = new MovingPartitionCluster(2, quorums);
     holdFrom(cluster, 'n1', 'n3', 'n4');
     const write = cluster.write('n1', key, 'new', blind);
@@ -158,11 +158,7 @@ describe('a write while its partition moves', () => {
     cluster.hold('n1', 'n2');
     cluster.release('n1', 'n4');
     cluster.pump();
-    assert.equal(
-      write.error,
-      undefined,
-      'n2 has it again: with it the old list has two, and the new with n4',
-    );
+    assert.equal(write.error, undefined, 'n2 has the row again, which completes both quorums');
     cluster.releaseAll();
 
     const second = cluster.write('n1', key, 'second', blind);
@@ -173,20 +169,20 @@ describe('a write while its partition moves', () => {
     cluster.restart('n2');
     cluster.release('n1', 'n4');
     cluster.pump();
-    assert.equal(second.isDone, false, 'n1 alone of the old list, and n4 alone of the new');
+    assert.equal(second.isDone, false, 'only n1 of the old set, and only n4 of the new');
     cluster.releaseAll();
     cluster.pump();
     assert.equal(second.error, undefined);
     cluster.finish();
   });
 
-  test('WAIT is told of the list that has fewer', () => {
+  test('reports to WAIT the acknowledgements of the set that has fewer', () => {
     const cluster = new MovingPartitionCluster(2, quorums);
     holdFrom(cluster, 'n1', 'n4');
     const write = cluster.write('n1', key, 'new');
     cluster.pump();
     assert.equal(write.error, undefined);
-    assert.equal(write.progress?.acknowledgements, 2, 'three of the old list, two of the new');
+    assert.equal(write.progress?.acknowledgements, 2, 'three in the old set, two in the new');
     cluster.releaseAll();
     cluster.pump();
     assert.equal(write.progress?.acknowledgements, 3);
@@ -194,14 +190,14 @@ describe('a write while its partition moves', () => {
     cluster.finish();
   });
 
-  test('one of siblings goes to both lists too, and its own copy comes first', () => {
+  test('reaches both sets under the siblings policy, and is stored locally first', () => {
     const policy: Policy = { r: 2, w: 2, strict: false, conflicts: 'siblings' };
     const cluster = new MovingPartitionCluster(2, { policy, storageAutomatic: false });
     cluster.trace = [];
     const write = cluster.write('n1', key, 'new');
     cluster.endIterations();
     assert.deepEqual(cluster.trace, []);
-    // The epoch changes before the row is durable here.
+    // The epoch changes before the row is durable on n1.
     cluster.learn(3, 'n1');
     for (const { storage } of cluster.machines.values()) storage.automatic = true;
     for (const id of ['n2', 'n3', 'n4'])
@@ -217,11 +213,11 @@ describe('a write while its partition moves', () => {
   });
 });
 
-describe('stand-ins while a partition moves', () => {
+describe('while a partition moves, a fallback node', () => {
   const members = ['n1', 'n2', 'n3', 'n4', 'n5'];
   const owners: Owners = { old: ['n1', 'n2', 'n3'], next: ['n2', 'n3', 'n4'], members };
 
-  test('one stands in for an owner in every list that the owner is on, and an owner for nobody', () => {
+  test('counts in every set of the replica that it replaces, and is never a replica itself', () => {
     const cluster = new MovingPartitionCluster(
       2,
       { policy: { r: 2, w: 3, strict: false, leaderless: true } },
@@ -238,7 +234,7 @@ describe('stand-ins while a partition moves', () => {
     cluster.finish();
   });
 
-  test('a stand-in that becomes an owner is sent the row itself, and its word on the hint counts for nothing', () => {
+  test('that becomes a replica is sent the row, and its acknowledged hint does not count', () => {
     const cluster = new MovingPartitionCluster(
       1,
       { policy: { r: 2, w: 2, strict: false, leaderless: true } },
@@ -251,7 +247,7 @@ describe('stand-ins while a partition moves', () => {
     holdFrom(cluster, 'n1', 'n4', 'n5');
     const write = cluster.write('n1', key, 'new');
     cluster.pump();
-    assert.equal(write.isDone, false, 'n4 and n5 are to stand in');
+    assert.equal(write.isDone, false, 'n4 and n5 are the fallback nodes');
     cluster.learn(2, 'n1');
     cluster.releaseAll();
     cluster.deliver('n1', 'n4');
@@ -262,7 +258,7 @@ describe('stand-ins while a partition moves', () => {
     cluster.finish();
   });
 
-  test('a node that leaves stands in for nobody', () => {
+  test('is never a node that is leaving', () => {
     const leaving: Owners = { ...owners, change: { kind: 'leave', nodes: ['n5'] } };
     const cluster = new MovingPartitionCluster(
       2,
@@ -278,7 +274,7 @@ describe('stand-ins while a partition moves', () => {
   });
 
   for (const w of [2, 3]) {
-    test(`for one that is gone for good ${w === 2 ? 'nobody' : 'somebody, W being all,'} stands in`, () => {
+    test(`${w === 2 ? 'is not used' : 'is used, if W=N,'} for a removed member`, () => {
       const cluster = new MovingPartitionCluster(
         2,
         { policy: { r: 2, w, strict: false, leaderless: true } },
@@ -293,19 +289,19 @@ describe('stand-ins while a partition moves', () => {
       cluster.pump();
       assert.equal(write.error, undefined);
       assert.equal(cluster.node('n4').stats().hints, w === 2 ? 0 : 1);
-      assert.equal(cluster.node('n1').stats().hints, 0, 'nor is it noted that it missed the row');
+      assert.equal(cluster.node('n1').stats().hints, 0, 'no reference hint is stored for it');
     });
   }
 });
 
 describe('reads while a partition moves', () => {
-  for (const bug of [undefined, 'joint-repair-one-set']) {
-    const isRight = bug === undefined;
-    test(`${isRight ? '' : `mutant ${bug}: not `}what a strict read has shown is shown by the other list too`, async () => {
-      const cluster = new MovingPartitionCluster(2, { ...quorums, ...(await nodesWithMutant(bug)) });
+  for (const mutant of [undefined, 'joint-repair-one-set']) {
+    const isCorrect = mutant === undefined;
+    test(`${isCorrect ? 'both sets return' : `mutant ${mutant}: only one set returns`} a row that a strict read has returned`, async () => {
+      const cluster = new MovingPartitionCluster(2, { ...quorums, ...(await nodesWithMutant(mutant)) });
       cluster.mustWrite('n1', key, 'old');
       cluster.learn(3, 'n2', 'n3', 'n4');
-      // A write that got no further than n4.
+      // This write reaches only n4.
       holdFrom(cluster, 'n4', 'n1', 'n2', 'n3');
       const write = cluster.write('n4', key, 'new', blind);
       cluster.pump();
@@ -317,21 +313,21 @@ describe('reads while a partition moves', () => {
       }
       const seen = cluster.read('n4', key);
       cluster.pump();
-      // n4 and n3 hold it, two of the new list; the old one needs n1 or n2 too, which n4 cannot reach: n3 can.
-      if (isRight) {
+      // n4 and n3 hold the row, a quorum of the new set. The old set also needs n1 or n2, which only n3 can reach.
+      if (isCorrect) {
         cluster.advance(1100, 20);
         if (seen.error === undefined) assert.equal(cluster.mustRead('n1', key), textOf(seen.value));
         else assert.equal(seen.error.outcome, 'none');
       } else {
         assert.equal(textOf(seen.value), 'new');
-        assert.equal(cluster.mustRead('n1', key), 'old', 'n1 reads the old owners: time runs backwards');
+        assert.equal(cluster.mustRead('n1', key), 'old', 'n1 reads the old set, and returns an older value');
       }
       cluster.finish();
       assert.equal(write.isDone, true);
     });
   }
 
-  test('a read that nobody is behind costs no write, and prefers who is on both lists', () => {
+  test('a read writes nothing if no replica is stale', () => {
     const cluster = new MovingPartitionCluster(2, quorums);
     cluster.mustWrite('n1', key, 'old');
     cluster.pump();
@@ -347,11 +343,11 @@ describe('reads while a partition moves', () => {
     cluster.finish();
   });
 
-  for (const bug of [undefined, 'read-old-owners']) {
-    const isRight = bug === undefined;
-    test(`${isRight ? '' : `mutant ${bug}: not `}in switch the new owners are asked, who alone are written to on the epoch after`, async () => {
+  for (const mutant of [undefined, 'read-old-owners']) {
+    const isCorrect = mutant === undefined;
+    test(`${isCorrect ? 'a read in switch sees' : `mutant ${mutant}: a read in switch misses`} a write of the next epoch`, async () => {
       const cluster = new MovingPartitionCluster(3, {
-        ...(await nodesWithMutant(bug)),
+        ...(await nodesWithMutant(mutant)),
         policy: SLOPPY_QUORUMS,
       });
       cluster.mustWrite('n2', key, 'old');
@@ -362,16 +358,16 @@ describe('reads while a partition moves', () => {
       assert.equal(write.error, undefined, 'n3 and n4 hold it');
       dropFrom(cluster, 'n4', 'n2');
       cluster.releaseAll();
-      assert.equal(cluster.mustRead('n1', key), isRight ? 'new' : 'old');
+      assert.equal(cluster.mustRead('n1', key), isCorrect ? 'new' : 'old');
       cluster.finish();
     });
   }
 
-  test('an owner by the second list alone answers as an owner, under a sloppy policy too', () => {
+  test('a replica of only the new set serves reads, under a sloppy policy too', () => {
     const cluster = new MovingPartitionCluster(2, { policy: SLOPPY_QUORUMS });
     cluster.mustWrite('n1', key, 'new');
     cluster.learn(3, 'n3');
-    // n3 reads the new owners; n4, an epoch behind, is one of them, and n2 cannot be reached.
+    // n3 reads the new set. n4 belongs to it but is an epoch behind, and n2 is unreachable.
     cluster.isolate('n2');
     cluster.trace = [];
     assert.equal(cluster.mustRead('n3', key), 'new');
@@ -379,10 +375,10 @@ describe('reads while a partition moves', () => {
     cluster.finish();
   });
 
-  test('one that is under way begins anew with the owners of the new epoch', () => {
+  test('a read in flight restarts with the replicas of the new epoch', () => {
     const cluster = new MovingPartitionCluster(2, quorums);
     cluster.mustWrite('n1', key, 'old');
-    // The last word about the write goes with a tick.
+    // The last message about the write is sent on a tick.
     cluster.advance(5);
     holdFrom(cluster, 'n2', 'n1');
     holdFrom(cluster, 'n3', 'n1');
@@ -394,41 +390,41 @@ describe('reads while a partition moves', () => {
     cluster.releaseAll();
     cluster.pump();
     assert.equal(textOf(read.value), 'old');
-    // What was answered to the former question is nothing to the new one.
-    const asked = cluster.trace.filter((line) => line.startsWith('n1>') && !line.endsWith(' log'));
-    assert.deepEqual(asked.sort(), ['n1>n2 read', 'n1>n3 read']);
+    // Replies to the first attempt do not count for the second.
+    const requests = cluster.trace.filter((line) => line.startsWith('n1>') && !line.endsWith(' log'));
+    assert.deepEqual(requests.sort(), ['n1>n2 read', 'n1>n3 read']);
     cluster.finish();
   });
 
-  test('an owner of long ago answers no strict read', () => {
+  test('a former replica refuses a strict read', () => {
     const cluster = new MovingPartitionCluster(3, quorums);
     cluster.mustWrite('n2', key, 'old');
-    // The last word about the write goes with a tick.
+    // The last message about the write is sent on a tick.
     cluster.advance(5);
     cluster.learn(4, 'n1');
-    const answers: string[] = [];
+    const replies: string[] = [];
     const frame = cluster.forge('n2', 'n1', (writer) =>
       writeRead(writer, 77, 1000, false, rowKeyOf(key), TIMESTAMP_NONE, true),
     );
     cluster.trace = [];
     cluster.node('n1').frame('n2', frame);
     cluster.pump();
-    answers.push(...cluster.trace.filter((line) => !line.endsWith(' log')));
-    assert.deepEqual(answers, ['n1>n2 refused']);
+    replies.push(...cluster.trace.filter((line) => !line.endsWith(' log')));
+    assert.deepEqual(replies, ['n1>n2 refused']);
     cluster.finish();
   });
 });
 
-describe('requests that are sent on by a node on another epoch', () => {
-  test('an owner by the second list coordinates them: forwarded by one behind, and by one ahead', () => {
+describe('requests that are forwarded between epochs', () => {
+  test('are coordinated by a replica of either set, whether the sender is an epoch behind or ahead', () => {
     for (const policy of [STRICT_QUORUMS, SLOPPY_QUORUMS]) {
       const cluster = new MovingPartitionCluster(2, { policy });
-      // n4 is ahead and is an owner for itself; n1 is an owner by the epoch before alone.
+      // n1 is an epoch ahead, and is a replica only in the old set.
       cluster.learn(3, 'n1');
       for (const other of ['n2', 'n3']) {
         cluster.cut('n4', other);
       }
-      // n4, an epoch behind, can send it on to n1 alone, which reads it no more by its own epoch.
+      // n4 is an epoch behind and can forward only to n1, which is no longer in the read set of its own epoch.
       cluster.mustWrite('n4', key, 'by n1');
       assert.equal(cluster.mustRead('n4', key), 'by n1');
       const update = cluster.update('n4', 'count', 'incr');
@@ -441,14 +437,14 @@ describe('requests that are sent on by a node on another epoch', () => {
       for (const other of ['n2', 'n3']) {
         ahead.cut('n1', other);
       }
-      // n1, an epoch ahead, can send it on to n4 alone, which is no reader's owner by its own epoch yet.
+      // n1 is an epoch ahead and can forward only to n4, which is not yet in the read set of its own epoch.
       ahead.mustWrite('n1', key, 'by n4');
       assert.equal(ahead.mustRead('n1', key), 'by n4');
       ahead.finish();
     }
   });
 
-  test('a node that owns nothing yet serves everything', () => {
+  test('are all served at a node that is in no read set yet', () => {
     const cluster = new MovingPartitionCluster(2, quorums);
     cluster.mustWrite('n4', key, 'one');
     assert.equal(cluster.mustRead('n4', key), 'one');
@@ -466,7 +462,7 @@ describe('requests that are sent on by a node on another epoch', () => {
 describe('requests on many keys while epochs change', () => {
   const keys = Array.from({ length: 60 }, (_, i) => `key-${i}`);
 
-  test('a scan meets every key, whatever epoch is in force at each step of it', () => {
+  test('a scan returns every key, although the epoch changes between its pages', () => {
     const cluster = new MovingPartitionCluster(1, quorums);
     for (const each of keys) cluster.mustWrite('n1', each, 'v');
     let epoch = 1;
@@ -481,7 +477,7 @@ describe('requests on many keys while epochs change', () => {
     cluster.finish();
   });
 
-  test('a scan and a count under way begin anew with the owners of the new epoch', () => {
+  test('a scan and a count in flight restart with the replicas of the new epoch', () => {
     const cluster = new MovingPartitionCluster(2, quorums);
     for (const each of keys) cluster.mustWrite('n1', each, 'v');
     for (const from of ['n1', 'n2', 'n3']) cluster.hold(from, 'n4');
@@ -499,7 +495,7 @@ describe('requests on many keys while epochs change', () => {
     cluster.finish();
   });
 
-  test('a flush under way goes to who came, and needs enough of them', () => {
+  test('a flush in flight waits for its quorum across an epoch change, and then empties all nodes', () => {
     const cluster = new MovingPartitionCluster(1, quorums);
     for (const each of keys.slice(0, 5)) cluster.mustWrite('n1', each, 'v');
     for (const to of ['n2', 'n3', 'n4']) cluster.hold(to, 'n1');
@@ -516,15 +512,15 @@ describe('requests on many keys while epochs change', () => {
   });
 });
 
-describe('lists shorter than N', () => {
-  test('one node, then two, then three: all must acknowledge as far as W goes, and reads meet it', () => {
+describe('replica sets smaller than N', () => {
+  test('a write waits for both replicas of a set that shrinks to two, and all reads then return it', () => {
     const shrinking: Owners = { old: ['n1', 'n2', 'n3'], next: ['n2', 'n3'], members: ['n1', 'n2', 'n3'] };
     const cluster = new MovingPartitionCluster(2, quorums, shrinking);
     assert.equal(cluster.node('n1').replicas, 3);
     holdFrom(cluster, 'n1', 'n3');
     const write = cluster.write('n1', key, 'new', blind);
     cluster.pump();
-    assert.equal(write.isDone, false, 'of two both must have it');
+    assert.equal(write.isDone, false, 'both replicas of the new set are needed');
     cluster.releaseAll();
     cluster.pump();
     assert.equal(write.error, undefined);
@@ -533,7 +529,7 @@ describe('lists shorter than N', () => {
     cluster.finish();
   });
 
-  test('a policy set at run time is checked against N, not against the members there are', () => {
+  test('a policy that is set at run time is validated against N, not against the number of members', () => {
     const growing: Owners = { old: ['n1'], next: ['n1', 'n2', 'n3'], members: ['n1', 'n2', 'n3'] };
     const cluster = new MovingPartitionCluster(1, quorums, growing);
     const set = cluster.call<never>('policy');

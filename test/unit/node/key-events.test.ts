@@ -1,6 +1,6 @@
 /**
- * Events of keys over several nodes: each once, after the write, and of what expired by whoever is there to find it.
- * How they are called is compared with Redis in `test/differential/events.ts`.
+ * Keyspace notifications across nodes: each is sent once, after its write, and an expiry is reported by the first live
+ * replica. Their names are compared with Redis in `test/differential/events.ts`.
  */
 
 import assert from 'node:assert/strict';
@@ -22,16 +22,16 @@ import { PumpedCluster, textBody } from '../../support/pumped-cluster.ts';
 import { PumpedClient } from '../../support/pumped-commands.ts';
 import { OPERATIONS } from '../../support/scripts.ts';
 
-/** What a client of a node heard. */
+/** Subscribes at a node, and returns the list that collects the events. */
 function subscriber(cluster: PumpedCluster, id: string): string[] {
-  const heard: string[] = [];
-  const take = ({ channel, payload }: Message): void => void heard.push(`${channel} ${byteString(payload)}`);
+  const events: string[] = [];
+  const take = ({ channel, payload }: Message): void => void events.push(`${channel} ${byteString(payload)}`);
   cluster.node(id).pubsub.subscribe(TOPIC_PATTERN, ['__key*'], { take }, () => {});
   cluster.pump();
-  return heard;
+  return events;
 }
 
-function ask(cluster: PumpedCluster, id: string, classes: string): void {
+function enableEvents(cluster: PumpedCluster, id: string, classes: string): void {
   cluster
     .node(id)
     .setMetadata(new Map([[EVENTS_METADATA_KEY, bytesOf(classes)]]), (error) =>
@@ -40,20 +40,20 @@ function ask(cluster: PumpedCluster, id: string, classes: string): void {
   cluster.pump();
 }
 
-function put(cluster: PumpedCluster, id: string, key: string, livesMs: number): void {
-  const body: RowBody = { ...textBody('x'), expireAt: cluster.machine(id).clock.wallMs + livesMs };
+function put(cluster: PumpedCluster, id: string, key: string, ttlMs: number): void {
+  const body: RowBody = { ...textBody('x'), expireAt: cluster.machine(id).clock.wallMs + ttlMs };
   cluster.node(id).write(key, body, {}, (error) => assert.equal(error, undefined));
   cluster.pump();
 }
 
-function expired(heard: readonly string[]): readonly string[] {
-  return heard.filter((event) => event.includes('expired'));
+function expired(events: readonly string[]): readonly string[] {
+  return events.filter((event) => event.includes('expired'));
 }
 
-const ofA = '__keyevent@0__:expired a';
+const expiredA = '__keyevent@0__:expired a';
 
-describe('classes of events', () => {
-  test('are written as Redis writes them', () => {
+describe('event classes', () => {
+  test('are formatted as in Redis', () => {
     for (const [given, shown] of [
       ['KEA', 'AKE'],
       ['AKEn', 'AKE'],
@@ -68,28 +68,28 @@ describe('classes of events', () => {
   });
 });
 
-describe('events of keys', () => {
-  test('are heard once, at any node, of writes at any node, and after these can be read', () => {
+describe('keyspace notifications', () => {
+  test('reach a subscriber at any node exactly once, for writes at any node', () => {
     const cluster = new PumpedCluster();
-    ask(cluster, 'n3', 'K$g');
-    const heard = ['n1', 'n2', 'n3'].map((id) => subscriber(cluster, id));
+    enableEvents(cluster, 'n3', 'K$g');
+    const events = ['n1', 'n2', 'n3'].map((id) => subscriber(cluster, id));
     for (const id of ['n1', 'n2', 'n3']) put(cluster, id, `\xff{db03}${id}`, 10_000);
     const expected = ['n1', 'n2', 'n3'].flatMap((id) => [
       `__keyspace@3__:${id} set`,
       `__keyspace@3__:${id} expire`,
     ]);
-    for (const own of heard) assert.deepEqual(own, expected);
-    ask(cluster, 'n1', 'K');
+    for (const own of events) assert.deepEqual(own, expected);
+    enableEvents(cluster, 'n1', 'K');
     put(cluster, 'n1', 'a', 10_000);
-    assert.equal(heard[0]!.length, 6, 'without a class nothing is told');
+    assert.equal(events[0]!.length, 6, 'no event is sent without a class');
     cluster.finish();
   });
 
-  for (const bug of [undefined, 'failed-write-notifies']) {
-    test(`of a write that came to nothing are not told${bug === undefined ? '' : ', which a bug shows'}`, async () => {
-      const cluster = new PumpedCluster(await nodesWithMutant(bug));
-      ask(cluster, 'n1', 'AK');
-      const heard = subscriber(cluster, 'n1');
+  for (const mutant of [undefined, 'failed-write-notifies']) {
+    test(`${mutant === undefined ? 'are not' : `mutant ${mutant}: are`} sent for a failed write`, async () => {
+      const cluster = new PumpedCluster(await nodesWithMutant(mutant));
+      enableEvents(cluster, 'n1', 'AK');
+      const events = subscriber(cluster, 'n1');
       cluster.isolate('n1');
       cluster
         .node('n1')
@@ -97,26 +97,26 @@ describe('events of keys', () => {
           assert.notEqual(error, undefined),
         );
       cluster.advance(3000, 50);
-      assert.equal(heard.length > 0, bug !== undefined);
+      assert.equal(events.length > 0, mutant !== undefined);
       cluster.finish();
     });
   }
 });
 
-/** A node alone with rows that expire at these times, and what it says. */
-function watched(
+/** Returns the expiry watcher of a sole node whose rows expire at these times, and the expiries that it reports. */
+function watcherOf(
   times: readonly number[],
   keysMax: number,
-): { advance(ms: number): void; told: [string, number][] } {
+): { advance(ms: number): void; reported: [string, number][] } {
   let now = 1_700_000_000_000;
-  const stamp = { time: now, logical: 0, actor: 1, counter: 1 };
+  const timestamp = { time: now, logical: 0, actor: 1, counter: 1 };
   const rows = new Map(
     times.map((time, at) => {
       const rowKey = rowKeyOf(`k${at}`);
-      return [rowKey, encodeRow(rowKey, { ...textBody('x'), expireAt: now + time }, stamp)];
+      return [rowKey, encodeRow(rowKey, { ...textBody('x'), expireAt: now + time }, timestamp)];
     }),
   );
-  const told: [string, number][] = [];
+  const reported: [string, number][] = [];
   const context = {
     self: 'n1',
     now: () => now,
@@ -140,29 +140,29 @@ function watched(
     done(undefined, { versions: [], context: encodeContext(rowKey, versionsOfRow(rows.get(rowKey))) });
   };
   const start = now;
-  const watch = new ExpiryWatcher(
+  const watcher = new ExpiryWatcher(
     context,
     storage,
     { readVersions },
-    (key) => told.push([key, now - start]),
+    (key) => reported.push([key, now - start]),
     keysMax,
   );
   return {
-    told,
+    reported,
     advance(ms) {
-      for (const end = now + ms; now < end; now += 50) watch.tick(now);
+      for (const end = now + ms; now < end; now += 50) watcher.tick(now);
     },
   };
 }
 
-describe('of many keys that expire', () => {
-  test('all are told in time, though few are kept in mind', () => {
+describe('the expiry watcher', () => {
+  test('reports every expiry within a second, although it tracks only a few keys at a time', () => {
     for (const spread of [1000, 1, 0]) {
       const times = Array.from({ length: 1500 }, (_, at) => 200_000 + ((at * 7919) % 1500) * spread);
-      const { told, advance } = watched(times, 100);
+      const { reported, advance } = watcherOf(times, 100);
       advance(200_000 + 1500 * spread + 1000);
-      assert.equal(told.length, times.length, `${spread}`);
-      for (const [key, at] of told) {
+      assert.equal(reported.length, times.length, `${spread}`);
+      for (const [key, at] of reported) {
         const late = at - times[Number(key.slice(1))]!;
         assert.ok(late >= 0 && late <= 1000, `${key} is ${late} ms late`);
       }
@@ -170,69 +170,69 @@ describe('of many keys that expire', () => {
   });
 });
 
-describe('that a key expired', () => {
-  test('is told once, soon after its time, also of keys that were there before', () => {
+describe('an expired event', () => {
+  test('is sent once, soon after the expiry, also for keys written before events were enabled', () => {
     const cluster = new PumpedCluster();
     put(cluster, 'n1', 'a', 5000);
     for (let i = 0; i < 1200; i++) put(cluster, 'n2', `b${i}`, 5000);
     put(cluster, 'n1', 'old', 500);
     cluster.advance(1000, 50);
-    ask(cluster, 'n2', 'Ex');
-    const heard = ['n1', 'n2', 'n3'].map((id) => subscriber(cluster, id));
+    enableEvents(cluster, 'n2', 'Ex');
+    const events = ['n1', 'n2', 'n3'].map((id) => subscriber(cluster, id));
     put(cluster, 'n3', 'later', 5000);
     put(cluster, 'n3', 'refreshed', 1000);
     put(cluster, 'n3', 'gone', 1000);
     cluster.write('n1', 'gone', undefined);
     put(cluster, 'n1', 'refreshed', 60_000);
     cluster.advance(3900, 50);
-    assert.equal(heard[0]!.length, 0);
+    assert.equal(events[0]!.length, 0);
     cluster.advance(700, 10);
-    assert.equal(new Set(heard[0]).size, 1201);
-    for (const own of heard) assert.equal(own.length, 1201, 'each once');
-    assert.ok(heard[0]!.includes(ofA));
+    assert.equal(new Set(events[0]).size, 1201);
+    for (const own of events) assert.equal(own.length, 1201, 'each event arrives once');
+    assert.ok(events[0]!.includes(expiredA));
     cluster.advance(40_000, 50);
-    assert.deepEqual(heard[0]!.slice(1201), ['__keyevent@0__:expired later']);
+    assert.deepEqual(events[0]!.slice(1201), ['__keyevent@0__:expired later']);
     cluster.finish();
   });
 
-  test('is told by the next replica where the first is dead, and by nobody twice when that is back', () => {
+  test('is sent by the next replica if the first is down, and not repeated when that returns', () => {
     for (const dead of ['n1', 'n2', 'n3']) {
       const cluster = new PumpedCluster();
       const [id = ''] = ['n1', 'n2', 'n3'].filter((each) => each !== dead);
-      ask(cluster, id, 'Ex');
+      enableEvents(cluster, id, 'Ex');
       put(cluster, id, 'a', 3000);
       put(cluster, id, 'b', 20_000);
-      const heard = subscriber(cluster, id);
+      const events = subscriber(cluster, id);
       cluster.kill(dead);
       cluster.advance(8000, 50);
-      assert.deepEqual(heard, [ofA], `${dead} is dead`);
+      assert.deepEqual(events, [expiredA], `${dead} is dead`);
       cluster.restart(dead);
       cluster.advance(20_000, 50);
-      assert.deepEqual(heard, [ofA, '__keyevent@0__:expired b'], `${dead} is back`);
+      assert.deepEqual(events, [expiredA, '__keyevent@0__:expired b'], `${dead} is back`);
       cluster.finish();
     }
   });
 
-  test('would be told by each replica, if each took itself for the first', async () => {
+  test('is sent by every replica under mutant expiry-reported-by-all', async () => {
     const cluster = new PumpedCluster(await nodesWithMutant('expiry-reported-by-all'));
-    ask(cluster, 'n1', 'Ex');
-    const heard = subscriber(cluster, 'n1');
+    enableEvents(cluster, 'n1', 'Ex');
+    const events = subscriber(cluster, 'n1');
     put(cluster, 'n1', 'a', 1000);
     cluster.advance(3000, 50);
-    assert.ok(heard.length > 1, `${heard.length}`);
+    assert.ok(events.length > 1, `${events.length}`);
     cluster.finish();
   });
 
-  test('is told after all nodes were started anew', () => {
+  test('is sent after all nodes have restarted', () => {
     const cluster = new PumpedCluster();
-    ask(cluster, 'n1', 'Ex');
+    enableEvents(cluster, 'n1', 'Ex');
     put(cluster, 'n1', 'a', 5000);
     for (const id of ['n1', 'n2', 'n3']) cluster.kill(id);
     for (const id of ['n1', 'n2', 'n3']) cluster.restart(id);
     cluster.advance(100, 50);
-    const heard = subscriber(cluster, 'n2');
+    const events = subscriber(cluster, 'n2');
     cluster.advance(8000, 50);
-    assert.deepEqual(expired(heard), [ofA]);
+    assert.deepEqual(expired(events), [expiredA]);
     cluster.finish();
   });
 });
@@ -245,12 +245,15 @@ describe('an expiry notification', () => {
     linearizable: { r: 2, w: 2, strict: true },
   } as const;
 
-  /** The key after a renewal that its first replica missed. With six nodes, that replica has fallback nodes for a quorum. */
-  async function afterRenewal(policy: Policy, bug?: string): Promise<string | undefined> {
-    const cluster = new PumpedCluster({ nodes: 6, policy, ...(await nodesWithMutant(bug)) });
+  /**
+   * Returns the key's value after a renewal that its first replica missed. With six nodes, fallback nodes give that
+   * replica a quorum.
+   */
+  async function afterRenewal(policy: Policy, mutant?: string): Promise<string | undefined> {
+    const cluster = new PumpedCluster({ nodes: 6, policy, ...(await nodesWithMutant(mutant)) });
     const key = cluster.keyOf('n1');
     const others = cluster.table.preferenceList(slotOf(key)).slice(1);
-    ask(cluster, 'n1', 'Ex');
+    enableEvents(cluster, 'n1', 'Ex');
     put(cluster, 'n1', key, 4000);
     for (const one of cluster.ids.filter((id) => !others.includes(id))) {
       for (const other of others) {
@@ -274,7 +277,7 @@ describe('an expiry notification', () => {
     });
   }
 
-  test('that deletes the key loses the renewal', async () => {
+  test('loses the renewal under mutant expiry-deletes-renewal', async () => {
     assert.equal(await afterRenewal(policies['R=2 W=2'], 'expiry-deletes-renewal'), undefined);
   });
 
@@ -282,18 +285,18 @@ describe('an expiry notification', () => {
     test(`waits for the right time when one clock is a day ahead for some seconds: ${name}`, () => {
       const cluster = new PumpedCluster({ policy });
       const key = cluster.keyOf('n1');
-      ask(cluster, 'n1', 'Ex');
-      const heard = subscriber(cluster, 'n2');
+      enableEvents(cluster, 'n1', 'Ex');
+      const events = subscriber(cluster, 'n2');
       put(cluster, 'n2', key, 15_000);
       cluster.advance(1000, 50);
       cluster.machine('n1').clock.wallMs += 86_400_000;
       cluster.advance(4000, 50);
       cluster.machine('n1').clock.wallMs -= 86_400_000;
       cluster.advance(4000, 50);
-      assert.deepEqual(heard, []);
+      assert.deepEqual(events, []);
       for (const id of cluster.ids) assert.equal(cluster.mustRead(id, key), 'x');
       cluster.advance(12_000, 50);
-      assert.deepEqual(heard, [`__keyevent@0__:expired ${key}`]);
+      assert.deepEqual(events, [`__keyevent@0__:expired ${key}`]);
       cluster.finish();
     });
   }
@@ -301,22 +304,22 @@ describe('an expiry notification', () => {
   test('is not sent for a key whose renewal only the other replicas hold', () => {
     const cluster = new PumpedCluster({ limits: { repairShareMax: 0 } });
     const key = cluster.keyOf('n1');
-    ask(cluster, 'n1', 'Ex');
-    const heard = subscriber(cluster, 'n1');
+    enableEvents(cluster, 'n1', 'Ex');
+    const events = subscriber(cluster, 'n1');
     put(cluster, 'n1', key, 2000);
     const old = cluster.stored('n1', key)!;
     put(cluster, 'n2', key, 60_000);
     cluster.machine('n1').storage.entries.set(rowKeyOf(key), old);
     cluster.advance(5000, 50);
-    assert.deepEqual(heard, []);
+    assert.deepEqual(events, []);
     cluster.finish();
   });
 
   test('is not repeated by a first replica that receives the expired row late', () => {
     const cluster = new PumpedCluster();
     const key = cluster.keyOf('n1');
-    ask(cluster, 'n1', 'Ex');
-    const heard = subscriber(cluster, 'n2');
+    enableEvents(cluster, 'n1', 'Ex');
+    const events = subscriber(cluster, 'n2');
     cluster.isolate('n1');
     cluster.advance(2000, 50);
     put(cluster, 'n2', key, 1000);
@@ -324,24 +327,24 @@ describe('an expiry notification', () => {
     cluster.healAll();
     cluster.advance(10_000, 50);
     assert.notEqual(cluster.stored('n1', key), undefined);
-    assert.deepEqual(heard, [`__keyevent@0__:expired ${key}`]);
+    assert.deepEqual(events, [`__keyevent@0__:expired ${key}`]);
     cluster.finish();
   });
 });
 
 for (const create of ['SET a x', 'HSET a field x']) {
-  test(`a delete right after the expiry leaves one event for it, and none for the delete: ${create}`, () => {
+  test(`a delete right after the expiry causes an expired event, and no del event: ${create}`, () => {
     const cluster = new PumpedCluster({ updates: OPERATIONS });
-    ask(cluster, 'n1', 'Egx');
+    enableEvents(cluster, 'n1', 'Egx');
     const client = new PumpedClient(cluster, 'n1');
     for (const lateMs of [1, 34, 67, 500]) {
       // The expiry falls between two checks of the watcher, so the earliest delete comes before the event.
       client.askAndWait(create, 'PEXPIRE a 320');
-      const heard = subscriber(cluster, 'n1');
+      const events = subscriber(cluster, 'n1');
       cluster.advance(320 + lateMs, 1);
       assert.equal(client.ask('DEL a'), ':0|');
       cluster.advance(4000, 50);
-      assert.deepEqual(heard, [ofA]);
+      assert.deepEqual(events, [expiredA]);
     }
   });
 }

@@ -1,4 +1,6 @@
-/** Collections in many rows, in a cluster moved by hand: whoever coordinates them knows all that was acknowledged. */
+/**
+ * Collections that span many rows, in a pumped cluster: any node that executes a command sees all acknowledged changes.
+ */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -47,7 +49,7 @@ for (const [name, policy] of Object.entries(policies)) {
       cluster.finish();
     }
 
-    it('lies in many rows, and is changed from any node', () =>
+    it('is stored in many rows, and can be changed from any node', () =>
       withKey((cluster, key, change) => {
         const all = names(60);
         for (const one of all) change(ids[one.charCodeAt(4) % 3]!, `+${one}`);
@@ -59,7 +61,7 @@ for (const [name, policy] of Object.entries(policies)) {
         assert.equal(change('n1', ...all.map((one) => `+${one}`)), `61 ${all.join(' ')} x`);
       }));
 
-    /** Parts with values in them, at each node. */
+    /** Counts the live part rows on each node. */
     const partsOf = (cluster: PumpedCluster, key: string): number[] =>
       ids.map((id) => {
         const rows = [...cluster.machine(id).storage.entries];
@@ -67,7 +69,7 @@ for (const [name, policy] of Object.entries(policies)) {
           .length;
       });
 
-    it('leaves nothing behind when it is deleted', () =>
+    it('leaves no parts when it is deleted', () =>
       withKey((cluster, key, change) => {
         change('n1', ...names(60).map((one) => `+${one}`));
         cluster.advance(20);
@@ -78,7 +80,7 @@ for (const [name, policy] of Object.entries(policies)) {
         assert.equal(change('n3'), '1 x');
       }));
 
-    it('leaves nothing behind when it is written over', () =>
+    it('leaves no parts when it is overwritten', () =>
       withKey((cluster, key, change) => {
         change('n1', ...names(60).map((one) => `+${one}`));
         cluster.mustWrite('n1', key, 'plain');
@@ -96,7 +98,7 @@ for (const [name, policy] of Object.entries(policies)) {
         assert.equal(change('n1'), `20 ${all.join(' ')}`);
       }));
 
-    it('loses a field in time that was to expire when it was small', () =>
+    it('expires a field whose TTL was set while the collection was small', () =>
       withKey((cluster, _key, change) => {
         const all = names(20);
         change('n1', '~brief');
@@ -105,7 +107,7 @@ for (const [name, policy] of Object.entries(policies)) {
         assert.equal(change('n1'), `20 ${all.join(' ')}`);
       }));
 
-    it('expires as a whole, also what was added meanwhile under a stamp later than that', () =>
+    it('expires entirely, including a field that was added with a timestamp after the expiry time', () =>
       withKey((cluster, key, change) => {
         cluster.machine('n2').clock.wallMs += 300;
         change('n1', ...names(20).map((one) => `+${one}`), '!');
@@ -115,7 +117,7 @@ for (const [name, policy] of Object.entries(policies)) {
         assert.equal(change('n1'), '0');
       }));
 
-    it('expires with all that it held, also where a clock ahead stamped that later than the time of expiry', () =>
+    it('expires entirely, even if a fast clock gave its fields timestamps after the expiry time', () =>
       withKey((cluster, _key, change) => {
         cluster.machine('n2').clock.wallMs += 300;
         cluster.mustWrite('n2', cluster.keyOf('n2'), 'from the future');
@@ -139,7 +141,7 @@ for (const [name, policy] of Object.entries(policies)) {
         assert.match(change('n1', '+x'), /^22 brief /);
       }));
 
-    it('is refused while storage cannot list its parts, and is whole afterwards', (t) =>
+    it('fails while storage cannot list its parts, and is complete afterwards', (t) =>
       withKey((cluster, key, change) => {
         const all = names(20);
         change('n1', ...all.map((one) => `+${one}`));
@@ -159,7 +161,7 @@ for (const [name, policy] of Object.entries(policies)) {
         assert.equal(change('n1'), `20 ${all.join(' ')}`);
       }));
 
-    it('is read at once where some of it is damaged', () =>
+    it('is readable at once when its parts are damaged on one replica', () =>
       withKey((cluster, key, change) => {
         const all = names(20);
         change('n1', ...all.map((one) => `+${one}`));
@@ -175,7 +177,7 @@ for (const [name, policy] of Object.entries(policies)) {
         assert.equal(change('n1'), `20 ${all.join(' ')}`);
       }));
 
-    it('is whole at another coordinator, which had missed some of it', () =>
+    it('is complete after a failover, although a replica missed some changes', () =>
       withKey((cluster, _key, change) => {
         const all = names(50);
         change('n1', ...all.slice(0, 25).map((one) => `+${one}`));
@@ -193,18 +195,18 @@ for (const [name, policy] of Object.entries(policies)) {
       }));
 
     for (const seed of Array.from({ length: Number(process.env.DURE_TEST_RUNS ?? 6) }, (_, i) => i + 1)) {
-      it(`loses nothing that was acknowledged, whatever fails (${seed})`, () => {
+      it(`loses no acknowledged change under random partitions and crashes (seed ${seed})`, () => {
         const random = new Prng(seed);
         const cluster = new PumpedCluster({ updates, policy, limits, partitionCount: 16 });
         const key = cluster.keyOf('n1');
-        /** Fields that are there for sure, and those of which nobody can say it. */
-        const there: Set<string> = new Set();
-        const doubtful: Set<string> = new Set();
-        let made = 0;
-        const look = (reply: string, at: string): string[] => {
+        /** Fields that must exist, and fields whose write has an unknown outcome. */
+        const present: Set<string> = new Set();
+        const uncertain: Set<string> = new Set();
+        let fieldCount = 0;
+        const checkReply = (reply: string, at: string): string[] => {
           const [, ...shown] = reply.split(' ');
-          const missing = [...there].filter((name) => !shown.includes(name));
-          const extra = shown.filter((name) => !there.has(name) && !doubtful.has(name));
+          const missing = [...present].filter((name) => !shown.includes(name));
+          const extra = shown.filter((name) => !present.has(name) && !uncertain.has(name));
           if (policy.strict) assert.deepEqual({ missing, extra }, { missing: [], extra: [] }, at);
           return shown;
         };
@@ -218,30 +220,30 @@ for (const [name, policy] of Object.entries(policies)) {
           for (const step of steps) {
             const name = step.slice(1);
             if (outcome === 'fail') continue;
-            if (outcome !== undefined) doubtful.add(name);
-            if (step[0] === '+' && outcome === undefined) there.add(name);
-            if (step[0] === '-') there.delete(name);
+            if (outcome !== undefined) uncertain.add(name);
+            if (step[0] === '+' && outcome === undefined) present.add(name);
+            if (step[0] === '-') present.delete(name);
           }
           return call.error === undefined ? (call.reply as string) : undefined;
         };
         for (let step = 0; step < 120; step++) {
-          const what = random.below(100);
-          if (what < 55) {
-            const added = names(1 + (random.chance(0.2) ? random.below(20) : 0), made);
-            made += added.length;
+          const roll = random.below(100);
+          if (roll < 55) {
+            const added = names(1 + (random.chance(0.2) ? random.below(20) : 0), fieldCount);
+            fieldCount += added.length;
             ask(...added.map((name) => `+${name}`));
-          } else if (what < 80) {
+          } else if (roll < 80) {
             const reply = ask();
             if (reply === undefined) continue;
-            const shown = look(reply, `step ${step}`);
+            const shown = checkReply(reply, `step ${step}`);
             if (shown.length > 0) {
-              // Of these somebody may not have heard yet where two sides write at once.
-              const gone = [shown[random.below(shown.length)]!, shown[0]!];
-              ask(...new Set(gone.map((name) => `-${name}`)));
+              // During a partition, the node that removes these fields may not have seen them yet.
+              const removed = [shown[random.below(shown.length)]!, shown[0]!];
+              ask(...new Set(removed.map((name) => `-${name}`)));
             }
-          } else if (what < 86) cluster.isolate(ids[random.below(3)]!);
-          else if (what < 94) cluster.healAll();
-          else if (what < 97) {
+          } else if (roll < 86) cluster.isolate(ids[random.below(3)]!);
+          else if (roll < 94) cluster.healAll();
+          else if (roll < 97) {
             const id = ids[random.below(3)]!;
             if (cluster.machine(id).running) cluster.kill(id);
           } else for (const id of ids) if (!cluster.machine(id).running) cluster.restart(id);
@@ -259,18 +261,18 @@ for (const [name, policy] of Object.entries(policies)) {
         assert.deepEqual(replies, [replies[0], replies[0], replies[0]]);
         const [, ...shown] = replies[0]!.split(' ');
         assert.deepEqual(
-          [...there].filter((name) => !shown.includes(name)),
+          [...present].filter((name) => !shown.includes(name)),
           [],
-          'what was added is there',
+          'every added field exists',
         );
-        const back = shown.filter((name) => !there.has(name) && !doubtful.has(name));
-        assert.deepEqual(back, [], 'what was removed is gone');
+        const resurrected = shown.filter((name) => !present.has(name) && !uncertain.has(name));
+        assert.deepEqual(resurrected, [], 'no removed field exists');
       });
     }
   });
 }
 
-it('a linearizable collection that is damaged at two of three is mended, though a write of it waits there', () => {
+it('a linearizable collection that is damaged on two of three replicas is repaired, despite a pending write', () => {
   const cluster = new PumpedCluster({ updates, policy: { r: 1, w: 3, strict: true } });
   const key = cluster.keyOf('n1');
   const change = (...steps: string[]): void => {
@@ -307,7 +309,7 @@ it('an object of 10 KB is one row, unlike a list of that size and a hash of many
     assert.ok(rows > 3, `${rows} rows`);
 });
 
-it('programs see with the parts what the head knows by then, so that they delete all that they saw', () => {
+it('a transaction that loads a collection sees its latest head, so that a delete covers all that it saw', () => {
   const rowKey = rowKeyOf('key');
   const collection = new Collection(versionsOfRow(undefined), 1000, TIMESTAMP_NONE, limits.parts);
   collection.maySplit = true;
@@ -320,7 +322,7 @@ it('programs see with the parts what the head knows by then, so that they delete
     head = collection.rowsOfChange(rowKey, seen, seen, event).get(rowKey)!;
     return head;
   };
-  // A quorum was asked before the second write came.
+  // The quorum read finished before the second write arrived.
   const state = new KeyState('key', rowKey, policies.available!);
   state.batch = {};
   state.row = write(1, names(20));

@@ -1,4 +1,7 @@
-/** What Redis answers of a large collection at once, Dure does too: at any node, and by a look at few of its values. To wait costs nothing. */
+/**
+ * Commands that are cheap on a large collection in Redis are cheap in Dure too: at any node, they read few of its
+ * values. A blocked consumer causes no writes.
+ */
 
 import assert from 'node:assert/strict';
 import { before, it } from 'node:test';
@@ -15,8 +18,8 @@ let cluster: PumpedCluster;
 let client: FakeClient;
 let serverContext: FakeServerContext;
 
-function ask(words: readonly string[]): string {
-  const answer = client.send(words);
+function ask(args: readonly string[]): string {
+  const answer = client.send(args);
   client.session.inputEnded();
   for (let left = 100; left > 0 && answer.pending; left--) {
     cluster.advance(5);
@@ -37,7 +40,7 @@ before(() => {
   }
   ask(['XGROUP', 'CREATE', 'a', 'g', '0']);
   ask(['XREADGROUP', 'GROUP', 'g', 'c', 'STREAMS', 'a', '>']);
-  // Each is read into memory once.
+  // Loads each collection into memory once.
   for (const line of ['LLEN list', 'ZCARD places', 'XLEN a', 'XLEN b'])
     assert.equal(ask(line.split(' ')), `:${size}|`);
 });
@@ -77,7 +80,7 @@ for (const [line, expected] of Object.entries(replies)) {
   });
 }
 
-it('streams of several slots are a map in RESP3', () => {
+it('XREAD of streams in several slots returns a map in RESP3', () => {
   client.session.protocol = 3;
   const entries = (key: string): string => last(key).slice('*2|'.length);
   assert.equal(ask('XREAD STREAMS a none b 4999 0 4999'.split(' ')), `%2|${entries('a')}${entries('b')}`);

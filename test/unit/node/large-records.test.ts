@@ -85,7 +85,7 @@ function largestOf(entryFragmentBytes: number, options: PumpedOptions) {
 
 describe('a large write', () => {
   for (const policy of ['PA/EC', 'PC/EC'] as const) {
-    it(`is in no frame or write batch as a whole under ${policy}`, () => {
+    it(`is split over several frames and write batches under ${policy}`, () => {
       const [whole, fragments] = [largestOf(1e9, { policy }), largestOf(512 * 1024, { policy })];
       assert.ok(whole.frame > 3_000_000 && whole.batch > 3_000_000, JSON.stringify(whole));
       assert.ok(
@@ -108,20 +108,20 @@ describe('a large write', () => {
   });
 
   for (const victims of [['n1'], ['n2'], ['n1', 'n2', 'n3']]) {
-    it(`takes effect once or not at all, whenever ${victims.join(', ')} may die`, () => {
+    it(`takes effect once or not at all, at whichever step ${victims.join(', ')} may crash`, () => {
       const outcomes = new Set<unknown>();
       for (let frames = 0, isOver = false; !isOver; frames++) {
         const { cluster, key, edit } = begin(30_000);
         const call = edit('n3', ...removals);
         for (let left = frames; left > 0; left--) isOver = !deliverOne(cluster);
-        const isPromised = call.isDone || !victims.includes('n3');
+        const mustSucceed = call.isDone || !victims.includes('n3');
         for (const id of victims) cluster.kill(id);
-        if (!isPromised) cluster.abandon(call);
+        if (!mustSucceed) cluster.abandon(call);
         for (const id of victims) cluster.restart(id);
-        if (isPromised) assert.equal(replyOf(cluster, call), after);
+        if (mustSucceed) assert.equal(replyOf(cluster, call), after);
         cluster.advance(1500, 50);
         const found = replyOf(cluster, edit('n2'));
-        assert.ok(found === after || (!isPromised && found === before), `after ${frames} frames`);
+        assert.ok(found === after || (!mustSucceed && found === before), `after ${frames} frames`);
         outcomes.add(found);
         assertSettles(cluster, key);
       }

@@ -14,7 +14,7 @@ import { OPERATIONS } from '../../support/scripts.ts';
 const large = 'x'.repeat(LARGE_BYTES + 1);
 
 describe('large requests', () => {
-  it('take turns, and are overtaken by small requests for other keys only', () => {
+  it('run one at a time, and are overtaken only by small requests for other keys', () => {
     const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS });
     const calls = [
       cluster.write('n1', 'a', large),
@@ -31,7 +31,7 @@ describe('large requests', () => {
     cluster.finish();
   });
 
-  it('enter the log in turn, and are overtaken by small requests of other connections only', () => {
+  it('enter the log one at a time, and are overtaken only by small requests of other connections', () => {
     const cluster = new PumpedCluster();
     cluster.mustWrite('n1', 'first', 'v');
     const options = { order: new ConnectionOrder() };

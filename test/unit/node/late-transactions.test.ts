@@ -1,4 +1,4 @@
-/** Programs whose time is up before their round begins: each is answered once, whatever its client does then. */
+/** Transactions whose deadline passes before their batch starts get exactly one reply, whatever their callbacks do. */
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
@@ -8,7 +8,7 @@ import type { QueuedTransaction } from '../../../src/node/requests/batches/updat
 import { UpdateBatches } from '../../../src/node/requests/batches/update-batches.ts';
 import { POLICY_PRESETS } from '../../../src/policy/policy.ts';
 
-it('a client that reads as soon as its write failed hears of both once', () => {
+it('a timed-out transaction and a read that its callback enqueues each get exactly one reply', () => {
   const context = {
     self: 'n1',
     now: () => 10,
@@ -18,30 +18,30 @@ it('a client that reads as soon as its write failed hears of both once', () => {
     plans: { of: () => ({ primary: 'n2' }) },
   } as unknown as NodeContext;
   const policy = POLICY_PRESETS['PA/EL'];
-  const rounds = new UpdateBatches(context, () => {});
-  const heard: string[] = [];
-  const program = (name: string, then: () => void): QueuedTransaction =>
+  const batches = new UpdateBatches(context, () => {});
+  const replies: string[] = [];
+  const transaction = (name: string, then: () => void): QueuedTransaction =>
     ({
       keys: [name],
       policyOf: () => policy,
       run: () => null,
       deadline: 10,
       done: (error: CodedError | undefined) => {
-        heard.push(`${name} ${error?.code}`);
+        replies.push(`${name} ${error?.code}`);
         then();
       },
     }) as unknown as QueuedTransaction;
-  const read = program('read', () => {});
+  const read = transaction('read', () => {});
   for (const name of ['a', 'b']) {
-    rounds.enqueue(
+    batches.enqueue(
       7,
-      program(name, () => rounds.enqueue(7, read)),
+      transaction(name, () => batches.enqueue(7, read)),
     );
   }
-  rounds.endIteration();
+  batches.endIteration();
   assert.deepEqual(
-    heard.sort(),
+    replies.sort(),
     ['a', 'b', 'read', 'read'].map((name) => `${name} deadline-exceeded`),
   );
-  assert.equal(rounds.waiting, 0);
+  assert.equal(batches.waiting, 0);
 });

@@ -1,4 +1,4 @@
-/** Strict writes whose group another node takes over while they are under way: nobody is left in doubt. */
+/** Strict writes whose group changes its leader while they are in flight still get a definite outcome. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -10,8 +10,8 @@ import { elect } from '../../support/pumped-logs.ts';
 
 const strict: Policy = { r: 2, w: 2, strict: true };
 
-/** n1 leads. n4 cannot reach it, and so has the other replicas elect another leader. */
-function twoSides(): { cluster: PumpedCluster; key: string } {
+/** n1 leads. n4 cannot reach it, and so makes the other replicas elect another leader. */
+function withUnreachableLeader(): { cluster: PumpedCluster; key: string } {
   const cluster = new PumpedCluster({ policy: strict, nodes: 4 });
   const key = cluster.keyOf('n1', 'n2', 'n3');
   cutBetween(cluster, 'n4', 'n1');
@@ -22,16 +22,16 @@ function twoSides(): { cluster: PumpedCluster; key: string } {
   return { cluster, key };
 }
 
-describe('a strict write that another leader comes upon', () => {
-  it('and writes over is acknowledged', () => {
-    const { cluster, key } = twoSides();
-    // Its entry reaches n2, which is not heard of any more.
+describe('a strict write in flight during a leader change', () => {
+  it('is acknowledged if the new leader commits its entry and then overwrites it', () => {
+    const { cluster, key } = withUnreachableLeader();
+    // Its entry reaches n2, whose acknowledgement never arrives.
     cluster.hold('n2', 'n1');
     cluster.hold('n1', 'n3');
     const write = cluster.write('n1', key, 'first');
     cluster.advance(100, 10);
-    const over = cluster.write('n4', key, 'second');
-    assert.deepEqual([outcomeOf(cluster, over), write.isDone], ['ok', false]);
+    const overwrite = cluster.write('n4', key, 'second');
+    assert.deepEqual([outcomeOf(cluster, overwrite), write.isDone], ['ok', false]);
     cluster.cut('n1', 'n2');
     cluster.releaseAll();
     cluster.advance(300, 10);
@@ -43,8 +43,8 @@ describe('a strict write that another leader comes upon', () => {
     cluster.finish();
   });
 
-  it('and does not see is carried out after it', () => {
-    const { cluster, key } = twoSides();
+  it('is executed again by the new leader if that lacks its entry', () => {
+    const { cluster, key } = withUnreachableLeader();
     cluster.hold('n1', 'n2');
     cluster.hold('n1', 'n3');
     const count = cluster.update('n1', key, 'append', ['a']);
@@ -62,8 +62,8 @@ describe('a strict write that another leader comes upon', () => {
 });
 
 describe('a strict write', () => {
-  it('that comes to a node which does not lead gets its turn, however busy the leader is', () => {
-    const { cluster, key } = twoSides();
+  it('at a node that cannot reach the leader completes, however busy that leader is', () => {
+    const { cluster, key } = withUnreachableLeader();
     cluster.mustWrite('n1', key, '0');
     // n4 suspects n1 after half of `silenceMaxMs`.
     const write = cluster.write('n4', key, 'through n3');

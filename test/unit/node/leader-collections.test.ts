@@ -23,7 +23,7 @@ function begin(options: PumpedOptions = {}) {
 }
 
 describe('a change of a small collection', () => {
-  it('takes one round trip, and one entry of the vector does for all', () => {
+  it('takes one round trip, and all changes share one vector entry', () => {
     const { cluster, send, change, setAt, fieldsAt } = begin();
     change('+a', '+b');
     cluster.advance(30);
@@ -39,7 +39,7 @@ describe('a change of a small collection', () => {
     cluster.finish();
   });
 
-  it('is stored alike on all replicas where the collection is large, becomes so, or was', () => {
+  it('is stored identically on all replicas when the collection grows large, is large, or shrinks', () => {
     const limits = { parts: { headBytes: 150, partBytes: 200, standbyBytes: 1000 } };
     const { cluster, key, change } = begin({ limits });
     for (const steps of [Array.from({ length: 20 }, (_, i) => `+f${i}`), ['+g'], ['*', '+h']]) {
@@ -52,7 +52,7 @@ describe('a change of a small collection', () => {
     cluster.finish();
   });
 
-  it('runs again on what its coordinator has not heard of, and nothing is left of the first run', () => {
+  it('at a node that missed an earlier change builds on that change', () => {
     const { cluster, key, send, fieldsAt } = begin();
     cluster.isolate('n1');
     cluster.advance(50);
@@ -72,35 +72,35 @@ describe('a change of a small collection', () => {
   });
 });
 
-describe('a change that its leader lacks outlives the next one', () => {
+describe('a change that its leader has not stored survives the next change', () => {
   function assertBothStay({ cluster, change, fieldsAt }: ReturnType<typeof begin>): void {
     assert.equal(change('+b'), '2 a b');
     cluster.finish();
     for (const id of cluster.ids) assert.deepEqual(fieldsAt(id), ['a', 'b'], id);
   }
 
-  it('if the leader crashed before it stored the record', () => {
-    const begun = begin();
-    const { cluster, send, change } = begun;
+  it('if the leader crashed before it stored the entry', () => {
+    const fixture = begin();
+    const { cluster, send, change } = fixture;
     change();
     cluster.machine('n1').storage.automatic = false;
     assert.equal(change('+a'), '1 a');
     cluster.kill('n1');
     cluster.restart('n1');
     assert.equal(replyOf(cluster, send()), '1 a');
-    assertBothStay(begun);
+    assertBothStay(fixture);
   });
 
   it("if the leader's disk was full", () => {
-    const begun = begin();
-    const { cluster, change, fieldsAt } = begun;
+    const fixture = begin();
+    const { cluster, change, fieldsAt } = fixture;
     const { storage } = cluster.machine('n1');
     change();
     storage.writeError = new CodedError('storage-full', 'fail', 'the disk is full');
     assert.equal(change('+a'), '1 a');
     assert.deepEqual(fieldsAt('n1'), []);
     storage.writeError = undefined;
-    assertBothStay(begun);
+    assertBothStay(fixture);
   });
 });
 

@@ -39,10 +39,10 @@ const cases: Readonly<Record<string, Case>> = {
 
 for (const [policy, origin, role] of [
   ['PA/EC', 'n3', 'the next leader'],
-  ['PA/EC', 'n4', 'no replica'],
+  ['PA/EC', 'n4', 'not a replica'],
   ['PC/EC', 'n2', 'a follower'],
 ] as const) {
-  describe(`under ${policy}, with an origin that is ${role}, the leader's death is invisible to`, () => {
+  describe(`under ${policy}, with an origin that is ${role}, a leader crash at any step leaves exactly one execution of`, () => {
     for (const [name, { given, commands, reply, effect, messages = 0 }] of Object.entries(cases)) {
       it(name, () => {
         const cluster = new PumpedCluster({ nodes: 4, policy, updates: OPERATIONS, durability: 'interval' });
@@ -52,18 +52,18 @@ for (const [policy, origin, role] of [
         subscriber.ask('SUBSCRIBE news');
         let frames = 0;
         for (let isAnswered = false; !isAnswered; frames++) {
-          const wordsOf = (command: string | readonly string[]): string[] =>
-            (typeof command === 'string' ? command.split(' ') : command).map((word) =>
-              word.replace('@', `${tag}${frames}`),
+          const argsOf = (command: string | readonly string[]): string[] =>
+            (typeof command === 'string' ? command.split(' ') : command).map((arg) =>
+              arg.replace('@', `${tag}${frames}`),
             );
-          const ask = (command: string): string => client.askAndWait(wordsOf(command));
+          const ask = (command: string): string => client.askAndWait(argsOf(command));
           elect(cluster, 'n1', tag);
           ask('INCR @other');
           if (given !== undefined) ask(given);
           cluster.advance(30);
           assert.equal(leaderOf(cluster, tag), 'n1');
-          const heard = subscriber.client.messages.length;
-          const answer = commands.map((command) => client.send(wordsOf(command))).at(-1)!;
+          const messagesBefore = subscriber.client.messages.length;
+          const answer = commands.map((command) => client.send(argsOf(command))).at(-1)!;
           for (let i = 0; i < frames; i++) deliverOne(cluster);
           isAnswered = !answer.pending;
           cluster.kill('n1');
@@ -72,7 +72,7 @@ for (const [policy, origin, role] of [
           assert.equal(shown(answer), reply, step);
           cluster.restart('n1');
           assert.equal(ask(effect[0]), effect[1], step);
-          assert.equal(subscriber.client.messages.length - heard, messages, step);
+          assert.equal(subscriber.client.messages.length - messagesBefore, messages, step);
         }
         assert.ok(frames > 4, 'the steps include the request, the entry, its acknowledgement and the reply');
         cluster.finish();

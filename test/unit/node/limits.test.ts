@@ -1,6 +1,4 @@
-/**
- * Limits of a node: what is refused, that nothing was done then, and what does not count.
- */
+/** A node's limits: which requests are refused, that a refused request has no effect, and what does not count. */
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
@@ -8,10 +6,10 @@ import { SLOPPY_QUORUMS } from '../../support/leaderless-policies.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
 
 describe('limits', () => {
-  test('too many requests are refused at once, counted, and nothing was done', () => {
+  test('requests beyond requestsMax are refused at once, without effect, and counted', () => {
     const cluster = new PumpedCluster({ limits: { requestsMax: 3 } });
     for (const other of ['n2', 'n3']) cluster.hold(other, 'n1');
-    const taken = [1, 2, 3].map((i) => cluster.write('n1', `key ${i}`, 'v'));
+    const admitted = [1, 2, 3].map((i) => cluster.write('n1', `key ${i}`, 'v'));
     const write = cluster.write('n1', 'plum', 'v');
     const read = cluster.read('n1', 'plum');
     const update = cluster.update('n1', 'plum', 'incr');
@@ -34,11 +32,11 @@ describe('limits', () => {
     assert.deepEqual(reasons(), ['overloaded']);
     cluster.advance(15_000, 100);
     assert.deepEqual(reasons(), []);
-    assert.ok(taken.every((call) => call.error === undefined));
+    assert.ok(admitted.every((call) => call.error === undefined));
     cluster.finish();
   });
 
-  test('answered writes whose slowest replica is late count as no requests, up to four times as many', () => {
+  test('acknowledged writes that wait for a slow replica have their own limit, four times requestsMax', () => {
     const cluster = new PumpedCluster({ limits: { requestsMax: 3 }, policy: SLOPPY_QUORUMS });
     const stats = () => cluster.node('n1').stats();
     cluster.hold('n3', 'n1');
@@ -60,12 +58,12 @@ describe('limits', () => {
     assert.equal(lost.error, undefined);
     assert.equal(stats().writesUnsettled, 1);
     cluster.advance(60);
-    assert.equal(stats().writesUnsettled, 0, 'given up at the deadline');
+    assert.equal(stats().writesUnsettled, 0, 'the write is abandoned at its deadline');
     assert.equal(stats().requestsInFlight, 0);
     cluster.finish();
   });
 
-  test('a pair above the limit, and a key above its own', () => {
+  test('an oversized value and an oversized key are refused', () => {
     const cluster = new PumpedCluster();
     const login = cluster.write('n1', 'login', 'x'.repeat(12_000));
     const page = cluster.write('n1', 'page', 'x'.repeat(8 * 1024 * 1024));
@@ -80,7 +78,7 @@ describe('limits', () => {
     cluster.finish();
   });
 
-  test('stop answers all that is under way, and takes nothing more', () => {
+  test('stop fails all requests in flight, and refuses new ones', () => {
     const cluster = new PumpedCluster({ policy: 'PC/EC', nodes: 5 });
     const keys = Array.from({ length: 20 }, (_, i) => `key ${i}`);
     for (const other of ['n2', 'n3', 'n4', 'n5']) cluster.hold(other, 'n1');
@@ -103,7 +101,7 @@ describe('limits', () => {
     cluster.finish();
   });
 
-  test('callbacks that issue the next request at once', () => {
+  test('a callback can issue the next request synchronously', () => {
     const cluster = new PumpedCluster({ policy: 'PC/EC' });
     let left = 50;
     const again = (): void => {

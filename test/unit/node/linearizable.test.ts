@@ -1,6 +1,6 @@
 /**
- * The strict path step by step: repair before the answer, acknowledgements that belong to one winner,
- * floors and tombstones, and replicas whose storage fails at the wrong moment.
+ * Strict quorums step by step: read repair before the reply, which acknowledgements count for it, flush marks,
+ * tombstones, and storage failures.
  */
 
 import assert from 'node:assert/strict';
@@ -11,7 +11,7 @@ import { SLOPPY_QUORUMS, STRICT_QUORUMS } from '../../support/leaderless-policie
 import { PumpedCluster, textOf } from '../../support/pumped-cluster.ts';
 import { advanceUntil, outcomeOf } from '../../support/pumped-faults.ts';
 
-/** n1 alone holds `text`: its write to the others was lost. */
+/** Writes `text` so that only n1 holds it. */
 function onlyAtFirst(cluster: PumpedCluster, key: string, text: string | undefined): void {
   for (const other of ['n2', 'n3']) cluster.hold('n1', other);
   const write = cluster.write('n1', key, text, { policy: { r: 1, w: 1, strict: false } });
@@ -21,15 +21,15 @@ function onlyAtFirst(cluster: PumpedCluster, key: string, text: string | undefin
   cluster.releaseAll();
 }
 
-/** The stored row fails its checksum. */
+/** Makes the stored row fail its checksum. */
 function damage(cluster: PumpedCluster, id: string, key: string): void {
   const bytes = new Uint8Array(cluster.stored(id, key)!);
   bytes[bytes.length - 1]! ^= 4;
   cluster.machine(id).storage.entries.set(rowKeyOf(key), bytes);
 }
 
-describe('repair', () => {
-  test('blocking: the read answers after the write-back is stored, and not before', () => {
+describe('read repair', () => {
+  test('under a strict quorum, a read returns only after the write-back is durable', () => {
     const cluster = new PumpedCluster({ policy: STRICT_QUORUMS });
     const key = cluster.keyOf('n1', 'n2', 'n3');
     cluster.mustWrite('n1', key, 'old');
@@ -37,7 +37,7 @@ describe('repair', () => {
     for (const id of ['n2', 'n3']) cluster.machine(id).storage.automatic = false;
     const read = cluster.read('n1', key);
     cluster.pump();
-    assert.equal(read.isDone, false, 'n2 and n3 were handed the row and it is not durable');
+    assert.equal(read.isDone, false, 'n2 and n3 have not stored the row yet');
     cluster.machine('n2').storage.complete();
     assert.equal(read.isDone, false);
     cluster.trace = [];
@@ -49,7 +49,7 @@ describe('repair', () => {
     cluster.finish();
   });
 
-  test('afterwards: under a sloppy quorum the read answers first and then repairs', () => {
+  test('under a sloppy quorum, a read returns first and repairs afterwards', () => {
     const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS });
     const key = cluster.keyOf('n1', 'n2', 'n3');
     cluster.mustWrite('n1', key, 'old');
@@ -61,7 +61,7 @@ describe('repair', () => {
     cluster.deliver('n1', 'n2');
     cluster.pump();
     assert.equal(textOf(read.value), 'new');
-    assert.equal(textOf(cluster.stored('n2', key)), 'old', 'the repair is still on its way');
+    assert.equal(textOf(cluster.stored('n2', key)), 'old', 'the repair is still in flight');
     cluster.release('n1', 'n2');
     cluster.pump();
     assert.equal(textOf(cluster.stored('n2', key)), 'new');
@@ -70,7 +70,7 @@ describe('repair', () => {
     cluster.finish();
   });
 
-  test('a read never goes back: after one read saw the new row, every other does', () => {
+  test('once one read has returned the new row, all later reads do', () => {
     const cluster = new PumpedCluster({ policy: STRICT_QUORUMS });
     const key = cluster.keyOf('n1', 'n2', 'n3');
     cluster.mustWrite('n1', key, 'old');
@@ -93,7 +93,7 @@ describe('repair', () => {
     cluster.finish();
   });
 
-  test('a replica whose commit of the write-back fails does not count', () => {
+  test('a replica that fails to store the write-back does not count', () => {
     const cluster = new PumpedCluster({ policy: STRICT_QUORUMS });
     const key = cluster.keyOf('n1', 'n2', 'n3');
     cluster.mustWrite('n1', key, 'old');
@@ -110,7 +110,7 @@ describe('repair', () => {
     cluster.finish();
   });
 
-  test('nobody can store the write-back: the read fails rather than show what may go away', () => {
+  test('a read fails if no replica can store the write-back', () => {
     const cluster = new PumpedCluster({ policy: STRICT_QUORUMS });
     const key = cluster.keyOf('n1', 'n2', 'n3');
     cluster.mustWrite('n1', key, 'old');
@@ -124,12 +124,12 @@ describe('repair', () => {
     cluster.finish();
   });
 
-  test('our own replica got the row by another way meanwhile: its acknowledgement within the call counts', () => {
+  test('the local replica counts at once if it has meanwhile received the row', () => {
     const cluster = new PumpedCluster({ policy: STRICT_QUORUMS });
     const key = cluster.keyOf('n2', 'n1', 'n3');
     cluster.mustWrite('n2', key, 'old');
     cluster.kill('n3');
-    // n1 reads while the write of n2 is on its way to n1, and n2 answers the read with the new row.
+    // n1 reads while n2's write is in flight to n1, and n2 replies to the read with the new row.
     cluster.hold('n2', 'n1');
     const write = cluster.write('n2', key, 'new', { policy: { r: 1, w: 1, strict: false } });
     cluster.pump();
@@ -142,24 +142,24 @@ describe('repair', () => {
     assert.equal(textOf(cluster.stored('n1', key)), 'new', 'the write arrived first');
     cluster.release('n2', 'n1');
     cluster.pump();
-    assert.equal(read.isDone, true, 'there is nothing to wait for: both hold it');
+    assert.equal(read.isDone, true, 'both replicas hold the row');
     assert.equal(textOf(read.value), 'new');
     cluster.finish();
   });
 
-  test('acknowledgements of a write-back are for the winner that was handed out', () => {
-    // n1 has a newer row in its write batch, which its slow disk makes durable while an older winner is being
-    // written back. The STORED of the older one must not count for the newer one.
+  test('an acknowledged write-back counts only for the row that was sent', () => {
+    // n1 has a newer row in its write batch, which becomes durable while an older row is being written back. The STORED
+    // for the older row must not count for the newer one.
     const cluster = new PumpedCluster({ policy: STRICT_QUORUMS });
     const key = cluster.keyOf('n1', 'n2', 'n3');
     cluster.mustWrite('n1', key, 'oldest');
-    // n2 alone holds `old`.
+    // Only n2 holds `old`.
     for (const other of ['n1', 'n3']) cluster.hold('n2', other);
     cluster.write('n2', key, 'old', { policy: { r: 1, w: 1, strict: false } });
     cluster.pump();
     for (const other of ['n1', 'n3']) cluster.drop('n2', other);
     cluster.releaseAll();
-    // n1 has `new` under way to its disk; its messages to the others are lost.
+    // n1 is still storing `new`, and its messages to the others are lost.
     cluster.advance(5);
     cluster.machine('n1').storage.automatic = false;
     const write = cluster.write('n1', key, 'new', {
@@ -167,7 +167,7 @@ describe('repair', () => {
     });
     cluster.endIteration('n1');
     for (const other of ['n2', 'n3']) cluster.drop('n1', other);
-    // The read asks n2; the hedge asks n3; both answer before n1's own disk does.
+    // The read goes to n2, and the hedge to n3. Both reply before n1's own disk does.
     cluster.hold('n2', 'n1');
     const read = cluster.read('n1', key);
     cluster.pump();
@@ -176,7 +176,7 @@ describe('repair', () => {
     cluster.hold('n1', 'n3');
     cluster.release('n2', 'n1');
     cluster.pump();
-    assert.equal(read.isDone, false, 'the older winner is being written back to n3');
+    assert.equal(read.isDone, false, 'the older row is being written back to n3');
     cluster.hold('n1', 'n2');
     cluster.machine('n1').storage.complete();
     cluster.pump();
@@ -184,8 +184,8 @@ describe('repair', () => {
     cluster.pump();
     assert.equal(textOf(cluster.stored('n3', key)), 'old');
     const holders = cluster.ids.filter((id) => textOf(cluster.stored(id, key)) === 'new');
-    assert.deepEqual(holders, ['n1'], 'one replica alone holds the newer row');
-    assert.equal(textOf(read.value), 'old', 'so it must not be shown');
+    assert.deepEqual(holders, ['n1'], 'only one replica holds the newer row');
+    assert.equal(textOf(read.value), 'old', 'the newer row must not be returned');
     cluster.machine('n1').storage.automatic = true;
     advanceUntil(cluster, () => write.isDone);
     cluster.finish();
@@ -193,7 +193,7 @@ describe('repair', () => {
 });
 
 describe('flush', () => {
-  test('a flush hides everything written before, on all nodes, and later writes are seen', () => {
+  test('a flush hides all earlier writes on all nodes, but not later ones', () => {
     for (const policy of ['PA/EC', 'PC/EC'] as const) {
       const cluster = new PumpedCluster({ policy });
       for (let i = 0; i < 20; i++) cluster.mustWrite(cluster.ids[i % 3]!, `key ${i}`, 'v');
@@ -207,13 +207,13 @@ describe('flush', () => {
       for (const id of cluster.ids) assert.equal(cluster.mustRead(id, 'key 0'), 'again');
       cluster.advance(500);
       for (const id of cluster.ids) {
-        assert.equal(cluster.stored(id, 'key 1'), undefined, 'cleaned up');
+        assert.equal(cluster.stored(id, 'key 1'), undefined, 'the sweep removed the row');
       }
       cluster.finish();
     }
   });
 
-  test('a flush from a slow clock is above what any node acknowledged before', () => {
+  test('a flush at a node with a slow clock covers all acknowledged writes', () => {
     const cluster = new PumpedCluster({ policy: 'PA/EC' });
     cluster.machine('n3').clock.wallMs -= 400;
     cluster.hold('n1', 'n3');
@@ -228,7 +228,7 @@ describe('flush', () => {
     cluster.finish();
   });
 
-  test('a node that was away learns the floor from a read, and from a heartbeat', () => {
+  test('a node that missed a flush learns its mark from a read, or from a heartbeat', () => {
     for (const way of ['read', 'heartbeat'] as const) {
       const cluster = new PumpedCluster({ policy: 'PC/EC' });
       cluster.mustWrite('n1', 'plum', 'old');
@@ -236,19 +236,19 @@ describe('flush', () => {
       cluster.isolate('n3');
       const flush = cluster.flush('n1');
       cluster.pump();
-      assert.equal(flush.error, undefined, 'N-W nodes may be away');
+      assert.equal(flush.error, undefined, 'N-W nodes may be unreachable');
       assert.equal(textOf(cluster.stored('n3', 'plum')), 'old');
       cluster.healAll();
       cluster.pump();
       if (way === 'read') assert.equal(cluster.mustRead('n3', 'plum'), undefined);
       else cluster.advance(250);
       const local = { policy: { r: 1, w: 1, strict: false } };
-      assert.equal(cluster.mustRead('n3', 'plum', local), undefined, 'n3 knows by itself');
+      assert.equal(cluster.mustRead('n3', 'plum', local), undefined, 'n3 has the mark');
       cluster.finish();
     }
   });
 
-  test('a row from before the flush that arrives after it stays dead', () => {
+  test('a row from before a flush that arrives after it is not stored', () => {
     const cluster = new PumpedCluster({ policy: 'PA/EC' });
     const key = cluster.keyOf('n1', 'n2', 'n3');
     cluster.hold('n1', 'n3');
@@ -258,12 +258,12 @@ describe('flush', () => {
     assert.equal(flush.error, undefined);
     cluster.release('n1', 'n3');
     cluster.pump();
-    assert.equal(cluster.stored('n3', key), undefined, 'refused on arrival');
+    assert.equal(cluster.stored('n3', key), undefined, 'the row is dropped on arrival');
     for (const id of cluster.ids) assert.equal(cluster.mustRead(id, key), undefined);
     cluster.finish();
   });
 
-  test('too few nodes: fail, and nothing was flushed', () => {
+  test('a flush without a quorum fails, and flushes nothing', () => {
     const cluster = new PumpedCluster({ policy: 'PC/EC' });
     cluster.mustWrite('n1', 'plum', 'v');
     cluster.isolate('n1');
@@ -280,7 +280,7 @@ describe('flush', () => {
     ['the log', 'PC/EC'],
     ['strict quorums', STRICT_QUORUMS],
   ] as const) {
-    test(`with ${name}, a crash of all nodes does not undo a flush that a read has shown`, () => {
+    test(`with ${name}, a crash of all nodes does not undo a flush that a read has observed`, () => {
       for (let writes = 0, isShown = false; !isShown; writes++) {
         assert.ok(writes < 50, 'the flush takes effect');
         const cluster = new PumpedCluster({ policy });
@@ -311,8 +311,8 @@ describe('flush', () => {
   }
 });
 
-describe('damage', () => {
-  test('a coordinator whose row is damaged asks others, and shows what they hold', () => {
+describe('damaged rows', () => {
+  test('a coordinator whose row is damaged returns the row of the other replicas', () => {
     const cluster = new PumpedCluster({ policy: 'PC/EC' });
     cluster.mustWrite('n1', 'plum', 'blue');
     const damaged = new Uint8Array(cluster.stored('n1', 'plum')!);
@@ -331,7 +331,7 @@ describe('damage', () => {
   });
 
   for (const policy of ['PA/EL', 'PA/EC', 'PC/EC'] as const) {
-    test(`${policy}: a read mends the coordinator's own damaged row`, () => {
+    test(`${policy}: a read repairs the coordinator's own damaged row`, () => {
       const cluster = new PumpedCluster({ policy });
       cluster.mustWrite('n1', 'plum', 'blue');
       const intact = cluster.stored('n1', 'plum')!;
@@ -341,12 +341,12 @@ describe('damage', () => {
       const { repairsAfter, rowsDamaged } = cluster.node('n1').stats();
       assert.equal(repairsAfter, 1);
       assert.equal(cluster.mustRead('n1', 'plum'), 'blue');
-      assert.equal(cluster.node('n1').stats().rowsDamaged, rowsDamaged, 'it is intact now');
+      assert.equal(cluster.node('n1').stats().rowsDamaged, rowsDamaged, 'the row is intact now');
       cluster.finish();
     });
   }
 
-  test('a damaged row that nobody else has gives way to what the others hold, when no write can count on it', () => {
+  test('a damaged row that no other replica has is replaced by their older one, once no write can depend on it', () => {
     for (const policy of ['PA/EL', 'PA/EC', 'PC/EC'] as const) {
       const cluster = new PumpedCluster({ policy });
       const key = cluster.keyOf('n1', 'n2', 'n3');
@@ -355,16 +355,20 @@ describe('damage', () => {
       damage(cluster, 'n1', key);
       const bytes = cluster.stored('n1', key);
       assert.equal(cluster.mustRead('n1', key), 'old');
-      assert.deepEqual(cluster.stored('n1', key), bytes, 'a write stamped so lately may be under way');
+      assert.deepEqual(
+        cluster.stored('n1', key),
+        bytes,
+        'a write with so recent a timestamp may be in flight',
+      );
       cluster.advance(70_000, 100);
       assert.equal(cluster.mustRead('n1', key), 'old');
-      // The mender asked all others, whatever the policy.
+      // The repair read from all other replicas, whatever the policy.
       assert.deepEqual(cluster.stored('n1', key), cluster.stored('n2', key));
       cluster.finish();
     }
   });
 
-  test('what stand-ins do not know takes no damaged row away that a strict write counts on', () => {
+  test('empty replies from fallback nodes do not delete a damaged row that a strict write depends on', () => {
     const strict = { policy: STRICT_QUORUMS };
     const cluster = new PumpedCluster({
       nodes: 4,
@@ -379,7 +383,7 @@ describe('damage', () => {
     cluster.kill('n2');
     for (const { clock } of cluster.machines.values()) clock.wallMs += 100_000;
     damage(cluster, 'n1', key);
-    assert.equal(cluster.mustRead('n1', key), undefined, 'a sloppy read promises no more');
+    assert.equal(cluster.mustRead('n1', key), undefined, 'a sloppy read may miss the write');
     cluster.pump();
     assert.notEqual(cluster.stored('n1', key), undefined);
     assert.equal(cluster.read('n3', key, strict).isDone, false);
@@ -389,7 +393,7 @@ describe('damage', () => {
     cluster.finish();
   });
 
-  test('a strict read that writes back mends the own row too', () => {
+  test('a strict read that writes back also repairs the local damaged row', () => {
     const cluster = new PumpedCluster({ policy: STRICT_QUORUMS });
     const key = cluster.keyOf('n1', 'n2', 'n3');
     cluster.mustWrite('n1', key, 'old');

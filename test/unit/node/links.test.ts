@@ -1,4 +1,4 @@
-/** Links to a list of members that changes: who stays, who goes, who comes back, and whose clocks count. */
+/** Links under a changing member list: members that stay, depart or return, and whose clocks count. */
 
 import assert from 'node:assert/strict';
 import { beforeEach, describe, it } from 'node:test';
@@ -16,7 +16,7 @@ import { pumpedMember } from '../../support/pumped-cluster.ts';
 
 const membersOf = (...ids: readonly string[]): Member[] => ids.map((id) => pumpedMember(id));
 
-/** What a peer says of itself with a PING or PONG, as of a life. */
+/** Returns the gossip that a peer sends with a PING or PONG in the given incarnation. */
 function gossipOf(id: string, incarnation: number, ...ids: readonly string[]): ByteReader {
   const limits = { entriesMax: 8, entriesUsual: 3 };
   const list = new GossipList(id, ids, incarnation, limits);
@@ -26,11 +26,11 @@ function gossipOf(id: string, incarnation: number, ...ids: readonly string[]): B
   return new ByteReader(writer.take());
 }
 
-class Surroundings {
+class LinksFixture {
   now = 1000;
   wall = 1_700_000_000_000;
   readonly sent: { readonly peer: string; readonly frame: Uint8Array }[] = [];
-  readonly heard: string[] = [];
+  readonly events: string[] = [];
   isDrained = false;
   readonly links: Links;
 
@@ -44,7 +44,7 @@ class Surroundings {
     };
     const events = {
       livenessChanged: (link: Link) => {
-        this.heard.push(`${link.member.id} ${link.live ? 'live' : 'lost'}`);
+        this.events.push(`${link.member.id} ${link.live ? 'live' : 'lost'}`);
       },
     };
     const options = {
@@ -66,15 +66,15 @@ class Surroundings {
     this.links.flush();
   }
 
-  pass(ms: number): void {
+  advance(ms: number): void {
     this.now += ms;
     this.wall += ms;
     this.links.tick(this.now, this.wall, new FlushMarks());
     this.links.flush();
   }
 
-  /** A peer answers what it was asked last; its clock is off by so much. */
-  answer(id: string, offsetMs = 0): void {
+  /** Delivers a peer's PONG for its last PING. Its clock is off by `offsetMs`. */
+  pong(id: string, offsetMs = 0): void {
     const link = this.links.get(id)!;
     const gossip = gossipOf(id, 0x3_0000, 'a', 'b', 'c', 'd');
     this.links.frameReceived(link, this.now);
@@ -82,26 +82,26 @@ class Surroundings {
   }
 }
 
-describe('links to members that change', () => {
-  let around: Surroundings;
+describe('when the member list changes,', () => {
+  let fixture: LinksFixture;
   beforeEach(() => {
-    around = new Surroundings('a', 'b', 'c');
-    around.up('a', 'c');
-    around.answer('a');
-    around.answer('c');
+    fixture = new LinksFixture('a', 'b', 'c');
+    fixture.up('a', 'c');
+    fixture.pong('a');
+    fixture.pong('c');
   });
 
-  it('those who stay keep their links and what is known of them, under other numbers', () => {
-    const { links } = around;
+  it('remaining members keep their links and state, under new numbers', () => {
+    const { links } = fixture;
     const link = links.get('c')!;
-    const before = links.view(link, around.now);
+    const before = links.view(link, fixture.now);
     assert.equal(before.incarnation, 0x3_0000);
     assert.deepEqual([before.epoch, before.settledEpoch, before.hintsClosedUpTo], [7, 6, 5]);
     assert.equal(link.number, 2);
-    links.setMembers(membersOf('b', 'c', 'd', 'e'), around.now);
+    links.setMembers(membersOf('b', 'c', 'd', 'e'), fixture.now);
     assert.equal(links.get('c'), link);
     assert.equal(link.number, 1);
-    assert.deepEqual(links.view(link, around.now), before);
+    assert.deepEqual(links.view(link, fixture.now), before);
     assert.ok(link.live && link.up);
     assert.equal(links.incarnation, 0x2_0000);
     assert.deepEqual(
@@ -109,145 +109,145 @@ describe('links to members that change', () => {
       ['c', 'd', 'e'],
     );
     assert.equal(links.get('d')!.live, false);
-    assert.deepEqual(around.heard, ['a live', 'c live', 'a lost']);
+    assert.deepEqual(fixture.events, ['a live', 'c live', 'a lost']);
   });
 
-  it('one that goes is sent what was written for it, and is lost after that', () => {
-    const { links } = around;
+  it('a removed member is sent its pending messages, and is then reported as lost', () => {
+    const { links } = fixture;
     const link = links.get('a')!;
-    around.sent.length = 0;
+    fixture.sent.length = 0;
     const generation = link.generation;
     links.writer(link)!.u8(1);
-    links.setMembers(membersOf('b', 'c'), around.now);
+    links.setMembers(membersOf('b', 'c'), fixture.now);
     assert.deepEqual(
-      around.sent.map(({ peer }) => peer),
+      fixture.sent.map(({ peer }) => peer),
       ['a'],
     );
     assert.equal(links.get('a'), undefined);
     assert.ok(!link.live && !link.up && link.generation > generation);
     assert.equal(links.writer(link), undefined);
-    assert.deepEqual(around.heard, ['a live', 'c live', 'a lost']);
-    around.pass(10_000);
-    links.peerDown('a', 'late', around.now);
-    links.peerUp('a', around.now);
+    assert.deepEqual(fixture.events, ['a live', 'c live', 'a lost']);
+    fixture.advance(10_000);
+    links.peerDown('a', 'late', fixture.now);
+    links.peerUp('a', fixture.now);
     assert.equal(links.isLive('a'), false);
     assert.deepEqual(
-      around.heard.filter((event) => event.startsWith('a')),
+      fixture.events.filter((event) => event.startsWith('a')),
       ['a live', 'a lost'],
     );
   });
 
-  it('what a frame still holds of one that goes by that very frame is not read', () => {
-    const { links } = around;
+  it('the rest of a frame is ignored if that frame removes its sender', () => {
+    const { links } = fixture;
     const link = links.get('a')!;
-    links.setMembers(membersOf('b', 'c'), around.now);
-    around.sent.length = 0;
-    links.pinged(link, 1, gossipOf('a', 0x9_0000, 'a', 'b', 'c'), around.now, around.wall);
-    links.pong(link, 1, around.wall, gossipOf('a', 0x9_0000, 'a', 'b', 'c'), around.now, around.wall);
-    links.probeRequested(link, links.get('c'), around.now);
+    links.setMembers(membersOf('b', 'c'), fixture.now);
+    fixture.sent.length = 0;
+    links.pinged(link, 1, gossipOf('a', 0x9_0000, 'a', 'b', 'c'), fixture.now, fixture.wall);
+    links.pong(link, 1, fixture.wall, gossipOf('a', 0x9_0000, 'a', 'b', 'c'), fixture.now, fixture.wall);
+    links.probeRequested(link, links.get('c'), fixture.now);
     links.flush();
-    assert.ok(around.sent.every(({ peer }) => peer !== 'a'));
-    assert.equal(links.view(links.get('c')!, around.now).incarnation, 0x3_0000);
+    assert.ok(fixture.sent.every(({ peer }) => peer !== 'a'));
+    assert.equal(links.view(links.get('c')!, fixture.now).incarnation, 0x3_0000);
   });
 
-  it('one that comes back is a stranger, and frames to it go on where they were', () => {
-    const { links } = around;
+  it('a member that returns gets a new link, whose frame numbers continue', () => {
+    const { links } = fixture;
     for (let i = 0; i < 5; i++) {
       links.writer(links.get('a')!)!.u8(1);
       links.flush();
     }
-    const last = frameSequence(around.sent.filter(({ peer }) => peer === 'a').at(-1)!.frame);
+    const last = frameSequence(fixture.sent.filter(({ peer }) => peer === 'a').at(-1)!.frame);
     const before = links.get('a');
-    links.setMembers(membersOf('b', 'c'), around.now);
-    links.setMembers(membersOf('a', 'b', 'c'), around.now);
+    links.setMembers(membersOf('b', 'c'), fixture.now);
+    links.setMembers(membersOf('a', 'b', 'c'), fixture.now);
     const link = links.get('a')!;
     assert.notEqual(link, before);
-    assert.equal(links.view(link, around.now).incarnation, 0);
-    around.up('a');
-    const next = frameSequence(around.sent.filter(({ peer }) => peer === 'a').at(-1)!.frame);
+    assert.equal(links.view(link, fixture.now).incarnation, 0);
+    fixture.up('a');
+    const next = frameSequence(fixture.sent.filter(({ peer }) => peer === 'a').at(-1)!.frame);
     assert.ok(next > last, `${next} after ${last}`);
   });
 
-  it('an address, a zone: the link has the member as it is now, and so has the node itself', () => {
-    const { links } = around;
+  it('links take the new addresses and zones of their members', () => {
+    const { links } = fixture;
     const moved = { ...pumpedMember('c', 'west'), host: '127.0.0.9' };
-    links.setMembers([pumpedMember('a'), pumpedMember('b', 'east'), moved], around.now);
+    links.setMembers([pumpedMember('a'), pumpedMember('b', 'east'), moved], fixture.now);
     assert.equal(links.get('c')!.member, moved);
     assert.equal(links.zoneOf('c'), 'west');
     assert.equal(links.zoneOf('b'), 'east');
-    assert.deepEqual(around.heard, ['a live', 'c live']);
+    assert.deepEqual(fixture.events, ['a live', 'c live']);
   });
 
-  it('a node that is no member itself goes on', () => {
-    const { links } = around;
-    links.setMembers(membersOf('a', 'c'), around.now);
+  it('a node that is no longer a member keeps its links and its incarnation', () => {
+    const { links } = fixture;
+    links.setMembers(membersOf('a', 'c'), fixture.now);
     assert.ok(links.isLive('a') && links.isLive('c') && links.isLive('b'));
-    around.pass(200);
+    fixture.advance(200);
     assert.equal(links.incarnation, 0x2_0000);
-    links.setMembers(membersOf('a', 'b', 'c'), around.now);
+    links.setMembers(membersOf('a', 'b', 'c'), fixture.now);
     assert.equal(links.incarnation, 0x2_0000);
   });
 
-  it('nobody is avoided because of a change, however often the list changes', () => {
-    const { links } = around;
+  it('no live peer is reported as lost, however often that happens', () => {
+    const { links } = fixture;
     for (let round = 0; round < 40; round++) {
       const many = Array.from({ length: 1 + (round % 7) * 5 }, (_, i) => `x${i}`);
-      links.setMembers(membersOf('a', 'b', 'c', ...many), around.now);
-      around.pass(100);
-      around.answer('a');
-      around.answer('c');
+      links.setMembers(membersOf('a', 'b', 'c', ...many), fixture.now);
+      fixture.advance(100);
+      fixture.pong('a');
+      fixture.pong('c');
       assert.ok(links.isLive('a') && links.isLive('c'));
     }
-    assert.deepEqual(around.heard, ['a live', 'c live']);
+    assert.deepEqual(fixture.events, ['a live', 'c live']);
   });
 });
 
-describe('clocks of members that change', () => {
-  it('one that was taken in and has not answered yet counts neither for nor against our clock', () => {
-    const around = new Surroundings('a', 'b');
-    const { links } = around;
-    around.up('a');
-    around.answer('a');
-    const confirmed = (): boolean => links.isClockConfirmed(around.now, around.wall);
+describe('the clock check after a membership change', () => {
+  it('ignores a new member until it has replied', () => {
+    const fixture = new LinksFixture('a', 'b');
+    const { links } = fixture;
+    fixture.up('a');
+    fixture.pong('a');
+    const confirmed = (): boolean => links.isClockConfirmed(fixture.now, fixture.wall);
     assert.ok(confirmed());
-    links.setMembers(membersOf('a', 'b', 'c', 'd'), around.now);
-    assert.ok(confirmed(), 'two strangers are no witnesses');
-    around.up('c', 'd');
+    links.setMembers(membersOf('a', 'b', 'c', 'd'), fixture.now);
+    assert.ok(confirmed(), 'two members that have not replied do not count');
+    fixture.up('c', 'd');
     assert.ok(confirmed());
-    assert.equal(links.isClockSkewed(around.now, around.wall), false);
-    around.answer('c', 60_000);
-    around.answer('d', 60_000);
+    assert.equal(links.isClockSkewed(fixture.now, fixture.wall), false);
+    fixture.pong('c', 60_000);
+    fixture.pong('d', 60_000);
     assert.ok(!confirmed());
-    assert.ok(links.isClockSkewed(around.now, around.wall), 'once they answer they count');
+    assert.ok(links.isClockSkewed(fixture.now, fixture.wall), 'they count once they have replied');
   });
 
-  it('strangers do not hide that those who are known doubt', () => {
-    const around = new Surroundings('a', 'b');
-    const { links } = around;
-    around.up('a');
-    around.answer('a', 60_000);
+  it('still reports skew when members that have not replied are added', () => {
+    const fixture = new LinksFixture('a', 'b');
+    const { links } = fixture;
+    fixture.up('a');
+    fixture.pong('a', 60_000);
     assert.ok(links.clockSkewed);
-    links.setMembers(membersOf('a', 'b', 'c', 'd'), around.now);
-    around.up('c', 'd');
-    assert.ok(links.isClockSkewed(around.now, around.wall));
+    links.setMembers(membersOf('a', 'b', 'c', 'd'), fixture.now);
+    fixture.up('c', 'd');
+    assert.ok(links.isClockSkewed(fixture.now, fixture.wall));
   });
 
-  it('a node alone that takes somebody in trusts its own clock until that one answers', () => {
-    const around = new Surroundings('b');
-    assert.ok(around.links.isClockConfirmed(around.now, around.wall));
-    around.links.setMembers(membersOf('a', 'b'), around.now);
-    assert.ok(around.links.isClockConfirmed(around.now, around.wall));
-    around.up('a');
-    around.answer('a', 60_000);
-    assert.ok(!around.links.isClockConfirmed(around.now, around.wall));
+  it('trusts a sole member’s clock until the new member has replied', () => {
+    const fixture = new LinksFixture('b');
+    assert.ok(fixture.links.isClockConfirmed(fixture.now, fixture.wall));
+    fixture.links.setMembers(membersOf('a', 'b'), fixture.now);
+    assert.ok(fixture.links.isClockConfirmed(fixture.now, fixture.wall));
+    fixture.up('a');
+    fixture.pong('a', 60_000);
+    assert.ok(!fixture.links.isClockConfirmed(fixture.now, fixture.wall));
   });
 });
 
-describe('a message that nobody waits for', () => {
-  it('goes with the next one that somebody does, before it, or with the next tick', () => {
-    const s = new Surroundings('a', 'b');
+describe('a deferred message', () => {
+  it('is sent in order with the next regular message, or on the next tick', () => {
+    const s = new LinksFixture('a', 'b');
     s.up('a');
-    s.pass(5);
+    s.advance(5);
     const link = s.links.get('a')!;
     const late = (): void => s.links.deferredWriter(link)!.raw(new Uint8Array([1, 1, 1]));
     const sentSince = (act: () => void): readonly Uint8Array[] => {
@@ -267,7 +267,7 @@ describe('a message that nobody waits for', () => {
     const alone = sentSince(() => {
       late();
       s.links.flush();
-      s.pass(5);
+      s.advance(5);
     });
     assert.deepEqual(nothing, []);
     assert.deepEqual(
@@ -277,10 +277,10 @@ describe('a message that nobody waits for', () => {
     assert.deepEqual([...alone[0]!.subarray(0, 3)], [1, 1, 1]);
   });
 
-  it('is gone with its pipe, and keeps no later one back', () => {
-    const s = new Surroundings('a', 'b');
+  it('is dropped with its connection, and does not delay later messages', () => {
+    const s = new LinksFixture('a', 'b');
     s.up('a');
-    s.pass(5);
+    s.advance(5);
     const link = s.links.get('a')!;
     s.links.deferredWriter(link)!.raw(new Uint8Array([1]));
     s.links.peerDown('a', 'reset', s.now);
@@ -298,18 +298,18 @@ describe('a message that nobody waits for', () => {
 
 describe('the buffer of a large frame', () => {
   it('is reused, but only after the transport has drained', () => {
-    const around = new Surroundings('a', 'b');
-    around.up('a');
+    const fixture = new LinksFixture('a', 'b');
+    fixture.up('a');
     const send = (bytes: number): ArrayBufferLike => {
-      const writer = around.links.writerTo('a')!;
+      const writer = fixture.links.writerTo('a')!;
       writer.raw(new Uint8Array(bytes));
       const { buffer } = writer.bytes;
-      around.links.flush();
+      fixture.links.flush();
       return buffer;
     };
     const large = send(2 ** 21);
     assert.notEqual(send(10), large);
-    around.isDrained = true;
+    fixture.isDrained = true;
     assert.equal(send(2 ** 21), large);
   });
 });

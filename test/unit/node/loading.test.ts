@@ -1,4 +1,4 @@
-/** A node is loading from its start until it can first serve, and says so to Redis clients. */
+/** A node is loading from its start until it can first serve, and reports that to Redis clients. */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -26,7 +26,7 @@ function coldStart(options: PumpedOptions = {}) {
   return { cluster, loadsWithin };
 }
 
-test('it loads until a read succeeds, and does not load again when it loses its quorum', () => {
+test('a node is loading until a read can succeed, and not again when it loses its quorum', () => {
   const { cluster, loadsWithin } = coldStart();
   assert.equal(loadsWithin(30_000), false);
   cluster.restart('n2');
@@ -36,7 +36,7 @@ test('it loads until a read succeeds, and does not load again when it loses its 
   assert.equal(loadsWithin(50), true);
 });
 
-test('it does not wait once all members are live', () => {
+test('a node stops loading as soon as all members are live', () => {
   const { cluster, loadsWithin } = coldStart();
   cluster.restart('n2');
   cluster.restart('n3');
@@ -44,7 +44,7 @@ test('it does not wait once all members are live', () => {
   assert.equal(cluster.mustRead('n1', 'k'), 'v');
 });
 
-test('it loads for only ten seconds if a policy needs no other node', () => {
+test('a node is loading for at most ten seconds if a policy needs no other node', () => {
   const { loadsWithin } = coldStart({ rules: [{ prefix: 'cart:', policy: policyFromText('R=1 W=1', 3) }] });
   assert.equal(loadsWithin(9900), false);
   assert.equal(loadsWithin(200), true);

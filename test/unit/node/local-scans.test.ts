@@ -1,4 +1,4 @@
-/** Walks of one node over its own rows, by hand. */
+/** A node's scans over its own rows: the sweep, and the local part of SCAN. */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -27,7 +27,7 @@ function startedOn(storage: ManualStorage): Replica {
   return replica;
 }
 
-test('a flush that met a full disk is stored when there is space, though nobody asks for a row', () => {
+test('the sweep retries a flush mark that a full disk rejected, without any client request', () => {
   const storage = new ManualStorage(true);
   const replica = startedOn(storage);
   const sweep = new Sweep({
@@ -40,16 +40,16 @@ test('a flush that met a full disk is stored when there is space, though nobody 
   });
   const codes: (string | undefined)[] = [];
   storage.writeError = new CodedError('storage-full', 'fail', 'no space');
-  const stamp = encodeTimestamp({ time: 1_700_000_000_000, logical: 0, actor: 7, counter: 1 });
-  replica.flushUpTo(stamp, { stored: (error) => codes.push(error?.code) });
+  const timestamp = encodeTimestamp({ time: 1_700_000_000_000, logical: 0, actor: 7, counter: 1 });
+  replica.flushUpTo(timestamp, { stored: (error) => codes.push(error?.code) });
   replica.commit();
   assert.deepEqual(codes, ['storage-full']);
   for (let now = 5; now < 3000; now += 5) {
     sweep.tick(now);
     replica.commit();
   }
-  assert.equal(replica.isFlushDurable, false, 'the disk is full still');
-  assert.equal(replica.hasUnpersistedChange(rowKeyOf('key')), true, 'a row may be dead, or not');
+  assert.equal(replica.isFlushDurable, false, 'the disk is still full');
+  assert.equal(replica.hasUnpersistedChange(rowKeyOf('key')), true, 'reads must wait for the mark');
   storage.writeError = undefined;
   for (let now = 3000; now < 4100; now += 5) {
     sweep.tick(now);
@@ -57,27 +57,27 @@ test('a flush that met a full disk is stored when there is space, though nobody 
   }
   assert.equal(replica.isFlushDurable, true);
   assert.equal(replica.hasUnpersistedChange(rowKeyOf('key')), false);
-  const again = startedOn(storage);
-  assert.deepEqual(again.flushes.least, stamp, 'a restart finds it');
+  const restarted = startedOn(storage);
+  assert.deepEqual(restarted.flushes.least, timestamp, 'the mark survives a restart');
 });
 
-test('a slot with more keys than are kept is gone through whole', () => {
+test('a scan returns every key of a slot that exceeds the cache of its order', () => {
   const storage = new ManualStorage(true);
   const size = 45_000;
-  const stamp = { time: 1_700_000_000_000, logical: 0, actor: 7, counter: 1 };
+  const timestamp = { time: 1_700_000_000_000, logical: 0, actor: 7, counter: 1 };
   const body = { kind: KIND_STRING, value: new Uint8Array(1), expireAt: 0 };
   for (let i = 0; i < size; i++) {
     const rowKey = rowKeyOf(`{tag}${i}`);
-    storage.entries.set(rowKey, encodeRow(rowKey, body, stamp));
+    storage.entries.set(rowKey, encodeRow(rowKey, body, timestamp));
   }
-  const turns: (() => void)[] = [];
+  const callbacks: (() => void)[] = [];
   const scans = new LocalScans(
     storage,
     startedOn(storage),
-    () => stamp.time,
-    () => turns.push(() => scans.advanceScans()),
+    () => timestamp.time,
+    () => callbacks.push(() => scans.advanceScans()),
   );
-  const met: string[] = [];
+  const returned: string[] = [];
   let cursor = 0;
   while (cursor < SLOT_COUNT * 2 ** 32) {
     scans.scan(
@@ -89,11 +89,11 @@ test('a slot with more keys than are kept is gone through whole', () => {
         assert.equal(error, undefined);
         assert.ok(next > cursor);
         cursor = next;
-        for (const { key } of rows) met.push(key);
+        for (const { key } of rows) returned.push(key);
       },
     );
-    while (turns.length > 0) turns.shift()!();
+    while (callbacks.length > 0) callbacks.shift()!();
   }
-  assert.equal(met.length, size);
-  assert.equal(new Set(met).size, size);
+  assert.equal(returned.length, size);
+  assert.equal(new Set(returned).size, size);
 });

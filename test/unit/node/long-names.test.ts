@@ -1,4 +1,4 @@
-/** An index that abbreviates long names answers as one that holds them in full, and takes less memory. */
+/** An index that abbreviates long names gives the same replies as one that holds them in full, and uses less memory. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -103,7 +103,7 @@ describe('abbreviated names', () => {
     return { cluster, client, tag, ask };
   }
 
-  it('let a set exceed the memory, and be read by a scan but not at once', () => {
+  it('let a set exceed the memory limit, and be read by a scan but not in one reply', () => {
     const { cluster, client, tag, ask } = filled((key, number) => ['SADD', key, memberOf(number)]);
     assert.equal(ask('SMISMEMBER', memberOf(399), memberOf(400)), '*2|:1|:0|');
     assert.match(ask('SMEMBERS'), /^-ERR more than 100000 bytes of members .*use ranges or a scan/);
@@ -133,7 +133,7 @@ describe('abbreviated names', () => {
     assert.ok(answer === `*9|${pairs.map(([, value]) => `$${value!.length}|${value}|`).join('')}`);
   });
 
-  it('let a sorted set exceed the memory, and be read and removed in ranges', () => {
+  it('let a sorted set exceed the memory limit, and be read and removed in ranges', () => {
     const { ask } = filled((key, number) => ['ZADD', key, `${-number}`, memberOf(number)]);
     assert.equal(ask('ZRANGE', '1', '1'), `*1|$5000|${memberOf(398)}|`);
     assert.equal(ask('ZRANK', memberOf(0)), ':399|');

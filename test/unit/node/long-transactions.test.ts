@@ -1,4 +1,4 @@
-/** Transactions that pause between steps: who waits for them, and what may happen meanwhile. */
+/** Transactions that pause between steps: which requests wait for them, and what may happen meanwhile. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -139,7 +139,7 @@ for (const [name, options] of Object.entries(setups)) {
       cluster.finish();
     });
 
-    it('does not bring back what a flush deleted meanwhile', () => {
+    it('does not resurrect a value that a flush deleted meanwhile', () => {
       const { cluster, key, release, start } = begin(options);
       cluster.mustWrite('n1', key, '50');
       const call = start('n1');
@@ -159,7 +159,7 @@ for (const [name, options] of Object.entries(setups)) {
 }
 
 describe('a paused transaction', () => {
-  it('runs exactly once at the next leader if its own dies', () => {
+  it('runs exactly once at the next leader if its leader dies', () => {
     const { cluster, key, state, release, start } = begin();
     const call = start('n3');
     cluster.advance(5000, 20);
@@ -169,7 +169,7 @@ describe('a paused transaction', () => {
     assert.deepEqual([replyOf(cluster, call), cluster.mustRead('n2', key), state.pauses], [1, '1', 2]);
   });
 
-  it('whose leaderless key is overwritten during every run fails in the end, and says that nothing was written', () => {
+  it('eventually fails without effect if its leaderless key is overwritten during every run', () => {
     const { cluster, key, release, start } = begin({ policy: SLOPPY_QUORUMS });
     const call = start('n2');
     for (let round = 0; round < 50 && !call.isDone; round++) {
@@ -221,7 +221,7 @@ describe('transactions that pause briefly', () => {
     return { cluster, key, start, repliesAtFirstCommit };
   }
 
-  it('do not wait for the commits of each other', () => {
+  it('do not wait for each other’s commits', () => {
     const { cluster, start, repliesAtFirstCommit } = stepping();
     for (const id of ['n2', 'n3']) cluster.hold(id, 'n1');
     const calls = [start(3), start(3), start(0), start(3)];
@@ -238,7 +238,7 @@ describe('transactions that pause briefly', () => {
   });
 
   for (const position of ['before', 'after']) {
-    it(`write nothing of a leaderless update ${position} them that times out during a pause`, () => {
+    it(`write nothing for a leaderless update ${position} them that times out during a pause`, () => {
       const { cluster, key, start } = stepping({ policy: 'PA/EL' });
       const hurry = () => cluster.update('n1', key, 'incr', [], { timeoutMs: 3 });
       const early = position === 'before' ? hurry() : undefined;

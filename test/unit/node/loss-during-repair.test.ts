@@ -1,4 +1,4 @@
-/** A replica that loses rows while it is being compared must not make its peer take them for deleted. */
+/** If a replica loses rows during an anti-entropy session, its peer must not infer that they were deleted. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -32,7 +32,7 @@ describe('a replica that loses a row while its peer rebuilds from it', () => {
     ['n1', 'n2'],
     ['n2', 'n1'],
   ] as const) {
-    it(`gets it back, after any message of the rebuild of ${rebuilding}`, () => {
+    it(`gets the row back, at whichever step of the rebuild of ${rebuilding} it is lost`, () => {
       for (let steps = 0; steps < 30; steps++) {
         const cluster = settled();
         const rows = [first, second].map((key) => cluster.stored('n1', key)!.slice());

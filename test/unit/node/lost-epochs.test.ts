@@ -1,11 +1,14 @@
-/** A founder loses its disk, and with it the epochs in which the cluster has changed. It learns of the loss first, then of those. */
+/**
+ * A bootstrap node loses its disk, and with it the later epochs. It detects the loss before it learns those epochs
+ * again.
+ */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { pumpedMember } from '../../support/pumped-cluster.ts';
 import { TopologyCluster } from '../../support/topology-cluster.ts';
 
-test('a member that joined in forgotten epochs is asked what it remembers, and waited for', () => {
+test('the disk check also waits for a member that joined in the lost epochs', () => {
   const cluster = new TopologyCluster({ nodes: 3 });
   cluster.add('n4', cluster.mustBegin('n1', { kind: 'join', member: pumpedMember('n4') }));
   for (let round = 0; cluster.epochs().some((epoch) => epoch < 5); round++) {

@@ -27,7 +27,7 @@ function loseReplies(cluster: PumpedCluster) {
 }
 
 describe('after a lost reply', () => {
-  it('a scan asks again', () => {
+  it('a scan repeats its request', () => {
     const { cluster, key } = clusterWithKey();
     const scan = cluster.scan('n1', 0, 100);
     loseReplies(cluster);
@@ -39,7 +39,7 @@ describe('after a lost reply', () => {
     cluster.finish();
   });
 
-  it('a count asks again', () => {
+  it('a count repeats its request', () => {
     const { cluster } = clusterWithKey();
     const count = cluster.count('n1');
     loseReplies(cluster);
@@ -47,11 +47,11 @@ describe('after a lost reply', () => {
     cluster.finish();
   });
 
-  for (const [what, isThirdDown] of [
-    ['asks for the clock', true],
+  for (const [description, isThirdDown] of [
+    ['requests the clock', true],
     ['sends its mark', false],
   ] as const) {
-    it(`a flush ${what} again`, () => {
+    it(`a flush ${description} again`, () => {
       const { cluster, key } = clusterWithKey(isThirdDown);
       const flush = cluster.flush('n1');
       loseReplies(cluster);
@@ -61,11 +61,11 @@ describe('after a lost reply', () => {
     });
   }
 
-  for (const [what, leader] of [
+  for (const [description, leader] of [
     ['its result', 'n2'],
     ['the acknowledgement of its entry', 'n1'],
   ] as const) {
-    it(`an update gets ${what} again, and runs once`, () => {
+    it(`an update gets ${description} again, and runs once`, () => {
       const { cluster } = clusterWithKey(leader === 'n1', leader);
       const count = cluster.update('n1', 'count', 'incr');
       loseReplies(cluster);

@@ -19,7 +19,7 @@ function begin() {
 const keys = Array.from({ length: 40 }, (_, number) => `key${number}`);
 
 describe('a cluster with several processes on a machine', () => {
-  it('runs updates, transactions and flushes without one machine', () => {
+  it('runs updates, transactions and flushes while one machine is down', () => {
     const { cluster, membersOf, at } = begin();
     for (const key of keys) at('a~2').askAndWait(`SET ${key} 1`);
     for (const id of membersOf('a')) cluster.kill(id);
@@ -40,7 +40,7 @@ describe('a cluster with several processes on a machine', () => {
     const { cluster, membersOf } = begin();
     for (const id of membersOf('a')) cluster.machine(id).clock.wallMs += 60_000;
     cluster.advance(5000, 50);
-    const doubted = cluster.ids.filter((id) => cluster.machine(id).events.includes('clock-skew-detected'));
-    assert.deepEqual(doubted, membersOf('a'));
+    const skewed = cluster.ids.filter((id) => cluster.machine(id).events.includes('clock-skew-detected'));
+    assert.deepEqual(skewed, membersOf('a'));
   });
 });

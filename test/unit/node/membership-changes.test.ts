@@ -1,4 +1,4 @@
-/** Nodes that come and go: what a node makes of a list of members that changes while it runs. */
+/** Nodes that join and leave: how a running node handles changes of the member list. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -11,15 +11,15 @@ import { PumpedCluster, pumpedMember, textOf } from '../../support/pumped-cluste
 import { outcomeOf } from '../../support/pumped-faults.ts';
 import { TopologyCluster } from '../../support/topology-cluster.ts';
 
-/** The members n1, n2, ... with a table of their own. */
+/** Returns a steady topology of these members, with a new table. */
 function topologyOf(epoch: number, ...ids: readonly string[]): Topology {
   const members = ids.map((id) => pumpedMember(id));
   const read = place(undefined, members, { partitionCount: 64, replicaCount: 3 });
   return new Topology({ epoch, phase: 'steady', members, read, other: undefined, change: undefined });
 }
 
-describe('pumped clusters that change', () => {
-  it('a node that is started later finds the others, and they find it', () => {
+describe('a pumped cluster', () => {
+  it('connects a node that starts later to all others', () => {
     const four = topologyOf(5, 'n1', 'n2', 'n3', 'n4');
     const cluster = new PumpedCluster({ nodes: 3, topology: () => four });
     assert.equal(cluster.node('n1').topology.epoch, 5);
@@ -41,7 +41,7 @@ describe('pumped clusters that change', () => {
     cluster.finish();
   });
 
-  it('a node that is removed is gone for the others', () => {
+  it('stops a removed node, which the others then see as not live', () => {
     const cluster = new PumpedCluster({ nodes: 3 });
     cluster.remove('n3');
     cluster.advance(6000);
@@ -67,8 +67,8 @@ class Cluster extends TopologyCluster {
     return this.status(id).past!;
   }
 
-  /** Whose cards lie on the disk of a node. */
-  cards(id: string): string[] {
+  /** Returns the members whose peer records a node has stored. */
+  peerRecords(id: string): string[] {
     const prefix = `${META_PREFIX}peer`;
     const keys = [...this.machine(id).storage.entries.keys()];
     return keys.flatMap((key) => (key.startsWith(prefix) ? [key.slice(prefix.length)] : [])).sort();
@@ -78,8 +78,8 @@ class Cluster extends TopologyCluster {
     return this.status(id).reasons.map(({ code, subject }) => `${code} ${subject}`);
   }
 
-  /** What was said of members, at all nodes, since the last call. */
-  rumours(): string[] {
+  /** Returns the suspicions and other peer warnings that any node has logged since the last call. */
+  peerWarnings(): string[] {
     return [...this.machines.values()].flatMap(({ events }) =>
       events
         .splice(0)
@@ -91,14 +91,14 @@ class Cluster extends TopologyCluster {
 }
 
 describe('a member that joins', () => {
-  it('is met by all; nobody is suspected, no clock is doubted, no frame is refused', () => {
+  it('becomes live on all nodes, without suspicions, clock alarms or rejected frames', () => {
     const cluster = new Cluster({ nodes: 3 });
-    cluster.rumours();
+    cluster.peerWarnings();
     const topology = cluster.mustBegin('n1', join);
     cluster.add('n4', topology);
     cluster.untilSteady();
     cluster.advance(3000);
-    assert.deepEqual(cluster.rumours(), []);
+    assert.deepEqual(cluster.peerWarnings(), []);
     for (const id of cluster.ids) {
       assert.ok(
         cluster
@@ -109,7 +109,7 @@ describe('a member that joins', () => {
       assert.equal(cluster.past(id).state, 'sure');
       assert.equal(cluster.past(id).unheard, 0);
       assert.deepEqual(
-        cluster.cards(id),
+        cluster.peerRecords(id),
         cluster.ids.filter((other) => other !== id),
       );
       assert.equal(cluster.status(id).epoch, cluster.node(id).topology.epoch);
@@ -123,7 +123,7 @@ describe('a member that joins', () => {
     cluster.finish();
   });
 
-  it('and does not come is waited for, and said to be; what the others serve does not wait', () => {
+  it('is reported as blocking the change while it has not started, and requests continue', () => {
     const cluster = new Cluster({ nodes: 3 });
     const topology = cluster.mustBegin('n1', join);
     cluster.advance(8000);
@@ -134,14 +134,14 @@ describe('a member that joins', () => {
       assert.deepEqual([change?.busy, change?.waitsFor], [['n1', 'n2', 'n3', 'n4'], ['n4']]);
       assert.equal(members.find((member) => member.id === 'n4')?.state, 'joining');
       assert.equal(settled, false);
-      assert.equal(cluster.past(id).unheard, 0, 'it never met a life of this node');
+      assert.equal(cluster.past(id).unheard, 0, 'n4 cannot have a disk record of this node');
     }
     cluster.mustWrite('n1', 'key', 'value', strict);
     assert.equal(cluster.mustRead('n2', 'key', strict), 'value');
     cluster.mustWrite('n1', 'flushed', 'value');
     const flush = cluster.flush('n2', strict);
     cluster.pump();
-    assert.equal(flush.error, undefined, 'no clock is doubted because of it');
+    assert.equal(flush.error, undefined, 'the absent node causes no clock alarm');
     cluster.add('n4', topology);
     cluster.untilSteady();
     cluster.advance(1500);
@@ -152,15 +152,15 @@ describe('a member that joins', () => {
     cluster.finish();
   });
 
-  it('is asked by those whose disk is still in doubt, and not by the others', () => {
+  it('is included in the disk check only by nodes whose check is unfinished', () => {
     const cluster = new Cluster({ nodes: 3 });
     cluster.kill('n3');
     cluster.kill('n1');
     cluster.restart('n1');
     cluster.advance(4000);
-    assert.equal(cluster.past('n1').unheard, 1, 'n3 did not tell this life of n1');
+    assert.equal(cluster.past('n1').unheard, 1, 'n3 has not answered since n1 restarted');
     const topology = cluster.mustBegin('n2', join);
-    cluster.until(() => cluster.node('n1').topology.epoch === topology.epoch, 'n1 follows');
+    cluster.until(() => cluster.node('n1').topology.epoch === topology.epoch, 'n1 adopts the epoch');
     assert.deepEqual([cluster.past('n1').unheard, cluster.past('n2').unheard], [2, 0]);
     cluster.add('n4', topology);
     cluster.advance(1000);
@@ -175,7 +175,7 @@ describe('a member that joins', () => {
     cluster.finish();
   });
 
-  it('to a node that was alone: linearizable reads go on, and what it says is remembered', () => {
+  it('a one-node cluster does not interrupt linearizable reads, and stores a peer record', () => {
     const cluster = new Cluster({ nodes: 1 });
     cluster.mustWrite('n1', 'key', 'value', strict);
     const topology = cluster.mustBegin('n1', { kind: 'join', member: pumpedMember('n2') });
@@ -187,14 +187,14 @@ describe('a member that joins', () => {
       assert.equal(cluster.past(id).state, 'sure');
       assert.equal(cluster.mustRead(id, 'key', strict), 'value');
     }
-    assert.deepEqual(cluster.cards('n2'), ['n1']);
+    assert.deepEqual(cluster.peerRecords('n2'), ['n1']);
     cluster.finish();
   });
 });
 
 describe('a disk from before a member joined', () => {
-  for (const what of ['an older copy', 'an empty one']) {
-    it(`${what}: the node learns who the members are now, that rows are missing, and gets them back`, () => {
+  for (const disk of ['an older copy', 'an empty one']) {
+    it(`${disk}: the node learns the current members, detects its loss, and rebuilds`, () => {
       const cluster = new Cluster({ nodes: 3, limits: { repairIntervalMs: 60_000 } });
       cluster.mustWrite('n2', 'before', 'value', strict);
       const copy = new Map(cluster.machine('n1').storage.entries);
@@ -206,11 +206,11 @@ describe('a disk from before a member joined', () => {
       cluster.kill('n1');
       const { entries } = cluster.machine('n1').storage;
       entries.clear();
-      if (what === 'an older copy') for (const [key, value] of copy) entries.set(key, value);
+      if (disk === 'an older copy') for (const [key, value] of copy) entries.set(key, value);
       cluster.allowGaps();
       cluster.restart('n1');
       cluster.until(() => cluster.node('n1').topology.has('n4'), 'n1 learns of n4');
-      cluster.until(() => cluster.past('n1').whole, 'n1 is whole again', 20_000);
+      cluster.until(() => cluster.past('n1').whole, 'n1 has been rebuilt', 20_000);
       assert.ok(cluster.past('n1').generation > 0);
       assert.equal(cluster.machine('n1').events.filter((event) => event === 'disk-lost-rows').length, 1);
       assert.equal(cluster.past('n1').unheard, 0);
@@ -224,12 +224,12 @@ describe('a disk from before a member joined', () => {
   }
 });
 
-describe('a member that goes', () => {
-  it('is forgotten by those who adopted the epoch before it, and what it still says is not heard', () => {
+describe('a member that leaves', () => {
+  it('is removed from member lists and peer records, and its later messages are ignored', () => {
     const cluster = new Cluster({ nodes: 4 });
-    cluster.rumours();
+    cluster.peerWarnings();
     cluster.mustBegin('n2', { kind: 'leave', id: 'n4' });
-    cluster.until(() => !cluster.node('n1').topology.has('n4'), 'n4 is out');
+    cluster.until(() => !cluster.node('n1').topology.has('n4'), 'n4 has left');
     cluster.untilSteady();
     cluster.advance(2000);
     const left = ['n1', 'n2', 'n3'];
@@ -242,17 +242,17 @@ describe('a member that goes', () => {
         left.map((other) => [other, true]),
       );
       assert.deepEqual(
-        cluster.cards(id),
+        cluster.peerRecords(id),
         left.filter((other) => other !== id),
       );
       assert.equal(cluster.past(id).unheard, 0);
       assert.deepEqual(cluster.codes(id), []);
     }
     for (const id of left) {
-      const said = cluster.machine(id).events.filter((event) => /^member-|^peer-lost/.test(event));
-      assert.deepEqual(said, ['peer-lost'], 'n4, and nobody else');
+      const logged = cluster.machine(id).events.filter((event) => /^member-|^peer-lost/.test(event));
+      assert.deepEqual(logged, ['peer-lost'], 'only n4 is reported as lost');
     }
-    // A process that does not end goes on talking, to nobody.
+    // The departed process keeps sending messages, which all members ignore.
     cluster.advance(8000);
     for (const id of left)
       assert.ok(
@@ -265,12 +265,12 @@ describe('a member that goes', () => {
     cluster.finish();
   });
 
-  it('and comes back with its old disk is a member like any other', () => {
+  it('can rejoin with its old disk', () => {
     const cluster = new Cluster({ nodes: 4 });
     cluster.mustWrite('n4', 'key', 'old', strict);
     cluster.mustBegin('n1', { kind: 'leave', id: 'n4' });
     cluster.untilSteady();
-    cluster.until(() => !cluster.node('n1').topology.has('n4'), 'n4 is out');
+    cluster.until(() => !cluster.node('n1').topology.has('n4'), 'n4 has left');
     cluster.kill('n4');
     cluster.mustWrite('n1', 'key', 'new', strict);
     const topology = cluster.mustBegin('n1', join);
@@ -285,13 +285,13 @@ describe('a member that goes', () => {
     cluster.finish();
   });
 
-  it('and comes back while somebody is in doubt is not taken for one who knows of a loss', () => {
+  it('causes no false disk loss if it rejoins during another node’s disk check', () => {
     const cluster = new Cluster({ nodes: 4 });
     cluster.kill('n1');
     cluster.restart('n1');
     cluster.advance(1000);
     cluster.mustBegin('n1', { kind: 'leave', id: 'n4' });
-    cluster.until(() => !cluster.node('n1').topology.has('n4'), 'n4 is out');
+    cluster.until(() => !cluster.node('n1').topology.has('n4'), 'n4 has left');
     cluster.untilSteady();
     cluster.kill('n4');
     cluster.kill('n3');
@@ -302,7 +302,11 @@ describe('a member that goes', () => {
     const topology = cluster.mustBegin('n1', join);
     cluster.restart('n4', undefined, topology);
     cluster.advance(2000);
-    assert.deepEqual([cluster.past('n1').unheard, cluster.past('n2').unheard], [0, 1], 'n2 misses n3');
+    assert.deepEqual(
+      [cluster.past('n1').unheard, cluster.past('n2').unheard],
+      [0, 1],
+      'only n2 waits, for n3',
+    );
     cluster.restart('n3');
     cluster.untilSteady();
     for (const id of cluster.ids) {
@@ -312,7 +316,7 @@ describe('a member that goes', () => {
     cluster.finish();
   });
 
-  it('and was never met since a founding is not waited for any more: linearizable reads are answered', () => {
+  it('without ever having started no longer blocks linearizable reads', () => {
     const cluster = new PumpedCluster({ nodes: 3 });
     for (const id of ['n1', 'n2', 'n3']) {
       cluster.kill(id);
@@ -324,7 +328,7 @@ describe('a member that goes', () => {
     assert.equal(outcomeOf(cluster, cluster.write('n1', 'key', 'value')), 'ok');
     const refused = cluster.read('n1', 'key', strict);
     cluster.advance(2000);
-    assert.equal(refused.error?.code, 'quorum-unreachable', 'n3 might know more');
+    assert.equal(refused.error?.code, 'quorum-unreachable', 'n3 might have disk records');
     const call = cluster.call<never>('removal');
     cluster.node('n1').changeTopology({ kind: 'remove', ids: ['n3'] }, call.done);
     cluster.advance(6000);

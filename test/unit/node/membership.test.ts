@@ -1,4 +1,4 @@
-/** Membership as a node has it: incarnations over restarts and lost disks, views, probes through others. */
+/** Membership within a node: incarnations across restarts and lost disks, member views, and indirect probes. */
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
@@ -29,7 +29,7 @@ function view(cluster: PumpedCluster, observer: string, peer: string): MemberVie
 }
 
 describe('incarnations', () => {
-  test('each start is a new one, stored before it is spoken of; the others follow', () => {
+  test('each start stores a higher incarnation, which the peers adopt', () => {
     const cluster = new PumpedCluster({ policy: 'PA/EC' });
     cluster.advance(1000);
     const stored = (): number => readU48(cluster.machine('n1').storage.entries.get(bootNumberKey)!, 0);
@@ -47,7 +47,7 @@ describe('incarnations', () => {
     cluster.finish();
   });
 
-  test('a node that stops says goodbye, and is not taken for dead', () => {
+  test('a node that stops is marked as left, not as down', () => {
     const cluster = new PumpedCluster({ policy: 'PA/EC' });
     cluster.advance(1000);
     cluster.node('n1').stop();
@@ -60,10 +60,10 @@ describe('incarnations', () => {
     cluster.finish();
   });
 
-  test('a node that lost the note hears of its former life and goes above it', () => {
+  test('a node that lost its boot number refutes its former incarnation with a higher one', () => {
     const cluster = new PumpedCluster({ policy: 'PA/EC' });
     cluster.advance(500);
-    for (let life = 0; life < 3; life++) {
+    for (let restart = 0; restart < 3; restart++) {
       cluster.kill('n1');
       cluster.restart('n1');
       cluster.advance(500);
@@ -83,25 +83,25 @@ describe('incarnations', () => {
     cluster.finish();
   });
 
-  test('a storage that does not grant it fails the start', () => {
+  test('the start fails if the boot number cannot be stored', () => {
     const refusal = new CodedError('storage-failed', 'fail', 'no');
-    const answers: (CodedError | undefined)[] = [];
+    const results: (CodedError | undefined)[] = [];
     const replica = {
-      writeMetadata: (_key: string, _note: Uint8Array, waiter: { stored(error: CodedError): void }) =>
+      writeMetadata: (_key: string, _record: Uint8Array, waiter: { stored(error: CodedError): void }) =>
         waiter.stored(refusal),
     };
     const storage = { get: () => undefined };
     raiseBootNumber(
       storage as unknown as Parameters<typeof raiseBootNumber>[0],
       replica as unknown as Replica,
-      (error) => answers.push(error),
+      (error) => results.push(error),
     );
-    assert.deepEqual(answers, [refusal]);
+    assert.deepEqual(results, [refusal]);
   });
 });
 
-describe('views', () => {
-  test('two nodes cut off from each other, each sees the other through the third', () => {
+describe('member views', () => {
+  test('two nodes that are partitioned from each other stay alive through the third', () => {
     const cluster = new PumpedCluster({ policy: 'PA/EC' });
     cluster.advance(500);
     cluster.cut('n1', 'n2');
@@ -123,7 +123,7 @@ describe('views', () => {
     cluster.finish();
   });
 
-  test('a node that died is suspected, then down, and alive again when it is back', () => {
+  test('a dead node becomes suspect, then down, and alive again after its restart', () => {
     const cluster = new PumpedCluster({ policy: 'PA/EC' });
     cluster.advance(1000);
     cluster.kill('n3');
@@ -144,7 +144,7 @@ describe('views', () => {
     cluster.finish();
   });
 
-  test('a node says of itself that it lives', () => {
+  test('a node reports itself as alive', () => {
     const cluster = new PumpedCluster({ policy: 'PA/EC' });
     const { status, live, phi, reachable, seenThrough, incarnation } = view(cluster, 'n1', 'n1');
     assert.deepEqual(
@@ -155,8 +155,8 @@ describe('views', () => {
   });
 });
 
-describe('messages of gossip', () => {
-  test('a probe and its answer come back as they were written', () => {
+describe('gossip messages', () => {
+  test('a probe and its reply round-trip', () => {
     const writer = new ByteWriter();
     openFrame(writer);
     writeGossipProbe(writer, 'node-17');
@@ -173,20 +173,20 @@ describe('messages of gossip', () => {
     ]);
   });
 
-  test('gossip that makes no sense gets the peer a fresh pipe, and harms nobody', () => {
+  test('an unknown target is ignored, and an unknown type only resets the sender’s connection', () => {
     const cluster = new PumpedCluster({ policy: 'PA/EC' });
     cluster.advance(300);
     const before = view(cluster, 'n1', 'n3');
-    const lie = (write: (writer: ByteWriter) => void): void => {
+    const sendForged = (write: (writer: ByteWriter) => void): void => {
       cluster.node('n1').frame('n2', cluster.forge('n2', 'n1', write));
       cluster.pump();
     };
-    lie((writer) => {
+    sendForged((writer) => {
       writeGossipProbe(writer, 'nobody of this name');
       writeGossipHeard(writer, 'n1');
     });
     assert.deepEqual(cluster.machine('n1').resets, []);
-    lie((writer) => {
+    sendForged((writer) => {
       writer.u8(29);
       writer.u32(0);
       writer.text('n3');

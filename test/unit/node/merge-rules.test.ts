@@ -1,6 +1,7 @@
 /**
- * The table of docs/coding/collections.md, a case for each line: commands on both sides of a cut network, and what every node answers once
- * they have met. Either side is the later one in turn, and collections lie in one row or in several.
+ * One case for each row of the table in docs/coding/collections.md: commands run on both sides of a network partition,
+ * and every node is read after it heals. Each side is the later one in turn, and collections are stored in one row or
+ * in several.
  */
 
 import assert from 'node:assert/strict';
@@ -13,26 +14,26 @@ import { fakeServer, showReply } from '../../support/fake-server.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
 import { OPERATIONS } from '../../support/scripts.ts';
 
-/** Commands, and the words of what each is answered. */
-type Answers = Readonly<Record<string, string | RegExp>>;
+/** Commands, and the reply that each must get. */
+type Replies = Readonly<Record<string, string | RegExp>>;
 
 interface Rule {
-  /** As the document has it. What stands in backticks in the first two cells is sent. */
+  /** The row of the table. The commands in backticks in the first two cells are sent. */
   readonly line: readonly [one: string, other: string, afterwards: string];
-  /** Before the cut. */
+  /** Commands that run before the partition. */
   readonly given: readonly string[];
-  /** What both sides are answered while they are apart. */
-  readonly bothHear?: RegExp;
-  /** So long the other side waits; it is then always the later one. */
+  /** The reply that both sides get during the partition. */
+  readonly replyOnBothSides?: RegExp;
+  /** How long the second side waits. It is then always the later one. */
   readonly pauseMs?: number;
-  /** Operators hear of a conflict of types; of the other lines they hear nothing. */
+  /** True if the case raises the type-conflict alarm. */
   readonly isAlarm?: boolean;
-  /** At every node. */
-  readonly reads: Answers;
-  /** In place of that if the first side was the later one. */
-  readonly readsIfOneIsLater?: Answers;
-  /** A write after the sides have met, and what every node answers then. */
-  readonly next?: readonly [command: string, reads: Answers];
+  /** The expected replies at every node. */
+  readonly reads: Replies;
+  /** Replaces `reads` if the first side was the later one. */
+  readonly readsIfOneIsLater?: Replies;
+  /** A write after the partition has healed, and the expected replies after it. */
+  readonly next?: readonly [command: string, reads: Replies];
 }
 
 const text = ['SET k 10'];
@@ -43,17 +44,17 @@ const list = ['RPUSH k a b c'];
 const stream = ['XADD k 1-0 F a', 'XADD k 2-0 F b', 'XADD k 3-0 F c'];
 const group = [...stream, 'XGROUP CREATE k G $'];
 
-const fields = (words: string): Answers => ({
+const fields = (words: string): Replies => ({
   'HGETALL k': words,
   'HLEN k': `${words.split(' ').length / 2}`,
 });
-const members = (words: string): Answers => ({
+const members = (words: string): Replies => ({
   'SMEMBERS k': words,
   'SCARD k': `${words.split(' ').length}`,
 });
-const scores = (words: string): Answers => ({ 'ZRANGE k 0 -1 WITHSCORES': words });
-const elements = (words: string | RegExp): Answers => ({ 'LRANGE k 0 -1': words });
-const gone: Answers = { 'EXISTS k': '0', 'TYPE k': 'none' };
+const scores = (words: string): Replies => ({ 'ZRANGE k 0 -1 WITHSCORES': words });
+const elements = (words: string | RegExp): Replies => ({ 'LRANGE k 0 -1': words });
+const gone: Replies = { 'EXISTS k': '0', 'TYPE k': 'none' };
 
 const ofCollections: readonly Rule[] = [
   {
@@ -185,7 +186,7 @@ const ofCollections: readonly Rule[] = [
   {
     line: ['`LPOP k`', '`LPOP k`', '**both receive the same element**; it is gone'],
     given: list,
-    bothHear: /^a$/,
+    replyOnBothSides: /^a$/,
     reads: elements('b c'),
   },
   {
@@ -250,7 +251,7 @@ const ofCollections: readonly Rule[] = [
       '**both receive the same entries**',
     ],
     given: [...stream, 'XGROUP CREATE k G 2-0'],
-    bothHear: /^\S+ 3-0 F c$/,
+    replyOnBothSides: /^\S+ 3-0 F c$/,
     reads: { 'XPENDING k G': /^1 3-0 3-0 C[12] 1$/, 'XREADGROUP GROUP G C3 STREAMS k >': '' },
   },
   {
@@ -358,10 +359,10 @@ const ofStrings: readonly Rule[] = [
   },
 ];
 
-/** Hashes go to parts at the same size as the other kinds. */
+/** Hashes are split into parts at the same size as the other types. */
 const limits = { parts: { ...PART_LIMITS, objectBytes: PART_LIMITS.headBytes } };
 
-/** How many bytes an element has that is written as one small letter, and whether three of them lie in parts. */
+/** The size of an element that is written as one lowercase letter, and whether three of them are stored in parts. */
 const sizes = {
   small: { bytes: 1, partsBefore: false },
   'nearly too large for one row': { bytes: 1200, partsBefore: false },
@@ -370,7 +371,7 @@ const sizes = {
 
 type Size = (typeof sizes)[keyof typeof sizes];
 
-/** The key lies at n1, n2 and n3. Where two must take a write, n4 stands in on the side of n1. */
+/** The key's replicas are n1, n2 and n3. Under W=2, n4 is the fallback node on the side of n1. */
 const sides = [
   ['n1', 'n4'],
   ['n2', 'n3'],
@@ -378,12 +379,12 @@ const sides = [
 
 const policies: readonly PolicyPreset[] = ['PA/EC', 'PA/EL'];
 
-function play(rule: Rule, size: Size, policy: PolicyPreset, isOneLater: boolean): void {
+function runCase(rule: Rule, size: Size, policy: PolicyPreset, isOneLater: boolean): void {
   const where = `${policy}, ${isOneLater ? 'the first' : 'the other'} side later`;
   const cluster = new PumpedCluster({ nodes: 4, replicas: 3, policy, updates: OPERATIONS, limits });
   const key = cluster.keyOf('n1', 'n2', 'n3');
   const clients = new Map(cluster.ids.map((id) => [id, fakeServer(cluster.node(id)).client]));
-  const pass = (ms: number): void => cluster.advance(ms, 100);
+  const advance = (ms: number): void => cluster.advance(ms, 100);
 
   const ask = (id: string, command: string): string => {
     const words = command.split(' ');
@@ -395,7 +396,7 @@ function play(rule: Rule, size: Size, policy: PolicyPreset, isOneLater: boolean)
         ),
       );
     cluster.pump();
-    for (let i = 0; i < 40 && answer.pending; i++) pass(100);
+    for (let i = 0; i < 40 && answer.pending; i++) advance(100);
     assert.equal(answer.pending, false, `${where}: ${command} at ${id} is answered`);
     return showReply(answer.reply)
       .split('|')
@@ -406,15 +407,15 @@ function play(rule: Rule, size: Size, policy: PolicyPreset, isOneLater: boolean)
   const write = (id: string, command: string): string => {
     const heard = ask(id, command);
     assert.doesNotMatch(heard, /^[A-Z]{3,} /, `${where}: ${command} at ${id}`);
-    pass(100);
+    advance(100);
     return heard;
   };
-  const check = (reads: Answers): void => {
+  const check = (reads: Replies): void => {
     for (const id of cluster.ids) {
-      for (const [command, words] of Object.entries(reads)) {
+      for (const [command, expected] of Object.entries(reads)) {
         const heard = ask(id, command);
-        const isRight = typeof words === 'string' ? heard === words : words.test(heard);
-        assert.ok(isRight, `${where}: ${command} at ${id} answers "${heard}", not "${words}"`);
+        const matches = typeof words === 'string' ? heard === words : words.test(heard);
+        assert.ok(matches, `${where}: ${command} at ${id} returned "${heard}", not "${expected}"`);
       }
     }
   };
@@ -424,24 +425,25 @@ function play(rule: Rule, size: Size, policy: PolicyPreset, isOneLater: boolean)
     );
 
   for (const command of rule.given) write('n1', command);
-  if (rule.given.length > 0) assert.equal(hasParts('n2'), size.partsBefore, 'it lies in parts');
+  if (rule.given.length > 0)
+    assert.equal(hasParts('n2'), size.partsBefore, 'the collection is stored in parts');
   for (const one of sides[0]) {
     for (const other of sides[1]) {
       cluster.cut(one, other);
       cluster.cut(other, one);
     }
   }
-  pass(500);
+  advance(500);
   for (const side of isOneLater ? [1, 0] : [0, 1]) {
-    if (side === 1) pass(rule.pauseMs ?? 0);
+    if (side === 1) advance(rule.pauseMs ?? 0);
     for (const [, command] of rule.line[side]!.matchAll(/`(.+?)`/g)) {
       const heard = write(sides[side]![0], command!);
-      if (rule.bothHear !== undefined) assert.match(heard, rule.bothHear, where);
+      if (rule.replyOnBothSides !== undefined) assert.match(heard, rule.replyOnBothSides, where);
     }
   }
-  if (size.partsBefore) assert.ok(hasParts('n1') && hasParts('n2'), 'it lies in parts');
+  if (size.partsBefore) assert.ok(hasParts('n1') && hasParts('n2'), 'the collection is stored in parts');
   cluster.healAll();
-  pass(3000);
+  advance(3000);
   check((isOneLater ? rule.readsIfOneIsLater : undefined) ?? rule.reads);
   for (const id of cluster.ids) {
     const isCounted = cluster.node(id).stats().typeConflicts > 0;
@@ -455,22 +457,22 @@ function play(rule: Rule, size: Size, policy: PolicyPreset, isOneLater: boolean)
   check(rule.next[1]);
 }
 
-function playAll(rule: Rule, size: Size): void {
+function runCases(rule: Rule, size: Size): void {
   for (const policy of policies) {
-    play(rule, size, policy, false);
-    if (rule.pauseMs === undefined) play(rule, size, policy, true);
+    runCase(rule, size, policy, false);
+    if (rule.pauseMs === undefined) runCase(rule, size, policy, true);
   }
 }
 
-const titleOf = ({ line }: Rule): string => `${line[0]} beside ${line[1]}`.replaceAll('`', '');
+const titleOf = ({ line }: Rule): string => `${line[0]} concurrent with ${line[1]}`.replaceAll('`', '');
 
 describe('when a network partition heals', () => {
   for (const [name, size] of Object.entries(sizes)) {
-    for (const rule of ofCollections) it(`${titleOf(rule)}, ${name}`, () => playAll(rule, size));
+    for (const rule of ofCollections) it(`${titleOf(rule)}, ${name}`, () => runCases(rule, size));
   }
-  for (const rule of ofStrings) it(titleOf(rule), () => playAll(rule, sizes.small));
+  for (const rule of ofStrings) it(titleOf(rule), () => runCases(rule, sizes.small));
 
-  it('the lines of the document are these cases', () => {
+  it('the cases are exactly the rows of the documented table', () => {
     const document = readFileSync(new URL('../../../docs/coding/collections.md', import.meta.url), 'utf8');
     const section = document.split(/^## /m).find((one) => one.startsWith('Merge rules'))!;
     assert.deepEqual(

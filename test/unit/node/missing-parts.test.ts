@@ -12,7 +12,7 @@ const limits = { parts: { headBytes: 150, partBytes: 200, standbyBytes: 100_000 
 const policy = { r: 1, w: 1, strict: false };
 const fields = Array.from({ length: 12 }, (_, i) => `f${i + 10}`);
 
-/** Returns a cluster in which n2 is next in line for the key, and has only its head row. */
+/** Returns a cluster in which n2 is the key's second replica, and has only its head row. */
 function withoutPartsAtN2() {
   const cluster = new PumpedCluster({ updates, policy, limits });
   const key = cluster.keyOf('n1', 'n2');

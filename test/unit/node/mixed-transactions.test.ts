@@ -1,4 +1,4 @@
-/** Transactions under the default policy that meet a key with siblings. No leader can write such a key. */
+/** Transactions under the default policy that touch a key with siblings. No leader can write such a key. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -10,7 +10,7 @@ import { OPERATIONS } from '../../support/scripts.ts';
 const rules = [{ prefix: 'cart', policy: { r: 2, w: 2, strict: false, conflicts: 'siblings' } }] as const;
 const script = "local n = redis.call('INCR', KEYS[1]) redis.call('SET', ARGV[1], 'milk') return n";
 
-describe('a transaction that meets a key with siblings runs once, without a leader', () => {
+describe('a transaction that touches a key with siblings runs once, without a leader,', () => {
   for (const origin of ['n1', 'n3']) {
     for (const isDeclared of [true, false]) {
       it(`from ${origin}, if the key is ${isDeclared ? 'declared' : 'found while it runs'}`, () => {

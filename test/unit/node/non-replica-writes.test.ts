@@ -1,4 +1,7 @@
-/** A blind SET at a node that is no replica of its key. Without the log, that node timestamps it and sends it to all replicas. */
+/**
+ * A blind SET at a node that is not a replica of its key. Without the log, that node timestamps it and sends it to all
+ * replicas.
+ */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -20,8 +23,8 @@ for (const [name, policy] of [
   ['logged', policyFor('PA/EC', 3)],
   ['leaderless', SLOPPY_QUORUMS],
 ] as const) {
-  describe(`a ${name} SET at a node that is no replica`, () => {
-    it('is stored on the replicas alone', () => {
+  describe(`a ${name} SET at a non-replica`, () => {
+    it('is stored only on the replicas', () => {
       const { cluster, key, stored } = begin(policy);
       cluster.mustWrite('n4', key, 'v');
       cluster.advance(20);
@@ -40,7 +43,7 @@ for (const [name, policy] of [
       });
     }
 
-    it('makes no replica look the key up, if its clock has passed the slot', (context) => {
+    it('causes no lookup on any replica if its timestamp is above the slot’s high-water mark', (context) => {
       const { cluster, key } = begin(policy);
       cluster.mustWrite('n4', key, 'earlier');
       const lookups = replicas.map((id) => context.mock.method(cluster.machine(id).storage, 'get').mock);
@@ -87,7 +90,7 @@ for (const [name, policy] of [
   });
 }
 
-describe('a leaderless SET at a node that is no replica', () => {
+describe('a leaderless SET at a non-replica', () => {
   it('leaves a hint for a replica that missed it, even if no fallback node is reachable', () => {
     const { cluster, key, stored } = begin();
     cluster.kill('n5');

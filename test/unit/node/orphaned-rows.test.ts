@@ -1,6 +1,6 @@
 /**
- * Rows of others, by hand: they are dropped when every owner was shown them, and not before; whatever arrives
- * meanwhile is shown too. Owners are played by the test.
+ * A node drops orphaned rows only after it has offered them to every owner, including rows that arrive meanwhile. The
+ * test completes the sessions with the owners.
  */
 
 import assert from 'node:assert/strict';
@@ -38,37 +38,37 @@ const members = ids.map((id) => ({
   peerPort: 2,
   httpPort: 0,
 }));
-const founding = Topology.bootstrap(members, place(undefined, members, { partitionCount, replicaCount: 3 }));
+const initial = Topology.bootstrap(members, place(undefined, members, { partitionCount, replicaCount: 3 }));
 const begin = applyRequest(
-  founding,
+  initial,
   { kind: 'join', member: { ...members[0]!, id: 'f', host: 'f' } },
   1,
   0,
 ).topology;
-/** The page on which data are copied. */
+/** The epoch of phase `copy`. */
 const copying = begin.phase === 'copy' ? begin : advanceEpoch(begin);
 const settled = advanceEpoch(advanceEpoch(copying));
 
-interface Given {
+interface Push {
   readonly partition: number;
   readonly owner: string;
   readonly done: (error: CodedError | undefined) => void;
 }
 
-/** Node `a`, and what lies in its cellar. */
-class Cellar {
+/** Node `a`, with its storage and the push sessions that it has requested. */
+class OrphanFixture {
   topology: Topology;
   readonly storage = new ManualStorage(true);
   readonly replica: Replica;
   readonly marks = new OrphanMarks(partitionCount);
-  readonly strays: OrphanedRows;
-  readonly given: Given[] = [];
+  readonly orphans: OrphanedRows;
+  readonly pushes: Push[] = [];
   readonly throttle = new Throttle(NODE_LIMITS_DEFAULT);
-  doAllKnow = true;
+  allKnowEpoch = true;
   nowMs = 1000;
   #counter = 0;
 
-  constructor(topology: Topology = founding) {
+  constructor(topology: Topology = initial) {
     this.topology = topology;
     this.replica = new Replica({
       storage: this.storage,
@@ -87,19 +87,22 @@ class Cellar {
         return of();
       },
       replica: this.replica,
-      links: { get: (id: string) => id, view: () => ({ epoch: this.doAllKnow ? this.topology.epoch : 0 }) },
+      links: {
+        get: (id: string) => id,
+        view: () => ({ epoch: this.allKnowEpoch ? this.topology.epoch : 0 }),
+      },
       now: () => this.nowMs,
       throttle: this.throttle,
     } as unknown as NodeContext;
-    this.strays = new OrphanedRows(context, this.storage, this.marks, {
-      pushTo: (partition, owner, done) => this.given.push({ partition, owner, done }),
+    this.orphans = new OrphanedRows(context, this.storage, this.marks, {
+      pushTo: (partition, owner, done) => this.pushes.push({ partition, owner, done }),
     });
   }
 
   put(name: string, text = 'v'): void {
     const key = rowKeyOf(name);
-    const stamp = { time: wall, logical: 0, actor: 7, counter: ++this.#counter };
-    const row = encodeRow(key, { kind: KIND_STRING, value: bytesOf(text), expireAt: 0 }, stamp);
+    const timestamp = { time: wall, logical: 0, actor: 7, counter: ++this.#counter };
+    const row = encodeRow(key, { kind: KIND_STRING, value: bytesOf(text), expireAt: 0 }, timestamp);
     this.replica.merge(key, row, undefined, 'sync');
     this.replica.commit();
   }
@@ -112,7 +115,7 @@ class Cellar {
     this.nowMs += ms;
     this.throttle.tick(this.nowMs, 0, 0);
     this.throttle.release();
-    this.strays.tick(this.nowMs);
+    this.orphans.tick(this.nowMs);
     for (let i = 0; i < 20; i++) this.replica.commit();
   }
 
@@ -122,11 +125,11 @@ class Cellar {
 
   change(topology: Topology): void {
     this.topology = topology;
-    this.strays.topologyChanged();
+    this.orphans.topologyChanged();
   }
 }
 
-/** Keys of one partition that `a` does not hold, and of one that it holds, in both the old table and the new. */
+/** Returns `count` keys of one partition that satisfies `isHeld`. */
 function keysWhere(
   isHeld: (partition: number) => boolean,
   count: number,
@@ -144,13 +147,13 @@ function keysWhere(
 }
 
 const foreign = keysWhere(
-  (partition) => !founding.isHolder(partition, 'a') && !copying.isHolder(partition, 'a'),
+  (partition) => !initial.isHolder(partition, 'a') && !copying.isHolder(partition, 'a'),
   600,
 );
 const own = keysWhere((partition) => settled.isHolder(partition, 'a'), 5);
-/** Of a partition that `a` loses to `f`. */
+/** Keys of a partition that moves from `a` to `f`. */
 const lost = keysWhere(
-  (partition) => founding.isHolder(partition, 'a') && !settled.isHolder(partition, 'a'),
+  (partition) => initial.isHolder(partition, 'a') && !settled.isHolder(partition, 'a'),
   5,
 );
 
@@ -158,269 +161,269 @@ function ownersOf(topology: Topology, partition: number): readonly string[] {
   return topology.read.preferenceListOfPartition(partition);
 }
 
-describe('rows of others', () => {
-  it('that a late message brings are dropped when every owner was shown them', () => {
-    const cellar = new Cellar();
-    cellar.ticks(100);
-    for (const name of [...own.names, ...foreign.names]) cellar.put(name);
-    const shown: string[] = [];
+describe('orphaned rows', () => {
+  it('from a late message are dropped once they have been offered to every owner', () => {
+    const node = new OrphanFixture();
+    node.ticks(100);
+    for (const name of [...own.names, ...foreign.names]) node.put(name);
+    const offeredTo: string[] = [];
     for (let i = 0; i < 3; i++) {
-      cellar.ticks(20);
-      assert.equal(cellar.strays.count, 1);
-      assert.equal(cellar.given.length, 1, 'one owner after the other');
-      const { partition, owner, done } = cellar.given.shift()!;
+      node.ticks(20);
+      assert.equal(node.orphans.count, 1);
+      assert.equal(node.pushes.length, 1, 'one session runs at a time');
+      const { partition, owner, done } = node.pushes.shift()!;
       assert.equal(partition, foreign.partition);
-      for (const name of foreign.names) assert.ok(cellar.has(name), 'nothing is dropped yet');
-      shown.push(owner);
+      for (const name of foreign.names) assert.ok(node.has(name), 'nothing is dropped yet');
+      offeredTo.push(owner);
       done(undefined);
     }
-    assert.deepEqual(shown, ownersOf(founding, foreign.partition));
-    cellar.ticks(20);
-    for (const name of foreign.names) assert.equal(cellar.has(name), false);
-    for (const name of own.names) assert.ok(cellar.has(name));
-    assert.equal(cellar.strays.count, 0);
-    assert.equal(cellar.strays.cleaned, 1);
-    assert.equal(cellar.strays.rowsDropped, foreign.names.length);
-    assert.equal(cellar.given.length, 0);
+    assert.deepEqual(offeredTo, ownersOf(initial, foreign.partition));
+    node.ticks(20);
+    for (const name of foreign.names) assert.equal(node.has(name), false);
+    for (const name of own.names) assert.ok(node.has(name));
+    assert.equal(node.orphans.count, 0);
+    assert.equal(node.orphans.cleaned, 1);
+    assert.equal(node.orphans.rowsDropped, foreign.names.length);
+    assert.equal(node.pushes.length, 0);
   });
 
-  it('are found after a start, whoever brought them', () => {
-    const cellar = new Cellar();
+  it('that are already in storage are found after a start', () => {
+    const node = new OrphanFixture();
     const name = foreign.names[0]!;
     const key = rowKeyOf(name);
-    const stamp = { time: wall, logical: 0, actor: 7, counter: 1 };
-    cellar.storage.entries.set(
+    const timestamp = { time: wall, logical: 0, actor: 7, counter: 1 };
+    node.storage.entries.set(
       key,
-      encodeRow(key, { kind: KIND_STRING, value: bytesOf('v'), expireAt: 0 }, stamp),
+      encodeRow(key, { kind: KIND_STRING, value: bytesOf('v'), expireAt: 0 }, timestamp),
     );
-    cellar.ticks(200);
-    assert.equal(cellar.strays.count, 1);
-    assert.equal(cellar.given[0]?.partition, foreign.partition);
+    node.ticks(200);
+    assert.equal(node.orphans.count, 1);
+    assert.equal(node.pushes[0]?.partition, foreign.partition);
   });
 
-  it('that arrive while owners are asked are shown to all of them', () => {
-    const cellar = new Cellar();
-    cellar.put(foreign.names[0]!);
-    cellar.ticks(20);
-    cellar.given.shift()!.done(undefined);
-    cellar.put(foreign.names[1]!);
-    const shown: string[] = [];
-    for (let i = 0; i < 10 && cellar.has(foreign.names[0]!); i++) {
-      for (const { owner, done } of cellar.given.splice(0)) {
-        shown.push(owner);
+  it('that arrive during the sessions are offered to all owners', () => {
+    const node = new OrphanFixture();
+    node.put(foreign.names[0]!);
+    node.ticks(20);
+    node.pushes.shift()!.done(undefined);
+    node.put(foreign.names[1]!);
+    const offeredTo: string[] = [];
+    for (let i = 0; i < 10 && node.has(foreign.names[0]!); i++) {
+      for (const { owner, done } of node.pushes.splice(0)) {
+        offeredTo.push(owner);
         done(undefined);
       }
-      cellar.ticks(20);
+      node.ticks(20);
     }
-    const owners = ownersOf(founding, foreign.partition);
-    assert.deepEqual(shown.slice(-3), owners, 'begun anew with the first');
-    assert.ok(shown.length > 3);
-    assert.equal(cellar.has(foreign.names[1]!), false);
-    assert.equal(cellar.strays.count, 0);
+    const owners = ownersOf(initial, foreign.partition);
+    assert.deepEqual(offeredTo.slice(-3), owners, 'the sessions restart with the first owner');
+    assert.ok(offeredTo.length > 3);
+    assert.equal(node.has(foreign.names[1]!), false);
+    assert.equal(node.orphans.count, 0);
   });
 
-  it('that arrive while others are dropped stay until they were shown', () => {
-    const cellar = new Cellar();
-    for (const name of foreign.names) cellar.put(name);
-    cellar.storage.automatic = false;
+  it('that arrive while others are being dropped stay until they have been offered', () => {
+    const node = new OrphanFixture();
+    for (const name of foreign.names) node.put(name);
+    node.storage.automatic = false;
     const complete = (): void => {
-      while (cellar.storage.pending.length > 0) cellar.storage.complete();
+      while (node.storage.pending.length > 0) node.storage.complete();
     };
-    cellar.tick();
-    for (let i = 0; i < 3; i++) cellar.given.shift()!.done(undefined);
+    node.tick();
+    for (let i = 0; i < 3; i++) node.pushes.shift()!.done(undefined);
     complete();
-    cellar.replica.commit();
+    node.replica.commit();
     complete();
-    cellar.replica.commit();
-    assert.ok(cellar.storage.pending.length > 0, 'a page is on its way out');
-    const again = foreign.names.find((name) => cellar.has(name))!;
-    cellar.put(again, 'newer');
+    node.replica.commit();
+    assert.ok(node.storage.pending.length > 0, 'a page of deletions is in flight');
+    const rewritten = foreign.names.find((name) => node.has(name))!;
+    node.put(rewritten, 'newer');
     complete();
-    cellar.storage.automatic = true;
-    cellar.ticks(20);
-    assert.ok(cellar.has(again), 'the newer row is there, and has to be shown');
-    assert.equal(cellar.given[0]?.owner, ownersOf(founding, foreign.partition)[0]);
-    while (cellar.has(again)) {
-      cellar.given.shift()!.done(undefined);
-      cellar.ticks(20);
+    node.storage.automatic = true;
+    node.ticks(20);
+    assert.ok(node.has(rewritten), 'the newer row stays until it is offered');
+    assert.equal(node.pushes[0]?.owner, ownersOf(initial, foreign.partition)[0]);
+    while (node.has(rewritten)) {
+      node.pushes.shift()!.done(undefined);
+      node.ticks(20);
     }
-    cellar.ticks(20);
-    for (const name of foreign.names) assert.equal(cellar.has(name), false);
+    node.ticks(20);
+    for (const name of foreign.names) assert.equal(node.has(name), false);
   });
 
-  it('stay while an owner does not take them, and while not all members know the epoch', () => {
-    const cellar = new Cellar();
-    cellar.doAllKnow = false;
-    cellar.put(foreign.names[0]!);
-    cellar.ticks(20, 1000);
-    assert.equal(cellar.given.length, 0);
-    cellar.doAllKnow = true;
-    cellar.tick();
+  it('stay while a session fails, and until all members know the epoch', () => {
+    const node = new OrphanFixture();
+    node.allKnowEpoch = false;
+    node.put(foreign.names[0]!);
+    node.ticks(20, 1000);
+    assert.equal(node.pushes.length, 0);
+    node.allKnowEpoch = true;
+    node.tick();
     for (let i = 0; i < 5; i++) {
-      const { done } = cellar.given.shift()!;
+      const { done } = node.pushes.shift()!;
       done(new CodedError('unavailable', 'none', 'it is away'));
-      cellar.tick();
-      assert.equal(cellar.given.length, 0, 'left alone for a while');
-      cellar.tick(1000);
+      node.tick();
+      assert.equal(node.pushes.length, 0, 'the retry is delayed');
+      node.tick(1000);
     }
-    assert.ok(cellar.has(foreign.names[0]!));
+    assert.ok(node.has(foreign.names[0]!));
   });
 
-  it('of a partition that is lost by a change are dropped when it is over, and not while it lasts', () => {
-    const cellar = new Cellar();
-    for (const name of lost.names) cellar.put(name);
+  it('of a partition that moves away are dropped only after the change is complete', () => {
+    const node = new OrphanFixture();
+    for (const name of lost.names) node.put(name);
     for (const topology of [copying, advanceEpoch(copying)]) {
-      cellar.change(topology);
-      cellar.ticks(20, 1000);
-      assert.equal(cellar.given.length, 0);
+      node.change(topology);
+      node.ticks(20, 1000);
+      assert.equal(node.pushes.length, 0);
     }
-    cellar.change(settled);
+    node.change(settled);
     const owners = ownersOf(settled, lost.partition);
     assert.ok(owners.includes('f'));
-    const shown: string[] = [];
-    for (let i = 0; i < 100 && cellar.has(lost.names[0]!); i++) {
-      cellar.tick();
-      for (const { partition, owner, done } of cellar.given.splice(0)) {
+    const offeredTo: string[] = [];
+    for (let i = 0; i < 100 && node.has(lost.names[0]!); i++) {
+      node.tick();
+      for (const { partition, owner, done } of node.pushes.splice(0)) {
         assert.equal(partition, lost.partition);
-        shown.push(owner);
+        offeredTo.push(owner);
         done(undefined);
       }
     }
-    assert.deepEqual(shown, owners);
-    cellar.ticks(20);
-    for (const name of lost.names) assert.equal(cellar.has(name), false);
+    assert.deepEqual(offeredTo, owners);
+    node.ticks(20);
+    for (const name of lost.names) assert.equal(node.has(name), false);
   });
 
-  it('are counted from the moment the owners change, not when it is their turn', () => {
+  it('are counted as soon as ownership changes, before their partitions are examined', () => {
     const partitions = Array.from({ length: partitionCount }, (_, partition) => partition);
     const isLost = (partition: number): boolean =>
-      founding.isHolder(partition, 'a') && !settled.isHolder(partition, 'a');
-    const mostly = partitions.filter(isLost).length;
-    assert.ok(mostly > 4, 'more than are looked after at a time');
-    const cellar = new Cellar(advanceEpoch(copying));
-    cellar.ticks(20);
-    assert.equal(cellar.strays.count, 0, 'what is not held at the start is no news');
-    for (const name of lost.names) cellar.put(name);
-    cellar.doAllKnow = false;
-    cellar.change(settled);
-    cellar.ticks(20);
-    assert.equal(cellar.strays.count, mostly);
-    cellar.doAllKnow = true;
-    cellar.ticks(20);
-    assert.equal(cellar.strays.count, 1, 'most were empty');
+      initial.isHolder(partition, 'a') && !settled.isHolder(partition, 'a');
+    const lostCount = partitions.filter(isLost).length;
+    assert.ok(lostCount > 4, 'more partitions than are processed at a time');
+    const node = new OrphanFixture(advanceEpoch(copying));
+    node.ticks(20);
+    assert.equal(node.orphans.count, 0, 'empty partitions do not count after a start');
+    for (const name of lost.names) node.put(name);
+    node.allKnowEpoch = false;
+    node.change(settled);
+    node.ticks(20);
+    assert.equal(node.orphans.count, lostCount);
+    node.allKnowEpoch = true;
+    node.ticks(20);
+    assert.equal(node.orphans.count, 1, 'most were empty');
     for (let i = 0; i < 3; i++) {
-      cellar.given.shift()!.done(undefined);
-      cellar.ticks(20);
+      node.pushes.shift()!.done(undefined);
+      node.ticks(20);
     }
-    assert.equal(cellar.strays.count, 0);
+    assert.equal(node.orphans.count, 0);
   });
 
-  it('stay if the partition is to be held here again before they are dropped', () => {
-    const cellar = new Cellar(settled);
-    for (const name of lost.names) cellar.put(name);
-    cellar.tick();
-    for (let i = 0; i < 2; i++) cellar.given.shift()!.done(undefined);
-    const [last] = cellar.given.splice(0);
-    cellar.change(
+  it('stay if their partition is assigned to this node again before they are dropped', () => {
+    const node = new OrphanFixture(settled);
+    for (const name of lost.names) node.put(name);
+    node.tick();
+    for (let i = 0; i < 2; i++) node.pushes.shift()!.done(undefined);
+    const [last] = node.pushes.splice(0);
+    node.change(
       new Topology({
         epoch: settled.epoch + 1,
         phase: 'copy',
         members: settled.members,
         read: settled.read,
-        other: founding.read,
+        other: initial.read,
         change: settled.change,
       }),
     );
     last!.done(undefined);
-    cellar.ticks(50, 1000);
-    for (const name of lost.names) assert.ok(cellar.has(name));
-    assert.equal(cellar.strays.count, 0);
+    node.ticks(50, 1000);
+    for (const name of lost.names) assert.ok(node.has(name));
+    assert.equal(node.orphans.count, 0);
   });
 
-  it('are left where they are by a node that is no member any more', () => {
+  it('are kept by a node that is no longer a member', () => {
     const others = members.filter(({ id }) => id !== 'a');
     const read = place(undefined, others, { partitionCount, replicaCount: 3 });
-    const cellar = new Cellar(Topology.bootstrap(others, read));
-    cellar.put(own.names[0]!);
-    cellar.ticks(20, 1000);
-    assert.equal(cellar.given.length, 0);
-    assert.ok(cellar.has(own.names[0]!));
+    const node = new OrphanFixture(Topology.bootstrap(others, read));
+    node.put(own.names[0]!);
+    node.ticks(20, 1000);
+    assert.equal(node.pushes.length, 0);
+    assert.ok(node.has(own.names[0]!));
   });
 
-  it('leave no horizon behind: it would say that they were deleted', () => {
-    const cellar = new Cellar();
-    const { horizons } = cellar.replica;
+  it('are dropped only after their horizon is discarded, which would imply that they were deleted', () => {
+    const node = new OrphanFixture();
+    const { horizons } = node.replica;
     for (const partition of [foreign.partition, own.partition]) {
-      cellar.replica.raiseHorizon(partition, wall - 1000, { stored: () => undefined }, wall);
+      node.replica.raiseHorizon(partition, wall - 1000, { stored: () => undefined }, wall);
     }
-    cellar.put(foreign.names[0]!);
-    cellar.ticks(20);
+    node.put(foreign.names[0]!);
+    node.ticks(20);
     assert.equal(horizons.horizonOf(foreign.partition), wall - 1000);
-    cellar.storage.automatic = false;
-    for (let i = 0; i < 3; i++) cellar.given.shift()!.done(undefined);
-    cellar.replica.commit();
-    const [batch] = cellar.storage.pending;
+    node.storage.automatic = false;
+    for (let i = 0; i < 3; i++) node.pushes.shift()!.done(undefined);
+    node.replica.commit();
+    const [batch] = node.storage.pending;
     assert.ok(batch!.batch.some(({ key }) => key === horizons.metadataKey(foreign.partition)));
     assert.equal(
       batch!.batch.some(({ key }) => key === rowKeyOf(foreign.names[0]!)),
       false,
-      'it is forgotten durably before the first row goes',
+      'the horizon is durably discarded before the first row',
     );
-    cellar.storage.automatic = true;
-    while (cellar.storage.pending.length > 0) cellar.storage.complete();
-    cellar.ticks(20);
-    assert.equal(cellar.has(foreign.names[0]!), false);
+    node.storage.automatic = true;
+    while (node.storage.pending.length > 0) node.storage.complete();
+    node.ticks(20);
+    assert.equal(node.has(foreign.names[0]!), false);
     assert.equal(horizons.horizonOf(foreign.partition), 0);
     assert.equal(horizons.fenceOf(foreign.partition), wall - 1000);
     assert.equal(horizons.horizonOf(own.partition), wall - 1000);
   });
 
-  it('that are damaged go with the others', () => {
-    const cellar = new Cellar();
-    cellar.put(foreign.names[0]!);
-    cellar.storage.entries.set(rowKeyOf(foreign.names[1]!), bytesOf('no'));
-    const rotten = cellar.storage.entries.get(rowKeyOf(foreign.names[0]!))!;
-    rotten[rotten.length - 1]! ^= 1;
-    cellar.ticks(20);
-    for (let i = 0; i < 3; i++) cellar.given.shift()!.done(undefined);
-    cellar.ticks(20);
-    assert.equal(cellar.has(foreign.names[0]!), false);
-    assert.equal(cellar.has(foreign.names[1]!), false);
+  it('that are damaged are dropped with the others', () => {
+    const node = new OrphanFixture();
+    node.put(foreign.names[0]!);
+    node.storage.entries.set(rowKeyOf(foreign.names[1]!), bytesOf('no'));
+    const damaged = node.storage.entries.get(rowKeyOf(foreign.names[0]!))!;
+    damaged[damaged.length - 1]! ^= 1;
+    node.ticks(20);
+    for (let i = 0; i < 3; i++) node.pushes.shift()!.done(undefined);
+    node.ticks(20);
+    assert.equal(node.has(foreign.names[0]!), false);
+    assert.equal(node.has(foreign.names[1]!), false);
   });
 
-  it('of which the engine gives no bytes go too', () => {
-    const cellar = new Cellar();
-    cellar.storage.entries.set(rowKeyOf(foreign.names[0]!), new Uint8Array(0));
-    cellar.storage.getError = new CodedError('corrupt', 'none', 'a value is damaged');
-    cellar.ticks(200);
-    for (let i = 0; i < 3; i++) cellar.given.shift()!.done(undefined);
-    cellar.ticks(20);
-    assert.equal(cellar.has(foreign.names[0]!), false);
-    assert.equal(cellar.strays.count, 0);
+  it('that the engine cannot read are dropped too', () => {
+    const node = new OrphanFixture();
+    node.storage.entries.set(rowKeyOf(foreign.names[0]!), new Uint8Array(0));
+    node.storage.getError = new CodedError('corrupt', 'none', 'a value is damaged');
+    node.ticks(200);
+    for (let i = 0; i < 3; i++) node.pushes.shift()!.done(undefined);
+    node.ticks(20);
+    assert.equal(node.has(foreign.names[0]!), false);
+    assert.equal(node.orphans.count, 0);
   });
 
-  it('that damage in storage shows again are found without a restart', () => {
-    const cellar = new Cellar();
-    cellar.ticks(200);
-    assert.equal(cellar.marks.marked.size, 0);
-    cellar.storage.entries.set(rowKeyOf(foreign.names[0]!), bytesOf('dropped long ago'));
-    cellar.marks.storageReopened();
-    cellar.ticks(200);
-    assert.equal(cellar.strays.count, 1);
-    assert.equal(cellar.given[0]?.partition, foreign.partition);
+  it('that reappear after damage in storage are found without a restart', () => {
+    const node = new OrphanFixture();
+    node.ticks(200);
+    assert.equal(node.marks.marked.size, 0);
+    node.storage.entries.set(rowKeyOf(foreign.names[0]!), bytesOf('dropped long ago'));
+    node.marks.storageReopened();
+    node.ticks(200);
+    assert.equal(node.orphans.count, 1);
+    assert.equal(node.pushes[0]?.partition, foreign.partition);
   });
 
-  it('are looked for by a node whose storage says that it found damage', () => {
+  it('are searched for when the storage of a running node is reopened', () => {
     const cluster = new PumpedCluster({ nodes: 4 });
     const key = cluster.keyNotAt('n1');
     cluster.mustWrite('n2', key, 'v');
     const owner = cluster.table.preferenceList(slotOf(key))[0]!;
-    // The look after the start is over.
+    // The search after the start has finished.
     cluster.advance(3000, 20);
     const { storage } = cluster.machine('n1');
     storage.entries.set(rowKeyOf(key), cluster.stored(owner, key)!);
     cluster.advance(3000, 20);
-    assert.notEqual(cluster.stored('n1', key), undefined, 'nothing else finds it');
+    assert.notEqual(cluster.stored('n1', key), undefined, 'no other mechanism finds the row');
     (storage as Storage).onReopened!();
     cluster.advance(3000, 20);
     assert.equal(cluster.stored('n1', key), undefined);

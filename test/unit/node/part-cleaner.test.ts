@@ -14,7 +14,7 @@ const fieldCount = 40;
 const parts = { headBytes: 150, partBytes: 200, standbyBytes: 1000 };
 const quickHorizons = { horizonIntervalMs: 2000, horizonMarginMs: 5000 };
 
-/** Sets the time to live of a collection, milliseconds. */
+/** Sets the TTL of a collection, in milliseconds. */
 const expire: TransactionFunction = {
   keysOf: ([key]) => [byteString(key!)],
   run(view, [key, ms]) {
@@ -49,8 +49,8 @@ class Hash {
     this.cluster.advance(20);
   }
 
-  run(program: string, ...args: string[]): unknown {
-    const call = this.cluster.update('n2', this.key, program, [this.key, ...args]);
+  run(transaction: string, ...args: string[]): unknown {
+    const call = this.cluster.update('n2', this.key, transaction, [this.key, ...args]);
     for (let i = 0; i < 100 && !call.isDone; i++) this.cluster.advance(10, 10);
     assert.equal(call.error, undefined);
     return call.reply;
@@ -77,36 +77,39 @@ class Hash {
     this.cluster.machine(id).storage.entries.delete(rowKeyOf(this.key));
   }
 
-  letElevenMinutesPass(): void {
+  advanceElevenMinutes(): void {
     for (const { clock } of this.cluster.machines.values()) clock.wallMs += 660_000;
   }
 }
 
-for (const bug of [undefined, 'parts-cleaned-by-timer']) {
-  describe(bug === undefined ? 'the part cleaner keeps a collection' : `${bug} loses a collection`, () => {
-    const check = (size: number): void =>
-      assert.equal(size === fieldCount, bug === undefined, `${size} fields`);
+for (const mutant of [undefined, 'parts-cleaned-by-timer']) {
+  describe(
+    mutant === undefined ? 'the part cleaner keeps a collection' : `${mutant} loses a collection`,
+    () => {
+      const check = (size: number): void =>
+        assert.equal(size === fieldCount, mutant === undefined, `${size} fields`);
 
-    it('whose parts reached a replica without their head', async () => {
-      const hash = new Hash(await nodesWithMutant(bug));
-      hash.cluster.isolate('n1');
-      hash.dropHeadAt('n1');
-      hash.letElevenMinutesPass();
-      hash.cluster.advance(35_000, 100);
-      check(hash.sizeAfterHealing());
-    });
+      it('whose parts reached a replica without their head', async () => {
+        const hash = new Hash(await nodesWithMutant(mutant));
+        hash.cluster.isolate('n1');
+        hash.dropHeadAt('n1');
+        hash.advanceElevenMinutes();
+        hash.cluster.advance(35_000, 100);
+        check(hash.sizeAfterHealing());
+      });
 
-    it('whose expiry was extended across a network partition', async () => {
-      const hash = new Hash(await nodesWithMutant(bug));
-      hash.run('expire', '60000');
-      hash.cluster.isolate('n1');
-      hash.cluster.advance(2000, 100);
-      hash.run('expire', '3600000');
-      hash.letElevenMinutesPass();
-      hash.cluster.advance(35_000, 100);
-      check(hash.sizeAfterHealing());
-    });
-  });
+      it('whose expiry was extended across a network partition', async () => {
+        const hash = new Hash(await nodesWithMutant(mutant));
+        hash.run('expire', '60000');
+        hash.cluster.isolate('n1');
+        hash.cluster.advance(2000, 100);
+        hash.run('expire', '3600000');
+        hash.advanceElevenMinutes();
+        hash.cluster.advance(35_000, 100);
+        check(hash.sizeAfterHealing());
+      });
+    },
+  );
 }
 
 describe('the part cleaner', () => {
@@ -120,7 +123,7 @@ describe('the part cleaner', () => {
     assert.equal(hash.sizeAfterHealing(), fieldCount);
   });
 
-  it('asks the other replicas for a missing head, also behind the horizon', () => {
+  it('keeps parts whose head is missing locally while the other replicas are unreachable, even behind the horizon', () => {
     const hash = new Hash({ limits: quickHorizons });
     hash.cluster.advance(15_000, 100);
     hash.cluster.isolate('n1');
