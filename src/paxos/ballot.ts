@@ -6,8 +6,8 @@
  * distinguishes attempts of one node in one round.
  */
 
-import type { ByteReader, ByteString, ByteWriter } from '../base/bytes.ts';
-import { byteString, bytesOf, isTextAt, utf8Bytes, utf8Text } from '../base/bytes.ts';
+import type { ByteReader, ByteWriter } from '../base/bytes.ts';
+import { byteString, bytesOf, utf8Bytes, utf8Text } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 
 export interface Ballot {
@@ -35,57 +35,17 @@ export function isBelow(ballot: Ballot, other: Ballot | undefined): boolean {
   return other !== undefined && compareBallots(ballot, other) < 0;
 }
 
-/** Caches the wire encoding of node ids, since many ballots share few nodes. */
-const names: Map<string, ByteString> = new Map();
-const namesMax = 1000;
-
-function nameBytes(node: string): ByteString {
-  let name = names.get(node);
-  if (name === undefined) {
-    name = byteString(utf8Bytes(node));
-    if (names.size < namesMax) names.set(node, name);
-  }
-  return name;
-}
-
-/** The reverse cache, for decoding. */
-const nodes: Map<ByteString, string> = new Map();
-
-function nodeNamed(name: ByteString): string {
-  let node = nodes.get(name);
-  if (node === undefined) {
-    node = utf8Text(bytesOf(name));
-    if (nodes.size < namesMax) nodes.set(name, node);
-  }
-  return node;
-}
-
-/** Recently decoded ballots, indexed by a hash. Every message about a record repeats its ballot. */
-const decoded: ({ readonly ballot: Ballot; readonly name: ByteString } | undefined)[] = new Array(8192).fill(
-  undefined,
-);
-
 export function writeBallot(writer: ByteWriter, ballot: Ballot): void {
   writer.u32(ballot.round);
   writer.u32(ballot.draw);
-  writer.text(nameBytes(ballot.node));
+  writer.text(byteString(utf8Bytes(ballot.node)));
 }
 
 /** @throws CodedError `protocol` for an invalid ballot */
 export function readBallot(reader: ByteReader): Ballot {
   const round = reader.u32();
   const draw = reader.u32();
-  const length = reader.u16();
-  if (round === 0 || length > nodeBytesMax) throw new CodedError('protocol', 'none', 'not a ballot');
-  reader.skip(length);
-  const at = reader.offset - length;
-  const index = (draw + round) & (decoded.length - 1);
-  const known = decoded[index];
-  const isSameAttempt = known !== undefined && known.ballot.round === round && known.ballot.draw === draw;
-  if (isSameAttempt && known.name.length === length && isTextAt(reader.bytes, at, known.name))
-    return known.ballot;
-  const name = byteString(reader.bytes, at, reader.offset);
-  const ballot = { round, node: nodeNamed(name), draw };
-  decoded[index] = { ballot, name };
-  return ballot;
+  const name = reader.text();
+  if (round === 0 || name.length > nodeBytesMax) throw new CodedError('protocol', 'none', 'not a ballot');
+  return { round, node: utf8Text(bytesOf(name)), draw };
 }
