@@ -45,11 +45,6 @@ export interface BatchOwner {
   later(batch: Batch, proceed: () => void, isDue?: Condition): void;
 }
 
-interface UnborrowedKey {
-  readonly rowKey: RowKey;
-  readonly isAnswered: Condition;
-}
-
 /** The deadline of a job that has had to start again more often is not extended. */
 const restartsMax = 2;
 
@@ -64,8 +59,8 @@ export class Batch implements BatchKeys, RunningBatch {
   readonly #states: Map<ByteString, KeyState> = new Map();
   /** The keys that are assumed absent until they have been fetched, so that one run finds many of them. */
   readonly #guesses: Map<ByteString, KeyState> = new Map();
-  /** Those of them whose partitions have been requested. */
-  readonly #unborrowed: UnborrowedKey[] = [];
+  /** Those of them whose partitions have been requested, each with the condition that its owner has answered. */
+  readonly #unborrowed: Map<RowKey, Condition> = new Map();
   /** The job that is running, and why it cannot finish in this run. */
   #job: Job | undefined = undefined;
   #obstacle: 'none' | 'wait' | 'next-batch' = 'none';
@@ -260,8 +255,7 @@ export class Batch implements BatchKeys, RunningBatch {
 
   /** The slot of each key that the batch has accessed. A loan that it still awaits may depend on the recall of an earlier one. */
   get slots(): readonly number[] {
-    const unborrowed = new Set(this.#unborrowed.map(({ rowKey }) => rowKey));
-    return this.states.flatMap(({ rowKey }) => (unborrowed.has(rowKey) ? [] : rowKeySlot(rowKey)));
+    return this.states.flatMap(({ rowKey }) => (this.#unborrowed.has(rowKey) ? [] : rowKeySlot(rowKey)));
   }
 
   /** @throws CodedError if the key is not for this leader */
@@ -280,7 +274,7 @@ export class Batch implements BatchKeys, RunningBatch {
         this.#await(access);
       else {
         this.#guesses.set(key, state);
-        this.#unborrowed.push({ rowKey: state.rowKey, isAnswered: access });
+        this.#unborrowed.set(state.rowKey, access);
       }
       return isDeclared ? undefined : state;
     }
@@ -374,7 +368,7 @@ export class Batch implements BatchKeys, RunningBatch {
       this.#isUnfinished ||= this.#unopened.length > 0;
       this.#lock();
       this.#unopened = [];
-      if (this.#unborrowed.length > 0) this.#awaitLoans();
+      if (this.#unborrowed.size > 0) this.#awaitLoans();
       else this.#fetchGuesses();
     } else if (this.#unopened.length > 0) {
       const [state] = this.#unopened as [KeyState];
@@ -395,27 +389,25 @@ export class Batch implements BatchKeys, RunningBatch {
    * then need the loan for the job after it.
    */
   #awaitLoans(): void {
-    const { loans } = this.#owner;
-    const awaited = this.#unborrowed;
-    const isHeld = ({ rowKey }: UnborrowedKey): boolean => loans.cacheOf(this.lane, rowKey) !== undefined;
-    this.#owner.later(
-      this,
-      () => (this.isStale || !awaited.splice(0).every(isHeld) ? this.#restart() : this.#fetchGuesses()),
-      () => this.isStale || awaited.every(({ isAnswered }) => isAnswered()),
-    );
+    const awaited = [...this.#unborrowed];
+    const proceed = (): void => {
+      this.#unborrowed.clear();
+      if (this.isStale || !awaited.every(([rowKey]) => this.#owner.loans.isHeld(this.lane, rowKey)))
+        this.#restart();
+      else this.#fetchGuesses();
+    };
+    this.#owner.later(this, proceed, () => this.isStale || awaited.every(([, isAnswered]) => isAnswered()));
   }
 
   #fetchGuesses(): void {
-    const { draft, loans } = this.#owner;
     const states = [...this.#guesses.values()].map(({ key, policy }) => this.#newState(key, policy));
-    // A loan may end and begin again meanwhile.
-    const caches = states.map(({ rowKey }) => loans.cacheOf(this.lane, rowKey));
-    const done = (): void => {
-      for (const [at, { rowKey, row, error }] of states.entries())
-        if (error === undefined) caches[at]?.set(rowKey, row);
-      this.#resume(states);
-    };
-    fetchRows(draft, this.lane, states, () => this.deadline, done);
+    fetchRows(
+      this.#owner,
+      this.lane,
+      states,
+      () => this.deadline,
+      () => this.#resume(states),
+    );
   }
 
   /** The results stand if every guess was right, as for the keys of a new job in a queue. Otherwise the jobs run again. */

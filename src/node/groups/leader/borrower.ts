@@ -128,12 +128,21 @@ export class Borrower {
     );
   }
 
-  /** Returns the cache for a row, if that is borrowed. */
-  cacheOf(lane: NodeContext, rowKey: RowKey): BorrowedRows | undefined {
+  /** Returns true if another group has lent a row's partition, and this leader still uses that loan. */
+  isHeld(lane: NodeContext, rowKey: RowKey): boolean {
+    return this.#heldLoanOf(lane, rowKey) !== undefined;
+  }
+
+  #heldLoanOf(lane: NodeContext, rowKey: RowKey): Loan | undefined {
     const loan = this.#loans.size === 0 ? undefined : this.#loans.get(unitOf(lane, rowKeySlot(rowKey)));
-    if (loan?.phase !== 'held' || loan.owner.id === this.#draft.replica.group.id) return undefined;
-    loan.cache ??= new BorrowedRows(this.#cacheBudget);
-    return loan.cache;
+    return loan?.phase === 'held' && loan.owner.id !== this.#draft.replica.group.id ? loan : undefined;
+  }
+
+  /** Returns the cache for a row, if its loan `isHeld`. */
+  cacheOf(lane: NodeContext, rowKey: RowKey): BorrowedRows | undefined {
+    const loan = this.#heldLoanOf(lane, rowKey);
+    if (loan !== undefined) loan.cache ??= new BorrowedRows(this.#cacheBudget);
+    return loan?.cache;
   }
 
   #checkBacklog(recipient: Group | undefined): void {

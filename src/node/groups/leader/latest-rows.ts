@@ -19,6 +19,7 @@ import type { KeyState } from '../../requests/batches/transaction-view.ts';
 import { Prefetch } from '../../requests/prefetch.ts';
 import { returnedFor } from '../../requests/returned-request.ts';
 import type { BorrowedRows } from './borrowed-rows.ts';
+import type { Borrower } from './borrower.ts';
 import type { Draft } from './draft.ts';
 
 const parallelReadsMax = 256;
@@ -76,20 +77,25 @@ export function readAtOnce(
   return true;
 }
 
-/** Loads the rows for which `readAtOnce` has returned false, or sets their errors. The keys must be locked. */
+/** Loads the rows for which `readAtOnce` has returned false, or sets their errors, and caches the borrowed ones. The keys must be locked. */
 export function fetchRows(
-  draft: Draft,
+  { draft, loans }: { readonly draft: Draft; readonly loans: Borrower },
   lane: NodeContext,
   states: readonly KeyState[],
   deadline: () => number,
   done: () => void,
 ): void {
+  // A loan may end and begin again meanwhile.
+  const caches = states.map(({ rowKey }) => loans.cacheOf(lane, rowKey));
   const fetchFrom = (first: number): void => {
     const window = states.slice(first, first + parallelReadsMax);
     let left = window.length;
-    if (left === 0) done();
     for (const state of window)
       fetchRow(draft, lane, state, deadline(), () => --left === 0 && fetchFrom(first + window.length));
+    if (window.length > 0) return;
+    for (const [at, { rowKey, row, error }] of states.entries())
+      if (error === undefined) caches[at]?.set(rowKey, row);
+    done();
   };
   fetchFrom(0);
 }
