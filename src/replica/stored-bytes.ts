@@ -51,7 +51,7 @@ export function damagedStored(storage: Storage, rowKey: RowKey): Uint8Array | un
  * Reads a checksummed metadata record. If the engine reports corruption, returns an empty array, which fails
  * the caller's checksum like any other damage instead of preventing startup.
  */
-export function readMetadata(storage: Storage, key: ByteString): Uint8Array | undefined {
+export function readMetadata(storage: Pick<Storage, 'get'>, key: ByteString): Uint8Array | undefined {
   try {
     return storage.get(key);
   } catch (error) {

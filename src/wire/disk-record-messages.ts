@@ -11,9 +11,7 @@
  */
 
 import type { ByteReader, ByteWriter } from '../base/bytes.ts';
-import { writeFamilyHeader } from './messages.ts';
-
-const timestampBytes = 20;
+import { TIMESTAMP_BYTES, writeFamilyHeader } from './messages.ts';
 
 export const DISK_RECORD_REQUEST = 60;
 export const DISK_RECORD_REPLY = 61;
@@ -81,6 +79,6 @@ export function readDiskRecordReply(reader: ByteReader): {
   readonly flushedUpTo: Uint8Array;
   readonly record: DiskRecord | undefined;
 } {
-  const flushedUpTo = reader.raw(timestampBytes);
+  const flushedUpTo = reader.raw(TIMESTAMP_BYTES);
   return { flushedUpTo, record: reader.u8() === 0 ? undefined : readDiskRecord(reader) };
 }

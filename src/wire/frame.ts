@@ -139,8 +139,8 @@ export class FrameOrder {
 
   /** Records a checked frame. Returns false if it is a duplicate or out of order and must be dropped. */
   accept(frame: Uint8Array): boolean {
-    const bootId = readU32(frame, bootIdAt);
-    const sequence = readU48(frame, sequenceAt);
+    const bootId = frameBootId(frame);
+    const sequence = frameSequence(frame);
     this.isFirst = bootId !== this.#bootId;
     this.hasRestarted = this.isFirst && this.#bootId !== undefined;
     if (this.isFirst) {

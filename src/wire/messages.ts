@@ -1,7 +1,7 @@
 /**
  * The core messages between nodes, and their encoding.
  *
- * This is the hot path. Encoders write directly into the frame for a peer, and `decodeMessages` calls one
+ * Encoders write directly into the frame for a peer, and `decodeMessages` calls one
  * `MessageHandler` method per message without building message objects.
  *
  * A request carries an `id` chosen by its sender, which the reply echoes. Timeouts are relative (milliseconds
@@ -38,7 +38,7 @@ const DATABASE_FLUSH_MARK = 19;
 /** One byte without an id. It directs the next message to the receiver's site lane. */
 const IN_SITE = 255;
 
-const TIMESTAMP_BYTES = 20;
+export const TIMESTAMP_BYTES = 20;
 /** Flags of a READ. */
 const readTimestampOnly = 1;
 const readStrict = 2;
@@ -458,44 +458,21 @@ function decodeMessage<Peer>(reader: ByteReader, peer: Peer, handler: MessageHan
     case FLUSH_MARK:
       handler.flushedUpTo(peer, id, reader.raw(TIMESTAMP_BYTES), undefined);
       return;
-    default:
-      decodeRareMessage(type, id, reader, peer, handler);
-  }
-}
-
-function decodeRareMessage<Peer>(
-  type: number,
-  id: number,
-  reader: ByteReader,
-  peer: Peer,
-  handler: MessageHandler<Peer>,
-): void {
-  switch (type) {
     case FORWARD: {
-      const timeoutMs = reader.u16();
-      const r = reader.u8();
-      const w = reader.u8();
-      const flags = reader.u8();
-      const strict = (flags & 1) !== 0;
-      const siblings = (flags & 2) !== 0;
-      const siblingsError = (flags & 4) !== 0;
-      const ttlMs = (flags & 8) !== 0 ? reader.u48() : 0;
-      const kind = reader.u8();
-      const key = reader.text();
-      const isExtensible = (flags & 32) !== 0;
+      const [timeoutMs, r, w, flags] = [reader.u16(), reader.u8(), reader.u8(), reader.u8()];
       const header = {
         id,
         timeoutMs,
         r,
         w,
-        strict,
-        siblings,
-        siblingsError,
-        ttlMs,
-        kind,
-        key,
+        strict: (flags & 1) !== 0,
+        siblings: (flags & 2) !== 0,
+        siblingsError: (flags & 4) !== 0,
+        ttlMs: (flags & 8) !== 0 ? reader.u48() : 0,
+        kind: reader.u8(),
+        key: reader.text(),
         leaderless: (flags & 16) !== 0,
-        isExtensible,
+        isExtensible: (flags & 32) !== 0,
         path: (flags >> 6) % 3,
       };
       handler.forward(peer, header, reader.blobReader());

@@ -5,9 +5,7 @@
  */
 
 import type { ByteReader, ByteString, ByteWriter } from '../base/bytes.ts';
-import { writeFamilyHeader } from './messages.ts';
-
-const timestampBytes = 20;
+import { TIMESTAMP_BYTES, writeFamilyHeader } from './messages.ts';
 
 /** u8 1 for a linearizable request, then the head row's key followed by one series. */
 export const LIST = 140;
@@ -45,7 +43,7 @@ export function readListed(reader: ByteReader): Map<ByteString, Uint8Array> {
   const parts: Map<ByteString, Uint8Array> = new Map();
   for (let left = reader.u32(); left > 0; left--) {
     const element = reader.text();
-    parts.set(element, reader.raw(timestampBytes).slice());
+    parts.set(element, reader.raw(TIMESTAMP_BYTES).slice());
   }
   return parts;
 }

@@ -61,7 +61,7 @@ export interface WireAccept extends WirePrepare {
 export function readAccept(reader: ByteReader): WireAccept {
   const epoch = reader.u32();
   const ballot = readBallot(reader);
-  return { epoch, ballot, value: readValue(reader) };
+  return { epoch, ballot, value: readTopology(reader) };
 }
 
 /** Writes an acceptor's reply: PROMISE, ACCEPTED or REFUSED. */
@@ -99,10 +99,11 @@ function readVote(reader: ByteReader): Vote | undefined {
   if (voted > 1) throw new CodedError('protocol', 'none', 'invalid vote flag in a promise');
   if (voted === 0) return undefined;
   const ballot = readBallot(reader);
-  return { ballot, value: readValue(reader) };
+  return { ballot, value: readTopology(reader) };
 }
 
-function readValue(reader: ByteReader): Uint8Array {
+/** Returns a copy of an encoded topology. @throws CodedError `protocol` */
+export function readTopology(reader: ByteReader): Uint8Array {
   const value = reader.blob();
   if (value.length > VALUE_BYTES_MAX) {
     throw new CodedError('protocol', 'none', `a topology of ${value.length} bytes`);
@@ -113,11 +114,6 @@ function readValue(reader: ByteReader): Uint8Array {
 export function writeTopology(writer: ByteWriter, value: Uint8Array): void {
   writeFamilyHeader(writer, TOPOLOGY_TOPOLOGY, 0);
   writer.blob(value);
-}
-
-/** Returns a copy of the encoded topology. @throws CodedError `protocol` */
-export function readTopology(reader: ByteReader): Uint8Array {
-  return readValue(reader);
 }
 
 export function writeAsk(writer: ByteWriter, epoch: number): void {

@@ -15,13 +15,12 @@
  * members that do not know the epoch yet (`graceful-leave.ts`).
  */
 
-import type { ByteReader, ByteWriter } from '../../base/bytes.ts';
+import type { ByteReader } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { AcceptorAnswer } from '../../paxos/acceptor.ts';
 import type { Ballot } from '../../paxos/ballot.ts';
 import type { Random } from '../../ports/random.ts';
 import type { Storage } from '../../ports/storage.ts';
-import type { NodeId } from '../../ports/transport.ts';
 import { decodeTopology, encodedEpoch, encodeTopology } from '../../topology/codec.ts';
 import type { TopologyRequest } from '../../topology/request.ts';
 import type { Topology } from '../../topology/topology.ts';
@@ -118,12 +117,12 @@ export class TopologyHandler implements FamilyHandler {
     );
     this.#driver = new TopologyDriver(context, random, {
       prepare: (to, epoch, ballot) => {
-        const writer = this.#writerTo(to);
+        const writer = context.links.writerTo(to);
         if (to === context.self) this.#voteOwn(epoch, ballot, undefined);
         else if (writer !== undefined) writePrepare(writer, epoch, ballot);
       },
       accept: (to, epoch, ballot, value) => {
-        const writer = this.#writerTo(to);
+        const writer = context.links.writerTo(to);
         if (to === context.self) this.#voteOwn(epoch, ballot, value);
         else if (writer !== undefined) writeAccept(writer, epoch, ballot, value);
       },
@@ -497,12 +496,7 @@ export class TopologyHandler implements FamilyHandler {
   }
 
   #send(link: Link, epoch: number, answer: AcceptorAnswer): void {
-    const writer = this.#writerTo(link.member.id);
+    const writer = this.#context.links.writerTo(link.member.id);
     if (writer !== undefined) writeAnswer(writer, epoch, answer);
-  }
-
-  #writerTo(id: NodeId): ByteWriter | undefined {
-    const link = this.#context.links.get(id);
-    return link === undefined ? undefined : this.#context.links.writer(link);
   }
 }

@@ -10,6 +10,7 @@ import { CodedError } from '../../base/errors.ts';
 import type { AcceptorState } from '../../paxos/acceptor.ts';
 import { decodeAcceptor, encodeAcceptor } from '../../paxos/acceptor.ts';
 import type { Storage } from '../../ports/storage.ts';
+import { readMetadata } from '../../replica/stored-bytes.ts';
 import { META_PREFIX } from '../../rows/key.ts';
 import { decodeTopology } from '../../topology/codec.ts';
 import { Topology } from '../../topology/topology.ts';
@@ -27,9 +28,9 @@ export interface StoredTopology {
 
 /** @throws CodedError if the storage read fails for a reason other than damage. */
 export function storedTopology(storage: Pick<Storage, 'get'>): StoredTopology {
-  const record = readRecord(storage, topologyKey);
+  const record = readMetadata(storage, topologyKey);
   if (record === undefined) return { topology: undefined, isDamaged: false };
-  const body = record === 'damaged' ? undefined : verifiedBody(record);
+  const body = verifiedBody(record);
   if (body === undefined) return { topology: undefined, isDamaged: true };
   try {
     return { topology: decodeTopology(body), isDamaged: false };
@@ -42,15 +43,6 @@ export function storedTopology(storage: Pick<Storage, 'get'>): StoredTopology {
 /** Builds the metadata record for an encoded epoch. */
 export function encodeTopologyRecord(value: Uint8Array): Uint8Array {
   return withChecksum(value);
-}
-
-function readRecord(storage: Pick<Storage, 'get'>, key: ByteString): Uint8Array | 'damaged' | undefined {
-  try {
-    return storage.get(key);
-  } catch (error) {
-    if (error instanceof CodedError && error.code === 'corrupt') return 'damaged';
-    throw error;
-  }
 }
 
 /**

@@ -29,8 +29,8 @@ import type { NodeContext } from '../../context/context.ts';
 import { deadlineError, quorumError } from '../../context/context.ts';
 import { InFlightRequest } from '../../scheduling/in-flight-requests.ts';
 import type { LocalScans } from './local-scans.ts';
+import { HASH_SPAN } from './slot-order.ts';
 
-const hashSpan = 0x1_0000_0000;
 /** The most runs of slots that one page covers. A run is a range of slots with the same replicas. */
 const runsMax = 64;
 /** A page ends after this many bytes of keys. */
@@ -96,8 +96,8 @@ export class ClusterScan extends InFlightRequest {
     this.#local = local;
     this.#database = database;
     const slot = database === undefined || database === 0 ? undefined : databaseSlot(database);
-    this.#cursor = slot === undefined ? cursor : Math.max(cursor, slot * hashSpan);
-    this.#end = (slot === undefined ? SLOT_COUNT : slot + 1) * hashSpan;
+    this.#cursor = slot === undefined ? cursor : Math.max(cursor, slot * HASH_SPAN);
+    this.#end = (slot === undefined ? SLOT_COUNT : slot + 1) * HASH_SPAN;
     this.#count = count;
     this.#rRequested = r;
     this.#done = done;
@@ -111,7 +111,7 @@ export class ClusterScan extends InFlightRequest {
 
   /** Requests the run at the cursor: the longest range of slots with the same replicas. */
   #askRun(): void {
-    const slot = Math.floor(this.#cursor / hashSpan);
+    const slot = Math.floor(this.#cursor / HASH_SPAN);
     const replicas = this.#table.preferenceList(slot);
     this.#slotEnd = this.#runEnd(slot, replicas);
     this.#r = quorumOf(this.#rRequested, replicas.length);
@@ -138,7 +138,7 @@ export class ClusterScan extends InFlightRequest {
   /** Asks further replicas, each once per run, until R replies are possible. Fails if there are too few. */
   #askEnough(): void {
     while (!this.#finished && this.#pages.length + this.#waiting.length < this.#r) {
-      const { selfIsReplica, remotesLive } = this.#context.plans.of(Math.floor(this.#cursor / hashSpan));
+      const { selfIsReplica, remotesLive } = this.#context.plans.of(Math.floor(this.#cursor / HASH_SPAN));
       const replicas = selfIsReplica ? [this.#context.self, ...remotesLive] : remotesLive;
       const peer = replicas.find((id) => !this.#asked.includes(id));
       if (peer === undefined) {
@@ -155,7 +155,7 @@ export class ClusterScan extends InFlightRequest {
   #ask(peer: NodeId): void {
     const context = this.#context;
     if (peer === context.self) {
-      if (!context.readiness.mayList(Math.floor(this.#cursor / hashSpan), this.#slotEnd)) {
+      if (!context.readiness.mayList(Math.floor(this.#cursor / HASH_SPAN), this.#slotEnd)) {
         this.refusedBy(peer, 'unavailable');
         return;
       }
@@ -177,7 +177,7 @@ export class ClusterScan extends InFlightRequest {
   /** Returns the end of the run of slots from `slot` that have the same replicas, in any order. */
   #runEnd(slot: number, replicas: readonly NodeId[]): number {
     const step = SLOT_COUNT / this.#table.partitionCount;
-    const last = this.#end / hashSpan;
+    const last = this.#end / HASH_SPAN;
     let end = Math.floor(slot / step) * step + step;
     while (end < last) {
       const next = this.#table.preferenceList(end);
@@ -191,7 +191,7 @@ export class ClusterScan extends InFlightRequest {
     const at = this.#waiting.indexOf(peer);
     if (this.#finished || at < 0) return;
     // Ignore a duplicate or invalid reply.
-    if (cursorNext <= this.#cursor || cursorNext > this.#slotEnd * hashSpan) return;
+    if (cursorNext <= this.#cursor || cursorNext > this.#slotEnd * HASH_SPAN) return;
     this.#waiting.splice(at, 1);
     this.#pages.push({ cursorNext, rows });
     if (this.#pages.length === this.#r) this.#mergePages();

@@ -16,8 +16,7 @@ import type { Requests } from '../requests.ts';
 import { ClusterFlush } from './cluster-flush.ts';
 import { ClusterCount, ClusterScan } from './cluster-scan.ts';
 import type { LocalScans } from './local-scans.ts';
-
-const hashSpan = 0x1_0000_0000;
+import { HASH_SPAN } from './slot-order.ts';
 
 /** The default timeout of a scan or count, in milliseconds. */
 const scanTimeoutMs = 30_000;
@@ -45,7 +44,7 @@ export class KeyspaceRequests {
       done(refusal, undefined);
       return;
     }
-    if (!(cursor >= 0 && cursor < SLOT_COUNT * hashSpan)) {
+    if (!(cursor >= 0 && cursor < SLOT_COUNT * HASH_SPAN)) {
       done(undefined, { cursor: 0, entries: [] });
       return;
     }

@@ -26,9 +26,15 @@ import { isSiblingsRow, liveVersions, visibleKind } from '../../../rows/siblings
 import type { ScanRow } from '../../../wire/messages.ts';
 import type { CountDone } from '../../api/api.ts';
 import type { GroupsApi } from '../../interfaces/groups.ts';
-import { CACHED_ROWS_MAX, type Pass, type ScannedRow, SlotOrder, scanPositionOf } from './slot-order.ts';
+import {
+  CACHED_ROWS_MAX,
+  HASH_SPAN,
+  type Pass,
+  type ScannedRow,
+  SlotOrder,
+  scanPositionOf,
+} from './slot-order.ts';
 
-const hashSpan = 0x1_0000_0000;
 const pageEntries = 512;
 const countEntries = 2048;
 /** An upper bound on how long a write stays in flight, in milliseconds. */
@@ -149,7 +155,7 @@ export class LocalScans {
   scan(cursor: number, slotEnd: number, count: number, wanted: IsWanted, done: LocalScanDone): void {
     this.afterApplied(
       () => this.#scan(cursor, slotEnd, count, wanted, done),
-      Math.floor(cursor / hashSpan),
+      Math.floor(cursor / HASH_SPAN),
       slotEnd,
     );
   }
@@ -160,7 +166,7 @@ export class LocalScans {
       done(refusal, cursor, []);
       return;
     }
-    const slot = Math.floor(cursor / hashSpan);
+    const slot = Math.floor(cursor / HASH_SPAN);
     const rows = Math.max(1, Math.min(pageRowsMax, count));
     const { changes } = this.#replica.flushes;
     const cached = this.#order.page(cursor, rows, pageKeyBytesMax, changes);
@@ -214,7 +220,7 @@ export class LocalScans {
       if (entries.length === limit) {
         this.#later(() => this.#scanPage(state, `${entries.at(-1)!.key}\x00`));
       } else if (!this.#closeSlot(state)) {
-        state.done(undefined, state.slotEnd * hashSpan, state.rows);
+        state.done(undefined, state.slotEnd * HASH_SPAN, state.rows);
       }
     });
   }
@@ -248,7 +254,7 @@ export class LocalScans {
       state.keyBytes += row.key.length;
     }
     if (state.rows.length < state.count && state.keyBytes < pageKeyBytesMax) return false;
-    state.done(undefined, (state.slot + 1) * hashSpan, state.rows);
+    state.done(undefined, (state.slot + 1) * HASH_SPAN, state.rows);
     return true;
   }
 
@@ -303,7 +309,7 @@ export class LocalScans {
   }
 
   #count(ranges: readonly number[], wanted: IsWanted, done: CountDone): void {
-    if (ranges.length > 0 && ranges[0]! >= SLOT_COUNT) {
+    if (ranges[0]! >= SLOT_COUNT) {
       this.#countDatabases(ranges, 0, wanted, done);
       return;
     }

@@ -11,7 +11,8 @@ import { murmur3 } from '../../../base/murmur3.ts';
 import { type RowKey, rowKeyElement, rowKeySlot, rowKeyUserKey } from '../../../rows/key.ts';
 import type { ScanRow } from '../../../wire/messages.ts';
 
-const hashSpan = 0x1_0000_0000;
+/** The number of scan positions in one slot. */
+export const HASH_SPAN = 0x1_0000_0000;
 /** Smaller slots are not cached. */
 const cachedRowsMin = 1000;
 /** The most cached rows, at about 250 bytes each. A larger slot is read again when they are used up. */
@@ -50,7 +51,7 @@ export interface Page {
 
 /** Returns a key's position in scan order. */
 export function scanPositionOf(slot: number, key: string): number {
-  return slot * hashSpan + murmur3(key);
+  return slot * HASH_SPAN + murmur3(key);
 }
 
 export class SlotOrder {
@@ -89,7 +90,7 @@ export class SlotOrder {
     this.#pass = undefined;
     if (rows.length < cachedRowsMin) return;
     // The last row may share its position with rows that were trimmed.
-    const end = rows.length < CACHED_ROWS_MAX ? (pass.slot + 1) * hashSpan : rows.at(-1)!.position;
+    const end = rows.length < CACHED_ROWS_MAX ? (pass.slot + 1) * HASH_SPAN : rows.at(-1)!.position;
     this.#cached = { ...pass, from, end, rows };
     this.#usedAt = this.#wall();
   }
