@@ -10,7 +10,7 @@ import type { NodeId, Transport } from '../ports/transport.ts';
 import { checkFrame, frameEpoch } from '../wire/frame.ts';
 import { decodeMessages } from '../wire/messages.ts';
 import type { NodeContext } from './context/context.ts';
-import type { FamilyHandler } from './peers/handler.ts';
+import type { NodeListener } from './peers/handler.ts';
 import type { Link } from './peers/links.ts';
 import type { PeerHandler } from './requests/peer-handler.ts';
 import type { TopologyHandler } from './topology/topology-handler.ts';
@@ -21,7 +21,7 @@ export interface FrameListeners {
   /** Handles the messages. */
   readonly peers: PeerHandler;
   readonly topology: TopologyHandler;
-  readonly handlers: readonly FamilyHandler[];
+  readonly handlers: readonly NodeListener[];
 }
 
 export class FrameReceiver {

@@ -11,14 +11,7 @@ import type { ByteReader } from '../../base/bytes.ts';
 import type { Topology } from '../../topology/topology.ts';
 import type { Link } from './links.ts';
 
-export interface FamilyHandler {
-  /** The family of its messages: their type divided by ten (`src/wire/messages.ts`). */
-  readonly family: number;
-  /**
-   * Handles a message. It must consume exactly the message's body.
-   * @throws CodedError `protocol` for a malformed message; the connection is then reset.
-   */
-  message(link: Link, type: number, id: number, reader: ByteReader): void;
+export interface NodeListener {
   /** Called every 5 to 40 ms ("Ticks" in docs/internals/runtime.md), with the monotonic time in milliseconds. */
   tick?(now: number): void;
   /** Called when frames from a peer were lost. They may have held an awaited reply. */
@@ -32,4 +25,14 @@ export interface FamilyHandler {
    * are.
    */
   topologyChanged?(before: Topology, now: Topology): void;
+}
+
+export interface FamilyHandler extends NodeListener {
+  /** The family of its messages: their type divided by ten (`src/wire/messages.ts`). */
+  readonly family: number;
+  /**
+   * Handles a message. It must consume exactly the message's body.
+   * @throws CodedError `protocol` for a malformed message; the connection is then reset.
+   */
+  message(link: Link, type: number, id: number, reader: ByteReader): void;
 }

@@ -4,14 +4,13 @@
  * (`src/node/recovery/rebuild.ts`) copies the partitions that this node gains.
  */
 
-import { CodedError } from '../../base/errors.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { isReturningFromSwitch } from '../../topology/changes.ts';
 import type { RebalanceStats } from '../api/rebalance-stats.ts';
 import type { NodeContext } from '../context/context.ts';
 import { knowsEpoch } from '../context/known-epoch.ts';
-import type { FamilyHandler } from '../peers/handler.ts';
+import type { NodeListener } from '../peers/handler.ts';
 import type { Rebuild } from '../recovery/rebuild.ts';
 import type { OrphanMarks } from '../repair/orphan-marks.ts';
 import { OrphanedRows, type OrphanReceivers } from './orphaned-rows.ts';
@@ -28,8 +27,7 @@ export interface RebalanceDependencies {
   readonly orphans: OrphanMarks;
 }
 
-export class RebalanceHandler implements FamilyHandler {
-  readonly family: number = 9;
+export class RebalanceHandler implements NodeListener {
   readonly #context: NodeContext;
   readonly #deps: RebalanceDependencies;
   readonly #orphans: OrphanedRows;
@@ -117,9 +115,5 @@ export class RebalanceHandler implements FamilyHandler {
     for (const { owners } of this.#deps.rebuild.moves.values()) for (const id of owners) needed.add(id);
     for (const { id } of topology.members) if (!knowsEpoch(this.#context, id)) needed.add(id);
     return [...needed].filter((id) => !links.isLive(id)).sort();
-  }
-
-  message(): void {
-    throw new CodedError('protocol', 'none', 'the rebalancing family has no messages');
   }
 }
