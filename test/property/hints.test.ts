@@ -54,7 +54,7 @@ class Fixture {
     this.replica.start();
     this.registry = new HintRegistry({
       storage: this.storage,
-      store: this.replica,
+      replica: this.replica,
       log: LOG_SILENT,
       bytesMax,
       marginMs: 1000,

@@ -21,11 +21,11 @@ import { CodedError } from '../../base/errors.ts';
 import type { Log } from '../../ports/log.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { NodeId } from '../../ports/transport.ts';
+import type { StoredWaiter } from '../../replica/replica.ts';
 import type { RowKey } from '../../rows/key.ts';
 import { rowKeySlot } from '../../rows/key.ts';
 import type { Row } from '../../rows/row.ts';
 import { rowTime } from '../../rows/row.ts';
-import type { HintWaiter } from '../interfaces/hints.ts';
 import { hintKey, hintRowKey, hintsEndOf } from './hint-keys.ts';
 import type { HintRegistry } from './hint-registry.ts';
 import type { HintTarget } from './hint-target.ts';
@@ -46,13 +46,13 @@ export interface HintForwarderOptions {
   /** Returns the future replicas of a slot; empty if all of them are lost. */
   readonly owners: (slot: number) => readonly NodeId[];
   /** Merges a row into the local replica. */
-  readonly merge: (rowKey: RowKey, row: Row, waiter: HintWaiter) => void;
+  readonly merge: (rowKey: RowKey, row: Row, waiter: StoredWaiter) => void;
   /** Schedules a call of `pump`. */
   readonly wake: () => void;
 }
 
 /** A hinted row that is being forwarded to its new replicas. */
-class ForwardedHint implements HintWaiter {
+class ForwardedHint implements StoredWaiter {
   readonly id: NodeId;
   readonly rowKey: RowKey;
   readonly row: Row;
@@ -109,8 +109,6 @@ export class HintForwarder {
   #needsRetry = false;
   #retryAt = 0;
   #retryMs = retryMinMs;
-  /** Hinted rows forwarded since startup. */
-  forwarded = 0;
 
   constructor(options: HintForwarderOptions) {
     this.#options = options;
@@ -248,7 +246,6 @@ export class HintForwarder {
       this.#needsRetry = true;
       return;
     }
-    this.forwarded++;
     const to = owners(slot);
     if (!to.includes(self)) return;
     // The row is now on the local replica, so reference hints suffice for the others.

@@ -18,22 +18,22 @@ import type { Log } from '../../ports/log.ts';
 import type { Storage, StorageEntry } from '../../ports/storage.ts';
 import { isPageFull, PAGE_BYTES } from '../../ports/storage.ts';
 import type { NodeId } from '../../ports/transport.ts';
+import type { ReadWaiter, Replica, StoredWaiter } from '../../replica/replica.ts';
 import type { RowKey } from '../../rows/key.ts';
 import { rowKeySlot } from '../../rows/key.ts';
 import { mergeRows } from '../../rows/merge.ts';
 import type { Row, Timestamp } from '../../rows/row.ts';
 import { compareRowTimestamps, isRowIntact, rowTime, rowTimestamp, TIMESTAMP_NONE } from '../../rows/row.ts';
 import { isSiblingsRow, rowOldestTime } from '../../rows/siblings.ts';
-import type { HintReader, HintWaiter } from '../interfaces/hints.ts';
 import { HINTS_END, HINTS_FIRST, hintKey, hintRowKey, hintSlot, hintTarget } from './hint-keys.ts';
-import type { HintStore } from './hint-store.ts';
 import { HintTarget, type TargetRole, UNREADABLE_MAX, UnreadableHint } from './hint-target.ts';
 import { isFullHint, REFERENCE_BYTES, referenceOf, referenceTime, unreadableError } from './hint-value.ts';
 import { HintWatermark } from './hint-watermark.ts';
 
 export interface HintRegistryOptions {
   readonly storage: Storage;
-  readonly store: HintStore;
+  /** The hints live in its storage, as metadata records. */
+  readonly replica: Replica;
   readonly log: Log;
   /** Quota per target, in bytes of keys and values. The rest of a transaction may exceed it (`SlotAdmission`). */
   readonly bytesMax: number;
@@ -45,7 +45,7 @@ export interface HintRegistryOptions {
 
 export class HintRegistry {
   readonly #options: HintRegistryOptions;
-  readonly #store: HintStore;
+  readonly #replica: Replica;
   readonly #targets: Map<NodeId, HintTarget> = new Map();
   readonly #watermark: HintWatermark;
   /** Hints below this key have been counted. `HINTS_END` when loading is complete. */
@@ -61,20 +61,18 @@ export class HintRegistry {
   /** Hinted rows accepted, and those rejected because the target's quota was full. */
   accepted = 0;
   rejected = 0;
-  /** Reference hints skipped for lack of space. */
-  referencesSkipped = 0;
   /** Hinted rows found to fail their checksum since startup. */
   damaged = 0;
 
   constructor(options: HintRegistryOptions) {
     this.#options = options;
-    this.#store = options.store;
+    this.#replica = options.replica;
     this.#pageRows = options.pageRows ?? 1000;
-    options.store.metadata.onLost = (lost) => this.#rollBack(lost);
-    const { store, marginMs } = options;
+    options.replica.metadata.onLost = (lost) => this.#rollBack(lost);
+    const { replica, marginMs } = options;
     this.#watermark = new HintWatermark(
       {
-        writeMetadata: (key, value, waiter) => store.writeMetadata(key, value, waiter),
+        writeMetadata: (key, value, waiter) => replica.writeMetadata(key, value, waiter),
         emptyTo: () => this.#emptyTo(),
         isSettled: () => this.isDurable,
       },
@@ -89,7 +87,7 @@ export class HintRegistry {
 
   /** True if the counts match what is durable in storage. */
   get isDurable(): boolean {
-    return !this.isLoading && this.#store.metadata.areDurable;
+    return !this.isLoading && this.#replica.metadata.areDurable;
   }
 
   /** Returns the targets that have or had hints. */
@@ -147,7 +145,7 @@ export class HintRegistry {
     for (const target of this.#targets.values()) target.clear();
     this.#changedWhileLoading.clear();
     // Hints in pending write batches are counted with their current value when loading reaches them.
-    for (const key of this.#store.metadata.pendingKeys())
+    for (const key of this.#replica.metadata.pendingKeys())
       if (key.startsWith(HINTS_FIRST)) this.#changedWhileLoading.add(key);
     this.#loadedTo = HINTS_FIRST;
     this.load();
@@ -226,7 +224,7 @@ export class HintRegistry {
   /** Rolls back the counts for a failed write batch, except for hints that have changed again since. */
   #rollBack(lost: ReadonlyMap<ByteString, Uint8Array | undefined>): void {
     for (const [key, value] of lost) {
-      if (!key.startsWith(HINTS_FIRST) || this.#store.metadata.isInOpenBatch(key)) continue;
+      if (!key.startsWith(HINTS_FIRST) || this.#replica.metadata.isInOpenBatch(key)) continue;
       this.#changed(this.#makeTarget(hintTarget(key)), key, value, this.#peek(key));
     }
   }
@@ -234,7 +232,7 @@ export class HintRegistry {
   /** Returns the hint, or undefined if there is none or the storage read fails. */
   #peek(key: ByteString): Uint8Array | undefined {
     try {
-      return this.#store.metadata.get(key);
+      return this.#replica.metadata.get(key);
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
       return undefined;
@@ -250,14 +248,14 @@ export class HintRegistry {
    * @param isForwarded the row is a hint for another target already. It may exceed the quota if the target has no
    * other hint, since it could otherwise never be delivered
    */
-  accept(id: NodeId, rowKey: RowKey, row: Row, waiter: HintWaiter, isForwarded = false): void {
+  accept(id: NodeId, rowKey: RowKey, row: Row, waiter: StoredWaiter, isForwarded = false): void {
     if (rowTime(row) <= this.#watermark.enforced) {
       waiter.stored(new CodedError('straggler', 'fail', 'the row is not newer than the hint watermark'));
       return;
     }
-    if (this.#store.isFlushed(rowKey, row)) {
+    if (this.#replica.isFlushed(rowKey, row)) {
       // A flush has already deleted the row. The replica acknowledges once the flush mark is durable.
-      this.#store.merge(rowKey, row, waiter);
+      this.#replica.merge(rowKey, row, waiter);
       return;
     }
     const target = this.#makeTarget(id);
@@ -274,7 +272,7 @@ export class HintRegistry {
     }
     const merged = oldRow === undefined ? row : mergeRows(rowKey, oldRow, row);
     if (merged === oldRow) {
-      this.#store.metadata.whenDurable(key, waiter);
+      this.#replica.metadata.whenDurable(key, waiter);
       return;
     }
     const before = old === undefined ? 0 : key.length + old.length;
@@ -287,7 +285,7 @@ export class HintRegistry {
       waiter.stored(new CodedError('overloaded', 'fail', `the hint quota for ${id} is full`));
       return;
     }
-    const rejection = this.#store.metadata.put(key, merged, waiter, slot);
+    const rejection = this.#replica.metadata.put(key, merged, waiter, slot);
     if (rejection !== undefined) {
       waiter.stored(rejection);
       return;
@@ -305,9 +303,9 @@ export class HintRegistry {
    * Returns the stored hint, without verifying it. If the storage read fails, notifies `waiter` and returns
    * null.
    */
-  #lookup(key: ByteString, waiter: HintWaiter | undefined): Uint8Array | undefined | null {
+  #lookup(key: ByteString, waiter: StoredWaiter | undefined): Uint8Array | undefined | null {
     try {
-      return this.#store.metadata.get(key);
+      return this.#replica.metadata.get(key);
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
       waiter?.stored(error);
@@ -327,10 +325,7 @@ export class HintRegistry {
     if (old === undefined) {
       const value = referenceOf(time);
       const hasRoom = target.bytes + key.length + REFERENCE_BYTES <= this.#options.bytesMax;
-      if (!hasRoom || this.#store.metadata.put(key, value, undefined) !== undefined) {
-        this.referencesSkipped++;
-        return;
-      }
+      if (!hasRoom || this.#replica.metadata.put(key, value, undefined) !== undefined) return;
       this.#changed(target, key, undefined, value);
     }
     // Also for an existing hint, since a delivery in flight may carry an older row.
@@ -344,7 +339,7 @@ export class HintRegistry {
    * there are none.
    * @param replicas targets to check as well while the registry is still loading
    */
-  read(rowKey: RowKey, replicas: readonly NodeId[], out: HintReader): void {
+  read(rowKey: RowKey, replicas: readonly NodeId[], out: ReadWaiter): void {
     const keys: ByteString[] = [];
     let row: Row | undefined;
     try {
@@ -360,8 +355,8 @@ export class HintRegistry {
         return;
       }
       const key = keys.pop();
-      if (key === undefined) this.#store.answer(rowKey, row, out);
-      else this.#store.metadata.whenDurable(key, { stored: durable });
+      if (key === undefined) this.#replica.answer(rowKey, row, out);
+      else this.#replica.metadata.whenDurable(key, { stored: durable });
     };
     durable(undefined);
   }
@@ -377,7 +372,7 @@ export class HintRegistry {
     for (const id of ids) {
       if (!this.isLoading && this.#targets.get(id)?.rows === 0) continue;
       const key = hintKey(id, rowKey);
-      const value = this.#store.metadata.get(key);
+      const value = this.#replica.metadata.get(key);
       if (value === undefined || !isFullHint(value)) continue;
       if (this.#intact(id, rowKey, value) === undefined) throw unreadableError('none');
       const merged = best === undefined ? value : mergeRows(rowKey, best, value);
@@ -410,7 +405,7 @@ export class HintRegistry {
    * @throws CodedError if the storage read fails.
    */
   unreadableTimestamp(id: NodeId, rowKey: RowKey): Timestamp | undefined {
-    const value = this.#store.metadata.get(hintKey(id, rowKey));
+    const value = this.#replica.metadata.get(hintKey(id, rowKey));
     const damaged = value !== undefined && isFullHint(value) && !isRowIntact(rowKey, value);
     if (damaged) return rowTimestamp(value);
     this.#targets.get(id)?.unreadable.delete(rowKey);
@@ -433,9 +428,10 @@ export class HintRegistry {
     // Siblings must be durable locally before they are sent. Otherwise a peer that held them would mistake a
     // power failure for the loss of this disk.
     const isEarly =
-      row !== undefined && !isFullHint(value) && isSiblingsRow(row) && this.#store.isInFlight(rowKey);
+      row !== undefined && !isFullHint(value) && isSiblingsRow(row) && this.#replica.isInFlight(rowKey);
     if (isEarly) return undefined;
-    if (row !== undefined && !(this.#store.isFlushDurable && this.#store.isFlushed(rowKey, row))) return row;
+    if (row !== undefined && !(this.#replica.isFlushDurable && this.#replica.isFlushed(rowKey, row)))
+      return row;
     // A damaged hint is kept, since it may be the only copy of its row: see
     // `src/node/handoff/hint-repair.ts`.
     if (row !== undefined || !isFullHint(value)) this.delete(id, rowKey);
@@ -468,10 +464,10 @@ export class HintRegistry {
   #get(id: NodeId, rowKey: RowKey): Uint8Array | undefined {
     const key = hintKey(id, rowKey);
     try {
-      return this.#store.metadata.get(key);
+      return this.#replica.metadata.get(key);
     } catch (error) {
       if (!(error instanceof CodedError) || error.code !== 'corrupt') throw error;
-      if (this.#store.metadata.put(key, undefined, undefined) !== undefined) return undefined;
+      if (this.#replica.metadata.put(key, undefined, undefined) !== undefined) return undefined;
       this.damaged++;
       const meaning =
         'the disk lost a hint for this member: the member receives the row only if another node also holds it';
@@ -484,7 +480,7 @@ export class HintRegistry {
 
   /** Returns the row keys of a target's hints that are not yet durable, which a range read may miss. */
   pendingOf(id: NodeId): RowKey[] {
-    return [...this.#store.metadata.pendingKeys()]
+    return [...this.#replica.metadata.pendingKeys()]
       .filter((key) => key.startsWith(hintKey(id, '')))
       .map(hintRowKey);
   }
@@ -495,7 +491,7 @@ export class HintRegistry {
    */
   #replicaRow(rowKey: RowKey): Row | undefined {
     try {
-      return this.#store.peek(rowKey);
+      return this.#replica.peek(rowKey);
     } catch (error) {
       if (!(error instanceof CodedError) || error.code !== 'corrupt') throw error;
       return undefined;
@@ -510,7 +506,7 @@ export class HintRegistry {
     const key = hintKey(id, rowKey);
     const old = this.#peek(key);
     if (old === undefined) return true;
-    if (this.#store.metadata.put(key, undefined, undefined) !== undefined) return false;
+    if (this.#replica.metadata.put(key, undefined, undefined) !== undefined) return false;
     this.#changed(this.#makeTarget(id), key, old, undefined);
     return true;
   }

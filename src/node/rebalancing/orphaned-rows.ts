@@ -64,9 +64,8 @@ export class OrphanedRows {
   readonly #found: Set<number> = new Set();
   /** Partitions that were foreign at startup and have not been probed yet. Most are empty. */
   readonly #unprobed: Set<number> = new Set();
-  /** Partitions cleaned up and rows deleted since startup. */
+  /** Partitions cleaned up since startup. */
   cleaned = 0;
-  rowsDropped = 0;
 
   constructor(context: NodeContext, storage: Storage, marks: OrphanMarks, receivers: OrphanReceivers) {
     this.#context = context;
@@ -128,17 +127,16 @@ export class OrphanedRows {
     const cleanup: Cleanup = { partition, arrivals: this.#marks.arrivals(partition), owners: [...owners] };
     this.#inProgress.set(partition, cleanup);
     // Wait for pending write batches, whose rows a range read would miss.
-    replica.metadata.whenBatchesWritten({
-      stored: () =>
-        this.#read(cleanup, slotStart(replica.horizons.slotsOf(partition).slotFirst), 1, (entries) => {
-          this.#unprobed.delete(partition);
-          if (entries.length === 0) this.#finish(cleanup);
-          else {
-            this.#found.add(partition);
-            this.#offerToReplicas(cleanup);
-          }
-        }),
-    });
+    replica.afterWrites(() =>
+      this.#read(cleanup, slotStart(replica.horizons.slotsOf(partition).slotFirst), 1, (entries) => {
+        this.#unprobed.delete(partition);
+        if (entries.length === 0) this.#finish(cleanup);
+        else {
+          this.#found.add(partition);
+          this.#offerToReplicas(cleanup);
+        }
+      }),
+    );
   }
 
   /** Returns true if the cleanup may continue: it was not cancelled, and no row has arrived. */
@@ -233,13 +231,12 @@ export class OrphanedRows {
     const dropped = entries.filter(
       ({ key, value }) => !replica.hasUnpersistedChange(key) && this.#isUnchanged(key, value),
     );
-    this.rowsDropped += dropped.length;
     for (const { key } of dropped) {
       replica.horizons.dropped(rowKeySlot(key));
       replica.writeMetadata(key, undefined, { stored: () => undefined });
     }
     this.#context.throttle.urgent.spend(now() - began + dropped.length * dropCostMs, entries.length);
-    replica.metadata.whenBatchesWritten({ stored: done });
+    replica.afterWrites(done);
   }
 
   #isUnchanged(key: RowKey, value: Uint8Array): boolean {

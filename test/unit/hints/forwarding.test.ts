@@ -91,7 +91,6 @@ describe('the hint forwarder, after a target has departed,', () => {
     assert.equal(node.fixture.registry.target('x')!.rows, 0);
     assert.equal(node.fixture.registry.target('y')!.rows, 300);
     assert.deepEqual(node.hintTimes('z', 'plum-1', 'plum-2', 'slip'), [T + 7, T + 2, undefined]);
-    assert.equal(node.forwarding.forwarded, 300);
     assert.equal(node.fixture.storage.entries.has(hintKey('x', rowKeyOf('plum-1'))), false);
     node.fixture.registry.release('x');
     assert.equal(node.fixture.registry.target('x'), undefined);

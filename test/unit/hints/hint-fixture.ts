@@ -32,7 +32,7 @@ export class HintFixture {
     this.replica.start();
     this.registry = new HintRegistry({
       storage: this.storage,
-      store: this.replica,
+      replica: this.replica,
       log: { write: (_level, event) => void this.events.push(event) },
       bytesMax,
       marginMs: 10_000,

@@ -43,9 +43,9 @@ describe('the hint registry', () => {
     assert.equal(fixture.answers.at(-1), 'overloaded', 'a larger row does not fit');
     assert.equal(fixture.read('plum-0'), T + 100);
     fixture.registry.refer('x', rowKeyOf('plum-19'), T);
-    assert.equal(fixture.registry.referencesSkipped, 0, 'a small reference hint still fits');
+    assert.equal(fixture.registry.target('x')!.rows, kept + 1, 'a small reference hint still fits');
     fixture.registry.refer('x', rowKeyOf('p'.repeat(300)), T);
-    assert.equal(fixture.registry.referencesSkipped, 1);
+    assert.equal(fixture.registry.target('x')!.rows, kept + 1);
   });
 
   test('keeps the time of the first missed row in a reference hint, until a hint with a row replaces it', () => {

@@ -183,7 +183,6 @@ describe('orphaned rows', () => {
     for (const name of own.names) assert.ok(node.has(name));
     assert.equal(node.orphans.count, 0);
     assert.equal(node.orphans.cleaned, 1);
-    assert.equal(node.orphans.rowsDropped, foreign.names.length);
     assert.equal(node.pushes.length, 0);
   });
 
