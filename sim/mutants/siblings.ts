@@ -88,8 +88,8 @@ export const SIBLING_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'src/node/requests/quorum/quorum-write.ts',
-        original: 'if (this.#isLocalFirst && plan.selfIsReplica) {',
-        mutated: 'if (false) {',
+        original: 'this.#isLocalFirst && plan.selfIsReplica',
+        mutated: 'false',
       },
       // A sibling that is sent early is no evidence of what the sender's disk holds.
       {

@@ -237,15 +237,6 @@ export class EngineStorage implements Storage, Prefetcher {
     return this.#get(key, true);
   }
 
-  preload(keys: readonly ByteString[]): void {
-    const hashes = this.#groupHashes;
-    for (let first = 0; first < keys.length; first += GROUP_KEYS_MAX) {
-      const count = Math.min(GROUP_KEYS_MAX, keys.length - first);
-      for (let i = 0; i < count; i++) hashes[i] = this.#keys.hashOf(keys[first + i]!);
-      this.#active?.memtable.preload(hashes, count);
-    }
-  }
-
   sizeOf(key: ByteString): number {
     if (this.#failure !== undefined) throw this.#failure;
     for (const { memtable } of this.#unflushed) {

@@ -167,8 +167,6 @@ export interface Storage {
    * Implemented only where it is cheaper than `get`.
    */
   head?(key: ByteString): Uint8Array | undefined;
-  /** A hint that these keys are about to be read, so that the engine can overlap their CPU cache misses. Reads no file. */
-  preload?(keys: readonly ByteString[]): void;
   /**
    * Notes a time, a 32-bit integer, with a stored key. Returns false if there is no such key. Implemented only where it
    * costs next to nothing after `get`.

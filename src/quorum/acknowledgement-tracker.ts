@@ -6,7 +6,6 @@
 
 import type { NodeId } from '../ports/transport.ts';
 import type { Plan } from './plan.ts';
-import { bitOf } from './replica-bits.ts';
 import type { WriteState } from './write-core.ts';
 import { WriteCore } from './write-core.ts';
 
@@ -179,4 +178,10 @@ export class AcknowledgementTracker extends WriteCore {
     }
     return false;
   }
+}
+
+/** Returns the bit of a replica, or 0 for any other node. */
+function bitOf({ targets }: Plan, id: NodeId): number {
+  const at = targets.indexOf(id);
+  return at < 0 ? 0 : 1 << at;
 }

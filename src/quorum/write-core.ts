@@ -8,7 +8,6 @@
  */
 
 import type { JointMasks } from './plan.ts';
-import { countOf, leastOf } from './replica-bits.ts';
 
 export type WriteState = 'waiting' | 'reached' | 'impossible';
 
@@ -71,7 +70,9 @@ export class WriteCore {
 
   /** The smaller of the acknowledgement counts of the two replica sets. */
   get acknowledgementsLeast(): number {
-    return leastOf(this.#acknowledged, this.#masks);
+    const { readMask, otherMask } = this.#masks;
+    const read = countOf(this.#acknowledged & readMask);
+    return otherMask === 0 ? read : Math.min(read, countOf(this.#acknowledged & otherMask));
   }
 
   /** True if no target has acknowledged. */
@@ -87,4 +88,10 @@ export class WriteCore {
     const other = { have: countOf(~this.#failed & this.#masks.otherMask), needed: this.neededOther };
     return read.have >= read.needed && other.have < other.needed ? other : read;
   }
+}
+
+function countOf(bits: number): number {
+  let count = 0;
+  for (let left = bits; left !== 0; left &= left - 1) count++;
+  return count;
 }

@@ -12,10 +12,9 @@ import { CodedError } from '../base/errors.ts';
 import type { Storage, StorageWrite } from '../ports/storage.ts';
 import { DATABASE_COUNT, databaseOf, databaseSlot } from '../ring/databases.ts';
 import { META_PREFIX, type RowKey } from '../rows/key.ts';
-import { compareTimestamps, TIMESTAMP_NONE, type Timestamp } from '../rows/row.ts';
+import { compareTimestamps, TIMESTAMP_BYTES, TIMESTAMP_NONE, type Timestamp } from '../rows/row.ts';
 import { readMetadata } from './stored-bytes.ts';
 
-const timestampBytes = 20;
 /** Storage keys of the lowest mark, and of the per-database marks (written only if they differ). */
 const leastKey: ByteString = `${META_PREFIX}floor`;
 const allKey: ByteString = `${META_PREFIX}flushes`;
@@ -24,8 +23,6 @@ export interface FlushMark {
   readonly database: number;
   readonly timestamp: Timestamp;
 }
-
-export const NO_FLUSHES: readonly FlushMark[] = [];
 
 export function writeFlushMarks(writer: ByteWriter, marks: readonly FlushMark[]): void {
   writer.u8(marks.length);
@@ -38,13 +35,12 @@ export function writeFlushMarks(writer: ByteWriter, marks: readonly FlushMark[])
 /** @throws CodedError `protocol` if a database number is out of range */
 export function readFlushMarks(reader: ByteReader): readonly FlushMark[] {
   const count = reader.u8();
-  if (count === 0) return NO_FLUSHES;
   const marks: FlushMark[] = [];
   while (marks.length < count) {
     const database = reader.u8();
     if (database >= DATABASE_COUNT)
       throw new CodedError('protocol', 'none', `a flush of database ${database}`);
-    marks.push({ database, timestamp: new Uint8Array(reader.raw(timestampBytes)) });
+    marks.push({ database, timestamp: new Uint8Array(reader.raw(TIMESTAMP_BYTES)) });
   }
   return marks;
 }
@@ -64,20 +60,19 @@ export class FlushMarks {
   above: readonly FlushMark[] = [];
   /** The number of times a mark was raised; 0 if nothing was ever flushed. */
   changes = 0;
-  /** Precomputed results of `ofSlot`: for the slots of databases other than 0, and for all other slots. */
-  readonly #ofSlots: Map<number, readonly FlushMark[]> = new Map();
-  #ofOthers: readonly FlushMark[] = NO_FLUSHES;
 
   /** Returns the marks of the flushed databases that can have keys in the slot. */
   ofSlot(slot: number): readonly FlushMark[] {
-    return this.changes === 0 ? NO_FLUSHES : (this.#ofSlots.get(slot) ?? this.#ofOthers);
+    const marks: FlushMark[] = [];
+    for (const [database, timestamp] of this.#timestamps.entries())
+      if (timestamp !== TIMESTAMP_NONE && (database === 0 || databaseSlot(database) === slot))
+        marks.push({ database, timestamp });
+    return marks;
   }
 
   /** Returns true if this node knows a later flush affecting the slot than `marks` contains. */
   isAbove(slot: number, marks: readonly FlushMark[]): boolean {
-    const own = this.ofSlot(slot);
-    if (own !== marks) for (const mark of own) if (isLaterFlush(mark, marks)) return true;
-    return false;
+    return this.ofSlot(slot).some((mark) => isLaterFlush(mark, marks));
   }
 
   /** Returns the mark of the row's database. */
@@ -108,35 +103,23 @@ export class FlushMarks {
     this.above = this.#timestamps.flatMap((other, i) =>
       compareTimestamps(other, this.least) > 0 ? [{ database: i, timestamp: other }] : [],
     );
-    this.#indexBySlot();
     this.changes++;
     return true;
-  }
-
-  #indexBySlot(): void {
-    this.#ofSlots.clear();
-    for (const [database, timestamp] of this.#timestamps.entries()) {
-      if (timestamp === TIMESTAMP_NONE) continue;
-      const mark = { database, timestamp };
-      const slot = database === 0 ? undefined : databaseSlot(database);
-      if (slot === undefined) this.#ofOthers = [mark];
-      else this.#ofSlots.set(slot, [...(this.#ofSlots.get(slot) ?? this.#ofOthers), mark]);
-    }
   }
 
   /** Loads the marks from storage. Returns the keys of damaged records, whose marks are ignored. */
   load(storage: Storage): ByteString[] {
     const least = readMetadata(storage, leastKey);
     const all = readMetadata(storage, allKey);
-    const timestamp = least === undefined ? undefined : verifiedFixedBody(least, timestampBytes);
+    const timestamp = least === undefined ? undefined : verifiedFixedBody(least, TIMESTAMP_BYTES);
     const timestamps = all === undefined ? undefined : verifiedBody(all);
     if (timestamp !== undefined) this.raise(timestamp);
     for (
       let at = 0;
-      timestamps !== undefined && at + timestampBytes <= timestamps.length;
-      at += timestampBytes
+      timestamps !== undefined && at + TIMESTAMP_BYTES <= timestamps.length;
+      at += TIMESTAMP_BYTES
     ) {
-      this.raise(timestamps.subarray(at, at + timestampBytes), at / timestampBytes);
+      this.raise(timestamps.subarray(at, at + TIMESTAMP_BYTES), at / TIMESTAMP_BYTES);
     }
     const damaged: ByteString[] = [];
     if (least !== undefined && timestamp === undefined) damaged.push(leastKey);
@@ -148,8 +131,8 @@ export class FlushMarks {
   toWrites(): readonly StorageWrite[] {
     const writes: StorageWrite[] = [{ key: leastKey, value: withChecksum(this.least) }];
     if (this.above.length === 0) return writes;
-    const all = new Uint8Array(DATABASE_COUNT * timestampBytes);
-    for (const [i, timestamp] of this.#timestamps.entries()) all.set(timestamp, i * timestampBytes);
+    const all = new Uint8Array(DATABASE_COUNT * TIMESTAMP_BYTES);
+    for (const [i, timestamp] of this.#timestamps.entries()) all.set(timestamp, i * TIMESTAMP_BYTES);
     return [...writes, { key: allKey, value: withChecksum(all) }];
   }
 }

@@ -10,7 +10,6 @@ import type { ByteString } from '../base/bytes.ts';
 import type { CodedError } from '../base/errors.ts';
 import type { Storage } from '../ports/storage.ts';
 import type { StoredWaiter, WriteBatch } from './write-batch.ts';
-import { isBatchEmpty } from './write-batch.ts';
 
 /** The parts of the replica that the metadata store uses. */
 export interface BatchHolder {
@@ -105,17 +104,6 @@ export class MetadataStore {
     const writeBatch = this.#batchOf(key);
     if (writeBatch === undefined) waiter.stored(undefined);
     else this.#holder.waitFor(writeBatch, waiter);
-  }
-
-  /**
-   * Notifies `waiter` once all current write batches, rows included, have completed; synchronously if there
-   * are none.
-   */
-  whenBatchesWritten(waiter: StoredWaiter): void {
-    const writeBatch = this.#holder.writeBatch();
-    const last = isBatchEmpty(writeBatch) ? this.#holder.inFlightBatch() : writeBatch;
-    if (last === undefined) waiter.stored(undefined);
-    else this.#holder.waitFor(last, waiter);
   }
 
   /** Called by the replica after a write batch has failed. */

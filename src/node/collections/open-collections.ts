@@ -102,6 +102,7 @@ export class OpenCollections implements Collections {
     return this.#cache.get(rowKey) !== undefined;
   }
 
+  /** Reports that a part row has changed. @param row undefined if storage failed to store the previous change */
   partChanged(rowKey: RowKey, row: Row | undefined): void {
     if (this.#cache.isEmpty) return;
     const element = rowKeyElement(rowKey);

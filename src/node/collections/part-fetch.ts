@@ -8,8 +8,8 @@ import type { ByteString } from '../../base/bytes.ts';
 import { CodedError, type ErrorCode } from '../../base/errors.ts';
 import { hasStrictQuorumOverlap, quorumOf } from '../../policy/policy.ts';
 import type { NodeId } from '../../ports/transport.ts';
+import { AcknowledgementTracker } from '../../quorum/acknowledgement-tracker.ts';
 import { type Plan, policyIn } from '../../quorum/plan.ts';
-import { ReplicaBits } from '../../quorum/replica-bits.ts';
 import { rowKeySlot } from '../../rows/key.ts';
 import type { Timestamp } from '../../rows/row.ts';
 import { writeList } from '../../wire/part-messages.ts';
@@ -44,7 +44,7 @@ export class PartFetch extends InFlightRequest {
    * The replicas that have listed their parts, including this node. `#outstanding` counts the lists still
    * expected from each.
    */
-  #listed: ReplicaBits;
+  #listed: AcknowledgementTracker;
   #outstanding: Map<NodeId, number> = new Map();
   /** Parts whose version on another replica differs from the indexed one. */
   readonly #differing: Set<ByteString> = new Set();
@@ -66,7 +66,7 @@ export class PartFetch extends InFlightRequest {
     this.#pending = pending;
     this.#reader = reader;
     this.#done = done;
-    this.#listed = new ReplicaBits(context.plans.of(rowKeySlot(head.rowKey)));
+    this.#listed = new AcknowledgementTracker(this.#plan, 0, 0);
   }
 
   start(): void {
@@ -112,7 +112,8 @@ export class PartFetch extends InFlightRequest {
     else if (isCompared) {
       // Another site's head row may have arrived before its parts.
       const mayBeEarly = this.#context.sites?.hasOthers === true;
-      this.#cached.collection.mayLackParts = mayBeEarly || this.#listed.least < this.#sufficient;
+      this.#cached.collection.mayLackParts =
+        mayBeEarly || this.#listed.acknowledgementsLeast < this.#sufficient;
       this.#cached.comparedAt = this.#context.now();
       this.#collections.complete(this.#cached, this.#head);
       this.#finish(undefined);
@@ -124,9 +125,9 @@ export class PartFetch extends InFlightRequest {
     const slot = rowKeySlot(this.#head.rowKey);
     const plan = plans.of(slot);
     const linearizable = hasStrictQuorumOverlap(this.#reader.policy, this.#context.n);
-    this.#listed = new ReplicaBits(plan);
+    this.#listed = new AcknowledgementTracker(plan, 0, 0);
     this.#outstanding = new Map();
-    if (readiness.mayServeRead(slot, linearizable)) this.#listed.add(self);
+    if (readiness.mayServeRead(slot, linearizable)) this.#listed.storedBy(self);
     const { series } = this.#cached.collection;
     for (const peer of this.#needsOthers ? plan.targets : []) {
       const writer = peer !== self && links.isLive(peer) ? links.writerTo(peer) : undefined;
@@ -159,7 +160,7 @@ export class PartFetch extends InFlightRequest {
   }
 
   get #needsOthers(): boolean {
-    return this.#listed.least < Math.max(this.#needed, this.#sufficient);
+    return this.#listed.acknowledgementsLeast < Math.max(this.#needed, this.#sufficient);
   }
 
   listedBy(peer: NodeId, parts: ReadonlyMap<ByteString, Timestamp>): void {
@@ -170,7 +171,7 @@ export class PartFetch extends InFlightRequest {
     if (left > 1) this.#outstanding.set(peer, left - 1);
     else {
       this.#outstanding.delete(peer);
-      this.#listed.add(peer);
+      this.#listed.storedBy(peer);
     }
     this.#check();
   }
@@ -196,7 +197,7 @@ export class PartFetch extends InFlightRequest {
 
   #check(): void {
     if (this.#isFinished || this.#outstanding.size > 0) return;
-    const have = this.#listed.least;
+    const have = this.#listed.acknowledgementsLeast;
     if (have < this.#needed) this.#finish(quorumError(this.#context, 'read', have, this.#needed, 'fail'));
     else {
       const elements = [...this.#differing];

@@ -13,7 +13,7 @@ import type { PlanCache } from '../../quorum/plan.ts';
 import type { PartitionReadiness } from '../../replica/partition-readiness.ts';
 import type { Replica } from '../../replica/replica.ts';
 import type { RowKey } from '../../rows/key.ts';
-import type { Row, Timestamp } from '../../rows/row.ts';
+import type { Row, Timestamp, TimestampParts } from '../../rows/row.ts';
 import { rowTime, rowTimestamp, timestampTime } from '../../rows/row.ts';
 import { hasActor, isSiblingsRow, writesIn } from '../../rows/siblings.ts';
 import type { Topology } from '../../topology/topology.ts';
@@ -111,6 +111,31 @@ export function clockSetBackMs(context: NodeContext, now: number = timestampNow(
   return behindMs > context.limits.clockOffsetMaxMs ? behindMs : 0;
 }
 
+/**
+ * Issues this node's next timestamp.
+ * @param action the past participle for "nothing was ..." in an error
+ * @throws CodedError `clock-offset` if the clock disagrees with most peers, or was set back and the timestamp
+ *   offset has not been raised yet; or the error of `Identity.next` if no counters are reserved
+ */
+export function nextTimestamp(
+  context: NodeContext,
+  action: 'written' | 'flushed' = 'written',
+): TimestampParts {
+  return context.identity.next(checkedTimestampNow(context, action), context.replica);
+}
+
+/** Returns the time for `Identity.next`. @throws CodedError as `nextTimestamp` */
+export function checkedTimestampNow(context: NodeContext, action: 'written' | 'flushed'): number {
+  const wall = context.wall();
+  if (context.links.isClockSkewed(context.now(), wall)) throw clockSkewError(context, action);
+  const now = wall + context.identity.offset.ms;
+  const behindMs = clockSetBackMs(context, now);
+  if (behindMs === 0) return now;
+  const consequence = action === 'written' ? 'rejects writes' : 'flushes nothing';
+  const message = `the clock of this node went back by about ${behindMs} ms and it ${consequence} until the cluster has adjusted its timestamps; nothing was ${action}; try again in a few seconds`;
+  throw new CodedError('clock-offset', 'fail', message);
+}
+
 /** Returns true if a timestamp is ahead of the local clock by more than the tolerated offset. */
 export function isTooFarAhead(
   context: NodeContext,
@@ -118,11 +143,6 @@ export function isTooFarAhead(
   wall: number = context.wall(),
 ): boolean {
   return timestampTime(timestamp) > latestPlausibleTime(context, wall);
-}
-
-/** Like `isTooFarAhead`, without allocating the row's timestamp. */
-export function isRowTooFarAhead(context: NodeContext, row: Row, wall: number = context.wall()): boolean {
-  return rowTime(row) > latestPlausibleTime(context, wall);
 }
 
 function latestPlausibleTime({ identity, limits }: NodeContext, wall: number): number {

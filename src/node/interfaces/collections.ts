@@ -45,18 +45,10 @@ export interface PartReader {
 export interface Collections extends FamilyHandler {
   /** Called when a write abandons a series of parts, with the key of the head row. */
   onSeriesAbandoned: ((head: RowKey, series: ByteString) => void) | undefined;
-  /**
-   * Returns true if a collection may be split into parts. That requires this node to be a replica or a
-   * leader, and no member to drop single rows.
-   */
+  /** Returns true if a collection may be split into parts, which requires this node to be a replica or a leader. */
   maySplit(rowKey: RowKey, isLeader: boolean): boolean;
   /** Returns true if this node has the collection's index, complete or not. */
   isCached(rowKey: RowKey): boolean;
-  /**
-   * Reports that a part row has changed.
-   * @param row undefined if storage failed to store the previous change
-   */
-  partChanged(rowKey: RowKey, row: Row | undefined): void;
   /**
    * Returns the collection of a head row if it is completely cached.
    * @throws CodedError if a part is corrupt
@@ -64,8 +56,6 @@ export interface Collections extends FamilyHandler {
   getIfLoaded(head: Head, pending?: PendingRows): Collection | undefined;
   /** Returns true while the local parts of a collection are being read and indexed, unless that has stalled. */
   isLoading(rowKey: RowKey): boolean;
-  /** Continues the scans that wait for the end of an event-loop iteration. */
-  endIteration(): void;
   /** Loads a collection completely, fetching parts from other replicas if necessary. */
   open(
     head: Head,

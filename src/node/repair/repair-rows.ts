@@ -102,9 +102,8 @@ export class RepairRows implements LocalRows {
   #runSlotsMax = runSlotsMin;
   #reading = false;
   #pumping = false;
-  /** Rows read for comparisons, and those of them that failed their checksum. */
+  /** Rows read for comparisons. */
   rowsRead = 0;
-  rowsDamaged = 0;
 
   constructor(options: RepairRowsOptions) {
     this.#context = options.context;
@@ -180,8 +179,7 @@ export class RepairRows implements LocalRows {
 
   refresh(slots: readonly SlotRange[], scan: ScanOptions, done: StepDone): void {
     // Wait for pending write batches, whose rows are not in storage and have not marked their slots yet.
-    const stored = (): void => this.#refresh(slots, scan, done);
-    this.#context.replica.metadata.whenBatchesWritten({ stored });
+    this.#context.replica.afterWrites(() => this.#refresh(slots, scan, done));
   }
 
   #refresh(slots: readonly SlotRange[], scan: ScanOptions, done: StepDone): void {
@@ -366,7 +364,6 @@ export class RepairRows implements LocalRows {
     if (value.length < ROW_HEADER_BYTES || (isChecked && !isRowIntact(rowKey, value))) {
       hash.damaged(this.#seed);
       row = undefined;
-      this.rowsDamaged++;
       if (this.#damaged.size < damagedMax) this.#damaged.add(rowKey);
     } else {
       if (this.#context.replica.isGone(rowKey, value)) return;

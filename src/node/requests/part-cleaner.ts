@@ -25,13 +25,13 @@ import type { IsAlive } from '../../rows/layout.ts';
 import { isSeriesName } from '../../rows/names.ts';
 import { seriesOf } from '../../rows/part.ts';
 import { elementsOf, isAliveInPart, seriesIn } from '../../rows/parts.ts';
-import { BODY_TOMBSTONE, isRowIntact, isTombstone, type Row, rowTime } from '../../rows/row.ts';
+import { isRowIntact, isTombstone, type Row, rowTime } from '../../rows/row.ts';
 import { liveSet, rowOfVersions, versionsOfRow } from '../../rows/siblings.ts';
 import { isBeingLoaded } from '../context/active-loads.ts';
-import type { NodeContext } from '../context/context.ts';
+import { type NodeContext, nextTimestamp } from '../context/context.ts';
 import { backgroundConcurrency } from '../scheduling/in-flight-requests.ts';
 import { QuorumRead } from './quorum/quorum-read.ts';
-import { nextTimestamp, QuorumWrite } from './quorum/quorum-write.ts';
+import { QuorumWrite } from './quorum/quorum-write.ts';
 
 const rowsPerPage = 12;
 const writesMax = 256;
@@ -230,16 +230,16 @@ export class PartCleaner {
       const isAlive = this.#aliveUnder(job, head, seriesOf(rowKeyElement(rowKey)));
       if (seen.siblings.every(isAlive)) return;
       const plan = plans.of(rowKeySlot(rowKey));
-      const timestamp = nextTimestamp(context, 'rejects writes', 'written');
+      const timestamp = nextTimestamp(context);
       const rowsOfChange: Collection['rowsOfChange'] = (own, _seen, before, event) =>
         new Map([[own, rowOfVersions(own, changeIn(before, before, event, isAlive, []))!]]);
       const change = { collection: { rowsOfChange }, row: current, seen };
       const { rows } = context.siblings.composeChange(context, rowKey, change, timestamp, plan.replicas);
       const deadline = context.now() + timeoutMs;
-      const request = { rowKey, body: BODY_TOMBSTONE, row: rows.get(rowKey)!, plan, policy, deadline };
+      const request = { rowKey, content: rows.get(rowKey)!, plan, policy, deadline, seen: contextOf(seen) };
       this.#writesInFlight++;
       if (plan.selfIsTarget) context.throttle.countWrites(-1);
-      new QuorumWrite(context, { ...request, seen: contextOf(seen) }, (error) => {
+      new QuorumWrite(context, request, (error) => {
         this.#writesInFlight--;
         if (error === undefined && job.settledUpTo > 0) this.#onReclaimed(row.length);
       }).start(true);

@@ -16,12 +16,14 @@ import type { ReadWaiter, StoredWaiter } from '../../replica/replica.ts';
 import { DATABASE_COUNT } from '../../ring/databases.ts';
 import { SLOT_COUNT } from '../../ring/slots.ts';
 import { isRowKey, rowKeySlot } from '../../rows/key.ts';
-import type { Row, Timestamp } from '../../rows/row.ts';
 import {
   compareTimestamps,
   isRowIntact,
   ROW_HEADER_BYTES,
+  type Row,
+  rowTimestamp,
   TIMESTAMP_NONE,
+  type Timestamp,
   timestampTime,
 } from '../../rows/row.ts';
 import { isDerivedTimestamp } from '../../rows/siblings.ts';
@@ -39,13 +41,7 @@ import {
   writeScanReply,
 } from '../../wire/messages.ts';
 import type { NodeContext } from '../context/context.ts';
-import {
-  isRowTooFarAhead,
-  isTooFarAhead,
-  losesToFuture,
-  observeRow,
-  observeTimestamp,
-} from '../context/context.ts';
+import { isTooFarAhead, losesToFuture, observeRow, observeTimestamp } from '../context/context.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/links.ts';
 import type { ForwardedOptions } from './admission.ts';
@@ -58,109 +54,12 @@ import {
   STATUS_WRITTEN,
 } from './forward-codec.ts';
 import type { LocalScans } from './keyspace/local-scans.ts';
+import { HASH_SPAN } from './keyspace/slot-order.ts';
 import { PendingAcknowledgement } from './pending-acknowledgement.ts';
 import { PendingForwardReply } from './pending-forward-reply.ts';
 import { Prefetch } from './prefetch.ts';
 import type { Requests } from './requests.ts';
 import { PATHS } from './transaction.ts';
-
-/**
- * The pending reply to a READ. It is sent immediately, or once the row is durable if the deadline has not
- * passed.
- */
-class PendingReadReply implements ReadWaiter {
-  isAnswered = false;
-  /**
-   * The monotonic time after which the peer no longer waits. Set only if the read did not complete
-   * synchronously.
-   */
-  deadline: number = Number.POSITIVE_INFINITY;
-  readonly #context: NodeContext;
-  readonly #link: Link;
-  readonly #generation: number;
-  readonly #id: number;
-  readonly #timestampOnly: boolean;
-  readonly #theirs: Timestamp;
-  /** The requested row; undefined on a fallback node, which has no horizon to report. */
-  readonly #rowKey: ByteString | undefined;
-
-  constructor(
-    context: NodeContext,
-    link: Link,
-    id: number,
-    timestampOnly: boolean,
-    theirs: Timestamp,
-    rowKey: ByteString | undefined,
-  ) {
-    this.#context = context;
-    this.#link = link;
-    this.#generation = link.generation;
-    this.#id = id;
-    this.#timestampOnly = timestampOnly;
-    this.#theirs = theirs;
-    this.#rowKey = rowKey;
-  }
-
-  local(error: CodedError | undefined, timestamp: Timestamp, row: Row | undefined): void {
-    this.isAnswered = true;
-    if (this.deadline !== Number.POSITIVE_INFINITY && this.#context.now() >= this.deadline) return;
-    const writer =
-      this.#link.generation === this.#generation ? this.#context.links.oneWayWriter(this.#link) : undefined;
-    if (writer === undefined) return;
-    if (error !== undefined) {
-      writeRefused(writer, this.#id, error.code);
-      return;
-    }
-    const order = compareTimestamps(timestamp, this.#theirs);
-    // With siblings, the row with the lesser timestamp may contain versions that the other lacks.
-    const mixed =
-      row !== undefined &&
-      !this.#timestampOnly &&
-      (isDerivedTimestamp(timestamp) || isDerivedTimestamp(this.#theirs));
-    if (order === 0) writeReadEqual(writer, this.#id);
-    else if ((order < 0 && !mixed) || this.#timestampOnly) writeReadTimestamp(writer, this.#id, timestamp);
-    else if (row !== undefined) writeReadRow(writer, this.#id, row, this.#horizon);
-    else writeReadFlushedUpTo(writer, this.#id, timestamp);
-  }
-
-  get #horizon(): number {
-    return this.#rowKey === undefined ? 0 : horizonOfRow(this.#context.replica, this.#rowKey);
-  }
-}
-
-/**
- * Reads both the local row and the local hints, and reconciles them. For a node that is only in the second
- * replica set.
- */
-class RowAndHintRead implements ReadWaiter {
-  readonly #context: NodeContext;
-  readonly #rowKey: ByteString;
-  readonly #plan: Plan;
-  readonly #out: ReadWaiter;
-  readonly #core: ReadCore;
-
-  constructor(context: NodeContext, rowKey: ByteString, plan: Plan, out: ReadWaiter) {
-    this.#context = context;
-    this.#rowKey = rowKey;
-    this.#plan = plan;
-    this.#out = out;
-    this.#core = new ReadCore(2, rowKey);
-  }
-
-  start(): void {
-    this.#context.replica.read(this.#rowKey, this);
-  }
-
-  local(error: CodedError | undefined, timestamp: Timestamp, row: Row | undefined): void {
-    if (error !== undefined) {
-      this.#out.local(error, timestamp, row);
-      return;
-    }
-    this.#core.add(this.#context.self, timestamp, row);
-    if (this.#core.hasQuorum) this.#out.local(undefined, this.#core.timestamp, this.#core.row);
-    else this.#context.hints.read(this.#rowKey, this.#plan.replicas, this);
-  }
-}
 
 /** Returns the policy that the sender determined for a forwarded request. */
 function policyOfHeader({
@@ -253,49 +152,73 @@ export class PeerHandler implements MessageHandler<Link> {
     const slot = rowKeySlot(rowKey);
     const plan = plans.of(slot);
     // The sender may be one epoch ahead or behind, so a member of either replica set answers as a replica.
-    const replicaRowKey = plan.selfIsTarget ? rowKey : undefined;
-    const pendingReply = new PendingReadReply(
-      this.#context,
+    const reply = this.#readReply(
       link,
       id,
+      timeoutMs,
       timestampOnly,
       timestamp,
-      replicaRowKey,
+      plan.selfIsTarget ? rowKey : undefined,
     );
-    if (!plan.selfIsTarget && !strict) {
-      // A fallback node answers from its hints.
-      this.#context.hints.read(rowKey, plan.replicas, pendingReply);
-    } else if (!plan.selfIsTarget) {
-      // The leftover rows of a former replica must not count towards a strict quorum.
+    // A fallback node answers from its hints.
+    if (!plan.selfIsTarget && !strict) this.#context.hints.read(rowKey, plan.replicas, reply);
+    // The leftover rows of a former replica must not count towards a strict quorum.
+    else if (!plan.selfIsTarget || !readiness.mayServeRead(slot, strict))
       this.#refuse(link, id, 'unavailable');
-      return;
-    } else if (!readiness.servesAllReads && !readiness.mayServeRead(slot, strict)) {
-      this.#refuse(link, id, 'unavailable');
-      return;
-    } else if (
-      isHeaderEnough &&
-      (plan.selfIsReplica || strict) &&
-      (isPassed || replica.holdsTimestamp(rowKey, timestamp))
-    ) {
-      // Fast path: the timestamps usually match, and the value need not be read.
-      pendingReply.local(undefined, timestamp, undefined);
-    } else this.#readRow(rowKey, plan, strict, pendingReply);
-    // Nearly all reads complete synchronously, and need not read the clock.
-    if (!pendingReply.isAnswered) pendingReply.deadline = this.#context.now() + timeoutMs;
+    else if (!plan.selfIsReplica && !strict) this.#readRowAndHints(rowKey, plan, reply);
+    // The timestamps usually match, and the value need not be read.
+    else if (isHeaderEnough && (isPassed || replica.holdsTimestamp(rowKey, timestamp)))
+      reply.local(undefined, timestamp, undefined);
+    else replica.read(rowKey, reply);
+  }
+
+  /**
+   * Returns the waiter that answers a READ once the row is durable, unless the peer has given up by then.
+   * @param rowKey undefined on a fallback node, which has no horizon to report
+   */
+  #readReply(
+    link: Link,
+    id: number,
+    timeoutMs: number,
+    timestampOnly: boolean,
+    theirs: Timestamp,
+    rowKey: ByteString | undefined,
+  ): ReadWaiter {
+    const { links, replica } = this.#context;
+    const wanted = this.#stillWanted(link, timeoutMs);
+    const local: ReadWaiter['local'] = (error, timestamp, row) => {
+      const writer = wanted() ? links.oneWayWriter(link) : undefined;
+      if (writer === undefined) return;
+      const order = compareTimestamps(timestamp, theirs);
+      // With siblings, the row with the lesser timestamp may contain versions that the other lacks.
+      const mixed = row !== undefined && (isDerivedTimestamp(timestamp) || isDerivedTimestamp(theirs));
+      if (error !== undefined) writeRefused(writer, id, error.code);
+      else if (order === 0) writeReadEqual(writer, id);
+      else if ((order < 0 && !mixed) || timestampOnly) writeReadTimestamp(writer, id, timestamp);
+      else if (row === undefined) writeReadFlushedUpTo(writer, id, timestamp);
+      else writeReadRow(writer, id, row, rowKey === undefined ? 0 : horizonOfRow(replica, rowKey));
+    };
+    return { local };
   }
 
   /** Returns how much of a row to prefetch for a READ, if anything. A row that differs is rare, and may block. */
   #coldExtentOf(rowKey: ByteString, timestamp: Timestamp, isHeaderEnough: boolean): ReadExtent | undefined {
     const { replica } = this.#context;
-    if (!replica.hasSlowReads) return undefined;
     const extent = isHeaderEnough && timestampTime(timestamp) !== 0 ? 'header' : 'value';
     return replica.wouldBlock(rowKey, extent) ? extent : undefined;
   }
 
-  #readRow(rowKey: ByteString, plan: Plan, strict: boolean, reply: ReadWaiter): void {
-    if (plan.selfIsReplica || strict) this.#context.replica.read(rowKey, reply);
-    // This node may have been a fallback node in the previous epoch.
-    else new RowAndHintRead(this.#context, rowKey, plan, reply).start();
+  /** A node that is only in the second replica set may have been a fallback node in the previous epoch. */
+  #readRowAndHints(rowKey: ByteString, plan: Plan, reply: ReadWaiter): void {
+    const { replica, hints, self } = this.#context;
+    const core = new ReadCore(2, rowKey);
+    const local: ReadWaiter['local'] = (error, timestamp, row) => {
+      if (error !== undefined) return reply.local(error, timestamp, row);
+      core.add(self, timestamp, row);
+      if (core.hasQuorum) reply.local(undefined, core.timestamp, core.row);
+      else hints.read(rowKey, plan.replicas, { local });
+    };
+    replica.read(rowKey, { local });
   }
 
   write(link: Link, id: number, rowKey: ByteString, row: Uint8Array, base?: Timestamp): void {
@@ -313,7 +236,7 @@ export class PeerHandler implements MessageHandler<Link> {
     if (!isRowKey(rowKey) || row.length < ROW_HEADER_BYTES) {
       throw new CodedError('protocol', 'none', 'a WRITE with a malformed row');
     }
-    if (isRowTooFarAhead(context, row)) {
+    if (isTooFarAhead(context, rowTimestamp(row))) {
       context.counters.rowsRefusedClock++;
       context.log.write('alarm', 'row-refused-clock', {
         peer: link.member.id,
@@ -437,12 +360,11 @@ export class PeerHandler implements MessageHandler<Link> {
   #forwardPlain(
     { kind, key }: ForwardHeader,
     body: ByteReader,
-    options: Required<Pick<ForwardedOptions, 'policy' | 'timeoutMs'>>,
+    options: ForwardedOptions,
     reply: PendingForwardReply,
   ): void {
     if (kind === FORWARD_READ) {
-      const { policy, timeoutMs } = options;
-      const readOptions = { policy, timeoutMs, isSmallOnly: readReadCall(body) };
+      const readOptions = { ...options, isSmallOnly: readReadCall(body) };
       this.#requests.reads.read(key, readOptions, true, (error, row) => reply.send(error, STATUS_ROW, row));
     } else if (kind === FORWARD_WRITE) {
       const { context, ...written } = readWriteCall(body);
@@ -458,10 +380,10 @@ export class PeerHandler implements MessageHandler<Link> {
   }
 
   scan(link: Link, id: number, timeoutMs: number, cursor: number, slotEnd: number, count: number): void {
-    if (slotEnd > SLOT_COUNT || cursor >= slotEnd * 0x1_0000_0000) {
+    if (slotEnd > SLOT_COUNT || cursor >= slotEnd * HASH_SPAN) {
       throw new CodedError('protocol', 'none', `a SCAN of slots up to ${slotEnd} from position ${cursor}`);
     }
-    if (!this.#context.readiness.mayList(Math.floor(cursor / 0x1_0000_0000), slotEnd)) {
+    if (!this.#context.readiness.mayList(Math.floor(cursor / HASH_SPAN), slotEnd)) {
       this.#refuse(link, id, 'unavailable');
       return;
     }

@@ -411,7 +411,7 @@ export class Reads {
     )
       return undefined;
     const { readiness } = context;
-    if (!readiness.servesAllReads && !readiness.mayServeRead(rowKeySlot(rowKey), false)) return undefined;
+    if (!readiness.mayServeRead(rowKeySlot(rowKey), false)) return undefined;
     let row: Row | undefined;
     try {
       row = context.replica.peek(rowKey, isBrief);

@@ -52,21 +52,6 @@ export function coordinatorOf(
   plans: PlanCache = context.plans,
 ): NodeId | undefined {
   const plan = plans.of(slot);
-  // The usual cases. They are separate because the search allocates its closures on every call.
-  if (tried.length === 0) {
-    if (route !== 'update' && plan.selfIsReplica) return context.self;
-  }
-  return searchCoordinator(context, plan, slot, route, policy, tried);
-}
-
-function searchCoordinator(
-  context: NodeContext,
-  plan: Plan,
-  slot: number,
-  route: Route,
-  policy: Policy,
-  tried: readonly NodeId[],
-): NodeId | undefined {
   const { self } = context;
   const { replicas, remotesLive, selfIsReplica, primary } = plan;
   const isSerial = route === 'update';

@@ -16,14 +16,14 @@ import type { RowBody } from '../../rows/row.ts';
 import { encodeRowTransient, KIND_TOMBSTONE, ROW_HEADER_BYTES } from '../../rows/row.ts';
 import type { RequestOptions, WriteDone, WriteProgress } from '../api/api.ts';
 import { LARGE_BYTES } from '../api/large-values.ts';
-import type { NodeContext } from '../context/context.ts';
+import { type NodeContext, nextTimestamp } from '../context/context.ts';
 import { writeOperation } from '../interfaces/groups.ts';
 import type { RequestDependencies } from './admission.ts';
 import { type Admission, type ForwardedOptions, notAReplica } from './admission.ts';
 import { writeWriteCall } from './forward-codec.ts';
 import type { LargeRequests } from './large-requests.ts';
 import type { Policies } from './policies.ts';
-import { nextTimestamp, QuorumWrite } from './quorum/quorum-write.ts';
+import { QuorumWrite } from './quorum/quorum-write.ts';
 import { type Routable, RoutedRequest } from './routed-request.ts';
 import { coordinatorOf, NONE_TRIED, plansFor } from './routing.ts';
 import { pairError } from './size-limit.ts';
@@ -87,7 +87,7 @@ export class Writes {
     // A caller that never yields to the event loop would keep eviction from running.
     if (!replica.mayPut(rowKey) || context.capacity.isEvictionOverdue) return undefined;
     try {
-      const row = encodeRowTransient(rowKey, body, nextTimestamp(context, 'rejects writes', 'written'));
+      const row = encodeRowTransient(rowKey, body, nextTimestamp(context));
       return replica.put(rowKey, row) ? storedHere : undefined;
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
@@ -230,7 +230,7 @@ export class Writes {
     context.accesses.written(rowKey);
     const progress = this.#tryWriteLocal(rowKey, body, plan, policy);
     if (progress !== undefined) done(undefined, progress);
-    else new QuorumWrite(context, { rowKey, body, plan, policy, deadline, seen }, done).start(false);
+    else new QuorumWrite(context, { rowKey, content: body, plan, policy, deadline, seen }, done).start(false);
   }
 }
 

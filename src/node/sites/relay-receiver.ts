@@ -4,10 +4,10 @@ import { CodedError, type ErrorCode } from '../../base/errors.ts';
 import { reachableNodes } from '../../quorum/plan.ts';
 import { AllStored } from '../../replica/all-stored.ts';
 import { isRowKey, rowKeySlot } from '../../rows/key.ts';
-import { BODY_TOMBSTONE, isRowIntact, ROW_HEADER_BYTES } from '../../rows/row.ts';
+import { isRowIntact, ROW_HEADER_BYTES, rowTimestamp } from '../../rows/row.ts';
 import { writeRefused } from '../../wire/messages.ts';
 import type { RelayedRow } from '../../wire/site-messages.ts';
-import { isRowTooFarAhead, type NodeContext, observeRow } from '../context/context.ts';
+import { isTooFarAhead, type NodeContext, observeRow } from '../context/context.ts';
 import type { Link } from '../peers/links.ts';
 import { PendingAcknowledgement } from '../requests/pending-acknowledgement.ts';
 import { QuorumWrite } from '../requests/quorum/quorum-write.ts';
@@ -35,12 +35,16 @@ export function receiveRelay(
     const w = Math.max(1, Math.min((plan.replicas.length >> 1) + 1, reachableNodes(plan, true)));
     const policy = { r: 1, w, strict: false };
     observeRow(context, row);
-    const request = { rowKey, body: BODY_TOMBSTONE, row, plan, policy, deadline, seen: undefined };
-    const write = new QuorumWrite(
-      context,
-      { ...request, isRelayed: true, staysWithPrevious: at > 0 },
-      stored,
-    );
+    const request = {
+      rowKey,
+      content: row,
+      plan,
+      policy,
+      deadline,
+      isRelayed: true,
+      staysWithPrevious: at > 0,
+    };
+    const write = new QuorumWrite(context, request, stored);
     write.start(true);
     // No client waits for it.
     inFlight.markAnswered(write);
@@ -57,7 +61,7 @@ function refusalOf(context: NodeContext, rows: readonly RelayedRow[]): ErrorCode
   if (!inFlight.hasRoomForBackground(limits.requestsMax, rows.length)) return 'overloaded';
   if (rows.some(({ rowKey, row }) => !isRowIntact(rowKey, row))) return 'corrupt';
   const wall = context.wall();
-  if (!rows.some(({ row }) => isRowTooFarAhead(context, row, wall))) return undefined;
+  if (!rows.some(({ row }) => isTooFarAhead(context, rowTimestamp(row), wall))) return undefined;
   counters.rowsRefusedClock++;
   return 'clock-offset';
 }

@@ -55,7 +55,7 @@ export class ReplacedValues {
     else if (this.#replaced.size === 0) return;
     else if (isHeadKey(rowKey)) this.#forget(rowKey);
     else {
-      // The old value is no longer complete if one of its parts is emptied, as by a node of an earlier release.
+      // The old value is no longer complete if one of its parts is emptied.
       const element = rowKeyElement(rowKey);
       const head = rowKey.slice(0, -element.length);
       if (this.#replaced.get(head)?.series.includes(seriesOf(element))) this.#forget(head);

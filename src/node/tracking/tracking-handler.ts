@@ -78,7 +78,6 @@ export class TrackingHandler implements FamilyHandler, TrackingApi {
   /** Called with each key that a peer reports as changed. */
   onPeerChange: (key: ByteString) => void = () => {};
   readonly #context: TrackingContext;
-  /** Schedules the end of the iteration. */
   readonly #pubsub: PubSubHandler;
   readonly #clients: Map<CachingClient, CachingHolder> = new Map();
   readonly #keys: TrackedKeys = new TrackedKeys();

@@ -13,7 +13,6 @@ it('a timed-out transaction and a read that its callback enqueues each get exact
     self: 'n1',
     now: () => 10,
     counters: {},
-    replica: { preload() {} },
     inFlight: { closed: false },
     plans: { of: () => ({ primary: 'n2' }) },
   } as unknown as NodeContext;

@@ -71,9 +71,9 @@ describe('hashing Merkle leaves', () => {
     row[row.length - 1]! ^= 1;
     a.forest.mark(slot);
     assert.equal(hashSlot(a, { readsFullRows: false }), sum);
-    assert.equal(a.rows.rowsDamaged, 0);
+    assert.equal(a.rows.takeDamaged(), undefined);
     assert.notEqual(hashSlot(a), sum);
-    assert.equal(a.rows.rowsDamaged, 1);
+    assert.equal(a.rows.takeDamaged(), rowKeyOf('key'));
   });
 
   it('reads many empty slots per page, but few populated ones', () => {

@@ -9,10 +9,8 @@ import type { HlcReading } from '../../../causality/hlc.ts';
 import type { Timestamp } from '../../../rows/row.ts';
 import { encodeTimestamp } from '../../../rows/row.ts';
 import type { UpdateReply } from '../../api/api.ts';
-import type { NodeContext } from '../../context/context.ts';
-import { observeTime, observeTimestamp } from '../../context/context.ts';
+import { type NodeContext, nextTimestamp, observeTime, observeTimestamp } from '../../context/context.ts';
 import { compareMarks } from '../../identity/identity.ts';
-import { nextTimestamp } from '../../requests/quorum/quorum-write.ts';
 import type { Control } from '../environment.ts';
 import { liveCountOf } from '../environment.ts';
 import { unitOf } from '../layout.ts';
@@ -94,7 +92,7 @@ export function* runControl(
     }
     case 'flush': {
       observeTimestamp(context, bytesOf(control.above));
-      const mark = encodeTimestamp(nextTimestamp(context, 'flushes nothing', 'flushed'));
+      const mark = encodeTimestamp(nextTimestamp(context, 'flushed'));
       logFlush(leader, mark, control.database);
       return mark;
     }

@@ -10,7 +10,6 @@
 import { CodedError } from '../../../base/errors.ts';
 import type { Steps } from '../../../base/steps.ts';
 import { rowKeySlot } from '../../../rows/key.ts';
-import { BODY_TOMBSTONE } from '../../../rows/row.ts';
 import type { NodeContext } from '../../context/context.ts';
 import { QuorumWrite } from '../../requests/quorum/quorum-write.ts';
 import { backgroundConcurrency } from '../../scheduling/in-flight-requests.ts';
@@ -51,18 +50,10 @@ export function* stageParts(
         failure ??= error;
         if (--left === 0) resume();
       };
-      for (const { rowKey, row } of window) {
-        const request = {
-          rowKey,
-          body: BODY_TOMBSTONE,
-          row,
-          plan,
-          policy,
-          deadline: deadline(),
-          seen: undefined,
-        };
-        new QuorumWrite(context, request, done).start(true);
-      }
+      for (const { rowKey, row } of window)
+        new QuorumWrite(context, { rowKey, content: row, plan, policy, deadline: deadline() }, done).start(
+          true,
+        );
     };
   }
   if (failure !== undefined) throw new CodedError(failure.code, 'fail', failure.message);

@@ -7,12 +7,10 @@ import type { RowKey } from '../../../rows/key.ts';
 import type { Timestamp, TimestampParts } from '../../../rows/row.ts';
 import { BODY_TOMBSTONE, encodeRow } from '../../../rows/row.ts';
 import { reaffirmingIn } from '../../conflicts/sibling-composer.ts';
-import type { NodeContext } from '../../context/context.ts';
-import { observeTimestamp } from '../../context/context.ts';
+import { checkedTimestampNow, type NodeContext, observeTimestamp } from '../../context/context.ts';
 import { leaderActorOf } from '../../identity/identity.ts';
 import { counterChangeOf } from '../../requests/batches/string-counter.ts';
 import type { KeyState } from '../../requests/batches/transaction-view.ts';
-import { checkedTimestampNow } from '../../requests/quorum/quorum-write.ts';
 import { vectorPruner } from '../../requests/quorum/vector-pruning.ts';
 import type { LoggedRow } from '../replica/entry.ts';
 import { checkRewrittenBytes } from './rewrite-limit.ts';
@@ -35,7 +33,7 @@ export function* rowsOfWrites(
     const { rowKey, timestamp, written } = state;
     if (written === undefined) continue;
     if (timestamp !== undefined) observeTimestamp(context, timestamp);
-    now ??= checkedTimestampNow(context, 'rejects writes', 'written');
+    now ??= checkedTimestampNow(context, 'written');
     const event = context.identity.next(now, context.replica);
     const { body = BODY_TOMBSTONE, collection, counter } = written;
     if (counter !== undefined) {

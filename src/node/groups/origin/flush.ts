@@ -12,9 +12,8 @@ import { databaseSlot } from '../../../ring/databases.ts';
 import type { Timestamp } from '../../../rows/row.ts';
 import { encodeTimestamp } from '../../../rows/row.ts';
 import type { FlushDone, UpdateReply } from '../../api/api.ts';
-import type { NodeContext } from '../../context/context.ts';
+import { type NodeContext, nextTimestamp } from '../../context/context.ts';
 import { INTER_SITE_TRIPS } from '../../requests/admission.ts';
-import { nextTimestamp } from '../../requests/quorum/quorum-write.ts';
 import type { Control, Environment } from '../environment.ts';
 import { liveCountOf } from '../environment.ts';
 import type { Group } from '../layout.ts';
@@ -107,7 +106,7 @@ const errorInterrupted = new CodedError(
 
 function chooseMark(context: NodeContext): Timestamp | CodedError {
   try {
-    return encodeTimestamp(nextTimestamp(context, 'flushes nothing', 'flushed'));
+    return encodeTimestamp(nextTimestamp(context, 'flushed'));
   } catch (error) {
     if (!(error instanceof CodedError)) throw error;
     return error;

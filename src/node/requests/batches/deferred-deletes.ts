@@ -23,9 +23,9 @@ import {
   type TimestampParts,
 } from '../../../rows/row.ts';
 import { isSiblingsRow } from '../../../rows/siblings.ts';
-import { type NodeContext, timestampNow } from '../../context/context.ts';
+import { type NodeContext, nextTimestamp, timestampNow } from '../../context/context.ts';
 import { backgroundConcurrency } from '../../scheduling/in-flight-requests.ts';
-import { nextTimestamp, QuorumWrite } from '../quorum/quorum-write.ts';
+import { QuorumWrite } from '../quorum/quorum-write.ts';
 
 const bytesMax = 16 * 1024 * 1024;
 /** The overhead of an entry in addition to its key, in bytes. */
@@ -52,7 +52,7 @@ export class DeferredDeletes {
   add(rowKey: RowKey): void {
     this.#remove(rowKey);
     try {
-      this.#timestamps.set(rowKey, nextTimestamp(this.#context, 'rejects writes', 'written'));
+      this.#timestamps.set(rowKey, nextTimestamp(this.#context));
       this.#bytes += rowKey.length + entryBytes;
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
@@ -105,7 +105,7 @@ export class DeferredDeletes {
     const row = encodeRow(rowKey, BODY_TOMBSTONE, timestamp);
     const plan = context.plans.of(rowKeySlot(rowKey));
     const deadline = context.now() + requestTimeoutMs;
-    const request = { rowKey, body: BODY_TOMBSTONE, row, plan, policy, deadline, seen: undefined };
+    const request = { rowKey, content: row, plan, policy, deadline };
     this.#writesInFlight++;
     new QuorumWrite(context, request, () => this.#writesInFlight--).start(true);
   }

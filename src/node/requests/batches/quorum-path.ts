@@ -10,10 +10,10 @@ import { Collection } from '../../../rows/collection.ts';
 import { BODY_TOMBSTONE, rowTimestamp } from '../../../rows/row.ts';
 import type { WriteProgress } from '../../api/api.ts';
 import type { ChangedRows } from '../../conflicts/sibling-composer.ts';
-import type { NodeContext } from '../../context/context.ts';
+import { type NodeContext, nextTimestamp } from '../../context/context.ts';
 import type { PartReader } from '../../interfaces/collections.ts';
 import { QuorumRead } from '../quorum/quorum-read.ts';
-import { nextTimestamp, QuorumWrite } from '../quorum/quorum-write.ts';
+import { QuorumWrite } from '../quorum/quorum-write.ts';
 import { vectorPruner } from '../quorum/vector-pruning.ts';
 import { LocalRead } from './local-read.ts';
 import { counterChangeOf } from './string-counter.ts';
@@ -143,7 +143,7 @@ export class QuorumPath {
         const [plan, deadline] = [this.#plan, this.#deadline];
         new QuorumWrite(
           context,
-          { rowKey, body, plan, policy, deadline, seen, isLocalFirst, staysWithPrevious },
+          { rowKey, content: body, plan, policy, deadline, seen, isLocalFirst, staysWithPrevious },
           (error, progress) => onKeyDone(state, { error, progress }),
         ).start(true);
       }
@@ -156,7 +156,7 @@ export class QuorumPath {
     const { body = BODY_TOMBSTONE, collection, counter } = state.written!;
     const changed = counter === undefined ? collection : counterChangeOf(body, counter);
     if (changed === undefined) return undefined;
-    const timestamp = nextTimestamp(context, 'rejects writes', 'written');
+    const timestamp = nextTimestamp(context);
     const change = {
       collection: changed,
       row: state.row,
@@ -178,7 +178,7 @@ export class QuorumPath {
   #writeChange(state: KeyState, { rows, bases }: ChangedRows, followsKey: boolean, onKeyDone: KeyDone): void {
     const context = this.#context;
     const { rowKey, policy } = state;
-    const [body, plan, deadline] = [BODY_TOMBSTONE, this.#plan, this.#deadline];
+    const [plan, deadline] = [this.#plan, this.#deadline];
     const seen = contextOf(state.versions);
     const outcomes: KeyWriteResult[] = [];
     let staysWithPrevious = followsKey;
@@ -186,7 +186,7 @@ export class QuorumPath {
       const over = bases.get(changedKey);
       new QuorumWrite(
         context,
-        { rowKey: changedKey, body, plan, policy, deadline, seen, row, over, staysWithPrevious },
+        { rowKey: changedKey, content: row, plan, policy, deadline, seen, over, staysWithPrevious },
         (error, progress) => {
           if (error !== undefined) context.collections.evict(rowKey);
           outcomes.push({ error, progress });

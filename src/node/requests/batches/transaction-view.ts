@@ -124,8 +124,6 @@ export class KeyState {
   isBlind = false;
   /** True while the row is being read. Transactions must not access the key. */
   isReading = false;
-  /** True if the local row had to be fetched from a slow disk. */
-  wasPrefetched = false;
   /** True while the batch waits for the row or for the parts of its collection. */
   isLoading = false;
   /** The result of the batch's writes so far. */

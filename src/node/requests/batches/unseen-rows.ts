@@ -90,8 +90,7 @@ export class AllReplicasRead extends InFlightRequest {
     const { rowKey, timestamp = TIMESTAMP_NONE } = this.#state;
     const slot = rowKeySlot(rowKey);
     const plan = plans.of(slot);
-    const wasReadLocally =
-      plan.selfIsReplica && (readiness.servesAllReads || readiness.mayServeRead(slot, false));
+    const wasReadLocally = plan.selfIsReplica && readiness.mayServeRead(slot, false);
     this.#silent = plan.replicas.length - (wasReadLocally ? 1 : 0);
     inFlight.add(this);
     for (const peer of plan.remotesLive) {

@@ -5,10 +5,9 @@
 
 import type { ByteString } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
-import { appended } from '../../../base/short-list.ts';
 import { isSteps, type Steps, type Wait } from '../../../base/steps.ts';
 import type { Policy } from '../../../policy/policy.ts';
-import { type FlushMark, NO_FLUSHES } from '../../../replica/flush-marks.ts';
+import type { FlushMark } from '../../../replica/flush-marks.ts';
 import { type RowKey, rowKeyOf, rowKeyUserKey } from '../../../rows/key.ts';
 import type { ListingRequests } from '../../api/api.ts';
 import {
@@ -26,7 +25,7 @@ import type { Transaction } from '../transaction.ts';
 import type { DeferredDeletes } from './deferred-deletes.ts';
 import type { PathListener } from './quorum-path.ts';
 import { combineOutcomes, QuorumPath } from './quorum-path.ts';
-import { type BatchKeys, KeyState, type KeyWriteResult, TransactionView } from './transaction-view.ts';
+import { type BatchKeys, KeyState, TransactionView } from './transaction-view.ts';
 import { AllReplicasRead, needsAllReplicas, needsDeferral } from './unseen-rows.ts';
 
 /** A transaction that waits for its batch. */
@@ -56,12 +55,6 @@ const batchMsMax = 20;
 /** After this many restarts because its keys were overwritten during a pause, a batch is left to time out. */
 const staleRunsMax = 2;
 
-/** The keys of a batch are searched linearly while there are at most so many. */
-const unindexedKeysMax = 8;
-
-const noTransactions: readonly QueuedTransaction[] = [];
-const noneFailed: readonly Failed[] = [];
-
 /** A transaction that has run, and waits for the keys it touched to be committed. */
 interface Executed {
   readonly reply: UpdateReply;
@@ -79,12 +72,11 @@ export class UpdateBatch implements BatchKeys, PathListener {
   readonly #owner: BatchOwner;
   readonly #path: QuorumPath;
   #transactions: readonly QueuedTransaction[];
-  #states: KeyState[] = [];
-  #index: Map<ByteString, KeyState> | undefined = undefined;
+  readonly #states: Map<ByteString, KeyState> = new Map();
   /** The number of keys that are `isLoading`. */
   #pending = 0;
   /** The slot's flush marks when the batch began. */
-  #flushes: readonly FlushMark[] = NO_FLUSHES;
+  #flushes: readonly FlushMark[] = [];
   /**
    * True while reads are being issued or transactions are running. A read that completes synchronously must
    * not advance the batch then.
@@ -93,12 +85,12 @@ export class UpdateBatch implements BatchKeys, PathListener {
   /** True once other nodes may hold the batch's writes. */
   #isWriting = false;
   /** Transactions that timed out, and were answered before the batch ended. */
-  #expired: Set<QueuedTransaction> | undefined = undefined;
+  readonly #expired: Set<QueuedTransaction> = new Set();
   /** Transactions left for the next batch, because this one reached its size or time limit. */
-  #unserved: readonly QueuedTransaction[] = noTransactions;
+  #unserved: readonly QueuedTransaction[] = [];
   /** The results of the latest run. */
   #executed: Executed[] = [];
-  #failed: Failed[] | undefined = undefined;
+  #failed: Failed[] = [];
   #bytesWritten = 0;
   #mustRerun = false;
   #hasPaused = false;
@@ -132,10 +124,9 @@ export class UpdateBatch implements BatchKeys, PathListener {
    */
   expire(now: number): void {
     for (const transaction of this.#transactions) {
-      if (transaction.deadline > now || this.#expired?.has(transaction)) continue;
+      if (transaction.deadline > now || this.#expired.has(transaction)) continue;
       const isSent = this.#isWriting && !this.#unserved.includes(transaction);
       this.#answerOne(transaction, deadlineError(this.#context, 'update', isSent ? 'unknown' : 'fail'), null);
-      this.#expired ??= new Set();
       this.#expired.add(transaction);
     }
   }
@@ -145,29 +136,27 @@ export class UpdateBatch implements BatchKeys, PathListener {
     error: CodedError | undefined,
     reply: UpdateReply,
     progress?: WriteProgress,
-    deletedUnseen?: readonly KeyState[],
+    deletedUnseen: readonly KeyState[] = [],
   ): void {
-    if (this.#expired?.has(transaction)) return;
+    if (this.#expired.has(transaction)) return;
     this.#owner.waiting--;
-    if (deletedUnseen !== undefined) {
-      for (const state of deletedUnseen)
-        if (needsDeferral(this.#context, state)) this.#owner.deferred.add(state.rowKey);
-    }
+    for (const state of deletedUnseen)
+      if (needsDeferral(this.#context, state)) this.#owner.deferred.add(state.rowKey);
     transaction.done(error, reply, progress);
   }
 
   #withoutExpired(transactions: readonly QueuedTransaction[]): readonly QueuedTransaction[] {
-    return this.#expired === undefined ? transactions : without(transactions, this.#expired);
+    return transactions.filter((transaction) => !this.#expired.has(transaction));
   }
 
   #end(unserved: readonly QueuedTransaction[]): void {
     // A connection keeps its write's progress, and so this batch, which must not retain other connections.
-    this.#transactions = noTransactions;
-    this.#unserved = noTransactions;
-    this.#expired = undefined;
+    this.#transactions = [];
+    this.#unserved = [];
+    this.#expired.clear();
     this.#executed = [];
-    this.#failed = undefined;
-    if (this.#long !== undefined) this.#owner.longBatches.delete(this);
+    this.#failed = [];
+    this.#owner.longBatches.delete(this);
     this.#releaseKeys();
     this.#owner.batchEnded(this.slot, unserved);
   }
@@ -176,11 +165,11 @@ export class UpdateBatch implements BatchKeys, PathListener {
   #abandon(): void {
     const error = deadlineError(this.#context, 'update', 'fail');
     for (const transaction of this.#transactions) this.#answerOne(transaction, error, null);
-    this.#end(noTransactions);
+    this.#end([]);
   }
 
   #releaseKeys(): void {
-    for (const state of this.#states) state.release();
+    for (const state of this.#states.values()) state.release();
     this.#context.collections.release(this.slot, this);
   }
 
@@ -188,18 +177,13 @@ export class UpdateBatch implements BatchKeys, PathListener {
   #restart(): void {
     this.#releaseKeys();
     this.#isWriting = false;
-    this.#unserved = noTransactions;
-    this.#states = [];
+    this.#unserved = [];
+    this.#states.clear();
     this.#long?.changed.clear();
-    this.#index = undefined;
     this.expire(this.#context.now());
     this.#transactions = this.#withoutExpired(this.#transactions);
-    if (this.#transactions.length === 0) this.#end(noTransactions);
+    if (this.#transactions.length === 0) this.#end([]);
     else this.start();
-  }
-
-  get transactions(): readonly QueuedTransaction[] {
-    return this.#transactions;
   }
 
   extendDeadlines(extend: (transaction: QueuedTransaction) => void): void {
@@ -222,7 +206,7 @@ export class UpdateBatch implements BatchKeys, PathListener {
     // Tombstone collection assumes that no request is older than the margin.
     if (staleRuns > staleRunsMax || now() - since > limits.horizonMarginMs / 2) return false;
     return (
-      isPaused || this.#states.some(({ rowKey, isLoading }) => isLoading && collections.isLoading(rowKey))
+      isPaused || this.states.some(({ rowKey, isLoading }) => isLoading && collections.isLoading(rowKey))
     );
   }
 
@@ -240,7 +224,7 @@ export class UpdateBatch implements BatchKeys, PathListener {
     const { replica } = this.#context;
     const long = this.#long!;
     const isOverwritten = [...long.changed].some((state) => state.isOlderThanLocal(replica));
-    if (!isOverwritten || !this.#states.some(({ written }) => written !== undefined))
+    if (!isOverwritten || !this.states.some(({ written }) => written !== undefined))
       return replica.flushes.isAbove(this.slot, this.#flushes);
     long.staleRuns++;
     return true;
@@ -270,37 +254,35 @@ export class UpdateBatch implements BatchKeys, PathListener {
   }
 
   get states(): readonly KeyState[] {
-    return this.#states;
+    return [...this.#states.values()];
   }
 
   find(key: ByteString): KeyState | undefined {
-    if (this.#index !== undefined) return this.#index.get(key);
-    for (const state of this.#states) if (state.key === key) return state;
-    return undefined;
+    return this.#states.get(key);
   }
 
-  #add(key: ByteString, policy: Policy): KeyState {
-    const state = new KeyState(key, rowKeyOf(key), policy);
-    state.batch = this;
-    this.#states = appended(this.#states, state);
-    if (this.#index !== undefined) this.#index.set(key, state);
-    else if (this.#states.length > unindexedKeysMax)
-      this.#index = new Map(this.#states.map((each) => [each.key, each]));
-    return state;
+  /**
+   * Reads a key. If that completes synchronously, a running transaction continues without a rerun.
+   * @param isDeclared false for a key that is not prefetched, since each wait for one makes all transactions run again
+   */
+  read(key: ByteString, policy: Policy, isDeclared = false): KeyState | undefined {
+    let state = this.find(key);
+    if (state === undefined) {
+      state = new KeyState(key, rowKeyOf(key), policy);
+      state.batch = this;
+      this.#states.set(key, state);
+      const isCold = isDeclared && this.#context.replica.wouldBlock(state.rowKey, 'value');
+      if (isCold || !this.#path.tryRead(state)) this.#readWaiting(state, isCold);
+    }
+    return state.isLoading ? undefined : state;
   }
 
-  /** @param isDeclared false for a key that is not prefetched, since each wait for one makes all transactions run again */
-  #read(state: KeyState, isDeclared: boolean): void {
-    state.wasPrefetched = isDeclared && this.#context.replica.wouldBlock(state.rowKey, 'value');
-    if (state.wasPrefetched || !this.#path.tryRead(state)) this.#readWaiting(state);
-  }
-
-  /** Reads a key from a slow disk or from other replicas. */
-  #readWaiting(state: KeyState): void {
+  /** Reads a key from other replicas or, if it `isCold`, from a slow disk. */
+  #readWaiting(state: KeyState, isCold: boolean): void {
     this.#markPending(state);
     state.isReading = true;
     const onRead = (error: CodedError | undefined): void => this.#onRead(state, error);
-    if (!state.wasPrefetched) {
+    if (!isCold) {
       this.#path.read(state, onRead);
       return;
     }
@@ -341,29 +323,16 @@ export class UpdateBatch implements BatchKeys, PathListener {
   }
 
   /**
-   * Reads a key. If that completes synchronously, a running transaction
-   * continues without a rerun.
-   */
-  read(key: ByteString, policy: Policy, isDeclared = false): KeyState | undefined {
-    let state = this.find(key);
-    if (state === undefined) {
-      state = this.#add(key, policy);
-      this.#read(state, isDeclared);
-    }
-    return state.isLoading ? undefined : state;
-  }
-
-  /**
    * Runs the transactions in order. Only the first may last beyond `#cutoffAt`, so that no other transaction's
    * reply waits long for a later one, or uses a stale clock.
    */
   #run(): void {
     const context = this.#context;
     this.wall = context.wall();
-    for (const state of this.#states) state.reset();
+    for (const state of this.#states.values()) state.reset();
     this.#transactions = this.#withoutExpired(this.#transactions);
     this.#executed = [];
-    this.#failed = undefined;
+    this.#failed = [];
     this.#bytesWritten = 0;
     this.#mustRerun = false;
     this.#hasPaused = false;
@@ -376,7 +345,7 @@ export class UpdateBatch implements BatchKeys, PathListener {
     let at = first;
     while (at < this.#transactions.length && this.#bytesWritten <= BATCH_BYTES_MAX) {
       const transaction = this.#transactions[at]!;
-      if (at > 0 && (transaction.isLong === true || this.#isPastCutoff || this.#expired?.has(transaction)))
+      if (at > 0 && (transaction.isLong === true || this.#isPastCutoff || this.#expired.has(transaction)))
         break;
       const outcome = this.#execute(at);
       if (outcome === 'paused') return;
@@ -455,7 +424,7 @@ export class UpdateBatch implements BatchKeys, PathListener {
     if (this.#hasPaused) transaction.checkLoan();
     view.commit();
     this.#bytesWritten += view.bytesWritten;
-    this.#executed = appended(this.#executed, { transaction, reply, view });
+    this.#executed.push({ transaction, reply, view });
   }
 
   #fail(transaction: QueuedTransaction, view: TransactionView, error: unknown): RunOutcome {
@@ -465,7 +434,7 @@ export class UpdateBatch implements BatchKeys, PathListener {
       return 'too-long';
     }
     if (error instanceof KeyNotLoaded) this.#mustRerun = true;
-    else if (error instanceof CodedError) this.#failed = appended(this.#failed ?? [], { transaction, error });
+    else if (error instanceof CodedError) this.#failed.push({ transaction, error });
     else throw error;
     return 'ended';
   }
@@ -483,16 +452,14 @@ export class UpdateBatch implements BatchKeys, PathListener {
       this.#restart();
       return;
     }
-    this.#unserved = served === this.#transactions.length ? noTransactions : this.#transactions.slice(served);
-    let unseen: KeyState[] | undefined;
-    for (const state of this.#states)
-      if (needsAllReplicas(context, state)) unseen = appended(unseen ?? [], state);
-    if (unseen === undefined) this.#commit();
+    this.#unserved = this.#transactions.slice(served);
+    const unseen = this.states.filter((state) => needsAllReplicas(context, state));
+    if (unseen.length === 0) this.#commit();
     else this.#readAllReplicas(unseen);
   }
 
   #hasExpiredAmong(count: number): boolean {
-    return this.#transactions.some((transaction, at) => at < count && this.#expired?.has(transaction));
+    return this.#transactions.some((transaction, at) => at < count && this.#expired.has(transaction));
   }
 
   /**
@@ -512,8 +479,7 @@ export class UpdateBatch implements BatchKeys, PathListener {
           return;
         }
         // A transaction that timed out meanwhile was answered "nothing was written", so rerun without it.
-        const isStale =
-          this.#expired !== undefined || context.replica.flushes.isAbove(this.slot, this.#flushes);
+        const isStale = this.#expired.size > 0 || context.replica.flushes.isAbove(this.slot, this.#flushes);
         if (isFound || isStale) this.#advance();
         else this.#commit();
       }).start();
@@ -521,20 +487,17 @@ export class UpdateBatch implements BatchKeys, PathListener {
   }
 
   #commit(): void {
-    let written: KeyState[] = [];
-    for (const state of this.#states) if (state.written !== undefined) written = appended(written, state);
+    const written = this.states.filter((state) => state.written !== undefined);
     this.#isWriting = written.length > 0;
     if (this.#isWriting) this.#path.commit(written);
     else this.ended();
   }
 
   ended(): void {
-    for (const { transaction, error } of this.#failed ?? noneFailed)
-      this.#answerOne(transaction, error, null);
+    for (const { transaction, error } of this.#failed) this.#answerOne(transaction, error, null);
     for (const { transaction, reply, view } of this.#executed) {
       // A transaction that read an earlier write of this batch shares that write's outcome.
-      const outcomes: KeyWriteResult[] = [];
-      for (const { outcome } of view.touched) if (outcome !== undefined) outcomes.push(outcome);
+      const outcomes = view.touched.flatMap(({ outcome }) => outcome ?? []);
       const { error, progress } = combineOutcomes(outcomes, view.hasWritten);
       if (error !== undefined) this.#answerOne(transaction, error, null);
       else
@@ -548,10 +511,6 @@ export class UpdateBatch implements BatchKeys, PathListener {
     }
     this.#end(this.#withoutExpired(this.#unserved));
   }
-}
-
-function without<T>(list: readonly T[], excluded: ReadonlySet<T>): readonly T[] {
-  return list.filter((item) => !excluded.has(item));
 }
 
 /** `too-long` if the transaction was rolled back, and must run again as the first of a batch. */

@@ -11,10 +11,8 @@
 
 import type { ByteString } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
-import { appended } from '../../../base/short-list.ts';
-import { YOUNG_COPY_EVERY_MS, youngCopy } from '../../../base/young-map.ts';
 import type { Policy } from '../../../policy/policy.ts';
-import { type RowKey, rowKeyOf, rowKeySlot } from '../../../rows/key.ts';
+import { type RowKey, rowKeySlot } from '../../../rows/key.ts';
 import { deadlineError, type NodeContext } from '../../context/context.ts';
 import { DeferredDeletes } from './deferred-deletes.ts';
 import { type BatchOwner, type QueuedTransaction, UpdateBatch } from './update-batch.ts';
@@ -32,15 +30,13 @@ const queueMax = 10_000;
 export class UpdateBatches implements BatchOwner {
   readonly context: NodeContext;
   readonly #wake: () => void;
-  #queues: Map<number, SlotQueue> = new Map();
+  readonly #queues: Map<number, SlotQueue> = new Map();
   /** Queues whose next batch starts at the end of this event-loop iteration. */
-  #ready: SlotQueue[] = [];
-  /** No transaction has an earlier deadline. Times are monotonic milliseconds. */
-  #earliestDeadline = Number.POSITIVE_INFINITY;
-  #copyAt = 0;
+  readonly #ready: SlotQueue[] = [];
   /** The number of unanswered transactions, including those in running batches. */
   waiting = 0;
   readonly longBatches: Set<UpdateBatch> = new Set();
+  /** Monotonic milliseconds. */
   #extendAt = 0;
   readonly deferred: DeferredDeletes;
 
@@ -72,8 +68,7 @@ export class UpdateBatches implements BatchOwner {
       return;
     }
     this.waiting++;
-    queue.waiting = appended(queue.waiting, transaction);
-    this.#earliestDeadline = Math.min(this.#earliestDeadline, transaction.deadline);
+    queue.waiting.push(transaction);
   }
 
   #schedule(queue: SlotQueue): void {
@@ -86,7 +81,6 @@ export class UpdateBatches implements BatchOwner {
    * have begun after a write that this batch's reads do not reflect.
    */
   endIteration(): void {
-    this.context.replica.preload(this.#ready, firstRowKeyOf);
     // A batch that completes synchronously may schedule its queue again.
     for (let queue = this.#ready.pop(); queue !== undefined; queue = this.#ready.pop())
       this.#startBatch(queue);
@@ -95,12 +89,13 @@ export class UpdateBatches implements BatchOwner {
   /** Times out each transaction at its own deadline, whether it is queued or in a running batch. */
   tick(now: number): void {
     this.deferred.tick();
-    if (now >= this.#copyAt) {
-      this.#copyAt = now + YOUNG_COPY_EVERY_MS;
-      this.#queues = youngCopy(this.#queues);
-    }
     if (this.longBatches.size > 0 && now >= this.#extendAt) this.#extendDeadlines(now);
-    if (now >= this.#earliestDeadline) this.#expireOverdue(now);
+    for (const queue of this.#queues.values()) {
+      queue.batch?.expire(now);
+      const overdue = queue.waiting.filter(({ deadline }) => deadline <= now);
+      if (overdue.length > 0) queue.waiting = queue.waiting.filter(({ deadline }) => deadline > now);
+      for (const transaction of overdue) this.#expire(transaction);
+    }
   }
 
   /** Gives every request for the slot of a progressing batch most of a timeout again, and tells its origin. */
@@ -126,20 +121,6 @@ export class UpdateBatches implements BatchOwner {
     this.deferred.rowChanged(rowKey);
     if (this.longBatches.size === 0) return;
     for (const batch of this.longBatches) if (batch.slot === rowKeySlot(rowKey)) batch.rowChanged(rowKey);
-  }
-
-  #expireOverdue(now: number): void {
-    this.#earliestDeadline = Number.POSITIVE_INFINITY;
-    for (const queue of this.#queues.values()) {
-      queue.batch?.expire(now);
-      const overdue = queue.waiting.filter(({ deadline }) => deadline <= now);
-      if (overdue.length > 0) queue.waiting = queue.waiting.filter(({ deadline }) => deadline > now);
-      for (const transaction of overdue) this.#expire(transaction);
-    }
-    for (const { waiting, batch } of this.#queues.values()) {
-      for (const { deadline } of [...waiting, ...(batch?.transactions ?? [])])
-        if (deadline > now) this.#earliestDeadline = Math.min(this.#earliestDeadline, deadline);
-    }
   }
 
   #expire(transaction: QueuedTransaction): void {
@@ -188,16 +169,11 @@ export class UpdateBatches implements BatchOwner {
       else if (isCompatible(transaction)) dequeued.push(transaction);
       else break;
     }
-    queue.waiting = at === waiting.length ? [] : waiting.slice(at);
+    queue.waiting = waiting.slice(at);
     // Do this last, because a reply callback may enqueue another transaction.
     for (const transaction of overdue) this.#expire(transaction);
     return dequeued;
   }
-}
-
-function firstRowKeyOf({ waiting }: SlotQueue): RowKey | undefined {
-  const key = waiting[0]?.keys[0];
-  return key === undefined ? undefined : rowKeyOf(key);
 }
 
 /**

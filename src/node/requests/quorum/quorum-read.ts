@@ -90,7 +90,7 @@ export interface ReadRequest {
   readonly corruptTolerated?: number;
 }
 
-export class QuorumRead extends InFlightRequest implements ReadWaiter {
+export class QuorumRead extends InFlightRequest {
   readonly #context: NodeContext;
   readonly #rowKey: RowKey;
   #plan: Plan;
@@ -110,8 +110,8 @@ export class QuorumRead extends InFlightRequest implements ReadWaiter {
   /** Peers whose reply is outstanding. */
   #waiting: NodeId[] = [];
   #localWaiting = false;
-  /** The receiver of the local row after a restart of the read. Undefined means this object. */
-  #localReader: ReadWaiter | undefined = undefined;
+  /** The receiver of the local row. A restart of the read replaces it. */
+  #localReader: ReadWaiter = this.#newLocalReader();
   /** True if this node is a replica but may not answer, so its row does not count. */
   #localNotReady = false;
   /** The number of reachable replicas that may not answer, including this node. */
@@ -175,7 +175,7 @@ export class QuorumRead extends InFlightRequest implements ReadWaiter {
     if (!this.#prepare()) return;
     context.inFlight.add(this);
     context.hedgeBudget.earn();
-    if (this.#localWaiting) this.#context.replica.read(this.#rowKey, this);
+    if (this.#localWaiting) this.#context.replica.read(this.#rowKey, this.#localReader);
     if (this.#finished) return;
     // The peers can be asked while the local row is still becoming durable.
     this.#askEnough();
@@ -188,7 +188,7 @@ export class QuorumRead extends InFlightRequest implements ReadWaiter {
     const strict = hasStrictQuorumOverlap(this.policy, context.n);
     const { readiness } = context;
     const { selfIsReplica, otherMask } = this.#plan;
-    const ready = readiness.servesAllReads || readiness.mayServeRead(rowKeySlot(this.#rowKey), strict);
+    const ready = readiness.mayServeRead(rowKeySlot(this.#rowKey), strict);
     this.#localWaiting = selfIsReplica && ready;
     this.#localNotReady = selfIsReplica && !ready;
     this.#notReady = this.#localNotReady ? 1 : 0;
@@ -225,15 +225,10 @@ export class QuorumRead extends InFlightRequest implements ReadWaiter {
     this.#hedgeAt = Number.POSITIVE_INFINITY;
     this.#writingBack = false;
     this.#horizon = 0;
-    const reader: ReadWaiter = {
-      local: (error, timestamp, row) => {
-        if (this.#localReader === reader) this.#onLocalRow(error, timestamp, row);
-      },
-    };
-    this.#localReader = reader;
+    this.#localReader = this.#newLocalReader();
     if (!this.#prepare()) return;
     context.inFlight.renumber(this);
-    if (this.#localWaiting) this.#context.replica.read(this.#rowKey, reader);
+    if (this.#localWaiting) this.#context.replica.read(this.#rowKey, this.#localReader);
     if (!this.#finished) this.#askEnough();
   }
 
@@ -281,8 +276,13 @@ export class QuorumRead extends InFlightRequest implements ReadWaiter {
     return this.#core.answers + (this.#localWaiting ? 1 : 0) + this.#waiting.length;
   }
 
-  local(error: CodedError | undefined, timestamp: Timestamp, row: Row | undefined): void {
-    if (this.#localReader === undefined) this.#onLocalRow(error, timestamp, row);
+  #newLocalReader(): ReadWaiter {
+    const reader: ReadWaiter = {
+      local: (error, timestamp, row) => {
+        if (this.#localReader === reader) this.#onLocalRow(error, timestamp, row);
+      },
+    };
+    return reader;
   }
 
   #onLocalRow(error: CodedError | undefined, timestamp: Timestamp, row: Row | undefined): void {
@@ -323,7 +323,7 @@ export class QuorumRead extends InFlightRequest implements ReadWaiter {
       const peer = fallbacks[this.#nextFallback++]!;
       if (peer === context.self) {
         this.#localWaiting = true;
-        context.hints.read(this.#rowKey, this.#plan.replicas, this.#localReader ?? this);
+        context.hints.read(this.#rowKey, this.#plan.replicas, this.#localReader);
         return true;
       }
       const link = context.links.get(peer);

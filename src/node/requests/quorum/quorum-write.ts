@@ -1,6 +1,5 @@
 /**
- * The coordinator's side of a quorum write, followed by helpers for writers such as `nextTimestamp`. See "Quorum
- * writes" in docs/internals/requests.md.
+ * The coordinator's side of a quorum write. See "Quorum writes" in docs/internals/requests.md.
  *
  * The coordinator timestamps the row, stores it, and sends it to all other replicas in parallel. It replies
  * after W durable acknowledgements, and keeps counting for WAIT. With a strict quorum and R+W>N, it first
@@ -38,22 +37,20 @@ import type { WriteState } from '../../../quorum/write-core.ts';
 import type { StoredWaiter } from '../../../replica/replica.ts';
 import type { RowKey } from '../../../rows/key.ts';
 import { rowKeySlot } from '../../../rows/key.ts';
-import type { Row, RowBody, Timestamp, TimestampParts } from '../../../rows/row.ts';
+import type { Row, RowBody, Timestamp } from '../../../rows/row.ts';
 import { encodeRow, rowLogical, rowTime } from '../../../rows/row.ts';
 import { isSiblingsRow } from '../../../rows/siblings.ts';
 import { writeHint } from '../../../wire/hint-messages.ts';
 import { writeOver, writeWrite } from '../../../wire/messages.ts';
 import type { WriteDone, WriteProgress } from '../../api/api.ts';
-import type { NodeContext } from '../../context/context.ts';
 import {
-  clockSetBackMs,
-  clockSkewError,
   deadlineError,
   isTooFarAhead,
+  type NodeContext,
+  nextTimestamp,
   quorumError,
 } from '../../context/context.ts';
 import { InFlightRequest } from '../../scheduling/in-flight-requests.ts';
-import { hintMissedRow } from '../missed-rows.ts';
 import type { QuorumReadDone } from './quorum-read.ts';
 import { QuorumRead } from './quorum-read.ts';
 import { vectorPruner } from './vector-pruning.ts';
@@ -67,19 +64,16 @@ const definiteRefusals: ReadonlySet<ErrorCode> = new Set([
   'unsupported',
 ]);
 
-const noFallbacks: readonly NodeId[] = [];
-
 export interface WriteRequest {
   readonly rowKey: RowKey;
-  readonly body: RowBody;
+  /** A body, which the write timestamps, or a finished row, such as that of a collection. */
+  readonly content: RowBody | Row;
   readonly plan: Plan;
   readonly policy: Policy;
   /** Monotonic milliseconds. */
   readonly deadline: number;
-  /** The causal context of a write under `siblings` or of a collection; otherwise undefined. */
-  readonly seen: CausalContext | undefined;
-  /** An already encoded row to write instead of `body`, such as that of a collection. */
-  readonly row?: Row;
+  /** The causal context of a write under `siblings` or of a collection. */
+  readonly seen?: CausalContext | undefined;
   /**
    * The timestamp of the row from which this one was derived. A replica that holds exactly that row can skip
    * the merge.
@@ -96,17 +90,11 @@ export interface WriteRequest {
   readonly isRelayed?: boolean;
 }
 
-export class QuorumWrite extends InFlightRequest implements StoredWaiter, WriteProgress {
+export class QuorumWrite extends InFlightRequest implements WriteProgress {
   readonly #context: NodeContext;
   readonly #rowKey: RowKey;
-  readonly #body: RowBody;
-  /** See `WriteRequest.seen`. */
-  readonly #seen: CausalContext | undefined;
-  readonly #encodedRow: Row | undefined;
-  readonly #over: Timestamp | undefined;
+  readonly #request: WriteRequest;
   readonly #isLocalFirst: boolean;
-  readonly #staysWithPrevious: boolean;
-  readonly #isRelayed: boolean;
   /** True while the row waits to become durable locally before it is sent. */
   #isHeldBack = false;
   readonly #policy: Policy;
@@ -115,7 +103,7 @@ export class QuorumWrite extends InFlightRequest implements StoredWaiter, WriteP
   #localWaiting = false;
   /** True if this node is a replica and the row is durable locally. */
   #localHolds = false;
-  /** The receiver of the local storage result after a change of plan. Undefined means this object. */
+  /** The receiver of the latest local write. */
   #localWaiter: StoredWaiter | undefined = undefined;
   /** True if fallback nodes count. */
   readonly #sloppy: boolean;
@@ -126,17 +114,12 @@ export class QuorumWrite extends InFlightRequest implements StoredWaiter, WriteP
   #uncertain = false;
 
   constructor(context: NodeContext, request: WriteRequest, done: WriteDone) {
-    const { rowKey, body, plan, policy, deadline, seen, row, over } = request;
+    const { rowKey, plan, policy, deadline, seen } = request;
     super(deadline);
     this.#context = context;
     this.#rowKey = rowKey;
-    this.#body = body;
-    this.#seen = seen;
+    this.#request = request;
     this.#isLocalFirst = seen !== undefined || request.isLocalFirst === true;
-    this.#staysWithPrevious = request.staysWithPrevious === true;
-    this.#isRelayed = request.isRelayed === true;
-    this.#encodedRow = row;
-    this.#over = over;
     this.#policy = policy;
     this.#done = done;
     this.#sloppy = !policy.strict;
@@ -173,7 +156,9 @@ export class QuorumWrite extends InFlightRequest implements StoredWaiter, WriteP
     const isStrict = hasStrictQuorumOverlap(this.#policy, context.n);
     // A node that is no replica has not seen the key's timestamps, so it asks one replica.
     const isOutside =
-      !plan.selfIsTarget && plan.remotesLive.length >= this.#tracker.needed && this.#seen === undefined;
+      !plan.selfIsTarget &&
+      plan.remotesLive.length >= this.#tracker.needed &&
+      this.#request.seen === undefined;
     const needsTimestampRead = !hasRead && (isStrict || isOutside);
     if (!needsTimestampRead) {
       if (!hasRead || this.#checkReachable()) this.#send();
@@ -226,7 +211,7 @@ export class QuorumWrite extends InFlightRequest implements StoredWaiter, WriteP
   #checkReachable(): boolean {
     const context = this.#context;
     const { plan } = this.#tracker;
-    const fallbacks = this.#sloppy ? plan.fallbacks : noFallbacks;
+    const fallbacks = this.#sloppy ? plan.fallbacks : [];
     const reachable = reachableIn(context, plan.replicas, fallbacks);
     const others = plan.otherMask === 0 ? 0 : reachableIn(context, secondReplicaSetOf(plan), fallbacks);
     return !this.#failIfUnreachable(reachable, others);
@@ -239,35 +224,31 @@ export class QuorumWrite extends InFlightRequest implements StoredWaiter, WriteP
     if (row === undefined) return;
     this.#row = row;
     context.inFlight.add(this);
-    if (this.#isLocalFirst && plan.selfIsReplica) {
-      this.#localWaiting = true;
-      this.#isHeldBack = true;
-      context.replica.merge(this.#rowKey, row, this, 'request', this.#over);
-      return;
-    }
-    if (plan.selfIsTarget) this.#localWaiting = true;
-    this.#sendToOthers(row);
-    if (plan.selfIsTarget) context.replica.merge(this.#rowKey, row, this, 'request', this.#over);
-    this.#advance(this.#tracker.state);
+    this.#isHeldBack = this.#isLocalFirst && plan.selfIsReplica;
+    const isSent = !this.#isHeldBack;
+    const waiter = plan.selfIsTarget ? this.#newLocalWaiter() : undefined;
+    if (isSent) this.#sendToOthers(row);
+    if (waiter !== undefined) context.replica.merge(this.#rowKey, row, waiter, 'request', this.#request.over);
+    if (isSent) this.#advance(this.#tracker.state);
   }
 
   /** Builds the row. On an error, fails the write and returns undefined. */
   #compose(): Row | undefined {
     const context = this.#context;
-    if (this.#encodedRow !== undefined) return this.#encodedRow;
+    const { rowKey, content, seen } = this.#request;
+    if (content instanceof Uint8Array) return content;
     try {
-      const timestamp = nextTimestamp(context, 'rejects writes', 'written');
-      if (this.#seen === undefined) return encodeRow(this.#rowKey, this.#body, timestamp);
+      const timestamp = nextTimestamp(context);
+      if (seen === undefined) return encodeRow(rowKey, content, timestamp);
       const { replicas } = this.#tracker.plan;
-      const prune = vectorPruner(context);
       return context.siblings.compose(
         context,
-        this.#rowKey,
-        this.#body,
-        this.#seen,
+        rowKey,
+        content,
+        seen,
         timestamp,
         replicas,
-        prune,
+        vectorPruner(context),
       );
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
@@ -284,15 +265,16 @@ export class QuorumWrite extends InFlightRequest implements StoredWaiter, WriteP
   /** Returns the writer for a message with the row, or undefined if the peer is not live. */
   #writerTo(peer: NodeId): ByteWriter | undefined {
     const { links } = this.#context;
-    return links.isLive(peer) ? links.writerTo(peer, this.#staysWithPrevious) : undefined;
+    return links.isLive(peer) ? links.writerTo(peer, this.#request.staysWithPrevious) : undefined;
   }
 
   #sendTo(peer: NodeId, row: Row): void {
     const writer = this.#writerTo(peer);
     if (writer !== undefined) {
       this.#tracker.sent(peer);
-      if (this.#over === undefined) writeWrite(writer, this.id, this.#rowKey, row);
-      else writeOver(writer, this.id, this.#rowKey, row, this.#over);
+      const { over } = this.#request;
+      if (over === undefined) writeWrite(writer, this.id, this.#rowKey, row);
+      else writeOver(writer, this.id, this.#rowKey, row, over);
       return;
     }
     // A removed node will never receive a hint, so use a fallback node only if W is unreachable without one.
@@ -364,10 +346,16 @@ export class QuorumWrite extends InFlightRequest implements StoredWaiter, WriteP
     const isOutside = !plan.selfIsTarget && !this.#tracker.hasNoAcknowledgements;
     if (missed === undefined || !(isOutside || (this.#localHolds && plan.selfIsReplica))) return;
     this.#tracker.missed = undefined;
-    const { topology, self } = this.#context;
+    const { topology, self, hints, missedAtSite } = this.#context;
+    const [rowKey, row] = [this.#rowKey, this.#row!];
     for (const target of missed) {
-      if (target !== self && topology.has(target))
-        hintMissedRow(this.#context, target, this.#rowKey, this.#row!, !isOutside);
+      if (target === self || !topology.has(target)) continue;
+      const site = missedAtSite && topology.siteOf(target);
+      // No hint crosses sites. If this node holds the row, a reference hint suffices.
+      if (site !== undefined && site !== topology.siteOf(self))
+        missedAtSite!(site, rowKeySlot(rowKey), rowTime(row));
+      else if (isOutside) hints.accept(target, rowKey, row, { stored: () => {} });
+      else hints.refer(target, rowKey, rowTime(row));
     }
   }
 
@@ -375,9 +363,7 @@ export class QuorumWrite extends InFlightRequest implements StoredWaiter, WriteP
 
   /** Returns the waiter for the local copy. Results of local writes under an earlier plan are ignored. */
   #newLocalWaiter(): StoredWaiter {
-    const isFirst = !this.#localWaiting && !this.#localHolds && this.#localWaiter === undefined;
     this.#localWaiting = true;
-    if (isFirst) return this;
     const waiter: StoredWaiter = {
       stored: (error) => {
         if (this.#localWaiter === waiter) this.#onStoredLocally(error);
@@ -388,10 +374,6 @@ export class QuorumWrite extends InFlightRequest implements StoredWaiter, WriteP
   }
 
   /** Called when the local copy is durable or has failed. */
-  stored(error: CodedError | undefined): void {
-    if (this.#localWaiter === undefined) this.#onStoredLocally(error);
-  }
-
   #onStoredLocally(error: CodedError | undefined): void {
     const context = this.#context;
     if (!this.#localWaiting) return;
@@ -433,7 +415,7 @@ export class QuorumWrite extends InFlightRequest implements StoredWaiter, WriteP
   #isBuiltUpon(error: CodedError): boolean {
     if (error.code !== 'storage-full') return false;
     const { replica } = this.#context;
-    const isDerived = this.#seen !== undefined;
+    const isDerived = this.#request.seen !== undefined;
     if (!this.#tracker.plan.selfIsTarget) return isDerived;
     if (!replica.hasUnpersistedChange(this.#rowKey)) return false;
     if (isDerived) return true;
@@ -493,7 +475,7 @@ export class QuorumWrite extends InFlightRequest implements StoredWaiter, WriteP
   }
 
   #resend(peer: NodeId): void {
-    const writer = this.#context.links.writerTo(peer, this.#staysWithPrevious);
+    const writer = this.#context.links.writerTo(peer, this.#request.staysWithPrevious);
     if (writer === undefined) {
       this.peerLost(peer);
       return;
@@ -584,34 +566,10 @@ export class QuorumWrite extends InFlightRequest implements StoredWaiter, WriteP
     this.#done = undefined;
     if (!this.#tracker.settled) this.#context.inFlight.markAnswered(this);
     const { sites } = this.#context;
-    if (sites !== undefined && !this.#isRelayed && !this.#tracker.hasNoAcknowledgements)
+    if (sites !== undefined && !this.#request.isRelayed && !this.#tracker.hasNoAcknowledgements)
       sites.relay(this.#rowKey, this.#row!);
     done(error, this);
   }
-}
-
-/**
- * Issues this node's next timestamp.
- * @param consequence for the error message, such as `rejects writes`
- * @param done the past participle for "nothing was ...", such as `written`
- * @throws CodedError `clock-offset` if the clock disagrees with most peers, or was set back and the timestamp
- *   offset has not been raised yet; or the error of `Identity.next` if no counters are reserved
- */
-export function nextTimestamp(context: NodeContext, consequence: string, done: string): TimestampParts {
-  return context.identity.next(checkedTimestampNow(context, consequence, done), context.replica);
-}
-
-/** Returns the time for `Identity.next`. @throws CodedError as `nextTimestamp` */
-export function checkedTimestampNow(context: NodeContext, consequence: string, done: string): number {
-  const wall = context.wall();
-  if (context.links.isClockSkewed(context.now(), wall)) throw clockSkewError(context, done);
-  const now = wall + context.identity.offset.ms;
-  const behindMs = clockSetBackMs(context, now);
-  if (behindMs > 0) {
-    const message = `the clock of this node went back by about ${behindMs} ms and it ${consequence} until the cluster has adjusted its timestamps; nothing was ${done}; try again in a few seconds`;
-    throw new CodedError('clock-offset', 'fail', message);
-  }
-  return now;
 }
 
 /** Returns the number of live replicas in `list`, plus fallback nodes for the rest. */
