@@ -405,17 +405,17 @@ function runCase(rule: Rule, size: Size, policy: PolicyPreset, isOneLater: boole
       .join(' ');
   };
   const write = (id: string, command: string): string => {
-    const heard = ask(id, command);
-    assert.doesNotMatch(heard, /^[A-Z]{3,} /, `${where}: ${command} at ${id}`);
+    const actual = ask(id, command);
+    assert.doesNotMatch(actual, /^[A-Z]{3,} /, `${where}: ${command} at ${id}`);
     advance(100);
-    return heard;
+    return actual;
   };
   const check = (reads: Replies): void => {
     for (const id of cluster.ids) {
       for (const [command, expected] of Object.entries(reads)) {
-        const heard = ask(id, command);
-        const matches = typeof words === 'string' ? heard === words : words.test(heard);
-        assert.ok(matches, `${where}: ${command} at ${id} returned "${heard}", not "${expected}"`);
+        const actual = ask(id, command);
+        const matches = typeof expected === 'string' ? actual === expected : expected.test(actual);
+        assert.ok(matches, `${where}: ${command} at ${id} returned "${actual}", not "${expected}"`);
       }
     }
   };
@@ -437,8 +437,8 @@ function runCase(rule: Rule, size: Size, policy: PolicyPreset, isOneLater: boole
   for (const side of isOneLater ? [1, 0] : [0, 1]) {
     if (side === 1) advance(rule.pauseMs ?? 0);
     for (const [, command] of rule.line[side]!.matchAll(/`(.+?)`/g)) {
-      const heard = write(sides[side]![0], command!);
-      if (rule.replyOnBothSides !== undefined) assert.match(heard, rule.replyOnBothSides, where);
+      const actual = write(sides[side]![0], command!);
+      if (rule.replyOnBothSides !== undefined) assert.match(actual, rule.replyOnBothSides, where);
     }
   }
   if (size.partsBefore) assert.ok(hasParts('n1') && hasParts('n2'), 'the collection is stored in parts');

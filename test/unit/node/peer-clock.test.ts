@@ -1,4 +1,4 @@
-/** A peer's clock over links fast and slow: what is sure, and what is not. */
+/** The estimate of a peer's clock offset over fast and slow links, and its uncertainty. */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -7,13 +7,13 @@ import { PeerClock } from '../../../src/node/peers/peer-clock.ts';
 
 const limitMs = 500;
 
-/** Asks at `at` and is answered `there` and `back` later by a clock that is `aheadMs` ahead of ours. */
+/** Sends a PING at `at` that takes `there` ms, and a PONG that takes `back` ms. The peer's clock is `aheadMs` ahead. */
 function measure(clock: PeerClock, at: number, there: number, back: number, aheadMs: number): void {
   clock.pingSent(at, at);
   clock.pongReceived(at, at + there + aheadMs, at + there + back);
 }
 
-test('the true offset lies within the uncertainty, however the way was shared', () => {
+test('the true offset lies within the uncertainty, however asymmetric the round trip is', () => {
   const ms = fc.integer({ min: 0, max: 2000 });
   fc.assert(
     fc.property(ms, ms, fc.integer({ min: -10_000, max: 10_000 }), (there, back, aheadMs) => {
@@ -27,23 +27,23 @@ test('the true offset lies within the uncertainty, however the way was shared', 
   );
 });
 
-test('a clock never measured is neither off nor near', () => {
+test('a clock that was never measured is neither skewed nor in sync', () => {
   const clock = new PeerClock();
   assert.equal(clock.isCertainlySkewed(limitMs, 0, 1e12), false);
   assert.equal(clock.isCertainlyInSync(limitMs, 0, 0), false);
 });
 
-test('a slow answer finds out a clock that is far off, and doubts none that may be right', () => {
+test('a slow round trip detects a large skew, but not one within its uncertainty', () => {
   const far = new PeerClock();
   measure(far, 0, 100, 1900, -5000);
   assert.equal(far.isCertainlySkewed(limitMs, 2000, 2000), true);
-  const perhaps = new PeerClock();
-  measure(perhaps, 0, 1900, 100, 600);
-  assert.equal(perhaps.isCertainlySkewed(limitMs, 2000, 2000), false);
-  assert.equal(perhaps.isCertainlyInSync(limitMs, 2000, 2000), false);
+  const uncertain = new PeerClock();
+  measure(uncertain, 0, 1900, 100, 600);
+  assert.equal(uncertain.isCertainlySkewed(limitMs, 2000, 2000), false);
+  assert.equal(uncertain.isCertainlyInSync(limitMs, 2000, 2000), false);
 });
 
-test('an answer slower than the heartbeats come is timed; one of another heartbeat is not', () => {
+test('a reply that takes longer than the heartbeat interval is measured, but not a reply to an earlier heartbeat', () => {
   const clock = new PeerClock();
   clock.pingSent(1, 0);
   clock.pingSent(2, 200);
@@ -52,14 +52,14 @@ test('an answer slower than the heartbeats come is timed; one of another heartbe
   clock.pongReceived(1, 10_350, 700);
   assert.equal(clock.uncertaintyMs, 350);
   assert.equal(clock.offsetMs(700, 700), 10_000);
-  // One that was lost is given up.
+  // A heartbeat that was lost times out.
   clock.pingSent(3, 1000);
   clock.pingSent(4, 6100);
   clock.pongReceived(4, 16_110, 6120);
   assert.equal(clock.uncertaintyMs, 10);
 });
 
-test('an answer to a later heartbeat says that the one that was timed is lost', () => {
+test('a reply to a later heartbeat abandons the pending measurement', () => {
   const clock = new PeerClock();
   clock.pingSent(0xffff_ffff, 0);
   clock.pingSent(0, 200);
@@ -70,17 +70,17 @@ test('an answer to a later heartbeat says that the one that was timed is lost', 
   assert.equal(clock.uncertaintyMs, 5);
 });
 
-test('the surer answer is kept for a while, unless a later one contradicts it; a jump of ours shows at once', () => {
+test('the most precise sample is kept until it is old or contradicted, and a local clock jump shows at once', () => {
   const clock = new PeerClock();
   measure(clock, 0, 5, 5, 100);
   measure(clock, 1000, 300, 300, 100);
   assert.equal(clock.uncertaintyMs, 5);
   measure(clock, 2000, 300, 300, 3000);
-  assert.equal(clock.uncertaintyMs, 300, 'its clock was set');
+  assert.equal(clock.uncertaintyMs, 300, 'the peer’s clock was stepped');
   assert.equal(clock.isCertainlySkewed(limitMs, 2600, 2600), true);
   measure(clock, 3000, 5, 5, 0);
   measure(clock, 8500, 300, 300, 0);
-  assert.equal(clock.uncertaintyMs, 300, 'the surer one is old');
+  assert.equal(clock.uncertaintyMs, 300, 'the more precise sample has expired');
   assert.equal(clock.isCertainlyInSync(limitMs, 9100, 9100), true);
   assert.equal(clock.isCertainlySkewed(limitMs, 9100, 9100 - 4000), true);
 });

@@ -1,4 +1,4 @@
-/** What a node remembers of members that come and go, and what it waits for from them. */
+/** Peer records, and the replies that the disk check waits for, while members join and leave. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -16,8 +16,8 @@ import { pumpedMember } from '../../support/pumped-cluster.ts';
 
 const past: DiskRecord = { generation: 1, actor: 7, reserved: 100, time: 50, logical: 3 };
 
-/** Notes as they lie in storage; `fails` makes the batches to come fail. */
-class Notes {
+/** Stored metadata records. While `fails` is true, write batches fail. */
+class StoredMetadata {
   readonly entries: Map<string, Uint8Array> = new Map();
   fails = false;
   #waiting: StoredWaiter[] = [];
@@ -42,119 +42,119 @@ class Notes {
   }
 }
 
-describe('cards of members that come and go', () => {
-  function stored(memory: PeerRecords, notes: Notes): string[] {
-    memory.store(notes.replica);
-    notes.commit();
-    return notes.ids;
+describe('peer records', () => {
+  function stored(records: PeerRecords, metadata: StoredMetadata): string[] {
+    records.store(metadata.replica);
+    metadata.commit();
+    return metadata.ids;
   }
 
-  it('those who go are forgotten, durably; those who stay are not', () => {
-    const memory = new PeerRecords(['a', 'b']);
-    const notes = new Notes();
-    memory.onMark('a', past);
-    memory.onMark('b', past);
-    assert.deepEqual(stored(memory, notes), ['a', 'b']);
-    memory.setMembers(['b', 'c']);
-    assert.deepEqual(stored(memory, notes), ['b']);
-    assert.equal(memory.of('a'), undefined);
-    memory.onFirstContact('a');
-    assert.equal(memory.snapshotOf('a'), undefined);
-    assert.equal(memory.of('b')?.actor, 7);
-    memory.onMark('c', past);
-    memory.onMark('a', past);
-    assert.deepEqual(stored(memory, notes), ['b', 'c']);
+  it('are durably deleted for departed members, and kept for the others', () => {
+    const records = new PeerRecords(['a', 'b']);
+    const metadata = new StoredMetadata();
+    records.onMark('a', past);
+    records.onMark('b', past);
+    assert.deepEqual(stored(records, metadata), ['a', 'b']);
+    records.setMembers(['b', 'c']);
+    assert.deepEqual(stored(records, metadata), ['b']);
+    assert.equal(records.of('a'), undefined);
+    records.onFirstContact('a');
+    assert.equal(records.snapshotOf('a'), undefined);
+    assert.equal(records.of('b')?.actor, 7);
+    records.onMark('c', past);
+    records.onMark('a', past);
+    assert.deepEqual(stored(records, metadata), ['b', 'c']);
   });
 
-  it('one that comes back was never met', () => {
-    const memory = new PeerRecords(['a']);
-    memory.onMark('a', past);
-    memory.setMembers([]);
-    memory.setMembers(['a']);
-    memory.onFirstContact('a');
-    assert.equal(memory.snapshotOf('a'), undefined);
-    memory.onMark('a', { ...past, generation: 0, actor: 9 });
-    memory.onFirstContact('a');
-    assert.equal(memory.snapshotOf('a')?.actor, 9);
+  it('start empty for a member that returns', () => {
+    const records = new PeerRecords(['a']);
+    records.onMark('a', past);
+    records.setMembers([]);
+    records.setMembers(['a']);
+    records.onFirstContact('a');
+    assert.equal(records.snapshotOf('a'), undefined);
+    records.onMark('a', { ...past, generation: 0, actor: 9 });
+    records.onFirstContact('a');
+    assert.equal(records.snapshotOf('a')?.actor, 9);
   });
 
-  it('a card that could not be thrown away is thrown away later, but not that of one who came back', () => {
-    const memory = new PeerRecords(['a', 'b']);
-    const notes = new Notes();
-    memory.onMark('a', past);
-    memory.onMark('b', past);
-    stored(memory, notes);
-    memory.setMembers([]);
-    notes.fails = true;
-    assert.deepEqual(stored(memory, notes), ['a', 'b']);
-    memory.setMembers(['b']);
-    notes.fails = false;
-    memory.onMark('b', { ...past, actor: 9 });
-    assert.deepEqual(stored(memory, notes), ['b']);
+  it('are deleted again after a failed write, unless their member has returned', () => {
+    const records = new PeerRecords(['a', 'b']);
+    const metadata = new StoredMetadata();
+    records.onMark('a', past);
+    records.onMark('b', past);
+    stored(records, metadata);
+    records.setMembers([]);
+    metadata.fails = true;
+    assert.deepEqual(stored(records, metadata), ['a', 'b']);
+    records.setMembers(['b']);
+    metadata.fails = false;
+    records.onMark('b', { ...past, actor: 9 });
+    assert.deepEqual(stored(records, metadata), ['b']);
     const read = new PeerRecords(['a', 'b']);
-    const storage = new ManualStorage(true, notes.entries);
+    const storage = new ManualStorage(true, metadata.entries);
     read.load(storage);
     assert.equal(read.of('a'), undefined);
     assert.equal(read.of('b')?.actor, 9);
   });
 });
 
-describe('what a member that asks is told', () => {
+describe('the record that a member’s disk check receives', () => {
   const { time } = past;
 
-  it('is what was known when its process was met, however late and often it asks', () => {
-    const memory = new PeerRecords(['a']);
-    memory.onMark('a', past);
-    memory.onFirstContact('a');
-    memory.acknowledged('a', time + 20, 0);
-    memory.acknowledged('a', time + 10, 0);
-    assert.deepEqual([memory.snapshotOf('a'), memory.snapshotOf('a')], [past, past]);
-    memory.onFirstContact('a');
-    assert.deepEqual(memory.snapshotOf('a'), { ...past, time: time + 20, logical: 0 });
+  it('is that of the first contact with its current process, however late and often it asks', () => {
+    const records = new PeerRecords(['a']);
+    records.onMark('a', past);
+    records.onFirstContact('a');
+    records.acknowledged('a', time + 20, 0);
+    records.acknowledged('a', time + 10, 0);
+    assert.deepEqual([records.snapshotOf('a'), records.snapshotOf('a')], [past, past]);
+    records.onFirstContact('a');
+    assert.deepEqual(records.snapshotOf('a'), { ...past, time: time + 20, logical: 0 });
   });
 
-  it('is nothing if it was never met, and to its next process what it acknowledged, without an actor', () => {
-    const memory = new PeerRecords(['a']);
-    memory.onFirstContact('a');
-    memory.acknowledged('a', time, 1);
-    assert.equal(memory.snapshotOf('a'), undefined);
-    memory.onFirstContact('a');
-    assert.deepEqual(memory.snapshotOf('a'), { generation: 0, actor: 0, reserved: 0, time, logical: 1 });
+  it('is absent for an unknown member, whose next process gets its acknowledged time without an actor', () => {
+    const records = new PeerRecords(['a']);
+    records.onFirstContact('a');
+    records.acknowledged('a', time, 1);
+    assert.equal(records.snapshotOf('a'), undefined);
+    records.onFirstContact('a');
+    assert.deepEqual(records.snapshotOf('a'), { generation: 0, actor: 0, reserved: 0, time, logical: 1 });
   });
 
-  it('is stored at once if nothing was known, and read back', () => {
-    const memory = new PeerRecords(['a']);
-    memory.acknowledged('a', time, 1);
-    assert.ok(memory.isUrgent);
-    const notes = new Notes();
-    memory.store(notes.replica);
-    notes.commit();
+  it('is stored urgently if it is the member’s first, and can be loaded', () => {
+    const records = new PeerRecords(['a']);
+    records.acknowledged('a', time, 1);
+    assert.ok(records.isUrgent);
+    const metadata = new StoredMetadata();
+    records.store(metadata.replica);
+    metadata.commit();
     const read = new PeerRecords(['a']);
-    read.load(new ManualStorage(true, notes.entries));
+    read.load(new ManualStorage(true, metadata.entries));
     read.onFirstContact('a');
     assert.equal(read.snapshotOf('a')?.time, time);
   });
 
-  it('is read back from the longer notes of the first release', () => {
+  it('can be loaded from the longer format of the first release', () => {
     const writer = new ByteWriter();
     writeDiskRecord(writer, past);
-    // A number of its process, one of its question, and what it was told.
+    // That format adds a process id, a request id, and the record that was sent in reply.
     writer.u32(7);
     writer.u32(8);
     writer.u8(3);
     writeDiskRecord(writer, { ...past, time: 1 });
-    const memory = new PeerRecords(['a']);
-    memory.load(new ManualStorage(true, new Map([['\xffpeera', withChecksum(writer.view())]])));
-    memory.onFirstContact('a');
-    assert.deepEqual(memory.snapshotOf('a'), past);
+    const records = new PeerRecords(['a']);
+    records.load(new ManualStorage(true, new Map([['\xffpeera', withChecksum(writer.view())]])));
+    records.onFirstContact('a');
+    assert.deepEqual(records.snapshotOf('a'), past);
   });
 });
 
-describe('members that are asked what they remember', () => {
+describe('the replies to a disk check', () => {
   const link = (id: string): Link => new Link(pumpedMember(id), 0, 0);
   const idsOf = (answers: readonly PeerAnswer[]): string[] => answers.map(({ link }) => link.member.id);
 
-  it('who goes is not waited for, who comes is somebody new, who stays is as it was', () => {
+  it('are not awaited from departed members, are awaited from new ones, and are kept for the others', () => {
     const [a, b, c] = [link('a'), link('b'), link('c')];
     const answers = new PeerAnswers([a, b]);
     answers.get('a')!.expected = undefined;
@@ -168,7 +168,7 @@ describe('members that are asked what they remember', () => {
     assert.equal(answers.setMembers([a]).isChanged, false);
   });
 
-  it('one that went and came back has another link; it has told if it did before', () => {
+  it('are remembered for a member that leaves and returns with a new link', () => {
     const answers = new PeerAnswers([link('a'), link('b')]);
     answers.get('a')!.expected = undefined;
     assert.deepEqual(idsOf(answers.setMembers([link('a')]).added), ['a']);
@@ -178,7 +178,7 @@ describe('members that are asked what they remember', () => {
     assert.deepEqual([answers.get('a')!.hasAnswered, answers.get('b')!.hasAnswered], [true, false]);
   });
 
-  it('only those whose word is durable are told how far the disk has come, the longest waiting first', () => {
+  it('must be durable before a member gets progress reports, which go to the longest waiting first', () => {
     const links = ['a', 'b', 'c', 'd', 'e'].map(link);
     for (const one of links) one.up = true;
     const answers = new PeerAnswers(links);
@@ -197,14 +197,14 @@ describe('members that are asked what they remember', () => {
     assert.equal(answers.dueForReport(past, 11_000).length, 3);
   });
 
-  it('a newcomer is compared with the first word of the disk, also after a restart; who was heard with nothing', () => {
+  it('are compared with the disk’s state at startup, also for a new member and after a restart', () => {
     const opened = { ...past, time: 10 };
-    const notes = new Notes();
+    const metadata = new StoredMetadata();
     const answers = new PeerAnswers([link('a')]);
     const stored = (): boolean => {
-      answers.store(notes.replica);
-      notes.commit();
-      return notes.entries.has(expectedRecordsKey);
+      answers.store(metadata.replica);
+      metadata.commit();
+      return metadata.entries.has(expectedRecordsKey);
     };
     assert.ok(answers.load(new ManualStorage(true), opened));
     assert.ok(stored());
@@ -216,7 +216,7 @@ describe('members that are asked what they remember', () => {
     assert.ok(stored());
 
     const next = new PeerAnswers([link('a'), link('b')]);
-    assert.ok(next.load(new ManualStorage(true, notes.entries), { ...past, time: 99 }));
+    assert.ok(next.load(new ManualStorage(true, metadata.entries), { ...past, time: 99 }));
     assert.deepEqual([next.get('a')!.expected?.time, next.get('b')!.expected?.time], [99, 10]);
 
     const renewed = { ...past, generation: 2, reserved: 0, time: 0 };
@@ -225,17 +225,17 @@ describe('members that are asked what they remember', () => {
     assert.deepEqual([answers.get('b')!.expected, answers.get('c')!.expected], [renewed, renewed]);
   });
 
-  it('that one was heard is stored again if it could not be', () => {
-    const notes = new Notes();
+  it('are stored again after a failed write', () => {
+    const metadata = new StoredMetadata();
     const answers = new PeerAnswers([link('a')]);
     answers.get('a')!.expected = undefined;
-    notes.fails = true;
-    answers.store(notes.replica);
-    notes.commit();
+    metadata.fails = true;
+    answers.store(metadata.replica);
+    metadata.commit();
     assert.equal(answers.get('a')!.link.withheld === undefined, false);
-    notes.fails = false;
-    answers.retryStore(notes.replica);
-    notes.commit();
+    metadata.fails = false;
+    answers.retryStore(metadata.replica);
+    metadata.commit();
     assert.equal(answers.get('a')!.link.withheld === undefined, true);
   });
 });

@@ -1,7 +1,4 @@
-/**
- * Peers that lie, and peers that come and go: single messages that were once able to hurt, liveness, and
- * work for a peer that gave up.
- */
+/** Invalid messages from peers, liveness of peers that come and go, and work for a peer that has disconnected. */
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
@@ -19,7 +16,7 @@ import {
 import { SLOPPY_QUORUMS, STRICT_QUORUMS } from '../../support/leaderless-policies.ts';
 import { messageNames, PumpedCluster, textOf } from '../../support/pumped-cluster.ts';
 
-/** Id of the first message of a name in a frame. */
+/** Returns the id of the first message with this name in a frame. */
 function idOf(frame: Uint8Array, wanted: string): number {
   let found = 0;
   const handler = new Proxy({} as MessageHandler<undefined>, {
@@ -40,8 +37,8 @@ function lastFrame(cluster: PumpedCluster, from: string, to: string): Uint8Array
 
 const farAhead = encodeTimestamp({ time: 2_000_000_000_000, logical: 0, actor: 9, counter: 9 });
 
-describe('a peer that lies', () => {
-  test('a READ_FLUSHED_UP_TO far ahead of our clock does not kill our data', () => {
+describe('invalid messages from a peer', () => {
+  test('a READ_FLUSHED_UP_TO far ahead of the local clock does not flush data', () => {
     const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS });
     const key = cluster.keyOf('n1', 'n2', 'n3');
     cluster.mustWrite('n1', key, 'v');
@@ -59,33 +56,38 @@ describe('a peer that lies', () => {
     cluster.finish();
   });
 
-  test('a flush with the made stamp of siblings is no flush, and ends no process', () => {
+  test('a flush mark with the synthetic timestamp of a siblings row is rejected without a crash', () => {
     const cluster = new PumpedCluster({ policy: STRICT_QUORUMS });
     const key = cluster.keyOf('n1', 'n2', 'n3');
     cluster.mustWrite('n1', key, 'v');
     const { wallMs } = cluster.machine('n1').clock;
-    const made = encodeTimestamp({ time: wallMs + 100, logical: 0, actor: 0x8000_0000_0009, counter: 9 });
+    const synthetic = encodeTimestamp({
+      time: wallMs + 100,
+      logical: 0,
+      actor: 0x8000_0000_0009,
+      counter: 9,
+    });
     const read = cluster.read('n1', key);
     cluster.endIteration('n1');
     const id = idOf(lastFrame(cluster, 'n1', 'n2'), 'read');
     for (const write of [writeReadFlushedUpTo, writeFlushedUpTo]) {
-      const frame = cluster.forge('n2', 'n1', (writer) => write(writer, id, made));
+      const frame = cluster.forge('n2', 'n1', (writer) => write(writer, id, synthetic));
       cluster.node('n1').frame('n2', frame);
     }
     cluster.pump();
     assert.equal(read.isDone, true);
-    assert.ok(cluster.machine('n1').resets.length > 0, 'the pipe starts over');
+    assert.ok(cluster.machine('n1').resets.length > 0, 'the connection is reset');
     cluster.advance(3000, 100);
     for (const each of cluster.ids) assert.equal(cluster.mustRead(each, key), 'v');
     cluster.finish();
   });
 
-  test('a READ_TIMESTAMP above what was asked about is not taken for a flush', () => {
+  test('a READ_TIMESTAMP above the requested timestamp is rejected, and not treated as a flush', () => {
     const cluster = new PumpedCluster({ policy: STRICT_QUORUMS });
     const key = cluster.keyOf('n1', 'n2', 'n3');
     cluster.mustWrite('n1', key, 'v');
     cluster.mustWrite('n1', 'another key', 'w');
-    const stamp = encodeTimestamp({
+    const timestamp = encodeTimestamp({
       time: cluster.machine('n1').clock.wallMs + 100,
       logical: 0,
       actor: 9,
@@ -97,16 +99,16 @@ describe('a peer that lies', () => {
     const before = cluster.node('n1').stats().framesDamaged;
     cluster.node('n1').frame(
       'n2',
-      cluster.forge('n2', 'n1', (writer) => writeReadTimestamp(writer, id, stamp)),
+      cluster.forge('n2', 'n1', (writer) => writeReadTimestamp(writer, id, timestamp)),
     );
     cluster.pump();
     assert.equal(cluster.node('n1').stats().framesDamaged, before + 1);
-    assert.equal(textOf(read.value), 'v', 'the read went on with the next replica');
+    assert.equal(textOf(read.value), 'v', 'the read continued with the next replica');
     for (const each of cluster.ids) assert.equal(cluster.mustRead(each, 'another key'), 'w');
     cluster.finish();
   });
 
-  test('a forwarded read answered by too few bytes is no row', () => {
+  test('a reply to a forwarded read that is too short for a row is rejected', () => {
     const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS, nodes: 5 });
     const key = cluster.keyNotAt('n1');
     cluster.mustWrite('n1', key, 'v');
@@ -121,11 +123,11 @@ describe('a peer that lies', () => {
     });
     cluster.node('n1').frame(target, reply);
     cluster.pump();
-    assert.equal(textOf(read.value), 'v', 'the pipe broke and the next replica served');
+    assert.equal(textOf(read.value), 'v', 'the next replica served the read');
     cluster.finish();
   });
 
-  test('frames of strangers and of ourselves are ignored', () => {
+  test('frames from unknown nodes and from the node itself are ignored', () => {
     const cluster = new PumpedCluster();
     const frame = cluster.forge('n2', 'n1', (writer) => writeReadFlushedUpTo(writer, 1, farAhead));
     cluster.node('n1').frame('nobody', frame);
@@ -136,7 +138,7 @@ describe('a peer that lies', () => {
     cluster.finish();
   });
 
-  test('thousands of scans and counts: those above the bound are refused at once, and none is kept', () => {
+  test('scans and counts beyond the limit are refused at once, and the others end when their requester disconnects', () => {
     const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS });
     for (let i = 0; i < 2500; i++) cluster.write('n1', `key ${i}`, 'v');
     cluster.pump();
@@ -161,14 +163,14 @@ describe('a peer that lies', () => {
     cluster.pump();
     // The counts that were admitted exchange their barriers with n3.
     const toRequester = cluster.trace.filter((line) => line.includes('>n2'));
-    assert.deepEqual(toRequester, [], 'nobody wants the answers any more');
-    assert.equal(cluster.mustScan('n2', 10_000).length, 2500, 'scans are taken again');
+    assert.deepEqual(toRequester, [], 'no replies go to the disconnected requester');
+    assert.equal(cluster.mustScan('n2', 10_000).length, 2500, 'scans are accepted again');
     cluster.finish();
   });
 });
 
 describe('liveness', () => {
-  test('a silent peer is not asked, and its pipe is made anew; when heard it is live again', () => {
+  test('the connection to a silent peer is reset, and the peer is live again once it replies', () => {
     const cluster = new PumpedCluster({ policy: 'PA/EC' });
     cluster.hold('n2', 'n1');
     const machine = cluster.machine('n1');
@@ -189,7 +191,7 @@ describe('liveness', () => {
     cluster.finish();
   });
 
-  test('a node that was paused itself does not take everybody for dead', () => {
+  test('a node that was paused does not treat its peers as dead', () => {
     const cluster = new PumpedCluster({ policy: 'PC/EC' });
     cluster.advance(50);
     const machine = cluster.machine('n1');
@@ -204,7 +206,7 @@ describe('liveness', () => {
     cluster.finish();
   });
 
-  test('down and up again within a turn: what was asked before is lost and says so', () => {
+  test('requests fail if their connection breaks and returns within one event-loop iteration', () => {
     const cluster = new PumpedCluster({ policy: { r: 3, w: 3, strict: false, leaderless: true } });
     const write = cluster.write('n1', 'plum', 'v');
     const read = cluster.read('n1', 'pear');
@@ -217,7 +219,7 @@ describe('liveness', () => {
     cluster.finish();
   });
 
-  test('all pipes flap while requests come: each is answered once', () => {
+  test('each request gets exactly one reply while connections flap', () => {
     const cluster = new PumpedCluster({ nodes: 5, policy: 'PC/EC' });
     for (let round = 0; round < 60; round++) {
       const id = cluster.ids[round % 5]!;
@@ -236,7 +238,7 @@ describe('liveness', () => {
     cluster.finish();
   });
 
-  test('heartbeats tell the floor, and zero is no floor', () => {
+  test('heartbeats that carry no flush mark do not hide a row', () => {
     const cluster = new PumpedCluster();
     cluster.advance(500);
     cluster.mustWrite('n1', 'plum', 'v');

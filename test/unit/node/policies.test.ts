@@ -1,6 +1,6 @@
 /**
- * Policies set at run time in a cluster moved by hand: they reach all, outlive everybody, and what is crossed
- * out stays so.
+ * Policies set at run time, in a pumped cluster: they reach all nodes, survive restarts, and stay unset once they are
+ * unset.
  */
 
 import assert from 'node:assert/strict';
@@ -21,20 +21,20 @@ const ids = ['n1', 'n2', 'n3'] as const;
 const strict: Policy = { r: 2, w: 2, strict: true };
 const fast: Policy = { r: 1, w: 1, strict: false };
 const siblings: Policy = { r: 2, w: 2, strict: false, conflicts: 'siblings' };
-const fallback: Policy = { r: 2, w: 2, strict: false };
+const defaultPolicy: Policy = { r: 2, w: 2, strict: false };
 
-interface Answer {
+interface Result {
   readonly error: CodedError | undefined;
   readonly change: PolicyChange | undefined;
 }
 
-/** Begins a change; the answer is there when the cluster was moved on. */
-function begin(cluster: PumpedCluster, id: string, prefix: string, policy: Policy | undefined): () => Answer {
-  const answers: Answer[] = [];
-  cluster.node(id).setPolicy(prefix, policy, (error, change) => answers.push({ error, change }));
+/** Begins a change. The returned function gives its result once the cluster has been pumped. */
+function begin(cluster: PumpedCluster, id: string, prefix: string, policy: Policy | undefined): () => Result {
+  const results: Result[] = [];
+  cluster.node(id).setPolicy(prefix, policy, (error, change) => results.push({ error, change }));
   return () => {
-    assert.equal(answers.length, 1, 'the change is answered once');
-    return answers[0]!;
+    assert.equal(results.length, 1, 'the change is answered once');
+    return results[0]!;
   };
 }
 
@@ -44,34 +44,34 @@ function change(
   prefix: string,
   policy: Policy | undefined,
 ): PolicyChange {
-  const answer = begin(cluster, id, prefix, policy);
+  const result = begin(cluster, id, prefix, policy);
   cluster.pump();
-  const { error, change: changed } = answer();
+  const { error, change: changed } = result();
   assert.equal(error, undefined, error?.message);
   return changed!;
 }
 
 function refusal(cluster: PumpedCluster, prefix: string, policy: Policy | undefined): CodedError {
-  const answer = begin(cluster, 'n1', prefix, policy);
+  const result = begin(cluster, 'n1', prefix, policy);
   cluster.pump();
-  const { error, change: changed } = answer();
+  const { error, change: changed } = result();
   assert.equal(changed, undefined);
   assert.ok(error !== undefined && error.outcome === 'fail', 'nothing was changed');
   assert.match(error.message, /nothing was changed/);
   return error;
 }
 
-function everywhere(cluster: PumpedCluster, key: string, policy: Policy): void {
+function assertOnAllNodes(cluster: PumpedCluster, key: string, policy: Policy): void {
   for (const id of ids) assert.deepEqual(cluster.node(id).policyOf(key), policy, `${key} at ${id}`);
 }
 
 describe('policies set at run time', () => {
-  test('a change is durable at all, in force at all, and listed by all', () => {
+  test('a change is stored, applied and listed on all nodes', () => {
     const cluster = new PumpedCluster({ rules: [{ prefix: 'config:', policy: fast }] });
-    everywhere(cluster, 'lock:a', fallback);
+    assertOnAllNodes(cluster, 'lock:a', defaultPolicy);
     assert.deepEqual(change(cluster, 'n2', 'lock:', strict), { acknowledged: [...ids], missed: [] });
-    everywhere(cluster, 'lock:a', strict);
-    everywhere(cluster, 'lo', fallback);
+    assertOnAllNodes(cluster, 'lock:a', strict);
+    assertOnAllNodes(cluster, 'lo', defaultPolicy);
     for (const id of ids) {
       assert.ok(cluster.machine(id).storage.entries.has(policiesKey), `durable at ${id}`);
       assert.deepEqual(
@@ -80,7 +80,7 @@ describe('policies set at run time', () => {
           .policies()
           .map(({ prefix, origin, policy }) => ({ prefix, origin, policy })),
         [
-          { prefix: '', origin: 'default', policy: fallback },
+          { prefix: '', origin: 'default', policy: defaultPolicy },
           { prefix: 'config:', origin: 'config', policy: fast },
           { prefix: 'lock:', origin: 'run-time', policy: strict },
         ],
@@ -88,35 +88,35 @@ describe('policies set at run time', () => {
       const { time } = cluster.node(id).policies()[2]!;
       assert.equal(time, cluster.machine('n2').clock.wallMs);
     }
-    // Over the configuration, over the default, and back.
+    // Override the configuration and the default, and then restore both.
     change(cluster, 'n1', 'config:', siblings);
     change(cluster, 'n3', '', { r: 3, w: 1, strict: false });
-    everywhere(cluster, 'config:a', siblings);
-    everywhere(cluster, 'x', { r: 3, w: 1, strict: false });
+    assertOnAllNodes(cluster, 'config:a', siblings);
+    assertOnAllNodes(cluster, 'x', { r: 3, w: 1, strict: false });
     change(cluster, 'n2', 'config:', undefined);
     change(cluster, 'n2', '', undefined);
-    everywhere(cluster, 'config:a', fast);
-    everywhere(cluster, 'x', fallback);
+    assertOnAllNodes(cluster, 'config:a', fast);
+    assertOnAllNodes(cluster, 'x', defaultPolicy);
     cluster.finish();
   });
 
-  test('it is not in force before it is durable, and not at all if storage refuses', () => {
+  test('a change takes effect only once it is durable, and not at all if storage rejects it', () => {
     const cluster = new PumpedCluster({ storageAutomatic: false });
-    const answer = begin(cluster, 'n1', 'a', strict);
+    const result = begin(cluster, 'n1', 'a', strict);
     cluster.pump();
-    assert.throws(answer, /answered once/);
-    everywhere(cluster, 'a', fallback);
+    assert.throws(result, /answered once/);
+    assertOnAllNodes(cluster, 'a', defaultPolicy);
     cluster.machine('n1').storage.complete();
     cluster.pump();
     assert.deepEqual(cluster.node('n1').policyOf('a'), strict);
-    assert.deepEqual(cluster.node('n2').policyOf('a'), fallback);
+    assert.deepEqual(cluster.node('n2').policyOf('a'), defaultPolicy);
     cluster.machine('n2').storage.complete();
     cluster.pump();
     assert.deepEqual(cluster.node('n2').policyOf('a'), strict);
-    assert.throws(answer, /answered once/, 'n3 is waited for');
+    assert.throws(result, /answered once/, 'the change waits for n3');
     cluster.machine('n3').storage.complete();
     cluster.pump();
-    assert.deepEqual(answer().change?.acknowledged, [...ids]);
+    assert.deepEqual(result().change?.acknowledged, [...ids]);
     for (const id of ids) cluster.machine(id).storage.automatic = true;
     cluster.machine('n1').storage.writeError = new CodedError(
       'storage-full',
@@ -126,15 +126,15 @@ describe('policies set at run time', () => {
     const refused = begin(cluster, 'n1', 'b', strict);
     cluster.pump();
     assert.equal(refused().error?.code, 'storage-full');
-    everywhere(cluster, 'b', fallback);
+    assertOnAllNodes(cluster, 'b', defaultPolicy);
     cluster.machine('n1').storage.writeError = undefined;
     change(cluster, 'n1', 'c', fast);
-    everywhere(cluster, 'b', fallback);
-    everywhere(cluster, 'c', fast);
+    assertOnAllNodes(cluster, 'b', defaultPolicy);
+    assertOnAllNodes(cluster, 'c', fast);
     cluster.finish();
   });
 
-  test('a member that was away is named, and learns it when it is back; what was unset does not return', () => {
+  test('an unreachable member is reported as missed and catches up later, without restoring an unset policy', () => {
     const cluster = new PumpedCluster();
     change(cluster, 'n3', 'old:', fast);
     cluster.isolate('n3');
@@ -145,29 +145,29 @@ describe('policies set at run time', () => {
     cluster.healAll();
     cluster.pump();
     cluster.advance(300);
-    everywhere(cluster, 'new:a', strict);
-    everywhere(cluster, 'old:a', fallback);
+    assertOnAllNodes(cluster, 'new:a', strict);
+    assertOnAllNodes(cluster, 'old:a', defaultPolicy);
     cluster.advance(7000, 50);
-    everywhere(cluster, 'old:a', fallback);
+    assertOnAllNodes(cluster, 'old:a', defaultPolicy);
     cluster.finish();
   });
 
-  test('a copy that is lost on its way comes by the comparison of fingerprints', () => {
+  test('a change whose message was lost is recovered by comparing fingerprints', () => {
     const cluster = new PumpedCluster();
     cluster.hold('n1', 'n3');
-    const answer = begin(cluster, 'n1', 'a', strict);
+    const result = begin(cluster, 'n1', 'a', strict);
     cluster.pump();
     cluster.drop('n1', 'n3');
     cluster.release('n1', 'n3');
-    assert.throws(answer, /answered once/, 'n3 is live: it is waited for');
+    assert.throws(result, /answered once/, 'the change waits for n3, which is live');
     cluster.advance(2100, 20);
-    assert.deepEqual(answer().change, { acknowledged: ['n1', 'n2'], missed: ['n3'] });
+    assert.deepEqual(result().change, { acknowledged: ['n1', 'n2'], missed: ['n3'] });
     cluster.advance(6000, 50);
-    everywhere(cluster, 'a', strict);
+    assertOnAllNodes(cluster, 'a', strict);
     cluster.finish();
   });
 
-  test('changes on both sides of a cut: of different prefixes both stay, of one the later', () => {
+  test('changes across a network partition are all kept for different prefixes, and the later wins for one prefix', () => {
     const cluster = new PumpedCluster();
     cluster.isolate('n3');
     cluster.pump();
@@ -179,41 +179,45 @@ describe('policies set at run time', () => {
     cluster.healAll();
     cluster.pump();
     cluster.advance(300);
-    everywhere(cluster, 'left:a', strict);
-    everywhere(cluster, 'right:a', siblings);
-    everywhere(cluster, 'both:a', strict);
-    // Who has seen a change is later than it, even with a slower clock.
+    assertOnAllNodes(cluster, 'left:a', strict);
+    assertOnAllNodes(cluster, 'right:a', siblings);
+    assertOnAllNodes(cluster, 'both:a', strict);
+    // A node that has seen a change supersedes it, even with a slower clock.
     cluster.machine('n3').clock.wallMs -= 400;
     change(cluster, 'n3', 'both:', fast);
-    everywhere(cluster, 'both:a', fast);
+    assertOnAllNodes(cluster, 'both:a', fast);
     cluster.machine('n3').clock.wallMs += 400;
     cluster.finish();
   });
 
-  test('kept when all are killed; a damaged note says nothing and is learned again', () => {
+  test('policies survive a crash of all nodes, and a damaged record is fetched again from the peers', () => {
     const cluster = new PumpedCluster();
     change(cluster, 'n1', 'a', strict);
     change(cluster, 'n1', 'b', fast);
     change(cluster, 'n1', 'b', undefined);
     for (const id of ids) cluster.kill(id);
-    const note = cluster.machine('n2').storage.entries.get(policiesKey)!;
-    const damaged = note.slice();
+    const record = cluster.machine('n2').storage.entries.get(policiesKey)!;
+    const damaged = record.slice();
     damaged[3]! ^= 1;
     cluster.machine('n2').storage.entries.set(policiesKey, damaged);
     cluster.restart('n2');
     assert.ok(cluster.machine('n2').events.includes('policies-damaged'));
-    assert.deepEqual(cluster.node('n2').policyOf('a'), fallback);
+    assert.deepEqual(cluster.node('n2').policyOf('a'), defaultPolicy);
     cluster.restart('n1');
     cluster.restart('n3');
     assert.deepEqual(cluster.node('n1').policyOf('a'), strict);
     cluster.advance(7000, 50);
-    everywhere(cluster, 'a', strict);
-    everywhere(cluster, 'b', fallback);
-    assert.deepEqual(cluster.machine('n2').storage.entries.get(policiesKey), note, 'the same document again');
+    assertOnAllNodes(cluster, 'a', strict);
+    assertOnAllNodes(cluster, 'b', defaultPolicy);
+    assert.deepEqual(
+      cluster.machine('n2').storage.entries.get(policiesKey),
+      record,
+      'the same document is stored again',
+    );
     cluster.finish();
   });
 
-  test('impossible changes are refused with the reason', () => {
+  test('invalid changes are refused with the reason', () => {
     const cluster = new PumpedCluster({ rules: [{ prefix: 'config:', policy: fast }] });
     assert.match(refusal(cluster, 'a', { ...fast, w: 4 }).message, /W=4 is impossible with N=3/);
     assert.match(refusal(cluster, 'a', { ...fast, r: 4 }).message, /R=4 is impossible/);
@@ -227,11 +231,11 @@ describe('policies set at run time', () => {
     change(cluster, 'n1', 'a', fast);
     change(cluster, 'n1', 'a', undefined);
     assert.match(refusal(cluster, 'a', undefined).message, /only run-time policies can be unset/);
-    everywhere(cluster, 'a', fallback);
+    assertOnAllNodes(cluster, 'a', defaultPolicy);
     cluster.finish();
   });
 
-  test('a bound on prefixes, unset ones included, and all of them in force', () => {
+  test('the number of prefixes is limited, including unset ones, and all up to the limit take effect', () => {
     const cluster = new PumpedCluster();
     const { wallMs } = cluster.machine('n2').clock;
     const rules = Array.from({ length: POLICY_RULES_MAX }, (_, i) => {
@@ -244,24 +248,24 @@ describe('policies set at run time', () => {
     cluster.node('n1').frame('n2', frame);
     cluster.pump();
     cluster.advance(7000, 50);
-    everywhere(cluster, 'p3:x', strict);
+    assertOnAllNodes(cluster, 'p3:x', strict);
     assert.match(refusal(cluster, 'one more', fast).message, /which is the limit/);
     change(cluster, 'n1', 'p7:', undefined);
     assert.match(refusal(cluster, 'one more', fast).message, /which is the limit/);
     change(cluster, 'n1', 'p7:', fast);
-    everywhere(cluster, 'p7:x', fast);
-    everywhere(cluster, 'p999:x', strict);
-    everywhere(cluster, 'p1000:x', fallback);
-    everywhere(cluster, 'p', fallback);
+    assertOnAllNodes(cluster, 'p7:x', fast);
+    assertOnAllNodes(cluster, 'p999:x', strict);
+    assertOnAllNodes(cluster, 'p1000:x', defaultPolicy);
+    assertOnAllNodes(cluster, 'p', defaultPolicy);
     cluster.kill('n2');
     cluster.machine('n2').storage.entries.delete(policiesKey);
     cluster.restart('n2');
     cluster.advance(300);
-    everywhere(cluster, 'p998:x', strict);
+    assertOnAllNodes(cluster, 'p998:x', strict);
     cluster.finish();
   });
 
-  test('while none was ever set nobody says anything', () => {
+  test('no policy messages are sent while no policy was ever set', () => {
     const cluster = new PumpedCluster();
     cluster.advance(7000, 50);
     assert.ok(
@@ -272,7 +276,7 @@ describe('policies set at run time', () => {
     cluster.finish();
   });
 
-  test('a rule from the future is refused: one bad clock must not decide for years', () => {
+  test('a rule with a timestamp in the future is refused, so that one wrong clock cannot block later changes', () => {
     const cluster = new PumpedCluster();
     const { wallMs } = cluster.machine('n1').clock;
     const frame = cluster.forge('n2', 'n1', (writer) =>
@@ -286,22 +290,22 @@ describe('policies set at run time', () => {
     );
     cluster.node('n1').frame('n2', frame);
     cluster.pump();
-    everywhere(cluster, 'a', fallback);
+    assertOnAllNodes(cluster, 'a', defaultPolicy);
     assert.ok(cluster.machine('n1').events.includes('policy-from-the-future'));
     cluster.finish();
   });
 
-  test('the document keeps its order of lines and tells damage from truth', () => {
+  test('the policy document round-trips its rules in order, and rejects a damaged encoding', () => {
     const rule = { prefix: 'a', policy: strict, time: 5, logical: 0, node: 'n1' };
-    const note = PolicyDocument.EMPTY.with([rule, { ...rule, prefix: 'b', policy: undefined }]).encode();
+    const record = PolicyDocument.EMPTY.with([rule, { ...rule, prefix: 'b', policy: undefined }]).encode();
     assert.deepEqual(
-      PolicyDocument.decode(note)
+      PolicyDocument.decode(record)
         ?.rules()
         .map(({ prefix }) => prefix),
       ['a', 'b'],
     );
-    const flipped = note.slice();
-    writeU32(flipped, 0, readU32(note, 0) ^ 0x100);
+    const flipped = record.slice();
+    writeU32(flipped, 0, readU32(record, 0) ^ 0x100);
     assert.equal(PolicyDocument.decode(flipped), undefined);
   });
 });
@@ -316,7 +320,7 @@ describe('requests under policies', () => {
     return read!.versions.map(({ value }) => byteString(value)).sort();
   }
 
-  test('another quorum for a request leaves the conflict rule and expiry of the prefix alone', () => {
+  test('a request that overrides the quorums keeps the conflict resolution and TTL of its prefix', () => {
     const cluster = new PumpedCluster();
     change(cluster, 'n1', 'cart:', { ...siblings, ttlMs: 5000 });
     const key = `cart:${cluster.keyOf('n1')}`;
@@ -324,15 +328,15 @@ describe('requests under policies', () => {
     cluster.mustWrite('n2', key, 'eggs', { policy: { r: 1, w: 3, strict: false } });
     assert.deepEqual(values(cluster, 'n3', key), ['eggs', 'milk']);
     cluster.mustWrite('n1', key, 'bread', {
-      policy: { ...fallback, conflicts: 'last-write-wins', ttlMs: 0 },
+      policy: { ...defaultPolicy, conflicts: 'last-write-wins', ttlMs: 0 },
     });
     assert.deepEqual(values(cluster, 'n3', key), ['bread']);
     cluster.advance(6000, 50);
-    assert.deepEqual(values(cluster, 'n3', key), ['bread'], 'its writer said that it lives for ever');
+    assert.deepEqual(values(cluster, 'n3', key), ['bread'], 'the write had set TTL=0');
     cluster.finish();
   });
 
-  test('a request that was begun goes on by the policy it began with', () => {
+  test('a request in flight keeps the policy with which it began', () => {
     const cluster = new PumpedCluster();
     elect(cluster, 'n2', 'key');
     cluster.machine('n3').storage.automatic = false;
@@ -346,10 +350,10 @@ describe('requests under policies', () => {
     cluster.finish();
   });
 
-  test('a default expiry is that of writes and new keys, and not of updates of what lives for ever', () => {
+  test('a default TTL applies to writes and new keys, but not to updates of a key without expiry', () => {
     const cluster = new PumpedCluster();
     cluster.mustWrite('n1', 't:old', '1');
-    change(cluster, 'n1', 't:', { ...fallback, ttlMs: 5000 });
+    change(cluster, 'n1', 't:', { ...defaultPolicy, ttlMs: 5000 });
     const { wallMs } = cluster.machine('n2').clock;
     cluster.mustWrite('n2', 't:a', 'x');
     const update = (key: string): void => {
@@ -376,7 +380,7 @@ describe('requests under policies', () => {
     cluster.finish();
   });
 
-  test('the status tells nodes that know or do otherwise from one another', () => {
+  test('the status distinguishes the known rules from the effective policies', () => {
     const cluster = new PumpedCluster();
     const of = (id: string) => cluster.node(id).status().policies!;
     const unset = of('n1');
@@ -391,12 +395,12 @@ describe('requests under policies', () => {
     assert.deepEqual(of('n3'), of('n1'));
     change(cluster, 'n2', 'a:', undefined);
     assert.equal(of('n1').atRunTime, 0);
-    assert.equal(of('n1').inForce, unset.inForce, 'they go by what they went by');
-    assert.notEqual(of('n1').fingerprint, unset.fingerprint, 'and know more');
+    assert.equal(of('n1').inForce, unset.inForce, 'the effective policies are the original ones');
+    assert.notEqual(of('n1').fingerprint, unset.fingerprint, 'the unset rule is still known');
     cluster.finish();
   });
 
-  test('what a key was acknowledged by is the least W of the configuration and of what was set', () => {
+  test('leastW is the lower W of the configured and the run-time policy of a key', () => {
     const table = new PolicyTable(
       { r: 2, w: 2, strict: false },
       [{ prefix: 'all:', policy: { r: 1, w: 3, strict: true } }],

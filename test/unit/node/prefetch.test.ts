@@ -1,4 +1,4 @@
-/** A request that waits for a slow disk holds up no other request, and never reads a cold row. */
+/** A request that waits for a slow disk delays no other request, and never reads a cold row synchronously. */
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
@@ -52,7 +52,7 @@ function clusterWithColdKey(ids: readonly string[], options: PumpedOptions = {})
 
 describe('a cold row on a slow disk', () => {
   for (const policy of [SLOPPY_QUORUMS, STRICT_QUORUMS]) {
-    test(`a ${policy.strict ? 'strict' : 'sloppy'} quorum read waits at its coordinator, and then at the peer`, () => {
+    test(`makes a ${policy.strict ? 'strict' : 'sloppy'} quorum read wait at its coordinator, and then at the peer`, () => {
       const { cluster, key, disks } = clusterWithColdKey(['n1', 'n2'], { policy });
       // With another read in flight, it is batched first.
       const read = cluster.read('n1', key);
@@ -70,7 +70,7 @@ describe('a cold row on a slow disk', () => {
   }
 
   for (const id of ['n1', 'n2']) {
-    test(`a read through the log waits only at its origin ${id}`, () => {
+    test(`makes a logged read wait only at its origin ${id}`, () => {
       const { cluster, key, disks } = clusterWithColdKey([id, 'n3']);
       const read = cluster.read(id, key);
       assert.equal(cluster.mustRead(id, 'warm'), '2');
@@ -82,7 +82,7 @@ describe('a cold row on a slow disk', () => {
     });
   }
 
-  test('an update waits only at the leader', () => {
+  test('makes an update wait only at the leader', () => {
     const { cluster, key, disks } = clusterWithColdKey(['n1', 'n2', 'n3']);
     const update = cluster.update('n2', key, 'append', ['!']);
     cluster.mustWrite('n1', 'warm', '3');
@@ -93,7 +93,7 @@ describe('a cold row on a slow disk', () => {
     cluster.finish();
   });
 
-  test('a single node takes no fast path', () => {
+  test('does not take the fast path of a single node', () => {
     const { cluster, key, disks } = clusterWithColdKey(['n1'], { nodes: 1 });
     const node = cluster.node('n1');
     assert.equal(node.readNow(key, {}, false), undefined);
@@ -106,14 +106,14 @@ describe('a cold row on a slow disk', () => {
     cluster.finish();
   });
 
-  test('a caller that cannot wait, such as `peek`, still gets the row', () => {
+  test('is still returned to a caller that cannot wait, such as `peek`', () => {
     const { cluster, key, disks } = clusterWithColdKey(['n1'], { nodes: 1 });
     disks[0]!.mayBlock = true;
     assert.equal(textOf(cluster.node('n1').readNow(key, {}, false, true)), '1');
     cluster.finish();
   });
 
-  test('requests fail at their deadline, with nothing written', () => {
+  test('makes requests fail at their deadline, with nothing written', () => {
     const { cluster, key, disks } = clusterWithColdKey(['n1']);
     const options = { timeoutMs: 500 };
     const calls = [cluster.read('n1', key, options), cluster.update('n1', key, 'append', ['!'], options)];

@@ -1,6 +1,6 @@
 /**
- * What a member acknowledged before it was started anew counts for nothing that is still under way: its disk may
- * be lost, and be made whole from replicas that do not hold the row yet.
+ * An acknowledgement from before a member's restart does not count for a write in flight: the member may have lost its
+ * disk, and been rebuilt from replicas that do not hold the row yet.
  */
 
 import assert from 'node:assert/strict';
@@ -29,8 +29,8 @@ function wipe(cluster: PumpedCluster, id: string): void {
   cluster.machine(id).storage.entries.clear();
 }
 
-/** n3 stores nothing itself, n2 acknowledges, and the row waits on its way to n1. */
-function writeHalf(cluster: PumpedCluster): ReturnType<PumpedCluster['write']> {
+/** Starts a write at n3, which cannot store it. n2 acknowledges it, and the row is still in flight to n1. */
+function startWrite(cluster: PumpedCluster): ReturnType<PumpedCluster['write']> {
   cluster.machine('n3').storage.writeError = new CodedError('storage-full', 'fail', 'full');
   cluster.hold('n3', 'n1');
   const write = cluster.write('n3', 'k', 'v', sloppy);
@@ -41,10 +41,10 @@ function writeHalf(cluster: PumpedCluster): ReturnType<PumpedCluster['write']> {
   return write;
 }
 
-/** n2 is wiped and made whole from n1 while n3 does not hear of it; then the row comes to n1. */
-function answeredUnheard(more: PumpedOptions = {}): string | undefined {
+/** n2 is wiped and rebuilt from n1 while n3 cannot reach it. Then the row reaches n1. Returns a later strict read. */
+function readAfterUnnoticedRebuild(more: PumpedOptions = {}): string | undefined {
   const cluster = clusterOf(more);
-  const write = writeHalf(cluster);
+  const write = startWrite(cluster);
   wipe(cluster, 'n2');
   cluster.cut('n2', 'n3');
   cluster.cut('n3', 'n2');
@@ -54,8 +54,8 @@ function answeredUnheard(more: PumpedOptions = {}): string | undefined {
   cluster.release('n3', 'n1');
   cluster.pump();
   assert.equal(write.error, undefined, write.error?.message);
-  assert.equal(write.isDone, true, 'n1 and the earlier run of n2 make the quorum');
-  assert.equal(cluster.stored('n2', 'k'), undefined, 'n2 was compared with n1 before');
+  assert.equal(write.isDone, true, 'n1 and the previous incarnation of n2 form the quorum');
+  assert.equal(cluster.stored('n2', 'k'), undefined, 'n2 was compared with n1 before the row arrived');
   cluster.healAll();
   cluster.pump();
   for (let i = 0; i < 50 && cluster.node('n2').status().past?.whole !== true; i++) cluster.advance(100);
@@ -71,23 +71,23 @@ function answeredUnheard(more: PumpedOptions = {}): string | undefined {
   return text;
 }
 
-describe('a member that is started anew', () => {
-  test('is sent the row of a write under way again, and counts when it has it', () => {
+describe('a member that restarts', () => {
+  test('is sent the row of a write in flight again, and counts only once it has stored it', () => {
     const cluster = clusterOf();
-    const write = writeHalf(cluster);
+    const write = startWrite(cluster);
     wipe(cluster, 'n2');
     cluster.restart('n2');
     assert.equal(textOf(cluster.stored('n2', 'k')), 'v');
-    assert.equal(write.isDone, false, 'one disk holds it');
+    assert.equal(write.isDone, false, 'only one disk holds the row');
     cluster.release('n3', 'n1');
     cluster.pump();
     assert.equal(write.isDone && write.error === undefined, true);
     cluster.finish();
   });
 
-  test('that cannot be reached again leaves the outcome open', () => {
+  test('makes the outcome of a write in flight unknown if it stays unreachable', () => {
     const cluster = clusterOf();
-    const write = writeHalf(cluster);
+    const write = startWrite(cluster);
     wipe(cluster, 'n2');
     cluster.cut('n3', 'n2');
     cluster.restart('n2');
@@ -100,27 +100,27 @@ describe('a member that is started anew', () => {
     cluster.finish();
   });
 
-  test('is full only after a comparison that began when all replicas knew of it', async () => {
-    assert.equal(answeredUnheard(), 'v');
-    const broken = await nodesWithMutant('previous-incarnation-counted');
-    assert.equal(answeredUnheard(broken), undefined, 'the acknowledged write is gone');
+  test('is fully ready only after a comparison that began when all replicas knew of its restart', async () => {
+    assert.equal(readAfterUnnoticedRebuild(), 'v');
+    const mutant = await nodesWithMutant('previous-incarnation-counted');
+    assert.equal(readAfterUnnoticedRebuild(mutant), undefined, 'the mutant loses the acknowledged write');
   });
 
-  test('and stood in for another is sent the hint again', () => {
+  test('is sent the hint again if it was the fallback node of a write in flight', () => {
     const cluster = clusterOf({ nodes: 4, limits: { repairIntervalMs: 3_600_000 } });
     const slot = slotOf('plum');
     const [a, b, c] = cluster.table.preferenceList(slot) as [string, string, string];
-    const standIn = cluster.table.fallbacks(slot)[0]!;
+    const fallback = cluster.table.fallbacks(slot)[0]!;
     cluster.kill(c);
     cluster.pump();
     cluster.machine(a).storage.writeError = new CodedError('storage-full', 'fail', 'full');
     cluster.hold(a, b);
     const write = cluster.write(a, 'plum', 'blue', sloppy);
     cluster.pump();
-    assert.equal(cluster.node(standIn).stats().hints, 1);
-    wipe(cluster, standIn);
-    cluster.restart(standIn);
-    assert.equal(cluster.node(standIn).stats().hints, 1, 'it keeps the row again');
+    assert.equal(cluster.node(fallback).stats().hints, 1);
+    wipe(cluster, fallback);
+    cluster.restart(fallback);
+    assert.equal(cluster.node(fallback).stats().hints, 1, 'the fallback node holds the hint again');
     assert.equal(write.isDone, false);
     cluster.release(a, b);
     cluster.pump();

@@ -1,6 +1,4 @@
-/**
- * Publish and subscribe in a cluster moved by hand: who gets what, after every kind of trouble.
- */
+/** Publish and subscribe in a pumped cluster: which subscribers receive a message, also after faults. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -19,35 +17,40 @@ import { applyRequest } from '../../../src/topology/changes.ts';
 import { nodesWithMutant } from '../../support/mutant-nodes.ts';
 import { PumpedCluster, type PumpedOptions, pumpedMember } from '../../support/pumped-cluster.ts';
 
-class Ear implements Subscriber {
-  readonly heard: string[] = [];
+class RecordingSubscriber implements Subscriber {
+  readonly received: string[] = [];
   isSubscribed = false;
 
   take({ channel, payload }: Message): void {
-    this.heard.push(`${channel}=${byteString(payload)}`);
+    this.received.push(`${channel}=${byteString(payload)}`);
   }
 }
 
-/** Begins a subscription; `isSubscribed` when it is answered. */
-function begin(cluster: PumpedCluster, id: string, name: string, kind: TopicKind = TOPIC_CHANNEL): Ear {
-  const ear = new Ear();
-  cluster.node(id).pubsub.subscribe(kind, [name], ear, (error) => {
+/** Begins a subscription. `isSubscribed` becomes true when it is confirmed. */
+function beginSubscribe(
+  cluster: PumpedCluster,
+  id: string,
+  name: string,
+  kind: TopicKind = TOPIC_CHANNEL,
+): RecordingSubscriber {
+  const subscriber = new RecordingSubscriber();
+  cluster.node(id).pubsub.subscribe(kind, [name], subscriber, (error) => {
     assert.equal(error, undefined);
-    assert.equal(ear.isSubscribed, false, 'answered once');
-    ear.isSubscribed = true;
+    assert.equal(subscriber.isSubscribed, false, 'answered once');
+    subscriber.isSubscribed = true;
   });
-  return ear;
+  return subscriber;
 }
 
-function subscribe(cluster: PumpedCluster, id: string, name: string, kind?: TopicKind): Ear {
-  const ear = begin(cluster, id, name, kind);
+function subscribe(cluster: PumpedCluster, id: string, name: string, kind?: TopicKind): RecordingSubscriber {
+  const subscriber = beginSubscribe(cluster, id, name, kind);
   cluster.pump();
-  assert.equal(ear.isSubscribed, true);
-  return ear;
+  assert.equal(subscriber.isSubscribed, true);
+  return subscriber;
 }
 
-/** Publishes, and gives the number of receivers once that is known. */
-function tell(
+/** Begins a PUBLISH. `receivers` is set when it completes. */
+function beginPublish(
   cluster: PumpedCluster,
   id: string,
   channel: string,
@@ -70,16 +73,16 @@ function publish(
   text: string,
   kind?: TopicKind,
 ): number {
-  const answer = tell(cluster, id, channel, text, kind);
+  const answer = beginPublish(cluster, id, channel, text, kind);
   cluster.pump();
   assert.notEqual(answer.receivers, undefined, 'PUBLISH is answered');
   return answer.receivers!;
 }
 
 describe('publish and subscribe', () => {
-  it('brings a message from any node to all who want it, and to no other node', () => {
+  it('delivers a message from any node to all subscribers, and sends it to no other node', () => {
     const cluster = new PumpedCluster();
-    const ears = [
+    const subscribers = [
       subscribe(cluster, 'n1', 'news'),
       subscribe(cluster, 'n1', 'n*s', TOPIC_PATTERN),
       subscribe(cluster, 'n2', 'news'),
@@ -94,17 +97,18 @@ describe('publish and subscribe', () => {
         others.map((other) => `${id}>${other} publish`),
       );
     }
-    for (const ear of ears) assert.deepEqual(ear.heard, ['news=0', 'news=1', 'news=2']);
-    assert.deepEqual(shard.heard, []);
+    for (const subscriber of subscribers)
+      assert.deepEqual(subscriber.received, ['news=0', 'news=1', 'news=2']);
+    assert.deepEqual(shard.received, []);
     assert.equal(publish(cluster, 'n1', 'news', 'x', TOPIC_SHARD), 1);
-    assert.deepEqual(shard.heard, ['news=x']);
+    assert.deepEqual(shard.received, ['news=x']);
     cluster.finish();
   });
 
-  it('sends nothing where nobody subscribed, or does not any more', () => {
+  it('sends no message for a channel without subscribers', () => {
     const cluster = new PumpedCluster();
-    const ear = subscribe(cluster, 'n1', 'news');
-    cluster.node('n1').pubsub.unsubscribe(TOPIC_CHANNEL, ['news'], ear);
+    const subscriber = subscribe(cluster, 'n1', 'news');
+    cluster.node('n1').pubsub.unsubscribe(TOPIC_CHANNEL, ['news'], subscriber);
     cluster.pump();
     cluster.trace = [];
     for (const id of cluster.ids) assert.equal(publish(cluster, id, 'news', 'x'), 0);
@@ -113,7 +117,7 @@ describe('publish and subscribe', () => {
     cluster.finish();
   });
 
-  it('counts and lists what is subscribed to in the whole cluster', () => {
+  it('counts and lists the subscriptions of the whole cluster', () => {
     const cluster = new PumpedCluster();
     for (const id of ['n1', 'n1', 'n2']) subscribe(cluster, id, 'news');
     subscribe(cluster, 'n3', 'a*', TOPIC_PATTERN);
@@ -130,31 +134,31 @@ describe('publish and subscribe', () => {
     cluster.finish();
   });
 
-  for (const bug of [undefined, 'subscription-answered-early']) {
-    it(`answers a subscription when all nodes know of it${bug === undefined ? '' : ', which a bug shows'}`, async () => {
-      const cluster = new PumpedCluster(await nodesWithMutant(bug));
+  for (const mutant of [undefined, 'subscription-answered-early']) {
+    it(`${mutant === undefined ? 'confirms a subscription only when' : `mutant ${mutant}: confirms a subscription before`} all nodes know of it`, async () => {
+      const cluster = new PumpedCluster(await nodesWithMutant(mutant));
       cluster.hold('n1', 'n3');
-      const ear = begin(cluster, 'n1', 'news');
+      const subscriber = beginSubscribe(cluster, 'n1', 'news');
       cluster.pump();
-      assert.equal(ear.isSubscribed, bug !== undefined, 'n3 does not know');
-      // Whoever learned of the answer speaks up at n3.
-      if (bug !== undefined) assert.equal(publish(cluster, 'n3', 'news', 'lost'), 0);
+      assert.equal(subscriber.isSubscribed, mutant !== undefined, 'n3 does not know the subscription');
+      // A client that saw the confirmation publishes at n3.
+      if (mutant !== undefined) assert.equal(publish(cluster, 'n3', 'news', 'lost'), 0);
       cluster.release('n1', 'n3');
       cluster.pump();
-      assert.equal(ear.isSubscribed, true);
+      assert.equal(subscriber.isSubscribed, true);
       assert.equal(publish(cluster, 'n3', 'news', 'x'), 1);
       cluster.finish();
     });
   }
 
-  it('waits neither for a dead node nor for one that falls silent', () => {
+  it('waits neither for a dead node nor for one that has become silent', () => {
     const cluster = new PumpedCluster();
     const first = subscribe(cluster, 'n1', 'news');
     subscribe(cluster, 'n3', 'news');
     cluster.hold('n2', 'n3');
     cluster.hold('n3', 'n2');
-    const silent = begin(cluster, 'n2', 'more');
-    const answer = tell(cluster, 'n2', 'news', '1');
+    const silent = beginSubscribe(cluster, 'n2', 'more');
+    const answer = beginPublish(cluster, 'n2', 'news', '1');
     cluster.pump();
     assert.deepEqual([silent.isSubscribed, answer.receivers], [false, undefined]);
     cluster.advance(2000);
@@ -165,41 +169,41 @@ describe('publish and subscribe', () => {
     cluster.kill('n3');
     assert.equal(publish(cluster, 'n2', 'news', '2'), 1);
     subscribe(cluster, 'n1', 'other');
-    assert.deepEqual(first.heard, ['news=1', 'news=2']);
+    assert.deepEqual(first.received, ['news=1', 'news=2']);
     cluster.finish();
   });
 
-  for (const bug of [undefined, 'subscriptions-not-resent', 'unknown-subscriptions-skipped']) {
-    it(`reaches subscribers from a node that was started anew${bug === undefined ? '' : `, unless ${bug}`}`, async () => {
-      const cluster = new PumpedCluster(await nodesWithMutant(bug));
-      const ear = subscribe(cluster, 'n1', 'news');
+  for (const mutant of [undefined, 'subscriptions-not-resent', 'unknown-subscriptions-skipped']) {
+    it(`reaches subscribers from a node that has restarted${mutant === undefined ? '' : `, unless ${mutant}`}`, async () => {
+      const cluster = new PumpedCluster(await nodesWithMutant(mutant));
+      const subscriber = subscribe(cluster, 'n1', 'news');
       cluster.kill('n2');
-      // What n1 has to tell comes late.
+      // The subscriptions of n1 arrive late.
       cluster.hold('n1', 'n2');
       cluster.restart('n2');
-      tell(cluster, 'n2', 'news', 'early');
+      beginPublish(cluster, 'n2', 'news', 'early');
       cluster.pump();
-      assert.deepEqual(ear.heard, bug === 'unknown-subscriptions-skipped' ? [] : ['news=early']);
+      assert.deepEqual(subscriber.received, mutant === 'unknown-subscriptions-skipped' ? [] : ['news=early']);
       cluster.releaseAll();
       cluster.advance(1000);
-      ear.heard.length = 0;
+      subscriber.received.length = 0;
       subscribe(cluster, 'n1', 'another');
       cluster.trace = [];
       assert.equal(publish(cluster, 'n2', 'news', 'late'), 1);
-      assert.deepEqual(ear.heard, ['news=late']);
-      // Of n1 it is known now what it wants.
+      assert.deepEqual(subscriber.received, ['news=late']);
+      // n2 now knows the subscriptions of n1.
       const isKnown = publish(cluster, 'n2', 'nobody', 'x') === 0 && cluster.trace.length === 2;
-      assert.equal(isKnown, bug !== 'subscriptions-not-resent', cluster.trace.join(', '));
+      assert.equal(isKnown, mutant !== 'subscriptions-not-resent', cluster.trace.join(', '));
       cluster.finish();
     });
   }
 
-  it('brings both sides up to date when a cut has healed', () => {
+  it('exchanges subscriptions when a network partition heals', () => {
     const cluster = new PumpedCluster();
     const gone = subscribe(cluster, 'n1', 'old');
     cluster.isolate('n1');
     cluster.pump();
-    const ear = subscribe(cluster, 'n1', 'new');
+    const subscriber = subscribe(cluster, 'n1', 'new');
     cluster.node('n1').pubsub.unsubscribe(TOPIC_CHANNEL, ['old'], gone);
     assert.equal(publish(cluster, 'n2', 'new', 'lost'), 0);
     cluster.healAll();
@@ -211,26 +215,26 @@ describe('publish and subscribe', () => {
       cluster.trace.filter((line) => line.endsWith('publish')),
       ['n2>n1 publish'],
     );
-    assert.deepEqual(ear.heard, ['new=x']);
+    assert.deepEqual(subscriber.received, ['new=x']);
     cluster.finish();
   });
 
-  it('tells again what was lost on its way', () => {
+  it('resends a subscription that was lost', () => {
     const cluster = new PumpedCluster();
     cluster.hold('n1', 'n2');
-    const ear = begin(cluster, 'n1', 'news');
+    const subscriber = beginSubscribe(cluster, 'n1', 'news');
     cluster.pump();
     cluster.drop('n1', 'n2');
     cluster.release('n1', 'n2');
     cluster.advance(1000);
-    assert.equal(ear.isSubscribed, true);
+    assert.equal(subscriber.isSubscribed, true);
     assert.equal(publish(cluster, 'n2', 'news', 'x'), 1);
     cluster.finish();
   });
 
   it('includes a node that joins', () => {
     const cluster = new PumpedCluster();
-    const ear = subscribe(cluster, 'n1', 'news');
+    const subscriber = subscribe(cluster, 'n1', 'news');
     const joining = applyRequest(
       cluster.node('n1').topology,
       { kind: 'join', member: pumpedMember('n4') },
@@ -243,14 +247,14 @@ describe('publish and subscribe', () => {
     assert.equal(publish(cluster, 'n4', 'news', 'x'), 1);
     const late = subscribe(cluster, 'n4', 'news');
     assert.equal(publish(cluster, 'n2', 'news', 'y'), 2);
-    assert.deepEqual([ear.heard, late.heard], [['news=x', 'news=y'], ['news=y']]);
+    assert.deepEqual([subscriber.received, late.received], [['news=x', 'news=y'], ['news=y']]);
   });
 
-  it('tells who waits for a key that it changed, once, from the node where its updates meet', () => {
+  it('notifies a waiter once for each change of its key, always from the same node', () => {
     const cluster = new PumpedCluster();
-    const ear = new Ear();
+    const subscriber = new RecordingSubscriber();
     const name = topicOfKey('queue');
-    cluster.node('n2').pubsub.subscribe(TOPIC_NODES, [name], ear, () => {});
+    cluster.node('n2').pubsub.subscribe(TOPIC_NODES, [name], subscriber, () => {});
     cluster.pump();
     cluster.trace = [];
     for (const id of cluster.ids) {
@@ -258,25 +262,25 @@ describe('publish and subscribe', () => {
       cluster.write(id, 'other', id);
       cluster.pump();
     }
-    assert.deepEqual(ear.heard, [`${name}=`, `${name}=`, `${name}=`]);
-    const told = cluster.trace.filter((line) => line.endsWith('publish'));
-    assert.equal(new Set(told).size, told.length === 0 ? 0 : 1, told.join());
-    cluster.node('n2').pubsub.unsubscribe(TOPIC_NODES, [name], ear);
+    assert.deepEqual(subscriber.received, [`${name}=`, `${name}=`, `${name}=`]);
+    const sent = cluster.trace.filter((line) => line.endsWith('publish'));
+    assert.equal(new Set(sent).size, sent.length === 0 ? 0 : 1, sent.join());
+    cluster.node('n2').pubsub.unsubscribe(TOPIC_NODES, [name], subscriber);
     cluster.pump();
     assert.ok(cluster.ids.every((id) => !cluster.node(id).pubsub.hasNodeTopics));
     cluster.finish();
   });
 
-  it('hands over a flood in order, a part each turn', () => {
+  it('delivers a burst in order, spread over several event-loop iterations', () => {
     const cluster = new PumpedCluster({ nodes: 2 } satisfies PumpedOptions);
-    const ears = Array.from({ length: 1000 }, () => begin(cluster, 'n1', 'news'));
+    const subscribers = Array.from({ length: 1000 }, () => beginSubscribe(cluster, 'n1', 'news'));
     cluster.pump();
-    const answers = Array.from({ length: 100 }, (_, at) => tell(cluster, 'n1', 'news', String(at)));
-    const heard = ears[0]!.heard.length;
-    assert.ok(heard >= 10 && heard < 100, `${heard} were handed over at once`);
+    const answers = Array.from({ length: 100 }, (_, at) => beginPublish(cluster, 'n1', 'news', String(at)));
+    const received = subscribers[0]!.received.length;
+    assert.ok(received >= 10 && received < 100, `${received} were delivered at once`);
     cluster.pump();
     const expected = answers.map((_, at) => `news=${at}`);
-    for (const ear of ears) assert.deepEqual(ear.heard, expected);
+    for (const subscriber of subscribers) assert.deepEqual(subscriber.received, expected);
     for (const { receivers } of answers) assert.equal(receivers, 1000);
     cluster.finish();
   });

@@ -1,6 +1,6 @@
 /**
- * Quorum reads and writes, message by message: what is answered with nodes down, and that `fail` means
- * no replica ever got the row (promise P2), `unknown` anything else.
+ * Quorum reads and writes, message by message: the replies while nodes are down, and the outcomes of guarantee P2.
+ * `fail` means that no replica got the row, and every other error is `unknown`.
  */
 
 import assert from 'node:assert/strict';
@@ -15,9 +15,9 @@ import { elect } from '../../support/pumped-logs.ts';
 
 const policies = ['PA/EL', 'PA/EC', 'PC/EL', 'PC/EC'] as const;
 
-describe('all nodes up', () => {
+describe('with all nodes up', () => {
   for (const policy of policies) {
-    test(`${policy}: what one node writes, all read; a delete hides it everywhere`, () => {
+    test(`${policy}: a write or a delete at one node is visible at all nodes`, () => {
       const cluster = new PumpedCluster({ policy });
       cluster.mustWrite('n1', 'plum', 'blue');
       for (const id of cluster.ids) assert.equal(cluster.mustRead(id, 'plum'), 'blue');
@@ -30,25 +30,25 @@ describe('all nodes up', () => {
     });
   }
 
-  test('a write is answered by the W-th durable acknowledgement, not earlier', () => {
+  test('a write completes at the W-th durable acknowledgement, not earlier', () => {
     const cluster = new PumpedCluster({
       policy: { r: 2, w: 2, strict: false, leaderless: true },
       storageAutomatic: false,
     });
     const write = cluster.write('n1', 'plum', 'blue');
     cluster.pump();
-    assert.equal(write.isDone, false, 'three write batches are under way, none is durable');
+    assert.equal(write.isDone, false, 'three write batches are in flight, and none is durable');
     cluster.machine('n1').storage.complete();
     cluster.pump();
-    assert.equal(write.isDone, false, 'one');
+    assert.equal(write.isDone, false, 'one acknowledgement');
     cluster.machine('n3').storage.complete();
     cluster.pump();
-    assert.equal(write.isDone, true, 'two');
+    assert.equal(write.isDone, true, 'two acknowledgements');
     assert.equal(write.error, undefined);
     cluster.finish();
   });
 
-  test('WAIT: acknowledgements go on to three after the answer, then it is settled', () => {
+  test('a write’s progress counts acknowledgements after its reply, and is settled at the last', () => {
     const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS, storageAutomatic: false });
     const write = cluster.write('n1', 'plum', 'blue');
     cluster.pump();
@@ -67,7 +67,7 @@ describe('all nodes up', () => {
     cluster.finish();
   });
 
-  test('a read with R=2 asks one neighbour, and equal stamps carry no row', () => {
+  test('a read with R=2 queries one peer, which sends no row if the timestamps are equal', () => {
     const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS });
     cluster.mustWrite('n1', 'plum', 'blue');
     cluster.trace = [];
@@ -78,9 +78,9 @@ describe('all nodes up', () => {
   });
 });
 
-describe('one node down', () => {
+describe('with one node down', () => {
   for (const policy of policies) {
-    test(`${policy}: writes and reads go on`, () => {
+    test(`${policy}: writes and reads succeed`, () => {
       const cluster = new PumpedCluster({ policy });
       cluster.mustWrite('n1', 'plum', 'blue');
       cluster.kill('n3');
@@ -90,7 +90,7 @@ describe('one node down', () => {
     });
   }
 
-  test('it comes back with old data: an R=2 read is right wherever it begins', () => {
+  test('a read with R=2 returns the latest value at any node after the stale node returns', () => {
     const cluster = new PumpedCluster({ policy: 'PC/EC' });
     cluster.mustWrite('n1', 'plum', 'blue');
     cluster.kill('n3');
@@ -98,14 +98,14 @@ describe('one node down', () => {
     cluster.restart('n3');
     for (const id of cluster.ids) assert.equal(cluster.mustRead(id, 'plum'), 'green');
     cluster.advance(3000, 100);
-    assert.equal(textOf(cluster.stored('n3', 'plum')), 'green', 'it was handed what it missed');
+    assert.equal(textOf(cluster.stored('n3', 'plum')), 'green', 'n3 has caught up');
     cluster.finish();
   });
 });
 
-describe('two nodes down', () => {
+describe('with two nodes down', () => {
   for (const policy of ['PA/EC', 'PC/EC'] as const) {
-    test(`${policy}: a write fails and no replica has the row; a read fails`, () => {
+    test(`${policy}: a write fails without being stored, and a read fails`, () => {
       const cluster = new PumpedCluster({ policy });
       cluster.kill('n2');
       cluster.kill('n3');
@@ -121,7 +121,7 @@ describe('two nodes down', () => {
     });
   }
 
-  test('PA/EL goes on alone', () => {
+  test('PA/EL: writes and reads succeed on the remaining node', () => {
     const cluster = new PumpedCluster({ policy: 'PA/EL' });
     cluster.kill('n2');
     cluster.kill('n3');
@@ -131,8 +131,8 @@ describe('two nodes down', () => {
   });
 });
 
-describe('fail or unknown', () => {
-  test('a learning that cannot finish by the deadline: fail', () => {
+describe('the outcome of a write', () => {
+  test('is fail if its timestamp query does not finish by the deadline', () => {
     const cluster = new PumpedCluster({ policy: STRICT_QUORUMS });
     for (const other of ['n2', 'n3']) cluster.hold(other, 'n1');
     const key = cluster.keyOf('n1');
@@ -144,21 +144,21 @@ describe('fail or unknown', () => {
     for (const id of cluster.ids) assert.equal(cluster.stored(id, key), undefined, id);
   });
 
-  test('sent, and both replicas lost before they answered: unknown', () => {
+  test('is unknown if both peers disconnect after it was sent', () => {
     const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS });
     for (const other of ['n2', 'n3']) cluster.hold(other, 'n1');
     const write = cluster.write('n1', 'plum', 'blue');
     cluster.pump();
     cluster.cut('n1', 'n2');
-    assert.equal(write.isDone, false, 'n3 may still answer');
+    assert.equal(write.isDone, false, 'n3 may still reply');
     cluster.cut('n1', 'n3');
     assert.equal(write.error?.code, 'quorum-unreachable');
     assert.equal(write.error?.outcome, 'unknown');
-    assert.equal(textOf(cluster.stored('n2', 'plum')), 'blue', 'it was applied indeed');
+    assert.equal(textOf(cluster.stored('n2', 'plum')), 'blue', 'the write was applied');
     cluster.finish();
   });
 
-  test('sent, and no answer by the deadline: unknown; the late answers are ignored', () => {
+  test('is unknown if no peer replies by the deadline', () => {
     const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS });
     for (const other of ['n2', 'n3']) cluster.hold(other, 'n1');
     const write = cluster.write('n1', 'plum', 'blue', { timeoutMs: 50 });
@@ -169,7 +169,7 @@ describe('fail or unknown', () => {
     cluster.finish();
   });
 
-  test('every replica refuses because its disk is full: fail, and the error says so', () => {
+  test('is fail, with storage-full, if every replica’s disk is full', () => {
     const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS });
     for (const { storage } of cluster.machines.values()) {
       storage.writeError = new CodedError('storage-full', 'fail', 'the disk is full');
@@ -182,21 +182,21 @@ describe('fail or unknown', () => {
     cluster.finish();
   });
 
-  test('a disk that became full in the middle of the batch may hold the row: unknown', () => {
-    for (const here of [true, false]) {
+  test('is unknown if a disk filled up in the middle of the write batch', () => {
+    for (const isLocal of [true, false]) {
       const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS });
       for (const id of cluster.ids) {
-        const outcome = (id === 'n1') === here ? 'unknown' : 'fail';
+        const outcome = (id === 'n1') === isLocal ? 'unknown' : 'fail';
         cluster.machine(id).storage.writeError = new CodedError('storage-full', outcome, 'the disk is full');
       }
       const write = cluster.write('n1', 'plum', 'blue');
       cluster.pump();
-      assert.equal(write.error?.outcome, 'unknown', here ? 'ours' : 'theirs');
+      assert.equal(write.error?.outcome, 'unknown', isLocal ? 'the local disk' : 'the other disks');
       cluster.finish();
     }
   });
 
-  test('two disks full, one took the row: unknown, never fail', () => {
+  test('is unknown if two disks are full and the third stored the row', () => {
     const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS });
     for (const id of ['n1', 'n2']) {
       cluster.machine(id).storage.writeError = new CodedError('storage-full', 'fail', 'the disk is full');
@@ -204,7 +204,7 @@ describe('fail or unknown', () => {
     cluster.hold('n3', 'n1');
     const write = cluster.write('n1', 'plum', 'blue');
     cluster.pump();
-    assert.equal(write.isDone, false, 'only the third can tell');
+    assert.equal(write.isDone, false, 'the outcome depends on the third replica');
     cluster.release('n3', 'n1');
     cluster.pump();
     assert.equal(write.error?.code, 'storage-full');
@@ -213,7 +213,7 @@ describe('fail or unknown', () => {
     cluster.finish();
   });
 
-  test('an fsync that failed may have stored the row: unknown', () => {
+  test('is unknown if an fsync failed', () => {
     const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS });
     for (const id of cluster.ids) {
       cluster.machine(id).storage.writeError = new CodedError('storage-failed', 'unknown', 'fsync failed');
@@ -225,7 +225,7 @@ describe('fail or unknown', () => {
   });
 
   for (const leader of ['n1', 'n2']) {
-    test(`the coordinator's own disk fails: the others make the quorum; then it refuses everything (leader ${leader})`, () => {
+    test(`is ok if only the origin's disk fails, and that node then refuses all requests (leader ${leader})`, () => {
       const cluster = new PumpedCluster({ policy: 'PC/EC' });
       elect(cluster, leader, 'plum');
       cluster.machine('n1').storage.writeError = new CodedError('storage-failed', 'unknown', 'fsync failed');
@@ -243,12 +243,12 @@ describe('fail or unknown', () => {
     });
   }
 
-  test('a storage whose reads fail: the write is answered and the neighbours do not lose their pipe', () => {
+  test('is unknown if a replica’s storage read fails, and no connection is reset', () => {
     const cluster = new PumpedCluster({ policy: { r: 2, w: 3, strict: false, leaderless: true } });
     cluster.hold('n1', 'n2');
     const write = cluster.write('n1', 'plum', 'blue');
     cluster.pump();
-    // A newer row gets there first, so that the late one must be compared with what is stored.
+    // A newer row arrives first, so that the late one must be compared with the stored row.
     cluster.write('n3', 'plum', 'grey');
     cluster.pump();
     assert.equal(textOf(cluster.stored('n2', 'plum')), 'grey');
@@ -261,7 +261,7 @@ describe('fail or unknown', () => {
     cluster.finish();
   });
 
-  test('a storage that is being opened anew: the others serve, nothing throws, and then it is back', () => {
+  test('is ok while one node’s storage is being reopened, and reads, scans and flushes complete too', () => {
     for (const policy of ['PA/EL', 'PA/EC', 'PC/EC'] as const) {
       const cluster = new PumpedCluster({ policy });
       const key = cluster.keyOf('n1', 'n2', 'n3');
@@ -279,7 +279,7 @@ describe('fail or unknown', () => {
       cluster.pump();
       for (const call of [update, scan, count, flush]) assert.equal(call.isDone, true);
       assert.equal(flush.error, undefined);
-      // The clean-up after the flush reads pages, and looks at each row again: both may be refused.
+      // The sweep after the flush reads pages, and then each row again. Both reads may be refused.
       cluster.advance(500);
       storage.rangeError = undefined;
       cluster.advance(500);
@@ -292,7 +292,7 @@ describe('fail or unknown', () => {
     }
   });
 
-  test('a queue that is full breaks the pipe: the flight hears of it at once', () => {
+  test('is unknown at once if a full send queue breaks the connection', () => {
     const cluster = new PumpedCluster({ policy: { r: 2, w: 3, strict: false, leaderless: true } });
     cluster.full('n1', 'n2', true);
     const write = cluster.write('n1', 'plum', 'blue');
@@ -302,7 +302,7 @@ describe('fail or unknown', () => {
     cluster.finish();
   });
 
-  test('a queue that is full in the middle of a turn: no flight waits for a frame that never went', () => {
+  test('is reported at once if the send queue fills up in the middle of an event-loop iteration', () => {
     const cluster = new PumpedCluster({
       policy: { r: 2, w: 3, strict: false, leaderless: true },
       limits: { pairBytesMax: 2 * 1024 * 1024 },
@@ -312,7 +312,7 @@ describe('fail or unknown', () => {
     const second = cluster.write('n1', 'pear', 'blue');
     cluster.endIterations();
     assert.equal(first.isDone, true);
-    assert.equal(second.isDone, true, 'the second write found the pipe broken while it was written');
+    assert.equal(second.isDone, true, 'the second write found the connection broken');
     cluster.full('n1', 'n2', false);
     cluster.pump();
     cluster.mustWrite('n1', 'plum', 'small');
@@ -320,8 +320,8 @@ describe('fail or unknown', () => {
   });
 });
 
-describe('answers from the past', () => {
-  test('an answer that arrives after the pipe broke and came back is ignored', () => {
+describe('late and duplicate messages', () => {
+  test('a reply that arrives after a reconnection is ignored', () => {
     const cluster = new PumpedCluster({ policy: { r: 2, w: 3, strict: false, leaderless: true } });
     cluster.hold('n2', 'n1');
     const write = cluster.write('n1', 'plum', 'blue');
@@ -336,7 +336,7 @@ describe('answers from the past', () => {
     cluster.finish();
   });
 
-  test('what is owed to a broken pipe is not sent on the next one', () => {
+  test('a reply for a broken connection is not sent on the next one', () => {
     const cluster = new PumpedCluster({
       policy: { r: 2, w: 3, strict: false, leaderless: true },
       storageAutomatic: false,
@@ -355,8 +355,8 @@ describe('answers from the past', () => {
     cluster.finish();
   });
 
-  test('a READ that waits for a commit is answered in time, or not at all', () => {
-    for (const [waitMs, answers] of [
+  test('a READ that waits for a commit gets a reply within its timeout, or none', () => {
+    for (const [waitMs, replies] of [
       [30, 1],
       [60, 0],
     ] as const) {
@@ -375,17 +375,17 @@ describe('answers from the past', () => {
       cluster.pump();
       cluster.trace = [];
       cluster.advance(waitMs);
-      assert.equal(read.isDone, answers === 0, 'the row of n2 is not durable yet');
+      assert.equal(read.isDone, replies === 0, 'the row of n2 is not durable yet');
       cluster.machine('n2').storage.complete();
       cluster.pump();
-      assert.equal(cluster.trace.filter((name) => name.startsWith('n2>n1 read')).length, answers);
-      if (answers === 1) assert.equal(textOf(read.value), 'blue');
+      assert.equal(cluster.trace.filter((name) => name.startsWith('n2>n1 read')).length, replies);
+      if (replies === 1) assert.equal(textOf(read.value), 'blue');
       else assert.equal(read.error?.code, 'deadline-exceeded');
       cluster.finish();
     }
   });
 
-  test('every frame of an exchange delivered twice changes nothing', () => {
+  test('duplicates of every frame and message change no result', () => {
     const cluster = new PumpedCluster({ policy: STRICT_QUORUMS });
     const key = cluster.keyOf('n1');
     for (let i = 0; i < 3; i++) {
@@ -398,17 +398,17 @@ describe('answers from the past', () => {
             if (from === to || cluster.waiting(from, to).length === 0) continue;
             const frame = cluster.waiting(from, to)[0]!;
             cluster.deliver(from, to);
-            // The frame itself again, which is turned away, and its messages in a frame that is not.
+            // Deliver the same frame again, which is rejected, and then its messages in a new frame, which is accepted.
             cluster.machine(to).node.frame(from, frame);
             const messages = frame.subarray(FRAME_HEADER_BYTES);
-            const again = cluster.forge(from, to, (writer) => writer.raw(messages));
-            cluster.machine(to).node.frame(from, again);
+            const duplicate = cluster.forge(from, to, (writer) => writer.raw(messages));
+            cluster.machine(to).node.frame(from, duplicate);
           }
         }
       }
       assert.equal(write.error, undefined);
       assert.equal(read.error, undefined);
-      assert.equal(write.progress?.acknowledgements, 3, 'a doubled STORED counts once');
+      assert.equal(write.progress?.acknowledgements, 3, 'a duplicate STORED counts once');
       assert.equal(cluster.mustRead('n3', key), `value ${i}`);
     }
     for (const id of cluster.ids) assert.ok(cluster.node(id).stats().framesLate > 0);
@@ -417,7 +417,7 @@ describe('answers from the past', () => {
 });
 
 describe('clocks', () => {
-  test('strict: the later write wins although its node is 400 ms behind', () => {
+  test('under a strict policy, the later write wins although its node is 400 ms behind', () => {
     const cluster = new PumpedCluster({ policy: 'PC/EC' });
     cluster.machine('n2').clock.wallMs -= 400;
     const key = cluster.keyOf('n1', 'n3', 'n2');
@@ -430,10 +430,10 @@ describe('clocks', () => {
     cluster.finish();
   });
 
-  test('a row stamped too far ahead is refused with an alarm and wins nothing', () => {
+  test('replicas refuse a row whose timestamp is too far ahead, and raise an alarm', () => {
     const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS });
     cluster.mustWrite('n2', 'plum', 'today');
-    // Its monotonic clock too: n1 cannot tell that its wall clock was stepped.
+    // Its monotonic clock advances too, so n1 cannot detect that its wall clock was stepped.
     cluster.machine('n1').clock.wallMs += 10_000;
     cluster.machine('n1').clock.monotonicMs += 10_000;
     const write = cluster.write('n1', 'plum', 'tomorrow');
@@ -454,7 +454,7 @@ describe('clocks', () => {
     cluster.finish();
   });
 
-  test('an expired row reads as missing, before and after it is cleaned up', () => {
+  test('an expired row reads as missing, before and after the sweep reclaims it', () => {
     const cluster = new PumpedCluster({ policy: 'PA/EC' });
     const call = cluster.call<never>('write with a TTL');
     const expireAt = cluster.machine('n1').clock.wallMs + 100;
@@ -466,7 +466,7 @@ describe('clocks', () => {
     for (const id of cluster.ids) assert.equal(cluster.mustRead(id, 'plum'), undefined);
     cluster.advance(200_000, 250);
     for (const id of cluster.ids) {
-      assert.equal(textOf(cluster.stored(id, 'plum')), '', 'only the stamp is left');
+      assert.equal(textOf(cluster.stored(id, 'plum')), '', 'only the timestamp is left');
       assert.equal(cluster.mustRead(id, 'plum'), undefined);
     }
     cluster.finish();

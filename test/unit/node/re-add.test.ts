@@ -1,4 +1,7 @@
-/** To add a member that is there is a write (`merge-rules.test.ts` shows what for), and yet no change to those who look. */
+/**
+ * Adding an existing member is a write (`merge-rules.test.ts` shows why), but not a change for WATCH or keyspace
+ * notifications.
+ */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -12,13 +15,13 @@ import { OPERATIONS } from '../../support/scripts.ts';
 
 const sizes = { small: 1, 'in parts': 1500 } as const;
 
-/** Each command, and the one that made the key. */
-const again = [
+/** Each command, and the one that created the key. */
+const readds = [
   ['SADD k a', 'SADD k a b c'],
   ['ZADD k CH 1 a', 'ZADD k 1 a 2 b 3 c'],
 ] as const;
 
-class TellingNode extends Node {
+class NotifyingNode extends Node {
   constructor(options: NodeOptions, ports: NodePorts) {
     super({ ...options, events: eventClassesOf('EA')! }, ports);
   }
@@ -33,7 +36,7 @@ function begin(bytes: number, options: PumpedOptions = {}) {
       client.send(
         command
           .split(' ')
-          .map((word) => (word === 'k' ? key : /^[a-z]$/.test(word) ? word.padEnd(bytes, '_') : word)),
+          .map((arg) => (arg === 'k' ? key : /^[a-z]$/.test(arg) ? arg.padEnd(bytes, '_') : arg)),
       );
     const ask = (command: string): string => {
       const answer = send(command);
@@ -47,10 +50,10 @@ function begin(bytes: number, options: PumpedOptions = {}) {
 }
 
 for (const [size, bytes] of Object.entries(sizes)) {
-  for (const [command, given] of again) {
+  for (const [command, given] of readds) {
     describe(`${command} that changes nothing, ${size}`, () => {
       for (const durability of ['interval', 'always'] as const) {
-        it(`is written, and lets a transaction pass that watches the key, with durability ${durability}`, () => {
+        it(`is written, but does not abort a transaction that watches the key, with durability ${durability}`, () => {
           const { row, one, other } = begin(bytes, { durability });
           one.ask(given);
           const before = row();
@@ -64,7 +67,7 @@ for (const [size, bytes] of Object.entries(sizes)) {
         });
       }
 
-      it('lets it pass in the same round, too', () => {
+      it('does not abort a watching transaction in the same batch', () => {
         const { cluster, one, other } = begin(bytes);
         for (const each of [given, 'WATCH k', 'MULTI', 'EXISTS k']) one.ask(each);
         other.send(command);
@@ -73,7 +76,7 @@ for (const [size, bytes] of Object.entries(sizes)) {
         assert.equal(showReply(answer.reply), '*1|:1|');
       });
 
-      it('does not hide a change before it, beside it or after it', () => {
+      it('does not hide a real change before it, in its transaction or after it from WATCH', () => {
         const change = command.replace(/a$/, 'x');
         const together = ['MULTI', change, command, 'EXEC'];
         for (const commands of [[change, command], together, [command, change]]) {
@@ -84,20 +87,20 @@ for (const [size, bytes] of Object.entries(sizes)) {
         }
       });
 
-      it('is no event', () => {
-        const { one, other } = begin(bytes, { nodeClass: TellingNode });
+      it('causes no keyspace notification', () => {
+        const { one, other } = begin(bytes, { nodeClass: NotifyingNode });
         one.ask(given);
         other.ask('PSUBSCRIBE __keyevent*');
-        const heard = other.messages.length;
+        const messagesBefore = other.messages.length;
         one.ask(command);
-        assert.equal(other.messages.length, heard);
+        assert.equal(other.messages.length, messagesBefore);
         one.ask(command.replace(/a$/, 'x'));
-        assert.equal(other.messages.length, heard + 1);
+        assert.equal(other.messages.length, messagesBefore + 1);
       });
 
       const unwritten: Readonly<Record<string, PumpedOptions>> = {
         'under a linearizable policy': { policy: 'PC/EC' },
-        'at a lone node': { nodes: 1 },
+        'on a single node': { nodes: 1 },
       };
       for (const [where, options] of Object.entries(unwritten)) {
         it(`is not written ${where}`, () => {
@@ -113,8 +116,8 @@ for (const [size, bytes] of Object.entries(sizes)) {
   }
 }
 
-describe('where a key has one replica', () => {
-  it('a score that is given again outlasts an earlier one that a stand-in took', () => {
+describe('with N=1', () => {
+  it('a score that is set again wins over an earlier one that a fallback node accepted', () => {
     const { cluster, connect, one } = begin(1, { replicas: 1 });
     one.ask('ZADD k 1 a');
     cluster.isolate('n1');

@@ -6,7 +6,7 @@ import { REQUEST_DEFAULTS } from '../../../src/node/api/api.ts';
 import { SLOPPY_QUORUMS, STRICT_QUORUMS } from '../../support/leaderless-policies.ts';
 import { PumpedCluster, type PumpedOptions, textBody, textOf } from '../../support/pumped-cluster.ts';
 
-/** Returns a cluster with the value `old` under three keys, for which n1 asks n2. */
+/** Returns a cluster with the value `old` under three keys, which n1 reads together with n2. */
 function clusterWithKeys(options: PumpedOptions = {}) {
   const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS, ...options });
   const tag = cluster.keyOf('n1', 'n2');

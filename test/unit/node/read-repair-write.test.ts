@@ -1,6 +1,6 @@
 /**
- * A row behind the fence that one of two live replicas lacks: a strict read hands it on, as the word of the
- * replica that holds it, and answers. With the mutant `read-repair-row-fenced` it cannot.
+ * One of two live replicas lacks a row that is behind the fence. A strict read repairs it, citing the horizon of the
+ * replica that holds it, and succeeds. Under the mutant `read-repair-row-fenced` it fails.
  */
 
 import assert from 'node:assert/strict';
@@ -10,7 +10,7 @@ import { STRICT_QUORUMS } from '../../support/leaderless-policies.ts';
 import { nodesWithMutant } from '../../support/mutant-nodes.ts';
 import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
 
-/** Three replicas whose horizons have passed the row `k`; then n2 lacks it, and n3 is away. */
+/** The horizons of three replicas have passed the row `k`. Then n2 lacks it, and n3 is isolated. */
 function clusterBehindFence(options: PumpedOptions = {}): PumpedCluster {
   const cluster = new PumpedCluster({
     policy: STRICT_QUORUMS,
@@ -28,14 +28,14 @@ function clusterBehindFence(options: PumpedOptions = {}): PumpedCluster {
 
 describe('a row behind the fence that a replica lacks', () => {
   for (const reader of ['n1', 'n2']) {
-    test(`is handed on by a strict read at ${reader}`, () => {
+    test(`is repaired by a strict read at ${reader}`, () => {
       const cluster = clusterBehindFence();
       assert.equal(cluster.mustRead(reader, 'k'), 'v');
       assert.ok(cluster.stored('n2', 'k'), 'the read wrote it back');
       cluster.finish();
     });
 
-    test(`fails a strict read at ${reader} where it is taken for a late message`, async () => {
+    test(`fails a strict read at ${reader} under mutant read-repair-row-fenced`, async () => {
       const cluster = clusterBehindFence(await nodesWithMutant('read-repair-row-fenced'));
       const read = cluster.read(reader, 'k');
       cluster.pump();

@@ -1,4 +1,4 @@
-/** Reads that begin anew when another epoch comes into force, and what is on its way from before. */
+/** A read restarts when a new epoch takes effect, while messages of its first attempt are still in flight. */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -11,9 +11,9 @@ import { textOf } from '../../support/pumped-cluster.ts';
 const key = 'key';
 const blind = { policy: { r: 1, w: 2, strict: true, leaderless: true } } as const;
 
-test('what was written back before a read began anew says nothing of what it finds then', () => {
+test('a write-back from before a read restarted does not count for the row that it then finds', () => {
   const cluster = new MovingPartitionCluster(3, { policy: STRICT_QUORUMS });
-  /** A write that gets no further than where it is made. */
+  /** Writes a row that reaches no other node. */
   const writeAlone = (id: string, text: string): void => {
     const others = cluster.ids.filter((other) => other !== id);
     for (const other of others) cluster.hold(id, other);
@@ -23,7 +23,7 @@ test('what was written back before a read began anew says nothing of what it fin
     for (const other of others) cluster.release(id, other);
   };
   writeAlone('n3', 'first');
-  // What it takes to ask a third.
+  // Earn the budget for a hedge.
   for (let i = 0; i < 40; i++) cluster.mustRead('n2', 'other');
   const { node, storage, clock } = cluster.machine('n2');
   storage.automatic = false;
@@ -37,10 +37,10 @@ test('what was written back before a read began anew says nothing of what it fin
   for (const other of ['n1', 'n4']) cluster.hold('n2', other);
   const read = cluster.read('n2', key);
   cluster.pump();
-  assert.equal(read.isDone, false, 'n2 is to hold the first as well, behind the epoch');
+  assert.equal(read.isDone, false, 'the write-back of `first` at n2 waits behind the epoch');
   for (const other of ['n1', 'n4']) cluster.drop('n2', other);
   cluster.release('n2', 'n4');
-  // Later by the clock too: no stamp may tie.
+  // Advance the clock too, so that the timestamps cannot tie.
   cluster.machine('n4').clock.wallMs += 1;
   writeAlone('n4', 'second');
   cluster.hold('n3', 'n2');
@@ -48,7 +48,7 @@ test('what was written back before a read began anew says nothing of what it fin
   cluster.endIteration('n2');
   assert.equal(node.topology.epoch, 4);
   cluster.pump();
-  // Its own copy is not durable yet, and the other is slow: a third is asked.
+  // The local copy is not durable yet and the peer is slow, so the read hedges to a third replica.
   clock.monotonicMs += 200;
   node.tick();
   cluster.pump();
@@ -56,7 +56,7 @@ test('what was written back before a read began anew says nothing of what it fin
   cluster.release('n3', 'n2');
   cluster.pump();
   storage.complete();
-  assert.equal(read.isDone, false, 'the second is durable at n4 alone');
+  assert.equal(read.isDone, false, '`second` is durable only at n4');
   cluster.releaseAll();
   storage.automatic = true;
   while (storage.pending.length > 0) storage.complete();

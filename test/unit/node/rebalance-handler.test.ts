@@ -1,6 +1,6 @@
 /**
- * What a change of owners brings here, by hand: who is asked for what, when, and what has to be done before the change
- * may go on. Anti-entropy is played by the test.
+ * Rebalancing at one node: which replicas it compares with, when, and what must be done before it settles the epoch.
+ * The test completes the anti-entropy sessions.
  */
 
 import assert from 'node:assert/strict';
@@ -27,22 +27,22 @@ function member(id: string, zone = 'z'): TopologyMember {
   return { id, weight: 1, zone, host: id, respPort: 1, peerPort: 2, httpPort: 0 };
 }
 
-function founded(ids: readonly string[], replicaCount = 3): Topology {
+function bootstrapped(ids: readonly string[], replicaCount = 3): Topology {
   const members = ids.map((id) => member(id));
   return Topology.bootstrap(members, place(undefined, members, { partitionCount, replicaCount }));
 }
 
-/** The page of a change on which data are copied. */
-function copied(begin: Topology): Topology {
+/** Advances a change to its phase `copy`. */
+function toCopyPhase(begin: Topology): Topology {
   return begin.phase === 'copy' ? begin : advanceEpoch(begin);
 }
 
-const joining = copied(
-  applyRequest(founded(['a', 'b', 'c', 'd']), { kind: 'join', member: member('e') }, 1, 0).topology,
+const joining = toCopyPhase(
+  applyRequest(bootstrapped(['a', 'b', 'c', 'd']), { kind: 'join', member: member('e') }, 1, 0).topology,
 );
-const leaving = applyRequest(founded(['a', 'b', 'c']), { kind: 'leave', id: 'c' }, 1, 0).topology;
+const leaving = applyRequest(bootstrapped(['a', 'b', 'c']), { kind: 'leave', id: 'c' }, 1, 0).topology;
 const removing = applyRequest(
-  founded(['a', 'b', 'c', 'd', 'e']),
+  bootstrapped(['a', 'b', 'c', 'd', 'e']),
   { kind: 'remove', ids: ['e'] },
   1,
   0,
@@ -52,27 +52,27 @@ function zoneless(): string {
   return '';
 }
 
-interface Asked {
+interface Comparison {
   readonly partition: number;
   readonly peer: string;
   readonly done: CompareDone;
   readonly moves: boolean | undefined;
 }
 
-/** A node that moves rows, and what it sees. */
-class Mover {
+/** A rebalancing node, and the comparisons that it has requested. */
+class RebalancingNode {
   topology: Topology;
   readonly storage = new ManualStorage(true);
   readonly replica: Replica;
   readonly readiness = new PartitionReadiness(partitionCount);
   readonly epochs: Map<string, number> = new Map();
   readonly dead: Set<string> = new Set();
-  readonly asked: Asked[] = [];
+  readonly requested: Comparison[] = [];
   readonly rebuild: Rebuild;
   readonly handler: RebalanceHandler;
   hintRows = 0;
   nowMs = 1000;
-  /** The start is over. */
+  /** True once the node has finished starting. */
   open = true;
 
   constructor(self: string, topology: Topology) {
@@ -117,9 +117,9 @@ class Mover {
         return isOpen();
       },
       compare: (partition: number, peer: string, done: CompareDone, { moves }: CompareMode): void => {
-        this.asked.push({ partition, peer, done, moves });
+        this.requested.push({ partition, peer, done, moves });
       },
-      pushTo: () => assert.fail('nothing is given away while data move'),
+      pushTo: () => assert.fail('no rows are pushed while data is copied'),
     };
     this.rebuild = new Rebuild(context, repair);
     this.handler = new RebalanceHandler(context, this.storage, {
@@ -136,20 +136,20 @@ class Mover {
     this.replica.commit();
   }
 
-  /** Answers what was asked, and all that is asked then, until there is nothing more. */
-  answerAll(rows = 1): string[] {
+  /** Completes all requested comparisons, including those that follow, and returns them. */
+  completeAll(rows = 1): string[] {
     const pairs: string[] = [];
     for (let left = 10_000; left > 0; left--) {
-      const asked = this.asked.shift();
-      if (asked === undefined) {
+      const requested = this.requested.shift();
+      if (requested === undefined) {
         this.tick();
-        if (this.asked.length === 0) return pairs;
+        if (this.requested.length === 0) return pairs;
         continue;
       }
-      pairs.push(`${asked.partition} ${asked.peer}`);
-      asked.done(undefined, { ...nothing, rowsTaken: rows, rowBytesTaken: rows * 100 });
+      pairs.push(`${requested.partition} ${requested.peer}`);
+      requested.done(undefined, { ...noDifference, rowsTaken: rows, rowBytesTaken: rows * 100 });
     }
-    throw new Error('it comes to an end');
+    throw new Error('the comparisons do not end');
   }
 
   change(topology: Topology): void {
@@ -159,7 +159,7 @@ class Mover {
   }
 }
 
-const nothing = {
+const noDifference = {
   equal: true,
   differing: 0,
   oldestDifferenceTime: Number.POSITIVE_INFINITY,
@@ -169,7 +169,7 @@ const nothing = {
   horizonTheirs: 0,
 };
 
-/** What `e` has to ask: every partition it gains, of each old owner. */
+/** Returns the comparisons that `self` needs: each partition that it gains, with each old owner. */
 function pairsOf(topology: Topology, self: string): string[] {
   const pairs: string[] = [];
   for (let partition = 0; partition < partitionCount; partition++) {
@@ -181,15 +181,16 @@ function pairsOf(topology: Topology, self: string): string[] {
   return pairs;
 }
 
-describe('the plan of what moves', () => {
-  it('asks every old owner for each partition that a node gains, in turns', () => {
+describe('the rebalancing plan', () => {
+  it('lists every old owner for each partition that a node gains, and spreads the bulk copies over them', () => {
     const moves = movesTo('e', joining, zoneless);
     const pairs = moves.flatMap(({ partition, peers }) => peers.map((id) => `${partition} ${id}`));
     assert.deepEqual(pairs.toSorted(), pairsOf(joining, 'e').toSorted());
     assert.ok(moves.length >= 30, `${moves.length}`);
     const firsts = new Map<string, number>();
     for (const { peers } of moves) firsts.set(peers[0]!, (firsts.get(peers[0]!) ?? 0) + 1);
-    for (const id of ['a', 'b', 'c', 'd']) assert.ok((firsts.get(id) ?? 0) > 3, `${id} gives its share`);
+    for (const id of ['a', 'b', 'c', 'd'])
+      assert.ok((firsts.get(id) ?? 0) > 3, `${id} is the first source for its share`);
     for (const self of ['a', 'b', 'c', 'd']) {
       const own = movesTo(self, joining, zoneless).flatMap(({ partition, peers }) =>
         peers.map((id) => `${partition} ${id}`),
@@ -198,14 +199,14 @@ describe('the plan of what moves', () => {
     }
   });
 
-  it('asks the own zone first', () => {
+  it('lists the local zone first', () => {
     const zoneOf = (id: string): string => (id === 'e' || id === 'b' ? 'near' : 'far');
     for (const { peers } of movesTo('e', joining, zoneOf)) {
       if (peers.includes('b')) assert.equal(peers[0], 'b');
     }
   });
 
-  it('of a partition that only loses owners, each that stays asks all other old owners', () => {
+  it('makes each remaining owner of a shrinking replica set compare with all other old owners', () => {
     for (const [self, others] of [
       ['a', ['b', 'c']],
       ['b', ['a', 'c']],
@@ -217,7 +218,7 @@ describe('the plan of what moves', () => {
     assert.deepEqual(movesTo('c', leaving, zoneless), []);
   });
 
-  it('asks nobody who is gone for good, and nothing outside phase copy', () => {
+  it('omits removed members, and is empty outside phase copy', () => {
     const moves = ['a', 'b', 'c', 'd'].flatMap((id) => movesTo(id, removing, zoneless));
     assert.ok(moves.length > 20);
     for (const { peers } of moves) {
@@ -230,148 +231,152 @@ describe('the plan of what moves', () => {
 });
 
 describe('a node that gains partitions', () => {
-  it('asks every old owner, and is settled when all were compared, and not before', () => {
-    const mover = new Mover('e', joining);
+  it('is settled only after it has compared with every old owner', () => {
+    const node = new RebalancingNode('e', joining);
     const pairs: string[] = [];
-    for (mover.tick(); mover.asked.length > 0; mover.tick()) {
-      assert.equal(mover.handler.isSettled, false);
-      const { partition, peer, done, moves } = mover.asked.shift()!;
-      assert.equal(moves, true, 'at the pace of moves');
+    for (node.tick(); node.requested.length > 0; node.tick()) {
+      assert.equal(node.handler.isSettled, false);
+      const { partition, peer, done, moves } = node.requested.shift()!;
+      assert.equal(moves, true, 'the comparison uses the rebalancing budget');
       pairs.push(`${partition} ${peer}`);
-      done(undefined, { ...nothing, rowsTaken: 1, rowBytesTaken: 100 });
+      done(undefined, { ...noDifference, rowsTaken: 1, rowBytesTaken: 100 });
     }
     assert.deepEqual(pairs.toSorted(), pairsOf(joining, 'e').toSorted());
-    assert.equal(mover.handler.isSettled, true);
-    const figures = mover.handler.stats();
-    assert.equal(figures.partitionsDone, figures.partitions);
-    assert.equal(figures.rows, pairs.length);
-    assert.equal(figures.bytes, pairs.length * 100);
+    assert.equal(node.handler.isSettled, true);
+    const stats = node.handler.stats();
+    assert.equal(stats.partitionsDone, stats.partitions);
+    assert.equal(stats.rows, pairs.length);
+    assert.equal(stats.bytes, pairs.length * 100);
   });
 
-  it('asks one old owner after the other, of a few partitions at a time', () => {
-    const mover = new Mover('e', joining);
-    mover.tick();
-    assert.equal(new Set(mover.asked.map(({ partition }) => partition)).size, mover.asked.length);
-    assert.ok(mover.asked.length > 1 && mover.asked.length < 30);
-    const { partition, peer, done } = mover.asked.shift()!;
-    done(undefined, nothing);
-    const next = mover.asked.at(-1)!;
+  it('compares with one old owner after another, for a few partitions at a time', () => {
+    const node = new RebalancingNode('e', joining);
+    node.tick();
+    assert.equal(new Set(node.requested.map(({ partition }) => partition)).size, node.requested.length);
+    assert.ok(node.requested.length > 1 && node.requested.length < 30);
+    const { partition, peer, done } = node.requested.shift()!;
+    done(undefined, noDifference);
+    const next = node.requested.at(-1)!;
     assert.equal(next.partition, partition);
     assert.notEqual(next.peer, peer);
   });
 
-  it('asks nobody before all members know the epoch, this node too', () => {
+  it('starts no comparison until it has started up and all members know the epoch', () => {
     for (const late of ['a', 'e']) {
-      const mover = new Mover('e', joining);
-      if (late === 'e') mover.open = false;
-      else mover.epochs.set(late, joining.epoch - 1);
-      for (let i = 0; i < 10; i++) mover.tick(1000);
-      assert.deepEqual(mover.asked, [], `${late} is behind`);
-      assert.equal(mover.handler.isSettled, false);
-      mover.open = true;
-      mover.epochs.set(late, joining.epoch);
-      mover.tick();
-      assert.ok(mover.asked.length > 0);
+      const node = new RebalancingNode('e', joining);
+      if (late === 'e') node.open = false;
+      else node.epochs.set(late, joining.epoch - 1);
+      for (let i = 0; i < 10; i++) node.tick(1000);
+      assert.deepEqual(node.requested, [], `${late} is behind`);
+      assert.equal(node.handler.isSettled, false);
+      node.open = true;
+      node.epochs.set(late, joining.epoch);
+      node.tick();
+      assert.ok(node.requested.length > 0);
     }
   });
 
-  it('begins anew when the disk is lost on the way, and waits until what it lost is won back', () => {
-    const mover = new Mover('e', joining);
-    mover.answerAll();
-    assert.equal(mover.handler.isSettled, true);
-    mover.readiness.markUnready('lost', mover.rebuild.partitions, 0);
-    mover.rebuild.restart();
-    assert.equal(mover.handler.isSettled, false);
+  it('starts over if its disk is lost meanwhile, and is settled only after its rebuild', () => {
+    const node = new RebalancingNode('e', joining);
+    node.completeAll();
+    assert.equal(node.handler.isSettled, true);
+    node.readiness.markUnready('lost', node.rebuild.partitions, 0);
+    node.rebuild.restart();
+    assert.equal(node.handler.isSettled, false);
     const pairs = pairsOf(joining, 'e');
-    assert.deepEqual(mover.answerAll().toSorted(), pairs.toSorted(), 'one comparison serves both');
-    assert.equal(mover.handler.isSettled, false, 'writes may have counted on the disk that is lost');
-    for (const { id } of joining.members) mover.rebuild.peerAnswered(id);
-    assert.deepEqual(mover.answerAll().toSorted(), pairs.toSorted());
-    assert.equal(mover.handler.isSettled, true);
-    assert.equal(mover.readiness.isFull, true);
+    assert.deepEqual(
+      node.completeAll().toSorted(),
+      pairs.toSorted(),
+      'one comparison serves both rebalancing and rebuild',
+    );
+    assert.equal(node.handler.isSettled, false, 'writes may have depended on the lost disk');
+    for (const { id } of joining.members) node.rebuild.peerAnswered(id);
+    assert.deepEqual(node.completeAll().toSorted(), pairs.toSorted());
+    assert.equal(node.handler.isSettled, true);
+    assert.equal(node.readiness.isFull, true);
   });
 
-  it('begins no more comparisons than its limit though the disk is lost again, and counts none from before', () => {
-    const mover = new Mover('e', joining);
-    mover.tick();
-    assert.equal(mover.asked.length, COMPARISONS_MAX);
+  it('stays within its limit of comparisons across repeated disk losses, and counts none from before them', () => {
+    const node = new RebalancingNode('e', joining);
+    node.tick();
+    assert.equal(node.requested.length, COMPARISONS_MAX);
     for (let losses = 0; losses < 3; losses++) {
-      mover.readiness.markUnready('lost', mover.rebuild.partitions, 0);
-      mover.rebuild.restart();
-      mover.tick();
-      assert.equal(mover.asked.length, COMPARISONS_MAX);
+      node.readiness.markUnready('lost', node.rebuild.partitions, 0);
+      node.rebuild.restart();
+      node.tick();
+      assert.equal(node.requested.length, COMPARISONS_MAX);
     }
-    for (const { done } of mover.asked.splice(0)) done(undefined, nothing);
-    assert.deepEqual(mover.answerAll().toSorted(), pairsOf(joining, 'e').toSorted());
+    for (const { done } of node.requested.splice(0)) done(undefined, noDifference);
+    assert.deepEqual(node.completeAll().toSorted(), pairsOf(joining, 'e').toSorted());
   });
 
-  it('passes over an owner that is away, names it, and is not settled before it came', () => {
-    const mover = new Mover('e', joining);
-    mover.dead.add('b');
-    const pairs = mover.answerAll();
+  it('skips and reports an owner that is down, and is not settled until it returns', () => {
+    const node = new RebalancingNode('e', joining);
+    node.dead.add('b');
+    const pairs = node.completeAll();
     assert.equal(
       pairs.some((pair) => pair.endsWith(' b')),
       false,
     );
-    mover.tick(1000);
-    assert.equal(mover.handler.isSettled, false);
-    assert.deepEqual(mover.handler.stats().waitsFor, ['b']);
-    mover.dead.clear();
-    assert.deepEqual(mover.handler.stats().waitsFor, []);
+    node.tick(1000);
+    assert.equal(node.handler.isSettled, false);
+    assert.deepEqual(node.handler.stats().waitsFor, ['b']);
+    node.dead.clear();
+    assert.deepEqual(node.handler.stats().waitsFor, []);
     assert.deepEqual(
-      mover.answerAll().toSorted(),
+      node.completeAll().toSorted(),
       pairsOf(joining, 'e')
         .filter((pair) => pair.endsWith(' b'))
         .toSorted(),
     );
-    mover.tick(1000);
-    assert.equal(mover.handler.isSettled, true);
+    node.tick(1000);
+    assert.equal(node.handler.isSettled, true);
   });
 
-  it('leaves an owner that failed alone for a while, and asks it again', () => {
-    const mover = new Mover('e', joining);
-    mover.tick();
-    const { partition, peer, done } = mover.asked.shift()!;
+  it('retries a failed comparison after a delay', () => {
+    const node = new RebalancingNode('e', joining);
+    node.tick();
+    const { partition, peer, done } = node.requested.shift()!;
     done(new CodedError('unavailable', 'none', 'not now'), undefined);
-    mover.tick();
+    node.tick();
     assert.equal(
-      mover.asked.some((asked) => asked.peer === peer && asked.partition === partition),
+      node.requested.some((requested) => requested.peer === peer && requested.partition === partition),
       false,
     );
-    mover.tick(600);
-    const pairs = mover.answerAll();
+    node.tick(600);
+    const pairs = node.completeAll();
     assert.ok(pairs.includes(`${partition} ${peer}`));
   });
 
-  it('heeds no answer to what was asked in an epoch before', () => {
-    const mover = new Mover('e', joining);
-    mover.tick();
-    const asked = mover.asked.splice(0);
+  it('ignores the results of comparisons from an earlier epoch', () => {
+    const node = new RebalancingNode('e', joining);
+    node.tick();
+    const requested = node.requested.splice(0);
     const { members, read, other, change, epoch } = joining;
-    mover.change(new Topology({ epoch: epoch + 1, phase: 'copy', members, read, other, change }));
-    for (const { done } of asked) done(undefined, nothing);
-    for (const { id } of members) mover.epochs.set(id, epoch + 1);
-    assert.equal(mover.answerAll().length, pairsOf(joining, 'e').length);
+    node.change(new Topology({ epoch: epoch + 1, phase: 'copy', members, read, other, change }));
+    for (const { done } of requested) done(undefined, noDifference);
+    for (const { id } of members) node.epochs.set(id, epoch + 1);
+    assert.equal(node.completeAll().length, pairsOf(joining, 'e').length);
   });
 
-  it('is settled when the change goes on', () => {
-    const mover = new Mover('e', joining);
-    mover.tick();
-    mover.change(advanceEpoch(joining));
-    assert.equal(mover.handler.isSettled, true);
+  it('is settled once the change reaches switch', () => {
+    const node = new RebalancingNode('e', joining);
+    node.tick();
+    node.change(advanceEpoch(joining));
+    assert.equal(node.handler.isSettled, true);
   });
 });
 
 describe('a node that gains nothing', () => {
-  it('is settled at once, but one that goes only when it owes nobody a hint', () => {
-    const mover = new Mover('c', leaving);
-    assert.equal(mover.handler.isSettled, true);
-    mover.hintRows = 1;
-    mover.change(advanceEpoch(leaving));
-    assert.equal(mover.handler.isSettled, false);
-    mover.hintRows = 0;
-    assert.equal(mover.handler.isSettled, true);
-    const staying = new Mover('a', leaving);
+  it('is settled at once, except that a leaving node must first deliver its hints', () => {
+    const node = new RebalancingNode('c', leaving);
+    assert.equal(node.handler.isSettled, true);
+    node.hintRows = 1;
+    node.change(advanceEpoch(leaving));
+    assert.equal(node.handler.isSettled, false);
+    node.hintRows = 0;
+    assert.equal(node.handler.isSettled, true);
+    const staying = new RebalancingNode('a', leaving);
     staying.hintRows = 1;
     staying.change(advanceEpoch(leaving));
     assert.equal(staying.handler.isSettled, true);

@@ -1,7 +1,4 @@
-/**
- * Data that move while owners change, in clusters moved by hand: at rest every row lies with all of its owners and
- * with nobody else, however the change went.
- */
+/** Rebalancing in a pumped cluster: after any change, every row is stored on all of its owners and on no other node. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -17,14 +14,14 @@ import type { PumpedOptions } from '../../support/pumped-cluster.ts';
 import { PumpedCluster, pumpedMember, textOf } from '../../support/pumped-cluster.ts';
 import { partitionsOf } from '../../support/ring-balance.ts';
 
-const rare: PumpedOptions = {
+const rareRepair: PumpedOptions = {
   nodes: 4,
   policy: { r: 2, w: 2, strict: true },
   limits: { repairIntervalMs: 3_600_000 },
 };
 const names = Array.from({ length: 200 }, (_, i) => `key-${i}`);
 
-function filled(options: PumpedOptions = rare): PumpedCluster {
+function filled(options: PumpedOptions = rareRepair): PumpedCluster {
   const cluster = new PumpedCluster(options);
   for (const name of names) cluster.mustWrite('n1', name, `value of ${name}`);
   cluster.advance(1200);
@@ -40,37 +37,37 @@ function change(cluster: PumpedCluster, request: TopologyRequest): Topology {
   return cluster.node('n1').topology;
 }
 
-/** Asks n1 to take a node in, and starts it; data are about to be copied then. */
+/** Asks n1 to add a node, starts that node, and advances to phase `copy`. */
 function join(cluster: PumpedCluster, each: () => void = () => undefined): Topology {
   cluster.add('n5', change(cluster, { kind: 'join', member: pumpedMember('n5') }));
   for (let i = 0; cluster.node('n1').topology.phase !== 'copy'; i++) {
-    assert.ok(i < 2000, 'the newcomer is known to all');
+    assert.ok(i < 2000, 'the join reaches phase copy');
     each();
     cluster.advance(5);
   }
   return cluster.node('n1').topology;
 }
 
-function strays(cluster: PumpedCluster): number {
+function orphanCount(cluster: PumpedCluster): number {
   return [...cluster.machines.values()].reduce((sum, { node }) => sum + node.rebalanceStats().strays, 0);
 }
 
-/** Lets time pass until the change is over and nothing lies where it does not belong. */
+/** Advances until the change is complete and no orphaned rows are left. */
 function settle(cluster: PumpedCluster, each: () => void = () => undefined): void {
-  let calm = 0;
-  for (let passed = 0; calm < 10; passed += 100) {
-    assert.ok(passed < 60_000, 'the change comes to an end');
+  let quietChecks = 0;
+  for (let passed = 0; quietChecks < 10; passed += 100) {
+    assert.ok(passed < 60_000, 'the change completes');
     cluster.advance(100);
     each();
     const topologies = [...cluster.machines.values()].map(({ node }) => node.topology);
     const isOver = topologies.every(
       ({ phase, epoch }) => phase === 'steady' && epoch === topologies[0]!.epoch,
     );
-    calm = isOver && strays(cluster) === 0 ? calm + 1 : 0;
+    quietChecks = isOver && orphanCount(cluster) === 0 ? quietChecks + 1 : 0;
   }
 }
 
-/** Every key lies with each of its owners, and nowhere else. */
+/** Asserts that every key is stored on each of its owners, and on no other node. */
 function assertPlaced(cluster: PumpedCluster, keys: readonly string[] = names): void {
   const table = cluster.node('n1').topology.read;
   for (const key of keys) {
@@ -86,7 +83,7 @@ function assertPlaced(cluster: PumpedCluster, keys: readonly string[] = names): 
 }
 
 describe('a join', () => {
-  it('brings every row to its new owners for little more than its bytes, and takes it from the old', () => {
+  it('transfers each row once to its new owner, and removes it from the old one', () => {
     const cluster = filled();
     const before = cluster.node('n1').topology;
     join(cluster);
@@ -94,7 +91,7 @@ describe('a join', () => {
     assertPlaced(cluster);
     const moved = names.filter((name) => cluster.stored('n5', name) !== undefined);
     const { rowsTotal, partitionsDone, partitions } = cluster.node('n5').rebalanceStats();
-    assert.equal(rowsTotal, moved.length, 'each row came once');
+    assert.equal(rowsTotal, moved.length, 'each row was transferred once');
     assert.equal(partitionsDone, partitions);
     let cleaned = 0;
     for (const { node } of cluster.machines.values()) cleaned += node.rebalanceStats().partitionsCleaned;
@@ -104,7 +101,7 @@ describe('a join', () => {
     cluster.finish();
   });
 
-  it('under writes and deletes loses nothing, and brings nothing back', () => {
+  it('loses no write and resurrects no deleted key under load', () => {
     const cluster = filled();
     for (const name of names.slice(0, 20)) cluster.mustWrite('n2', name, undefined);
     join(cluster);
@@ -129,7 +126,7 @@ describe('a join', () => {
     cluster.finish();
   });
 
-  it('of a node whose disk is lost on the way begins anew', () => {
+  it('completes if the joining node loses its disk meanwhile', () => {
     const cluster = filled();
     join(cluster);
     for (let i = 0; cluster.node('n5').rebalanceStats().partitionsDone < 5; i++) {
@@ -146,7 +143,7 @@ describe('a join', () => {
     cluster.finish();
   });
 
-  it('of a node that is started again on the way goes on', () => {
+  it('resumes without copying everything again if the joining node restarts', () => {
     const cluster = filled();
     join(cluster);
     for (let i = 0; cluster.node('n5').rebalanceStats().partitionsDone < 10; i++) {
@@ -166,7 +163,7 @@ describe('a join', () => {
     cluster.finish();
   });
 
-  it('that is given up leaves nothing behind', () => {
+  it('leaves every row on its old owners if it is cancelled', () => {
     const cluster = filled();
     join(cluster);
     for (let i = 0; cluster.node('n5').rebalanceStats().partitionsDone < 5; i++) {
@@ -180,7 +177,7 @@ describe('a join', () => {
     cluster.finish();
   });
 
-  it('waits for an old owner that is away, and names it', () => {
+  it('waits for an old owner that is down, and reports it', () => {
     const cluster = filled();
     cluster.kill('n3');
     cluster.advance(3000);
@@ -198,22 +195,22 @@ describe('a join', () => {
 
 describe('a leave', () => {
   for (const nodes of [4, 3]) {
-    const whom = nodes === 4 ? 'to those who come in its place' : 'to the first who stays where nobody comes';
-    it(`hands over what it holds, ${whom}`, () => {
-      const cluster = filled({ ...rare, nodes, policy: STRICT_QUORUMS });
+    const recipients = nodes === 4 ? 'to the new owners' : 'to the remaining owners if there are no new ones';
+    it(`hands the node’s rows over ${recipients}`, () => {
+      const cluster = filled({ ...rareRepair, nodes, policy: STRICT_QUORUMS });
       const id = `n${nodes}`;
-      const lonely = names.filter((name) => cluster.table.preferenceList(slotOf(name)).includes(id));
-      for (const name of lonely) {
-        // As many others hold it as W asks for beside who goes, or nobody.
+      const ownedKeys = names.filter((name) => cluster.table.preferenceList(slotOf(name)).includes(id));
+      for (const name of ownedKeys) {
+        // Only the leaving node holds the row, plus one other owner if there are four nodes.
         const others = cluster.table.preferenceList(slotOf(name)).filter((owner) => owner !== id);
         for (const owner of others.slice(nodes - 3)) {
           cluster.machine(owner).storage.entries.delete(rowKeyOf(name));
         }
       }
-      assert.ok(lonely.length > 50);
+      assert.ok(ownedKeys.length > 50);
       change(cluster, { kind: 'leave', id });
       for (let i = 0; cluster.node(id).topology.has(id); i++) {
-        assert.ok(i < 1000, 'it is let go');
+        assert.ok(i < 1000, 'the node has left');
         cluster.advance(100);
       }
       cluster.remove(id);
@@ -224,35 +221,35 @@ describe('a leave', () => {
   }
 });
 
-describe('a member that is removed', () => {
-  it('is waited for no longer by one that is made whole', () => {
-    const cluster = filled({ ...rare, nodes: 5 });
+describe('the removal of a dead member', () => {
+  it('lets a rebuild finish that was waiting for that member', () => {
+    const cluster = filled({ ...rareRepair, nodes: 5 });
     for (const id of ['n3', 'n4']) cluster.kill(id);
     cluster.machine('n4').storage.entries.clear();
     cluster.advance(500);
     cluster.restart('n4', undefined, cluster.node('n1').topology);
     cluster.advance(8000);
-    const unsure = (): number => {
+    const unreadyCount = (): number => {
       const { topology } = cluster.node('n4');
       return partitionsOf(topology.read, 'n4').filter(
         (partition) => !cluster.node('n4').isReadyFor(partition, true),
       ).length;
     };
-    assert.ok(unsure() > 10, 'what it shares with n3 may be with n3 alone');
+    assert.ok(unreadyCount() > 10, 'the partitions shared with n3 are not ready');
     change(cluster, { kind: 'remove', ids: ['n3'] });
     cluster.remove('n3');
     settle(cluster);
     cluster.advance(2000);
-    assert.equal(unsure(), 0);
+    assert.equal(unreadyCount(), 0);
     assertPlaced(cluster);
     cluster.finish();
   });
 });
 
 describe('mutants', () => {
-  it('copy-from-one: a row that one old owner lacks does not reach the new one', async () => {
-    for (const bug of [undefined, 'copy-from-one']) {
-      const cluster = filled({ ...rare, ...(await nodesWithMutant(bug)) });
+  it('copy-from-one: a row that one old owner lacks does not reach the new owner', async () => {
+    for (const mutant of [undefined, 'copy-from-one']) {
+      const cluster = filled({ ...rareRepair, ...(await nodesWithMutant(mutant)) });
       const topology = join(cluster);
       for (const { partition, peers } of movesTo('n5', topology, () => 'z')) {
         const [first] = peers;
@@ -264,15 +261,19 @@ describe('mutants', () => {
       settle(cluster);
       const { read } = cluster.node('n1').topology;
       const owned = names.filter((name) => read.preferenceList(slotOf(name)).includes('n5'));
-      const there = owned.filter((name) => cluster.stored('n5', name) !== undefined);
-      assert.equal(there.length === owned.length, bug === undefined, `${there.length} of ${owned.length}`);
+      const copied = owned.filter((name) => cluster.stored('n5', name) !== undefined);
+      assert.equal(
+        copied.length === owned.length,
+        mutant === undefined,
+        `${copied.length} of ${owned.length}`,
+      );
     }
   });
 
-  it('copy-before-all-know: a write by the old owners alone, after they were asked, does not reach the new one', async () => {
-    for (const bug of [undefined, 'copy-before-all-know']) {
-      const cluster = filled({ ...rare, ...(await nodesWithMutant(bug)) });
-      // n4 cannot note the epoch, goes by the one before, and says so.
+  it('copy-before-all-know: a write to only the old owners, after they were copied, does not reach the new owner', async () => {
+    for (const mutant of [undefined, 'copy-before-all-know']) {
+      const cluster = filled({ ...rareRepair, ...(await nodesWithMutant(mutant)) });
+      // n4 cannot store the epoch, so it keeps using and reporting the previous one.
       const topology = join(cluster, () => {
         if (cluster.node('n4').topology.phase === 'steady') return;
         cluster.machine('n4').storage.writeError = new CodedError('storage-full', 'fail', 'the disk is full');
@@ -288,20 +289,20 @@ describe('mutants', () => {
       cluster.mustWrite('n4', moved, 'late', { policy: { r: 2, w: 2, strict: false, leaderless: true } });
       cluster.machine('n4').storage.writeError = undefined;
       for (let i = 0; cluster.node('n1').topology.phase === 'copy'; i++) {
-        assert.ok(i < 2000, 'the change goes on when n4 knows of it');
+        assert.ok(i < 2000, 'the change continues once n4 has the epoch');
         cluster.advance(20);
       }
       const newest = read.preferenceList(slotOf(moved)).map((id) => cluster.stored(id, moved)!);
       const row = newest.find((one) => textOf(one) === 'late');
       assert.ok(row !== undefined);
-      assert.equal(textOf(cluster.stored('n5', moved)!) === 'late', bug === undefined);
+      assert.equal(textOf(cluster.stored('n5', moved)!) === 'late', mutant === undefined);
     }
   });
 
-  it('orphan-dropped-early: what only an old owner holds is lost', async () => {
-    for (const bug of [undefined, 'orphan-dropped-early']) {
-      const cluster = filled({ ...rare, ...(await nodesWithMutant(bug)) });
-      // A late message brought a row to who does not own it, and to nobody else.
+  it('orphan-dropped-early: a row that only a non-owner holds is lost', async () => {
+    for (const mutant of [undefined, 'orphan-dropped-early']) {
+      const cluster = filled({ ...rareRepair, ...(await nodesWithMutant(mutant)) });
+      // A late message has left the only copy of a row on a node that does not own it.
       const name = names.find((one) => !cluster.table.preferenceList(slotOf(one)).includes('n2'))!;
       const [first] = cluster.table.preferenceList(slotOf(name));
       const row = cluster.stored(first!, name)!;
@@ -313,14 +314,14 @@ describe('mutants', () => {
       cluster.restart('n2');
       settle(cluster);
       cluster.advance(3000);
-      assert.equal(cluster.stored('n2', name), undefined, 'it is where it does not belong');
+      assert.equal(cluster.stored('n2', name), undefined, 'the orphaned row is dropped');
       const holders = cluster.ids.filter((id) => cluster.stored(id, name) !== undefined);
-      assert.equal(holders.length, bug === undefined ? 3 : 0);
+      assert.equal(holders.length, mutant === undefined ? 3 : 0);
     }
   });
 });
 
-/** Places that stay with their owners. */
+/** Counts the partition replicas that stay with their owners. */
 function countKept(before: Topology, now: Topology): number {
   let kept = 0;
   for (let partition = 0; partition < now.partitionCount; partition++) {
@@ -330,12 +331,12 @@ function countKept(before: Topology, now: Topology): number {
   return kept;
 }
 
-describe('an owner list that gets shorter', () => {
+describe('a replica set that shrinks', () => {
   for (const [nodes, quorum] of [
     [5, 3],
     [7, 4],
   ] as const) {
-    it(`leaves a write of ${quorum} of ${nodes} replicas on all that stay, when only one of its holders does`, () => {
+    it(`copies a write of ${quorum} of ${nodes} replicas to all that remain, if only one of its holders remains`, () => {
       const policy = { r: quorum, w: quorum, strict: true };
       const cluster = new PumpedCluster({
         nodes,
@@ -361,7 +362,7 @@ describe('an owner list that gets shorter', () => {
       for (const id of unaware) assert.equal(cluster.stored(id, key), undefined);
       change(cluster, { kind: 'remove', ids: removed });
       for (let i = 0; cluster.node('n1').topology.phase !== 'steady'; i++) {
-        assert.ok(i < 1000, 'the change comes to an end');
+        assert.ok(i < 1000, 'the change completes');
         cluster.advance(20, 20);
       }
       for (const id of cluster.ids) assert.equal(textOf(cluster.stored(id, key)), 'acknowledged', id);

@@ -1,4 +1,7 @@
-/** The jobs that reclaim space keep pace with the writes that feed them, and rest when there is nothing to reclaim. */
+/**
+ * The jobs that reclaim space keep pace with the writes that cause their work, and are idle when there is nothing to
+ * reclaim.
+ */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -91,7 +94,7 @@ describe('the sweep', () => {
     assert.equal(store.values, 8000);
   });
 
-  it('keeps pace with writes that leave it next to no time', () => {
+  it('keeps pace with writes that leave it almost no time', () => {
     const store = new Store({ limits: { horizonIntervalMs: 1000, horizonMarginMs: 1000 } });
     // One tick a second, as if each iteration took that long.
     for (let second = 0; second < 20; second++) {
@@ -101,7 +104,7 @@ describe('the sweep', () => {
     assert.ok(store.rows < 6 * 1500, `${store.rows} rows`);
   });
 
-  it('reaches the last slots although flushes follow each other', () => {
+  it('reaches the last slots despite repeated flushes', () => {
     const store = new Store();
     store.write(500, store.value(10), lateTag);
     for (let round = 0; round < 10; round++) {
@@ -112,7 +115,7 @@ describe('the sweep', () => {
     assert.ok(![...store.cluster.machine('n1').storage.entries.keys()].some((key) => key.includes(lateTag)));
   });
 
-  it('only scrubs while nothing dies, however much is written', () => {
+  it('only scrubs while no row expires or is deleted, however much is written', () => {
     const store = new Store();
     store.write(2000, store.value(10, 1000));
     store.cluster.advance(300_000, 500);
@@ -130,7 +133,7 @@ describe('the sweep', () => {
 });
 
 describe('horizons', () => {
-  it('advance sooner than their interval while tombstones are many, also without a size limit', () => {
+  it('advance before their interval while tombstones are many, also without a size limit', () => {
     const store = new Store({ nodes: 3 });
     store.write(300, store.value(10));
     store.write(1000, BODY_TOMBSTONE);
@@ -139,7 +142,7 @@ describe('horizons', () => {
     assert.equal(store.cluster.node('n1').stats().rowsRemoved, 1000);
   });
 
-  it('get their comparisons paid by the writes, but only while tombstones are many', () => {
+  it('get a comparison budget that grows with the writes, but only while tombstones are many', () => {
     const rowsCompared = (hasManyTombstones: boolean): number => {
       const throttle = new Throttle(NODE_LIMITS_DEFAULT);
       let rows = 0;

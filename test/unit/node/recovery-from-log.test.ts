@@ -1,4 +1,7 @@
-/** A replica that was away, killed or without power recovers in a time that does not depend on the size of its store. */
+/**
+ * A replica that was unreachable, killed or without power recovers in a time that does not depend on the size of its
+ * store.
+ */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -14,8 +17,8 @@ const keys = Array.from({ length: 8 }, (_, at) => `counter ${at}`);
 const [key] = keys as [string];
 const limits = { repairIntervalMs: 1e9 };
 
-/** Its storage reports a loss as the disk engine does after a power cut. */
-class NodeAfterPowerCut extends Node {
+/** A node whose storage reports a loss as the disk engine does after a power loss. */
+class NodeAfterPowerLoss extends Node {
   constructor(...[options, ports]: ConstructorParameters<typeof Node>) {
     super(options, { ...ports, storage: Object.assign(ports.storage, { isLossCertain: false }) });
   }
@@ -88,7 +91,7 @@ function assertNeverIncomplete(cluster: PumpedCluster, id: string): void {
   assert.ok(!cluster.machine(id).events.includes('log-entries-skipped'));
 }
 
-describe('a node that was away for a minute under load', () => {
+describe('a node that was down for a minute under load', () => {
   for (const [role, id] of [
     ['follower', 'n3'],
     ['leader', 'n1'],
@@ -106,7 +109,7 @@ describe('a node that was away for a minute under load', () => {
     });
   }
 
-  it('does so although the others have restarted meanwhile', () => {
+  it('catches up from the log although the others have restarted meanwhile', () => {
     const { cluster, load, hasAllRows } = begin();
     cluster.kill('n3');
     for (const id of ['n1', 'n2']) {
@@ -124,17 +127,17 @@ describe('a node that was away for a minute under load', () => {
 
 describe('a node that has missed more than the log retains', () => {
   function beginIncomplete() {
-    const scene = begin({ limits: { ...limits, logBytesMax: 1 } });
-    const { cluster } = scene;
+    const fixture = begin({ limits: { ...limits, logBytesMax: 1 } });
+    const { cluster } = fixture;
     cluster.kill('n3');
-    scene.load(3000);
+    fixture.load(3000);
     cluster.advance(1000, 100);
     const resumeScans = restartWithoutScans(cluster, ['n3']);
     const isComplete = (): boolean => replicaOf(cluster, 'n3', key).isComplete;
     advanceUntil(cluster, () => !isComplete(), 500);
     assert.ok(cluster.machine('n3').events.includes('log-entries-skipped'));
-    assert.ok(!scene.hasAllRows('n3'));
-    return { ...scene, resumeScans, isComplete };
+    assert.ok(!fixture.hasAllRows('n3'));
+    return { ...fixture, resumeScans, isComplete };
   }
 
   it('takes a checkpoint, returns no stale row, and completes by anti-entropy', () => {
@@ -168,7 +171,7 @@ describe('a node that has missed more than the log retains', () => {
     advanceUntil(cluster, () => leaderOf(cluster, key) === 'n2', 1000);
   });
 
-  it('leads correctly if no other member is fit to', () => {
+  it('leads correctly if all other members drain', () => {
     const { cluster, increment, assertReads, isComplete } = beginIncomplete();
     cluster.node('n1').drain();
     cluster.node('n2').drain();
@@ -180,7 +183,7 @@ describe('a node that has missed more than the log retains', () => {
 });
 
 describe('linearizable keys', () => {
-  const unsynced: PumpedOptions = { durability: 'interval', nodeClass: NodeAfterPowerCut };
+  const unsynced: PumpedOptions = { durability: 'interval', nodeClass: NodeAfterPowerLoss };
 
   for (const ids of [
     ['n1', 'n2', 'n3'],

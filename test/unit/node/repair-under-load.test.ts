@@ -23,7 +23,7 @@ function removingFields(cluster: PumpedCluster, key: string): (step: number) => 
   return (step) => void cluster.update('n2', key, 'edit', [key, `-field ${(step * 997) % fields.length}`]);
 }
 
-/** Lets a step pass, at whose end a write of n2 reaches n3. Until then, n1 and n3 differ. */
+/** Advances one step, at whose end a write of n2 reaches n3. Until then, n1 and n3 differ. */
 function writeLate(cluster: PumpedCluster, write: () => void): void {
   cluster.hold('n2', 'n3');
   write();
@@ -55,7 +55,7 @@ describe('a partition that is written continuously', () => {
     assert.ok(counts.filter(isNone).length > counts.length / 2);
   });
 
-  it('does so if the writes change parts of a collection that were last written long ago', () => {
+  it('counts as equal if the writes change parts of a collection that were last written long ago', () => {
     const { cluster, key } = start();
     const counts = differingUnder(cluster, removingFields(cluster, key));
     assert.ok(counts.filter(isNone).length > counts.length / 2);

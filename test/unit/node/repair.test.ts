@@ -1,4 +1,4 @@
-/** Anti-entropy in a cluster moved by hand: rounds, repair on demand, members that come and go, nonsense. */
+/** Anti-entropy in a pumped cluster: periodic rounds, repair on demand, unreachable members and malformed messages. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -16,31 +16,41 @@ import {
 import type { PumpedOptions } from '../../support/pumped-cluster.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
 
-/** Rounds so rare that none begins by itself, or so frequent that one is always near. */
-const rare: PumpedOptions = { policy: { r: 2, w: 2, strict: true }, limits: { repairIntervalMs: 3_600_000 } };
-const often: PumpedOptions = { policy: { r: 2, w: 2, strict: true }, limits: { repairIntervalMs: 200 } };
+/** Rounds are either so rare that none starts by itself, or so frequent that one is always due. */
+const rareRounds: PumpedOptions = {
+  policy: { r: 2, w: 2, strict: true },
+  limits: { repairIntervalMs: 3_600_000 },
+};
+const frequentRounds: PumpedOptions = {
+  policy: { r: 2, w: 2, strict: true },
+  limits: { repairIntervalMs: 200 },
+};
 
-interface Repaired {
+interface RepairResult {
   readonly error: CodedError | undefined;
   readonly progress: RepairProgress;
-  readonly told: number;
+  readonly progressReports: number;
 }
 
-/** Repairs from each node in turn, as `dure repair` does. */
-function repair(cluster: PumpedCluster, ids: readonly string[], partitions?: readonly number[]): Repaired[] {
+/** Repairs from one node after another, as `dure repair` does. */
+function repair(
+  cluster: PumpedCluster,
+  ids: readonly string[],
+  partitions?: readonly number[],
+): RepairResult[] {
   return ids.map((id) => {
-    let repaired: Repaired | undefined;
-    let told = 0;
+    let repaired: RepairResult | undefined;
+    let progressReports = 0;
     cluster.node(id).repair(
       partitions === undefined ? {} : { partitions },
-      () => told++,
+      () => progressReports++,
       (error, progress) => {
         assert.equal(repaired, undefined, 'done is called once');
-        repaired = { error, progress, told };
+        repaired = { error, progress, progressReports };
       },
     );
     for (let step = 0; repaired === undefined; step++) {
-      assert.ok(step < 400, 'repair comes to an end');
+      assert.ok(step < 400, 'the repair finishes');
       cluster.advance(50);
     }
     return repaired;
@@ -59,8 +69,8 @@ function assertEqual(cluster: PumpedCluster, names: readonly string[]): void {
 }
 
 describe('repair on demand', () => {
-  it('brings back rows that a disk lost without a word, and tells how far it is', () => {
-    const cluster = new PumpedCluster({ ...rare, nodes: 4 });
+  it('restores rows that a disk silently lost, and reports its progress', () => {
+    const cluster = new PumpedCluster({ ...rareRounds, nodes: 4 });
     const names = keys(60);
     for (const name of names) cluster.mustWrite('n1', name, `value of ${name}`);
     repair(cluster, cluster.ids);
@@ -73,23 +83,23 @@ describe('repair on demand', () => {
     for (const name of names) assert.ok(cluster.stored(cluster.table.preferenceList(slotOf(name))[0]!, name));
     let pairs = 0;
     let rows = 0;
-    for (const { error, progress, told } of repaired) {
+    for (const { error, progress, progressReports } of repaired) {
       assert.equal(error, undefined);
       assert.equal(progress.equal, progress.pairs);
       assert.equal(progress.failed, 0);
-      assert.ok(told > 0);
+      assert.ok(progressReports > 0);
       pairs += progress.pairs;
       rows += progress.rowsSent + progress.rowsTaken;
       assert.ok(progress.bytes > progress.rowBytes);
     }
-    // Each pair of replicas once: N=3 has three pairs a partition.
+    // Each pair of replicas is compared once, and N=3 has three pairs per partition.
     assert.equal(pairs, cluster.table.partitionCount * 3);
     assert.ok(rows >= names.length, `${rows} rows`);
     cluster.finish();
   });
 
   it('of one partition touches no other', () => {
-    const cluster = new PumpedCluster(rare);
+    const cluster = new PumpedCluster(rareRounds);
     for (const name of ['a', 'b']) {
       cluster.mustWrite('n1', name, 'v');
       cluster.advance(10);
@@ -107,8 +117,8 @@ describe('repair on demand', () => {
     cluster.finish();
   });
 
-  it('fails for pairs with a member that is away, and does the others', () => {
-    const cluster = new PumpedCluster(rare);
+  it('fails for the pairs with an unreachable member, and completes the others', () => {
+    const cluster = new PumpedCluster(rareRounds);
     cluster.mustWrite('n1', 'key', 'v');
     cluster.machine('n2').storage.entries.delete(rowKeyOf('key'));
     cluster.isolate('n3');
@@ -124,9 +134,9 @@ describe('repair on demand', () => {
   });
 });
 
-describe('rounds', () => {
-  it('make replicas equal that missed writes, without any read', () => {
-    const cluster = new PumpedCluster({ ...often, nodes: 5 });
+describe('anti-entropy rounds', () => {
+  it('repair replicas that missed writes, without any client read', () => {
+    const cluster = new PumpedCluster({ ...frequentRounds, nodes: 5 });
     const names = keys(80);
     for (const name of names.slice(0, 40)) cluster.mustWrite('n1', name, 'old');
     cluster.isolate('n3');
@@ -137,15 +147,15 @@ describe('rounds', () => {
     assertEqual(cluster, names);
     for (const id of cluster.ids) {
       const { repair: status } = cluster.node(id).status();
-      assert.equal(status?.equal, status?.comparisons, `${id} found all equal`);
+      assert.equal(status?.equal, status?.comparisons, `${id} found all partitions equal`);
       assert.ok(status!.roundAgeMs !== null && status!.roundAgeMs < 2000, `${id}: ${status!.roundAgeMs}`);
       assert.equal(cluster.node(id).stats().repairFailures < 100, true);
     }
     cluster.finish();
   });
 
-  it('cost nothing but roots when all is equal', () => {
-    const cluster = new PumpedCluster(often);
+  it('exchange only roots while all replicas are equal', () => {
+    const cluster = new PumpedCluster(frequentRounds);
     for (const name of keys(30)) cluster.mustWrite('n1', name, 'v');
     cluster.advance(2000);
     const before = cluster.ids.map((id) => cluster.node(id).stats());
@@ -159,14 +169,14 @@ describe('rounds', () => {
       const rounds = after.repairRounds - before[i]!.repairRounds;
       const bytes = after.repairMetadataBytes - before[i]!.repairMetadataBytes;
       assert.ok(rounds >= 20, `${rounds} rounds`);
-      // Both directions, as asker of some partitions and as the one asked of others.
+      // This includes both roles: initiator for some partitions, and responder for the others.
       assert.ok(bytes / (rounds * 64) < 64, `${bytes} bytes in ${rounds} rounds`);
     });
     cluster.finish();
   });
 
-  it('go on after a question or an answer was lost', () => {
-    const cluster = new PumpedCluster(often);
+  it('continue after requests and replies were lost', () => {
+    const cluster = new PumpedCluster(frequentRounds);
     cluster.advance(1000);
     cluster.mustWrite('n1', 'key', 'v');
     for (const id of cluster.ids) cluster.machine(id).storage.entries.delete(rowKeyOf('nothing'));
@@ -185,25 +195,25 @@ describe('rounds', () => {
     cluster.finish();
   });
 
-  it('find a row that rotted, and have it mended', () => {
-    const cluster = new PumpedCluster(often);
+  it('find a damaged row, which is then repaired', () => {
+    const cluster = new PumpedCluster(frequentRounds);
     cluster.mustWrite('n1', 'key', 'precious');
     cluster.advance(1500);
-    const whole = cluster.stored('n2', 'key')!;
-    const rotten = whole.slice();
-    rotten[34]! ^= 4;
-    cluster.machine('n2').storage.entries.set(rowKeyOf('key'), rotten);
+    const intact = cluster.stored('n2', 'key')!;
+    const damaged = intact.slice();
+    damaged[34]! ^= 4;
+    cluster.machine('n2').storage.entries.set(rowKeyOf('key'), damaged);
     cluster.advance(6000);
-    assert.deepEqual(cluster.stored('n2', 'key'), whole);
+    assert.deepEqual(cluster.stored('n2', 'key'), intact);
     cluster.finish();
   });
 
-  it('tell the lag of a member that does not take what it lacks', () => {
-    const cluster = new PumpedCluster(often);
+  it('report the lag of a member that cannot store the rows that it lacks', () => {
+    const cluster = new PumpedCluster(frequentRounds);
     cluster.mustWrite('n1', 'key', 'v');
     cluster.advance(1000);
     cluster.machine('n3').storage.entries.delete(rowKeyOf('key'));
-    // Its disk is full: it answers questions and takes nothing.
+    // Its disk is full, so it answers comparisons but stores nothing.
     cluster.machine('n3').storage.writeError = new CodedError('storage-full', 'fail', 'the disk is full');
     cluster.advance(6000);
     const lags = ['n1', 'n2'].map(
@@ -228,9 +238,9 @@ describe('rounds', () => {
   });
 });
 
-describe('nonsense from a peer', () => {
-  it('resets the pipe and harms nobody', () => {
-    const cluster = new PumpedCluster(rare);
+describe('a malformed repair message', () => {
+  it('resets the connection, and leaves the data readable', () => {
+    const cluster = new PumpedCluster(rareRounds);
     cluster.mustWrite('n1', 'key', 'v');
     let resets = 0;
     for (const type of [REPAIR_ROOTS, REPAIR_NODES, REPAIR_ENTRIES, REPAIR_PUSH, 46, 41, 49]) {

@@ -1,6 +1,6 @@
 /**
- * Everything that takes more than one node or one turn: forwarding, update rounds, shared reads, hedges,
- * and what a restart keeps.
+ * Requests that involve several nodes or event-loop iterations: forwarding, update batches, shared reads and hedges,
+ * and the identity that survives a restart.
  */
 
 import assert from 'node:assert/strict';
@@ -15,7 +15,7 @@ import { elect } from '../../support/pumped-logs.ts';
 import type { UpdateFunction } from '../../support/update-functions.ts';
 
 describe('forwarding', () => {
-  test('five nodes, N=3: every node reads, writes and updates every key', () => {
+  test('with five nodes and N=3, every node reads, writes and updates every key', () => {
     for (const policy of ['PA/EL', 'PA/EC', 'PC/EC'] as const) {
       const cluster = new PumpedCluster({ nodes: 5, policy });
       for (let i = 0; i < 25; i++) {
@@ -32,7 +32,7 @@ describe('forwarding', () => {
     }
   });
 
-  test('the error of the coordinator comes back with its code and outcome', () => {
+  test('the coordinator’s error reaches the origin with its code and outcome', () => {
     const cluster = new PumpedCluster({ nodes: 5, limits: { pairBytesMax: 100 } });
     const key = cluster.keyNotAt('n1');
     const large = cluster.update('n1', key, 'append', ['x'.repeat(200)]);
@@ -44,7 +44,7 @@ describe('forwarding', () => {
     cluster.finish();
   });
 
-  test('replies of every shape travel', () => {
+  test('replies of every type reach the origin unchanged', () => {
     const shapes = [
       null,
       -1.5,
@@ -70,7 +70,7 @@ describe('forwarding', () => {
     ['PA/EC', 'ok'],
     ['PA/EL', 'unknown'],
   ] as const) {
-    test(`the coordinator dies under ${policy}: a read goes to the next replica, a write and an update are ${outcome}`, () => {
+    test(`if the coordinator dies under ${policy}, a read goes to the next replica, and a write and an update are ${outcome}`, () => {
       const cluster = new PumpedCluster({ nodes: 5, policy });
       const key = cluster.keyNotAt('n1');
       cluster.mustWrite('n1', key, 'v');
@@ -95,7 +95,7 @@ describe('forwarding', () => {
     });
   }
 
-  test('nobody to forward to: fail, nothing was written', () => {
+  test('requests fail without effect if no replica is reachable', () => {
     const cluster = new PumpedCluster({ nodes: 5 });
     const key = cluster.keyNotAt('n1');
     cluster.isolate('n1');
@@ -110,7 +110,7 @@ describe('forwarding', () => {
     for (const id of cluster.ids) assert.equal(cluster.stored(id, key), undefined);
   });
 
-  test('a replica with a failed storage passes; the next one serves', () => {
+  test('a replica whose storage has failed is skipped', () => {
     const cluster = new PumpedCluster({ nodes: 5, policy: 'PA/EC' });
     const key = cluster.keyNotAt('n1');
     const primary = 'n2';
@@ -130,7 +130,7 @@ describe('forwarding', () => {
     cluster.finish();
   });
 
-  test('a forwarded request whose deadline passes: unknown for a write, none for a read', () => {
+  test('a forwarded request that times out has the outcome unknown for a write, and none for a read', () => {
     const cluster = new PumpedCluster({ nodes: 5 });
     const key = cluster.keyNotAt('n1');
     for (const id of cluster.ids.slice(1)) cluster.hold(id, 'n1');
@@ -146,7 +146,7 @@ describe('forwarding', () => {
 });
 
 describe('updates', () => {
-  test('increments from all nodes are all counted, in few rounds', () => {
+  test('increments from all nodes are all counted, with few log messages', () => {
     const cluster = new PumpedCluster({ nodes: 5 });
     for (const id of cluster.ids) cluster.mustRead(id, 'counter');
     cluster.trace = [];
@@ -165,7 +165,7 @@ describe('updates', () => {
     cluster.finish();
   });
 
-  test('what only looks writes nothing; a look that saw a write of its round fails with it', () => {
+  test('a read-only update writes nothing, and fails with a write of its batch that it saw', () => {
     const cluster = new PumpedCluster({ durability: 'interval' });
     const primary = 'n1';
     const key = cluster.keyOf(primary);
@@ -180,7 +180,7 @@ describe('updates', () => {
       cluster.update(primary, key, 'append', ['y']),
       cluster.update(primary, key, 'get', [], { isReadOnly: true }),
     ];
-    // The round applies all three and sends its row, which nobody acknowledges.
+    // The batch runs all three and sends its row, which no replica acknowledges.
     cluster.hold('n2', primary);
     cluster.hold('n3', primary);
     assert.deepEqual(
@@ -190,16 +190,16 @@ describe('updates', () => {
     cluster.finish();
   });
 
-  test('an update that begins after a write was acknowledged sees it, though a round is under way', () => {
+  test('an update sees a write that was acknowledged before it began, although a batch is in flight', () => {
     const cluster = new PumpedCluster({ policy: STRICT_QUORUMS });
     const primary = 'n1';
     const key = cluster.keyOf(primary);
     const first = cluster.update(primary, key, 'get');
     cluster.endIteration(primary);
-    const asked = cluster.waiting(primary, 'n2').length > 0 ? 'n2' : 'n3';
-    const writer = asked === 'n2' ? 'n3' : 'n2';
-    // The answer to the round's question lies in the box; the write passes the primary by.
-    cluster.hold(asked, primary);
+    const peer = cluster.waiting(primary, 'n2').length > 0 ? 'n2' : 'n3';
+    const writer = peer === 'n2' ? 'n3' : 'n2';
+    // The reply to the batch's read is held, and the write bypasses the primary.
+    cluster.hold(peer, primary);
     cluster.hold(writer, primary);
     cluster.hold(primary, writer);
     cluster.mustWrite(writer, key, 'written', { policy: { r: 2, w: 2, strict: false, leaderless: true } });
@@ -218,26 +218,26 @@ describe('updates', () => {
     cluster.finish();
   });
 
-  test('updates of one key with different policies do not share a round', () => {
+  test('updates of one key with different policies do not share a batch', () => {
     const cluster = new PumpedCluster();
     const primary = 'n1';
     const key = cluster.keyOf(primary);
     cluster.kill('n3');
-    const loose = cluster.update(primary, key, 'append', ['a']);
+    const first = cluster.update(primary, key, 'append', ['a']);
     const other = cluster.update(primary, key, 'append', ['b']);
     const all = cluster.update(primary, key, 'append', ['c'], { policy: { r: 1, w: 3, strict: false } });
     const last = cluster.update(primary, key, 'append', ['d']);
-    advanceUntil(cluster, () => [loose, other, all, last].every(({ isDone }) => isDone));
-    assert.equal(loose.error, undefined);
+    advanceUntil(cluster, () => [first, other, all, last].every(({ isDone }) => isDone));
+    assert.equal(first.error, undefined);
     assert.equal(other.error, undefined);
-    assert.equal(all.error?.code, 'quorum-unreachable', 'W=3 cannot be had with a node down');
+    assert.equal(all.error?.code, 'quorum-unreachable', 'W=3 cannot be met with a node down');
     assert.equal(all.error?.outcome, 'fail');
     assert.equal(last.error, undefined);
     assert.equal(cluster.mustRead(primary, key), 'abd');
     cluster.finish();
   });
 
-  test('an update too large fails alone', () => {
+  test('an oversized update fails without affecting the others of its batch', () => {
     const cluster = new PumpedCluster({ limits: { pairBytesMax: 100 } });
     const key = cluster.keyOf('n1');
     const small = cluster.update('n1', key, 'append', ['a']);
@@ -247,29 +247,29 @@ describe('updates', () => {
     assert.equal(small.error, undefined);
     assert.equal(large.error?.code, 'pair-too-large');
     assert.equal(after.reply, 2);
-    const absurd = cluster.update('n1', key, 'append', ['x'.repeat(25 * 1024 * 1024)]);
-    assert.equal(absurd.error?.code, 'pair-too-large', 'never sent: it would not fit a frame');
+    const huge = cluster.update('n1', key, 'append', ['x'.repeat(25 * 1024 * 1024)]);
+    assert.equal(huge.error?.code, 'pair-too-large', 'it is refused at once, since it would not fit a frame');
     cluster.finish();
   });
 
-  test('a round answers those whose time is up, and the others when it is done', () => {
+  test('each update of a batch keeps its own deadline', () => {
     const cluster = new PumpedCluster();
     const key = cluster.keyOf('n1');
     replyOf(cluster, cluster.update('n1', key, 'get'));
     for (const id of ['n2', 'n3']) cluster.hold(id, 'n1');
     const brief = cluster.update('n1', key, 'incr', [], { timeoutMs: 50 });
-    const patient = cluster.update('n1', key, 'incr', [], { timeoutMs: 500 });
+    const slow = cluster.update('n1', key, 'incr', [], { timeoutMs: 500 });
     cluster.advance(60);
     assert.equal(brief.error?.code, 'deadline-exceeded');
     assert.equal(brief.error?.outcome, 'unknown');
-    assert.equal(patient.isDone, false);
+    assert.equal(slow.isDone, false);
     cluster.releaseAll();
     cluster.pump();
-    assert.equal(patient.reply, 2);
+    assert.equal(slow.reply, 2);
     cluster.finish();
   });
 
-  test('a delete within a round, and a write after it', () => {
+  test('later updates of a batch see its delete', () => {
     const cluster = new PumpedCluster();
     const key = cluster.keyOf('n1');
     const calls = ['incr', 'delete', 'get', 'incr'].map((operation) => cluster.update('n1', key, operation));
@@ -281,7 +281,7 @@ describe('updates', () => {
     cluster.finish();
   });
 
-  test('a retry from within the callback does not overtake or hang', () => {
+  test('an update that a callback issues synchronously runs, and does not hang', () => {
     const cluster = new PumpedCluster();
     const key = cluster.keyOf('n1');
     let left = 20;
@@ -298,7 +298,7 @@ describe('updates', () => {
 });
 
 describe('shared reads', () => {
-  test('reads of one turn share a flight; a read of a later turn does not', () => {
+  test('reads of one key share a quorum read only within one event-loop iteration', () => {
     const cluster = new PumpedCluster({ policy: STRICT_QUORUMS });
     cluster.mustWrite('n1', 'plum', 'old');
     for (const id of ['n2', 'n3']) cluster.hold(id, 'n1');
@@ -306,12 +306,16 @@ describe('shared reads', () => {
     assert.equal(cluster.node('n1').stats().readsShared, 2);
     const brief = cluster.read('n1', 'plum', { timeoutMs: 50 });
     const own = cluster.read('n1', 'plum', { policy: { r: 3, w: 1, strict: false } });
-    assert.equal(cluster.node('n1').stats().readsShared, 2, 'another policy or deadline, another flight');
+    assert.equal(
+      cluster.node('n1').stats().readsShared,
+      2,
+      'reads with another policy or deadline are not shared',
+    );
     cluster.endIterations();
     cluster.read('n1', 'plum');
-    assert.equal(cluster.node('n1').stats().readsShared, 2, 'the flight is an older turn');
+    assert.equal(cluster.node('n1').stats().readsShared, 2, 'a read of a later iteration is not shared');
     cluster.advance(60);
-    assert.equal(brief.error?.code, 'deadline-exceeded', 'in its own time');
+    assert.equal(brief.error?.code, 'deadline-exceeded', 'the read keeps its own deadline');
     cluster.releaseAll();
     cluster.pump();
     for (const call of [...together, own]) assert.equal(textOf(call.value), 'old');
@@ -320,7 +324,7 @@ describe('shared reads', () => {
 });
 
 describe('hedges', () => {
-  test('a slow neighbour: one more is asked after the p95, not before, and only within the budget', () => {
+  test('a read hedges after the p95 of a slow peer, not before, and only within the budget', () => {
     const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS, limits: { hedgeShareMax: 0.05 } });
     const key = cluster.keyOf('n1', 'n2', 'n3');
     cluster.mustWrite('n1', key, 'v');
@@ -333,7 +337,7 @@ describe('hedges', () => {
     cluster.pump();
     assert.equal(read.isDone, false, 'too early');
     cluster.advance(5);
-    assert.equal(textOf(read.value), 'v', 'n3 answered');
+    assert.equal(textOf(read.value), 'v', 'n3 replied');
     assert.equal(cluster.node('n1').stats().hedges, 1);
     for (let i = 0; i < 100; i++) {
       cluster.read('n1', key);
@@ -344,7 +348,7 @@ describe('hedges', () => {
     cluster.finish();
   });
 
-  test('a share of 0 switches them off', () => {
+  test('a share of 0 disables hedging', () => {
     const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS, limits: { hedgeShareMax: 0 } });
     const key = cluster.keyOf('n1', 'n2', 'n3');
     cluster.hold('n2', 'n1');
@@ -354,7 +358,7 @@ describe('hedges', () => {
     cluster.finish();
   });
 
-  test('the neighbour is lost: the next is asked at once, without a budget', () => {
+  test('a read whose peer dies moves to the next at once, without using the budget', () => {
     const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS, limits: { hedgeShareMax: 0 } });
     const key = cluster.keyOf('n1', 'n2', 'n3');
     cluster.mustWrite('n1', key, 'v');
@@ -369,7 +373,7 @@ describe('hedges', () => {
 });
 
 describe('identity', () => {
-  test('after a restart counters go on above the reserved block, and stamps above the old clock', () => {
+  test('after a restart, counters continue above the reserved block, and timestamps above the old clock', () => {
     const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS });
     cluster.mustWrite('n1', 'plum', 'before');
     const before = cluster.stored('n1', 'plum')!;
@@ -379,8 +383,8 @@ describe('identity', () => {
     cluster.restart('n1');
     cluster.mustWrite('n1', 'plum', 'after');
     const after = cluster.stored('n1', 'plum')!;
-    assert.equal(rowActor(after), rowActor(before), 'the same life of the data directory');
-    assert.ok(rowCounter(after) >= rowCounter(before) + 1_000_000, 'above everything that was reserved');
+    assert.equal(rowActor(after), rowActor(before), 'the data directory keeps its actor');
+    assert.ok(rowCounter(after) >= rowCounter(before) + 1_000_000, 'the counter is above all reserved ones');
     assert.ok(
       rowTime(after) > rowTime(before) ||
         (rowTime(after) === rowTime(before) && rowLogical(after) > rowLogical(before)),
@@ -389,7 +393,7 @@ describe('identity', () => {
     cluster.finish();
   });
 
-  test('no two nodes share an actor, and a wiped disk is a new one', () => {
+  test('no two nodes share an actor, and a wiped disk gets a new one', () => {
     const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS, nodes: 5 });
     const actors = new Set<number>();
     for (const id of cluster.ids) {
@@ -407,12 +411,12 @@ describe('identity', () => {
     cluster.finish();
   });
 
-  test('dots are never issued twice, whenever the node is killed', () => {
+  test('no dot is issued twice across restarts', () => {
     const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS });
     const dots = new Set<string>();
-    for (let life = 0; life < 5; life++) {
+    for (let restart = 0; restart < 5; restart++) {
       for (let i = 0; i < 10; i++) {
-        const key = `key ${life} ${i}`;
+        const key = `key ${restart} ${i}`;
         cluster.mustWrite('n1', key, 'v');
         const row = cluster.stored('n1', key)!;
         const dot = `${rowActor(row)}.${rowCounter(row)}`;
@@ -425,7 +429,7 @@ describe('identity', () => {
     cluster.finish();
   });
 
-  test('requests before the identity is durable are refused', () => {
+  test('a stopped node refuses writes, and accepts them after its restart', () => {
     const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS });
     cluster.kill('n1');
     const machine = cluster.machine('n1');
@@ -440,7 +444,7 @@ describe('identity', () => {
   });
 });
 
-test('the updates of the tests are what they say', () => {
+test('the test operation `incr` counts from 0 or from the stored number', () => {
   const context = { key: 'k', wall: 0, contextOf: () => new Uint8Array(0) };
   assert.equal(updatesForTests.get('incr')!(undefined, [], context).reply, 1);
   assert.equal(updatesForTests.get('incr')!(textBody('4'), [], context).reply, 5);

@@ -9,7 +9,7 @@ import { advanceUntil, cutBetween, outcomeOf, replyOf } from '../../support/pump
 import { elect, replicaOf } from '../../support/pumped-logs.ts';
 import type { Call } from '../../support/watched-calls.ts';
 
-/** n1 leads the key's group, n2 and n3 follow, and n4 is no replica. */
+/** n1 leads the key's group, n2 and n3 follow, and n4 is not a replica. */
 function begin(options: PumpedOptions = {}) {
   const cluster = new PumpedCluster({ nodes: 4, ...options });
   const key = cluster.keyOf('n1', 'n2', 'n3');
@@ -136,15 +136,15 @@ describe('receipts', () => {
       const { cluster, key, unanswered, receipts } = begin();
       cluster.abandon(unanswered(cluster.update('n4', key, 'incr')));
       cluster.kill('n4');
-      const pass = (ms: number): void => {
+      const advance = (ms: number): void => {
         for (let passed = 0; passed < ms; passed += 1000) {
           cluster.advance(1000, 250);
           if (isBusy) replyOf(cluster, cluster.update('n3', key, 'incr'));
         }
       };
-      pass(RECEIPTS_KEPT_MS - 2000);
+      advance(RECEIPTS_KEPT_MS - 2000);
       assert.equal(receipts(), Number(isBusy) + 1);
-      pass(8000);
+      advance(8000);
       assert.equal(receipts(), Number(isBusy));
       cluster.finish();
     });

@@ -1,6 +1,6 @@
 /**
- * Scans and counts over a whole cluster: every key that is there throughout is met, whoever is lost or
- * refuses on the way.
+ * Scans and counts over a whole cluster: every key that exists throughout is returned, even if nodes fail or refuse
+ * meanwhile.
  */
 
 import assert from 'node:assert/strict';
@@ -10,7 +10,7 @@ import type { ScanPage } from '../../../src/node/api/api.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
 
 describe('scans', () => {
-  test('five nodes: every key once, in pages, from any node', () => {
+  test('a scan of five nodes returns every key once for any page size, and every node counts them', () => {
     const cluster = new PumpedCluster({ nodes: 5 });
     const keys = Array.from({ length: 300 }, (_, i) => `key ${i}`).sort();
     for (const key of keys) cluster.write('n1', key, 'v');
@@ -27,27 +27,27 @@ describe('scans', () => {
     cluster.finish();
   });
 
-  test('keys that are there throughout are met, whatever comes and goes', () => {
+  test('a scan returns all keys that exist throughout, despite writes, deletes and a restart', () => {
     const cluster = new PumpedCluster({ nodes: 5 });
-    const stay = Array.from({ length: 100 }, (_, i) => `stay ${i}`);
-    for (const key of stay) cluster.write('n1', key, 'v');
+    const stable = Array.from({ length: 100 }, (_, i) => `stay ${i}`);
+    for (const key of stable) cluster.write('n1', key, 'v');
     cluster.pump();
-    const met = cluster.mustScan('n3', 5, (page) => {
+    const returned = cluster.mustScan('n3', 5, (page) => {
       cluster.mustWrite('n2', `comes ${page}`, 'v');
       if (page > 3) cluster.mustWrite('n4', `comes ${page - 3}`, undefined);
-      const touched = stay[page % 100]!;
+      const touched = stable[page % 100]!;
       cluster.mustWrite('n5', touched, `again ${page}`);
       if (page === 5) {
         cluster.kill('n2');
         cluster.restart('n2');
       }
     });
-    for (const key of stay) assert.ok(met.includes(key), `${key} was met`);
-    assert.equal(new Set(met.filter((key) => key.startsWith('stay'))).size, 100);
+    for (const key of stable) assert.ok(returned.includes(key), `${key} was returned`);
+    assert.equal(new Set(returned.filter((key) => key.startsWith('stay'))).size, 100);
     cluster.finish();
   });
 
-  test('one hash tag: all keys in one slot, more than a page of storage', () => {
+  test('a scan returns all keys of a slot that exceeds one storage page', () => {
     const cluster = new PumpedCluster({ policy: 'PA/EC' });
     const keys = Array.from({ length: 1500 }, (_, i) => `{tag}${i}`).sort();
     for (const key of keys) cluster.write('n1', key, 'v');
@@ -56,19 +56,19 @@ describe('scans', () => {
     cluster.finish();
   });
 
-  test('long keys: a page ends by bytes, long before it would not fit a frame', () => {
+  test('pages of long keys are limited in bytes, well below the frame limit', () => {
     const cluster = new PumpedCluster({ policy: 'PA/EC', limits: { pairBytesMax: 40_000 } });
     const keys = Array.from({ length: 160 }, (_, i) => `{tag}${'x'.repeat(30_000)}${i}`).sort();
     for (const key of keys) cluster.write('n1', key, 'v');
     cluster.pump();
     let pages = 1;
-    const met = cluster.mustScan('n1', 10_000, () => pages++);
-    assert.deepEqual(met.sort(), keys);
+    const returned = cluster.mustScan('n1', 10_000, () => pages++);
+    assert.deepEqual(returned.sort(), keys);
     assert.ok(pages >= 2, `${pages} pages for 4.8 MB of keys`);
     cluster.finish();
   });
 
-  test('a scan shows nothing that a flush declared dead, even when a replica does not know yet', () => {
+  test('a scan returns no flushed key, even at a replica that missed the flush', () => {
     const cluster = new PumpedCluster({ policy: 'PC/EC' });
     for (let i = 0; i < 20; i++) cluster.mustWrite('n1', `key ${i}`, 'v');
     cluster.isolate('n3');
@@ -77,12 +77,12 @@ describe('scans', () => {
     assert.equal(flush.error, undefined);
     cluster.healAll();
     cluster.pump();
-    assert.ok(cluster.stored('n3', 'key 1') !== undefined, 'n3 holds it still, and does not know');
+    assert.ok(cluster.stored('n3', 'key 1') !== undefined, 'n3 still holds the row');
     for (const id of ['n3', 'n1', 'n2']) assert.deepEqual(cluster.mustScan(id, 100), []);
     cluster.finish();
   });
 
-  test('a node lost in the middle of a page or a count: another replica takes its share', () => {
+  test('another replica takes over if a node is lost during a page or a count', () => {
     for (const victim of ['n2', 'n3', 'n4', 'n5']) {
       const cluster = new PumpedCluster({ nodes: 5 });
       for (let i = 0; i < 60; i++) cluster.mustWrite('n1', `key ${i}`, 'v');
@@ -102,12 +102,12 @@ describe('scans', () => {
         assert.equal(count.value, 60);
         const page = scan.value as ScanPage;
         for (const { key } of page.entries) {
-          assert.equal(keys.has(key), false, 'each key once');
+          assert.equal(keys.has(key), false, 'each key is returned once');
           keys.add(key);
         }
         cursor = page.cursor;
         more = cursor !== 0;
-        // What it answered meanwhile comes too late for anybody.
+        // The victim's replies arrive too late to be used.
         cluster.heal('n1', victim);
         cluster.release(victim, 'n1');
         cluster.pump();
@@ -118,7 +118,7 @@ describe('scans', () => {
     }
   });
 
-  test('who refuses a page or a count is passed over, this node too; nobody left is an error', () => {
+  test('a node that refuses a page or a count is skipped, and the request fails only if all refuse', () => {
     const cluster = new PumpedCluster({ nodes: 5 });
     for (let i = 0; i < 60; i++) cluster.mustWrite('n1', `key ${i}`, 'v');
     const refusal = new CodedError('unavailable', 'none', 'the database is being opened anew');
@@ -140,7 +140,7 @@ describe('scans', () => {
     cluster.finish();
   });
 
-  test('all are lost in the middle of a page: an error, and the walk can go on from the cursor', () => {
+  test('a page and a count fail if all peers are lost meanwhile, and a later scan succeeds', () => {
     const cluster = new PumpedCluster({ nodes: 5 });
     for (let i = 0; i < 50; i++) cluster.mustWrite('n1', `key ${i}`, 'v');
     for (const id of cluster.ids.slice(1)) cluster.hold(id, 'n1');

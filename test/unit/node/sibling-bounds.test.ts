@@ -1,8 +1,7 @@
 /**
- * What siblings cost in the long run: the vector has an entry a replica and one for each that was replaced, however
- * many clients write however often; and clients that write with contexts that are a step behind make no more
- * siblings than there are such clients (the interleaving by which early Riak's siblings exploded: Preguiça et al.
- * 2012, section 2).
+ * The long-term cost of siblings. The version vector has one entry per replica, current or replaced, however many
+ * clients write. Clients whose contexts are one step behind create no more siblings than there are such clients. That
+ * interleaving caused the sibling explosion of early Riak (Preguiça et al. 2012, section 2).
  */
 
 import assert from 'node:assert/strict';
@@ -28,7 +27,7 @@ import { PumpedCluster, textBody } from '../../support/pumped-cluster.ts';
 const rowKey = rowKeyOf('cart');
 const wall = 1_700_000_000_000;
 
-/** A replica of one key: the real composer, on a disk that is a variable. */
+/** A replica of one key: the real composer, with a variable as its disk. */
 class OneRow {
   row: Row | undefined = undefined;
   readonly #random: { u32: () => number };
@@ -55,14 +54,14 @@ class OneRow {
     } as unknown as ComposerContext;
   }
 
-  /** Its disk is lost: another actor, and what the others hold. */
+  /** Simulates a lost disk: a new actor, and the row of the other replicas. */
   replace(row: Row | undefined): void {
     this.#actor = drawActor(this.#random);
     this.#counter = 0;
     this.row = row;
   }
 
-  take(row: Row): void {
+  merge(row: Row): void {
     this.row = this.row === undefined ? row : mergeRows(rowKey, this.row, row);
   }
 
@@ -70,31 +69,31 @@ class OneRow {
     for (const { time, logical } of [...seen.vector, ...versionsOfRow(this.row).vector])
       this.#hlc.observe(time, logical);
     const { time, logical } = this.#hlc.next(wall);
-    const stamp = { time, logical, actor: this.#actor, counter: this.#counter++ };
+    const timestamp = { time, logical, actor: this.#actor, counter: this.#counter++ };
     const body = { kind: KIND_STRING, value: bytesOf(text), expireAt: 0 };
-    this.row = this.#composer.compose(this.#context, rowKey, body, seen, stamp, [id]);
+    this.row = this.#composer.compose(this.#context, rowKey, body, seen, timestamp, [id]);
     return this.row;
   }
 }
 
 describe('version vectors', () => {
-  test('10^5 updates of 100 clients, replicas replaced now and then: an entry a replica and each that was', (t) => {
+  test('have at most one entry per current or replaced replica after 100,000 updates by 100 clients', (t) => {
     const prng = new Prng(4);
     const ids = ['a', 'b', 'c'];
     const replicas = ids.map((id) => new OneRow(id, prng));
-    const tickets: CausalContext[] = Array.from({ length: 100 }, () => CONTEXT_NONE);
+    const contexts: CausalContext[] = Array.from({ length: 100 }, () => CONTEXT_NONE);
     const updates = 100_000;
     let replaced = 0;
-    let siblingsMost = 0;
-    let entriesMost = 0;
+    let siblingsMax = 0;
+    let entriesMax = 0;
     for (let i = 0; i < updates; i++) {
       const at = prng.below(3);
       const replica = replicas[at]!;
-      const client = prng.below(tickets.length);
-      // Most read just before they write; some have a context that is old.
-      if (prng.chance(0.9)) tickets[client] = contextRead(replica.row);
-      const row = replica.write(ids[at]!, tickets[client]!, `v${i}`);
-      for (const other of replicas) if (other !== replica && prng.chance(0.7)) other.take(row);
+      const client = prng.below(contexts.length);
+      // Most clients read just before they write. The others use an old context.
+      if (prng.chance(0.9)) contexts[client] = contextRead(replica.row);
+      const row = replica.write(ids[at]!, contexts[client]!, `v${i}`);
+      for (const other of replicas) if (other !== replica && prng.chance(0.7)) other.merge(row);
       if (i % 20_000 === 19_999) {
         const lost = replicas[prng.below(3)]!;
         const others = replicas.filter((one) => one !== lost);
@@ -104,16 +103,16 @@ describe('version vectors', () => {
       if (i % 100 !== 0) continue;
       for (const { row: held } of replicas) {
         const set = versionsOfRow(held);
-        siblingsMost = Math.max(siblingsMost, versionsOf(set).length);
-        entriesMost = Math.max(entriesMost, set.vector.length);
+        siblingsMax = Math.max(siblingsMax, versionsOf(set).length);
+        entriesMax = Math.max(entriesMax, set.vector.length);
       }
     }
     t.diagnostic(
-      `${updates} updates, 100 clients, 3 replicas, ${replaced} replaced: at most ${entriesMost} entries, ${siblingsMost} siblings`,
+      `${updates} updates, 100 clients, 3 replicas, ${replaced} replaced: at most ${entriesMax} entries, ${siblingsMax} siblings`,
     );
     assert.equal(replaced, 5);
-    assert.ok(entriesMost <= 3 + replaced, `${entriesMost} entries`);
-    assert.ok(entriesMost > 3, 'those that were replaced were written by');
+    assert.ok(entriesMax <= 3 + replaced, `${entriesMax} entries`);
+    assert.ok(entriesMax > 3, 'replaced replicas have entries too');
   });
 });
 
@@ -123,17 +122,17 @@ function contextRead(row: Row | undefined): CausalContext {
     : decodeContext(rowKey, encodeContext(rowKey, versionsOfRow(row)), wall + 1_000_000);
 }
 
-describe('contexts a step behind', () => {
+describe('with contexts that are one step behind,', () => {
   const policy: Policy = { r: 2, w: 2, strict: false, conflicts: 'siblings' };
 
   for (const clients of [2, 5]) {
-    test(`${clients} clients in turn, each with what it read before the others wrote: never more siblings than that`, () => {
+    test(`${clients} clients that all read and then all write create at most that many siblings`, () => {
       const cluster = new PumpedCluster({});
       const prng = new Prng(clients);
       const contexts: (Uint8Array | undefined)[] = Array.from({ length: clients }, () => undefined);
-      let most = 0;
+      let siblingsMax = 0;
       for (let round = 0; round < 60; round++) {
-        // All read, then all write: each but the first with a context that is stale by then.
+        // All clients read, and then all write, so every context but the first is stale.
         for (let client = 0; client < clients; client++) {
           const context = contexts[client];
           const at = `n${1 + prng.below(3)}`;
@@ -150,20 +149,20 @@ describe('contexts a step behind', () => {
           cluster.node(`n${1 + prng.below(3)}`).readVersions('cart', { policy }, (error, read) => {
             assert.equal(error, undefined);
             contexts[client] = read!.context;
-            most = Math.max(most, read!.versions.length);
+            siblingsMax = Math.max(siblingsMax, read!.versions.length);
           });
           cluster.pump();
         }
       }
-      assert.equal(most, clients);
+      assert.equal(siblingsMax, clients);
       cluster.finish();
     });
   }
 
-  test('two clients that alternate, each reading only after its own write: never more than two', () => {
+  test('two alternating clients that read only after their own write create at most two siblings', () => {
     const cluster = new PumpedCluster({});
     const contexts: (Uint8Array | undefined)[] = [undefined, undefined];
-    let most = 0;
+    let siblingsMax = 0;
     for (let i = 0; i < 200; i++) {
       const client = i % 2;
       const context = contexts[client];
@@ -176,24 +175,24 @@ describe('contexts a step behind', () => {
       cluster.node(`n${1 + client}`).readVersions('cart', { policy }, (error, read) => {
         assert.equal(error, undefined);
         contexts[client] = read!.context;
-        most = Math.max(most, read!.versions.length);
+        siblingsMax = Math.max(siblingsMax, read!.versions.length);
       });
       cluster.pump();
     }
-    assert.equal(most, 2);
+    assert.equal(siblingsMax, 2);
     cluster.finish();
   });
 });
 
-test('a node that loses rows twice in one run gives no dot twice, though its counters begin anew', () => {
+test('a node that loses rows twice in one run reuses no dot, although its counters restart', () => {
   const composer = new SiblingComposer(new Prng(1));
   const identity = { actor: 1, hasCompleteHistory: false };
   const replica = { current: () => undefined, flushes: { of: () => TIMESTAMP_NONE }, rowsReplaced: 0 };
   const own = { self: 'n1', limits: NODE_LIMITS_DEFAULT, counters: new NodeCounters(), identity, replica };
   const context = { ...own, now: () => 0, wall: () => wall } as unknown as ComposerContext;
   const writerOf = (counter: number): number => {
-    const stamp = { time: wall, logical: 0, actor: identity.actor, counter };
-    const row = composer.compose(context, rowKey, textBody('v'), CONTEXT_NONE, stamp, ['n1']);
+    const timestamp = { time: wall, logical: 0, actor: identity.actor, counter };
+    const row = composer.compose(context, rowKey, textBody('v'), CONTEXT_NONE, timestamp, ['n1']);
     return versionsOfRow(row).vector[0]!.actor;
   };
   const first = writerOf(0);

@@ -1,6 +1,6 @@
 /**
- * Siblings when disks refuse, forget and rot: what was built upon is not called failed, and no actor goes on where
- * its disk may have forgotten one of its writes.
+ * Siblings on full, lost and damaged disks. A write that a later one includes is not reported as failed, and a node
+ * stops using an actor whose writes its disk may have lost.
  */
 
 import assert from 'node:assert/strict';
@@ -19,30 +19,42 @@ const policy: Policy = { r: 2, w: 2, strict: false, conflicts: 'siblings' };
 const one: Policy = { ...policy, r: 1, w: 1 };
 const key = 'cart';
 
-interface Answer {
+interface Result {
   error: CodedError | undefined;
   answered: boolean;
 }
 
-function begin(cluster: PumpedCluster, id: string, value: string, context?: Uint8Array, by = policy): Answer {
-  const answer: Answer = { error: undefined, answered: false };
-  const options = context === undefined ? { policy: by } : { policy: by, context };
+function begin(
+  cluster: PumpedCluster,
+  id: string,
+  value: string,
+  context?: Uint8Array,
+  requestPolicy = policy,
+): Result {
+  const result: Result = { error: undefined, answered: false };
+  const options = context === undefined ? { policy: requestPolicy } : { policy: requestPolicy, context };
   cluster.node(id).write(key, textBody(value), options, (error) => {
-    answer.answered = true;
-    answer.error = error;
+    result.answered = true;
+    result.error = error;
   });
-  return answer;
+  return result;
 }
 
-function put(cluster: PumpedCluster, id: string, value: string, context?: Uint8Array, by = policy): void {
-  const answer = begin(cluster, id, value, context, by);
+function put(
+  cluster: PumpedCluster,
+  id: string,
+  value: string,
+  context?: Uint8Array,
+  requestPolicy = policy,
+): void {
+  const result = begin(cluster, id, value, context, requestPolicy);
   cluster.pump();
-  assert.deepEqual(answer, { error: undefined, answered: true }, value);
+  assert.deepEqual(result, { error: undefined, answered: true }, value);
 }
 
-function versions(cluster: PumpedCluster, id: string, by: Policy = policy): Versions {
+function versions(cluster: PumpedCluster, id: string, requestPolicy: Policy = policy): Versions {
   let read: Versions | undefined;
-  cluster.node(id).readVersions(key, { policy: by }, (error, found) => {
+  cluster.node(id).readVersions(key, { policy: requestPolicy }, (error, found) => {
     assert.equal(error, undefined);
     read = found;
   });
@@ -51,13 +63,13 @@ function versions(cluster: PumpedCluster, id: string, by: Policy = policy): Vers
   return read;
 }
 
-function values(cluster: PumpedCluster, id: string, by: Policy = policy): string[] {
-  return versions(cluster, id, by)
+function values(cluster: PumpedCluster, id: string, requestPolicy: Policy = policy): string[] {
+  return versions(cluster, id, requestPolicy)
     .versions.map(({ value }) => byteString(value))
     .sort();
 }
 
-/** Actors in the vector of the row on a disk. */
+/** Returns the actors in the vector of a node's stored row. */
 function actors(cluster: PumpedCluster, id: string): number[] {
   return versionsOfRow(cluster.stored(id, key)).vector.map(({ actor }) => actor);
 }
@@ -65,13 +77,13 @@ function actors(cluster: PumpedCluster, id: string): number[] {
 describe('siblings on a full disk', () => {
   const full = (): CodedError => new CodedError('storage-full', 'fail', 'the disk is full');
 
-  test('a write whose batch was refused, and that a later one was built upon, is unknown', () => {
+  test('a write whose batch was rejected is unknown if a later write includes it', () => {
     const cluster = new PumpedCluster({});
     const { storage } = cluster.machine('n1');
     storage.automatic = false;
     const first = begin(cluster, 'n1', 'first');
     cluster.endIteration('n1');
-    // The first is on its way to the disk; the second is made of what lies there.
+    // The first write is in flight to the disk, and the second builds on its row.
     const second = begin(cluster, 'n1', 'second');
     storage.complete(full());
     cluster.endIteration('n1');
@@ -84,7 +96,7 @@ describe('siblings on a full disk', () => {
     cluster.finish();
   });
 
-  test('a write whose batch was refused, and nothing else, failed', () => {
+  test('a write whose batch was rejected fails if no later write includes it', () => {
     const cluster = new PumpedCluster({});
     const { storage } = cluster.machine('n1');
     storage.automatic = false;
@@ -100,8 +112,8 @@ describe('siblings on a full disk', () => {
   });
 });
 
-describe('siblings of a disk that may have forgotten', () => {
-  test('a restart with everybody there goes on as the same actor', () => {
+describe('siblings on a disk that may have lost writes', () => {
+  test('a node keeps its actor if it restarts while all members are live', () => {
     const cluster = new PumpedCluster({});
     put(cluster, 'n1', 'a');
     cluster.advance(500);
@@ -114,7 +126,7 @@ describe('siblings of a disk that may have forgotten', () => {
     assert.deepEqual(values(cluster, 'n2'), ['a', 'b']);
   });
 
-  test('started while a member is away, it writes aside, under one actor a life; then as itself again', () => {
+  test('a node that starts while a member is down uses one temporary actor until that member returns', () => {
     const cluster = new PumpedCluster({});
     put(cluster, 'n1', 'a');
     cluster.advance(500);
@@ -125,15 +137,15 @@ describe('siblings of a disk that may have forgotten', () => {
     cluster.advance(3500);
     put(cluster, 'n1', 'b');
     put(cluster, 'n1', 'c');
-    assert.equal(actors(cluster, 'n1').length, 2, 'itself and one beside');
+    assert.equal(actors(cluster, 'n1').length, 2, 'its own actor and a temporary one');
     cluster.restart('n3');
     cluster.advance(3500);
     put(cluster, 'n1', 'd');
-    assert.equal(actors(cluster, 'n1').length, 2, 'itself again');
+    assert.equal(actors(cluster, 'n1').length, 2, 'it uses its own actor again');
     assert.deepEqual(values(cluster, 'n2', { ...policy, r: 3 }), ['a', 'b', 'c', 'd']);
   });
 
-  test('after a damaged row was replaced it writes aside: what only its disk and a hint knew is not hidden', () => {
+  test('a node uses a temporary actor after a damaged row was replaced, and hides no value', () => {
     const cluster = new PumpedCluster({ nodes: 4, policy: one });
     const rowKey = rowKeyOf(key);
     const [owner, ...others] = cluster.table.preferenceList(slotOf(key)) as [string, ...string[]];
@@ -145,7 +157,7 @@ describe('siblings of a disk that may have forgotten', () => {
     row[row.length - 1]! ^= 1;
     storage.entries.set(rowKey, row);
     assert.deepEqual(values(cluster, others[0]!, { ...policy, r: 2 }), ['known']);
-    // It is found when it is met, and replaced once no write can be under way.
+    // A read detects the damage, and the row is replaced once no write can be in flight.
     versions(cluster, owner, { ...policy, r: 2 });
     cluster.advance(5000);
     assert.deepEqual(values(cluster, owner, one), ['known']);
@@ -155,25 +167,29 @@ describe('siblings of a disk that may have forgotten', () => {
     assert.deepEqual(values(cluster, others[1]!, one), ['known', 'later']);
   });
 
-  test('nobody is sent a value before it is durable here: else the next one hides what a crash forgot', async () => {
-    for (const bug of [undefined, 'sibling-sent-early']) {
-      const cluster = new PumpedCluster(await nodesWithMutant(bug));
+  test('a value is sent only once it is locally durable, or the next write after a crash would hide it', async () => {
+    for (const mutant of [undefined, 'sibling-sent-early']) {
+      const cluster = new PumpedCluster(await nodesWithMutant(mutant));
       cluster.machine('n1').storage.automatic = false;
       const first = begin(cluster, 'n1', 'first');
       cluster.pump();
-      assert.equal(first.answered, bug !== undefined);
-      assert.equal(cluster.stored('n2', key) === undefined, bug === undefined);
+      assert.equal(first.answered, mutant !== undefined);
+      assert.equal(cluster.stored('n2', key) === undefined, mutant === undefined);
       cluster.kill('n1');
       cluster.pump();
       cluster.restart('n1');
       put(cluster, 'n1', 'second');
-      assert.deepEqual(values(cluster, 'n2', { ...policy, r: 3 }), ['second'], 'acknowledged or not');
+      assert.deepEqual(
+        values(cluster, 'n2', { ...policy, r: 3 }),
+        ['second'],
+        'only the second value is left, even if the first was acknowledged',
+      );
     }
   });
 
-  test('a replica that lost rows makes no siblings of what is left: another one does', async () => {
-    for (const bug of [undefined, 'sibling-written-after-data-loss']) {
-      const cluster = new PumpedCluster(await nodesWithMutant(bug));
+  test('a replica that has lost rows leaves the write to another replica', async () => {
+    for (const mutant of [undefined, 'sibling-written-after-data-loss']) {
+      const cluster = new PumpedCluster(await nodesWithMutant(mutant));
       put(cluster, 'n2', 'a');
       put(cluster, 'n3', 'b');
       cluster.advance(500);
@@ -181,7 +197,7 @@ describe('siblings of a disk that may have forgotten', () => {
       cluster.pump();
       cluster.restart('n1', 'its log is torn');
       put(cluster, 'n1', 'c');
-      assert.equal(actors(cluster, 'n2').length, bug === undefined ? 2 : 3);
+      assert.equal(actors(cluster, 'n2').length, mutant === undefined ? 2 : 3);
       assert.deepEqual(values(cluster, 'n2'), ['a', 'b', 'c']);
     }
   });

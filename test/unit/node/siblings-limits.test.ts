@@ -1,4 +1,7 @@
-/** Limits of rows of siblings: values, bytes, actors; what is refused, what the error says, and what helps. */
+/**
+ * The limits of a siblings row in values, bytes and actors: what is refused, what the error says, and how a client
+ * recovers.
+ */
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
@@ -15,7 +18,7 @@ import { PumpedCluster } from '../../support/pumped-cluster.ts';
 
 const siblings: Policy = { r: 2, w: 2, strict: false, conflicts: 'siblings' };
 const plain: Policy = { r: 2, w: 2, strict: false, conflicts: 'last-write-wins' };
-const mebi = 1024 * 1024;
+const MiB = 1024 * 1024;
 
 function versions(cluster: PumpedCluster, id: string, key: string): Versions {
   let read: Versions | undefined;
@@ -28,7 +31,7 @@ function versions(cluster: PumpedCluster, id: string, key: string): Versions {
   return read;
 }
 
-/** Writes a value of so many bytes, all of them `letter`. */
+/** Writes a value of `bytes` bytes, all of them `letter`. */
 function put(
   cluster: PumpedCluster,
   id: string,
@@ -54,8 +57,8 @@ function letters(cluster: PumpedCluster, id: string, key: string): string {
     .join('');
 }
 
-/** A context that has seen a write of each of these actors, as another cluster might have given for the key. */
-function foreign(cluster: PumpedCluster, key: string, actors: number, first = 1): Uint8Array {
+/** Returns a context with one write of each of `actors` actors, as another cluster might have issued for the key. */
+function foreignContext(cluster: PumpedCluster, key: string, actors: number, first = 1): Uint8Array {
   const time = cluster.node('n1').wall() - 1000;
   const vector = Array.from({ length: actors }, (_, i) => ({
     actor: first + i,
@@ -68,17 +71,17 @@ function foreign(cluster: PumpedCluster, key: string, actors: number, first = 1)
 }
 
 describe('limits of siblings', () => {
-  test('a write that would make a row of more than 4 MiB is refused; one with the context of all is not', () => {
-    const cluster = new PumpedCluster({ limits: { ...NODE_LIMITS_DEFAULT, pairBytesMax: 2 * mebi } });
+  test('a write that would exceed 4 MiB per row is refused, unless its context replaces the siblings', () => {
+    const cluster = new PumpedCluster({ limits: { ...NODE_LIMITS_DEFAULT, pairBytesMax: 2 * MiB } });
     for (const letter of ['a', 'b', 'c'])
-      assert.equal(put(cluster, 'n1', 'k', [letter, 1.2 * mebi]), undefined);
-    const refused = put(cluster, 'n2', 'k', ['d', 1.2 * mebi]);
+      assert.equal(put(cluster, 'n1', 'k', [letter, 1.2 * MiB]), undefined);
+    const refused = put(cluster, 'n2', 'k', ['d', 1.2 * MiB]);
     assert.equal(refused?.code, 'siblings-full');
     assert.equal(refused.outcome, 'fail');
-    assert.match(refused.message, new RegExp(`limit is ${4 * mebi}; nothing was written`));
+    assert.match(refused.message, new RegExp(`limit is ${4 * MiB}; nothing was written`));
     assert.equal(letters(cluster, 'n3', 'k'), 'abc');
     const { context } = versions(cluster, 'n2', 'k');
-    assert.equal(put(cluster, 'n2', 'k', ['e', 1.2 * mebi], { context }), undefined);
+    assert.equal(put(cluster, 'n2', 'k', ['e', 1.2 * MiB], { context }), undefined);
     assert.equal(letters(cluster, 'n3', 'k'), 'e');
     const status = cluster.node('n2').status().siblings!;
     assert.equal(status.refused, 1);
@@ -86,18 +89,18 @@ describe('limits of siblings', () => {
     cluster.finish();
   });
 
-  test('a single value too large for a row of siblings is a pair too large, and no alarm', () => {
-    const cluster = new PumpedCluster({ limits: { ...NODE_LIMITS_DEFAULT, pairBytesMax: 20 * mebi } });
-    const refused = put(cluster, 'n1', 'k', ['a', 19 * mebi]);
+  test('a single value that is too large for a siblings row is refused as pair-too-large', () => {
+    const cluster = new PumpedCluster({ limits: { ...NODE_LIMITS_DEFAULT, pairBytesMax: 20 * MiB } });
+    const refused = put(cluster, 'n1', 'k', ['a', 19 * MiB]);
     assert.equal(refused?.code, 'pair-too-large');
     assert.match(refused.message, /nothing was written/);
     assert.equal(
-      put(cluster, 'n1', 'k', ['a', 19 * mebi], { policy: plain }),
+      put(cluster, 'n1', 'k', ['a', 19 * MiB], { policy: plain }),
       undefined,
-      'without siblings it may',
+      'it fits without siblings',
     );
     cluster.advance(20);
-    // Beside such a value nothing fits; in place of it, something smaller.
+    // No sibling fits beside such a value, but a smaller value can replace it.
     assert.equal(put(cluster, 'n2', 'k', ['b', 10])?.code, 'siblings-full');
     const { context } = versions(cluster, 'n2', 'k');
     assert.equal(put(cluster, 'n2', 'k', ['b', 10], { context }), undefined);
@@ -105,7 +108,7 @@ describe('limits of siblings', () => {
     cluster.finish();
   });
 
-  test('after a partition a key may have more values than the limit; writes that make fewer go on', () => {
+  test('a key may exceed the limit of values after a network partition, and accepts writes that reduce them', () => {
     const cluster = new PumpedCluster({ limits: { ...NODE_LIMITS_DEFAULT, siblingsMax: 2 } });
     const one: Policy = { ...siblings, r: 1, w: 1 };
     cluster.isolate('n1');
@@ -115,38 +118,42 @@ describe('limits of siblings', () => {
     const { context } = versions(cluster, 'n2', 'k');
     cluster.healAll();
     cluster.advance(2000);
-    assert.equal(letters(cluster, 'n1', 'k'), 'abcd', 'none is cut');
+    assert.equal(letters(cluster, 'n1', 'k'), 'abcd', 'no value is dropped');
     assert.equal(put(cluster, 'n1', 'k', ['e', 1])?.code, 'siblings-full');
-    assert.equal(put(cluster, 'n1', 'k', ['f', 1], { context }), undefined, 'three for four');
+    assert.equal(
+      put(cluster, 'n1', 'k', ['f', 1], { context }),
+      undefined,
+      'the write reduces four values to three',
+    );
     assert.equal(letters(cluster, 'n3', 'k'), 'abf');
     cluster.finish();
   });
 
-  test('a context of another cluster replaces nothing here', () => {
+  test('a context from another cluster replaces no value', () => {
     const cluster = new PumpedCluster({});
     put(cluster, 'n1', 'k', ['a', 1]);
-    assert.equal(put(cluster, 'n2', 'k', ['b', 1], { context: foreign(cluster, 'k', 3) }), undefined);
+    assert.equal(put(cluster, 'n2', 'k', ['b', 1], { context: foreignContext(cluster, 'k', 3) }), undefined);
     assert.equal(letters(cluster, 'n3', 'k'), 'ab');
     cluster.finish();
   });
 
-  test('a key written by too many actors refuses, says what helps, and that helps', () => {
+  test('a key with too many actors refuses writes, and the remedy in the error works', () => {
     const cluster = new PumpedCluster({});
     put(cluster, 'n1', 'k', ['a', 1]);
-    const context = foreign(cluster, 'k', VECTOR_ENTRIES_MAX);
+    const context = foreignContext(cluster, 'k', VECTOR_ENTRIES_MAX);
     const refused = put(cluster, 'n1', 'k', ['b', 1], { context });
     assert.equal(refused?.code, 'siblings-full');
     assert.match(refused.message, /more than 128 actors; nothing was written;.*DURE\.WITH PA\/EC LWW DO SET/);
-    // One actor may be spared: the coordinator's own entry needs its place, and it has it already.
+    // One actor fewer fits, because the coordinator's own entry already exists.
     assert.equal(
-      put(cluster, 'n1', 'k', ['b', 1], { context: foreign(cluster, 'k', VECTOR_ENTRIES_MAX - 1) }),
+      put(cluster, 'n1', 'k', ['b', 1], { context: foreignContext(cluster, 'k', VECTOR_ENTRIES_MAX - 1) }),
       undefined,
     );
-    // Another coordinator is one actor too many, for any write but one without siblings.
+    // Another coordinator would be one actor too many, except for a last-write-wins write.
     const seen = versions(cluster, 'n2', 'k').context;
     assert.equal(put(cluster, 'n2', 'k', ['c', 1], { context: seen })?.code, 'siblings-full');
     assert.equal(put(cluster, 'n2', 'k', ['d', 1], { policy: plain }), undefined);
-    assert.equal(put(cluster, 'n2', 'k', ['e', 1]), undefined, 'the vector is forgotten');
+    assert.equal(put(cluster, 'n2', 'k', ['e', 1]), undefined, 'the vector has been reset');
     assert.equal(letters(cluster, 'n3', 'k'), 'de');
     cluster.finish();
   });

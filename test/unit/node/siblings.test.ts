@@ -1,6 +1,6 @@
 /**
- * Siblings in a cluster moved by hand: concurrent writes are all kept, a write with a context replaces what it
- * saw and nothing else, and a coordinator that forgets or stands in hides nothing.
+ * Siblings in a pumped cluster: concurrent writes are all kept, and a write with a context replaces exactly the values
+ * that it saw.
  */
 
 import assert from 'node:assert/strict';
@@ -56,7 +56,7 @@ function put(
 }
 
 describe('siblings', () => {
-  test('blind writes are kept side by side; a write with the context of both replaces them', () => {
+  test('blind writes become siblings, and a write with their context replaces them', () => {
     const cluster = new PumpedCluster({});
     put(cluster, 'n1', 'cart', 'apple');
     put(cluster, 'n2', 'cart', 'pear');
@@ -67,7 +67,7 @@ describe('siblings', () => {
     cluster.finish();
   });
 
-  test('a write with an old context leaves what it has not seen', () => {
+  test('a write with an old context keeps the values that it has not seen', () => {
     const cluster = new PumpedCluster({});
     put(cluster, 'n1', 'cart', 'a');
     const { context } = versions(cluster, 'n1', 'cart');
@@ -77,7 +77,7 @@ describe('siblings', () => {
     cluster.finish();
   });
 
-  test('a delete with a context takes away what it saw', () => {
+  test('a delete with a context removes only the values that it saw', () => {
     const cluster = new PumpedCluster({});
     put(cluster, 'n1', 'cart', 'a');
     const { context } = versions(cluster, 'n1', 'cart');
@@ -90,7 +90,7 @@ describe('siblings', () => {
     cluster.finish();
   });
 
-  test('both sides of a partition write; all is there afterwards, after one read', () => {
+  test('writes on both sides of a network partition are all kept after it heals', () => {
     const cluster = new PumpedCluster({});
     cluster.isolate('n1');
     cluster.pump();
@@ -103,7 +103,7 @@ describe('siblings', () => {
     for (const id of ids) assert.deepEqual(values(cluster, id, 'cart', one), ['alone', 'together']);
   });
 
-  test('a plain write between makes an end of all that was before it', () => {
+  test('a last-write-wins write replaces all earlier siblings', () => {
     const cluster = new PumpedCluster({});
     put(cluster, 'n1', 'cart', 'a');
     put(cluster, 'n2', 'cart', 'b');
@@ -113,6 +113,6 @@ describe('siblings', () => {
     cluster.advance(10);
     put(cluster, 'n1', 'cart', 'c');
     for (const id of ids) assert.deepEqual(values(cluster, id, 'cart'), ['c', 'plain']);
-    assert.equal(cluster.mustRead('n2', 'cart'), 'c', 'a plain read shows the newest');
+    assert.equal(cluster.mustRead('n2', 'cart'), 'c', 'a plain read returns the newest value');
   });
 });

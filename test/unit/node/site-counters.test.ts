@@ -43,8 +43,8 @@ function assertEverywhere(cluster: MultiSiteCluster, answers: Record<string, str
   }
 }
 
-/** Runs commands in the two sites while they are cut off. A number is a pause in milliseconds. */
-function apart(
+/** Runs commands in the two sites during a network partition between them. A number is a pause in milliseconds. */
+function runPartitioned(
   cluster: MultiSiteCluster,
   ...steps: (readonly [site: readonly string[], command: string] | number)[]
 ): void {
@@ -69,7 +69,7 @@ function deliver(cluster: MultiSiteCluster, site: readonly string[], rowKey: str
   cluster.pump();
 }
 
-describe('the table of counters', () => {
+describe('the documented table of counters', () => {
   const manual = readFileSync(new URL('../../../docs/operating/sites.md', import.meta.url), 'utf8');
   const rows = manual
     .split('## Counters')[1]!
@@ -91,7 +91,7 @@ describe('the table of counters', () => {
       ] as const) {
         const cluster = new MultiSiteCluster();
         for (const command of ['SET n 10', 'HSET h a 1 b 1', 'ZADD z 1 a 2 b']) ask(cluster, 'n1', command);
-        apart(
+        runPartitioned(
           cluster,
           ...one!.map((command) => [earlier, command] as const),
           ...other!.map((command) => [later, command] as const),
@@ -108,9 +108,9 @@ describe('the table of counters', () => {
 });
 
 describe('a counter', () => {
-  it('is a string like any other', () => {
+  it('behaves like any other string', () => {
     const cluster = new MultiSiteCluster();
-    apart(cluster, [eu, 'INCRBY {a}n 20'], [us, 'INCRBY {a}n 22']);
+    runPartitioned(cluster, [eu, 'INCRBY {a}n 20'], [us, 'INCRBY {a}n 22']);
     assertEverywhere(cluster, {
       'TYPE {a}n': 'string',
       'STRLEN {a}n': '2',
@@ -125,34 +125,39 @@ describe('a counter', () => {
 
   it('is exact beyond 2^53', () => {
     const cluster = new MultiSiteCluster();
-    apart(cluster, [eu, 'INCRBY n 4000000000000000001'], [us, 'INCRBY n 4000000000000000002']);
+    runPartitioned(cluster, [eu, 'INCRBY n 4000000000000000001'], [us, 'INCRBY n 4000000000000000002']);
     assertEverywhere(cluster, { 'GET n': '8000000000000000003' });
   });
 
   it('adds up although its home was unreachable', () => {
     const cluster = new MultiSiteCluster();
     ask(cluster, 'n1', 'INCR job:n');
-    apart(cluster, [us, 'INCR job:n'], [eu, 'INCR job:n']);
+    runPartitioned(cluster, [us, 'INCR job:n'], [eu, 'INCR job:n']);
     assertEverywhere(cluster, { 'GET job:n': '3' });
   });
 
-  it('adds up with one replica as W, and in a script', () => {
+  it('adds up under PA/EL, and in a script', () => {
     const cluster = new MultiSiteCluster(undefined, { policy: 'PA/EL' });
-    apart(cluster, [eu, 'INCR n'], [us, "EVAL return(redis.call('incrby',KEYS[1],5)) 1 n"], [eu, 'INCR n']);
+    runPartitioned(
+      cluster,
+      [eu, 'INCR n'],
+      [us, "EVAL return(redis.call('incrby',KEYS[1],5)) 1 n"],
+      [eu, 'INCR n'],
+    );
     assertEverywhere(cluster, { 'GET n': '7' });
   });
 
-  it('stays deleted although a site that had added to it goes on', () => {
+  it('stays deleted although a site that had added to it keeps incrementing', () => {
     const cluster = new MultiSiteCluster();
     ask(cluster, 'n4', 'INCRBY n 5');
-    apart(cluster, [eu, 'DEL n'], [us, 'INCR n']);
+    runPartitioned(cluster, [eu, 'DEL n'], [us, 'INCR n']);
     assertEverywhere(cluster, { 'EXISTS n': '0', DBSIZE: '0' });
     assert.equal(ask(cluster, 'n4', 'INCR n'), '1');
   });
 
-  it('expires with the value that another site has assigned, so that no rate limit lasts for ever', () => {
+  it('expires with the value that another site has assigned, so that a rate limit always ends', () => {
     const cluster = new MultiSiteCluster();
-    apart(cluster, [us, 'INCR n'], [eu, 'SET n 0 EX 20'], [us, 'INCR n']);
+    runPartitioned(cluster, [us, 'INCR n'], [eu, 'SET n 0 EX 20'], [us, 'INCR n']);
     assertEverywhere(cluster, { 'GET n': '0' });
     cluster.advance(10_000, 100);
     assertEverywhere(cluster, { 'EXISTS n': '0', DBSIZE: '0' });
@@ -161,13 +166,13 @@ describe('a counter', () => {
   it('begins again at each site after its expiry', () => {
     const cluster = new MultiSiteCluster();
     for (const command of ['INCRBY n 50', 'EXPIRE n 3']) ask(cluster, 'n1', command);
-    apart(cluster, [us, 'INCRBY n 9'], 3000, [eu, 'INCR n'], [us, 'INCR n']);
+    runPartitioned(cluster, [us, 'INCRBY n 9'], 3000, [eu, 'INCR n'], [us, 'INCR n']);
     assertEverywhere(cluster, { 'GET n': '2', 'TTL n': '-1' });
   });
 
-  it('that has expired neither ends nor joins one that another site creates later', () => {
+  it('that has expired does not affect one that another site creates later', () => {
     const cluster = new MultiSiteCluster();
-    apart(
+    runPartitioned(
       cluster,
       [eu, 'INCRBY n 50'],
       [eu, 'EXPIRE n 1'],
@@ -181,16 +186,16 @@ describe('a counter', () => {
 
   it('in a field keeps the expiry that another site has set', () => {
     const cluster = new MultiSiteCluster();
-    apart(cluster, [eu, 'HINCRBY h f 1'], [eu, 'HEXPIRE h 100 FIELDS 1 f'], [us, 'HINCRBY h f 1']);
+    runPartitioned(cluster, [eu, 'HINCRBY h f 1'], [eu, 'HEXPIRE h 100 FIELDS 1 f'], [us, 'HINCRBY h f 1']);
     ask(cluster, 'n4', 'HINCRBY h f 1');
     cluster.advance(100);
     assertEverywhere(cluster, { 'HGET h f': '3', 'HTTL h FIELDS 1 f': /^[6-9]\d$/ });
   });
 
-  it('of elements is replaced by a SET, and ended by a DEL', () => {
+  it('of distinct elements (PFADD) is replaced by a SET, and reset by a DEL', () => {
     const cluster = new MultiSiteCluster();
     for (const command of ['PFADD p a', 'PFADD q a']) ask(cluster, 'n4', command);
-    apart(
+    runPartitioned(
       cluster,
       [eu, 'SET p text'],
       [eu, 'DEL q'],
@@ -215,7 +220,7 @@ describe('a counter that another site evicts', () => {
     assert.equal(ask(cluster, 'n4', `GET ${key}`), 'nil');
   }
 
-  /** `n` is 100 with a TTL in both sites, which are then cut off from each other. */
+  /** Returns a cluster in which `n` is 100 with a TTL in both sites, which are then partitioned from each other. */
   function withQuota(): MultiSiteCluster {
     const cluster = new MultiSiteCluster('eu eu eu us us us');
     ask(cluster, 'n1', 'SET n 100 EX 3600');
@@ -234,7 +239,7 @@ describe('a counter that another site evicts', () => {
     });
   }
 
-  it('goes whole if the evicted value had replaced its base, or if that site has begun a new one', () => {
+  it('is discarded entirely if the evicted value had replaced its base, or if that site has begun a new counter', () => {
     const [replaced, begun] = [withQuota(), withQuota()];
     ask(replaced, 'n4', 'SET n 500 EX 3600');
     replaced.advance(100);

@@ -1,4 +1,7 @@
-/** Ballots and loans between sites, where each new one costs inter-site round trips. See "Ballots" in docs/internals/sites.md. */
+/**
+ * Leadership and loans of groups that span sites, where each election or loan costs inter-site round trips. See
+ * docs/internals/sites.md.
+ */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -16,8 +19,8 @@ function keyWhere(cluster: MultiSiteCluster, isWanted: (replicas: readonly strin
   return keys.find((key) => isWanted(cluster.table.preferenceList(slotOf(key))))!;
 }
 
-describe('a ballot between sites', () => {
-  it('outlasts the death and return of a replica, but not the loss of a majority', () => {
+describe('the ballot of a group that spans sites', () => {
+  it('is unchanged by the crash and restart of a follower, but not by the loss of a majority', () => {
     const cluster = new MultiSiteCluster();
     assert.equal(cluster.ask('n1', 'INCR lock:n'), ':1');
     const { log } = replicaOf(cluster, leaderOf(cluster, 'lock:n')!, 'lock:n');
@@ -36,8 +39,8 @@ describe('a ballot between sites', () => {
   });
 
   for (const [name, isMoving] of [
-    ['outlasts a change that leaves its replicas alone', false],
-    ['lasts until its partition has moved', true],
+    ['is unchanged by a topology change that does not move its partition', false],
+    ['is unchanged until its partition has moved', true],
   ] as const) {
     it(`${name}, with an entry in flight at each epoch`, () => {
       const cluster = new MultiSiteCluster('eu eu eu us us us w us');

@@ -52,9 +52,9 @@ describe('an available key', () => {
 
   for (const [name, sites, isLogged] of [
     ['a leader', 'eu eu eu us us us w', true],
-    ['a node that is no replica', 'eu eu eu us us us w eu', false],
+    ['a non-replica', 'eu eu eu us us us w eu', false],
   ] as const) {
-    it(`that ${name} wrote during an outage takes no hint, shows as lag, and is caught up`, () => {
+    it(`that ${name} wrote during an outage causes no hint, shows as lag, and is caught up`, () => {
       const cluster = new MultiSiteCluster(sites, isLogged ? {} : { policy: SLOPPY_QUORUMS });
       const writer = isLogged ? siteLeaderOf(cluster, eu, 'k') : 'n8';
       const key = isLogged ? 'k' : cluster.keyNotAt(writer);
@@ -110,7 +110,7 @@ describe('an available key', () => {
     assert.deepEqual(cluster.holders(key), cluster.outside(['n1']));
   });
 
-  it('is written at both sides of a cut, and collections merge', () => {
+  it('accepts writes on both sides of a network partition, and collections merge', () => {
     const cluster = new MultiSiteCluster();
     cluster.isolateSite(us);
     assert.deepEqual([cluster.ask('n1', 'SADD s a'), cluster.ask('n4', 'SADD s b')], [':1', ':1']);
@@ -158,7 +158,7 @@ describe('a key with a home', () => {
     assert.deepEqual([shown(answer), cluster.ask('n2', 'GET job:n')], [':4|', '$1|4']);
   });
 
-  it('is taken over by the own site during an outage, unless its quorum is strict', () => {
+  it('is taken over by the local site during an outage, unless its quorum is strict', () => {
     const cluster = new MultiSiteCluster();
     cluster.ask('n1', 'INCR job:n');
     cluster.advance(20);
@@ -218,7 +218,7 @@ describe('a key with a home', () => {
 
 describe('a linearizable key', () => {
   for (const [name, lost] of Object.entries({ eu, us })) {
-    it(`loses nothing with ${name}, whose last write only the witness shared`, () => {
+    it(`survives the loss of ${name}, whose last write only the witness shared`, () => {
       const cluster = new MultiSiteCluster();
       const survivors = cluster.outside([...lost, 'n7']);
       cluster.isolateSite(survivors);
@@ -260,7 +260,7 @@ it('wrong clocks in the first site stop no write in the others', () => {
   advanceUntil(cluster, () => cluster.stored('n4', 'own') !== undefined, 30_000);
 });
 
-it('clients are told of their own site only, and PUBLISH does not wait for another', () => {
+it('CLUSTER NODES lists only the local site, and PUBLISH does not wait for another', () => {
   const cluster = new MultiSiteCluster();
   const listed = (at: string) => cluster.ask(at, 'CLUSTER NODES').match(/ master /g)?.length ?? 0;
   assert.ok(listed('n4') <= 3);
@@ -270,7 +270,7 @@ it('clients are told of their own site only, and PUBLISH does not wait for anoth
   assert.equal(new PumpedClient(cluster, 'n4').ask('PUBLISH news x'), ':0|');
 });
 
-it('a cluster becomes the first site under increments, and loses none', () => {
+it('a cluster loses no increment while it becomes the first site', () => {
   const cluster = new PumpedCluster({ updates: OPERATIONS });
   const clients = cluster.ids.map((id) => new PumpedClient(cluster, id));
   const answers = clients.map((client) => client.send('INCR n'));

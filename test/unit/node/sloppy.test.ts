@@ -1,6 +1,6 @@
 /**
- * Sloppy quorum and hinted handoff, message by message: who stands in, what counts, what is read while a
- * replica is away, and that everything is handed over when it is back.
+ * Sloppy quorums and hinted handoff, message by message: which fallback node is used, what counts towards a quorum,
+ * what reads return while a replica is down, and that all hints are delivered when it returns.
  */
 
 import assert from 'node:assert/strict';
@@ -17,7 +17,7 @@ function cluster5(options: PumpedOptions = {}): PumpedCluster {
   return new PumpedCluster({ policy: SLOPPY_QUORUMS, nodes: 5, ...options });
 }
 
-/** A key, its three replicas in ring order, and its stand-ins in the order of the walk. */
+/** Returns a key's three replicas and its fallback nodes, both in ring order. */
 function placeOf(cluster: PumpedCluster, key: string): { replicas: string[]; fallbacks: string[] } {
   const slot = slotOf(key);
   return {
@@ -34,15 +34,15 @@ function hintsEverywhere(cluster: PumpedCluster): number {
   return cluster.ids.reduce((sum, id) => sum + (cluster.machine(id).running ? hintsAt(cluster, id) : 0), 0);
 }
 
-describe('a replica that is away', () => {
-  test('the next node of the ring keeps its row, and hands it over when it is back', () => {
+describe('a sloppy write', () => {
+  test('leaves a hint on the first fallback node, which delivers it when the replica returns', () => {
     const cluster = cluster5();
     const { replicas, fallbacks } = placeOf(cluster, 'plum');
     const [a, , c] = replicas as [string, string, string];
     cluster.kill(c);
     cluster.mustWrite(a, 'plum', 'blue');
     const stored = cluster.machine(fallbacks[0]!).storage.entries.get(hintKey(c, rowKeyOf('plum')));
-    assert.ok(stored !== undefined, 'the stand-in stored the row for the dead replica');
+    assert.ok(stored !== undefined, 'the fallback node stored the hint');
     assert.deepEqual(
       cluster.ids.filter((id) => id !== c).map((id) => hintsAt(cluster, id)),
       cluster.ids.filter((id) => id !== c).map((id) => (id === fallbacks[0] ? 1 : 0)),
@@ -52,12 +52,12 @@ describe('a replica that is away', () => {
     assert.equal(textOf(cluster.stored(c, 'plum')), 'blue');
     assert.equal(hintsEverywhere(cluster), 0);
     assert.equal(cluster.machine(fallbacks[0]!).storage.entries.has(hintKey(c, rowKeyOf('plum'))), false);
-    assert.equal(cluster.stored(fallbacks[0]!, 'plum'), undefined, 'a stand-in keeps no row as its own');
+    assert.equal(cluster.stored(fallbacks[0]!, 'plum'), undefined, 'a fallback node does not keep the row');
     assert.equal(cluster.node(fallbacks[0]!).stats().hintsDelivered, 1);
     cluster.finish();
   });
 
-  test('many writes of one key are one hint: the newest', () => {
+  test('replaces the earlier hint of its key', () => {
     const cluster = cluster5();
     const { replicas, fallbacks } = placeOf(cluster, 'plum');
     cluster.kill(replicas[2]!);
@@ -72,7 +72,7 @@ describe('a replica that is away', () => {
     cluster.finish();
   });
 
-  test('without a stand-in a replica notes who missed a row, and sends it what it holds by then', () => {
+  test('leaves a reference hint if there is no fallback node, and the current row is sent later', () => {
     const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS });
     cluster.kill('n3');
     cluster.mustWrite('n1', 'plum', 'blue');
@@ -89,7 +89,7 @@ describe('a replica that is away', () => {
     cluster.finish();
   });
 
-  test('with every node up nothing is noted', () => {
+  test('leaves no hint while all nodes are up', () => {
     const cluster = cluster5();
     for (let i = 0; i < 20; i++) cluster.mustWrite('n1', `plum-${i}`, 'blue');
     cluster.advance(50);
@@ -101,14 +101,14 @@ describe('a replica that is away', () => {
     cluster.finish();
   });
 
-  test('a replica lost with the row on its way is stood in for before the answer, and noted after it', () => {
+  test('that loses a replica uses a fallback node if it still needs W, and else a reference hint', () => {
     const cluster = cluster5({ policy: { r: 2, w: 3, strict: false, leaderless: true } });
     const { replicas, fallbacks } = placeOf(cluster, 'plum');
     const [a, b, c] = replicas as [string, string, string];
     cluster.hold(a, c);
     const write = cluster.write(a, 'plum', 'blue');
     cluster.pump();
-    assert.equal(write.isDone, false, 'two of three');
+    assert.equal(write.isDone, false, 'two of three acknowledgements');
     cluster.kill(c);
     cluster.pump();
     assert.equal(write.error, undefined);
@@ -118,7 +118,7 @@ describe('a replica that is away', () => {
     cluster.restart(c);
     cluster.advance(50);
     assert.equal(textOf(cluster.stored(c, 'plum')), 'blue');
-    // W=2 is reached by a and b: nobody stands in any more, a notes it.
+    // a and b satisfy W=2, so no fallback node is needed, and a stores a reference hint.
     cluster.hold(a, c);
     const second = cluster.write(a, 'plum', 'green', {
       policy: { r: 2, w: 2, strict: false, leaderless: true },
@@ -138,21 +138,21 @@ describe('a replica that is away', () => {
     cluster.finish();
   });
 
-  test('a stand-in that refuses or dies is followed by the next', () => {
+  test('tries the next fallback node if one refuses or dies', () => {
     const cluster = cluster5({
       policy: { r: 2, w: 3, strict: false, leaderless: true },
       limits: { hintBytesMax: 100 },
     });
     const { replicas, fallbacks } = placeOf(cluster, 'plum');
     cluster.kill(replicas[2]!);
-    // Too large for anybody's share: both refuse, and nobody drops anything.
+    // The row exceeds every node's hint limit, so both fallback nodes refuse it.
     const large = cluster.write(replicas[0]!, 'plum', 'x'.repeat(200));
     cluster.pump();
     assert.equal(large.error?.code, 'overloaded');
     assert.equal(large.error?.outcome, 'unknown');
     for (const id of fallbacks) assert.equal(cluster.node(id).stats().hintsRefused, 1, id);
-    assert.equal(hintsEverywhere(cluster), 1, 'only the note of the coordinator');
-    // The first one is cut off unnoticed, and then noticed.
+    assert.equal(hintsEverywhere(cluster), 1, 'only the coordinator’s reference hint is stored');
+    // The first fallback node is silent at first, and then dies.
     cluster.hold(replicas[0]!, fallbacks[0]!);
     const small = cluster.write(replicas[0]!, 'plum', 'blue');
     cluster.pump();
@@ -165,8 +165,8 @@ describe('a replica that is away', () => {
   });
 });
 
-describe('no replica at all', () => {
-  test('reads, writes and updates go on among the stand-ins, and all is handed over', () => {
+describe('without a quorum of live replicas,', () => {
+  test('fallback nodes serve reads, writes and updates, and later deliver all hints', () => {
     const cluster = cluster5();
     const { replicas, fallbacks } = placeOf(cluster, 'plum');
     const [x, y] = fallbacks as [string, string];
@@ -195,7 +195,7 @@ describe('no replica at all', () => {
     cluster.finish();
   });
 
-  test('a strict policy fails: nothing is acknowledged or answered by stand-ins', () => {
+  test('requests under a strict policy fail, and use no fallback node', () => {
     const cluster = cluster5({ policy: STRICT_QUORUMS });
     const { replicas, fallbacks } = placeOf(cluster, 'plum');
     cluster.kill(replicas[1]!);
@@ -212,14 +212,14 @@ describe('no replica at all', () => {
     cluster.finish();
   });
 
-  test('a node that reaches more than the replica it forwards to coordinates itself', () => {
+  test('an origin coordinates a request itself if it reaches more nodes than the live replica does', () => {
     const cluster = cluster5({ policy: { r: 3, w: 3, strict: false, leaderless: true } });
     const { replicas, fallbacks } = placeOf(cluster, 'plum');
     const [a, b, c] = replicas as [string, string, string];
     const [x, y] = fallbacks as [string, string];
     cluster.kill(b);
     cluster.kill(c);
-    // a sees x only; x sees a and y.
+    // a reaches only x, while x reaches a and y.
     cluster.cut(a, y);
     cluster.cut(y, a);
     cluster.mustWrite(x, 'plum', 'blue');
@@ -235,8 +235,8 @@ describe('no replica at all', () => {
   });
 });
 
-describe('reads while a replica is away', () => {
-  test('a stand-in is asked when live replicas are too few, and its hint counts', () => {
+describe('a read while replicas are down', () => {
+  test('uses a fallback node’s hint if too few replicas are live', () => {
     const cluster = cluster5();
     const { replicas, fallbacks } = placeOf(cluster, 'plum');
     const [a, b, c] = replicas as [string, string, string];
@@ -245,13 +245,13 @@ describe('reads while a replica is away', () => {
     cluster.kill(c);
     cluster.isolate(a);
     cluster.mustWrite(x, 'plum', 'blue');
-    // a comes back to y only, which keeps the row for b.
+    // a reconnects only to y, which holds the hint for b.
     cluster.heal(a, y);
     cluster.heal(y, a);
     cluster.pump();
     assert.equal(cluster.stored(a, 'plum'), undefined);
     assert.equal(cluster.mustRead(a, 'plum'), 'blue');
-    assert.equal(textOf(cluster.stored(a, 'plum')), 'blue', 'and a, a replica, is repaired');
+    assert.equal(textOf(cluster.stored(a, 'plum')), 'blue', 'the read repairs the replica a');
     assert.equal(cluster.stored(y, 'plum'), undefined);
     for (const id of [b, c]) cluster.restart(id);
     cluster.healAll();
@@ -260,7 +260,7 @@ describe('reads while a replica is away', () => {
     cluster.finish();
   });
 
-  test('what is read of a hint is durable first', () => {
+  test('returns a hinted row only once it is durable', () => {
     const cluster = cluster5();
     const { replicas, fallbacks } = placeOf(cluster, 'plum');
     const [x, y] = fallbacks as [string, string];
@@ -270,7 +270,7 @@ describe('reads while a replica is away', () => {
     cluster.pump();
     const read = cluster.read(y, 'plum');
     cluster.pump();
-    assert.equal(read.isDone, false, 'both hints are still under way');
+    assert.equal(read.isDone, false, 'both hints are still being stored');
     for (const id of fallbacks) {
       const { storage } = cluster.machine(id);
       storage.automatic = true;
@@ -282,7 +282,7 @@ describe('reads while a replica is away', () => {
     cluster.finish();
   });
 
-  test('a flush hides what stand-ins keep, and it is not brought back', () => {
+  test('does not return a flushed row that a fallback node held as a hint', () => {
     const cluster = cluster5();
     const { replicas, fallbacks } = placeOf(cluster, 'plum');
     cluster.kill(replicas[2]!);
@@ -303,8 +303,8 @@ describe('reads while a replica is away', () => {
   });
 });
 
-describe('handoff', () => {
-  test('a hint that changes while its row is on the way stays, and goes again', () => {
+describe('hinted handoff', () => {
+  test('keeps and resends a hint that changes while its row is in flight', () => {
     const cluster = cluster5();
     const { replicas, fallbacks } = placeOf(cluster, 'plum');
     const [a, , c] = replicas as [string, string, string];
@@ -314,13 +314,13 @@ describe('handoff', () => {
     cluster.restart(c);
     cluster.hold(c, fallback);
     cluster.advance(20);
-    assert.equal(textOf(cluster.stored(c, 'plum')), 'blue', 'handed over, and not signed for yet');
+    assert.equal(textOf(cluster.stored(c, 'plum')), 'blue', 'the row is delivered but not yet acknowledged');
     assert.equal(hintsAt(cluster, fallback), 1);
-    // c is cut off from a: a newer row for it comes to the stand-in meanwhile.
+    // c is partitioned from a, so a newer row for c reaches the fallback node meanwhile.
     cluster.cut(a, c);
     cluster.cut(c, a);
     cluster.mustWrite(a, 'plum', 'green');
-    assert.equal(hintsAt(cluster, fallback), 1, 'merged');
+    assert.equal(hintsAt(cluster, fallback), 1, 'the hints are merged');
     cluster.release(c, fallback);
     cluster.advance(50);
     assert.equal(textOf(cluster.stored(c, 'plum')), 'green');
@@ -328,7 +328,7 @@ describe('handoff', () => {
     cluster.finish();
   });
 
-  test('hints survive the restart of the stand-in, counted exactly', () => {
+  test('keeps all hints, with exact counts, across a restart of the fallback node', () => {
     const cluster = cluster5();
     cluster.kill('n5');
     for (let i = 0; i < 200; i++) cluster.mustWrite(`n${1 + (i % 4)}`, `plum-${i}`, `blue ${i}`);
@@ -360,7 +360,7 @@ describe('handoff', () => {
     cluster.finish();
   });
 
-  test('a target that refuses is left alone for a while, and nothing is lost', () => {
+  test('backs off from a target that refuses rows, and loses no hint', () => {
     const cluster = cluster5();
     const { replicas, fallbacks } = placeOf(cluster, 'plum');
     const [a, , c] = replicas as [string, string, string];
@@ -379,7 +379,7 @@ describe('handoff', () => {
     cluster.finish();
   });
 
-  test('it keeps to its rate', () => {
+  test('stays within its rate limit', () => {
     const cluster = cluster5({ limits: { handoffBytesPerSecond: 10_000 } });
     const { replicas, fallbacks } = placeOf(cluster, '{plum}');
     const [a, , c] = replicas as [string, string, string];
@@ -394,27 +394,27 @@ describe('handoff', () => {
     cluster.finish();
   });
 
-  test('it gives way to clients that wait, and is never starved by them', () => {
+  test('shrinks its window while clients wait, but is never starved', () => {
     const cluster = cluster5();
     const { replicas, fallbacks } = placeOf(cluster, '{plum}');
     const [a, b, c] = replicas as [string, string, string];
     const fallback = fallbacks[0]!;
     cluster.kill(c);
     for (let i = 0; i < 200; i++) cluster.mustWrite(a, `{plum}${i}`, 'x');
-    const underway = (): number => cluster.node(fallback).stats().writesUnsettled;
+    const inFlight = (): number => cluster.node(fallback).stats().writesUnsettled;
     cluster.hold(fallback, c);
     cluster.restart(c);
     cluster.advance(20);
-    assert.equal(underway(), 64, 'a quiet node');
+    assert.equal(inFlight(), 64, 'an idle node uses the full window');
     cluster.release(fallback, c);
     cluster.hold(c, fallback);
-    // Clients of the stand-in wait for answers of a and b.
+    // Clients of the fallback node wait for replies from a and b.
     for (const id of [a, b]) cluster.hold(id, fallback);
     const reads = Array.from({ length: 640 }, (_, i) => cluster.read(fallback, `{plum}${i % 200}`));
     cluster.pump();
     for (let i = 0; i < 64; i++) if (cluster.waiting(c, fallback).length > 0) cluster.deliver(c, fallback);
     cluster.advance(10);
-    assert.equal(underway(), 5, '64 * 64 / (64 + 640)');
+    assert.equal(inFlight(), 5, '64 * 64 / (64 + 640)');
     cluster.releaseAll();
     cluster.pump();
     assert.ok(reads.every((read) => read.isDone && read.error === undefined));
@@ -423,7 +423,7 @@ describe('handoff', () => {
     cluster.finish();
   });
 
-  test('hints for somebody who is no member any more are kept and shown', () => {
+  test('keeps and reports hints for a node that is no longer a member', () => {
     const cluster = cluster5();
     const { storage } = cluster.machine('n1');
     const row = storage.entries.get(rowKeyOf('plum')) ?? new Uint8Array(40);

@@ -1,4 +1,7 @@
-/** Scans of a slot with very many keys: each page costs what it holds, and none is missed while others come and go. */
+/**
+ * Scans of a slot with very many keys: a page reads about as many rows as it returns, and no key is missed while others
+ * are written and deleted.
+ */
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
@@ -10,7 +13,7 @@ import { PumpedCluster } from '../../support/pumped-cluster.ts';
 const prefix = databasePrefix(1);
 
 describe('a scan of a slot with many keys', () => {
-  test('reads each row about once, and meets every key that is there all the time', () => {
+  test('reads each row about once, and returns every key that exists throughout', () => {
     const cluster = new PumpedCluster({ policy: 'PA/EC' });
     const prng = new Prng(Number(process.env.DURE_TEST_SEED ?? 1));
     const size = 3000;
@@ -24,8 +27,8 @@ describe('a scan of a slot with many keys', () => {
         read += entries.length;
         done(error, entries);
       });
-    const met = new Set<string>();
-    const gone = new Set<string>();
+    const returned = new Set<string>();
+    const absent = new Set<string>();
     const deleted = new Set<string>();
     let [cursor, pages] = [0, 0];
     do {
@@ -33,28 +36,28 @@ describe('a scan of a slot with many keys', () => {
       cluster.pump();
       const page = scan.value as ScanPage;
       for (const { key } of page.entries) {
-        assert.ok(!gone.has(key), 'it was deleted before the page');
-        met.add(key);
+        assert.ok(!absent.has(key), 'the key was deleted before this page');
+        returned.add(key);
       }
       cursor = page.cursor;
       pages++;
       const key = `${prefix}k${prng.below(size)}`;
       cluster.mustWrite('n1', key, pages % 2 === 0 ? 'new' : undefined);
       if (pages % 2 === 1) {
-        gone.add(key);
+        absent.add(key);
         deleted.add(key);
-      } else gone.delete(key);
+      } else absent.delete(key);
       cluster.mustWrite('n1', `${prefix}later${pages}`, 'v');
     } while (cursor !== 0);
     for (let i = 0; i < size; i++) {
       const key = `${prefix}k${i}`;
-      assert.ok(met.has(key) || deleted.has(key), key);
+      assert.ok(returned.has(key) || deleted.has(key), key);
     }
     assert.ok(pages > 100 && read < 3 * size, `${read} rows were read for ${pages} pages`);
     cluster.finish();
   });
 
-  test('shows nothing that expired or was flushed since it began', () => {
+  test('returns no key that was flushed since it began', () => {
     const cluster = new PumpedCluster({ policy: 'PA/EC' });
     for (let i = 0; i < 2000; i++) cluster.write('n1', `${prefix}k${i}`, 'v');
     cluster.pump();

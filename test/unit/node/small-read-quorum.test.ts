@@ -1,4 +1,4 @@
-/** Under `R=1 W=3 STRICT`, a write in doubt can be committed on a mere majority. */
+/** Under `R=1 W=3 STRICT`, a write whose outcome is unknown can be committed on only a majority. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';

@@ -45,7 +45,7 @@ describe('a snapshot', () => {
     const [first, last] = piecesOf('list', rdbValue(numbered(2100)));
     const loader = await world.load([first!]);
     assert.equal(world.ask('LLEN', 'list'), 1000);
-    // Only a collection can have the mark, and the greatest expiry time is none.
+    // Only a collection can be marked as loading, and a very large expiry time is not that mark.
     world.ask('SET', 'text', 'v', 'PXAT', world.ask('PEXPIRETIME', 'list') as number);
     world.ask('SADD', '{list}set', 'a');
     world.ask('PEXPIREAT', '{list}set', 2 ** 50);

@@ -88,7 +88,7 @@ describe('a snapshot during an import that replaces a key', () => {
     }
   }
 
-  it('has neither with a mutant', async () => {
+  it('has neither value under mutant replaced-value-left-out', async () => {
     const world = newWorld({ nodes: 1, ...(await nodesWithMutant('replaced-value-left-out')) });
     await halfReplaced(world);
     assert.equal(valueIn(world.cluster), 'absent');
@@ -108,7 +108,7 @@ describe('a snapshot during an import that replaces a key', () => {
     assert.equal(hasOldMembers(), false);
   });
 
-  it('fails if a replica has forgotten the old value, until the load ends', async () => {
+  it('fails if a restarted replica has lost the old value, until the load ends', async () => {
     const world = newWorld();
     const loader = await halfReplaced(world);
     // Until n3 has stored the rows, it would find the old value when it applies the entry again.

@@ -1,4 +1,4 @@
-/** Snapshots of a pumped cluster, in the schedules that each of their rules exists for. */
+/** Snapshots of a pumped cluster, in the schedules that make each of their rules necessary. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -46,7 +46,7 @@ function open(cluster: PumpedCluster, { send = directly(cluster), pageRows = 102
   return result;
 }
 
-/** Returns each key's string, or the names in its collection. @param afterBatch gets the number of keys so far */
+/** Returns each key's string, or the names in its collection. `afterBatch` gets the number of keys so far. */
 function readAll(
   cluster: PumpedCluster,
   reader: original.ClusterSnapshot,
@@ -81,7 +81,7 @@ function itUnlessMutated(
   run: (mutant?: string) => Promise<unknown>,
 ) {
   it(title, async () => assert.deepEqual(await run(), expected));
-  it(`… but not with mutant ${mutant}`, async () => assert.notDeepEqual(await run(mutant), expected));
+  it(`mutant ${mutant} is found`, async () => assert.notDeepEqual(await run(mutant), expected));
 }
 
 describe('a snapshot', () => {
@@ -117,7 +117,7 @@ describe('a snapshot', () => {
   });
 
   itUnlessMutated(
-    'has what its first replica missed',
+    'has a write and a delete that its first replica missed',
     'snapshot-of-one-replica',
     ['new', undefined],
     async (mutant) => {
@@ -227,7 +227,7 @@ describe('a snapshot', () => {
   });
 
   /** Opens a snapshot while n1 takes writes. Returns whether it opened, and the longest wait of a write. */
-  async function openFromAfar(farNodes: readonly string[], roundTripMs: number, mutant?: string) {
+  async function openWithDelay(farNodes: readonly string[], roundTripMs: number, mutant?: string) {
     const cluster = newCluster(await nodesWithMutant(mutant));
     let now = 0;
     let delayed: { readonly at: number; readonly run: () => void }[] = [];
@@ -257,12 +257,12 @@ describe('a snapshot', () => {
       `opens under writes with a round trip of 400 ms to ${farNodes}`,
       'hold-ignores-round-trip',
       true,
-      async (mutant) => (await openFromAfar(farNodes, 400, mutant)).isOpen,
+      async (mutant) => (await openWithDelay(farNodes, 400, mutant)).isOpen,
     );
   }
 
   it('fails, and lets no write time out, if a node is much farther away', async () => {
-    const { isOpen, waitMs } = await openFromAfar(['n3'], 1200);
+    const { isOpen, waitMs } = await openWithDelay(['n3'], 1200);
     assert.equal(isOpen, false);
     assert.ok(waitMs <= 800, `${waitMs} ms`);
   });
@@ -325,7 +325,7 @@ describe('a snapshot', () => {
     assert.throws(() => snapshotOf(cluster), /fails its checksum on 2 of the 3 readable replicas/);
   });
 
-  it('fails, naming the nodes, if a majority could have acknowledged a write unseen', () => {
+  it('fails, naming the nodes, if an unreachable majority could have acknowledged a write', () => {
     const cluster = newCluster();
     cluster.kill('n2');
     cluster.kill('n3');
@@ -335,7 +335,7 @@ describe('a snapshot', () => {
     );
   });
 
-  it('continues without a node whose engine has given up its snapshot', () => {
+  it('continues without a node whose engine has abandoned its snapshot', () => {
     const cluster = newCluster();
     cluster.mustWrite('n1', 'key', 'old');
     const { reader } = open(cluster);

@@ -1,4 +1,4 @@
-/** A sole member that evicts drops rows without tombstones. Its log must not bring them back after a crash. */
+/** A sole member that evicts drops rows without tombstones. Its log must not resurrect them after a crash. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -39,7 +39,7 @@ function valueAfterCrash(command: string): string {
 
 describe('a sole member that evicts', () => {
   for (const command of ['DURE.SET a gone PXAT 1', 'SET a new EX 1000']) {
-    it(`does not bring back the value of an MSET after ${command} and a crash`, () => {
+    it(`does not resurrect the value of an MSET after ${command} and a crash`, () => {
       assert.equal(valueAfterCrash(command), '$-1|');
     });
   }

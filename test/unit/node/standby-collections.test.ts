@@ -1,4 +1,4 @@
-/** A very large collection is used on while its coordinator dies and comes back, though it takes long to read into memory. */
+/** A very large collection stays available while its leader dies and returns, although it takes long to load. */
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
@@ -11,7 +11,7 @@ import type { UpdateFunction } from '../../support/update-functions.ts';
 
 const limits = { parts: { headBytes: 150, partBytes: 200, standbyBytes: 10_000 } };
 
-/** Sets fields of a hash, and replies how many there are. */
+/** Sets fields of a hash, and returns its size. */
 const fill: TransactionFunction = {
   keysOf: ([key]) => [String.fromCharCode(...key!)],
   run(view, [key, ...fields]): number {
@@ -22,7 +22,7 @@ const fill: TransactionFunction = {
   },
 };
 
-/** The hash expires half a second from now. */
+/** Makes the hash expire in half a second. */
 const expire: TransactionFunction = {
   keysOf: ([key]) => [String.fromCharCode(...key!)],
   run(view, [key]): number {
@@ -54,7 +54,7 @@ function start() {
   return { cluster, key, change };
 }
 
-/** From now on a node cannot look through its rows: what it has in mind is all that it can use. @returns lets it */
+/** Stalls a node's range reads, so that it can use only cached collections. Returns a function that resumes them. */
 function holdReads(cluster: PumpedCluster, id: string): () => void {
   const { storage } = cluster.machine(id);
   const held: (() => void)[] = [];
@@ -62,11 +62,11 @@ function holdReads(cluster: PumpedCluster, id: string): () => void {
   storage.range = (query, done) => void held.push(() => range(query, done));
   return () => {
     storage.range = range;
-    for (const go of held) go();
+    for (const resume of held) resume();
   };
 }
 
-it('the next replica has it in mind when its coordinator dies, with all that has changed', () => {
+it('the next leader has the collection cached, with all changes, when the leader dies', () => {
   const { cluster, change } = start();
   cluster.advance(1500);
   assert.equal(change('n1', 'one more'), 501);
@@ -82,7 +82,7 @@ it('the next replica has it in mind when its coordinator dies, with all that has
   cluster.finish();
 });
 
-it('a coordinator that comes back leaves it to the other one until it has read it', () => {
+it('a former leader that returns does not take over until it has loaded the collection', () => {
   const { cluster, change } = start();
   cluster.kill('n1');
   cluster.advance(3000);
@@ -101,7 +101,7 @@ it('a coordinator that comes back leaves it to the other one until it has read i
   cluster.finish();
 });
 
-it('one that expires while it is read into memory is gone, and nothing waits for it', () => {
+it('a collection that expires while it is loaded reads as empty, and blocks no request', () => {
   const { cluster, key, change } = start();
   assert.equal(cluster.update('n1', key, 'expire', [key]).isDone, false);
   cluster.advance(20);
@@ -119,7 +119,7 @@ it('one that expires while it is read into memory is gone, and nothing waits for
   cluster.finish();
 });
 
-it('a replica that once failed to change it lives on when the coordinator writes the same field', () => {
+it('a deposed leader’s cache stays correct when the next leader writes the field that it failed to commit', () => {
   const { cluster, key, change } = start();
   cluster.advance(1500);
   elect(cluster, 'n2', key);

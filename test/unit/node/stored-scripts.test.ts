@@ -137,7 +137,7 @@ describe('a loaded script', () => {
   });
 });
 
-describe('the limits', () => {
+describe('the limits of stored scripts', () => {
   it('keep EVAL off the disk, and let it evict only the least recently used of its own scripts', () => {
     const scripts = new Scripts();
     scripts.load('n1', 'return -1');
@@ -192,9 +192,9 @@ describe('the limits', () => {
 });
 
 describe('SCRIPT FLUSH', () => {
-  it('removes scripts for good, also from a node that was away, but none that is loaded after it', () => {
+  it('removes scripts permanently, also from an isolated node, but none that is loaded after it', () => {
     const scripts = new Scripts();
-    // More than the document keeps tombstones for.
+    // These are more scripts than the policy document keeps tombstones for.
     scripts.load('n1', ...numbered(210));
     scripts.ask('n3', ['EVAL', 'return -1', '0']);
     scripts.isolate('n3');
@@ -213,26 +213,26 @@ describe('SCRIPT FLUSH', () => {
     );
   });
 
-  for (const bug of [undefined, 'flushed-script-returns']) {
-    it(`removes a script that only an unreachable node has stored (mutant: ${bug ?? 'none'})`, async () => {
-      const scripts = new Scripts(await nodesWithMutant(bug));
+  for (const mutant of [undefined, 'flushed-script-returns']) {
+    it(`removes a script that only an unreachable node has stored (mutant: ${mutant ?? 'none'})`, async () => {
+      const scripts = new Scripts(await nodesWithMutant(mutant));
       scripts.isolate('n3');
       scripts.load('n3', 'return 1');
       scripts.cluster.advance(10);
       scripts.ask('n1', ['SCRIPT', 'FLUSH']);
       scripts.heal();
-      assert.deepEqual(scripts.runsAt('return 1'), bug === undefined ? [] : all);
+      assert.deepEqual(scripts.runsAt('return 1'), mutant === undefined ? [] : all);
     });
   }
 
-  for (const bug of [undefined, 'flushed-script-fetched']) {
-    it(`is not undone by the answer of a node that has not applied it (mutant: ${bug ?? 'none'})`, async () => {
-      const scripts = new Scripts(await nodesWithMutant(bug));
+  for (const mutant of [undefined, 'flushed-script-fetched']) {
+    it(`is not undone by the reply of a node that has not applied it (mutant: ${mutant ?? 'none'})`, async () => {
+      const scripts = new Scripts(await nodesWithMutant(mutant));
       scripts.load('n1', 'return 1');
       scripts.cluster.machine('n3').storage.automatic = false;
       assert.equal(scripts.ask('n1', ['SCRIPT', 'FLUSH']), '+OK|');
       const exists = scripts.ask('n2', ['SCRIPT', 'EXISTS', shaOf('return 1')]);
-      assert.equal(exists, bug === undefined ? '*1|:0|' : '*1|:1|');
+      assert.equal(exists, mutant === undefined ? '*1|:0|' : '*1|:1|');
     });
   }
 

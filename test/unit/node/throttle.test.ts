@@ -1,4 +1,4 @@
-/** The throttle by hand: who may go on, in what order, what it costs, and how it gives way. */
+/** The throttle of background work: its budgets, the order of its waiters, and how it yields to clients. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -7,7 +7,7 @@ import { Throttle } from '../../../src/node/scheduling/throttle.ts';
 
 const limits = { ...NODE_LIMITS_DEFAULT, moveBytesPerSecond: 8 * 1024 * 1024 };
 
-/** Some time, tick by tick. @returns milliseconds of urgent work that were done in it */
+/** Runs urgent work for `ms`, tick by tick. Returns how many milliseconds of work the budget allowed. */
 function work(throttle: Throttle, from: number, ms: number, lateMs: number, requests = 0): number {
   const before = throttle.urgent.spent;
   for (let now = from; now < from + ms; now += 5) {
@@ -17,20 +17,20 @@ function work(throttle: Throttle, from: number, ms: number, lateMs: number, requ
   return throttle.urgent.spent - before;
 }
 
-/** Fetches without end, 24 sessions of them, each of so many bytes; an answer takes 10 ms. */
+/** Runs 24 sessions that keep fetching pages of `bytes`, each in 10 ms. Returns the number of pages in each tick. */
 function fetched(throttle: Throttle, ms: number, bytes: number, lateMs: number): number[] {
-  const answers: { readonly at: number }[] = [];
+  const replies: { readonly at: number }[] = [];
   const perTick: number[] = [];
   let now = 0;
-  const ask = (): void => void answers.push({ at: now + 10 });
-  for (let i = 0; i < 24; i++) throttle.whenFetchAllowed(ask);
+  const request = (): void => void replies.push({ at: now + 10 });
+  for (let i = 0; i < 24; i++) throttle.whenFetchAllowed(request);
   for (; now < ms; now += 5) {
     throttle.tick(now, lateMs, 0);
-    const due = answers.filter(({ at }) => at <= now);
-    for (const answer of due) {
-      answers.splice(answers.indexOf(answer), 1);
+    const due = replies.filter(({ at }) => at <= now);
+    for (const reply of due) {
+      replies.splice(replies.indexOf(reply), 1);
       throttle.fetched(bytes);
-      throttle.whenFetchAllowed(ask);
+      throttle.whenFetchAllowed(request);
     }
     perTick.push(due.length);
     throttle.release();
@@ -39,7 +39,7 @@ function fetched(throttle: Throttle, ms: number, bytes: number, lateMs: number):
 }
 
 describe('background work', () => {
-  it('goes on within seconds after the process stood still for a minute in the middle of it', () => {
+  it('resumes within seconds after the process was paused for a minute in the middle of it', () => {
     for (const urgent of [false, true]) {
       const throttle = new Throttle(limits);
       throttle.tick(0, 0, 0);
@@ -50,7 +50,7 @@ describe('background work', () => {
     }
   });
 
-  it('takes all that it may on a machine with room', () => {
+  it('uses its full share on an idle machine', () => {
     const done = work(new Throttle(limits), 0, 10_000, 0.3);
     assert.ok(done > 2950 && done < 3050, `${done} ms in ten seconds, at 30 %`);
   });
@@ -68,14 +68,14 @@ describe('background work', () => {
     assert.ok(work(new Throttle(limits), 0, 10_000, 0, 9) > 2950);
   });
 
-  it('gives way within half a second where ticks come late, and never stops', () => {
+  it('yields within half a second while ticks are late, but never stops', () => {
     const throttle = new Throttle(limits);
     work(throttle, 0, 500, 7);
     const done = work(throttle, 500, 10_000, 7);
     assert.ok(done > 450 && done < 600, `${done} ms in ten seconds`);
   });
 
-  it('gives way at once where one tick comes late, and is back within two seconds', () => {
+  it('yields at once after one late tick, and recovers within two seconds', () => {
     const throttle = new Throttle(limits);
     work(throttle, 0, 1000, 0.3);
     work(throttle, 1000, 5, 12);
@@ -86,20 +86,20 @@ describe('background work', () => {
   });
 });
 
-describe('what moves', () => {
-  it('comes a little at a time, at the rate that is allowed, however many sessions fetch', () => {
+describe('rebalancing traffic', () => {
+  it('is spread evenly at the configured rate, however many sessions fetch', () => {
     for (const bytes of [4096, 65_536]) {
       const perTick = fetched(new Throttle(limits), 20_000, bytes, 0);
       const perSecond = (perTick.slice(1000).reduce((sum, count) => sum + count, 0) * bytes) / 15;
       const share = perSecond / limits.moveBytesPerSecond;
-      // Small pages are held up by the sessions there are: 24 at a time, 10 ms each.
-      const most = Math.min(1, (24 * bytes * 100) / limits.moveBytesPerSecond);
-      assert.ok(share > most * 0.75 && share < 1.05, `${share} of the rate with ${bytes} bytes a page`);
+      // With small pages, the sessions are the limit: 24 at a time, 10 ms each.
+      const shareMax = Math.min(1, (24 * bytes * 100) / limits.moveBytesPerSecond);
+      assert.ok(share > shareMax * 0.75 && share < 1.05, `${share} of the rate with ${bytes} bytes per page`);
       assert.ok(Math.max(...perTick) <= 12, `${Math.max(...perTick)} pages in one tick`);
     }
   });
 
-  it('gives way where ticks come late', () => {
+  it('slows down while ticks are late', () => {
     const perTick = fetched(new Throttle(limits), 20_000, 65_536, 20);
     const perSecond = (perTick.slice(1000).reduce((sum, count) => sum + count, 0) * 65_536) / 15;
     const share = perSecond / limits.moveBytesPerSecond;
@@ -107,8 +107,8 @@ describe('what moves', () => {
   });
 });
 
-describe('who waits', () => {
-  it('goes on in the order of coming, and what one spends the next has not', () => {
+describe('the waiters for a budget', () => {
+  it('run in order of arrival, each only when the budget has refilled', () => {
     const throttle = new Throttle(limits);
     const order: number[] = [];
     throttle.tick(0, 0, 0);
@@ -127,17 +127,17 @@ describe('who waits', () => {
       if (order.length > seen.length) seen.push(order.length);
     }
     assert.deepEqual(order, [0, 1, 2]);
-    assert.deepEqual(seen, [1, 2, 3], 'one after the other');
+    assert.deepEqual(seen, [1, 2, 3], 'one waiter runs at a time');
     assert.equal(throttle.hasWaiters, false);
   });
 
-  it('does not overtake those who wait for the same', () => {
+  it('are not overtaken by a new one when the budget has refilled', () => {
     const throttle = new Throttle(limits);
     const order: string[] = [];
     throttle.tick(0, 0, 0);
     throttle.routine.spend(11);
     throttle.routine.whenOpen(() => order.push('first'));
-    // There is enough again, but nobody was let on yet.
+    // The budget has refilled, but no waiter has been released yet.
     throttle.tick(1000, 0, 0);
     throttle.routine.whenOpen(() => order.push('second'));
     assert.deepEqual(order, []);

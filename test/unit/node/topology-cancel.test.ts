@@ -1,6 +1,6 @@
 /**
- * Taking a change back while somebody may go by its epoch `switch`, who reads by the new owners: they must know the
- * epoch before the one that leads back to the old owners alone.
+ * Cancelling a change while some node may be in `switch`, and so reads from the new owners. Such a node must first
+ * learn the epoch before the one that returns to the old owners.
  */
 
 import assert from 'node:assert/strict';
@@ -10,7 +10,7 @@ import { TopologyCluster } from '../../support/topology-cluster.ts';
 const heavier = { kind: 'weight', id: 'n2', weight: 3 } as const;
 const others = ['n3', 'n4', 'n5'] as const;
 
-/** Five nodes in phase `copy`, of which n1 and n2 have gone on to `switch`, which nobody else heard of. */
+/** Five nodes in phase `copy`, of which n1 and n2 have advanced to `switch` without the others learning of it. */
 function twoAhead(): TopologyCluster {
   const cluster = new TopologyCluster({ nodes: 5 });
   cluster.allowGaps();
@@ -18,13 +18,13 @@ function twoAhead(): TopologyCluster {
   for (const ahead of ['n1', 'n2']) {
     const { events } = cluster.machine(ahead);
     events.push = (event) => {
-      // The epoch is on its way into force: nothing is sent under its number yet.
+      // The epoch is about to take effect, and no frame carries its number yet.
       if (event === 'topology-learned') for (const other of others) cluster.hold(ahead, other);
       events[events.length] = event;
       return events.length;
     };
   }
-  cluster.until(() => cluster.node('n2').topology.phase === 'switch', 'n2 comes to switch');
+  cluster.until(() => cluster.node('n2').topology.phase === 'switch', 'n2 reaches switch');
   for (const other of others) {
     cluster.cut('n2', other);
     cluster.cut(other, 'n2');
@@ -38,12 +38,15 @@ function twoAhead(): TopologyCluster {
   return cluster;
 }
 
-describe('a change that was forced on in phase copy', () => {
-  it('is not cancelled while somebody may read by the new owners', () => {
+describe('a change that was forced in phase copy', () => {
+  it('cannot be cancelled while a node may read from the new owners', () => {
     const cluster = twoAhead();
     const forced = cluster.mustBegin('n3', { kind: 'force', gone: ['n1'] });
     assert.deepEqual([forced.phase, forced.epoch], ['copy', 1002]);
-    cluster.until(() => others.every((id) => cluster.node(id).topology.epoch === 1002), 'the others know');
+    cluster.until(
+      () => others.every((id) => cluster.node(id).topology.epoch === 1002),
+      'the others learn the epoch',
+    );
     const early = cluster.answered(cluster.ask('n3', { kind: 'cancel' }));
     assert.equal(early.error?.code, 'quorum-unreachable');
     assert.match(early.error!.message, /not confirmed for n2/);
@@ -52,7 +55,7 @@ describe('a change that was forced on in phase copy', () => {
       cluster.heal('n2', other);
       cluster.heal(other, 'n2');
     }
-    cluster.until(() => cluster.node('n2').topology.epoch >= 1002, 'n2 is told');
+    cluster.until(() => cluster.node('n2').topology.epoch >= 1002, 'n2 learns the epoch');
     assert.equal(cluster.untilSteady().member('n2')?.weight, 3);
     cluster.finish();
   });
