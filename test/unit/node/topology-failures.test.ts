@@ -1,4 +1,4 @@
-/** The topology handler when nodes crash, are cut off, lose their disks, or are lost for good. */
+/** The topology handler when nodes crash, are isolated, lose their disks, or are permanently lost. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -11,7 +11,10 @@ import { TopologyCluster } from '../../support/topology-cluster.ts';
 const heavier = { kind: 'weight', id: 'n2', weight: 3 } as const;
 
 describe('a crash', () => {
-  /** Plays a change, kills a node after so many steps, and starts it again. @returns whether it was over before */
+  /**
+   * Starts a change, kills a node after `steps` steps, and restarts it. Returns true if the change had already
+   * finished.
+   */
   function crash(victim: string, steps: number): boolean {
     const cluster = new TopologyCluster({ partitionCount: 16 });
     const call = cluster.ask('n1', heavier);
@@ -21,12 +24,12 @@ describe('a crash', () => {
     if (victim === 'n1') cluster.abandon(call);
     cluster.advance(1500, 20);
     cluster.restart(victim);
-    // Begun or not: in the end all agree, and another change can be made.
+    // Whether or not the change had begun, all nodes must agree in the end, and accept another change.
     cluster.untilSteady();
     const next = { kind: 'weight', id: 'n3', weight: 7 } as const;
     const { error } = cluster.answered(cluster.ask('n3', next));
     if (error !== undefined) {
-      // Some had voted for the change of whoever crashed: it is made first.
+      // Some nodes had voted for the crashed proposer's change, so that one is made first.
       assert.equal(error.code, 'unavailable');
       assert.equal(cluster.untilSteady().member('n2')?.weight, 3);
       cluster.mustBegin('n3', next);
@@ -36,26 +39,26 @@ describe('a crash', () => {
     return isOver;
   }
 
-  for (const [victim, what] of [
-    ['n1', 'of whoever asked and proposes'],
-    ['n2', 'of one who votes'],
+  for (const [victim, role] of [
+    ['n1', 'of the proposer'],
+    ['n2', 'of a voter'],
   ] as const) {
-    it(`${what}, at any step: all agree on each epoch, and go on`, () => {
+    it(`${role} at any step leaves all nodes in agreement, and able to make another change`, () => {
       let steps = 1;
       while (!crash(victim, steps)) {
         steps += 2;
-        assert.ok(steps < 200, 'the change is over after a number of steps');
+        assert.ok(steps < 200, 'the change finishes within the step limit');
       }
       assert.ok(steps > 10);
     });
   }
 
-  it('of all but the one that knows the next epoch: they are told', () => {
+  it('of all nodes but the one that knows the next epoch does not lose that epoch', () => {
     const cluster = new TopologyCluster();
     const call = cluster.ask('n1', heavier);
     for (let steps = 0; cluster.node('n1').topology.epoch === 1; steps++) {
-      assert.ok(steps < 200, 'n1 goes on');
-      // What n1 says of it reaches nobody.
+      assert.ok(steps < 200, 'n1 adopts the epoch');
+      // The announcement of n1 reaches no other node.
       if (cluster.machine('n1').events.includes('topology-learned')) {
         cluster.drop('n1', 'n2');
         cluster.drop('n1', 'n3');
@@ -73,8 +76,8 @@ describe('a crash', () => {
   });
 });
 
-describe('a minority that is cut off', () => {
-  it('changes nothing and says whom it misses; the others change, and it follows', () => {
+describe('an isolated minority', () => {
+  it('cannot change the topology, names the missing voters, and later adopts the majority’s change', () => {
     const cluster = new TopologyCluster();
     cluster.isolate('n1');
     const call = cluster.ask('n1', heavier);
@@ -88,8 +91,8 @@ describe('a minority that is cut off', () => {
     cluster.finish();
   });
 
-  /** Two of five go on without the three they do not reach. @returns what they are told */
-  function removeMost(options: PumpedOptions = {}): string | undefined {
+  /** Two of five nodes try to remove the three that they cannot reach. Returns the error code. */
+  function removeMajority(options: PumpedOptions = {}): string | undefined {
     const cluster = new TopologyCluster({ nodes: 5, replicas: 5, ...options });
     for (const id of ['n3', 'n4', 'n5']) {
       for (const other of ['n1', 'n2']) {
@@ -102,17 +105,17 @@ describe('a minority that is cut off', () => {
     return call.error?.code;
   }
 
-  it('needs the votes of most members of now, and not of those it would go on with', async () => {
-    assert.equal(removeMost(), 'quorum-unreachable');
+  it('needs a majority of the current members, not of the remaining ones', async () => {
+    assert.equal(removeMajority(), 'quorum-unreachable');
     assert.equal(
-      removeMost(await nodesWithMutant('epoch-majority-of-next')),
+      removeMajority(await nodesWithMutant('epoch-majority-of-next')),
       undefined,
-      'the mutant is seen',
+      'the mutant is detected',
     );
   });
 
-  /** @returns how far two go while the third is away */
-  function pagesWithout(options: PumpedOptions = {}): number {
+  /** Returns the epoch that two nodes reach while the third is isolated. */
+  function epochWithoutThird(options: PumpedOptions = {}): number {
     const cluster = new TopologyCluster(options);
     cluster.allowGaps();
     cluster.isolate('n3');
@@ -121,17 +124,21 @@ describe('a minority that is cut off', () => {
     return cluster.node('n1').topology.epoch;
   }
 
-  it('is waited for before the next epoch', async () => {
-    assert.equal(pagesWithout(), 2);
-    assert.equal(pagesWithout(await nodesWithMutant('epoch-skips-adoption')), 4, 'the mutant is seen');
+  it('must adopt an epoch before the next one is proposed', async () => {
+    assert.equal(epochWithoutThird(), 2);
+    assert.equal(
+      epochWithoutThird(await nodesWithMutant('epoch-skips-adoption')),
+      4,
+      'the mutant is detected',
+    );
   });
 
-  it('that hears of an epoch two ahead takes no requests until it caught up', () => {
+  it('that learns it is two or more epochs behind refuses requests until it has caught up', () => {
     const cluster = new TopologyCluster();
     cluster.allowGaps();
     cluster.kill('n2');
     cluster.isolate('n3');
-    // By hand, and wrongly: n3 is well. It is how to get ahead of somebody by more than an epoch.
+    // A forced change is the only way to get more than one epoch ahead of a member, here n3.
     const forced = cluster.mustBegin('n1', { kind: 'force', gone: ['n2'] });
     assert.equal(forced.epoch, 1001);
     cluster.remove('n2');
@@ -139,7 +146,7 @@ describe('a minority that is cut off', () => {
     cluster.healAll();
     cluster.until(
       () => cluster.write('n3', 'key', 'value').error?.code === 'unavailable',
-      'n3 hears of it',
+      'n3 learns that it is behind',
       2000,
     );
     const refused = cluster.write('n3', 'key', 'value');
@@ -151,8 +158,8 @@ describe('a minority that is cut off', () => {
   });
 });
 
-describe('a majority that is lost for good', () => {
-  it('is given up by force, by one node, and those who are left go on', () => {
+describe('a majority that is permanently lost', () => {
+  it('can be removed only by force, after which the survivor continues', () => {
     const cluster = new TopologyCluster();
     cluster.allowGaps();
     const alive = cluster.answered(cluster.ask('n1', { kind: 'force', gone: ['n2', 'n3'] }));
@@ -160,8 +167,8 @@ describe('a majority that is lost for good', () => {
     cluster.mustWrite('n1', 'key', 'value');
     cluster.remove('n2');
     cluster.remove('n3');
-    const weak = cluster.answered(cluster.ask('n1', { kind: 'remove', ids: ['n2', 'n3'] }));
-    assert.deepEqual([weak.error?.code, weak.error?.outcome], ['quorum-unreachable', 'fail']);
+    const unforced = cluster.answered(cluster.ask('n1', { kind: 'remove', ids: ['n2', 'n3'] }));
+    assert.deepEqual([unforced.error?.code, unforced.error?.outcome], ['quorum-unreachable', 'fail']);
     assert.equal(cluster.mustBegin('n1', { kind: 'force', gone: ['n2', 'n3'] }).epoch, 1001);
     assert.ok(cluster.machine('n1').events.includes('topology-forced'));
     const steady = cluster.untilSteady();
@@ -173,11 +180,11 @@ describe('a majority that is lost for good', () => {
 });
 
 describe('votes', () => {
-  /** The type of the first message of a frame. */
+  /** Checks the type of the first message of a frame. */
   const isPromise = (frame: Uint8Array): boolean =>
     frame.includes(TOPOLOGY_PROMISE, 23) && frame[23] === TOPOLOGY_PROMISE;
 
-  /** @returns whether n2 promises while its disk has not stored the promise */
+  /** Returns true if n2 sends a promise before its disk has stored it. */
   function promisesEarly(options: PumpedOptions = {}): boolean {
     const cluster = new TopologyCluster(options);
     cluster.isolate('n3');
@@ -190,7 +197,7 @@ describe('votes', () => {
       cluster.machine('n2').storage.complete();
       cluster.pump();
     }
-    assert.ok(cluster.waiting('n2', 'n1').some(isPromise), 'once it is stored');
+    assert.ok(cluster.waiting('n2', 'n1').some(isPromise), 'the promise is sent once it is stored');
     return early;
   }
 
@@ -199,11 +206,11 @@ describe('votes', () => {
     assert.equal(
       promisesEarly(await nodesWithMutant('paxos-promise-unpersisted')),
       true,
-      'the mutant is seen',
+      'the mutant is detected',
     );
   });
 
-  it('are not given by a node that lost its disk, in decisions it may have voted in', () => {
+  it('are not cast by a node that lost its disk, for epochs in which it may have voted', () => {
     const cluster = new TopologyCluster();
     cluster.allowGaps();
     cluster.kill('n2');
@@ -213,13 +220,13 @@ describe('votes', () => {
     cluster.advance(5000, 20);
     const without = cluster.answered(cluster.ask('n1', heavier));
     assert.deepEqual([without.error?.code, without.error?.outcome], ['quorum-unreachable', 'fail']);
-    // It remembers that it forgot.
+    // The abstention survives a restart.
     cluster.kill('n2');
     cluster.restart('n2');
     cluster.advance(2000, 20);
     assert.equal(cluster.answered(cluster.ask('n1', heavier)).error?.code, 'quorum-unreachable');
     assert.deepEqual(cluster.epochs(), [1, 1, 1]);
-    // As soon as the others can, they go on by two epochs for it; then it votes as before.
+    // Once the others have a majority, they advance by two epochs, and then the node votes again.
     cluster.healAll();
     cluster.until(() => cluster.epochs().every((epoch) => epoch === 3), 'the epoch is renewed');
     cluster.advance(1000, 20);
@@ -231,7 +238,7 @@ describe('votes', () => {
     cluster.finish();
   });
 
-  it('are given by a node that lost its last writes: what it promised is safe from that', () => {
+  it('are still cast by a node that lost only unsynced writes, since its promises are synced', () => {
     const cluster = new TopologyCluster();
     cluster.isolate('n3');
     for (const id of ['n1', 'n2']) {
@@ -246,7 +253,7 @@ describe('votes', () => {
     cluster.finish();
   });
 
-  it('and epochs are stored so that a power loss does not take them, whatever rows are', () => {
+  it('and epochs are always synced, whatever the configured durability', () => {
     const cluster = new TopologyCluster({ durability: 'interval' });
     const synced: string[] = [];
     const { storage } = cluster.machine('n2');
@@ -264,7 +271,7 @@ describe('votes', () => {
     cluster.finish();
   });
 
-  it('are not given by a node whose notebook is damaged', () => {
+  it('are not cast by a node whose record of votes is damaged', () => {
     const cluster = new TopologyCluster();
     cluster.mustBegin('n1', heavier);
     cluster.untilSteady();

@@ -1,4 +1,4 @@
-/** The topology handler: how epochs are asked for, chosen, kept and put in force. */
+/** The topology handler: how epochs are requested, chosen, stored and adopted. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -9,7 +9,7 @@ import { TopologyCluster } from '../../support/topology-cluster.ts';
 const heavier = { kind: 'weight', id: 'n2', weight: 3 } as const;
 
 describe('a change', () => {
-  it('goes through its three epochs at all nodes, in far less than two seconds when there is nothing to copy', () => {
+  it('passes through its three epochs on all nodes within 500 ms if there is nothing to copy', () => {
     const cluster = new TopologyCluster();
     const begunAt = cluster.machine('n1').clock.monotonicMs;
     const topology = cluster.mustBegin('n1', heavier);
@@ -21,8 +21,8 @@ describe('a change', () => {
     assert.equal(steady.member('n2')?.weight, 3);
     cluster.advance(500);
     for (const { node } of cluster.machines.values()) {
-      const told = node.members().map(({ epoch, settledEpoch }) => [epoch, settledEpoch]);
-      assert.deepEqual(told, [
+      const epochs = node.members().map(({ epoch, settledEpoch }) => [epoch, settledEpoch]);
+      assert.deepEqual(epochs, [
         [4, 4],
         [4, 4],
         [4, 4],
@@ -33,7 +33,7 @@ describe('a change', () => {
     cluster.finish();
   });
 
-  it('that is so already is no error, and changes nothing; one that makes no sense is refused', () => {
+  it('succeeds without a new epoch if it is already in effect, and is refused if it is invalid', () => {
     const cluster = new TopologyCluster();
     const same = cluster.mustBegin('n1', { kind: 'weight', id: 'n2', weight: 1 });
     assert.equal(same.epoch, 1);
@@ -43,7 +43,7 @@ describe('a change', () => {
     cluster.finish();
   });
 
-  it('two at once: one begins, and whoever asked for the other is told of it', () => {
+  it('is refused, naming the other, if two are requested at once', () => {
     for (const [first, second] of [
       ['n1', 'n3'],
       ['n3', 'n2'],
@@ -66,7 +66,7 @@ describe('a change', () => {
     }
   });
 
-  it('the same one asked for at two nodes is begun once, and both are told so', () => {
+  it('that is requested at two nodes runs once, and both requests succeed', () => {
     const cluster = new TopologyCluster();
     const calls = [cluster.ask('n1', heavier), cluster.ask('n3', heavier)];
     for (const call of calls) assert.equal(cluster.answered(call).error, undefined);
@@ -74,7 +74,7 @@ describe('a change', () => {
     cluster.finish();
   });
 
-  it('waits in copy for a member that is away, can be cancelled then, and not later', () => {
+  it('waits in copy for a member that is down, and can be cancelled then but not after it completes', () => {
     const cluster = new TopologyCluster();
     cluster.kill('n3');
     assert.equal(cluster.mustBegin('n1', heavier).phase, 'copy');
@@ -82,7 +82,7 @@ describe('a change', () => {
     assert.deepEqual([cluster.node('n1').topology.epoch, cluster.node('n2').topology.epoch], [2, 2]);
     cluster.allowGaps();
     assert.equal(cluster.mustBegin('n2', { kind: 'cancel' }).epoch, 3);
-    // Another change waits for whoever is away.
+    // Another change needs the member that is down to confirm the epoch.
     const early = cluster.answered(cluster.ask('n2', heavier));
     assert.deepEqual([early.error?.code, early.error?.outcome], ['quorum-unreachable', 'fail']);
     assert.match(early.error!.message, /epoch 3, which is not confirmed for n3/);
@@ -95,7 +95,7 @@ describe('a change', () => {
     cluster.finish();
   });
 
-  it('of a newcomer that never comes is cancelled: the members are those of before', () => {
+  it('that adds a node which never starts can be cancelled, which restores the members', () => {
     const cluster = new TopologyCluster();
     const member = { ...pumpedMember('n4'), respPort: 1004 };
     const joining = cluster.mustBegin('n2', { kind: 'join', member });
@@ -109,13 +109,13 @@ describe('a change', () => {
   });
 });
 
-describe('members that come and go', () => {
-  it('a node alone takes in a second one, can give that up while it never came, and be alone again', () => {
+describe('joining and leaving', () => {
+  it('a sole member can cancel a join, then add a second node, and then leave', () => {
     const cluster = new TopologyCluster({ nodes: 1, replicas: 2 });
     cluster.mustWrite('n1', 'key', 'value');
     cluster.mustBegin('n1', { kind: 'join', member: pumpedMember('n2') });
     cluster.advance(500, 20);
-    // A newcomer has no vote, or nothing could be decided without it.
+    // A joining node has no vote, or the cancellation would need it.
     assert.equal(cluster.mustBegin('n1', { kind: 'cancel' }).has('n2'), false);
     cluster.add('n2', cluster.mustBegin('n1', { kind: 'join', member: pumpedMember('n2') }));
     const two = cluster.untilSteady();
@@ -130,7 +130,7 @@ describe('members that come and go', () => {
     cluster.finish();
   });
 
-  it('a newcomer is started with the epoch that names it, and takes part', () => {
+  it('a joining node starts with the epoch that names it, and then serves requests and votes', () => {
     const cluster = new TopologyCluster();
     const joining = cluster.mustBegin('n1', { kind: 'join', member: pumpedMember('n4') });
     cluster.add('n4', joining);
@@ -141,7 +141,7 @@ describe('members that come and go', () => {
     );
     cluster.mustWrite('n4', 'key', 'value');
     for (const id of cluster.ids) assert.equal(cluster.mustRead(id, 'key'), 'value');
-    // Its vote counts like any other.
+    // Its vote counts like that of any other member.
     cluster.isolate('n1');
     cluster.advance(2000, 20);
     assert.equal(cluster.mustBegin('n4', heavier).phase, 'copy');
@@ -150,11 +150,11 @@ describe('members that come and go', () => {
     cluster.finish();
   });
 
-  it('who leaves learns it, takes no requests and says so; a restart says it too', () => {
+  it('a node that has left logs that, refuses requests, and refuses to restart', () => {
     const cluster = new TopologyCluster({ nodes: 4 });
     cluster.mustBegin('n3', { kind: 'leave', id: 'n3' });
     cluster.until(() => !cluster.node('n3').topology.has('n3'), 'n3 has left');
-    cluster.until(() => !cluster.node('n1').topology.has('n3'), 'n1 knows it');
+    cluster.until(() => !cluster.node('n1').topology.has('n3'), 'n1 learns that n3 has left');
     assert.equal(cluster.machine('n3').events.filter((event) => event === 'left-cluster').length, 1);
     const write = cluster.write('n3', 'key', 'value');
     assert.deepEqual([write.error?.code, write.error?.outcome], ['unavailable', 'fail']);
@@ -169,18 +169,18 @@ describe('members that come and go', () => {
     cluster.finish();
   });
 
-  it('who leaves is told again when the first word of it is lost', () => {
+  it('a leaving node is sent the last epoch again if the first message is lost', () => {
     const cluster = new TopologyCluster({ nodes: 4 });
     const leave = cluster.ask('n1', { kind: 'leave', id: 'n4' });
     for (let steps = 0; cluster.node('n4').topology.phase !== 'switch'; steps++) {
-      assert.ok(steps < 5000, 'the last epoch but one');
+      assert.ok(steps < 5000, 'n4 reaches switch');
       if (!cluster.step()) cluster.advance(5);
     }
     for (const id of ['n1', 'n2', 'n3']) cluster.hold(id, 'n4');
     cluster.advance(200);
     for (const id of ['n1', 'n2', 'n3']) cluster.drop(id, 'n4');
     assert.ok(cluster.node('n4').topology.has('n4'));
-    // They wait for it a while before they hang up.
+    // The others wait briefly for it before they disconnect.
     assert.ok(cluster.node('n1').topology.has('n4'));
     cluster.releaseAll();
     cluster.advance(600);
@@ -192,23 +192,23 @@ describe('members that come and go', () => {
     cluster.finish();
   });
 
-  it('who leaves and is not reached holds nobody up for longer than two seconds', () => {
+  it('an unreachable leaving node delays the others by at most two seconds', () => {
     const cluster = new TopologyCluster({ nodes: 4 });
     cluster.mustBegin('n1', { kind: 'leave', id: 'n4' });
     const { groups } = cluster.node('n4');
     const hasHandedOver = (): boolean => groups.layout.topology.phase === 'switch' && groups.isSettled;
     for (let steps = 0; !hasHandedOver(); steps++) {
-      assert.ok(steps < 5000, 'the last epoch but one');
+      assert.ok(steps < 5000, 'n4 hands its groups over in switch');
       if (!cluster.step()) cluster.advance(5);
     }
     for (const id of ['n1', 'n2', 'n3']) cluster.hold(id, 'n4');
-    cluster.until(() => !cluster.node('n1').topology.has('n4'), 'they go on', 2500);
+    cluster.until(() => !cluster.node('n1').topology.has('n4'), 'the others continue', 2500);
     cluster.remove('n4');
     cluster.untilSteady();
     cluster.finish();
   });
 
-  it('a member that is gone for good is removed while it is away, and not while it answers', () => {
+  it('a member can be removed while it is down, but not while it is reachable', () => {
     const cluster = new TopologyCluster({ nodes: 4 });
     const alive = cluster.answered(cluster.ask('n1', { kind: 'remove', ids: ['n4'] }));
     assert.deepEqual([alive.error?.code, alive.error?.outcome], ['invalid', 'fail']);
@@ -222,7 +222,7 @@ describe('members that come and go', () => {
     cluster.finish();
   });
 
-  it('a member lost in the middle of a change is removed, and the change ends without it', () => {
+  it('a member that is lost during a change is removed, and the change completes without it', () => {
     const cluster = new TopologyCluster({ nodes: 4 });
     cluster.kill('n4');
     cluster.mustBegin('n1', heavier);
@@ -230,8 +230,8 @@ describe('members that come and go', () => {
     assert.equal(cluster.node('n1').topology.phase, 'copy');
     cluster.remove('n4');
     cluster.mustBegin('n3', { kind: 'remove', ids: ['n4'] });
-    // The change ends, and another takes what the lost one owned away.
-    cluster.until(() => cluster.untilSteady().departedReplicas.length === 0, 'nobody is named who is gone');
+    // The change completes, and a second one reassigns the lost member's partitions.
+    cluster.until(() => cluster.untilSteady().departedReplicas.length === 0, 'no departed replica is left');
     const steady = cluster.node('n1').topology;
     assert.equal(steady.member('n2')?.weight, 3);
     assert.deepEqual(
@@ -242,8 +242,8 @@ describe('members that come and go', () => {
   });
 });
 
-describe('what a node knows of epochs', () => {
-  it('is on its disk, and in force before it hears anybody', () => {
+describe('a node’s topology', () => {
+  it('is stored, and in effect after a restart before any peer replies', () => {
     const cluster = new TopologyCluster();
     cluster.mustBegin('n1', heavier);
     cluster.untilSteady();
@@ -263,7 +263,7 @@ describe('what a node knows of epochs', () => {
     cluster.finish();
   });
 
-  it('is caught up with before it serves, when its disk is behind', () => {
+  it('is fetched before the node serves requests, if its disk is behind', () => {
     const cluster = new TopologyCluster();
     cluster.mustBegin('n1', heavier);
     cluster.untilSteady();
@@ -274,8 +274,8 @@ describe('what a node knows of epochs', () => {
     cluster.hold('n2', 'n3');
     cluster.restart('n3');
     for (let steps = 0; cluster.node('n3').topology.epoch < 4; steps++) {
-      assert.ok(steps < 200, 'it catches up');
-      // Not even its start is over.
+      assert.ok(steps < 200, 'n3 catches up');
+      // The node has not finished starting.
       assert.equal(cluster.write('n3', 'key', 'value').error?.code, 'unavailable');
       for (const id of ['n1', 'n2']) if (cluster.waiting(id, 'n3').length > 0) cluster.deliver(id, 'n3');
       cluster.advance(5);
@@ -286,18 +286,18 @@ describe('what a node knows of epochs', () => {
     cluster.finish();
   });
 
-  it('that is damaged is asked of the others', () => {
+  it('is fetched from the peers if its record is damaged', () => {
     const cluster = new TopologyCluster();
     cluster.mustBegin('n1', heavier);
     cluster.untilSteady();
     cluster.kill('n3');
     cluster.allowGaps();
-    const note = cluster.machine('n3').storage.entries.get(topologyKey)!;
-    note[20]! ^= 1;
+    const record = cluster.machine('n3').storage.entries.get(topologyKey)!;
+    record[20]! ^= 1;
     cluster.isolate('n3');
     cluster.restart('n3');
     cluster.advance(5000, 20);
-    // Alone it has no epoch to go by that is not older than any disk.
+    // While it is isolated, it knows only the bootstrap epoch, which may be outdated.
     assert.ok(cluster.machine('n3').events.includes('topology-damaged'));
     assert.equal(cluster.write('n3', 'key', 'value').error?.code, 'unavailable');
     cluster.healAll();
@@ -307,7 +307,7 @@ describe('what a node knows of epochs', () => {
     cluster.finish();
   });
 
-  it('is not said before it is durable, and waits for a disk that is full', () => {
+  it('is not adopted or gossiped before it is durable', () => {
     const cluster = new TopologyCluster();
     cluster.machine('n3').storage.automatic = false;
     cluster.mustBegin('n1', heavier);

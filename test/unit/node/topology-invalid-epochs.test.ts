@@ -1,4 +1,4 @@
-/** Epochs that are told again, or make no sense, in clusters moved by hand. */
+/** Epochs that are announced again or are malformed, in a pumped cluster. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -12,8 +12,8 @@ import { TopologyCluster } from '../../support/topology-cluster.ts';
 
 const heavier = { kind: 'weight', id: 'n2', weight: 3 } as const;
 
-describe('an epoch that is told', () => {
-  /** n2 is told a topology of which only the epoch makes sense. @returns the resets it asked for */
+describe('an announced epoch', () => {
+  /** Sends n2 a topology of which only the epoch number is valid. Returns the connection resets that n2 requested. */
   function resetsAfter(epoch: number): readonly string[] {
     const cluster = new TopologyCluster();
     const value = encodeTopology(cluster.node('n1').topology).slice();
@@ -30,39 +30,39 @@ describe('an epoch that is told', () => {
     return resets;
   }
 
-  it('and is known already is not read', () => assert.deepEqual(resetsAfter(1), []));
+  it('is not decoded if it is already known', () => assert.deepEqual(resetsAfter(1), []));
 
-  it('and makes no sense changes nothing, and its teller starts over', () => {
+  it('is rejected if it is malformed, and its sender’s connection is reset', () => {
     assert.match(resetsAfter(2).join(), /not a topology|members/);
   });
 
-  it('is told by others, a little later, where whoever made it could not', () => {
+  it('is forwarded by other members to a node that its proposer cannot reach', () => {
     const cluster = new TopologyCluster({ nodes: 4 });
-    const tellers = new Set<string>();
+    const senders = new Set<string>();
     cluster.watch = (from, to, frame) => {
-      if (to === 'n4' && frame[FRAME_HEADER_BYTES] === TOPOLOGY_TOPOLOGY) tellers.add(from);
+      if (to === 'n4' && frame[FRAME_HEADER_BYTES] === TOPOLOGY_TOPOLOGY) senders.add(from);
     };
     cluster.cut('n1', 'n4');
     cluster.cut('n4', 'n1');
     cluster.mustBegin('n1', heavier);
-    cluster.until(() => cluster.node('n4').topology.epoch === 2, 'n4 is told', 1500);
-    assert.ok(!tellers.has('n1') && tellers.size > 0);
+    cluster.until(() => cluster.node('n4').topology.epoch === 2, 'n4 learns the epoch', 1500);
+    assert.ok(!senders.has('n1') && senders.size > 0);
     cluster.healAll();
     cluster.untilSteady();
     cluster.finish();
   });
 });
 
-it('an epoch that cannot be made is said to be so, and nobody ends of it', () => {
-  const last = (founding: Topology): Topology => {
-    const { phase, members, read, other, change } = begin(founding, heavier);
+it('a change that cannot reach its next epoch is logged as stalled, and the nodes keep serving', () => {
+  const last = (initial: Topology): Topology => {
+    const { phase, members, read, other, change } = begin(initial, heavier);
     return new Topology({ epoch: EPOCH_MAX, phase, members, read, other, change });
   };
   const cluster = new PumpedCluster({ topology: last });
   cluster.advance(5000, 20);
   assert.equal(cluster.node('n1').topology.epoch, EPOCH_MAX);
-  const said = cluster.machine('n1').events.filter((event) => event === 'topology-change-stalled');
-  assert.equal(said.length, 1);
+  const stalls = cluster.machine('n1').events.filter((event) => event === 'topology-change-stalled');
+  assert.equal(stalls.length, 1);
   cluster.mustWrite('n1', 'key', 'text');
   assert.equal(cluster.mustRead('n2', 'key'), 'text');
   cluster.finish();

@@ -1,21 +1,21 @@
-/** Changes that cannot end well any more, in clusters moved by hand: they go back the way they came. */
+/** Changes that can no longer complete are rolled back phase by phase. */
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import type { TopologyPhase } from '../../../src/topology/topology.ts';
 import { PumpedCluster, pumpedMember } from '../../support/pumped-cluster.ts';
 
-/** Asks n1 for a change and plays on until n1 is in a phase of it. */
+/** Advances until n1 is in `phase`. */
 function until(cluster: PumpedCluster, phase: TopologyPhase): void {
   for (let passed = 0; cluster.node('n1').topology.phase !== phase; passed += 5) {
-    assert.ok(passed < 20_000, `n1 comes to phase ${phase}`);
+    assert.ok(passed < 20_000, `n1 reaches phase ${phase}`);
     cluster.advance(5);
   }
 }
 
-describe('all who were to own the data are lost', () => {
+describe('if all new owners are lost', () => {
   for (const phase of ['copy', 'switch'] as const) {
-    test(`in phase ${phase}: the one who was leaving stays, with everything`, () => {
+    test(`in phase ${phase}, the leaving node stays, with all its data`, () => {
       const cluster = new PumpedCluster({ nodes: 3 });
       const keys = Array.from({ length: 30 }, (_, i) => `key-${i}`);
       for (const key of keys) cluster.mustWrite('n2', key, `of ${key}`);
@@ -43,13 +43,13 @@ describe('all who were to own the data are lost', () => {
   }
 });
 
-test('a newcomer that never comes is waited for before anything is moved, and given up by force too', () => {
+test('a join whose node never starts stays in enrol, and a forced removal cancels it', () => {
   const cluster = new PumpedCluster({ nodes: 3 });
   const join = cluster.call<never>('join');
   cluster.node('n1').changeTopology({ kind: 'join', member: pumpedMember('n4') }, join.done);
   cluster.advance(4000);
   const { phase, epoch } = cluster.node('n1').topology;
-  assert.deepEqual([phase, epoch], ['enrol', 2], 'the newcomer is waited for');
+  assert.deepEqual([phase, epoch], ['enrol', 2], 'the change waits for the joining node');
   const force = cluster.call<never>('force');
   cluster.node('n1').changeTopology({ kind: 'force', gone: ['n4'] }, force.done);
   until(cluster, 'steady');

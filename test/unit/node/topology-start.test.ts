@@ -1,10 +1,10 @@
-/** Nodes that learn while they start what became of the cluster, in clusters moved by hand. */
+/** Nodes that learn of later epochs while they are starting. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { TopologyCluster } from '../../support/topology-cluster.ts';
 
-/** A cluster of four that goes on without n4, which was ended. */
+/** Returns a cluster of four in which n4 was killed and then removed. */
 function withoutLast(): TopologyCluster {
   const cluster = new TopologyCluster({ nodes: 4 });
   cluster.kill('n4');
@@ -15,20 +15,20 @@ function withoutLast(): TopologyCluster {
   return cluster;
 }
 
-describe('a start', () => {
+describe('a starting node', () => {
   for (const afterMs of [0, 500, 900]) {
-    it(`of a node that is told after ${afterMs} ms that it is no member ends with an error that says so`, () => {
+    it(`fails with an explanation if it learns after ${afterMs} ms that it is not a member`, () => {
       const cluster = withoutLast();
       cluster.restart('n4');
       const { node, started } = cluster.machine('n4');
       cluster.advance(afterMs, 20);
-      assert.equal(started!.isDone, false, 'it waits for the others, who do not talk to it');
+      assert.equal(started!.isDone, false, 'it waits for its former peers, which ignore it');
       node.learnTopology(cluster.node('n1').topology);
       cluster.advance(20);
       assert.deepEqual([started!.isDone, started!.error?.code], [true, 'unavailable']);
       assert.match(started!.error!.message, /no longer a cluster member/);
       assert.equal(cluster.write('n4', 'key', 'value').error?.code, 'unavailable');
-      // Whatever it waited for besides changes nothing any more.
+      // The node stays unavailable after its other startup waits have timed out.
       cluster.advance(4000, 20);
       assert.equal(cluster.write('n4', 'key', 'value').error?.code, 'unavailable');
       cluster.mustWrite('n1', 'key', 'value');
@@ -37,7 +37,7 @@ describe('a start', () => {
     });
   }
 
-  it('of a node that is told a later epoch in which it is a member ends well', () => {
+  it('completes its start if it learns a later epoch in which it is a member', () => {
     const cluster = new TopologyCluster({ nodes: 4 });
     cluster.kill('n4');
     cluster.advance(3000, 20);

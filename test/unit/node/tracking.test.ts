@@ -1,6 +1,6 @@
 /**
- * Tracking in a cluster moved by hand: whoever keeps what it read is told when it is old, whichever replica it came from and
- * whatever became of the others.
+ * Client-side caching in a pumped cluster: a client that caches a value is sent an invalidation when it becomes stale,
+ * whichever replica served it and whatever faults occur.
  */
 
 import assert from 'node:assert/strict';
@@ -11,11 +11,11 @@ import { PumpedCache } from '../../support/caching-clients.ts';
 import { nodesWithMutant } from '../../support/mutant-nodes.ts';
 import { PumpedCluster, type PumpedOptions, pumpedMember, textBody } from '../../support/pumped-cluster.ts';
 
-/** One replica answers a read, and one a write: it may lag. */
-const quick: PumpedOptions = { policy: 'PA/EL' };
+/** R=1 and W=1, so the replica that serves a read may lag. */
+const weak: PumpedOptions = { policy: 'PA/EL' };
 
 function cacheAt(cluster: PumpedCluster, id: string, prefixes?: readonly string[]): PumpedCache {
-  // Nodes that have just started may answer more than before, and say so.
+  // Nodes that have just started become ready for more reads, which invalidates all caches.
   if (cluster.machine(id).clock.monotonicMs < 3000) cluster.advance(2000, 50);
   const cache = new PumpedCache(cluster, id, prefixes);
   cluster.pump();
@@ -24,29 +24,34 @@ function cacheAt(cluster: PumpedCluster, id: string, prefixes?: readonly string[
   return cache;
 }
 
-function keep(cluster: PumpedCluster, cache: PumpedCache, key: string, text: string | undefined): void {
+function readAndCache(
+  cluster: PumpedCluster,
+  cache: PumpedCache,
+  key: string,
+  text: string | undefined,
+): void {
   cache.get(key);
   cluster.pump();
   assert.deepEqual([cache.entries.has(key), cache.entries.get(key)], [true, text]);
 }
 
 describe('tracking', () => {
-  it('tells who read a key of its next change through any node, once', () => {
+  it('invalidates a key once for each client that read it, whichever node changes it', () => {
     const cluster = new PumpedCluster();
     const caches = cluster.ids.map((id) => cacheAt(cluster, id));
-    const stranger = cacheAt(cluster, 'n1');
+    const idleCache = cacheAt(cluster, 'n1');
     for (const [at, id] of cluster.ids.entries()) {
-      for (const cache of caches) keep(cluster, cache, 'k', at === 0 ? undefined : `v${at - 1}`);
+      for (const cache of caches) readAndCache(cluster, cache, 'k', at === 0 ? undefined : `v${at - 1}`);
       cluster.mustWrite(id, 'k', `v${at}`);
       for (const cache of caches) assert.deepEqual(cache.invalidations.splice(0), ['k']);
       cluster.advance(20);
       for (const cache of caches) assert.deepEqual(cache.invalidations, []);
     }
-    assert.deepEqual(stranger.invalidations, []);
+    assert.deepEqual(idleCache.invalidations, []);
     cluster.finish();
   });
 
-  it('says nothing between nodes where nobody keeps anything, or does not any more', () => {
+  it('sends no messages between nodes while no client tracks keys', () => {
     const cluster = new PumpedCluster();
     const messages = (): readonly string[] => {
       cluster.trace = [];
@@ -64,71 +69,71 @@ describe('tracking', () => {
     cluster.finish();
   });
 
-  for (const bug of [undefined, 'only-coordinator-invalidates', 'missed-invalidations-lost']) {
-    const unless = bug === undefined ? '' : `, unless ${bug}`;
+  for (const mutant of [undefined, 'only-coordinator-invalidates', 'missed-invalidations-lost']) {
+    const unless = mutant === undefined ? '' : `, unless ${mutant}`;
 
-    it(`tells of a change that a replica learns late, after it was read there${unless}`, async () => {
-      const cluster = new PumpedCluster({ ...quick, nodes: 4, ...(await nodesWithMutant(bug)) });
+    it(`invalidates a key whose change reaches the serving replica late${unless}`, async () => {
+      const cluster = new PumpedCluster({ ...weak, nodes: 4, ...(await nodesWithMutant(mutant)) });
       const key = cluster.keyNotAt('n1');
       cluster.mustWrite('n1', key, 'old');
       const cache = cacheAt(cluster, 'n1');
       cluster.trace = [];
-      keep(cluster, cache, key, 'old');
-      const asked = cluster.trace[0]!.slice(3, 5);
-      const writer = cluster.ids.find((id) => id !== 'n1' && id !== asked)!;
+      readAndCache(cluster, cache, key, 'old');
+      const servingReplica = cluster.trace[0]!.slice(3, 5);
+      const writer = cluster.ids.find((id) => id !== 'n1' && id !== servingReplica)!;
       const late = (text: string, meanwhile: () => void): void => {
-        cluster.hold(writer, asked);
+        cluster.hold(writer, servingReplica);
         cluster.mustWrite(writer, key, text);
-        keep(cluster, cache, key, 'old');
+        readAndCache(cluster, cache, key, 'old');
         cache.invalidations.length = 0;
         meanwhile();
         cluster.releaseAll();
         cluster.pump();
       };
       late('new', () => {});
-      assert.deepEqual(cache.invalidations, bug === 'only-coordinator-invalidates' ? [] : [key]);
-      if (bug !== 'only-coordinator-invalidates') {
+      assert.deepEqual(cache.invalidations, mutant === 'only-coordinator-invalidates' ? [] : [key]);
+      if (mutant !== 'only-coordinator-invalidates') {
         cluster.mustWrite(writer, key, 'old');
-        // It learns it while it can tell nobody.
-        late('newer', () => cluster.cut(asked, 'n1'));
+        // The replica receives the change while it cannot reach n1.
+        late('newer', () => cluster.cut(servingReplica, 'n1'));
         assert.deepEqual(cache.invalidations, []);
         cluster.healAll();
         cluster.pump();
-        assert.deepEqual(cache.invalidations, bug === undefined ? ['*'] : []);
+        assert.deepEqual(cache.invalidations, mutant === undefined ? ['*'] : []);
       }
       cluster.finish();
     });
   }
 
-  for (const bug of [undefined, 'no-invalidation-on-return']) {
-    it(`tells to drop what a stand-in answered for a replica that was starting${bug ? `, unless ${bug}` : ''}`, async () => {
+  for (const mutant of [undefined, 'no-invalidation-on-return']) {
+    it(`invalidates a value that a fallback node served for a starting replica${mutant ? `, unless ${mutant}` : ''}`, async () => {
       const cluster = new PumpedCluster({
         policy: { r: 1, w: 1, strict: false, leaderless: true },
         nodes: 4,
         replicas: 1,
-        ...(await nodesWithMutant(bug)),
+        ...(await nodesWithMutant(mutant)),
       });
       const key = cluster.keyOf('n2');
       cluster.mustWrite('n1', key, 'v');
       const cache = cacheAt(cluster, 'n1');
-      // It is reached, and waits a second for the word of the other one.
+      // n2 is reachable, but its disk check waits a second for n3.
       cluster.kill('n3');
       cluster.kill('n2');
       cluster.restart('n2');
       cluster.advance(200, 50);
-      keep(cluster, cache, key, undefined);
+      readAndCache(cluster, cache, key, undefined);
       cluster.advance(2000, 50);
       assert.equal(cluster.mustRead('n1', key), 'v');
-      assert.equal(cache.entries.has(key), bug !== undefined);
+      assert.equal(cache.entries.has(key), mutant !== undefined);
       cluster.finish();
     });
   }
 
-  it('tells to drop everything after a flush, a lost peer, and another epoch', () => {
+  it('invalidates all keys after a flush, a lost or restarted peer, and a new epoch', () => {
     const cluster = new PumpedCluster();
     const cache = cacheAt(cluster, 'n1');
     const drops = (act: () => void): void => {
-      keep(cluster, cache, 'k', undefined);
+      readAndCache(cluster, cache, 'k', undefined);
       act();
       cluster.pump();
       assert.equal(cache.entries.size, 0);
@@ -145,14 +150,14 @@ describe('tracking', () => {
     });
   });
 
-  it('tells when a value expires that was read, by key and by prefix', () => {
+  it('invalidates a cached value when it expires, by key and by prefix', () => {
     const cluster = new PumpedCluster();
     const [cache, all] = [cacheAt(cluster, 'n1'), cacheAt(cluster, 'n1', [''])];
     const expireAt = cluster.machine('n1').clock.wallMs + 1000;
     const call = cluster.call('write');
     cluster.node('n2').write('k', { ...textBody('x'), expireAt }, {}, call.done as never);
     cluster.advance(20);
-    for (const each of [cache, all]) keep(cluster, each, 'k', 'x');
+    for (const each of [cache, all]) readAndCache(cluster, each, 'k', 'x');
     cluster.advance(900);
     assert.deepEqual([cache.entries.size, all.entries.size], [1, 1]);
     cluster.advance(250);
@@ -160,12 +165,12 @@ describe('tracking', () => {
     cluster.finish();
   });
 
-  it('makes room by telling of the oldest keys', () => {
+  it('invalidates the oldest keys when its table is full', () => {
     const cluster = new PumpedCluster();
     const cache = cacheAt(cluster, 'n1');
     const { tracking } = cluster.node('n1');
     tracking.keysMax = 10;
-    for (let at = 0; at < 30; at++) keep(cluster, cache, `k${at}`, undefined);
+    for (let at = 0; at < 30; at++) readAndCache(cluster, cache, `k${at}`, undefined);
     assert.deepEqual(
       cache.invalidations.splice(0),
       Array.from({ length: 20 }, (_, at) => `k${at}`),
@@ -177,21 +182,21 @@ describe('tracking', () => {
 });
 
 const keys = Array.from({ length: 12 }, (_, at) => `key${at}`);
-const everywhere = { policy: { r: 3, w: 3, strict: false } };
+const allReplicas = { policy: { r: 3, w: 3, strict: false } };
 
 /**
- * Clients read and write through nodes whose pipes stall and break, and one of which dies now and then. When all is over each
- * cache is held against the store.
+ * Clients read and write while connections stall and break, and one node crashes repeatedly. Afterwards, each cache is
+ * compared with the store.
  */
-async function torment(seed: number, bug?: string): Promise<{ kept: number; wrong: string[] }> {
+async function runWithFaults(seed: number, mutant?: string): Promise<{ cached: number; stale: string[] }> {
   const random = new Prng(seed);
-  const cluster = new PumpedCluster({ ...quick, nodes: 4, ...(await nodesWithMutant(bug)) });
+  const cluster = new PumpedCluster({ ...weak, nodes: 4, ...(await nodesWithMutant(mutant)) });
   const cachesAt = (id: string): PumpedCache[] => {
     return [new PumpedCache(cluster, id), new PumpedCache(cluster, id, ['key'])];
   };
   let caches = cluster.ids.flatMap(cachesAt);
   cluster.pump();
-  // Where trouble is short nobody is taken for dead, and nothing is dropped for that.
+  // With short faults, no node is declared down, so no cache is cleared for that reason.
   const isMild = seed % 2 === 0;
   let isDead = false;
   const kill = (): void => {
@@ -226,37 +231,37 @@ async function torment(seed: number, bug?: string): Promise<{ kept: number; wron
   cluster.releaseAll();
   cluster.healAll();
   cluster.advance(3000, 50);
-  // Once more, so that something is kept: from replicas that may lag still.
+  // Read once more, so that values are cached, from replicas that may still lag.
   for (const cache of caches) for (const key of keys) cache.get(key);
   cluster.advance(3000, 50);
-  const wrong: string[] = [];
-  let kept = 0;
+  const stale: string[] = [];
+  let cached = 0;
   for (const key of keys) {
-    const value = cluster.mustRead('n1', key, everywhere);
+    const value = cluster.mustRead('n1', key, allReplicas);
     for (const cache of caches) {
       if (!cache.entries.has(key)) continue;
-      kept++;
+      cached++;
       if (cache.entries.get(key) !== value)
-        wrong.push(`${key} at ${cache.at}: ${cache.entries.get(key)}, not ${value}`);
+        stale.push(`${key} at ${cache.at}: ${cache.entries.get(key)}, not ${value}`);
     }
   }
-  return { kept, wrong };
+  return { cached, stale };
 }
 
-describe('caches at rest', () => {
-  it('hold what the store holds, whatever happened', async () => {
+describe('client caches', () => {
+  it('agree with the store after random faults', async () => {
     for (let seed = 1; seed <= 16; seed++) {
-      const { kept, wrong } = await torment(seed);
-      assert.deepEqual(wrong, [], `seed ${seed}`);
-      assert.ok(kept > 60, `${kept} values are kept`);
+      const { cached, stale } = await runWithFaults(seed);
+      assert.deepEqual(stale, [], `seed ${seed}`);
+      assert.ok(cached > 60, `${cached} values are cached`);
     }
   });
 
-  it('do not where a replica that learns late says nothing', async () => {
+  it('keep stale values under mutant only-coordinator-invalidates', async () => {
     // About one seed in thirty shows it. Which ones depends on how many random numbers the nodes draw.
     for (let seed = 65; seed < 365; seed++) {
-      if ((await torment(seed, 'only-coordinator-invalidates')).wrong.length > 0) return;
+      if ((await runWithFaults(seed, 'only-coordinator-invalidates')).stale.length > 0) return;
     }
-    assert.fail('the bug was not noticed');
+    assert.fail('the mutant was not detected');
   });
 });

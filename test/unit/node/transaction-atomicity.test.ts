@@ -23,7 +23,7 @@ describe('a transaction at the hint quota', () => {
     { title: 'is stored entirely if its first row fits', values: [medium, medium, small], isStored: true },
     { title: 'is not stored at all if its first row does not fit', values: [large, small], isStored: false },
   ];
-  // With three nodes, the fallback node that coordinates also asks the other one.
+  // With three nodes, the fallback node that coordinates also uses the other one.
   for (const nodes of [2, 3]) {
     for (const { title, values, isStored } of cases) {
       it(`${title}, with ${nodes} nodes`, () => {
@@ -41,7 +41,7 @@ describe('a transaction at the hint quota', () => {
     }
   }
 
-  it('is the last that exceeds it', () => {
+  it('may exceed it, but the next one is refused', () => {
     const cluster = newCluster({ ...oneCopy, nodes: 2, limits: { hintBytesMax: 300 } });
     const tag = `{${cluster.keyOf('n2')}}`;
     cluster.kill('n2');
@@ -105,7 +105,7 @@ describe('a transaction on keys with different write quorums', () => {
     assert.match(client.askAndWait('MULTI', `SET most${tag} 1`, `GET all${tag}`, 'EXEC'), /OK/);
   });
 
-  it('is acknowledged only when the largest is reached', () => {
+  it('is acknowledged only when the largest quorum is reached', () => {
     const cluster = newCluster({ rules: [{ prefix: 'all', policy: { r: 1, w: 3, strict: false } }] });
     elect(cluster, 'n1', 't');
     const client = new PumpedClient(cluster, 'n1');
@@ -151,7 +151,7 @@ describe('a transaction that writes a key whose timestamp is too far ahead', () 
     ],
   };
   for (const [name, commands] of Object.entries(transactions)) {
-    it(`fails as a whole: ${name}`, () => {
+    it(`fails without writing any key: ${name}`, () => {
       const cluster = newCluster({});
       const rowKey = rowKeyOf('{t}future');
       const event = {

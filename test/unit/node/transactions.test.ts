@@ -1,4 +1,4 @@
-/** Programs on keys of one slot, in a cluster moved by hand: whole or not at all, and in order. */
+/** Transactions on keys of one slot, in a pumped cluster: they are atomic and ordered. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -16,7 +16,7 @@ function numberAt(view: KeysView, key: string): number {
   return Number(byteString(view.get(key)?.value ?? bytesOf('0')));
 }
 
-/** Takes one from the first key and gives it to the second: their sum stays as it is. */
+/** Moves one unit from the first key to the second, so their sum stays constant. */
 const move: TransactionFunction = {
   keysOf: (args) => args.slice(0, 2).map((arg) => byteString(arg)),
   run(view, args): string {
@@ -28,7 +28,7 @@ const move: TransactionFunction = {
   },
 };
 
-/** Adds up keys that nobody named. */
+/** Adds up undeclared keys. */
 const total: TransactionFunction = {
   keysOf: () => [],
   run(view, [tag, count]): string {
@@ -39,7 +39,7 @@ const total: TransactionFunction = {
 };
 const runs = { total: 0 };
 
-/** Follows a key to the one it names, which nobody was told of. */
+/** Reads the undeclared key that the value of its first key names. */
 const follow: TransactionFunction = {
   keysOf: () => [],
   run(view, args): string {
@@ -49,8 +49,8 @@ const follow: TransactionFunction = {
   },
 };
 
-/** Goes on after it met a key of which nothing was heard yet, as scripts do to find out which others they need. */
-const insist: TransactionFunction = {
+/** Continues after it finds a key that is not loaded, as scripts do to discover which other keys they need. */
+const readPastMissing: TransactionFunction = {
   keysOf: () => [],
   run(view, args): string {
     let unknown: unknown;
@@ -84,7 +84,7 @@ const updates = new Map<string, UpdateFunction | TransactionFunction>([
   ['move', move],
   ['follow', follow],
   ['total', total],
-  ['insist', insist],
+  ['insist', readPastMissing],
   ['store-hash', storeHash],
 ]);
 
@@ -95,9 +95,9 @@ function withCluster(run: (cluster: PumpedCluster, a: string, b: string) => void
   cluster.finish();
 }
 
-describe('a program', () => {
-  it('that goes on where a key is not there yet does not take it for empty', () => {
-    // A read of three copies takes its time, wherever it is begun.
+describe('a transaction', () => {
+  it('that continues past a key that is not loaded does not treat it as empty', () => {
+    // With R=3, no read completes synchronously at any node.
     const cluster = new PumpedCluster({ updates, policy: { r: 3, w: 1, strict: false } });
     const tag = `{${cluster.keyOf('n1')}}`;
     const keys = [`${tag}a`, `${tag}b`];
@@ -123,7 +123,7 @@ describe('a program', () => {
       assert.deepEqual([cluster.mustRead('n3', a), cluster.mustRead('n2', b)], ['1', '4']);
     }));
 
-  it('shares a round with updates of the same keys, in the order in which they came', () =>
+  it('shares a batch with updates of the same keys, in order of arrival', () =>
     withCluster((cluster, a, b) => {
       const calls = [
         cluster.update('n1', a, 'incr'),
@@ -138,7 +138,7 @@ describe('a program', () => {
       );
     }));
 
-  it('is stored whole by each replica, or not at all, however large it is', () => {
+  it('reaches each replica in one frame, however large it is', () => {
     const limits = { pairBytesMax: 2 ** 21 };
     const fill: TransactionFunction = {
       keysOf: () => keys,
@@ -158,12 +158,12 @@ describe('a program', () => {
     const call = cluster.update('n1', keys[0]!, 'fill');
     cluster.advance(20);
     assert.equal(call.error, undefined);
-    assert.equal(frames.length, 2, `one frame to each: ${frames}`);
+    assert.equal(frames.length, 2, `one frame to each follower: ${frames}`);
     for (const id of ids) for (const key of keys) assert.notEqual(cluster.stored(id, key), undefined);
     cluster.finish();
   });
 
-  it('leaves nothing behind if it fails, and the others of its round go on', () =>
+  it('writes nothing if it fails, and does not affect the others of its batch', () =>
     withCluster((cluster, a, b) => {
       const failed = cluster.update('n1', a, 'move', [a, b, 'and more']);
       const sum = cluster.update('n1', a, 'incr');
@@ -173,7 +173,7 @@ describe('a program', () => {
       assert.deepEqual([sum.reply, cluster.mustRead('n2', b)], [1, undefined]);
     }));
 
-  it('may look at keys that nobody named', () =>
+  it('may read undeclared keys', () =>
     withCluster((cluster, a, b) => {
       cluster.mustWrite('n1', a, b);
       cluster.mustWrite('n1', b, 'found');
@@ -182,7 +182,7 @@ describe('a program', () => {
       assert.equal(call.reply, 'found');
     }));
 
-  it('goes on at once where its node need ask nobody, however many keys it looks at', () => {
+  it('runs only once if its reads are local, however many undeclared keys it reads', () => {
     const cluster = new PumpedCluster({ updates, policy: 'PA/EL' });
     const tag = `{${cluster.keyOf('n1')}}`;
     cluster.mustWrite('n1', `${tag}7`, '7');
@@ -194,7 +194,7 @@ describe('a program', () => {
     cluster.finish();
   });
 
-  it('fails with its quorum, and the next one is served', () =>
+  it('fails without a quorum, and the next one succeeds', () =>
     withCluster((cluster, a, b) => {
       cluster.isolate('n1');
       const lost = cluster.update('n1', a, 'move', [a, b]);

@@ -1,4 +1,7 @@
-/** When a replica takes a string and a collection under one key for a conflict. Cuts of the network are in `merge-rules.test.ts`. */
+/**
+ * When a replica reports a string and a collection under one key as a type conflict. `merge-rules.test.ts` has more
+ * cases with network partitions.
+ */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -16,7 +19,7 @@ function begin(policy: PumpedOptions['policy'] = 'PA/EL') {
   const write = (id: string, ...commands: string[]): void => {
     const { client } = fakeServer(cluster.node(id));
     for (const command of commands) {
-      const answer = client.send(command.split(' ').map((word) => (word === 'k' ? key : word)));
+      const answer = client.send(command.split(' ').map((arg) => (arg === 'k' ? key : arg)));
       cluster.advance(100);
       assert.equal(answer.pending, false, command);
     }
@@ -25,15 +28,15 @@ function begin(policy: PumpedOptions['policy'] = 'PA/EL') {
   return { cluster, write, conflicts };
 }
 
-describe('a conflict of types', () => {
-  it('is not a key that has one type after the other', () => {
+describe('a type conflict', () => {
+  it('is not reported for a key that changes its type sequentially', () => {
     const { cluster, write, conflicts } = begin();
     write('n1', 'SADD k a', 'SET k 1', 'DEL k', 'HSET k a 1', 'PEXPIRE k 50', 'RPUSH k a', 'SET k 2');
     cluster.advance(5000, 100);
     assert.deepEqual(conflicts(), [0, 0, 0]);
   });
 
-  it('nor a collection that was deleted and made anew while a replica was away', () => {
+  it('is not reported for a collection that was deleted and recreated while a replica was isolated', () => {
     const { cluster, write, conflicts } = begin();
     write('n1', 'SADD k a');
     cluster.isolate('n3');
@@ -45,7 +48,7 @@ describe('a conflict of types', () => {
     assert.deepEqual(conflicts(), [0, 0, 0]);
   });
 
-  it('nor a string that overtakes the collection that it replaces', () => {
+  it('is not reported for a string that overtakes the collection that it replaces', () => {
     const { cluster, write, conflicts } = begin('PA/EC');
     write('n1', 'SADD k a');
     cluster.hold('n1', 'n3');
@@ -56,14 +59,14 @@ describe('a conflict of types', () => {
     assert.deepEqual(conflicts(), [0, 0, 0]);
   });
 
-  it('nor a string that is written beside a collection under policy siblings', () => {
+  it('is not reported for a string that becomes a sibling of a collection', () => {
     const { cluster, write, conflicts } = begin({ r: 2, w: 2, strict: false, conflicts: 'siblings' });
     write('n1', 'SADD k a', 'SET k 1');
     cluster.advance(5000, 100);
     assert.deepEqual(conflicts(), [0, 0, 0]);
   });
 
-  it('nor anything under a linearizable policy, though a replica was away', () => {
+  it('is not reported under a linearizable policy, although a replica was down', () => {
     const { cluster, write, conflicts } = begin('PC/EC');
     write('n1', 'SADD k a');
     cluster.kill('n3');
@@ -75,7 +78,7 @@ describe('a conflict of types', () => {
     assert.deepEqual(conflicts(), [0, 0, 0]);
   });
 
-  it('is assumed where a collection was deleted and a string set while a replica was away: it gets the same two rows', () => {
+  it('is falsely reported by a replica that missed the delete between a collection and a string', () => {
     const { cluster, write, conflicts } = begin();
     write('n1', 'SADD k a');
     cluster.isolate('n3');
@@ -87,7 +90,7 @@ describe('a conflict of types', () => {
     assert.deepEqual(conflicts(), [0, 0, 1]);
   });
 
-  it('is found where a collection gives way to a string that comes late', () => {
+  it('is reported when a collection loses to a string that arrives late', () => {
     const { cluster, write, conflicts } = begin();
     cluster.isolate('n1');
     cluster.advance(500, 100);

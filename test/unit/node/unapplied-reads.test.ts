@@ -1,4 +1,4 @@
-/** An update is acknowledged before the followers have applied it. Reads that ask only them must still see it. */
+/** An update is acknowledged before the followers have applied it. Reads that use only followers must still see it. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -133,7 +133,7 @@ describe('an acknowledged update that the followers have not applied', () => {
     cluster.finish();
   });
 
-  it('is not missed under R=1 W=2 of two replicas', () => {
+  it('is not missed under R=1 W=2 with two replicas', () => {
     const cluster = new PumpedCluster({ nodes: 2, policy: { r: 1, w: 2, strict: false } });
     cluster.mustWrite('n1', 'k', 'old');
     cluster.advance(50);

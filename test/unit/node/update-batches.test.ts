@@ -1,6 +1,6 @@
 /**
- * The rounds of updates of one key, in a cluster moved by hand: what a queue of all sorts of policies comes to, and
- * the default expiry that each update of a round meets.
+ * Update batches of one key, in a pumped cluster: queues with mixed policies, rows with future timestamps, and the
+ * default TTL that each update of a batch gets.
  */
 
 import assert from 'node:assert/strict';
@@ -15,11 +15,11 @@ import { replyOf } from '../../support/pumped-faults.ts';
 import { OPERATIONS as UPDATES } from '../../support/scripts.ts';
 import type { UpdateFunction } from '../../support/update-functions.ts';
 
-const lasting: Policy = { r: 2, w: 2, strict: false };
-const expiring: Policy = { ...lasting, ttlMs: 5000 };
+const noTtl: Policy = { r: 2, w: 2, strict: false };
+const expiring: Policy = { ...noTtl, ttlMs: 5000 };
 
-describe('rounds of updates', () => {
-  test('a long queue of updates that alternate between policies is answered, each with its reply', () => {
+describe('update batches', () => {
+  test('give each update its reply in a long queue whose policies alternate', () => {
     const cluster = new PumpedCluster({ nodes: 1, updates: UPDATES, storageAutomatic: false });
     const key = cluster.keyOf('n1');
     const first = cluster.update('n1', key, 'incr', ['1'], { policy: { r: 1, w: 1, strict: false } });
@@ -41,7 +41,7 @@ describe('rounds of updates', () => {
   });
 });
 
-test('updates of rounds that are being written count as requests under way', () => {
+test('updates whose batches are being stored count as requests in flight', () => {
   const limits = { requestsMax: 100 };
   const cluster = new PumpedCluster({ updates: UPDATES, storageAutomatic: false, limits });
   const calls = [];
@@ -62,8 +62,8 @@ test('updates of rounds that are being written count as requests under way', () 
   cluster.finish();
 });
 
-describe('a row from the future', () => {
-  test('an update that would be older than it is refused, not acknowledged and never seen', (t) => {
+describe('a row with a future timestamp', () => {
+  test('makes an update that would be older than it fail', (t) => {
     const strict: Policy = { r: 2, w: 2, strict: true };
     const cluster = new PumpedCluster({ policy: strict, updates: UPDATES });
     const key = cluster.keyOf('n3');
@@ -71,30 +71,30 @@ describe('a row from the future', () => {
     cluster.advance(1000, 100);
     cluster.mustWrite('n1', key, '5');
     for (const { clock } of cluster.machines.values()) clock.wallMs -= 3_600_000;
-    // A new disk: its hybrid clock knows nothing of the hour.
+    // With a new disk, its hybrid clock has not seen the future timestamp.
     cluster.kill('n3');
     cluster.machine('n3').storage.entries.clear();
     // A raised offset would end the refusals.
     t.mock.method(TimestampOffset.prototype, 'raise', () => false);
     cluster.restart('n3');
     cluster.advance(3000, 100);
-    for (const policy of [strict, lasting]) {
+    for (const policy of [strict, noTtl]) {
       const sum = cluster.update('n3', key, 'incr', ['1'], { policy });
       const kept = cluster.update('n3', key, 'set', ['x', 'N', '0'], { policy });
       cluster.advance(1500, 100);
       assert.deepEqual([sum.error?.code, sum.error?.outcome], ['clock-offset', 'fail']);
-      // What writes nothing is told the same where it saw what was not written.
+      // An update that writes nothing gets the same error if it saw the failed write.
       assert.ok(kept.error?.code === 'clock-offset' || kept.reply === null);
     }
-    const look = cluster.update('n3', key, 'set', ['x', 'N', '0'], { policy: lasting });
+    const noWrite = cluster.update('n3', key, 'set', ['x', 'N', '0'], { policy: noTtl });
     cluster.advance(1500, 100);
-    assert.deepEqual([look.error, look.reply], [undefined, null]);
+    assert.deepEqual([noWrite.error, noWrite.reply], [undefined, null]);
     cluster.finish();
   });
 });
 
-describe('siblings from the future', () => {
-  test('a strict plain write that would be older than they are is refused, where this node has siblings too', (t) => {
+describe('siblings with future timestamps', () => {
+  test('make an older strict last-write-wins write fail, at a node that holds other siblings', (t) => {
     const siblings: Policy = { r: 2, w: 2, strict: true, conflicts: 'siblings' };
     const plain: Policy = { ...siblings, conflicts: 'last-write-wins' };
     const cluster = new PumpedCluster({ policy: siblings });
@@ -117,22 +117,22 @@ describe('siblings from the future', () => {
   });
 });
 
-describe('the default expiry of a policy', () => {
+describe('the default TTL of a policy', () => {
   function with5s(run: (cluster: PumpedCluster, wallMs: number) => void): void {
     const cluster = new PumpedCluster({ updates: UPDATES, policy: expiring });
     run(cluster, cluster.machine('n1').clock.wallMs);
     cluster.finish();
   }
 
-  /** Updates in one round; their replies. */
-  function round(
+  /** Runs updates in one batch, and returns their replies. */
+  function runBatch(
     cluster: PumpedCluster,
     key: string,
     ...updates: [name: string, ...args: string[]][]
   ): unknown[] {
     const calls = updates.map(([name, ...args]) => cluster.update('n1', key, name, args));
     cluster.pump();
-    // The rows are stored at a tick. The wall clocks stand still.
+    // The rows are stored on a tick. The wall clocks do not advance.
     for (const { node } of cluster.machines.values()) node.tick();
     cluster.pump();
     for (const { error } of calls) assert.equal(error, undefined);
@@ -140,31 +140,31 @@ describe('the default expiry of a policy', () => {
   }
 
   for (const options of ['X', 'G', 'XG']) {
-    test(`SET with ${options} over a value with an expiry writes a new value, which gets the default`, () =>
+    test(`applies when SET with ${options} overwrites a value that has an expiry`, () =>
       with5s((cluster, wallMs) => {
         const key = cluster.keyOf('n1');
         cluster.mustWrite('n1', key, 'old');
-        round(cluster, key, ['set', 'new', options, '0']);
+        runBatch(cluster, key, ['set', 'new', options, '0']);
         assert.equal(cluster.mustRead('n2', key), 'new');
         assert.equal(rowExpireAt(cluster.stored('n1', key)!), wallMs + 5000);
       }));
   }
-  test('PERSIST and GETEX PERSIST take it away, APPEND and KEEPTTL leave what is', () =>
+  test('is removed by PERSIST and GETEX PERSIST, and not changed by APPEND or KEEPTTL', () =>
     with5s((cluster, wallMs) => {
       const key = cluster.keyOf('n1');
       cluster.mustWrite('n1', key, 'old');
-      round(cluster, key, ['append', 'er']);
+      runBatch(cluster, key, ['append', 'er']);
       assert.equal(rowExpireAt(cluster.stored('n1', key)!), wallMs + 5000);
-      assert.deepEqual(round(cluster, key, ['persist']), [1]);
+      assert.deepEqual(runBatch(cluster, key, ['persist']), [1]);
       assert.equal(rowExpireAt(cluster.stored('n1', key)!), 0);
-      round(cluster, key, ['append', 'est']);
-      round(cluster, key, ['set', 'kept', 'K', '0']);
+      runBatch(cluster, key, ['append', 'est']);
+      runBatch(cluster, key, ['set', 'kept', 'K', '0']);
       assert.equal(rowExpireAt(cluster.stored('n1', key)!), 0);
       cluster.mustWrite('n1', key, 'again');
-      round(cluster, key, ['getex', '0']);
+      runBatch(cluster, key, ['getex', '0']);
       assert.equal(rowExpireAt(cluster.stored('n1', key)!), 0);
     }));
-  test('a value made anew within a round gets it, and the rest of the round sees it', () =>
+  test('applies to a key that is created within a batch, and later updates of the batch see it', () =>
     with5s((cluster, wallMs) => {
       const [key, other, third] = [0, 1, 2].map((i) => `${cluster.keyOf('n1')}${i}`) as [
         string,
@@ -172,12 +172,12 @@ describe('the default expiry of a policy', () => {
         string,
       ];
       cluster.mustWrite('n1', key, 'old');
-      round(cluster, key, ['del'], ['set', 'new', 'N', '0']);
+      runBatch(cluster, key, ['del'], ['set', 'new', 'N', '0']);
       assert.equal(rowExpireAt(cluster.stored('n1', key)!), wallMs + 5000);
-      assert.deepEqual(round(cluster, other, ['set', 'a', 'N', '0'], ['persist']), [1, 1]);
+      assert.deepEqual(runBatch(cluster, other, ['set', 'a', 'N', '0'], ['persist']), [1, 1]);
       assert.equal(rowExpireAt(cluster.stored('n1', other)!), 0);
       const at = String(wallMs + 100_000);
-      assert.deepEqual(round(cluster, third, ['set', 'a', 'N', '0'], ['expire', at, 'NX']), [1, 0]);
+      assert.deepEqual(runBatch(cluster, third, ['set', 'a', 'N', '0'], ['expire', at, 'NX']), [1, 0]);
       assert.equal(rowExpireAt(cluster.stored('n1', third)!), wallMs + 5000);
     }));
 });
@@ -187,7 +187,7 @@ describe('a transaction on keys of which some are linearizable', () => {
   const two: TransactionFunction = {
     keysOf: (args) => args.slice(0, 1).map((arg) => byteString(arg)),
     run: (view, args) => {
-      // The second key is not among those it is known to touch, as in a script.
+      // The second key is undeclared, as in a script.
       for (const arg of args) view.put(byteString(arg), { kind: 1, value: arg, expireAt: 0 }, true);
       return 1;
     },
@@ -203,11 +203,11 @@ describe('a transaction on keys of which some are linearizable', () => {
     cluster.finish();
   });
 
-  test('is refused beside siblings, whichever comes first, also where that shows only when it runs', () => {
+  test('is refused if the others have siblings, in either order, even if the key is undeclared', () => {
     const updates = new Map<string, UpdateFunction | TransactionFunction>([...UPDATES, ['two', two]]);
     const cluster = new PumpedCluster({
       updates,
-      policy: { ...lasting, conflicts: 'siblings' },
+      policy: { ...noTtl, conflicts: 'siblings' },
       rules: [{ prefix: '{t}lock', policy: strict }],
     });
     for (const keys of [
@@ -225,10 +225,10 @@ describe('a transaction on keys of which some are linearizable', () => {
     cluster.finish();
   });
 
-  test('runs as it began, though a policy is set while it waits', () => {
+  test('keeps its policies if a policy is set while it waits', () => {
     const both: TransactionFunction = { ...two, keysOf: (args) => args.map((arg) => byteString(arg)) };
     const updates = new Map<string, UpdateFunction | TransactionFunction>([...UPDATES, ['both', both]]);
-    const cluster = new PumpedCluster({ updates, policy: lasting });
+    const cluster = new PumpedCluster({ updates, policy: noTtl });
     const tag = `{${cluster.keyOf('n1')}}`;
     const [first, second] = [`${tag}a`, `${tag}b`];
     // n1 becomes the leader. A request that is returned to its origin gets the new policy.

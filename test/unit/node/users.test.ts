@@ -1,6 +1,6 @@
 /**
- * Users on several nodes: known by all, kept, and of two changes made at the same time the one that takes a right away is
- * not lost, whichever was later.
+ * ACL users on several nodes: they are replicated and stored, and of two concurrent changes, one that revokes a
+ * permission is never lost.
  */
 
 import assert from 'node:assert/strict';
@@ -20,7 +20,7 @@ import { PumpedCluster } from '../../support/pumped-cluster.ts';
 const ids = ['n1', 'n2', 'n3'];
 const table = new CommandTable(COMMANDS, HANDLERS, new Map());
 
-function bookAt(cluster: PumpedCluster, id: string): UserRegistry {
+function registryAt(cluster: PumpedCluster, id: string): UserRegistry {
   return new UserRegistry({ node: cluster.node(id), table, server: new FakeServerContext() });
 }
 
@@ -31,7 +31,7 @@ function set(
   ...rules: readonly string[]
 ): PolicyChange {
   let answer: PolicyChange | undefined;
-  bookAt(cluster, id).set(name, rules, (error, change) => {
+  registryAt(cluster, id).set(name, rules, (error, change) => {
     assert.equal(error, undefined);
     answer = change;
   });
@@ -39,24 +39,24 @@ function set(
   return answer!;
 }
 
-function mayGive(cluster: PumpedCluster, id: string, name: ByteString, line: string): boolean | undefined {
-  const account = bookAt(cluster, id).find(name);
+function mayRun(cluster: PumpedCluster, id: string, name: ByteString, line: string): boolean | undefined {
+  const account = registryAt(cluster, id).find(name);
   if (account === undefined) return undefined;
-  const [asked] = accessRequestsOf(table, line.split(' ').map(bytesOf));
-  return account.permissions?.denialOf(asked!) === undefined;
+  const [request] = accessRequestsOf(table, line.split(' ').map(bytesOf));
+  return account.permissions?.denialOf(request!) === undefined;
 }
 
-function everywhere(
+function assertOnAllNodes(
   cluster: PumpedCluster,
   name: ByteString,
   line: string,
   expected: boolean | undefined,
 ): void {
-  for (const id of ids) assert.equal(mayGive(cluster, id, name, line), expected, `${id}: ${line}`);
+  for (const id of ids) assert.equal(mayRun(cluster, id, name, line), expected, `${id}: ${line}`);
 }
 
-/** Both sides of a cut change a user, one after the other, and are joined again. */
-function changeApart(first: () => void, second: () => void, cluster: PumpedCluster): void {
+/** Runs two changes of a user, one after the other, on the two sides of a network partition, and then heals it. */
+function changeConcurrently(first: () => void, second: () => void, cluster: PumpedCluster): void {
   cluster.isolate('n3');
   cluster.advance(2000, 100);
   first();
@@ -67,73 +67,73 @@ function changeApart(first: () => void, second: () => void, cluster: PumpedClust
 }
 
 describe('users of a cluster', () => {
-  test('are known to all at once, told of who was missed, and kept', () => {
+  test('are replicated at once, report the members that were missed, and survive restarts', () => {
     const cluster = new PumpedCluster();
     assert.deepEqual(set(cluster, 'n2', 'bob', 'on', '+get', '~a*').missed, []);
-    everywhere(cluster, 'bob', 'GET a1', true);
-    everywhere(cluster, 'bob', 'GET b1', false);
+    assertOnAllNodes(cluster, 'bob', 'GET a1', true);
+    assertOnAllNodes(cluster, 'bob', 'GET b1', false);
     cluster.isolate('n3');
     cluster.advance(2000, 100);
     assert.deepEqual(set(cluster, 'n1', 'bob', '-get').missed, ['n3']);
-    assert.equal(mayGive(cluster, 'n3', 'bob', 'GET a1'), true);
+    assert.equal(mayRun(cluster, 'n3', 'bob', 'GET a1'), true);
     cluster.healAll();
     cluster.advance(5000, 100);
-    everywhere(cluster, 'bob', 'GET a1', false);
+    assertOnAllNodes(cluster, 'bob', 'GET a1', false);
     for (const id of ids) cluster.kill(id);
     for (const id of ids) cluster.restart(id);
     cluster.advance(100, 100);
-    everywhere(cluster, 'bob', 'GET a1', false);
-    everywhere(cluster, 'bob', 'PING', false);
+    assertOnAllNodes(cluster, 'bob', 'GET a1', false);
+    assertOnAllNodes(cluster, 'bob', 'PING', false);
     cluster.finish();
   });
 
-  test('lose a right that was taken, whatever was granted at the same time, and get it back by the next word', () => {
-    for (const isTakenLast of [false, true]) {
+  test('lose a revoked permission despite a concurrent grant, and regain it by a later grant', () => {
+    for (const isRevokedLast of [false, true]) {
       const cluster = new PumpedCluster();
       set(cluster, 'n1', 'bob', 'on', '+get', '+set', '~*');
-      const take = (): void => void set(cluster, 'n1', 'bob', '-set');
+      const revoke = (): void => void set(cluster, 'n1', 'bob', '-set');
       const grant = (): void => void set(cluster, 'n3', 'bob', '+del', '+set');
-      changeApart(isTakenLast ? grant : take, isTakenLast ? take : grant, cluster);
-      everywhere(cluster, 'bob', 'SET a 1', false);
-      everywhere(cluster, 'bob', 'GET a', true);
+      changeConcurrently(isRevokedLast ? grant : revoke, isRevokedLast ? revoke : grant, cluster);
+      assertOnAllNodes(cluster, 'bob', 'SET a 1', false);
+      assertOnAllNodes(cluster, 'bob', 'GET a', true);
       set(cluster, 'n2', 'bob', '+set', '+del');
-      everywhere(cluster, 'bob', 'SET a 1', true);
-      everywhere(cluster, 'bob', 'DEL a', true);
+      assertOnAllNodes(cluster, 'bob', 'SET a 1', true);
+      assertOnAllNodes(cluster, 'bob', 'DEL a', true);
       cluster.finish();
     }
   });
 
-  test('would get it back by a later grant, were that to win', async () => {
+  test('keep a revoked permission under mutant later-change-of-user-wins', async () => {
     const cluster = new PumpedCluster(await nodesWithMutant('later-change-of-user-wins'));
     set(cluster, 'n1', 'bob', 'on', '+get', '+set', '~*');
-    const take = (): void => void set(cluster, 'n1', 'bob', '-set');
+    const revoke = (): void => void set(cluster, 'n1', 'bob', '-set');
     const grant = (): void => void set(cluster, 'n3', 'bob', '+del', '+set');
-    changeApart(take, grant, cluster);
-    everywhere(cluster, 'bob', 'SET a 1', true);
+    changeConcurrently(revoke, grant, cluster);
+    assertOnAllNodes(cluster, 'bob', 'SET a 1', true);
     cluster.finish();
   });
 
-  test('stay deleted, whatever was granted at the same time', () => {
+  test('stay deleted despite a concurrent grant', () => {
     for (const isDeletedLast of [false, true]) {
       const cluster = new PumpedCluster();
       set(cluster, 'n1', 'bob', 'on', '+get');
       const drop = (): void => {
-        bookAt(cluster, 'n1').delete(['bob'], () => {});
+        registryAt(cluster, 'n1').delete(['bob'], () => {});
         cluster.pump();
       };
       const grant = (): void => void set(cluster, 'n3', 'bob', '+@all');
-      changeApart(isDeletedLast ? grant : drop, isDeletedLast ? drop : grant, cluster);
-      everywhere(cluster, 'bob', 'GET a', undefined);
+      changeConcurrently(isDeletedLast ? grant : drop, isDeletedLast ? drop : grant, cluster);
+      assertOnAllNodes(cluster, 'bob', 'GET a', undefined);
       set(cluster, 'n2', 'bob', '+get', '~*');
-      everywhere(cluster, 'bob', 'GET a', true);
-      everywhere(cluster, 'bob', 'SET a 1', false);
+      assertOnAllNodes(cluster, 'bob', 'GET a', true);
+      assertOnAllNodes(cluster, 'bob', 'SET a 1', false);
       cluster.finish();
     }
   });
 
-  for (const bug of [undefined, 'stale-permissions-served']) {
-    test(`are known to a node that comes back before it serves anybody${bug === undefined ? '' : ', which a bug shows'}`, async () => {
-      const cluster = new PumpedCluster(await nodesWithMutant(bug));
+  for (const mutant of [undefined, 'stale-permissions-served']) {
+    test(`${mutant === undefined ? 'are' : `mutant ${mutant}: are not`} up to date on a restarted node before it serves clients`, async () => {
+      const cluster = new PumpedCluster(await nodesWithMutant(mutant));
       set(cluster, 'n1', 'bob', 'on', '+get', '~*');
       cluster.kill('n3');
       cluster.advance(6000, 100);
@@ -142,13 +142,13 @@ describe('users of a cluster', () => {
       cluster.restart('n3');
       let known: boolean | undefined;
       cluster.node('n3').syncPolicies(() => {
-        known = mayGive(cluster, 'n3', 'bob', 'GET a');
+        known = mayRun(cluster, 'n3', 'bob', 'GET a');
       });
       cluster.pump();
-      assert.equal(mayGive(cluster, 'n3', 'bob', 'GET a'), true, 'as it was on its disk');
+      assert.equal(mayRun(cluster, 'n3', 'bob', 'GET a'), true, 'the stored permissions are stale');
       cluster.releaseAll();
       cluster.advance(1500, 20);
-      assert.equal(known, bug !== undefined);
+      assert.equal(known, mutant !== undefined);
       for (const id of ['n1', 'n2']) cluster.kill(id);
       cluster.kill('n3');
       cluster.restart('n3');
@@ -157,12 +157,12 @@ describe('users of a cluster', () => {
         isDone = true;
       });
       cluster.advance(1500, 100);
-      assert.equal(isDone, true, 'alone it goes by what it knows');
+      assert.equal(isDone, true, 'an isolated node uses its stored users');
       cluster.finish();
     });
   }
 
-  test('may be thousands, and leave no room taken when they are gone', () => {
+  test('may number thousands, and their tombstones are bounded', () => {
     const cluster = new PumpedCluster();
     set(cluster, 'n1', 'bob', 'on');
     const [content] = versionsOf(cluster.node('n1').metadata.get('+user bob'));
@@ -172,7 +172,7 @@ describe('users of a cluster', () => {
         const changes = new Map(names.map((name) => [name, () => version]));
         cluster.node('n1').updateMetadataVersions(changes, (error) => assert.equal(error, undefined));
         cluster.pump();
-        assert.equal(bookAt(cluster, 'n3').all().length, version === content ? 1502 : 2);
+        assert.equal(registryAt(cluster, 'n3').all().length, version === content ? 1502 : 2);
       }
     }
     assert.equal(cluster.node('n3').metadata.size, 1001);

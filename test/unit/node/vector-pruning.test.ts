@@ -1,4 +1,4 @@
-/** Keys that outlive many disks: their version vectors stay short, and nothing is lost by that. */
+/** Keys that outlive many disks: pruning keeps their version vectors short, and loses no value. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -12,7 +12,7 @@ import { nodesWithMutant } from '../../support/mutant-nodes.ts';
 import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
 import { elect } from '../../support/pumped-logs.ts';
 
-/** Sets fields of a hash, and replies which there are. */
+/** Sets fields of a hash, and returns the names of all its fields. */
 const set: TransactionFunction = {
   keysOf: ([key]) => [byteString(key!)],
   run(view, [key, ...names]) {
@@ -23,7 +23,7 @@ const set: TransactionFunction = {
   },
 };
 
-class Aging extends PumpedCluster {
+class DiskChurnCluster extends PumpedCluster {
   readonly key = this.keyOf('n1');
 
   constructor(options: PumpedOptions) {
@@ -40,7 +40,7 @@ class Aging extends PumpedCluster {
     return call.reply;
   }
 
-  /** The coordinator of the key gets an empty disk, and so is another actor. */
+  /** Gives the key's leader an empty disk, and so a new actor. */
   replaceDisk(): void {
     this.kill('n1');
     this.machine('n1').storage.entries.clear();
@@ -49,7 +49,7 @@ class Aging extends PumpedCluster {
     elect(this, 'n1', this.key);
   }
 
-  /** Of all rows of the key, at any node. */
+  /** The longest vector among the key's rows on all nodes. */
   get longestVector(): number {
     const rows = this.ids.flatMap((id) => [...this.machine(id).storage.entries]);
     const own = rows.filter(([key, row]) => key.startsWith(rowKeyOf(this.key)) && !isTombstone(row));
@@ -57,15 +57,15 @@ class Aging extends PumpedCluster {
   }
 }
 
-describe('version vectors of a key whose coordinator loses one disk after the other', () => {
+describe('version vectors of a key whose leader repeatedly loses its disk', () => {
   const parts = { headBytes: 10, partBytes: 2000, standbyBytes: 10_000 };
-  for (const [what, options] of [
+  for (const [kind, options] of [
     ['a hash', {}],
     ['a hash in parts', { limits: { parts } }],
     ['a linearizable hash', { policy: 'PC/EC' }],
   ] as const) {
-    it(`stay short in ${what}, and its oldest field stays`, () => {
-      const cluster = new Aging(options);
+    it(`stay short in ${kind}, which keeps its oldest field`, () => {
+      const cluster = new DiskChurnCluster(options);
       cluster.set('n1', 'oldest');
       let longest = 0;
       for (let disk = 0; disk < 16; disk++) {
@@ -77,12 +77,15 @@ describe('version vectors of a key whose coordinator loses one disk after the ot
     });
   }
 
-  it('stay short under policy siblings, and a context from before replaces nothing newer', () => {
-    const cluster = new Aging({ policy: { r: 2, w: 2, strict: false, conflicts: 'siblings' } });
+  it('stay short under the siblings policy, and an old context replaces no newer value', () => {
+    const cluster = new DiskChurnCluster({ policy: { r: 2, w: 2, strict: false, conflicts: 'siblings' } });
     const read = () => {
       let found: { context: Uint8Array; values: string[] } | undefined;
-      cluster.node('n2').readVersions(cluster.key, {}, (_, told) => {
-        found = { context: told!.context, values: told!.versions.map(({ value }) => byteString(value)) };
+      cluster.node('n2').readVersions(cluster.key, {}, (_, versions) => {
+        found = {
+          context: versions!.context,
+          values: versions!.versions.map(({ value }) => byteString(value)),
+        };
       });
       cluster.pump();
       return found!;
@@ -98,9 +101,9 @@ describe('version vectors of a key whose coordinator loses one disk after the ot
     assert.ok(cluster.longestVector <= 8, `${cluster.longestVector} entries`);
   });
 
-  it('do not cover what the other side of a cut writes meanwhile', async () => {
-    const fieldsAfterCut = (options: PumpedOptions) => {
-      const cluster = new Aging({ policy: 'PA/EL', ...options });
+  it('do not cover a concurrent write on the other side of a network partition when they are pruned', async () => {
+    const fieldsAfterPartition = (options: PumpedOptions) => {
+      const cluster = new DiskChurnCluster({ policy: 'PA/EL', ...options });
       for (let disk = 0; disk < 8; disk++) {
         cluster.set('n1', 'busy');
         cluster.replaceDisk();
@@ -119,7 +122,7 @@ describe('version vectors of a key whose coordinator loses one disk after the ot
       cluster.advance(6000, 20);
       return cluster.set('n1');
     };
-    assert.equal(fieldsAfterCut({}), 'beyond busy');
-    assert.equal(fieldsAfterCut(await nodesWithMutant('vector-pruned-early')), 'busy');
+    assert.equal(fieldsAfterPartition({}), 'beyond busy');
+    assert.equal(fieldsAfterPartition(await nodesWithMutant('vector-pruned-early')), 'busy');
   });
 });

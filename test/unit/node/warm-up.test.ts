@@ -46,10 +46,10 @@ function start(moreLimits: Partial<NodeLimits> = {}) {
     assert.equal(replyOf(cluster, call), size);
     return leaderOf(cluster, key) === 'n1';
   };
-  const restart = (whileAway: () => void = () => {}): void => {
+  const restart = (whileDown: () => void = () => {}): void => {
     cluster.kill('n1');
     reachesFirst('n3');
-    whileAway();
+    whileDown();
     cluster.restart('n1');
   };
   const untilFirstLeads = (): number =>
@@ -152,7 +152,7 @@ describe('the warm-up of a restarted node', () => {
     assert.ok(reachesFirst('n3'));
   });
 
-  it('lasts until it has indexed a collection that became large while it was away', () => {
+  it('lasts until it has indexed a collection that became large while it was down', () => {
     const { cluster, reachesFirst, restart, untilFirstLeads } = start();
     restart(() => {
       for (let i = 0; i < 10; i++) reachesFirst('n3', 50);

@@ -1,4 +1,4 @@
-/** Updates of a group that has no majority: they wait for one, and then fail or use plain quorum rounds. */
+/** Updates of a group that has no majority: they wait for one, and then fail or fall back to leaderless quorums. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -120,9 +120,9 @@ describe('an update without a majority', () => {
   it('does not wait if it is read-only', () => {
     const { cluster, key } = begin();
     killFollowers(cluster);
-    const look = cluster.update('n4', key, 'get', [], { isReadOnly: true });
+    const get = cluster.update('n4', key, 'get', [], { isReadOnly: true });
     cluster.pump();
-    assert.equal(look.reply, '1');
+    assert.equal(get.reply, '1');
     cluster.finish();
   });
 
@@ -141,7 +141,7 @@ describe('an update without a majority', () => {
     ['before', 'ok'],
     ['after', 'unknown'],
   ] as const) {
-    it(`never uses fallback nodes if it is in doubt, and is ${outcome} if a majority returns ${when} its deadline`, () => {
+    it(`never falls back if a leader may have received it, and is ${outcome} if a majority returns ${when} its deadline`, () => {
       const { cluster, key, increment, fallbacks } = begin();
       cluster.hold('n2', 'n4');
       const call = increment('n4');

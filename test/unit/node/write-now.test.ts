@@ -1,4 +1,7 @@
-/** The short path of writes: what it takes, and that nobody can tell it from the long one. */
+/**
+ * The synchronous fast path of writes: which writes take it, and that clients cannot distinguish it from the general
+ * path.
+ */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -12,7 +15,7 @@ import { OPERATIONS } from '../../support/scripts.ts';
 
 const stored = { acknowledgements: 1, settled: true };
 
-/** A cluster whose engines wait for nothing. */
+/** Returns a cluster whose storage completes writes synchronously. */
 function instant(options: PumpedOptions = {}): PumpedCluster {
   const cluster = new PumpedCluster({ nodes: 1, ...options });
   for (const { storage } of cluster.machines.values()) storage.storeAtOnce();
@@ -23,8 +26,8 @@ function writeNow(cluster: PumpedCluster, key: string, text: string, options = R
   return cluster.node('n1').writeNow(key, textBody(text), options);
 }
 
-describe('a write for which one node decides', () => {
-  it('is stored and read before the turn ends, without a flight', () => {
+describe('a write on a single node', () => {
+  it('is stored and readable within its event-loop iteration, without a request in flight', () => {
     const cluster = instant();
     cluster.advance(20);
     assert.deepEqual(writeNow(cluster, 'k', 'v'), stored);
@@ -35,14 +38,14 @@ describe('a write for which one node decides', () => {
     cluster.finish();
   });
 
-  it('gets the expiry of its policy', () => {
+  it('gets the default TTL of its policy', () => {
     const cluster = instant({ policy: { r: 1, w: 1, strict: false, ttlMs: 5000 } });
     assert.deepEqual(writeNow(cluster, 'k', 'v'), stored);
     assert.equal(rowExpireAt(cluster.stored('n1', 'k')!), cluster.machine('n1').clock.wallMs + 5000);
     cluster.finish();
   });
 
-  it('is above a flush, and above what a batch still holds of the key', () => {
+  it('does not overtake a pending flush, write or update of its key', () => {
     const cluster = instant();
     writeNow(cluster, 'k', 'before');
     const flush = cluster.flush('n1');
@@ -63,7 +66,7 @@ describe('a write for which one node decides', () => {
     cluster.finish();
   });
 
-  it('is left to the long path where more is to be asked, kept or said', () => {
+  it('takes the general path for siblings, strict policies, several nodes, size limits and draining', () => {
     const siblings = instant({ policy: { r: 1, w: 1, strict: false, conflicts: 'siblings' } });
     const strict = instant({ policy: 'PC/EC' });
     const two = instant({ nodes: 2 });
@@ -88,7 +91,7 @@ describe('a write for which one node decides', () => {
   });
 });
 
-/** A client of one node, and what it was answered. */
+/** A client of one node, and its replies. */
 interface Side {
   readonly cluster: PumpedCluster;
   readonly client: FakeClient;
@@ -99,12 +102,12 @@ function sideOf(cluster: PumpedCluster): Side {
   return { cluster, client: fakeServer(cluster.node('n1')).client, answers: [] };
 }
 
-it('random commands are answered alike by the short path and the long one', () => {
+it('random commands get the same replies from the fast path and the general path', () => {
   const updates = OPERATIONS;
   for (let seed = 1; seed <= 20; seed++) {
     const prng = new Prng(seed);
-    const short = sideOf(instant({ updates }));
-    const long = sideOf(new PumpedCluster({ nodes: 1, updates }));
+    const fast = sideOf(instant({ updates }));
+    const general = sideOf(new PumpedCluster({ nodes: 1, updates }));
     const commands = new RandomCommands(prng);
     const sent: string[] = [];
     for (let i = 0; i < 300; i++) {
@@ -112,20 +115,20 @@ it('random commands are answered alike by the short path and the long one', () =
       sent.push(args.join(' '));
       const ends = prng.chance(0.3);
       const passes = prng.chance(0.05);
-      for (const { cluster, client, answers } of [short, long]) {
+      for (const { cluster, client, answers } of [fast, general]) {
         answers.push(client.send(args));
         if (ends) cluster.pump();
         if (passes) cluster.advance(50);
       }
     }
-    for (const { cluster } of [short, long]) cluster.pump();
-    for (const [i, answer] of short.answers.entries()) {
-      const [is, was] = [answer, long.answers[i]!].map(
+    for (const { cluster } of [fast, general]) cluster.pump();
+    for (const [i, answer] of fast.answers.entries()) {
+      const [actual, expected] = [answer, general.answers[i]!].map(
         ({ reply, pending }) => `${pending} ${showReply(reply)}`,
       );
-      assert.equal(is, was, `seed ${seed}: ${sent.slice(0, i + 1).join('\n')}`);
+      assert.equal(actual, expected, `seed ${seed}: ${sent.slice(0, i + 1).join('\n')}`);
     }
-    assert.ok(short.cluster.machine('n1').storage.commits > long.cluster.machine('n1').storage.commits);
-    for (const { cluster } of [short, long]) cluster.finish();
+    assert.ok(fast.cluster.machine('n1').storage.commits > general.cluster.machine('n1').storage.commits);
+    for (const { cluster } of [fast, general]) cluster.finish();
   }
 });
