@@ -1,4 +1,7 @@
-/** Blocks come back as they were, in the way that Node.js does not document and in the one that it does; and one that this Node.js cannot unpack is no damage. */
+/**
+ * Block compression through the undocumented stream internals of Node.js, and through its documented API. A codec that
+ * this Node.js lacks is not reported as corruption.
+ */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -10,25 +13,25 @@ import { type Compression, decodeValueBlock } from '../../../src/engine/value-lo
 const blocks = [5000, 1, 16_384, 300_000].map((length) =>
   Uint8Array.from({ length }, (_, i) => (i % 100 < 50 ? 7 : (i * i) >>> 5)),
 );
-// One that cannot be packed.
+// An incompressible block.
 blocks.push(Uint8Array.from({ length: 20_000 }, (_, i) => Math.imul(i + 1, 0x9e3779b1) >>> 13));
 
-function comeBack(compression: Compression): void {
+function assertRoundTrips(compression: Compression): void {
   for (const block of blocks) {
     const payload = compression.compress(block);
     assert.deepEqual(decodeValueBlock({ payload, number: block.length }, compression), block);
-    const part = payload.subarray(0, payload.length >> 1);
-    assert.equal(decodeValueBlock({ payload: part, number: block.length }, compression), undefined);
+    const truncated = payload.subarray(0, payload.length >> 1);
+    assert.equal(decodeValueBlock({ payload: truncated, number: block.length }, compression), undefined);
     for (const number of [block.length - 1, block.length + 1]) {
       if (number > 0) assert.equal(decodeValueBlock({ payload, number }, compression), undefined);
     }
-    const other = payload.slice();
-    other.fill(0x55, 1, 12);
-    assert.equal(decodeValueBlock({ payload: other, number: block.length }, compression), undefined);
+    const corrupted = payload.slice();
+    corrupted.fill(0x55, 1, 12);
+    assert.equal(decodeValueBlock({ payload: corrupted, number: block.length }, compression), undefined);
   }
 }
 
-test('blocks come back as they were, and damaged ones not at all, with one stream for all', () => {
+test('blocks round-trip through reused streams, and corrupted blocks are rejected', () => {
   const streams = { pack: 0, unpack: 0 };
   const compression = blockCompressionWith(
     () => {
@@ -46,15 +49,15 @@ test('blocks come back as they were, and damaged ones not at all, with one strea
     assert.deepEqual(compression.compress(blocks[0]!), payload);
     assert.deepEqual(decodeValueBlock({ payload, number: 5000 }, compression), blocks[0]);
   }
-  // One for the sample.
+  // One stream of each kind is for the self-test.
   assert.deepEqual(streams, { pack: 2, unpack: 2 });
-  comeBack(compression);
+  assertRoundTrips(compression);
 });
 
-test('the same if streams are not as we know them', () => {
-  const strange = [{}, { _handle: { writeSync: () => {} }, _writeState: Uint32Array.of(1, 0) }];
-  for (const stream of strange) {
-    comeBack(
+test('blocks round-trip if the internals of the streams are not as expected', () => {
+  const unknownStreams = [{}, { _handle: { writeSync: () => {} }, _writeState: Uint32Array.of(1, 0) }];
+  for (const stream of unknownStreams) {
+    assertRoundTrips(
       blockCompressionWith(
         () => stream,
         () => stream,
@@ -63,7 +66,7 @@ test('the same if streams are not as we know them', () => {
   }
 });
 
-test('a way of packing that is missing here is told, not taken for damage', () => {
+test('a missing codec is reported as unsupported, not as corruption', () => {
   const decompress = (): never => {
     throw new CodedError('unsupported', 'none', 'start it with a later Node.js');
   };

@@ -1,4 +1,4 @@
-/** A power loss is noticed also where the system has no id for its boots. */
+/** A power loss is detected on a system that has no boot id. */
 
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { it } from 'node:test';
 import { BootMarker, bootTime } from '../../../src/adapters/storage/boot-marker.ts';
 
-it('tells a later boot from a killed process by the time of the boot', (test) => {
+it('the boot time distinguishes a reboot from a killed process', (test) => {
   const directory = mkdtempSync(join(tmpdir(), 'dure-mark-'));
   test.after(() => rmSync(directory, { recursive: true }));
   const boot = bootTime();

@@ -1,4 +1,4 @@
-/** Certificate files: which are refused, whose expiry is reported, and intermediate authorities as trust anchors. */
+/** Certificate files: validation, expiry warnings, and intermediate CAs as trust anchors. */
 
 import assert from 'node:assert/strict';
 import { createPrivateKey, createPublicKey, generateKeyPairSync, X509Certificate } from 'node:crypto';
@@ -27,10 +27,10 @@ describe('certificate files', () => {
     ca?: string | Buffer,
     log: Log = LOG_SILENT,
   ): Promise<Certificates> {
-    const own = mkdtempSync(join(folder, 'node-'));
+    const directory = mkdtempSync(join(folder, 'node-'));
     const write = (name: string, content: string | Buffer): string => {
-      writeFileSync(join(own, name), content);
-      return join(own, name);
+      writeFileSync(join(directory, name), content);
+      return join(directory, name);
     };
     const files = { certificateFile: write('node.crt', cert), keyFile: write('node.key', key) };
     const certificates = await Certificates.open(
@@ -56,7 +56,10 @@ describe('certificate files', () => {
     return { cert: signNode(authority, id, publicKey), key };
   }
 
-  /** What the accepting and the dialling end hold against each other. Both have the name `localhost`. */
+  /**
+   * Returns the fault that each end finds in the other's certificate, the accepting end first. Both are named
+   * `localhost`.
+   */
   async function faultsBetween(
     accepting: Certificates,
     dialling: Certificates,
@@ -75,7 +78,7 @@ describe('certificate files', () => {
     return faults;
   }
 
-  it('refuses a key of another type, an encrypted key, and an authority in DER', async () => {
+  it('refuses a key of another type, an encrypted key, and a CA certificate in DER', async () => {
     const issuer = await root();
     const leaf = await makeCertificate('leaf', { days: 90, issuer });
     const pkcs8 = { type: 'pkcs8', format: 'pem' } as const;
@@ -95,18 +98,18 @@ describe('certificate files', () => {
 
   it('warns in the last eighth of a lifetime, and at most three weeks ahead', async () => {
     const issuer = await root();
-    const told = async (days: number, lifetime: number): Promise<string> =>
+    const warningAt = async (days: number, lifetime: number): Promise<string> =>
       reasonsOf(await open(await makeCertificate('leaf', { days, ageDays: lifetime - days, issuer }))).join();
-    assert.equal(await told(6, 6), '');
-    assert.equal(await told(2, 6), '');
-    assert.equal(await told(15, 45), '');
-    assert.equal(await told(14, 90), '');
-    assert.equal(await told(22, 365), '');
-    assert.equal(await told(12.5 / 24, 6), 'degraded: the certificate for clients expires in 12 hours');
-    assert.equal(await told(20.5, 365), 'degraded: the certificate for clients expires in 20 days');
+    assert.equal(await warningAt(6, 6), '');
+    assert.equal(await warningAt(2, 6), '');
+    assert.equal(await warningAt(15, 45), '');
+    assert.equal(await warningAt(14, 90), '');
+    assert.equal(await warningAt(22, 365), '');
+    assert.equal(await warningAt(12.5 / 24, 6), 'degraded: the certificate for clients expires in 12 hours');
+    assert.equal(await warningAt(20.5, 365), 'degraded: the certificate for clients expires in 20 days');
   });
 
-  it('reports the expiry of the authority in status, metrics and log', async () => {
+  it('reports the expiry of the CA in status, metrics and log', async () => {
     const issuer = await root(5.5);
     const lines: string[] = [];
     const log: Log = {
@@ -122,11 +125,11 @@ describe('certificate files', () => {
     assert.deepEqual(lines, ['warn certificate-expires CN=root']);
   });
 
-  it('reports an expired intermediate as critical, and an expired spare authority as degraded', async () => {
+  it('reports an expired intermediate as critical, and an expired spare CA as degraded', async () => {
     const issuer = await root();
-    const middle = await makeCertificate('middle', { days: -1, issuer, isAuthority: true });
-    const leaf = await makeCertificate('leaf', { days: 90, issuer: middle });
-    const chained = await open({ cert: pem(leaf, middle), key: leaf.key }, issuer.cert);
+    const intermediate = await makeCertificate('middle', { days: -1, issuer, isAuthority: true });
+    const leaf = await makeCertificate('leaf', { days: 90, issuer: intermediate });
+    const chained = await open({ cert: pem(leaf, intermediate), key: leaf.key }, issuer.cert);
     assert.match(
       reasonsOf(chained).join(),
       /^critical: the intermediate certificate "CN=middle" .* has expired$/,
@@ -142,7 +145,7 @@ describe('certificate files', () => {
     );
   });
 
-  it('blames an expired authority, and not the peer', async () => {
+  it('attributes a failed handshake to the expired CA, not to the peer', async () => {
     const issuer = await root(-1);
     const certificates = await open(await makeCertificate('leaf', { days: 90, issuer }), issuer.cert);
     assert.match(reasonsOf(certificates).join(), /^critical: the CA certificate "CN=root"/);
@@ -154,10 +157,10 @@ describe('certificate files', () => {
     }
   });
 
-  it('signs nothing beyond the expiry of the authority or of its issuer', async () => {
+  it('signs no certificate that outlives the CA or its issuer', async () => {
     const issuer = await root(30);
-    const middle = await makeCertificate('middle', { days: 90, issuer, isAuthority: true });
-    for (const authority of [issuer, { cert: pem(middle, issuer), key: middle.key }]) {
+    const intermediate = await makeCertificate('middle', { days: 90, issuer, isAuthority: true });
+    for (const authority of [issuer, { cert: pem(intermediate, issuer), key: intermediate.key }]) {
       const { validTo } = new X509Certificate(nodeOf(authority, 'n1').cert);
       assert.equal(validTo, new X509Certificate(issuer.cert).validTo);
     }
@@ -165,7 +168,7 @@ describe('certificate files', () => {
     assert.throws(() => nodeOf(expired, 'n1'), /the CA certificate "CN=root" expired on/);
   });
 
-  it('trusts an intermediate authority without its root, and nothing else under that root', async () => {
+  it('trusts an intermediate CA without its root, and no other CA under that root', async () => {
     const issuer = await root();
     const [ours, theirs] = (await Promise.all(
       ['ours', 'theirs'].map((name) => makeCertificate(name, { days: 900, issuer, isAuthority: true })),
@@ -173,8 +176,8 @@ describe('certificate files', () => {
     const member = await open(nodeOf(ours, 'localhost'), ours.cert);
     assert.deepEqual(await faultsBetween(member, member), [undefined, undefined]);
     const foreign = nodeOf(theirs, 'localhost');
-    const stranger = await open({ cert: pem(foreign, theirs, issuer), key: foreign.key }, ours.cert);
-    assert.match((await faultsBetween(member, stranger))[0]!, /did not sign/);
-    assert.match((await faultsBetween(stranger, member))[1]!, /did not sign/);
+    const outsider = await open({ cert: pem(foreign, theirs, issuer), key: foreign.key }, ours.cert);
+    assert.match((await faultsBetween(member, outsider))[0]!, /did not sign/);
+    assert.match((await faultsBetween(outsider, member))[1]!, /did not sign/);
   });
 });

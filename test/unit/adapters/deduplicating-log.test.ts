@@ -1,18 +1,18 @@
-/** One cause, one alarm: what is folded, what is counted, and what must go through. */
+/** The log raises one alarm for each cause: it counts repetitions, and lets other causes through. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { DEDUPLICATION_WINDOW_MS, DeduplicatingLog } from '../../../src/adapters/deduplicating-log.ts';
 import type { LogFields, LogLevel } from '../../../src/ports/log.ts';
 
-class Bench {
+class LogFixture {
   now = 1000;
   readonly lines: string[] = [];
   readonly log: DeduplicatingLog = new DeduplicatingLog(
     {
       write: (level: LogLevel, event: string, fields: LogFields = {}): void => {
-        const said = Object.entries(fields).map(([name, value]) => `${name}=${value}`);
-        this.lines.push([level, event, ...said].join(' '));
+        const pairs = Object.entries(fields).map(([name, value]) => `${name}=${value}`);
+        this.lines.push([level, event, ...pairs].join(' '));
       },
       flush: (): void => void this.lines.push('flushed'),
     },
@@ -20,9 +20,9 @@ class Bench {
   );
 }
 
-describe('alarms of one cause', () => {
-  it('a damaged table, told by five, is one alarm; the others say what they follow', () => {
-    const { log, lines } = new Bench();
+describe('alarm deduplication', () => {
+  it('five alarms about one corrupted table become one, and warnings that refer to it', () => {
+    const { log, lines } = new LogFixture();
     log.write('alarm', 'storage-failed', { error: 'table 5' });
     log.write('alarm', 'storage-failed', { message: 'storage has failed' });
     log.write('alarm', 'storage-quarantined', { keptIn: 'damaged-1' });
@@ -39,16 +39,16 @@ describe('alarms of one cause', () => {
     ]);
   });
 
-  it('the same over again is counted, and told when its minute is over; then it is an alarm again', () => {
-    const bench = new Bench();
-    for (let i = 0; i < 1000; i++) bench.log.write('alarm', 'row-refused-clock', { peer: 'n2' });
-    bench.now += DEDUPLICATION_WINDOW_MS - 1;
-    bench.log.write('alarm', 'row-refused-clock', { peer: 'n2' });
-    bench.log.write('info', 'peer-up');
-    bench.now += 1;
-    bench.log.write('info', 'peer-up');
-    bench.log.write('alarm', 'row-refused-clock', { peer: 'n2' });
-    assert.deepEqual(bench.lines, [
+  it('repetitions are counted and reported after the window, and the next one is an alarm again', () => {
+    const fixture = new LogFixture();
+    for (let i = 0; i < 1000; i++) fixture.log.write('alarm', 'row-refused-clock', { peer: 'n2' });
+    fixture.now += DEDUPLICATION_WINDOW_MS - 1;
+    fixture.log.write('alarm', 'row-refused-clock', { peer: 'n2' });
+    fixture.log.write('info', 'peer-up');
+    fixture.now += 1;
+    fixture.log.write('info', 'peer-up');
+    fixture.log.write('alarm', 'row-refused-clock', { peer: 'n2' });
+    assert.deepEqual(fixture.lines, [
       'alarm row-refused-clock peer=n2',
       'info peer-up',
       'warn alarm-repeated alarm=row-refused-clock times=1000 of=row-refused-clock n2',
@@ -57,8 +57,8 @@ describe('alarms of one cause', () => {
     ]);
   });
 
-  it('other causes go through: another event, another peer, another target, another prefix of keys', () => {
-    const { log, lines } = new Bench();
+  it('alarms with another event, peer, target or key prefix are not deduplicated', () => {
+    const { log, lines } = new LogFixture();
     log.write('alarm', 'row-damaged');
     log.write('alarm', 'storage-failed');
     for (const peer of ['n2', 'n3']) log.write('alarm', 'row-refused-clock', { peer });
@@ -68,8 +68,8 @@ describe('alarms of one cause', () => {
     assert.ok(lines.every((line) => line.startsWith('alarm ')));
   });
 
-  it('follows so many causes and no more: past that nothing is folded', () => {
-    const { log, lines } = new Bench();
+  it('the number of tracked causes is limited, and further causes are not deduplicated', () => {
+    const { log, lines } = new LogFixture();
     for (let i = 0; i < 300; i++) log.write('alarm', 'hint-damaged', { target: `n${i}` });
     for (let i = 0; i < 300; i++) log.write('alarm', 'hint-damaged', { target: `n${i}` });
     assert.equal(lines.length, 300 + 44);

@@ -23,10 +23,10 @@ import {
 import { TestProcess } from '../../support/process.ts';
 import { until } from '../../support/wait.ts';
 
-/** Only Linux tells. */
+/** Only Linux reports the state of a process. */
 const skip = !existsSync('/proc/self/stat');
 
-/** As a container runs its first process. */
+/** Runs a program as the first process of a container. */
 const unshare = ['unshare', '--map-root-user', '--pid', '--net', '--mount-proc', '--kill-child'];
 const noNamespaces =
   spawnSync(unshare[0]!, [...unshare.slice(1), 'true']).status === 0 ? false : 'NO NAMESPACES (unshare)';
@@ -53,7 +53,7 @@ function contender(directory: string, prefix: readonly string[] = []): TestProce
   return started;
 }
 
-/** Lets all of them try at the same moment. */
+/** Makes all contenders try at the same moment, and returns their outcomes. */
 async function outcomes(contenders: readonly TestProcess[]): Promise<string[]> {
   const allAnswered = (): boolean => contenders.every(({ stdout }) => stdout.endsWith('\n'));
   await until(allAnswered, 'the processes are ready');
@@ -76,7 +76,7 @@ describe('lockDirectory', () => {
   const root = mkdtempSync(join(tmpdir(), 'dure-lock-'));
   after(() => rmSync(root, { recursive: true }));
 
-  it('is held by one at a time, and says by whom', () => {
+  it('has one holder at a time, and names it in the error', () => {
     const directory = join(root, 'deep', 'one');
     const unlock = lockDirectory(directory);
     assert.throws(
@@ -88,7 +88,7 @@ describe('lockDirectory', () => {
     lockDirectory(directory)();
   });
 
-  it('is taken over from a process that is gone, and from one whose number was used again', async () => {
+  it('is taken over from a process that has exited, and from one whose pid was reused', async () => {
     const directory = join(root, 'stale');
     const child = spawn(process.execPath, ['-e', ''], { stdio: 'ignore' });
     await new Promise((done) => child.once('exit', done));
@@ -126,7 +126,7 @@ describe('lockDirectory', () => {
     }
   });
 
-  it('is held by the kernel: without the pid file too, and until kill -9', async () => {
+  it('is held by the kernel until kill -9, even without the pid file', async () => {
     const directory = join(root, 'killed');
     const holder = contender(directory);
     assert.deepEqual(await outcomes([holder]), ['locked']);
@@ -219,9 +219,9 @@ describe('lockDirectory', () => {
     }
   });
 
-  it('is not held by a process that has ended and was not collected by its parent', { skip }, async () => {
+  it('is not held by a zombie process', { skip }, async () => {
     const directory = join(root, 'uncollected');
-    // The shell becomes another program, which does not know of the child.
+    // After `exec`, the parent is a program that never reaps the child.
     const parent = spawn('sh', ['-c', 'sleep 200 & echo $!; exec sleep 200'], {
       stdio: ['ignore', 'pipe', 'ignore'],
     });
@@ -229,13 +229,13 @@ describe('lockDirectory', () => {
       const [line] = await once(parent.stdout, 'data');
       const pid = Number(String(line));
       const fields = () => readFileSync(`/proc/${pid}/stat`, 'utf8').split(' ');
-      // Until then, the shell would collect the child.
+      // Until then, the shell would reap the child.
       await until(
         () => readFileSync(`/proc/${parent.pid}/comm`, 'utf8') === 'sleep\n',
         'the shell is replaced',
       );
       process.kill(pid, 'SIGKILL');
-      await until(() => fields()[2] === 'Z', 'it has ended');
+      await until(() => fields()[2] === 'Z', 'the child is a zombie');
       const boot = readFileSync('/proc/sys/kernel/random/boot_id', 'utf8').trim();
       lockDirectory(directory)();
       writeFileSync(join(directory, 'lock'), `${pid} ${boot}:${fields()[21]}\n`);

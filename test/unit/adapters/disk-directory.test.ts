@@ -1,4 +1,4 @@
-/** The disk port on a directory, with writes from the event loop and through the pool. */
+/** The disk port on a directory, with synchronous writes and with writes through the thread pool. */
 
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -23,7 +23,7 @@ for (const [name, slowMs] of [
   });
 }
 
-it('holds up the event loop for one slow write only', (context) => {
+it('only the first slow write blocks the event loop', (context) => {
   const directory = mkdtempSync(join(tmpdir(), 'dure-disk-'));
   context.after(() => rmSync(directory, { recursive: true }));
   const file = new DirectoryDisk(directory, -1).create('a');

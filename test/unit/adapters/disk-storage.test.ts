@@ -1,4 +1,7 @@
-/** What a node's disk engine adds to the engine: processes that are killed, machines that went down, losses that were noted. */
+/**
+ * What the disk storage adds to the engine: recovery from a killed process or a power loss, and the record of a data
+ * loss.
+ */
 
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
@@ -24,25 +27,25 @@ const write = (storage: DiskStorage, key: string): Promise<unknown> =>
   new Promise((resolve) => storage.write([{ key, value: new Uint8Array(10) }], 'interval', resolve));
 const close = (storage: DiskStorage): Promise<unknown> => new Promise((resolve) => storage.close(resolve));
 
-describe('a process that is killed', () => {
+describe('a killed process', () => {
   for (const durability of ['interval', 'always'] as const) {
-    it(`takes no acknowledged row along, ${durability}`, async () => {
+    it(`loses no acknowledged row, with durability ${durability}`, async () => {
       const directory = freshDirectory();
       const script = join(import.meta.dirname, '../../support/storage-writer.ts');
       const child = spawn(process.execPath, [script, directory, durability], {
         stdio: ['ignore', 'pipe', 'inherit'],
       });
       let printed = '';
-      const enough = durability === 'interval' ? 20_000 : 600;
+      const rowsWanted = durability === 'interval' ? 20_000 : 600;
       child.stdout.setEncoding('latin1');
       const exited = once(child, 'close');
       child.stdout.on('data', (text: string) => {
         printed += text;
-        if (printed.length > enough * 5) child.kill('SIGKILL');
+        if (printed.length > rowsWanted * 5) child.kill('SIGKILL');
       });
       assert.deepEqual(await exited, [null, 'SIGKILL']);
       const acknowledged = printed.slice(0, printed.lastIndexOf('\n')).split('\n').map(Number);
-      assert.ok(acknowledged.length > enough / 2);
+      assert.ok(acknowledged.length > rowsWanted / 2);
       const storage = open(directory);
       assert.equal(storage.loss, undefined);
       for (const n of acknowledged) {
@@ -57,26 +60,27 @@ describe('a process that is killed', () => {
   }
 });
 
-describe('a machine that went down', () => {
-  /** What a process leaves that is killed while it writes; and the machine then starts anew. */
-  async function cutOff(durability: Durability, isOtherBoot: boolean): Promise<string> {
+describe('a power loss', () => {
+  /** Returns a directory as a process leaves it when it is killed while writing. `isOtherBoot` simulates a reboot. */
+  async function crashedDirectory(durability: Durability, isOtherBoot: boolean): Promise<string> {
     const directory = freshDirectory();
     const storage = open(directory, durability);
     await write(storage, 'a');
     const mark = join(directory, 'machine');
-    const atWork = existsSync(mark) ? readFileSync(mark, 'utf8') : '';
+    const markWhileOpen = existsSync(mark) ? readFileSync(mark, 'utf8') : '';
     await close(storage);
-    if (atWork !== '') writeFileSync(mark, isOtherBoot ? atWork.replace(/ \S+/, ' another-boot') : atWork);
+    if (markWhileOpen !== '')
+      writeFileSync(mark, isOtherBoot ? markWhileOpen.replace(/ \S+/, ' another-boot') : markWhileOpen);
     return directory;
   }
 
-  it('may have taken the last commits along, which is told until it is noted', async () => {
-    const directory = await cutOff('interval', true);
+  it('is reported as a possible data loss at every start, until the loss is recorded', async () => {
+    const directory = await crashedDirectory('interval', true);
     for (let start = 0; start < 2; start++) {
       const storage = open(directory);
       assert.match(storage.loss ?? '', /machine went down/);
       assert.equal(storage.isLossCertain, false);
-      // Killed again before anybody took note of it: the mark says another boot by now.
+      // The first start ends before the loss is recorded, and leaves the current boot in the marker.
       if (start === 1) storage.lossRecorded();
       await close(storage);
     }
@@ -85,22 +89,25 @@ describe('a machine that went down', () => {
     await close(storage);
   });
 
-  it('took nothing along if only the process died, if all was synced, or if it was closed', async () => {
-    for (const directory of [await cutOff('interval', false), await cutOff('always', true)]) {
+  it('is not reported if only the process died, if every write was synced, or after a clean close', async () => {
+    for (const directory of [
+      await crashedDirectory('interval', false),
+      await crashedDirectory('always', true),
+    ]) {
       const storage = open(directory);
       assert.equal(storage.loss, undefined);
       await close(storage);
       const mark = join(directory, 'machine');
       writeFileSync(mark, readFileSync(mark, 'utf8').replace(/ \S+/, ' another-boot'));
-      const again = open(directory);
-      assert.equal(again.loss, undefined);
-      await close(again);
+      const reopened = open(directory);
+      assert.equal(reopened.loss, undefined);
+      await close(reopened);
     }
   });
 });
 
-describe('a loss that somebody else wrote down', () => {
-  it('is told with what kind it is, also as earlier releases wrote it', async () => {
+describe('a loss file', () => {
+  it('is read with its certainty, also in the formats of earlier releases', async () => {
     const directory = freshDirectory();
     await close(open(directory));
     const losses = [
@@ -109,10 +116,10 @@ describe('a loss that somebody else wrote down', () => {
       ['mended: two blocks\n', 'two blocks', false],
       ['damaged: table 7\n', 'damaged: table 7', true],
     ] as const;
-    for (const [text, words, isCertain] of losses) {
+    for (const [text, description, isCertain] of losses) {
       writeFileSync(join(directory, 'loss'), text);
       const storage = open(directory);
-      assert.deepEqual([storage.loss, storage.isLossCertain], [words, isCertain]);
+      assert.deepEqual([storage.loss, storage.isLossCertain], [description, isCertain]);
       storage.lossRecorded();
       assert.equal(storage.loss, undefined);
       await close(storage);

@@ -7,18 +7,23 @@ import { delay, until } from '../../support/wait.ts';
 const clock = new SystemClock();
 
 describe('NodeDriver', () => {
-  it('ends one turn for many wakes, then flushes the servers', async () => {
+  it('runs one iteration for many wakes, then flushes the servers', async () => {
     const order: string[] = [];
     const driver = new NodeDriver({ clock });
     driver.onIterationEnd(() => order.push('flush 1'));
     driver.onIterationEnd(() => order.push('flush 2'));
-    driver.start({ endIteration: () => order.push('turn'), tick: () => {}, isQuiet: false, isLoaded: false });
+    driver.start({
+      endIteration: () => order.push('iteration'),
+      tick: () => {},
+      isQuiet: false,
+      isLoaded: false,
+    });
     await delay(5);
     order.length = 0;
     for (let i = 0; i < 100; i++) driver.wake();
     assert.deepEqual(order, []);
     await delay(5);
-    assert.deepEqual(order, ['turn', 'flush 1', 'flush 2']);
+    assert.deepEqual(order, ['iteration', 'flush 1', 'flush 2']);
     driver.stop();
   });
 
@@ -38,24 +43,24 @@ describe('NodeDriver', () => {
     assert.equal(iterations, 2);
   });
 
-  it('ends another turn for a wake from within a turn or a flush', async () => {
-    let turns = 0;
+  it('runs another iteration for a wake during an iteration or a flush', async () => {
+    let iterations = 0;
     const driver = new NodeDriver({ clock });
     driver.onIterationEnd(() => {
-      if (turns === 3) driver.wake();
+      if (iterations === 3) driver.wake();
     });
     driver.start({
       endIteration: () => {
-        turns += 1;
-        if (turns < 3) driver.wake();
+        iterations += 1;
+        if (iterations < 3) driver.wake();
       },
       tick: () => {},
       isQuiet: false,
       isLoaded: false,
     });
-    await until(() => turns === 4, 'four turns');
+    await until(() => iterations === 4, 'four iterations');
     await delay(10);
-    assert.equal(turns, 4);
+    assert.equal(iterations, 4);
     driver.stop();
   });
 
@@ -68,7 +73,7 @@ describe('NodeDriver', () => {
       lateMaxMs = Math.max(lateMaxMs, driver.lateMs);
     };
     driver.start({ endIteration: () => {}, tick, isQuiet: false, isLoaded: false });
-    await until(() => ticks >= 3, 'ticks come');
+    await until(() => ticks >= 3, 'three ticks');
     lateMaxMs = 0;
     const end = performance.now() + 60;
     while (performance.now() < end);
@@ -80,7 +85,7 @@ describe('NodeDriver', () => {
     assert.equal(ticks, before);
   });
 
-  it('ticks less often while the node is quiet, and at once as often when a turn finds it busy', async () => {
+  it('ticks less often while the node is quiet, and at the full rate as soon as an iteration finds it busy', async () => {
     let ticks = 0;
     let lateMaxMs = 0;
     const driver = new NodeDriver({ clock, tickMs: 2, quietTickMs: 200 });
@@ -96,17 +101,17 @@ describe('NodeDriver', () => {
     assert.equal(ticks, 0);
     driver.wake();
     await delay(10);
-    assert.equal(ticks, 0, 'a turn alone is no reason');
+    assert.equal(ticks, 0, 'an iteration alone does not restore the tick rate');
     lateMaxMs = 0;
     node.isQuiet = false;
     driver.wake();
     await until(() => ticks >= 5, 'ticks of a busy node', 1000);
-    assert.ok(lateMaxMs < 100, 'what it rested is no lag');
+    assert.ok(lateMaxMs < 100, 'the quiet interval does not count as lag');
     node.isQuiet = true;
     await delay(100);
     ticks = 0;
     node.isQuiet = false;
-    await until(() => ticks >= 5, 'a tick finds it busy too', 1000);
+    await until(() => ticks >= 5, 'a tick also detects that the node is busy', 1000);
     driver.stop();
   });
 
@@ -129,31 +134,31 @@ describe('NodeDriver', () => {
     assert.deepEqual(tickedAt, [5, 10, 20, 30, 40, 50, 55, 60, 65]);
   });
 
-  it('tells of a standstill of a quiet node that is busy afterwards', async () => {
-    let [ticks, stoodMs] = [0, 0];
-    const stopped = { wall: () => clock.wall(), monotonic: () => clock.monotonic() + stoodMs };
-    const driver = new NodeDriver({ clock: stopped, tickMs: 2, quietTickMs: 600_000 });
-    const told: number[] = [];
-    driver.onLate = (milliseconds) => told.push(milliseconds);
+  it('reports a pause of a quiet node that becomes busy afterwards', async () => {
+    let [ticks, pausedMs] = [0, 0];
+    const pausedClock = { wall: () => clock.wall(), monotonic: () => clock.monotonic() + pausedMs };
+    const driver = new NodeDriver({ clock: pausedClock, tickMs: 2, quietTickMs: 600_000 });
+    const delaysMs: number[] = [];
+    driver.onLate = (milliseconds) => delaysMs.push(milliseconds);
     const node = { endIteration: () => {}, tick: () => (ticks += 1), isQuiet: true, isLoaded: false };
     driver.start(node);
     await until(() => ticks >= 4, 'quiet ticks');
-    stoodMs = 700_000;
+    pausedMs = 700_000;
     node.isQuiet = false;
     driver.wake();
     await until(() => ticks > 4, 'ticks of a busy node');
     driver.stop();
-    assert.equal(told.filter((milliseconds) => milliseconds >= 100_000).length, 1);
+    assert.equal(delaysMs.filter((milliseconds) => milliseconds >= 100_000).length, 1);
   });
 
-  it('runs the turn that was asked for when it stops, and none after', async () => {
-    let turns = 0;
+  it('runs the pending iteration when it stops, and none afterwards', async () => {
+    let iterations = 0;
     const driver = new NodeDriver({ clock });
-    driver.start({ endIteration: () => (turns += 1), tick: () => {}, isQuiet: false, isLoaded: false });
+    driver.start({ endIteration: () => (iterations += 1), tick: () => {}, isQuiet: false, isLoaded: false });
     driver.stop();
-    assert.equal(turns, 1);
+    assert.equal(iterations, 1);
     driver.wake();
     await delay(5);
-    assert.equal(turns, 1);
+    assert.equal(iterations, 1);
   });
 });

@@ -1,4 +1,4 @@
-/** What a start relies on is there after a power cut: bytes before their name, names in their folders. */
+/** The files that a start needs survive a power loss: data is synced before its rename, and directory entries are synced. */
 
 import assert from 'node:assert/strict';
 import { mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs';
@@ -11,47 +11,47 @@ import { writeClusterFile, writeNodeFile } from '../../../src/main/dev/files.ts'
 import { startNode } from '../../../src/main/process/node-process.ts';
 import { PowerLoss } from '../../support/power-loss.ts';
 
-describe('a power cut', () => {
+describe('a power loss', () => {
   const root = mkdtempSync(join(tmpdir(), 'dure-cut-'));
   after(() => rmSync(root, { recursive: true }));
-  let cut: PowerLoss;
+  let powerLoss: PowerLoss;
   beforeEach(() => {
-    cut = new PowerLoss();
+    powerLoss = new PowerLoss();
   });
-  afterEach(() => cut.close());
+  afterEach(() => powerLoss.close());
 
-  it('takes what is only written, and what was renamed before it was synced', () => {
+  it('loses a file that was not synced, even if it was renamed', () => {
     const path = join(root, 'plain');
     writeFileSync(`${path}.new`, 'x');
-    assert.deepEqual(cut.lostPaths(), [`${path}.new`]);
+    assert.deepEqual(powerLoss.lostPaths(), [`${path}.new`]);
     renameSync(`${path}.new`, path);
     syncPath(root);
-    assert.deepEqual(cut.lostPaths(), [path]);
+    assert.deepEqual(powerLoss.lostPaths(), [path]);
     rmSync(path);
   });
 
-  it('leaves a file that was written durably, with the mode that was asked for', () => {
+  it('keeps a file that was written durably, with the requested mode', () => {
     const path = join(root, 'file');
     writeFileSync(`${path}.new`, 'left behind', { mode: 0o666 });
     for (const text of ['one', 'two']) {
       writeDurably(path, text, 0o600);
-      assert.deepEqual(cut.lostPaths(), []);
+      assert.deepEqual(powerLoss.lostPaths(), []);
       assert.equal(readFileSync(path, 'utf8'), text);
       assert.equal(statSync(path).mode & 0o777, 0o600);
     }
-    assert.deepEqual(cut.synced.slice(-2), [`${path}.new`, root]);
+    assert.deepEqual(powerLoss.synced.slice(-2), [`${path}.new`, root]);
   });
 
-  it('leaves folders whose way was synced', () => {
+  it('keeps directories whose ancestors were synced', () => {
     const deep = join(root, 'a', 'b', 'c');
     mkdirSync(deep, { recursive: true });
-    assert.deepEqual(cut.lostPaths(), [dirname(dirname(deep)), dirname(deep), deep]);
+    assert.deepEqual(powerLoss.lostPaths(), [dirname(dirname(deep)), dirname(deep), deep]);
     syncPath(deep);
-    assert.deepEqual(cut.lostPaths(), []);
-    assert.deepEqual(cut.synced.slice(0, 4), [deep, dirname(deep), dirname(dirname(deep)), root]);
+    assert.deepEqual(powerLoss.lostPaths(), []);
+    assert.deepEqual(powerLoss.synced.slice(0, 4), [deep, dirname(deep), dirname(dirname(deep)), root]);
   });
 
-  it('takes nothing of a node that has started, nor of the files of dure dev', async () => {
+  it('loses no file of a started node or of dure dev', async () => {
     const dataDir = join(root, '.dure', 'n1', 'data');
     const values = { nodeId: 'n1', dataDir, ports: { resp: 0, peer: 0, http: 0 } };
     const { config, problems } = loadConfig({ values });
@@ -60,13 +60,13 @@ describe('a power cut', () => {
     const node = await startNode(config!, { log: { write: () => {} }, acceptStorageLoss: false });
     try {
       writeClusterFile(join(root, '.dure'), { nodes: [] });
-      // What the storage engine does in its folder is tried in `test/unit/engine`.
+      // `test/unit/engine` covers the directory of the storage engine.
       const store = join(dataDir, 'store');
-      const taken = cut.lostPaths().filter((path) => dirname(path) !== store);
-      assert.deepEqual(taken, []);
-      assert.ok(cut.synced.includes(store));
-      assert.ok(cut.synced.includes(join(dataDir, 'identity.json.new')));
-      assert.ok(cut.synced.includes(join(dataDir, 'members.json.new')));
+      const lost = powerLoss.lostPaths().filter((path) => dirname(path) !== store);
+      assert.deepEqual(lost, []);
+      assert.ok(powerLoss.synced.includes(store));
+      assert.ok(powerLoss.synced.includes(join(dataDir, 'identity.json.new')));
+      assert.ok(powerLoss.synced.includes(join(dataDir, 'members.json.new')));
     } finally {
       await node.stop();
     }

@@ -1,4 +1,4 @@
-/** Who gets a certificate from a member that holds the authority, and who does not. */
+/** A member that holds the CA key signs certificates only for nodes with a valid join token or a current certificate. */
 
 import assert from 'node:assert/strict';
 import { X509Certificate } from 'node:crypto';
@@ -21,13 +21,13 @@ import type { Topology } from '../../../src/topology/topology.ts';
 import { peerTlsOf, writePeerFiles } from '../../support/peer-certificates.ts';
 import { bootstrapTopology } from '../../support/topologies.ts';
 
-describe('newcomers', () => {
-  const folder = mkdtempSync(join(tmpdir(), 'dure-newcomers-'));
+describe('enrollment', () => {
+  const folder = mkdtempSync(join(tmpdir(), 'dure-enrollment-'));
   const authority = makeAuthority('shop');
   const reasons: string[] = [];
   const server = createServer();
   let certificates: Certificates;
-  let newcomers: Enrollment;
+  let enrollment: Enrollment;
   let publicKey: string;
   let topology: Topology;
   let port = 0;
@@ -47,7 +47,7 @@ describe('newcomers', () => {
     const member = { ...config!.self, id: 'n2' };
     const security = { tls, certificates, authority };
     topology = bootstrapTopology([config!.self, member], 16);
-    newcomers = new Enrollment({ config: config!, security, topology: () => topology, log });
+    enrollment = new Enrollment({ config: config!, security, topology: () => topology, log });
     publicKey = await publicKeyOf(peerFilePathsOf({ dataDir: join(folder, 'n4'), peers: undefined }));
   });
   after(() => {
@@ -56,51 +56,54 @@ describe('newcomers', () => {
     rmSync(folder, { recursive: true });
   });
 
-  const askWith = (token: string, nodeId = 'n4') =>
+  const requestWith = (token: string, nodeId = 'n4') =>
     requestWithToken(readToken(token)!, { nodeId, publicKey });
-  const problemOf = async (asked: ReturnType<typeof requestWithToken>): Promise<string> => {
-    const answer = await asked;
-    assert.ok('problem' in answer, 'it is refused');
+  const problemOf = async (pending: ReturnType<typeof requestWithToken>): Promise<string> => {
+    const answer = await pending;
+    assert.ok('problem' in answer, 'the request is refused');
     return answer.problem;
   };
 
-  it('signs the name and the key of who brings a token, once', async () => {
-    const { token } = newcomers.makeToken();
-    const { certificate } = (await askWith(token)) as SignAnswer;
+  it('signs the name and public key of a node that presents a token, once for each token', async () => {
+    const { token } = enrollment.makeToken();
+    const { certificate } = (await requestWith(token)) as SignAnswer;
     const own = new X509Certificate(certificate);
     assert.equal(own.subjectAltName, 'DNS:n4');
     assert.ok(own.verify(new X509Certificate(authority.cert).publicKey));
     assert.equal(own.publicKey.export({ type: 'spki', format: 'pem' }), publicKey);
-    assert.match(await problemOf(askWith(token)), /already used by "n4"/);
+    assert.match(await problemOf(requestWith(token)), /already used by "n4"/);
     assert.match(reasons.at(-1)!, /already used by "n4"/);
   });
 
-  it('gives the name of a member only for a token that says so, and that for no other name', async () => {
-    assert.match(await problemOf(askWith(newcomers.makeToken().token, 'n2')), /"n2" is a member/);
-    const { token } = newcomers.makeToken('n2');
-    assert.match(await problemOf(askWith(token, 'n4')), /the token is valid only for "n2"/);
-    assert.ok('certificate' in (await askWith(token, 'n2')));
-    assert.match(await problemOf(askWith(newcomers.makeToken().token, 'n4, DNS:n1')), /not a valid node ID/);
+  it("signs a member's name only for a token that is bound to it, and no other name for that token", async () => {
+    assert.match(await problemOf(requestWith(enrollment.makeToken().token, 'n2')), /"n2" is a member/);
+    const { token } = enrollment.makeToken('n2');
+    assert.match(await problemOf(requestWith(token, 'n4')), /the token is valid only for "n2"/);
+    assert.ok('certificate' in (await requestWith(token, 'n2')));
+    assert.match(
+      await problemOf(requestWith(enrollment.makeToken().token, 'n4, DNS:n1')),
+      /not a valid node ID/,
+    );
   });
 
-  it('refuses a token that has expired or was never made', async () => {
-    const { token, expiresAt } = newcomers.makeToken();
-    const late = mock.method(Date, 'now', () => Date.parse(expiresAt) + 1);
-    const problem = await problemOf(askWith(token)).finally(() => late.mock.restore());
+  it('refuses an expired or unknown token', async () => {
+    const { token, expiresAt } = enrollment.makeToken();
+    const dateMock = mock.method(Date, 'now', () => Date.parse(expiresAt) + 1);
+    const problem = await problemOf(requestWith(token)).finally(() => dateMock.mock.restore());
     assert.match(problem, /the token has expired/);
-    const invented = { ...readToken(token)!, secret: 'guessed' };
-    assert.match(await problemOf(requestWithToken(invented, { nodeId: 'n4', publicKey })), /unknown token/);
+    const unknown = { ...readToken(token)!, secret: 'guessed' };
+    assert.match(await problemOf(requestWithToken(unknown, { nodeId: 'n4', publicKey })), /unknown token/);
   });
 
-  it('does not tell the secret to anybody but who made the token', async () => {
-    const { token } = newcomers.makeToken();
-    const elsewhere = { ...readToken(token)!, signerKey: 'another' };
-    const asked = requestWithToken(elsewhere, { nodeId: 'n4', publicKey });
-    assert.match(await problemOf(asked), /not the node that issued the token/);
-    assert.ok('certificate' in (await askWith(token)), 'it is good still');
+  it('sends the secret only to the node that issued the token', async () => {
+    const { token } = enrollment.makeToken();
+    const otherSigner = { ...readToken(token)!, signerKey: 'another' };
+    const pending = requestWithToken(otherSigner, { nodeId: 'n4', publicKey });
+    assert.match(await problemOf(pending), /not the node that issued the token/);
+    assert.ok('certificate' in (await requestWith(token)), 'the token is still valid');
   });
 
-  it('believes over HTTP only what a member says that proves who it is', async () => {
+  it('accepts a topology from HTTP only if an authenticated member confirms it', async () => {
     const peers = { authorityFile: join(folder, 'own.crt'), authorityKeyFile: join(folder, 'own.key') };
     writeFileSync(peers.authorityFile, authority.cert);
     writeFileSync(peers.authorityKeyFile, authority.key);
@@ -108,30 +111,30 @@ describe('newcomers', () => {
     const { config } = loadConfig({ values });
     const parts = { config: config!, log: LOG_SILENT, hasDirectory: true, isEmbedded: false };
     const security = (await securePeers(parts))!;
-    const told = await security.confirm!(topology, '127.0.0.1:1', 10_000);
-    assert.equal(told.epoch, topology.epoch);
-    // Somebody took the address of a member, and tells of a cluster of their own.
-    const by = makeAuthority('shop');
-    const stranger = peerTlsOf(writePeerFiles(mkdtempSync(join(folder, 'n')), 'n1', by));
-    const taken = createServer((socket) => stranger.accept(socket));
-    await new Promise<void>((resolve) => taken.listen(0, '127.0.0.1', resolve));
-    const { port: peerPort } = taken.address() as { port: number };
+    const confirmed = await security.confirm!(topology, '127.0.0.1:1', 10_000);
+    assert.equal(confirmed.epoch, topology.epoch);
+    // An impostor has taken a member's address, and presents a certificate of its own CA.
+    const issuer = makeAuthority('shop');
+    const impostorTls = peerTlsOf(writePeerFiles(mkdtempSync(join(folder, 'n')), 'n1', issuer));
+    const impostor = createServer((socket) => impostorTls.accept(socket));
+    await new Promise<void>((resolve) => impostor.listen(0, '127.0.0.1', resolve));
+    const { port: peerPort } = impostor.address() as { port: number };
     const [self, ...others] = topology.members;
     const forged = bootstrapTopology([{ ...self!, peerPort }, ...others], 16);
     await assert.rejects(
       security.confirm!(forged, '127.0.0.1:1', 10_000),
       /n1 failed authentication .* did not sign/,
     );
-    taken.close();
+    impostor.close();
     security.close();
   });
 
-  it('are asked by a node that runs for its next certificate, in time', async () => {
+  it('renews the certificate of a running node before it expires', async () => {
     const dataDir = join(folder, 'late');
     const files = peerFilePathsOf({ dataDir, peers: undefined });
     const own = await publicKeyOf(files);
     writeFileSync(files.authorityFile, authority.cert);
-    // It lasts for a quarter of an hour more.
+    // The certificate expires in 15 minutes.
     writeFileSync(files.certificateFile, signNode(authority, 'n2', own, 0.01));
     assert.equal(certificateStateOf(files), 'due');
     const { config } = loadConfig({ values: { nodeId: 'n2', clusterName: 'shop', dataDir } });
@@ -142,9 +145,11 @@ describe('newcomers', () => {
     security.close();
   });
 
-  it('renews the certificate of a member that shows the one of before, and of nobody else', async () => {
-    const ask = (own: string, nodeId: string, by = authority) => {
-      const tls = peerTlsOf(writePeerFiles(mkdtempSync(join(folder, 'n')), own, by, { trusts: authority }));
+  it('renews a certificate only for a member that presents its current one', async () => {
+    const ask = (own: string, nodeId: string, issuer = authority) => {
+      const tls = peerTlsOf(
+        writePeerFiles(mkdtempSync(join(folder, 'n')), own, issuer, { trusts: authority }),
+      );
       const socket = tls.dial('127.0.0.1', port, JOINING_NODE_PROTOCOL);
       return requestSigning(socket, () => tls.faultOf(socket, 'n1'), { nodeId, publicKey });
     };

@@ -1,4 +1,4 @@
-/** Databases of earlier releases are converted whole, or with a word about what is missing; and stay as they are. */
+/** The LevelDB of an earlier release is converted completely, or the loss is reported. The original stays readable. */
 
 import assert from 'node:assert/strict';
 import {
@@ -76,13 +76,13 @@ async function contentOf(dataDir: string): Promise<{ rows: StorageEntry[]; loss:
 
 describe('a database of an earlier release', () => {
   for (const isKilled of [true, false]) {
-    it(`is converted whole, its process ${isKilled ? 'killed' : 'ended'}`, async () => {
+    it(`is converted completely after its process ${isKilled ? 'was killed' : 'exited'}`, async () => {
       const rows = rowsOf(2000);
       const directory = await database(rows, isKilled);
       assert.ok(hasLevelDb(directory));
       await converted(directory);
       assert.deepEqual(await contentOf(directory), { rows, loss: undefined });
-      // It can still be read by the earlier release.
+      // The earlier release can still read it.
       const reader = await LevelDbReader.open(directory);
       assert.deepEqual([reader.commit, reader.loss], [rows.length, undefined]);
       assert.deepEqual(reader.get(rows[7]!.key), Buffer.from(rows[7]!.value));
@@ -90,7 +90,7 @@ describe('a database of an earlier release', () => {
     });
   }
 
-  it('is copied anew if it was written since a copy was cut off', async () => {
+  it('is converted again if it was written after an interrupted conversion', async () => {
     const rows = rowsOf(100);
     const directory = await database(rows);
     mkdirSync(join(directory, 'store-of-commit-5'));
@@ -100,19 +100,19 @@ describe('a database of an earlier release', () => {
     assert.ok(!readdirSync(directory).some((name) => name.startsWith('store-of')));
   });
 
-  it('says what its log lost, whatever was done to it', async () => {
+  it('reports a loss for every kind of damage to its log', async () => {
     const rows = rowsOf(300);
-    const flipped = (log: string, at: number): void => {
+    const flipBit = (log: string, at: number): void => {
       const bytes = readFileSync(log);
       bytes[at]! ^= 0x10;
       writeFileSync(log, bytes);
     };
     const damages: Record<string, (log: string, size: number) => void> = {
-      'its end cut off': (log, size) => truncateSync(log, size - 5000),
-      'cut to nothing': (log) => truncateSync(log, 0),
+      truncated: (log, size) => truncateSync(log, size - 5000),
+      emptied: (log) => truncateSync(log, 0),
       deleted: (log) => rmSync(log),
-      'a bit flipped in the middle': (log, size) => flipped(log, size >>> 1),
-      'a bit flipped in its first batch': (log) => flipped(log, 500),
+      'a bit flipped in the middle': (log, size) => flipBit(log, size >>> 1),
+      'a bit flipped in its first batch': (log) => flipBit(log, 500),
     };
     for (const [name, damage] of Object.entries(damages)) {
       const directory = await database(rows);
@@ -127,7 +127,7 @@ describe('a database of an earlier release', () => {
     }
   });
 
-  it('is a loss without its promises, and with promises it does not keep', async () => {
+  it('reports a loss if its durable sequence is absent or ahead of its commits, and is refused without CURRENT', async () => {
     const directory = await database(rowsOf(10));
     writeDurableSequence(directory, 20);
     const short = await LevelDbReader.open(directory);
@@ -142,29 +142,26 @@ describe('a database of an earlier release', () => {
     await assert.rejects(LevelDbReader.open(directory), { code: 'corrupt', message: /CURRENT is missing/ });
   });
 
-  it('with damaged tables is refused, or gives what can be read and says so', async () => {
+  it('is refused with corrupted tables, or yields the readable rows if the loss is accepted', async () => {
     const rows = rowsOf(2000);
     const directory = await database(rows, false);
-    // A copy that was cut off right at its end: what it read then was sound.
+    // A conversion that was interrupted at its very end, before the corruption.
     await converted(directory);
     renameSync(join(directory, 'store'), join(directory, `store-of-commit-${rows.length}`));
     const tables = readdirSync(join(directory, 'rows')).filter((name) => name.endsWith('.ldb'));
     assert.ok(tables.length > 0);
     const path = join(directory, 'rows', tables[0]!);
     const bytes = readFileSync(path);
-    // A block that cannot be unpacked.
+    // A block that cannot be decompressed.
     bytes.fill(0xff, 4000, 9000);
     writeFileSync(path, bytes);
     await assert.rejects(converted(directory), { code: 'corrupt' });
-    assert.ok(
-      !readdirSync(directory).some((name) => name.startsWith('store')),
-      'nothing is left of the copy',
-    );
+    assert.ok(!readdirSync(directory).some((name) => name.startsWith('store')), 'no partial copy remains');
     await assert.rejects(converted(directory), { code: 'corrupt' });
     assert.equal(readLoss(directory), undefined);
     await converted(directory, { acceptLoss: true });
-    const { rows: left, loss } = await contentOf(directory);
+    const { rows: salvaged, loss } = await contentOf(directory);
     assert.match(loss ?? '', /damaged/);
-    assert.ok(left.length > 1000 && left.length < rows.length, `${left.length} rows`);
+    assert.ok(salvaged.length > 1000 && salvaged.length < rows.length, `${salvaged.length} rows`);
   });
 });

@@ -1,4 +1,4 @@
-/** Lua in its machine: what ends a script from outside, and that none leaves anything behind for the next. */
+/** The Lua sandbox: the limits that kill a script, and the isolation of each script from the next. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -21,25 +21,26 @@ function makeRun(timeMs: number, memoryBytes = 64 * MiB): (source: string, host?
   };
 }
 
-describe('a script that takes too much', () => {
+describe('a script that exceeds a limit', () => {
   const run = makeRun(20);
 
   const endless = {
     'a loop': 'while true do end',
     'a loop that catches errors': 'while true do pcall(function() while true do end end) end',
     'a coroutine': 'coroutine.wrap(function() while true do end end)()',
-    'a handler of errors': 'xpcall(error, function() while true do end end)',
+    'an error handler': 'xpcall(error, function() while true do end end)',
     'a pattern that backtracks': 'return (("a"):rep(40)):find((".-"):rep(40) .. "b")',
     'a pattern that recurses': 'return (("a"):rep(40)):find(("a?"):rep(40) .. ("a"):rep(40) .. "b")',
-    'calls of C': 'local t = {} for i = 1, 1e5 do t[i] = i end while true do table.insert(t, 1, 0) end',
+    'calls of C functions':
+      'local t = {} for i = 1, 1e5 do t[i] = i end while true do table.insert(t, 1, 0) end',
     'a large sort': 'local t = {} for i = 1, 1e7 do t[i] = -i end table.sort(t)',
-    'JSON of itself many times': 'local t = {} for i = 1, 60 do t = {t, t} end return cjson.encode(t)',
+    'deeply shared JSON': 'local t = {} for i = 1, 60 do t = {t, t} end return cjson.encode(t)',
     commands: 'while true do redis.call("GET", "a") end',
     'work outside of Lua': 'local text = ("x"):rep(5e6) while true do redis.sha1hex(text) end',
     copies: 'local text = ("x"):rep(5e5) local n = 0 while true do n = n + 1 local longer = text .. n end',
   };
   for (const [name, source] of Object.entries(endless)) {
-    it(`is ended: ${name}`, () => {
+    it(`is killed at the time limit: ${name}`, () => {
       const { user } = process.cpuUsage();
       assert.throws(() => run(source), /Script killed: it ran longer than 20 ms.*nothing was written/);
       const busyMs = (process.cpuUsage().user - user) / 1000;
@@ -49,16 +50,16 @@ describe('a script that takes too much', () => {
     });
   }
 
-  it('is ended when there is no memory, or no stack', () => {
+  it('is killed when it runs out of memory, and fails on a stack overflow', () => {
     const small = makeRun(5000, 24 * MiB);
-    const eater = 'local t = {} while true do t[#t + 1] = ("x"):rep(100000) .. #t end';
-    assert.throws(() => small(eater), /Script killed: not enough memory.*nothing was written/);
+    const allocating = 'local t = {} while true do t[#t + 1] = ("x"):rep(100000) .. #t end';
+    assert.throws(() => small(allocating), /Script killed: not enough memory.*nothing was written/);
     assert.equal(small('return #("x"):rep(1000)'), '1000');
     assert.match(small('local function f() return f() + 1 end f()'), /stack overflow/);
   });
 });
 
-it('commands that take long are counted in the time of a script', () => {
+it('slow commands count towards the time limit of a script', () => {
   const slow = {
     ...echo,
     call: (): null => {
@@ -76,7 +77,7 @@ it('commands that take long are counted in the time of a script', () => {
   assert.ok(calls < 100, `${calls} commands of 2 ms each`);
 });
 
-it('no function that a script can reach ends a node, whatever it is given', () => {
+it('no function of the sandbox crashes the node, whatever its arguments', () => {
   const log: Log = { write: (level) => assert.match(level, /^(debug|info|warn)$/) };
   const engine = new LuaScripts({ timeMs: 1000, memoryBytes: 64 * MiB }, '7.2.4', log);
   const values =
@@ -117,7 +118,7 @@ describe('scripts of one node', () => {
   // Time is not under test here, so the limit is one that a busy machine does not reach.
   const run = makeRun(60_000);
 
-  it('find nothing of the machine', () => {
+  it('see only the allowed globals', () => {
     const names = 'local names = {} for name in pairs(_G) do names[#names + 1] = name end table.sort(names) ';
     assert.equal(
       run(`${names} return table.concat(names, " ")`),
@@ -127,7 +128,7 @@ describe('scripts of one node', () => {
     );
   });
 
-  it('leave nothing behind', () => {
+  it('leave no state for the next script', () => {
     const attempts = [
       'x = 1',
       '_G.x = 1',
@@ -148,21 +149,21 @@ describe('scripts of one node', () => {
     );
   });
 
-  it('have their garbage collected, whatever the one before has set or left', () => {
-    const litter = 'for i = 1, 1000 do local text = ("x"):rep(1e5) .. i end return 1';
+  it('have their garbage collected, whatever an earlier script set or allocated', () => {
+    const garbage = 'for i = 1, 1000 do local text = ("x"):rep(1e5) .. i end return 1';
     assert.equal(run('collectgarbage("stop") return 1'), '1');
-    assert.equal(run(litter), '1');
+    assert.equal(run(garbage), '1');
     assert.equal(run('collectgarbage("setpause", 10000) return 1'), '1');
-    const keep = 'local texts = {} for i = 1, 300 do texts[i] = ("x"):rep(1e5) .. i end return 1';
-    for (let i = 0; i < 4; i++) assert.equal(run(keep), '1');
+    const retaining = 'local texts = {} for i = 1, 300 do texts[i] = ("x"):rep(1e5) .. i end return 1';
+    for (let i = 0; i < 4; i++) assert.equal(run(retaining), '1');
   });
 
-  it('get the same numbers by chance for the same seed', () => {
-    const dice = 'return {math.random(1000), math.random(1000), tostring(math.random())}';
-    assert.equal(run(dice), run(dice));
+  it('get the same random numbers for the same seed', () => {
+    const randomScript = 'return {math.random(1000), math.random(1000), tostring(math.random())}';
+    assert.equal(run(randomScript), run(randomScript));
   });
 
-  it('are given up in the middle when a command cannot be answered yet, and work afterwards', () => {
+  it('are aborted by an exception of the host despite pcall, and the next script runs', () => {
     const missing = new Error('no row');
     const host = {
       ...echo,
@@ -177,7 +178,7 @@ describe('scripts of one node', () => {
     assert.equal(run('return redis.call("GET", "a")'), '"a"');
   });
 
-  it('take whole numbers of 64 bits', () => {
+  it('handle 64-bit integers', () => {
     assert.equal(
       run('return string.format("%d %5d %x %-15d| %+.3d", 1798078370487, -5, -1, 2^40, 2^33)'),
       '"1798078370487    -5 ffffffffffffffff 1099511627776  | +8589934592"',

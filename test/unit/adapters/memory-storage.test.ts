@@ -12,13 +12,13 @@ import { Prng } from '../../../src/base/prng.ts';
 import type { StorageWrite } from '../../../src/ports/storage.ts';
 import { storageConformance } from '../../conformance/storage.ts';
 
-interface Rig {
+interface Fixture {
   readonly storage: MemoryStorage;
   put(key: string, bytes: number): CodedError | undefined;
   write(batch: readonly StorageWrite[]): CodedError | undefined;
 }
 
-function rigOf(options: Partial<MemoryStorageOptions> = {}): Rig {
+function fixtureOf(options: Partial<MemoryStorageOptions> = {}): Fixture {
   const storage = new MemoryStorage({ random: new Prng(7), ...options });
   const write = (batch: readonly StorageWrite[]): CodedError | undefined => {
     let outcome: CodedError | undefined | null = null;
@@ -40,24 +40,24 @@ function key(n: number): string {
   return `${String.fromCharCode(slot >>> 8, slot & 0xff)}key:${n}`;
 }
 
-storageConformance('memory', async () => ({ storage: rigOf().storage, close: async () => {} }), {
+storageConformance('memory', async () => ({ storage: fixtureOf().storage, close: async () => {} }), {
   runs: 200,
 });
 
 describe('memory engine: accounting', () => {
-  it('counts what it holds and comes back to zero', () => {
-    const rig = rigOf();
-    for (let i = 0; i < 1000; i++) rig.put(key(i), 100 + (i % 50));
-    for (let i = 0; i < 1000; i++) rig.put(key(i), 200);
+  it('counts the stored bytes, and returns to zero when all keys are deleted', () => {
+    const fixture = fixtureOf();
+    for (let i = 0; i < 1000; i++) fixture.put(key(i), 100 + (i % 50));
+    for (let i = 0; i < 1000; i++) fixture.put(key(i), 200);
     let expected = 0;
     for (let i = 0; i < 1000; i++) expected += key(i).length + 200 + rowOverheadBytes;
-    assert.equal(rig.storage.stats().bytesMemory, expected);
-    for (let i = 0; i < 1000; i++) rig.write([{ key: key(i), value: undefined }]);
-    assert.equal(rig.storage.stats().bytesMemory, 0);
+    assert.equal(fixture.storage.stats().bytesMemory, expected);
+    for (let i = 0; i < 1000; i++) fixture.write([{ key: key(i), value: undefined }]);
+    assert.equal(fixture.storage.stats().bytesMemory, 0);
   });
 
-  it('writes a value over the one before where nobody holds a view of that', () => {
-    const { storage } = rigOf();
+  it('overwrites a value in place unless a reader holds a view of it', () => {
+    const { storage } = fixtureOf();
     const filled = (byte: number): Uint8Array => new Uint8Array(1000).fill(byte);
     for (let i = 0; i < 1000; i++) storage.put(key(i), filled(1));
     const before = storage.arenaBytes;
@@ -75,28 +75,31 @@ describe('memory engine: accounting', () => {
   });
 
   it('keeps the garbage of overwritten values below the live bytes', () => {
-    const rig = rigOf();
+    const fixture = fixtureOf();
     const random = new Prng(3);
     const live = new Map<string, number>();
     for (let i = 0; i < 60_000; i++) {
       const k = key(random.below(4000));
       const bytes = random.chance(0.01) ? 50_000 : random.between(1, 2000);
       live.set(k, bytes);
-      rig.put(k, bytes);
+      fixture.put(k, bytes);
     }
     let bytes = 0;
     for (const [k, length] of live) {
       bytes += length;
-      assert.equal(rig.storage.get(k)?.length, length);
+      assert.equal(fixture.storage.get(k)?.length, length);
     }
-    assert.ok(rig.storage.arenaBytes < 2 * bytes + 600_000, `${rig.storage.arenaBytes} for ${bytes} live`);
-    assert.ok(rig.storage.arenaBytes >= bytes);
+    assert.ok(
+      fixture.storage.arenaBytes < 2 * bytes + 600_000,
+      `${fixture.storage.arenaBytes} for ${bytes} live`,
+    );
+    assert.ok(fixture.storage.arenaBytes >= bytes);
   });
 });
 
 describe('a snapshot of the memory engine', () => {
-  it('counts towards the memory in use, and is given up at its limit', () => {
-    const { storage, put } = rigOf({ snapshotBytesMax: 1500 });
+  it('counts towards the memory in use, and is invalidated at its limit', () => {
+    const { storage, put } = fixtureOf({ snapshotBytesMax: 1500 });
     const all = { from: '', to: '\xff', limit: 10 };
     for (const key of ['a', 'b']) put(key, 1000);
     const before = storage.stats().bytesMemory;
@@ -110,8 +113,8 @@ describe('a snapshot of the memory engine', () => {
   });
 });
 
-it('the memory engine keeps the time of a touch with its key only', () => {
-  const { storage, put, write } = rigOf();
+it('the memory engine keeps an access time across overwrites, and does not pass it to another key', () => {
+  const { storage, put, write } = fixtureOf();
   for (const key of ['a', 'b']) put(key, 10);
   storage.get('a');
   assert.deepEqual(

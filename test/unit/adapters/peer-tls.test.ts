@@ -1,4 +1,4 @@
-/** Who is taken for a node and who is not, by the certificate that they show; and a cluster on its way to TLS. */
+/** Peers authenticate each other by certificate, also while a cluster migrates to TLS. */
 
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
@@ -32,9 +32,9 @@ interface Endpoint {
 describe('TLS between nodes', () => {
   const folder = mkdtempSync(join(tmpdir(), 'dure-peer-tls-'));
   const authority = makeAuthority('test');
-  const ends: (() => unknown)[] = [];
+  const cleanups: (() => unknown)[] = [];
   afterEach(async () => {
-    for (const end of ends.splice(0)) await end();
+    for (const end of cleanups.splice(0)) await end();
   });
   after(() => rmSync(folder, { recursive: true }));
 
@@ -61,16 +61,16 @@ describe('TLS between nodes', () => {
     await new Promise<void>((resolve, reject) =>
       transport.start(handler, (error) => (error === undefined ? resolve() : reject(error))),
     );
-    ends.push(() => new Promise<void>((resolve) => transport.close(resolve)));
+    cleanups.push(() => new Promise<void>((resolve) => transport.close(resolve)));
     return { transport, handler, log, lines };
   }
 
   const tlsOf = (
     id: string,
-    by: CertificateWithKey = authority,
+    issuer: CertificateWithKey = authority,
     options: PeerFilesOptions = {},
     isRequired = true,
-  ): PeerTls => peerTlsOf(writePeerFiles(mkdtempSync(join(folder, 'n')), id, by, options), isRequired);
+  ): PeerTls => peerTlsOf(writePeerFiles(mkdtempSync(join(folder, 'n')), id, issuer, options), isRequired);
 
   const reasonsIn = ({ lines }: Endpoint): string =>
     lines
@@ -78,64 +78,64 @@ describe('TLS between nodes', () => {
       .map(({ fields }) => String(fields.reason))
       .join('\n');
 
-  const stranger = makeAuthority('test');
+  const otherAuthority = makeAuthority('test');
   const refused: readonly (readonly [string, () => PeerTls | undefined, RegExp])[] = [
     ['without TLS', () => undefined, /"b" uses plain text/],
     [
-      'with a certificate of another authority',
-      () => tlsOf('b', stranger, { trusts: authority }),
+      'with a certificate of another CA',
+      () => tlsOf('b', otherAuthority, { trusts: authority }),
       /"b" presents .* did not sign/,
     ],
     [
-      'with one that has expired',
+      'with an expired certificate',
       () => tlsOf('b', authority, { days: -1 }),
       /"b" presents a certificate that has expired/,
     ],
-    ['with that of another node', () => tlsOf('c'), /"b" presents the certificate of "c"/],
+    ["with another node's certificate", () => tlsOf('c'), /"b" presents the certificate of "c"/],
   ];
-  for (const [how, make, words] of refused) {
-    it(`refuses a node ${how}, and both say why`, async () => {
+  for (const [fault, make, reason] of refused) {
+    it(`refuses a node ${fault}, and both ends log the reason`, async () => {
       const members = await membersOf('a', 'b');
       const a = await start('a', members, tlsOf('a'));
       const b = await start('b', members, make());
       await until(
-        () => words.test(reasonsIn(a)) && words.test(reasonsIn(b)),
+        () => reason.test(reasonsIn(a)) && reason.test(reasonsIn(b)),
         () => `${reasonsIn(a)}\n${reasonsIn(b)}`,
       );
-      // Nor does it send anything to one that cannot prove who it is.
+      // The node also sends nothing to a peer that fails authentication.
       await until(
         () =>
           a.lines.some(
             ({ event, fields }) => /^peer-(refused|unreachable)/.test(event) && fields.from === undefined,
           ),
-        'a dials b in vain',
+        'a fails to connect to b',
       );
       assert.deepEqual([a.handler.events, b.handler.events], [[], []]);
     });
   }
 
-  it('refuses who comes by TLS without any certificate', async () => {
+  it('refuses a TLS connection without a certificate', async () => {
     const members = await membersOf('a', 'b');
     const a = await start('a', members, tlsOf('a'));
     const { connect } = await import('node:tls');
     const { encodeHandshake } = await import('../../../src/wire/handshake.ts');
     const socket = connect({ host, port: members[0]!.peerPort, rejectUnauthorized: false });
     socket.on('error', () => {});
-    const whom = { clusterName: 'test', nodeId: 'b', nodeIdExpected: 'a', bootId: 1 };
-    socket.write(encodeHandshake({ kind: 'hello', protocolVersion: 8, ...whom }));
+    const identity = { clusterName: 'test', nodeId: 'b', nodeIdExpected: 'a', bootId: 1 };
+    socket.write(encodeHandshake({ kind: 'hello', protocolVersion: 8, ...identity }));
     socket.write(sampleFrame(100, 1));
-    await until(() => /"b" presents no certificate/.test(reasonsIn(a)), 'it is refused');
+    await until(() => /"b" presents no certificate/.test(reasonsIn(a)), 'the connection is refused');
     assert.equal(a.handler.frames.length, 0);
   });
 
-  it('takes both while a cluster is brought to TLS, and tells who is missing', async () => {
+  it('accepts TLS and plain text during a migration, and lists the peers without TLS', async () => {
     const members = await membersOf('a', 'b');
     const a = await start('a', members, tlsOf('a', authority, {}, false));
     const plain = await start('b', members);
     await until(() => a.handler.count('up b') === 1 && plain.handler.count('up a') === 1, 'both are up');
     assert.match(a.transport.unproven.get('b')!, /plain text/);
     await new Promise<void>((resolve) => plain.transport.close(resolve));
-    await until(() => a.handler.count('down b') === 1, 'b is gone');
+    await until(() => a.handler.count('down b') === 1, 'b is down');
     const b = await start('b', members, tlsOf('b', authority, {}, false));
     await until(() => a.handler.count('up b') === 2 && b.handler.count('up a') === 1, 'both are up again');
     assert.equal(a.transport.unproven.size + b.transport.unproven.size, 0);
@@ -143,28 +143,28 @@ describe('TLS between nodes', () => {
     await until(() => a.handler.frames.length === 1, 'a frame arrives');
   });
 
-  it('shows a new certificate to whoever comes next, and leaves connections alone', async () => {
+  it('presents a new certificate on new connections, and keeps existing ones open', async () => {
     const members = await membersOf('a', 'b');
     const own = mkdtempSync(join(folder, 'n'));
     const files = writePeerFiles(own, 'a', authority);
     const certificates = await Certificates.open(files, { write() {} }, 20);
-    ends.push(() => certificates.close());
+    cleanups.push(() => certificates.close());
     const a = await start('a', members, new PeerTls({ certificates, isRequired: true, log: { write() {} } }));
     const b = await start('b', members, tlsOf('b'));
     await until(() => a.handler.count('up b') === 1 && b.handler.count('up a') === 1, 'both are up');
     writeFileSync(files.certificateFile, 'nothing');
-    await until(() => certificates.problem !== '', 'the broken file is seen');
-    b.transport.reset('a', 'to see what a shows');
-    await until(() => b.handler.count('up a') === 2, 'the certificate of before is in force');
+    await until(() => certificates.problem !== '', 'the invalid file is detected');
+    b.transport.reset('a', 'to force a new handshake');
+    await until(() => b.handler.count('up a') === 2, 'b reconnects with the previous certificate');
     const { expiresAt } = certificates.now;
     writePeerFiles(own, 'a', authority, { days: 30 });
-    await until(() => certificates.now.expiresAt < expiresAt, 'the new one is in force');
-    b.transport.reset('a', 'to see what a shows');
-    await until(() => b.handler.count('up a') === 3, 'it is taken');
+    await until(() => certificates.now.expiresAt < expiresAt, 'the new certificate is loaded');
+    b.transport.reset('a', 'to force a new handshake');
+    await until(() => b.handler.count('up a') === 3, 'b reconnects with the new certificate');
     assert.deepEqual(a.handler.events, ['up b']);
   });
 
-  it('reads names only where nobody can have hidden one in another', () => {
+  it('ignores a name that is embedded in another subjectAltName', () => {
     assert.deepEqual(namesIn('DNS:n4, DNS:n4.shop, IP Address:10.0.0.4'), ['n4', 'n4.shop']);
     assert.deepEqual(namesIn('DNS:"x, DNS:n4, y"'), []);
     assert.deepEqual(namesIn(undefined), []);

@@ -22,7 +22,7 @@ async function lines(
 }
 
 describe('PinoLog', () => {
-  it('writes one JSON object a line, with the node, the event and its fields', async () => {
+  it('writes one JSON object per line, with the node, the event and its fields', async () => {
     const [first, second, ...rest] = await lines({ level: 'info', format: 'auto' }, (log) => {
       log.write('debug', 'too-small');
       log.write('info', 'peer-up', { peer: 'n2', bytes: 7 });
@@ -36,7 +36,7 @@ describe('PinoLog', () => {
     assert.deepEqual([alarm.level, alarm.event, alarm.alarm], ['error', 'clock-ahead', true]);
   });
 
-  it('writes a line for people when asked to', async () => {
+  it('writes a human-readable line in the pretty format', async () => {
     const [line] = await lines({ level: 'debug', format: 'pretty' }, (log) => {
       log.write('warn', 'peer-lost', { peer: 'n3', reason: 'silent' });
     });

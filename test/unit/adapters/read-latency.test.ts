@@ -15,12 +15,12 @@ function readsUntilSlow(every: number, slowMs: number, bytes = 4096): number {
   return Number.POSITIVE_INFINITY;
 }
 
-test('a network disk, and a hard disk with a fifth of the reads uncached', () => {
+test('reads count as slow on a network disk, and on a hard disk with a fifth of the reads uncached', () => {
   assert.ok(readsUntilSlow(1, 1) <= 7);
   assert.ok(readsUntilSlow(5, 8) <= 25);
 });
 
-test('a local SSD, a busy machine, and large reads from the page cache', () => {
+test('reads do not count as slow on a local SSD, on a busy machine, or when large and from the page cache', () => {
   assert.equal(readsUntilSlow(1, 0.12), Number.POSITIVE_INFINITY);
   assert.equal(readsUntilSlow(100, 50), Number.POSITIVE_INFINITY);
   assert.equal(readsUntilSlow(1, 1, 1024 * 1024), Number.POSITIVE_INFINITY);

@@ -1,4 +1,4 @@
-/** The row index against a model, with hashes that collide on purpose; and the key hash it is used with. */
+/** The row index against a model, with deliberate hash collisions; the row table; and the key hash. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -9,7 +9,7 @@ import { PackedKey } from '../../../src/base/packed-key.ts';
 import { Prng } from '../../../src/base/prng.ts';
 import { RowIndex } from '../../../src/base/row-index.ts';
 
-/** All rows the index has under a hash, in the order it gives them. */
+/** Returns all rows that the index has under a hash, in the order of the lookup. */
 function rowsOf(index: RowIndex, hash: number): number[] {
   const rows: number[] = [];
   for (let row = index.find(hash); row !== 0; row = index.find(hash, row)) rows.push(row);
@@ -29,7 +29,7 @@ function checkAgainst(index: RowIndex, model: ReadonlyMap<number, number>, hashe
   assert.equal(index.count, model.size);
 }
 
-/** Hashes with few homes among them, those at the end of the shelf included, and equal ones. */
+/** Hashes that map to few buckets, including the last ones, and equal hashes. */
 const hashes = fc.oneof(
   fc.integer({ min: -4, max: 3 }),
   fc.integer({ min: 60, max: 66 }),
@@ -66,7 +66,7 @@ describe('row index', () => {
     );
   });
 
-  it('grows, empties and fills again', () => {
+  it('agrees with a Map while it grows and empties', () => {
     const index = new RowIndex();
     const random = new Prng(11);
     const model = new Map<number, number>();
@@ -91,7 +91,7 @@ describe('row index', () => {
 });
 
 describe('row table', () => {
-  it('gives numbers from 1 on, each to one row at a time, and keeps its lines while it grows', () => {
+  it('assigns unique row numbers from 1, and keeps the words of each row while it grows', () => {
     const table = new RowTable();
     const held = new Map<number, number>();
     const random = new Prng(5);
@@ -115,8 +115,8 @@ describe('row table', () => {
   });
 });
 
-describe('key words', () => {
-  it('packs a key of any chars and length, whatever was read before', () => {
+describe('PackedKey', () => {
+  it('packs a key of any bytes and length, whatever key it held before', () => {
     const key = new PackedKey(1, 2);
     fc.assert(
       fc.property(fc.array(fc.uint8Array({ maxLength: 600 }), { minLength: 1, maxLength: 4 }), (keys) => {
@@ -132,9 +132,9 @@ describe('key words', () => {
     );
   });
 
-  it('spreads keys that are alike, differently under another seed', () => {
+  it('spreads similar keys evenly, and differently under another seed', () => {
     const count = 1 << 16;
-    const load = (seed: number): Set<number> => {
+    const hashesFor = (seed: number): Set<number> => {
       const key = new PackedKey(seed, ~seed);
       const all = new Set<number>();
       const low = new Uint16Array(count);
@@ -143,17 +143,17 @@ describe('key words', () => {
         all.add(key.hash);
         low[key.hash & (count - 1)]!++;
       }
-      // As many different low halves as of random numbers: 1 - 1/e of them.
+      // Random numbers would cover 1 - 1/e of the possible low halves.
       const share = low.filter((n) => n > 0).length / count;
       assert.ok(Math.abs(share - 0.632) < 0.01, `${share}`);
       assert.ok(all.size > count - 10, `${all.size} hashes`);
       return all;
     };
-    const first = load(1);
-    assert.ok([...load(2)].filter((hash) => first.has(hash)).length < 20);
+    const first = hashesFor(1);
+    assert.ok([...hashesFor(2)].filter((hash) => first.has(hash)).length < 20);
   });
 
-  it('tells apart keys that differ in length only', () => {
+  it('distinguishes keys that differ only in length', () => {
     const key = new PackedKey(3, 4);
     const seen = new Set<number>();
     for (let length = 0; length <= 64; length++) {

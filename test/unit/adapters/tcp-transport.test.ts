@@ -46,8 +46,8 @@ function start(transport: TcpTransport, handler: RecordingHandler): Promise<void
 const closed = (transport: TcpTransport): Promise<void> =>
   new Promise((resolve) => transport.close(() => resolve()));
 
-/** What a node of an older version says to one of version 7; these words are how it is known. */
-const wordsOfOlder = 'wrong protocol version: "b" speaks 9, "a" speaks 8; run the same release on both';
+/** The refusal that an older node sends to a newer one, which recognizes it by this text. */
+const versionRefusal = 'wrong protocol version: "b" speaks 9, "a" speaks 8; run the same release on both';
 
 /** A port that was free a moment ago. */
 async function freePort(): Promise<number> {
@@ -64,13 +64,13 @@ const authority = makeAuthority('test');
 
 async function harness(ids: readonly NodeId[], hasTls: boolean): Promise<TransportHarness> {
   const queueBytesMax = 1024 * 1024;
-  // The proxies first, so that none of them is given a port that was found free for a member.
+  // Open the proxies first, so that none of them takes a port that was chosen for a member.
   const proxies = new Map<string, Link>();
   for (const from of ids) {
     for (const to of ids) {
       if (from === to) continue;
-      for (const way of ['', '>elsewhere']) {
-        proxies.set(`${from}>${to}${way}`, await Link.open(0));
+      for (const suffix of ['', '>elsewhere']) {
+        proxies.set(`${from}>${to}${suffix}`, await Link.open(0));
       }
     }
   }
@@ -127,9 +127,9 @@ transportConformance('tcp', (ids) => harness(ids, false));
 transportConformance('tcp with TLS', (ids) => harness(ids, true));
 
 describe('TcpTransport', () => {
-  const ends: (() => Promise<unknown>)[] = [];
+  const cleanups: (() => Promise<unknown>)[] = [];
   after(async () => {
-    for (const end of ends) await end();
+    for (const end of cleanups) await end();
   });
 
   async function endpoint(
@@ -151,7 +151,7 @@ describe('TcpTransport', () => {
       ...options,
     });
     await start(transport, handler);
-    ends.push(() => closed(transport));
+    cleanups.push(() => closed(transport));
     return { transport, handler, log };
   }
 
@@ -168,20 +168,20 @@ describe('TcpTransport', () => {
     assert.deepEqual([a.handler.events, b.handler.events], [[], []]);
   });
 
-  it('refuses a second process with the id of a peer that is heard', async () => {
+  it('refuses a second process with the id of a connected peer', async () => {
     const members = [member('a', await freePort()), member('b', await freePort())];
     const a = await endpoint('a', { members });
     const b = await endpoint('b', { members });
     await until(() => b.handler.count('up a') === 1, 'b is up');
     b.transport.send('a', sampleFrame(50, 1));
-    const twin = await endpoint('b', { members, bind: { host: '127.0.0.1', port: 0 } });
-    await until(() => twin.log.find('peer-refused') !== undefined, 'the twin is refused');
-    assert.match(String(twin.log.find('peer-refused')?.reason), /duplicate id/);
+    const duplicate = await endpoint('b', { members, bind: { host: '127.0.0.1', port: 0 } });
+    await until(() => duplicate.log.find('peer-refused') !== undefined, 'the second process is refused');
+    assert.match(String(duplicate.log.find('peer-refused')?.reason), /duplicate id/);
     assert.deepEqual(b.handler.events, ['up a']);
     assert.deepEqual(a.handler.events, ['up b']);
   });
 
-  it('hands over frames that stay as they are', async () => {
+  it('delivers frames that later reads do not overwrite', async () => {
     const members = [member('a', await freePort()), member('b', await freePort())];
     const handler = new RecordingHandler();
     const frames: Uint8Array[] = [];
@@ -191,15 +191,15 @@ describe('TcpTransport', () => {
       ...{ bind: { host: '127.0.0.1', port: members[0]!.peerPort }, readFrom },
     });
     await start(a, handler);
-    ends.push(() => closed(a));
+    cleanups.push(() => closed(a));
     const b = await endpoint('b', { members });
     await until(() => b.handler.count('up a') === 1, 'b is up');
-    // Short ones, some that fill a read, and one of many reads.
+    // Short frames, frames that fill a read, and one that takes many reads.
     const lengths = [30, 5000, 15_000, 20_000, 40_000, 65_536, 300_000, 30, 9];
     for (let round = 0; round < 5; round++) {
       for (const [i, length] of lengths.entries()) {
         b.transport.send('a', sampleFrame(length, round * lengths.length + i));
-        await until(() => frames.length === round * lengths.length + i + 1, 'it came');
+        await until(() => frames.length === round * lengths.length + i + 1, 'the frame arrives');
       }
     }
     for (const [i, frame] of frames.entries()) {
@@ -207,13 +207,13 @@ describe('TcpTransport', () => {
     }
   });
 
-  async function talk(port: number): Promise<{ socket: Socket; ended: Promise<void> }> {
+  async function connectRaw(port: number): Promise<{ socket: Socket; ended: Promise<void> }> {
     const socket = connect({ host: '127.0.0.1', port });
     const ended = new Promise<void>((resolve) => socket.on('close', () => resolve()));
     socket.on('error', () => {});
     socket.resume();
     await new Promise((resolve) => socket.once('connect', resolve));
-    ends.push(async () => socket.destroy());
+    cleanups.push(async () => socket.destroy());
     return { socket, ended };
   }
 
@@ -226,16 +226,16 @@ describe('TcpTransport', () => {
     bootId: 77,
   });
 
-  it('closes a connection that does not speak the protocol, and goes on', async () => {
+  it('closes a connection that violates the protocol, and keeps serving others', async () => {
     const members = [member('a', await freePort()), member('b', await freePort())];
     const a = await endpoint('a', { members, times: { handshakeTimeoutMs: 300 } });
     const port = members[0]!.peerPort;
-    const web = await talk(port);
+    const web = await connectRaw(port);
     web.socket.write('GET / HTTP/1.1\r\nHost: a\r\n\r\n');
     await web.ended;
-    const silent = await talk(port);
+    const silent = await connectRaw(port);
     await silent.ended;
-    const huge = await talk(port);
+    const huge = await connectRaw(port);
     huge.socket.write(encodeHandshake(hello('b')));
     huge.socket.write(Uint8Array.from([0xff, 0xff, 0xff, 0xff, 0, 0, 0, 0, 0]));
     await huge.ended;
@@ -246,7 +246,7 @@ describe('TcpTransport', () => {
     assert.match(String(reasons[0]), /bytes announced/);
     assert.match(String(reasons[1]), /no hello/);
     assert.match(String(reasons[2]), /4294967295 bytes announced/);
-    const good = await talk(port);
+    const good = await connectRaw(port);
     good.socket.write(encodeHandshake(hello('b')));
     good.socket.write(sampleFrame(33, 4));
     await until(() => a.handler.frames.length === 1, 'a frame arrives');
@@ -255,21 +255,21 @@ describe('TcpTransport', () => {
   it('lets a newer connection of the same process replace the older one', async () => {
     const members = [member('a', await freePort()), member('b', await freePort())];
     const a = await endpoint('a', { members });
-    const older = await talk(members[0]!.peerPort);
+    const older = await connectRaw(members[0]!.peerPort);
     older.socket.write(encodeHandshake(hello('b')));
     older.socket.write(sampleFrame(20, 1));
-    await until(() => a.handler.frames.length === 1, 'the older one is used');
-    const newer = await talk(members[0]!.peerPort);
+    await until(() => a.handler.frames.length === 1, 'the older connection delivers a frame');
+    const newer = await connectRaw(members[0]!.peerPort);
     newer.socket.write(encodeHandshake(hello('b')));
     await older.ended;
     newer.socket.write(sampleFrame(20, 2));
-    await until(() => a.handler.frames.length === 2, 'the newer one is used');
+    await until(() => a.handler.frames.length === 2, 'the newer connection delivers a frame');
   });
 
-  it('gives up a peer that answers nothing, and uses a healed link within a second', async () => {
+  it('times out on an unresponsive peer, and reconnects within a second after the link heals', async () => {
     const members = [member('a', await freePort()), member('b', await freePort())];
     const proxy = await Link.open(members[1]!.peerPort);
-    ends.push(() => proxy.close());
+    cleanups.push(() => proxy.close());
     await endpoint('b', { members });
     const a = await endpoint('a', {
       members,
@@ -288,24 +288,27 @@ describe('TcpTransport', () => {
     assert.ok(performance.now() - healed < 1100, `${performance.now() - healed} ms`);
   });
 
-  it('reports a port that is taken', async () => {
+  it('reports a port that is in use', async () => {
     const members = [member('a', await freePort())];
     await endpoint('a', { members });
     await assert.rejects(endpoint('a', { members }), { code: 'EADDRINUSE' });
   });
 
-  it('speaks the version before with a peer that knows no other, both ways', async () => {
+  it('falls back to the previous protocol version with an older peer, in both directions', async () => {
     const members = [member('a', await freePort()), member('b', await freePort())];
     const a = await endpoint('a', { members });
     const b = await endpoint('b', { members, protocolVersion: 9 });
     await until(() => a.handler.count('up b') === 1 && b.handler.count('up a') === 1, 'both are up');
     assert.deepEqual([a.handler.versions, b.handler.versions], [[8], [8]]);
     assert.equal(b.log.lines.filter((line) => line.level !== 'debug').length, 0);
-    assert.equal(a.log.find('peer-refused')?.reason, wordsOfOlder);
+    assert.equal(a.log.find('peer-refused')?.reason, versionRefusal);
     await closed(a.transport);
-    await until(() => b.handler.count('down a') === 1, 'b hears that a is gone');
+    await until(() => b.handler.count('down a') === 1, 'b sees a as down');
     const later = await endpoint('a', { members, protocolVersion: 9 });
-    await until(() => later.handler.count('up b') === 1 && b.handler.count('up a') === 2, 'up again');
+    await until(
+      () => later.handler.count('up b') === 1 && b.handler.count('up a') === 2,
+      'both are up again',
+    );
     assert.deepEqual([later.handler.versions, b.handler.versions], [[9], [8, 9]]);
   });
 
@@ -323,12 +326,12 @@ describe('TcpTransport', () => {
     assert.deepEqual([a.handler.versions, b.handler.versions], [[], []]);
   });
 
-  it('refuses a stranger with the members it knows, and tells the same once', async () => {
+  it('refuses a non-member with the list of members, and warns only once', async () => {
     const members = [member('a', await freePort()), member('b', await freePort())];
     const a = await endpoint('a', { members: members.slice(0, 1), epoch: 12 });
     const b = await endpoint('b', { members, times: { redialRefusedMs: 20 } });
     const refusals = (log: RecordingLog) => log.lines.filter((line) => line.event === 'peer-refused');
-    await until(() => refusals(a.log).length > 4 && refusals(b.log).length > 4, 'it tries again');
+    await until(() => refusals(a.log).length > 4 && refusals(b.log).length > 4, 'b retries');
     for (const log of [a.log, b.log]) {
       assert.match(String(refusals(log)[0]!.fields.reason), /"b" is not .* "a" knows in epoch 12 \(a\)/);
       assert.deepEqual(
@@ -343,45 +346,45 @@ describe('TcpTransport', () => {
     }
   });
 
-  it('lets go of a member that is gone and does not read, after two seconds', async () => {
+  it('closes the connection to a removed member that does not read, after two seconds', async () => {
     const members = [member('a', await freePort()), member('b', await freePort())];
     const proxy = await Link.open(members[1]!.peerPort);
-    ends.push(() => proxy.close());
+    cleanups.push(() => proxy.close());
     const b = await endpoint('b', { members });
     const a = await endpoint('a', { members: [members[0]!, member('b', proxy.port)] });
     await until(() => a.handler.count('up b') === 1 && b.handler.count('up a') === 1, 'both are up');
     proxy.cut('silent');
     for (let i = 0; i < 200; i++) a.transport.send('b', sampleFrame(100_000, i));
-    const began = performance.now();
+    const startedAt = performance.now();
     a.transport.setPeers([members[0]!], 2);
-    assert.equal(b.transport.send('a', sampleFrame(30, 8)), true, 'its last words are still heard');
-    await until(() => a.handler.frames.length === 1, 'they arrive');
-    await until(() => b.handler.count('down a') === 1, 'the other direction ends');
-    const tookMs = performance.now() - began;
+    assert.equal(b.transport.send('a', sampleFrame(30, 8)), true, 'the removed member can still send');
+    await until(() => a.handler.frames.length === 1, 'its frame arrives');
+    await until(() => b.handler.count('down a') === 1, 'b sees a as down');
+    const tookMs = performance.now() - startedAt;
     assert.ok(tookMs > 1500 && tookMs < 4000, `${tookMs} ms`);
     await delay(300);
     proxy.heal();
     await delay(500);
-    assert.ok(b.handler.frames.length < 200, 'what could not be sent in time is lost');
+    assert.ok(b.handler.frames.length < 200, 'frames that were not sent in time are dropped');
     assert.deepEqual(a.handler.events, ['up b']);
   });
 
-  it('writes all that was queued for a member that is gone', async () => {
+  it('sends all queued frames to a removed member', async () => {
     const members = [member('a', await freePort()), member('b', await freePort())];
     const b = await endpoint('b', { members });
     const a = await endpoint('a', { members });
     await until(() => a.handler.count('up b') === 1, 'a is up');
-    // More than the system holds for a connection.
+    // More than the kernel buffers for a connection.
     for (let i = 0; i < 20; i++) assert.equal(a.transport.send('b', sampleFrame(1_000_000, i)), true);
     a.transport.setPeers(members.slice(0, 1), 2);
-    await until(() => b.handler.frames.length === 20, 'all arrive');
+    await until(() => b.handler.frames.length === 20, 'all frames arrive');
   });
 
-  it('leaves the old address of a member alone', async () => {
+  it('stops using the old address of a member that has moved', async () => {
     const members = [member('a', await freePort()), member('b', await freePort())];
     const target = members[1]!.peerPort;
     const [before, after] = [await Link.open(target), await Link.open(target)];
-    ends.push(
+    cleanups.push(
       () => before.close(),
       () => after.close(),
     );
@@ -397,7 +400,7 @@ describe('TcpTransport', () => {
     await until(() => a.handler.count('down b') === 2, 'the new address is the one in use');
   });
 
-  it('takes members before it is started, and dials none before that', async () => {
+  it('accepts members before it is started, and dials them only afterwards', async () => {
     const members = [member('a', await freePort()), member('b', await freePort())];
     const b = await endpoint('b', { members });
     const handler = new RecordingHandler();
@@ -405,7 +408,7 @@ describe('TcpTransport', () => {
     const bind = { host: '127.0.0.1', port: members[0]!.peerPort };
     const own = { nodeId: 'a', clusterName: 'test', bind, members: only, bootId: 3 };
     const transport = new TcpTransport({ ...own, clock, random, log: LOG_SILENT });
-    ends.push(() => closed(transport));
+    cleanups.push(() => closed(transport));
     transport.setPeers(members, 4);
     await delay(100);
     assert.deepEqual(b.handler.events, []);

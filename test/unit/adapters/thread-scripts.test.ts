@@ -45,8 +45,8 @@ async function finish<T>(steps: Steps<T>): Promise<T> {
 describe('a script on the thread', () => {
   const logged: unknown[] = [];
   const log = { write: (_level: string, _event: string, fields: unknown) => void logged.push(fields) };
-  const patient = new ThreadScripts({ timeMs: 60_000, memoryBytes }, '7.2.4', log);
-  const hasty = new ThreadScripts({ timeMs: 300, memoryBytes }, '7.2.4', LOG_SILENT);
+  const longLimit = new ThreadScripts({ timeMs: 60_000, memoryBytes }, '7.2.4', log);
+  const shortLimit = new ThreadScripts({ timeMs: 300, memoryBytes }, '7.2.4', LOG_SILENT);
   const inline = new LuaScripts({ timeMs: 60_000, memoryBytes }, '7.2.4', LOG_SILENT);
   const callOf = (source: string) =>
     [
@@ -56,13 +56,13 @@ describe('a script on the thread', () => {
       7,
       host,
     ] as const;
-  const run = async (source: string, scripts = patient): Promise<string> => {
+  const run = async (source: string, scripts = longLimit): Promise<string> => {
     const reply = await finish(scripts.run(...callOf(source)));
     return show(reply instanceof EncodedReply ? await finish(decoded(reply)) : reply);
   };
   after(() => {
-    patient.close();
-    hasty.close();
+    longLimit.close();
+    shortLimit.close();
   });
 
   for (const source of [
@@ -83,7 +83,7 @@ describe('a script on the thread', () => {
     assert.deepEqual(logged, [{ message: 'hello' }]);
   });
 
-  it('waits for the scripts before it', async () => {
+  it('runs concurrent scripts, each with its own result', async () => {
     const sources = [1, 2, 3].map((n) => `for i = 1, 2000 do redis.call('ok') end return ${n}`);
     assert.deepEqual(await Promise.all(sources.map((source) => run(source))), ['1', '2', '3']);
   });
@@ -105,15 +105,15 @@ describe('a script on the thread', () => {
   ])
     it(`is killed at the time limit: ${source}`, async () => {
       await assert.rejects(
-        run(source, hasty),
+        run(source, shortLimit),
         /longer than 300 ms \(limits.scriptTimeMs.*nothing was written$/,
       );
     });
 
   it('can be killed, and the next one still runs', async () => {
-    assert.equal(patient.kill(), false);
+    assert.equal(longLimit.kill(), false);
     const [endless, next] = [run('while true do end'), run('return 2')];
-    assert.equal(patient.kill(), true);
+    assert.equal(longLimit.kill(), true);
     await assert.rejects(endless, /SCRIPT KILL; nothing was written/);
     assert.equal(await next, '2');
   });

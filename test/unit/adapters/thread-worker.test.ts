@@ -26,16 +26,16 @@ import { until } from '../../support/wait.ts';
 
 const keyCount = 400;
 
-/** An engine with short logs, what it should hold, and what its thread was asked. */
+/** An engine with short logs, a model of its content, and the tasks of its thread. */
 class Store {
   readonly directory = mkdtempSync(join(tmpdir(), 'dure-thread-'));
   readonly events: string[] = [];
   readonly threads: Worker[] = [];
-  /** The kinds of the tasks that a thread was given, and of those it has done. */
-  readonly given: string[] = [];
+  /** The kinds of the tasks that were assigned to a thread, and of those that it completed. */
+  readonly assigned: string[] = [];
   readonly done = new Set<string>();
   engine!: EngineStorage;
-  /** Called right after a thread was given a task. */
+  /** Called right after a task is assigned to a thread. */
   onTask: (task: Task) => void = () => {};
   readonly #model = new Map<ByteString, Uint8Array | undefined>();
   readonly #prng = new Prng(seed);
@@ -68,7 +68,7 @@ class Store {
   async writeUntil(isEnough: (batches: number) => boolean): Promise<void> {
     const prng = this.#prng;
     for (let batches = 0; this.#closed === undefined && !isEnough(batches); batches++) {
-      assert.ok(batches < 20_000, 'it never is enough');
+      assert.ok(batches < 20_000, 'the condition is never met');
       const batch = Array.from({ length: 8 }, () => {
         // With zeros it would be a tombstone, which is not counted.
         const value = new Uint8Array(prng.pick([60, 300, 1000])).fill(1);
@@ -92,7 +92,7 @@ class Store {
     assert.equal(engine.countRows([0, 0x4000]).rows, rows);
   }
 
-  /** Writes over some bytes near the start of a file. */
+  /** Overwrites some bytes near the start of a file. */
   damage(name: string): void {
     const file = openSync(join(this.directory, name), 'r+');
     writeSync(file, 'not what was written', 80);
@@ -104,11 +104,11 @@ class Store {
     const post = thread.postMessage.bind(thread);
     thread.postMessage = (task: Task) => {
       post(task);
-      this.given.push(task.spec.kind);
+      this.assigned.push(task.spec.kind);
       this.onTask(task);
     };
     thread.on('message', ({ kind }: WorkerReport) => {
-      if (kind === 'done') this.done.add(this.given.at(-1)!);
+      if (kind === 'done') this.done.add(this.assigned.at(-1)!);
       if (kind === 'log-damaged') this.done.add(kind);
     });
     return thread;
@@ -140,7 +140,7 @@ for (const kind of ['flush', 'compact', 'value-log-gc']) {
   test(`close during a task (${kind}) ends the thread first, and loses nothing`, async (t) => {
     const store = new Store(t);
     store.onTask = ({ spec }) => {
-      if (spec.kind === kind && store.given.length > 5) queueMicrotask(() => void store.close());
+      if (spec.kind === kind && store.assigned.length > 5) queueMicrotask(() => void store.close());
     };
     await store.writeUntil(() => false);
     assert.equal(await store.close(), undefined);
@@ -152,24 +152,24 @@ for (const kind of ['flush', 'compact', 'value-log-gc']) {
   });
 }
 
-test('when the thread dies that is told, and the main thread does its work', async (t) => {
+test('the death of the thread is logged, and the main thread takes over its tasks', async (t) => {
   const store = new Store(t);
   store.onTask = ({ spec }) => {
     if (spec.kind === 'value-log-gc') void store.threads[0]!.terminate();
   };
   await store.writeUntil(() => store.events.length > 0);
-  // Many times as much as there is room for without jobs.
+  // Many times more than the engine accepts without background jobs.
   await store.writeUntil((batches) => batches === 300);
   await store.check();
   assert.deepEqual([store.threads.length, store.events], [1, ['storage-worker-failed']]);
 });
 
 const failedStarts: Record<string, () => Worker> = {
-  'is not allowed': () => assert.fail('no threads here'),
-  'finds no program': () => new Worker(new URL('./not-there.ts', import.meta.url)),
+  'cannot be created': () => assert.fail('no threads here'),
+  'cannot load its module': () => new Worker(new URL('./not-there.ts', import.meta.url)),
 };
-for (const [how, start] of Object.entries(failedStarts)) {
-  test(`so it is when the thread ${how}`, async (t) => {
+for (const [failure, start] of Object.entries(failedStarts)) {
+  test(`the main thread takes over if the thread ${failure}`, async (t) => {
     const store = new Store(t, { start });
     await store.writeUntil((batches) => batches === 300);
     await store.check();
@@ -177,33 +177,33 @@ for (const [how, start] of Object.entries(failedStarts)) {
   });
 }
 
-test('a log that the thread finds damaged is flushed from memory', async (t) => {
+test('a log that the thread finds corrupted is flushed from the memtable', async (t) => {
   const store = new Store(t, {}, -1);
   await store.writeUntil((batches) => batches === 2);
   store.damage('log-1');
-  await store.writeUntil(() => store.given.length > 0);
+  await store.writeUntil(() => store.assigned.length > 0);
   await until(() => !readdirSync(store.directory).includes('log-1'), 'the flush');
   assert.ok(store.done.has('log-damaged'));
   await store.check();
 });
 
-test('damage that the thread finds in an SSTable is a loss, also for the next process', async (t) => {
+test('corruption that the thread finds in an SSTable is reported as a loss, also after a restart', async (t) => {
   const store = new Store(t);
-  // Tables of the task are in force and not removed until it ends.
+  // The tables of the task are live, and are not deleted until it ends.
   store.onTask = ({ tree }) => {
     for (const { number } of tree.runs.flatMap(({ tables }) => tables)) store.damage(`keys-${number}`);
   };
   await store.writeUntil(() => store.events.includes('storage-loss-found'));
   store.onTask = () => {};
-  const tasks = store.given.length;
-  await store.writeUntil(() => store.given.length > tasks);
+  const tasks = store.assigned.length;
+  await store.writeUntil(() => store.assigned.length > tasks);
   await store.close();
   store.open();
   assert.match(store.engine.loss ?? '', /rows in SSTable \d+ are damaged/);
 });
 
 for (const ending of ['', 'await new Promise((done) => storage.close(done));']) {
-  test(`a process ends by itself ${ending === '' ? 'with the thread idle' : 'after close'}, and not before its writes`, async (t) => {
+  test(`a process exits by itself ${ending === '' ? 'with the thread idle' : 'after close'}, and not before its writes`, async (t) => {
     const directory = mkdtempSync(join(tmpdir(), 'dure-thread-'));
     t.after(() => rmSync(directory, { recursive: true }));
     const source = (path: string): string => JSON.stringify(import.meta.resolve(`../../../src/${path}`));

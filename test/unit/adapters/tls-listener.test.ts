@@ -1,4 +1,4 @@
-/** One port for TLS and plain text, and certificates that change under it. */
+/** One port for TLS and plain text, and the reloading of its certificates. */
 
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
@@ -16,7 +16,7 @@ import { until } from '../../support/wait.ts';
 
 describe('a port for TLS and plain text', () => {
   const folder = mkdtempSync(join(tmpdir(), 'dure-tls-'));
-  /** Of the door that was opened last. */
+  /** The log events of the listener that was opened last. */
   let events: string[] = [];
   let files = '';
   const closers: (() => unknown)[] = [];
@@ -32,13 +32,13 @@ describe('a port for TLS and plain text', () => {
     rmSync(folder, { recursive: true });
   });
 
-  /** A server that answers each chunk with it, in capitals. */
+  /** Starts a server that echoes each chunk in upper case. */
   async function open(
     isRequired: boolean,
     clientAuthorityFile?: string,
     from?: string,
   ): Promise<{ port: number; certificates: Certificates }> {
-    files = mkdtempSync(join(folder, 'door-'));
+    files = mkdtempSync(join(folder, 'listener-'));
     const paths = writeCertificate(files, signed);
     const own: string[] = [];
     events = own;
@@ -66,21 +66,21 @@ describe('a port for TLS and plain text', () => {
   const tlsTo = (port: number, own?: SignedCertificate): TLSSocket =>
     connectTls({ host: '127.0.0.1', port, ca: authority.certificate.cert, ...own });
 
-  async function answer(socket: Socket, words = 'hello'): Promise<string> {
-    socket.end(words);
+  async function echoOf(socket: Socket, message = 'hello'): Promise<string> {
+    socket.end(message);
     let text = '';
     for await (const chunk of socket) text += chunk;
     return text;
   }
 
-  it('serves both', async () => {
+  it('serves TLS and plain-text clients', async () => {
     const { port } = await open(false);
-    assert.equal(await answer(tlsTo(port)), 'HELLO');
-    assert.equal(await answer(connect(port, '127.0.0.1')), 'HELLO');
+    assert.equal(await echoOf(tlsTo(port)), 'HELLO');
+    assert.equal(await echoOf(connect(port, '127.0.0.1')), 'HELLO');
     const long = 'x'.repeat(300_000);
-    assert.equal(await answer(tlsTo(port), long), long.toUpperCase());
-    assert.equal(await answer(connect(port, '127.0.0.1'), long), long.toUpperCase());
-    assert.equal(await answer(connect(port, '127.0.0.1'), ''), '');
+    assert.equal(await echoOf(tlsTo(port), long), long.toUpperCase());
+    assert.equal(await echoOf(connect(port, '127.0.0.1'), long), long.toUpperCase());
+    assert.equal(await echoOf(connect(port, '127.0.0.1'), ''), '');
   });
 
   it('closes a connection whose client hangs up during the handshake', async () => {
@@ -91,53 +91,53 @@ describe('a port for TLS and plain text', () => {
     await until(() => socket.closed, 'the node closes its side');
   });
 
-  it('refuses plain text of other machines where TLS is required', async () => {
-    const far = await open(true, undefined, '10.1.2.3');
-    assert.match(await answer(connect(far.port, '127.0.0.1')), /^-ERR .* rediss:/);
-    assert.equal(await answer(tlsTo(far.port)), 'HELLO');
-    const near = await open(true);
-    assert.equal(await answer(connect(near.port, '127.0.0.1')), 'HELLO');
+  it('refuses plain text from other machines if TLS is required', async () => {
+    const remote = await open(true, undefined, '10.1.2.3');
+    assert.match(await echoOf(connect(remote.port, '127.0.0.1')), /^-ERR .* rediss:/);
+    assert.equal(await echoOf(tlsTo(remote.port)), 'HELLO');
+    const loopback = await open(true);
+    assert.equal(await echoOf(connect(loopback.port, '127.0.0.1')), 'HELLO');
   });
 
-  it('asks clients for a certificate of theirs where it is told to', async () => {
+  it('requires a valid client certificate if a client CA is configured', async () => {
     const file = join(folder, 'clients.crt');
     writeFileSync(file, authority.certificate.cert);
     const { port } = await open(false, file);
-    const stranger = await (await TestAuthority.make()).sign();
-    assert.equal(await answer(tlsTo(port, await authority.sign())), 'HELLO');
-    for (const own of [undefined, stranger, await authority.sign(-1)]) {
-      const heard = await answer(tlsTo(port, own)).catch((error: Error) => error.message);
-      assert.notEqual(heard, 'HELLO');
+    const untrusted = await (await TestAuthority.make()).sign();
+    assert.equal(await echoOf(tlsTo(port, await authority.sign())), 'HELLO');
+    for (const own of [undefined, untrusted, await authority.sign(-1)]) {
+      const reply = await echoOf(tlsTo(port, own)).catch((error: Error) => error.message);
+      assert.notEqual(reply, 'HELLO');
     }
     assert.ok(events.includes('tls-client-refused'));
   });
 
-  it('shows a new certificate from the moment its files are there, and the old one while they make no sense', async () => {
+  it('presents a new certificate once its files are valid, and the old one until then', async () => {
     const { port, certificates } = await open(false);
-    const shown = async (): Promise<string> => {
+    const presentedFingerprint = async (): Promise<string> => {
       const socket = tlsTo(port);
       await once(socket, 'secureConnect');
       const { fingerprint256 } = socket.getPeerCertificate();
       socket.destroy();
       return fingerprint256;
     };
-    const first = await shown();
+    const first = await presentedFingerprint();
     writeCertificate(files, { cert: signed.cert, key: 'no key' });
     await until(() => certificates.problem !== '', 'the key is refused');
     assert.match(certificates.problem, /node\.key is not a private key/);
-    assert.equal(await shown(), first);
+    assert.equal(await presentedFingerprint(), first);
     writeCertificate(files, await authority.sign(-1));
     await until(() => certificates.problem.includes('expired'), 'the certificate is refused');
-    assert.equal(await shown(), first);
+    assert.equal(await presentedFingerprint(), first);
     writeCertificate(files, await authority.sign(10));
-    await until(() => certificates.problem === '', 'the files are taken');
-    assert.notEqual(await shown(), first);
+    await until(() => certificates.problem === '', 'the new files are loaded');
+    assert.notEqual(await presentedFingerprint(), first);
     assert.ok(certificates.now.expiresAt < Date.now() + 11 * 24 * 3_600_000);
     assert.ok(events.includes('certificate-refused'));
     assert.equal(events.at(-1), 'certificate-changed');
   });
 
-  it('does not open with files that make no sense', async () => {
+  it('fails to open with invalid or missing files', async () => {
     const file = join(folder, 'nothing.crt');
     writeFileSync(file, 'nothing');
     const names = { certificateFile: file, keyFile: file };

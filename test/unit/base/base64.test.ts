@@ -1,11 +1,11 @@
-/** Base64url: as Node.js does it, and nothing else is taken for it. */
+/** Base64url: the encoding of Node.js, and a decoder that accepts only canonical text. */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { decodeBase64Url, encodeBase64Url } from '../../../src/base/base64.ts';
 import { Prng } from '../../../src/base/prng.ts';
 
-test('bytes of any length and content go there and back, as Node.js writes them', () => {
+test('bytes of any length and content round-trip, in the encoding of Node.js', () => {
   const random = new Prng(7);
   for (let length = 0; length < 70; length++) {
     const bytes = Uint8Array.from({ length }, () => random.u32() & 0xff);
@@ -17,7 +17,7 @@ test('bytes of any length and content go there and back, as Node.js writes them'
   assert.deepEqual(decodeBase64Url(encodeBase64Url(all)), all);
 });
 
-test('what it does not write it does not read', () => {
+test('the decoder rejects text that the encoder would not produce', () => {
   for (const text of [
     'A',
     'AAAAA',

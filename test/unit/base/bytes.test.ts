@@ -1,4 +1,4 @@
-/** Bytes go round: byte strings, UTF-8, byte order, and what a writer writes a reader reads. */
+/** Round trips of byte strings, UTF-8 and big-endian integers, and of ByteWriter and ByteReader. */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -23,7 +23,7 @@ import { CodedError } from '../../../src/base/errors.ts';
 const u48Max = 2 ** 48 - 1;
 const anyBytes = fc.uint8Array({ maxLength: 300, size: 'max' });
 
-test('bytes → byte string → bytes', () => {
+test('bytes round-trip through a byte string', () => {
   fc.assert(
     fc.property(anyBytes, fc.nat(40), fc.nat(40), (bytes, start, cut) => {
       const text = byteString(bytes);
@@ -53,14 +53,14 @@ test('byte strings compare as their bytes do', () => {
   );
 });
 
-test('UTF-8 goes round, and malformed bytes become U+FFFD', () => {
+test('UTF-8 round-trips, and malformed bytes become U+FFFD', () => {
   fc.assert(fc.property(fc.string({ unit: 'binary' }), (text) => utf8Text(utf8Bytes(text)) === text));
   assert.equal(utf8Text(Uint8Array.of(0x61, 0xff, 0x62)), 'a\ufffdb');
 });
 
-test('big-endian integers go round and sort as bytes in numeric order', () => {
+test('big-endian integers round-trip, and their bytes sort in numeric order', () => {
   const cases = [0, 1, 0x7f, 0x80, 0xffff, 0x10000, 2 ** 31 - 1, 2 ** 31, 2 ** 32 - 1];
-  const wide = [...cases, 2 ** 32, 2 ** 40 + 1, 2 ** 47, u48Max];
+  const cases48 = [...cases, 2 ** 32, 2 ** 40 + 1, 2 ** 47, u48Max];
   const encode32 = (value: number): Uint8Array => {
     const bytes = new Uint8Array(4);
     writeU32(bytes, 0, value);
@@ -72,7 +72,7 @@ test('big-endian integers go round and sort as bytes in numeric order', () => {
     return bytes;
   };
   for (const value of cases) assert.equal(readU32(encode32(value), 0), value);
-  for (const value of wide) assert.equal(readU48(encode48(value), 0), value);
+  for (const value of cases48) assert.equal(readU48(encode48(value), 0), value);
   fc.assert(
     fc.property(fc.maxSafeNat(), fc.maxSafeNat(), (x, y) => {
       const [a, b] = [x % (u48Max + 1), y % (u48Max + 1)];
@@ -121,7 +121,7 @@ function readBack(reader: ByteReader, items: readonly Item[]): unknown[] {
   });
 }
 
-test('what is written is read back, whatever the capacity and wherever the bytes lie', () => {
+test('a reader returns what a writer wrote, at any capacity and offset', () => {
   fc.assert(
     fc.property(fc.array(item, { maxLength: 30 }), fc.nat(64), fc.nat(9), (items, capacity, offset) => {
       const writer = new ByteWriter(capacity);
@@ -137,8 +137,9 @@ test('what is written is read back, whatever the capacity and wherever the bytes
   );
 });
 
-test('a message cut anywhere is a coded error, and nothing is read past the end', () => {
-  const cutShort = (error: unknown): boolean => error instanceof CodedError && error.code === 'protocol';
+test('a truncated message is a protocol error, and nothing is read past its end', () => {
+  const isProtocolError = (error: unknown): boolean =>
+    error instanceof CodedError && error.code === 'protocol';
   fc.assert(
     fc.property(fc.array(item, { minLength: 1, maxLength: 10 }), fc.nat(), (items, at) => {
       const writer = new ByteWriter();
@@ -147,18 +148,18 @@ test('a message cut anywhere is a coded error, and nothing is read past the end'
       fc.pre(whole.length > 0);
       // The bytes are there, but beyond the reader's end.
       const reader = new ByteReader(whole, 0, at % whole.length);
-      assert.throws(() => readBack(reader, items), cutShort);
+      assert.throws(() => readBack(reader, items), isProtocolError);
       assert.ok(reader.offset <= reader.end);
     }),
   );
   const absurd = new ByteReader(Uint8Array.of(0xff, 0xff, 0xff, 0xff, 1));
-  assert.throws(() => absurd.blob(), cutShort);
+  assert.throws(() => absurd.blob(), isProtocolError);
   for (const kind of ['u8', 'u16', 'u32', 'u48', 'f64', 'blob', 'text'] as const) {
-    assert.throws(() => new ByteReader(new Uint8Array(0))[kind](), cutShort, kind);
+    assert.throws(() => new ByteReader(new Uint8Array(0))[kind](), isProtocolError, kind);
   }
 });
 
-test('what a writer handed out is never written again', () => {
+test('a writer never overwrites the bytes that take() returned', () => {
   const writer = new ByteWriter(8);
   writer.u32(0x01020304);
   const first = writer.take();
@@ -168,7 +169,7 @@ test('what a writer handed out is never written again', () => {
   assert.equal(writer.length, 4);
 });
 
-test('a byte string too long for its length is a bug, not a short message', () => {
+test('a byte string that overflows its length prefix fails an assertion', () => {
   const writer = new ByteWriter();
   writer.text('x'.repeat(65_535));
   assert.throws(() => writer.text('x'.repeat(65_536)), { name: 'AssertionError' });

@@ -1,4 +1,4 @@
-/** Sealed notes: what is damaged says nothing, and what earlier versions left on disks is still read. */
+/** Checksummed records: corruption is detected, and the records of earlier releases are still read. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -8,27 +8,27 @@ import { Identity, identityKey } from '../../../src/node/identity/identity.ts';
 import type { Storage } from '../../../src/ports/storage.ts';
 
 const bytes = (hex: string): Uint8Array => new Uint8Array(Buffer.from(hex, 'hex'));
-const hexOf = (note: Uint8Array | undefined): string | undefined =>
-  note === undefined ? undefined : Buffer.from(note).toString('hex');
+const hexOf = (record: Uint8Array | undefined): string | undefined =>
+  record === undefined ? undefined : Buffer.from(record).toString('hex');
 
-describe('a sealed note', () => {
-  it('is its body and the CRC-32 of it', () => {
+describe('a checksummed record', () => {
+  it('is its body followed by the CRC-32 of the body', () => {
     // The check value of CRC-32: https://reveng.sourceforge.io/crc-catalogue/all.htm
     assert.equal(hexOf(withChecksum(new TextEncoder().encode('123456789'))), '313233343536373839cbf43926');
   });
 
-  it('says nothing when any bit of it flips, or bytes are missing', () => {
-    const note = withChecksum(bytes('0102030405'));
-    assert.equal(hexOf(verifiedBody(note)), '0102030405');
-    assert.equal(hexOf(verifiedFixedBody(note, 5)), '0102030405');
-    for (let bit = 0; bit < note.length * 8; bit++) {
-      const damaged = note.slice();
+  it('is rejected if any bit flips or it is truncated', () => {
+    const record = withChecksum(bytes('0102030405'));
+    assert.equal(hexOf(verifiedBody(record)), '0102030405');
+    assert.equal(hexOf(verifiedFixedBody(record, 5)), '0102030405');
+    for (let bit = 0; bit < record.length * 8; bit++) {
+      const damaged = record.slice();
       damaged[bit >> 3]! ^= 1 << (bit & 7);
       assert.equal(verifiedBody(damaged), undefined, `bit ${bit}`);
       assert.equal(verifiedFixedBody(damaged, 5), undefined, `bit ${bit}`);
     }
-    for (let length = 0; length < note.length; length++) {
-      assert.equal(verifiedBody(note.subarray(0, length)), undefined);
+    for (let length = 0; length < record.length; length++) {
+      assert.equal(verifiedBody(record.subarray(0, length)), undefined);
     }
   });
 });
@@ -48,7 +48,7 @@ describe('the identity on disk', () => {
     return result;
   }
 
-  it('is read as it was first written, byte for byte', () => {
+  it('is read in its original format', () => {
     const { opened: found } = opened(
       '0000000000a7' + '000000100000' + '00000002' + 'bd2d197c',
       '018bcfe56800' + '0003' + '44880b67',

@@ -2,27 +2,27 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { formatBytes, formatCount, formatDuration, plural } from '../../../src/base/format.ts';
 
-test('counts with their thousands apart', () => {
-  for (const [count, words] of [
+test('counts have thousands separators', () => {
+  for (const [count, expected] of [
     [0, '0'],
     [999, '999'],
     [1000, '1,000'],
     [12_345_678, '12,345,678'],
     [-1234, '-1,234'],
   ] as const) {
-    assert.equal(formatCount(count), words);
+    assert.equal(formatCount(count), expected);
   }
 });
 
-test('a count and its noun', () => {
+test('a noun agrees with its count', () => {
   assert.equal(plural(0, 'row'), 'no rows');
   assert.equal(plural(1, 'row'), '1 row');
   assert.equal(plural(1200, 'row'), '1,200 rows');
   assert.equal(plural(2, 'row waits', 'rows wait'), '2 rows wait');
 });
 
-test('bytes in binary units, three digits at most', () => {
-  for (const [bytes, words] of [
+test('bytes are shown in binary units, with at most three digits', () => {
+  for (const [bytes, expected] of [
     [0, '0 B'],
     [999, '999 B'],
     [1000, '1.0 KiB'],
@@ -31,12 +31,12 @@ test('bytes in binary units, three digits at most', () => {
     [1023.99 * 1024 * 1024, '1.0 GiB'],
     [2 ** 40, '1.0 TiB'],
   ] as const) {
-    assert.equal(formatBytes(bytes), words);
+    assert.equal(formatBytes(bytes), expected);
   }
 });
 
-test('durations in their two greatest units', () => {
-  for (const [ms, words] of [
+test('durations are shown in their two largest units', () => {
+  for (const [ms, expected] of [
     [-5, '0ms'],
     [0, '0ms'],
     [850, '850ms'],
@@ -52,6 +52,6 @@ test('durations in their two greatest units', () => {
     [86_399_000, '1d'],
     [12.2 * 86_400_000, '12d 5h'],
   ] as const) {
-    assert.equal(formatDuration(ms), words, `${ms} ms`);
+    assert.equal(formatDuration(ms), expected, `${ms} ms`);
   }
 });

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test';
 import fc from 'fast-check';
 import { matchesGlob } from '../../../src/base/glob.ts';
 
-/** Redis' `stringmatchlen` (util.c, version 7.0), line by line, without its way to skip useless work. */
+/** A line-by-line port of Redis's `stringmatchlen` (util.c, version 7.0), without its early exit. */
 function redisMatches(pattern: string, text: string): boolean {
   let p = 0;
   let s = 0;
@@ -72,13 +72,13 @@ describe('glob patterns', () => {
     );
   });
 
-  it('take no more than the product of the lengths', () => {
+  it('do not take exponential time', () => {
     const started = performance.now();
     assert.equal(matchesGlob(`${'*a'.repeat(500)}b`, 'a'.repeat(10_000)), false);
     assert.ok(performance.now() - started < 2000);
   });
 
-  it('match the usual ways', () => {
+  it('support wildcards, classes and escapes', () => {
     for (const [pattern, text, expected] of [
       ['user:*', 'user:7', true],
       ['user:*', 'users', false],

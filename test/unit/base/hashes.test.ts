@@ -1,4 +1,4 @@
-/** CRC-32, CRC-16 and Murmur3 give the numbers that others give for the same bytes. */
+/** CRC-32, CRC-16 and Murmur3 agree with their reference values. */
 
 import assert from 'node:assert/strict';
 import { afterEach, test } from 'node:test';
@@ -22,7 +22,7 @@ const table: Crc32 = (bytes, seed) => crc32Short(bytes, 0, bytes.length, seed);
 
 afterEach(() => accelerateCrc32(table));
 
-test('CRC-32: known numbers', () => {
+test('CRC-32 gives the reference values', () => {
   const known: [string, number][] = [
     ['', 0],
     ['a', 0xe8b7be43],
@@ -38,7 +38,7 @@ test('CRC-32: known numbers', () => {
   }
 });
 
-test('CRC-32: every form equals that of zlib, in one go or continued', () => {
+test('every form of CRC-32 equals that of zlib, in one call or incrementally', () => {
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 200 }), fc.nat(200), (bytes, at) => {
       const cut = Math.min(at, bytes.length);
@@ -52,7 +52,7 @@ test('CRC-32: every form equals that of zlib, in one go or continued', () => {
   );
 });
 
-test('CRC-32: a platform function is used when right and refused when wrong', () => {
+test("a platform's CRC-32 is used if it is correct, and refused otherwise", () => {
   let calls = 0;
   accelerateCrc32((bytes, seed) => {
     calls++;
@@ -72,17 +72,17 @@ test('CRC-32: a platform function is used when right and refused when wrong', ()
     'without the seed': (bytes) => zlib.crc32(bytes),
     'a signed number': (bytes, seed) => zlib.crc32(bytes, seed) | 0,
     'another polynomial': (bytes, seed) => crc16(byteString(bytes), seed),
-    'blind to where a view begins': (bytes, seed) => zlib.crc32(new Uint8Array(bytes.buffer), seed),
-    'wrong for no bytes': (bytes, seed) => (bytes.length === 0 ? 0 : zlib.crc32(bytes, seed)),
+    'ignores the offset of a view': (bytes, seed) => zlib.crc32(new Uint8Array(bytes.buffer), seed),
+    'wrong for empty input': (bytes, seed) => (bytes.length === 0 ? 0 : zlib.crc32(bytes, seed)),
     'wrong for the seed 0': (bytes, seed) => zlib.crc32(bytes, seed === 0 ? 1 : seed),
   };
   for (const [name, platform] of Object.entries(wrong)) {
     assert.throws(() => accelerateCrc32(platform), { name: 'AssertionError' }, name);
-    assert.equal(crc32(Buffer.from('123456789')), 0xcbf43926, `${name}: the right one stays`);
+    assert.equal(crc32(Buffer.from('123456789')), 0xcbf43926, `${name}: the correct function stays in use`);
   }
 });
 
-test('CRC-16: known numbers, in whole and in part', () => {
+test('CRC-16 gives the reference values, also on a substring', () => {
   assert.equal(crc16('123456789'), 0x31c3, 'from the Redis Cluster specification');
   assert.equal(crc16(''), 0);
   assert.equal(crc16('A'), 0x58e5);
@@ -91,7 +91,7 @@ test('CRC-16: known numbers, in whole and in part', () => {
   assert.equal(crc16('{123456789}x', 1, 10), 0x31c3);
 });
 
-test('Murmur3: known numbers', () => {
+test('Murmur3 gives the reference values', () => {
   const known: [string, number, number][] = [
     ['', 0, 0],
     ['', 1, 0x514e28b7],

@@ -14,8 +14,11 @@ test('a percentile is never below the true one, and at most its precision above'
         for (const value of values) histogram.record(value);
         const sorted = values.toSorted((a, b) => a - b);
         const exact = sorted[Math.max(1, Math.ceil(quantile * sorted.length)) - 1]!;
-        const told = histogram.percentile(quantile);
-        assert.ok(told >= exact && told <= exact * (1 + 2 ** -detailBits), `${told} for ${exact}`);
+        const reported = histogram.percentile(quantile);
+        assert.ok(
+          reported >= exact && reported <= exact * (1 + 2 ** -detailBits),
+          `${reported} for ${exact}`,
+        );
         assert.equal(histogram.max, sorted.at(-1));
         assert.equal(
           histogram.sum,
@@ -28,7 +31,7 @@ test('a percentile is never below the true one, and at most its precision above'
   );
 });
 
-test('many at once, what is out of range, and a reset', () => {
+test('a histogram records weighted values, clamps those out of range, and resets', () => {
   const histogram = new Histogram();
   assert.equal(histogram.percentile(0.99), 0);
   histogram.record(10.7, 99);

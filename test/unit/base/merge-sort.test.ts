@@ -1,4 +1,4 @@
-/** Sorting some at a time gives what sorting at once gives. */
+/** An incremental sort gives the same result as a sort in one call. */
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
@@ -6,7 +6,7 @@ import { MergeSort } from '../../../src/base/merge-sort.ts';
 import { Prng } from '../../../src/base/prng.ts';
 
 for (const count of [0, 1, 5000, 50_000])
-  it(`puts ${count} items in order, some at a time, and meets each two that are equal`, () => {
+  it(`sorts ${count} items in bounded steps, and compares the duplicates of every value`, () => {
     const prng = new Prng(count + 1);
     const all = Array.from({ length: count }, () => prng.below(count * 2));
     const equal = new Set<number>();
@@ -18,13 +18,13 @@ for (const count of [0, 1, 5000, 50_000])
     });
     for (let at = 0; at < count; at += 700) sort.add(all.slice(at, at + 700));
     let sorted = sort.step(1000);
-    let most = 0;
+    let comparedMax = 0;
     while (sorted === undefined) {
       compared = 0;
       sorted = sort.step(1000);
-      most = Math.max(most, compared);
+      comparedMax = Math.max(comparedMax, compared);
     }
-    assert.ok(most <= 1000, `${most} comparisons in one step`);
+    assert.ok(comparedMax <= 1000, `${comparedMax} comparisons in one step`);
     assert.deepEqual(
       sorted,
       all.toSorted((a, b) => a - b),

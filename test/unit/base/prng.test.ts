@@ -1,4 +1,4 @@
-/** The seeded generator: the same numbers for a seed for ever, within bounds, and forks of their own. */
+/** The seeded generator: a stable sequence for each seed, its bounds, and independent forks. */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -9,7 +9,7 @@ const take = (prng: Prng, count: number): number[] => Array.from({ length: count
 const seed = fc.maxSafeNat();
 
 test('the first numbers of a seed never change', () => {
-  // From sfc32 written anew in Python: a change here would make every recorded seed another run.
+  // From an independent sfc32 in Python. A change here would alter the run of every recorded seed.
   assert.deepEqual(take(new Prng(1), 5), [0x8995da7f, 0x74442f2c, 0x151a22dd, 0x27696991, 0xa708dad3]);
   assert.deepEqual(
     take(new Prng(2 ** 53 - 1), 5),
@@ -17,7 +17,7 @@ test('the first numbers of a seed never change', () => {
   );
 });
 
-test('one seed gives one sequence; another gives another', () => {
+test('equal seeds give equal sequences, and different seeds different ones', () => {
   fc.assert(
     fc.property(seed, seed, (a, b) => {
       assert.deepEqual(take(new Prng(a), 20), take(new Prng(a), 20));
@@ -63,13 +63,13 @@ test('values are spread evenly', () => {
   assert.deepEqual([...new Set(Array.from({ length: 200 }, () => prng.between(1, 3)))].sort(), [1, 2, 3]);
 });
 
-test('a fork goes its own way: drawing from it does not change the parent', () => {
-  const quiet = new Prng(7);
-  const busy = new Prng(7);
-  quiet.fork();
-  const fork = busy.fork();
+test('drawing from a fork does not change the parent', () => {
+  const unused = new Prng(7);
+  const used = new Prng(7);
+  unused.fork();
+  const fork = used.fork();
   const drawn = take(fork, 100);
-  assert.deepEqual(take(quiet, 20), take(busy, 20));
-  assert.deepEqual(take(new Prng(7).fork(), 100), drawn, 'and is as repeatable');
+  assert.deepEqual(take(unused, 20), take(used, 20));
+  assert.deepEqual(take(new Prng(7).fork(), 100), drawn, 'a fork is deterministic');
   assert.notDeepEqual(take(new Prng(7), 100), drawn);
 });

@@ -1,16 +1,16 @@
-/** Requests that are over must not reach the old generation of the heap by way of the table that they stood in. */
+/** The table of in-flight requests must not promote completed requests to the old generation of the heap. */
 
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { it } from 'node:test';
 
-const flights = new URL('../../../src/node/scheduling/in-flight-requests.ts', import.meta.url);
+const moduleUrl = new URL('../../../src/node/scheduling/in-flight-requests.ts', import.meta.url);
 
-/** MiB by which the old generation grows while 30,000 flights of 800 bytes come and go, in a process of its own. */
+/** Returns the growth of the old generation in MiB while a child process runs 30,000 requests of 800 bytes. */
 function growth(ticks: boolean): number {
   const program = `
     import { getHeapSpaceStatistics } from 'node:v8';
-    import { InFlightRequests } from '${flights}';
+    import { InFlightRequests } from '${moduleUrl}';
     const old = () => getHeapSpaceStatistics().find((space) => space.space_name === 'old_space').space_used_size;
     const table = new InFlightRequests(0);
     const underway = [];
@@ -33,7 +33,7 @@ function growth(ticks: boolean): number {
   return Number(execFileSync(process.execPath, [...flags, '--input-type=module', '-e', program]));
 }
 
-it('flights that are over die young, as they would not without ticks', () => {
-  const [copied, kept] = [growth(true), growth(false)];
-  assert.ok(copied < 2 && kept > 5, `${copied} MiB with ticks, ${kept} MiB without`);
+it('completed requests are collected in the young generation, but only if the table ticks', () => {
+  const [withTicks, withoutTicks] = [growth(true), growth(false)];
+  assert.ok(withTicks < 2 && withoutTicks > 5, `${withTicks} MiB with ticks, ${withoutTicks} MiB without`);
 });

@@ -1,4 +1,4 @@
-/** A store that is filled with rows at hand holds exactly these, also when the filling was cut off again and again. */
+/** A bulk load stores exactly its rows, even if it is interrupted repeatedly. */
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
@@ -14,7 +14,7 @@ function rowsOf(prng: Prng, count: number): StorageEntry[] {
   for (let i = 0; i < count; i++) {
     const slot = String.fromCharCode(prng.below(64), prng.below(256));
     const value = new Uint8Array(prng.pick([0, 3, 40, 300, 1000, 20_000]));
-    // Half of it can be packed.
+    // Half of the value is compressible.
     for (let at = 0; at < value.length / 2; at++) value[at] = prng.below(256);
     rows.set(`${slot}key ${i}\x00\x00`, value);
   }
@@ -22,8 +22,8 @@ function rowsOf(prng: Prng, count: number): StorageEntry[] {
   return [...rows].sort(([a], [b]) => (a < b ? -1 : 1)).map(([key, value]) => ({ key, value }));
 }
 
-/** @param patience after so many pages the process is killed */
-function fill(world: EngineWorld, rows: readonly StorageEntry[], patience: number): boolean {
+/** @param pagesMax the process is killed after this many pages */
+function fill(world: EngineWorld, rows: readonly StorageEntry[], pagesMax: number): boolean {
   let pages = 0;
   let error: unknown;
   const job = bulkLoad({
@@ -34,7 +34,7 @@ function fill(world: EngineWorld, rows: readonly StorageEntry[], patience: numbe
     chunkBytes: 50_000,
     onChunk: () => {},
     read: (from, done) => {
-      if (++pages > patience) return;
+      if (++pages > pagesMax) return;
       const first = rows.findIndex(({ key }) => key >= from);
       const page = first < 0 ? [] : rows.slice(first, first + 7);
       world.schedule.after(10, () => done(undefined, page));
@@ -42,13 +42,13 @@ function fill(world: EngineWorld, rows: readonly StorageEntry[], patience: numbe
   });
   let isDone = false;
   const runner = new JobRunner(
-    () => (isDone ? undefined : whole()),
+    () => (isDone ? undefined : wholeJob()),
     (thrown) => {
       error = thrown;
     },
     () => run(),
   );
-  function* whole(): Job {
+  function* wholeJob(): Job {
     yield* job;
     isDone = true;
   }
@@ -61,19 +61,19 @@ function fill(world: EngineWorld, rows: readonly StorageEntry[], patience: numbe
   return isDone;
 }
 
-describe('filling an empty store', () => {
+describe('a bulk load of an empty store', () => {
   for (const seed of [1, 2, 3, 4]) {
-    test(`gives what was put in, seed ${seed}`, () => {
+    test(`stores exactly its rows, seed ${seed}`, () => {
       const prng = new Prng(seed);
       const rows = rowsOf(prng, seed === 1 ? 0 : 400);
       const world = new EngineWorld(seed);
-      let cuts = 0;
-      // Each time at least a piece more is there, so it comes to an end.
+      let powerLosses = 0;
+      // Each attempt stores at least one more chunk, so the loop ends.
       while (!fill(world, rows, seed === 4 ? Number.POSITIVE_INFINITY : 20 + prng.below(30))) {
         world.volume.losePower();
-        assert.ok(++cuts < 30);
+        assert.ok(++powerLosses < 30);
       }
-      if (seed === 2) assert.ok(cuts > 0);
+      if (seed === 2) assert.ok(powerLosses > 0);
       const engine = world.open();
       world.advance(1000);
       assert.equal(engine.loss, undefined);
@@ -81,7 +81,7 @@ describe('filling an empty store', () => {
       assert.deepEqual(engine.readRange(all), rows);
       for (const { key, value } of rows) assert.deepEqual(engine.get(key), value);
       assert.deepEqual(engine.countRows([0, 0xff00]), { rows: rows.length - 1, isExact: true });
-      // And it is a store like any other.
+      // The result is an ordinary store.
       const value = new Uint8Array(500).fill(7);
       assert.equal(
         world.write(
@@ -94,10 +94,10 @@ describe('filling an empty store', () => {
         undefined,
       );
       world.volume.losePower();
-      const again = world.open();
-      assert.equal(again.loss, undefined);
-      assert.deepEqual(again.get('new'), value);
-      assert.equal(again.readRange(all).length, rows.length + 1);
+      const reopened = world.open();
+      assert.equal(reopened.loss, undefined);
+      assert.deepEqual(reopened.get('new'), value);
+      assert.equal(reopened.readRange(all).length, rows.length + 1);
     });
   }
 });

@@ -1,4 +1,4 @@
-/** Rows are kept in memory when they are asked for again, and not for having been asked for once. */
+/** The row cache admits a row on its second request, not on its first. */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -8,18 +8,18 @@ import { AdmissionFilter } from '../../../src/engine/cache.ts';
 import { RowCache } from '../../../src/engine/row-cache.ts';
 import { EngineWorld } from './engine-world.ts';
 
-test('what is asked for again soon is known, and what was asked for long ago is not', () => {
-  const asked = new AdmissionFilter(64);
+test('the admission filter recognizes a recent request, and forgets an old one', () => {
+  const filter = new AdmissionFilter(64);
   const hashes = Array.from({ length: 1000 }, (_, i) => Math.imul(i + 1, 0x9e3779b1) >>> 0);
   assert.deepEqual(
-    hashes.slice(0, 20).map((hash) => [asked.isRepeat(hash), asked.isRepeat(hash)]),
+    hashes.slice(0, 20).map((hash) => [filter.isRepeat(hash), filter.isRepeat(hash)]),
     Array.from({ length: 20 }, () => [false, true]),
   );
-  for (const hash of hashes) asked.isRepeat(hash);
-  assert.equal(asked.isRepeat(hashes[0]!), false);
+  for (const hash of hashes) filter.isRepeat(hash);
+  assert.equal(filter.isRepeat(hashes[0]!), false);
 });
 
-test('a row is read from files until it was asked for twice', () => {
+test('a row is read from files until it has been requested twice', () => {
   const world = new EngineWorld(1, { rowCacheBytes: 2 ** 24 });
   world.open();
   const keys = Array.from({ length: 200 }, (_, i) => `k${i}`);
@@ -31,13 +31,13 @@ test('a row is read from files until it was asked for twice', () => {
     return world.engine.stats().files!.getsFromFiles - before;
   };
   const first = readFromFiles();
-  // The last ones written are in a log that is in memory.
+  // The last rows written are still in the memtable.
   assert.ok(first > 100, `${first}`);
   assert.ok(readFromFiles() > 0.9 * first);
   assert.ok(readFromFiles() < 0.1 * first);
 });
 
-test('a row that is read only to be written is never kept', () => {
+test('a row that is read only to be written is never cached', () => {
   const cache = new RowCache(2 ** 20, new PackedKey(1, 2));
   for (let round = 0; round < 5; round++) {
     assert.equal(cache.offer('counter', Uint8Array.of(round)), undefined);
@@ -46,7 +46,7 @@ test('a row that is read only to be written is never kept', () => {
   assert.equal(cache.bytes, 0);
 });
 
-test('the cache gives the last value of a key or none, within its bytes, and what it gave stays true', () => {
+test('the cache returns the latest value of a key or none, respects its limit, and never changes a returned view', () => {
   const bytesMax = 16 * 1024;
   const step = fc.record({ key: fc.nat(60), length: fc.nat(3000), isWrite: fc.boolean() });
   let hits = 0;
@@ -56,7 +56,7 @@ test('the cache gives the last value of a key or none, within its bytes, and wha
       if (collides) keys.hashOf = (key) => key.length;
       const cache = new RowCache(bytesMax, keys);
       const stored = new Map();
-      const given = [];
+      const returned = [];
       for (const [at, { key: number, length, isWrite }] of steps.entries()) {
         const key = `k${number}`;
         if (isWrite || !stored.has(key)) {
@@ -66,10 +66,10 @@ test('the cache gives the last value of a key or none, within its bytes, and wha
         const value = stored.get(key);
         const found = cache.get(key);
         if (found !== undefined) hits++;
-        given.push([found ?? cache.offer(key, value) ?? cache.offer(key, value) ?? value, value]);
+        returned.push([found ?? cache.offer(key, value) ?? cache.offer(key, value) ?? value, value]);
         assert.ok(cache.bytes < 1.5 * bytesMax, `${cache.bytes}`);
       }
-      for (const [view, value] of given) assert.deepEqual(view, value);
+      for (const [view, value] of returned) assert.deepEqual(view, value);
     }),
     { numRuns: 20 },
   );

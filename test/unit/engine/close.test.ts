@@ -1,20 +1,20 @@
-/** An engine that is closed while its owner still asks: every question has an answer, and no closed file is read. */
+/** An engine that is closed with reads outstanding completes each of them, and reads no closed file. */
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { EngineWorld } from './engine-world.ts';
 
-it('answers questions with an error once it is closed', () => {
+it('reads fail with an error once the engine is closed', () => {
   const world = new EngineWorld(1, { logBytes: 2048 });
   const engine = world.open();
   for (let i = 0; i < 100; i++) {
     assert.equal(world.write([{ key: `k${i}`, value: new Uint8Array(100) }]), undefined);
   }
   world.advance(1000);
-  const answers: string[] = [];
+  const results: string[] = [];
   const ask = (): void =>
     engine.range({ from: '', to: '\xff', limit: 1000 }, (error, entries) => {
-      answers.push(error?.code ?? String(entries.length));
+      results.push(error?.code ?? String(entries.length));
     });
   engine.write([{ key: 'k1', value: undefined }], 'always', ask);
   engine.close((error) => {
@@ -23,6 +23,6 @@ it('answers questions with an error once it is closed', () => {
     assert.throws(() => engine.get('k2'), { code: 'unavailable' });
   });
   world.advance(1000);
-  assert.equal(answers.length, 2);
-  assert.equal(answers.at(-1), 'unavailable');
+  assert.equal(results.length, 2);
+  assert.equal(results.at(-1), 'unavailable');
 });

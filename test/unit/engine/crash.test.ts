@@ -1,4 +1,4 @@
-/** Crashes of the engine on a disk that behaves badly: what was durable is there, or the engine says that something is lost. */
+/** Crashes of the engine on a faulty disk: every durable write survives, or the engine reports a loss. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -9,8 +9,8 @@ import { crashAtEveryStep, runCrashes } from './crash-runs.ts';
 
 const runs = Number(process.env.DURE_TEST_RUNS ?? 25);
 
-describe('engine and crashes', () => {
-  it('holds all that was done when the process is killed', () => {
+describe('after a crash, the engine', () => {
+  it('has every completed write if the process was killed', () => {
     const losses = runCrashes(seed, runs, (prng) => ({
       steps: prng.below(prng.pick([20, 200, 800])),
       how: 'kill',
@@ -18,15 +18,15 @@ describe('engine and crashes', () => {
     assert.equal(losses, 0);
   });
 
-  it('holds all that was durable when the power is lost', () => {
+  it('has every durable write after a power loss', () => {
     const losses = runCrashes(seed, runs, (prng) => ({
       steps: prng.below(prng.pick([20, 200, 800])),
       how: prng.pick(['kill', 'power', 'power']),
     }));
-    assert.ok(losses < 0.3, `it said ${losses} times that something is lost`);
+    assert.ok(losses < 0.3, `the rate of reported losses is ${losses}`);
   });
 
-  it('tells of no loss when the power is lost, if all writes were to be durable', () => {
+  it('reports no loss after a power loss if every write was synced', () => {
     const losses = runCrashes(seed, runs, (prng) => ({
       steps: prng.below(prng.pick([20, 200, 800])),
       how: 'power',
@@ -36,13 +36,13 @@ describe('engine and crashes', () => {
   });
 
   for (const how of ['kill', 'power'] as const) {
-    it(`holds them whichever step is the last, through flushes, merges and cleaning: ${how}`, () => {
+    it(`has its writes whichever step of a flush, compaction or garbage collection was the last: ${how}`, () => {
       const all = ['cold', 'keys', 'log'];
       assert.deepEqual(crashAtEveryStep(1, 600, how), { made: all, removed: all });
     });
   }
 
-  it('refuses writes while the disk is full, and goes on when it is not', () => {
+  it('has its writes although the disk was sometimes full', () => {
     runCrashes(seed, runs, (prng) => ({
       steps: prng.below(2000),
       how: prng.pick(['kill', 'power']),
@@ -53,15 +53,15 @@ describe('engine and crashes', () => {
     }));
   });
 
-  it('would not pass if a commit counted of which only a part is there', async () => {
-    const broken = await loadMutant<typeof import('./crash-runs.ts')>(
+  it('fails these checks with the mutant commit-unchecked, which accepts a partial commit', async () => {
+    const mutant = await loadMutant<typeof import('./crash-runs.ts')>(
       'commit-unchecked',
       'test/unit/engine/crash-runs.ts',
     );
-    assert.throws(() => broken.runCrashes(seed, 25, () => ({ steps: 200, how: 'power' })));
+    assert.throws(() => mutant.runCrashes(seed, 25, () => ({ steps: 200, how: 'power' })));
   });
 
-  it('stops at a failed sync, and does not trust what was read back', () => {
+  it('has its writes although a sync had failed', () => {
     runCrashes(seed, runs, (prng) => ({
       steps: prng.below(2000),
       how: prng.pick(['kill', 'kill', 'power']),

@@ -1,6 +1,6 @@
 /**
- * Damage that nobody tells of: a flipped bit, or a sector that cannot be read, anywhere in the files. It costs the rows that lie there and no
- * others, the engine says so, and it goes on.
+ * Silent corruption: a flipped bit or an unreadable sector anywhere in the files. Only the rows stored there are lost,
+ * the engine reports the loss, and it keeps working.
  */
 
 import assert from 'node:assert/strict';
@@ -17,7 +17,7 @@ function keyOf(n: number): ByteString {
   return `k${String(n).padStart(5, '0')}`;
 }
 
-/** A store in which there are rows in logs, in several runs, and in packed files. */
+/** Returns a store with rows in logs, in several runs and in compressed files. */
 function filled(): { world: EngineWorld; model: Map<ByteString, string> } {
   const world = new EngineWorld(seed, { logBytes: 32 * 1024 });
   const model = new Map<ByteString, string>();
@@ -41,7 +41,7 @@ function filled(): { world: EngineWorld; model: Map<ByteString, string> } {
   return { world, model };
 }
 
-/** What the engine says of a key: its value, `damaged`, or `gone`. */
+/** Returns the value of a key, `damaged` or `gone`. */
 function lookUp(world: EngineWorld, key: ByteString): string {
   try {
     const value = world.engine.get(key);
@@ -52,15 +52,18 @@ function lookUp(world: EngineWorld, key: ByteString): string {
   }
 }
 
-describe('engine and damage', () => {
+describe('corruption', () => {
   const { world, model } = filled();
   const { prng, volume } = world;
-  // A job that was cut off may have begun one.
+  // An interrupted job may have left an empty file.
   const files = new Map([...volume.files()].filter(([, content]) => content.length > 0));
   const kinds = new Set([...files.keys()].map((name) => name.split('-')[0]!));
   assert.deepEqual([...kinds].sort(), ['cold', 'durable', 'keys', 'log', 'manifest']);
 
-  /** Damages a place in a file of a kind, and looks at all rows. @returns how many cannot be had any more */
+  /**
+   * Corrupts a random place in a file of the given kind, and reads all rows.
+   * @returns the number of lost rows
+   */
   function damage(kind: string): number {
     volume.restore(files);
     const name = prng.pick([...files.keys()].filter((name) => name.startsWith(kind)));
@@ -69,34 +72,34 @@ describe('engine and damage', () => {
     if (prng.chance(0.7)) volume.flip(name, bit);
     else volume.break(name, bit >>> 3);
     const engine = world.open();
-    let told = 0;
-    engine.onReopened = () => told++;
+    let reopenings = 0;
+    engine.onReopened = () => reopenings++;
     const lost = new Set<ByteString>();
     const check = (): void => {
       for (const [key, text] of model) {
         const found = lookUp(world, key);
         if (found !== text) lost.add(key);
-        // An older row may come to light again where a newer one is lost; but not without a word.
+        // An older version may reappear where a newer one is lost, but only if the loss is reported.
         if (found !== text && found !== 'damaged')
           assert.ok(engine.loss !== undefined, `${name}: ${key} is ${found}`);
       }
     };
     check();
-    // The first look may find damage; when it was told, the rest can be listed.
+    // The first scan may find corruption. Once that is reported, the remaining rows can be listed.
     world.advance(1);
     const list = () => engine.readRange({ from: '', to: '\xff', limit: 10_000 });
     let entries: readonly StorageEntry[] = [];
     try {
       entries = list();
     } catch {
-      // No look at a single row met it.
+      // No point lookup had found the corruption.
       world.advance(1);
       entries = list();
     }
     const listed = new Map(entries.map(({ key, value }) => [key, byteString(value)]));
     for (const [key, text] of model)
       if (!lost.has(key)) assert.equal(listed.get(key), text, `${name}: ${key}`);
-    // It goes on: written anew, a lost row is there again, whatever is merged and cleaned meanwhile.
+    // A lost row that is written again survives the following compactions and garbage collection.
     for (const key of lost) assert.equal(world.write([{ key, value: bytesOf(model.get(key)!) }]), undefined);
     for (let i = 0; i < 300; i++) {
       const value = bytesOf('x'.repeat(500));
@@ -115,17 +118,17 @@ describe('engine and damage', () => {
     ['log', 20],
     ['cold', 60],
   ] as const) {
-    it(`costs at most ${lostMax} rows in a file of kind ${kind}`, () => {
-      let most = 0;
-      for (let i = 0; i < 12; i++) most = Math.max(most, damage(kind));
-      assert.ok(most <= lostMax, `it cost ${most}`);
-      assert.equal(most > 0, lostMax > 0, 'damage is met');
+    it(`loses at most ${lostMax} rows in a file of kind ${kind}`, () => {
+      let lostPeak = 0;
+      for (let i = 0; i < 12; i++) lostPeak = Math.max(lostPeak, damage(kind));
+      assert.ok(lostPeak <= lostMax, `${lostPeak} rows were lost`);
+      assert.equal(lostPeak > 0, lostMax > 0, 'the corruption is detected');
     });
   }
 
-  it('of keys is no error on the turn that opens the store, and later an error until it was told', () => {
-    /** How many questions are answered with the news of damage. */
-    const newsTo = (world: EngineWorld): number => {
+  it('of SSTables fails no read in the iteration that opens the store, and later fails reads until it is reported', () => {
+    /** Returns the number of reads that fail with the error about newly found corruption. */
+    const countDamageErrors = (world: EngineWorld): number => {
       let count = 0;
       for (const key of model.keys()) {
         try {
@@ -140,14 +143,14 @@ describe('engine and damage', () => {
       volume.restore(files);
       for (const name of files.keys()) if (name.startsWith('keys')) volume.flip(name, 1000);
       const engine = world.open();
-      let told = 0;
-      engine.onReopened = () => told++;
+      let reopenings = 0;
+      engine.onReopened = () => reopenings++;
       if (isLater) world.advance(0.03);
-      assert.equal(newsTo(world) > 0, isLater);
+      assert.equal(countDamageErrors(world) > 0, isLater);
       assert.notEqual(engine.loss, undefined);
       world.advance(1);
-      assert.equal(told, 1);
-      assert.equal(newsTo(world), 0);
+      assert.equal(reopenings, 1);
+      assert.equal(countDamageErrors(world), 0);
       world.end();
     }
   });

@@ -1,13 +1,13 @@
-/** Durable writes that follow each other closely share a sync, and one that is alone does not wait for others. */
+/** Group commit: durable writes that arrive close together share a sync, and a lone write does not wait for others. */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { EngineWorld } from './engine-world.ts';
 
 /**
- * Writers that each write again some time after they were answered, for a second.
- * @param pauseUs of every other writer; the others take 200 µs
- * @returns rows written, and syncs
+ * Runs closed-loop writers for a second.
+ * @param pauseUs the pause of every second writer; the others pause for 200 µs
+ * @returns the number of rows written and of syncs
  */
 function writeFor(writers: number, syncUs = 3000, pauseUs = 200): { rows: number; syncs: number } {
   const world = new EngineWorld(1, {}, { writeLaterShare: 0, delayMinUs: syncUs, delayMeanUs: 1 });
@@ -21,23 +21,23 @@ function writeFor(writers: number, syncUs = 3000, pauseUs = 200): { rows: number
       world.schedule.after((n % 2 === 0 ? 200 : pauseUs) + n, () => write(n));
     });
   };
-  // They do not begin together.
+  // The writers start at different times.
   for (let n = 0; n < writers; n++) world.schedule.after((n % 2) * 1000, () => write(n));
   world.advance(1000);
   return { rows, syncs: engine.stats().syncs - before };
 }
 
-test('writers who come back soon share a sync', () => {
+test('writers with short pauses share a sync', () => {
   const { rows, syncs } = writeFor(20);
   assert.ok(rows / syncs > 18, `${rows} rows, ${syncs} syncs`);
 });
 
-test('a writer who is alone waits for its own sync only', () => {
+test('a lone writer waits only for its own sync', () => {
   const { rows } = writeFor(1);
   assert.ok(rows > 0.9 * (1_000_000 / (3000 + 200)), `${rows} rows`);
 });
 
-test('nobody waits for others where a sync takes less than that', () => {
+test('no writer waits for others if a sync is faster than that wait', () => {
   const { rows } = writeFor(2, 50, 1100);
   // One writes every 250 µs, the other every 1150.
   assert.ok(rows > 4000, `${rows} rows`);

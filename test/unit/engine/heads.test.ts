@@ -1,11 +1,11 @@
-/** Where the heads of values are enough they come from key tables, and are those of the values. */
+/** A scan that needs only the heads of values reads them from the SSTables. */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { VALUE_HEAD_BYTES } from '../../../src/ports/storage.ts';
 import { EngineWorld } from './engine-world.ts';
 
-test('a range of heads begins as the values do, wherever they lie', () => {
+test('a scan of heads returns the first bytes of each value, wherever the value is stored', () => {
   const world = new EngineWorld(3);
   world.open();
   const lengths = [0, 5, VALUE_HEAD_BYTES, 256, 257, 5000];
@@ -13,7 +13,7 @@ test('a range of heads begins as the values do, wherever they lie', () => {
     key: `k${String(i).padStart(3, '0')}`,
     value: Uint8Array.from({ length: lengths[i % lengths.length]! }, (_value, at) => at + i),
   }));
-  // Twice, so that values are cleaned and packed too.
+  // Write repeatedly, so that values are also garbage-collected and compressed.
   for (let round = 0; round < 6; round++) {
     for (const row of rows) world.write([row]);
     world.advance(2000);

@@ -1,15 +1,15 @@
-/** Work beside the requests ends with its turn. */
+/** A background job yields to requests at the end of its time slice. */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { type Job, JobRunner } from '../../../src/engine/job.ts';
 
-test('a turn ends when its work is done, or when it has taken too long', () => {
+test('a slice of a job ends when its cost budget or its time is used up', () => {
   let now = 0;
-  let pieceMs = 0;
+  let stepMs = 0;
   function* work(): Job {
     for (;;) {
-      now += pieceMs;
+      now += stepMs;
       yield 10;
     }
   }
@@ -20,9 +20,9 @@ test('a turn ends when its work is done, or when it has taken too long', () => {
     () => now,
   );
   assert.deepEqual(runner.step(1000), { cost: 1000, hasMore: true });
-  // As from a disk that is slow to read.
-  pieceMs = 1;
+  // Simulate a disk that is slow to read.
+  stepMs = 1;
   assert.deepEqual(runner.step(1000), { cost: 30, hasMore: true });
-  pieceMs = 100;
+  stepMs = 100;
   assert.deepEqual(runner.step(1000), { cost: 10, hasMore: true });
 });

@@ -1,4 +1,4 @@
-/** In a large store who goes through a stretch of keys does not read each value from another place. */
+/** A range scan of a large store does not need a separate read for each value. */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -9,7 +9,10 @@ import { EngineWorld } from './engine-world.ts';
 
 const rows = 2000;
 
-/** Writes rows out of order. @returns for each row of a stretch, how often a file is read */
+/**
+ * Writes rows out of order.
+ * @returns the number of file reads per row of a range scan
+ */
 function readsEach(largeBytes: number): number {
   const world = new EngineWorld(1, { logBytes: 128 * 1024, largeBytes });
   world.open();
@@ -22,7 +25,7 @@ function readsEach(largeBytes: number): number {
   const options = { compression: blockCompression, cacheBytes: 2 ** 20, onLoss: () => {} };
   const { tree } = openStore(world.volume.open(), world.prng, options);
   const entries = readEntries([], tree, tree.state, { from: '', to: '\xff', limit: rows });
-  // The last ones written are in a log still.
+  // The last rows written are still in a log.
   assert.ok(entries.length > 0.8 * rows, `${entries.length}`);
   for (const { key, value } of entries) {
     assert.deepEqual(value, new Uint8Array(600).fill(Number(key.slice(4))));
@@ -30,8 +33,8 @@ function readsEach(largeBytes: number): number {
   return tree.fileReads / entries.length;
 }
 
-test('a large store keeps values in the order of their keys', () => {
+test('a large store keeps values in key order', () => {
   const [large, small] = [readsEach(0), readsEach(Number.POSITIVE_INFINITY)];
-  assert.ok(large < 0.25, `${large} reads a row`);
-  assert.ok(small > 1, `${small} reads a row`);
+  assert.ok(large < 0.25, `${large} reads per row`);
+  assert.ok(small > 1, `${small} reads per row`);
 });

@@ -1,4 +1,4 @@
-/** Flushing and cleaning ask for many keys in order: that reads each block of keys once, also if nothing stays in the cache. */
+/** Flushes and garbage collection look up many keys in order, which reads each SSTable block once, even without a cache. */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -7,7 +7,7 @@ import { openStore } from '../../../src/engine/recovery.ts';
 import { sequentialFinder } from '../../../src/engine/sorted-run.ts';
 import { EngineWorld } from './engine-world.ts';
 
-test('keys asked for in order cost a read a block', () => {
+test('lookups in key order cost one read per block', () => {
   const world = new EngineWorld(1);
   world.open();
   const keys = Array.from({ length: 2000 }, (_, i) => `key ${String((i * 7) % 2000).padStart(5, '0')}`);
@@ -31,7 +31,7 @@ test('keys asked for in order cost a read a block', () => {
     assert.equal(row.valueLength, 300);
     assert.deepEqual(row.pointer, tree.find(key)?.pointer);
   }
-  // The last ones written are in a log still.
+  // The last rows written are still in a log.
   assert.ok(found > 1800, `${found}`);
   assert.ok(reads <= 1.1 * blocks && blocks < found / 10, `${reads} reads for ${blocks} blocks`);
 });

@@ -1,4 +1,4 @@
-/** Manifests are written over older ones: what is left of these never counts, whatever is damaged. */
+/** A manifest overwrites an older one in place. The remains of the older one are never used, even after corruption. */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -10,7 +10,7 @@ import { EngineWorld } from './engine-world.ts';
 function manifestOf(version: number, slots: number): Manifest {
   const counts = new PrefixCounts();
   for (let slot = 0; slot < slots; slot++) counts.add(slot, version);
-  // One whose rows are gone, and the last there can be.
+  // Add a prefix whose rows are all deleted, and the highest prefix.
   counts.add(slots + 100, 1);
   counts.add(slots + 100, -1);
   counts.add(0xffff, version);
@@ -31,16 +31,16 @@ function manifestOf(version: number, slots: number): Manifest {
   };
 }
 
-/** Which prefixes may have rows is not written, and no part of what a manifest says. */
-function said(manifest: Manifest | undefined): unknown {
+/** Returns the stored content of a manifest, which excludes the set of prefixes that may have rows. */
+function contentOf(manifest: Manifest | undefined): unknown {
   return { ...manifest, counts: manifest?.counts.numbers };
 }
 
-test('the newest manifest counts, though a longer one was there before it', () => {
+test('the newest manifest is read, although a longer one was in its file before', () => {
   const world = new EngineWorld(1);
   const disk = world.volume.open();
   const files = new ManifestFiles(disk);
-  // Each second version goes to the same file.
+  // Every second version goes to the same file.
   for (const [version, slots] of [
     [1, 3000],
     [2, 3000],
@@ -55,11 +55,11 @@ test('the newest manifest counts, though a longer one was there before it', () =
     );
     runner.step(1000);
     world.advance(1000);
-    assert.deepEqual(said(new ManifestFiles(disk).found), said(manifestOf(version, slots)));
+    assert.deepEqual(contentOf(new ManifestFiles(disk).found), contentOf(manifestOf(version, slots)));
   }
-  // The first copy of the newest is damaged: the second counts, and not what lies before it of an older version.
+  // Corrupt the first copy of the newest version. Its second copy is used, not the remains of an older version.
   const file = disk.open('manifest-0');
   file.write(10, new Uint8Array([1, 2, 3]), () => {});
   world.advance(1000);
-  assert.deepEqual(said(new ManifestFiles(disk).found), said(manifestOf(4, 500)));
+  assert.deepEqual(contentOf(new ManifestFiles(disk).found), contentOf(manifestOf(4, 500)));
 });

@@ -1,4 +1,4 @@
-/** The memory an engine takes while many times as much is written and read: what it is allowed, however long that goes on. */
+/** The memory of an engine stays within its budget while many times as much data is written and read. */
 
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -22,22 +22,22 @@ const bytesWritten = 28 * mebibyte;
 setFlagsFromString('--expose-gc');
 const collectGarbage = runInNewContext('gc') as () => void;
 
-/** Memory in use once the garbage is gone. */
-function keptBytes(): number {
-  // Buffers that the first one finds are given back by the second.
+/** Returns the memory in use after garbage collection. */
+function retainedBytes(): number {
+  // The second collection frees the buffers that the first one found unreachable.
   collectGarbage();
   collectGarbage();
   const { heapUsed, arrayBuffers } = process.memoryUsage();
   return heapUsed + arrayBuffers;
 }
 
-/** The most memory an engine with logs of 1 MiB ever holds while its keys are replaced, deleted and read at random. */
-async function memoryTaken(cacheBytes: number): Promise<number> {
+/** Returns the peak memory of an engine with 1 MiB logs while random keys are overwritten, deleted and read. */
+async function peakMemory(cacheBytes: number): Promise<number> {
   const directory = mkdtempSync(join(tmpdir(), 'dure-test-'));
   const prng = new Prng(1);
   const noise = Uint8Array.from({ length: 64 * valueBytes }, () => prng.u32());
-  const before = keptBytes();
-  let most = 0;
+  const before = retainedBytes();
+  let peak = 0;
   const engine = new EngineStorage({
     disk: new DirectoryDisk(directory),
     random: prng,
@@ -61,23 +61,23 @@ async function memoryTaken(cacheBytes: number): Promise<number> {
       );
     });
     for (let i = 0; i < batchRows; i++) {
-      const asked = key();
-      // What is asked for again is kept.
-      for (let times = 0; times < 2; times++) engine.get(asked);
+      const readKey = key();
+      // The second read admits the row to the cache.
+      for (let times = 0; times < 2; times++) engine.get(readKey);
     }
     engine.readRange({ from: key(), to: '\xff', limit: 4 * batchRows });
-    if (written % (2 * mebibyte) === 0) most = Math.max(most, keptBytes() - before);
+    if (written % (2 * mebibyte) === 0) peak = Math.max(peak, retainedBytes() - before);
   }
   await new Promise((resolve) => engine.close(resolve));
   rmSync(directory, { recursive: true, force: true });
-  return most;
+  return peak;
 }
 
-test('memory: five logs, the caches and what a job holds, and not more with time', async () => {
+test('memory stays within five logs, the caches and the buffers of a job', async () => {
   const allowed = (5 + 2 + 5) * mebibyte;
-  const taken = await memoryTaken(mebibyte);
-  assert.ok(taken < allowed, `${taken} of ${allowed} bytes`);
-  // What it would take if the caches went on growing.
-  const without = await memoryTaken(64 * mebibyte);
-  assert.ok(without > 1.2 * allowed, `${without} bytes`);
+  const used = await peakMemory(mebibyte);
+  assert.ok(used < allowed, `${used} of ${allowed} bytes`);
+  // Larger caches exceed the bound, which shows that it can fail.
+  const withLargeCaches = await peakMemory(64 * mebibyte);
+  assert.ok(withLargeCaches > 1.2 * allowed, `${withLargeCaches} bytes`);
 });

@@ -60,17 +60,20 @@ it('neither a write nor the first scan of a large slot compares most of its keys
     return comparisons;
   };
   const size = 40_000;
-  let most = 0;
+  let inWriteMax = 0;
   for (let count = 0; count < size; count++) {
     const key = `aa${random.below(2 ** 30)}`;
     const buffer = { bytes: new Proxy(bytesOf(key), countingReads), base: 0 };
-    most = Math.max(
-      most,
+    inWriteMax = Math.max(
+      inWriteMax,
       comparisonsOf(() => table.put(key, buffer, key.length, 0)),
     );
   }
   const prefix = table.prefixOf(0);
   const inScans = [table.copy() as Memtable, table].map((each) => comparisonsOf(() => each.rowsOf(prefix)));
   // Sorting at once takes 14 comparisons per key.
-  assert.ok(most > 0 && Math.max(most, ...inScans) < 1.5 * size, `${most} in a write, ${inScans} in scans`);
+  assert.ok(
+    inWriteMax > 0 && Math.max(inWriteMax, ...inScans) < 1.5 * size,
+    `${inWriteMax} in a write, ${inScans} in scans`,
+  );
 });

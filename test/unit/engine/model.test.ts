@@ -1,4 +1,4 @@
-/** Random operations against a Map, on an engine with small files: all rows in both directions, counts, and the space they take. */
+/** Random operations on an engine with small files, checked against a Map: rows, row counts and disk usage. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -12,7 +12,7 @@ import { EngineWorld } from './engine-world.ts';
 
 const logBytes = 16 * 1024;
 
-/** Values of all sizes; longer ones lie apart, some can be packed. */
+/** Returns a value of random size. Long values go to the value log, and some are compressible. */
 function randomValue(prng: Prng): Uint8Array {
   const value = new Uint8Array(prng.pick([0, 10, 100, 300, 300, 1000, 1000, 5000]));
   for (let i = prng.below(2) * (value.length / 2); i < value.length; i++) value[i] = prng.u32();
@@ -23,7 +23,7 @@ function entriesOf(model: ReadonlyMap<ByteString, Uint8Array>): [ByteString, str
   return [...model].sort(([a], [b]) => (a < b ? -1 : 1)).map(([key, value]) => [key, byteString(value)]);
 }
 
-/** Goes on for `rounds` with `keys` keys, of which `deletedShare` of the writes delete one. */
+/** Writes and checks `rounds` batches over `keys` keys. `deletedShare` of the writes are deletes. */
 function run(
   world: EngineWorld,
   model: Map<ByteString, Uint8Array>,
@@ -57,9 +57,9 @@ function check(world: EngineWorld, model: ReadonlyMap<ByteString, Uint8Array>): 
   assert.deepEqual(found, expected);
 }
 
-describe('engine against a Map', () => {
+describe('the engine', () => {
   for (let i = 0; i < 12; i++) {
-    it(`agrees with it, run ${i}`, () => {
+    it(`agrees with a Map, run ${i}`, () => {
       const world = new EngineWorld(seed * 1000 + i, { logBytes });
       const model = new Map<ByteString, Uint8Array>();
       world.open();
@@ -89,7 +89,7 @@ describe('engine against a Map', () => {
   }
 
   for (const valueBytes of [60, 300, 1000]) {
-    it(`takes at most half as much again as there is, and four logs, with values of ${valueBytes} bytes`, () => {
+    it(`uses at most 1.5 times its live data plus four logs, with values of ${valueBytes} bytes`, () => {
       const { peak, allowed } = measureDiskUsage(seed, valueBytes);
       assert.ok(peak <= allowed, `${peak} of ${allowed} bytes`);
     });
@@ -113,12 +113,12 @@ describe('engine against a Map', () => {
     assert.ok(roomy.written < 0.8 * tight.written, `${roomy.written} against ${tight.written} bytes`);
   });
 
-  it('would take more if values that were replaced went on counting', async () => {
-    const broken = await loadMutant<typeof import('./disk-usage.ts')>(
+  it('exceeds that bound with the mutant dead-values-uncounted', async () => {
+    const mutant = await loadMutant<typeof import('./disk-usage.ts')>(
       'dead-values-uncounted',
       'test/unit/engine/disk-usage.ts',
     );
-    const { peak, allowed } = broken.measureDiskUsage(seed, 1000);
+    const { peak, allowed } = mutant.measureDiskUsage(seed, 1000);
     assert.ok(peak > 1.5 * allowed);
   });
 });

@@ -7,7 +7,7 @@ import type { DiskFile } from '../../../src/ports/disk.ts';
 import { EngineWorld } from './engine-world.ts';
 
 for (const largeBytes of [0, Number.POSITIVE_INFINITY]) {
-  test(`in a ${largeBytes === 0 ? 'large' : 'small'} store`, (t) => {
+  test(`a prefetch covers every read of its lookup, in a ${largeBytes === 0 ? 'large' : 'small'} store`, (t) => {
     const world = new EngineWorld(5, { largeBytes, blockCacheBytes: 64 * 1024 });
     const engine = world.open();
     const prng = new Prng(6);

@@ -53,7 +53,7 @@ describe('a snapshot of the engine', () => {
     assert.deepEqual(second.range(all), expected);
   });
 
-  it('is given up when writes need its disk space', () => {
+  it('is invalidated when writes need its disk space', () => {
     const { world, snapshot } = outdatedSnapshot();
     world.volume.bytesMax = 0;
     assert.equal(world.write([{ key: 'more', value: new Uint8Array(5000) }])?.code, 'storage-full');

@@ -3,7 +3,7 @@ import { it } from 'node:test';
 import fc from 'fast-check';
 import { SortedKeys } from '../../../src/engine/ordered-keys.ts';
 
-it('fence keys count like a linear search, also with short keys and equal prefixes', () => {
+it('SortedKeys counts like a linear search, also with short keys and equal prefixes', () => {
   const key = fc.string({ unit: fc.constantFrom('\x00', 'a', '\xff'), maxLength: 4 });
   fc.assert(
     fc.property(fc.uniqueArray(key), key, (keys, sought) => {

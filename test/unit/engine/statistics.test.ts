@@ -1,10 +1,10 @@
-/** What the engine tells operators of itself. */
+/** The statistics that the engine reports to operators, and its write throttling. */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { EngineWorld } from './engine-world.ts';
 
-test('figures of files: what is there, what was read from disk, what was written for what was taken', () => {
+test('the file statistics count live bytes, reads from disk and write amplification', () => {
   const world = new EngineWorld(1, { rowCacheBytes: 0, blockCacheBytes: 0 });
   world.open();
   const value = (n: number): Uint8Array => new Uint8Array(1000).fill(n);
@@ -17,18 +17,18 @@ test('figures of files: what is there, what was read from disk, what was written
   assert.ok(files !== undefined);
   assert.equal(files.bytesTaken, 500 * bytes);
   assert.ok(files.bytesWritten > files.bytesTaken && files.bytesWritten < 4 * files.bytesTaken);
-  // All keys, and at most a log of older values that nobody has looked at yet.
+  // All keys, and at most one log of older values that are not yet accounted as dead.
   assert.ok(files.bytesLive >= 50 * bytes && files.bytesLive < 50 * bytes + 2 * 17_000, `${files.bytesLive}`);
   assert.deepEqual([files.gets, files.getsFromFiles], [0, 0]);
   for (let i = 10; i < 60; i++) assert.deepEqual(world.engine.get(`k${i}`), value(i + 9));
   assert.equal(world.engine.get('k99'), undefined);
   const { gets, getsFromFiles } = world.engine.stats().files!;
   assert.equal(gets, 51);
-  // The last ones written are in memory still.
+  // The last rows written are still in memory.
   assert.ok(getsFromFiles > 20 && getsFromFiles < 50, `${getsFromFiles}`);
 });
 
-test('dead bytes are those of what was replaced, while its file stays', () => {
+test('dead bytes count overwritten values while their file exists', () => {
   const world = new EngineWorld(1);
   world.open();
   const deadAfter = (keys: readonly string[]): number => {
@@ -40,7 +40,7 @@ test('dead bytes are those of what was replaced, while its file stays', () => {
     Array.from({ length: count }, (_, i) => `${letter}${i * step}`);
   const before = deadAfter(named('a', 100));
   assert.ok(before < 10_000, `${before} bytes of heads and filters`);
-  // The others fill the log, so that it is flushed.
+  // The other keys fill the log, so that it is flushed.
   const replaced = deadAfter([...named('a', 20, 4), ...named('b', 16)]) - before;
   assert.ok(replaced >= 20_000 && replaced < 25_000, `${replaced}`);
 });
@@ -59,7 +59,7 @@ test('a stall is counted when writes have to wait', () => {
   assert.equal(world.engine.stats().files?.stalls, 1);
 });
 
-test('however much is written, there is a turn between, and writes are slowed and not stopped', () => {
+test('continuous writes yield to the event loop, and are throttled without a stall', () => {
   const world = new EngineWorld(
     3,
     { logBytes: 256 * 1024 },
@@ -69,14 +69,14 @@ test('however much is written, there is a turn between, and writes are slowed an
   world.advance(1000);
   let written = 0;
   let longestUs = 0;
-  let atOnce = 0;
+  let withoutYield = 0;
   let last = schedule.now;
-  // Each row is written as soon as the one before it is, within its completion.
+  // Each write starts in the completion callback of the previous one.
   const next = (): void => {
-    if (schedule.now > last) atOnce = 0;
+    if (schedule.now > last) withoutYield = 0;
     longestUs = Math.max(longestUs, schedule.now - last);
     last = schedule.now;
-    assert.ok(++atOnce < 200, 'other work has its turn');
+    assert.ok(++withoutYield < 200, 'the writes yield to other work');
     if (++written < 10_000)
       engine.write([{ key: `k${written % 1000}`, value: new Uint8Array(1000) }], 'interval', next);
   };

@@ -1,4 +1,4 @@
-/** The storage engine conforms, on a simulated volume and on a real directory. */
+/** The engine passes the storage conformance suite, on a simulated volume and on a real directory. */
 
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';

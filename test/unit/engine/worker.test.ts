@@ -1,4 +1,7 @@
-/** What lies between the main thread and the worker, on a simulated volume: messages, damage, a worker that dies or is slow. */
+/**
+ * The protocol between the main thread and the worker, on a simulated volume: corruption, and a worker that dies or is
+ * slow.
+ */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -27,21 +30,21 @@ function check({ engine }: EngineWorld, model: Model): void {
   assert.equal(engine.loss, undefined);
 }
 
-test('damage that only the worker meets is told, and noted in the manifest', async () => {
+test('corruption that only the worker finds is reported, and recorded in the manifest', async () => {
   const { loss, reopenings, storedLoss } = damageFoundByWorker();
   assert.match(loss ?? '', /rows in SSTable \d+ are damaged/);
   assert.ok(reopenings > 0);
   assert.equal(storedLoss, loss);
-  const broken = await loadMutant<typeof import('./worker-damage.ts')>(
+  const mutant = await loadMutant<typeof import('./worker-damage.ts')>(
     'worker-damage-unreported',
     'test/unit/engine/worker-damage.ts',
   );
-  assert.equal(broken.damageFoundByWorker().loss, undefined);
+  assert.equal(mutant.damageFoundByWorker().loss, undefined);
 });
 
 for (const how of ['flip', 'break'] as const) {
-  test(`a log that is damaged (${how}) before its flush costs no row: the memtable is flushed`, () => {
-    // A large store writes values anew; else one that lay there would stay damaged.
+  test(`a log that is corrupted (${how}) before its flush loses no row, because the memtable is flushed`, () => {
+    // A large store rewrites its values. In a small one, a value in the log would stay corrupted.
     const world = new EngineWorld(seed, { largeBytes: -1 });
     const model: Model = new Map();
     world.open();
@@ -51,29 +54,29 @@ for (const how of ['flip', 'break'] as const) {
     world.volume[how]('log-1', 1000);
     writeSome(world, model, 300);
     world.advance(5000);
-    assert.ok(!world.volume.files().has('log-1'), 'it was flushed');
+    assert.ok(!world.volume.files().has('log-1'), 'the log was flushed');
     check(world, model);
     world.open();
     check(world, model);
   });
 }
 
-test('a worker that dies anywhere in its tasks loses nothing, and leaves no file', () => {
+test('a worker that dies at any point of its tasks loses nothing, and leaves no orphaned file', () => {
   const world = new EngineWorld(seed);
   let deathsWithFiles = 0;
   world.workerOf = (options) => {
     let worker = new LocalWorker({ ...options, iterationCost: 50 });
     return {
       // Messages are copied as they are between threads.
-      run: (task, tell) => {
+      run: (task, notify) => {
         let bytes = 0;
         worker.run(structuredClone(task), (report) => {
-          tell(structuredClone(report));
+          notify(structuredClone(report));
           if (report.kind !== 'progress') return;
           bytes += report.bytesWritten;
           if (!world.prng.chance(0.02)) return;
           if (bytes > 0) deathsWithFiles++;
-          worker.close(() => tell({ kind: 'abandoned' }));
+          worker.close(() => notify({ kind: 'abandoned' }));
           worker = new LocalWorker({ ...options, iterationCost: 50 });
         });
       },
@@ -93,21 +96,21 @@ test('a worker that dies anywhere in its tasks loses nothing, and leaves no file
   check(world, model);
 });
 
-/** Writes each row as soon as the one before it is written, beside a worker of a tenth of the usual speed. */
+/** Writes rows back to back, with a worker of a tenth of the usual speed. */
 function outrun(
   logBytes: number,
   rows: number,
   keys: number,
-): { stalls: number | undefined; longestUs: number; runsMost: number } {
+): { stalls: number | undefined; longestUs: number; runCountPeak: number } {
   const world = new EngineWorld(3, { logBytes }, { writeLaterShare: 0, delayMinUs: 10, delayMeanUs: 10 });
   const { schedule } = world;
-  let runsMost = 0;
+  let runCountPeak = 0;
   world.workerOf = (options) => {
     const worker = new LocalWorker({ ...options, iterationCost: 50 });
     return {
-      run: (task, tell) => {
-        runsMost = Math.max(runsMost, task.tree.runs.length);
-        worker.run(task, tell);
+      run: (task, notify) => {
+        runCountPeak = Math.max(runCountPeak, task.tree.runs.length);
+        worker.run(task, notify);
       },
       close: (done) => worker.close(done),
     };
@@ -126,27 +129,27 @@ function outrun(
   next();
   world.advance(60_000);
   assert.equal(written, rows);
-  return { stalls: engine.stats().files?.stalls, longestUs, runsMost };
+  return { stalls: engine.stats().files?.stalls, longestUs, runCountPeak };
 }
 
-test('writes wait for a slow worker in short pauses, and are not stopped', () => {
+test('a slow worker throttles writes with short pauses, without a stall', () => {
   const { stalls, longestUs } = outrun(1024 * 1024, 20_000, 4000);
   assert.equal(stalls, 0);
   assert.ok(longestUs < 2000, `${longestUs} µs`);
 });
 
-test('a slow worker gets to merge, although flushes go first', () => {
-  // Some sixty flushes, and nothing to clean.
-  const { runsMost } = outrun(512 * 1024, 30_000, 30_000);
-  // A few flushes go before the merge that is due with more than `runsMax`.
-  assert.ok(runsMost <= runsMax + 8, `${runsMost} runs`);
+test('a slow worker still compacts, although flushes have priority', () => {
+  // About sixty flushes, and no garbage to collect.
+  const { runCountPeak } = outrun(512 * 1024, 30_000, 30_000);
+  // A few flushes precede the compaction that is due above `runsMax` runs.
+  assert.ok(runCountPeak <= runsMax + 8, `${runCountPeak} runs`);
 });
 
-test('a log begun after all files were flushed away counts at the next opening', () => {
+test('a log that was started after all earlier files were removed is recovered at the next start', () => {
   const world = new EngineWorld(1);
   world.open();
   world.write([{ key: 'never there', value: undefined }], 'always');
-  // It is flushed to no table, and removed.
+  // The flush writes no table, and removes the log.
   world.open();
   world.advance(1000);
   world.open();
@@ -154,7 +157,7 @@ test('a log begun after all files were flushed away counts at the next opening',
   assert.deepEqual(world.open().get('k'), new Uint8Array(1));
 });
 
-test('once a loss is told, get and ranges show the same rows, also of those that were cached', () => {
+test('after a reported loss, get and scans return the same rows, even those that were cached', () => {
   const world = new EngineWorld(1, { blockCacheBytes: 0 });
   const engine = world.open();
   const keys = Array.from({ length: 20 }, (_, i) => `cached ${i}`);
@@ -168,7 +171,7 @@ test('once a loss is told, get and ranges show the same rows, also of those that
   const listed = () => engine.readRange({ from: 'cached', to: 'd', limit: 100 }).map(({ key }) => key);
   assert.throws(listed, /damaged/);
   world.advance(10);
-  const left = listed();
-  assert.ok(left.length < keys.length);
-  assert.deepEqual(keys.filter((key) => engine.get(key) !== undefined).sort(), left);
+  const remaining = listed();
+  assert.ok(remaining.length < keys.length);
+  assert.deepEqual(keys.filter((key) => engine.get(key) !== undefined).sort(), remaining);
 });
