@@ -40,7 +40,7 @@ export const SLOW_IN_PROCESS: readonly string[] = [
   ),
   ...under('sim', 'caches memory-cache overload scale scenarios simulation'),
   ...under('unit/adapters', 'leveldb lua thread-worker'),
-  ...under('unit/commands', 'garbage load many-arguments multi-key multi-key-limits'),
+  ...under('unit/commands', 'fuzz load many-arguments multi-key multi-key-limits'),
   ...under('unit/commands', 'repeated-arguments script-listings'),
   ...under('unit/deploy', 'helm install monitoring'),
   ...under('unit/engine', 'crash damage memory memtable-order model worker'),

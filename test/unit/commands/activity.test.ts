@@ -7,12 +7,12 @@ import { Statistics } from '../../../src/commands/monitoring/statistics.ts';
 
 const key = (name: string): ByteString => name as ByteString;
 
-describe('activity of clients', () => {
-  test('finds the key that is asked for most among thousands, and how often', () => {
+describe('client activity', () => {
+  test('finds the hottest keys among thousands, and estimates their rates', () => {
     const activity = new Activity(0);
     const random = new Prng(7);
     activity.refresh(0, 50_000);
-    // 50,000 a second for four seconds: a tenth of them for one key, a twentieth writes of another.
+    // 50,000 requests per second for four seconds: a tenth read one key, and a twentieth write another.
     for (let i = 0; i < 200_000; i++) {
       if (random.chance(0.1)) activity.recordKey(key('hot'), false);
       else if (random.chance(0.05)) activity.recordKey(key('written'), true);
@@ -20,12 +20,15 @@ describe('activity of clients', () => {
     }
     const [first, second] = activity.hotKeys(4000);
     assert.equal(first?.key, 'hot');
-    assert.ok(first.reads > 4000 && first.reads < 6000, `${first.reads} reads a second, truly 5000`);
+    assert.ok(
+      first.reads > 4000 && first.reads < 6000,
+      `${first.reads} reads per second, expected about 5000`,
+    );
     assert.equal(second?.key, 'written');
     assert.equal(second.reads, 0);
   });
 
-  test('every key counts while there is little to do, and is forgotten after two windows', () => {
+  test('counts every key under light load, and drops it after two windows', () => {
     const activity = new Activity(0);
     for (let i = 0; i < 30; i++) activity.recordKey(key(i % 3 === 0 ? 'a' : 'b'), false);
     assert.deepEqual(activity.hotKeys(10_000), [
@@ -38,7 +41,7 @@ describe('activity of clients', () => {
     assert.deepEqual(activity.hotKeys(20_000), []);
   });
 
-  test('latency is that of the last whole window', () => {
+  test('reports the latency of the last complete window', () => {
     const activity = new Activity(0);
     for (let i = 0; i < 98; i++) activity.recordLatency(4, 1);
     for (let i = 0; i < 2; i++) activity.recordLatency(4, 100);
@@ -52,7 +55,7 @@ describe('activity of clients', () => {
     assert.equal(activity.latencyOf(4), undefined);
   });
 
-  test('nothing is kept when nobody has looked for a while', () => {
+  test('stops recording when the statistics have not been requested for a while', () => {
     const statistics = new Statistics(3);
     assert.equal(statistics.activity, undefined);
     const activity = statistics.watch(50_000);

@@ -1,4 +1,4 @@
-/** The audit log: who did what, by each way in; passwords and values stand in no line, whatever is told of. */
+/** The audit log records users and their actions over RESP and HTTP, and never passwords or values. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -12,7 +12,7 @@ import { sendRaw } from '../../support/http-raw.ts';
 import { batch, plain } from '../../support/http-samples.ts';
 import { SCRIPTS } from '../../support/scripts.ts';
 
-function scene(level: AuditLevel): {
+function setUp(level: AuditLevel): {
   dispatcher: Dispatcher;
   client: FakeClient;
   lines: string[];
@@ -29,8 +29,8 @@ function scene(level: AuditLevel): {
 }
 
 describe('the audit log', () => {
-  it('tells of changes of users, policies and settings, and of who tried', () => {
-    const { client, lines } = scene('changes');
+  it('records changes of users, policies and settings, and refused attempts', () => {
+    const { client, lines } = setUp('changes');
     for (const line of [
       'acl setuser bob on >secret <none',
       'acl setuser bob on >secret #2bb80d537b1da3e38bd30361aa855686bde0eacd7162fef6a25fe97bf527a25b ~a* +get',
@@ -60,13 +60,13 @@ describe('the audit log', () => {
     ]);
   });
 
-  it('tells of keys by choice, and of no values', () => {
+  it('records keys as its level requires, and never values', () => {
     for (const [level, count] of [
       ['off', 0],
       ['writes', 4],
       ['all', 6],
     ] as const) {
-      const { client, lines } = scene(level);
+      const { client, lines } = setUp(level);
       for (const line of ['set a value', 'get a', 'mset b value c value', 'hset h field value', 'mget a b']) {
         client.ask(line);
       }
@@ -77,8 +77,8 @@ describe('the audit log', () => {
     }
   });
 
-  it('tells of the same over HTTP', async () => {
-    const { dispatcher, lines, node } = scene('all');
+  it('records the actions of the HTTP API', async () => {
+    const { dispatcher, lines, node } = setUp('all');
     node.runtimePolicies.set('p', node.policy);
     await withHttpApi(
       async ({ port }) => {
@@ -88,8 +88,8 @@ describe('the audit log', () => {
       { commands: dispatcher.context },
       node,
     );
-    const told = lines.join('\n');
-    assert.doesNotMatch(told, /hidden/);
+    const logged = lines.join('\n');
+    assert.doesNotMatch(logged, /hidden/);
     for (const part of [
       'default dure.get [json] done',
       'default set [new] done',
@@ -101,7 +101,7 @@ describe('the audit log', () => {
       'default members|force [n2 n3] done',
       'default drain [n1] done',
     ]) {
-      assert.ok(told.includes(part), `${part} in\n${told}`);
+      assert.ok(logged.includes(part), `${part} in\n${logged}`);
     }
   });
 });

@@ -1,24 +1,24 @@
-/** Corners of BITFIELD. Random commands are compared with Redis in `test/differential/commands.ts`. */
+/** Edge cases of BITFIELD. Random commands are compared with Redis in `test/differential/commands.ts`. */
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { FakeNode } from '../../support/fake-node.ts';
 import { fakeServer } from '../../support/fake-server.ts';
 
-it('a negative number that is set is too great for a field without a sign, one that is added too small', () => {
+it('a negative number overflows an unsigned field in SET, and underflows it in INCRBY', () => {
   const { client } = fakeServer(new FakeNode());
   assert.equal(client.ask('bitfield b overflow sat set u5 2 -3 get u5 2'), '*2|:0|:31|');
   assert.equal(client.ask('bitfield b overflow sat incrby u5 2 -40'), '*1|:0|');
   assert.equal(client.ask('bitfield b set u5 2 -3 get u5 2'), '*2|:0|:29|');
 });
 
-it('BITFIELD_RO takes OVERFLOW, and a field that begins at the last bit there can be', () => {
+it('BITFIELD_RO accepts OVERFLOW, and a field at the highest offset', () => {
   const { client } = fakeServer(new FakeNode());
   client.ask('set b A');
   assert.equal(client.ask('bitfield_ro b overflow fail get u8 0 get i9 4294967295'), '*2|:65|:0|');
 });
 
-it('fields far beyond the limit of a pair are refused without filling memory', () => {
+it('fields far beyond the size limit are refused without allocating memory', () => {
   const { client } = fakeServer(new FakeNode());
   const steps = [400, 300, 200, 100].map((before) => `set u8 ${2 ** 32 - before} 1`);
   const before = process.memoryUsage.rss();

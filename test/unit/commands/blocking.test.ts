@@ -1,4 +1,4 @@
-/** Commands that wait for a key to get something, over one node whose time stands still. */
+/** Blocking commands, on a fake node with a manual clock. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -7,7 +7,7 @@ import type { Link } from '../../../src/node/peers/links.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 import { FakeClient, fakeServer, showReply } from '../../support/fake-server.ts';
 
-/** A server with clients, each of which knows what its last command was answered. */
+/** A server and its clients. */
 class World {
   readonly node = new FakeNode();
   readonly #server = fakeServer(this.node);
@@ -19,7 +19,10 @@ class World {
     return client;
   }
 
-  /** @returns asks for the answer: `waits` while there is none */
+  /**
+   * Sends a command.
+   * @returns a function that returns the reply, or `waits` while there is none
+   */
   begin(line: string, client: FakeClient = this.client()): () => string {
     const answer = client.send(line.split(' '));
     return () => (answer.pending ? 'waits' : showReply(answer.reply));
@@ -31,7 +34,7 @@ class World {
     return reply;
   }
 
-  pass(milliseconds: number): void {
+  advance(milliseconds: number): void {
     this.node.now += milliseconds;
     this.#server.serverContext.tick();
   }
@@ -42,7 +45,7 @@ class World {
 }
 
 describe('a blocking pop', () => {
-  it('takes at once what is there, of the first key that has some', () => {
+  it('pops at once from the first non-empty key', () => {
     const world = new World();
     world.ask('rpush b 1 2');
     world.ask('rpush c 3');
@@ -51,7 +54,7 @@ describe('a blocking pop', () => {
     assert.equal(world.begin('blmpop 0 2 a b left count 5')(), '*2|$1|b|*1|$1|2|');
   });
 
-  it('is served in the order of arrival, each element once', () => {
+  it('is served in order of arrival, each element once', () => {
     const world = new World();
     const waiting = [1, 2, 3, 4, 5].map(() => world.begin('blpop q other 0'));
     assert.deepEqual(new Set(waiting.map((answer) => answer())), new Set(['waits']));
@@ -68,12 +71,12 @@ describe('a blocking pop', () => {
     assert.equal(world.ask('llen q'), ':0|');
   });
 
-  it('wakes one client for one element, and more and more for many', () => {
+  it('wakes one client for one element, and growing batches of clients for many', () => {
     const world = new World();
     const waiting = Array.from({ length: 20 }, () => world.begin('blpop q 0'));
     const served = (): number => waiting.filter((answer) => answer() !== 'waits').length;
-    /** Each turn all answers come that are under way; how many there were. */
-    const turns = (): number[] => {
+    /** Runs iterations that each deliver all pending replies, and returns the number of replies in each. */
+    const runIterations = (): number[] => {
       const counts: number[] = [];
       for (;;) {
         world.node.pubsub.endIteration();
@@ -85,59 +88,59 @@ describe('a blocking pop', () => {
     };
     world.node.holdsReplies = true;
     world.client().send(['rpush', 'q', 'a']);
-    turns();
+    runIterations();
     assert.equal(served(), 1);
     world.client().send(['rpush', 'q', 'a']);
-    const tries = turns();
+    const requestCounts = runIterations();
     assert.equal(served(), 2);
     assert.ok(
-      tries.reduce((sum, count) => sum + count) <= 4,
-      `${tries}: the push, a pop, and looks for more`,
+      requestCounts.reduce((sum, count) => sum + count) <= 4,
+      `${requestCounts}: the push, a pop, and checks for more elements`,
     );
     world.client().send(['rpush', 'q', ...'abcdefghijklmnopqr']);
-    const rounds = turns();
+    const rounds = runIterations();
     assert.equal(served(), 20);
     assert.ok(rounds.length <= 7, `${rounds}`);
   });
 
-  it('ends with its time, with CLIENT UNBLOCK, or not at all', () => {
+  it('ends at its timeout or with CLIENT UNBLOCK, and leaves no state behind', () => {
     const world = new World();
-    const [short, long, asked, refused] = [
+    const [short, long, unblocked, refused] = [
       ...['blpop q 0.05', 'blmove q {q}r left right 2', 'brpop q 0', 'brpoplpush q {q}r 0'],
     ].map((line) => world.begin(line));
-    world.pass(49);
+    world.advance(49);
     assert.equal(short!(), 'waits');
-    world.pass(1);
+    world.advance(1);
     assert.equal(short!(), '*-1|');
-    world.pass(1900);
+    world.advance(1900);
     assert.equal(long!(), 'waits');
-    world.pass(100);
+    world.advance(100);
     assert.equal(long!(), '*-1|');
     const [, , third, fourth] = world.clients;
     assert.equal(world.ask(`client unblock ${third!.session.id}`), ':1|');
     assert.equal(world.ask(`client unblock ${fourth!.session.id} error`), ':1|');
     assert.equal(world.ask(`client unblock ${fourth!.session.id}`), ':0|');
-    assert.equal(asked!(), '*-1|');
+    assert.equal(unblocked!(), '*-1|');
     assert.equal(refused!(), '-UNBLOCKED client unblocked via CLIENT UNBLOCK|');
     world.ask('rpush q a');
-    assert.equal(world.ask('llen q'), ':1|', 'nobody waits any more');
-    world.pass(1000);
-    world.pass(1000);
-    assert.equal(world.checks, 0, 'nothing is looked after');
+    assert.equal(world.ask('llen q'), ':1|', 'no client is still blocked');
+    world.advance(1000);
+    world.advance(1000);
+    assert.equal(world.checks, 0, 'no periodic check remains');
     assert.equal(world.node.pubsub.hasNodeTopics, false);
   });
 
-  it('serves nobody who is gone', () => {
+  it('does not serve a disconnected client', () => {
     const world = new World();
-    const gone = world.begin('blpop q 0');
+    const disconnected = world.begin('blpop q 0');
     const next = world.begin('blpop q 0');
     world.clients[0]!.session.end();
     world.ask('rpush q a');
-    assert.equal(gone(), '*-1|');
+    assert.equal(disconnected(), '*-1|');
     assert.equal(next(), '*2|$1|q|$1|a|');
   });
 
-  it('gives back what it took for somebody who left meanwhile', () => {
+  it('puts back the elements that it popped for a client that disconnected meanwhile', () => {
     const world = new World();
     world.ask('rpush q a b c');
     world.node.holdsReplies = true;
@@ -148,7 +151,7 @@ describe('a blocking pop', () => {
     assert.equal(world.ask('lrange q 0 -1'), '*3|$1|a|$1|b|$1|c|');
   });
 
-  it('gives back a long reply too, which it passes on encoded', () => {
+  it('also puts back the elements of a long, already encoded reply', () => {
     const world = new World();
     const elements = Array.from({ length: 400 }, (_, at) => `${at}`.padEnd(1000, 'x'));
     world.ask(`rpush q ${elements.join(' ')}`);
@@ -161,14 +164,14 @@ describe('a blocking pop', () => {
     assert.ok(world.ask('blmpop 0 1 q left count 400') === `*2|$1|q|${all}`);
   });
 
-  it('tries again each second, should a word be lost', () => {
+  it('polls once per second, in case a notification is lost', () => {
     const world = new World();
     const answer = world.begin('blpop q 0');
-    // The turn does not end, so nobody is told.
+    // The iteration does not end, so no notification is sent.
     assert.equal(world.client().ask('rpush q a'), ':1|');
-    world.pass(999);
+    world.advance(999);
     assert.equal(answer(), 'waits');
-    world.pass(1);
+    world.advance(1);
     assert.equal(answer(), '*2|$1|q|$1|a|');
   });
 
@@ -176,14 +179,14 @@ describe('a blocking pop', () => {
     const world = new World();
     const answer = world.begin('blpop q 0');
     assert.equal(world.client().ask('rpush q a'), ':1|');
-    world.pass(5);
+    world.advance(5);
     assert.equal(answer(), 'waits');
     world.node.pubsub.livenessChanged({ live: false, member: { id: 'n2' } } as Link);
-    world.pass(5);
+    world.advance(5);
     assert.equal(answer(), '*2|$1|q|$1|a|');
   });
 
-  it('holds what its client sent after it', () => {
+  it('delays the later commands of its client', () => {
     const world = new World();
     const client = world.client();
     const first = world.begin('blpop q 0', client);
@@ -195,7 +198,7 @@ describe('a blocking pop', () => {
     assert.equal(second(), '+OK|');
   });
 
-  it('waits for a list where the key becomes something else, and refuses what is none from the start', () => {
+  it('keeps waiting if its key gets another type, and fails if the key has one from the start', () => {
     const world = new World();
     const answer = world.begin('blpop k 0');
     world.ask('set k text');
@@ -213,7 +216,7 @@ describe('a blocking pop', () => {
     assert.match(world.begin('blpop s -1')(), /timeout is negative/);
   });
 
-  it('is told why it cannot have what has come, and makes way for the next', () => {
+  it('fails with WRONGTYPE when an element arrives that it cannot take, and lets the next client proceed', () => {
     const world = new World();
     const [mover, popper, last] = [
       'blmove {t}in {t}out left left 0',
@@ -221,7 +224,7 @@ describe('a blocking pop', () => {
       'brpop {t}in 0',
     ].map((line) => world.begin(line));
     world.ask('set {t}out text');
-    world.pass(1000);
+    world.advance(1000);
     assert.deepEqual([mover!(), popper!(), last!()], ['waits', 'waits', 'waits']);
     world.ask('rpush {t}in a b');
     assert.match(mover!(), /^-WRONGTYPE/);
@@ -230,49 +233,49 @@ describe('a blocking pop', () => {
     assert.equal(world.ask('lrange {t}in 0 -1'), '*1|$1|a|');
   });
 
-  it('goes on waiting while a quorum is away, and not after an error that stays', () => {
+  it('keeps waiting while a quorum is unreachable, and ends after a permanent error', () => {
     const world = new World();
     const answer = world.begin('blpop q 0');
     world.node.failures.push(new CodedError('quorum-unreachable', 'fail', 'too few'));
-    world.pass(1000);
+    world.advance(1000);
     assert.deepEqual([answer(), world.node.failures.length], ['waits', 0]);
     world.node.failures.push(new CodedError('invalid', 'fail', 'too much'));
-    world.pass(1000);
+    world.advance(1000);
     assert.match(answer(), /^-ERR too much/);
   });
 
-  it('does not stand behind who waits for another type under the same key', () => {
+  it('does not queue behind a client that waits for another type at the same key', () => {
     const world = new World();
-    const [ofList, ofScores] = ['blpop k 0', 'bzpopmin k 0'].map((line) => world.begin(line));
+    const [listPop, sortedSetPop] = ['blpop k 0', 'bzpopmin k 0'].map((line) => world.begin(line));
     world.ask('zadd k 7 m');
-    assert.deepEqual([ofList!(), ofScores!()], ['waits', '*3|$1|k|$1|m|$1|7|']);
+    assert.deepEqual([listPop!(), sortedSetPop!()], ['waits', '*3|$1|k|$1|m|$1|7|']);
     world.ask('rpush k e');
-    assert.equal(ofList!(), '*2|$1|k|$1|e|');
+    assert.equal(listPop!(), '*2|$1|k|$1|e|');
   });
 
-  it('refuses a timeout whose end 64 bits do not hold', () => {
+  it('refuses a timeout whose deadline overflows 64 bits', () => {
     const world = new World();
     assert.equal(world.begin('blpop q 9223372036000000')(), '-ERR timeout is out of range|');
     assert.equal(world.begin('blpop q 9000000000000000')(), 'waits');
   });
 
-  it('does not wait in a script', () => {
+  it('does not block in a script', () => {
     const world = new World();
-    const run = (words: string): string =>
-      world.client().askArgs(['eval', 'return redis.call(unpack(ARGV))', '1', '{t}a', ...words.split(' ')]);
-    const ofLists = [
+    const run = (command: string): string =>
+      world.client().askArgs(['eval', 'return redis.call(unpack(ARGV))', '1', '{t}a', ...command.split(' ')]);
+    const listPops = [
       'blpop {t}a 0',
       'brpop {t}a 0',
       'blmove {t}a {t}a left left 0',
       'brpoplpush {t}a {t}a 0',
     ];
-    for (const words of [...ofLists, 'bzpopmin {t}a 0', 'bzpopmax {t}a 0'])
-      assert.equal(run(words), '$-1|', words);
+    for (const command of [...listPops, 'bzpopmin {t}a 0', 'bzpopmax {t}a 0'])
+      assert.equal(run(command), '$-1|', command);
     world.ask('rpush {t}a x');
     assert.equal(run('blpop {t}a 0'), '*2|$4|{t}a|$1|x|');
   });
 
-  it('takes members of sorted sets by their score', () => {
+  it('pops members of sorted sets in score order', () => {
     const world = new World();
     const lines = ['bzpopmin z other 0', 'bzpopmax z 0', 'bzmpop 0 2 other z min count 2', 'bzpopmin z 0'];
     const waiting = lines.map((line) => world.begin(line));
@@ -284,15 +287,15 @@ describe('a blocking pop', () => {
     world.ask('zadd z 4 e 5 f');
     assert.equal(waiting[3]!(), '*3|$1|z|$1|e|$1|4|');
     world.node.holdsReplies = true;
-    const gone = world.client();
-    world.begin('bzpopmin z 0', gone);
-    gone.session.end();
+    const disconnected = world.client();
+    world.begin('bzpopmin z 0', disconnected);
+    disconnected.session.end();
     while (world.node.held.length > 0) world.node.release();
     world.node.holdsReplies = false;
     assert.equal(world.ask('zrange z 0 -1 withscores'), '*2|$1|f|$1|5|');
   });
 
-  it('does not wait in a transaction, whatever slots its keys are in', () => {
+  it('does not block in a transaction, whatever slots its keys are in', () => {
     const world = new World();
     const lines = ['blpop a 0', 'blpop a b c 0', 'blmove {a}1 {a}2 left left 0', 'blmpop 0 2 a b left'];
     for (const line of ['multi', ...lines]) world.ask(line);
@@ -300,8 +303,8 @@ describe('a blocking pop', () => {
   });
 });
 
-describe('a reader of a stream', () => {
-  it('does not stand behind who reads from another id, or for another group', () => {
+describe('a blocking stream read', () => {
+  it('does not queue behind a read from another id or for another group', () => {
     const world = new World();
     for (const line of ['xadd s 1-0 f v', 'xgroup create s late 9-0', 'xgroup create s early 1-0'])
       world.ask(line);
@@ -317,7 +320,7 @@ describe('a reader of a stream', () => {
     assert.deepEqual([second!(), ...ahead.map((answer) => answer())], ['waits', 'waits', 'waits']);
   });
 
-  it('is told that its group is gone; one without a group waits for the next stream', () => {
+  it('fails when its group is gone, while a read without a group keeps waiting', () => {
     for (const [line, error] of [
       ['del s', /^-NOGROUP/],
       ['xgroup destroy s g', /^-NOGROUP/],
@@ -325,11 +328,11 @@ describe('a reader of a stream', () => {
     ] as const) {
       const world = new World();
       world.ask('xgroup create s g 0 mkstream');
-      const ofGroup = world.begin('xreadgroup group g c block 0 streams s >');
-      const alone = world.begin('xread block 0 streams s 0');
+      const groupReader = world.begin('xreadgroup group g c block 0 streams s >');
+      const plainReader = world.begin('xread block 0 streams s 0');
       world.ask(line);
-      assert.match(ofGroup(), error, line);
-      assert.equal(alone(), 'waits', line);
+      assert.match(groupReader(), error, line);
+      assert.equal(plainReader(), 'waits', line);
     }
   });
 });

@@ -1,4 +1,4 @@
-/** Streams that two nodes changed while they could not hear each other. */
+/** Streams that two nodes changed concurrently during a network partition. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -17,14 +17,14 @@ import { seed } from '../../support/seed.ts';
 const rowKey = rowKeyOf('s');
 const group = 'g';
 
-/** A node, and what it holds of the stream. */
+/** A node and its replica of the stream. */
 class Side {
   row: Row | undefined;
   readonly #actor: number;
   #counter = 0;
-  /** Each time it did, its writes have the marks of another actor, as those of a stand-in. */
-  #handedOver = 0;
-  /** It is to behave as one that lies in several rows. */
+  /** After each handoff the node writes under a new actor, as a fallback node does. */
+  #handoffs = 0;
+  /** Makes the stream behave like one that has part rows. */
   isLarge = false;
 
   constructor(actor: number) {
@@ -39,7 +39,7 @@ class Side {
     Object.defineProperty(values, 'hasParts', { value: this.isLarge });
     const result = run(new Stream(values), values);
     const counter = ++this.#counter;
-    const event = { time: 100 + counter, logical: 0, actor: this.#actor + 100 * this.#handedOver, counter };
+    const event = { time: 100 + counter, logical: 0, actor: this.#actor + 100 * this.#handoffs, counter };
     if (values.changes > 0) this.row = values.rowsOfChange(rowKey, versions, versions, event).get(rowKey)!;
     return result;
   }
@@ -48,18 +48,18 @@ class Side {
     this.#change((stream) => stream.add(idOf(BigInt(time), 0n), [bytesOf('f'), bytesOf('v')], true));
   }
 
-  /** Gives all that it holds to another node, and keeps nothing. */
-  handOver(to: Side): void {
+  /** Hands its row off to another node, and drops it. */
+  handOff(to: Side): void {
     to.row = to.row === undefined ? this.row : mergeRows(rowKey, to.row, this.row!);
     this.row = undefined;
-    this.#handedOver++;
+    this.#handoffs++;
   }
 
-  begin(): void {
+  createGroup(): void {
     this.#change((stream) => stream.setGroup(group, { lastId: ID_MIN, entriesRead: 0 }));
   }
 
-  /** What the group is given, as the times of ids. */
+  /** Reads for the group, and returns the time part of each delivered id. */
   read(countMax: number): number[] {
     return this.#change((stream) => {
       const known = stream.group(group)!;
@@ -69,7 +69,7 @@ class Side {
     });
   }
 
-  /** As XSETID with the id that is the last one anyway. */
+  /** Acts like XSETID with the current last id. */
   setId(): void {
     this.#change((stream) => {
       const { metadata } = stream;
@@ -84,7 +84,10 @@ class Side {
     });
   }
 
-  /** Takes an entry away as if its part had not come. @returns what lets it come */
+  /**
+   * Removes an entry as if its part row had not arrived.
+   * @returns a function that makes it arrive
+   */
   withhold(time: number): () => void {
     const id = idOf(BigInt(time), 0n);
     const [name, value] = this.#change((stream, values) => {
@@ -107,17 +110,17 @@ class Side {
     return this.#change((stream) => stream.range(ID_MIN, ID_MAX).length);
   }
 
-  meet(other: Side): void {
+  mergeWith(other: Side): void {
     this.row = mergeRows(rowKey, this.row!, other.row!);
     other.row = this.row;
   }
 }
 
 describe('a stream whose last id was set', () => {
-  it('gives its group once what was added before', () => {
+  it('delivers each earlier entry to its group once', () => {
     const side = new Side(1);
     side.add(10);
-    side.begin();
+    side.createGroup();
     side.setId();
     assert.deepEqual(side.read(9), [10]);
     side.add(20);
@@ -125,18 +128,18 @@ describe('a stream whose last id was set', () => {
   });
 });
 
-describe('a stream that two sides changed', () => {
-  it('gives its group what the other side added, also where that has lower ids', () => {
+describe('a stream that two nodes changed concurrently', () => {
+  it("delivers the other node's entries to its group, even those with lower ids", () => {
     const [one, other] = [new Side(1), new Side(2)];
     one.add(10);
-    one.begin();
+    one.createGroup();
     other.row = one.row;
     other.add(20);
     other.add(40);
     one.add(30);
     one.add(50);
     assert.deepEqual(one.read(9), [10, 30, 50]);
-    one.meet(other);
+    one.mergeWith(other);
     assert.equal(one.length, 5);
     assert.equal(one.added, 5);
     assert.deepEqual(one.read(1), [20]);
@@ -144,21 +147,21 @@ describe('a stream that two sides changed', () => {
     assert.deepEqual(one.read(9), []);
   });
 
-  it('gives each entry of one id that both sides made', () => {
+  it('delivers both entries if the nodes used the same id', () => {
     const [one, other] = [new Side(1), new Side(2)];
-    one.begin();
+    one.createGroup();
     other.row = one.row;
     one.add(10);
     other.add(10);
     assert.deepEqual(one.read(9), [10]);
-    one.meet(other);
+    one.mergeWith(other);
     assert.deepEqual(one.read(9), [10]);
     assert.deepEqual(one.read(9), []);
   });
 
-  it('does not wait for what was deleted', () => {
+  it('does not wait for a deleted entry', () => {
     const side = new Side(1);
-    side.begin();
+    side.createGroup();
     side.add(10);
     side.add(20);
     side.remove(20);
@@ -169,36 +172,36 @@ describe('a stream that two sides changed', () => {
   });
 });
 
-describe('a large stream whose parts come in any order', () => {
+describe('a large stream whose parts arrive in any order', () => {
   const large = (entries: number): Side => {
     const side = new Side(1);
     side.isLarge = true;
-    side.begin();
+    side.createGroup();
     for (let time = 1; time <= entries; time++) side.add(time);
     return side;
   };
 
-  it('gives its group each entry once, and keeps no gap in the end', () => {
+  it('delivers each entry to its group once, and ends without gaps', () => {
     const prng = new Prng(seed);
     const times = Array.from({ length: 20 }, (_, at) => at + 1);
     for (let run = 0; run < 100; run++) {
       const side = large(times.length);
       const late = times.filter(() => prng.chance(0.4)).map((time) => side.withhold(time));
-      const given: number[] = [];
+      const delivered: number[] = [];
       while (late.length > 0) {
-        given.push(...side.read(prng.pick([1, 3, 50])));
+        delivered.push(...side.read(prng.pick([1, 3, 50])));
         if (prng.chance(0.5)) late.splice(prng.below(late.length), 1)[0]!();
       }
-      given.push(...side.read(50));
+      delivered.push(...side.read(50));
       assert.deepEqual(
-        given.sort((a, b) => a - b),
+        delivered.sort((a, b) => a - b),
         times,
       );
       assert.equal(side.gaps, 0);
     }
   });
 
-  it('gives one that comes after those around it were trimmed', () => {
+  it('delivers an entry that arrives after its neighbours were trimmed', () => {
     const side = large(4);
     const arrive = side.withhold(2);
     for (const time of [1, 3]) side.remove(time);
@@ -207,7 +210,7 @@ describe('a large stream whose parts come in any order', () => {
     assert.deepEqual([side.read(9), side.read(9)], [[2], []]);
   });
 
-  it('keeps few gaps of deleted entries, and writes nothing for them', () => {
+  it('tracks a bounded number of gaps for deleted entries, and writes nothing for them', () => {
     const side = large(100);
     for (let time = 1; time <= 100; time += 2) side.remove(time);
     assert.equal(side.read(100).length, 50);
@@ -217,15 +220,15 @@ describe('a large stream whose parts come in any order', () => {
   });
 });
 
-describe('a stand-in that has handed its entries over', () => {
-  it('adds more, which a group is given there: the earlier ones are given at the replica', () => {
-    const [standIn, replica] = [new Side(1), new Side(2)];
-    standIn.add(10);
-    standIn.handOver(replica);
-    standIn.add(20);
-    standIn.begin();
-    assert.deepEqual(standIn.read(10), [20]);
-    standIn.handOver(replica);
+describe('a fallback node that has handed off its entries', () => {
+  it('delivers its later entries to a group, and the replica delivers the earlier ones', () => {
+    const [fallback, replica] = [new Side(1), new Side(2)];
+    fallback.add(10);
+    fallback.handOff(replica);
+    fallback.add(20);
+    fallback.createGroup();
+    assert.deepEqual(fallback.read(10), [20]);
+    fallback.handOff(replica);
     assert.deepEqual(replica.read(10), [10]);
     assert.deepEqual(replica.read(10), []);
   });

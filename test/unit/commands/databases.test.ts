@@ -8,7 +8,7 @@ import { FakeNode } from '../../support/fake-node.ts';
 import { fakeServer, showReply } from '../../support/fake-server.ts';
 
 /** Each line is a command, ` → ` and its reply. */
-function plays(script: string, node = new FakeNode()) {
+function assertTranscript(script: string, node = new FakeNode()) {
   const { client } = fakeServer(node);
   for (const line of script.trim().split('\n')) {
     const [command, expected] = line.trim().split(' → ') as [string, string];
@@ -19,8 +19,8 @@ function plays(script: string, node = new FakeNode()) {
 const reserved = /^-ERR keys that begin with the byte 0xff and the name of a database/;
 
 describe('a database', () => {
-  it('is what CLUSTER COUNTKEYSINSLOT and GETKEYSINSLOT look into', () => {
-    plays(`
+  it('scopes CLUSTER COUNTKEYSINSLOT and GETKEYSINSLOT', () => {
+    assertTranscript(`
       set other 0 → +OK|
       select 3 → +OK|
       set a 3 → +OK|
@@ -30,8 +30,8 @@ describe('a database', () => {
     `);
   });
 
-  it('has keys of its own', () => {
-    plays(`
+  it('has its own keys', () => {
+    assertTranscript(`
       set a 0 → +OK|
       select 3 → +OK|
       get a → $-1|
@@ -53,8 +53,8 @@ describe('a database', () => {
       get a → $1|0|`);
   });
 
-  it('is emptied alone by FLUSHDB, and with all by FLUSHALL', () => {
-    plays(`
+  it('is emptied by its own FLUSHDB and by FLUSHALL, but not by the FLUSHDB of another', () => {
+    assertTranscript(`
       set a 0 → +OK|
       select 1 → +OK|
       set a 1 → +OK|
@@ -71,8 +71,8 @@ describe('a database', () => {
       get a → $-1|`);
   });
 
-  it('gives keys to others by MOVE and COPY', () => {
-    plays(`
+  it('exchanges keys with others by MOVE and COPY', () => {
+    assertTranscript(`
       set a 1 ex 100 → +OK|
       move a 0 → -ERR source and destination objects are the same|
       move a 16 → -ERR DB index is out of range|
@@ -89,8 +89,8 @@ describe('a database', () => {
       swapdb 0 1 → -ERR databases cannot be swapped: they are stored on different nodes; nothing was done; SELECT the other database, or MOVE the keys|`);
   });
 
-  it('is that of a whole transaction', () => {
-    plays(`
+  it('cannot be changed within a transaction', () => {
+    assertTranscript(`
       select 2 → +OK|
       watch a → +OK|
       multi → +OK|
@@ -113,14 +113,14 @@ describe('a database', () => {
       get b → $1|2|`);
   });
 
-  it('is used by what comes behind SELECT in a pipeline, and by nothing before it', () => {
+  it('applies to the commands after SELECT in a pipeline, and not to those before it', () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
     node.holdsReplies = true;
     const lines = ['set a 0', 'select 1', 'set a 1', 'select 16', 'get a', 'reset', 'get a'];
-    const answers = lines.map((line) => client.send(line.split(' ')));
+    const results = lines.map((line) => client.send(line.split(' ')));
     while (node.held.length > 0) node.release();
-    const replies = answers.map(({ reply }) => showReply(reply));
+    const replies = results.map(({ reply }) => showReply(reply));
     assert.deepEqual(replies, [
       '+OK|',
       '+OK|',
@@ -132,40 +132,40 @@ describe('a database', () => {
     ]);
   });
 
-  it('may change before each of very many commands that wait', () => {
+  it('can be selected before each of 20,000 queued commands within a CPU limit', () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
     node.holdsReplies = true;
-    const answers = [client.send(['set', 'a', '0'])];
+    const results = [client.send(['set', 'a', '0'])];
     const count = 20_000;
-    const began = process.cpuUsage();
+    const startUsage = process.cpuUsage();
     for (let i = 0; i < count; i++) {
       client.send(['select', String(i % 16)]);
-      answers.push(client.send(['set', `k${i}`, '1']));
+      results.push(client.send(['set', `k${i}`, '1']));
     }
     while (node.held.length > 0) node.release();
-    const { user } = process.cpuUsage(began);
-    assert.ok(answers.every(({ pending }) => !pending));
+    const { user } = process.cpuUsage(startUsage);
+    assert.ok(results.every(({ pending }) => !pending));
     for (const i of [0, 17, count - 1]) assert.ok(node.rows.has(`${databasePrefix(i % 16)}k${i}`));
-    assert.ok(user < 5_000_000, `${user / 1000} ms of processor time`);
+    assert.ok(user < 5_000_000, `${user / 1000} ms of CPU time`);
   });
 
-  it('is not reached by the form in which its keys are stored', () => {
+  it('cannot be reached through the stored form of its keys', () => {
     const { client } = fakeServer(new FakeNode());
     const stored = Buffer.from(`${databasePrefix(4)}a`, 'latin1');
-    for (const words of [
+    for (const args of [
       ['set', stored, '1'],
       ['get', stored],
       ['copy', 'a', stored],
       ['mget', 'a', stored],
     ]) {
-      assert.match(showReply(client.send(words).reply), reserved);
+      assert.match(showReply(client.send(args).reply), reserved);
     }
-    const near = Buffer.from('\xff{db16}a', 'latin1');
-    assert.equal(showReply(client.send(['set', near, '1']).reply), '+OK|');
+    const similar = Buffer.from('\xff{db16}a', 'latin1');
+    assert.equal(showReply(client.send(['set', similar, '1']).reply), '+OK|');
   });
 
-  it('lies in one slot, and each in another', () => {
+  it('other than 0 has a single slot of its own', () => {
     const slots = new Set();
     for (let database = 1; database < 16; database++) {
       const key = `${databasePrefix(database)}{tag}x`;
@@ -180,7 +180,7 @@ describe('a database', () => {
     );
   });
 
-  it('has policies of its own', () => {
+  it('accepts DURE.POLICY SET and INFO after SELECT', () => {
     const { client } = fakeServer(new FakeNode());
     client.ask('select 7');
     assert.match(client.ask('dure.policy set cart: PC/EC'), /acknowledged/);

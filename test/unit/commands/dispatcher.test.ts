@@ -11,7 +11,7 @@ const unreachable = new CodedError('quorum-unreachable', 'fail', '1 of 2 replica
 const lost = new CodedError('deadline-exceeded', 'unknown', 'no quorum after 1000 ms');
 
 describe('the dispatcher', () => {
-  it('turns away what is wrong in the words of Redis', () => {
+  it('rejects unknown commands and wrong arities with the errors of Redis', () => {
     const { client } = fakeServer(new FakeNode());
     assert.equal(client.ask('foo a b'), "-ERR unknown command 'foo', with args beginning with: 'a' 'b' |");
     assert.equal(client.ask('get'), "-ERR wrong number of arguments for 'get' command|");
@@ -21,7 +21,7 @@ describe('the dispatcher', () => {
     assert.equal(client.ask('client foo'), "-ERR unknown subcommand 'foo'. Try CLIENT HELP.|");
   });
 
-  it('refuses a key that no message between nodes can hold', () => {
+  it('refuses a key that is too long for a peer message', () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
     const key = 'k'.repeat(32_001);
@@ -31,7 +31,7 @@ describe('the dispatcher', () => {
     assert.equal(client.askArgs(['get', key.slice(1)]), '$-1|');
   });
 
-  it('lets nobody in without the password', () => {
+  it('runs no command before the client has authenticated', () => {
     const node = new FakeNode();
     const { serverContext, dispatcher } = fakeServer(node);
     serverContext.password = 'secret';
@@ -50,7 +50,7 @@ describe('the dispatcher', () => {
       client.ask('hello 2 auth default nope'),
       '-WRONGPASS invalid username-password pair or user is disabled.|',
     );
-    assert.deepEqual(node.log, [], 'nothing was asked of the node');
+    assert.deepEqual(node.log, [], 'the node received no request');
     assert.equal(client.ask('auth secret'), '+OK|');
     assert.equal(client.ask('get a'), '$-1|');
     assert.equal(client.ask('reset'), '+RESET|');
@@ -60,7 +60,7 @@ describe('the dispatcher', () => {
     assert.equal(client.session.protocol, 3);
   });
 
-  it('says what became of the data when the node fails', () => {
+  it('states the outcome of a write when its request fails', () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
     node.failures.push(unreachable, lost, new CodedError('storage-full', 'fail', 'memory is full'));
@@ -71,12 +71,16 @@ describe('the dispatcher', () => {
     );
     assert.equal(client.ask('set a 1'), '-OOM memory is full; nothing was written|');
     node.failures.push(new CodedError('overloaded', 'fail', 'full; nothing was written; try again later'));
-    assert.equal(client.ask('set a 1'), '-TRYAGAIN full; nothing was written; try again later|', 'said once');
+    assert.equal(
+      client.ask('set a 1'),
+      '-TRYAGAIN full; nothing was written; try again later|',
+      'the outcome is stated once',
+    );
     node.failures.push(new CodedError('quorum-unreachable', 'none', '0 of 2 replicas reached'));
     assert.equal(client.ask('get a'), '-TRYAGAIN 0 of 2 replicas reached; try again|');
   });
 
-  it('never says "nothing was written" of a command that is half written', () => {
+  it('never reports "nothing was written" for a partly applied command', () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
     node.failures.push(undefined, unreachable);
@@ -100,7 +104,7 @@ describe('the dispatcher', () => {
     );
   });
 
-  it('begins a few hundred parts of a large command at once', () => {
+  it('keeps at most 256 requests of a multi-key command in flight', () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
     const keys = Array.from({ length: 10_000 }, (_, index) => `k${index}`);
@@ -112,7 +116,7 @@ describe('the dispatcher', () => {
     assert.deepEqual((mget.reply as Uint8Array[]).map(utf8Text), keys);
   });
 
-  it('begins nothing more after an error', () => {
+  it('starts no further request of a command after an error', () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
     node.failures.push(undefined, unreachable);
@@ -120,7 +124,7 @@ describe('the dispatcher', () => {
     assert.deepEqual(node.log, ['write a', 'write b']);
   });
 
-  it('is silent where the client asked for it', () => {
+  it('suppresses replies after CLIENT REPLY SKIP or OFF', () => {
     const { client } = fakeServer(new FakeNode());
     assert.equal(client.ask('client reply skip'), 'silence');
     assert.equal(client.ask('set a 1'), 'silence');
@@ -135,7 +139,7 @@ describe('the dispatcher', () => {
     assert.equal(client.ask('get a'), '$1|2|');
   });
 
-  it('silences the next command asked, not the next one answered', () => {
+  it('applies CLIENT REPLY SKIP to the next command sent, not to the next one that completes', () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
     node.holdsReplies = true;
@@ -147,7 +151,7 @@ describe('the dispatcher', () => {
     assert.deepEqual(slow, { pending: false, reply: undefined });
   });
 
-  it('keeps what a connection set while the buffers of all clients are full', () => {
+  it('still applies CLIENT REPLY and MULTI while it refuses other commands for full buffers', () => {
     const node = new FakeNode();
     const { client, dispatcher } = fakeServer(node);
     let refused = 0;
@@ -196,7 +200,7 @@ describe('a refused SELECT', () => {
 });
 
 describe('a pipeline', () => {
-  it('reads its own writes, whatever is slow', () => {
+  it('reads its own writes, in whatever order the requests complete', () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
     node.holdsReplies = true;
@@ -213,26 +217,28 @@ describe('a pipeline', () => {
     assert.equal(showReply(get.reply), '$1|1|');
   });
 
-  it('writes one key twice at once only where this node stamps the writes', () => {
+  it('overlaps two writes of one key only if this node assigns their timestamps', () => {
     const node = new FakeNode(6);
     node.holdsReplies = true;
-    const keyOf = (mine: boolean): string =>
-      ['a', 'b', 'c', 'd', 'e', 'f', 'g'].find((key) => node.table.isReplica(slotOf(key), node.id) === mine)!;
-    const sent = (key: string, words: readonly string[]): number => {
+    const keyOf = (isReplica: boolean): string =>
+      ['a', 'b', 'c', 'd', 'e', 'f', 'g'].find(
+        (key) => node.table.isReplica(slotOf(key), node.id) === isReplica,
+      )!;
+    const sent = (key: string, options: readonly string[]): number => {
       const { client } = fakeServer(node);
       node.log.length = 0;
       client.send(['set', key, '1']);
-      client.send(['set', key, '2', ...words]);
+      client.send(['set', key, '2', ...options]);
       return node.log.length;
     };
     assert.equal(sent(keyOf(true), []), 2);
     assert.equal(sent(keyOf(false), []), 1);
-    assert.equal(sent(keyOf(true), ['NX']), 1, 'SET NX looks at what is there');
+    assert.equal(sent(keyOf(true), ['NX']), 1, 'SET NX reads the current value');
     node.policy = POLICY_PRESETS['PC/EC'];
     assert.equal(sent(keyOf(true), []), 1);
   });
 
-  it('lets HELLO wait for what was asked before it', () => {
+  it('runs HELLO only after the earlier commands', () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
     node.holdsReplies = true;
@@ -243,7 +249,7 @@ describe('a pipeline', () => {
     assert.deepEqual([hello.pending, client.session.protocol], [false, 3]);
   });
 
-  it('checks the password when a command begins, not when it was sent', () => {
+  it('checks authentication when a command starts, not when it was sent', () => {
     const node = new FakeNode();
     const { serverContext, dispatcher } = fakeServer(node);
     serverContext.password = 'secret';
@@ -257,7 +263,7 @@ describe('a pipeline', () => {
     assert.equal(showReply(after.reply), '-NOAUTH Authentication required.|');
   });
 
-  it('keeps nothing of the bytes it was given', () => {
+  it('does not retain the buffers of its arguments', () => {
     const { client } = fakeServer(new FakeNode());
     const value = utf8Bytes('kept');
     client.send([utf8Bytes('set'), utf8Bytes('a'), value]);

@@ -1,4 +1,4 @@
-/** RESTORE of what several versions of Redis dumped, of what is damaged, and what DUMP gives back. */
+/** DUMP and RESTORE: payloads from several versions of Redis, corrupted payloads, and the formats for other servers. */
 
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
@@ -18,8 +18,8 @@ const dumps = readFileSync(new URL('../../fixtures/dumps.txt', import.meta.url),
     return { version, key, dump: Uint8Array.from(Buffer.from(base64, 'base64')) };
   });
 
-/** Commands that show all of a value, by its type. */
-const lookers: Readonly<Record<string, readonly string[]>> = {
+/** The commands that read a whole value, by type. */
+const readCommands: Readonly<Record<string, readonly string[]>> = {
   string: ['get KEY'],
   list: ['lrange KEY 0 -1'],
   set: ['smembers KEY'],
@@ -30,44 +30,44 @@ const lookers: Readonly<Record<string, readonly string[]>> = {
 
 function contentOf(client: FakeClient, key: string): string[] {
   const type = client.ask(`type ${key}`).slice(1, -1);
-  return [type, ...(lookers[type] ?? []).map((command) => client.ask(command.replace('KEY', key)))];
+  return [type, ...(readCommands[type] ?? []).map((command) => client.ask(command.replace('KEY', key)))];
 }
 
-/** A dump whose checksum is right, whatever it says. */
-function sealed(content: Uint8Array): Uint8Array {
+/** Appends a valid version and checksum to any content. */
+function withFooter(content: Uint8Array): Uint8Array {
   const writer = new RdbWriter(content.length);
   writer.raw(content);
   return writer.finish(10);
 }
 
 describe('RESTORE', () => {
-  it('works out how much a group has read, where the Redis that dumped it did not count', () => {
+  it('derives the entries-read of a group from a dump that predates this counter', () => {
     const { client } = fakeServer(new FakeNode());
     for (const time of [4, 5, 6]) client.ask(`xadd log ${time} n 1`);
-    // Without the form before them, and counts, ids and the seal behind them.
+    // Strip the type byte in front, and the counts, ids and footer behind.
     const entries = (client.send(['dump', 'log']).reply as Uint8Array).subarray(1, -19);
     const [length, lastId, name, groupId] = [3, [6, 0], [1, 0x67], [4, 0]] as const;
     const old = Uint8Array.of(15, ...entries, length, ...lastId, 1, ...name, ...groupId, 0, 0);
-    client.send(['restore', 'old', '0', sealed(old)]);
+    client.send(['restore', 'old', '0', withFooter(old)]);
     assert.match(client.ask('xinfo groups old'), /entries-read\|:1\|\$3\|lag\|:2\|$/);
   });
 
-  it('makes the values that several versions of Redis dumped, and DUMP gives them back', () => {
+  it('restores the dumps of several Redis versions, which then round-trip through DUMP', () => {
     const restored = new Set<string>();
     for (const { version, key, dump } of dumps) {
       const name = `${key} of ${version}`;
-      // One that is made by the same commands.
-      const made = fakeServer(new FakeNode()).client;
-      for (const command of DUMPED_VALUES[key]!) made.askArgs(command);
+      // The same value, built by the commands that built the dump.
+      const reference = fakeServer(new FakeNode()).client;
+      for (const command of DUMPED_VALUES[key]!) reference.askArgs(command);
       const { client } = fakeServer(new FakeNode());
       const reply = client.askArgs(['restore', key, '0', dump]);
       assert.equal(reply, '+OK|', name);
       if (key === 'given-back') {
-        // Redis 8.8 has a command for it, and Dure has not: another consumer can claim it.
+        // Only Redis 8.8 has a command that releases a pending entry. Check that another consumer can claim it.
         const claim = 'xautoclaim given-back group bob 1000 0 justid';
-        const again = client.send(['dump', key]).reply as Uint8Array;
+        const redumped = client.send(['dump', key]).reply as Uint8Array;
         assert.equal(
-          client.askArgs(['restore', 'again', '0', again]),
+          client.askArgs(['restore', 'again', '0', redumped]),
           '+OK|',
           'every pending entry has a consumer',
         );
@@ -75,21 +75,21 @@ describe('RESTORE', () => {
         continue;
       }
       const idle = /\$4\|idle\|:\d+\||\$8\|inactive\|:\d+\||:\d{3,}\|:1\|/g;
-      const expected = contentOf(made, key).map((text) => text.replace(idle, ''));
+      const expected = contentOf(reference, key).map((text) => text.replace(idle, ''));
       assert.deepEqual(
         contentOf(client, key).map((text) => text.replace(idle, '')),
         expected,
         name,
       );
-      const again = client.send(['dump', key]).reply as Uint8Array;
-      assert.equal(client.askArgs(['restore', 'again', '0', again]), '+OK|');
+      const redumped = client.send(['dump', key]).reply as Uint8Array;
+      assert.equal(client.askArgs(['restore', 'again', '0', redumped]), '+OK|');
       assert.deepEqual(contentOf(client, 'again'), contentOf(client, key), name);
       restored.add(`${version} ${dump[0]}`);
     }
-    assert.ok(restored.size > 25, `${restored.size} forms`);
+    assert.ok(restored.size > 25, `${restored.size} encodings`);
   });
 
-  it('refuses what is cut off, damaged or newer, and stores nothing', () => {
+  it('refuses a truncated, corrupted or newer payload, and stores nothing', () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
     const wrong = '-ERR DUMP payload version or checksum are wrong|';
@@ -106,24 +106,25 @@ describe('RESTORE', () => {
     assert.equal(node.rows.size, 0);
   });
 
-  it('ends soon with what makes no sense behind a right checksum', () => {
+  it('restores or refuses corrupted content that has a valid checksum', () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
     const prng = new Prng(1);
     const replies = new Set<string>();
     for (let i = 0; i < 1000; i++) {
       const content = prng.pick(dumps).dump.slice(0, -10);
-      const near = prng.chance(0.7) ? Math.min(40, content.length) : content.length;
-      for (let left = prng.between(1, 3); left > 0; left--) content[prng.below(near)] = prng.below(256);
+      const corruptibleBytes = prng.chance(0.7) ? Math.min(40, content.length) : content.length;
+      for (let left = prng.between(1, 3); left > 0; left--)
+        content[prng.below(corruptibleBytes)] = prng.below(256);
       const length = prng.chance(0.2) ? prng.below(content.length) : content.length;
-      const reply = client.askArgs(['restore', 'k', '0', sealed(content.subarray(0, length))]);
+      const reply = client.askArgs(['restore', 'k', '0', withFooter(content.subarray(0, length))]);
       replies.add(reply.replace(/\d+/g, 'N'));
       assert.match(reply, /^(\+OK|-ERR Bad data format)\|$/);
       assert.equal(client.ask('exists k'), reply === '+OK|' ? ':1|' : ':0|');
       contentOf(client, 'k');
       client.ask('del k');
     }
-    assert.equal(replies.size, 2, 'some can be read all the same');
+    assert.equal(replies.size, 2, 'some corrupted payloads are still readable');
   });
 
   it('has the options and errors of Redis', () => {
@@ -139,7 +140,7 @@ describe('RESTORE', () => {
     assert.equal(restore('c', '1700000005000', 'absttl', 'freq', '7'), '+OK|');
     assert.equal(client.ask('pttl c'), ':5000|');
     assert.equal(restore('a', '1', 'absttl', 'replace'), '+OK|');
-    assert.equal(client.ask('exists a'), ':0|', 'its time is past');
+    assert.equal(client.ask('exists a'), ':0|', 'the key has already expired');
     assert.equal(restore('d', '-1'), '-ERR Invalid TTL value, must be >= 0|');
     assert.equal(restore('d', 'x'), '-ERR value is not an integer or out of range|');
     assert.equal(restore('d', '0', 'freq', '256'), '-ERR Invalid FREQ value, must be >= 0 and <= 255|');

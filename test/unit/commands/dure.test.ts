@@ -1,4 +1,4 @@
-/** Dure's own commands at one node: all values with their context, writes with a context, a connection's policy. */
+/** Dure's own commands on one node: reads and writes with a causal context, and the policy of a connection. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -12,7 +12,7 @@ import { FakeNode } from '../../support/fake-node.ts';
 import { fakeServer } from '../../support/fake-server.ts';
 
 describe('DURE commands', () => {
-  it('DURE.GET gives the context and all values, DURE.SET and DURE.DEL write', () => {
+  it('DURE.GET returns the context and all values, and DURE.SET and DURE.DEL write', () => {
     const { client } = fakeServer(new FakeNode());
     assert.match(client.ask('dure.get k'), /^\*4\|\$7\|context\|\$[0-9]+\|.*\$6\|values\|\*0\|$/s);
     assert.equal(client.ask('dure.set k v'), '+OK|');
@@ -24,7 +24,7 @@ describe('DURE commands', () => {
     assert.equal(client.ask('get k'), '$-1|');
   });
 
-  it('options that cannot be are refused, and nothing is written', () => {
+  it('invalid options are refused, and nothing is written', () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
     for (const command of [
@@ -40,25 +40,21 @@ describe('DURE commands', () => {
     assert.equal(node.rows.size, 0);
   });
 
-  it('a context is text, and anything else is refused before it is looked at', () => {
+  it('a context is URL-safe text, and a malformed one is refused', () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
     client.ask('dure.set k v');
     const context = /\$7\|context\|\$\d+\|([\w-]+)\|/.exec(client.ask('dure.get k'))?.[1];
-    assert.ok(context !== undefined && context.length > 20, 'letters that no client spoils');
+    assert.ok(context !== undefined && context.length > 20, 'the context has only URL-safe characters');
     assert.equal(client.ask(`dure.set k w context ${context}`), '+OK|');
-    assert.match(
-      client.ask('dure.del k'),
-      /^-ERR wrong number of arguments/,
-      'a delete that saw nothing deletes nothing',
-    );
-    for (const wrong of ['', `${context}=`, '"x"', 'a+b/', 'A', '\x01\x02', 'A'.repeat(100_000)]) {
+    assert.match(client.ask('dure.del k'), /^-ERR wrong number of arguments/, 'DURE.DEL requires a context');
+    for (const invalid of ['', `${context}=`, '"x"', 'a+b/', 'A', '\x01\x02', 'A'.repeat(100_000)]) {
       const answer = client.send([
         bytesOf('dure.set'),
         bytesOf('k'),
         bytesOf('x'),
         bytesOf('context'),
-        bytesOf(wrong),
+        bytesOf(invalid),
       ]);
       assert.match(
         String((answer.reply as ErrorReply).message),
@@ -68,7 +64,7 @@ describe('DURE commands', () => {
     assert.equal(client.ask('get k'), '$1|w|');
   });
 
-  it('RENAME refuses a key with several siblings: it would lose all but one', () => {
+  it('RENAME refuses a key with several siblings, because it would lose all but one', () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
     let set: RowVersions = emptySet();
@@ -82,16 +78,16 @@ describe('DURE commands', () => {
     }
     assert.match(client.ask('dure.get k'), /\$2\|v2\|\$2\|v1\|$/);
     assert.equal(client.ask('exists l'), ':0|');
-    assert.equal(client.ask('rename k k'), '+OK|', 'as Redis: nothing is done');
+    assert.equal(client.ask('rename k k'), '+OK|', 'as in Redis, renaming a key to itself does nothing');
   });
 
-  it('DURE.CONSISTENCY sets, tells and ends the policy of the connection', () => {
+  it('DURE.CONSISTENCY sets, shows and resets the policy of the connection', () => {
     const { client } = fakeServer(new FakeNode());
     assert.match(client.ask('dure.consistency'), /DEFAULT/);
     assert.equal(client.ask('dure.consistency pc/ec siblings'), '+OK|');
     assert.match(client.ask('dure.consistency'), /PC\/EC.*SIBLINGS/s);
     assert.match(client.ask('dure.consistency w=9 r=1'), /^-ERR .*W=9.*N=3/s);
-    assert.match(client.ask('dure.consistency'), /PC\/EC/, 'a policy that cannot be changes nothing');
+    assert.match(client.ask('dure.consistency'), /PC\/EC/, 'an invalid policy changes nothing');
     assert.equal(client.ask('dure.consistency default'), '+OK|');
     assert.match(client.ask('dure.consistency'), /DEFAULT/);
     client.ask('dure.consistency pc/ec');

@@ -1,8 +1,9 @@
 /**
- * Every command of the table, given by a user without rights, by one who may read, and by one whose keys begin otherwise. None
- * gets past their rights, and no reply has a name or value that is not theirs. Made from the table: a new command is asked too.
+ * Sends every command of the table as a user without permissions, as a read-only user, and as a user with another key
+ * prefix. No command exceeds the permissions, and no reply reveals another user's key or value. The commands come from
+ * the table, so a new one is covered too.
  *
- * That the same is refused as by Redis is compared in `test/differential/users.ts`.
+ * `test/differential/users.ts` checks that Redis refuses the same commands.
  */
 
 import assert from 'node:assert/strict';
@@ -17,8 +18,8 @@ import { FakeClient, fakeServer } from '../../support/fake-server.ts';
 const foreign = 'secret:1';
 const hidden = 'hidden';
 
-/** Arguments by which commands without keys might tell of some. All others are given numbers. */
-const askingFor: Readonly<Record<string, readonly string[]>> = {
+/** Arguments with which a keyless command could reveal keys. The other keyless commands get numbers. */
+const revealingArgs: Readonly<Record<string, readonly string[]>> = {
   keys: ['*'],
   scan: ['0', 'COUNT', '1000'],
   'cluster|getkeysinslot': ['SLOT', '10'],
@@ -37,26 +38,26 @@ const askingFor: Readonly<Record<string, readonly string[]>> = {
   psubscribe: ['secret*'],
 };
 
-/** These tell administrators what they have said of keys, as it was said. */
-const tellsRules: ReadonlySet<string> = new Set([
+/** These commands return the rules, policies and functions that administrators entered, which may name keys. */
+const ruleListings: ReadonlySet<string> = new Set([
   ...['acl|list', 'acl|getuser', 'dure.policy|list', 'dure.policy|get', 'function|list', 'function|dump'],
 ]);
 
 function callOf({ fullName, spec }: Command, key: string, slot: string): readonly string[] {
   const name = fullName.split('|');
-  const given = askingFor[fullName];
-  if (given !== undefined) return [...name, ...given.map((word) => (word === 'SLOT' ? slot : word))];
+  const fixedArgs = revealingArgs[fullName];
+  if (fixedArgs !== undefined) return [...name, ...fixedArgs.map((word) => (word === 'SLOT' ? slot : word))];
   const { arity, keys, channels } = spec;
   const args = [...name];
-  const least = Math.max(Math.abs(arity), name.length);
-  while (args.length < least) args.push(keys === undefined && channels === undefined ? '1' : key);
+  const lengthMin = Math.max(Math.abs(arity), name.length);
+  while (args.length < lengthMin) args.push(keys === undefined && channels === undefined ? '1' : key);
   if (fullName === 'dure.transact') return [...name, key, 'GET', ''];
   if (keys?.countAt !== undefined) {
     args[keys.countAt] = '1';
     args[keys.countAt + 1] = key;
   }
   if (keys?.halfAfter === undefined) return args;
-  return [...args.slice(0, Math.max(1, least - 3)), 'STREAMS', key, '0'];
+  return [...args.slice(0, Math.max(1, lengthMin - 3)), 'STREAMS', key, '0'];
 }
 
 describe('every command', () => {
@@ -65,7 +66,7 @@ describe('every command', () => {
   const commands = dispatcher.context.table.all.filter(({ handler }) => handler !== undefined);
   let slot = '';
 
-  /** The reply to a new connection of a user. */
+  /** Returns the reply and the pushed messages that a new connection of the user gets. */
   function ask(user: string, args: readonly string[]): string {
     const client = new FakeClient(dispatcher, serverContext);
     assert.equal(client.ask(`auth ${user} x`), '+OK|');
@@ -74,7 +75,7 @@ describe('every command', () => {
     return text + client.messages.join('');
   }
 
-  /** What there is to be found: some commands may drop all keys, or all functions. */
+  /** Recreates the secret key and the function, which some commands delete. */
   function restore(): void {
     admin.askArgs(['set', foreign, hidden]);
     const library = `#!lua name=leak\nredis.register_function{function_name='leak', callback=function() return redis.call('get', '${foreign}') end, flags={'no-writes'}}`;
@@ -89,7 +90,7 @@ describe('every command', () => {
     restore();
     new FakeClient(dispatcher, serverContext).ask('subscribe secret.news');
     admin.ask(`dure.policy set ${foreign} PC/EC`);
-    // In the slow log, and in that of what was refused.
+    // Put the secret key into the slow log and the ACL log.
     node.holdsReplies = true;
     admin.send(['append', foreign, '!']);
     node.now += 50;
@@ -98,7 +99,7 @@ describe('every command', () => {
     ask('nobody', ['get', foreign]);
   });
 
-  it('is refused to a user without rights, but for those by which one comes and goes', () => {
+  it('is refused to a user without permissions, unless it is allowed before authentication', () => {
     for (const command of commands) {
       const reply = ask('nobody', callOf(command, foreign, slot));
       const isRefused = reply.startsWith('-NOPERM') || reply.startsWith('-EXECABORT');
@@ -106,7 +107,7 @@ describe('every command', () => {
     }
   });
 
-  it('that changes something is refused to one who may read', () => {
+  it('outside the category @read is refused to a read-only user', () => {
     let refused = 0;
     for (const command of commands) {
       const args = callOf(command, foreign, slot);
@@ -119,38 +120,38 @@ describe('every command', () => {
     assert.match(ask('reader', ['get', foreign]), new RegExp(hidden));
   });
 
-  it('is refused on keys and channels of others, and tells nothing of them', () => {
+  it('is refused on the keys and channels of others, and reveals nothing about them', () => {
     let named = 0;
     for (const command of commands) {
       if (command.beforeAuth) continue;
       const { fullName, spec } = command;
       restore();
-      // They are told of what they were refused themselves.
+      // ACL LOG shows users their own refusals, which name the key.
       const user = fullName === 'acl|log' ? 'third' : 'other';
       const reply = ask(user, callOf(command, foreign, slot));
-      if ((hasKeys(command) || spec.channels !== undefined) && askingFor[fullName] === undefined) {
+      if ((hasKeys(command) || spec.channels !== undefined) && revealingArgs[fullName] === undefined) {
         named++;
         assert.match(reply, /^-NOPERM/, fullName);
       }
-      if (!tellsRules.has(fullName)) assert.doesNotMatch(reply, /secret|hidden/, fullName);
-      // As in Redis, this is no matter of keys.
+      if (!ruleListings.has(fullName)) assert.doesNotMatch(reply, /secret|hidden/, fullName);
+      // As in Redis, key patterns do not restrict a flush.
       if (!fullName.startsWith('flush')) assert.match(admin.ask(`get ${foreign}`), /hidden/, fullName);
     }
     assert.ok(named > 150, `${named}`);
   });
 
-  it('that is said to write has a key that it writes, and the other way round', () => {
-    const odd: string[] = [];
+  it('has the write flag exactly if it writes one of its keys', () => {
+    const mismatched: string[] = [];
     for (const command of commands) {
       const { fullName, flags, spec } = command;
       if (!hasKeys(command) || spec.group === 'scripting' || spec.refusal !== undefined) continue;
-      // Without more words BITFIELD does nothing.
-      const more = fullName === 'bitfield' ? ['SET', 'u8', '0', '1'] : [];
-      const args = [...callOf(command, foreign, slot), ...more].map(bytesOf);
+      // BITFIELD writes nothing without further arguments.
+      const extraArgs = fullName === 'bitfield' ? ['SET', 'u8', '0', '1'] : [];
+      const args = [...callOf(command, foreign, slot), ...extraArgs].map(bytesOf);
       const isWritten = keyAccessOf(command, args).some((access) => (access & ACCESS_WRITE) !== 0);
-      if (isWritten !== flags.has('write')) odd.push(fullName);
+      if (isWritten !== flags.has('write')) mismatched.push(fullName);
     }
-    // As Redis has them.
-    assert.deepEqual(odd, ['xreadgroup']);
+    // Redis has the same exception.
+    assert.deepEqual(mismatched, ['xreadgroup']);
   });
 });

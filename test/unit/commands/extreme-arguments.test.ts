@@ -1,4 +1,4 @@
-/** Numbers at the ends of what commands on collections take: replies as those of Redis 7.2, and 7.4 for the times of fields. */
+/** Extreme numeric arguments of collection commands get the replies of Redis 7.2, or of 7.4 for field expiry. */
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
@@ -7,14 +7,14 @@ import { type FakeClient, fakeServer } from '../../support/fake-server.ts';
 
 const outOfRange = '-ERR value is out of range|';
 
-/** Has a list `l`, a hash `h`, a set `s`, a sorted set `z` and a string `text`. */
+/** Returns a client whose node has a list `l`, a hash `h`, a set `s`, a sorted set `z` and a string `text`. */
 function filled(): FakeClient {
   const { client } = fakeServer(new FakeNode());
   for (const line of ['rpush l a', 'hset h a 1', 'sadd s a', 'zadd z 1 a', 'set text a']) client.ask(line);
   return client;
 }
 
-it('a count or rank whose opposite does not fit 64 bits is refused, whatever the key holds', () => {
+it('a count or rank whose negation overflows 64 bits is refused, whatever the key holds', () => {
   const client = filled();
   for (const start of ['lpos text a rank', 'hrandfield h', 'srandmember none', 'zrandmember text']) {
     assert.equal(
@@ -26,7 +26,7 @@ it('a count or rank whose opposite does not fit 64 bits is refused, whatever the
   assert.equal(client.ask(`srandmember none ${1n - 2n ** 63n}`), '*0|');
 });
 
-it('a count of pairs is refused where its double does not fit', () => {
+it('a count of pairs is refused if twice the count overflows', () => {
   const client = filled();
   assert.equal(client.ask(`hrandfield h ${2n ** 62n - 1n} withvalues`), '*2|$1|a|$1|1|');
   assert.equal(client.ask(`hrandfield h ${2n ** 62n} withvalues`), outOfRange);
@@ -34,7 +34,7 @@ it('a count of pairs is refused where its double does not fit', () => {
   assert.equal(client.ask(`zrandmember z ${2n ** 62n}`), '*1|$1|a|');
 });
 
-it('repeats of a long member or value do not fill the memory', () => {
+it('a reply that repeats a long member or value too often is refused', () => {
   const client = filled();
   const long = 'x'.repeat(60_000);
   for (const line of [`sadd ls ${long}`, `zadd lz 1 ${long}`, `hset lh a ${long}`]) client.ask(line);
@@ -61,14 +61,14 @@ it('a field expires in the year 4199 at the latest', () => {
   assert.equal(client.ask('hpexpiretime h fields 1 a'), `*1|:${last}|`);
 });
 
-it('commands that set no time have their own words for a wrong number of fields', () => {
+it('field commands that set no expiry have their own error for an invalid number of fields', () => {
   const client = filled();
   for (const name of ['httl', 'hpttl', 'hexpiretime', 'hpexpiretime', 'hpersist']) {
     assert.equal(client.ask(`${name} h fields 0 a`), '-ERR Number of fields must be a positive integer|');
   }
 });
 
-it('a cursor is any unsigned number of 64 bits', () => {
+it('a cursor is any unsigned 64-bit integer', () => {
   const client = filled();
   client.ask(`sadd large ${Array.from({ length: 200 }, (_, at) => `m${at}`).join(' ')}`);
   assert.equal(client.ask(`sscan large ${2n ** 64n - 1n}`), '*2|$1|0|*0|');
@@ -77,7 +77,7 @@ it('a cursor is any unsigned number of 64 bits', () => {
     assert.equal(client.ask(`hscan h ${cursor}`), '-ERR invalid cursor|');
 });
 
-it('the end of a range of scores may be more than a double holds', () => {
+it('a bound of a score range may overflow a double, but a score may not', () => {
   const client = filled();
   assert.equal(client.ask('zcount z -1e999 (1e999'), ':1|');
   assert.equal(client.askArgs(['zcount', 'z', ' 1', '( 2']), ':1|');

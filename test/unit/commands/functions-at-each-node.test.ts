@@ -1,4 +1,4 @@
-/** Changes of libraries that a cluster client sends to each node in turn, and those that a plain client repeats. */
+/** Library changes that a cluster client sends to every node, and those that a plain client repeats. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -14,7 +14,7 @@ const [exists, missing] = ["-ERR Library 'l' already exists|", '-ERR Library not
 
 type Command = readonly (string | Uint8Array)[];
 
-function begin(isClusterClient = true) {
+function setUp(isClusterClient = true) {
   const cluster = new PumpedCluster();
   if (isClusterClient) new PumpedClient(cluster, 'n3').ask('cluster slots');
   const at = (id: string, command: Command): string => {
@@ -28,15 +28,15 @@ function begin(isClusterClient = true) {
 
 describe('a change of a library', () => {
   it('succeeds once at each node, as at the primaries of a Redis Cluster', () => {
-    const { atEach } = begin();
+    const { atEach } = setUp();
     for (let round = 0; round < 2; round++) {
       assert.deepEqual([atEach(load), atEach(load)], [Array(3).fill(loaded), Array(3).fill(exists)]);
       assert.deepEqual([atEach(remove), atEach(remove)], [Array(3).fill(ok), Array(3).fill(missing)]);
     }
   });
 
-  it('succeeds once in all for a plain client, also beside a cluster client of another library', () => {
-    const { cluster, atEach } = begin(false);
+  it('succeeds only once for a plain client, even beside a cluster client of another client library', () => {
+    const { cluster, atEach } = setUp(false);
     new PumpedClient(cluster, 'n2').ask('client setinfo lib-name other', 'cluster slots');
     assert.deepEqual(
       [atEach(load), atEach(remove)],
@@ -47,13 +47,13 @@ describe('a change of a library', () => {
     );
   });
 
-  it('needs a record of cluster clients, which adds no work to writes', () => {
-    const { cluster } = begin();
+  it('relies on a record of cluster clients that adds no work to writes', () => {
+    const { cluster } = setUp();
     assert.ok(cluster.ids.every((id) => !cluster.node(id).pubsub.hasNodeTopics));
   });
 
   it('by FUNCTION RESTORE succeeds once at each node', () => {
-    const { cluster, at, atEach } = begin();
+    const { cluster, at, atEach } = setUp();
     at('n1', load);
     const dump = new PumpedClient(cluster, 'n1').send('FUNCTION DUMP').reply as Uint8Array;
     atEach(['FUNCTION', 'FLUSH']);
@@ -62,7 +62,7 @@ describe('a change of a library', () => {
   });
 
   it('fails if it is repeated at the same node, with another source, or later', () => {
-    const { cluster, at } = begin();
+    const { cluster, at } = setUp();
     assert.deepEqual(
       [at('n1', load), at('n1', load), at('n2', ['FUNCTION', 'LOAD', library(2)])],
       [loaded, exists, exists],

@@ -1,4 +1,4 @@
-/** Places, as a client sees them. What Redis answers is compared in `test/differential/collections.ts`. */
+/** Geospatial commands. `test/differential/collections.ts` compares their replies with those of Redis. */
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
@@ -14,7 +14,7 @@ import {
 import { FakeNode } from '../../support/fake-node.ts';
 import { fakeServer } from '../../support/fake-server.ts';
 
-it('answers the examples of the documentation of Redis', () => {
+it('the examples of the Redis documentation get the documented replies', () => {
   const { client } = fakeServer(new FakeNode());
   const ask = (line: string): string => client.ask(line).replaceAll('|', ' ');
   assert.equal(ask('geoadd s 13.361389 38.115556 Palermo 15.087269 37.502669 Catania'), ':2 ');
@@ -30,14 +30,14 @@ it('answers the examples of the documentation of Redis', () => {
   assert.equal(ask('geosearch s fromlonlat 15 37 byradius 200 km asc'), '*2 $7 Catania $7 Palermo ');
 });
 
-it('finds what lies beyond the 180th meridian', () => {
+it('a search crosses the 180th meridian', () => {
   const { client } = fakeServer(new FakeNode());
   client.ask('geoadd s 179.9 0 west -179.9 0 east 0 0 far');
   assert.equal(client.ask('geosearch s frommember west byradius 50 km'), '*2|$4|east|$4|west|');
   assert.equal(client.ask('geosearch s frommember west bybox 60 60 km'), '*2|$4|east|$4|west|');
 });
 
-it('a refused place says which', () => {
+it('invalid coordinates are refused and named in the error', () => {
   const { client } = fakeServer(new FakeNode());
   assert.equal(
     client.ask('geoadd s 200 100 a'),
@@ -47,7 +47,7 @@ it('a refused place says which', () => {
   assert.equal(client.ask('exists s'), ':0|');
 });
 
-it('a place on the eastern or northern edge stays there, with the score that Redis gives it', () => {
+it('a position on the eastern or northern edge stays there, with the score that Redis gives it', () => {
   const { client } = fakeServer(new FakeNode());
   client.ask('geoadd s 0 85.05112878 north 180 85.05112878 corner 180 -20 east');
   assert.equal(client.ask('zscore s north'), '$16|6755399441055744|');
@@ -68,7 +68,7 @@ it('the hash of a member is an integer, whatever its score', () => {
   );
 });
 
-it('the scores around a place hold all that lies within reach of it', () => {
+it('the score ranges of a search cover every position within its radius or box', () => {
   const random = new Prng(26);
   const between = (low: number, high: number): number => low + (random.u32() / 2 ** 32) * (high - low);
   const within = (value: number, max: number): number => Math.min(Math.max(value, -max), max);
@@ -77,19 +77,19 @@ it('the scores around a place hold all that lies within reach of it', () => {
     const longitude = random.pick([between(-180, 180), 180, -180, between(179.9, 180), 0]);
     const latitude = random.pick([between(-85, 85), LATITUDE_MAX, between(-LATITUDE_MAX, -84), 0]);
     const center = { longitude, latitude };
-    const apart = 10 ** between(-6, 2.3);
-    const east = longitude + between(-apart, apart);
+    const offset = 10 ** between(-6, 2.3);
+    const east = longitude + between(-offset, offset);
     const score = scoreOfPosition({
       longitude: random.chance(0.1) ? within(east, 180) : ((east + 540) % 360) - 180,
-      latitude: within(latitude + between(-apart, apart), LATITUDE_MAX),
+      latitude: within(latitude + between(-offset, offset), LATITUDE_MAX),
     });
-    const place = positionOfScore(score);
-    const radius = distanceBetween(center, place);
-    const beside = { longitude, latitude: place.latitude };
-    const box = [distanceBetween(place, beside), distanceNorth(place.latitude, latitude)] as const;
+    const position = positionOfScore(score);
+    const radius = distanceBetween(center, position);
+    const beside = { longitude, latitude: position.latitude };
+    const box = [distanceBetween(position, beside), distanceNorth(position.latitude, latitude)] as const;
     for (const spans of [scoresAround(center, radius, radius), scoresAround(center, ...box)]) {
       const holding = spans.filter(([from, to = Infinity]) => from <= score && score < to);
-      assert.equal(holding.length, 1, JSON.stringify({ center, place }));
+      assert.equal(holding.length, 1, JSON.stringify({ center, position }));
       assert.ok(spans.length <= 18);
     }
     if (score < 2 ** 52) reached++;

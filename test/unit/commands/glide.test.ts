@@ -1,4 +1,4 @@
-/** What Valkey GLIDE is told. The connections here send what its clients of version 2.5 send. */
+/** The replies to Valkey GLIDE. These connections send the commands of its clients of version 2.5. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -47,7 +47,7 @@ describe('Valkey GLIDE', () => {
     assert.ok(rangesOf(plain).every((range) => range.length === 5));
   });
 
-  it('gets the keys from the primary of slot 0 only, by the map that it has', () => {
+  it('gets keys only from the primary of slot 0, according to the map that it last fetched', () => {
     const { node, plain, cluster } = secondPrimary();
     const { data, management } = cluster();
     assert.deepEqual([keysAt(data), keysAt(plain)], [none, all]);
@@ -55,7 +55,7 @@ describe('Valkey GLIDE', () => {
     assert.deepEqual(keysAt(data), all);
     management.ask('cluster slots');
     node.dead.clear();
-    assert.deepEqual(keysAt(data), all, 'it does not know yet that the others are back');
+    assert.deepEqual(keysAt(data), all, 'the client does not know yet that the other nodes are back');
     management.ask('cluster slots');
     assert.deepEqual(keysAt(data), none);
   });

@@ -1,4 +1,4 @@
-/** Hashes, as a client sees them. What Redis answers is compared in `test/differential/collections.ts`. */
+/** Hash commands. `test/differential/collections.ts` compares their replies with those of Redis. */
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
@@ -7,7 +7,7 @@ import { FakeNode } from '../../support/fake-node.ts';
 import { fakeServer } from '../../support/fake-server.ts';
 
 /** Each line is a command, ` → ` and its reply. */
-function plays(script: string) {
+function assertTranscript(script: string) {
   const node = new FakeNode();
   const { client } = fakeServer(node);
   for (const line of script.trim().split('\n')) {
@@ -17,8 +17,8 @@ function plays(script: string) {
   return { client, node };
 }
 
-it('a hash has fields, a type and a time to live, and goes with its last field', () => {
-  plays(`
+it('a hash has fields, a type and a TTL, and is deleted with its last field', () => {
+  assertTranscript(`
     hset h b 2 a 1 → :2|
     hset h a 3 → :0|
     hgetall h → *4|$1|a|$1|3|$1|b|$1|2|
@@ -45,8 +45,8 @@ it('a hash has fields, a type and a time to live, and goes with its last field',
   `);
 });
 
-it('a transaction on a hash does all or nothing, and each command sees the one before', () => {
-  plays(`
+it('each command of a transaction on a hash sees the earlier ones, and an error does not stop the rest', () => {
+  assertTranscript(`
     multi → +OK|
     hset h a 1 → +QUEUED|
     hincrby h a x → +QUEUED|
@@ -63,8 +63,8 @@ it('a transaction on a hash does all or nothing, and each command sees the one b
   `);
 });
 
-it('a field has a time to live of its own', () => {
-  const { client, node } = plays(`
+it('a field has its own TTL', () => {
+  const { client, node } = assertTranscript(`
     hset h a 1 b 2 c 3 → :3|
     hexpire h 100 fields 3 a b x → *3|:1|:1|:-2|
     httl h fields 3 a c x → *3|:100|:-1|:-2|
@@ -92,9 +92,9 @@ it('a field has a time to live of its own', () => {
   assert.equal(client.ask('hlen h'), ':0|');
 });
 
-it('the time of a field is given and told as seconds or milliseconds since 1970', () => {
-  // The clock of the node stands at 1700000000 s.
-  const { client, node } = plays(`
+it('the expiry of a field is set and read as Unix time in seconds or milliseconds', () => {
+  // The node's clock is at 1700000000 s.
+  const { client, node } = assertTranscript(`
     hset h a 1 b 2 c 3 d 4 → :4|
     hexpireat h 1700000100 fields 2 a x → *2|:1|:-2|
     hexpiretime h fields 3 a b x → *3|:1700000100|:-1|:-2|
@@ -120,8 +120,8 @@ it('the time of a field is given and told as seconds or milliseconds since 1970'
   assert.equal(client.ask('hexpiretime h fields 2 a b'), '*2|:-2|:1700000400|');
 });
 
-it('a hash is renamed and copied with its fields and times', () => {
-  plays(`
+it('a hash is renamed and copied with its fields and their expiry', () => {
+  assertTranscript(`
     hset h a 1 b 2 → :2|
     hexpire h 50 fields 1 a → *1|:1|
     expire h 100 → :1|
@@ -142,7 +142,7 @@ it('a hash is renamed and copied with its fields and times', () => {
   `);
 });
 
-it('HSCAN gives pages where Redis does: of long or many fields', () => {
+it('HSCAN returns a small hash at once, and paginates one with long values', () => {
   const { client } = fakeServer(new FakeNode());
   const pagesOf = (key: string): number[] => {
     const sizes: number[] = [];
@@ -173,7 +173,7 @@ it('a script renames and copies collections', () => {
   for (const key of ['{q}a', '{q}b']) assert.equal(client.ask(`hget ${key} f`), '$1|1|');
 });
 
-it('a new collection gets the time to live of its policy, one that is there keeps its own', () => {
+it('a new collection gets the default TTL of its policy, and an existing one keeps its own', () => {
   const node = new FakeNode();
   node.policy = { ...POLICY_PRESETS['PA/EC'], ttlMs: 1000 };
   const { client } = fakeServer(node);

@@ -1,4 +1,4 @@
-/** HyperLogLogs where Redis has nothing to compare with: values that were written side by side. */
+/** HyperLogLog cases that Redis cannot be compared on: concurrently written siblings. */
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
@@ -9,7 +9,7 @@ import { type RowVersions, rowOfVersions } from '../../../src/rows/siblings.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 import { fakeServer } from '../../support/fake-server.ts';
 
-it('values that were written side by side count and merge as one', () => {
+it('siblings are counted as one HyperLogLog, and PFADD merges them', () => {
   const node = new FakeNode();
   const { client } = fakeServer(node);
   client.ask('pfadd one a b c');
@@ -22,12 +22,12 @@ it('values that were written side by side count and merge as one', () => {
   }
   node.rows.set('both', rowOfVersions(rowKeyOf('both'), set)!);
   assert.equal(client.ask('pfcount both'), ':5|');
-  assert.equal(client.ask('pfadd both a'), ':0|', 'each register was there in one of them');
-  assert.match(client.ask('dure.get both'), /values\|\*1\|/, 'one value took the place of both');
+  assert.equal(client.ask('pfadd both a'), ':0|', 'one of the siblings already had the register');
+  assert.match(client.ask('dure.get both'), /values\|\*1\|/, 'one value replaced both siblings');
   assert.equal(client.ask('pfcount both'), ':5|');
 });
 
-it('scripts and transactions use them too', () => {
+it('HyperLogLog commands work in scripts and transactions', () => {
   const { client } = fakeServer(new FakeNode());
   const script = "redis.call('pfadd', KEYS[1], 'a', 'b') return redis.call('pfcount', KEYS[1])";
   assert.equal(client.askArgs(['eval', script, '1', 'k']), ':2|');

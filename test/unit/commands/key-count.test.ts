@@ -1,4 +1,4 @@
-/** How INFO and DBSIZE count keys: exactly where there are few, without holding up others where there are many. */
+/** How INFO and DBSIZE count keys: exactly if there are few, and without blocking other clients if there are many. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -7,12 +7,12 @@ import { SLOT_COUNT } from '../../../src/ring/slots.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 import { FakeClient, fakeServer } from '../../support/fake-server.ts';
 
-/** Has so many keys in each slot, and takes a millisecond for each thousand it counts. */
+/** A node with `keysPerSlot` keys in each slot, which takes a millisecond to count a thousand. */
 class FullNode extends FakeNode {
   keysPerSlot = 0;
-  /** In the upper half of the slots there are so many less. */
-  fewerLater = 0;
-  /** Slots counted by each request. */
+  /** Each slot of the upper half has this many keys fewer. */
+  fewerInUpperHalf = 0;
+  /** The number of slots that each request counted. */
   counted: number[] = [];
   isSilent = false;
 
@@ -20,7 +20,8 @@ class FullNode extends FakeNode {
     this.counted.push(to - from);
     if (this.isSilent) return;
     const half = SLOT_COUNT / 2;
-    const keys = (to - from) * this.keysPerSlot - Math.max(0, to - Math.max(from, half)) * this.fewerLater;
+    const keys =
+      (to - from) * this.keysPerSlot - Math.max(0, to - Math.max(from, half)) * this.fewerInUpperHalf;
     this.now += Math.round(keys / 1000);
     done(undefined, keys);
   }
@@ -31,13 +32,17 @@ const keysIn = (info: string): number | undefined => {
   return found === undefined ? undefined : Number(found);
 };
 
-describe('the number of keys', () => {
-  it('of many is counted in small pieces with pauses, and INFO waits for none of them', () => {
+describe('the key count', () => {
+  it('of a large store is taken in small steps with pauses, and INFO does not wait for it', () => {
     const node = new FullNode();
     const { client, serverContext } = fakeServer(node);
     node.keysPerSlot = 25;
-    node.fewerLater = 10;
-    assert.equal(keysIn(client.ask('info')), 25 * SLOT_COUNT, 'what the first slots promise');
+    node.fewerInUpperHalf = 10;
+    assert.equal(
+      keysIn(client.ask('info')),
+      25 * SLOT_COUNT,
+      'the count is extrapolated from the first slots',
+    );
     const from = node.now;
     let busyMs = 0;
     while (serverContext.checks.length > 0) {
@@ -45,17 +50,21 @@ describe('the number of keys', () => {
       serverContext.tick();
       busyMs += node.now - before;
       node.now += 1;
-      assert.ok(node.now - from < 60_000, 'it comes to an end');
+      assert.ok(node.now - from < 60_000, 'counting ends');
     }
     assert.equal(keysIn(client.ask('info')), 20 * SLOT_COUNT);
-    assert.ok(Math.max(...node.counted) * 25 <= 3000, `pieces of ${Math.max(...node.counted)} slots`);
+    assert.ok(Math.max(...node.counted) * 25 <= 3000, `steps of ${Math.max(...node.counted)} slots`);
     const share = busyMs / (node.now - from);
     assert.ok(share > 0.01 && share < 0.06, `counting took ${share} of the time`);
     node.keysPerSlot = 26;
-    assert.equal(keysIn(client.ask('info all')), 20 * SLOT_COUNT, 'the last count, while the next is made');
+    assert.equal(
+      keysIn(client.ask('info all')),
+      20 * SLOT_COUNT,
+      'INFO shows the last count while the next one runs',
+    );
   });
 
-  it('of few is exact in every INFO', () => {
+  it('of a small store is exact in every INFO', () => {
     const { client } = fakeServer(new FakeNode());
     for (let i = 1; i <= 300; i++) {
       client.ask(`set k${i} v ex 100`);
@@ -66,7 +75,7 @@ describe('the number of keys', () => {
     assert.match(client.ask('info'), /# Keyspace\|/);
   });
 
-  it('is found out for all who ask at once together, as clients do that connect again', () => {
+  it('is shared by concurrent INFO commands, as when many clients reconnect', () => {
     const waiting: (() => void)[] = [];
     let counts = 0;
     class SlowNode extends FakeNode {
@@ -81,9 +90,11 @@ describe('the number of keys', () => {
     }
     const node = new SlowNode();
     const { dispatcher, serverContext } = fakeServer(node);
-    const asked = Array.from({ length: 100 }, () => new FakeClient(dispatcher, serverContext).send(['info']));
+    const pendingInfos = Array.from({ length: 100 }, () =>
+      new FakeClient(dispatcher, serverContext).send(['info']),
+    );
     while (waiting.length > 0) waiting.shift()!();
-    assert.ok(asked.every(({ pending }) => !pending));
+    assert.ok(pendingInfos.every(({ pending }) => !pending));
     const first = counts;
     const later = new FakeClient(dispatcher, serverContext).send(['info']);
     while (waiting.length > 0) waiting.shift()!();
@@ -91,13 +102,13 @@ describe('the number of keys', () => {
     assert.ok(first <= 3 * (counts - first), `${first} counts for 100, ${counts - first} for one`);
   });
 
-  it('is not counted anew for each client of a queue that connects, where that is slow', () => {
-    let looks = 0;
+  it('of another database is cached for connecting queue clients while counting is slow', () => {
+    let countCalls = 0;
     let tookMs = 50;
     class SlowNode extends FakeNode {
       override countDatabase(...[database, options, done]: Parameters<FakeNode['countDatabase']>): void {
         if (database === 1) {
-          looks++;
+          countCalls++;
           this.now += tookMs;
         }
         super.countDatabase(database, options, done);
@@ -109,23 +120,23 @@ describe('the number of keys', () => {
     queue.ask('select 1');
     queue.ask('set a v');
     for (let i = 0; i < 10; i++) assert.match(queue.ask('info'), /db1:keys=1,/);
-    assert.equal(looks, 1);
+    assert.equal(countCalls, 1);
     queue.ask('set b v');
-    assert.match(queue.ask('info keyspace'), /db1:keys=2,/, 'by name it is counted');
+    assert.match(queue.ask('info keyspace'), /db1:keys=2,/, 'INFO keyspace counts again');
     queue.ask('set c v');
-    assert.match(client.ask('info'), /db1:keys=3,/, 'and in database 0');
+    assert.match(client.ask('info'), /db1:keys=3,/, 'so does INFO in database 0');
     queue.ask('set d v');
     node.now += 20 * tookMs;
-    assert.match(queue.ask('info'), /db1:keys=3,/, 'nobody waits for the next count');
+    assert.match(queue.ask('info'), /db1:keys=3,/, 'INFO does not wait for the next count');
     assert.match(queue.ask('info'), /db1:keys=4,/);
     queue.ask('flushdb');
-    assert.doesNotMatch(queue.ask('info'), /db1:/, 'what was flushed is gone');
-    assert.equal(looks, 4);
+    assert.doesNotMatch(queue.ask('info'), /db1:/, 'a flush resets the count');
+    assert.equal(countCalls, 4);
     node.now += 20 * tookMs;
     tookMs = 1;
     queue.ask('info');
     queue.ask('set a v');
-    assert.match(queue.ask('info'), /db1:keys=1,/, 'it is exact again once counting is quick');
+    assert.match(queue.ask('info'), /db1:keys=1,/, 'the count is exact again once counting is fast');
   });
 
   it('stays exact in database 0 where sampling is slow, and connecting clients share a sample', () => {
@@ -146,13 +157,13 @@ describe('the number of keys', () => {
     assert.match(client.ask('info keyspace'), /db0:keys=10,expires=5,/);
   });
 
-  it('is not followed by a scan for a sample where there are none', () => {
+  it('of an empty store starts no scan for a sample', () => {
     const node = new FakeNode();
-    node.scan = () => assert.fail('scanned');
+    node.scan = () => assert.fail('the node was scanned');
     assert.match(fakeServer(node).client.ask('info'), /# Keyspace\|/);
   });
 
-  it('is left out where somebody does not answer', () => {
+  it('is omitted if a node does not reply', () => {
     const node = new FullNode();
     const { client, serverContext } = fakeServer(node);
     node.isSilent = true;
@@ -162,10 +173,10 @@ describe('the number of keys', () => {
     node.now += 1000;
     serverContext.tick();
     assert.ok(answers.every(({ pending }) => !pending));
-    assert.notEqual(client.ask('info'), 'pending', 'later ones do not wait again');
+    assert.notEqual(client.ask('info'), 'pending', 'later INFO commands do not wait again');
   });
 
-  it('of very many does not wait for a sample in INFO keyspace, while there is one of the last minute', () => {
+  it('of a large store uses an expiry sample of the last minute in INFO keyspace, without waiting for a new one', () => {
     const node = new FullNode();
     const { client } = fakeServer(node);
     const expires = (): number => Number(/expires=(\d+)/.exec(client.ask('info keyspace'))?.[1]) / SLOT_COUNT;
@@ -178,28 +189,28 @@ describe('the number of keys', () => {
     client.ask('persist k');
     node.keysPerSlot = 30;
     node.now += 10_000;
-    assert.equal(expires(), 30, 'the share of before, of the keys of now');
+    assert.equal(expires(), 30, 'the previous share is applied to the current count');
     assert.equal(expires(), 0, 'the next sample was taken meanwhile');
     client.ask('set k v ex 1000');
     node.now += 70_000;
-    assert.equal(expires(), 30, 'an old one is not told');
+    assert.equal(expires(), 30, 'an outdated sample is not used');
     client.ask('flushall');
     client.ask('set k v');
-    assert.equal(expires(), 0, 'nor one of before a flush');
+    assert.equal(expires(), 0, 'a sample from before a flush is not used');
   });
 
-  it('of very many is good for a while in DBSIZE, but not after a flush', () => {
+  it('of a large store is cached briefly for DBSIZE, but not across a flush', () => {
     const node = new FullNode();
     const { client } = fakeServer(node);
     const size = SLOT_COUNT * 25;
     node.keysPerSlot = 25;
     for (let i = 0; i < 10; i++) assert.equal(client.ask('dbsize'), `:${size}|`);
-    assert.deepEqual(node.counted, [SLOT_COUNT], 'one walk for all');
+    assert.deepEqual(node.counted, [SLOT_COUNT], 'one count serves all calls');
     node.now += 10_000;
     node.keysPerSlot = 1;
     assert.equal(client.ask('dbsize'), `:${SLOT_COUNT}|`);
     node.keysPerSlot = 2;
-    assert.equal(client.ask('dbsize'), `:${SLOT_COUNT * 2}|`, 'of fewer it is always exact');
+    assert.equal(client.ask('dbsize'), `:${SLOT_COUNT * 2}|`, 'a small store is always counted exactly');
     node.keysPerSlot = 25;
     assert.equal(client.ask('dbsize'), `:${size}|`);
     client.ask('flushall');

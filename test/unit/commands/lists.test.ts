@@ -1,4 +1,4 @@
-/** Lists, as a client sees them. */
+/** List commands. */
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
@@ -7,7 +7,7 @@ import { FakeNode } from '../../support/fake-node.ts';
 import { fakeServer } from '../../support/fake-server.ts';
 
 /** Each line is a command, ` → ` and its reply. */
-function plays(script: string): void {
+function assertTranscript(script: string): void {
   const { client } = fakeServer(new FakeNode());
   for (const line of script.trim().split('\n')) {
     const [command, expected] = line.trim().split(' → ') as [string, string];
@@ -15,8 +15,8 @@ function plays(script: string): void {
   }
 }
 
-it('a list keeps its order at both ends and in between, and goes with its last element', () => {
-  plays(`
+it('a list keeps its order under pushes and inserts, and is deleted with its last element', () => {
+  assertTranscript(`
     rpush l c d → :2|
     lpush l b a → :4|
     linsert l after b x → :5|
@@ -40,8 +40,8 @@ it('a list keeps its order at both ends and in between, and goes with its last e
   `);
 });
 
-it('an element moves to another list, and a list that is turned round keeps its time to live', () => {
-  plays(`
+it('an element moves to another list, and a rotated list keeps its TTL', () => {
+  assertTranscript(`
     rpush {t}a 1 → :1|
     expire {t}a 100 → :1|
     lmove {t}a {t}a left right → $1|1|
@@ -57,7 +57,7 @@ it('an element moves to another list, and a list that is turned round keeps its 
   `);
 });
 
-it('a name that is too long is refused', () => {
+it('a field or member that is too long is refused', () => {
   const { client } = fakeServer(new FakeNode(3, 1024 ** 3));
   const long = 'x'.repeat(65_001);
   for (const command of [`hset h ${long} 1`, `sadd s a ${long}`, `zadd z 1 ${long}`]) {
@@ -66,7 +66,7 @@ it('a name that is too long is refused', () => {
   assert.equal(client.ask('exists h s z'), ':0|');
 });
 
-it('LREM with a count looks no further than to the last element it removes', (test) => {
+it('LREM with a count reads no further than the last element that it removes', (test) => {
   const { client } = fakeServer(new FakeNode());
   client.ask(`rpush l a b a ${'x '.repeat(100)}a b a`);
   const { mock } = test.mock.method(Collection.prototype, 'valueOfEntry');

@@ -220,7 +220,7 @@ describe('the loader', () => {
   });
 
   for (const policy of ['PA/EC', 'PC/EC'] as const) {
-    it(`ends right despite lost replies, delayed commands and a crash, under ${policy}`, async () => {
+    it(`loads the right data despite lost replies, delayed commands and a crash, under ${policy}`, async () => {
       const prng = new Prng(seed);
       const world = new PumpedLoad({ policy });
       const coordinator = world.cluster.table.preferenceList(slotOf('list'))[0]!;

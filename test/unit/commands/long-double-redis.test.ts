@@ -18,7 +18,7 @@ function sum(a: string, b: string): string {
   return value === undefined ? 'not finite' : formatLongDouble(value);
 }
 
-test('sums', () => {
+test('sums equal those of Redis', () => {
   const sums: [string, string, string][] = [
     ['0.1', '0.2', '0.3'],
     ['1', '-1.1', '-0.1'],
@@ -40,7 +40,7 @@ test('sums', () => {
   for (const [a, b, expected] of sums) assert.equal(sum(a, b), expected, `${a} + ${b}`);
 });
 
-test('refusals', () => {
+test('invalid and non-finite operands are refused', () => {
   for (const text of [
     '',
     '.',
@@ -73,7 +73,7 @@ test('integers up to 64 bits are added exactly', () => {
   );
 });
 
-test('small decimals are added as on paper', () => {
+test('small decimals are added without visible rounding errors', () => {
   // Above 8 the 64 bits no longer hold 17 decimals exactly, and Redis shows it.
   const millionths = fc.integer({ min: -4_000_000, max: 4_000_000 });
   const written = (value: number) => `${value}e-6`;

@@ -23,7 +23,7 @@ describe('long doubles', () => {
     assert.equal(sum('1000.1', '-0.00000000000000001'), '1000.09999999999999998');
   });
 
-  it('refuse what is not a number, is too large or vanishes', () => {
+  it('refuse text that is not a number, overflows or underflows', () => {
     for (const text of [
       '',
       ' 1',
@@ -44,7 +44,7 @@ describe('long doubles', () => {
     assert.equal(addLongDoubles(parseLongDouble('1.1e4932')!, parseLongDouble('1.1e4932')!), undefined);
   });
 
-  it('keep every whole number of 64 bits', () => {
+  it('represent every 64-bit integer exactly', () => {
     fc.assert(
       fc.property(fc.bigInt({ min: -(2n ** 63n), max: 2n ** 63n - 1n }), (value) => {
         assert.equal(formatLongDouble(parseLongDouble(value.toString())!), value.toString());
@@ -52,7 +52,7 @@ describe('long doubles', () => {
     );
   });
 
-  it('give sums of amounts of money to the 13th place', () => {
+  it('add amounts of money correctly to nine decimal places', () => {
     const cents = fc.integer({ min: -1_000_000_000, max: 1_000_000_000 });
     const decimal = (value: number): string => (value / 100).toFixed(2);
     fc.assert(

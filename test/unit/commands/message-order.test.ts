@@ -9,29 +9,29 @@ import { PumpedCluster } from '../../support/pumped-cluster.ts';
 import { PumpedClient } from '../../support/pumped-commands.ts';
 import { OPERATIONS } from '../../support/scripts.ts';
 
-const message = (channel: string, text: string, word = 'message'): string =>
-  `>3|$${word.length}|${word}|$${channel.length}|${channel}|$${text.length}|${text}|`;
+const message = (channel: string, text: string, type = 'message'): string =>
+  `>3|$${type.length}|${type}|$${channel.length}|${channel}|$${text.length}|${text}|`;
 
 /** A RESP3 subscriber of `c` at n1. Another subscriber at n2 makes PUBLISH wait for that node. */
-function scene() {
+function setUp() {
   const cluster = new PumpedCluster({ updates: OPERATIONS });
-  const [own, other] = [new PumpedClient(cluster, 'n1'), new PumpedClient(cluster, 'n2')];
-  for (const client of [own, other]) client.ask('hello 3', 'subscribe c');
+  const [subscriber, other] = [new PumpedClient(cluster, 'n1'), new PumpedClient(cluster, 'n2')];
+  for (const client of [subscriber, other]) client.ask('hello 3', 'subscribe c');
   const written = (answers: readonly Answer[]): string =>
     answers.map(({ reply }) => (reply === undefined ? '' : showReply(reply, 3))).join('');
-  /** What follows from a pipeline; messages that were sent out of turn stand first. */
+  /** Returns the output of a pipeline. Messages that were pushed outside a reply come first. */
   const output = (...commands: readonly (string | readonly string[])[]): string => {
-    const answers = commands.map((command) => own.send(command));
+    const answers = commands.map((command) => subscriber.send(command));
     cluster.pump();
     assert.ok(answers.every(({ pending }) => !pending));
-    return own.client.messages.splice(0).join('') + written(answers);
+    return subscriber.client.messages.splice(0).join('') + written(answers);
   };
-  return { cluster, own, other, output };
+  return { cluster, subscriber, other, output };
 }
 
-describe('a message to the own connection', () => {
+describe('a message to the publishing connection', () => {
   it('follows the reply to PUBLISH and SPUBLISH, before the next reply', () => {
-    const { output } = scene();
+    const { output } = setUp();
     assert.equal(
       output('publish c 1', 'ping', 'publish c 2'),
       `:2|${message('c', '1')}+PONG|:2|${message('c', '2')}`,
@@ -45,7 +45,7 @@ describe('a message to the own connection', () => {
   });
 
   it('follows the reply to EXEC, also if the transaction subscribes', () => {
-    const { output } = scene();
+    const { output } = setUp();
     const queued = '+OK|+QUEUED|+QUEUED|';
     const both = message('c', '1') + message('c', '2');
     assert.equal(output('multi', 'publish c 1', 'publish c 2', 'exec'), `${queued}*2|:2|:2|${both}`);
@@ -59,14 +59,14 @@ describe('a message to the own connection', () => {
   });
 
   it('follows the reply to a script', () => {
-    const { output } = scene();
+    const { output } = setUp();
     const source = "redis.call('publish', 'c', '1') return 7";
     for (const keys of [['0'], ['1', 'k']])
       assert.equal(output(['eval', source, ...keys]), `:7|${message('c', '1')}`);
   });
 
-  it('follows the reply to the write that it is an event of', () => {
-    const { cluster, output } = scene();
+  it('follows the reply to the write that caused the keyspace notification', () => {
+    const { cluster, output } = setUp();
     const channel = '__keyspace@0__:k';
     cluster.node('n1').setMetadata(new Map([[EVENTS_METADATA_KEY, bytesOf('KA')]]), assert.ifError);
     output(`subscribe ${channel}`);
@@ -74,30 +74,30 @@ describe('a message to the own connection', () => {
     assert.equal(output('set k v'), `+OK|${message(channel, 'set')}`);
   });
 
-  it('is sent when the reply is not', () => {
-    const { output } = scene();
+  it('is sent even if replies are off', () => {
+    const { output } = setUp();
     assert.equal(output('client reply off', 'publish c 1'), message('c', '1'));
   });
 });
 
 describe('messages of other connections', () => {
   it('are not held back by a command that blocks', () => {
-    const { own, other } = scene();
-    own.send('blpop nothing 0');
+    const { subscriber, other } = setUp();
+    subscriber.send('blpop nothing 0');
     other.ask('publish c 1');
-    assert.deepEqual(own.client.messages, [message('c', '1')]);
+    assert.deepEqual(subscriber.client.messages, [message('c', '1')]);
   });
 
   it('are held back by a slow command up to a limit, and keep their order', () => {
-    const { cluster, own } = scene();
+    const { cluster, subscriber } = setUp();
     for (const id of ['n2', 'n3']) cluster.hold(id, 'n1');
-    const speaker = new PumpedClient(cluster, 'n1');
-    const slow = own.send('get k');
+    const publisher = new PumpedClient(cluster, 'n1');
+    const slow = subscriber.send('get k');
     const texts = ['a', 'b'].map((letter) => letter.repeat(600_000));
-    speaker.send(['publish', 'c', texts[0]!]);
-    assert.equal(own.client.messages.length, 0);
-    speaker.send(['publish', 'c', texts[1]!]);
+    publisher.send(['publish', 'c', texts[0]!]);
+    assert.equal(subscriber.client.messages.length, 0);
+    publisher.send(['publish', 'c', texts[1]!]);
     assert.equal(slow.pending, true);
-    assert.ok(own.client.messages.join('') === texts.map((text) => message('c', text)).join(''));
+    assert.ok(subscriber.client.messages.join('') === texts.map((text) => message('c', text)).join(''));
   });
 });

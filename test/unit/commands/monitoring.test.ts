@@ -1,4 +1,4 @@
-/** LATENCY, COMMANDLOG and HOTKEYS, and the parameters that say what is kept. SLOWLOG is in `diagnostics.test.ts`. */
+/** LATENCY, COMMANDLOG and HOTKEYS, and their settings. SLOWLOG is in `diagnostics.test.ts`. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -6,28 +6,33 @@ import { logSettings } from '../../../src/commands/monitoring/log-settings.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 import { FakeClient, fakeServer } from '../../support/fake-server.ts';
 
-/** Gives a command that is answered after so long. */
-function slowly(node: FakeNode, client: FakeClient, milliseconds: number, ...words: readonly string[]): void {
+/** Sends a command whose reply takes `milliseconds`. */
+function sendSlowly(
+  node: FakeNode,
+  client: FakeClient,
+  milliseconds: number,
+  ...args: readonly string[]
+): void {
   node.holdsReplies = true;
-  client.send(words);
+  client.send(args);
   node.now += milliseconds;
   node.holdsReplies = false;
   while (node.held.length > 0) node.release();
 }
 
 describe('monitoring', () => {
-  it('LATENCY has the worst of each second, until it is reset', () => {
+  it('LATENCY keeps the worst sample of each second, until it is reset', () => {
     const node = new FakeNode();
     const { client, dispatcher } = fakeServer(node);
     assert.match(client.ask('latency doctor'), /Nothing took 10 ms/);
     assert.equal(client.ask('latency latest'), '*0|');
-    for (const took of [20, 300, 9, 400]) slowly(node, client, took, 'get', 'a');
+    for (const took of [20, 300, 9, 400]) sendSlowly(node, client, took, 'get', 'a');
     dispatcher.statistics.latencyEvents.record('event-loop', 50, node.now);
     assert.equal(
       client.ask('latency latest'),
       '*2|*4|$7|command|:1700000000|:400|:400|*4|$10|event-loop|:1700000000|:50|:50|',
     );
-    slowly(node, client, 1000, 'get', 'a');
+    sendSlowly(node, client, 1000, 'get', 'a');
     assert.equal(client.ask('latency history command'), '*2|*2|:1700000000|:400|*2|:1700000001|:1000|');
     assert.equal(client.ask('latency history none'), '*0|');
     assert.match(client.ask('latency graph command'), /#{16} 400 ms\n.*#{40} 1000 ms\n/);
@@ -40,7 +45,7 @@ describe('monitoring', () => {
   it('LATENCY HISTOGRAM adds up to all calls, though only some are timed', () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
-    for (let i = 0; i < 640; i++) slowly(node, client, i % 2 === 0 ? 1 : 3, 'set', `k${i}`, 'v');
+    for (let i = 0; i < 640; i++) sendSlowly(node, client, i % 2 === 0 ? 1 : 3, 'set', `k${i}`, 'v');
     const shown = client.ask('latency histogram set client');
     assert.match(
       shown,
@@ -55,7 +60,7 @@ describe('monitoring', () => {
     assert.equal(client.ask('latency histogram nothing'), '*0|');
   });
 
-  it('COMMANDLOG has large requests and replies, with the beginning of their arguments', () => {
+  it('COMMANDLOG records large requests and replies, with shortened arguments', () => {
     const { client, serverContext, dispatcher } = fakeServer(new FakeNode());
     serverContext.settings = logSettings(dispatcher.statistics);
     const large = 'x'.repeat(200_000);
@@ -82,7 +87,7 @@ describe('monitoring', () => {
     assert.equal(client.ask('slowlog len'), ':1|');
   });
 
-  it('HOTKEYS has the keys that cost most, of those that one may use', () => {
+  it('HOTKEYS lists the most expensive keys that the user may access', () => {
     const node = new FakeNode();
     const { client, serverContext, dispatcher } = fakeServer(node);
     assert.equal(client.ask('hotkeys get'), '$-1|');
@@ -91,7 +96,7 @@ describe('monitoring', () => {
     assert.match(client.ask('hotkeys start metrics 1 cpu all 5'), /^-ERR syntax error/);
     assert.equal(client.ask('hotkeys start metrics 2 cpu net count 2 duration 60'), '+OK|');
     assert.match(client.ask('hotkeys start metrics 1 cpu'), /^-ERR hotkey tracking session already/);
-    slowly(node, client, 30, 'get', 'slow');
+    sendSlowly(node, client, 30, 'get', 'slow');
     for (let i = 0; i < 5000; i++) client.ask(`get cold:${i}`);
     client.askArgs(['set', 'fat', 'x'.repeat(100_000)]);
     for (let i = 0; i < 100; i++) client.ask('get fat');
@@ -114,7 +119,7 @@ describe('monitoring', () => {
     assert.equal(client.ask('hotkeys get'), '$-1|');
   });
 
-  it('HOTKEYS counts the slots that were named', () => {
+  it('HOTKEYS counts only the selected slots', () => {
     const { client } = fakeServer(new FakeNode());
     const slot = Number(client.ask('cluster keyslot a').slice(1, -1));
     client.ask(`hotkeys start metrics 1 net sample 2 slots 2 ${slot + 1} ${slot}`);

@@ -1,4 +1,4 @@
-/** Commands of several keys where one program cannot do all: mixed policies and slots, large commands, and nodes that fail. */
+/** Multi-key commands that do not fit one transaction: mixed policies and slots, large commands, and node failures. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -13,18 +13,24 @@ import { OPERATIONS, SCRIPTS } from '../../support/scripts.ts';
 const strict = { prefix: 's', policy: POLICY_PRESETS['PC/EC'] };
 const siblings = { prefix: 'v', policy: { ...POLICY_PRESETS['PA/EC'], conflicts: 'siblings' } } as const;
 
-/** Two clients, at the replicas that do not lead the group. */
-function scene(options: PumpedOptions = {}) {
+/** Starts a cluster with two clients, at the followers of its group. */
+function setUp(options: PumpedOptions = {}) {
   const cluster = new PumpedCluster({ updates: OPERATIONS, ...options });
-  const [coordinator, second, third] = [...cluster.node('n1').groups.layout.groups.values()][0]!
-    .candidates as [string, string, string];
+  const [leader, second, third] = [...cluster.node('n1').groups.layout.groups.values()][0]!.candidates as [
+    string,
+    string,
+    string,
+  ];
   const [client, other] = [new PumpedClient(cluster, second), new PumpedClient(cluster, third)];
-  return { cluster, coordinator, second, third, client, other };
+  return { cluster, leader, second, third, client, other };
 }
 
-/** Runs a command with `between` after each request that it makes of its node. @returns its reply */
+/**
+ * Runs a command, and calls `between` after each of its requests.
+ * @returns its reply
+ */
 function interleaved(
-  { cluster, client }: ReturnType<typeof scene>,
+  { cluster, client }: ReturnType<typeof setUp>,
   line: string,
   between: (count: number) => void,
 ): string {
@@ -42,7 +48,7 @@ function interleaved(
 
 describe('keys of several slots or policies', () => {
   it('are read and written atomically for each hash tag and kind of policy', () => {
-    const own = scene({ rules: [strict] });
+    const fixture = setUp({ rules: [strict] });
     const keys = ['a{t}', 's1{t}', 'a{u}', 'plain', 'b{t}', 's2{t}', 'b{u}'];
     const mset = (value: number): string => `mset ${keys.map((key) => `${key} ${value}`).join(' ')}`;
     const mget = `mget ${keys.join(' ')}`;
@@ -51,47 +57,47 @@ describe('keys of several slots or policies', () => {
       assert.equal(values.length, keys.length, reply);
       assert.deepEqual(values.slice(0, 3), values.slice(4), reply);
     };
-    assert.equal(own.other.ask(mset(0)), '+OK|');
-    expectPairs(interleaved(own, mget, (count) => own.other.ask(mset(count))));
+    assert.equal(fixture.other.ask(mset(0)), '+OK|');
+    expectPairs(interleaved(fixture, mget, (count) => fixture.other.ask(mset(count))));
     assert.equal(
-      interleaved(own, mset(9), () => expectPairs(own.other.ask(mget))),
+      interleaved(fixture, mset(9), () => expectPairs(fixture.other.ask(mget))),
       '+OK|',
     );
-    assert.equal(own.client.ask(`exists ${keys.join(' ')} a{t} none{t}`), ':8|');
-    assert.equal(own.client.ask(`del ${keys.join(' ')} a{t} none{t}`), ':7|');
+    assert.equal(fixture.client.ask(`exists ${keys.join(' ')} a{t} none{t}`), ':8|');
+    assert.equal(fixture.client.ask(`del ${keys.join(' ')} a{t} none{t}`), ':7|');
   });
 
   it('keep their order in MGET, and the last value of a key in MSET', () => {
-    const { client } = scene({ rules: [strict] });
+    const { client } = setUp({ rules: [strict] });
     client.ask('mset a{t} 0 x 2 s{t} 3 b{t} 4 a{t} 1');
     assert.equal(client.ask('mget a{t} x s{t} none b{t} a{t}'), '*6|$1|1|$1|2|$1|3|$-1|$1|4|$1|1|');
     assert.equal(client.ask('incr a{t}', 'incr a{t}', 'mget a{t} s{t}'), '*2|$1|3|$1|3|');
   });
 
   it('are not written if one pair of MSET is invalid', () => {
-    const { client } = scene({ limits: { pairBytesMax: 100 } });
+    const { client } = setUp({ limits: { pairBytesMax: 100 } });
     assert.match(client.ask(`mset a{t} 1 b{t} 1 c ${'x'.repeat(100)}`), /^-ERR key and value/);
     assert.match(client.ask('mset a{t} 1 b{t} 1 c'), /^-ERR wrong number/);
     assert.equal(client.ask('exists a{t} b{t}'), ':0|');
   });
 
   it('give a snapshot of the linearizable ones, or an error while these keep changing', () => {
-    const own = scene({ rules: [strict, siblings] });
+    const fixture = setUp({ rules: [strict, siblings] });
     const fill = (member: number): string =>
-      own.other.ask('multi', 'del s1{t} s2{t}', `sadd s1{t} ${member}`, `sadd s2{t} ${member}`, 'exec');
+      fixture.other.ask('multi', 'del s1{t} s2{t}', `sadd s1{t} ${member}`, `sadd s2{t} ${member}`, 'exec');
     const sunion = 'sunion s1{t} s2{t} v{t}';
     for (let at = 1; at < 8; at++) {
       fill(0);
       assert.match(
-        interleaved(own, sunion, (count) => count === at && fill(1)),
+        interleaved(fixture, sunion, (count) => count === at && fill(1)),
         /^\*1\|/,
       );
     }
-    assert.match(interleaved(own, sunion, fill), /^-TRYAGAIN the keys kept changing/);
+    assert.match(interleaved(fixture, sunion, fill), /^-TRYAGAIN the keys kept changing/);
   });
 
   it('share a transaction, unless some are linearizable and others keep siblings', () => {
-    const { client } = scene({ rules: [strict, siblings] });
+    const { client } = setUp({ rules: [strict, siblings] });
     assert.match(client.ask('dure.transact s{t} set 1 a{t} set 1'), /^\*4/);
     assert.equal(client.ask('msetnx a2{t} 1 s2{t} 1'), ':1|');
     for (const steps of ['s{t} set 2 v{t} set 2', 'v{t} set 2 s{t} set 2'])
@@ -101,7 +107,7 @@ describe('keys of several slots or policies', () => {
   });
 
   it('stay LEADERLESS under an override, unless it is that of a lock', () => {
-    const { client } = scene();
+    const { client } = setUp();
     client.ask('dure.policy set l PA/EC LEADERLESS');
     const isLogged = (override: string): boolean => {
       assert.equal(client.ask(`dure.consistency ${override}`), '+OK|');
@@ -115,33 +121,33 @@ describe('keys of several slots or policies', () => {
     ]);
   });
 
-  it('all go by DURE.WITH, and keep their own default TTL', () => {
+  it('all follow the policy of DURE.WITH, and keep their own default TTL', () => {
     const expiring = { prefix: 'e', policy: { ...POLICY_PRESETS['PA/EC'], ttlMs: 9000 } };
-    const { client } = scene({ rules: [strict, expiring] });
+    const { client } = setUp({ rules: [strict, expiring] });
     assert.equal(client.ask('dure.with PC/EC do msetnx s{t} 1 a{t} 1'), ':1|');
     assert.equal(client.ask('dure.with PC/EC do mset e{t} 1 b{t} 1'), '+OK|');
     assert.deepEqual([client.ask('ttl e{t}'), client.ask('ttl b{t}')], [':9|', ':-1|']);
     assert.equal(client.ask('dure.with PC/EC do mset c{t} 1 e2{t} 1', 'ttl e2{t}'), ':9|');
   });
 
-  it('get a sibling from MSET where the policy keeps them', () => {
-    const { client } = scene({ policy: { ...POLICY_PRESETS['PA/EC'], conflicts: 'siblings' } });
+  it('get a sibling from MSET under a policy with siblings', () => {
+    const { client } = setUp({ policy: { ...POLICY_PRESETS['PA/EC'], conflicts: 'siblings' } });
     client.ask('mset a{t} first b{t} first', 'mset a{t} second b{t} second');
     assert.match(client.ask('dure.get b{t}'), /second.*first/s);
   });
 });
 
-describe('MGET at the coordinator', () => {
+describe('MGET of keys in one slot', () => {
   it('answers SIBLINGS, not UNKNOWN, if its second key has several values', () => {
     const policy = { ...POLICY_PRESETS['PA/EC'], conflicts: 'siblings', siblingsRead: 'error' } as const;
-    const { client } = scene({ policy });
+    const { client } = setUp({ policy });
     client.ask('set a{t} 1', 'set b{t} 1', 'set b{t} 2');
     assert.match(client.ask('mget a{t} b{t}'), /^-SIBLINGS /);
     assert.match(client.ask('multi', 'mget a{t} b{t}', 'exec'), /^\*1\|-SIBLINGS /);
   });
 
   it('counts hits and misses, and notifies a caching client of expiry', () => {
-    const { cluster, client, other } = scene();
+    const { cluster, client, other } = setUp();
     client.ask('hello 3', 'client tracking on');
     // Nodes that have just met invalidate everything.
     cluster.advance(3000, 50);
@@ -157,7 +163,7 @@ describe('MGET at the coordinator', () => {
 
 describe('an embedded node', () => {
   it('reads the union of sets of one slot in one request', () => {
-    const { cluster, client, other } = scene({ policy: 'PC/EC' });
+    const { cluster, client, other } = setUp({ policy: 'PC/EC' });
     other.ask('sadd a{t} 1', 'sadd b{t} 2');
     const held: (() => void)[] = [];
     client.held = held;
@@ -173,7 +179,7 @@ describe('an embedded node', () => {
 
 describe('MSET in a pipeline', () => {
   it('is not overtaken by a later SET', () => {
-    const { client } = scene();
+    const { client } = setUp();
     assert.equal(
       client.ask('set a{t} 1', 'mset a{t} 2 b{t} 2', 'set b{t} 3', 'mget a{t} b{t}'),
       '*2|$1|2|$1|3|',
@@ -183,16 +189,16 @@ describe('MSET in a pipeline', () => {
 
 describe('large commands', () => {
   for (const policy of ['PA/EC', 'PC/EC'] as const) {
-    it(`work with more keys than one program takes, under ${policy}`, () => {
-      const { client } = scene({ policy });
+    it(`work with more keys than fit one transaction, under ${policy}`, () => {
+      const { client } = setUp({ policy });
       const keys = Array.from({ length: GROUP_KEYS_MAX + 1 }, (_, at) => `k${at}`);
       assert.equal(client.ask('select 1', ['mset', ...keys.flatMap((key) => [key, 'v'])]), '+OK|');
       assert.ok(client.ask(['mget', ...keys]) === `*${keys.length}|${'$1|v|'.repeat(keys.length)}`);
       assert.equal(client.ask(['del', ...keys]), `:${keys.length}|`);
     });
 
-    it(`work with more bytes than one program takes, under ${policy}`, () => {
-      const { cluster, client } = scene({ policy });
+    it(`work with more bytes than fit one transaction, under ${policy}`, () => {
+      const { cluster, client } = setUp({ policy });
       const keys = Array.from({ length: 102 }, (_, at) => `k${at}{t}`);
       const value = 'v'.repeat(250_000);
       assert.equal(client.ask(['mset', ...keys.flatMap((key) => [key, value])]), '+OK|');
@@ -206,12 +212,12 @@ describe('large commands', () => {
   }
 
   it('get more time than a request for one key', () => {
-    const { cluster, coordinator, second, client } = scene();
+    const { cluster, leader, second, client } = setUp();
     const answer = client.send([
       'mset',
       ...Array.from({ length: 1000 }, (_, at) => [`k${at}{t}`, 'v']).flat(),
     ]);
-    cluster.hold(coordinator, second);
+    cluster.hold(leader, second);
     cluster.pump();
     const { clock, node } = cluster.machine(second);
     clock.monotonicMs += 1001;
@@ -224,34 +230,34 @@ describe('large commands', () => {
 
 describe('when nodes fail', () => {
   for (const policy of ['PA/EC', 'PC/EC'] as const) {
-    it(`MGET is answered though the coordinator dies under it, under ${policy}`, () => {
-      const { cluster, coordinator, client } = scene({ policy });
+    it(`MGET succeeds if the leader dies while it is in flight, under ${policy}`, () => {
+      const { cluster, leader, client } = setUp({ policy });
       client.ask('mset a{t} 1 b{t} 2');
       const answer = client.send('mget a{t} b{t}');
-      cluster.kill(coordinator);
+      cluster.kill(leader);
       cluster.pump();
       assert.equal(shown(answer), '*2|$1|1|$1|2|');
     });
   }
 
-  it('R=1 reads the own replica without a message, and W=1 writes on a lone node', () => {
-    const { cluster, coordinator, third, client } = scene({ policy: 'PA/EL' });
+  it('R=1 reads the local replica without a message, and W=1 writes on a lone node', () => {
+    const { cluster, leader, third, client } = setUp({ policy: 'PA/EL' });
     client.ask('mset a{t} 1 b{t} 2', 'sadd c{t} x');
     assert.equal(shown(client.send('mget a{t} b{t}')), '*2|$1|1|$1|2|');
     assert.equal(shown(client.send('sunion c{t} d{t}')), '*1|$1|x|');
-    for (const id of [coordinator, third]) cluster.kill(id);
+    for (const id of [leader, third]) cluster.kill(id);
     assert.equal(client.ask('mset a{t} 3 b{t} 4', 'mget a{t} b{t}'), '*2|$1|3|$1|4|');
   });
 
   it('MSET needs no read quorum', () => {
-    const { cluster, third, client } = scene({ policy: { r: 3, w: 1, strict: false } });
+    const { cluster, third, client } = setUp({ policy: { r: 3, w: 1, strict: false } });
     cluster.kill(third);
     assert.equal(client.ask('mset a{t} 1 b{t} 2'), '+OK|');
   });
 });
 
 it('SET with an expiry adds a sibling in a pipeline too', () => {
-  const { cluster, client } = scene({ policy: { r: 2, w: 2, strict: false, conflicts: 'siblings' } });
+  const { cluster, client } = setUp({ policy: { r: 2, w: 2, strict: false, conflicts: 'siblings' } });
   cluster.advance(500, 50);
   client.ask('SET k a');
   client.ask('GET k', 'SET k b PX 100000', 'EXISTS k', 'SET k c EX 100', 'TTL k');

@@ -1,8 +1,8 @@
 /**
- * Commands of several keys are atomic within a slot, on real nodes behind the real dispatcher.
+ * Multi-key commands are atomic within a slot, on real nodes behind the real dispatcher.
  *
- * A transaction that reads and replaces all keys runs between any two requests that a command makes of its node. The replies of both
- * and the final data must be those of one of the two serial orders.
+ * A transaction that reads and replaces all keys runs between any two requests that a command sends to its node. The
+ * replies of both and the final data must be those of one of the two serial orders.
  */
 
 import assert from 'node:assert/strict';
@@ -22,15 +22,15 @@ const clear = 'del {t}a {t}b {t}c';
 
 interface Setting {
   readonly policy: PolicyPreset;
-  /** Its keys have no hash tag. */
+  /** In this database, the keys have no hash tag. */
   readonly database?: number;
-  /** Stands before the command. */
+  /** Precedes the command. */
   readonly prefix?: string;
-  /** The command is sent behind another one of its slot, in one piece of input. */
+  /** The command is pipelined behind another one of its slot. */
   readonly isPipelined?: boolean;
 }
 
-class Scene {
+class AtomicityChecker {
   readonly #cluster: PumpedCluster;
   readonly #setting: Setting;
   readonly #client: PumpedClient;
@@ -55,7 +55,10 @@ class Scene {
     return reply;
   }
 
-  /** Runs the command, and the transaction after its first `count` requests. @returns all that was observed, and how many requests it made */
+  /**
+   * Runs the command, and the transaction after its first `count` requests.
+   * @returns everything that was observed, and the number of requests
+   */
   #run(line: string, [before, after]: States, count: number): { outcome: string; requests: number } {
     const { prefix = '', isPipelined = false } = this.#setting;
     const client = this.#client;
@@ -81,7 +84,7 @@ class Scene {
   isAtomic(line: string, states: States): boolean {
     const first = this.#run(line, states, Infinity);
     const serial = [first.outcome, this.#run(line, states, 0).outcome];
-    assert.notEqual(serial[0], serial[1], `the order of ${line} and the transaction shows`);
+    assert.notEqual(serial[0], serial[1], `the two serial orders of ${line} and the transaction differ`);
     for (let count = 1; count < first.requests; count++)
       if (!serial.includes(this.#run(line, states, count).outcome)) return false;
     return true;
@@ -100,18 +103,18 @@ function namesSeveralKeys({ keys }: CommandSpec): boolean {
   return first !== last || Object.keys(rules).length > 0;
 }
 
-async function dispatcherWith(bug: string): Promise<typeof Dispatcher> {
+async function dispatcherWith(mutant: string): Promise<typeof Dispatcher> {
   type Module = typeof import('../../../src/commands/dispatcher.ts');
-  return (await loadMutant<Module>(bug, 'src/commands/dispatcher.ts')).Dispatcher;
+  return (await loadMutant<Module>(mutant, 'src/commands/dispatcher.ts')).Dispatcher;
 }
 
-describe('commands of several keys in one slot', () => {
+describe('multi-key commands in one slot', () => {
   it('all have a sample', () => {
     const sampled = new Set(MULTI_KEY_SAMPLES.map(([line]) => line.split(' ')[0]));
     const specs = COMMANDS.flatMap((spec) => [spec, ...(spec.subcommands ?? [])]);
     const missing = specs.filter((spec) => namesSeveralKeys(spec) && !sampled.has(spec.name));
-    // WATCH returns no data, and EXEC checks all watched keys in one program.
-    // The subcommands of DURE.LOAD treat each key independently.
+    // WATCH returns no data, and EXEC checks all watched keys in one transaction. The subcommands of DURE.LOAD treat
+    // each key independently.
     assert.deepEqual(
       missing.map(({ name }) => name),
       ['siblings', 'steps', 'watch'],
@@ -128,18 +131,19 @@ describe('commands of several keys in one slot', () => {
     { policy: 'PA/EC', isPipelined: true },
   ];
   for (const setting of settings)
-    it(`are atomic: ${JSON.stringify(setting)}`, () => assert.deepEqual(new Scene(setting).torn(), []));
+    it(`are atomic: ${JSON.stringify(setting)}`, () =>
+      assert.deepEqual(new AtomicityChecker(setting).torn(), []));
 
   it('are found torn with the mutant mget-not-atomic', async () => {
-    const scene = new Scene({ policy: 'PC/EC' }, await dispatcherWith('mget-not-atomic'));
+    const checker = new AtomicityChecker({ policy: 'PC/EC' }, await dispatcherWith('mget-not-atomic'));
     const reads =
       'mget lcs pfcount exists touch sintercard sinter sunion sdiff zintercard zinter zunion zdiff';
-    assert.deepEqual(scene.torn(), reads.split(' '));
+    assert.deepEqual(checker.torn(), reads.split(' '));
   });
 
   it('are found torn with the mutant with-policy-not-atomic', async () => {
     const setting: Setting = { policy: 'PC/EC', prefix: 'dure.with PC/EC do ' };
-    const scene = new Scene(setting, await dispatcherWith('with-policy-not-atomic'));
-    assert.deepEqual(scene.torn(), 'mset msetnx bitop pfmerge del unlink rename renamenx copy'.split(' '));
+    const checker = new AtomicityChecker(setting, await dispatcherWith('with-policy-not-atomic'));
+    assert.deepEqual(checker.torn(), 'mset msetnx bitop pfmerge del unlink rename renamenx copy'.split(' '));
   });
 });

@@ -1,4 +1,4 @@
-/** Which of two mistakes is told, of a wrong argument and a key of another type: the one that Redis 7 tells. */
+/** A command with both an invalid argument and a key of the wrong type reports the same error as Redis 7. */
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
@@ -9,7 +9,7 @@ const wrongType = '-WRONGTYPE Operation against a key holding the wrong kind of 
 const notInteger = '-ERR value is not an integer or out of range|';
 const wrongId = '-ERR Invalid stream ID specified as stream command argument|';
 
-/** A command with a wrong argument, its reply, and the command as it should be. */
+/** A command with an invalid argument, its reply, and the corrected command. */
 const cases: readonly (readonly [string, string, string])[] = [
   ['hset s a 1 b', "-ERR wrong number of arguments for 'hset' command|", 'hset s a 1'],
   ['hmset s a 1 b', "-ERR wrong number of arguments for 'hmset' command|", 'hmset s a 1'],
@@ -37,7 +37,7 @@ const cases: readonly (readonly [string, string, string])[] = [
   ['xdel s x', wrongType, 'xdel s 1'],
 ];
 
-it('of a wrong argument and a key of another type the same is told as by Redis, and nothing changes', () => {
+it('an invalid argument and a wrong type are reported in the order of Redis, and nothing changes', () => {
   const { client } = fakeServer(new FakeNode());
   client.ask('set s text');
   for (const [wrong, reply, right] of cases) {

@@ -6,7 +6,7 @@ import { PumpedCluster } from '../../support/pumped-cluster.ts';
 import { PumpedClient, shown } from '../../support/pumped-commands.ts';
 import { OPERATIONS } from '../../support/scripts.ts';
 
-/** Sends the commands as one piece of input, and returns their replies. */
+/** Sends the commands as one chunk of input, and returns their replies. */
 function pipeline(...lines: string[]): string[] {
   const cluster = new PumpedCluster({ policy: 'PA/EL', updates: OPERATIONS });
   const client = new PumpedClient(cluster, 'n1');

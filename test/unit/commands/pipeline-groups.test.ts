@@ -22,7 +22,7 @@ function start(options: PumpedOptions = {}): PumpedCluster {
   return cluster;
 }
 
-/** Sends commands as one piece of input. */
+/** Sends the commands as one chunk of input. */
 function pipeline(client: PumpedClient, lines: readonly Line[]): Answer[] {
   client.client.session.hasMoreInput = true;
   const answers = lines.map((line) => client.send(line));

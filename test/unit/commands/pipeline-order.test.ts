@@ -10,9 +10,9 @@ import {
   type WriteRank,
 } from '../../../src/commands/session/pipeline-order.ts';
 
-class Car implements Footprint {
+class FakeCommand implements Footprint {
   started = false;
-  left = false;
+  isFinished = false;
   readonly name: string;
   readonly keys: readonly string[];
   readonly mode: KeyMode;
@@ -37,106 +37,122 @@ class Car implements Footprint {
   }
 
   start(): void {
-    assert.equal(this.started, false, 'started once');
+    assert.equal(this.started, false, 'a command starts once');
     this.started = true;
   }
 }
 
-function leave(lane: PipelineOrder, car: Car): void {
-  car.left = true;
-  lane.leave(car);
+function leave(pipeline: PipelineOrder, command: FakeCommand): void {
+  command.isFinished = true;
+  pipeline.leave(command);
 }
 
-function entered(...cars: Car[]): { lane: PipelineOrder; started: () => string } {
-  const lane = new PipelineOrder();
-  for (const car of cars) lane.enter(car);
+function entered(...commands: FakeCommand[]): { pipeline: PipelineOrder; started: () => string } {
+  const pipeline = new PipelineOrder();
+  for (const command of commands) pipeline.enter(command);
   return {
-    lane,
+    pipeline,
     started: () =>
-      cars
-        .filter((car) => car.started)
-        .map((car) => car.name)
+      commands
+        .filter((command) => command.started)
+        .map((command) => command.name)
         .join(' '),
   };
 }
 
-describe('a lane', () => {
-  it('lets a read of another key pass, and holds a read of the same', () => {
-    const set = new Car('set-a', 'write', ['a']);
-    const { lane, started } = entered(set, new Car('get-b', 'read', ['b']), new Car('get-a', 'read', ['a']));
+describe('the order of a pipeline', () => {
+  it('lets a read of another key overtake a write, and delays a read of the same key', () => {
+    const set = new FakeCommand('set-a', 'write', ['a']);
+    const { pipeline, started } = entered(
+      set,
+      new FakeCommand('get-b', 'read', ['b']),
+      new FakeCommand('get-a', 'read', ['a']),
+    );
     assert.equal(started(), 'set-a get-b');
-    leave(lane, set);
+    leave(pipeline, set);
     assert.equal(started(), 'set-a get-b get-a');
   });
 
-  it('runs reads of one key together', () => {
-    assert.equal(entered(new Car('1', 'read', ['a']), new Car('2', 'read', ['a'])).started(), '1 2');
+  it('runs reads of one key concurrently', () => {
+    assert.equal(
+      entered(new FakeCommand('1', 'read', ['a']), new FakeCommand('2', 'read', ['a'])).started(),
+      '1 2',
+    );
   });
 
-  it('runs writes of one key together only where their order is kept', () => {
-    const write = (name: string, overlaps: boolean): Car => new Car(name, 'write', ['a'], false, overlaps);
+  it('runs writes of one key concurrently only if they keep their order', () => {
+    const write = (name: string, overlaps: boolean): FakeCommand =>
+      new FakeCommand(name, 'write', ['a'], false, overlaps);
     assert.equal(entered(write('1', true), write('2', true)).started(), '1 2');
     assert.equal(entered(write('1', false), write('2', false)).started(), '1');
   });
 
-  it('never runs an update beside anything on its key', () => {
-    const update = new Car('u', 'update', ['a']);
-    assert.equal(entered(update, new Car('w', 'write', ['a'], false, true)).started(), 'u');
-    const write = new Car('w', 'write', ['a'], false, true);
-    assert.equal(entered(write, new Car('u', 'update', ['a'])).started(), 'w');
+  it('never runs an update concurrently with a write of its key', () => {
+    const update = new FakeCommand('u', 'update', ['a']);
+    assert.equal(entered(update, new FakeCommand('w', 'write', ['a'], false, true)).started(), 'u');
+    const write = new FakeCommand('w', 'write', ['a'], false, true);
+    assert.equal(entered(write, new FakeCommand('u', 'update', ['a'])).started(), 'w');
   });
 
-  it('gives a barrier the road for itself', () => {
-    const first = new Car('1', 'read', ['a']);
-    const barrier = new Car('b', 'read', [], true);
-    const { lane, started } = entered(first, barrier, new Car('2', 'read', ['z']));
+  it('runs a barrier alone', () => {
+    const first = new FakeCommand('1', 'read', ['a']);
+    const barrier = new FakeCommand('b', 'read', [], true);
+    const { pipeline, started } = entered(first, barrier, new FakeCommand('2', 'read', ['z']));
     assert.equal(started(), '1');
-    leave(lane, first);
+    leave(pipeline, first);
     assert.equal(started(), '1 b');
-    leave(lane, barrier);
+    leave(pipeline, barrier);
     assert.equal(started(), '1 b 2');
   });
 
-  it('lets a message wait for the writes before it, and hold back nothing', () => {
-    const message = (name: string): Car => Object.assign(new Car(name, 'read', []), { afterWrites: true });
+  it('starts a publish after the earlier writes, and delays no later command for it', () => {
+    const message = (name: string): FakeCommand =>
+      Object.assign(new FakeCommand(name, 'read', []), { afterWrites: true });
     const [read, write, first] = [
-      new Car('get', 'read', ['a']),
-      new Car('set', 'write', ['b']),
+      new FakeCommand('get', 'read', ['a']),
+      new FakeCommand('set', 'write', ['b']),
       message('1'),
     ];
-    const { lane, started } = entered(read, write, first, message('2'), new Car('later', 'write', ['b']));
+    const { pipeline, started } = entered(
+      read,
+      write,
+      first,
+      message('2'),
+      new FakeCommand('later', 'write', ['b']),
+    );
     assert.equal(started(), 'get set');
-    leave(lane, write);
+    leave(pipeline, write);
     assert.equal(started(), 'get set 1 2 later');
-    leave(lane, first);
-    assert.equal(lane.pending, 3);
+    leave(pipeline, first);
+    assert.equal(pipeline.pending, 3);
   });
 
-  it('starts a write after the earlier ones of a lower rank, and lets other keys pass it', () => {
-    const ranked = (name: string, rank: WriteRank): Car =>
-      Object.assign(new Car(name, 'update', [name]), { rank });
+  it('starts a write after the earlier ones of a lower rank, and lets other keys overtake it', () => {
+    const ranked = (name: string, rank: WriteRank): FakeCommand =>
+      Object.assign(new FakeCommand(name, 'update', [name]), { rank });
     const [data, index, later] = [ranked('data', 0), ranked('index', 1), ranked('later', 0)];
-    const { lane, started } = entered(
+    const { pipeline, started } = entered(
       data,
       index,
       ranked('queue', 2),
       later,
-      new Car('pop', 'update', ['queue']),
+      new FakeCommand('pop', 'update', ['queue']),
     );
     assert.equal(started(), 'data later');
-    leave(lane, data);
+    leave(pipeline, data);
     assert.equal(started(), 'data index later');
-    leave(lane, index);
+    leave(pipeline, index);
     assert.equal(started(), 'data index queue later');
   });
 
   it('loads 640 jobs and their queue in few round trips', () => {
-    const lane = new PipelineOrder();
+    const pipeline = new PipelineOrder();
     let inFlight: Footprint[] = [];
     const enter = (key: string, rank: WriteRank): void => {
-      const car = Object.assign(new Car(key, 'update', [key]), { rank });
-      car.start = () => inFlight.push(car, ...lane.takeBatch(car, ({ keys }) => keys[0] === key));
-      lane.enter(car);
+      const command = Object.assign(new FakeCommand(key, 'update', [key]), { rank });
+      command.start = () =>
+        inFlight.push(command, ...pipeline.takeBatch(command, ({ keys }) => keys[0] === key));
+      pipeline.enter(command);
     };
     for (let job = 0; job < 640; job++) {
       enter(`job${job}`, 0);
@@ -146,16 +162,16 @@ describe('a lane', () => {
     for (; inFlight.length > 0; roundTrips++) {
       const answered = inFlight;
       inFlight = [];
-      for (const command of answered) lane.leave(command);
+      for (const command of answered) pipeline.leave(command);
     }
-    assert.equal(lane.pending, 0);
+    assert.equal(pipeline.pending, 0);
     assert.ok(roundTrips <= 40, `${roundTrips} round trips`);
   });
 
   it('does not grow the stack when many commands complete at once', () => {
-    const lane = new PipelineOrder();
-    const first = new Car('first', 'update', ['a']);
-    lane.enter(first);
+    const pipeline = new PipelineOrder();
+    const first = new FakeCommand('first', 'update', ['a']);
+    pipeline.enter(first);
     let count = 0;
     for (let i = 0; i < 50_000; i++) {
       const command: Footprint = {
@@ -171,18 +187,18 @@ describe('a lane', () => {
         findGroup: () => GROUP_NONE,
         start: () => {
           count++;
-          lane.leave(command);
+          pipeline.leave(command);
         },
       };
-      lane.enter(command);
+      pipeline.enter(command);
     }
-    leave(lane, first);
+    leave(pipeline, first);
     assert.equal(count, 50_000);
-    assert.equal(lane.pending, 0);
+    assert.equal(pipeline.pending, 0);
   });
 
-  it('starts everything, in an order that nobody can tell from one after the other', () => {
-    const car = fc.record({
+  it('starts every command, in an order that is equivalent to serial execution', () => {
+    const command = fc.record({
       mode: fc.constantFrom<KeyMode>('read', 'write', 'update'),
       keys: fc.array(fc.constantFrom('a', 'b', 'c'), { maxLength: 3 }),
       barrier: fc.boolean(),
@@ -191,26 +207,28 @@ describe('a lane', () => {
     });
     fc.assert(
       fc.property(
-        fc.array(car, { maxLength: 20 }),
+        fc.array(command, { maxLength: 20 }),
         fc.array(fc.nat(), { maxLength: 60 }),
         (specs, choices) => {
-          const cars = specs.map((s, i) =>
-            Object.assign(new Car(String(i), s.mode, s.keys, s.barrier, s.overlaps), { rank: s.rank }),
+          const commands = specs.map((s, i) =>
+            Object.assign(new FakeCommand(String(i), s.mode, s.keys, s.barrier, s.overlaps), {
+              rank: s.rank,
+            }),
           );
-          const lane = new PipelineOrder();
-          for (const entering of cars) lane.enter(entering);
-          const running = (): Car[] => cars.filter((one) => one.started && !one.left);
+          const pipeline = new PipelineOrder();
+          for (const entering of commands) pipeline.enter(entering);
+          const running = (): FakeCommand[] => commands.filter((one) => one.started && !one.isFinished);
           for (let step = 0; running().length > 0; step++) {
             checkCompatible(running());
-            checkOrder(cars);
+            checkOrder(commands);
             const choice = running();
-            leave(lane, choice[(choices[step] ?? 0) % choice.length]!);
+            leave(pipeline, choice[(choices[step] ?? 0) % choice.length]!);
           }
           assert.ok(
-            cars.every((one) => one.left),
-            'all came through',
+            commands.every((one) => one.isFinished),
+            'all commands finished',
           );
-          assert.equal(lane.pending, 0);
+          assert.equal(pipeline.pending, 0);
         },
       ),
       { numRuns: 2000 },
@@ -237,7 +255,7 @@ describe('a pipeline of logged commands', () => {
           let requestCount = 0;
           for (const [at, { mode, group, rank, requests }] of specs.entries()) {
             const isRepeatable = mode === 'read';
-            const command = Object.assign(new Car('', mode, [`${group}:${at % 3}`]), {
+            const command = Object.assign(new FakeCommand('', mode, [`${group}:${at % 3}`]), {
               group,
               rank,
               isRepeatable,
@@ -280,9 +298,11 @@ describe('a pipeline of logged commands', () => {
 });
 
 /** A command starts only after the earlier updates of its keys, and the earlier writes of a lower rank. */
-function checkOrder(cars: readonly Car[]): void {
-  for (const [index, later] of cars.entries()) {
-    for (const earlier of later.started ? cars.slice(0, index).filter(({ left }) => !left) : []) {
+function checkOrder(commands: readonly FakeCommand[]): void {
+  for (const [index, later] of commands.entries()) {
+    for (const earlier of later.started
+      ? commands.slice(0, index).filter(({ isFinished }) => !isFinished)
+      : []) {
       const areWrites = earlier.mode !== 'read' && later.mode !== 'read';
       assert.ok(!areWrites || earlier.rank >= later.rank, 'ranks are in order');
       assert.ok(earlier.mode !== 'update' || !earlier.keys.some((key) => later.keys.includes(key)));
@@ -290,10 +310,10 @@ function checkOrder(cars: readonly Car[]): void {
   }
 }
 
-function checkCompatible(running: readonly Car[]): void {
+function checkCompatible(running: readonly FakeCommand[]): void {
   for (const [index, earlier] of running.entries()) {
     for (const later of running.slice(index + 1)) {
-      assert.ok(!earlier.barrier && !later.barrier, 'a barrier is alone');
+      assert.ok(!earlier.barrier && !later.barrier, 'a barrier runs alone');
       if (!earlier.keys.some((key) => later.keys.includes(key))) continue;
       const reads = earlier.mode === 'read' && later.mode === 'read';
       const writes = earlier.mode === 'write' && later.mode === 'write' && later.overlaps;

@@ -21,7 +21,7 @@ import type { Row, RowBody } from '../../../src/rows/row.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 import { FakeClient, fakeServer } from '../../support/fake-server.ts';
 
-/** Remembers under which policy each request came. */
+/** Records the policy of each request. */
 class PolicyNode extends FakeNode {
   readonly seen: (readonly [what: string, policy: Policy | undefined])[] = [];
 
@@ -70,7 +70,7 @@ class PolicyNode extends FakeNode {
 const strict = { r: 2, w: 2, strict: true };
 
 describe('DURE.WITH', () => {
-  it('makes the requests of one command under its policy, and of no other', () => {
+  it('applies its policy to all requests of one command, and to no others', () => {
     const node = new PolicyNode();
     const { client } = fakeServer(node);
     assert.equal(client.ask('DURE.WITH PC/EC DO SET k v'), '+OK|');
@@ -102,29 +102,25 @@ describe('DURE.WITH', () => {
       ['write k', undefined],
     ];
     assert.deepEqual(node.seen, all);
-    assert.equal(
-      node.seen[4]![1],
-      node.seen[5]![1],
-      'the same words come to the same object, which the node knows by then',
-    );
+    assert.equal(node.seen[4]![1], node.seen[5]![1], 'the requests share one policy object');
   });
 
-  it('takes the place of the policy of the connection, once', () => {
+  it('overrides the policy of the connection for one command', () => {
     const node = new PolicyNode();
     const { client } = fakeServer(node);
     client.ask('dure.consistency PA/EL SIBLINGS');
     client.ask('get k');
     client.ask('dure.with PC/EC do get k');
     client.ask('get k');
-    const own = { r: 1, w: 1, strict: false, conflicts: 'siblings' };
+    const connectionPolicy = { r: 1, w: 1, strict: false, conflicts: 'siblings' };
     assert.deepEqual(
       node.seen.map(([, policy]) => policy),
-      [own, strict, own],
+      [connectionPolicy, strict, connectionPolicy],
     );
     assert.match(client.ask('dure.consistency'), /PA\/EL SIBLINGS/);
   });
 
-  it('takes all words of a policy, in one argument or in several', () => {
+  it('accepts every policy option, in one argument or in several', () => {
     const node = new PolicyNode();
     const { client } = fakeServer(node);
     client.ask('dure.with PC/EC R=1 W=3 SLOPPY LEADERLESS SIBLINGS SIBLINGS-READ=ERROR TTL=30s do set k v');
@@ -151,7 +147,7 @@ describe('DURE.WITH', () => {
     ]);
   });
 
-  it('refuses what is no policy or no command, and does nothing', () => {
+  it('refuses an invalid policy or command, and does nothing', () => {
     const node = new PolicyNode();
     const { client, dispatcher } = fakeServer(node);
     const cases: readonly (readonly [string, RegExp])[] = [
@@ -186,25 +182,25 @@ describe('DURE.WITH', () => {
     const { statistics } = dispatcher;
     const prefix = dispatcher.context.table.findFull('dure.with')!.index;
     assert.equal(statistics.rejected[prefix], 13);
-    assert.equal(client.ask('get k'), '$-1|', 'the connection is as it was');
+    assert.equal(client.ask('get k'), '$-1|', 'the connection is still usable');
   });
 
-  it('survives hostile words', () => {
+  it('refuses huge or binary policy arguments with a short error', () => {
     const { client } = fakeServer(new PolicyNode());
     const huge = new Uint8Array(5_000_000).fill(0x41);
     const words = [huge, utf8Bytes('a\r\n+OK\r\n'), new Uint8Array(0), Uint8Array.of(0, 255, 13, 10)];
     for (const word of words) {
       const reply = client.askArgs(['dure.with', word, 'do', 'get', 'k']);
-      assert.match(reply, /^-ERR [^|]*\|$/s, 'one line');
+      assert.match(reply, /^-ERR [^|]*\|$/s, 'the error is one line');
       assert.ok(reply.length < 600, `${reply.length}`);
     }
-    // More texts than are remembered.
+    // More policies than the cache holds.
     for (let ms = 1; ms <= 200; ms++) {
       assert.equal(client.ask(`dure.with PC/EC TTL=${ms}ms do set k v`), '+OK|');
     }
   });
 
-  it('whatever stands there is answered once, and the connection goes on', () => {
+  it('replies to any arguments, and keeps the connection usable', () => {
     const { client } = fakeServer(new PolicyNode());
     const known = [
       'DURE.WITH',
@@ -241,7 +237,7 @@ describe('DURE.WITH', () => {
     assert.ok(errors > 300, `${errors} were refused`);
   });
 
-  it('keeps the order that the command has without it', () => {
+  it('keeps the pipeline order of the command that it wraps', () => {
     const node = new PolicyNode();
     const { client } = fakeServer(node);
     node.holdsReplies = true;
@@ -263,7 +259,7 @@ describe('DURE.WITH', () => {
     assert.deepEqual(replies[1], utf8Bytes('1'));
   });
 
-  it('is counted, and so is the command, with its errors', () => {
+  it("is counted in the statistics together with its command and that command's errors", () => {
     const node = new PolicyNode();
     const { client, dispatcher } = fakeServer(node);
     const { statistics, table } = dispatcher.context;
@@ -280,20 +276,20 @@ describe('DURE.WITH', () => {
     assert.match(client.ask('info commandstats'), /cmdstat_dure.with:calls=3,.*/);
   });
 
-  it('asks for the password like any other command, and tells strangers nothing', () => {
+  it('requires authentication before it validates its arguments', () => {
     const node = new PolicyNode();
     const { serverContext, dispatcher } = fakeServer(node);
     serverContext.password = 'secret';
-    const stranger = new FakeClient(dispatcher, serverContext);
+    const anonymous = new FakeClient(dispatcher, serverContext);
     for (const line of ['dure.with PC/EC do get k', 'dure.with r=1 w=9 do get k', 'dure.with x y z']) {
-      assert.match(stranger.ask(line), /^-NOAUTH/, line);
+      assert.match(anonymous.ask(line), /^-NOAUTH/, line);
     }
     assert.deepEqual(node.seen, []);
-    assert.equal(stranger.ask('auth secret'), '+OK|');
-    assert.equal(stranger.ask('dure.with PC/EC do get k'), '$-1|');
+    assert.equal(anonymous.ask('auth secret'), '+OK|');
+    assert.equal(anonymous.ask('dure.with PC/EC do get k'), '$-1|');
   });
 
-  it('is silent where the client asked for silence', () => {
+  it('obeys CLIENT REPLY SKIP', () => {
     const { client } = fakeServer(new PolicyNode());
     assert.equal(client.ask('client reply skip'), 'silence');
     assert.equal(client.ask('dure.with PC/EC do set k v'), 'silence');
@@ -302,7 +298,7 @@ describe('DURE.WITH', () => {
     assert.equal(client.ask('dure.with PC/EC do get k'), '$1|v|');
   });
 
-  it('tells the keys of the command to clients that ask', () => {
+  it('reports the keys of its command in COMMAND GETKEYS', () => {
     const { client } = fakeServer(new PolicyNode());
     assert.equal(client.ask('command getkeys dure.with PC/EC do get k'), '*1|$1|k|');
     assert.equal(client.ask('command getkeys dure.with R=1 W=3 do mset a 1 b 2'), '*2|$1|a|$1|b|');

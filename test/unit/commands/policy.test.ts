@@ -1,4 +1,4 @@
-/** `DURE.POLICY` at one node: what it shows, what it changes, and what it refuses. */
+/** `DURE.POLICY` on one node: listing, changing and validating policies. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -11,7 +11,7 @@ const entry = (prefix: string, policy: string, origin: string, time: number): st
   `$6|origin|$${origin.length}|${origin}|$6|set-at|:${time}|`;
 
 describe('DURE.POLICY', () => {
-  it('LIST and GET show what was SET, until it is UNSET', () => {
+  it('LIST and GET show a policy from SET until UNSET', () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
     assert.equal(client.ask('dure.policy list'), `*1|${entry('', 'PA/EC', 'default', 0)}`);
@@ -27,7 +27,7 @@ describe('DURE.POLICY', () => {
     const cart = entry('cart:', 'PA/EC SIBLINGS TTL=15m', 'run-time', node.now);
     assert.equal(client.ask('dure.policy list'), `*2|${entry('', 'PA/EC', 'default', 0)}${cart}`);
     assert.equal(client.ask('dure.policy get cart:'), cart);
-    assert.equal(client.ask('dure.policy get cart:17'), cart, 'the rule that a key goes by');
+    assert.equal(client.ask('dure.policy get cart:17'), cart, 'GET returns the rule that applies to a key');
     assert.equal(client.ask('dure.policy get car'), entry('', 'PA/EC', 'default', 0));
     client.ask('dure.policy set cart:vip: PC/EC');
     assert.match(client.ask('dure.policy get cart:vip:1'), /cart:vip:.*PC\/EC/);
@@ -47,7 +47,7 @@ describe('DURE.POLICY', () => {
     assert.match(client.ask('dure.policy list'), /\$4\|\x00\xff/s);
   });
 
-  it('says which members were missed', () => {
+  it('reports the members that missed a change', () => {
     const node = new FakeNode();
     node.dead.add('n3');
     const { client } = fakeServer(node);
@@ -63,7 +63,7 @@ describe('DURE.POLICY', () => {
     assert.match(client.ask('dure.policy list'), /^\*2\|%4\|\$6\|prefix\|/);
   });
 
-  it('refuses what cannot be, with the reason, and changes nothing', () => {
+  it('refuses invalid arguments with the reason, and changes nothing', () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
     const cases: readonly (readonly [string, RegExp])[] = [
@@ -100,13 +100,13 @@ describe('DURE.POLICY', () => {
     node.release();
   });
 
-  it('asks for the password', () => {
+  it('requires authentication', () => {
     const node = new FakeNode();
     const { serverContext, dispatcher } = fakeServer(node);
     serverContext.password = 'secret';
-    const stranger = new FakeClient(dispatcher, serverContext);
+    const anonymous = new FakeClient(dispatcher, serverContext);
     for (const line of ['dure.policy list', 'dure.policy set a PC/EC', 'dure.policy unset a']) {
-      assert.match(stranger.ask(line), /^-NOAUTH/, line);
+      assert.match(anonymous.ask(line), /^-NOAUTH/, line);
     }
     assert.equal(node.runtimePolicies.size, 0);
   });

@@ -24,78 +24,78 @@ function refusing(times: number, node: FakeNode = new FakeNode(3)) {
   return { node, ...server };
 }
 
-/** The owner that is named for key `k`: the first of those that are neither n1 nor dead, else the first but n1. */
-function namedFor(node: FakeNode): string {
+/** Returns the redirect target for key `k`: its first live replica other than n1, or else the first other than n1. */
+function redirectTargetOf(node: FakeNode): string {
   const others = node.table.preferenceList(slotOf('k')).filter((id) => id !== 'n1');
   const id = others.find((each) => !node.dead.has(each)) ?? others[0]!;
   return `${slotOf('k')} 127.0.0.1:${6370 + Number(id.slice(1))}|`;
 }
 
-/** The same cluster without n1: what it knows once it has left. */
-function left(node: FakeNode): void {
+/** Gives the node the topology that it has after leaving: the same cluster without n1. */
+function removeSelf(node: FakeNode): void {
   const members = node.topology.members.filter(({ id }) => id !== 'n1');
   const table = place(undefined, members, { partitionCount: 1024, replicaCount: 2 });
   node.topology = new Topology({ ...Topology.bootstrap(members, table), epoch: 4 });
 }
 
-describe('a node that drains', () => {
-  test('sends keyed commands to another owner, for this once', () => {
+describe('a draining node', () => {
+  test('redirects commands with keys to another replica with ASK', () => {
     const { node, serverContext, client } = refusing(3);
     serverContext.isDraining = true;
     for (const line of ['get k', 'set k v', 'incr k']) {
-      assert.equal(client.ask(line), `-ASK ${namedFor(node)}`);
+      assert.equal(client.ask(line), `-ASK ${redirectTargetOf(node)}`);
     }
     assert.equal(node.log.length, 3);
   });
 
-  test('names one that lives; without one, the first there is', () => {
+  test('redirects to a live replica, or to the first one if none is live', () => {
     for (const dead of [[], ['n2'], ['n3'], ['n2', 'n3']]) {
       const { node, serverContext, client } = refusing(1);
       serverContext.isDraining = true;
       for (const id of dead) node.dead.add(id);
-      assert.equal(client.ask('get k'), `-ASK ${namedFor(node)}`);
+      assert.equal(client.ask('get k'), `-ASK ${redirectTargetOf(node)}`);
     }
   });
 
-  test('keeps its word where there is nobody to name: no keys, keys of several slots, a node that is alone', () => {
+  test('replies LOADING if there is no target: without keys, across slots, or as the only node', () => {
     const { serverContext, client } = refusing(2);
     serverContext.isDraining = true;
     assert.match(client.ask('dbsize'), /^-LOADING /);
     assert.match(client.ask('mget a b'), /^-LOADING /);
-    const alone = refusing(1, new FakeNode(1));
-    alone.serverContext.isDraining = true;
-    assert.match(alone.client.ask('get k'), /^-LOADING /);
+    const single = refusing(1, new FakeNode(1));
+    single.serverContext.isDraining = true;
+    assert.match(single.client.ask('get k'), /^-LOADING /);
   });
 
-  test('says what became of a write that was under way', () => {
+  test('reports the unknown outcome of a write in flight', () => {
     const { node, serverContext, client } = refusing(0);
     serverContext.isDraining = true;
     node.failures.push(new CodedError('unavailable', 'unknown', 'the node stops'));
     assert.match(client.ask('set k v'), /^-UNKNOWN /);
   });
 
-  test('shows itself to nobody in the map', () => {
+  test('omits itself from the slot map, but not from CLUSTER NODES', () => {
     const { serverContext, client } = refusing(0);
-    const owners = (): readonly string[] =>
+    const replicas = (): readonly string[] =>
       (client.send(['cluster', 'slots']).reply as unknown as readonly (readonly unknown[])[]).flatMap(
         (range) => range.slice(2).map((node) => String((node as readonly unknown[])[2])),
       );
-    const before = new Set(owners()).size;
+    const before = new Set(replicas()).size;
     serverContext.isDraining = true;
-    assert.equal(new Set(owners()).size, before - 1);
+    assert.equal(new Set(replicas()).size, before - 1);
     assert.match(client.ask('cluster nodes'), /127\.0\.0\.1:6371/);
   });
 });
 
-test('a node that left sends them away for good', () => {
-  // The GET, the MGET as a program, and the MGET key by key.
+test('a node that has left redirects with MOVED', () => {
+  // Refuse the GET, the MGET as a transaction, and the MGET key by key.
   const { node, client } = refusing(3);
-  left(node);
-  assert.equal(client.ask('get k'), `-MOVED ${namedFor(node)}`);
+  removeSelf(node);
+  assert.equal(client.ask('get k'), `-MOVED ${redirectTargetOf(node)}`);
   assert.match(client.ask('mget {k}a {k}b'), /^-MOVED /);
 });
 
-test('a node that is to serve again at once sends nobody away', () => {
+test('a node that will soon serve again does not redirect', () => {
   const { client } = refusing(1);
   assert.match(client.ask('get k'), /^-LOADING this node is draining; nothing was done; use another node\|$/);
 });
@@ -113,7 +113,7 @@ describe('the evidence that a client follows redirections', () => {
     serverContext.isDraining = true;
     node.failures.push(refusal);
     assert.match(client.ask('get k'), /^-LOADING /);
-    left(node);
+    removeSelf(node);
     assert.equal(client.ask('multi'), '+OK|');
     assert.equal(client.ask('incr k'), '+QUEUED|');
   });

@@ -1,4 +1,7 @@
-/** Commands that name very many things, or one large thing very often, take neither the square of the time nor all memory. */
+/**
+ * Commands with very many arguments, or with one large key named many times, need neither quadratic time nor unbounded
+ * memory.
+ */
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
@@ -12,20 +15,20 @@ function times(count: number, words: (at: number) => string | string[]): string[
   return Array.from({ length: count }, (_, at) => words(at)).flat();
 }
 
-function fresh(node: FakeNode = new FakeNode()): FakeClient {
+function newClient(node: FakeNode = new FakeNode()): FakeClient {
   return fakeServer(node).client;
 }
 
-/** In processor time. What is asked here takes less than a second, and many where each argument meets all others. */
-function isQuick(act: () => void): void {
+/** Bounds the CPU time. These commands take less than a second, and many seconds with a quadratic algorithm. */
+function assertFast(run: () => void): void {
   const before = process.threadCpuUsage();
-  act();
+  run();
   const seconds = process.threadCpuUsage(before).user / 1e6;
   assert.ok(seconds < 3, `it took ${seconds} s`);
 }
 
-it('WATCH does not go through the keys that are watched already', (t) => {
-  const client = fresh();
+it('WATCH does not iterate over the keys that are already watched', (t) => {
+  const client = newClient();
   client.askArgs(['WATCH', ...times(100, (at) => `{k}${at}`)]);
   const keys = client.session.watched.keys();
   t.mock.method(client.session.watched, 'keys', () => keys);
@@ -34,10 +37,10 @@ it('WATCH does not go through the keys that are watched already', (t) => {
 });
 
 it('CLIENT TRACKING takes 60,000 prefixes, and names the first that overlaps', () => {
-  const client = fresh();
+  const client = newClient();
   const on = ['CLIENT', 'TRACKING', 'ON', 'BCAST'];
   const prefixes = times(60_000, (at) => ['PREFIX', `${at}:`]);
-  isQuick(() => {
+  assertFast(() => {
     assert.match(
       client.askArgs([...on, ...prefixes, 'PREFIX', '59999:a', 'PREFIX', '59998']),
       /'59998:' overlaps with another provided prefix '59998'/,
@@ -50,12 +53,12 @@ it('CLIENT TRACKING takes 60,000 prefixes, and names the first that overlaps', (
 for (const start of ['~', '&', '>', '+select|']) {
   it(`ACL SETUSER takes 50,000 rules of ${start}`, () => {
     const rules = times(50_000, (at) => start + at);
-    isQuick(() => assert.equal(fresh().askArgs(['ACL', 'SETUSER', 'u', ...rules]), '+OK|'));
+    assertFast(() => assert.equal(newClient().askArgs(['ACL', 'SETUSER', 'u', ...rules]), '+OK|'));
   });
 }
 
-it('what is told of a command that is named twice is made once', () => {
-  const client = fresh();
+it('the description of a command that is named twice is built once', () => {
+  const client = newClient();
   for (let call = 0; call < 100; call++) client.ask('SET a 1');
   const [one, other] = client.send(['COMMAND', 'INFO', 'set', 'set']).reply as RespValue[];
   assert.equal(one, other);
@@ -65,8 +68,8 @@ it('what is told of a command that is named twice is made once', () => {
   }
 });
 
-it('CLIENT LIST of more than a string holds is refused', () => {
-  const client = fresh();
+it('CLIENT LIST is refused if its reply exceeds the longest string', () => {
+  const client = newClient();
   client.askArgs(['CLIENT', 'SETNAME', 'x'.repeat(100_000)]);
   assert.match(
     client.askArgs(['CLIENT', 'LIST', 'ID', ...times(6000, () => '1')]),
@@ -74,8 +77,8 @@ it('CLIENT LIST of more than a string holds is refused', () => {
   );
 });
 
-it('SORT gives a million values of several GET, and 512 MiB', () => {
-  const client = fresh();
+it('SORT is limited to a million values with several GET options, and to 512 MiB', () => {
+  const client = newClient();
   client.askArgs(['RPUSH', 'list', ...times(1000, () => '1')]);
   const gets = times(1001, () => ['GET', '#']);
   assert.match(
@@ -87,11 +90,11 @@ it('SORT gives a million values of several GET, and 512 MiB', () => {
   assert.match(client.ask('SORT list BY large* ALPHA'), /^-ERR the values are more than 536870912 bytes/);
 });
 
-it('a set that is named 20,000 times is looked at once', () => {
-  const client = fresh();
+it('a set that is named 20,000 times is read once', () => {
+  const client = newClient();
   client.askArgs(['SADD', '{k}a', ...times(20_000, String)]);
   const same = times(19_998, () => '{k}a');
-  isQuick(() => {
+  assertFast(() => {
     assert.equal(client.askArgs(['SUNIONSTORE', '{k}b', ...same]), ':20000|');
     assert.equal(client.askArgs(['SINTERSTORE', '{k}c', ...same]), ':20000|');
   });
@@ -100,7 +103,7 @@ it('a set that is named 20,000 times is looked at once', () => {
 
 it('BITOP reads a key once, or twice where that makes XOR cancel out', () => {
   const node = new FakeNode();
-  const client = fresh(node);
+  const client = newClient(node);
   client.ask('SET a abc');
   for (const [operation, count, value] of [
     ['OR', 1000, 'abc'],
@@ -123,7 +126,7 @@ it('a transaction ends as soon as its replies are too long', () => {
   }, /would be more than 10000 bytes/);
 });
 
-it('replies that are encoded as they come are those that are encoded at once', () => {
+it('replies that are encoded incrementally equal those that are encoded at once', () => {
   const all = [OK, [1, [NULL_ARRAY]], 7, new Uint8Array(300), null, NULL_ARRAY, OK];
   const replies = new ReplyList(1000);
   for (const reply of all) replies.add(reply);

@@ -39,7 +39,7 @@ function setUp(options: PumpedOptions = {}) {
   const groups = [...cluster.node('n1').groups.layout.groups.values()];
   const ids = groups.find(({ members }) => members.every((id) => replicas.includes(id)))!.candidates;
   const [leader, second, third] = ids.map((id) => new PumpedClient(cluster, id));
-  /** Lets time pass until the command is answered. */
+  /** Advances the clock until the command has a reply. */
   const ask = (client: PumpedClient, command: Words): string => {
     const answer = client.send(command);
     cluster.pump();
@@ -116,7 +116,7 @@ describe('a request id', () => {
       assert.equal(ask(second, once('RETRY', 'LPOP {t}l')), '$1|a|', `after ${steps} steps`);
       assert.equal(ask(second, 'LLEN {t}l'), ':2|', `after ${steps} steps`);
     }
-    assert.deepEqual([...outcomes], [':3|', ':2|'], 'it died both before and after the commit');
+    assert.deepEqual([...outcomes], [':3|', ':2|'], 'the leader died both before and after the commit');
   });
 
   it('does not let a retry run without a majority, as a first attempt may', () => {
@@ -153,9 +153,9 @@ describe('a request id', () => {
     ask(third, 'RPUSH {t}l a');
     cluster.advance(100, 50);
     second.client.session.end();
-    const trials = second.held;
+    const polls = second.held;
     second.held = undefined;
-    for (const trial of trials) trial();
+    for (const poll of polls) poll();
     cluster.advance(100, 50);
     assert.equal(ask(third, 'LLEN {t}l'), ':0|');
     assert.equal(ask(third, once('RETRY', 'BLPOP {t}l 0')), '*2|$4|{t}l|$1|a|');

@@ -18,7 +18,7 @@ repeat
 until at == '0'
 return n`;
 
-function begin(database = 0, count = 20) {
+function setUp(database = 0, count = 20) {
   const cluster = new PumpedCluster({ nodes: 5, updates: OPERATIONS, crossSlot: 'atomic' });
   const client = new PumpedClient(cluster, 'n2');
   client.askAndWait(`SELECT ${database}`, 'SET other 1');
@@ -32,7 +32,7 @@ describe('a script that lists keys', () => {
   for (const database of [0, 1]) {
     for (const [name, script] of Object.entries({ KEYS: clearByKeys, SCAN: clearByScan })) {
       it(`clears a namespace of several pages by ${name} in database ${database}`, () => {
-        const { cluster, client, run } = begin(database, 2500);
+        const { cluster, client, run } = setUp(database, 2500);
         assert.equal(run(script, '0', 'page:*'), ':2500|');
         assert.equal(client.askAndWait('KEYS *'), '*1|$5|other|');
         cluster.finish();
@@ -41,7 +41,7 @@ describe('a script that lists keys', () => {
   }
 
   it('sees its own writes', () => {
-    const { run } = begin(0, 2);
+    const { run } = setUp(0, 2);
     const script = `redis.call('DEL', 'page:0') redis.call('HSET', 'page:new', 'f', 'v') redis.call('SET', 'page:1', 'y')
       local keys = redis.call('KEYS', 'page:*') table.sort(keys)
       return {keys, redis.call('SCAN', '0', 'TYPE', 'hash')[2], redis.call('DBSIZE')}`;
@@ -49,7 +49,7 @@ describe('a script that lists keys', () => {
   });
 
   it('sees the earlier writes of its transaction', () => {
-    const { client } = begin(0, 1);
+    const { client } = setUp(0, 1);
     const count = ['EVAL', "return #redis.call('KEYS', '*')", '0'];
     assert.equal(
       client.askAndWait('MULTI', 'SADD set a', count, 'SREM set a', count, 'EXEC'),
@@ -58,7 +58,7 @@ describe('a script that lists keys', () => {
   });
 
   it('sees the earlier writes of its pipeline', () => {
-    const { cluster, client } = begin(1, 1);
+    const { cluster, client } = setUp(1, 1);
     const count = ['EVAL', "return redis.call('DBSIZE')", '1', 'other'];
     const answers = ['INCR other', 'INCR a', count].map((command) => client.send(command));
     advanceUntil(cluster, () => answers.every(({ pending }) => !pending));
@@ -66,20 +66,20 @@ describe('a script that lists keys', () => {
   });
 
   it('counts without writes, and reports wrong arguments as the command does', () => {
-    const { run } = begin();
+    const { run } = setUp();
     assert.equal(run("return redis.call('DBSIZE')", '0'), ':21|');
     assert.equal(run("return redis.pcall('SCAN', 'x')", '0'), '-ERR invalid cursor|');
   });
 
   it("sees only its user's keys", () => {
-    const { client, run } = begin(0, 1);
+    const { client, run } = setUp(0, 1);
     client.askAndWait('ACL SETUSER bob on nopass +@all ~page:*');
     client.askAndWait('AUTH bob x');
     assert.equal(run("return redis.call('KEYS', '*')", '0'), '*1|$6|page:0|');
   });
 
   it('runs once if the wide leader dies while it lists', () => {
-    const { cluster } = begin();
+    const { cluster } = setUp();
     const [wide, ...others] = cluster.table.preferenceList(WIDE_SLOT) as [string, ...string[]];
     const origin = others[0]!;
     const client = new PumpedClient(cluster, origin);
@@ -95,7 +95,7 @@ describe('a script that lists keys', () => {
   });
 
   it('writes nothing if a partition cannot be listed', () => {
-    const { cluster, client, run } = begin();
+    const { cluster, client, run } = setUp();
     const key = cluster.keyOf('n1');
     for (const id of ['n4', 'n5']) cluster.kill(id);
     const script = "redis.call('SET', KEYS[1], 1) return redis.pcall('KEYS', '*')";
@@ -106,8 +106,8 @@ describe('a script that lists keys', () => {
     assert.equal(client.askAndWait(`GET ${key}`), '$-1|');
   });
 
-  it('is ended after 5 s if a replica does not answer', () => {
-    const { cluster, client } = begin();
+  it('fails after 5 s if a replica does not reply', () => {
+    const { cluster, client } = setUp();
     cluster.machine('n2').storage.range = () => {};
     const answer = client.send(['EVAL', clearByKeys, '0', 'page:*']);
     assert.equal(
@@ -117,8 +117,8 @@ describe('a script that lists keys', () => {
     assert.match(shown(answer), /^-TRYAGAIN the script could not list the keys/);
   });
 
-  it('is ended after too many listings', () => {
-    const { client, run } = begin();
+  it('fails after too many listings', () => {
+    const { client, run } = setUp();
     const script = "redis.call('SET', 'a', 1) for i = 1, 200 do redis.call('KEYS', i) end";
     assert.match(
       run(script, '0'),

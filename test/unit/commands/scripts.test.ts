@@ -1,4 +1,4 @@
-/** EVAL, EVALSHA and SCRIPT, over a node that is one map. How Lua answers is compared with Redis in test/integration. */
+/** EVAL, EVALSHA and SCRIPT on a fake node. test/integration compares the replies of Lua with those of Redis. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -14,7 +14,7 @@ function evaluate(client: FakeClient, script: string, ...rest: string[]): string
 }
 
 describe('a script', () => {
-  it('is sent to the coordinator of its keys, as one request', () => {
+  it('is sent to the node as one request', () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
     const script =
@@ -23,16 +23,16 @@ describe('a script', () => {
     assert.deepEqual(node.log, ['script {a}s']);
   });
 
-  it('that names no key is sent where the first one it uses lies', () => {
+  it('without declared keys is routed by the first key that it uses', () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
     assert.equal(evaluate(client, 'return {1, redis.call("PING")}'), '*2|:1|+PONG|');
     assert.deepEqual(node.log, []);
     assert.equal(evaluate(client, 'redis.call("INCR", "n") return redis.call("INCR", "n")'), ':2|');
-    assert.deepEqual(node.log, ['script n'], 'what it did before that was known counts for nothing');
+    assert.deepEqual(node.log, ['script n'], 'the run that found the key has no effect');
   });
 
-  it('runs twice for all the keys that it does not name, and once more where one tells of the next', () => {
+  it('runs twice for any number of undeclared keys, and once more for each key that depends on a read', () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
     const fill =
@@ -47,7 +47,7 @@ describe('a script', () => {
     assert.equal(evaluate(client, endless, '1', '{a}'), ':1|');
   });
 
-  it('works on keys of one slot', () => {
+  it('is limited to keys of one slot', () => {
     const { client } = fakeServer(new FakeNode());
     assert.match(evaluate(client, 'return 1', '2', 'a', 'b'), crossSlot);
     assert.match(evaluate(client, 'return redis.call("MGET", "a", "b")'), crossSlot);
@@ -91,7 +91,7 @@ describe('a script', () => {
       ['EVAL', 'return redis.call("LPOP", KEYS[1])', '1', '{a}n'],
     ];
 
-    it('is carried out with all that wait for the same slot, in order', () => {
+    it('is batched in order with all waiting commands of its slot', () => {
       const node = new FakeNode();
       const { replies } = sent(node, [...scripts, ['GET', 'elsewhere']]);
       const [one, two, three, four, five, unknown, wrong, elsewhere] = replies();
@@ -104,7 +104,7 @@ describe('a script', () => {
       assert.deepEqual(node.log, ['script {a}n', 'exec {a}n', 'read elsewhere']);
     });
 
-    it('is carried out alone where all of them together are refused', () => {
+    it('runs alone if its batch is refused', () => {
       const node = new FakeNode();
       const { replies } = sent(node, scripts.slice(0, 4));
       node.failures.push(new CodedError('invalid', 'fail', 'not these together'));
@@ -112,7 +112,7 @@ describe('a script', () => {
       assert.deepEqual(node.log, ['script {a}n', ...Array(4).fill('exec {a}n')]);
     });
 
-    it('holds its node no longer than some of them do', () => {
+    it('is batched with at most 16 scripts, to bound the time that the node is blocked', () => {
       const node = new FakeNode();
       const { replies } = sent(node, Array(40).fill(scripts[0]));
       assert.equal(replies().at(-1), ':40|');
@@ -120,14 +120,14 @@ describe('a script', () => {
     });
   });
 
-  it('sees one time from beginning to end', () => {
+  it("sees the node's clock in TIME", () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
     node.now = 1_700_000_000_123;
     assert.equal(evaluate(client, 'return redis.call("TIME")'), '*2|$10|1700000000|$6|123000|');
   });
 
-  it('says what it may in its first line', () => {
+  it('obeys the flags of its shebang line', () => {
     const { client } = fakeServer(new FakeNode());
     const set = 'return redis.call("SET", KEYS[1], 1)';
     assert.match(
@@ -171,7 +171,7 @@ describe('a script', () => {
     assert.match(client.ask('EXEC'), /^\*5\|\+OK\|\$1\|5\|:6\|:7\|-CROSSSLOT/);
   });
 
-  it('is told when its keys cannot be reached', () => {
+  it('fails with TRYAGAIN if the quorum of its keys is unreachable', () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
     node.failures.push(new CodedError('quorum-unreachable', 'fail', 'only 1 of 3 nodes'));
@@ -185,7 +185,7 @@ describe('a script', () => {
 describe('EVALSHA', () => {
   const one = 'e0e1f9fabfc9d4800c877a703b823ac0578ff8db';
 
-  it('runs what was loaded or run', () => {
+  it('runs a script that was loaded or evaluated before', () => {
     const { client } = fakeServer(new FakeNode());
     client.ask('SCRIPT FLUSH');
     assert.equal(client.ask(`EVALSHA ${one} 0`), '-NOSCRIPT No matching script. Please use EVAL.|');
@@ -199,7 +199,7 @@ describe('EVALSHA', () => {
     assert.equal(client.ask(`EVALSHA ${one} 0`), ':1|');
   });
 
-  it('refuses in the words of Redis', () => {
+  it('fails with the errors of Redis', () => {
     const { client } = fakeServer(new FakeNode());
     const answers = {
       'EVALSHA abc x': '-NOSCRIPT No matching script. Please use EVAL.|',
@@ -216,15 +216,15 @@ describe('EVALSHA', () => {
   });
 });
 
-describe('what a script publishes', () => {
+describe('a message that a script publishes', () => {
   const publish =
     'redis.call("INCR", KEYS[1]) return redis.call("PUBLISH", "news", redis.call("GET", KEYS[1]))';
 
-  it('is heard once, when the script is done', () => {
+  it('is delivered once, after the script has finished', () => {
     const node = new FakeNode();
     const { client, serverContext, dispatcher } = fakeServer(node);
-    const listener = new FakeClient(dispatcher, serverContext);
-    listener.ask('SUBSCRIBE news');
+    const subscriber = new FakeClient(dispatcher, serverContext);
+    subscriber.ask('SUBSCRIBE news');
     assert.equal(evaluate(client, publish, '1', 'n'), ':0|');
     assert.equal(evaluate(client, 'return redis.call("PUBLISH", "news", "no keys")'), ':0|');
     client.ask('MULTI');
@@ -233,15 +233,15 @@ describe('what a script publishes', () => {
     assert.equal(client.ask('EXEC'), '*2|:0|:0|');
     const messages = ['1', 'no keys', '2', '1'];
     assert.deepEqual(
-      listener.messages,
+      subscriber.messages,
       messages.map((text) => `*3|$7|message|$4|news|$${text.length}|${text}|`),
     );
   });
 
-  it('is heard by nobody if the script is ended, or may not write', () => {
+  it('is not delivered if the script is killed or read-only', () => {
     const { client, serverContext, dispatcher } = fakeServer(new FakeNode());
-    const listener = new FakeClient(dispatcher, serverContext);
-    listener.ask('SUBSCRIBE news');
+    const subscriber = new FakeClient(dispatcher, serverContext);
+    subscriber.ask('SUBSCRIBE news');
     assert.match(
       evaluate(client, `${publish.replace('return ', '')} while true do end`, '1', 'n'),
       /^-ERR Script killed/,
@@ -250,12 +250,12 @@ describe('what a script publishes', () => {
       client.askArgs(['EVAL_RO', 'return redis.call("PUBLISH", "news", "x")', '0']),
       /^-ERR Write commands/,
     );
-    assert.deepEqual(listener.messages, []);
+    assert.deepEqual(subscriber.messages, []);
   });
 });
 
 describe('a script in another database', () => {
-  it('works on the keys there, whatever their names', () => {
+  it('uses the keys of that database, in any slot', () => {
     const { client } = fakeServer(new FakeNode());
     client.ask('SET a zero');
     client.ask('SELECT 3');
@@ -335,9 +335,9 @@ describe('commands without keys in a script', () => {
   it('are answered by the node that runs it', () => {
     const { client, dispatcher, serverContext } = fakeServer(new FakeNode());
     new FakeClient(dispatcher, serverContext).ask('SUBSCRIBE news');
-    const called = (words: string): string =>
-      evaluate(client, 'return redis.call(unpack(ARGV))', '1', 'k', ...words.split(' '));
-    for (const words of [
+    const called = (command: string): string =>
+      evaluate(client, 'return redis.call(unpack(ARGV))', '1', 'k', ...command.split(' '));
+    for (const command of [
       'COMMAND COUNT',
       'CLUSTER KEYSLOT a',
       'CLUSTER MYID',
@@ -345,13 +345,13 @@ describe('commands without keys in a script', () => {
       'PUBSUB CHANNELS',
       'XINFO HELP',
     ])
-      assert.equal(called(words), client.ask(words), words);
+      assert.equal(called(command), client.ask(command), command);
     assert.match(called('INFO'), /redis_version:7\.2\.4/);
     assert.doesNotMatch(called('INFO everything'), /# Keyspace/);
     assert.equal(called('WAIT 1 0'), ':0|');
   });
 
-  it('are answered or refused by name, each of them', () => {
+  it('each get a reply, or a refusal that names them', () => {
     const { client, dispatcher } = fakeServer(new FakeNode());
     assert.match(
       evaluate(client, 'return redis.call("INFO", "keyspace")'),
@@ -365,7 +365,7 @@ describe('commands without keys in a script', () => {
       if (spec.keys !== undefined) continue;
       const args = fullName.split('|');
       while (args.length < Math.abs(spec.arity)) args.push('0');
-      // A handler that replied later, or reached for state that a program does not have, would throw.
+      // A handler would throw if it replied asynchronously or used state that a transaction does not have.
       assert.match(
         evaluate(client, 'redis.pcall(unpack(ARGV)) return 1', '1', 'k', ...args),
         /^:1\|$/,

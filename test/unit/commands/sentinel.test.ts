@@ -226,7 +226,7 @@ describe('under random faults of one node at a time', () => {
       for (let round = 0; round < 8; round++) {
         cluster.run(1500 + random.below(2000));
         const [victim, fault] = [pick(cluster.ids), pick(['kill', 'drain', 'freeze'])];
-        const what = `round ${round}: ${fault} of ${victim}`;
+        const label = `round ${round}: ${fault} of ${victim}`;
         const others = cluster.ids.filter((id) => id !== victim);
         if (fault === 'drain') {
           cluster.stopServing(victim);
@@ -240,8 +240,8 @@ describe('under random faults of one node at a time', () => {
         for (const application of applications) {
           const { library, master, subscription } = application;
           const [named, ...rest] = new Set(cluster.mastersAt(others, library));
-          assert.deepEqual([rest, named === victim, named === master], [[], false, master !== victim], what);
-          if (master !== victim) assert.deepEqual(application.subscriber.messages, [], what);
+          assert.deepEqual([rest, named === victim, named === master], [[], false, master !== victim], label);
+          if (master !== victim) assert.deepEqual(application.subscriber.messages, [], label);
           cluster.close(application.sentinel, application.subscriber);
           cluster.close(master, application.data);
           application.master = named!;
@@ -253,8 +253,8 @@ describe('under random faults of one node at a time', () => {
         // A node that was paused may name its old master until it has read the decisions of its peers.
         if (fault === 'freeze') cluster.run(2000);
         for (const { library, master, subscriber } of applications) {
-          assert.deepEqual([...new Set(cluster.mastersAt(cluster.ids, library))], [master], what);
-          assert.deepEqual(subscriber.messages, [], what);
+          assert.deepEqual([...new Set(cluster.mastersAt(cluster.ids, library))], [master], label);
+          assert.deepEqual(subscriber.messages, [], label);
         }
       }
     });

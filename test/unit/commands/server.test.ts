@@ -12,7 +12,7 @@ function textOf(reply: string): string {
 }
 
 describe('connection and server commands', () => {
-  it('HELLO tells what clients look for', () => {
+  it('HELLO returns the fields that clients expect', () => {
     const { client } = fakeServer(new FakeNode());
     assert.equal(
       client.ask('hello 3'),
@@ -24,7 +24,7 @@ describe('connection and server commands', () => {
     assert.equal(client.session.protocol, 3);
   });
 
-  it('AUTH without a password configured', () => {
+  it('AUTH behaves as in Redis if no password is configured', () => {
     const { client } = fakeServer(new FakeNode());
     assert.match(client.ask('auth x'), /^-ERR AUTH <password> called without any password configured/);
     assert.equal(client.ask('auth default x'), '+OK|');
@@ -55,7 +55,7 @@ describe('connection and server commands', () => {
     assert.equal(client.ask('client kill 1.2.3.4:5'), '-ERR No such client|');
     assert.equal(client.ask('client kill addr 127.0.0.1:50002'), ':1|');
     assert.deepEqual(other.closes, ['at-once']);
-    assert.equal(client.ask('client kill id 1'), ':0|', 'not oneself');
+    assert.equal(client.ask('client kill id 1'), ':0|', 'CLIENT KILL skips the caller');
     assert.equal(client.ask('client kill id 1 skipme no'), ':1|');
     assert.deepEqual(client.closes, ['after-replies']);
     assert.equal(
@@ -130,7 +130,7 @@ describe('connection and server commands', () => {
     assert.equal(client.ask('info nosuch'), '$0||');
   });
 
-  it('INFO tells of the cluster in sections that scripts take apart, and field names stay', () => {
+  it('INFO reports the cluster in parsable sections with stable field names', () => {
     const node = new FakeNode();
     node.dead.add('n3');
     node.statusParts = {
@@ -193,7 +193,7 @@ describe('connection and server commands', () => {
         'siblings_refused_prefix:cart:\nsiblings_values_max:32\nsiblings_values_most:3\nsiblings_values_most_prefix:cart:\n' +
         'siblings_vector_entries_most:3\nsiblings_row_bytes_most:700',
     );
-    assert.equal(section('repair'), '# Repair', 'what a node does not have it does not make up');
+    assert.equal(section('repair'), '# Repair', 'a section without data is empty');
     const all = textOf(client.ask('info'));
     for (const title of ['Replication', 'Membership', 'Hints', 'Repair', 'Horizon', 'Siblings'])
       assert.ok(all.includes(`# ${title}\n`), title);
@@ -214,7 +214,7 @@ describe('connection and server commands', () => {
 });
 
 describe('WAIT', () => {
-  it('says how many replicas hold the writes', () => {
+  it('returns the number of replicas that hold the writes', () => {
     const node = new FakeNode();
     const { client, serverContext } = fakeServer(node);
     assert.equal(client.ask('wait 0 0'), ':2|');
@@ -249,7 +249,7 @@ describe('WAIT', () => {
     }
   });
 
-  it('ends at its timeout, when nothing more can come, and when the client is gone', () => {
+  it('ends at its timeout, when no more acknowledgements can arrive, or when the client disconnects', () => {
     const node = new FakeNode();
     const { client, serverContext } = fakeServer(node);
     const progress = { acknowledgements: 1, settled: false };
@@ -273,15 +273,15 @@ describe('WAIT', () => {
     assert.deepEqual(serverContext.checks, []);
   });
 
-  it('lets go of a write that is settled as soon as another comes', () => {
+  it('releases a settled write at the next write', () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
     const next = { acknowledgements: 3, settled: true };
-    let isLookedAt = false;
+    let isRead = false;
     const earlier = {
       settled: false,
       get acknowledgements() {
-        isLookedAt = true;
+        isRead = true;
         return 3;
       },
     };
@@ -290,12 +290,12 @@ describe('WAIT', () => {
     earlier.settled = true;
     node.progress = () => next;
     client.ask('set b 1');
-    isLookedAt = false;
+    isRead = false;
     assert.equal(client.session.writeAcknowledgements(), 3);
-    assert.equal(isLookedAt, false);
+    assert.equal(isRead, false);
   });
 
-  it('remembers the least of very many writes without keeping them', () => {
+  it('returns the lowest count of many writes, and resets it after its reply', () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
     node.progress = () => ({ acknowledgements: 2, settled: true });
@@ -304,7 +304,7 @@ describe('WAIT', () => {
     for (let i = 0; i < 1000; i++) client.ask('set a 1');
     assert.equal(client.ask('wait 0 0'), ':1|');
     client.ask('set a 1');
-    assert.equal(client.ask('wait 0 0'), ':2|', 'a new count after an answer');
+    assert.equal(client.ask('wait 0 0'), ':2|', 'the count restarts after a reply');
   });
 });
 
@@ -339,7 +339,7 @@ describe('CLUSTER', () => {
     );
   });
 
-  it('never shows a dead node as the place to go', () => {
+  it('never routes a slot to a dead node', () => {
     const node = new FakeNode(3);
     node.dead.add('n2');
     const { client } = fakeServer(node);
@@ -359,7 +359,7 @@ describe('CLUSTER', () => {
     assert.match(textOf(client.ask('cluster info')), /cluster_slots_fail:16384\n/);
   });
 
-  it('shows members without a Redis port for no slot; where no replica has one, those that have', () => {
+  it('omits members without a Redis port, and lists the other members if no replica has one', () => {
     const node = new FakeNode(5);
     const all = node.members.bind(node);
     node.members = () =>

@@ -1,11 +1,11 @@
-/** Sets, as a client sees them. What Redis answers is compared in `test/differential/collections.ts`. */
+/** Set commands. `test/differential/collections.ts` compares their replies with those of Redis. */
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { FakeNode } from '../../support/fake-node.ts';
 import { fakeServer } from '../../support/fake-server.ts';
 
-it('a result takes the place of whatever its key held, also of one of the sets', () => {
+it('a stored result replaces its destination, even if that is one of the source sets', () => {
   const { client } = fakeServer(new FakeNode());
   client.ask('sadd {t}a 1 2 3');
   client.ask('sadd {t}b 2 3 4');
@@ -20,7 +20,7 @@ it('a result takes the place of whatever its key held, also of one of the sets',
   assert.equal(client.ask('exists {t}a'), ':0|');
 });
 
-it('a reply too large is refused, not made', () => {
+it('a reply that would be too large is refused', () => {
   const { client } = fakeServer(new FakeNode());
   client.ask('sadd s 1');
   assert.equal(client.ask('srandmember s -9000000000000000000'), '-ERR value is out of range|');
@@ -53,7 +53,7 @@ for (const count of [2, 20])
     for (const [member, times] of counts) assert.ok(times > 140 && times < 260, `${member} ${times} times`);
   });
 
-it('in a transaction a reply has the form of the protocol of its client', () => {
+it("a reply in a transaction has the form of its client's protocol version", () => {
   const { client } = fakeServer(new FakeNode());
   const exec = (): string => {
     client.ask('multi');

@@ -69,7 +69,7 @@ function untilEven(cluster: PumpedCluster): void {
 }
 
 describe('the slot map', () => {
-  it('names the leaders on every node after a failure, and their even spread after the return', () => {
+  it("names the leaders on every node after a failure, and after they are rebalanced on the node's return", () => {
     const cluster = new TopologyCluster({ ...options, nodes: 6 });
     assertNamesLeaders(cluster);
     cluster.kill('n1');
@@ -93,7 +93,7 @@ describe('the slot map', () => {
     assertNamesLeaders(cluster);
   });
 
-  it('reaches a node that was cut off during an election', () => {
+  it('reaches a node that was isolated during an election', () => {
     const cluster = new TopologyCluster({ ...options, nodes: 4 });
     const key = cluster.keyNotAt('n4');
     const follower = replicaOf(cluster, leaderOf(cluster, key)!, key).group.candidates[2]!;
@@ -154,7 +154,7 @@ describe('the slot map', () => {
     assertNamesLeaders(cluster);
   });
 
-  it('names the leaders of the own site', () => {
+  it("names the leaders of the node's own site", () => {
     const cluster = new MultiSiteCluster(undefined, { hasRespPorts: true });
     for (const site of [eu, us]) assertNamesLeaders(cluster, site);
     assert.ok(eu.includes(mapAt(cluster, 'n7')[1]![0]!), 'a witness names the site that runs its requests');

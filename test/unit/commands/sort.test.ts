@@ -1,4 +1,4 @@
-/** SORT where a `redis-server` alone does not show it: in transactions and scripts, in other databases, and with what others are told. */
+/** The cases of SORT that the comparison with Redis does not cover: transactions, scripts, other databases and pipelines. */
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
@@ -27,7 +27,7 @@ it('SORT looks up keys of its own database, also in transactions and scripts', (
   }
 });
 
-it('an empty result takes the key behind STORE away, and a key that cannot be is refused', () => {
+it('SORT STORE deletes its destination if the result is empty, and refuses an invalid one', () => {
   const { client } = fakeServer(new FakeNode());
   client.ask('set target text');
   assert.equal(client.ask('sort none store target'), ':0|');
@@ -38,7 +38,7 @@ it('an empty result takes the key behind STORE away, and a key that cannot be is
   assert.equal(client.ask('command getkeys sort l by w* store target'), '*2|$1|l|$6|target|');
 });
 
-it('in a pipeline it waits for what comes before, whose keys it may read', () => {
+it('SORT waits for the earlier commands of its pipeline, because it may read their keys', () => {
   const node = new FakeNode();
   const { client } = fakeServer(node);
   node.holdsReplies = true;

@@ -1,4 +1,4 @@
-/** Sorted sets, as a client sees them. What Redis answers is compared in `test/differential/collections.ts`. */
+/** Sorted set commands. `test/differential/collections.ts` compares their replies with those of Redis. */
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
@@ -16,7 +16,7 @@ import { versionsOfRow } from '../../../src/rows/siblings.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 import { fakeServer } from '../../support/fake-server.ts';
 
-it('a rank may come with its score', () => {
+it('WITHSCORE returns a rank with its score', () => {
   const { client } = fakeServer(new FakeNode());
   client.ask('zadd z 1 a 2.5 b 3 c');
   assert.equal(client.ask('zrank z b withscore'), '*2|:1|$3|2.5|');
@@ -28,7 +28,7 @@ it('a rank may come with its score', () => {
   assert.equal(client.ask('zrank z b withscore'), '*2|:1|,2.5|');
 });
 
-it('scores are doubles, in the fewest digits', () => {
+it('scores are doubles, formatted with the fewest digits', () => {
   const { client } = fakeServer(new FakeNode());
   assert.equal(client.ask('zincrby z 0.1 a'), '$3|0.1|');
   assert.equal(client.ask('zincrby z 0.2 a'), '$19|0.30000000000000004|');
@@ -36,7 +36,7 @@ it('scores are doubles, in the fewest digits', () => {
   assert.equal(client.ask('zrange z 0 -1 withscores'), '*4|$1|a|$1|3|$1|b|$13|17179869184.5|');
 });
 
-it('a script sees pairs in a row', () => {
+it('a script gets members and scores as a flat array, even for a RESP3 client', () => {
   const { client } = fakeServer(new FakeNode());
   client.ask('zadd z 1 a 2.5 b');
   client.ask('hello 3');
@@ -44,22 +44,22 @@ it('a script sees pairs in a row', () => {
   assert.equal(client.askArgs(['eval', script, '1', 'z']), '*4|$1|a|$1|1|$1|b|$3|2.5|');
 });
 
-it('the order by score follows every change, and what is taken back', () => {
+it('the order by score follows every change and rollback', () => {
   const random = new Prng(1);
   const set = new Collection(versionsOfRow(undefined), 0, TIMESTAMP_NONE);
   set.kindNew = KIND_SORTED_SET;
   let saved = 0;
   for (let i = 0; i < 5000; i++) {
     const member = `m${random.below(40)}`;
-    const what = random.below(12);
-    if (what < 6) setScore(set, member, random.below(8) - 4);
-    else if (what < 9) set.delete(member);
-    else if (what === 9) saved = set.changes;
-    else if (what === 10 && random.chance(0.3)) set.rollBack(Math.min(saved, set.changes));
-    else if (what === 11 && random.chance(0.1)) set.clear();
-    // Now and then nobody looks at the order.
+    const choice = random.below(12);
+    if (choice < 6) setScore(set, member, random.below(8) - 4);
+    else if (choice < 9) set.delete(member);
+    else if (choice === 9) saved = set.changes;
+    else if (choice === 10 && random.chance(0.3)) set.rollBack(Math.min(saved, set.changes));
+    else if (choice === 11 && random.chance(0.1)) set.clear();
+    // Sometimes several changes accumulate before the order is read.
     if (random.chance(0.3)) continue;
-    const anew = set.names().map((name) => ({ member: name, score: scoreOf(set, name)! }));
-    assert.deepEqual(scoredBetween(set, 0, set.size), anew.sort(compareScored), `after ${i} changes`);
+    const expected = set.names().map((name) => ({ member: name, score: scoreOf(set, name)! }));
+    assert.deepEqual(scoredBetween(set, 0, set.size), expected.sort(compareScored), `after ${i} changes`);
   }
 });

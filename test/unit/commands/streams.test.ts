@@ -1,4 +1,4 @@
-/** Corners of streams in which Redis 7.2 is the measure. Random commands are compared in `test/differential/streams.ts`. */
+/** Edge cases of streams, with the replies of Redis 7.2. Random commands are compared in `test/differential/streams.ts`. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -8,7 +8,7 @@ import { fakeServer } from '../../support/fake-server.ts';
 const greatest = '18446744073709551615';
 const wrongId = /^-ERR Invalid stream ID/;
 
-/** A stream `log` of 10-0, 20-0 and 30-0, of which `ann` of the group `crew` was given the first two. */
+/** Creates a stream `log` with 10-0, 20-0 and 30-0. The first two were delivered to `ann` of the group `crew`. */
 function filled(): (line: string) => string {
   const { client } = fakeServer(new FakeNode());
   for (const time of [10, 20, 30]) client.ask(`xadd log ${time} n ${time}`);
@@ -18,7 +18,7 @@ function filled(): (line: string) => string {
 }
 
 describe('ids', () => {
-  it('keep the milliseconds that XADD was given, or it is refused', () => {
+  it('keep the milliseconds that were passed to XADD, which fails if the sequence would overflow', () => {
     const ask = filled();
     ask(`xadd log 40-${greatest} n 1`);
     assert.match(ask('xadd log 40-* n 2'), /^-ERR The ID specified in XADD is equal or smaller/);
@@ -32,14 +32,14 @@ describe('ids', () => {
     assert.match(ask(`xdel log ${'20'.padStart(128, '0')}`), wrongId);
   });
 
-  it('are not looked at where there is nothing to remove them from', () => {
+  it('are not validated if the key or the group does not exist', () => {
     const ask = filled();
     assert.equal(ask('xdel other what'), ':0|');
     assert.equal(ask('xack log others what'), ':0|');
     assert.match(ask('xack log crew what'), wrongId);
   });
 
-  it('do not go back behind the last entry, or one that was deleted', () => {
+  it('cannot be set below the last entry or a deleted one', () => {
     const ask = filled();
     assert.match(ask('xsetid log 25'), /^-ERR .* smaller than the target stream top item/);
     ask('xdel log 30');
@@ -47,7 +47,7 @@ describe('ids', () => {
     assert.equal(ask('xsetid log 30'), '+OK|');
   });
 
-  it('may be the ends of all for XGROUP SETID, not for CREATE', () => {
+  it('may be special ids such as - for XGROUP SETID, but not for CREATE', () => {
     const ask = filled();
     assert.match(ask('xgroup create log late +'), wrongId);
     assert.equal(ask('xgroup setid log crew -'), '+OK|');
@@ -64,7 +64,7 @@ describe('XREAD and XREADGROUP', () => {
     }
   });
 
-  it('refuse to wait for what comes next in a key of another type', () => {
+  it('refuse to block on a key of another type', () => {
     const ask = filled();
     ask('hset person mail none');
     assert.match(ask('xread block 5 streams person $'), /^-WRONGTYPE/);
@@ -72,30 +72,30 @@ describe('XREAD and XREADGROUP', () => {
 });
 
 describe('XCLAIM', () => {
-  it('forgets a deleted entry, however short a time it was idle', () => {
+  it('drops a deleted entry, whatever its idle time', () => {
     const ask = filled();
     ask('xdel log 10');
     assert.equal(ask('xclaim log crew bob 60000 10 20'), '*0|');
     assert.match(ask('xpending log crew'), /^\*4\|:1\|\$4\|20-0\|/);
   });
 
-  it('counts as usual where RETRYCOUNT is negative', () => {
+  it('increments the delivery count as usual if RETRYCOUNT is negative', () => {
     const ask = filled();
     ask('xclaim log crew bob 0 10 retrycount -4');
     assert.equal(ask('xpending log crew - + 1'), '*1|*4|$4|10-0|$3|bob|:0|:2|');
   });
 });
 
-it('counts stay at the most that is kept', () => {
+it('counters saturate at 48 bits', () => {
   const ask = filled();
-  const most = 2 ** 48 - 1;
-  ask(`xclaim log crew bob 0 10 retrycount ${most + 7}`);
-  assert.ok(ask('xpending log crew - + 1').endsWith(`:${most}|`));
-  ask(`xsetid log 30 entriesadded ${most + 7}`);
-  assert.ok(ask('xinfo stream log').includes(`entries-added|:${most}|`));
+  const countMax = 2 ** 48 - 1;
+  ask(`xclaim log crew bob 0 10 retrycount ${countMax + 7}`);
+  assert.ok(ask('xpending log crew - + 1').endsWith(`:${countMax}|`));
+  ask(`xsetid log 30 entriesadded ${countMax + 7}`);
+  assert.ok(ask('xinfo stream log').includes(`entries-added|:${countMax}|`));
 });
 
-it('XINFO STREAM FULL names what is pending, and tells when a consumer last got something', () => {
+it('XINFO STREAM FULL lists the pending entries, and the last delivery to each consumer', () => {
   const ask = filled();
   ask('xgroup createconsumer log crew bob');
   const full = ask('xinfo stream log full');
@@ -104,7 +104,7 @@ it('XINFO STREAM FULL names what is pending, and tells when a consumer last got 
   assert.match(full, /bob\|\$9\|seen-time\|:\d+\|\$11\|active-time\|:-1\|/);
 });
 
-it('wrong arguments are told as Redis tells them', () => {
+it('invalid arguments get the errors of Redis', () => {
   const unknown = (word: string, name: string): string =>
     `unknown subcommand or wrong number of arguments for '${word}'. Try ${name} HELP.`;
   const groupOnly = 'option is only supported by XREADGROUP. You called XREAD instead.';

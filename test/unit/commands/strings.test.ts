@@ -1,4 +1,7 @@
-/** Replies that Redis 7 gives; test/differential/commands.ts compares many more with a real one. */
+/**
+ * String and key commands, with the replies of Redis 7. `test/differential/commands.ts` compares many more with a real
+ * server.
+ */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -6,7 +9,7 @@ import { FakeNode } from '../../support/fake-node.ts';
 import { fakeServer } from '../../support/fake-server.ts';
 
 /** Each line is a command, ` → ` and its reply. */
-function plays(script: string, node: FakeNode = new FakeNode()): void {
+function assertTranscript(script: string, node: FakeNode = new FakeNode()): void {
   const { client } = fakeServer(node);
   for (const line of script.trim().split('\n')) {
     const [command, expected] = line.trim().split(' → ') as [string, string];
@@ -15,8 +18,8 @@ function plays(script: string, node: FakeNode = new FakeNode()): void {
 }
 
 describe('string commands', () => {
-  it('SET and its options', () => {
-    plays(`
+  it('SET and its variants obey their options', () => {
+    assertTranscript(`
       set a 1 → +OK|
       get a → $1|1|
       set a 2 nx → $-1|
@@ -47,8 +50,8 @@ describe('string commands', () => {
       getdel n → $-1|`);
   });
 
-  it('GETEX changes the time of expiry only', () => {
-    plays(`
+  it('GETEX changes only the expiry', () => {
+    assertTranscript(`
       set a 1 → +OK|
       getex a ex 50 → $1|1|
       ttl a → :50|
@@ -62,8 +65,8 @@ describe('string commands', () => {
       exists a → :0|`);
   });
 
-  it('arithmetic over 64 bits', () => {
-    plays(`
+  it('increments use 64-bit integers or floats, and refuse an overflow', () => {
+    assertTranscript(`
       incr n → :1|
       incrby n 9223372036854775806 → :9223372036854775807|
       incr n → -ERR increment or decrement would overflow|
@@ -79,8 +82,8 @@ describe('string commands', () => {
       incrbyfloat f inf → -ERR increment would produce NaN or Infinity|`);
   });
 
-  it('parts of strings', () => {
-    plays(`
+  it('APPEND, GETRANGE and SETRANGE work on substrings', () => {
+    assertTranscript(`
       append a Hello → :5|
       append a World → :10|
       getrange a 0 -6 → $5|Hello|
@@ -95,8 +98,8 @@ describe('string commands', () => {
       setrange a 536870912 x → -ERR string exceeds maximum allowed size (proto-max-bulk-len)|`);
   });
 
-  it('many keys', () => {
-    plays(`
+  it('multi-key commands handle repeated and missing keys', () => {
+    assertTranscript(`
       mset a 1 b 2 a 3 → +OK|
       mget a b c → *3|$1|3|$1|2|$-1|
       mset a → -ERR wrong number of arguments for 'mset' command|
@@ -108,7 +111,7 @@ describe('string commands', () => {
       del a a c → :2|`);
   });
 
-  it('MSETNX that loses a race takes back what it set', () => {
+  it('MSETNX that loses a race undoes its writes', () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
     node.holdsReplies = true;
@@ -138,8 +141,8 @@ describe('string commands', () => {
 });
 
 describe('key commands', () => {
-  it('expiry with conditions', () => {
-    plays(`
+  it('EXPIRE obeys NX, XX, GT and LT', () => {
+    assertTranscript(`
       expire a 10 → :0|
       set a 1 → +OK|
       expire a 10 xx → :0|
@@ -163,7 +166,7 @@ describe('key commands', () => {
       type a → +none|`);
   });
 
-  it('a key is gone when its time has come', () => {
+  it('a key is gone at its expiry time', () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
     client.ask('set a 1 px 100');
@@ -171,12 +174,12 @@ describe('key commands', () => {
     assert.equal(client.ask('pttl a'), ':1|');
     node.now += 1;
     assert.equal(client.ask('get a'), '$-1|');
-    assert.equal(client.ask('incr a'), ':1|', 'and what comes after starts anew');
+    assert.equal(client.ask('incr a'), ':1|', 'a later write starts from a missing key');
     assert.equal(client.ask('ttl a'), ':-1|');
   });
 
   it('RENAME and COPY carry value and expiry', () => {
-    plays(`
+    assertTranscript(`
       rename a b → -ERR no such key|
       set a 1 ex 100 → +OK|
       rename a b → +OK|
@@ -193,7 +196,7 @@ describe('key commands', () => {
       copy a c db 16 → -ERR DB index is out of range|`);
   });
 
-  it('RENAME leaves a source that changed meanwhile', () => {
+  it('RENAME keeps a source that changed meanwhile', () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
     client.ask('set a old');
@@ -208,7 +211,7 @@ describe('key commands', () => {
     assert.equal(client.ask('mget a b'), '*2|$3|new|$3|old|');
   });
 
-  it('RENAME leaves a source that was written anew meanwhile, even with the same value', () => {
+  it('RENAME keeps a source that was rewritten meanwhile, even with the same value', () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
     client.ask('set a same');
@@ -223,9 +226,9 @@ describe('key commands', () => {
     assert.equal(client.ask('mget a b'), '*2|$4|same|$4|same|');
   });
 
-  it('OBJECT tells what is known', () => {
+  it('OBJECT reports the encoding, idle time and access frequency', () => {
     const node = new FakeNode();
-    plays(
+    assertTranscript(
       `
       object encoding a → $-1|
       set a 12345 → +OK|
@@ -247,8 +250,8 @@ describe('key commands', () => {
   });
 });
 
-describe('walking over keys', () => {
-  it('SCAN meets every key once, in pages, from any node', () => {
+describe('key iteration', () => {
+  it('SCAN returns every key, in pages of COUNT keys', () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
     for (let i = 0; i < 300; i++) client.ask(`set key:${i} ${i}`);
@@ -281,7 +284,7 @@ describe('walking over keys', () => {
     assert.equal(client.ask('flushall now'), '-ERR syntax error|');
   });
 
-  it('walks pages that come later without growing the stack', () => {
+  it('KEYS collects pages that arrive asynchronously', () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
     for (let i = 0; i < 3500; i++) client.ask(`set ${i} x`);
@@ -291,7 +294,7 @@ describe('walking over keys', () => {
     assert.equal((keys.reply as readonly unknown[]).length, 3500);
   });
 
-  it('counts and lists the keys of a slot', () => {
+  it('CLUSTER counts and lists the keys of a slot', () => {
     const { client } = fakeServer(new FakeNode());
     client.ask('mset {t}1 a {t}2 b other c');
     const slot = client.ask('cluster keyslot {t}x').slice(1, -1);

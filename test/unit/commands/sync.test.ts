@@ -78,7 +78,7 @@ function setUp(...batches: FakeReader['batches']) {
   };
 }
 
-/** Checks the marks and the checksum, and returns each key once. */
+/** Checks the EOF marks and the checksum, and returns each key once. */
 function keysIn(received: readonly Uint8Array[]): string[] {
   const all = Buffer.concat(received);
   const [line, mark] = /^\$EOF:(.{40})\r\n/.exec(all.toString('latin1', 0, 50))!;

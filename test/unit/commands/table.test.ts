@@ -9,7 +9,7 @@ import type { CommandSpec } from '../../../src/commands/table/command.ts';
 import { CommandTable } from '../../../src/commands/table/command-lookup.ts';
 import { formatSyntax, parseSyntax } from '../../../src/commands/table/syntax.ts';
 
-/** The commands that must be there. */
+/** The commands that Dure must support. */
 const required =
   `HELLO AUTH PING ECHO QUIT RESET SELECT TIME ROLE WAIT DBSIZE FLUSHDB FLUSHALL READONLY READWRITE
   ASKING CLIENT|ID CLIENT|GETNAME CLIENT|SETNAME CLIENT|SETINFO CLIENT|INFO CLIENT|LIST CLIENT|REPLY
@@ -33,7 +33,7 @@ describe('the command table', () => {
   it('has a handler for every entry, and an entry for every handler', () => {
     const names = new Set<string>();
     eachSpec((spec, fullName) => {
-      assert.ok(!names.has(fullName), `${fullName} is there once`);
+      assert.ok(!names.has(fullName), `${fullName} is listed once`);
       names.add(fullName);
       const isContainer = spec.subcommands !== undefined;
       assert.ok(
@@ -44,11 +44,11 @@ describe('the command table', () => {
     for (const name of HANDLERS.keys()) assert.ok(names.has(name), `${name} is in the table`);
   });
 
-  it('has every command that Dure promises', () => {
+  it('has every required command', () => {
     for (const name of required) assert.ok(table.findFull(name) !== undefined, name);
   });
 
-  it('finds a command in any case, and nothing else', () => {
+  it('finds a command in any letter case, and no other name', () => {
     for (const command of table.commands) {
       for (const name of [
         command.fullName,
@@ -64,7 +64,7 @@ describe('the command table', () => {
     assert.equal(table.find(new Uint8Array(100_000).fill(0x67)), undefined);
   });
 
-  it('says of every command that touches keys how', () => {
+  it('gives every command with keys an order that matches its write flag', () => {
     eachSpec((spec, fullName) => {
       if (spec.keys === undefined || spec.keys.flags === 'not_key') return;
       assert.ok(
@@ -72,26 +72,26 @@ describe('the command table', () => {
         `${fullName}: ${spec.order}`,
       );
       const writes = spec.flags.split(' ').includes('write');
-      // Nobody knows what a script will do.
+      // The writes of a script are not known in advance.
       if (spec.group !== 'scripting') assert.equal(spec.order !== 'read', writes, `${fullName}: flag write`);
     });
   });
 
-  it('is what docs/reference/commands.md says', () => {
+  it('matches docs/reference/commands.md', () => {
     const file = new URL('../../../docs/reference/commands.md', import.meta.url);
     assert.equal(readFileSync(file, 'utf8'), commandsDocument(), 'run `npm run docs -- commands`');
   });
 });
 
 describe('syntax', () => {
-  it('is read for every command', () => {
+  it('is parsed for every command', () => {
     eachSpec((spec, fullName) => {
       const parsed = parseSyntax(spec.syntax);
       assert.equal(parsed.length > 0, spec.syntax !== '', fullName);
     });
   });
 
-  it('makes tokens, alternatives, blocks and repetitions', () => {
+  it('is parsed into tokens, alternatives, blocks and repetitions', () => {
     const [key, condition, get, pairs] = parseSyntax(
       'key [condition=NX|EX seconds] [GET] (pair=name value)...',
     );
@@ -108,7 +108,7 @@ describe('syntax', () => {
     assert.deepEqual([pairs!.type, pairs!.multiple, pairs!.arguments.length], ['block', true, 2]);
   });
 
-  it('is shown to people without the names of groups', () => {
+  it('is formatted for readers without the names of groups', () => {
     assert.equal(formatSyntax('key:key [condition=NX|XX] (p=a b:double)...'), 'key [NX | XX] (a b) ...');
   });
 });

@@ -1,4 +1,4 @@
-/** DURE.TOPOLOGY: the members and their shares, the change under way, and where a key lives. */
+/** DURE.TOPOLOGY: the members and their shares, the change in progress, and the replicas of a key. */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -6,7 +6,7 @@ import { advanceEpoch, applyRequest } from '../../../src/topology/changes.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 import { fakeServer } from '../../support/fake-server.ts';
 
-const newcomer = {
+const joiningMember = {
   id: 'n4',
   host: '10.0.0.4',
   respPort: 6374,
@@ -16,7 +16,7 @@ const newcomer = {
   weight: 2,
 };
 
-test('tells the members and what they own', () => {
+test('lists the members and their replica counts', () => {
   const { client } = fakeServer(new FakeNode(3));
   const text = client.ask('dure.topology');
   assert.match(text, /^\*16\|\$5\|epoch\|:1\|\$5\|phase\|\$6\|steady\|\$6\|change\|\$0\|\|\$5\|nodes\|\*0\|/);
@@ -24,11 +24,11 @@ test('tells the members and what they own', () => {
   assert.match(text, /\$8\|replicas\|:1024\|\$13\|replicas-next\|:1024\|/);
 });
 
-test('tells a change under way, and where a key lives before and after', () => {
+test('shows a change in progress, and the replicas of a key before and after it', () => {
   const node = new FakeNode(3);
   const { client } = fakeServer(node);
   const before = node.table.preferenceList(4440);
-  const enrol = applyRequest(node.topology, { kind: 'join', member: newcomer }, 7, 1000).topology;
+  const enrol = applyRequest(node.topology, { kind: 'join', member: joiningMember }, 7, 1000).topology;
   node.topology = enrol;
   const waiting = client.ask('dure.topology');
   assert.match(waiting, /:2\|\$5\|phase\|\$5\|enrol\|\$6\|change\|\$4\|join\|/);
@@ -52,8 +52,8 @@ test('locates a key in the selected database', () => {
   assert.match(client.ask('dure.topology key {user:17}:cart'), /\$4\|slot\|:9613\|/);
 });
 
-test('refuses what it does not know', () => {
+test('refuses unknown arguments', () => {
   const { client } = fakeServer(new FakeNode(3));
-  for (const words of ['key', 'slot 4', 'key a b'])
-    assert.match(client.ask(`dure.topology ${words}`), /^-ERR syntax error/);
+  for (const args of ['key', 'slot 4', 'key a b'])
+    assert.match(client.ask(`dure.topology ${args}`), /^-ERR syntax error/);
 });

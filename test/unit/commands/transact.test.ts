@@ -1,4 +1,4 @@
-/** DURE.TRANSACT: steps on keys of one slot, all of them or none. */
+/** DURE.TRANSACT runs steps on keys of one slot atomically. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -6,7 +6,7 @@ import { rowValue } from '../../../src/rows/row.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 import { type FakeClient, fakeServer } from '../../support/fake-server.ts';
 
-/** Sends steps, and gives `failed` and `results` as they are sent, apart from each other. */
+/** Sends steps, and returns the encoded `failed` and `results`, separated by a space. */
 function transact(client: FakeClient, ...steps: readonly string[]): string {
   const reply = client.askArgs(['dure.transact', ...steps]);
   const parts = /^\*4\|\$6\|failed\|(.*)\$7\|results\|(.*)$/s.exec(reply);
@@ -22,7 +22,7 @@ function valuesOf(node: FakeNode): Record<string, string> {
 }
 
 describe('steps', () => {
-  it('are carried out in their order, in one request, and each sees those before it', () => {
+  it('run in order in one request, and each sees the earlier ones', () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
     const steps = ['{a}s', 'set', 'x', '{a}s', 'get', '', '{a}n', 'incrby', '5', '{a}n', 'INCRBY', '-7'];
@@ -31,7 +31,7 @@ describe('steps', () => {
       '*0| *6|$-1|$1|x|:5|:-2|$-1|$-1|',
     );
     assert.deepEqual(node.log, ['transact {a}s']);
-    assert.deepEqual(valuesOf(node), { '{a}n': '-2' }, 'what came and went was never there');
+    assert.deepEqual(valuesOf(node), { '{a}n': '-2' }, 'a key that was set and deleted leaves no row');
     assert.equal(transact(client, 'k', 'set', 'v', 'k', 'pexpire', '1500'), '*0| *2|$-1|$-1|');
     assert.equal(client.ask('pttl k'), ':1500|');
     assert.equal(transact(client, 'k', 'pexpire', '99999999999999999'), '*0| *1|$-1|');
@@ -39,7 +39,7 @@ describe('steps', () => {
     assert.equal(client.ask('exists none'), ':0|');
   });
 
-  it('that find something else are told, all of them, and nothing is done', () => {
+  it('report every failed precondition, and then write nothing', () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
     client.ask('set {a}k v');
@@ -81,16 +81,20 @@ describe('steps', () => {
     ];
     assert.equal(transact(client, ...met, ...write), '*0| *5|$-1|$-1|$-1|$-1|$-1|');
     client.ask('set {a}k v');
-    assert.equal(transact(client, '{a}k', 'version', context), '*1|:0| *0|', 'the same bytes, written anew');
+    assert.equal(
+      transact(client, '{a}k', 'version', context),
+      '*1|:0| *0|',
+      'rewriting the same bytes makes a new version',
+    );
   });
 
-  it('expect what was there before the transaction, wherever they stand', () => {
+  it('check preconditions against the state before the transaction, wherever they appear', () => {
     const { client } = fakeServer(new FakeNode());
     assert.equal(transact(client, 'k', 'set', 'v', 'k', 'absent', ''), '*0| *2|$-1|$-1|');
     assert.equal(transact(client, 'k', 'del', '', 'k', 'exists', ''), '*0| *2|$-1|$-1|');
   });
 
-  it('that cannot be done undo those before them', () => {
+  it('that fail undo the earlier ones', () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
     client.ask('set {a}text x');
@@ -102,8 +106,8 @@ describe('steps', () => {
   });
 });
 
-describe('what is no transaction', () => {
-  it('is refused before the node is asked', () => {
+describe('an invalid transaction', () => {
+  it('is refused before any request to the node', () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
     for (const steps of [
@@ -144,7 +148,7 @@ describe('what is no transaction', () => {
     );
   });
 
-  it('is ended where it would read too much', () => {
+  it('fails if it would read too many bytes', () => {
     const { client } = fakeServer(new FakeNode());
     client.askArgs(['set', 'k', 'x'.repeat(1_000_000)]);
     const reads = Array.from({ length: 21 }, () => ['k', 'get', '']).flat();

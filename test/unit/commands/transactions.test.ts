@@ -1,4 +1,4 @@
-/** MULTI, EXEC, DISCARD, WATCH and UNWATCH, over a node that is one map. */
+/** MULTI, EXEC, DISCARD, WATCH and UNWATCH on a fake node. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -8,17 +8,17 @@ import { FakeClient, fakeServer, showReply } from '../../support/fake-server.ts'
 
 const aborted = '-EXECABORT Transaction discarded because of previous errors.|';
 
-/** What each line is answered. */
-function answers(client: FakeClient, ...lines: string[]): string[] {
+/** Returns the reply to each line. */
+function repliesTo(client: FakeClient, ...lines: string[]): string[] {
   return lines.map((line) => client.ask(line));
 }
 
 describe('a transaction', () => {
-  it('is carried out by EXEC, with the replies in order', () => {
+  it('is executed by EXEC, with the replies in order', () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
     assert.deepEqual(
-      answers(
+      repliesTo(
         client,
         'set {a}n 5',
         'multi',
@@ -31,18 +31,18 @@ describe('a transaction', () => {
       ['+OK|', '+OK|', ...new Array(5).fill('+QUEUED|')],
     );
     assert.equal(client.ask('exec'), '*5|:6|:3|$1|6|:-1|$-1|');
-    assert.deepEqual(node.log, ['write {a}n', 'exec {a}n', 'exec other'], 'one request a slot');
-    assert.deepEqual(answers(client, 'exec', 'discard'), [
+    assert.deepEqual(node.log, ['write {a}n', 'exec {a}n', 'exec other'], 'one request for each slot');
+    assert.deepEqual(repliesTo(client, 'exec', 'discard'), [
       '-ERR EXEC without MULTI|',
       '-ERR DISCARD without MULTI|',
     ]);
-    assert.deepEqual(answers(client, 'multi', 'exec'), ['+OK|', '*0|']);
+    assert.deepEqual(repliesTo(client, 'multi', 'exec'), ['+OK|', '*0|']);
   });
 
-  it('goes on after a command that fails, as in Redis', () => {
+  it('continues after a command that fails, as in Redis', () => {
     const { client } = fakeServer(new FakeNode());
     client.ask('set s text');
-    answers(client, 'multi', 'incr s', 'append s !', 'set s x ex 0', 'expire s 10 nx xx');
+    repliesTo(client, 'multi', 'incr s', 'append s !', 'set s x ex 0', 'expire s 10 nx xx');
     assert.match(
       client.ask('exec'),
       /^\*4\|-ERR value is not an integer or out of range\|:5\|-ERR invalid expire time in 'set' command\|-ERR NX and XX/,
@@ -50,7 +50,7 @@ describe('a transaction', () => {
     assert.equal(client.ask('get s'), '$5|text!|');
   });
 
-  it('does nothing if a command was refused when it came', () => {
+  it('does nothing if a command was refused while it was queued', () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
     for (const line of [
@@ -60,16 +60,16 @@ describe('a transaction', () => {
       'DURE.WITH PC/EC DO set n 2',
       'DURE.WITH x DO set n 2',
     ]) {
-      assert.deepEqual(answers(client, 'multi', 'set n 1'), ['+OK|', '+QUEUED|']);
+      assert.deepEqual(repliesTo(client, 'multi', 'set n 1'), ['+OK|', '+QUEUED|']);
       assert.match(client.ask(line), /^-ERR/, line);
       assert.equal(client.ask('exec'), aborted);
     }
-    assert.deepEqual(node.log, [], 'nothing was asked of the node');
+    assert.deepEqual(node.log, [], 'the node received no request');
   });
 
-  it('is not ended by what Redis refuses inside it', () => {
+  it('survives a nested MULTI or WATCH, as in Redis', () => {
     const { client } = fakeServer(new FakeNode());
-    assert.deepEqual(answers(client, 'multi', 'multi', 'watch a', 'set a 1', 'exec'), [
+    assert.deepEqual(repliesTo(client, 'multi', 'multi', 'watch a', 'set a 1', 'exec'), [
       '+OK|',
       '-ERR MULTI calls can not be nested|',
       '-ERR WATCH inside MULTI is not allowed|',
@@ -78,22 +78,22 @@ describe('a transaction', () => {
     ]);
   });
 
-  it('ends with DISCARD, RESET or the connection', () => {
+  it('ends with DISCARD, RESET or QUIT', () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
-    assert.deepEqual(answers(client, 'multi', 'set n 2', 'discard', 'get n'), [
+    assert.deepEqual(repliesTo(client, 'multi', 'set n 2', 'discard', 'get n'), [
       '+OK|',
       '+QUEUED|',
       '+OK|',
       '$-1|',
     ]);
-    assert.deepEqual(answers(client, 'multi', 'set n 2', 'reset', 'get n'), [
+    assert.deepEqual(repliesTo(client, 'multi', 'set n 2', 'reset', 'get n'), [
       '+OK|',
       '+QUEUED|',
       '+RESET|',
       '$-1|',
     ]);
-    assert.deepEqual(answers(client, 'multi', 'quit'), ['+OK|', '+OK|']);
+    assert.deepEqual(repliesTo(client, 'multi', 'quit'), ['+OK|', '+OK|']);
   });
 
   it('keeps its place in a pipeline', () => {
@@ -107,10 +107,10 @@ describe('a transaction', () => {
     assert.deepEqual(replies, ['+OK|', '+OK|', '+QUEUED|', '+QUEUED|', '*2|:6|:7|', ':8|', '$1|8|']);
   });
 
-  it('carries out alone what concerns several slots, in its place', () => {
+  it('runs commands that span slots separately, in their order', () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
-    answers(
+    repliesTo(
       client,
       'multi',
       'set a 1',
@@ -126,26 +126,26 @@ describe('a transaction', () => {
     assert.equal(client.ask('exec'), '*9|+OK|+OK|:3|:4|:2|*2|$1|3|$1|4|+PONG|+OK|$-1|');
   });
 
-  it('answers many commands that are over at once', () => {
+  it('handles 20,000 commands that complete synchronously', () => {
     const { client } = fakeServer(new FakeNode());
     client.ask('multi');
     for (let i = 0; i < 20_000; i++) client.ask(i % 2 === 0 ? 'mget a b' : 'ping');
     assert.match(client.ask('exec'), /^\*20000\|/);
   });
 
-  it('says which part failed where another was carried out, and fails as a whole where it has one part', () => {
+  it('reports a failure for each command of a failed slot, or as a whole if it has one slot', () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
     const lost = new CodedError('quorum-unreachable', 'fail', '1 of 2 replicas reached');
     node.failures.push(undefined, lost);
-    answers(client, 'multi', 'set a 1', 'set b 2', 'get b');
+    repliesTo(client, 'multi', 'set a 1', 'set b 2', 'get b');
     assert.match(client.ask('exec'), /^\*3\|\+OK\|-TRYAGAIN .*\|-TRYAGAIN .*\|$/);
     node.failures.push(lost);
-    answers(client, 'multi', 'set a 1', 'get a');
+    repliesTo(client, 'multi', 'set a 1', 'get a');
     assert.match(client.ask('exec'), /^-TRYAGAIN 1 of 2 replicas reached; nothing was written; try again\|$/);
   });
 
-  it('refuses more arguments than a message between nodes holds', () => {
+  it('refuses more arguments than fit a peer message', () => {
     const { client } = fakeServer(new FakeNode(3, 2 ** 24));
     client.ask('multi');
     const half = 'x'.repeat(11_000_000);
@@ -157,67 +157,71 @@ describe('a transaction', () => {
     assert.equal(client.ask('exec'), aborted);
   });
 
-  it('does not keep those out who have not shown the password', () => {
+  it('is not started by a client that has not authenticated', () => {
     const { serverContext, dispatcher } = fakeServer(new FakeNode());
     serverContext.password = 'secret';
     const client = new FakeClient(dispatcher, serverContext);
     for (const line of ['multi', 'multi now', 'select x y']) assert.match(client.ask(line), /^-/);
-    assert.deepEqual(answers(client, 'auth secret', 'set n 1'), ['+OK|', '+OK|']);
+    assert.deepEqual(repliesTo(client, 'auth secret', 'set n 1'), ['+OK|', '+OK|']);
   });
 });
 
 describe('WATCH', () => {
-  function two(): { a: FakeClient; b: FakeClient } {
+  function setUp(): { a: FakeClient; b: FakeClient } {
     const { serverContext, dispatcher, client } = fakeServer(new FakeNode());
     return { a: client, b: new FakeClient(dispatcher, serverContext) };
   }
 
-  for (const [what, before, change] of [
+  for (const [description, before, change] of [
     ['was written', 'set k 1', 'set k 2'],
     ['was written with the same value', 'set k 1', 'set k 1'],
     ['was deleted', 'set k 1', 'del k'],
-    ['came to be', 'ping', 'set k 1'],
+    ['was created', 'ping', 'set k 1'],
     ['got an expiry', 'set k 1', 'expire k 100'],
   ] as const) {
-    it(`ends a transaction with null where the key ${what}`, () => {
-      const { a, b } = two();
+    it(`aborts a transaction with a null reply if the key ${description}`, () => {
+      const { a, b } = setUp();
       a.ask(before);
       assert.equal(a.ask('watch k'), '+OK|');
       b.ask(change);
-      assert.deepEqual(answers(a, 'multi', 'set k mine', 'exec'), ['+OK|', '+QUEUED|', '*-1|']);
+      assert.deepEqual(repliesTo(a, 'multi', 'set k mine', 'exec'), ['+OK|', '+QUEUED|', '*-1|']);
       assert.notEqual(a.ask('get k'), '$4|mine|');
-      assert.deepEqual(answers(a, 'multi', 'set k mine', 'exec'), ['+OK|', '+QUEUED|', '*1|+OK|'], 'once');
+      assert.deepEqual(
+        repliesTo(a, 'multi', 'set k mine', 'exec'),
+        ['+OK|', '+QUEUED|', '*1|+OK|'],
+        'the watch applies to one transaction only',
+      );
     });
   }
 
-  it('lets a transaction go where nothing changed, or UNWATCH or DISCARD was said', () => {
-    const { a, b } = two();
-    assert.deepEqual(answers(a, 'watch {t}k {t}none', 'multi', 'incr {t}k', 'exec').at(-1), '*1|:1|');
+  it('lets a transaction run if nothing changed, or after UNWATCH or DISCARD', () => {
+    const { a, b } = setUp();
+    assert.deepEqual(repliesTo(a, 'watch {t}k {t}none', 'multi', 'incr {t}k', 'exec').at(-1), '*1|:1|');
     for (const end of ['unwatch', 'discard']) {
       a.ask('watch k');
       if (end === 'discard') a.ask('multi');
       b.ask('incr k');
       a.ask(end);
-      assert.equal(answers(a, 'multi', 'get x', 'exec').at(-1), '*1|$-1|');
+      assert.equal(repliesTo(a, 'multi', 'get x', 'exec').at(-1), '*1|$-1|');
     }
   });
 
-  it('sees that a value expired', () => {
+  it('aborts a transaction if the key expired', () => {
     const node = new FakeNode();
     const { client } = fakeServer(node);
-    answers(client, 'set k 1 px 100', 'watch k');
+    repliesTo(client, 'set k 1 px 100', 'watch k');
     node.now += 200;
-    assert.equal(answers(client, 'multi', 'set k 2', 'exec').at(-1), '*-1|');
+    assert.equal(repliesTo(client, 'multi', 'set k 2', 'exec').at(-1), '*-1|');
   });
 
-  it('works within one slot, and says what helps', () => {
+  it('is limited to one slot, and its error suggests a hash tag', () => {
     const { client } = fakeServer(new FakeNode());
     assert.match(client.ask('watch a b'), /^-CROSSSLOT .*give them a common \{tag\}/);
     for (const other of ['set b 1', 'mset a 1 b 1', 'flushall']) {
       assert.equal(client.ask('watch a'), '+OK|');
-      answers(client, 'multi', other);
+      repliesTo(client, 'multi', other);
       assert.match(client.ask('exec'), /^-CROSSSLOT .*nothing was done/);
     }
-    assert.equal(answers(client, 'watch a', 'multi', 'ping', 'exec').at(-1), '*1|+PONG|');
+    assert.equal(repliesTo(client, 'watch a', 'multi', 'ping', 'exec').at(-1), '*1|+PONG|');
   });
 });

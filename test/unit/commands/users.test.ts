@@ -1,6 +1,6 @@
 /**
- * What users are kept from beside the commands themselves: names of keys in answers and messages, what was begun before a
- * right was taken away, what belongs to others. `test/differential/users.ts` compares the rules with Redis.
+ * Permissions beyond the commands themselves: key names in replies and messages, commands in flight when a permission
+ * is revoked, and the data of other users. `test/differential/users.ts` compares the rules with Redis.
  */
 
 import assert from 'node:assert/strict';
@@ -13,17 +13,17 @@ import { FakeClient, fakeServer } from '../../support/fake-server.ts';
 
 const file = 'src/commands/dispatcher.ts';
 
-interface Scene {
+interface Fixture {
   readonly node: FakeNode;
-  /** Who may do everything. */
+  /** Has all permissions. */
   readonly admin: FakeClient;
-  /** May do everything with `app:*`. */
+  /** Has all permissions on `app:*`. */
   readonly bob: FakeClient;
-  /** Whom time is told, for what waits. */
+  /** Its ticks drive blocked commands. */
   readonly serverContext: ReturnType<typeof fakeServer>['serverContext'];
 }
 
-function scene(dispatcherClass?: typeof Dispatcher): Scene {
+function setUp(dispatcherClass?: typeof Dispatcher): Fixture {
   const node = new FakeNode();
   const { dispatcher, serverContext, client: admin } = fakeServer(node, dispatcherClass);
   assert.equal(admin.ask('acl setuser bob on >secret +@all ~app:* &*'), '+OK|');
@@ -34,8 +34,8 @@ function scene(dispatcherClass?: typeof Dispatcher): Scene {
 }
 
 describe('a user with keys of one prefix', () => {
-  it('is told of no others by what lists keys', () => {
-    const { admin, bob } = scene();
+  it('sees no other keys in listings', () => {
+    const { admin, bob } = setUp();
     assert.equal(bob.ask('keys *'), '*1|$5|app:1|');
     assert.equal(bob.ask('scan 0 count 1000'), '*2|$1|0|*1|$5|app:1|');
     for (let i = 0; i < 20; i++) assert.equal(bob.ask('randomkey'), '$5|app:1|');
@@ -48,22 +48,22 @@ describe('a user with keys of one prefix', () => {
     assert.equal(bob.ask('randomkey'), '$-1|');
   });
 
-  it('hears of events of their keys alone, by their names and by those of the events', () => {
-    const { admin, bob } = scene();
+  it('gets keyspace and keyevent notifications only for their keys', () => {
+    const { admin, bob } = setUp();
     bob.ask('psubscribe *');
     for (const key of ['app:2', 'other:3']) {
       admin.ask(`publish __keyspace@0__:${key} set`);
       admin.ask(`publish __keyevent@0__:set ${key}`);
     }
     admin.ask('publish news hello');
-    const heard = bob.messages.join('');
-    assert.doesNotMatch(heard, /other/);
-    assert.equal(heard.match(/app:2/g)?.length, 2, heard);
-    assert.match(heard, /hello/);
+    const received = bob.messages.join('');
+    assert.doesNotMatch(received, /other/);
+    assert.equal(received.match(/app:2/g)?.length, 2, received);
+    assert.match(received, /hello/);
   });
 
-  it('is told that their keys are old, and of no others', () => {
-    const { admin, bob } = scene();
+  it('gets invalidations only for their keys', () => {
+    const { admin, bob } = setUp();
     bob.ask('hello 3');
     assert.equal(bob.ask('client tracking on bcast'), '+OK|');
     admin.ask('set app:1 y');
@@ -72,8 +72,8 @@ describe('a user with keys of one prefix', () => {
     assert.doesNotMatch(bob.messages.join(''), /other/);
   });
 
-  it('gets nothing through a policy before a command, nor by steps of a transaction', () => {
-    const { bob, admin } = scene();
+  it('cannot bypass the rules through DURE.WITH or DURE.TRANSACT', () => {
+    const { bob, admin } = setUp();
     assert.match(bob.ask('dure.with PA/EL do get other:1'), /^-NOPERM/);
     assert.equal(bob.ask('dure.with PA/EL do get app:1'), '$1|x|');
     assert.match(bob.askArgs(['dure.transact', 'other:1', 'GET', '']), /^-NOPERM/);
@@ -83,11 +83,11 @@ describe('a user with keys of one prefix', () => {
     assert.match(bob.ask('dure.with PA/EL do get app:1'), /^-NOPERM.*'dure.with'/);
   });
 
-  for (const bug of [undefined, 'pipeline-authorized-once']) {
-    it(`is asked for each command that is carried out together with others${bug === undefined ? '' : ', which a bug shows'}`, async () => {
-      const broken =
-        bug && (await loadMutant<typeof import('../../../src/commands/dispatcher.ts')>(bug, file));
-      const { node, bob, admin } = scene(broken ? broken.Dispatcher : undefined);
+  for (const mutant of [undefined, 'pipeline-authorized-once']) {
+    it(`${mutant === undefined ? 'is authorized for each command of a batch' : `is authorized once per batch with the mutant ${mutant}`}`, async () => {
+      const mutated =
+        mutant && (await loadMutant<typeof import('../../../src/commands/dispatcher.ts')>(mutant, file));
+      const { node, bob, admin } = setUp(mutated ? mutated.Dispatcher : undefined);
       node.holdsReplies = true;
       const [first, ...others] = [
         ['incr', 'app:2'],
@@ -99,25 +99,25 @@ describe('a user with keys of one prefix', () => {
       node.holdsReplies = false;
       assert.equal(first!.pending, false);
       const replies = others.map(({ reply }) => String(Object(reply).text ?? reply));
-      assert.equal(replies[1]!.startsWith('NOPERM'), bug === undefined, replies.join());
-      assert.equal(admin.ask('get app:2'), bug === undefined ? '$1|6|' : '$1|7|');
+      assert.equal(replies[1]!.startsWith('NOPERM'), mutant === undefined, replies.join());
+      assert.equal(admin.ask('get app:2'), mutant === undefined ? '$1|6|' : '$1|7|');
     });
   }
 
-  it('is not told where a key lies that is not theirs', () => {
-    const { node, bob, serverContext } = scene();
+  it("gets no redirect for another user's key", () => {
+    const { node, bob, serverContext } = setUp();
     serverContext.isDraining = true;
     bob.session.routing = 'cluster';
-    const gone = (): CodedError => new CodedError('unavailable', 'fail', 'this node is draining');
-    node.failures.push(gone());
+    const draining = (): CodedError => new CodedError('unavailable', 'fail', 'this node is draining');
+    node.failures.push(draining());
     assert.match(bob.ask('get app:1'), /^-ASK \d+ /);
     assert.match(bob.ask('get other:1'), /^-NOPERM/);
     bob.ask('multi');
     assert.match(bob.ask('get other:1'), /^-NOPERM/);
   });
 
-  it('sees in the slow log what they asked themselves', () => {
-    const { node, admin, bob } = scene();
+  it('sees only their own commands in the slow log', () => {
+    const { node, admin, bob } = setUp();
     const slow = (client: FakeClient, key: string): void => {
       node.holdsReplies = true;
       client.send(['append', key, 'x']);
@@ -134,9 +134,9 @@ describe('a user with keys of one prefix', () => {
   });
 });
 
-describe('a right that is taken away', () => {
-  it('ends a wait for a key as soon as there is something', () => {
-    const { admin, bob, serverContext, node } = scene();
+describe('a revoked permission', () => {
+  it('fails a blocked command when an element arrives', () => {
+    const { admin, bob, serverContext, node } = setUp();
     const waiting = bob.send(['blpop', 'app:list', '0']);
     assert.equal(waiting.pending, true);
     admin.ask('acl setuser bob -blpop');
@@ -148,14 +148,14 @@ describe('a right that is taken away', () => {
     assert.equal(admin.ask('llen app:list'), ':1|');
   });
 
-  it('closes connections that listen where they may not any more, and those of who is deleted', () => {
-    const { admin, bob } = scene();
+  it('closes subscribers of a forbidden channel, and the connections of a deleted user', () => {
+    const { admin, bob } = setUp();
     bob.ask('subscribe news');
     admin.ask('acl setuser bob -get');
     assert.deepEqual(bob.closes, []);
     admin.ask('acl setuser bob resetchannels &app.*');
     assert.deepEqual(bob.closes, ['at-once']);
-    const { admin: other, bob: carl } = scene();
+    const { admin: other, bob: carl } = setUp();
     assert.equal(other.ask('acl deluser bob'), ':1|');
     assert.deepEqual(carl.closes, ['after-replies']);
     assert.match(carl.ask('ping'), /^-NOPERM/);
@@ -163,8 +163,8 @@ describe('a right that is taken away', () => {
 });
 
 describe('a user whose rules cannot be read', () => {
-  it('may do nothing, and does no harm to others', () => {
-    const { admin, bob, node } = scene();
+  it('has no permissions until the rules are set again', () => {
+    const { admin, bob, node } = setUp();
     const change = (): Uint8Array => new Uint8Array([9, 9, 9]);
     node.updateMetadataVersions(new Map([['+user bob', change]]), () => {});
     assert.match(bob.ask('get app:1'), /^-NOPERM/);
@@ -175,40 +175,40 @@ describe('a user whose rules cannot be read', () => {
 });
 
 describe('the default user', () => {
-  it('has the password of the configuration, beside others, until they are told otherwise', () => {
+  it('accepts the configured password beside added ones, until an ACL rule removes it', () => {
     const { client, serverContext, dispatcher } = fakeServer(new FakeNode());
     serverContext.password = 'secret';
     assert.match(client.ask('acl list'), /user default on sanitize-payload #[0-9a-f]{64} ~\* &\* \+@all/);
     assert.equal(client.ask('acl setuser default >new'), '+OK|');
-    const fresh = (): FakeClient => new FakeClient(dispatcher, serverContext);
+    const newClient = (): FakeClient => new FakeClient(dispatcher, serverContext);
     for (const password of ['secret', 'new', 'secret\n'])
-      assert.equal(fresh().ask(`auth ${password}`), '+OK|');
-    assert.match(fresh().ask('auth other'), /^-WRONGPASS/);
+      assert.equal(newClient().ask(`auth ${password}`), '+OK|');
+    assert.match(newClient().ask('auth other'), /^-WRONGPASS/);
     serverContext.password = 'changed';
-    assert.match(fresh().ask('auth secret'), /^-WRONGPASS/);
-    assert.equal(fresh().ask('auth changed'), '+OK|');
+    assert.match(newClient().ask('auth secret'), /^-WRONGPASS/);
+    assert.equal(newClient().ask('auth changed'), '+OK|');
     client.ask('acl setuser default <changed');
-    assert.match(fresh().ask('auth changed'), /^-WRONGPASS/);
-    assert.equal(fresh().ask('auth new'), '+OK|');
+    assert.match(newClient().ask('auth changed'), /^-WRONGPASS/);
+    assert.equal(newClient().ask('auth new'), '+OK|');
     client.ask('acl setuser default configpass');
-    assert.equal(fresh().ask('auth changed'), '+OK|');
-    assert.match(fresh().ask('auth new'), /^-WRONGPASS/);
+    assert.equal(newClient().ask('auth changed'), '+OK|');
+    assert.match(newClient().ask('auth new'), /^-WRONGPASS/);
   });
 
-  it('that is off keeps out who says no name', () => {
+  it('requires a login by name when it is off', () => {
     const { client, serverContext, dispatcher } = fakeServer(new FakeNode());
     client.ask('acl setuser root on >secret ~* &* +@all');
     client.ask('acl setuser default off');
-    const fresh = new FakeClient(dispatcher, serverContext);
-    assert.match(fresh.ask('get a'), /^-NOAUTH/);
-    assert.equal(fresh.ask('auth root secret'), '+OK|');
-    assert.equal(fresh.ask('get a'), '$-1|');
+    const newClient = new FakeClient(dispatcher, serverContext);
+    assert.match(newClient.ask('get a'), /^-NOAUTH/);
+    assert.equal(newClient.ask('auth root secret'), '+OK|');
+    assert.equal(newClient.ask('get a'), '$-1|');
   });
 });
 
 describe('a script of a restricted user', () => {
   it('learns from redis.acl_check_cmd what the user may do, and that logs nothing', () => {
-    const { admin, bob } = scene();
+    const { admin, bob } = setUp();
     admin.ask('acl setuser bob -del resetchannels &app.*');
     admin.ask('acl log reset');
     const permitted = ['get app:1', 'publish app.news x', 'set app:1', 'set', 'client id'];
@@ -227,7 +227,7 @@ describe('a script of a restricted user', () => {
   });
 
   it('names its connection in ACL LOG, with keys, without, and in a transaction', () => {
-    const { admin, bob } = scene();
+    const { admin, bob } = setUp();
     bob.ask('client setname till');
     const { id, address } = bob.session;
     const script = 'return redis.call("get", "other:1")';
@@ -248,6 +248,6 @@ describe('a script of a restricted user', () => {
 
 describe('ACL rules written for Redis', () => {
   it('may name its internal commands', () => {
-    assert.equal(scene().admin.ask('acl setuser bob -pfdebug -pfselftest'), '+OK|');
+    assert.equal(setUp().admin.ask('acl setuser bob -pfdebug -pfselftest'), '+OK|');
   });
 });

@@ -1,4 +1,4 @@
-/** The reply encoder: each kind of value, byte for byte, in both protocols. */
+/** The reply encoder: each type of value, byte for byte, in both protocols. */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -74,14 +74,14 @@ const vectors: [value: RespValue, resp2: string, resp3?: string][] = [
   [new VerbatimReply('é'), '$2\r\n\xc3\xa9\r\n', '=6\r\ntxt:\xc3\xa9\r\n'],
 ];
 
-test('vectors in RESP2 and RESP3', () => {
+test('each type of value has the expected bytes in RESP2 and RESP3', () => {
   for (const [value, resp2, resp3] of vectors) {
     assert.equal(encoded(value, 2), resp2);
     assert.equal(encoded(value, 3), resp3 ?? resp2);
   }
 });
 
-test('bulks of every length around the borders', () => {
+test('bulk strings are encoded correctly around each length boundary', () => {
   for (const length of [0, 1, 9, 10, 31, 32, 33, 99, 100, 999, 1000, 1023, 1024, 99_999, 100_000]) {
     const text = 'v'.repeat(length);
     assert.equal(encoded(bytesOf(text), 2), `$${length}\r\n${text}\r\n`);
@@ -98,13 +98,13 @@ test('replies are appended one after the other', () => {
   assert.equal(byteString(writer.take()), '*2\r\n$1\r\na\r\n$-1\r\n+OK\r\n');
 });
 
-test('a number that is no safe integer is a bug', () => {
+test('a number that is not a safe integer fails an assertion', () => {
   for (const value of [1.5, 2 ** 53, Number.NaN, Infinity]) {
     assert.throws(() => encoded(value, 2), AssertionError);
   }
 });
 
-test('a reply whose bytes are kept is the same each time, in either protocol, wherever it stands', () => {
+test('a reply with a cached encoding has the same bytes each time, in either protocol and when nested', () => {
   const long = Array.from({ length: 100 }, (_, i) => [i, `text ${i}`, null, new MapReply([['a', i]])]);
   const bytesOfReply = (value: RespValue, protocol: Protocol): string => {
     const writer = new ByteWriter(16);

@@ -7,10 +7,10 @@ import { seed } from '../../support/seed.ts';
 
 const count = 1_000_000;
 
-test(`${count} inputs, split anywhere: the same commands and errors (seed ${seed})`, () => {
+test(`${count} inputs give the same commands and errors wherever they are split (seed ${seed})`, () => {
   const result = fuzzRequests(count, seed >>> 0);
   assert.equal(result.inputs, count);
-  assert.ok(result.commands > count / 2, 'most inputs are to hold a command');
-  assert.equal(result.errors.size, 11, `every error is to be met: ${[...result.errors.keys()]}`);
-  for (const [error, times] of result.errors) assert.ok(times > 100, `${error} was met only ${times} times`);
+  assert.ok(result.commands > count / 2, 'most inputs contain a command');
+  assert.equal(result.errors.size, 11, `every error occurs: ${[...result.errors.keys()]}`);
+  for (const [error, times] of result.errors) assert.ok(times > 100, `${error} occurred only ${times} times`);
 });

@@ -1,4 +1,4 @@
-/** Numbers in bytes: the strict integers of Redis, and doubles. */
+/** Parsing and formatting numbers: the strict integers of Redis, and doubles. */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -13,8 +13,8 @@ import {
   writeDigits,
 } from '../../../src/resp/number.ts';
 
-test('integers: what Redis takes', () => {
-  const taken: [string, number | bigint][] = [
+test('the integers that Redis accepts are parsed', () => {
+  const accepted: [string, number | bigint][] = [
     ['0', 0],
     ['1', 1],
     ['-1', -1],
@@ -26,7 +26,7 @@ test('integers: what Redis takes', () => {
     ['9223372036854775807', 9223372036854775807n],
     ['-9223372036854775808', -9223372036854775808n],
   ];
-  for (const [text, value] of taken) {
+  for (const [text, value] of accepted) {
     assert.equal(parseInteger(bytesOf(text)), value, text);
     assert.equal(parseInteger64(bytesOf(text)), BigInt(value), text);
     assert.equal(parseSafeInteger(bytesOf(text)), typeof value === 'number' ? value : undefined, text);
@@ -34,7 +34,7 @@ test('integers: what Redis takes', () => {
   assert.equal(parseInteger(bytesOf('a12b'), 1, 3), 12);
 });
 
-test('integers: what Redis refuses', () => {
+test('the integers that Redis refuses are refused', () => {
   const refused = [
     ...['', '-', '+1', '01', '-01', '-0', '00', ' 1', '1 ', '1.0', '1e3', '0x10', 'abc', '--1', '1-'],
     ...['9223372036854775808', '-9223372036854775809', '99999999999999999999', '1234567890123456a'],
@@ -46,14 +46,14 @@ test('integers: what Redis refuses', () => {
   }
 });
 
-test('integers: 64 bits', () => {
+test('fitsInteger64 accepts exactly the signed 64-bit range', () => {
   assert.equal(fitsInteger64(2n ** 63n - 1n), true);
   assert.equal(fitsInteger64(2n ** 63n), false);
   assert.equal(fitsInteger64(-(2n ** 63n)), true);
   assert.equal(fitsInteger64(-(2n ** 63n) - 1n), false);
 });
 
-test('digits at each length', () => {
+test('writeDigits writes numbers of every length', () => {
   const values = [0, 7, 2 ** 31 - 1];
   for (let power = 10; power <= 1e9; power *= 10) values.push(power - 1, power, power + 1);
   for (const value of values) {
@@ -64,8 +64,8 @@ test('digits at each length', () => {
   }
 });
 
-test('doubles: read', () => {
-  const taken: [string, number][] = [
+test('doubles are parsed strictly', () => {
+  const accepted: [string, number][] = [
     ['1.5', 1.5],
     ['-.5', -0.5],
     ['+3', 3],
@@ -75,7 +75,7 @@ test('doubles: read', () => {
     ['inf', Infinity],
     ['-Infinity', -Infinity],
   ];
-  for (const [text, value] of taken) assert.equal(parseDouble(text), value, text);
+  for (const [text, value] of accepted) assert.equal(parseDouble(text), value, text);
   for (const text of [
     '',
     '.',
@@ -95,7 +95,7 @@ test('doubles: read', () => {
   }
 });
 
-test('doubles: written', () => {
+test('doubles are formatted in their shortest form', () => {
   const shortest: [number, string][] = [
     [1.5, '1.5'],
     [-0, '-0'],

@@ -1,6 +1,6 @@
 /**
- * The request parser against vectors: those of Redis's own unit/protocol.tcl, each limit, each error, and
- * what must not be copied or allocated.
+ * The request parser against test vectors: those of Redis's unit/protocol.tcl, each limit and each error. Also checks
+ * what it must not copy or allocate.
  */
 
 import assert from 'node:assert/strict';
@@ -16,14 +16,14 @@ import {
   RequestParser,
 } from '../../../src/resp/parser.ts';
 
-/** All commands in `text`, and the error that ends it, if any. */
+/** Returns all commands in `text`, and the error that ends it, if any. */
 function parse(text: string, limits?: RequestLimits): { commands: string[][]; error?: string } {
   const parser = new RequestParser(limits);
   parser.push(bytesOf(text));
   const commands: string[][] = [];
   try {
-    for (let words = parser.next(); words !== undefined; words = parser.next()) {
-      commands.push(words.map((word) => byteString(word)));
+    for (let args = parser.next(); args !== undefined; args = parser.next()) {
+      commands.push(args.map((word) => byteString(word)));
     }
   } catch (error) {
     assert.ok(error instanceof ProtocolError);
@@ -77,14 +77,14 @@ const vectors: [text: string, commands: string[][], error?: string][] = [
   ['*1\r\n$4\r\nPING\r\nx y\n*zz\r\n', [['PING'], ['x', 'y']], 'Protocol error: invalid multibulk length'],
 ];
 
-test('vectors: commands and errors as Redis gives them', () => {
+test('the test vectors give the commands and errors of Redis', () => {
   for (const [text, commands, error] of vectors) {
     const expected = error === undefined ? { commands } : { commands, error };
     assert.deepEqual(parse(text), expected, JSON.stringify(text));
   }
 });
 
-test('lines: 64 KiB are taken, a byte more is too big', () => {
+test('a line of 64 KiB is accepted, and one byte more is refused', () => {
   const longest = 64 * 1024;
   assert.deepEqual(parse(`${'a'.repeat(longest)}\n`).commands[0]?.[0]?.length, longest);
   assert.equal(parse('a'.repeat(longest)).error, undefined);
@@ -94,14 +94,17 @@ test('lines: 64 KiB are taken, a byte more is too big', () => {
   assert.equal(parse(`*1\r\n$\0${'A'.repeat(longest)}`).error, 'Protocol error: too big bulk count string');
 });
 
-test('limits: arguments, bulk and command, and their wording before authentication', () => {
-  const early = REQUEST_LIMITS_UNAUTHENTICATED;
-  assert.equal(parse('*11\r\n', early).error, 'Protocol error: unauthenticated multibulk length');
-  assert.equal(parse('*10\r\n', early).error, undefined);
-  assert.equal(parse('*1\r\n$16385\r\n', early).error, 'Protocol error: unauthenticated bulk length');
-  assert.equal(parse('*1\r\n$16384\r\n', early).error, undefined);
+test('the limits on arguments, bulks and commands apply, with their own errors before authentication', () => {
+  const unauthenticated = REQUEST_LIMITS_UNAUTHENTICATED;
+  assert.equal(parse('*11\r\n', unauthenticated).error, 'Protocol error: unauthenticated multibulk length');
+  assert.equal(parse('*10\r\n', unauthenticated).error, undefined);
   assert.equal(
-    parse('a b c d e f g h i j k\n', early).error,
+    parse('*1\r\n$16385\r\n', unauthenticated).error,
+    'Protocol error: unauthenticated bulk length',
+  );
+  assert.equal(parse('*1\r\n$16384\r\n', unauthenticated).error, undefined);
+  assert.equal(
+    parse('a b c d e f g h i j k\n', unauthenticated).error,
     'Protocol error: unauthenticated multibulk length',
   );
   const tight = { ...REQUEST_LIMITS_DEFAULT, bulkBytesMax: 8, argumentsMax: 2, commandBytesMax: 20 };
@@ -120,7 +123,7 @@ test('limits may be replaced between commands', () => {
   assert.equal(parser.next()?.length, 11);
 });
 
-test('after an error the parser is dead and holds nothing', () => {
+test('after an error the parser keeps failing, and buffers nothing', () => {
   const parser = new RequestParser();
   parser.push(bytesOf('*1\r\nx'));
   parser.push(bytesOf('more'));
@@ -131,19 +134,19 @@ test('after an error the parser is dead and holds nothing', () => {
   assert.equal(parser.bufferedBytes, 0);
 });
 
-test('arguments that lie in one chunk are views of it, also of a part of a larger buffer', () => {
+test('arguments within one chunk are views of it, even if the chunk is a view itself', () => {
   const parser = new RequestParser();
   const text = '*2\r\n$4\r\nECHO\r\n$5\r\nhello\r\n';
   const buffer = new Uint8Array(100);
   buffer.set(bytesOf(text), 7);
   parser.push(buffer.subarray(7, 7 + text.length));
-  const words = parser.next();
-  assert.equal(byteString(words![1]!), 'hello');
-  assert.equal(words![1]!.buffer, buffer.buffer);
-  assert.equal(words![1]!.byteOffset, 7 + text.indexOf('hello'));
+  const args = parser.next();
+  assert.equal(byteString(args![1]!), 'hello');
+  assert.equal(args![1]!.buffer, buffer.buffer);
+  assert.equal(args![1]!.byteOffset, 7 + text.indexOf('hello'));
 });
 
-test('a name seen again is the same array, and no part of a chunk', () => {
+test('a repeated command name is the same array, and does not retain its chunk', () => {
   const parser = new RequestParser();
   const chunk = bytesOf(
     '*2\r\n$3\r\nGET\r\n$1\r\na\r\n*1\r\n$3\r\nSET\r\n*1\r\n$3\r\nGET\r\n*1\r\n$3\r\nGES\r\n',
@@ -153,12 +156,12 @@ test('a name seen again is the same array, and no part of a chunk', () => {
   assert.equal(first?.[0], again?.[0]);
   assert.notEqual(first?.[0]?.buffer, chunk.buffer);
   assert.deepEqual(
-    [other, last].map((words) => byteString(words![0]!)),
+    [other, last].map((args) => byteString(args![0]!)),
     ['SET', 'GES'],
   );
 });
 
-test('bytes are counted until the command they belong to is handed out', () => {
+test('bytes count as buffered until their command is returned', () => {
   const parser = new RequestParser();
   const text = '*2\r\n$4\r\nECHO\r\n$5\r\nhello\r\n';
   for (let i = 0; i < text.length - 1; i++) {
@@ -172,7 +175,7 @@ test('bytes are counted until the command they belong to is handed out', () => {
   assert.equal(parser.bufferedBytes, 2);
 });
 
-test('a large bulk in small pieces: whole, not slow, and no memory before the bytes come', () => {
+test('a large bulk in small chunks is parsed in linear time, and allocates nothing before its bytes arrive', () => {
   const length = 8 * 1024 * 1024;
   const parser = new RequestParser({ ...REQUEST_LIMITS_DEFAULT, commandBytesMax: 2 ** 30 });
   parser.push(bytesOf(`*1\r\n$500000000\r\n`));
@@ -180,48 +183,48 @@ test('a large bulk in small pieces: whole, not slow, and no memory before the by
   assert.equal(parser.next(), undefined);
   assert.ok(process.memoryUsage().arrayBuffers - before < 1024 * 1024, 'allocated from a declared length');
 
-  for (const pieceBytes of [100, 1460, 65536]) {
+  for (const chunkBytes of [100, 1460, 65536]) {
     const fed = new RequestParser();
     fed.push(bytesOf(`*1\r\n$${length}\r\n`));
-    const began = performance.now();
-    for (let at = 0; at < length; at += pieceBytes) {
-      const piece = new Uint8Array(Math.min(pieceBytes, length - at)).fill((at / pieceBytes) & 0xff);
-      fed.push(piece);
+    const startedAt = performance.now();
+    for (let at = 0; at < length; at += chunkBytes) {
+      const chunk = new Uint8Array(Math.min(chunkBytes, length - at)).fill((at / chunkBytes) & 0xff);
+      fed.push(chunk);
       assert.equal(fed.next(), undefined);
     }
     fed.push(bytesOf('\r\n'));
     const bulk = fed.next()![0]!;
-    const tookMs = performance.now() - began;
+    const tookMs = performance.now() - startedAt;
     assert.equal(bulk.length, length);
     for (let at = 0; at < length; at++) {
-      if (bulk[at] !== (Math.floor(at / pieceBytes) & 0xff)) assert.fail(`byte ${at} is wrong`);
+      if (bulk[at] !== (Math.floor(at / chunkBytes) & 0xff)) assert.fail(`byte ${at} is wrong`);
     }
-    assert.ok(tookMs < 3000, `${pieceBytes} bytes a piece took ${tookMs} ms: copying is not linear`);
+    assert.ok(tookMs < 3000, `chunks of ${chunkBytes} bytes took ${tookMs} ms: copying is not linear`);
   }
 });
 
 setFlagsFromString('--expose-gc');
 const collectGarbage = runInNewContext('gc') as () => void;
 
-/** Memory in use once the garbage is gone. */
-function keptBytes(): number {
+/** Returns the memory in use after garbage collection. */
+function retainedBytes(): number {
   collectGarbage();
   const { heapUsed, arrayBuffers } = process.memoryUsage();
   return heapUsed + arrayBuffers;
 }
 
-test('many bytes one by one do not cost memory by the piece', () => {
+test('bytes that arrive one by one have no memory overhead per chunk', () => {
   const parser = new RequestParser();
   const length = 300_000;
   parser.push(bytesOf(`*1\r\n$${length}\r\n`));
   assert.equal(parser.next(), undefined);
-  const before = keptBytes();
+  const before = retainedBytes();
   for (let i = 0; i < length; i++) {
     parser.push(new Uint8Array([0x61]));
     parser.next();
   }
-  const kept = keptBytes() - before;
-  assert.ok(kept < 5 * length, `${kept} bytes are kept for ${length} bytes that came`);
+  const retained = retainedBytes() - before;
+  assert.ok(retained < 5 * length, `${retained} bytes are retained for ${length} bytes of input`);
   assert.equal(parser.bufferedBytes, length + 4 + `$${length}\r\n`.length);
   parser.push(bytesOf('\r\n'));
   assert.equal(parser.next()?.[0]?.length, length);

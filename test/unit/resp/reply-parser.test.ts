@@ -1,4 +1,4 @@
-/** The reply parser: each kind of reply, errors, limits. */
+/** The reply parser: each type of reply, errors and limits. */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -55,7 +55,7 @@ const vectors: [text: string, value: RespValue][] = [
   ['|1\r\n+ttl\r\n:10\r\n*1\r\n|0\r\n:7\r\n', [7]],
 ];
 
-test('vectors, whole and byte by byte', () => {
+test('each type of reply is parsed, whole and byte by byte', () => {
   for (const [text, value] of vectors) {
     assert.deepEqual(parse(text), [value], JSON.stringify(text));
     const parser = new ReplyParser();
@@ -68,7 +68,7 @@ test('vectors, whole and byte by byte', () => {
   }
 });
 
-test('broken replies are protocol errors', () => {
+test('malformed replies are protocol errors', () => {
   const broken = [
     ...['\r\n', 'hello\r\n', ':\r\n', ':1.5\r\n', ':+1\r\n', '#x\r\n', '_x\r\n', ',x\r\n', '(x\r\n', '+a\rb'],
     ...['$-2\r\n', '$x\r\n', '$1\r\nabc', '*-2\r\n', '*x\r\n', '%-1\r\n', '~-1\r\n', '*?\r\n', '$?\r\n'],
@@ -77,7 +77,7 @@ test('broken replies are protocol errors', () => {
   for (const text of broken) assert.throws(() => parse(text), ProtocolError, JSON.stringify(text));
 });
 
-test('limits: depth, values, bulk, line, reply', () => {
+test('the limits on depth, values, bulks, lines and replies apply', () => {
   const nested = (depth: number) => `${'*1\r\n'.repeat(depth)}:1\r\n`;
   assert.equal(parse(nested(32)).length, 1);
   assert.throws(() => parse(nested(33)), /too deep/);
@@ -96,7 +96,7 @@ test('limits: depth, values, bulk, line, reply', () => {
   assert.throws(() => parse('*2\r\n$8\r\n12345678\r\n$8\r\n', tight), /too big reply/);
 });
 
-test('after an error the parser is dead', () => {
+test('after an error the parser keeps failing', () => {
   const parser = new ReplyParser();
   parser.push(bytesOf('x\r\n+OK\r\n'));
   assert.throws(() => parser.next(), ProtocolError);

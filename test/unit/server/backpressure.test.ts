@@ -1,4 +1,4 @@
-/** The node-wide concurrency limit over real sockets: what it holds back, and what must not count against it. */
+/** The node-wide concurrency limit over real sockets: which commands it delays, and which must not count against it. */
 
 import assert from 'node:assert/strict';
 import { describe, it, type TestContext } from 'node:test';
@@ -45,8 +45,8 @@ describe('backpressure across connections', () => {
     },
     closes: (session) => session.link.close('at-once'),
   } satisfies Record<string, (session: Session) => void>;
-  for (const [what, depart] of Object.entries(departures)) {
-    it(`does not count the commands of a connection that ${what}`, async (test) => {
+  for (const [event, depart] of Object.entries(departures)) {
+    it(`does not count the commands of a connection that ${event}`, async (test) => {
       const { connect, executor } = await start(test);
       const [flood, other] = [await connect(), await connect()];
       flood.send(holds(CONCURRENCY_INITIAL));
@@ -73,7 +73,7 @@ describe('backpressure across connections', () => {
     await client.expect('$1\r\nx\r\n');
   });
 
-  it('reports since when clients have waited for most of the time', () => {
+  it('reports the time since which clients have mostly been waiting', () => {
     const statistics = new ServerStatistics();
     const since = [100, 900, 1900, 2000].map((saturatedMs, at) => {
       statistics.sampleSaturation(1000 * (at + 1), saturatedMs);

@@ -135,7 +135,7 @@ describe('the client scheduler', () => {
     assert.ok(world.inFlightMaxMs < 300, `in flight for ${world.inFlightMaxMs} ms`);
   });
 
-  it('does not take the distance to a peer for overload', () => {
+  it('does not mistake the latency to a peer for overload', () => {
     const world = new World(8000, 200);
     world.add(8, { isFlood: true });
     world.run(5000);
@@ -153,7 +153,7 @@ describe('the client scheduler', () => {
     assert.ok(world.run(5000) > 0.95 && world.inFlightMaxMs < 150);
   });
 
-  it('delays nobody while a tenth of the commands wait for a failed node', () => {
+  it('delays no client while a tenth of the commands wait for a failed node', () => {
     const world = new World(8000);
     const healthy = world.add(9);
     world.run(900, () => {

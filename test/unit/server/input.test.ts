@@ -1,4 +1,4 @@
-/** Reading into memory that is used again: the way that Node.js does not document, and the one that it does. */
+/** Reading into a reused buffer through the undocumented internals of Node.js, and the fallback to its documented events. */
 
 import assert from 'node:assert/strict';
 import { connect, createServer, type Socket } from 'node:net';
@@ -7,21 +7,23 @@ import { byteString } from '../../../src/base/bytes.ts';
 import { readFrom } from '../../../src/server/input.ts';
 import { until } from '../../support/wait.ts';
 
-interface Heard {
+interface Received {
   readonly texts: string[];
-  readonly memories: ArrayBufferLike[];
+  readonly buffers: ArrayBufferLike[];
   ended: boolean;
 }
 
-/** What two clients that are accepted by `attach` are heard to say. */
-async function hear(attach: (socket: Socket, take: (chunk: Uint8Array) => void) => void): Promise<Heard[]> {
-  const heard: Heard[] = [];
+/** Returns what the server receives from two clients whose sockets are read by `attach`. */
+async function receive(
+  attach: (socket: Socket, take: (chunk: Uint8Array) => void) => void,
+): Promise<Received[]> {
+  const received: Received[] = [];
   const server = createServer({ allowHalfOpen: true }, (socket) => {
-    const one: Heard = { texts: [], memories: [], ended: false };
-    heard.push(one);
+    const one: Received = { texts: [], buffers: [], ended: false };
+    received.push(one);
     attach(socket, (chunk) => {
       one.texts.push(byteString(chunk));
-      one.memories.push(chunk.buffer);
+      one.buffers.push(chunk.buffer);
     });
     socket.on('end', () => {
       one.ended = true;
@@ -33,34 +35,34 @@ async function hear(attach: (socket: Socket, take: (chunk: Uint8Array) => void) 
   for (const name of ['a', 'b']) {
     const client = connect(port, '127.0.0.1');
     client.write(`${name}1`);
-    await until(() => heard.some(({ texts }) => texts.includes(`${name}1`)), 'the first bytes came');
+    await until(() => received.some(({ texts }) => texts.includes(`${name}1`)), 'the first bytes arrive');
     client.end(`${name}2`);
-    await until(() => heard.at(-1)!.ended, 'the end came');
+    await until(() => received.at(-1)!.ended, 'the connection ends');
   }
   await new Promise((resolve) => server.close(resolve));
-  return heard;
+  return received;
 }
 
-it('all sockets read into one buffer, with this Node.js', async () => {
-  const heard = await hear(readFrom);
+it('all sockets read into one buffer with this Node.js', async () => {
+  const received = await receive(readFrom);
   assert.deepEqual(
-    heard.map(({ texts }) => texts),
+    received.map(({ texts }) => texts),
     [
       ['a1', 'a2'],
       ['b1', 'b2'],
     ],
   );
-  assert.equal(new Set(heard.flatMap(({ memories }) => memories)).size, 1);
+  assert.equal(new Set(received.flatMap(({ buffers }) => buffers)).size, 1);
 });
 
-it('a socket that is not as we know it is read by its events', async () => {
-  const heard = await hear((socket, take) => {
+it('a socket without the expected internals is read through its events', async () => {
+  const received = await receive((socket, take) => {
     const { _handle: handle } = socket as unknown as { _handle: object };
     Object.defineProperty(handle, 'useUserBuffer', { value: undefined });
     readFrom(socket, take);
   });
   assert.deepEqual(
-    heard.map(({ texts }) => texts),
+    received.map(({ texts }) => texts),
     [
       ['a1', 'a2'],
       ['b1', 'b2'],

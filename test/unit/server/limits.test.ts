@@ -30,7 +30,7 @@ function events(fixture: ServerFixture): string[] {
   return fixture.log.map((entry) => entry.event);
 }
 
-/** The server still works for somebody else. */
+/** Asserts that the server still serves another client. */
 async function checkAlive(fixture: ServerFixture): Promise<void> {
   const client = await fixture.connect();
   client.send(command('ECHO', 'alive'));
@@ -43,14 +43,14 @@ const broken: readonly (readonly [string, string, string])[] = [
   ['a bulk over 512 MiB', '*2\r\n$4\r\nECHO\r\n$536870913\r\n', 'invalid bulk length'],
   ['a command that announces too much', '*2\r\n$4\r\nECHO\r\n$536870912\r\n', 'too big command'],
   ['more than 1024^2 arguments', '*1048577\r\n', 'invalid multibulk length'],
-  ['a count that is no number', '*x\r\n', 'invalid multibulk length'],
+  ['a count that is not a number', '*x\r\n', 'invalid multibulk length'],
   ['a nested array', '*1\r\n*1\r\n$4\r\nPING\r\n', "expected '$', got '*'"],
   ['an inline line over 64 KiB', 'x'.repeat(64 * KiB + 1), 'too big inline request'],
   ['unbalanced quotes', 'ECHO "a\r\n', 'unbalanced quotes in request'],
 ];
 
-for (const [what, bytes, problem] of broken) {
-  test(`${what} is a protocol error, after the replies due; then the connection is closed`, () =>
+for (const [label, bytes, problem] of broken) {
+  test(`${label} gets a protocol error after the pending replies, and the connection is closed`, () =>
     withServer({}, async (fixture) => {
       const client = await fixture.connect();
       client.send(command('ECHO', 'first') + bytes);
@@ -63,7 +63,7 @@ for (const [what, bytes, problem] of broken) {
     }));
 }
 
-test('a protocol error waits for the replies of what came before it', () =>
+test('a protocol error waits for the replies to earlier commands', () =>
   withServer({}, async ({ connect, executor }) => {
     const client = await connect();
     client.send(`${command('HOLD', 'a')}*x\r\n${command('ECHO', 'never')}`);
@@ -73,7 +73,7 @@ test('a protocol error waits for the replies of what came before it', () =>
     await client.expectClosed();
   }));
 
-test('an announced length costs nothing until the bytes come', () =>
+test('a declared length allocates nothing until its bytes arrive', () =>
   withServer({}, async (fixture) => {
     const clients = await Promise.all(Array.from({ length: 20 }, () => fixture.connect()));
     for (const client of clients) client.send('*2\r\n$4\r\nECHO\r\n$60000000\r\nabc');
@@ -82,7 +82,7 @@ test('an announced length costs nothing until the bytes come', () =>
     assert.ok(fixture.server.bufferedBytes < 20 * 100, `${fixture.server.bufferedBytes} bytes are held`);
   }));
 
-test('before the password: 10 arguments and 16 KiB bulks pass, more is closed', () =>
+test('before authentication, a command with more than 10 arguments or a bulk over 16 KiB closes the connection', () =>
   withServer({ passwordRequired: true }, async (fixture) => {
     const ten = await fixture.connect();
     ten.send(command('ECHO', ...Array.from({ length: 9 }, () => 'x')));
@@ -98,7 +98,7 @@ test('before the password: 10 arguments and 16 KiB bulks pass, more is closed', 
     await eleven.expectClosed();
   }));
 
-test('with the password the limits are lifted, in the same pipeline', () =>
+test('authentication lifts the limits within the same pipeline', () =>
   withServer({ passwordRequired: true }, async (fixture) => {
     const client = await fixture.connect();
     const long = 'x'.repeat(100 * KiB);
@@ -106,7 +106,7 @@ test('with the password the limits are lifted, in the same pipeline', () =>
     await client.expect(`-NOAUTH Authentication required.\r\n+OK\r\n$${long.length}\r\n${long}\r\n`);
   }));
 
-test('before the password: a client that leaves replies unread is closed', () =>
+test('before authentication, a client that leaves replies unread is closed', () =>
   withServer({ passwordRequired: true }, async (fixture) => {
     const client = await fixture.connect();
     client.socket.pause();
@@ -114,7 +114,7 @@ test('before the password: a client that leaves replies unread is closed', () =>
     while (fixture.server.connectionCount > 0) {
       client.send(many);
       await delay(1);
-      assert.ok(fixture.server.bufferedBytes < MiB, 'nothing piles up');
+      assert.ok(fixture.server.bufferedBytes < MiB, 'no output accumulates');
     }
     assert.ok(events(fixture).includes('client-output-unauthenticated'));
   }));
@@ -132,7 +132,7 @@ for (const line of ['POST / HTTP/1.1\r\n', 'post /x HTTP/1.1\r\n', 'Host: localh
     }));
 }
 
-test('a client that completes no command in time is closed, even if it sends a byte now and then', () =>
+test('a client that completes no command in time is closed, even if it trickles bytes', () =>
   withServer({ limits: { idleTimeoutMs: 400 }, sweepIntervalMs: 10 }, async (fixture) => {
     const [silent, slow, busy] = await Promise.all([fixture.connect(), fixture.connect(), fixture.connect()]);
     const bytes = command('ECHO', 'x'.repeat(200));
@@ -142,11 +142,11 @@ test('a client that completes no command in time is closed, even if it sends a b
       await delay(10);
     }
     assert.ok(silent!.closed && slow!.closed);
-    assert.ok(!busy!.closed, 'the one that works is left alone');
+    assert.ok(!busy!.closed, 'the active client stays connected');
     assert.equal(events(fixture).filter((event) => event === 'client-idle-timeout').length, 2);
   }));
 
-test('a command under way is not idleness', () =>
+test('a client with a command in flight is not idle', () =>
   withServer({ limits: { idleTimeoutMs: 50 }, sweepIntervalMs: 10 }, async ({ connect, executor }) => {
     const client = await connect();
     client.send(command('HOLD', 'a'));
@@ -155,46 +155,46 @@ test('a command under way is not idleness', () =>
     await client.expect('+a\r\n');
   }));
 
-test('a client that does not show the password in time is closed', () =>
+test('a client that does not authenticate in time is closed', () =>
   withServer(
     { passwordRequired: true, limits: { handshakeTimeoutMs: 100 }, sweepIntervalMs: 10 },
     async (fixture) => {
-      const [stranger, friend] = await Promise.all([fixture.connect(), fixture.connect()]);
-      friend!.send(command('AUTH', 'secret'));
-      await friend!.expect('+OK\r\n');
-      for (let i = 0; i < 100 && !stranger!.closed; i++) {
-        stranger!.send(command('AUTH', 'guess'));
+      const [anonymous, authenticated] = await Promise.all([fixture.connect(), fixture.connect()]);
+      authenticated!.send(command('AUTH', 'secret'));
+      await authenticated!.expect('+OK\r\n');
+      for (let i = 0; i < 100 && !anonymous!.closed; i++) {
+        anonymous!.send(command('AUTH', 'guess'));
         await delay(10);
       }
-      assert.ok(stranger!.closed);
-      assert.ok(!friend!.closed);
+      assert.ok(anonymous!.closed);
+      assert.ok(!authenticated!.closed);
       assert.ok(events(fixture).includes('client-handshake-timeout'));
     },
   ));
 
-test('output over the hard limit closes at once', () =>
+test('output over the hard limit closes the connection at once', () =>
   withServer({ limits: { outputBytesHard: MiB } }, async (fixture) => {
     const client = await fixture.connect();
     client.socket.pause();
     client.send(command('BIG', `${32 * MiB}`));
-    await until(() => fixture.server.connectionCount === 0, 'the connection is cut');
+    await until(() => fixture.server.connectionCount === 0, 'the connection is closed');
     assert.ok(events(fixture).includes('client-output-over-hard-limit'));
-    await until(() => fixture.server.bufferedBytes === 0, 'its buffers are gone');
+    await until(() => fixture.server.bufferedBytes === 0, 'its buffers are freed');
   }));
 
-test('a reply of many gigabytes is not made: the connection is closed', () =>
+test('a reply of many gigabytes closes the connection before it is fully encoded', () =>
   withServer({ limits: { outputBytesHard: MiB } }, async (fixture) => {
     const client = await fixture.connect();
     client.send(command('HOLD', 'a'));
     await until(() => fixture.executor.held.length === 1, 'the command arrived');
     fixture.executor.held[0]!.complete(new Array(1_000_000).fill(new Uint8Array(MiB)));
     await client.expectClosed();
-    const cut = fixture.log.find(({ event }) => event === 'client-output-over-hard-limit');
-    assert.ok(Number(cut?.fields.outputBytes) < 8 * MiB);
+    const entry = fixture.log.find(({ event }) => event === 'client-output-over-hard-limit');
+    assert.ok(Number(entry?.fields.outputBytes) < 8 * MiB);
     await checkAlive(fixture);
   }));
 
-test('output over the soft limit closes when none of it is taken', () =>
+test('output over the soft limit closes the connection only if the client reads none of it', () =>
   withServer(
     { limits: { outputBytesSoft: 4 * MiB, outputSoftMs: 1500 }, sweepIntervalMs: 10 },
     async (fixture) => {
@@ -203,7 +203,7 @@ test('output over the soft limit closes when none of it is taken', () =>
       slow!.socket.pause();
       stuck!.send(command('BIG', `${12 * MiB}`));
       slow!.send(command('BIG', `${12 * MiB}`));
-      await until(() => fixture.server.bufferedBytes > 8 * MiB, 'output piles up');
+      await until(() => fixture.server.bufferedBytes > 8 * MiB, 'output accumulates');
       await delay(40);
       let length = 0;
       slow!.socket.removeAllListeners('data');
@@ -211,14 +211,17 @@ test('output over the soft limit closes when none of it is taken', () =>
         length += chunk.length;
       });
       slow!.socket.resume();
-      await until(() => length > 12 * MiB, 'the slow client has read it all');
-      await until(() => events(fixture).includes('client-output-over-soft-limit'), 'the stuck one is cut');
+      await until(() => length > 12 * MiB, 'the slow client has read everything');
+      await until(
+        () => events(fixture).includes('client-output-over-soft-limit'),
+        'the stuck client is closed',
+      );
       assert.ok(!slow!.closed);
       assert.equal(fixture.server.connectionCount, 1);
     },
   ));
 
-/** Reads and counts what came, instead of keeping it. */
+/** Reads and counts the received bytes without keeping them. */
 function countBytes(client: RawClient): () => number {
   let length = 0;
   client.socket.removeAllListeners('data');
@@ -233,22 +236,22 @@ function replyLength(bytes: number): number {
   return `$${bytes}\r\n\r\n`.length + bytes;
 }
 
-test('a client that takes its replies slowly is not read meanwhile, and gets them all in the end', () =>
+test('a client that reads slowly is not read from meanwhile, and eventually gets all replies', () =>
   withServer({ limits: { outputStallMs: 3_600_000 } }, async (fixture) => {
     const client = await fixture.connect();
     client.socket.pause();
     const count = 1000;
     client.send(command('BIG', `${100 * KiB}`).repeat(count));
-    let bufferedMost = 0;
+    let bufferedPeak = 0;
     for (let i = 0; i < 30; i++) {
       await delay(5);
-      bufferedMost = Math.max(bufferedMost, fixture.server.bufferedBytes);
+      bufferedPeak = Math.max(bufferedPeak, fixture.server.bufferedBytes);
     }
     assert.ok(fixture.executor.names.length < count, 'commands wait unexecuted');
-    assert.ok(bufferedMost < 3 * MiB, `${bufferedMost} bytes were buffered`);
-    assert.ok(bufferedMost > 0);
+    assert.ok(bufferedPeak < 3 * MiB, `${bufferedPeak} bytes were buffered`);
+    assert.ok(bufferedPeak > 0);
     const length = countBytes(client);
-    await until(() => length() === count * replyLength(100 * KiB), 'all replies came');
+    await until(() => length() === count * replyLength(100 * KiB), 'all replies arrived');
     assert.equal(fixture.executor.names.length, count);
   }));
 
@@ -264,43 +267,43 @@ test('a client that writes a whole pipeline before it reads gets its replies', (
     });
     await until(() => written, 'the pipeline is written');
     const length = countBytes(client);
-    await until(() => length() === count * replyLength(8000), 'all replies came');
+    await until(() => length() === count * replyLength(8000), 'all replies arrived');
     assert.ok(!client.closed);
   }));
 
-test('a client that goes on sending and never reads is closed, with a line in the log', () =>
+test('a client that keeps sending and never reads is closed, with a log entry', () =>
   withServer(
     { limits: { outputStallMs: 5, outputBytesHard: 8 * MiB, outputSoftMs: 50 }, sweepIntervalMs: 10 },
     async (fixture) => {
       const client = await fixture.connect();
       client.socket.pause();
       client.send(command('BIG', `${100 * KiB}`).repeat(50_000));
-      await until(() => fixture.server.connectionCount === 0, 'it is cut');
-      const cut = fixture.log.find(({ event }) => event === 'client-output-over-soft-limit');
-      assert.match(String(cut?.fields.meaning), /read nothing for 50 ms; read replies while sending/);
-      assert.ok(Number(cut?.fields.outputBytes) >= 4 * MiB, 'much was buffered for it');
-      assert.ok(Number(cut?.fields.outputBytes) < 8 * MiB);
+      await until(() => fixture.server.connectionCount === 0, 'the connection is closed');
+      const entry = fixture.log.find(({ event }) => event === 'client-output-over-soft-limit');
+      assert.match(String(entry?.fields.meaning), /read nothing for 50 ms; read replies while sending/);
+      assert.ok(Number(entry?.fields.outputBytes) >= 4 * MiB, 'much output was buffered');
+      assert.ok(Number(entry?.fields.outputBytes) < 8 * MiB);
     },
   ));
 
-test('where all clients together buffer much, none gets more than its share, nor waits for ever', () =>
+test('near the limit on all buffers, a client that does not read is held to its share and then closed', () =>
   withServer(
     { limits: { outputStallMs: 5, bufferedBytesMax: 4 * MiB, outputSoftMs: 100 }, sweepIntervalMs: 10 },
     async (fixture) => {
       const client = await fixture.connect();
       client.socket.pause();
       client.send(command('BIG', `${100 * KiB}`).repeat(1000));
-      let bufferedMost = 0;
+      let bufferedPeak = 0;
       while (fixture.server.connectionCount > 0) {
-        bufferedMost = Math.max(bufferedMost, fixture.server.bufferedBytes);
+        bufferedPeak = Math.max(bufferedPeak, fixture.server.bufferedBytes);
         await delay(1);
       }
-      assert.ok(bufferedMost < 3 * MiB, `${bufferedMost} bytes were buffered`);
+      assert.ok(bufferedPeak < 3 * MiB, `${bufferedPeak} bytes were buffered`);
       assert.deepEqual(events(fixture), ['client-output-over-soft-limit']);
     },
   ));
 
-test('commands with large replies are under way in smaller numbers', () =>
+test('fewer commands are in flight while their replies may be large', () =>
   withServer({ limits: { pendingBytesMax: 4 * MiB } }, async ({ connect, executor }) => {
     executor.replyBytesMax = MiB;
     const client = await connect();
@@ -314,25 +317,28 @@ test('commands with large replies are under way in smaller numbers', () =>
       }
     };
     hold(0, 10);
-    await until(() => executor.held.length === 4, 'as many as there is room for the largest replies');
+    await until(
+      () => executor.held.length === 4,
+      'as many commands are in flight as the largest replies allow',
+    );
     await delay(20);
     assert.equal(executor.held.length, 4);
     await release(0, 10);
     client.send(command('ECHO', 'x').repeat(500));
     hold(10, 10);
-    await until(() => executor.held.length === 10, 'the others were small');
+    await until(() => executor.held.length === 10, 'more are in flight after small replies');
     await release(10, 10);
     client.send(command('BIG', `${MiB}`));
-    await client.until(() => client.received.length > MiB, 'a large one');
+    await client.until(() => client.received.length > MiB, 'a large reply arrived');
     hold(20, 10);
-    await until(() => executor.held.length === 4, 'fewer again');
+    await until(() => executor.held.length === 4, 'fewer are in flight again');
     await delay(20);
     assert.equal(executor.held.length, 4);
     await release(20, 10);
     await client.until(() => client.received.endsWith('+29\r\n'), 'all replies');
   }));
 
-test('only so many commands of one connection are under way at a time', () =>
+test('the commands in flight on one connection are limited', () =>
   withServer({ limits: { pendingCommandsMax: 64 } }, async ({ connect, executor, server }) => {
     const client = await connect();
     const count = 1000;
@@ -344,19 +350,19 @@ test('only so many commands of one connection are under way at a time', () =>
     }
     client.send(sent);
     await until(() => executor.held.length === 64, 'commands arrived');
-    let heldMost = 0;
+    let heldPeak = 0;
     while (executor.names.length < count || executor.held.length > 0) {
-      heldMost = Math.max(heldMost, executor.held.length);
+      heldPeak = Math.max(heldPeak, executor.held.length);
       const last = executor.held.at(-1);
       if (last !== undefined) executor.release(last.words[1]!);
       else await delay(1);
     }
-    assert.equal(heldMost, 64);
+    assert.equal(heldPeak, 64);
     await client.expect(replies);
-    await until(() => server.bufferedBytes === 0, 'nothing is left');
+    await until(() => server.bufferedBytes === 0, 'no bytes are buffered');
   }));
 
-test('one client too many is told so and closed; when one leaves, the next may come', () =>
+test('a client beyond the limit gets an error and is closed, and the next is accepted after one leaves', () =>
   withServer({ limits: { clientsMax: 2 } }, async (fixture) => {
     const [first] = await Promise.all([fixture.connect(), fixture.connect()]);
     await until(() => fixture.server.connectionCount === 2, 'both are accepted');
@@ -366,22 +372,22 @@ test('one client too many is told so and closed; when one leaves, the next may c
     assert.equal(fixture.server.statistics.connectionsRejected, 1);
     assert.ok(fixture.server.statistics.connectionRejectedAt > 0);
     first!.socket.destroy();
-    await until(() => fixture.server.connectionCount === 1, 'one has left');
+    await until(() => fixture.server.connectionCount === 1, 'one client has left');
     await checkAlive(fixture);
   }));
 
-test('a connection that was told goodbye and does not hang up is closed', () =>
+test('a connection that stays open after QUIT is closed after the linger time', () =>
   withServer({ limits: { lingerMs: 50 }, sweepIntervalMs: 10 }, async (fixture) => {
     const client = await RawClient.connect(fixture.port);
     client.socket.removeAllListeners('end');
     client.socket.allowHalfOpen = true;
     client.send(command('QUIT'));
     await client.expect('+OK\r\n');
-    await until(() => fixture.server.connectionCount === 0, 'it is gone');
+    await until(() => fixture.server.connectionCount === 0, 'the connection is closed');
     client.socket.destroy();
   }));
 
-test('who was told goodbye has no session any more, and gets its replies however late it hangs up', () =>
+test('after QUIT a client has no session, and gets its replies however late it disconnects', () =>
   withServer({ limits: { lingerMs: 600_000 } }, async ({ port, server, executor }) => {
     const client = await RawClient.connect(port);
     client.socket.allowHalfOpen = true;
@@ -395,12 +401,12 @@ test('who was told goodbye has no session any more, and gets its replies however
     assert.deepEqual([...server.sessions()], []);
     session.link.push(new Uint8Array(1));
     await delay(20);
-    assert.equal(server.connectionCount, 1, 'it is left to hang up');
+    assert.equal(server.connectionCount, 1, 'the server waits for the client to disconnect');
     client.socket.end();
-    await until(() => server.connectionCount === 0, 'it is gone');
+    await until(() => server.connectionCount === 0, 'the connection is closed');
   }));
 
-test('the figures count bytes, commands, connections and latency', () =>
+test('the statistics count bytes, commands, connections and latency', () =>
   withServer({}, async ({ connect, server, executor }) => {
     const client = await connect();
     const sent = command('ECHO', 'a') + command('HOLD', 'b');

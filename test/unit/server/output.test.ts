@@ -6,54 +6,54 @@ import { Prng } from '../../../src/base/prng.ts';
 import { Output } from '../../../src/server/output.ts';
 import { until } from '../../support/wait.ts';
 
-async function withPair(run: (near: Socket, far: Socket) => Promise<void>): Promise<void> {
+async function withPair(run: (serverSide: Socket, clientSide: Socket) => Promise<void>): Promise<void> {
   const server = createServer();
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
   const address = server.address();
   assert.ok(typeof address === 'object' && address !== null);
   const accepted = new Promise<Socket>((resolve) => server.once('connection', resolve));
-  const far = connect(address.port, '127.0.0.1');
-  const near = await accepted;
+  const clientSide = connect(address.port, '127.0.0.1');
+  const serverSide = await accepted;
   try {
-    await run(near, far);
+    await run(serverSide, clientSide);
   } finally {
-    near.destroy();
-    far.destroy();
+    serverSide.destroy();
+    clientSide.destroy();
     server.close();
   }
 }
 
 test('bytes arrive in order and unchanged, whatever the sizes and however slow the reader', () =>
-  withPair(async (near, far) => {
+  withPair(async (serverSide, clientSide) => {
     const random = new Prng(99);
-    const output = new Output(near);
-    near.on('drain', () => output.pump());
+    const output = new Output(serverSide);
+    serverSide.on('drain', () => output.pump());
     const writer = new ByteWriter(1024);
     let sent = 0;
     let received = 0;
     let wrong = 0;
-    far.on('data', (chunk) => {
+    clientSide.on('data', (chunk) => {
       for (const byte of chunk) if (byte !== (received++ * 7) % 251) wrong++;
     });
-    far.pause();
+    clientSide.pause();
     const sizes = [1, 100, 5000, 70_000, 300_000, 1_000_000];
-    let queuedMost = 0;
+    let queuedPeak = 0;
     for (let i = 0; i < 300; i++) {
       const size = 1 + (random.u32() % sizes[random.u32() % (i < 200 ? sizes.length : 3)]!);
       writer.reserve(size);
       for (let j = 0; j < size; j++) writer.bytes[writer.length++] = (sent++ * 7) % 251;
       output.send(writer);
-      assert.equal(writer.length, 0, 'the writer is free');
-      queuedMost = Math.max(queuedMost, output.queuedBytes);
+      assert.equal(writer.length, 0, 'the writer is empty again');
+      queuedPeak = Math.max(queuedPeak, output.queuedBytes);
       if (i % 50 === 49) {
-        far.resume();
+        clientSide.resume();
         await new Promise((resolve) => setTimeout(resolve, 2));
-        far.pause();
+        clientSide.pause();
       }
     }
-    assert.ok(queuedMost > 5_000_000, 'the reader was slow');
-    far.resume();
-    await until(() => received === sent, 'all bytes came');
+    assert.ok(queuedPeak > 5_000_000, 'the reader was slow');
+    clientSide.resume();
+    await until(() => received === sent, 'all bytes arrived');
     assert.equal(wrong, 0);
     output.refresh();
     assert.equal(output.queuedBytes, 0);
@@ -61,9 +61,9 @@ test('bytes arrive in order and unchanged, whatever the sizes and however slow t
   }));
 
 test('many small replies to a client that does not read cost their bytes, not a buffer each', () =>
-  withPair(async (near, far) => {
-    far.pause();
-    const output = new Output(near);
+  withPair(async (serverSide, clientSide) => {
+    clientSide.pause();
+    const output = new Output(serverSide);
     const writer = new ByteWriter(16 * 1024);
     writer.bytes.fill(0);
     while (output.queuedBytes === 0) {

@@ -13,7 +13,7 @@ async function withServer(run: (fixture: ServerFixture) => Promise<void>): Promi
   }
 }
 
-test('replies leave in the order of the commands, whatever order they are completed in', () =>
+test('replies are sent in command order, whatever order the commands complete in', () =>
   withServer(async ({ connect, executor }) => {
     const client = await connect();
     client.send(command('HOLD', 'a') + command('ECHO', 'b') + command('HOLD', 'c') + command('HOLD', 'd'));
@@ -26,7 +26,7 @@ test('replies leave in the order of the commands, whatever order they are comple
     await client.expect('+a\r\n$1\r\nb\r\n+c\r\n+d\r\n');
   }));
 
-test('random completion orders, over many commands and clients', () =>
+test('replies stay in order under random completion orders, for many commands and clients', () =>
   withServer(async ({ connect, executor }) => {
     const random = new Prng(20_261_120);
     const clients = await Promise.all([connect(), connect(), connect()]);
@@ -36,17 +36,17 @@ test('random completion orders, over many commands and clients', () =>
         let sent = '';
         let replies = '';
         for (let i = 0; i < 40; i++) {
-          const word = `${round}-${which}-${i}`;
+          const text = `${round}-${which}-${i}`;
           const late = random.u32() % 3 > 0;
-          sent += command(late ? 'HOLD' : 'ECHO', word);
-          replies += late ? `+${word}\r\n` : `$${word.length}\r\n${word}\r\n`;
+          sent += command(late ? 'HOLD' : 'ECHO', text);
+          replies += late ? `+${text}\r\n` : `$${text.length}\r\n${text}\r\n`;
         }
         sent += command('ECHO', `end${round}`);
         expected.push(`${replies}$${`end${round}`.length}\r\nend${round}\r\n`);
         client.send(sent);
       }
       const names = 41 * clients.length * (round + 1);
-      await until(() => executor.names.length === names, 'all commands were handed in');
+      await until(() => executor.names.length === names, 'all commands were dispatched');
       while (executor.held.length > 0) {
         executor.release(executor.held[random.u32() % executor.held.length]!.words[1]!);
         if (random.u32() % 8 === 0) await new Promise((resolve) => setImmediate(resolve));
@@ -55,15 +55,15 @@ test('random completion orders, over many commands and clients', () =>
     }
   }));
 
-test('a pipeline cut anywhere gives the same replies', () =>
+test('a pipeline gives the same replies wherever it is split', () =>
   withServer(async ({ connect }) => {
     const bytes = `${command('ECHO', 'one') + command('echo', 'x'.repeat(50)) + command('ECHO', '')}ECHO in\r\n`;
     const replies = `$3\r\none\r\n$50\r\n${'x'.repeat(50)}\r\n$0\r\n\r\n$2\r\nin\r\n`;
     const client = await connect();
-    for (let cut = 1; cut < bytes.length; cut += 3) {
-      client.send(bytes.slice(0, cut));
+    for (let splitAt = 1; splitAt < bytes.length; splitAt += 3) {
+      client.send(bytes.slice(0, splitAt));
       await new Promise((resolve) => setImmediate(resolve));
-      client.send(bytes.slice(cut));
+      client.send(bytes.slice(splitAt));
       await client.expect(replies);
     }
     for (const byte of bytes) {
@@ -73,7 +73,7 @@ test('a pipeline cut anywhere gives the same replies', () =>
     await client.expect(replies);
   }));
 
-test('each reply is in the protocol spoken when its command completed', () =>
+test('each reply uses the protocol that was in effect when its command completed', () =>
   withServer(async ({ connect }) => {
     const client = await connect();
     client.send(
@@ -83,7 +83,7 @@ test('each reply is in the protocol spoken when its command completed', () =>
     await client.expect(`${two}+OK\r\n%1\r\n$1\r\na\r\n:1\r\n+OK\r\n${two}`);
   }));
 
-test('a command that wants no reply gets none, and does not hold up others', () =>
+test('a command without a reply does not delay the others', () =>
   withServer(async ({ connect, executor }) => {
     const client = await connect();
     client.send(command('SILENT') + command('HOLD', 'a') + command('SILENT') + command('ECHO', 'b'));
@@ -92,7 +92,7 @@ test('a command that wants no reply gets none, and does not hold up others', () 
     await client.expect('+a\r\n$1\r\nb\r\n');
   }));
 
-test('QUIT answers what came before it, then closes; what follows is not run', () =>
+test('QUIT closes the connection after the earlier replies, and later commands do not run', () =>
   withServer(async ({ connect, executor }) => {
     const client = await connect();
     client.send(command('HOLD', 'a') + command('QUIT') + command('ECHO', 'never'));
@@ -115,7 +115,7 @@ test('a client that closes its sending side still gets its replies', () =>
     await client.expectClosed();
   }));
 
-test('a session that is closed at once gets nothing more, and late completions do no harm', () =>
+test('a session that is closed at once gets no more output, and late completions are harmless', () =>
   withServer(async ({ server, connect, executor }) => {
     const client = await connect();
     client.send(command('HOLD', 'a') + command('DIE') + command('ECHO', 'never'));
@@ -129,7 +129,7 @@ test('a session that is closed at once gets nothing more, and late completions d
     await other.expect('$10\r\nstill here\r\n');
   }));
 
-test('a command that waits for the others (WAIT) holds back what follows it', () =>
+test('a blocking command such as WAIT delays the commands after it', () =>
   withServer(async ({ connect, executor }) => {
     const client = await connect();
     client.send(command('BLOCK', 'w') + command('ECHO', 'after'));
@@ -141,7 +141,7 @@ test('a command that waits for the others (WAIT) holds back what follows it', ()
     await client.expect('+w\r\n$5\r\nafter\r\n$5\r\nlater\r\n');
   }));
 
-test('a command answered twice is a bug that is caught', () =>
+test('completing a command twice fails an assertion', () =>
   withServer(async ({ connect, executor }) => {
     const client = await connect();
     client.send(command('HOLD', 'a') + command('HOLD', 'b'));
@@ -154,7 +154,7 @@ test('a command answered twice is a bug that is caught', () =>
     await client.expect('+a\r\n+b\r\n');
   }));
 
-test('close answers what is under way before it closes', async () => {
+test('close sends the replies of commands in flight first', async () => {
   const fixture = await startServer();
   const client = await fixture.connect();
   client.send(command('HOLD', 'a'));

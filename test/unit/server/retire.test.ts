@@ -29,7 +29,7 @@ test('a pipeline is completed, and the command after it is dropped without a rep
   await client.expect('+1\r\n+2\r\n');
   // The connection is retired by the arrival of this command, or by the next call.
   client.send('ECHO late\r\n');
-  await until(() => server.retireConnections('idle'), 'it is retired');
+  await until(() => server.retireConnections('idle'), 'the connection is retired');
   server.closeRetiredConnections();
   await client.expectClosed();
   assert.deepEqual([client.received, executor.names], ['', ['ECHO', 'HOLD', 'HOLD']]);

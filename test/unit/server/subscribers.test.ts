@@ -1,4 +1,4 @@
-/** Subscribers on real sockets: those that read get everything in order, those that do not are closed. */
+/** Subscribers on real sockets: those that read get everything in order, and those that do not are closed. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -61,76 +61,76 @@ const messageOf = (text: string): string =>
   `*3\r\n$7\r\nmessage\r\n$1\r\nc\r\n$${text.length}\r\n${text}\r\n`;
 
 describe('subscribers', () => {
-  it('get messages and replies in the order they came about', () =>
+  it('get messages and replies in the order in which they occurred', () =>
     withServer({}, async (fixture) => {
       const { connect } = fixture;
-      const [speaker, listener] = [await connect(), await subscribed(fixture)];
+      const [publisher, subscriber] = [await connect(), await subscribed(fixture)];
       const texts = Array.from({ length: 200 }, (_, at) => `message ${at}`);
-      speaker.send(texts.map((text) => command('PUBLISH', 'c', text)).join(''));
-      await speaker.expect(':1\r\n'.repeat(200));
-      await listener.expect(texts.map(messageOf).join(''));
-      listener.send(command('HELLO', '3') + command('PING'));
-      await listener.until(() => listener.received.endsWith('$0\r\n\r\n'), 'a pong');
-      speaker.send(command('HELLO', '3') + command('SUBSCRIBE', 'c') + command('PUBLISH', 'c', 'own'));
-      await speaker.until(() => speaker.received.includes('own\r\n'), 'its own message');
-      assert.ok(speaker.received.endsWith(':2\r\n>3\r\n$7\r\nmessage\r\n$1\r\nc\r\n$3\r\nown\r\n'));
+      publisher.send(texts.map((text) => command('PUBLISH', 'c', text)).join(''));
+      await publisher.expect(':1\r\n'.repeat(200));
+      await subscriber.expect(texts.map(messageOf).join(''));
+      subscriber.send(command('HELLO', '3') + command('PING'));
+      await subscriber.until(() => subscriber.received.endsWith('$0\r\n\r\n'), 'a pong');
+      publisher.send(command('HELLO', '3') + command('SUBSCRIBE', 'c') + command('PUBLISH', 'c', 'own'));
+      await publisher.until(() => publisher.received.includes('own\r\n'), 'its own message');
+      assert.ok(publisher.received.endsWith(':2\r\n>3\r\n$7\r\nmessage\r\n$1\r\nc\r\n$3\r\nown\r\n'));
     }));
 
-  it('that do not read are closed at the limit, with a line in the log, and nobody else waits', () =>
+  it('that do not read are closed at the limit with a log entry, and delay no other client', () =>
     withServer({ outputBytesHard: 4 * MiB }, async (fixture) => {
       const { server, events, connect } = fixture;
-      const [speaker, deaf, listener] = [
+      const [publisher, stalled, subscriber] = [
         await connect(),
         await subscribed(fixture),
         await subscribed(fixture),
       ];
-      deaf.socket.pause();
+      stalled.socket.pause();
       const text = 'x'.repeat(MiB / 4);
       for (let sent = 0; server.statistics.subscribersDropped === 0; sent++) {
-        assert.ok(sent < 200, 'it is closed in the end');
-        speaker.send(command('PUBLISH', 'c', text));
-        await speaker.until(() => speaker.received.endsWith('\r\n'), 'an answer');
-        speaker.received = '';
-        await listener.expect(messageOf(text));
+        assert.ok(sent < 200, 'the subscriber is eventually closed');
+        publisher.send(command('PUBLISH', 'c', text));
+        await publisher.until(() => publisher.received.endsWith('\r\n'), 'a reply');
+        publisher.received = '';
+        await subscriber.expect(messageOf(text));
       }
       assert.ok(events.includes('client-output-over-hard-limit'));
-      speaker.send(command('PUBLISH', 'c', 'y'));
-      await speaker.expect(':1\r\n');
-      await listener.expect(messageOf('y'));
+      publisher.send(command('PUBLISH', 'c', 'y'));
+      await publisher.expect(':1\r\n');
+      await subscriber.expect(messageOf('y'));
       assert.ok(server.bufferedBytes < MiB, `${server.bufferedBytes} bytes are held`);
     }));
 
-  it('are closed before what they do not read keeps others from being served', () =>
+  it('are closed before their unread output keeps other clients from being served', () =>
     withServer({ bufferedBytesMax: 16 * MiB }, async (fixture) => {
       const { server, events, connect } = fixture;
-      const speaker = await connect();
+      const publisher = await connect();
       for (let at = 0; at < 8; at++) (await subscribed(fixture)).socket.pause();
       const text = 'x'.repeat(MiB / 4);
       for (let sent = 0; server.statistics.subscribersDropped < 6; sent++) {
-        assert.ok(sent < 200, 'they are closed in the end');
-        speaker.send(command('PUBLISH', 'c', text) + command('GET', 'k'));
-        await speaker.until(() => speaker.received.endsWith('$-1\r\n'), 'GET is served');
-        speaker.received = '';
+        assert.ok(sent < 200, 'the subscribers are eventually closed');
+        publisher.send(command('PUBLISH', 'c', text) + command('GET', 'k'));
+        await publisher.until(() => publisher.received.endsWith('$-1\r\n'), 'GET is served');
+        publisher.received = '';
         assert.equal(server.overfull, false);
       }
       assert.ok(events.includes('subscriber-evicted-for-memory'));
     }));
 
-  it('may be silent for longer than others', () =>
+  it('are exempt from the idle timeout', () =>
     withServer({ idleTimeoutMs: 60 }, async (fixture) => {
-      const [idle, listener] = [await fixture.connect(), await subscribed(fixture)];
+      const [idle, subscriber] = [await fixture.connect(), await subscribed(fixture)];
       await idle.expectClosed();
-      assert.equal(listener.closed, false);
-      listener.send(command('UNSUBSCRIBE'));
-      await listener.expectClosed();
+      assert.equal(subscriber.closed, false);
+      subscriber.send(command('UNSUBSCRIBE'));
+      await subscriber.expectClosed();
     }));
 
-  it('end their subscriptions with their connection', () =>
+  it('lose their subscriptions when they disconnect', () =>
     withServer({}, async (fixture) => {
-      const [speaker, listener] = [await fixture.connect(), await subscribed(fixture)];
-      listener.socket.destroy();
-      await until(() => fixture.server.connectionCount === 1, 'it is gone');
-      speaker.send(command('PUBLISH', 'c', 'x'));
-      await speaker.expect(':0\r\n');
+      const [publisher, subscriber] = [await fixture.connect(), await subscribed(fixture)];
+      subscriber.socket.destroy();
+      await until(() => fixture.server.connectionCount === 1, 'the connection is closed');
+      publisher.send(command('PUBLISH', 'c', 'x'));
+      await publisher.expect(':0\r\n');
     }));
 });

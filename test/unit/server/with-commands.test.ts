@@ -1,4 +1,4 @@
-/** The RESP server with the real commands behind it, over a node that is a map in memory. */
+/** The RESP server with the real commands, on a fake node. */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -27,7 +27,7 @@ async function withServer(
   limits: Partial<ServerLimits> = {},
 ): Promise<void> {
   const node = new FakeNode();
-  const facts = new ProcessContext({
+  const context = new ProcessContext({
     version: '1.2.3',
     configFile: '',
     random: new Prng(7),
@@ -43,13 +43,13 @@ async function withServer(
       host: '127.0.0.1',
       port: 0,
       limits: { ...SERVER_LIMITS_DEFAULT, ...limits },
-      passwordRequired: facts.passwordDigest !== undefined,
+      passwordRequired: context.passwordDigest !== undefined,
     },
-    new Dispatcher(node, facts, SCRIPTS),
+    new Dispatcher(node, context, SCRIPTS),
     LOG_SILENT,
     { wake: () => setImmediate(() => server.flush()) },
   );
-  facts.attach(server);
+  context.attach(server);
   const port = await server.listen();
   const clients: RawClient[] = [];
   try {
@@ -65,27 +65,27 @@ async function withServer(
   } finally {
     for (const client of clients) client.socket.destroy();
     await server.close();
-    facts.close();
+    context.close();
   }
 }
 
-test('over the ceiling of buffered bytes commands on data are refused, with a retryable error', () =>
+test('above the limit on buffered bytes, data commands are refused with a retryable error', () =>
   withServer(
     undefined,
     async ({ connect, server }) => {
-      const hog = await connect();
-      hog.send(`*2\r\n$4\r\nECHO\r\n$${10 * MiB}\r\n${'x'.repeat(MiB + 50 * 1024)}`);
-      await until(() => server.overfull, 'the ceiling is reached');
+      const greedy = await connect();
+      greedy.send(`*2\r\n$4\r\nECHO\r\n$${10 * MiB}\r\n${'x'.repeat(MiB + 50 * 1024)}`);
+      await until(() => server.overfull, 'the limit is reached');
       const client = await connect();
       client.send(command('GET', 'a') + command('CLIENT', 'REPLY', 'SKIP') + command('GET', 'a'));
       client.send(command('PING'));
-      await client.until(() => client.received.endsWith('+PONG\r\n'), 'the answers');
+      await client.until(() => client.received.endsWith('+PONG\r\n'), 'the replies');
       assert.match(client.received, /^-TRYAGAIN [^\r]*try again later\r\n\+PONG\r\n$/);
       assert.equal(server.statistics.commandsRefused, 2);
       assert.ok(server.statistics.commandRefusedAt > 0);
       client.received = '';
-      hog.send('x'.repeat(MiB));
-      await hog.expectClosed();
+      greedy.send('x'.repeat(MiB));
+      await greedy.expectClosed();
       await until(() => !server.overfull, 'there is room again');
       client.send(command('GET', 'a'));
       await client.expect('$-1\r\n');
@@ -93,7 +93,7 @@ test('over the ceiling of buffered bytes commands on data are refused, with a re
     { bufferedBytesMax: MiB },
   ));
 
-test('CLIENT REPLY: OFF silences until ON, SKIP one command', () =>
+test('CLIENT REPLY OFF suppresses replies until ON, and SKIP those of one command', () =>
   withServer(undefined, async ({ connect }) => {
     const client = await connect();
     client.send(
@@ -115,7 +115,7 @@ test('CLIENT REPLY: OFF silences until ON, SKIP one command', () =>
     assert.equal(client.received, '');
   }));
 
-test('CLIENT REPLY with a node that answers late', () =>
+test('CLIENT REPLY suppresses the right replies if commands complete out of order', () =>
   withServer(undefined, async ({ connect, node }) => {
     const client = await connect();
     node.holdsReplies = true;
@@ -139,14 +139,14 @@ test('CLIENT REPLY with a node that answers late', () =>
     await client.expect('$-1\r\n$-1\r\n+OK\r\n$1\r\ne\r\n');
   }));
 
-test('HELLO behind a late reply changes the protocol of what follows it, not of what is before', () =>
+test('HELLO behind a pending command changes the protocol only of later replies', () =>
   withServer(undefined, async ({ connect, node }) => {
     const client = await connect();
     node.holdsReplies = true;
     client.send(command('GET', 'a') + command('HELLO', '3') + command('GET', 'a'));
-    await until(() => node.held.length === 1, 'the first GET is under way');
+    await until(() => node.held.length === 1, 'the first GET is in flight');
     node.release();
-    await until(() => node.held.length === 1, 'the second GET is under way');
+    await until(() => node.held.length === 1, 'the second GET is in flight');
     node.release();
     await client.until(() => client.received.endsWith('_\r\n'), 'a RESP3 null');
     assert.match(client.received, /^\$-1\r\n%7\r\n\$6\r\nserver\r\n/);
@@ -164,7 +164,7 @@ test('a pipeline reads its own writes', () =>
     await client.expect('+OK\r\n$1\r\n1\r\n:2\r\n$1\r\n2\r\n');
   }));
 
-test('AUTH lets a client in, HELLO AUTH too, RESET out again', () =>
+test('AUTH and HELLO AUTH authenticate a client, and RESET logs it out', () =>
   withServer('secret', async ({ connect }) => {
     const client = await connect();
     client.send(command('GET', 'a') + command('AUTH', 'wrong'));
@@ -181,7 +181,7 @@ test('AUTH lets a client in, HELLO AUTH too, RESET out again', () =>
     assert.match(other.received, /^%7\r\n/);
   }));
 
-test('CLIENT LIST shows the connections, CLIENT KILL ends one', () =>
+test('CLIENT LIST shows the connections, and CLIENT KILL closes one', () =>
   withServer(undefined, async ({ connect, server }) => {
     const [one, two] = [await connect(), await connect()];
     two.send(command('CLIENT', 'SETNAME', 'victim') + command('CLIENT', 'ID'));
@@ -203,7 +203,7 @@ test('CLIENT LIST shows the connections, CLIENT KILL ends one', () =>
     assert.equal(one.received, '');
   }));
 
-test('WAIT holds back what follows it until its time is over', () =>
+test('WAIT delays later commands until it completes', () =>
   withServer(undefined, async ({ connect, node }) => {
     const client = await connect();
     const progress = { acknowledgements: 1, settled: false };
@@ -217,7 +217,7 @@ test('WAIT holds back what follows it until its time is over', () =>
     await client.expect(':2\r\n$5\r\nafter\r\n');
   }));
 
-test('a client that leaves while WAIT waits leaves nothing behind', () =>
+test('a client that disconnects during WAIT leaves no session behind', () =>
   withServer(undefined, async ({ connect, node, server }) => {
     const client = await connect();
     node.progress = () => ({ acknowledgements: 1, settled: false });
@@ -228,7 +228,7 @@ test('a client that leaves while WAIT waits leaves nothing behind', () =>
     assert.deepEqual([...server.sessions()], []);
   }));
 
-test('INFO tells of the server', () =>
+test("INFO reports the server's statistics", () =>
   withServer(undefined, async ({ connect }) => {
     const client = await connect();
     client.send(command('INFO'));
@@ -258,7 +258,7 @@ test('pushes to a queue follow the data written before them', () =>
     { pendingBytesMax: 64 * MiB },
   ));
 
-test('changes of one key that come together are carried out together, and in their order', () =>
+test('pipelined updates of one key are batched, in order', () =>
   withServer(
     undefined,
     async ({ connect, node }) => {

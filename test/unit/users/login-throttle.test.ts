@@ -37,24 +37,24 @@ class Logins {
     return Array.from({ length: count }, () => this.submit(host, `guess${this.#guesses++}`));
   }
 
-  pass(ms: number): void {
+  advance(ms: number): void {
     this.#now += ms;
     this.serverContext.tick();
   }
 }
 
 describe('LoginThrottle', () => {
-  it('checks a burst at once and then one guess an interval, in order, and recovers', () => {
+  it('checks a burst at once and then one guess per interval, in order, and recovers', () => {
     const logins = new Logins();
     logins.guess('10.0.0.1', LOGIN_BURST + 5);
     assert.equal(logins.submit('10.0.0.1', 'right'), 'waits');
     for (let intervals = 0; intervals < 6; intervals++) {
       assert.equal(logins.checked.length, LOGIN_BURST + intervals);
-      logins.pass(LOGIN_INTERVAL_MS);
+      logins.advance(LOGIN_INTERVAL_MS);
     }
     assert.equal(logins.checked.at(-1), 'right');
     assert.equal(logins.serverContext.checks.length, 0);
-    logins.pass(3_600_000);
+    logins.advance(3_600_000);
     assert.equal(logins.guess('10.0.0.1', 2 * LOGIN_BURST).indexOf('waits'), LOGIN_BURST);
   });
 
@@ -95,7 +95,7 @@ describe('LoginThrottle', () => {
     for (let i = 0; i < LOGIN_BUCKETS_MAX; i++) logins.guess(`10.1.${i >> 8}.${i & 255}`, 1);
     assert.equal(logins.throttle.size, LOGIN_BUCKETS_MAX);
     // The queues of dropped buckets are still served.
-    for (let i = 0; i < LOGIN_QUEUE_MAX; i++) logins.pass(LOGIN_INTERVAL_MS);
+    for (let i = 0; i < LOGIN_QUEUE_MAX; i++) logins.advance(LOGIN_INTERVAL_MS);
     assert.equal(logins.serverContext.checks.length, 0);
     assert.equal(logins.guess('10.2.0.0', LOGIN_BURST + 1).at(-1), 'waits');
   });
@@ -108,15 +108,15 @@ describe('AUTH and HELLO after failed logins', () => {
     admin.ask('acl setuser default resetpass >right');
     const connect = (): FakeClient => new FakeClient(dispatcher, serverContext);
     for (let i = 0; i < LOGIN_BURST; i++) assert.match(connect().ask(`auth first${i}`), /^-WRONGPASS/);
-    const pass = (): void => {
+    const advance = (): void => {
       node.now += LOGIN_INTERVAL_MS;
       serverContext.tick();
     };
-    return { admin, connect, pass };
+    return { admin, connect, advance };
   }
 
   it('are paced in a pipeline, while an authenticated connection is served', () => {
-    const { admin, connect, pass } = server();
+    const { admin, connect, advance } = server();
     const client = connect();
     const lines = ['auth a', 'hello 2 auth default b', 'auth nobody c', 'auth right', 'ping'];
     const answers = lines.map((line) => client.send(line.split(' ')));
@@ -125,7 +125,7 @@ describe('AUTH and HELLO after failed logins', () => {
       assert.equal(done(), intervals);
       assert.equal(client.session.blocked, true, 'the socket is not read');
       assert.equal(admin.ask('ping'), '+PONG|');
-      pass();
+      advance();
     }
     const codes = answers.map(({ reply }) => showReply(reply).split(/[ |]/)[0]);
     assert.deepEqual(codes, ['-WRONGPASS', '-WRONGPASS', '-WRONGPASS', '+OK', '+PONG']);
@@ -133,17 +133,17 @@ describe('AUTH and HELLO after failed logins', () => {
   });
 
   it('are paced inside a transaction', () => {
-    const { admin, pass } = server();
+    const { admin, advance } = server();
     for (const line of ['multi', 'auth a', 'auth b']) admin.ask(line);
     const answer = admin.send(['exec']);
-    pass();
+    advance();
     assert.equal(answer.pending, true);
-    pass();
+    advance();
     assert.match(showReply(answer.reply), /^\*2\|-WRONGPASS.*\|-WRONGPASS/);
   });
 
   it('are refused unchecked when too many wait, and cost no time once their connection is closed', () => {
-    const { connect, pass } = server();
+    const { connect, advance } = server();
     const waiting = Array.from({ length: LOGIN_QUEUE_MAX - 1 }, connect);
     for (const [i, client] of waiting.entries()) assert.equal(client.ask(`auth guess${i}`), 'pending');
     const last = connect().send(['auth', 'right']);
@@ -151,7 +151,7 @@ describe('AUTH and HELLO after failed logins', () => {
     assert.match(refused.ask('auth right'), /^-TRYAGAIN too many failed logins/);
     assert.match(refused.ask('ping'), /^-NOAUTH/);
     for (const client of waiting) client.session.end();
-    pass();
+    advance();
     assert.equal(showReply(last.reply), '+OK|');
   });
 });

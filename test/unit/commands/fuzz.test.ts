@@ -43,8 +43,8 @@ const words = [
   ],
 ];
 
-describe('garbage', () => {
-  it('is always answered once, and never throws, whatever the node does', () => {
+describe('fuzzed input', () => {
+  it('with random arguments always gets a reply and never throws, even if the node fails', () => {
     const random = new Prng(7);
     for (let round = 0; round < 40; round++) {
       const node = new FakeNode(random.between(1, 5), 5000);
@@ -75,7 +75,7 @@ describe('garbage', () => {
     }
   });
 
-  it('that is nearly a command never throws, whatever its keys hold, alone or in a transaction', () => {
+  it('that is almost a valid command never throws, on keys of any type, alone or in a transaction', () => {
     const random = new Prng(seed);
     const faults: string[] = [];
     for (const command of fakeServer(new FakeNode()).dispatcher.context.table.all) {
@@ -86,7 +86,7 @@ describe('garbage', () => {
   });
 });
 
-/** What makes a key, by the group of commands that work on it. Names are those that `invocationsOf` says. */
+/** The commands that create a key of each type, by command group. The element names are those of `invocationsOf`. */
 const contents: Readonly<Record<string, Words>> = {
   missing: [],
   string: ['SET # 10'],
@@ -105,23 +105,26 @@ const contents: Readonly<Record<string, Words>> = {
 };
 const kinds = Object.keys(contents);
 
-/** A server whose keys are put back before each command. @returns what sends one, and throws if that goes wrong */
-function bench(): (words: Words, kind: string, isQueued: boolean) => void {
+/**
+ * Starts a server whose keys are reset before each command.
+ * @returns a function that sends a command, and throws if it gets no valid reply
+ */
+function makeSender(): (words: Words, kind: string, isQueued: boolean) => void {
   const node = new FakeNode(1);
   const { dispatcher, serverContext, client: first } = fakeServer(node);
-  const held = new Map<string, FakeNode['rows']>();
+  const savedRows = new Map<string, FakeNode['rows']>();
   for (const kind of kinds) {
     node.rows.clear();
     for (const key of ['{k}1', '{k}2'])
       for (const line of contents[kind]!) assert.doesNotMatch(first.ask(line.replace('#', key)), /^-/);
-    held.set(kind, new Map(node.rows));
+    savedRows.set(kind, new Map(node.rows));
   }
   const { now } = node;
-  // A refusal that is thrown when the node answers is caught only while the answer comes at once; that of a real node comes later.
+  // An exception in a reply callback is caught only if the node replies synchronously, and a real node replies later.
   node.holdsReplies = true;
   return (words, kind, isQueued) => {
     node.rows.clear();
-    for (const [key, row] of held.get(kind)!) node.rows.set(key, row);
+    for (const [key, row] of savedRows.get(kind)!) node.rows.set(key, row);
     node.now = now;
     node.log.length = 0;
     serverContext.open.length = 0;
@@ -137,31 +140,31 @@ function bench(): (words: Words, kind: string, isQueued: boolean) => void {
       serverContext.tick();
     }
     for (const { pending, reply } of answers) {
-      assert.equal(pending, false, 'no answer');
+      assert.equal(pending, false, 'the command has no reply');
       if (reply !== undefined) for (const protocol of [2, 3] as const) encoded(reply, protocol);
     }
   };
 }
 
-/** The first way to give a command that throws or is not answered, if there is one. */
+/** Describes the first invocation of the command that throws or gets no reply, if there is one. */
 function faultOf(command: Command, random: Prng): string | undefined {
-  const send = bench();
+  const send = makeSender();
   const { group, keys } = command.spec;
-  const own = group === 'bitmap' ? 'string' : group;
+  const ownKind = group === 'bitmap' ? 'string' : group;
   const all = keys === undefined ? ['missing'] : kinds;
   const tried = new Set<string>();
   for (const whole of invocationsOf(command, random)) {
-    const cuts = prefixesOf(whole);
-    for (const rest of [...cuts, ...mutationsOf(whole, optionsOf(command), random)]) {
+    const prefixes = prefixesOf(whole);
+    for (const rest of [...prefixes, ...mutationsOf(whole, optionsOf(command), random)]) {
       const words = [...command.fullName.split('|'), ...rest];
       const line = JSON.stringify(words);
       if (tried.has(line)) continue;
       tried.add(line);
-      // Slips are too many for every kind of key: they meet the command's own, and one by lot.
-      const met = cuts.includes(rest)
+      // Mutations are too many to try on every key type, so they get the command's own type and a random one.
+      const keyKinds = prefixes.includes(rest)
         ? all
-        : new Set([all.includes(own) ? own : random.pick(all), random.pick(all)]);
-      for (const kind of met) {
+        : new Set([all.includes(ownKind) ? ownKind : random.pick(all), random.pick(all)]);
+      for (const kind of keyKinds) {
         for (const isQueued of [false, true]) {
           try {
             send(words, kind, isQueued);
