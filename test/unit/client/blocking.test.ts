@@ -1,4 +1,4 @@
-/** Commands that wait, against scripted nodes: what is lost with a connection, refused, or comes in the last moment. */
+/** Blocking commands against scripted nodes: lost connections, refusals, and a reply that races with an abort. */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -25,39 +25,39 @@ async function withClient(
 
 const element = [bytesOf('jobs'), utf8Bytes('7')];
 
-test('take goes on after a lost connection and a refusal; move says that it may have been done', () =>
+test('take retries after a lost connection or a refusal, and move reports an unknown outcome', () =>
   withClient(async (client, nodes) => {
-    const troubles = [
+    const faults = [
       'close',
       new ErrorReply('TRYAGAIN', 'no quorum'),
       new ErrorReply('UNKNOWN', 'lost'),
       null,
     ] as const;
-    let asked = 0;
+    let attempts = 0;
     nodes.script = ([name]) => {
       if (name === 'CLIENT') return 5;
-      if (name === 'BLPOP') return asked < troubles.length ? troubles[asked++]! : element;
+      if (name === 'BLPOP') return attempts < faults.length ? faults[attempts++]! : element;
       return name === 'BLMOVE' ? 'close' : 'default';
     };
     assert.equal(await client.list('jobs').take(), 7);
-    assert.equal(asked, troubles.length);
+    assert.equal(attempts, faults.length);
     const error = await failure(client.list('{j}a').move(client.list('{j}b'), { waitMs: 1000 }));
     assert.deepEqual([error.code, error.outcome, error.retryable], ['connection-lost', 'unknown', false]);
     assert.equal(nodes.count('BLMOVE'), 1);
   }));
 
-test('what a node gives while a wait is being ended is given, not lost', () =>
+test('an element that arrives while a take is being aborted is returned, not lost', () =>
   withClient(async (client, nodes) => {
-    const end = new AbortController();
+    const controller = new AbortController();
     nodes.script = ([name]) => {
       if (name === 'BLPOP') return { afterMs: 200, reply: element };
       return name === 'CLIENT' ? 5 : 'default';
     };
-    const taken = client.list('jobs').take({ signal: end.signal, waitMs: Infinity });
-    await until(() => nodes.count('BLPOP') === 1, 'it waits');
-    end.abort();
+    const taken = client.list('jobs').take({ signal: controller.signal, waitMs: Infinity });
+    await until(() => nodes.count('BLPOP') === 1, 'the take is blocked');
+    controller.abort();
     assert.equal(await taken, 7);
-    const words = nodes.nodes.flatMap(({ received }) => received).map((each) => each.join(' '));
-    assert.ok(words.includes('CLIENT UNBLOCK 5'), 'the node was told');
+    const commands = nodes.nodes.flatMap(({ received }) => received).map((each) => each.join(' '));
+    assert.ok(commands.includes('CLIENT UNBLOCK 5'), 'the client sent CLIENT UNBLOCK');
     assert.equal(nodes.count('BLPOP'), 1);
   }));

@@ -1,4 +1,4 @@
-/** The client against scripted nodes: routing, what is sent again and what is not, limits, siblings. */
+/** The client against scripted nodes: routing, retries, limits and siblings. */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -23,8 +23,8 @@ async function withClient(
   let client: Client<unknown> | undefined;
   try {
     client = await connect({ nodes: nodes.addresses, ...options });
-    const made = client;
-    await until(() => made.metrics().connectionsMade >= count, 'all nodes are connected');
+    const connected = client;
+    await until(() => connected.metrics().connectionsMade >= count, 'all nodes are connected');
     await run(client, nodes);
   } finally {
     await client?.close({ graceMs: 0 });
@@ -32,19 +32,19 @@ async function withClient(
   }
 }
 
-test('each key goes to the node that the table names, and one turn is one write', async () => {
+test('each key goes to the node in the slot map, and the calls of one event-loop iteration share socket writes', async () => {
   await withClient(3, {}, async (client, nodes) => {
     const before = nodes.nodes.map(({ chunks }) => chunks);
     const keys = Array.from({ length: 60 }, (_, i) => `clé:${i}`);
     await Promise.all(keys.map((key, i) => client.put(key, i)));
     for (const { received, index, chunks } of nodes.nodes) {
       const sets = received.filter(([name]) => name === 'SET');
-      assert.ok(sets.length > 5, 'every node got some');
+      assert.ok(sets.length > 5, 'every node received some keys');
       assert.ok(chunks - before[index]! <= 3, 'few writes for many requests');
     }
     for (const key of keys) {
       const { index } = nodes.nodes.find(({ received }) =>
-        received.some(([name, word]) => name === 'SET' && Buffer.from(word!, 'latin1').toString() === key),
+        received.some(([name, arg]) => name === 'SET' && Buffer.from(arg!, 'latin1').toString() === key),
       )!;
       const { from, to } = nodes.slots[index]!;
       assert.ok(slotOfText(key) >= from && slotOfText(key) <= to);
@@ -55,16 +55,16 @@ test('each key goes to the node that the table names, and one turn is one write'
   });
 });
 
-test('a refusal is tried on another node; the budget and the attempts end that', async () => {
+test('a refused call is retried on another node, within the retry budget and the attempt limit', async () => {
   await withClient(2, { retryBudget: { reserve: 20, share: 0, attemptsMax: 3 } }, async (client, nodes) => {
     let refusals = 1;
-    nodes.script = (words) =>
-      words[0] === 'GET' && refusals-- > 0 ? new ErrorReply('TRYAGAIN', 'no quorum') : 'default';
+    nodes.script = (args) =>
+      args[0] === 'GET' && refusals-- > 0 ? new ErrorReply('TRYAGAIN', 'no quorum') : 'default';
     const retries: string[] = [];
     client.on('retry', ({ node, code }) => retries.push(`${code} ${node}`));
     assert.equal(await client.get('a'), undefined);
-    const asked = nodes.nodes.map(({ received }) => received.filter(([name]) => name === 'GET').length);
-    assert.deepEqual(asked, [1, 1]);
+    const getCounts = nodes.nodes.map(({ received }) => received.filter(([name]) => name === 'GET').length);
+    assert.deepEqual(getCounts, [1, 1]);
     assert.equal(retries.length, 1);
 
     refusals = Infinity;
@@ -73,16 +73,16 @@ test('a refusal is tried on another node; the budget and the attempts end that',
     assert.match(error.message, /3 attempts/);
 
     await Promise.allSettled(Array.from({ length: 30 }, () => client.get('a')));
-    assert.ok(client.metrics().retries <= 20, 'no more repetitions than the reserve');
+    assert.ok(client.metrics().retries <= 20, 'retries stay within the reserve');
     assert.ok(client.metrics().retriesRefused > 0);
   });
 });
 
-test('UNKNOWN is sent again only where that is allowed, and else says so', async () => {
+test('a write is retried after UNKNOWN only if that is allowed, and otherwise reports an unknown outcome', async () => {
   await withClient(2, {}, async (client, nodes) => {
     let unknowns = 1;
-    nodes.script = (words) =>
-      words[0] === 'SET' && unknowns-- > 0 ? new ErrorReply('UNKNOWN', 'half written') : 'default';
+    nodes.script = (args) =>
+      args[0] === 'SET' && unknowns-- > 0 ? new ErrorReply('UNKNOWN', 'half written') : 'default';
     await client.put('a', 1);
     assert.equal(nodes.count('SET'), 2);
 
@@ -91,10 +91,10 @@ test('UNKNOWN is sent again only where that is allowed, and else says so', async
     assert.deepEqual([error.code, error.outcome, error.retryable], ['UNKNOWN', 'unknown', false]);
     assert.equal(nodes.count('SET'), 3);
 
-    // A later refusal does not make what was unknown known.
+    // A later refusal does not turn an unknown outcome into a failure.
     let attempt = 0;
-    nodes.script = (words) => {
-      if (words[0] !== 'SET') return 'default';
+    nodes.script = (args) => {
+      if (args[0] !== 'SET') return 'default';
       attempt += 1;
       return attempt === 1 ? new ErrorReply('UNKNOWN', 'half') : new ErrorReply('ERR', 'pair too large');
     };
@@ -102,26 +102,26 @@ test('UNKNOWN is sent again only where that is allowed, and else says so', async
   });
 });
 
-test('a connection lost after sending: reads and repeatable writes go on elsewhere', async () => {
+test('reads and repeatable writes are retried after a lost connection, and other writes have an unknown outcome', async () => {
   await withClient(2, {}, async (client, nodes) => {
     let closes = 0;
-    nodes.script = (words) => {
-      const dies = closes > 0 && ['GET', 'SET'].includes(words[0]!);
-      if (dies) closes -= 1;
-      return dies ? 'close' : 'default';
+    nodes.script = (args) => {
+      const isClosed = closes > 0 && ['GET', 'SET'].includes(args[0]!);
+      if (isClosed) closes -= 1;
+      return isClosed ? 'close' : 'default';
     };
     closes = 1;
     await client.put('a', 1);
     closes = 1;
     assert.equal(await client.get('a'), 1);
-    await until(() => client.metrics().connectionsMade === 4, 'connected again');
+    await until(() => client.metrics().connectionsMade === 4, 'the client reconnects');
     closes = 1;
     const error = await failure(client.put('a', 2, { repeat: false }));
     assert.deepEqual([error.code, error.outcome], ['connection-lost', 'unknown']);
   });
 });
 
-test('a node that is gone is routed around, without a failure, and found again', async () => {
+test('calls avoid a stopped node without failing, and use it again when it returns', async () => {
   await withClient(3, {}, async (client, nodes) => {
     const lost: string[] = [];
     client.on('disconnected', ({ node }) => lost.push(node));
@@ -130,16 +130,16 @@ test('a node that is gone is routed around, without a failure, and found again',
     await Promise.all(Array.from({ length: 50 }, (_, i) => client.put(`k${i}`, i)));
     assert.deepEqual(lost, [`127.0.0.1:${port}`]);
     await nodes.nodes[1]!.listen(port);
-    await until(() => nodes.nodes[1]!.connections === 1, 'connected again');
+    await until(() => nodes.nodes[1]!.connections === 1, 'the client reconnects');
     const before = nodes.nodes[1]!.received.length;
     await until(async () => {
       await Promise.all(Array.from({ length: 50 }, (_, i) => client.get(`k${i}`)));
       return nodes.nodes[1]!.received.slice(before).some(([name]) => name === 'GET');
-    }, 'used again');
+    }, 'the node receives calls again');
   });
 });
 
-test('without any node calls wait until one is back, or their deadline', async () => {
+test('while no node is reachable, calls wait for one until their deadline', async () => {
   await withClient(1, {}, async (client, nodes) => {
     const [node] = nodes.nodes;
     await node!.close();
@@ -153,9 +153,9 @@ test('without any node calls wait until one is back, or their deadline', async (
   });
 });
 
-test('deadline and abort end a call at once, and the late reply harms no other', async () => {
+test('a deadline or an abort ends a call at once, and its late reply does not affect other calls', async () => {
   await withClient(1, {}, async (client, nodes) => {
-    nodes.script = (words) => (words[1] === 'slow' ? { afterMs: 150 } : 'default');
+    nodes.script = (args) => (args[1] === 'slow' ? { afterMs: 150 } : 'default');
     const startedAt = performance.now();
     const late = await failure(client.get('slow', { deadlineMs: 40 }));
     assert.deepEqual([late.code, late.outcome], ['deadline-exceeded', 'none']);
@@ -175,23 +175,23 @@ test('deadline and abort end a call at once, and the late reply harms no other',
   });
 });
 
-test('a node that freezes is noticed, under way and idle', async () => {
+test('the client pings idle connections, and replaces the connection to a frozen node', async () => {
   const options = { silenceMsMax: 150, pingIntervalMs: 100, retryBudget: { attemptsMax: 3 } };
   await withClient(2, options, async (client, nodes) => {
-    await until(() => nodes.count('PING') > 1, 'pings when idle');
+    await until(() => nodes.count('PING') > 1, 'the client pings idle connections');
     let frozen = true;
     nodes.script = (_, node) => (frozen && node.index === 0 ? 'silence' : 'default');
     const key = Array.from({ length: 100 }, (_, i) => `k${i}`).find((k) => slotOfText(k) < 8192)!;
     await client.put(key, 1);
     assert.equal(await client.get(key), 1);
     frozen = false;
-    await until(() => client.metrics().connectionsMade >= 3, 'dialled again');
+    await until(() => client.metrics().connectionsMade >= 3, 'the client reconnects');
   });
 });
 
-test('too many calls are refused early, and nothing is sent', async () => {
+test('calls beyond the limits are refused without being sent', async () => {
   await withClient(1, { callsMax: 8 }, async (client, nodes) => {
-    nodes.script = (words) => (words[0] === 'SET' ? { afterMs: 30 } : 'default');
+    nodes.script = (args) => (args[0] === 'SET' ? { afterMs: 30 } : 'default');
     const results = await Promise.allSettled(Array.from({ length: 12 }, (_, i) => client.put(`k${i}`, i)));
     const failed = results.filter((result) => result.status === 'rejected').map(({ reason }) => reason);
     assert.equal(failed.length, 4);
@@ -227,13 +227,13 @@ test('a failed write-back does not fail the read', async () => {
     nodes.siblingKeys.add('a');
     await client.put('a', [1]);
     await client.put('a', [2]);
-    nodes.script = (words) => (words[0] === 'DURE.SET' ? new ErrorReply('OOM', 'full') : 'default');
+    nodes.script = (args) => (args[0] === 'DURE.SET' ? new ErrorReply('OOM', 'full') : 'default');
     assert.deepEqual(await client.get('a', { merge: (all) => all.flat().sort() }), [1, 2]);
     assert.equal(client.metrics().mergesFailed, 1);
   });
 });
 
-test('consistency: on the connection, by space, by call', async () => {
+test('consistency can be set for the connection, a space or a call', async () => {
   await withClient(1, { consistency: 'PC/EC' }, async (client, nodes) => {
     assert.deepEqual(nodes.nodes[0]!.received[1], ['DURE.CONSISTENCY', 'PC/EC']);
     await client.space('s:', { consistency: { r: 1, w: 3, quorum: 'strict' } }).get('k');
@@ -247,19 +247,19 @@ test('consistency: on the connection, by space, by call', async () => {
   });
 });
 
-test('a batch has a result a line, and a scan meets every key of the prefix', async () => {
+test('a batch has a result for each operation, and a scan returns every key with the prefix', async () => {
   await withClient(2, {}, async (client, nodes) => {
-    nodes.script = (words) => (words[1] === 'bad' ? new ErrorReply('ERR', 'no') : 'default');
+    nodes.script = (args) => (args[1] === 'bad' ? new ErrorReply('ERR', 'no') : 'default');
     const results = await client.batch([{ put: 'a', value: 1 }, { get: 'bad' }, { delete: 'zz' }]);
     assert.deepEqual(
       results.map(({ ok }) => ok),
       [true, false, true],
     );
     assert.deepEqual(await client.batch([{ get: 'a' }]), [{ ok: true, value: 1 }]);
-    const odd = client.space('s[*]:');
-    for (let i = 0; i < 20; i++) await odd.put(String(i), i);
+    const globLike = client.space('s[*]:');
+    for (let i = 0; i < 20; i++) await globLike.put(String(i), i);
     const found: string[] = [];
-    for await (const key of odd.scan({ prefix: '1', count: 3 })) found.push(key);
+    for await (const key of globLike.scan({ prefix: '1', count: 3 })) found.push(key);
     assert.deepEqual(
       found.sort(),
       Array.from({ length: 20 }, (_, i) => String(i)).filter((key) => key.startsWith('1')),
@@ -267,19 +267,19 @@ test('a batch has a result a line, and a scan meets every key of the prefix', as
   });
 });
 
-test('the table is asked for again, and a change is told', async () => {
+test('the client refreshes the slot map, and emits a change', async () => {
   await withClient(2, { topologyRefreshMs: 50 }, async (client, nodes) => {
-    const told: (readonly string[])[] = [];
-    client.on('topology', ({ nodes: serving }) => told.push(serving));
+    const topologies: (readonly string[])[] = [];
+    client.on('topology', ({ nodes: serving }) => topologies.push(serving));
     nodes.slots = [{ from: 0, to: 16383, nodes: [1] }];
-    await until(() => told.length === 1, 'the change is told');
-    assert.deepEqual(told, [[nodes.nodes[1]!.address]]);
+    await until(() => topologies.length === 1, 'the change is emitted');
+    assert.deepEqual(topologies, [[nodes.nodes[1]!.address]]);
     await Promise.all(Array.from({ length: 30 }, (_, i) => client.put(`k${i}`, i)));
     assert.equal(nodes.nodes[0]!.received.filter(([name]) => name === 'SET').length, 0);
   });
 });
 
-test('connecting fails with the reason', async () => {
+test('connect fails with the reason', async () => {
   const unreachable = await failure(connect({ nodes: ['127.0.0.1:1'], deadlineMs: 80 }));
   assert.equal(unreachable.code, 'unreachable');
   assert.match(
@@ -290,7 +290,7 @@ test('connecting fails with the reason', async () => {
     assert.equal((await failure(connect(bad))).code, 'invalid');
   }
   const nodes = await ScriptedCluster.start(1);
-  nodes.script = (words) => (words.includes('AUTH') ? new ErrorReply('WRONGPASS', 'no') : 'default');
+  nodes.script = (args) => (args.includes('AUTH') ? new ErrorReply('WRONGPASS', 'no') : 'default');
   try {
     assert.equal((await failure(connect({ nodes: nodes.addresses, password: 'x' }))).code, 'WRONGPASS');
   } finally {
@@ -298,16 +298,19 @@ test('connecting fails with the reason', async () => {
   }
 });
 
-test('close lets calls end, and refuses new ones; bytes that are no RESP close the connection', async () => {
+test('close waits for calls in flight and refuses new ones, and an undecodable value is a codec error', async () => {
   await withClient(1, {}, async (client, nodes) => {
-    nodes.script = (words) => (words[0] === 'SET' ? { afterMs: 60 } : 'default');
+    nodes.script = (args) => (args[0] === 'SET' ? { afterMs: 60 } : 'default');
     const last = client.put('a', 1);
     await Promise.all([last, client.close()]);
     assert.equal((await failure(client.get('a'))).code, 'closed');
     await until(() => nodes.nodes[0]!.connections === 0, 'no connection is left');
   });
   await withClient(1, {}, async (client) => {
-    const codec = { encode: () => bytesOf('{'), decode: (): number => assert.fail('never') };
+    const codec = {
+      encode: () => bytesOf('{'),
+      decode: (): number => assert.fail('this codec never decodes'),
+    };
     await client.space('c:', { codec }).put('a', 1);
     assert.equal((await failure(client.get('c:a'))).code, 'codec');
   });

@@ -1,4 +1,4 @@
-/** Lists, hashes, sets, sorted sets and streams: through the client and through an embedded node alike. */
+/** Lists, hashes, sets, sorted sets and streams, through the client and through an embedded node. */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -8,9 +8,9 @@ import { withClientAndNode } from '../../support/client-and-node.ts';
 import { failure } from '../../support/failure.ts';
 import { delay } from '../../support/wait.ts';
 
-/** Runs a test through both doors, each with keys of its own. */
-function testBoth(what: string, run: (space: Space<unknown>) => Promise<void>): void {
-  test(what, () =>
+/** Runs a test through the client and through an embedded node, each with its own keys. */
+function testBoth(title: string, run: (space: Space<unknown>) => Promise<void>): void {
+  test(title, () =>
     withClientAndNode(async ({ client, node }) => {
       await run(client.space('client:'));
       await run(node.space('node:'));
@@ -24,7 +24,7 @@ interface Job {
 
 const job = (id: number): Job => ({ id });
 
-testBoth('a list is used as an array is', async (space) => {
+testBoth('a list has the operations of an array', async (space) => {
   const jobs = space.list<Job>('jobs');
   assert.deepEqual([await jobs.size(), await jobs.slice(), await jobs.pop()], [0, [], undefined]);
   assert.equal(await jobs.pushMany([]), 0);
@@ -56,7 +56,7 @@ testBoth('a list is used as an array is', async (space) => {
   assert.equal(await jobs.size(), 0);
 });
 
-testBoth('a value is waited for, and moved as a whole', async (space) => {
+testBoth('take and move wait for an element, and move is atomic', async (space) => {
   const [waiting, running] = [space.list<Job>('{q}waiting'), space.list<Job>('{q}running')];
   assert.equal(await waiting.take({ waitMs: 0 }), undefined);
   assert.equal(await waiting.move(running), undefined);
@@ -107,7 +107,7 @@ testBoth('a hash is read and written field by field', async (space) => {
   assert.deepEqual([await cart.expire(60_000), await space.get('cart')], [false, undefined]);
 });
 
-testBoth('sets and sorted sets hold values as the codec writes them', async (space) => {
+testBoth('sets and sorted sets store their members through the codec', async (space) => {
   const [tags, others] = [space.set<string>('tags'), space.set<string>('others')];
   assert.deepEqual(
     [await tags.add('a'), await tags.add('a'), await tags.addMany(['b', 'c'])],
@@ -150,42 +150,48 @@ testBoth('sets and sorted sets hold values as the codec writes them', async (spa
   assert.deepEqual(await next, { member: 'eve', score: 1 });
 });
 
-testBoth('a stream is followed by each, and shared by a group', async (space) => {
-  const orders = space.stream<{ readonly item: string; readonly count: number }>('orders');
-  const first = await orders.add({ item: 'tea', count: 1 });
-  await orders.add({ item: 'milk', count: 2 });
-  assert.deepEqual((await orders.entries({ limit: 1 }))[0], { id: first, fields: { item: 'tea', count: 1 } });
-  assert.deepEqual(
-    (await orders.entries({ order: 'newest' })).map(({ fields }) => fields.count),
-    [2, 1],
-  );
-  const followed: number[] = [];
-  setTimeout(() => void orders.add({ item: 'rice', count: 3 }), 20);
-  for await (const { fields } of orders.follow({ after: first })) {
-    if (followed.push(fields.count) === 2) break;
-  }
-  assert.deepEqual(followed, [2, 3]);
+testBoth(
+  'follow returns every new stream entry, and a group shares the entries among its consumers',
+  async (space) => {
+    const orders = space.stream<{ readonly item: string; readonly count: number }>('orders');
+    const first = await orders.add({ item: 'tea', count: 1 });
+    await orders.add({ item: 'milk', count: 2 });
+    assert.deepEqual((await orders.entries({ limit: 1 }))[0], {
+      id: first,
+      fields: { item: 'tea', count: 1 },
+    });
+    assert.deepEqual(
+      (await orders.entries({ order: 'newest' })).map(({ fields }) => fields.count),
+      [2, 1],
+    );
+    const followed: number[] = [];
+    setTimeout(() => void orders.add({ item: 'rice', count: 3 }), 20);
+    for await (const { fields } of orders.follow({ after: first })) {
+      if (followed.push(fields.count) === 2) break;
+    }
+    assert.deepEqual(followed, [2, 3]);
 
-  // What a consumer leaves in the middle is another's, after a while.
-  const group = orders.group('mail');
-  const mailed: number[] = [];
-  for await (const { fields } of group.consume('one', { claimAfterMs: 50 })) {
-    if (mailed.push(fields.count) === 2) break;
-  }
-  assert.deepEqual([mailed, await group.pending()], [[1, 2], 1]);
-  const end = new AbortController();
-  for await (const { fields } of group.consume('two', { claimAfterMs: 50, signal: end.signal })) {
-    if (mailed.push(fields.count) === 4) end.abort();
-  }
-  assert.deepEqual([mailed.slice(2).sort(), await group.pending()], [[2, 3], 0]);
+    // Another consumer claims an unacknowledged entry after `claimAfterMs`.
+    const group = orders.group('mail');
+    const mailed: number[] = [];
+    for await (const { fields } of group.consume('one', { claimAfterMs: 50 })) {
+      if (mailed.push(fields.count) === 2) break;
+    }
+    assert.deepEqual([mailed, await group.pending()], [[1, 2], 1]);
+    const end = new AbortController();
+    for await (const { fields } of group.consume('two', { claimAfterMs: 50, signal: end.signal })) {
+      if (mailed.push(fields.count) === 4) end.abort();
+    }
+    assert.deepEqual([mailed.slice(2).sort(), await group.pending()], [[2, 3], 0]);
 
-  await orders.add({ item: 'salt', count: 4 }, { maxLength: 2 });
-  assert.equal(await orders.size(), 2);
-  assert.equal(await orders.deleteMany([first, (await orders.entries())[0]!.id]), 1);
-  assert.equal((await failure(orders.add({} as never))).code, 'invalid');
-});
+    await orders.add({ item: 'salt', count: 4 }, { maxLength: 2 });
+    assert.equal(await orders.size(), 2);
+    assert.equal(await orders.deleteMany([first, (await orders.entries())[0]!.id]), 1);
+    assert.equal((await failure(orders.add({} as never))).code, 'invalid');
+  },
+);
 
-testBoth('whole numbers, bytes and names that are no text stay what they are', async (space) => {
+testBoth('bigints, binary values and unusual field names round-trip', async (space) => {
   const big = 2n ** 53n + 1n;
   const counts = space.hash<Record<string, bigint>>('counts', { codec: bigintCodec });
   assert.equal(await counts.increment('a', big), big);
@@ -195,17 +201,17 @@ testBoth('whole numbers, bytes and names that are no text stay what they are', a
   await list.push(-big);
   assert.deepEqual(await list.slice(), [-big]);
 
-  const odd = new Uint8Array([0xff, 0, 0x0d, 0x0a]);
+  const binary = new Uint8Array([0xff, 0, 0x0d, 0x0a]);
   const bytes = space.set('bytes', { codec: bytesCodec });
-  await bytes.addMany([odd, new Uint8Array(0)]);
-  assert.equal(await bytes.has(odd), true);
+  await bytes.addMany([binary, new Uint8Array(0)]);
+  assert.equal(await bytes.has(binary), true);
   assert.deepEqual((await bytes.values()).map(({ length }) => length).sort(), [0, 4]);
   const texts = space.hash<Record<string, string>>('texts', { codec: textCodec });
   await texts.set({ 'é\u0000 ': '두레', __proto: '', '': 'no name' });
   assert.deepEqual(await texts.getAll(), { 'é\u0000 ': '두레', __proto: '', '': 'no name' });
 });
 
-testBoth('ten thousand elements come and go at once', async (space) => {
+testBoth('ten thousand elements are pushed and read in one call', async (space) => {
   const jobs = Array.from({ length: 10_000 }, (_, id) => job(id));
   const list = space.list<Job>('many');
   assert.equal(await list.pushMany(jobs), jobs.length);
@@ -213,35 +219,38 @@ testBoth('ten thousand elements come and go at once', async (space) => {
   assert.deepEqual(await space.get('many'), jobs);
 });
 
-testBoth('a key that holds something else is named, and left as it is', async (space) => {
-  await space.put('value', [1, 2]);
-  const wrong = await failure(space.list('value').push(3));
-  assert.deepEqual([wrong.code, wrong.outcome, wrong.retryable], ['WRONGTYPE', 'fail', false]);
-  assert.match(wrong.message, /:value` is not a list: it holds a plain value/);
-  assert.equal((await failure(space.hash('value').getAll())).outcome, 'none');
-  assert.equal((await failure(space.sortedSet('value').take())).code, 'WRONGTYPE');
-  assert.deepEqual(await space.get('value'), [1, 2]);
-  await space.list('a').push(1);
-  assert.equal(await space.list('a').move(space.list('b')), 1);
-  assert.equal((await failure(space.list('a').push(() => {}))).code, 'codec');
-  await assert.rejects(
-    async () => (space.set as (key: string, value: unknown) => void)('a', 'b'),
-    /with `put`/,
-  );
+testBoth(
+  'a wrong type, a codec failure or an invalid option fails with an explanatory error',
+  async (space) => {
+    await space.put('value', [1, 2]);
+    const wrong = await failure(space.list('value').push(3));
+    assert.deepEqual([wrong.code, wrong.outcome, wrong.retryable], ['WRONGTYPE', 'fail', false]);
+    assert.match(wrong.message, /:value` is not a list: it holds a plain value/);
+    assert.equal((await failure(space.hash('value').getAll())).outcome, 'none');
+    assert.equal((await failure(space.sortedSet('value').take())).code, 'WRONGTYPE');
+    assert.deepEqual(await space.get('value'), [1, 2]);
+    await space.list('a').push(1);
+    assert.equal(await space.list('a').move(space.list('b')), 1);
+    assert.equal((await failure(space.list('a').push(() => {}))).code, 'codec');
+    await assert.rejects(
+      async () => (space.set as (key: string, value: unknown) => void)('a', 'b'),
+      /with `put`/,
+    );
 
-  // A value that nobody holds any more is in the error at least.
-  await space.list('a', { codec: textCodec }).push('plain');
-  await space.sortedSet('z', { codec: textCodec }).set('plain', 1);
-  for (const take of [space.list('a').take(), space.sortedSet('z').pop()]) {
-    const lost = await failure(take);
-    assert.deepEqual([lost.code, lost.outcome], ['codec', 'unknown']);
-    assert.match(lost.message, /it was already removed, and its content is "plain"/);
-  }
-  await assert.rejects(async () => space.list('a', { ttlMs: 5 } as never), { code: 'invalid' });
-  assert.equal((await failure(space.list('a').size({ deadlineMs: 0 }))).code, 'deadline-exceeded');
-});
+    // An element that was popped but cannot be decoded is included in the error.
+    await space.list('a', { codec: textCodec }).push('plain');
+    await space.sortedSet('z', { codec: textCodec }).set('plain', 1);
+    for (const take of [space.list('a').take(), space.sortedSet('z').pop()]) {
+      const lost = await failure(take);
+      assert.deepEqual([lost.code, lost.outcome], ['codec', 'unknown']);
+      assert.match(lost.message, /it was already removed, and its content is "plain"/);
+    }
+    await assert.rejects(async () => space.list('a', { ttlMs: 5 } as never), { code: 'invalid' });
+    assert.equal((await failure(space.list('a').size({ deadlineMs: 0 }))).code, 'deadline-exceeded');
+  },
+);
 
-test('a get gives a collection as HTTP shows it, through either door', async () => {
+test('get returns a collection in the form of the HTTP API, through the client and an embedded node', async () => {
   await withClientAndNode(async ({ client, node }) => {
     await client.hash('hash').set({ name: 'Ada', age: 36 });
     await client.hash('plain', { codec: textCodec }).set({ name: 'Ada', big: '9007199254740993' });
@@ -252,7 +261,7 @@ test('a get gives a collection as HTTP shows it, through either door', async () 
       { member: 'a', score: 2 },
     ]);
     const id = await client.stream('stream').add({ item: 'tea' });
-    for (const [door, space] of Object.entries({ client, node })) {
+    for (const [api, space] of Object.entries({ client, node })) {
       const expected = {
         hash: { name: 'Ada', age: 36 },
         plain: { name: 'Ada', big: 9007199254740992 },
@@ -265,22 +274,22 @@ test('a get gives a collection as HTTP shows it, through either door', async () 
         stream: [{ id, fields: { item: 'tea' } }],
       };
       for (const [key, value] of Object.entries(expected)) {
-        assert.deepEqual(await space.get(key), value, `${key} through ${door}`);
-        assert.deepEqual((await space.getVersions(key)).values, [value], `${key} through ${door}`);
+        assert.deepEqual(await space.get(key), value, `${key} through ${api}`);
+        assert.deepEqual((await space.getVersions(key)).values, [value], `${key} through ${api}`);
       }
       const texts = space.space('', { codec: textCodec });
-      assert.equal(await texts.get('plain'), '{"big":9007199254740993,"name":"Ada"}', door);
+      assert.equal(await texts.get('plain'), '{"big":9007199254740993,"name":"Ada"}', api);
     }
   });
 });
 
-test('waits of an embedded node end with it, and hold in any database', async () => {
+test('blocking calls of an embedded node work in another database, and end when the node closes', async () => {
   const node = await createNode({ nodeId: 'solo', memory: true, database: 3 });
   const jobs = node.list<Job>('jobs');
   const taken = jobs.take();
   await jobs.push(job(1));
   assert.deepEqual(await taken, job(1));
-  // In one database all keys lie in one slot.
+  // All keys of this database are in one slot.
   await jobs.push(job(2));
   assert.deepEqual(await jobs.move(node.list('done')), job(2));
   const last = failure(jobs.take({ waitMs: Infinity }));

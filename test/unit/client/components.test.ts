@@ -1,4 +1,4 @@
-/** Parts of the client that promise numbers: percentiles, the budget of repetitions, waits, the queue, the tables. */
+/** Components of the client: latency percentiles, the retry budget, cool-downs, backoff, the queue and the slot map. */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -29,29 +29,29 @@ test('a percentile is not too low, and at most an eighth and a microsecond too h
   );
 });
 
-test('repetitions are never more than the reserve and a share of the calls', () => {
-  const acts = fc.array(fc.boolean(), { maxLength: 500 });
+test('retries never exceed the reserve plus a share of the calls', () => {
+  const operations = fc.array(fc.boolean(), { maxLength: 500 });
   const settings = fc.record({ share: fc.constantFrom(0, 0.1, 0.5, 1), reserve: fc.nat({ max: 20 }) });
   fc.assert(
-    fc.property(settings, acts, ({ share, reserve }, isCall) => {
+    fc.property(settings, operations, ({ share, reserve }, isCall) => {
       const budget = new RetryBudget({ share, reserve });
       let calls = 0;
-      let repetitions = 0;
+      let retries = 0;
       for (const call of isCall) {
         if (call) {
           budget.deposit();
           calls += 1;
-        } else if (budget.withdraw()) repetitions += 1;
-        assert.ok(repetitions <= reserve + calls * share + 1e-9);
+        } else if (budget.withdraw()) retries += 1;
+        assert.ok(retries <= reserve + calls * share + 1e-9);
         assert.ok(budget.tokens <= reserve && budget.tokens >= 0);
       }
     }),
   );
 });
 
-test('a node that refuses cools down, longer each time, and is forgotten when it serves', () => {
+test('the cool-down of a refusing node doubles each time, and is reset after a period without refusals', () => {
   const cooldowns = new Cooldowns();
-  const restOf = (from: number): number => {
+  const remainingMsOf = (from: number): number => {
     let ms = 0;
     while (cooldowns.isCooling('a', from + ms)) ms += 10;
     return ms;
@@ -61,19 +61,19 @@ test('a node that refuses cools down, longer each time, and is forgotten when it
   const lengths: number[] = [];
   for (let i = 0; i < 8; i++) {
     cooldowns.recordRejection('a', time);
-    // Sent before: of the same bad moment.
+    // This call was sent before the cool-down began, so it does not extend it.
     cooldowns.recordRejection('a', time + 5);
-    const ms = restOf(time);
+    const ms = remainingMsOf(time);
     lengths.push(ms);
     time += ms + 10;
   }
   assert.deepEqual(lengths, [100, 200, 400, 800, 1600, 2000, 2000, 2000]);
   assert.ok(!cooldowns.isCooling('b', time));
   time += 4000;
-  assert.ok(!cooldowns.isCooling('a', time) && cooldowns.isEmpty, 'forgotten');
+  assert.ok(!cooldowns.isCooling('a', time) && cooldowns.isEmpty, 'the cool-down is reset');
   cooldowns.recordRejection('a', time);
-  assert.equal(restOf(time), 100, 'from the beginning');
-  // Nodes that are gone are not kept.
+  assert.equal(remainingMsOf(time), 100, 'the next cool-down starts at the minimum');
+  // The entries of nodes that are gone are removed.
   for (let i = 0; i < 100; i++) {
     time += 1000;
     cooldowns.recordRejection(`gone-${i}`, time);
@@ -84,10 +84,10 @@ test('a node that refuses cools down, longer each time, and is forgotten when it
   assert.ok(!cooldowns.isCooling('gone-99', time + 1000) && cooldowns.isEmpty);
 });
 
-test('waits double up to their limit', () => {
+test('the backoff doubles up to its limit', () => {
   for (let round = 0; round < 2000; round++) {
-    const most = fullJitterMs(round, 10, 500, () => 1);
-    assert.equal(most, Math.min(500, 10 * 2 ** Math.min(round, 10)));
+    const longest = fullJitterMs(round, 10, 500, () => 1);
+    assert.equal(longest, Math.min(500, 10 * 2 ** Math.min(round, 10)));
     assert.equal(
       fullJitterMs(round, 10, 500, () => 0),
       0,
@@ -95,7 +95,7 @@ test('waits double up to their limit', () => {
   }
 });
 
-test('the queue gives what came in, in order, however it grows', () => {
+test('the queue keeps FIFO order while it grows', () => {
   fc.assert(
     fc.property(fc.array(fc.integer({ min: -3, max: 40 }), { maxLength: 60 }), (steps) => {
       const queue = new Fifo<number>();
@@ -139,7 +139,7 @@ const values: fc.Arbitrary<RespValue> = fc.letrec<{ value: RespValue }>((tie) =>
   ),
 })).value;
 
-/** What is nearly right goes further. */
+/** Almost valid slot ranges reach deeper into the parser. */
 const ranges: fc.Arbitrary<RespValue> = fc.array(
   fc.tuple(
     fc.oneof({ weight: 9, arbitrary: fc.nat({ max: 16_383 }) }, values),
@@ -155,14 +155,14 @@ const ranges: fc.Arbitrary<RespValue> = fc.array(
   { maxLength: 3 },
 );
 
-test('whatever a node says of slots and policies is understood or refused', () => {
-  let understood = 0;
+test('any reply about slots or policies is parsed or fails with a protocol error', () => {
+  let parsed = 0;
   fc.assert(
     fc.property(fc.oneof(values, ranges), fc.string(), (reply, key) => {
       assert.equal(typeof readPolicies(reply).isStrict(key), 'boolean');
       try {
         const topology = readTopology(reply, 'h');
-        if (topology.nodes.length > 0) understood += 1;
+        if (topology.nodes.length > 0) parsed += 1;
         for (const address of topology.nodes) assert.ok(splitAddress(address) !== undefined, address);
       } catch (error) {
         assert.ok(error instanceof DureError && error.code === 'protocol', String(error));
@@ -170,10 +170,10 @@ test('whatever a node says of slots and policies is understood or refused', () =
     }),
     { numRuns: 1000 },
   );
-  assert.ok(understood > 20, `${understood} tables`);
+  assert.ok(parsed > 20, `${parsed} slot maps`);
 });
 
-test('addresses are taken apart and put together', () => {
+test('addresses round-trip through split and join, and invalid ones are rejected', () => {
   for (const address of ['127.0.0.1:6371', 'node-1.example:1', '[::1]:65535']) {
     const { host, port } = splitAddress(address)!;
     assert.equal(joinAddress(host, port), address);
@@ -183,12 +183,12 @@ test('addresses are taken apart and put together', () => {
   }
 });
 
-test('tables are equal when they say the same of every slot, however it is put', () => {
+test('slot maps are equal if every slot has the same nodes, however the ranges are split', () => {
   const table = (...parts: [from: number, to: number, ...nodes: string[]][]): Topology =>
     new Topology(parts.map(([from, to, ...nodes]) => ({ from, to, nodes })));
   const whole = table([0, 8191, 'a:1', 'b:1'], [8192, 16_383, 'b:1', 'a:1']);
-  const pieces = table([8192, 16_383, 'b:1', 'a:1'], [0, 100, 'a:1', 'b:1'], [101, 8191, 'a:1', 'b:1']);
-  assert.ok(whole.equals(pieces) && pieces.equals(whole));
+  const split = table([8192, 16_383, 'b:1', 'a:1'], [0, 100, 'a:1', 'b:1'], [101, 8191, 'a:1', 'b:1']);
+  assert.ok(whole.equals(split) && split.equals(whole));
   for (const other of [
     table([0, 8191, 'a:1', 'b:1'], [8192, 16_383, 'a:1', 'b:1']),
     table([0, 8190, 'a:1', 'b:1'], [8191, 16_383, 'b:1', 'a:1']),
@@ -198,5 +198,5 @@ test('tables are equal when they say the same of every slot, however it is put',
   ]) {
     assert.ok(!whole.equals(other) && !other.equals(whole));
   }
-  assert.ok(table().equals(table([5, 9])), 'nobody is nobody');
+  assert.ok(table().equals(table([5, 9])), 'a range without nodes equals no range');
 });

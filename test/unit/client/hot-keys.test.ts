@@ -31,7 +31,7 @@ test('only a key under PA/EL is read at every node', async () => {
     name === 'DURE.POLICY' ? [rule('', 'PA/EC'), rule('cache:', 'PA/EL')] : 'default';
   const client = await connect({ nodes: nodes.addresses });
   const readers = (key: string) =>
-    nodes.nodes.filter(({ received }) => received.some((words) => words.join(' ') === `GET ${key}`)).length;
+    nodes.nodes.filter(({ received }) => received.some((args) => args.join(' ') === `GET ${key}`)).length;
   const readOften = (key: string) => Promise.all(Array.from({ length: 300 }, () => client.get(key)));
   try {
     await until(

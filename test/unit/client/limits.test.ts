@@ -1,6 +1,6 @@
 /**
- * Limits of a call against scripted nodes: the abort signal at every moment, the deadline of operations that make
- * several calls, and which writes are sent twice.
+ * The limits of a call, against scripted nodes: the abort signal at every stage, the deadline of operations that make
+ * several calls, and which writes are retried.
  */
 
 import assert from 'node:assert/strict';
@@ -36,7 +36,7 @@ async function timed<T>(work: Promise<T>): Promise<[T, number]> {
 
 const listeners = (signal: AbortSignal): number => getEventListeners(signal, 'abort').length;
 
-test('abort before the call and in the turn of the call: nothing is sent', async () => {
+test('a call sends nothing if it is aborted beforehand or in the same event-loop iteration', async () => {
   await withClient({}, async (client, nodes) => {
     const signal = AbortSignal.abort(new Error('enough'));
     for (const call of [
@@ -53,7 +53,7 @@ test('abort before the call and in the turn of the call: nothing is sent', async
     }
     const [line] = await client.batch([{ put: 'a', value: 1 }], { signal });
     assert.ok(line?.ok === false && line.error.outcome === 'fail');
-    // In the outbox of the connection, which is written when the turn ends.
+    // The command is in the connection's outbox, which is written at the end of the iteration.
     const controller = new AbortController();
     const call = client.put('a', 2, { signal: controller.signal });
     controller.abort();
@@ -64,9 +64,9 @@ test('abort before the call and in the turn of the call: nothing is sent', async
   });
 });
 
-test('abort while the call waits: for an answer, between two attempts, for any node', async () => {
+test('an abort ends a call that waits for a reply, for its next attempt or for a node', async () => {
   await withClient({}, async (client, nodes) => {
-    nodes.script = (words) => (words[1] === 'slow' ? 'silence' : 'default');
+    nodes.script = (args) => (args[1] === 'slow' ? 'silence' : 'default');
     for (const [call, outcome] of [
       [(signal: AbortSignal) => client.put('slow', 1, { signal }), 'unknown'],
       [(signal: AbortSignal) => client.get('slow', { signal }), 'none'],
@@ -79,19 +79,19 @@ test('abort while the call waits: for an answer, between two attempts, for any n
   });
   await withClient({ random: () => 0.99 }, async (client, nodes) => {
     let refusals = 0;
-    nodes.script = (words) => {
-      if (words[0] !== 'SET') return 'default';
+    nodes.script = (args) => {
+      if (args[0] !== 'SET') return 'default';
       refusals += 1;
       return new ErrorReply('TRYAGAIN', 'no quorum');
     };
     const controller = new AbortController();
     const call = client.put('a', 1, { signal: controller.signal });
     client.on('retry', ({ attempt }) => {
-      // The wait before the third repetition is 40 ms here.
+      // The backoff before the third retry is 40 ms here.
       if (attempt === 4) setImmediate(() => controller.abort());
     });
     const error = await failure(call);
-    // It was refused each time: nothing is unknown.
+    // Every attempt was refused, so the outcome is known.
     assert.deepEqual([error.code, error.outcome], ['aborted', 'fail']);
     const before = refusals;
     await delay(100);
@@ -110,7 +110,7 @@ function abortedAfter(ms: number, controller: AbortController, call: Promise<unk
   return failure(call);
 }
 
-test('abort after the answer changes nothing, and a signal may be used by thousands of calls', async () => {
+test('thousands of calls can share a signal, and leave no listener on it', async () => {
   await withClient({}, async (client) => {
     const warnings: Error[] = [];
     const onWarning = (warning: Error): number => warnings.push(warning);
@@ -120,7 +120,7 @@ test('abort after the answer changes nothing, and a signal may be used by thousa
     const lines = Array.from({ length: 2000 }, (_, i) => ({ put: `k${i}`, value: i }));
     const results = await client.batch(lines, { signal });
     assert.ok(results.every(({ ok }) => ok));
-    assert.equal(listeners(signal), 0, 'no call holds on to the signal');
+    assert.equal(listeners(signal), 0, 'no listener remains on the signal');
     const value = client.get('k7', { signal });
     assert.equal(await value, 7);
     controller.abort();
@@ -131,9 +131,9 @@ test('abort after the answer changes nothing, and a signal may be used by thousa
   });
 });
 
-test('a batch is aborted as a whole: what was answered stands', async () => {
+test('an abort ends the pending operations of a batch, and keeps the completed ones', async () => {
   await withClient({}, async (client, nodes) => {
-    nodes.script = (words) => (words[1]?.startsWith('slow') ? 'silence' : 'default');
+    nodes.script = (args) => (args[1]?.startsWith('slow') ? 'silence' : 'default');
     const controller = new AbortController();
     setTimeout(() => controller.abort(), 40);
     const lines = [{ put: 'a', value: 1 }, { put: 'slow', value: 1 }, { get: 'slow' }];
@@ -145,32 +145,32 @@ test('a batch is aborted as a whole: what was answered stands', async () => {
   });
 });
 
-test('the deadline is that of the operation, however many calls it makes', async () => {
+test('one deadline covers all calls of an operation', async () => {
   await withClient({}, async (client, nodes) => {
     nodes.siblingKeys.add('s');
     await client.put('s', ['a']);
     await client.put('s', ['b']);
     const merge = (values: readonly unknown[]): unknown => values.flat();
-    nodes.script = (words) => {
-      if (words[0] === 'DURE.GET') return { afterMs: 150 };
-      return words[0] === 'DURE.SET' ? 'silence' : 'default';
+    nodes.script = (args) => {
+      if (args[0] === 'DURE.GET') return { afterMs: 150 };
+      return args[0] === 'DURE.SET' ? 'silence' : 'default';
     };
-    // A read that answers, and a write-back that never does.
+    // The read gets a reply, and the write-back never does.
     const [value, mergedMs] = await timed(client.get('s', { merge, deadlineMs: 250 }));
     assert.deepEqual(value, ['a', 'b']);
     assert.ok(mergedMs >= 230 && mergedMs < 380, `${mergedMs} ms`);
     assert.equal(client.metrics().mergesFailed, 1);
   });
   await withClient({}, async (client, nodes) => {
-    nodes.script = (words) => {
-      if (words[0] === 'DURE.GET') return { afterMs: 150 };
-      return words[0] === 'DURE.SET' ? 'silence' : 'default';
+    nodes.script = (args) => {
+      if (args[0] === 'DURE.GET') return { afterMs: 150 };
+      return args[0] === 'DURE.SET' ? 'silence' : 'default';
     };
-    // The read takes all the time there is: the write is not sent.
+    // The read uses up the deadline, so the write is not sent.
     const sent = nodes.count('DURE.SET');
     assert.equal((await failure(client.update('s', () => 1, { deadlineMs: 40 }))).outcome, 'none');
     assert.equal(nodes.count('DURE.SET'), sent);
-    // Replies come in order: that of the read that was given up first.
+    // Replies arrive in order, so wait for that of the abandoned read.
     await delay(200);
     const [error, updateMs] = await timed(failure(client.update('s', () => 1, { deadlineMs: 250 })));
     assert.deepEqual([error.code, error.outcome], ['deadline-exceeded', 'unknown']);
@@ -178,9 +178,9 @@ test('the deadline is that of the operation, however many calls it makes', async
   });
 });
 
-test('the deadline of a batch is that of the whole, also for lines that wait for their turn', async () => {
+test('one deadline covers a whole batch, including its queued operations', async () => {
   await withClient({}, async (client, nodes) => {
-    nodes.script = (words) => (words[0] === 'GET' ? 'silence' : 'default');
+    nodes.script = (args) => (args[0] === 'GET' ? 'silence' : 'default');
     const lines = [
       ...Array.from({ length: 1024 }, (_, i) => ({ get: `k${i}` })),
       ...Array.from({ length: 50 }, (_, i) => ({ put: `p${i}`, value: i })),
@@ -193,7 +193,7 @@ test('the deadline of a batch is that of the whole, also for lines that wait for
   });
 });
 
-test('a deadline that is none is refused, and one that has passed sends nothing', async () => {
+test('an invalid deadline is refused, and a call with an expired one sends nothing', async () => {
   await withClient({}, async (client, nodes) => {
     for (const deadlineMs of [Number.NaN, Infinity, 2 ** 31, '5' as unknown as number]) {
       assert.equal((await failure(client.get('a', { deadlineMs }))).code, 'invalid', String(deadlineMs));
@@ -206,7 +206,7 @@ test('a deadline that is none is refused, and one that has passed sends nothing'
   });
 });
 
-test('a write of unknown outcome is sent again unless its consistency is strict, or somebody said', async () => {
+test('a write with an unknown outcome is retried unless its consistency is strict, and options override this', async () => {
   const cases: [Partial<ConnectOptions<unknown>>, object, object, boolean][] = [
     [{}, {}, {}, true],
     [{}, {}, { consistency: 'PA/EC' }, true],
@@ -223,26 +223,30 @@ test('a write of unknown outcome is sent again unless its consistency is strict,
     [{ repeatWrites: false }, { repeatWrites: true }, {}, true],
     [{}, { repeatWrites: true }, { repeat: false }, false],
   ];
-  for (const [ofClient, ofSpace, ofCall, isRepeated] of cases) {
-    await withClient(ofClient, async (client, nodes) => {
+  for (const [clientOptions, spaceOptions, callOptions, isRepeated] of cases) {
+    await withClient(clientOptions, async (client, nodes) => {
       let unknowns = 1;
-      nodes.script = (words) =>
-        words.includes('SET') && unknowns-- > 0 ? new ErrorReply('UNKNOWN', 'half written') : 'default';
-      const put = client.space('s:', ofSpace).put('a', 1, ofCall);
+      nodes.script = (args) =>
+        args.includes('SET') && unknowns-- > 0 ? new ErrorReply('UNKNOWN', 'half written') : 'default';
+      const put = client.space('s:', spaceOptions).put('a', 1, callOptions);
       const outcome = await put.then(
         () => 'ok',
         (error: DureError) => error.outcome,
       );
-      assert.equal(outcome, isRepeated ? 'ok' : 'unknown', JSON.stringify([ofClient, ofSpace, ofCall]));
+      assert.equal(
+        outcome,
+        isRepeated ? 'ok' : 'unknown',
+        JSON.stringify([clientOptions, spaceOptions, callOptions]),
+      );
     });
   }
 });
 
-test('a node that refuses everything does not use up the budget, and is found again', async () => {
+test('a node that refuses every write does not exhaust the retry budget, and is used again when it recovers', async () => {
   await withClient({ retryBudget: { share: 0, reserve: 30 } }, async (client, nodes) => {
     let refuses = true;
-    nodes.script = (words, { index }) =>
-      refuses && index === 0 && words[0] === 'SET' ? new ErrorReply('TRYAGAIN', 'no quorum') : 'default';
+    nodes.script = (args, { index }) =>
+      refuses && index === 0 && args[0] === 'SET' ? new ErrorReply('TRYAGAIN', 'no quorum') : 'default';
     const keys = Array.from({ length: 20 }, (_, i) => `k${i}`);
     for (let round = 0; round < 30; round++) {
       await Promise.all(keys.map((key) => client.put(key, round)));
@@ -250,11 +254,11 @@ test('a node that refuses everything does not use up the budget, and is found ag
     }
     const { failures, retries } = client.metrics();
     assert.equal(failures, 0);
-    assert.ok(retries > 0 && retries <= 30, `${retries} repetitions`);
-    // Where all refuse, all are tried all the same.
-    nodes.script = (words) => (words[0] === 'SET' ? new ErrorReply('TRYAGAIN', 'no quorum') : 'default');
+    assert.ok(retries > 0 && retries <= 30, `${retries} retries`);
+    // If all nodes refuse, a call still makes all its attempts.
+    nodes.script = (args) => (args[0] === 'SET' ? new ErrorReply('TRYAGAIN', 'no quorum') : 'default');
     const once = await connect({ nodes: nodes.addresses, retryBudget: { attemptsMax: 3 } });
-    await until(() => once.metrics().connectionsMade === 2, 'connected');
+    await until(() => once.metrics().connectionsMade === 2, 'the second client is connected');
     assert.match((await failure(once.put('a', 1))).message, /3 attempts/);
     assert.match((await failure(once.put('a', 1))).message, /3 attempts/);
     await once.close();
@@ -264,11 +268,11 @@ test('a node that refuses everything does not use up the budget, and is found ag
     await until(async () => {
       await Promise.all(keys.map((key) => client.put(key, 0)));
       return nodes.nodes[0]!.received.slice(before).some(([name]) => name === 'SET');
-    }, 'used again');
+    }, 'the node receives writes again');
   });
 });
 
-test('the policies of the cluster say which keys are strict, and are asked for again', async () => {
+test("the cluster's policies decide which keys are strict, and are refreshed", async () => {
   const nodes = await ScriptedCluster.start(1);
   let policies: [string, string][] = [
     ['', 'PC/EC'],
@@ -276,9 +280,9 @@ test('the policies of the cluster say which keys are strict, and are asked for a
     ['loose:not:', 'R=3 W=1 STRICT SIBLINGS-READ=ERROR'],
     ['é:', 'R=2 W=2 SLOPPY'],
   ];
-  nodes.script = (words) => {
-    if (words[0] === 'SET') return new ErrorReply('UNKNOWN', 'half written');
-    if (words[0] !== 'DURE.POLICY') return 'default';
+  nodes.script = (args) => {
+    if (args[0] === 'SET') return new ErrorReply('UNKNOWN', 'half written');
+    if (args[0] !== 'DURE.POLICY') return 'default';
     return policies.map(
       ([prefix, policy]) =>
         new MapReply([
@@ -288,15 +292,15 @@ test('the policies of the cluster say which keys are strict, and are asked for a
         ]),
     );
   };
-  const near = { entriesMax: 100, bytesMax: 100_000, ttlMs: 60_000 };
-  const options = { retryBudget: { attemptsMax: 2 }, topologyRefreshMs: 20, nearCache: near };
+  const nearCacheOptions = { entriesMax: 100, bytesMax: 100_000, ttlMs: 60_000 };
+  const options = { retryBudget: { attemptsMax: 2 }, topologyRefreshMs: 20, nearCache: nearCacheOptions };
   const client = await connect({ nodes: nodes.addresses, ...options });
   const isRepeated = async (key: string): Promise<boolean> => {
     const before = nodes.count('SET');
     assert.equal((await failure(client.put(key, 1))).outcome, 'unknown');
     return nodes.count('SET') - before > 1;
   };
-  const isNoted = async (key: string): Promise<boolean> => {
+  const isCached = async (key: string): Promise<boolean> => {
     const before = client.metrics().nearHits;
     for (let i = 0; i < 2; i++) await client.get(key);
     return client.metrics().nearHits > before;
@@ -309,10 +313,10 @@ test('the policies of the cluster say which keys are strict, and are asked for a
       ['é:a', false],
     ] as const) {
       assert.equal(await isRepeated(key), !isStrict, key);
-      assert.equal(await isNoted(key), !isStrict, key);
+      assert.equal(await isCached(key), !isStrict, key);
     }
     policies = [['loose:', 'PC/EL']];
-    await until(async () => !(await isRepeated('loose:a')), 'the change is known');
+    await until(async () => !(await isRepeated('loose:a')), 'the client has the new policies');
     assert.ok(await isRepeated('any'));
   } finally {
     await client.close();
@@ -320,20 +324,20 @@ test('the policies of the cluster say which keys are strict, and are asked for a
   }
 });
 
-test('what a repeated write can do: an old value comes back, while the call is under way and no later', async () => {
+test('a retried write can overwrite a later one while its call is in flight, and an unretried one cannot', async () => {
   for (const repeat of [true, false]) {
     await withClient({}, async (client, nodes) => {
       const other = await connect<number>({ nodes: nodes.addresses });
       let isFirst = true;
-      nodes.script = (words) => {
-        if (words[0] !== 'SET' || words[2] !== '1' || !isFirst) return 'default';
-        // Applied, and the answer is lost.
+      nodes.script = (args) => {
+        if (args[0] !== 'SET' || args[2] !== '1' || !isFirst) return 'default';
+        // The write is applied, and its reply is lost.
         isFirst = false;
         nodes.set('a', bytesOf('1'), () => true);
         return 'silence';
       };
       const put = client.put('a', 1, { repeat });
-      await until(async () => (await other.get('a')) === 1, 'applied');
+      await until(async () => (await other.get('a')) === 1, 'the write is applied');
       await other.put('a', 2);
       for (const node of nodes.nodes) node.dropConnections();
       if (repeat) await put;

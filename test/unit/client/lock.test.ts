@@ -1,4 +1,4 @@
-/** Locks: one holder at a time, who is told when that ends; through the client, an embedded node, and a store that fails. */
+/** Locks: mutual exclusion, fencing tokens, renewal and loss, through the client, an embedded node and a faulty store. */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -14,12 +14,12 @@ import { FakeNode } from '../../support/fake-node.ts';
 import { SCRIPTS } from '../../support/scripts.ts';
 import { until } from '../../support/wait.ts';
 
-type What = 'pass' | 'lose the answer' | 'refuse' | 'keep silent';
+type Fault = 'pass' | 'lose-reply' | 'refuse' | 'hang';
 
-/** A store over a node in memory whose clock stands still, and which does to transactions what the test says. */
-class TroubledStore extends LocalStore {
+/** A store on an in-memory node with a manual clock, which injects `fault` into every transaction. */
+class FaultyStore extends LocalStore {
   readonly node: FakeNode;
-  what: What = 'pass';
+  fault: Fault = 'pass';
   calls = 0;
 
   constructor(node: FakeNode = new FakeNode(1)) {
@@ -36,12 +36,11 @@ class TroubledStore extends LocalStore {
     options: CallOptions | undefined,
   ): Promise<RawTransactionResult> {
     this.calls += 1;
-    const { what } = this;
-    if (what === 'refuse') throw new DureError('TRYAGAIN', 'fail', true, 'made for a test');
+    const { fault } = this;
+    if (fault === 'refuse') throw new DureError('TRYAGAIN', 'fail', true, 'made for a test');
     const transacted = await super.transact(prefix, steps, isRepeatable, options);
-    if (what === 'lose the answer')
-      throw new DureError('connection-lost', 'unknown', false, 'made for a test');
-    if (what === 'keep silent') {
+    if (fault === 'lose-reply') throw new DureError('connection-lost', 'unknown', false, 'made for a test');
+    if (fault === 'hang') {
       await until(() => options?.signal?.aborted === true, 'the call is aborted');
       throw new DureError('aborted', 'unknown', false, 'made for a test');
     }
@@ -49,7 +48,7 @@ class TroubledStore extends LocalStore {
   }
 }
 
-test('one holds a lock, the next one gets it with a greater number', () =>
+test('a lock has one holder at a time, and each holder gets a higher fencing token', () =>
   withClientAndNode(async ({ client, node }) => {
     const first = await client.lock('orders');
     assert.equal(first.fence, 1);
@@ -91,7 +90,7 @@ test('a short wait for a held lock ends as locked, although an attempt takes lon
   assert.equal((await failure(acquireLock(store as never, '', 'x', { waitMs: 30 }))).code, 'locked');
 });
 
-test('a wait can be ended, and options that cannot be are refused', () =>
+test('a wait for a lock can be aborted, and invalid names and options are refused', () =>
   withClientAndNode(async ({ client, node }) => {
     await using _held = await client.lock('x');
     const abort = new AbortController();
@@ -110,7 +109,7 @@ test('a wait can be ended, and options that cannot be are refused', () =>
   }));
 
 test('each request on a lock is linearizable, whatever the policy of its key', async () => {
-  const store = new TroubledStore();
+  const store = new FaultyStore();
   const policies: unknown[] = [];
   const update = store.node.update.bind(store.node);
   store.node.update = (key, operation, args, options, done) => {
@@ -123,67 +122,67 @@ test('each request on a lock is linearizable, whatever the policy of its key', a
   assert.deepEqual(policies, [strict, strict]);
 });
 
-test('a lock that was taken though the answer was lost is held, with its own number', async () => {
-  const store = new TroubledStore();
+test('a lock is acquired although a reply was lost, without skipping a fencing token', async () => {
+  const store = new FaultyStore();
   await (await acquireLock(store, '', 'x')).release();
-  store.what = 'lose the answer';
+  store.fault = 'lose-reply';
   const waiting = acquireLock(store, '', 'x');
-  await until(() => store.calls >= 3, 'it was asked for');
-  store.what = 'pass';
+  await until(() => store.calls >= 3, 'the attempt is sent');
+  store.fault = 'pass';
   const lock = await waiting;
   assert.equal(lock.fence, 2);
   await lock.release();
 });
 
-test('a lock that was taken for somebody who gave up is given back', async () => {
-  const store = new TroubledStore();
-  store.what = 'keep silent';
+test('a lock that was acquired for an aborted call is released', async () => {
+  const store = new FaultyStore();
+  store.fault = 'hang';
   const abort = new AbortController();
   const waiting = failure(acquireLock(store, '', 'x', { signal: abort.signal }));
-  await until(() => store.node.rows.size > 0, 'it was taken');
-  store.what = 'pass';
+  await until(() => store.node.rows.size > 0, 'the lock is acquired');
+  store.fault = 'pass';
   abort.abort();
   assert.equal((await waiting).code, 'aborted');
   await (await acquireLock(store, '', 'x', { waitMs: 1000 })).release();
 });
 
 test('a lock is renewed for as long as it is held, also after failures', async () => {
-  const store = new TroubledStore();
+  const store = new FaultyStore();
   const lock = await acquireLock(store, '', 'x', { ttlMs: 300 });
   const expiry = (): number => rowExpireAt(store.node.rows.get('lock:{x}')!);
   assert.equal(expiry(), store.node.now + 800);
   store.node.now += 700;
-  await until(() => expiry() === store.node.now + 800, 'it was renewed');
-  store.what = 'refuse';
+  await until(() => expiry() === store.node.now + 800, 'the lock is renewed');
+  store.fault = 'refuse';
   const { calls } = store;
   await until(() => store.calls > calls, 'a renewal failed');
-  store.what = 'pass';
+  store.fault = 'pass';
   store.node.now += 700;
-  await until(() => expiry() === store.node.now + 800, 'it was renewed again');
+  await until(() => expiry() === store.node.now + 800, 'the lock is renewed again');
   assert.equal(lock.signal.aborted, false);
   await lock.release();
 });
 
-test('the holder is told when the lock cannot be renewed, and when somebody removed it', async () => {
-  const store = new TroubledStore();
+test('the signal of a lock aborts when renewal fails or its key is removed', async () => {
+  const store = new FaultyStore();
   const lock = await acquireLock(store, '', 'x', { ttlMs: 100 });
-  store.what = 'refuse';
-  await until(() => lock.signal.aborted, 'its time is up');
+  store.fault = 'refuse';
+  await until(() => lock.signal.aborted, 'the lease expires');
   assert.match(String(lock.signal.reason), /the lock `x` is lost: it could not be renewed in time/);
-  store.what = 'pass';
+  store.fault = 'pass';
   const { calls } = store;
   await lock.release();
-  assert.equal(store.calls, calls, 'what is lost is not released: another may hold it');
+  assert.equal(store.calls, calls, 'a lost lock is not released, because it may have another holder');
   store.node.now += 601;
   const next = await acquireLock(store, '', 'x', { ttlMs: 100 });
   assert.equal(next.fence, 2);
   store.node.rows.delete('lock:{x}');
-  await until(() => next.signal.aborted, 'it is gone');
+  await until(() => next.signal.aborted, 'the removal is detected');
   assert.match(String(next.signal.reason), /its key was removed or overwritten/);
 });
 
-test('a holder releases its own lock and no other', async () => {
-  const store = new TroubledStore();
+test('a holder whose lock expired does not release that of the next holder', async () => {
+  const store = new FaultyStore();
   const late = await acquireLock(store, '', 'x', { ttlMs: 10_000 });
   store.node.now += 10_501;
   const next = await acquireLock(store, '', 'x');

@@ -1,4 +1,4 @@
-/** The near cache: never older than its TTL, never over its bounds, and nothing that a write overlapped. */
+/** The near cache respects its TTL and its bounds, and stores no read that overlapped a write. */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -11,14 +11,14 @@ import { delay, until } from '../../support/wait.ts';
 
 const bytes = (length: number): Uint8Array => new Uint8Array(length).fill(7);
 
-test('what is served was asked for less than the TTL ago, and bounds hold, whatever happens', () => {
+test('under random operations, no hit is older than the TTL and the bounds hold', () => {
   const random = new Prng(7);
   const below = (count: number): number => random.u32() % count;
   let now = 0;
   const cache = new NearCache({ entriesMax: 8, bytesMax: 1500, ttlMs: 100 }, () => now);
-  /** When the value that carries this number was current: at `askedAt` at the earliest. */
-  const askedAt: number[] = [];
-  const under: { asking: ReturnType<NearCache['begin']>; value: Uint8Array }[] = [];
+  /** The time at which the read of each numbered value began. */
+  const requestedAt: number[] = [];
+  const inFlight: { read: ReturnType<NearCache['begin']>; value: Uint8Array }[] = [];
   let hits = 0;
   for (let step = 0; step < 20_000; step++) {
     const key = `k${below(12)}`;
@@ -28,14 +28,14 @@ test('what is served was asked for less than the TTL ago, and bounds hold, whate
       if (hit === undefined || hit === null) continue;
       hits += 1;
       const number = new DataView(hit.buffer, hit.byteOffset).getUint32(0);
-      assert.ok(now - askedAt[number]! < 100, 'not past the TTL');
+      assert.ok(now - requestedAt[number]! < 100, 'no value is served after its TTL');
     } else if (choice < 6) {
       const value = bytes(4 + below(300));
-      new DataView(value.buffer).setUint32(0, askedAt.push(now) - 1);
-      under.push({ asking: cache.begin(key), value });
-    } else if (choice < 8 && under.length > 0) {
-      const [{ asking, value }] = under.splice(below(under.length), 1) as [(typeof under)[0]];
-      cache.finish(asking, value);
+      new DataView(value.buffer).setUint32(0, requestedAt.push(now) - 1);
+      inFlight.push({ read: cache.begin(key), value });
+    } else if (choice < 8 && inFlight.length > 0) {
+      const [{ read, value }] = inFlight.splice(below(inFlight.length), 1) as [(typeof inFlight)[0]];
+      cache.finish(read, value);
     } else if (choice === 8) {
       cache.invalidate(key);
       assert.equal(cache.get(key), undefined);
@@ -45,11 +45,11 @@ test('what is served was asked for less than the TTL ago, and bounds hold, whate
   assert.ok(hits > 500, `the test saw ${hits} hits`);
 });
 
-test('a read that a write overlaps leaves no note; the least recently used goes first', () => {
+test('a read that overlaps a write is not cached, and the least recently used entry is evicted first', () => {
   const cache = new NearCache({ entriesMax: 2, bytesMax: 10_000, ttlMs: 100 }, () => 0);
-  const spoilt = cache.begin('a');
+  const overlapped = cache.begin('a');
   cache.invalidate('a');
-  cache.finish(spoilt, bytes(1));
+  cache.finish(overlapped, bytes(1));
   assert.equal(cache.get('a'), undefined);
   for (const key of ['a', 'b']) cache.finish(cache.begin(key), bytes(1));
   cache.get('a');
@@ -59,9 +59,9 @@ test('a read that a write overlaps leaves no note; the least recently used goes 
   assert.ok(cache.get('a'));
 });
 
-test('in a client: hits, one flight for equal gets, own writes, expiry', async () => {
+test('a client serves hits, shares concurrent gets of a key, sees its own writes and expires entries', async () => {
   const nodes = await ScriptedCluster.start(1);
-  nodes.script = (words) => (words[0] === 'GET' ? { afterMs: 20 } : 'default');
+  nodes.script = (args) => (args[0] === 'GET' ? { afterMs: 20 } : 'default');
   const near = { entriesMax: 100, bytesMax: 100_000, ttlMs: 150 };
   const client = await connect<number>({ nodes: nodes.addresses, nearCache: near });
   const other = await connect<number>({ nodes: nodes.addresses });
@@ -73,16 +73,16 @@ test('in a client: hits, one flight for equal gets, own writes, expiry', async (
     assert.equal(await client.get('a'), 1, 'stale, as documented');
     assert.equal(await client.get('a', { fresh: true }), 2);
     await delay(160);
-    assert.equal(await client.get('a'), 2, 'not past the TTL');
+    assert.equal(await client.get('a'), 2, 'no value is served after its TTL');
     const during = client.get('b');
     await client.put('b', 3);
     await during;
-    assert.equal(await client.get('b'), 3, 'own write');
-    // The leader gives up; who shares its flight does not.
-    const impatient = client.get('c', { deadlineMs: 5 });
-    const patient = client.get('c');
-    await assert.rejects(impatient, { code: 'deadline-exceeded' });
-    assert.equal(await patient, undefined);
+    assert.equal(await client.get('b'), 3, 'the client reads its own write');
+    // The first get times out. The get that shares its request still succeeds.
+    const timingOut = client.get('c', { deadlineMs: 5 });
+    const sharing = client.get('c');
+    await assert.rejects(timingOut, { code: 'deadline-exceeded' });
+    assert.equal(await sharing, undefined);
     const { nearHits, nearShared } = client.metrics();
     assert.ok(nearHits >= 1 && nearShared >= 3, `${nearHits} ${nearShared}`);
   } finally {
@@ -91,24 +91,24 @@ test('in a client: hits, one flight for equal gets, own writes, expiry', async (
   }
 });
 
-test('an own write throws the note away before it is sent and after, whatever comes of it and whichever it is', async () => {
+test('every kind of write invalidates its key, whether it succeeds or fails', async () => {
   const nodes = await ScriptedCluster.start(1);
   const near = { entriesMax: 100, bytesMax: 100_000, ttlMs: 60_000 };
   const client = await connect<number>({ nodes: nodes.addresses, nearCache: near });
   try {
     let writes: 'late' | 'refused' = 'late';
-    nodes.script = (words) => {
-      if (!['SET', 'DEL', 'DURE.SET'].includes(words[0]!)) return 'default';
+    nodes.script = (args) => {
+      if (!['SET', 'DEL', 'DURE.SET'].includes(args[0]!)) return 'default';
       return writes === 'late' ? { afterMs: 30 } : new ErrorReply('OOM', 'full');
     };
-    const asked = (): number => nodes.count('GET');
-    const noted = async (): Promise<boolean> => {
-      const before = asked();
+    const getCount = (): number => nodes.count('GET');
+    const isCached = async (): Promise<boolean> => {
+      const before = getCount();
       await client.get('a');
-      return asked() === before;
+      return getCount() === before;
     };
     await client.get('a');
-    assert.ok(await noted());
+    assert.ok(await isCached());
     for (const write of [
       () => client.put('a', 1),
       () => client.delete('a'),
@@ -117,16 +117,16 @@ test('an own write throws the note away before it is sent and after, whatever co
     ]) {
       for (writes of ['late', 'refused'] as const) {
         await client.get('a');
-        const before = asked();
+        const before = getCount();
         const writing = write().catch(() => {});
         // `update` reads before it writes.
         if (writes === 'late')
-          await until(() => client.metrics().nearEntries === 0, 'gone before it is sent');
+          await until(() => client.metrics().nearEntries === 0, 'the entry is invalidated');
         const during = client.get('a');
         await Promise.all([writing, during]);
         await client.get('a');
-        assert.ok(asked() > before, 'asked anew');
-        assert.ok(await noted());
+        assert.ok(getCount() > before, 'the key is read from the node again');
+        assert.ok(await isCached());
       }
     }
   } finally {
@@ -135,17 +135,17 @@ test('an own write throws the note away before it is sent and after, whatever co
   }
 });
 
-test('a get of strict consistency goes past the near cache', async () => {
+test('a get with strict consistency bypasses the near cache', async () => {
   const nodes = await ScriptedCluster.start(1);
   const near = { entriesMax: 100, bytesMax: 100_000, ttlMs: 60_000 };
   const client = await connect<number>({ nodes: nodes.addresses, nearCache: near });
   try {
     const strict = client.space<number>('', { consistency: 'PC/EC' });
-    const loose = client.space<number>('', { consistency: 'PA/EL' });
-    for (const space of [client, loose, strict, strict]) await space.get('a');
+    const sloppy = client.space<number>('', { consistency: 'PA/EL' });
+    for (const space of [client, sloppy, strict, strict]) await space.get('a');
     await client.get('a', { consistency: 'PA/EC' });
-    const asked = nodes.nodes[0]!.received.filter((words) => words.includes('GET'));
-    assert.equal(asked.length, 1 + 2 + 1);
+    const getCount = nodes.nodes[0]!.received.filter((args) => args.includes('GET'));
+    assert.equal(getCount.length, 1 + 2 + 1);
     assert.equal(client.metrics().nearHits, 1);
   } finally {
     await client.close();

@@ -14,17 +14,17 @@ import { until } from '../../support/wait.ts';
 const setupCommands = ['HELLO', 'CLUSTER', 'DURE.POLICY', 'PING', 'CLIENT'];
 
 /**
- * Gives the answers in turn to the commands of `run`, and returns those commands as `FIRST INCR`, `RETRY INCR` or
+ * Gives the replies in order to the commands of `run`, and returns those commands as `FIRST INCR`, `RETRY INCR` or
  * `INCR`. Checks that a retry has the id of the attempt before it.
  */
 async function sentBy(
-  answers: readonly ScriptedReply[],
+  replies: readonly ScriptedReply[],
   run: (client: Client<unknown>) => Promise<void>,
   options: Partial<ConnectOptions<unknown>> = {},
 ): Promise<string[]> {
   const nodes = await ScriptedCluster.start(2);
   const sent: (readonly string[])[] = [];
-  nodes.script = (words) => (setupCommands.includes(words[0]!) ? 'default' : answers[sent.push(words) - 1]!);
+  nodes.script = (args) => (setupCommands.includes(args[0]!) ? 'default' : replies[sent.push(args) - 1]!);
   const client = await connect({ nodes: nodes.addresses, topologyRefreshMs: 600_000, ...options });
   try {
     await until(() => client.metrics().connectionsMade >= 2, 'both nodes are connected');
@@ -33,9 +33,9 @@ async function sentBy(
     await client.close({ graceMs: 0 });
     await nodes.close();
   }
-  return sent.map((words, at) => {
-    if (words[3] === 'RETRY') assert.deepEqual(words.slice(0, 3), sent[at - 1]!.slice(0, 3));
-    return words[0] === 'DURE.ONCE' ? words.slice(3, 5).join(' ') : words[0]!;
+  return sent.map((args, at) => {
+    if (args[3] === 'RETRY') assert.deepEqual(args.slice(0, 3), sent[at - 1]!.slice(0, 3));
+    return args[0] === 'DURE.ONCE' ? args.slice(3, 5).join(' ') : args[0]!;
   });
 }
 
@@ -44,8 +44,8 @@ const push = async (client: Client<unknown>): Promise<void> =>
 const noId = noIdError('a reason');
 
 test('a write is retried with its id, which says whether an attempt may have run', async () => {
-  const answers = [new ErrorReply('TRYAGAIN', ''), 'close', new ErrorReply('UNKNOWN', ''), 7];
-  assert.deepEqual(await sentBy(answers, push), ['FIRST RPUSH', 'FIRST RPUSH', 'RETRY RPUSH', 'RETRY RPUSH']);
+  const replies = [new ErrorReply('TRYAGAIN', ''), 'close', new ErrorReply('UNKNOWN', ''), 7];
+  assert.deepEqual(await sentBy(replies, push), ['FIRST RPUSH', 'FIRST RPUSH', 'RETRY RPUSH', 'RETRY RPUSH']);
 });
 
 test('a rejected first attempt and the writes after it go without ids', async () => {

@@ -34,7 +34,7 @@ async function withClient(
   const client = await connect({ nodes: nodes.addresses, topologyRefreshMs: 3_600_000, ...options });
   const receiversOf = (command: string): number[] =>
     nodes.nodes.flatMap(({ received, index }) =>
-      received.some((words) => words.slice(0, 2).join(' ') === command) ? index : [],
+      received.some((args) => args.slice(0, 2).join(' ') === command) ? index : [],
     );
   try {
     await until(() => client.metrics().connectionsMade >= 3, 'all nodes are connected');

@@ -1,4 +1,4 @@
-/** Transactions of a space: through the client and through an embedded node alike. */
+/** Transactions of a space, through the client and through an embedded node. */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -8,9 +8,9 @@ import { failure } from '../../support/failure.ts';
 import { ScriptedCluster } from '../../support/scripted-cluster.ts';
 import { until } from '../../support/wait.ts';
 
-/** Runs a test through both doors, each with keys of its own. */
-function testBoth(what: string, run: (space: Space<unknown>) => Promise<void>): void {
-  test(what, () =>
+/** Runs a test through the client and through an embedded node, each with its own keys. */
+function testBoth(title: string, run: (space: Space<unknown>) => Promise<void>): void {
+  test(title, () =>
     withClientAndNode(async ({ client, node }) => {
       await run(client.space('client:'));
       await run(node.space('node:'));
@@ -25,7 +25,7 @@ async function refused(call: Promise<unknown>): Promise<PreconditionError> {
   return error;
 }
 
-testBoth('a list is done as a whole, with a typed result an operation', async (space) => {
+testBoth('a list of operations runs in order, with a typed result for each', async (space) => {
   const [none, stock, order, read, gone] = await space.transaction([
     { check: '{c}order', exists: false },
     { increment: '{c}stock', by: 5 },
@@ -37,11 +37,11 @@ testBoth('a list is done as a whole, with a typed result an operation', async (s
   const nothing: undefined = none ?? order ?? gone;
   assert.deepEqual([nothing, sum, read], [undefined, 5, { item: 'tea' }]);
   assert.equal(await space.get('{c}order'), undefined);
-  assert.equal(await space.get('{c}stock'), 5, 'a counter is a number to others');
+  assert.equal(await space.get('{c}stock'), 5, 'a counter reads as a number');
   assert.deepEqual(await space.transaction([]), []);
 });
 
-testBoth('elements of collections are changed with the rest, or nothing is', async (space) => {
+testBoth('changes to collections are atomic with the other operations', async (space) => {
   const [set, unset, length, first, none, isNew, wasThere] = await space.transaction([
     { set: '{c}cart', field: 'milk', value: 2 },
     { unset: '{c}cart', field: 'eggs' },
@@ -73,7 +73,7 @@ testBoth('elements of collections are changed with the rest, or nothing is', asy
   assert.deepEqual(await space.list('{c}jobs').slice(), ['next']);
 });
 
-testBoth('checks that fail are named, and nothing is written', async (space) => {
+testBoth('failed checks are reported, and nothing is written', async (space) => {
   await space.put('{c}a', 'v');
   const { context } = await space.getVersions('{c}a');
   const error = await refused(
@@ -102,7 +102,7 @@ testBoth('checks that fail are named, and nothing is written', async (space) => 
   assert.equal(await space.get('{c}new'), undefined);
 });
 
-testBoth('a function runs again until what it read is still so', async (space) => {
+testBoth('a transaction function is rerun until its reads are still valid', async (space) => {
   let runs = 0;
   const add = (): Promise<number> =>
     space.transaction(async (transaction) => {
@@ -112,17 +112,17 @@ testBoth('a function runs again until what it read is still so', async (space) =
       transaction.increment('{n}times');
       return sum + 1;
     });
-  const given = await Promise.all(Array.from({ length: 20 }, add));
+  const sums = await Promise.all(Array.from({ length: 20 }, add));
   assert.deepEqual(
-    given.toSorted((a, b) => a - b),
+    sums.toSorted((a, b) => a - b),
     Array.from({ length: 20 }, (_, i) => i + 1),
-    'no number is given twice',
+    'no sum is returned twice',
   );
-  assert.ok(runs > 20, 'some had to run again');
+  assert.ok(runs > 20, 'some functions were rerun');
   assert.deepEqual(await space.transaction([{ get: '{n}sum' }, { get: '{n}times' }]), [20, 20]);
 });
 
-testBoth('a function reads what it wrote, and what it throws ends it', async (space) => {
+testBoth('a transaction function reads its own writes, and an exception aborts it', async (space) => {
   await space.put('{f}a', 1);
   await space.transaction(async (transaction) => {
     transaction.put('{f}a', 2);
@@ -143,14 +143,14 @@ testBoth('a function reads what it wrote, and what it throws ends it', async (sp
   assert.equal(await space.transaction(() => 'nothing to do'), 'nothing to do');
 });
 
-testBoth('a value that expired since it was read is one that changed', async (space) => {
+testBoth('a value that expires after it was read causes a rerun', async (space) => {
   await space.put('{e}short', 'x', { ttlMs: 1000 });
   const seen: unknown[] = [];
   await space.transaction(async (transaction) => {
     const value = await transaction.get('{e}short');
     seen.push(value);
     if (value !== undefined)
-      await until(async () => (await space.get('{e}short')) === undefined, 'it expired');
+      await until(async () => (await space.get('{e}short')) === undefined, 'the value expires');
     transaction.put('{e}saw', value ?? 'nothing');
   });
   assert.deepEqual(seen, ['x', undefined]);
@@ -184,7 +184,7 @@ test('in the mode split, a transaction over several slots is invalid', () =>
     { crossSlot: 'split' },
   ));
 
-testBoth('what cannot be a transaction is refused before anything is sent', async (space) => {
+testBoth('an invalid transaction is refused with the reason', async (space) => {
   const calls: readonly (readonly [RegExp, () => Promise<unknown>])[] = [
     [/`incr` is not an option/, () => space.transaction([{ incr: 'a' } as never])],
     [/must be an integer/, () => space.transaction([{ increment: 'a', by: 0.5 }])],
@@ -192,14 +192,14 @@ testBoth('what cannot be a transaction is refused before anything is sent', asyn
     [/a list of operations, or a function/, () => space.transaction({} as never)],
     [/`ttl` is not an option of a call/, () => space.transaction([{ get: 'a' }], { ttl: 1 } as never)],
   ];
-  for (const [words, call] of calls) {
+  for (const [message, call] of calls) {
     const error = await failure(call());
     assert.equal(error.code, 'invalid');
-    assert.match(error.message, words);
+    assert.match(error.message, message);
   }
 });
 
-test('a transaction that may have been done is not sent again, one that only reads is', async () => {
+test('a transaction with an unknown outcome is retried only if it is read-only', async () => {
   const nodes = await ScriptedCluster.start(2);
   const client = await connect({ nodes: nodes.addresses });
   try {
@@ -215,7 +215,7 @@ test('a transaction that may have been done is not sent again, one that only rea
   }
 });
 
-test('the near cache forgets what a transaction wrote', () =>
+test('a transaction invalidates its keys in the near cache', () =>
   withClientAndNode(async ({ node, client }) => {
     await client.put('a', 1);
     const [address] = node.members().map(({ host, respPort }) => `${host}:${respPort}`);

@@ -2,15 +2,15 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { expandUrls } from '../../../client/url.ts';
 
-test('a URL says user, password, TLS and database; options count more', () => {
+test('a URL sets the user, password, TLS and database, and explicit options take precedence', () => {
   assert.deepEqual(expandUrls({ nodes: ['redis://shop:s%40cret@kv:6371/3', 'kv2:6371'] }), {
     nodes: ['kv:6371', 'kv2:6371'],
     user: 'shop',
     password: 's@cret',
     database: 3,
   });
-  const given = { nodes: ['rediss://:secret@[::1]:6371'], password: 'other', user: undefined };
-  assert.deepEqual(expandUrls(given), {
+  const options = { nodes: ['rediss://:secret@[::1]:6371'], password: 'other', user: undefined };
+  assert.deepEqual(expandUrls(options), {
     nodes: ['[::1]:6371'],
     user: undefined,
     password: 'other',

@@ -1,4 +1,4 @@
-/** Backpressure for the calls of an application that embeds a node. The node answers writes when the test says so. */
+/** Backpressure for the calls of an application that embeds a node. The test decides when writes complete. */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -38,7 +38,7 @@ function fixture() {
       (error: DureError) => (error instanceof RangeError ? 'thrown' : `${error.code} ${error.outcome}`),
     );
   const fill = () => Array.from({ length: CONCURRENCY_INITIAL }, (_, n) => put(`first${n}`));
-  /** Answers all writes until none is left. Returns the most that were in flight at once. */
+  /** Completes writes until none is left. Returns the peak number in flight. */
   const drain = async () => {
     let peak = 0;
     for (await nextIteration(); inFlight.length > 0; await nextIteration()) {
@@ -66,7 +66,7 @@ test('a call that is refused or aborted while it waits has certainly failed, and
   const { started, put, fill, drain } = fixture();
   const first = fill();
   const controller = new AbortController();
-  const [late, aborted, patient] = [
+  const [late, aborted, queued] = [
     put('late', { deadlineMs: 500 }),
     put('aborted', { signal: controller.signal }),
     put('patient'),
@@ -75,11 +75,11 @@ test('a call that is refused or aborted while it waits has certainly failed, and
   controller.abort();
   assert.deepEqual([await late, await aborted], ['overloaded fail', 'aborted fail']);
   await drain();
-  assert.equal(await patient, 'ok');
+  assert.equal(await queued, 'ok');
   assert.deepEqual(started.slice(first.length), ['patient']);
 });
 
-test('an exception in a call that waited rejects that call, and frees its place', async () => {
+test('an exception in a queued call rejects that call, and frees its slot', async () => {
   const { put, fill, drain } = fixture();
   fill();
   const failing = Array.from({ length: 2 * CONCURRENCY_MAX }, () => put('throws'));

@@ -6,7 +6,7 @@ import { connect } from '../../../client/index.ts';
 import { createNode } from '../../../embed/index.ts';
 import { freePortBase } from '../../support/ports.ts';
 
-test('all doors lead to the same database', async () => {
+test('the embedded node, the client and HTTP use the same selected database', async () => {
   const resp = await freePortBase(1);
   const http = resp + 2000;
   const node = await createNode<unknown>({ nodeId: 'n1', memory: true, database: 3, ports: { resp, http } });
@@ -30,8 +30,8 @@ test('all doors lead to the same database', async () => {
     assert.deepEqual(await keys(client), ['a', 'b', 'c', 'd']);
     assert.deepEqual(await keys(node), ['a', 'b', 'c', 'd']);
     assert.deepEqual(await keys(other), ['a']);
-    const answer = await fetch(`http://127.0.0.1:${http}/v1/keys/d?db=3`);
-    assert.equal(await answer.text(), '4');
+    const response = await fetch(`http://127.0.0.1:${http}/v1/keys/d?db=3`);
+    assert.equal(await response.text(), '4');
     await using lock = await client.lock('one');
     assert.equal(lock.name, 'one');
   } finally {

@@ -1,4 +1,4 @@
-/** A node in the process of an application: alone, three in one process, with ports, and when things fail. */
+/** Embedded nodes: a single one, several in one process, their optional listeners, and their errors. */
 
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -6,7 +6,7 @@ import { createConnection } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { setImmediate as turn } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { connect } from '../../../client/index.ts';
 import {
   bytesCodec,
@@ -20,7 +20,7 @@ import { failure } from '../../support/failure.ts';
 import { freePortBase } from '../../support/ports.ts';
 import { until } from '../../support/wait.ts';
 
-/** Nodes of one cluster in this process, linked. */
+/** Runs a test on a connected cluster of nodes in this process. */
 async function withCluster(
   count: number,
   options: Partial<Parameters<typeof createNode>[0]>,
@@ -28,7 +28,7 @@ async function withCluster(
 ): Promise<void> {
   const base = await freePortBase(count);
   const members = Array.from({ length: count }, (_, i) => ({ id: `m${i + 1}`, peerPort: base + 1000 + i }));
-  // Side by side: each waits a second for members that it cannot reach.
+  // Start them concurrently, because each waits a second for unreachable members.
   const nodes = await Promise.all(
     members.map(({ id }) =>
       createNode({ nodeId: id, clusterName: 'embedded', members, memory: true, ...options }),
@@ -42,7 +42,7 @@ async function withCluster(
   }
 }
 
-test('a node alone in memory: values, spaces, TTL, update, batch, scan, peek; closed, it refuses', async () => {
+test('a single in-memory node supports spaces, TTL, update, batch, scan and peek, and refuses calls once closed', async () => {
   const node = await createNode<{ name: string }>({ nodeId: 'solo', memory: true });
   try {
     assert.equal(await node.get('user:1'), undefined);
@@ -61,7 +61,7 @@ test('a node alone in memory: values, spaces, TTL, update, batch, scan, peek; cl
     for await (const key of texts.scan()) found.push(key);
     assert.deepEqual(found, ['é']);
     await texts.put('é', 'short-lived', { ttlMs: 20 });
-    await until(async () => (await texts.get('é')) === undefined, 'it expires');
+    await until(async () => (await texts.get('é')) === undefined, 'the key expires');
 
     const bytes = node.space<Uint8Array>('b:', { codec: bytesCodec });
     const results = await bytes.batch([
@@ -88,7 +88,7 @@ test('a node alone in memory: values, spaces, TTL, update, batch, scan, peek; cl
   assert.throws(() => node.peek('user:1'), { code: 'closed' });
 });
 
-test('three nodes in one process share keys; own replicas are read without a frame', async () => {
+test('three nodes in one process share keys, and read their local replicas without a request', async () => {
   await withCluster(3, { policy: 'PA/EL' }, async (nodes) => {
     const [one, two, three] = nodes as [EmbeddedNode<unknown>, EmbeddedNode<unknown>, EmbeddedNode<unknown>];
     const keys = Array.from({ length: 50 }, (_, i) => `key:${i}`);
@@ -100,54 +100,54 @@ test('three nodes in one process share keys; own replicas are read without a fra
       assert.deepEqual(three.peek(key), { value: i });
     }
     const before = two.metrics();
-    const messages = two.figures().reads;
+    const readsBefore = two.figures().reads;
     for (let round = 0; round < 100; round++) {
       for (const key of keys) await two.get(key);
     }
     const after = two.metrics();
     assert.equal(after.localReads - before.localReads, 5000);
     assert.equal(after.requests, before.requests, 'no request was made');
-    assert.equal(two.figures().reads - messages, 5000, 'the node counted them as reads');
+    assert.equal(two.figures().reads - readsBefore, 5000, 'the node counted them as reads');
   });
 });
 
-test('reading own replicas sends nothing, over many turns; with R=2 each read sends a message', async () => {
-  // Hardly anything else is said meanwhile: no heartbeats, no comparing of replicas.
+test('local reads send no message over many event-loop iterations, and each read with R=2 sends one', async () => {
+  // Long intervals keep heartbeats and anti-entropy out of the message count.
   const limits = { heartbeatIntervalMs: 20_000, silenceMaxMs: 60_000, repairIntervalMs: '1h' };
   await withCluster(2, { policy: 'PA/EL', replicas: 2, limits }, async ([one, two]) => {
     await one!.put('k', 'v', { consistency: { r: 1, w: 2 } });
-    await until(() => two!.peek('k')?.value === 'v', 'the row is here');
+    await until(() => two!.peek('k')?.value === 'v', 'the row has arrived');
     const sent = async (reads: number, options: GetOptions<unknown>): Promise<number> => {
       const before = two!.figures().messagesSent;
       for (let i = 0; i < reads; i++) {
         assert.equal(await two!.get('k', options), 'v');
-        await turn();
+        await nextIteration();
       }
       return two!.figures().messagesSent - before;
     };
     const { requests } = two!.metrics();
-    const alone = await sent(2000, {});
+    const result = await sent(2000, {});
     assert.equal(two!.metrics().requests, requests);
-    assert.ok(alone < 20, `${alone} messages were sent`);
-    // With a resolver all values are read, which is a request to the node, and no message either.
+    assert.ok(result < 20, `${result} messages were sent`);
+    // A merge function needs all values. That takes a request to the node, but still no message.
     const merging = await sent(200, { merge: ([value]) => value });
     assert.ok(merging < 20, `${merging} messages were sent`);
     assert.equal(two!.metrics().requests, requests + 200);
-    const asking = await sent(200, { consistency: { r: 2, w: 1 } });
-    assert.ok(asking >= 200, `${asking} messages were sent`);
+    const withQuorum = await sent(200, { consistency: { r: 2, w: 1 } });
+    assert.ok(withQuorum >= 200, `${withQuorum} messages were sent`);
   });
 });
 
-test('a loop of reads that are answered at once does not keep the node from its peers', async () => {
+test('a loop of synchronous reads does not starve the event loop', async () => {
   await withCluster(2, { policy: 'PA/EL', replicas: 2 }, async ([one, two]) => {
     await one!.put('k', 'v', { consistency: { r: 1, w: 2 } });
-    await until(() => two!.peek('k')?.value === 'v', 'the row is here');
+    await until(() => two!.peek('k')?.value === 'v', 'the row has arrived');
     let isOver = false;
     setTimeout(() => {
       isOver = true;
     }, 50);
     let reads = 0;
-    // Without giving way the timer would never come.
+    // The timer fires only if the reads yield to the event loop.
     while (!isOver && reads < 2_000_000) {
       assert.equal(await two!.get('k'), 'v');
       reads += 1;
@@ -157,7 +157,7 @@ test('a loop of reads that are answered at once does not keep the node from its 
   });
 });
 
-test('a key of other members is read through them, and a get says so', async () => {
+test('get reads a remote key through its replicas, and peek returns undefined for it', async () => {
   await withCluster(3, { policy: 'PA/EL', replicas: 1 }, async (nodes) => {
     const [one] = nodes;
     for (let i = 0; i < 60; i++) await one!.put(`key:${i}`, i);
@@ -170,14 +170,14 @@ test('a key of other members is read through them, and a get says so', async () 
         assert.equal(await node.get(key), i);
         if (node.holds(key)) continue;
         foreign += 1;
-        assert.equal(node.peek(key), undefined, 'it cannot tell');
+        assert.equal(node.peek(key), undefined, 'a node without a replica cannot peek');
       }
     }
     assert.equal(foreign, 120);
   });
 });
 
-test('siblings: written apart, read with their context, merged and replaced', async () => {
+test('concurrent writes become siblings, which a merge replaces', async () => {
   const policies = [{ prefix: 'cart:', policy: 'PA/EC SIBLINGS SIBLINGS-READ=ERROR' }];
   await withCluster(3, { policies }, async ([one, two, three]) => {
     await one!.put('cart:1', ['milk']);
@@ -195,7 +195,7 @@ test('siblings: written apart, read with their context, merged and replaced', as
   });
 });
 
-test('deadline, signal and consistency are those of the client, and errors say what became of the data', async () => {
+test('deadline, signal and consistency work as in the client, and errors state the outcome', async () => {
   await withCluster(2, { replicas: 2, policy: 'PC/EC' }, async ([one, two]) => {
     await one!.put('k', 1);
     const late = await failure(one!.get('k', { deadlineMs: 0 }));
@@ -215,16 +215,16 @@ test('deadline, signal and consistency are those of the client, and errors say w
     const members: { id: string; live: boolean }[] = [];
     one!.on('member', ({ id, live }) => members.push({ id, live }));
     await two!.close();
-    await until(() => members.length > 0, 'the loss is told');
+    await until(() => members.length > 0, 'the member event is emitted');
     assert.deepEqual(members[0], { id: 'm2', live: false });
-    const alone = await failure(one!.put('k', 5, { deadlineMs: 300 }));
-    assert.deepEqual([alone.code, alone.outcome, alone.retryable], ['quorum-unreachable', 'fail', true]);
-    assert.ok(one!.metrics().retries > 0, 'it was tried again');
-    assert.equal(one!.peek('k') !== undefined, true, 'the own replica still tells what it holds');
+    const result = await failure(one!.put('k', 5, { deadlineMs: 300 }));
+    assert.deepEqual([result.code, result.outcome, result.retryable], ['quorum-unreachable', 'fail', true]);
+    assert.ok(one!.metrics().retries > 0, 'the write was retried');
+    assert.equal(one!.peek('k') !== undefined, true, 'the local replica is still readable');
   });
 });
 
-test('a policy set at run time holds on all members', async () => {
+test('a policy that is set at run time applies on all members', async () => {
   await withCluster(2, { replicas: 2 }, async ([one, two]) => {
     const { acknowledged, missed } = await one!.setPolicy('cart:', 'PA/EC SIBLINGS');
     assert.deepEqual([[...acknowledged].sort(), missed], [['m1', 'm2'], []]);
@@ -236,7 +236,7 @@ test('a policy set at run time holds on all members', async () => {
   });
 });
 
-test('servers listen where a port is given, and only there', async () => {
+test('a node listens only on the ports that it is given', async () => {
   const base = await freePortBase(3);
   const members = [
     { id: 'm1', peerPort: base + 1000, respPort: base, httpPort: base + 2000 },
@@ -288,7 +288,7 @@ function dial(port: number): Promise<void> {
   });
 }
 
-test('options that cannot be used are told all at once, and nothing is started', async () => {
+test('all invalid options are reported at once, and nothing is started', async () => {
   const bad = { nodeId: 'n 1', memory: true, dataDir: '/x', polcy: 'PA/EC', callsMax: 0 } as never;
   const error = await failure(createNode(bad));
   assert.equal(error.code, 'invalid');
@@ -298,7 +298,7 @@ test('options that cannot be used are told all at once, and nothing is started',
   assert.match(error.message, /callsMax/);
 });
 
-test('a disk: kept over close, its directory refused to a second node of the process', async () => {
+test('data on disk survives a close, and its directory is refused to a second node', async () => {
   const dataDir = mkdtempSync(join(tmpdir(), 'dure-embed-'));
   try {
     const options = { nodeId: 'd1', dataDir, storage: { durability: 'always' as const, cacheBytes: '1MiB' } };
@@ -318,7 +318,7 @@ test('a disk: kept over close, its directory refused to a second node of the pro
   }
 });
 
-test('a node joins the one that is there, shares its keys, and closes when it has left', async () => {
+test('a node joins an existing one, shares its keys, and closes after it has left', async () => {
   const base = await freePortBase(2);
   const clusterName = 'growing';
   const first = await createNode({
@@ -338,7 +338,7 @@ test('a node joins the one that is there, shares its keys, and closes when it ha
     await first.close();
     throw error;
   });
-  const asked = async (path: string, method = 'GET') =>
+  const request = async (path: string, method = 'GET') =>
     (await (await fetch(`http://127.0.0.1:${base + 2000}${path}`, { method })).json()) as TopologyResponse;
   try {
     let reason = '';
@@ -349,16 +349,16 @@ test('a node joins the one that is there, shares its keys, and closes when it ha
     assert.equal(await second.get('greeting'), 'hello');
     await until(
       async () => {
-        const { phase, members } = await asked('/v1/topology');
+        const { phase, members } = await request('/v1/topology');
         return phase === 'steady' && members.length === 2;
       },
-      'it has joined',
+      'the node has joined',
       20_000,
     );
     assert.equal(second.holds('greeting'), true);
     await second.put('answer', 42);
-    assert.equal((await asked('/v1/nodes/m2/leave', 'POST')).change!.kind, 'leave');
-    await until(() => reason !== '', 'it has left', 20_000);
+    assert.equal((await request('/v1/nodes/m2/leave', 'POST')).change!.kind, 'leave');
+    await until(() => reason !== '', 'the node has left', 20_000);
     assert.equal(reason, 'it has left the cluster');
     assert.equal(await first.get('answer'), 42);
     assert.equal((await failure(second.get('answer'))).code, 'closed');

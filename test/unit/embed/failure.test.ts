@@ -1,4 +1,7 @@
-/** A storage that fails under an embedded node: the application is told, its calls are rejected, the others go on. */
+/**
+ * A storage failure in an embedded node: the application is notified, its calls are rejected, and the other nodes
+ * continue.
+ */
 
 import assert from 'node:assert/strict';
 import fs, { mkdtempSync, rmSync } from 'node:fs';
@@ -16,7 +19,7 @@ import type { Storage } from '../../../src/ports/storage.ts';
 import { freePortBase } from '../../support/ports.ts';
 import { until } from '../../support/wait.ts';
 
-/** An engine whose disk can be broken, as `DiskStorage` behaves then: it says so once, and answers no more. */
+/** An engine that can be made to fail like `DiskStorage`: it reports the failure, and fails every later write. */
 function breakable(onFail: (failure: string) => void): { storage: Storage; break: () => void } {
   const memory = new MemoryStorage({
     random: new SecureRandom(),
@@ -60,57 +63,63 @@ async function outcomeOf(promise: Promise<unknown>): Promise<string> {
   }
 }
 
-test('storage fails: an event, rejected calls, a goodbye to the others; the process lives on', async () => {
+test('after a storage failure the node emits an event, rejects calls and closes, and the process continues', async () => {
   const base = await freePortBase(3);
   const members = [0, 1, 2].map((i) => ({ id: `m${i + 1}`, peerPort: base + 1000 + i }));
   const options = (nodeId: string): NodeOptions<unknown> => ({ nodeId, members, memory: true });
-  let breakIt = (): void => {};
+  let breakStorage = (): void => {};
   const [one, ...others] = await Promise.all([
     createNodeWith(resolveOptions(options('m1')), {
       openStorage: async (onFail) => {
         const disk = breakable(onFail);
-        breakIt = disk.break;
+        breakStorage = disk.break;
         return disk.storage;
       },
     }),
     createNode(options('m2')),
     createNode(options('m3')),
   ]);
-  const told: string[] = [];
-  one.on('failed', ({ reason }) => told.push(`failed: ${reason}`));
-  one.on('closed', ({ reason }) => told.push(`closed: ${reason}`));
+  const events: string[] = [];
+  one.on('failed', ({ reason }) => events.push(`failed: ${reason}`));
+  one.on('closed', ({ reason }) => events.push(`closed: ${reason}`));
   try {
     for (const node of [one, ...others]) assert.equal(await node.linked(), true);
     for (let i = 0; i < 20; i++) await one.put(`k${i}`, i);
-    breakIt();
+    breakStorage();
     const writes = await Promise.all([0, 1, 2, 3].map((i) => outcomeOf(one.put(`k${i}`, 'new'))));
-    // The other two are a quorum: a write may have made it there, and none that did not may say so.
+    // The other two nodes are a quorum, so a write may have been applied. None may report a definite failure.
     for (const write of writes) assert.match(write, /^(ok|storage-failed unknown)$/);
-    await until(() => told.length > 0, 'the failure is told');
-    assert.deepEqual(told[0], 'failed: an fsync failed (EIO)');
+    await until(() => events.length > 0, 'the failure is emitted');
+    assert.deepEqual(events[0], 'failed: an fsync failed (EIO)');
     assert.equal(await outcomeOf(one.get('k5')), 'storage-failed none');
     assert.equal(await outcomeOf(one.put('k5', 1)), 'storage-failed fail');
     assert.throws(() => one.peek('k5'), { code: 'storage-failed' });
-    await until(() => told.length > 1, 'it is closed by itself');
-    assert.match(told[1]!, /^closed: its storage failed/);
+    await until(() => events.length > 1, 'the node closes itself');
+    assert.match(events[1]!, /^closed: its storage failed/);
 
     for (const node of others) {
-      await until(() => node.members().some(({ id, live }) => id === 'm1' && !live), 'its leaving is seen');
+      await until(
+        () => node.members().some(({ id, live }) => id === 'm1' && !live),
+        'the peer sees m1 as down',
+      );
       for (let i = 0; i < 20; i++) assert.notEqual(await node.get(`k${i}`), undefined, `k${i}`);
       assert.equal(await outcomeOf(node.put('after', true)), 'ok');
     }
-    // Its ports are free: the application may make it anew.
+    // Its ports are free, so the application can create the node again.
     await one.close();
-    const again = await createNode(options('m1'));
-    assert.equal(await again.linked(), true);
-    assert.equal(await again.get('k7', { consistency: 'PC/EC' }), 7);
-    await again.close();
+    const restarted = await createNode(options('m1'));
+    assert.equal(await restarted.linked(), true);
+    assert.equal(await restarted.get('k7', { consistency: 'PC/EC' }), 7);
+    await restarted.close();
   } finally {
     await Promise.all([one, ...others].map((node) => node.close({ graceMs: 0 })));
   }
 });
 
-/** Lets every sync of a file in this process fail, as a dying disk does. @returns what mends it */
+/**
+ * Makes every file sync in this process fail, as on a failing disk.
+ * @returns a function that undoes this
+ */
 function breakSyncs(): () => void {
   const { fdatasync } = fs;
   const set = (sync: typeof fs.fdatasync): void => {
@@ -124,7 +133,7 @@ function breakSyncs(): () => void {
   return () => set(fdatasync);
 }
 
-test('a disk whose fsync fails: the node is closed, and made anew on the same directory in the same process', async () => {
+test('a node closes after a failed fsync, and can be recreated on the same directory in the same process', async () => {
   const dataDir = mkdtempSync(join(tmpdir(), 'dure-embed-'));
   const base = await freePortBase(3);
   const members = [0, 1, 2].map((i) => ({ id: `m${i + 1}`, peerPort: base + 1000 + i }));
@@ -139,43 +148,43 @@ test('a disk whose fsync fails: the node is closed, and made anew on the same di
     createNode({ nodeId: 'm2', members, memory: true }),
     createNode({ nodeId: 'm3', members, memory: true }),
   ]);
-  let mend = (): void => {};
+  let restoreSyncs = (): void => {};
   try {
     const one = nodes[0]!;
     for (const node of nodes) assert.equal(await node.linked(), true);
     for (let i = 0; i < 20; i++) await one.put(`k${i}`, i);
-    const told: string[] = [];
-    one.on('failed', ({ reason }) => told.push(reason));
-    one.on('alarm', ({ event }) => told.push(event));
+    const events: string[] = [];
+    one.on('failed', ({ reason }) => events.push(reason));
+    one.on('alarm', ({ event }) => events.push(event));
     let closed = false;
     one.on('closed', () => {
       closed = true;
     });
-    mend = breakSyncs();
+    restoreSyncs = breakSyncs();
     await outcomeOf(one.put('k0', 'new'));
     await until(
       () => closed,
-      () => `it is closed by itself; told: ${told}`,
+      () => `the node closes itself; events: ${events}`,
     );
-    assert.ok(told.includes('storage-failed'), 'the alarm');
+    assert.ok(events.includes('storage-failed'), 'the alarm is emitted');
     assert.ok(
-      told.some((reason) => /could not sync .*EIO/.test(reason)),
-      `${told}`,
+      events.some((reason) => /could not sync .*EIO/.test(reason)),
+      `${events}`,
     );
-    mend();
-    const again = await createNode(onDisk);
-    nodes.push(again);
-    assert.equal(await again.linked(), true);
-    for (let i = 1; i < 20; i++) assert.equal(await again.get(`k${i}`, { consistency: 'PC/EC' }), i);
-    assert.equal(await outcomeOf(again.put('k0', 'newer')), 'ok');
+    restoreSyncs();
+    const restarted = await createNode(onDisk);
+    nodes.push(restarted);
+    assert.equal(await restarted.linked(), true);
+    for (let i = 1; i < 20; i++) assert.equal(await restarted.get(`k${i}`, { consistency: 'PC/EC' }), i);
+    assert.equal(await outcomeOf(restarted.put('k0', 'newer')), 'ok');
   } finally {
-    mend();
+    restoreSyncs();
     await Promise.all(nodes.map((node) => node.close({ graceMs: 0 })));
     rmSync(dataDir, { recursive: true, force: true, maxRetries: 3 });
   }
 });
 
-test('close lets calls under way end, and is said once', async () => {
+test('close waits for calls in flight, and emits one event', async () => {
   const node = await createNode({ nodeId: 'solo', memory: true });
   let closed = 0;
   node.on('closed', () => {
@@ -188,7 +197,7 @@ test('close lets calls under way end, and is said once', async () => {
   assert.equal(await outcomeOf(node.get('k1')), 'closed none');
 });
 
-test('nothing is left on the process: no listeners, no timers that keep it alive', async () => {
+test('a node adds no listener to the process, and closing it adds no timer', async () => {
   const events = process.eventNames().filter((name) => process.listenerCount(name) > 0);
   const counts = events.map((name) => process.listenerCount(name));
   const node = await createNode({ nodeId: 'solo', memory: true });

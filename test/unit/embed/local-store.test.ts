@@ -1,4 +1,4 @@
-/** Calls on the node in one's own process, against a node that answers as it is told: what is tried again. */
+/** The retries of an embedded node's calls, against a node with scripted failures. */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -10,7 +10,7 @@ import { CodedError, type ErrorCode, type Outcome } from '../../../src/base/erro
 import type { NodeApi, RequestOptions, WriteDone } from '../../../src/node/api/api.ts';
 import { SCRIPTS } from '../../support/scripts.ts';
 
-/** Answers of the node to one write after the other; when they are used up, writes succeed. */
+/** The node's errors for successive writes. Later writes succeed. */
 type Script = readonly (readonly [code: ErrorCode, outcome: Outcome])[];
 
 interface Fixture {
@@ -28,9 +28,11 @@ function fixture(script: Script, strict = false, options: Partial<LocalStoreOpti
     policyOf: () => ({ r: 2, w: 2, strict }),
     readNow: () => undefined,
     write: (_key: string, _body: unknown, request: RequestOptions, done: WriteDone) => {
-      const said = script[writes.length];
+      const scripted = script[writes.length];
       writes.push(request);
-      setImmediate(() => done(said && new CodedError(said[0], said[1], 'it was told to'), undefined));
+      setImmediate(() =>
+        done(scripted && new CodedError(scripted[0], scripted[1], 'a scripted failure'), undefined),
+      );
     },
     read: () => {},
   } as unknown as NodeApi;
@@ -55,7 +57,7 @@ async function failure(promise: Promise<unknown>): Promise<string> {
   }
 }
 
-test('what was not done is done again, whatever the policy', async () => {
+test('a write that certainly failed is retried under any policy', async () => {
   const script: Script = [
     ['quorum-unreachable', 'fail'],
     ['overloaded', 'fail'],
@@ -68,7 +70,7 @@ test('what was not done is done again, whatever the policy', async () => {
   }
 });
 
-test('what may have been done is done again, but not under a strict policy; the call has the last word', async () => {
+test('a write with an unknown outcome is retried unless its policy is strict, and the call can override this', async () => {
   const script: Script = [['deadline-exceeded', 'unknown']];
   const sloppy = fixture(script);
   await sloppy.space.put('k', 'v');
@@ -76,9 +78,9 @@ test('what may have been done is done again, but not under a strict policy; the 
   const strict = fixture(script, true);
   assert.equal(await failure(strict.space.put('k', 'v')), 'deadline-exceeded unknown');
   assert.equal(strict.writes.length, 1);
-  const said = fixture(script);
+  const scripted = fixture(script);
   assert.equal(
-    await failure(said.space.put('k', 'v', { consistency: 'PC/EC' })),
+    await failure(scripted.space.put('k', 'v', { consistency: 'PC/EC' })),
     'deadline-exceeded unknown',
   );
   const forced = fixture(script, true);
@@ -86,7 +88,7 @@ test('what may have been done is done again, but not under a strict policy; the 
   assert.equal(forced.writes.length, 2);
 });
 
-test('once a write may have been done, no later refusal makes that a certain no', async () => {
+test('an unknown outcome stays unknown after a later refusal', async () => {
   const script: Script = [
     ['deadline-exceeded', 'unknown'],
     ['pair-too-large', 'fail'],
@@ -95,7 +97,7 @@ test('once a write may have been done, no later refusal makes that a certain no'
   assert.equal(await failure(space.put('k', 'v')), 'pair-too-large unknown');
 });
 
-test('refusals that no other time can help are told at once', async () => {
+test('a permanent refusal is returned without a retry', async () => {
   for (const code of ['pair-too-large', 'siblings-full', 'storage-full', 'invalid'] as const) {
     const { space, writes } = fixture([[code, 'fail']]);
     assert.equal(await failure(space.put('k', 'v')), `${code} fail`);
@@ -103,7 +105,7 @@ test('refusals that no other time can help are told at once', async () => {
   }
 });
 
-test('attempts and budget are bounded; without a budget nothing is done again', async () => {
+test('retries are limited by the number of attempts and by the budget', async () => {
   const script: Script = Array.from({ length: 20 }, () => ['quorum-unreachable', 'fail'] as const);
   const bounded = fixture(script);
   assert.equal(await failure(bounded.space.put('k', 'v')), 'quorum-unreachable fail retryable');
@@ -114,15 +116,15 @@ test('attempts and budget are bounded; without a budget nothing is done again', 
   assert.equal(none.store.metrics.retriesRefused, 1);
 });
 
-test('an attempt never gets more time than is left of the call', async () => {
+test('an attempt never gets more time than the call has left', async () => {
   const { space, writes } = fixture([]);
   await space.put('k', 'v', { deadlineMs: 100 });
   assert.ok(writes[0]!.timeoutMs! > 0 && writes[0]!.timeoutMs! <= 100, `${writes[0]!.timeoutMs} ms`);
   await space.put('k', 'v', { deadlineMs: 1000 });
-  assert.equal(writes[1]!.timeoutMs, undefined, 'its own deadline is shorter');
+  assert.equal(writes[1]!.timeoutMs, undefined, "the node's own timeout is shorter");
 });
 
-test('more calls than allowed are refused; when the node is closed those under way are given up', async () => {
+test('calls beyond callsMax are refused, and closing rejects those in flight', async () => {
   const { space, store } = fixture([], false, { callsMax: 3 });
   const reads = [1, 2, 3].map((n) => failure(space.get(`k${n}`)));
   assert.equal(await failure(space.put('k', 'v')), 'overloaded fail retryable');

@@ -1,4 +1,4 @@
-/** Messages and scripts of an application that is a node: the same words as the client has, and the same cluster. */
+/** Messages, scripts and the near cache of an embedded node, which has the same API as the client. */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -17,10 +17,10 @@ async function withTwo(
 ): Promise<void> {
   const base = await freePortBase(2);
   const members = [0, 1].map((at) => ({ id: `m${at}`, peerPort: base + at }));
-  const made = members.map(({ id }) =>
+  const creations = members.map(({ id }) =>
     createNode({ nodeId: id, clusterName: 'told', members, memory: true }),
   );
-  const [one, two] = (await Promise.all(made)) as [EmbeddedNode<unknown>, EmbeddedNode<unknown>];
+  const [one, two] = (await Promise.all(creations)) as [EmbeddedNode<unknown>, EmbeddedNode<unknown>];
   try {
     assert.equal(await one.linked(), true);
     assert.equal(await two.linked(), true);
@@ -30,7 +30,7 @@ async function withTwo(
   }
 }
 
-test('a near cache keeps what lies elsewhere, until it is written there', async () => {
+test('a near cache holds a remote key until another node writes it', async () => {
   const base = await freePortBase(2);
   const members = [0, 1].map((at) => ({ id: `m${at}`, peerPort: base + at }));
   const options = { clusterName: 'near', members, memory: true, replicas: 1 } as const;
@@ -42,15 +42,15 @@ test('a near cache keeps what lies elsewhere, until it is written there', async 
   try {
     assert.equal(await one.linked(), true);
     assert.equal(await two.linked(), true);
-    const far = Array.from({ length: 50 }, (_, at) => `k${at}`).find((key) => !one.holds(key))!;
-    const near = Array.from({ length: 50 }, (_, at) => `k${at}`).find((key) => one.holds(key))!;
+    const remote = Array.from({ length: 50 }, (_, at) => `k${at}`).find((key) => !one.holds(key))!;
+    const local = Array.from({ length: 50 }, (_, at) => `k${at}`).find((key) => one.holds(key))!;
     for (let round = 0; round < 5; round++) {
-      await two.put(far, round);
-      await two.put(near, round);
-      await until(async () => (await one.get(far)) === round, 'it reads what was written');
+      await two.put(remote, round);
+      await two.put(local, round);
+      await until(async () => (await one.get(remote)) === round, 'the node reads the new value');
       const { nearHits, nearMisses } = one.metrics();
       for (let at = 0; at < 10; at++)
-        assert.deepEqual([await one.get(far), await one.get(near)], [round, round]);
+        assert.deepEqual([await one.get(remote), await one.get(local)], [round, round]);
       assert.ok(one.metrics().nearHits >= nearHits + 9);
       assert.ok(one.metrics().nearMisses <= nearMisses + 1);
     }
@@ -59,11 +59,11 @@ test('a near cache keeps what lies elsewhere, until it is written there', async 
   }
 });
 
-test('messages of one node are heard at the other, in a loop and by a function', () =>
+test('a message reaches the subscribers of another node, through a callback and an iterator', () =>
   withTwo(async (one, two) => {
-    const heard: Message<unknown>[] = [];
+    const received: Message<unknown>[] = [];
     await using all = await two.subscribe({ channels: ['é'], patterns: ['*'] }, (message) =>
-      heard.push(message),
+      received.push(message),
     );
     await using loop = await two.subscribe<string>('é', { codec: textCodec });
     assert.equal(await one.publish('é', { a: 1 }), 3);
@@ -71,12 +71,15 @@ test('messages of one node are heard at the other, in a loop and by a function',
       assert.equal(value, '{"a":1}');
       break;
     }
-    assert.deepEqual(heard, [
+    assert.deepEqual(received, [
       { channel: 'é', pattern: undefined, value: { a: 1 } },
       { channel: 'é', pattern: '*', value: { a: 1 } },
     ]);
     await all.close();
-    await until(async () => (await one.publish('é', 1)) === 0, 'the other knows that nobody listens');
+    await until(
+      async () => (await one.publish('é', 1)) === 0,
+      'the publisher learns that no subscriber is left',
+    );
     const last = await two.subscribe('a');
     await two.close();
     for await (const _ of last) assert.fail('nothing was published');
@@ -84,10 +87,10 @@ test('messages of one node are heard at the other, in a loop and by a function',
     await assert.rejects(two.publish('a', 1), { code: 'closed' });
   }));
 
-test('scripts run where their keys are, and what they publish is heard', () =>
+test('scripts run from either node, and their messages are delivered', () =>
   withTwo(async (one, two) => {
-    const heard: unknown[] = [];
-    await using _ = await two.subscribe('sums', ({ value }) => heard.push(value));
+    const received: unknown[] = [];
+    await using _ = await two.subscribe('sums', ({ value }) => received.push(value));
     const add = defineScript({
       lua: "local sum = redis.call('INCRBY', KEYS[1], ARGV[1]) redis.call('PUBLISH', 'sums', sum) return sum",
       keys: 1,
@@ -97,11 +100,11 @@ test('scripts run where their keys are, and what they publish is heard', () =>
       const sum: number = await node.run(add, ['n'], [2]);
       assert.equal(sum, at * 2 + 2);
     }
-    await until(() => heard.length === 3, 'three sums are heard');
+    await until(() => received.length === 3, 'three sums are received');
     const none = defineScript({ lua: 'return 1', keys: 0 });
     await assert.rejects(one.run(none, []), { code: 'invalid' });
-    const two1 = defineScript({ lua: 'return 1', keys: 2 });
-    assert.equal(await one.run(two1, ['a', 'b']), 1);
+    const twoKeys = defineScript({ lua: 'return 1', keys: 2 });
+    assert.equal(await one.run(twoKeys, ['a', 'b']), 1);
     await assert.rejects(one.run(defineScript({ lua: 'return (', keys: 1 }), ['a']), { code: 'ERR' });
     await assert.rejects(
       one.run(defineScript({ function: 'unheard', keys: 1 }), ['a']),

@@ -1,12 +1,12 @@
-/** Load balancers before the HTTP server: they keep connections open, and expect to find them so. */
+/** Load balancers keep idle connections to the HTTP server, and expect them to stay open. */
 
 import assert from 'node:assert/strict';
 import { connect, type Socket } from 'node:net';
 import { test } from 'node:test';
 import { withHttpApi } from '../../support/http-api.ts';
 
-/** A connection on which one request was answered, and what came of it. */
-async function askedOnce(port: number): Promise<{ readonly socket: Socket; readonly keepAlive: string }> {
+/** Sends one request, and returns the open connection and its Keep-Alive header. */
+async function requestOnce(port: number): Promise<{ readonly socket: Socket; readonly keepAlive: string }> {
   const socket = connect(port, '127.0.0.1');
   const received = await new Promise<Buffer>((resolve, reject) => {
     socket.once('data', resolve);
@@ -17,24 +17,24 @@ async function askedOnce(port: number): Promise<{ readonly socket: Socket; reado
   return { socket, keepAlive: /^keep-alive: (.*)$/im.exec(received.toString())?.[1] ?? '' };
 }
 
-test('a connection is kept for longer than the 60 s of the usual balancers, or as is set', async () => {
+test('an idle connection is kept for longer than the usual 60 s of load balancers, or for keepAliveMs', async () => {
   for (const [options, expected] of [
     [{}, 'timeout=75'],
     [{ keepAliveMs: 620_000 }, 'timeout=620'],
   ] as const) {
     await withHttpApi(async ({ port }) => {
-      const { socket, keepAlive } = await askedOnce(port);
+      const { socket, keepAlive } = await requestOnce(port);
       assert.equal(keepAlive, expected);
       socket.destroy();
     }, options);
   }
 });
 
-test('connections that wait for a request keep nobody out', () =>
+test('idle connections do not lock out new clients at the connection limit', () =>
   withHttpApi(
     async ({ port }) => {
       const sockets: Socket[] = [];
-      for (let i = 0; i < 24; i++) sockets.push((await askedOnce(port)).socket);
+      for (let i = 0; i < 24; i++) sockets.push((await requestOnce(port)).socket);
       for (const socket of sockets) socket.destroy();
     },
     { connectionsMax: 8 },

@@ -1,4 +1,4 @@
-/** Batches: every operation answered by itself, values to the letter, and bodies that are no batch. */
+/** Batches: a result for each operation, values stored verbatim, and invalid bodies. */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -10,20 +10,24 @@ import { type HttpApi, putSiblings, withHttpApi } from '../../support/http-api.t
 
 type Json = Record<string, unknown>;
 
-interface Answer {
+interface BatchResponse {
   readonly status: number;
   readonly results: readonly Json[];
   readonly problem: Json;
 }
 
-async function send(api: HttpApi, body: string | Uint8Array, type = 'application/json'): Promise<Answer> {
+async function send(
+  api: HttpApi,
+  body: string | Uint8Array,
+  type = 'application/json',
+): Promise<BatchResponse> {
   const init = { method: 'POST', body, headers: { 'content-type': type } };
   const response = await api.ask('/v1/batch', init);
   const json = (await response.json()) as Json;
   return { status: response.status, results: (json.results ?? []) as Json[], problem: json };
 }
 
-function batch(api: HttpApi, ...operations: readonly Json[]): Promise<Answer> {
+function batch(api: HttpApi, ...operations: readonly Json[]): Promise<BatchResponse> {
   return send(api, JSON.stringify({ operations }));
 }
 
@@ -31,7 +35,7 @@ function stored({ node }: HttpApi, key: string): string {
   return Buffer.from(rowValue(node.rows.get(key)!)).toString('latin1');
 }
 
-test('put, get and delete in one request, their answers in the order of the operations', () =>
+test('a batch runs puts, gets and deletes, and returns their results in order', () =>
   withHttpApi(async (api) => {
     await batch(api, { op: 'put', key: 'old', text: 'x' });
     const { status, results } = await batch(
@@ -71,7 +75,7 @@ test('put, get and delete in one request, their answers in the order of the oper
     ]);
   }));
 
-test('a value is stored to the letter, as by a request of its own', () =>
+test('a JSON value is stored verbatim, as by a single request', () =>
   withHttpApi(async (api) => {
     const values = [
       '12345678901234567890.10',
@@ -97,14 +101,14 @@ test('a value is stored to the letter, as by a request of its own', () =>
     assert.match(await text.text(), /"value":12345678901234567890\.10,/);
   }));
 
-test('the name of a value may be written with escapes, and the last of two counts, as in JSON', () =>
+test('the member "value" may be written with escapes, and the last duplicate wins, as in JSON', () =>
   withHttpApi(async (api) => {
     const body = String.raw`{"operations":[{"op":"put","key":"k","value":1,"\u0076alue":2.50}]}`;
     assert.equal((await send(api, body)).results[0]!.status, 204);
     assert.equal(stored(api, 'k'), '2.50');
   }));
 
-test('what one operation does wrong is its own: the others are done', () =>
+test('a failed operation does not affect the others', () =>
   withHttpApi(async (api) => {
     await batch(api, { op: 'put', key: 'there', text: 'x' });
     const { status, results } = await batch(
@@ -132,7 +136,7 @@ test('what one operation does wrong is its own: the others are done', () =>
     assert.deepEqual([...api.node.rows.keys()].sort(), ['good', 'there']);
   }));
 
-test('errors of the node reach the operation that met them, with their outcome', () =>
+test('an error of the node is reported for its operation, with its outcome', () =>
   withHttpApi(async (api) => {
     const unknown = new CodedError('deadline-exceeded', 'unknown', 'too late');
     api.node.failures.push(unknown, unknown, undefined);
@@ -153,7 +157,7 @@ test('errors of the node reach the operation that met them, with their outcome',
     ]);
   }));
 
-test('siblings in a batch: all of them, or the newest', () =>
+test('a get returns all siblings, or the newest on request', () =>
   withHttpApi(async (api) => {
     putSiblings(api.node, 's', [
       [Buffer.from('1'), 0],
@@ -175,7 +179,7 @@ test('siblings in a batch: all of them, or the newest', () =>
     assert.match(all!.etag as string, /^"[\w-]+\.2"$/);
   }));
 
-test('the ETag of a batch is that of a read, for either to use', () =>
+test('a batch returns and accepts the same ETag as a single read', () =>
   withHttpApi(async (api) => {
     await batch(api, { op: 'put', key: 'k', value: 1 });
     const { etag } = (await batch(api, { op: 'get', key: 'k' })).results[0]!;
@@ -185,7 +189,7 @@ test('the ETag of a batch is that of a read, for either to use', () =>
     assert.equal((await batch(api, put)).results[0]!.status, 412);
   }));
 
-for (const [what, body] of [
+for (const [label, body] of [
   ['nothing', ''],
   ['no JSON', 'operations'],
   ['not UTF-8', Buffer.from([0x22, 0xff, 0x22])],
@@ -206,7 +210,7 @@ for (const [what, body] of [
   ['deep nesting', '['.repeat(1_000_000)],
   ['an operation too deep', '{"operations":[[{"op":"get","key":"k"}]]}'],
 ] as const) {
-  test(`a body that is no batch is refused as a whole: ${what}`, () =>
+  test(`an invalid body is refused as a whole: ${label}`, () =>
     withHttpApi(async (api) => {
       const { status, problem } = await send(api, body);
       assert.deepEqual([status, problem.code, problem.outcome], [400, 'invalid', 'fail']);
@@ -216,14 +220,14 @@ for (const [what, body] of [
     }));
 }
 
-test('a form, which any page may send, is no batch', () =>
+test('a batch needs the JSON content type, which a cross-site form cannot send', () =>
   withHttpApi(async (api) => {
     const { status, problem } = await send(api, '{"operations":[]}', 'text/plain');
     assert.equal(status, 415);
     assert.match(problem.detail as string, /Content-Type: application\/json/);
   }));
 
-test('at most 128 operations', () =>
+test('a batch has at most 128 operations', () =>
   withHttpApi(async (api) => {
     const operations = Array.from({ length: 129 }, (_, i) => ({ op: 'put', key: `k${i}`, value: i }));
     assert.equal((await batch(api, ...operations)).status, 400);
@@ -233,7 +237,7 @@ test('at most 128 operations', () =>
     assert.equal(api.node.rows.size, 128);
   }));
 
-test('a value too large to be looked into is refused, and the others are done', () =>
+test('a value that is too large to parse is refused, and the other operations run', () =>
   withHttpApi(async (api) => {
     const { results } = await batch(
       api,
@@ -247,7 +251,7 @@ test('a value too large to be looked into is refused, and the others are done', 
     assert.deepEqual([...api.node.rows.keys()], ['small']);
   }));
 
-test('an answer has room for 32 MiB: what does not fit says so, and is neither shown nor lost', () =>
+test('gets beyond the response limit of 32 MiB fail individually, and later operations still run', () =>
   withHttpApi(async (api) => {
     const bytes = Buffer.alloc(1000 * 1000, 0xff);
     for (let i = 0; i < 28; i++) {
@@ -261,7 +265,7 @@ test('an answer has room for 32 MiB: what does not fit says so, and is neither s
     assert.deepEqual([code, outcome], ['answer-too-large', 'none']);
   }));
 
-test('what 2 MiB of hostile JSON costs is bounded: it is refused within a fraction of a second of a core', () => {
+test('2 MiB of pathological JSON are refused within 300 ms of CPU time', () => {
   const size = 2 * 1024 * 1024;
   const fill = (text: string): string => text.repeat(Math.floor(size / text.length));
   const bodies = [
@@ -283,7 +287,7 @@ test('what 2 MiB of hostile JSON costs is bounded: it is refused within a fracti
   }
 });
 
-test('a frame keeps what is not a value, and values their text', () => {
+test('splitBatch separates the envelope from the verbatim text of the values', () => {
   const text =
     '{"value":{"a":1},"operations":[{"value": [1, {"x":"}"}] ,"key":"value"},{"a":"value","value":2}]}';
   const { envelope, values } = splitBatch(text.replace('"value":{"a":1},', ''), 128);

@@ -1,11 +1,11 @@
-/** Collections that Redis clients wrote, over HTTP. */
+/** Reading collections that Redis clients wrote, over HTTP. */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { fakeServer } from '../../support/fake-server.ts';
 import { withHttpApi } from '../../support/http-api.ts';
 
-test('a collection is shown as JSON, and replaced by a value', () =>
+test('a collection is returned as JSON, and a PUT replaces it', () =>
   withHttpApi(async (api) => {
     const { client } = fakeServer(api.node);
     for (const command of [
@@ -26,9 +26,9 @@ test('a collection is shown as JSON, and replaced by a value', () =>
       x: '[{"id":"1-2","fields":{"f":"v"}}]',
     };
     for (const [key, text] of Object.entries(shown)) {
-      const answer = await api.ask(`/v1/keys/${key}`);
-      assert.equal(answer.headers.get('content-type'), 'application/json', key);
-      assert.equal(await answer.text(), text);
+      const response = await api.ask(`/v1/keys/${key}`);
+      assert.equal(response.headers.get('content-type'), 'application/json', key);
+      assert.equal(await response.text(), text);
     }
     const put = await api.ask('/v1/keys/h', { method: 'PUT', body: 'text' });
     assert.equal(put.status, 204);

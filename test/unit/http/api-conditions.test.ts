@@ -1,6 +1,6 @@
 /**
- * Conditions over HTTP: entity tags, If-Match, If-None-Match, causal contexts, siblings, and how each request asks
- * the node. Two broken nodes show that the check of If-Match notices what it is there for.
+ * Conditional requests: entity tags, If-Match, If-None-Match, causal contexts, siblings, and the options that reach the
+ * node. Two faulty nodes show that the check of If-Match can fail.
  */
 
 import assert from 'node:assert/strict';
@@ -39,20 +39,20 @@ function keyOf(api: HttpApi, path: string): MatchedKey {
   return {
     put: (_writer, value, headers) => put(api, path, headers, value),
     get: async () => {
-      const answer = await api.ask(`/v1/keys/${path}`);
-      return { etag: answer.headers.get('etag') ?? '', value: await answer.text() };
+      const response = await api.ask(`/v1/keys/${path}`);
+      return { etag: response.headers.get('etag') ?? '', value: await response.text() };
     },
   };
 }
 
-/** A node that decides and writes at two times, or without looking. */
+/** A node that checks and writes non-atomically, or writes without checking. */
 class BrokenNode extends FakeNode {
   readonly #break: 'context-ignored' | 'check-and-write-apart';
   #writeLate = (): void => {};
 
-  constructor(how: 'context-ignored' | 'check-and-write-apart') {
+  constructor(fault: 'context-ignored' | 'check-and-write-apart') {
     super();
-    this.#break = how;
+    this.#break = fault;
   }
 
   override update(...[key, operation, args, options, done]: Parameters<FakeNode['update']>): void {
@@ -69,7 +69,7 @@ class BrokenNode extends FakeNode {
     }
     this.readVersions(key, {}, (_error, versions) => {
       const isSame = Buffer.compare(versions!.context, args[2]!) === 0;
-      // What was checked before is written now that another has looked at the same value.
+      // The previous request writes only now, after this one has checked the same value.
       this.#writeLate();
       if (!isSame) {
         done(undefined, [[0], []], undefined);
@@ -85,26 +85,26 @@ class BrokenNode extends FakeNode {
   }
 }
 
-test('If-Match: a write in between is told, and one of many wins', () =>
+test('If-Match detects an intervening write, and one of several concurrent writers wins', () =>
   withHttpApi(async (api) => {
     await checkChangeIsDetected(keyOf(api, 'k'));
-    assert.ok((await checkCounter(keyOf(api, 'c'), 4, 10)) > 0, 'they collided');
+    assert.ok((await checkCounter(keyOf(api, 'c'), 4, 10)) > 0, 'the writers conflicted');
     await checkOneWins(keyOf(api, 'new'), { 'if-none-match': '*' });
   }));
 
-for (const how of ['context-ignored', 'check-and-write-apart'] as const) {
-  test(`a node that breaks If-Match is noticed: ${how}`, () =>
+for (const fault of ['context-ignored', 'check-and-write-apart'] as const) {
+  test(`the checks detect a node that violates If-Match: ${fault}`, () =>
     withHttpApi(
       async (api) => {
         await assert.rejects(checkChangeIsDetected(keyOf(api, 'k')), assert.AssertionError);
         await assert.rejects(checkCounter(keyOf(api, 'c'), 4, 10), /no increment is lost/);
       },
       {},
-      new BrokenNode(how),
+      new BrokenNode(fault),
     ));
 }
 
-test('If-Match: * and If-None-Match: * ask for the key to be there, or not', () =>
+test('If-Match: * requires the key to exist, and If-None-Match: * to be absent', () =>
   withHttpApi(async (api) => {
     assert.equal(await put(api, 'k', { 'if-match': '*' }), 412);
     assert.equal(await remove(api, 'k', { 'if-match': '*' }), 412);
@@ -115,7 +115,7 @@ test('If-Match: * and If-None-Match: * ask for the key to be there, or not', () 
     assert.equal((await api.ask('/v1/keys/k')).status, 404);
   }));
 
-test('a delete with If-Match: only of what was read', () =>
+test('a delete with If-Match removes only the version that was read', () =>
   withHttpApi(async (api) => {
     await put(api, 'k');
     const old = await tagOf(api, 'k');
@@ -123,7 +123,7 @@ test('a delete with If-Match: only of what was read', () =>
     assert.equal(await remove(api, 'k', { 'if-match': old }), 412);
     assert.equal(await remove(api, 'k', { 'if-match': await tagOf(api, 'k') }), 204);
     assert.equal(api.node.rows.size, 1);
-    assert.equal(await remove(api, 'k'), 204, 'without a condition there is nothing to fail');
+    assert.equal(await remove(api, 'k'), 204, 'an unconditional delete of a missing key succeeds');
   }));
 
 test('an ETag matches nothing once its value has expired, although no write followed', () =>
@@ -139,14 +139,14 @@ test('an ETag matches nothing once its value has expired, although no write foll
     assert.equal(await put(api, 'session', { 'if-none-match': '*' }), 201);
   }));
 
-test('the context of a 404 is good for a write over nothing', () =>
+test('the context of a 404 allows one conditional write of the missing key', () =>
   withHttpApi(async (api) => {
     const context = (await api.ask('/v1/keys/k')).headers.get('dure-context')!;
     assert.equal(await put(api, 'k', { 'if-match': context }), 204);
     assert.equal(await put(api, 'k', { 'if-match': context }), 412);
   }));
 
-test('304 for who has it already; other tags, and a key that is gone, are answered in full', () =>
+test('If-None-Match gives 304 for the current tag, and a full response for another tag or a deleted key', () =>
   withHttpApi(async (api) => {
     await put(api, 'k');
     const tag = await tagOf(api, 'k');
@@ -157,16 +157,16 @@ test('304 for who has it already; other tags, and a key that is gone, are answer
     assert.equal(await ask(`"other", ${tag}`), 304);
     assert.equal(await ask('*'), 304);
     assert.equal(await ask('"other"'), 200);
-    const answer = await api.ask('/v1/keys/k', { headers: { 'if-none-match': tag } });
-    assert.equal(answer.headers.get('etag'), tag);
-    assert.equal(await answer.text(), '');
+    const response = await api.ask('/v1/keys/k', { headers: { 'if-none-match': tag } });
+    assert.equal(response.headers.get('etag'), tag);
+    assert.equal(await response.text(), '');
     await put(api, 'k');
     assert.equal(await ask(tag), 200);
     await remove(api, 'k');
     assert.equal(await ask(tag), 404);
   }));
 
-test('a read with If-Match: what was seen or nothing', () =>
+test('a read with If-Match succeeds only for the current version', () =>
   withHttpApi(async (api) => {
     const ask = async (ifMatch: string): Promise<number> =>
       (await api.ask('/v1/keys/k', { headers: { 'if-match': ifMatch } })).status;
@@ -179,7 +179,7 @@ test('a read with If-Match: what was seen or nothing', () =>
     assert.equal(await ask(tag), 412);
   }));
 
-test('If-Match with a list: one that is the key’s is enough; weak tags and those of others match nothing', () =>
+test('If-Match with a list needs one current tag, and weak, old or foreign tags never match', () =>
   withHttpApi(async (api) => {
     await put(api, 'other');
     const foreign = await tagOf(api, 'other');
@@ -207,22 +207,22 @@ test('If-Match with a list: one that is the key’s is enough; weak tags and tho
     assert.equal(await remove(api, 'k', { 'if-match': `${old}, ${await tagOf(api, 'k')}` }), 204);
   }));
 
-for (const [what, headers] of [
+for (const [label, headers] of [
   ['a tag without quotes in a list', { 'if-match': '"abc", def' }],
   ['no base64url', { 'if-match': 'a+b' }],
-  ['base64url with loose bits', { 'if-match': 'AB' }],
-  ['half a tag', { 'if-match': '"abc' }],
+  ['non-canonical base64url', { 'if-match': 'AB' }],
+  ['an unterminated tag', { 'if-match': '"abc' }],
   ['nothing', { 'if-match': '' }],
   ['both', { 'if-match': '*', 'if-none-match': '*' }],
   ['If-None-Match with a tag', { 'if-none-match': '"abc"' }],
-  ['a context that is none', { 'dure-context': '*' }],
+  ['a malformed context', { 'dure-context': '*' }],
   ['a context that is too long', { 'dure-context': 'A'.repeat(8000) }],
 ] as const) {
-  test(`a condition that is none is refused, and nothing is written: ${what}`, () =>
+  test(`an invalid condition is refused, and nothing is written: ${label}`, () =>
     withHttpApi(async (api) => {
-      const answer = await api.ask('/v1/keys/k', { method: 'PUT', body: 'x', headers });
-      const { code, outcome } = (await answer.json()) as Json;
-      assert.deepEqual([answer.status, code, outcome], [400, 'invalid', 'fail']);
+      const response = await api.ask('/v1/keys/k', { method: 'PUT', body: 'x', headers });
+      const { code, outcome } = (await response.json()) as Json;
+      assert.deepEqual([response.status, code, outcome], [400, 'invalid', 'fail']);
       assert.equal(api.node.rows.size, 0);
     }));
 }
@@ -232,22 +232,22 @@ const siblingValues: readonly (readonly [Uint8Array, number])[] = [
   [Buffer.from([0xff]), 0],
 ];
 
-test('300 shows all siblings, each as what it is, with one context', () =>
+test('a 300 response lists all siblings, each in its own representation, with one context', () =>
   withHttpApi(async (api) => {
     putSiblings(api.node, 's', siblingValues);
-    const answer = await api.ask('/v1/keys/s');
-    assert.equal(answer.status, 300);
-    assert.match(answer.headers.get('content-type')!, /^application\/json/);
-    assert.equal(answer.headers.get('dure-siblings'), '2');
-    const { key, context, siblings } = (await answer.json()) as Json;
+    const response = await api.ask('/v1/keys/s');
+    assert.equal(response.status, 300);
+    assert.match(response.headers.get('content-type')!, /^application\/json/);
+    assert.equal(response.headers.get('dure-siblings'), '2');
+    const { key, context, siblings } = (await response.json()) as Json;
     const at = (ms: number): string => new Date(api.node.now + ms).toISOString();
     assert.equal(key, 's');
     assert.deepEqual(siblings, [
       { base64: '/w==', writtenAt: at(-999) },
       { value: { a: 1 }, writtenAt: at(-1000) },
     ]);
-    assert.equal(context, answer.headers.get('dure-context'));
-    assert.equal(answer.headers.get('etag'), `"${context}.2"`);
+    assert.equal(context, response.headers.get('dure-context'));
+    assert.equal(response.headers.get('etag'), `"${context}.2"`);
     const asText = (await (await api.ask('/v1/keys/s?as=text')).json()) as { siblings: Json[] };
     assert.deepEqual(
       asText.siblings.map(({ text, base64 }) => text ?? base64),
@@ -255,12 +255,12 @@ test('300 shows all siblings, each as what it is, with one context', () =>
     );
   }));
 
-test('?siblings=newest shows one value, and says that there are more', () =>
+test('?siblings=newest returns one value and the number of siblings', () =>
   withHttpApi(async (api) => {
     putSiblings(api.node, 's', siblingValues);
-    const answer = await api.ask('/v1/keys/s?siblings=newest');
-    assert.deepEqual([answer.status, answer.headers.get('dure-siblings')], [200, '2']);
-    assert.deepEqual(new Uint8Array(await answer.arrayBuffer()), Uint8Array.of(0xff));
+    const response = await api.ask('/v1/keys/s?siblings=newest');
+    assert.deepEqual([response.status, response.headers.get('dure-siblings')], [200, '2']);
+    assert.deepEqual(new Uint8Array(await response.arrayBuffer()), Uint8Array.of(0xff));
   }));
 
 test('a sibling that expires changes the tag, though not the context', () =>
@@ -271,62 +271,62 @@ test('a sibling that expires changes the tag, though not the context', () =>
     ]);
     const two = await tagOf(api, 's');
     api.node.now += 1000;
-    const answer = await api.ask('/v1/keys/s', { headers: { 'if-none-match': two } });
-    assert.equal(answer.status, 200);
-    assert.equal(await answer.text(), '1');
-    assert.equal(`${answer.headers.get('etag')!.slice(0, -1)}.2"`, two);
+    const response = await api.ask('/v1/keys/s', { headers: { 'if-none-match': two } });
+    assert.equal(response.status, 200);
+    assert.equal(await response.text(), '1');
+    assert.equal(`${response.headers.get('etag')!.slice(0, -1)}.2"`, two);
   }));
 
-/** A node that notes how it is asked. */
-class NotingNode extends FakeNode {
-  readonly asked: (readonly [string, RequestOptions])[] = [];
+/** A node that records each request and its options. */
+class RecordingNode extends FakeNode {
+  readonly requests: (readonly [string, RequestOptions])[] = [];
 
   override readVersions(...[key, options, done]: Parameters<FakeNode['readVersions']>): void {
-    this.asked.push(['read', options]);
+    this.requests.push(['read', options]);
     super.readVersions(key, options, done);
   }
 
   override write(...[key, body, options, done]: Parameters<FakeNode['write']>): void {
-    this.asked.push(['write', options]);
+    this.requests.push(['write', options]);
     super.write(key, body, options, done);
   }
 
   override update(...[key, operation, args, options, done]: Parameters<FakeNode['update']>): void {
-    this.asked.push([operation, options]);
+    this.requests.push([operation, options]);
     super.update(key, operation, args, options, done);
   }
 }
 
-async function withNotes(run: (api: HttpApi, node: NotingNode) => Promise<void>): Promise<void> {
-  const node = new NotingNode();
+async function withRecordingNode(run: (api: HttpApi, node: RecordingNode) => Promise<void>): Promise<void> {
+  const node = new RecordingNode();
   await withHttpApi((api) => run(api, node), {}, node);
 }
 
-test('consistency and deadline by query reach the node; what is left out is as the key’s policy says', () =>
-  withNotes(async (api, node) => {
+test("consistency and timeout in the query reach the node, and the key's policy supplies the rest", () =>
+  withRecordingNode(async (api, node) => {
     node.policy = { r: 1, w: 2, strict: false, conflicts: 'siblings', siblingsRead: 'error', ttlMs: 5 };
-    const own = node.policy;
+    const keyPolicy = node.policy;
     const encoded = encodeURIComponent('r=3 W=1 strict lww');
     for (const [query, policy] of [
-      ['', own],
-      ['r=2', { ...own, r: 2 }],
-      ['w=3&quorum=strict', { ...own, w: 3, strict: true }],
-      ['consistency=PC/EC', { ...own, ...POLICY_PRESETS['PC/EC'] }],
-      ['consistency=pc/ec&r=3', { ...own, ...POLICY_PRESETS['PC/EC'], r: 3 }],
+      ['', keyPolicy],
+      ['r=2', { ...keyPolicy, r: 2 }],
+      ['w=3&quorum=strict', { ...keyPolicy, w: 3, strict: true }],
+      ['consistency=PC/EC', { ...keyPolicy, ...POLICY_PRESETS['PC/EC'] }],
+      ['consistency=pc/ec&r=3', { ...keyPolicy, ...POLICY_PRESETS['PC/EC'], r: 3 }],
       [
         `consistency=${encoded}`,
-        { ...own, r: 3, w: 1, strict: true, leaderless: false, conflicts: 'last-write-wins' },
+        { ...keyPolicy, r: 3, w: 1, strict: true, leaderless: false, conflicts: 'last-write-wins' },
       ],
     ] as const) {
       await (await api.ask(`/v1/keys/k?${query}`)).arrayBuffer();
-      assert.deepEqual(node.asked.pop(), ['read', { policy }], query);
+      assert.deepEqual(node.requests.pop(), ['read', { policy }], query);
     }
     await put(api, 'k?timeout=1500ms');
-    assert.deepEqual(node.asked.pop(), ['write', { policy: own, timeoutMs: 1500 }]);
+    assert.deepEqual(node.requests.pop(), ['write', { policy: keyPolicy, timeoutMs: 1500 }]);
     await remove(api, 'k?timeout=30s&consistency=PA/EL');
-    assert.deepEqual(node.asked.pop(), [
+    assert.deepEqual(node.requests.pop(), [
       'exec',
-      { policy: { ...own, ...POLICY_PRESETS['PA/EL'] }, timeoutMs: 30_000 },
+      { policy: { ...keyPolicy, ...POLICY_PRESETS['PA/EL'] }, timeoutMs: 30_000 },
     ]);
   }));
 
@@ -341,46 +341,46 @@ for (const query of [
   'consistency=',
   'consistency=R=2',
 ]) {
-  test(`a policy that is none is refused before anything is asked: ${query}`, () =>
-    withNotes(async (api, node) => {
+  test(`an invalid policy is refused before any request to the node: ${query}`, () =>
+    withRecordingNode(async (api, node) => {
       assert.equal((await api.ask(`/v1/keys/k?${query}`)).status, 400);
       assert.equal(await put(api, `k?${query}`), 400);
       assert.equal(await remove(api, `k?${query}`), 400);
-      assert.deepEqual(node.asked, []);
+      assert.deepEqual(node.requests, []);
     }));
 }
 
 for (const timeout of ['0ms', '31s', '30001ms', '5', 's', '-1s', '1h']) {
-  test(`a deadline that is none is refused: ${timeout}`, () =>
-    withNotes(async (api, node) => {
+  test(`an invalid timeout is refused: ${timeout}`, () =>
+    withRecordingNode(async (api, node) => {
       assert.equal((await api.ask(`/v1/keys/k?timeout=${timeout}`)).status, 400);
-      assert.deepEqual(node.asked, []);
+      assert.deepEqual(node.requests, []);
     }));
 }
 
-test('under policy siblings a context says what a write replaces; under last-write-wins it is a condition', () =>
-  withNotes(async (api, node) => {
+test('If-Match names the siblings to replace under a policy with siblings, and is a condition otherwise', () =>
+  withRecordingNode(async (api, node) => {
     await put(api, 'k');
     const tag = await tagOf(api, 'k');
     const context = new Uint8Array(Buffer.from(tag.slice(1, -1), 'base64url'));
-    node.asked.length = 0;
-    const kinds = (): readonly string[] => node.asked.splice(0).map(([what]) => what);
+    node.requests.length = 0;
+    const kinds = (): readonly string[] => node.requests.splice(0).map(([label]) => label);
     await put(api, 'k', { 'if-match': tag });
     await remove(api, 'k', { 'if-match': tag });
     await put(api, 'k', { 'dure-context': tag.slice(1, -1) });
-    assert.deepEqual(node.asked[2]![1].context, context);
+    assert.deepEqual(node.requests[2]![1].context, context);
     assert.deepEqual(kinds(), ['transact', 'transact', 'write']);
     node.policy = { ...node.policy, conflicts: 'siblings' };
     await put(api, 'k', { 'if-match': tag });
     await remove(api, 'k', { 'if-match': tag });
-    for (const [, options] of node.asked) assert.deepEqual(options.context, context);
+    for (const [, options] of node.requests) assert.deepEqual(options.context, context);
     await put(api, 'k');
-    assert.equal(node.asked[2]![1].context, undefined, 'a blind write has seen nothing');
+    assert.equal(node.requests[2]![1].context, undefined, 'a blind write has no context');
     await remove(api, 'k');
     assert.deepEqual(kinds(), ['write', 'write', 'write', 'exec']);
   }));
 
-/** Status, code, outcome and whether to try again, of a request that the node answers with an error. */
+/** Makes the node fail a request, and returns the status, code, outcome, retryability and Retry-After. */
 async function failed(
   api: HttpApi,
   error: CodedError,
@@ -388,16 +388,16 @@ async function failed(
   init: RequestInit = {},
 ): Promise<readonly unknown[]> {
   api.node.failures.push(error);
-  const answer = await api.ask(`/v1/keys/${path}`, init);
-  assert.equal(answer.headers.get('content-type'), 'application/problem+json');
-  assert.equal(answer.headers.get('etag'), null);
-  const { status, code, outcome, retryable } = (await answer.json()) as Json;
-  assert.equal(answer.headers.get('dure-outcome'), outcome);
-  assert.equal(status, answer.status);
-  return [status, code, outcome, retryable, answer.headers.get('retry-after')];
+  const response = await api.ask(`/v1/keys/${path}`, init);
+  assert.equal(response.headers.get('content-type'), 'application/problem+json');
+  assert.equal(response.headers.get('etag'), null);
+  const { status, code, outcome, retryable } = (await response.json()) as Json;
+  assert.equal(response.headers.get('dure-outcome'), outcome);
+  assert.equal(status, response.status);
+  return [status, code, outcome, retryable, response.headers.get('retry-after')];
 }
 
-test('errors say what became of the data and whether to try again', () =>
+test('errors state the outcome and whether to retry', () =>
   withHttpApi(async (api) => {
     const write = { method: 'PUT', body: 'x' };
     const once = { ...write, headers: { 'if-none-match': '*' } };
@@ -414,7 +414,7 @@ test('errors say what became of the data and whether to try again', () =>
     ]);
     assert.deepEqual(await failed(api, late, 'k'), [504, 'deadline-exceeded', 'none', true, null]);
     assert.deepEqual(await failed(api, late, 'k', write), [504, 'deadline-exceeded', 'unknown', true, null]);
-    // A second time would find the first, and say that somebody else wrote.
+    // A retry could find the first attempt's write, and report it as a conflict.
     assert.deepEqual(await failed(api, late, 'k', once), [504, 'deadline-exceeded', 'unknown', false, null]);
     assert.deepEqual(await failed(api, busy, 'k', write), [503, 'overloaded', 'fail', true, '1']);
     const full = new CodedError('storage-full', 'fail', 'nothing was written');
@@ -425,22 +425,22 @@ test('errors say what became of the data and whether to try again', () =>
     assert.deepEqual(await failed(api, many, 'k', write), [409, 'siblings-full', 'fail', false, null]);
   }));
 
-test('the error about siblings speaks of HTTP, not of Redis commands', () =>
+test('the error about siblings refers to HTTP, not to Redis commands', () =>
   withHttpApi(async (api) => {
     api.node.failures.push(new CodedError('siblings', 'none', 'read them with DURE.GET'));
-    const answer = await api.ask('/v1/keys/k', { method: 'PUT', body: 'x', headers: { 'if-match': '*' } });
-    const { code, detail } = (await answer.json()) as Json;
-    assert.deepEqual([answer.status, code], [409, 'siblings']);
+    const response = await api.ask('/v1/keys/k', { method: 'PUT', body: 'x', headers: { 'if-match': '*' } });
+    const { code, detail } = (await response.json()) as Json;
+    assert.deepEqual([response.status, code], [409, 'siblings']);
     assert.match(detail as string, /If-Match/);
     assert.doesNotMatch(detail as string, /DURE/);
   }));
 
-test('a bug is logged, and told without detail', () =>
+test('an internal error is logged, and its details are not sent to the client', () =>
   withHttpApi(
     async (api) => {
-      const answer = await api.ask('/v1/keys/k');
-      const { code, outcome, detail } = (await answer.json()) as Json;
-      assert.deepEqual([answer.status, code, outcome], [500, 'internal', 'none']);
+      const response = await api.ask('/v1/keys/k');
+      const { code, outcome, detail } = (await response.json()) as Json;
+      assert.deepEqual([response.status, code, outcome], [500, 'internal', 'none']);
       assert.doesNotMatch(detail as string, /secret/);
       assert.match(api.logged.join(), /secret/);
     },
@@ -452,14 +452,14 @@ test('a bug is logged, and told without detail', () =>
     })(),
   ));
 
-test('a request whose client has gone is no harm', () =>
+test('a client that disconnects during a request causes no error', () =>
   withHttpApi(async (api) => {
     api.node.holdsReplies = true;
     const controller = new AbortController();
-    const asked = api.ask('/v1/keys/k', { signal: controller.signal });
+    const requests = api.ask('/v1/keys/k', { signal: controller.signal });
     while (api.node.held.length === 0) await delay(1);
     controller.abort();
-    await assert.rejects(asked);
+    await assert.rejects(requests);
     api.node.release();
     api.node.holdsReplies = false;
     assert.equal((await api.ask('/v1/keys/k')).status, 404);

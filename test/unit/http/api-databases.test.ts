@@ -7,7 +7,7 @@ import { withHttpApi } from '../../support/http-api.ts';
 
 const json = { 'content-type': 'application/json' };
 
-test('each route goes by the database that it names, and shows keys as they were named', () =>
+test('each route uses the database in ?db=, and returns keys without their internal prefix', () =>
   withHttpApi(async (api) => {
     const ask = async (
       path: string,
@@ -15,9 +15,9 @@ test('each route goes by the database that it names, and shows keys as they were
       body?: unknown,
     ): Promise<{ status: number; body: unknown }> => {
       const sent = body === undefined ? {} : { headers: json, body: JSON.stringify(body) };
-      const answer = await api.ask(path, { method, ...sent });
-      const text = await answer.text();
-      return { status: answer.status, body: text === '' ? undefined : JSON.parse(text) };
+      const response = await api.ask(path, { method, ...sent });
+      const text = await response.text();
+      return { status: response.status, body: text === '' ? undefined : JSON.parse(text) };
     };
     for (const db of [0, 3]) assert.equal((await ask(`/v1/keys/a?db=${db}`, 'PUT', db)).status, 204);
     assert.deepEqual([...api.node.rows.keys()], ['a', `${databasePrefix(3)}a`]);

@@ -1,4 +1,4 @@
-/** docs/reference/http.md says what the code does, where that can be compared. */
+/** docs/reference/http.md matches the code, where the two can be compared. */
 
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
@@ -8,15 +8,15 @@ import { BATCH_OPERATIONS_MAX, LIST_LIMIT_MAX, QUERIES } from '../../../src/http
 
 const page = readFileSync(new URL('../../../docs/reference/http.md', import.meta.url), 'utf8');
 
-test('the table of errors in docs/reference/http.md is that of the code', () => {
-  const told = page.split('\n').filter((line) => /^\| [45]\d\d \| /.test(line));
+test('the table of errors in docs/reference/http.md matches the code', () => {
+  const documented = page.split('\n').filter((line) => /^\| [45]\d\d \| /.test(line));
   const known = Object.entries(PROBLEM_KINDS).map(([code, { status, title, retryable }]) => {
     return `| ${status} | \`${code}\` | ${title} | ${retryable ? 'yes' : 'no'} |`;
   });
-  assert.deepEqual(told.toSorted(), known.toSorted());
+  assert.deepEqual(documented.toSorted(), known.toSorted());
 });
 
-test('docs/reference/http.md names every parameter, and the limits as they are', () => {
+test('docs/reference/http.md names every parameter and the current limits', () => {
   const names = Object.values(QUERIES).flatMap((schema) => {
     return Object.keys((schema as unknown as { readonly shape?: object }).shape ?? {});
   });

@@ -1,4 +1,4 @@
-/** `POST /v1/nodes/:id/drain`: only the node itself, once it is drained; and what the server does as it closes. */
+/** `POST /v1/nodes/:id/drain` drains only the receiving node, and responds afterwards. Also covers how the server closes. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -14,9 +14,9 @@ function drain(api: HttpApi, id: string, body?: unknown): Promise<Response> {
 }
 
 describe('POST /v1/nodes/:id/drain', () => {
-  it('drains the node that is asked, with the grace that is asked for, and answers when it is drained', async () => {
+  it('drains the receiving node with the requested grace period, and responds when it is drained', async () => {
     const graces: number[] = [];
-    const asked = async (graceMs: number): Promise<number> => {
+    const onDrain = async (graceMs: number): Promise<number> => {
       graces.push(graceMs);
       await new Promise((next) => setTimeout(next, 30));
       return 3;
@@ -25,32 +25,32 @@ describe('POST /v1/nodes/:id/drain', () => {
       async (api) => {
         for (const body of [undefined, {}, { graceMs: 250 }]) {
           const from = performance.now();
-          const answer = await drain(api, 'n1', body);
+          const response = await drain(api, 'n1', body);
           assert.deepEqual(
-            [answer.status, await answer.json()],
+            [response.status, await response.json()],
             [200, { node: 'n1', drained: true, unfinished: 3 }],
           );
-          assert.ok(performance.now() - from >= 25, 'it is answered once that is done');
+          assert.ok(performance.now() - from >= 25, 'the response follows the drain');
         }
       },
       {},
       undefined,
-      asked,
+      onDrain,
     );
     assert.deepEqual(graces, [0, 0, 250]);
   });
 
-  it('is refused for another node, which is named with its address, and for nobody', () =>
+  it("is refused for another member, with that member's address, and for an unknown node", () =>
     withHttpApi(async (api) => {
       const other = api.node.topology.members.find(({ id }) => id !== 'n1')!;
-      const words = await problemOf(api.port, `/v1/nodes/${other.id}/drain`, { method: 'POST' });
-      assert.deepEqual([words.status, words.code, words.outcome], [400, 'invalid', 'fail']);
-      assert.match(words.detail, new RegExp(`http://127\\.0\\.0\\.1:${other.httpPort};`));
-      const nobody = await problemOf(api.port, '/v1/nodes/n99/drain', { method: 'POST' });
-      assert.match(nobody.detail, /n99 is not a member/);
+      const problem = await problemOf(api.port, `/v1/nodes/${other.id}/drain`, { method: 'POST' });
+      assert.deepEqual([problem.status, problem.code, problem.outcome], [400, 'invalid', 'fail']);
+      assert.match(problem.detail, new RegExp(`http://127\\.0\\.0\\.1:${other.httpPort};`));
+      const unknown = await problemOf(api.port, '/v1/nodes/n99/drain', { method: 'POST' });
+      assert.match(unknown.detail, /n99 is not a member/);
     }));
 
-  it('takes no grace that no answer could wait for, and nothing it does not know', () =>
+  it('refuses an invalid grace period, and unknown fields, methods and parameters', () =>
     withHttpApi(async (api) => {
       for (const body of [{ graceMs: 45_001 }, { graceMs: -1 }, { graceMs: 1.5 }, { grace: 1 }]) {
         assert.equal((await drain(api, 'n1', body)).status, 400);
@@ -59,7 +59,7 @@ describe('POST /v1/nodes/:id/drain', () => {
       assert.equal((await api.ask('/v1/nodes/n1/drain?now', { method: 'POST' })).status, 400);
     }));
 
-  it('asks for the password, and is there without the data API', () =>
+  it('requires the password, and is served without the data API', () =>
     withHttpApi(
       async (api) => {
         assert.equal((await drain(api, 'n1')).status, 401);
@@ -70,20 +70,20 @@ describe('POST /v1/nodes/:id/drain', () => {
     ));
 });
 
-describe('the server as it closes', () => {
-  it('lets a request under way be answered, and cuts one that takes longer than a second', async () => {
-    for (const [takesMs, isAnswered] of [
+describe('a closing server', () => {
+  it('completes a request in flight, and aborts one that takes longer than a second', async () => {
+    for (const [takesMs, completes] of [
       [300, true],
       [5000, false],
     ] as const) {
       const timers: NodeJS.Timeout[] = [];
       const slow = (): Promise<number> =>
         new Promise((next) => timers.push(setTimeout(() => next(0), takesMs)));
-      let answer: Promise<Response | undefined> | undefined;
+      let response: Promise<Response | undefined> | undefined;
       let from = 0;
       await withHttpApi(
         async (api) => {
-          answer = drain(api, 'n1').catch(() => undefined);
+          response = drain(api, 'n1').catch(() => undefined);
           await until(() => timers.length > 0, 'the request has arrived');
           from = performance.now();
         },
@@ -92,13 +92,13 @@ describe('the server as it closes', () => {
         slow,
       );
       const tookMs = performance.now() - from;
-      assert.equal((await answer)?.status, isAnswered ? 200 : undefined);
+      assert.equal((await response)?.status, completes ? 200 : undefined);
       assert.ok(tookMs < 1900, `closed after ${tookMs} ms`);
       for (const timer of timers) clearTimeout(timer);
     }
   });
 
-  it('does not wait for connections without a request', async () => {
+  it('does not wait for idle connections', async () => {
     let from = 0;
     await withHttpApi(async (api) => {
       // fetch keeps its connections.

@@ -40,7 +40,7 @@ describe('Idempotency-Key', () => {
       assert.equal(await run('a'), sum(3));
     }));
 
-  test('repeats the status of a put or delete, and leaves a later value alone', () =>
+  test('repeats the status of a put or delete, and does not overwrite a later value', () =>
     withHttpApi(async (api) => {
       const etag = async (): Promise<string> => (await api.ask('/v1/keys/k')).headers.get('etag')!;
       const twice = async (request: string, status: string, headers: Headers = {}): Promise<void> => {

@@ -1,4 +1,4 @@
-/** Keys over HTTP: any bytes in an address, in JSON, and in listings with their cursors. */
+/** Keys over HTTP: arbitrary bytes in URLs and JSON, and listings with their cursors. */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -23,7 +23,7 @@ function encoded(key: ByteString): string {
   return Buffer.from(bytesOf(key)).toString('hex').replace(/../g, '%$&');
 }
 
-test('a key of any bytes is read from its address and from JSON as it was written', () => {
+test('a key of any bytes round-trips through its URL and through JSON', () => {
   fc.assert(
     fc.property(anyKey, fc.constantFrom('', '?', '?as=json', '?a=/v1/keys/x?y'), (key, query) => {
       assert.equal(keyOfUrl(`/v1/keys/${encoded(key)}${query}`), key);
@@ -33,7 +33,7 @@ test('a key of any bytes is read from its address and from JSON as it was writte
   );
 });
 
-test('what need not be encoded may stand as it is', () => {
+test('characters that need no percent-encoding are taken literally', () => {
   const utf8 = (text: string): ByteString => byteString(Buffer.from(text));
   for (const [path, key] of [
     ['a', 'a'],
@@ -51,18 +51,18 @@ test('what need not be encoded may stand as it is', () => {
 });
 
 for (const path of ['', '%', '%4', 'a%zz', 'a%2', '%%41']) {
-  test(`an address that names no key is refused: "${path}"`, () =>
+  test(`a URL without a valid key is refused: "${path}"`, () =>
     withHttpApi(async (api) => {
-      const answer = await api.raw(
+      const response = await api.raw(
         `PUT /v1/keys/${path} HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\nConnection: close\r\n\r\nx`,
       );
-      assert.match(answer, /^HTTP\/1.1 400 /);
-      assert.match(answer, /"code":"invalid"/);
+      assert.match(response, /^HTTP\/1.1 400 /);
+      assert.match(response, /"code":"invalid"/);
       assert.equal(api.node.rows.size, 0);
     }));
 }
 
-test('the empty key, by a batch', () =>
+test('the empty key is accessible through a batch', () =>
   withHttpApi(async (api) => {
     const ask = async (operation: object): Promise<string> => {
       const body = JSON.stringify({ operations: [operation] });
@@ -74,14 +74,14 @@ test('the empty key, by a batch', () =>
     assert.match(await ask({ op: 'get', keyBase64: '', as: 'text' }), /"key":"".*"text":"x"/);
   }));
 
-test('base64 that Node.js would let pass is refused', () => {
+test('non-canonical base64 that Node.js would accept is refused', () => {
   for (const text of ['A', 'AA', 'AA=', 'AB==', 'AA==\n', 'A-_A', 'AAAA=', ' AAAA']) {
     assert.equal(bytesOfBase64(text), undefined, text);
   }
   assert.deepEqual([...bytesOfBase64('AAH/')!], [0, 1, 255]);
 });
 
-test('a key in JSON is text or base64, and not both', () => {
+test('a key in JSON is either valid text or valid base64', () => {
   for (const key of [{}, { key: 'a', keyBase64: 'AA==' }, { keyBase64: 'A' }, { key: '\ud800' }]) {
     assert.throws(() => keyOfJson(key), Problem);
   }
@@ -93,7 +93,7 @@ function fill(api: HttpApi, keys: readonly ByteString[]): void {
   }
 }
 
-/** All pages of a listing: their keys, and how many each had. */
+/** Fetches all pages of a listing, and returns their keys and sizes. */
 async function listed(
   api: HttpApi,
   query: string,
@@ -103,21 +103,21 @@ async function listed(
   const sizes: number[] = [];
   for (let cursor: string | null = ''; cursor !== null; ) {
     const more: string = cursor === '' ? '' : `&cursor=${cursor}`;
-    const answer = await api.ask(`/v1/keys?${query}${more}`);
-    assert.equal(answer.status, 200);
-    const page = (await answer.json()) as Page;
+    const response = await api.ask(`/v1/keys?${query}${more}`);
+    assert.equal(response.status, 200);
+    const page = (await response.json()) as Page;
     keys.push(...page.keys.map(keyOfJson));
     sizes.push(page.keys.length);
     cursor = page.cursor;
     between();
-    assert.ok(sizes.length < 3000, 'it comes to an end');
+    assert.ok(sizes.length < 3000, 'the listing ends');
   }
   return { keys, sizes };
 }
 
 const many = Array.from({ length: 250 }, (_, i) => `user:${i}`);
 
-test('a listing shows every key with the prefix, once while nothing is written, in pages of about the limit', () =>
+test('a listing without concurrent writes returns every key with the prefix once, in pages within the limit', () =>
   withHttpApi(async (api) => {
     fill(api, [...many, 'other', 'use', byteString(Buffer.from('usér'))]);
     for (const limit of [1, 10, 249, 250, 1000]) {
@@ -132,7 +132,7 @@ test('a listing shows every key with the prefix, once while nothing is written, 
     assert.deepEqual((await listed(api, 'prefix=none:')).keys, []);
   }));
 
-test('a prefix of any bytes, by base64', () =>
+test('a binary prefix is given in base64', () =>
   withHttpApi(async (api) => {
     fill(api, ['\u00ff\u0000a', '\u00ffb', 'c']);
     assert.deepEqual((await listed(api, 'prefixBase64=/wA=')).keys, ['\u00ff\u0000a']);
@@ -141,7 +141,7 @@ test('a prefix of any bytes, by base64', () =>
     }
   }));
 
-test('a key that is there from first to last is listed, whatever is written in between', () =>
+test('a key that exists throughout a listing is returned, despite concurrent writes', () =>
   withHttpApi(async (api) => {
     fill(api, many);
     let i = 0;
@@ -159,7 +159,7 @@ test('a key that is there from first to last is listed, whatever is written in b
     );
   }));
 
-test('a prefix with a whole hash tag looks only where its keys can be', () =>
+test('a prefix with a complete hash tag scans only its slot', () =>
   withHttpApi(async (api) => {
     fill(api, [...many, '{7}:a', '{7}:b', 'x{7}', '{7']);
     api.node.log.length = 0;
@@ -169,7 +169,7 @@ test('a prefix with a whole hash tag looks only where its keys can be', () =>
     assert.deepEqual((await listed(api, 'prefix={}')).keys, []);
   }));
 
-test('a page does a bounded part of the walk, and may be empty', () =>
+test('a page scans a bounded number of keys, and may be empty', () =>
   withHttpApi(async (api) => {
     fill(
       api,
@@ -183,7 +183,7 @@ test('a page does a bounded part of the walk, and may be empty', () =>
     assert.ok(api.node.log.length <= 16 * sizes.length);
   }));
 
-test('a page is done within its time: what was met is shown, and scans are given what is left', () => {
+test('a page ends at its timeout with the keys found so far, and each scan gets the remaining time', () => {
   const timeouts: (number | undefined)[] = [];
   const node = new (class extends FakeNode {
     override scan(...[cursor, count, options, done]: Parameters<FakeNode['scan']>): void {
@@ -207,7 +207,7 @@ test('a page is done within its time: what was met is shown, and scans are given
   );
 });
 
-test('a scan that fails ends the page; only a page that met nothing fails', () =>
+test('a failed scan ends the page, which fails only if it has no keys', () =>
   withHttpApi(async (api) => {
     fill(api, many);
     const late = new CodedError('deadline-exceeded', 'none', 'too late');
@@ -215,13 +215,13 @@ test('a scan that fails ends the page; only a page that met nothing fails', () =
     const page = (await (await api.ask('/v1/keys?prefix=user:1&limit=100')).json()) as Page;
     assert.ok(page.keys.length > 0 && page.keys.length < 111);
     api.node.failures.push(late);
-    const answer = await api.ask(`/v1/keys?prefix=user:1&cursor=${page.cursor}`);
-    assert.equal(answer.status, 504);
+    const response = await api.ask(`/v1/keys?prefix=user:1&cursor=${page.cursor}`);
+    assert.equal(response.status, 504);
     const { keys } = await listed(api, `prefix=user:1&cursor=${page.cursor}`);
     assert.equal(new Set([...page.keys.map(keyOfJson), ...keys]).size, 111);
   }));
 
-test('a cursor is good for the prefix it was given for, and nothing else passes for one', () =>
+test('a cursor is valid only for its prefix, and malformed ones are refused', () =>
   withHttpApi(async (api) => {
     fill(api, many);
     const { cursor } = (await (await api.ask('/v1/keys?prefix=user:&limit=5')).json()) as Page;
@@ -239,13 +239,13 @@ test('a cursor is good for the prefix it was given for, and nothing else passes 
       `prefix=user:&cursor=${'A'.repeat(20)}`,
       `prefix=user:&cursor=${'A'.repeat(65)}`,
     ]) {
-      const answer = await api.ask(`/v1/keys?${query}`);
-      assert.equal(answer.status, 400, query);
-      assert.equal(((await answer.json()) as { code: string }).code, 'invalid');
+      const response = await api.ask(`/v1/keys?${query}`);
+      assert.equal(response.status, 400, query);
+      assert.equal(((await response.json()) as { code: string }).code, 'invalid');
     }
   }));
 
-test('a cursor is read back, and no changed letter passes', () => {
+test('a cursor round-trips, and any changed character invalidates it', () => {
   fc.assert(
     fc.property(
       fc.nat({ max: 2 ** 46 }),
@@ -255,8 +255,8 @@ test('a cursor is read back, and no changed letter passes', () => {
       (at, key, i, by) => {
         const text = encodeCursor(at, key);
         assert.equal(decodeCursor(text, key), at);
-        const letters = 'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_';
-        const other = letters[(letters.indexOf(text[i]!) + by) % 64]!;
+        const alphabet = 'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_';
+        const other = alphabet[(alphabet.indexOf(text[i]!) + by) % 64]!;
         if (other !== text[i]) {
           assert.throws(() => decodeCursor(text.slice(0, i) + other + text.slice(i + 1), key), Problem);
         }
@@ -265,7 +265,7 @@ test('a cursor is read back, and no changed letter passes', () => {
   );
 });
 
-test('a forged cursor beyond the end lists nothing and harms nothing', () =>
+test('a forged cursor beyond the end gives an empty last page', () =>
   withHttpApi(async (api) => {
     fill(api, many);
     for (const at of [2 ** 46, 2 ** 48 - 1]) {
@@ -275,7 +275,7 @@ test('a forged cursor beyond the end lists nothing and harms nothing', () =>
   }));
 
 for (const limit of ['0', '1001', '-1', '1.5', 'ten', '', '1e3']) {
-  test(`a limit that is none is refused: "${limit}"`, () =>
+  test(`an invalid limit is refused: "${limit}"`, () =>
     withHttpApi(async (api) => {
       assert.equal((await api.ask(`/v1/keys?limit=${limit}`)).status, 400);
     }));

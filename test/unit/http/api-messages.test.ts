@@ -7,7 +7,7 @@ import { fakeServer } from '../../support/fake-server.ts';
 import { type HttpApi, withHttpApi } from '../../support/http-api.ts';
 import { until } from '../../support/wait.ts';
 
-/** Reads a stream of events; `data` has those that came. */
+/** Reads an event stream, and collects the events in `data`. */
 async function listen(
   { ask }: HttpApi,
   query: string,
@@ -32,7 +32,7 @@ async function listen(
 }
 
 describe('messages over HTTP', () => {
-  it('come as events, whoever publishes them', () =>
+  it('arrive as server-sent events, from HTTP and Redis publishers', () =>
     withHttpApi(async (api) => {
       const { client: redis } = fakeServer(api.node);
       const both = await listen(api, 'channel=news&channel=%EB%91%90%EB%A0%88&pattern=n*');
@@ -49,14 +49,14 @@ describe('messages over HTTP', () => {
       ]);
       both.close();
       await both.ended;
-      await until(() => api.node.pubsub.stats.channels === 0, 'its subscriptions end');
+      await until(() => api.node.pubsub.stats.channels === 0, 'the subscriptions end');
       assert.equal(redis.ask('PUBLISH news x'), ':0|');
     }));
 
-  it('are what the EventSource of a browser expects, which connects anew when it is cut off', () =>
+  it('work with a standard EventSource, which reconnects after it is disconnected', () =>
     withHttpApi(async (api) => {
       const { port } = new URL((await api.ask('/v1/policies')).url);
-      // The one in Node.js keeps to the standard, and is behind a flag.
+      // The EventSource of Node.js follows the standard, and needs a flag.
       const page = `
         const source = new EventSource('http://127.0.0.1:${port}/v1/messages?channel=news&pattern=n*');
         source.onopen = () => console.log('open');
@@ -65,62 +65,62 @@ describe('messages over HTTP', () => {
         setInterval(() => {}, 1000);
       `;
       const browser = spawn(process.execPath, ['--no-warnings', '--experimental-eventsource', '-e', page]);
-      let said = '';
+      let output = '';
       browser.stdout.on('data', (chunk) => {
-        said += chunk;
+        output += chunk;
       });
       try {
-        await until(() => said === 'open\n', 'it is open', 20_000);
+        await until(() => output === 'open\n', 'the stream is open', 20_000);
         await api.ask('/v1/messages?channel=news', { method: 'POST', body: '{"a":\n1}' });
-        await until(() => said.split('\n').length === 4, 'it has two messages');
-        assert.deepEqual(said.split('\n').slice(1, 3), [
+        await until(() => output.split('\n').length === 4, 'two messages have arrived');
+        assert.deepEqual(output.split('\n').slice(1, 3), [
           '{"channel":"news","value":{"a":1}}',
           '{"channel":"news","pattern":"n*","value":{"a":1}}',
         ]);
-        said = '';
-        // More than it may leave unread: it is cut off.
+        output = '';
+        // Publish more than the limit of unread output, so that the server disconnects the reader.
         browser.kill('SIGSTOP');
         const body = 'x'.repeat(1024 * 1024);
         while (api.node.pubsub.stats.channels > 0) {
           await api.ask('/v1/messages?channel=news', { method: 'POST', body });
         }
         browser.kill('SIGCONT');
-        await until(() => said.includes('again\nopen\n'), 'it is open again');
+        await until(() => output.includes('again\nopen\n'), 'the stream is open again');
       } finally {
         browser.kill('SIGKILL');
       }
     }));
 
-  it('are not held back by the limits of requests', () =>
+  it('are exempt from the limits on requests', () =>
     withHttpApi(
       async (api) => {
         const streams = await Promise.all([1, 2, 3].map(() => listen(api, 'channel=a')));
         await api.ask('/v1/messages?channel=a', { method: 'POST', body: '1' });
-        for (const { data } of streams) await until(() => data.length === 1, 'each gets it');
+        for (const { data } of streams) await until(() => data.length === 1, 'each stream gets the message');
         for (const { close } of streams) close();
       },
       { limits: { requestsMax: 1, responseMsMax: 50 } },
     ));
 
-  it('end for a reader that does not read', () =>
+  it('are no longer sent to a subscriber that does not read', () =>
     withHttpApi(async (api) => {
       const response = await api.ask('/v1/messages?channel=a');
       const body = 'x'.repeat(1024 * 1024);
       let receivers = 1;
       for (let sent = 0; receivers > 0; sent++) {
-        assert.ok(sent < 100, 'it is cut off');
-        const answer = await api.ask('/v1/messages?channel=a', { method: 'POST', body });
-        ({ receivers } = (await answer.json()) as { receivers: number });
+        assert.ok(sent < 100, 'the subscriber is disconnected');
+        const response = await api.ask('/v1/messages?channel=a', { method: 'POST', body });
+        ({ receivers } = (await response.json()) as { receivers: number });
       }
       await response.body!.cancel().catch(() => {});
     }));
 
-  it('are refused with what is wrong', () =>
+  it('refuse an invalid request with the reason', () =>
     withHttpApi(async ({ ask }) => {
       const detail = async (path: string, init?: RequestInit): Promise<string> => {
-        const answer = await ask(path, init);
-        assert.equal(answer.status, 400);
-        return ((await answer.json()) as { detail: string }).detail;
+        const response = await ask(path, init);
+        assert.equal(response.status, 400);
+        return ((await response.json()) as { detail: string }).detail;
       };
       assert.match(await detail('/v1/messages'), /specify a channel or pattern/);
       assert.match(

@@ -1,6 +1,6 @@
 /**
- * Who may use the HTTP server: host names (DNS rebinding), pages of other sites, and the password. The attacker
- * is a web page in the browser of somebody on whose machine a node listens on loopback.
+ * Access to the HTTP server: host names (DNS rebinding), cross-origin requests, and the password. The threat is a web
+ * page in a browser on a machine where a node listens on loopback.
  */
 
 import assert from 'node:assert/strict';
@@ -13,7 +13,7 @@ import { problemIn, type RawRequest, sendRaw } from '../../support/http-raw.ts';
 const guarded = ['/v1/keys/a', '/v1/keys', '/openapi.json', '/members', '/status'];
 const open = ['/health/live', '/health/ready', '/metrics'];
 
-/** A node whose members are called by names; one is a pod. */
+/** A node whose members have host names, one of them that of a pod. */
 class NamedNode extends FakeNode {
   override members(): readonly MemberView[] {
     return super.members().map((member) => {
@@ -22,10 +22,10 @@ class NamedNode extends FakeNode {
   }
 }
 
-/** The code of the problem that a request is answered with; its status if it is none. */
-async function answerTo({ port }: HttpApi, path: string, sent: RawRequest): Promise<string | number> {
-  const answer = await sendRaw(port, path, sent);
-  return answer.status < 400 || answer.text === '' ? answer.status : problemIn(answer).code;
+/** Returns the problem code of the response, or its status if it is not a problem. */
+async function resultOf({ port }: HttpApi, path: string, sent: RawRequest): Promise<string | number> {
+  const response = await sendRaw(port, path, sent);
+  return response.status < 400 || response.text === '' ? response.status : problemIn(response).code;
 }
 
 const PUT: RawRequest = { method: 'PUT', body: 'evil' };
@@ -46,14 +46,14 @@ describe('host names', () => {
     'DURE.example:80',
     'a.cdn.example',
     'a.b.cdn.example:80',
-    // The service of the pods, and one of http.hosts, with the domain of Kubernetes and without.
+    // The pods' service and an entry of http.hosts, with and without the Kubernetes cluster domain.
     'pods.default.svc',
     'pods.default.svc.cluster.local:8371',
     'n1.pods.default.svc.cluster.local',
     'kv.shop.svc',
     'kv.shop.svc.cluster.local',
   ];
-  const strange = [
+  const foreign = [
     'evil.example',
     'evil.example:8371',
     'localhost.evil.example',
@@ -79,31 +79,31 @@ describe('host names', () => {
   const withNames = (run: (api: HttpApi) => Promise<void>): Promise<void> =>
     withHttpApi(run, { hosts: ['dure.example', '*.cdn.example', 'kv.shop.svc'] }, new NamedNode());
 
-  test('those of this node, of its members, of http.hosts and all IP addresses are answered', () =>
+  test('of this node, its members and http.hosts are accepted, as are all IP addresses', () =>
     withNames(async (api) => {
       for (const host of own) {
-        assert.equal(await answerTo(api, '/status', { headers: { host } }), 200, host);
-        assert.equal(await answerTo(api, '/v1/keys/a', { ...PUT, headers: { host } }), 204, host);
+        assert.equal(await resultOf(api, '/status', { headers: { host } }), 200, host);
+        assert.equal(await resultOf(api, '/v1/keys/a', { ...PUT, headers: { host } }), 204, host);
       }
     }));
 
-  test('any other name, as after DNS rebinding, is refused: nothing is read or written', () =>
+  test('of any other domain are refused, as after DNS rebinding, and nothing is read or written', () =>
     withNames(async (api) => {
-      for (const host of strange) {
+      for (const host of foreign) {
         for (const path of guarded) {
-          assert.equal(await answerTo(api, path, { headers: { host } }), 'host-refused', `${host} ${path}`);
+          assert.equal(await resultOf(api, path, { headers: { host } }), 'host-refused', `${host} ${path}`);
         }
-        assert.equal(await answerTo(api, '/v1/keys/a', { ...PUT, headers: { host } }), 'host-refused');
-        assert.equal(await answerTo(api, '/repair', { method: 'POST', headers: { host } }), 'host-refused');
-        assert.equal(await answerTo(api, '/nothing', { headers: { host } }), 'host-refused');
+        assert.equal(await resultOf(api, '/v1/keys/a', { ...PUT, headers: { host } }), 'host-refused');
+        assert.equal(await resultOf(api, '/repair', { method: 'POST', headers: { host } }), 'host-refused');
+        assert.equal(await resultOf(api, '/nothing', { headers: { host } }), 'host-refused');
       }
       assert.deepEqual(api.node.log, []);
     }));
 
-  test('health and metrics are answered under any name', () =>
+  test('are not checked for health and metrics', () =>
     withNames(async (api) => {
       for (const path of open) {
-        assert.equal(await answerTo(api, path, { headers: { host: 'evil.example' } }), 200, path);
+        assert.equal(await resultOf(api, path, { headers: { host: 'evil.example' } }), 200, path);
       }
       for (const path of [
         '/metrics/../v1/keys/a',
@@ -111,11 +111,11 @@ describe('host names', () => {
         '/metricsx',
         '/metrics%2f..%2fstatus',
       ]) {
-        assert.equal(await answerTo(api, path, { headers: { host: 'evil.example' } }), 'host-refused', path);
+        assert.equal(await resultOf(api, path, { headers: { host: 'evil.example' } }), 'host-refused', path);
       }
     }));
 
-  test('the name in the address counts instead of the header, and the key is what stands behind it', () =>
+  test('in an absolute request target override the Host header', () =>
     withNames(async (api) => {
       const ask = async (target: string, host: string): Promise<string> => {
         const head = `PUT ${target} HTTP/1.1\r\nHost: ${host}\r\nContent-Length: 1\r\nConnection: close\r\n\r\nx`;
@@ -127,15 +127,15 @@ describe('host names', () => {
       assert.deepEqual([...api.node.rows.keys()], ['-', 'b c']);
     }));
 
-  test('an address that only a router takes for one of a key is no page: it has no key', () =>
+  test('are not bypassed by a non-canonical spelling of the key route, which is 404', () =>
     withNames(async (api) => {
       for (const path of ['/%76%31/keys/-', '/v1/%6beys/-', '/v%31/keys/abc', '//v1/keys/-', '/V1/keys/a']) {
-        assert.equal(await answerTo(api, path, PUT), 'no-such-page', path);
+        assert.equal(await resultOf(api, path, PUT), 'no-such-page', path);
       }
       assert.deepEqual([...api.node.rows.keys()], []);
     }));
 
-  test('a request in HTTP/1.1 without Host is refused, also of an open page', () =>
+  test('are required in HTTP/1.1, even for an open route', () =>
     withNames(async (api) => {
       for (const path of ['/v1/keys/a', '/metrics']) {
         const received = await api.raw(`GET ${path} HTTP/1.1\r\nConnection: close\r\n\r\n`);
@@ -148,7 +148,7 @@ describe('host names', () => {
     }));
 });
 
-describe('pages of other sites', () => {
+describe('cross-origin requests', () => {
   const options: HttpApiOptions = { origins: ['https://Admin.example'] };
   const refused: readonly Readonly<Record<string, string>>[] = [
     { origin: 'https://evil.example' },
@@ -164,22 +164,22 @@ describe('pages of other sites', () => {
     { origin: 'https://evil.example', 'sec-fetch-site': 'same-origin' },
   ];
 
-  test('are refused, whatever they ask for, and learn nothing', () =>
+  test('are refused on every guarded route, before they reach the node', () =>
     withHttpApi(async (api) => {
       for (const headers of refused) {
         const sent = { headers: { host: 'localhost:9', ...headers } };
         for (const path of guarded) {
-          const answer = await sendRaw(api.port, path, sent);
-          assert.equal(problemIn(answer).code, 'origin-refused', JSON.stringify(headers));
+          const response = await sendRaw(api.port, path, sent);
+          assert.equal(problemIn(response).code, 'origin-refused', JSON.stringify(headers));
         }
-        assert.equal(await answerTo(api, '/v1/keys/a', { ...sent, ...PUT }), 'origin-refused');
-        assert.equal(await answerTo(api, '/v1/batch', { ...sent, ...PUT, method: 'POST' }), 'origin-refused');
-        assert.equal(await answerTo(api, '/repair', { ...sent, method: 'POST' }), 'origin-refused');
+        assert.equal(await resultOf(api, '/v1/keys/a', { ...sent, ...PUT }), 'origin-refused');
+        assert.equal(await resultOf(api, '/v1/batch', { ...sent, ...PUT, method: 'POST' }), 'origin-refused');
+        assert.equal(await resultOf(api, '/repair', { ...sent, method: 'POST' }), 'origin-refused');
       }
       assert.deepEqual(api.node.log, []);
     }, options));
 
-  test('its own pages, those of http.origins, and clients that are no browsers are served', () =>
+  test('are allowed from http.origins, as are same-origin requests and clients that are not browsers', () =>
     withHttpApi(async (api) => {
       for (const headers of [
         {},
@@ -190,11 +190,11 @@ describe('pages of other sites', () => {
         { origin: 'HTTPS://ADMIN.example' },
       ]) {
         const sent = { ...PUT, headers: { host: 'localhost:9', ...headers } };
-        assert.equal(await answerTo(api, '/v1/keys/a', sent), 204, JSON.stringify(headers));
+        assert.equal(await resultOf(api, '/v1/keys/a', sent), 204, JSON.stringify(headers));
       }
     }, options));
 
-  test('no answer to them has a CORS header, and no preflight is granted', () =>
+  test('get no CORS header and no successful preflight', () =>
     withHttpApi(async (api) => {
       for (const origin of ['https://evil.example', 'http://admin.example', 'null']) {
         const headers = { origin, 'access-control-request-method': 'PUT', host: 'localhost' };
@@ -213,14 +213,14 @@ describe('pages of other sites', () => {
     }, options));
 });
 
-describe('pages of the sites in http.origins', () => {
+describe('requests from http.origins', () => {
   const options: HttpApiOptions = {
     origins: ['https://admin.example', 'https://*.farm.example'],
     password: 'secret',
   };
   const authorization = 'Bearer secret';
 
-  test('a preflight is granted without the password, for what it asks', () =>
+  test('pass a preflight without the password', () =>
     withHttpApi(async (api) => {
       for (const [path, origin] of [
         ['/v1/keys/a', 'https://admin.example'],
@@ -246,7 +246,7 @@ describe('pages of the sites in http.origins', () => {
       assert.deepEqual(api.node.log, []);
     }, options));
 
-  test('they may read answers and errors, with the headers that programs need; caches tell them apart', () =>
+  test("may read responses, errors and the API's headers, with Vary: Origin for caches", () =>
     withHttpApi(async (api) => {
       const headers = { origin: 'https://admin.example', authorization };
       assert.equal((await sendRaw(api.port, '/v1/keys/a', { ...PUT, headers })).status, 204);
@@ -256,11 +256,11 @@ describe('pages of the sites in http.origins', () => {
         ['/v1/keys/a', { headers: { origin: 'https://admin.example' } }, 401],
         ['/repair', { method: 'POST', headers }, 200],
       ] as const) {
-        const answer = await sendRaw(api.port, path, sent);
-        assert.equal(answer.status, status);
-        assert.equal(answer.headers['access-control-allow-origin'], 'https://admin.example');
-        assert.match(answer.headers['access-control-expose-headers']!, /ETag, Dure-Context/);
-        assert.match(answer.headers.vary!, /^Origin/);
+        const response = await sendRaw(api.port, path, sent);
+        assert.equal(response.status, status);
+        assert.equal(response.headers['access-control-allow-origin'], 'https://admin.example');
+        assert.match(response.headers['access-control-expose-headers']!, /ETag, Dure-Context/);
+        assert.match(response.headers.vary!, /^Origin/);
       }
       const own = await sendRaw(api.port, '/v1/keys/a', { headers: { authorization } });
       assert.equal(own.headers.vary, 'Origin, Accept');
@@ -292,7 +292,7 @@ describe('the password', () => {
     basic(':pässword : 1'),
   ];
 
-  test('is asked for by all of the data API and by repair, and nothing is done without it', () =>
+  test('is required by the data API and by repair, and nothing is done without it', () =>
     withHttpApi(async (api) => {
       for (const authorization of wrong) {
         const headers: Record<string, string> = authorization === undefined ? {} : { authorization };
@@ -308,51 +308,51 @@ describe('the password', () => {
           ['POST', '/repair'],
           ['POST', '/rep%61ir?x=1'],
         ] as const) {
-          const answer = await sendRaw(api.port, path, {
+          const response = await sendRaw(api.port, path, {
             method,
             headers,
             ...(method === 'GET' ? {} : { body: '{}' }),
           });
-          const { code, detail } = problemIn(answer);
+          const { code, detail } = problemIn(response);
           assert.equal(code, 'unauthorized', `${method} ${path} ${authorization}`);
-          assert.equal(answer.headers['www-authenticate'], 'Bearer realm="dure"');
+          assert.equal(response.headers['www-authenticate'], 'Bearer realm="dure"');
           assert.match(detail, /nothing was done/);
         }
       }
       assert.deepEqual(api.node.log, []);
     }, options));
 
-  test('as bearer or basic lets in', () =>
+  test('is accepted as a bearer token or by basic authentication', () =>
     withHttpApi(async (api) => {
       for (const text of right) {
         const authorization = Buffer.from(text).toString('latin1');
-        assert.equal(await answerTo(api, '/v1/keys/a', { ...PUT, headers: { authorization } }), 204, text);
+        assert.equal(await resultOf(api, '/v1/keys/a', { ...PUT, headers: { authorization } }), 204, text);
       }
     }, options));
 
-  test('is not asked for by health, metrics, members, status and the document', () =>
+  test('is not required for health, metrics, members, status and the OpenAPI document', () =>
     withHttpApi(async (api) => {
       for (const path of [...open, '/members', '/status', '/openapi.json']) {
-        assert.equal(await answerTo(api, path, {}), 200, path);
+        assert.equal(await resultOf(api, path, {}), 200, path);
       }
     }, options));
 
-  test('does not help a strange page', () =>
+  test('does not admit a cross-origin request', () =>
     withHttpApi(async (api) => {
       const authorization = Buffer.from(right[0]!).toString('latin1');
       const headers = { authorization, origin: 'https://evil.example' };
-      assert.equal(await answerTo(api, '/v1/keys/a', { headers }), 'origin-refused');
+      assert.equal(await resultOf(api, '/v1/keys/a', { headers }), 'origin-refused');
     }, options));
 });
 
-test('http.api false: there is no data API and no document of it; the other pages stay', () =>
+test('http.api false removes the data API and its OpenAPI document, and keeps the other routes', () =>
   withHttpApi(
     async (api) => {
       for (const path of ['/v1/keys/a', '/v1/keys', '/openapi.json']) {
-        assert.equal(await answerTo(api, path, {}), 'no-such-page', path);
+        assert.equal(await resultOf(api, path, {}), 'no-such-page', path);
       }
-      assert.equal(await answerTo(api, '/v1/batch', { method: 'POST', body: '{}' }), 'no-such-page');
-      assert.equal(await answerTo(api, '/status', {}), 200);
+      assert.equal(await resultOf(api, '/v1/batch', { method: 'POST', body: '{}' }), 'no-such-page');
+      assert.equal(await resultOf(api, '/status', {}), 200);
     },
     { api: false },
   ));

@@ -1,4 +1,4 @@
-/** `/v1/policies`: what it shows, what it changes, and what it refuses. */
+/** `/v1/policies`: listing, changing and validating policies. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -19,18 +19,18 @@ interface Shown {
 }
 
 async function shown(api: HttpApi): Promise<Shown> {
-  const answer = await api.ask('/v1/policies');
-  assert.equal(answer.status, 200);
-  return (await answer.json()) as Shown;
+  const response = await api.ask('/v1/policies');
+  assert.equal(response.status, 200);
+  return (await response.json()) as Shown;
 }
 
-async function problemOf(answer: Response): Promise<Record<string, unknown>> {
-  assert.match(answer.headers.get('content-type') ?? '', /^application\/problem\+json/);
-  return (await answer.json()) as Record<string, unknown>;
+async function problemOf(response: Response): Promise<Record<string, unknown>> {
+  assert.match(response.headers.get('content-type') ?? '', /^application\/problem\+json/);
+  return (await response.json()) as Record<string, unknown>;
 }
 
 describe('/v1/policies', () => {
-  it('shows what holds, sets and unsets', async () => {
+  it('lists, sets and unsets policies', async () => {
     const node = new FakeNode();
     node.statusParts = {
       policies: { atRunTime: 0, changedAt: 0, fingerprint: '0'.repeat(16), inForce: 'f'.repeat(16) },
@@ -45,9 +45,9 @@ describe('/v1/policies', () => {
           policies: [{ prefix: '', ...byDefault, origin: 'default' }],
           known: { atRunTime: 0, changedAt: 0, fingerprint: '0'.repeat(16), inForce: 'f'.repeat(16) },
         });
-        const answer = await put(api, '/v1/policies/cart:', { policy: 'PA/EC', conflicts: 'siblings' });
-        assert.equal(answer.status, 200);
-        assert.deepEqual(await answer.json(), {
+        const response = await put(api, '/v1/policies/cart:', { policy: 'PA/EC', conflicts: 'siblings' });
+        assert.equal(response.status, 200);
+        assert.deepEqual(await response.json(), {
           prefix: 'cart:',
           policy: 'PA/EC SIBLINGS',
           acknowledged: ['n1', 'n2', 'n3'],
@@ -72,7 +72,7 @@ describe('/v1/policies', () => {
     );
   });
 
-  it('says what a change would mean, and makes none', () =>
+  it('plans a change without making it', () =>
     withHttpApi(async (api) => {
       const planned = await put(api, '/v1/policies/cart:?plan=true', 'R=1 W=3');
       const { now, next } = (await planned.json()) as PolicyPlan;
@@ -83,7 +83,7 @@ describe('/v1/policies', () => {
       assert.equal((await shown(api)).policies.length, 1);
     }));
 
-  it('takes words and objects, and prefixes of any bytes', async () => {
+  it('accepts a policy as text or as an object, and a prefix of any bytes', async () => {
     await withHttpApi(async (api) => {
       const { node } = api;
       assert.equal((await put(api, '/v1/policies/', 'PC/EC')).status, 200);
@@ -111,7 +111,7 @@ describe('/v1/policies', () => {
     });
   });
 
-  it('refuses what cannot be, and changes nothing', async () => {
+  it('refuses an invalid request, and changes nothing', async () => {
     await withHttpApi(async (api) => {
       const bad: readonly (readonly [unknown, RegExp])[] = [
         ['R=1 W=4', /W=4 is impossible with N=3/],
@@ -126,12 +126,12 @@ describe('/v1/policies', () => {
         [{ policy: { policy: { policy: 'nonsense' } } }, /nonsense/],
         [{ __proto__: null, constructor: 1 }, /unknown key "constructor"/],
       ];
-      for (const [body, words] of bad) {
-        const answer = await put(api, '/v1/policies/a', body);
-        assert.equal(answer.status, 400, JSON.stringify(body));
-        const { detail, code } = await problemOf(answer);
+      for (const [body, message] of bad) {
+        const response = await put(api, '/v1/policies/a', body);
+        assert.equal(response.status, 400, JSON.stringify(body));
+        const { detail, code } = await problemOf(response);
         assert.equal(code, 'invalid');
-        assert.match(String(detail), words);
+        assert.match(String(detail), message);
       }
       const others: readonly (readonly [string, RequestInit, number])[] = [
         ['/v1/policies/a', { method: 'PUT', headers: json, body: '{' }, 400],
@@ -152,15 +152,15 @@ describe('/v1/policies', () => {
         ],
       ];
       for (const [path, init, status] of others) {
-        const answer = await api.ask(path, init);
-        assert.equal(answer.status, status, `${init.method} ${path}`);
-        await problemOf(answer);
+        const response = await api.ask(path, init);
+        assert.equal(response.status, status, `${init.method} ${path}`);
+        await problemOf(response);
       }
       assert.equal(api.node.runtimePolicies.size, 0);
     });
   });
 
-  it('hands on what the node says, with its outcome', async () => {
+  it("returns the node's error with its outcome", async () => {
     await withHttpApi(async (api) => {
       const { node } = api;
       node.failures.push(new CodedError('unavailable', 'fail', 'starting; nothing was changed'));
@@ -177,7 +177,7 @@ describe('/v1/policies', () => {
     });
   });
 
-  it('asks for the password', async () => {
+  it('requires the password', async () => {
     await withHttpApi(
       async (api) => {
         assert.equal((await api.ask('/v1/policies')).status, 401);

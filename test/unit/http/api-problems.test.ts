@@ -1,6 +1,6 @@
 /**
- * Errors of the HTTP server: each code of the table can be had, with the status it always has, a body that says what
- * became of the data, and whether sending it again may help and does no harm.
+ * The errors of the HTTP server: each code of the table can occur, always with the same status, and its body states the
+ * outcome and whether a retry is useful and safe.
  */
 
 import assert from 'node:assert/strict';
@@ -13,8 +13,8 @@ import { fakeServer } from '../../support/fake-server.ts';
 import { type HttpApi, type HttpApiOptions, withHttpApi } from '../../support/http-api.ts';
 import { answerIn, problemIn, problemOf, type RawRequest, sendRaw } from '../../support/http-raw.ts';
 
-/** Clients seem to be on another machine. */
-const FAR: HttpApiOptions = {
+/** Makes clients appear to be on another machine. */
+const REMOTE_CLIENT: HttpApiOptions = {
   tlsRequired: true,
   tls: (serve) => (socket) => {
     Object.defineProperty(socket, 'remoteAddress', { value: '10.1.2.3' });
@@ -22,7 +22,7 @@ const FAR: HttpApiOptions = {
   },
 };
 
-/** Programs go by these numbers: a change is a break. */
+/** Programs depend on these statuses, so changing one breaks compatibility. */
 const statuses: Readonly<Record<ProblemCode, number>> = {
   'quorum-unreachable': 503,
   'deadline-exceeded': 504,
@@ -59,15 +59,15 @@ const statuses: Readonly<Record<ProblemCode, number>> = {
   internal: 500,
 };
 
-/** A node at which the default user was changed. */
+/** Returns a node whose default user has these rules. */
 function withDefaultUser(...rules: readonly string[]): FakeNode {
   const node = new FakeNode();
   fakeServer(node).client.askArgs(['acl', 'setuser', 'default', ...rules]);
   return node;
 }
 
-/** Codes that come from the node: what stands behind the server decides when. */
-const ofNode: readonly ErrorCode[] = [
+/** The codes that come from the node, not from the server. */
+const nodeCodes: readonly ErrorCode[] = [
   'quorum-unreachable',
   'deadline-exceeded',
   'overloaded',
@@ -96,7 +96,7 @@ class BrokenNode extends FakeNode {
   }
 }
 
-/** One request for each code of the server, and the outcome that its answer tells. */
+/** A request for each code of the server, and the outcome that its response states. */
 const cases: readonly {
   readonly code: ProblemCode;
   readonly outcome: Outcome;
@@ -115,8 +115,8 @@ const cases: readonly {
   { code: 'unauthorized', outcome: 'fail', sent: PUT, options: { password: 'x' } },
   { code: 'forbidden', outcome: 'none', node: () => withDefaultUser('-@all') },
   { code: 'forbidden', outcome: 'fail', sent: PUT, node: () => withDefaultUser('-set') },
-  { code: 'tls-required', outcome: 'none', options: FAR },
-  { code: 'tls-required', outcome: 'fail', sent: PUT, options: FAR },
+  { code: 'tls-required', outcome: 'none', options: REMOTE_CLIENT },
+  { code: 'tls-required', outcome: 'fail', sent: PUT, options: REMOTE_CLIENT },
   { code: 'host-refused', outcome: 'none', sent: { headers: { host: 'evil.example' } } },
   { code: 'host-refused', outcome: 'fail', sent: { ...PUT, headers: { host: 'evil.example' } } },
   { code: 'origin-refused', outcome: 'fail', sent: { ...PUT, headers: { origin: 'https://evil.example' } } },
@@ -185,7 +185,7 @@ const cases: readonly {
 ];
 
 describe('the table of errors', () => {
-  test('has the statuses that programs know', () => {
+  test('keeps the statuses that programs depend on', () => {
     const table = Object.fromEntries(
       Object.entries(PROBLEM_KINDS).map(([code, { status }]) => [code, status]),
     );
@@ -193,8 +193,8 @@ describe('the table of errors', () => {
   });
 
   for (const { code, outcome, path = '/v1/keys/a', sent = {}, options = {}, node } of cases) {
-    const what = `${sent.method ?? 'GET'} ${path} ${String(sent.body ?? '').slice(0, 40)}`;
-    test(`${code}, ${outcome}: ${what}`, () =>
+    const label = `${sent.method ?? 'GET'} ${path} ${String(sent.body ?? '').slice(0, 40)}`;
+    test(`${code}, ${outcome}: ${label}`, () =>
       withHttpApi(
         async (api) => {
           const problem = await problemOf(api.port, path, sent);
@@ -209,7 +209,7 @@ describe('the table of errors', () => {
       ));
   }
 
-  test('each code can be had: here, from the node, in a batch, or before there is a request', () => {
+  test('has a test for every code', () => {
     const elsewhere: readonly ProblemCode[] = [
       // api-batch.test.ts
       'answer-too-large',
@@ -221,8 +221,8 @@ describe('the table of errors', () => {
       'request-timeout',
       'headers-too-large',
     ];
-    const had = new Set<string>([...cases.map(({ code }) => code), ...ofNode, ...elsewhere]);
-    assert.deepEqual([...had].sort(), Object.keys(PROBLEM_KINDS).sort());
+    const covered = new Set<string>([...cases.map(({ code }) => code), ...nodeCodes, ...elsewhere]);
+    assert.deepEqual([...covered].sort(), Object.keys(PROBLEM_KINDS).sort());
   });
 });
 
@@ -232,15 +232,15 @@ function withKey(): FakeNode {
   return node;
 }
 
-/** Makes the node fail once. */
+/** Makes the node fail one request, and returns the problem. */
 async function failing(api: HttpApi, code: ErrorCode, outcome: Outcome, path: string, sent: RawRequest) {
   api.node.failures.push(new CodedError(code, outcome, `made for a test: ${code}`));
   return problemOf(api.port, path, sent);
 }
 
 describe('errors of the node', () => {
-  for (const code of ofNode) {
-    test(`${code}: with its own outcome and words, and the word of a write is kept`, () =>
+  for (const code of nodeCodes) {
+    test(`${code} is returned with the node's outcome and message`, () =>
       withHttpApi(async (api) => {
         for (const outcome of ['fail', 'unknown'] as const) {
           const problem = await failing(api, code, outcome, '/v1/keys/a', PUT);
@@ -254,7 +254,7 @@ describe('errors of the node', () => {
       }));
   }
 
-  test('of unknown outcome are retryable only if doing it twice is doing it once', () =>
+  test('with an unknown outcome are retryable only for idempotent requests', () =>
     withHttpApi(async (api) => {
       const ask = (path: string, sent: RawRequest, outcome: Outcome = 'unknown') =>
         failing(api, 'deadline-exceeded', outcome, path, sent);
@@ -265,7 +265,7 @@ describe('errors of the node', () => {
       const DELETE: RawRequest = { method: 'DELETE' };
       assert.equal((await ask('/v1/keys/a', PUT)).retryable, true);
       assert.equal((await ask('/v1/keys/a', DELETE)).retryable, true);
-      // The first time, if it took effect, is what the second one would find.
+      // If the first attempt took effect, a retry would fail its condition.
       for (const conditional of [
         when('if-none-match', '*', PUT),
         when('if-match', '*', PUT),
@@ -274,7 +274,7 @@ describe('errors of the node', () => {
         assert.equal((await ask('/v1/keys/a', conditional)).retryable, false);
         assert.equal((await ask('/v1/keys/a', conditional, 'fail')).retryable, true);
       }
-      // And beside it, under siblings, the second one would stand.
+      // Under a policy with siblings, a retry would add a second sibling.
       api.node.policy = { ...api.node.policy, conflicts: 'siblings' };
       assert.equal((await ask('/v1/keys/a', PUT)).retryable, false);
       assert.equal((await ask('/v1/keys/a', {}, 'none')).retryable, true);
@@ -299,20 +299,20 @@ describe('methods', () => {
   const methods = ['GET', 'HEAD', 'PUT', 'POST', 'DELETE', 'PATCH', 'OPTIONS', 'TRACE', 'PROPFIND', 'MKCOL'];
 
   for (const [path, allow] of pages) {
-    test(`${path}: ${allow}; any other is told so, and does nothing`, () =>
+    test(`${path} allows ${allow}, and refuses any other method with 405`, () =>
       withHttpApi(async (api) => {
         for (const method of methods.filter((each) => !allow.split(', ').includes(each))) {
-          const answer = await sendRaw(api.port, path, { method });
-          assert.equal(answer.status, 405, method);
-          assert.equal(answer.headers.allow, allow);
-          if (method !== 'HEAD') assert.equal(problemIn(answer).code, 'method-not-allowed');
+          const response = await sendRaw(api.port, path, { method });
+          assert.equal(response.status, 405, method);
+          assert.equal(response.headers.allow, allow);
+          if (method !== 'HEAD') assert.equal(problemIn(response).code, 'method-not-allowed');
         }
         assert.deepEqual(api.node.log, []);
       }));
   }
 });
 
-test('an error of a HEAD has the headers of that of a GET, and no body', () =>
+test('an error response to HEAD has the headers of that to GET, and no body', () =>
   withHttpApi(async (api) => {
     const received = await api.raw(
       'HEAD /v1/keys/a HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n',

@@ -1,4 +1,4 @@
-/** `/v1/topology` and `/v1/nodes`: what they show, what they ask of the node, and what they refuse. */
+/** `/v1/topology` and `/v1/nodes`: their responses, their requests to the node, and their validation. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -13,12 +13,12 @@ import { FakeNode } from '../../support/fake-node.ts';
 import { type HttpApi, withHttpApi } from '../../support/http-api.ts';
 import { problemOf, sendRaw } from '../../support/http-raw.ts';
 
-/** Keeps what it is asked. */
-class AskedNode extends FakeNode {
-  readonly wishes: TopologyRequest[] = [];
+/** Records the requested changes. */
+class RecordingNode extends FakeNode {
+  readonly requests: TopologyRequest[] = [];
 
   override changeTopology(request: TopologyRequest, done: TopologyDone): void {
-    this.wishes.push(request);
+    this.requests.push(request);
     const warnings = request.kind === 'force' ? ['Two partitions are lost.'] : [];
     super.changeTopology(request, (error, topology) => done(error, topology, warnings));
   }
@@ -28,7 +28,7 @@ const address = { host: '10.0.0.1', respPort: 6371, peerPort: 7371, httpPort: 83
 const membersOf = (...ids: readonly string[]) =>
   ids.map((id) => ({ id, weight: 1, zone: id < 'n3' ? 'a' : 'b', ...address }));
 
-/** n1, n2 and n3 become n2, n3 and n4; `gone` are asked nothing. */
+/** A change from n1, n2 and n3 to n2, n3 and n4. The nodes in `gone` are no longer members. */
 function changing(phase: 'copy' | 'switch', gone: readonly string[]): Topology {
   const shape = { partitionCount: 64, replicaCount: 2 };
   const before = place(undefined, membersOf('n1', 'n2', 'n3'), shape);
@@ -44,9 +44,9 @@ function changing(phase: 'copy' | 'switch', gone: readonly string[]): Topology {
 }
 
 async function shown(api: HttpApi, query = ''): Promise<TopologyResponse> {
-  const answer = await api.ask(`/v1/topology${query}`);
-  assert.equal(answer.status, 200);
-  return (await answer.json()) as TopologyResponse;
+  const response = await api.ask(`/v1/topology${query}`);
+  assert.equal(response.status, 200);
+  return (await response.json()) as TopologyResponse;
 }
 
 function send(api: HttpApi, path: string, body?: unknown, method = 'POST'): Promise<Response> {
@@ -56,7 +56,7 @@ function send(api: HttpApi, path: string, body?: unknown, method = 'POST'): Prom
 }
 
 describe('GET /v1/topology', () => {
-  it('shows the members, what each owns, and the zones', () =>
+  it('shows the members, their replicas and the zones', () =>
     withHttpApi(async (api) => {
       const { members, zones, ...rest } = await shown(api);
       assert.deepEqual(rest, {
@@ -83,7 +83,7 @@ describe('GET /v1/topology', () => {
       assert.deepEqual(zones, [{ zone: 'z', members: 3, primaries: 1024, replicas: 3072 }]);
     }));
 
-  it('shows a change: who comes, who goes, who is gone, and what each will own', () =>
+  it('shows a change with its joining, leaving and removed nodes, and their next replicas', () =>
     withHttpApi(async (api) => {
       for (const phase of ['copy', 'switch'] as const) {
         for (const gone of [[], ['n1']]) {
@@ -112,7 +112,7 @@ describe('GET /v1/topology', () => {
       }
     }));
 
-  it('shows the whole table when asked', () =>
+  it('includes the preference lists on request', () =>
     withHttpApi(async (api) => {
       const topology = changing('copy', []);
       api.node.topology = topology;
@@ -131,7 +131,7 @@ describe('GET /v1/topology', () => {
       assert.match((await problemOf(api.port, '/v1/topology?list=true')).detail, /list.*expected lists/);
     }));
 
-  it('gives the epoch as nodes exchange it, when asked; and says when a change was given up', () =>
+  it('includes the encoded epoch on request, and marks a cancelled change', () =>
     withHttpApi(async (api) => {
       const topology = changing('switch', ['n1']);
       api.node.topology = topology;
@@ -151,7 +151,7 @@ describe('GET /v1/topology', () => {
       assert.equal((await shown(api)).change!.cancelled, true);
     }));
 
-  it('is answered under the name of every member, one that came later too', async () => {
+  it('accepts the host name of a member that joined later', async () => {
     class GrownNode extends FakeNode {
       host = '127.0.0.1';
 
@@ -173,9 +173,9 @@ describe('GET /v1/topology', () => {
   });
 });
 
-describe('changes of the topology', () => {
-  it('are asked of the node, and answered with the epoch in force', async () => {
-    const node = new AskedNode();
+describe('topology changes', () => {
+  it('are passed to the node, and return the current epoch', async () => {
+    const node = new RecordingNode();
     const member = {
       id: 'n4',
       host: '10.0.0.4',
@@ -185,13 +185,13 @@ describe('changes of the topology', () => {
       zone: 'b',
       weight: 2.5,
     };
-    const least = { id: 'n5', host: 'five', peerPort: 2 };
-    const filled = { ...least, respPort: 0, httpPort: 0, zone: 'default', weight: 1 };
+    const minimal = { id: 'n5', host: 'five', peerPort: 2 };
+    const filled = { ...minimal, respPort: 0, httpPort: 0, zone: 'default', weight: 1 };
     await withHttpApi(
       async (api) => {
-        const asked: readonly (readonly [string, unknown, TopologyRequest])[] = [
+        const cases: readonly (readonly [string, unknown, TopologyRequest])[] = [
           ['/v1/nodes', { ...member, cluster: 'fake' }, { kind: 'join', member }],
-          ['/v1/nodes', least, { kind: 'join', member: filled }],
+          ['/v1/nodes', minimal, { kind: 'join', member: filled }],
           ['/v1/nodes/n2/leave', undefined, { kind: 'leave', id: 'n2' }],
           ['/v1/nodes/n2/leave', {}, { kind: 'leave', id: 'n2' }],
           ['/v1/nodes/n2/remove', undefined, { kind: 'remove', ids: ['n2'] }],
@@ -201,12 +201,12 @@ describe('changes of the topology', () => {
           ['/v1/topology/cancel', undefined, { kind: 'cancel' }],
           ['/v1/topology/force', { gone: ['n2', 'n3'] }, { kind: 'force', gone: ['n2', 'n3'] }],
         ];
-        for (const [path, body, wish] of asked) {
-          const answer = await send(api, path, body, path.endsWith('weight') ? 'PUT' : 'POST');
-          assert.equal(answer.status, 200, path);
-          assert.deepEqual(node.wishes.splice(0), [wish]);
-          const { epoch, warnings } = (await answer.json()) as TopologyResponse;
-          const expected = wish.kind === 'force' ? ['Two partitions are lost.'] : undefined;
+        for (const [path, body, change] of cases) {
+          const response = await send(api, path, body, path.endsWith('weight') ? 'PUT' : 'POST');
+          assert.equal(response.status, 200, path);
+          assert.deepEqual(node.requests.splice(0), [change]);
+          const { epoch, warnings } = (await response.json()) as TopologyResponse;
+          const expected = change.kind === 'force' ? ['Two partitions are lost.'] : undefined;
           assert.deepEqual([epoch, warnings], [1, expected]);
         }
       },
@@ -216,14 +216,14 @@ describe('changes of the topology', () => {
   });
 
   it('are planned without being made', async () => {
-    const node = new AskedNode();
+    const node = new RecordingNode();
     const member = { id: 'n4', host: 'four', peerPort: 2, zone: 'z' };
     await withHttpApi(
       async (api) => {
         const planned = async (path: string, body?: object, method?: string): Promise<TopologyPlan> => {
-          const answer = await send(api, `${path}?plan=true`, body, method);
-          assert.equal(answer.status, 200, path);
-          return (await answer.json()) as TopologyPlan;
+          const response = await send(api, `${path}?plan=true`, body, method);
+          assert.equal(response.status, 200, path);
+          return (await response.json()) as TopologyPlan;
         };
         const joined = await planned('/v1/nodes', member);
         assert.equal(joined.copies, 768);
@@ -248,15 +248,15 @@ describe('changes of the topology', () => {
       {},
       node,
     );
-    assert.deepEqual(node.wishes, []);
+    assert.deepEqual(node.requests, []);
   });
 
-  it('are refused where they cannot be understood, and the node is not asked', async () => {
-    const node = new AskedNode();
+  it('are refused if they are invalid, without reaching the node', async () => {
+    const node = new RecordingNode();
     const member = { id: 'n4', host: 'four', peerPort: 2 };
     await withHttpApi(
       async (api) => {
-        const bad: readonly (readonly [path: string, body: unknown, words: RegExp])[] = [
+        const bad: readonly (readonly [path: string, body: unknown, message: RegExp])[] = [
           ['/v1/nodes', undefined, /id: .*host: .*peerPort: /],
           ['/v1/nodes', { ...member, peerPort: 0 }, /peerPort/],
           ['/v1/nodes', { ...member, host: 'a/b' }, /host name or an address/],
@@ -271,34 +271,34 @@ describe('changes of the topology', () => {
           ['/v1/topology/force', { gone: [] }, /gone/],
           ['/v1/topology/cancel?id=7', undefined, /query/],
         ];
-        for (const [path, body, words] of bad) {
-          const answer = await send(api, path, body);
-          const { code, detail } = (await answer.json()) as { code: string; detail: string };
-          assert.deepEqual([answer.status, code], [400, 'invalid'], path);
-          assert.match(detail, words);
+        for (const [path, body, message] of bad) {
+          const response = await send(api, path, body);
+          const { code, detail } = (await response.json()) as { code: string; detail: string };
+          assert.deepEqual([response.status, code], [400, 'invalid'], path);
+          assert.match(detail, message);
         }
         assert.equal((await problemOf(api.port, '/v1/nodes/n2/leave')).detail.includes('only POST'), true);
         assert.equal((await problemOf(api.port, '/v1/nodes')).status, 405);
         assert.equal((await problemOf(api.port, '/v1/nodes/n2/stay')).status, 404);
-        const nonsense = { method: 'POST', headers: { 'content-type': 'application/json' }, body: '{' };
-        assert.match((await problemOf(api.port, '/v1/nodes', nonsense)).detail, /not JSON/);
+        const malformed = { method: 'POST', headers: { 'content-type': 'application/json' }, body: '{' };
+        assert.match((await problemOf(api.port, '/v1/nodes', malformed)).detail, /not JSON/);
       },
       {},
       node,
     );
-    assert.deepEqual(node.wishes, []);
+    assert.deepEqual(node.requests, []);
   });
 
-  it('take nobody in beside a node that has no port for others', () =>
+  it('refuse a join if a member has no peer port', () =>
     withHttpApi(async (api) => {
       const { members, read } = api.node.topology;
       api.node.topology = Topology.bootstrap([{ ...members[0]!, peerPort: 0 }, ...members.slice(1)], read);
-      const answer = await send(api, '/v1/nodes', { id: 'n4', host: 'four', peerPort: 2 });
-      assert.equal(answer.status, 400);
-      assert.match(((await answer.json()) as { detail: string }).detail, /n1 has no peer port/);
+      const response = await send(api, '/v1/nodes', { id: 'n4', host: 'four', peerPort: 2 });
+      assert.equal(response.status, 400);
+      assert.match(((await response.json()) as { detail: string }).detail, /n1 has no peer port/);
     }));
 
-  it('tell the error of the node, and whether asking again helps', () =>
+  it("return the node's error, and whether to retry", () =>
     withHttpApi(async (api) => {
       const failed = async (path: string, body?: string) => {
         api.node.failures.push(new CodedError('unavailable', 'unknown', 'made for a test: not yet'));
@@ -316,12 +316,12 @@ describe('changes of the topology', () => {
       assert.equal((await failed('/v1/topology/force', '{"gone":["n2"]}')).retryable, false);
     }));
 
-  it('ask for the password; what only shows does not', async () => {
-    const node = new AskedNode();
+  it('require the password, unlike reading the topology', async () => {
+    const node = new RecordingNode();
     await withHttpApi(
       async (api) => {
         assert.equal((await send(api, '/v1/nodes/n2/leave')).status, 401);
-        assert.deepEqual(node.wishes, []);
+        assert.deepEqual(node.requests, []);
         assert.equal((await shown(api)).epoch, 1);
         const headers = { authorization: 'Bearer secret' };
         assert.equal((await api.ask('/v1/nodes/n2/leave', { method: 'POST', headers })).status, 200);
@@ -331,7 +331,7 @@ describe('changes of the topology', () => {
     );
   });
 
-  it('are served where the data API is not', () =>
+  it('are served without the data API', () =>
     withHttpApi(
       async (api) => {
         assert.equal((await shown(api)).epoch, 1);

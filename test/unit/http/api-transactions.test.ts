@@ -1,4 +1,4 @@
-/** `POST /v1/transactions`: all of it or nothing, and an answer that says why. */
+/** `POST /v1/transactions`: atomic execution, and the reasons in a failed response. */
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
@@ -32,7 +32,7 @@ async function etagOf(api: HttpApi, key: string): Promise<string> {
 }
 
 describe('a transaction over HTTP', () => {
-  test('changes one field or element of a collection, to the letter, with what else is to be done', () =>
+  test('changes fields and elements of collections verbatim, together with its other operations', () =>
     withHttpApi(async (api) => {
       const sent = `{"operations":[
         {"op":"put","key":"{c}order","value":1},
@@ -60,7 +60,7 @@ describe('a transaction over HTTP', () => {
       assert.equal(await read('log'), '[2]');
     }));
 
-  test('leaves collections as they were if a later operation cannot be done', () =>
+  test('leaves collections unchanged if a later operation fails', () =>
     withHttpApi(async (api) => {
       await transact(api, { op: 'push', key: '{c}log', value: 1 }, { op: 'put', key: '{c}text', text: 'x' });
       for (const last of [
@@ -94,7 +94,7 @@ describe('a transaction over HTTP', () => {
       );
     }));
 
-  test('does what it is told in one request, and gives a result an operation', () =>
+  test('runs as one request, and returns a result for each operation', () =>
     withHttpApi(async (api) => {
       const { status, body } = await transact(
         api,
@@ -134,7 +134,7 @@ describe('a transaction over HTTP', () => {
       assert.deepEqual(results, [{ status: 204 }, { status: 200, key: 'k', value: 1 }]);
     }));
 
-  test('keeps values and sums to the letter', () =>
+  test('keeps the exact digits of values and sums', () =>
     withHttpApi(async (api) => {
       const body =
         '{"operations":[{"op":"put","key":"a","value": [1.50, 12345678901234567890] },{"op":"get","key":"a"}]}';
@@ -143,7 +143,7 @@ describe('a transaction over HTTP', () => {
       assert.match((await transact(api, { op: 'increment', key: 'n' })).text, /"value":9007199254740994\}/);
     }));
 
-  test('writes nothing if a key is other than expected, and says which', () =>
+  test('writes nothing if a precondition fails, and reports each one that did', () =>
     withHttpApi(async (api) => {
       await transact(api, { op: 'put', key: '{a}k', text: 'v' });
       const etag = await etagOf(api, '{a}k');
@@ -175,7 +175,7 @@ describe('a transaction over HTTP', () => {
       assert.equal((await transact(api, { op: 'increment', key: '{a}none', ifMatch: bare })).status, 412);
     }));
 
-  test('has a tag of an expired value match nothing', () =>
+  test('does not match the ETag of an expired value', () =>
     withHttpApi(async (api) => {
       await transact(api, { op: 'put', key: 'k', text: 'v', ttl: '1s' });
       const etag = await etagOf(api, 'k');
@@ -184,7 +184,7 @@ describe('a transaction over HTTP', () => {
       assert.deepEqual(late.body.failed, [{ operation: 0, detail: 'the key does not exist' }]);
     }));
 
-  test('undoes all for a counter that is none', () =>
+  test('writes nothing if it increments a value that is not an integer', () =>
     withHttpApi(async (api) => {
       await transact(api, { op: 'put', key: '{a}t', text: 'text' });
       const { status, body } = await transact(
@@ -197,7 +197,7 @@ describe('a transaction over HTTP', () => {
       assert.equal(stored(api, '{a}w'), undefined);
     }));
 
-  test('replaces siblings that it was told of', () =>
+  test('replaces the siblings that its ETag covers', () =>
     withHttpApi(async (api) => {
       putSiblings(api.node, 's', [
         [Buffer.from('1'), 0],
@@ -210,8 +210,8 @@ describe('a transaction over HTTP', () => {
     }));
 });
 
-describe('what is no transaction', () => {
-  const refusals: readonly (readonly [why: RegExp, status: number, ...operations: readonly Json[]])[] = [
+describe('the validation of a transaction', () => {
+  const refusals: readonly (readonly [message: RegExp, status: number, ...operations: readonly Json[]])[] = [
     [
       /'a' and 'b' are not: give them a common \{tag\}/,
       400,
@@ -227,18 +227,18 @@ describe('what is no transaction', () => {
     [/operations: /, 400],
     [/operations: |more than 128/, 400, ...Array.from({ length: 129 }, () => ({ op: 'get', key: 'a' }))],
   ];
-  for (const [why, status, ...operations] of refusals) {
-    test(`is refused: ${why}`, () =>
+  for (const [message, status, ...operations] of refusals) {
+    test(`refuses it with ${message}`, () =>
       withHttpApi(async (api) => {
-        const answer = await transact(api, ...operations);
-        assert.equal(answer.status, status, answer.text);
-        assert.match(answer.body.detail as string, why);
-        assert.match(answer.body.detail as string, /nothing was (done|written)/);
+        const response = await transact(api, ...operations);
+        assert.equal(response.status, status, response.text);
+        assert.match(response.body.detail as string, message);
+        assert.match(response.body.detail as string, /nothing was (done|written)/);
         assert.deepEqual(api.node.log, []);
       }));
   }
 
-  test('the query says how all keys are read and written', () =>
+  test('passes the consistency and timeout of the query to the node', () =>
     withHttpApi(async (api) => {
       const seen: unknown[] = [];
       const update = api.node.update.bind(api.node);
@@ -258,7 +258,7 @@ describe('what is no transaction', () => {
     }));
 });
 
-test('many small transactions may be under way, large ones count as batches', () =>
+test('only large transactions count towards the limit on batches', () =>
   withHttpApi(
     async (api) => {
       const small = { op: 'put', key: 'a', text: 'x' };

@@ -1,4 +1,4 @@
-/** Values over HTTP: what is stored of them, and as what they come back. A node in memory stands behind the server. */
+/** Values over HTTP: how they are stored, and in which representation they are returned. The server runs on a fake node. */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -42,28 +42,28 @@ const jsonTexts: readonly (readonly [string, string])[] = [
   ['deep nesting', `${'['.repeat(5000)}${']'.repeat(5000)}`],
 ];
 
-for (const [what, text] of jsonTexts) {
-  test(`JSON comes back to the letter: ${what}`, () =>
+for (const [label, text] of jsonTexts) {
+  test(`JSON is returned verbatim: ${label}`, () =>
     withHttpApi(async (api) => {
       assert.equal(await put(api, 'k', text, JSON_TYPE), 204);
       assert.equal(stored(api, 'k'), text);
-      const answer = await api.ask('/v1/keys/k');
-      assert.equal(answer.status, 200);
-      assert.equal(answer.headers.get('content-type'), 'application/json');
-      assert.equal(await answer.text(), text);
+      const response = await api.ask('/v1/keys/k');
+      assert.equal(response.status, 200);
+      assert.equal(response.headers.get('content-type'), 'application/json');
+      assert.equal(await response.text(), text);
     }));
 }
 
-test('blanks between the tokens of JSON are not stored, those inside of strings are', () =>
+test('whitespace between JSON tokens is not stored, and whitespace inside strings is', () =>
   withHttpApi(async (api) => {
     const text = ' {\r\n\t"a b" : [ 1 , " \\" x " ] ,\n"c":"\\\\" } \n';
     assert.equal(await put(api, 'k', text, JSON_TYPE), 204);
     assert.equal(stored(api, 'k'), '{"a b":[1," \\" x "],"c":"\\\\"}');
   }));
 
-for (const [what, text] of [
+for (const [label, text] of [
   ['nothing', ''],
-  ['a word', 'hello'],
+  ['a bare word', 'hello'],
   ['two values', '1 2'],
   ['a comma too many', '[1,]'],
   ['two byte-order marks', '\ufeff\ufeff1'],
@@ -71,17 +71,17 @@ for (const [what, text] of [
   ['a number in another style', '01'],
   ['an open string', '"abc'],
 ] as const) {
-  test(`what is said to be JSON and is not is refused: ${what}`, () =>
+  test(`invalid JSON with a JSON content type is refused: ${label}`, () =>
     withHttpApi(async (api) => {
-      const answer = await api.ask('/v1/keys/k', { method: 'PUT', body: text, headers: JSON_TYPE });
-      const { code, outcome, detail } = (await answer.json()) as Record<string, string>;
-      assert.deepEqual([answer.status, code, outcome], [400, 'invalid', 'fail']);
+      const response = await api.ask('/v1/keys/k', { method: 'PUT', body: text, headers: JSON_TYPE });
+      const { code, outcome, detail } = (await response.json()) as Record<string, string>;
+      assert.deepEqual([response.status, code, outcome], [400, 'invalid', 'fail']);
       assert.match(detail!, /not JSON.*nothing was done/);
       assert.equal(api.node.rows.size, 0);
     }));
 }
 
-test('a byte-order mark before JSON is overlooked and not stored; in other values it stays', () =>
+test('a byte-order mark before JSON is dropped, and is kept in other values', () =>
   withHttpApi(async (api) => {
     assert.equal(await put(api, 'k', '\ufeff{"a": 1}', JSON_TYPE), 204);
     assert.equal(stored(api, 'k'), '{"a":1}');
@@ -90,8 +90,8 @@ test('a byte-order mark before JSON is overlooked and not stored; in other value
     assert.deepEqual(await (await api.ask('/v1/batch', sent)).json(), { results: [{ status: 204 }] });
     const policy = { method: 'PUT', body: '\ufeff"PA/EC"', headers: JSON_TYPE };
     assert.equal((await api.ask('/v1/policies/a:', policy)).status, 200);
-    const nobody = { method: 'POST', body: '\ufeff{"graceMs": 1}', headers: JSON_TYPE };
-    assert.equal((await api.ask(`/v1/nodes/${api.node.id}/drain`, nobody)).status, 200);
+    const drain = { method: 'POST', body: '\ufeff{"graceMs": 1}', headers: JSON_TYPE };
+    assert.equal((await api.ask(`/v1/nodes/${api.node.id}/drain`, drain)).status, 200);
     assert.equal(await put(api, 't', '\ufeffx', { 'content-type': 'text/csv' }), 204);
     assert.equal(stored(api, 't').length, 4);
   }));
@@ -99,8 +99,8 @@ test('a byte-order mark before JSON is overlooked and not stored; in other value
 test('JSON in another encoding than UTF-8 is refused', () =>
   withHttpApi(async (api) => {
     for (const body of [Buffer.from('\ufeff"a"', 'utf16le'), Buffer.from('"a"', 'utf16le')]) {
-      const answer = await api.ask('/v1/keys/k', { method: 'PUT', body, headers: JSON_TYPE });
-      assert.match(((await answer.json()) as Record<string, string>).detail!, /the body is UTF-16/);
+      const response = await api.ask('/v1/keys/k', { method: 'PUT', body, headers: JSON_TYPE });
+      assert.match(((await response.json()) as Record<string, string>).detail!, /the body is UTF-16/);
     }
     assert.equal(await put(api, 'k', Buffer.from([0x22, 0xff, 0x22]), JSON_TYPE), 400);
     const latin = { 'content-type': 'application/json; charset=iso-8859-1' };
@@ -122,15 +122,15 @@ test('any other content type is stored byte for byte', () =>
       assert.equal(await put(api, 'k', all, { 'content-type': type }), 204);
       assert.equal(stored(api, 'k'), Buffer.from(all).toString('latin1'));
     }
-    const answer = await api.ask('/v1/keys/k');
-    assert.equal(answer.headers.get('content-type'), 'application/octet-stream');
-    assert.equal(answer.headers.get('x-content-type-options'), 'nosniff');
-    assert.deepEqual(new Uint8Array(await answer.arrayBuffer()), all);
+    const response = await api.ask('/v1/keys/k');
+    assert.equal(response.headers.get('content-type'), 'application/octet-stream');
+    assert.equal(response.headers.get('x-content-type-options'), 'nosniff');
+    assert.deepEqual(new Uint8Array(await response.arrayBuffer()), all);
     assert.equal(await put(api, 'blanks', ' { "a" : 1 } ', { 'content-type': 'text/plain' }), 204);
     assert.equal(stored(api, 'blanks'), ' { "a" : 1 } ');
   }));
 
-test('a body without a content type, and no body at all', () =>
+test('a body without a content type is stored, and a missing body is an empty value', () =>
   withHttpApi(async (api) => {
     const head = 'PUT /v1/keys/k HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n';
     assert.match(await api.raw(`${head}Content-Length: 3\r\n\r\nabc`), /^HTTP\/1.1 204 /);
@@ -141,27 +141,27 @@ test('a body without a content type, and no body at all', () =>
     const chunked = `${head}Transfer-Encoding: chunked\r\n\r\n2\r\nab\r\n1\r\nc\r\n0\r\n\r\n`;
     assert.match(await api.raw(chunked), /^HTTP\/1.1 204 /);
     assert.equal(stored(api, 'k'), 'abc');
-    const answer = await api.ask('/v1/keys/k');
-    assert.equal(await answer.text(), 'abc');
+    const response = await api.ask('/v1/keys/k');
+    assert.equal(await response.text(), 'abc');
   }));
 
-test('parts of values, forms with parts and encoded bodies are refused, and nothing is stored', () =>
+test('ranges, multipart forms and encoded bodies are refused, and nothing is stored', () =>
   withHttpApi(async (api) => {
     assert.equal(await put(api, 'k', 'x', { 'content-encoding': 'gzip' }), 415);
     assert.equal(await put(api, 'k', 'x', { 'content-range': 'bytes 0-0/2' }), 400);
-    // `curl -F` wraps the file in parts; what the parts are called would be lost.
+    // `curl -F` wraps the file in a multipart body, whose boundary would be lost.
     assert.equal(await put(api, 'k', 'x', { 'content-type': 'Multipart/form-data; boundary=b' }), 415);
     assert.equal(api.node.rows.size, 0);
     assert.equal(await put(api, 'k', 'x', { 'content-encoding': 'identity' }), 204);
   }));
 
-test('the reader says as what a value is shown: by ?as= or by Accept', () =>
+test('the reader selects the representation by ?as= or by Accept', () =>
   withHttpApi(async (api) => {
     const typeOf = async (path: string, accept?: string): Promise<string> => {
       const headers = accept === undefined ? {} : { accept };
-      const answer = await api.ask(`/v1/keys/${path}`, { headers });
-      await answer.arrayBuffer();
-      return answer.status === 200 ? answer.headers.get('content-type')! : String(answer.status);
+      const response = await api.ask(`/v1/keys/${path}`, { headers });
+      await response.arrayBuffer();
+      return response.status === 200 ? response.headers.get('content-type')! : String(response.status);
     };
     await put(api, 'json', '{"a":1}');
     await put(api, 'text', 'grüße');
@@ -194,7 +194,7 @@ test('the reader says as what a value is shown: by ?as= or by Accept', () =>
     }
   }));
 
-test('bytes are told to be JSON by what they are, blanks included', () => {
+test('JSON is detected by content, including surrounding whitespace', () => {
   for (const text of ['{}', '[1]', '"a"', '-1', '0', 'true', 'false', 'null', ' 1', '\t1', '\r\n[]\n']) {
     assert.equal(jsonTextOf(bytesOf(text)), text);
   }
@@ -217,15 +217,15 @@ test('HEAD is GET without the body', () =>
     assert.equal((await api.ask('/v1/keys/none', { method: 'HEAD' })).status, 404);
   }));
 
-test('a pair at the limit is stored, one byte more is refused with both figures', () =>
+test('a pair at the limit is stored, and one byte more is refused with the size and the limit', () =>
   withHttpApi(
     async (api) => {
       assert.equal(await put(api, 'abcd', 'x'.repeat(96)), 204);
-      const answer = await api.ask('/v1/keys/abcd', { method: 'PUT', body: 'y'.repeat(97) });
-      const { code, outcome, detail } = (await answer.json()) as Record<string, string>;
-      assert.deepEqual([answer.status, code, outcome], [413, 'pair-too-large', 'fail']);
+      const response = await api.ask('/v1/keys/abcd', { method: 'PUT', body: 'y'.repeat(97) });
+      const { code, outcome, detail } = (await response.json()) as Record<string, string>;
+      assert.deepEqual([response.status, code, outcome], [413, 'pair-too-large', 'fail']);
       assert.match(detail!, /101 bytes and the limit is 100 \(limits.pairBytesMax\)/);
-      // Blanks between tokens do not count.
+      // Whitespace between tokens does not count.
       assert.equal(await put(api, 'abcd', `[${' '.repeat(1000)}1]`, JSON_TYPE), 204);
       assert.equal(stored(api, 'abcd'), '[1]');
     },
@@ -239,7 +239,7 @@ test('a pair at the limit is stored, one byte more is refused with both figures'
     })(3, 100),
   ));
 
-test('time to live: by query or header, shown, and over in time', () =>
+test('a TTL is set by query or header, is shown in a header, and expires the key', () =>
   withHttpApi(async (api) => {
     const { node } = api;
     assert.equal(await put(api, 'q?ttl=30s', 'x'), 204);
@@ -260,7 +260,7 @@ test('time to live: by query or header, shown, and over in time', () =>
   }));
 
 for (const ttl of ['0s', '0ms', '-1s', '30', '', '1.5s', '36501d', '30S', '99999999999999s']) {
-  test(`a time to live that is none is refused: "${ttl}"`, () =>
+  test(`an invalid TTL is refused: "${ttl}"`, () =>
     withHttpApi(async (api) => {
       assert.equal(await put(api, `k?ttl=${ttl}`, 'x'), 400);
       if (ttl !== '') assert.equal(await put(api, 'k', 'x', { 'dure-ttl': ttl }), 400);
@@ -268,10 +268,10 @@ for (const ttl of ['0s', '0ms', '-1s', '30', '', '1.5s', '36501d', '30S', '99999
     }));
 }
 
-test('a misspelt parameter is refused and stores nothing; the answer says what there is', () =>
+test('a misspelt parameter is refused with the list of valid ones, and nothing is stored', () =>
   withHttpApi(async (api) => {
-    const answer = await api.ask('/v1/keys/k?tlt=30s', { method: 'PUT', body: 'x' });
-    const { detail } = (await answer.json()) as Record<string, string>;
+    const response = await api.ask('/v1/keys/k?tlt=30s', { method: 'PUT', body: 'x' });
+    const { detail } = (await response.json()) as Record<string, string>;
     assert.match(detail!, /"tlt", expected ttl, consistency, r, w, quorum, timeout, db; nothing was done/);
     assert.equal(await put(api, 'k?tlt=30s', 'x'), 400);
     assert.equal(await put(api, 'k?ttl=30s&ttl=1h', 'x'), 400);

@@ -1,6 +1,6 @@
 /**
- * What is no request, comes too slowly, or too often: each is answered with a problem that says what became of the
- * data, nothing is done, and the server goes on serving others. And clients that go away.
+ * Malformed, slow and excessive requests each get a problem that states the outcome, and the server keeps serving other
+ * clients. Also covers clients that disconnect.
  */
 
 import assert from 'node:assert/strict';
@@ -15,15 +15,15 @@ import { delay, until } from '../../support/wait.ts';
 
 const head = 'Host: localhost\r\n';
 
-/** The problem that bytes are answered with, after which the connection is closed. */
+/** Sends raw bytes, and returns the problem that the server sends before it closes the connection. */
 async function problemOfBytes(api: HttpApi, bytes: string): Promise<ProblemBody> {
-  const answer = answerIn(await api.raw(bytes));
-  assert.equal(answer.rest, '', 'one answer, and the connection is closed');
-  return problemIn(answer);
+  const response = answerIn(await api.raw(bytes));
+  assert.equal(response.rest, '', 'the server sends one response and closes the connection');
+  return problemIn(response);
 }
 
 /** A socket and what it received. */
-class Wire {
+class RawClient {
   readonly socket: Socket;
   received = '';
   closed = false;
@@ -48,26 +48,26 @@ class Wire {
   }
 }
 
-/** The server answers: also when nothing of what was before is left over. */
-async function stillServes(api: HttpApi): Promise<void> {
+/** Asserts that the server still serves a write and a read. */
+async function assertStillServes(api: HttpApi): Promise<void> {
   const put = await sendRaw(api.port, '/v1/keys/alive', { method: 'PUT', body: 'yes' });
   assert.equal(put.status, 204);
   assert.equal((await sendRaw(api.port, '/v1/keys/alive?as=text')).text, 'yes');
 }
 
-describe('what is no request', () => {
+describe('a malformed or unusual request', () => {
   const put = `PUT /v1/keys/a HTTP/1.1\r\n${head}`;
-  const nonsense: readonly (readonly [string, string])[] = [
+  const malformed: readonly (readonly [string, string])[] = [
     ['another protocol', '*1\r\n$4\r\nPING\r\n'],
     ['HTTP/2', 'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n'],
-    ['a method that is none', `FROB /v1/keys/a HTTP/1.1\r\n${head}\r\n`],
-    ['an address with a blank', `GET /v1/keys/a b HTTP/1.1\r\n${head}\r\n`],
+    ['an unknown method', `FROB /v1/keys/a HTTP/1.1\r\n${head}\r\n`],
+    ['a URL with a space', `GET /v1/keys/a b HTTP/1.1\r\n${head}\r\n`],
     ['a header without a name', `${put}: x\r\nContent-Length: 1\r\n\r\nx`],
     ['a header folded over lines', `${put}A: b\r\n c\r\nContent-Length: 1\r\n\r\nx`],
     ['a zero byte', `${put}A: \0\r\nContent-Length: 1\r\n\r\nx`],
     ['two lengths', `${put}Content-Length: 1\r\nContent-Length: 2\r\n\r\nx`],
-    ['a length that is none', `${put}Content-Length: -1\r\n\r\nx`],
-    ['a length beyond all numbers', `${put}Content-Length: 99999999999999999999\r\n\r\nx`],
+    ['a negative length', `${put}Content-Length: -1\r\n\r\nx`],
+    ['a length that overflows', `${put}Content-Length: 99999999999999999999\r\n\r\nx`],
     [
       'a length and chunks',
       `${put}Content-Length: 1\r\nTransfer-Encoding: chunked\r\n\r\n1\r\nx\r\n0\r\n\r\n`,
@@ -75,45 +75,45 @@ describe('what is no request', () => {
     ['an unknown transfer encoding', `${put}Transfer-Encoding: gzip\r\n\r\nx`],
     ['a chunk without a length', `${put}Transfer-Encoding: chunked\r\n\r\nZZ\r\nx\r\n0\r\n\r\n`],
   ];
-  for (const [what, bytes] of nonsense) {
-    test(`is refused: ${what}`, () =>
+  for (const [label, bytes] of malformed) {
+    test(`is refused: ${label}`, () =>
       withHttpApi(async (api) => {
         const { code, outcome, retryable, detail } = await problemOfBytes(api, bytes);
         assert.deepEqual([code, outcome, retryable], ['invalid', 'fail', false]);
         assert.match(detail, /nothing was done/);
         assert.deepEqual(api.node.log, []);
         assert.deepEqual(api.logged, []);
-        await stillServes(api);
+        await assertStillServes(api);
       }));
   }
 
-  test('CONNECT is refused in words: this is no proxy', () =>
+  test('is refused with an explanation if it is CONNECT', () =>
     withHttpApi(async (api) => {
-      const answer = answerIn(await api.raw(`CONNECT other:80 HTTP/1.1\r\n${head}\r\n`));
-      assert.equal(problemIn(answer).code, 'method-not-allowed');
-      assert.equal(answer.headers.allow, 'GET, HEAD, PUT, POST, DELETE');
+      const response = answerIn(await api.raw(`CONNECT other:80 HTTP/1.1\r\n${head}\r\n`));
+      assert.equal(problemIn(response).code, 'method-not-allowed');
+      assert.equal(response.headers.allow, 'GET, HEAD, PUT, POST, DELETE');
     }));
 
-  test('an expectation that nobody knows is left alone; a body is told to come on', () =>
+  test('is served despite an unknown Expect header, and gets 100 Continue if it asks for that', () =>
     withHttpApi(async (api) => {
       const end = 'Content-Length: 1\r\nConnection: close\r\n\r\nx';
       assert.match(await api.raw(`${put}Expect: wonders\r\n${end}`), /^HTTP\/1\.1 204 /);
-      const told = await api.raw(`${put}Expect: 100-continue\r\n${end}`);
-      assert.match(told, /^HTTP\/1\.1 100 Continue\r\n\r\nHTTP\/1\.1 204 /);
+      const received = await api.raw(`${put}Expect: 100-continue\r\n${end}`);
+      assert.match(received, /^HTTP\/1\.1 100 Continue\r\n\r\nHTTP\/1\.1 204 /);
     }));
 
-  test('nor does an interim answer fall into the answer of a request in a queue', () =>
+  test('gets no interim response while an earlier pipelined request is pending', () =>
     withHttpApi(async (api) => {
       const get = `GET /v1/keys/a HTTP/1.1\r\n${head}`;
       const first = answerIn(await api.raw(`${get}\r\n${get}Expect: 100-continue\r\n\r\n`));
       assert.equal(problemIn(first).code, 'not-found');
       const second = answerIn(first.rest);
       assert.equal(problemIn(second).code, 'not-found');
-      // Whether its body comes, nobody knows: so this is the last answer.
+      // The server cannot know whether a body follows, so this response is the last.
       assert.deepEqual([second.headers.connection, second.rest], ['close', '']);
     }));
 
-  test('headers above 32 KiB are refused, also those of an address; just below they are taken', () =>
+  test('is refused if its headers and URL exceed 32 KiB, and served just below that', () =>
     withHttpApi(async (api) => {
       for (const bytes of [
         `GET /v1/keys/a HTTP/1.1\r\n${head}X: ${'x'.repeat(33 * 1024)}\r\n\r\n`,
@@ -128,33 +128,33 @@ describe('what is no request', () => {
       assert.equal(api.node.rows.has(key), true);
     }));
 
-  test('a condition behind two thousand other headers counts', () =>
+  test('has its condition evaluated even after 3,000 other headers', () =>
     withHttpApi(async (api) => {
-      await stillServes(api);
+      await assertStillServes(api);
       const many = 'a:b\r\n'.repeat(3000);
       const bytes = `PUT /v1/keys/alive HTTP/1.1\r\n${head}${many}If-None-Match: *\r\nContent-Length: 1\r\nConnection: close\r\n\r\nx`;
       assert.equal((await problemOfBytes(api, bytes)).code, 'precondition-failed');
     }));
 });
 
-test('who sends on after a refusal, and reads late, has the answer, and is cut off', () =>
+test('a client that keeps sending after a refusal and reads late gets the response, and is then disconnected', () =>
   withHttpApi(async (api) => {
-    // It does not close when it is told to.
-    const wire = new Wire(api.port, true);
-    wire.socket.pause();
-    wire.send('FROB\r\n\r\n');
+    // This client does not close its side when the server does.
+    const client = new RawClient(api.port, true);
+    client.socket.pause();
+    client.send('FROB\r\n\r\n');
     const beganAt = performance.now();
-    const flood = setInterval(() => wire.socket.write(Buffer.alloc(10_000)), 5);
+    const flood = setInterval(() => client.socket.write(Buffer.alloc(10_000)), 5);
     await delay(200);
-    wire.socket.resume();
-    await until(() => wire.closed, 'the connection is closed');
+    client.socket.resume();
+    await until(() => client.closed, 'the connection is closed');
     clearInterval(flood);
-    assert.deepEqual(wire.statuses(), [400]);
-    assert.ok(performance.now() - beganAt > 500, 'it was read from for a while');
+    assert.deepEqual(client.statuses(), [400]);
+    assert.ok(performance.now() - beganAt > 500, 'the server kept reading for a while');
     assert.deepEqual(api.logged, []);
   }));
 
-test('a body above the limit is refused, thrown away, and the connection goes on', () =>
+test('a body above the limit is refused and discarded, and the connection stays usable', () =>
   withHttpApi(
     async (api) => {
       const limit = 10_240 + 16_384;
@@ -170,12 +170,12 @@ test('a body above the limit is refused, thrown away, and the connection goes on
         ),
       );
       for (let i = 0; i < 4; i++) {
-        const answer = answerIn(rest);
-        const { code, outcome } = problemIn(answer);
+        const response = answerIn(rest);
+        const { code, outcome } = problemIn(response);
         assert.deepEqual([code, outcome], ['body-too-large', 'fail']);
-        rest = answer.rest;
+        rest = response.rest;
       }
-      // The limit is that of a value with blanks around it: a fake node takes all of it.
+      // The body limit allows for whitespace around a value, and the fake node accepts the whole body.
       assert.match(rest, /^HTTP\/1\.1 204 .*HTTP\/1\.1 200 OK/s);
       assert.equal(api.node.rows.size, 1);
     },
@@ -183,98 +183,98 @@ test('a body above the limit is refused, thrown away, and the connection goes on
     new FakeNode(3, 10_240),
   ));
 
-describe('what is broken behind requests under way', () => {
-  test('waits for their answers: a write is not told that nothing was done', () =>
+describe('the error for malformed input behind requests in flight', () => {
+  test('follows their responses, so that no write is reported as not done', () =>
     withHttpApi(async (api) => {
       api.node.holdsReplies = true;
-      const wire = new Wire(api.port);
+      const client = new RawClient(api.port);
       const put = `PUT /v1/keys/a HTTP/1.1\r\n${head}Content-Length: 1\r\n\r\nx`;
-      wire.send(`${put}${put}FROB\r\n\r\n`);
-      await until(() => api.node.held.length === 2, 'both writes are under way');
-      wire.send('more of it');
+      client.send(`${put}${put}FROB\r\n\r\n`);
+      await until(() => api.node.held.length === 2, 'both writes are in flight');
+      client.send('more of it');
       await delay(30);
-      assert.equal(wire.received, '', 'no answer before that of the first write');
+      assert.equal(client.received, '', 'no response precedes that of the first write');
       api.node.release(1);
       api.node.release();
-      await until(() => wire.closed, 'the connection is closed');
-      assert.deepEqual(wire.statuses(), [204, 204, 400]);
+      await until(() => client.closed, 'the connection is closed');
+      assert.deepEqual(client.statuses(), [204, 204, 400]);
     }));
 
-  test('does not wait for a request that is itself what is broken', () =>
+  test('does not wait for the malformed request itself', () =>
     withHttpApi(async (api) => {
       api.node.holdsReplies = true;
-      const wire = new Wire(api.port);
-      wire.send(`GET /v1/keys/a HTTP/1.1\r\n${head}\r\n`);
-      wire.send(`PUT /v1/keys/b HTTP/1.1\r\n${head}Transfer-Encoding: chunked\r\n\r\n1\r\nx\r\nZZ\r\n`);
-      await until(() => api.node.held.length === 1, 'the read is under way');
+      const client = new RawClient(api.port);
+      client.send(`GET /v1/keys/a HTTP/1.1\r\n${head}\r\n`);
+      client.send(`PUT /v1/keys/b HTTP/1.1\r\n${head}Transfer-Encoding: chunked\r\n\r\n1\r\nx\r\nZZ\r\n`);
+      await until(() => api.node.held.length === 1, 'the read is in flight');
       api.node.release();
-      await until(() => wire.closed, 'the connection is closed');
-      assert.deepEqual(wire.statuses(), [404, 400]);
+      await until(() => client.closed, 'the connection is closed');
+      assert.deepEqual(client.statuses(), [404, 400]);
       assert.deepEqual([...api.node.rows.keys()], []);
       assert.deepEqual(api.logged, []);
     }));
 });
 
-describe('a request that comes slowly', () => {
-  for (const [what, sent] of [
+describe('a request that arrives too slowly', () => {
+  for (const [label, sent] of [
     ['nothing at all', ''],
     ['half of its headers', `PUT /v1/keys/a HTTP/1.1\r\n${head}Content-`],
     ['half of its body', `PUT /v1/keys/a HTTP/1.1\r\n${head}Content-Length: 1000\r\n\r\nhalf`],
     ['half of its chunks', `PUT /v1/keys/a HTTP/1.1\r\n${head}Transfer-Encoding: chunked\r\n\r\nFF\r\nha`],
   ] as const) {
-    test(`is answered 408 and closed: ${what}`, () =>
+    test(`gets 408, and its connection is closed: ${label}`, () =>
       withHttpApi(
         async (api) => {
-          const wire = new Wire(api.port);
-          // Each letter on its way keeps the connection busy, and helps nothing.
-          wire.send(sent);
-          const drip = setInterval(() => wire.socket.writable && sent !== '' && wire.send('x'), 50);
+          const client = new RawClient(api.port);
+          // A trickle of bytes keeps the connection active, but does not extend the deadline.
+          client.send(sent);
+          const drip = setInterval(() => client.socket.writable && sent !== '' && client.send('x'), 50);
           const beganAt = performance.now();
-          await until(() => wire.closed, 'the connection is closed');
+          await until(() => client.closed, 'the connection is closed');
           clearInterval(drip);
           assert.ok(performance.now() - beganAt < 2000);
-          const { code, outcome, retryable } = problemIn(answerIn(wire.received));
+          const { code, outcome, retryable } = problemIn(answerIn(client.received));
           assert.deepEqual([code, outcome, retryable], ['request-timeout', 'fail', true]);
           assert.deepEqual(api.node.log, []);
-          await stillServes(api);
+          await assertStillServes(api);
         },
         { arrivalMsMax: 400 },
       ));
   }
 });
 
-describe('too many', () => {
+describe('the request limits', () => {
   const overloaded = { code: 'overloaded', outcome: 'fail', retryable: true };
   const pick = ({ code, outcome, retryable }: ProblemBody) => ({ code, outcome, retryable });
 
-  test('requests: 503 with Retry-After, nothing is done, and health is still told', () =>
+  test('refuse excess requests with 503 and Retry-After, but not health checks', () =>
     withHttpApi(
       async (api) => {
         api.node.holdsReplies = true;
         const first = [1, 2, 3].map((i) => sendRaw(api.port, `/v1/keys/${i}`, { method: 'PUT', body: 'v' }));
-        await until(() => api.node.held.length === 3, 'three are under way');
+        await until(() => api.node.held.length === 3, 'three requests are in flight');
         for (const [method, path] of [
           ['GET', '/v1/keys/a'],
           ['PUT', '/v1/keys/a'],
           ['GET', '/v1/keys'],
           ['POST', '/v1/batch'],
         ] as const) {
-          const answer = await sendRaw(api.port, path, { method });
+          const response = await sendRaw(api.port, path, { method });
           const outcome = method === 'GET' ? 'none' : 'fail';
-          assert.deepEqual(pick(problemIn(answer)), { ...overloaded, outcome }, `${method} ${path}`);
-          assert.equal(answer.headers['retry-after'], '1');
+          assert.deepEqual(pick(problemIn(response)), { ...overloaded, outcome }, `${method} ${path}`);
+          assert.equal(response.headers['retry-after'], '1');
         }
         assert.equal((await sendRaw(api.port, '/health/ready')).status, 200);
         assert.equal(api.node.log.length, 3);
         api.node.holdsReplies = false;
         while (api.node.held.length > 0) api.node.release();
-        for (const answer of await Promise.all(first)) assert.equal(answer.status, 204);
-        await stillServes(api);
+        for (const response of await Promise.all(first)) assert.equal(response.status, 204);
+        await assertStillServes(api);
       },
       { limits: { requestsMax: 3 } },
     ));
 
-  test('batches: 503, however their address is written; single requests are served', () =>
+  test('refuse excess batches under any spelling of their URL, but not single requests', () =>
     withHttpApi(
       async (api) => {
         api.node.holdsReplies = true;
@@ -282,12 +282,12 @@ describe('too many', () => {
         const headers = { 'content-type': 'application/json' };
         const batch = { method: 'POST', body, headers };
         const first = sendRaw(api.port, '/v1/batch', batch);
-        await until(() => api.node.held.length === 1, 'one is under way');
+        await until(() => api.node.held.length === 1, 'one batch is in flight');
         for (const path of ['/v1/batch', '/v1/b%61tch', '/v1/batch?r=1']) {
           assert.deepEqual(pick(await problemOf(api.port, path, batch)), overloaded, path);
         }
         api.node.holdsReplies = false;
-        await stillServes(api);
+        await assertStillServes(api);
         api.node.release();
         assert.equal((await first).status, 200);
         assert.equal((await sendRaw(api.port, '/v1/batch', batch)).status, 200);
@@ -295,25 +295,25 @@ describe('too many', () => {
       { limits: { batchesMax: 1 } },
     ));
 
-  test('requests that nobody waits for any more are not counted, in a queue on one connection neither', () =>
+  test('do not count the requests of disconnected clients, even pipelined ones', () =>
     withHttpApi(
       async (api) => {
         api.node.holdsReplies = true;
         for (let round = 1; round <= 4; round++) {
-          const wire = new Wire(api.port);
-          wire.send(`GET /v1/keys/a HTTP/1.1\r\n${head}\r\n`.repeat(8));
-          await until(() => api.node.held.length === 8 * round, `round ${round} is under way`);
-          wire.socket.destroy();
-          await until(() => wire.closed, 'gone');
+          const client = new RawClient(api.port);
+          client.send(`GET /v1/keys/a HTTP/1.1\r\n${head}\r\n`.repeat(8));
+          await until(() => api.node.held.length === 8 * round, `round ${round} is in flight`);
+          client.socket.destroy();
+          await until(() => client.closed, 'the client is disconnected');
           await delay(20);
         }
         api.node.holdsReplies = false;
-        await stillServes(api);
+        await assertStillServes(api);
       },
       { limits: { requestsMax: 8 } },
     ));
 
-  test('a request that takes too long is cut off, and makes room', () =>
+  test('abort a request that takes too long, and free its slot', () =>
     withHttpApi(
       async (api) => {
         api.node.holdsReplies = true;
@@ -321,59 +321,59 @@ describe('too many', () => {
         await assert.rejects(sendRaw(api.port, '/v1/keys/a'), { code: 'ECONNRESET' });
         assert.ok(performance.now() - beganAt < 2000);
         api.node.holdsReplies = false;
-        await stillServes(api);
+        await assertStillServes(api);
       },
       { limits: { requestsMax: 1, responseMsMax: 200 } },
     ));
 });
 
-describe('a client that goes away', () => {
-  test('in the middle of its body: nothing is written, nothing is logged', () =>
+describe('a client that disconnects', () => {
+  test('in the middle of its body causes no write and no log entry', () =>
     withHttpApi(async (api) => {
-      const wire = new Wire(api.port);
-      wire.send(`PUT /v1/keys/a HTTP/1.1\r\n${head}Content-Length: 10\r\n\r\nhalf`);
+      const client = new RawClient(api.port);
+      client.send(`PUT /v1/keys/a HTTP/1.1\r\n${head}Content-Length: 10\r\n\r\nhalf`);
       await delay(30);
-      wire.socket.destroy();
-      await stillServes(api);
+      client.socket.destroy();
+      await assertStillServes(api);
       assert.deepEqual([...api.node.rows.keys()], ['alive']);
       assert.deepEqual(api.logged, []);
     }));
 
-  test('before its answer: what it asked for is done, and nothing is logged', () =>
+  test('before the response has its write applied, without a log entry', () =>
     withHttpApi(async (api) => {
       api.node.holdsReplies = true;
-      const wire = new Wire(api.port);
-      wire.send(`PUT /v1/keys/a HTTP/1.1\r\n${head}Content-Length: 1\r\n\r\nx`);
-      await until(() => api.node.held.length === 1, 'the write is under way');
-      wire.socket.resetAndDestroy();
-      await until(() => wire.closed, 'gone');
+      const client = new RawClient(api.port);
+      client.send(`PUT /v1/keys/a HTTP/1.1\r\n${head}Content-Length: 1\r\n\r\nx`);
+      await until(() => api.node.held.length === 1, 'the write is in flight');
+      client.socket.resetAndDestroy();
+      await until(() => client.closed, 'the client is disconnected');
       api.node.holdsReplies = false;
       api.node.release();
-      await stillServes(api);
+      await assertStillServes(api);
       assert.equal(api.node.rows.has('a'), true);
       assert.deepEqual(api.logged, []);
     }));
 
-  test('in the middle of a batch: the rest of the batch is not begun', () =>
+  test('in the middle of a batch has no further operation started', () =>
     withHttpApi(async (api) => {
       api.node.holdsReplies = true;
       const operations = Array.from({ length: 100 }, (_, i) => ({ op: 'put', key: `k${i}`, text: 'v' }));
       const body = JSON.stringify({ operations });
-      const wire = new Wire(api.port);
-      wire.send(
+      const client = new RawClient(api.port);
+      client.send(
         `POST /v1/batch HTTP/1.1\r\n${head}Content-Type: application/json\r\nContent-Length: ${body.length}\r\n\r\n${body}`,
       );
-      await until(() => api.node.held.length === 16, 'as many as go side by side');
-      wire.socket.destroy();
-      await until(() => wire.closed, 'gone');
+      await until(() => api.node.held.length === 16, 'the concurrent operations have started');
+      client.socket.destroy();
+      await until(() => client.closed, 'the client is disconnected');
       await delay(30);
       api.node.holdsReplies = false;
       while (api.node.held.length > 0) api.node.release();
-      await stillServes(api);
+      await assertStillServes(api);
       assert.equal(api.node.rows.size, 16 + 1);
     }));
 
-  test('with a large answer half read: what it holds is let go', () => {
+  test('or stalls during a large response does not hold its slot', () => {
     const node = new FakeNode(3, 64 * 1024 * 1024);
     return withHttpApi(
       async (api) => {
@@ -383,15 +383,15 @@ describe('a client that goes away', () => {
           {},
           () => {},
         );
-        const wire = new Wire(api.port);
-        wire.socket.pause();
-        wire.send(`GET /v1/keys/big?as=bytes HTTP/1.1\r\n${head}\r\n`);
+        const client = new RawClient(api.port);
+        client.socket.pause();
+        client.send(`GET /v1/keys/big?as=bytes HTTP/1.1\r\n${head}\r\n`);
         const refused = await problemOf(api.port, '/v1/keys/other').catch(() => undefined);
         assert.ok(refused === undefined || refused.code === 'overloaded' || refused.code === 'not-found');
         await until(async () => {
           const { status } = await sendRaw(api.port, '/v1/keys/other');
           return status === 404;
-        }, 'the slow reader was cut off');
+        }, 'the slow reader is disconnected');
       },
       { limits: { requestsMax: 1, responseMsMax: 300 } },
       node,

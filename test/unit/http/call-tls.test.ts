@@ -47,8 +47,8 @@ describe('a call that carries a secret', () => {
   async function withTls(tlsRequired: boolean, clientAuthorityFile?: string): Promise<HttpApiOptions> {
     const certificates = await Certificates.open({ ...own, clientAuthorityFile }, LOG_SILENT);
     certificates.close();
-    const door = { certificates, isRequired: false, log: LOG_SILENT };
-    return { tlsRequired, tls: (serve) => new TlsListener(door, serve).accept };
+    const listenerOptions = { certificates, isRequired: false, log: LOG_SILENT };
+    return { tlsRequired, tls: (serve) => new TlsListener(listenerOptions, serve).accept };
   }
 
   /** Asks for a token through a relay. @returns the status or the error, and the secrets that the relay could read */
@@ -58,7 +58,7 @@ describe('a call that carries a secret', () => {
       const relay = await startRelay(port);
       const call = { method: 'POST', login: { password: options.password, tls }, isSecret: true } as const;
       const outcome = await httpCall(relay.address, '/v1/nodes/token', call).then(
-        (answer) => readBodyText(answer).then(() => String(answer.status)),
+        (response) => readBodyText(response).then(() => String(response.status)),
         (error: unknown) => `${wasNotSent(error) ? 'not sent' : 'unknown'}: ${describeCallError(error)}`,
       );
       relay.close();
@@ -86,7 +86,7 @@ describe('a call that carries a secret', () => {
     assert.deepEqual(seen, []);
   });
 
-  it('verifies the node against the authority that is named, on loopback too', async () => {
+  it('verifies the node against the given CA, also on loopback', async () => {
     const [outcome] = await askForToken(
       { ...(await withTls(true)), password },
       { authorityFile: otherAuthorityFile },
@@ -94,7 +94,7 @@ describe('a call that carries a secret', () => {
     assert.match(outcome, /^not sent: its certificate fails verification/);
   });
 
-  it('presents a client certificate, and says when one is missing', async () => {
+  it('presents a client certificate, and reports a missing one', async () => {
     const options = { ...(await withTls(true, authorityFile)), password };
     assert.deepEqual(await askForToken(options, own), ['200', []]);
     const [outcome, seen] = await askForToken(options);
@@ -121,7 +121,7 @@ describe('a call that carries a secret', () => {
     );
   });
 
-  it('takes the 426 of an earlier release for a requirement of TLS', async () => {
+  it('treats the 426 of an earlier release as a requirement for TLS', async () => {
     const seen: (string | undefined)[] = [];
     const server = createHttpServer(({ headers }, response) => {
       seen.push(headers.authorization);
@@ -136,7 +136,7 @@ describe('a call that carries a secret', () => {
     assert.deepEqual(seen, [undefined]);
   });
 
-  it('is told to require TLS by https://, by an authority, or by the configuration', () => {
+  it('requires TLS because of https://, a CA file or the configuration', () => {
     const requiredFor = (more: object): unknown => {
       const login = loginOf({ node: '', config: '', dataDir: folder, environment: {}, ...more });
       return typeof login === 'object' ? login.tls?.requiredFor : undefined;
@@ -150,8 +150,8 @@ describe('a call that carries a secret', () => {
   });
 });
 
-describe('a node that requires TLS, asked in plain text from another machine', () => {
-  const far: HttpApiOptions = {
+describe('a node that requires TLS, called in plain text from another machine', () => {
+  const remoteClient: HttpApiOptions = {
     tlsRequired: true,
     tls: (serve) => (socket) => serve(Object.defineProperty(socket, 'remoteAddress', { value: '10.1.2.3' })),
   };
@@ -173,22 +173,22 @@ describe('a node that requires TLS, asked in plain text from another machine', (
         }
         assert.equal((await ask('/v1/policies', { headers })).status, 426);
       },
-      { ...far, password },
+      { ...remoteClient, password },
     );
   });
 
-  it('serves what needs no login, also to earlier releases that send the password along', async () => {
+  it('serves routes that need no login, also to earlier releases that send the password', async () => {
     await withHttpApi(
       async ({ ask }) => {
         for (const path of ['/v1/topology?encoded=true', '/status', '/members', '/health/live']) {
           assert.equal((await ask(path, { headers })).status, 200, path);
         }
       },
-      { ...far, password },
+      { ...remoteClient, password },
     );
   });
 
-  it('sends the page, which has a login form, to HTTPS', async () => {
+  it('redirects the page, which has a login form, to HTTPS', async () => {
     const node = new FakeNode();
     const { dispatcher, serverContext } = fakeServer(node);
     serverContext.password = password;
@@ -199,17 +199,17 @@ describe('a node that requires TLS, asked in plain text from another machine', (
       fault: () => undefined,
       drain: async () => 0,
     };
-    const options = { ...far, port: 0, commands: dispatcher.context };
+    const options = { ...remoteClient, port: 0, commands: dispatcher.context };
     const server = new HttpServer(options, { ...sources, overview: async () => ({}) }, LOG_SILENT);
     const address = `127.0.0.1:${await server.listen()}`;
     const response = await fetch(`http://${address}/`, { redirect: 'manual' }).finally(() => server.close());
     assert.deepEqual([response.status, response.headers.get('location')], [307, `https://${address}/`]);
   });
 
-  it('hands out no join token in a cluster without a password', async () => {
+  it('issues no join token, even in a cluster without a password', async () => {
     await withHttpApi(async ({ ask }) => {
       assert.equal((await ask('/v1/nodes/token', { method: 'POST' })).status, 426);
       assert.equal((await ask('/v1/policies')).status, 200);
-    }, far);
+    }, remoteClient);
   });
 });

@@ -1,4 +1,4 @@
-/** What operators are told of certificates, before it is too late. */
+/** The status warns operators about certificates before they expire. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -9,7 +9,7 @@ const dayMs = 24 * 3_600_000;
 
 describe('certificates in the status', () => {
   const status = new FakeNode().status();
-  const told = (days: number, more: Partial<PeerCertificateView> = {}, problem = ''): string[] => {
+  const reasonsAt = (days: number, more: Partial<PeerCertificateView> = {}, problem = ''): string[] => {
     const certificates = { now: { expiresAt: Date.now() + (days + 0.5) * dayMs }, problem };
     const view = { isRequired: true, isOwn: false, unproven: new Map(), makeToken: assert.fail, ...more };
     const { reasons, verdict } = withCertificates(status, { peers: { ...view, certificates } });
@@ -18,23 +18,26 @@ describe('certificates in the status', () => {
     return found.map(({ severity, what, action }) => `${severity}: ${what}; ${action}`);
   };
 
-  it('says nothing while all is well', () => {
-    assert.deepEqual(told(22), []);
+  it('add no reason while they are valid', () => {
+    assert.deepEqual(reasonsAt(22), []);
     assert.equal(withCertificates(status, {}), status);
   });
 
-  it('tells three weeks before nodes cannot connect any more, and who is to renew', () => {
+  it('are reported three weeks before they expire, with the way to renew them', () => {
     assert.match(
-      told(20)[0]!,
+      reasonsAt(20)[0]!,
       /^degraded: the certificate for other nodes expires in 20 days; replace the certificate/,
     );
-    assert.match(told(20, { isOwn: true })[0]!, /a member that holds the CA key renews it/);
-    assert.match(told(-1)[0]!, /^critical: the certificate for other nodes has expired/);
+    assert.match(reasonsAt(20, { isOwn: true })[0]!, /a member that holds the CA key renews it/);
+    assert.match(reasonsAt(-1)[0]!, /^critical: the certificate for other nodes has expired/);
   });
 
-  it('tells of files that cannot be used, and of peers without a certificate', () => {
-    assert.match(told(300, {}, 'no key')[0]!, /a new certificate for other nodes cannot be used: no key/);
+  it('are reported if their files are unusable, or a peer has none', () => {
+    assert.match(
+      reasonsAt(300, {}, 'no key')[0]!,
+      /a new certificate for other nodes cannot be used: no key/,
+    );
     const unproven = new Map([['n3', 'speaks plain text']]);
-    assert.match(told(300, { unproven })[0]!, /n3 speaks plain text; give n3 a certificate/);
+    assert.match(reasonsAt(300, { unproven })[0]!, /n3 speaks plain text; give n3 a certificate/);
   });
 });

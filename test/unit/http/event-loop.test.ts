@@ -1,4 +1,4 @@
-/** Figures of the event loop: those of a stretch of a second at least, whoever looks and how often. */
+/** Event-loop statistics cover at least a second, however often they are read. */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -10,23 +10,23 @@ function block(ms: number): void {
   while (performance.now() < until);
 }
 
-test('a blocked loop shows, and a second look at once does not wipe it out', async () => {
-  const watch = new EventLoopMonitor();
+test('a blocked loop is measured, and an immediate second read returns the same statistics', async () => {
+  const monitor = new EventLoopMonitor();
   try {
-    assert.equal(watch.read(), undefined, 'nothing can be said yet');
+    assert.equal(monitor.read(), undefined, 'there are no statistics yet');
     for (let i = 0; i < 4; i++) {
       await delay(100);
       block(180);
     }
     await delay(100);
-    const figures = watch.read();
-    assert.ok(figures !== undefined);
-    const { min, p50, p90, p99, max } = figures.lag;
-    assert.ok(max > 0.1 && p99 > 0.1, `late by ${JSON.stringify(figures.lag)}`);
-    assert.ok(min <= p50 && p50 <= p90 && p90 <= p99, `late by ${JSON.stringify(figures.lag)}`);
-    assert.ok(figures.utilization > 0.4 && figures.utilization < 1, `busy ${figures.utilization}`);
-    assert.equal(watch.read(), figures, 'the same, and not "no delay, busy all the time"');
+    const stats = monitor.read();
+    assert.ok(stats !== undefined);
+    const { min, p50, p90, p99, max } = stats.lag;
+    assert.ok(max > 0.1 && p99 > 0.1, `lag ${JSON.stringify(stats.lag)}`);
+    assert.ok(min <= p50 && p50 <= p90 && p90 <= p99, `lag ${JSON.stringify(stats.lag)}`);
+    assert.ok(stats.utilization > 0.4 && stats.utilization < 1, `utilization ${stats.utilization}`);
+    assert.equal(monitor.read(), stats, 'the second read does not start an empty window');
   } finally {
-    watch.close();
+    monitor.close();
   }
 });

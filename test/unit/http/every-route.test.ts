@@ -1,6 +1,7 @@
 /**
- * Every route of the data API, asked by several users: it is refused to just those to whom the Redis port refuses the command
- * that does the same, and tells nothing of keys that are not theirs. A new route fails this until its command is named.
+ * Calls every route of the data API as several users. A route is refused exactly to the users who may not run its
+ * equivalent Redis command, and reveals nothing about other users' keys. A new route fails this test until its command
+ * is listed.
  */
 
 import assert from 'node:assert/strict';
@@ -11,9 +12,9 @@ import { type HttpApi, withHttpApi } from '../../support/http-api.ts';
 import { sendRaw } from '../../support/http-raw.ts';
 import { batch, open, plain } from '../../support/http-samples.ts';
 
-const ofMembers = 'cluster meet address port';
+const membershipCommand = 'cluster meet address port';
 
-/** The command that does the same as the sample of an operation. docs/operating/users.md shows this table. */
+/** The command that is equivalent to the sample of each operation. docs/operating/users.md shows this table. */
 const commands: Readonly<Record<string, string>> = {
   getKey: 'dure.get json',
   headKey: 'dure.get json',
@@ -26,20 +27,20 @@ const commands: Readonly<Record<string, string>> = {
   listPolicies: 'dure.policy list',
   setPolicy: 'dure.policy set p PC/EC',
   unsetPolicy: 'dure.policy unset p',
-  joinNode: ofMembers,
-  makeJoinToken: ofMembers,
-  leaveNode: ofMembers,
-  removeNode: ofMembers,
-  replaceNode: ofMembers,
-  weighNode: ofMembers,
-  cancelChange: ofMembers,
-  rebalance: ofMembers,
-  changeSite: ofMembers,
-  forceTopology: ofMembers,
+  joinNode: membershipCommand,
+  makeJoinToken: membershipCommand,
+  leaveNode: membershipCommand,
+  removeNode: membershipCommand,
+  replaceNode: membershipCommand,
+  weighNode: membershipCommand,
+  cancelChange: membershipCommand,
+  rebalance: membershipCommand,
+  changeSite: membershipCommand,
+  forceTopology: membershipCommand,
   drainNode: 'shutdown',
 };
 
-/** They tell what they would do to whom they obey. */
+/** These operations accept `?plan=true`, which needs the same permission. */
 const planned: ReadonlySet<string> = new Set([
   'joinNode',
   'leaveNode',
@@ -73,33 +74,33 @@ async function withUsers(run: (api: HttpApi, admin: FakeClient) => Promise<void>
 }
 
 describe('every route', () => {
-  test('is refused to whom the command is refused that does the same', () =>
+  test('is refused exactly to the users who may not run its equivalent command', () =>
     withUsers(async ({ port, node }, admin) => {
-      const answered = new Map<string, number>();
+      const allowedCounts = new Map<string, number>();
       for (const { operation, path, sent } of plain) {
         // A batch has a status for each of its operations.
         if (operation === 'batch') continue;
         for (const user of Object.keys(users)) {
           for (const key of ['json', 'secret']) admin.ask(`set ${key} {"a":"hidden"}`);
           const dryRun = `acl dryrun ${user} ${commands[operation]}`;
-          const mayGive = open.has(operation) || admin.ask(dryRun) === '+OK|';
+          const isAllowed = open.has(operation) || admin.ask(dryRun) === '+OK|';
           const headers = { ...sent.headers, ...authorization(user) };
           const { status, text } = await sendRaw(port, path, { ...sent, headers });
-          assert.equal(status !== 403, mayGive, `${operation} by ${user}: ${status} ${text}`);
+          assert.equal(status !== 403, isAllowed, `${operation} by ${user}: ${status} ${text}`);
           assert.notEqual(status, 401);
           if (planned.has(operation)) {
             const plan = await sendRaw(port, `${path}?plan=true`, { ...sent, headers });
-            assert.equal(plan.status !== 403, mayGive, `plan of ${operation} by ${user}`);
+            assert.equal(plan.status !== 403, isAllowed, `plan of ${operation} by ${user}`);
           }
-          answered.set(user, (answered.get(user) ?? 0) + Number(mayGive));
+          allowedCounts.set(user, (allowedCounts.get(user) ?? 0) + Number(isAllowed));
           if (user === 'nobody' || user === 'other') assert.doesNotMatch(text, /secret|hidden/);
         }
       }
-      assert.deepEqual([answered.get('nobody'), answered.get('all')], [1, plain.length - 1]);
+      assert.deepEqual([allowedCounts.get('nobody'), allowedCounts.get('all')], [1, plain.length - 1]);
       assert.ok(node.log.length > 0);
     }));
 
-  test('that takes several operations checks each, and lists the keys that one may use', () =>
+  test("with several operations checks each, and a listing has only the user's keys", () =>
     withUsers(async ({ port }, admin) => {
       for (const key of ['{a}1', 'app:{a}1', 'secret']) admin.ask(`set ${key} "hidden"`);
       const operations = [
@@ -125,7 +126,7 @@ describe('every route', () => {
       );
     }));
 
-  test('tells who was refused what, and lets nobody in with the wrong password', () =>
+  test('records refusals in the ACL log, and rejects a wrong password', () =>
     withUsers(async ({ port }, admin) => {
       const as = (text: string) => ({
         headers: { authorization: `Basic ${Buffer.from(text).toString('base64')}` },
@@ -134,7 +135,7 @@ describe('every route', () => {
       assert.equal((await sendRaw(port, '/v1/keys/secret', as('other:y'))).status, 401);
       const log = admin.ask('acl log');
       assert.match(log, /\$4\|auth\|.*\$5\|other\|.*\$3\|key\|.*\$6\|secret\|/);
-      // Where the default user needs no password, a name that nobody has is that of a proxy.
+      // If the default user needs no password, an unknown name is taken for the credentials of a proxy.
       assert.equal((await sendRaw(port, '/v1/keys/none', as('stranger:y'))).status, 404);
       admin.ask('acl setuser default off');
       for (const sent of [{}, as('stranger:y'), as('default:')]) {
@@ -144,16 +145,16 @@ describe('every route', () => {
       assert.equal((await sendRaw(port, '/repair', { method: 'POST', ...as('reader:x') })).status, 403);
     }));
 
-  test('of messages ends with the right to hear them', () =>
+  test("for messages delivers only those that the user's current permissions allow", () =>
     withUsers(async ({ ask }, admin) => {
       const stop = new AbortController();
       const url = '/v1/messages?pattern=*';
-      const answer = await ask(url, { headers: authorization('all'), signal: stop.signal });
+      const response = await ask(url, { headers: authorization('all'), signal: stop.signal });
       assert.equal((await ask(url, { headers: authorization('other') })).status, 403);
-      const heard: string[] = [];
+      const received: string[] = [];
       const reading = (async () => {
-        for await (const chunk of answer.body!.pipeThrough(new TextDecoderStream())) {
-          heard.push(chunk);
+        for await (const chunk of response.body!.pipeThrough(new TextDecoderStream())) {
+          received.push(chunk);
           if (chunk.includes('last')) return;
         }
       })();
@@ -167,7 +168,7 @@ describe('every route', () => {
       admin.ask('publish news last');
       await reading;
       stop.abort();
-      const text = heard.join('');
+      const text = received.join('');
       assert.match(text, /first.*app:1.*last/s);
       assert.doesNotMatch(text, /secret|taken/);
     }));

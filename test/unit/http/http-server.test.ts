@@ -86,7 +86,7 @@ const stats: NodeStats = {
   },
 };
 
-/** A node whose figures and members differ from each other; `down` can be changed by a test. */
+/** A node whose statistics all have different values. A test can change `down`. */
 class NodeStub extends FakeNode {
   reads = 101;
 
@@ -155,15 +155,15 @@ async function withServer(run: (setup: Setup) => Promise<void>): Promise<void> {
   }
 }
 
-test('live: the process answers, whatever else is wrong', () =>
+test('/health/live succeeds even if the node has a fault', () =>
   withServer(async (setup) => {
     setup.fault = 'storage failed';
-    const answer = await setup.get('/health/live');
-    assert.equal(answer.status, 200);
-    assert.deepEqual(await answer.json(), { live: true, node: 'n1', version: '1.2.3' });
+    const response = await setup.get('/health/live');
+    assert.equal(response.status, 200);
+    assert.deepEqual(await response.json(), { live: true, node: 'n1', version: '1.2.3' });
   }));
 
-test('ready: with a quorum, also with one of three down', () =>
+test('/health/ready succeeds with a quorum, even if one of three nodes is down', () =>
   withServer(async (setup) => {
     const all = await setup.get('/health/ready');
     assert.equal(all.status, 200);
@@ -192,21 +192,21 @@ test('a rebuilding node is ready for a load balancer, and for a rollout once it 
         rows: 0,
       };
       setup.node.statusParts = { diskLoss: { state: 'lost', ...counts, sinceWall: 1, reason: 'empty' } };
-      const answers = await Promise.all(
+      const responses = await Promise.all(
         ['', '?rebuilt=true'].map((query) => setup.get(`/health/ready${query}`)),
       );
-      return answers.map(({ status }) => status);
+      return responses.map(({ status }) => status);
     };
     assert.deepEqual(await codesWith(1, 0), [200, 503]);
     assert.deepEqual(await codesWith(0, 1024), [200, 200]);
   }));
 
-test('not ready: without a quorum, or with a fault; the answer says why', () =>
+test('/health/ready fails with the reason without a quorum, or with a fault', () =>
   withServer(async (setup) => {
     setup.node.down.add('n2').add('n3');
-    const lonely = await setup.get('/health/ready');
-    assert.equal(lonely.status, 503);
-    assert.deepEqual(((await lonely.json()) as { problems: string[] }).problems, [
+    const withoutQuorum = await setup.get('/health/ready');
+    assert.equal(withoutQuorum.status, 503);
+    assert.deepEqual(((await withoutQuorum.json()) as { problems: string[] }).problems, [
       'no quorum for 1024 of 1024 partitions: 1 of 3 live',
     ]);
     setup.node.down.clear();
@@ -218,7 +218,7 @@ test('not ready: without a quorum, or with a fault; the answer says why', () =>
 
 test('a listener that refuses clients shows in status, health and metrics, and the node stays ready', () =>
   withServer(async (setup) => {
-    const look = async () => {
+    const observe = async () => {
       const health = await setup.get('/health/ready');
       const { problems } = (await health.json()) as { problems: string[] };
       const { reasons } = (await (await setup.get('/status')).json()) as { reasons: { code: string }[] };
@@ -233,12 +233,12 @@ test('a listener that refuses clients shows in status, health and metrics, and t
         refusing.map(([name]) => name),
       ];
     };
-    assert.deepEqual(await look(), [200, 0, [], []]);
+    assert.deepEqual(await observe(), [200, 0, [], []]);
     Object.assign(setup.statistics, {
       connectionRejectedAt: performance.now() + 60_000,
       commandRefusedAt: performance.now() - 60_000,
     });
-    assert.deepEqual(await look(), [
+    assert.deepEqual(await observe(), [
       200,
       1,
       ['connections-full'],
@@ -249,22 +249,22 @@ test('a listener that refuses clients shows in status, health and metrics, and t
       connectionRejectedAt: undefined,
       saturatedSince: performance.now() + 60_000,
     });
-    assert.deepEqual(await look(), [200, 0, [], []]);
+    assert.deepEqual(await observe(), [200, 0, [], []]);
     Object.assign(setup.statistics, { saturatedSince: performance.now() - 10_000 });
-    assert.deepEqual(await look(), [200, 0, ['saturated'], []]);
+    assert.deepEqual(await observe(), [200, 0, ['saturated'], []]);
     setup.node.statusParts = { wideShare: 0.9 };
-    assert.deepEqual(await look(), [200, 0, ['wide-leader-saturated'], []]);
+    assert.deepEqual(await observe(), [200, 0, ['wide-leader-saturated'], []]);
   }));
 
-test('members: as the node sees them, without the fractions of a clock', () =>
+test("/members shows the node's view, with whole milliseconds", () =>
   withServer(async (setup) => {
     setup.node.down.add('n3');
-    const answer = (await (await setup.get('/members')).json()) as Record<string, unknown>;
-    assert.equal(answer.node, 'n1');
-    assert.equal(answer.cluster, 'fake');
-    assert.equal(answer.epoch, 1);
-    assert.equal(answer.replicas, 3);
-    const members = answer.members as MemberView[];
+    const response = (await (await setup.get('/members')).json()) as Record<string, unknown>;
+    assert.equal(response.node, 'n1');
+    assert.equal(response.cluster, 'fake');
+    assert.equal(response.epoch, 1);
+    assert.equal(response.replicas, 3);
+    const members = response.members as MemberView[];
     assert.deepEqual(
       members.map((member) => [member.id, member.live, member.weight, member.silenceMs]),
       [
@@ -275,28 +275,28 @@ test('members: as the node sees them, without the fractions of a clock', () =>
     );
   }));
 
-/** Samples of a metrics page by name and labels. */
+/** Returns the samples of a metrics page by name and labels. */
 function samplesOf(page: string): Map<string, number> {
   const samples = new Map<string, number>();
   for (const line of page.split('\n')) {
     if (line === '' || line.startsWith('#')) continue;
     const match = /^([a-z_0-9]+(?:\{[^}]*\})?) (\S+)$/i.exec(line);
     assert.ok(match, `a line of the text format: ${line}`);
-    assert.ok(!samples.has(match[1]!), `${match[1]} comes once`);
+    assert.ok(!samples.has(match[1]!), `${match[1]} appears once`);
     samples.set(match[1]!, match[2] === 'Nan' ? Number.NaN : Number(match[2]));
   }
   return samples;
 }
 
-test('metrics: what was counted, in the text format of Prometheus', () =>
+test("/metrics exports the node's counters in the Prometheus text format", () =>
   withServer(async (setup) => {
     setup.latency.record(80, 5);
     setup.latency.record(900, 4);
     setup.latency.record(7_000_000, 1);
     setup.node.down.add('n3');
-    const answer = await setup.get('/metrics');
-    assert.match(answer.headers.get('content-type')!, /^text\/plain; version=0\.0\.4/);
-    const page = await answer.text();
+    const response = await setup.get('/metrics');
+    assert.match(response.headers.get('content-type')!, /^text\/plain; version=0\.0\.4/);
+    const page = await response.text();
     const samples = samplesOf(page);
     for (const [name, value] of [
       ['dure_reads_total', 101],
@@ -337,7 +337,7 @@ test('metrics: what was counted, in the text format of Prometheus', () =>
     assert.ok(samples.get('process_resident_memory_bytes')! > 1e6);
   }));
 
-test('metrics: the epoch is the one in force', () =>
+test('/metrics shows the current epoch', () =>
   withServer(async (setup) => {
     const infos = async (): Promise<readonly string[]> =>
       [...samplesOf(await (await setup.get('/metrics')).text()).keys()].filter((n) =>
@@ -348,10 +348,10 @@ test('metrics: the epoch is the one in force', () =>
     assert.deepEqual(await infos(), ['dure_info{node="n1",cluster="fake",epoch="2"}']);
   }));
 
-test('metrics: dashboards made for any Node.js process find theirs, and what was there before stays', () =>
+test('/metrics has the standard Node.js process metrics, and their earlier names', () =>
   withServer(async (setup) => {
     let samples = new Map<string, number>();
-    // Of the event loop nothing can be said for the first second.
+    // The event loop has no statistics during the first second.
     await until(async () => {
       samples = samplesOf(await (await setup.get('/metrics')).text());
       return samples.has('nodejs_eventloop_lag_seconds');
@@ -372,7 +372,7 @@ test('metrics: dashboards made for any Node.js process find theirs, and what was
     assert.ok(lag >= 0 && lag < 1000, `${lag} s`);
   }));
 
-test('metrics: each scrape reads anew, and a counter is not added up twice', () =>
+test('/metrics reads current values at each scrape, and does not accumulate counters', () =>
   withServer(async (setup) => {
     await setup.get('/metrics');
     setup.node.reads = 150;
@@ -381,12 +381,12 @@ test('metrics: each scrape reads anew, and a counter is not added up twice', () 
     assert.equal(samples.get('dure_writes_total'), 102);
   }));
 
-test('what is not there is 404, what is not HTTP is 400', () =>
+test('an unknown route is 404, and input that is not HTTP is 400', () =>
   withServer(async (setup) => {
-    const answer = await setup.get('/nothing');
-    assert.equal(answer.status, 404);
-    assert.equal(answer.headers.get('content-type'), 'application/problem+json');
-    assert.equal(((await answer.json()) as { code: string }).code, 'no-such-page');
+    const response = await setup.get('/nothing');
+    assert.equal(response.status, 404);
+    assert.equal(response.headers.get('content-type'), 'application/problem+json');
+    assert.equal(((await response.json()) as { code: string }).code, 'no-such-page');
     const raw = await new Promise<string>((resolve, reject) => {
       const socket = connect(setup.port, '127.0.0.1', () => socket.write('*1\r\n$4\r\nPING\r\n'));
       let received = '';

@@ -80,11 +80,11 @@ test('a node with a password names keys only after a login: open routes, the pag
       }
     }
     assert.match(await get('/app/look', basic('default', 'wrong')), /"locked":"unauthorized"/);
-    // A node that is slow to answer is left out of a look, so each is repeated until the advice shows.
-    const advice = async (look: () => Promise<string>): Promise<string> => {
+    // A node that responds slowly is omitted from a result, so each request is repeated until the advice appears.
+    const advice = async (fetchText: () => Promise<string>): Promise<string> => {
       let text = '';
       await until(async () => {
-        text = await look();
+        text = await fetchText();
         return text.includes('policy set');
       }, 'the advice');
       return text;
@@ -94,12 +94,12 @@ test('a node with a password names keys only after a login: open routes, the pag
       assert.match(text, /policy set PREFIX PC\/EC/);
       assert.doesNotMatch(text, /private:/);
     }
-    for (const look of [
+    for (const fetchText of [
       () => get('/app/look', basic('default', 'secret')),
       () => status({ DURE_PASSWORD: 'secret' }),
     ]) {
       await until(
-        async () => (await look()).includes('policy set private: PC/EC'),
+        async () => (await fetchText()).includes('policy set private: PC/EC'),
         'the prefix after a login',
       );
     }

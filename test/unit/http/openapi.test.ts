@@ -1,6 +1,6 @@
 /**
- * The OpenAPI document against the server: it is valid, every operation answers only what it declares, and everything
- * that it declares can be had. So a client that was generated from it meets no surprise, and no dead branch.
+ * The OpenAPI document against the server: it is valid, every operation sends only the responses that it declares, and
+ * every declared response can occur. A generated client therefore has no missing case and no dead branch.
  */
 
 import assert from 'node:assert/strict';
@@ -39,10 +39,10 @@ interface Document {
 
 const methods = ['get', 'head', 'put', 'post', 'delete', 'patch', 'options', 'trace'];
 
-/** The document, asked what it says of answers. */
+/** Checks responses against the document. */
 class Contract {
   readonly operations: Map<string, Operation> = new Map();
-  /** `operation status` that were answered. */
+  /** The pairs `operation status` that have occurred. */
   readonly seen: Set<string> = new Set();
   readonly #document: Document;
   readonly #ajv: Ajv2020;
@@ -70,7 +70,7 @@ class Contract {
     return validate;
   }
 
-  /** Fails unless the operation declares this answer. */
+  /** Fails unless the operation declares this response. */
   check(operationId: string, { status, headers, text }: RawAnswer): void {
     const where = `${operationId} ${status} ${text.slice(0, 300)}`;
     const declared = this.operations.get(operationId)!.responses[status];
@@ -108,7 +108,7 @@ const conditional = (name: string, value: string, sent: RawRequest): RawRequest 
   headers: { ...sent.headers, [name]: value },
 });
 
-/** More of each, and the status that each is answered with. */
+/** Further samples of each operation, with their expected status. */
 const samples: readonly (readonly [number, Sample])[] = [
   ...(['getKey', 'headKey'] as const).flatMap((operation): (readonly [number, Sample])[] => {
     const method = operation === 'getKey' ? 'GET' : 'HEAD';
@@ -258,8 +258,8 @@ const samples: readonly (readonly [number, Sample])[] = [
   ]),
 ];
 
-/** Errors of the node that a read cannot be answered with. */
-const ofWrites: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
+/** The errors of the node that a read cannot get. */
+const writeOnlyCodes: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'pair-too-large',
   'storage-full',
   'siblings',
@@ -274,10 +274,10 @@ const withoutRows: ReadonlySet<string> = new Set([
   ...changes.map(({ operation }) => operation),
 ]);
 
-/** Whether an operation can be answered with an error of the node. */
+/** Returns true if the operation can fail with this error of the node. */
 function canFail(operation: string, code: ErrorCode): boolean {
-  if (reads.has(operation)) return !ofWrites.has(code);
-  return !withoutRows.has(operation) || !ofWrites.has(code) || code === 'storage-full';
+  if (reads.has(operation)) return !writeOnlyCodes.has(code);
+  return !withoutRows.has(operation) || !writeOnlyCodes.has(code) || code === 'storage-full';
 }
 
 const errorCodes = Object.keys(PROBLEM_KINDS).slice(
@@ -285,7 +285,7 @@ const errorCodes = Object.keys(PROBLEM_KINDS).slice(
   Object.keys(PROBLEM_KINDS).indexOf('invalid') + 1,
 ) as ErrorCode[];
 
-/** A node with just these keys. */
+/** Resets a node to exactly these keys. */
 function filled(node: FakeNode = new FakeNode(3, 10_240)): FakeNode {
   node.rows.clear();
   const put = (key: string, value: string | Uint8Array, expireAt = 0): void => {
@@ -304,15 +304,15 @@ function filled(node: FakeNode = new FakeNode(3, 10_240)): FakeNode {
   return node;
 }
 
-/** Sends all samples, and each error of the node to each operation, and checks the answers. */
+/** Sends all samples, injects each error of the node into each operation, and checks the responses. */
 async function exercise(contract: Contract): Promise<void> {
   await withHttpApi(
     async (api) => {
       for (const [status, { operation, path, sent }] of samples) {
         filled(api.node);
-        const answer = await sendRaw(api.port, path, sent);
-        assert.equal(answer.status, status, `${operation} ${path} ${answer.text.slice(0, 300)}`);
-        contract.check(operation, answer);
+        const response = await sendRaw(api.port, path, sent);
+        assert.equal(response.status, status, `${operation} ${path} ${response.text.slice(0, 300)}`);
+        contract.check(operation, response);
       }
       const headers = { 'idempotency-key': 'used', 'content-type': 'application/json' };
       await sendRaw(api.port, '/v1/keys/first', { method: 'DELETE', headers });
@@ -334,8 +334,8 @@ async function exercise(contract: Contract): Promise<void> {
       async (api) => {
         contract.check(operation, await sendRaw(api.port, path, sent));
         for (const headers of [{ host: 'evil.example' }, { origin: 'https://evil.example' }]) {
-          const strange = { ...sent, headers: { ...sent.headers, ...headers } };
-          contract.check(operation, await sendRaw(api.port, path, strange));
+          const foreign = { ...sent, headers: { ...sent.headers, ...headers } };
+          contract.check(operation, await sendRaw(api.port, path, foreign));
         }
         contract.check(operation, await sendRaw(api.port, `${path}?what=ever`, sent));
         for (const code of errorCodes) {
@@ -343,11 +343,11 @@ async function exercise(contract: Contract): Promise<void> {
           const outcome: Outcome = reads.has(operation) ? 'none' : 'unknown';
           api.node.failures.length = 0;
           api.node.failures.push(new CodedError(code, outcome, `made for a test: ${code}`));
-          const answer = await sendRaw(api.port, path, sent);
-          contract.check(operation, answer);
+          const response = await sendRaw(api.port, path, sent);
+          contract.check(operation, response);
           if (api.node.failures.length > 0 || operation === 'batch' || operation === 'headKey') continue;
-          const { code: told, detail, outcome: toldOutcome } = problemIn(answer);
-          assert.deepEqual([told, toldOutcome], [code, outcome], detail);
+          const { code: sentCode, detail, outcome: sentOutcome } = problemIn(response);
+          assert.deepEqual([sentCode, sentOutcome], [code, outcome], detail);
         }
       },
       {},
@@ -359,9 +359,9 @@ async function exercise(contract: Contract): Promise<void> {
     ] as const) {
       await withHttpApi(
         async (api) => {
-          const answer = await sendRaw(api.port, path, sent);
-          assert.equal(answer.status, status === 401 && open.has(operation) ? 200 : status);
-          contract.check(operation, answer);
+          const response = await sendRaw(api.port, path, sent);
+          assert.equal(response.status, status === 401 && open.has(operation) ? 200 : status);
+          contract.check(operation, response);
         },
         options,
         filled(),
@@ -371,14 +371,14 @@ async function exercise(contract: Contract): Promise<void> {
 }
 
 describe('the OpenAPI document', () => {
-  test('is valid by the schema of OpenAPI 3.1', () =>
+  test('is valid OpenAPI 3.1', () =>
     withHttpApi(async (api) => {
       const document = await documentOf(api.port);
       const result = await new Validator().validate({ ...document });
       assert.equal(result.valid, true, String(JSON.stringify(result.errors)).slice(0, 2000));
     }));
 
-  test('asks for the password only where there is one', async () => {
+  test('declares authentication only if there is a password', async () => {
     await withHttpApi(async (api) => assert.equal((await documentOf(api.port)).security, undefined));
     await withHttpApi(
       async (api) => assert.deepEqual((await documentOf(api.port)).security, [{ bearer: [] }, { basic: [] }]),
@@ -386,7 +386,7 @@ describe('the OpenAPI document', () => {
     );
   });
 
-  test('declares every answer, and every answer that it declares can be had', async () => {
+  test('declares every response that occurs, and no other', async () => {
     let contract: Contract | undefined;
     await withHttpApi(async (api) => {
       contract = new Contract(await documentOf(api.port));
@@ -394,17 +394,17 @@ describe('the OpenAPI document', () => {
     assert.deepEqual(
       [...contract!.operations.keys()].sort(),
       plain.map(({ operation }) => operation).sort(),
-      'the operations that this test knows of',
+      'every operation has a sample',
     );
     await exercise(contract!);
-    // The first two are given before there is an operation (broken-input.test.ts), the last one by a bug.
+    // 408 and 431 occur before routing (broken-input.test.ts), and 500 only through a bug.
     const before = ['408', '431', '500'];
     for (const [operationId, { responses }] of contract!.operations) {
       for (const status of before) assert.ok(responses[status], `${operationId} declares ${status}`);
       const missed = Object.keys(responses).filter((status) => {
         return !before.includes(status) && !contract!.seen.has(`${operationId} ${status}`);
       });
-      assert.deepEqual(missed, [], `${operationId} declares what it never answers`);
+      assert.deepEqual(missed, [], `${operationId} declares responses that never occur`);
     }
   });
 });

@@ -1,4 +1,4 @@
-/** The routes of the page: who is shown it, what it may do, and what it weighs. */
+/** The routes of the status page: who gets it, what it may do, and its size. */
 
 import assert from 'node:assert/strict';
 import { after, before, describe, test } from 'node:test';
@@ -13,21 +13,21 @@ const asBrowser = { accept: 'text/html,application/xhtml+xml,*/*;q=0.8' };
 describe('routes of the page', () => {
   let server: HttpServer;
   let port: number;
-  const shown: (string | undefined)[] = [];
-  const treated: string[] = [];
-  const asked: (readonly unknown[])[] = [];
+  const authorizations: (string | undefined)[] = [];
+  const injected: string[] = [];
+  const proxied: (readonly unknown[])[] = [];
   const faultInjector = {
     isAvailable: true,
-    inject: (id: string, treatment: string): void => void treated.push(`${treatment} ${id}`),
+    inject: (id: string, fault: string): void => void injected.push(`${fault} ${id}`),
     proxy: async (...request: readonly unknown[]) => {
-      asked.push(request);
+      proxied.push(request);
       return { status: 200, text: '{"results":[]}' };
     },
   };
 
   before(async () => {
     const overview = async (authorization: string | undefined): Promise<object> => {
-      shown.push(authorization);
+      authorizations.push(authorization);
       return { node: 'a' };
     };
     const sources = {
@@ -46,18 +46,18 @@ describe('routes of the page', () => {
   const ask = (path: string, headers: Readonly<Record<string, string>> = {}): Promise<RawAnswer> =>
     sendRaw(port, path, { headers });
 
-  test('a browser is shown the page, a program the answer of before', async () => {
+  test('a browser gets the page, and other clients get 404', async () => {
     const page = await ask('/', asBrowser);
     assert.equal(page.status, 200);
     assert.match(page.text, /^<!doctype html>/);
     for (const accept of ['*/*', 'application/json', '']) {
-      const answer = await ask('/', { accept });
-      assert.equal(answer.status, 404);
-      assert.equal((JSON.parse(answer.text) as { code: string }).code, 'no-such-page');
+      const response = await ask('/', { accept });
+      assert.equal(response.status, 404);
+      assert.equal((JSON.parse(response.text) as { code: string }).code, 'no-such-page');
     }
   });
 
-  test('a link of another site leads to it; a request or a frame of one does not', async () => {
+  test('a cross-site link opens the page, and a cross-site request or frame is refused', async () => {
     const visit = {
       'sec-fetch-site': 'cross-site',
       'sec-fetch-mode': 'navigate',
@@ -72,7 +72,7 @@ describe('routes of the page', () => {
     }
   });
 
-  test('scripts run from this node alone, and no other page may show it', async () => {
+  test('the content security policy allows only local scripts, and no framing', async () => {
     const { headers } = await ask('/', asBrowser);
     const policy = String(headers['content-security-policy']);
     assert.match(policy, /default-src 'none'/);
@@ -80,7 +80,7 @@ describe('routes of the page', () => {
     assert.doesNotMatch(policy, /unsafe|https?:|\*/);
   });
 
-  test('every module that it imports is served, and all of them weigh little', async () => {
+  test('every module that the page imports is served, in under 150 kB compressed', async () => {
     const { text } = await ask('/', asBrowser);
     const { imports } = JSON.parse(/<script type="importmap">(.*?)<\/script>/.exec(text)![1]!) as {
       imports: Record<string, string>;
@@ -115,7 +115,7 @@ describe('routes of the page', () => {
     for (const path of paths) assert.equal((await ask(`/app/${path}`)).status, 404, path);
   });
 
-  test('other nodes of "dure dev" are asked through this one, for their data and nothing else', async () => {
+  test('only data requests are proxied to the other nodes of "dure dev"', async () => {
     const { id } = new FakeNode();
     const send = async (path: string, more: Readonly<Record<string, string>> = {}): Promise<RawAnswer> => {
       const headers = { 'content-type': 'application/json', authorization: 'Bearer secret', ...more };
@@ -123,7 +123,7 @@ describe('routes of the page', () => {
     };
     const { status, text } = await send(`${id}/batch?consistency=PC%2FEC`);
     assert.deepEqual([status, text], [200, '{"results":[]}']);
-    const [[member, ...request]] = asked as [[{ id: string }, ...unknown[]]];
+    const [[member, ...request]] = proxied as [[{ id: string }, ...unknown[]]];
     assert.equal(member.id, id);
     assert.deepEqual(request, ['/v1/batch?consistency=PC%2FEC', { operations: [] }, 'Bearer secret']);
     for (const path of [`${id}/drain`, `${id}/..%2Frepair`, 'nobody/batch', '127.0.0.1:1/batch']) {
@@ -133,10 +133,10 @@ describe('routes of the page', () => {
     faultInjector.isAvailable = false;
     assert.equal((await send(`${id}/batch`)).status, 404);
     faultInjector.isAvailable = true;
-    assert.equal(asked.length, 1);
+    assert.equal(proxied.length, 1);
   });
 
-  test('nodes of "dure dev" are killed by this page alone, and others by none', async () => {
+  test('faults can be injected only from the same origin, and only under "dure dev"', async () => {
     const send = async (body: object, more: Readonly<Record<string, string>> = {}): Promise<number> => {
       const headers = { 'content-type': 'application/json', ...more };
       return (await sendRaw(port, '/app/nodes', { method: 'POST', headers, body: JSON.stringify(body) }))
@@ -151,14 +151,14 @@ describe('routes of the page', () => {
     assert.equal(await send({ treatment: 'add' }), 204);
     faultInjector.isAvailable = false;
     assert.equal(await send(kill), 404);
-    assert.deepEqual(treated, [`kill ${kill.id}`, 'add ']);
+    assert.deepEqual(injected, [`kill ${kill.id}`, 'add ']);
   });
 
-  test('what is shown depends on who asks', async () => {
-    shown.length = 0;
+  test("the overview gets the caller's credentials, and is not cached", async () => {
+    authorizations.length = 0;
     await ask('/app/look');
     const { headers } = await ask('/app/look', { authorization: 'Bearer secret' });
-    assert.deepEqual(shown, [undefined, 'Bearer secret']);
+    assert.deepEqual(authorizations, [undefined, 'Bearer secret']);
     assert.equal(headers['cache-control'], 'no-store');
   });
 });

@@ -1,4 +1,4 @@
-/** `POST /repair`: a stream of lines, bounds, and bodies that make no sense. */
+/** `POST /repair`: its stream of progress lines, its concurrency limit, and invalid bodies. */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -9,7 +9,7 @@ import type { RepairDone, RepairProgress, RepairRequest } from '../../../src/nod
 import { LOG_SILENT } from '../../../src/ports/log.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 
-const nothing: RepairProgress = {
+const noProgress: RepairProgress = {
   pairs: 0,
   equal: 0,
   failed: 0,
@@ -23,22 +23,25 @@ const nothing: RepairProgress = {
   beganAt: 0,
 };
 
-/** Repairs when the test says so. */
+/** A node whose repairs are driven by the test. */
 class RepairingNode extends FakeNode {
-  readonly runs: { demand: RepairRequest; progress: (progress: RepairProgress) => void; done: RepairDone }[] =
-    [];
+  readonly runs: {
+    request: RepairRequest;
+    progress: (progress: RepairProgress) => void;
+    done: RepairDone;
+  }[] = [];
 
   override repair(
-    demand: RepairRequest,
+    request: RepairRequest,
     progress: (progress: RepairProgress) => void,
     done: RepairDone,
   ): void {
-    this.runs.push({ demand, progress, done });
-    progress({ ...nothing, pairs: 3 });
+    this.runs.push({ request, progress, done });
+    progress({ ...noProgress, pairs: 3 });
   }
 }
 
-async function served(use: (node: RepairingNode, url: string) => Promise<void>): Promise<void> {
+async function withServer(use: (node: RepairingNode, url: string) => Promise<void>): Promise<void> {
   const node = new RepairingNode();
   const respServer = {
     statistics: { latency: { total: 0, sum: 0, countUpTo: () => 0 } },
@@ -64,16 +67,16 @@ function post(url: string, body?: unknown): Promise<Response> {
   });
 }
 
-test('POST /repair tells how far it is and how it ended', () =>
-  served(async (node, url) => {
-    const answer = await post(url, { partition: 5, all: true });
-    assert.equal(answer.status, 200);
-    assert.equal(answer.headers.get('content-type'), 'application/x-ndjson');
+test('POST /repair streams its progress and its result', () =>
+  withServer(async (node, url) => {
+    const response = await post(url, { partition: 5, all: true });
+    assert.equal(response.status, 200);
+    assert.equal(response.headers.get('content-type'), 'application/x-ndjson');
     const [run] = node.runs;
-    assert.deepEqual(run!.demand, { partitions: [5], all: true });
-    run!.progress({ ...nothing, pairs: 3, equal: 2, rowsSent: 7 });
-    run!.done(undefined, { ...nothing, pairs: 3, equal: 3, rowsSent: 9 });
-    const lines = (await answer.text())
+    assert.deepEqual(run!.request, { partitions: [5], all: true });
+    run!.progress({ ...noProgress, pairs: 3, equal: 2, rowsSent: 7 });
+    run!.done(undefined, { ...noProgress, pairs: 3, equal: 3, rowsSent: 9 });
+    const lines = (await response.text())
       .trim()
       .split('\n')
       .map((line) => JSON.parse(line) as RepairLine);
@@ -88,30 +91,30 @@ test('POST /repair tells how far it is and how it ended', () =>
   }));
 
 test('POST /repair without a body repairs everything', () =>
-  served(async (node, url) => {
-    const answer = await post(url);
-    assert.equal(answer.status, 200);
-    assert.deepEqual(node.runs[0]!.demand, {});
-    node.runs[0]!.done(undefined, nothing);
-    await answer.text();
+  withServer(async (node, url) => {
+    const response = await post(url);
+    assert.equal(response.status, 200);
+    assert.deepEqual(node.runs[0]!.request, {});
+    node.runs[0]!.done(undefined, noProgress);
+    await response.text();
   }));
 
-test('POST /repair refuses nonsense, and a fifth at once', () =>
-  served(async (node, url) => {
+test('POST /repair refuses an invalid body, and a fifth concurrent repair', () =>
+  withServer(async (node, url) => {
     for (const body of [{ partition: -1 }, { partition: 1e9 }, { partition: 'x' }, { what: 1 }, '{', [1]]) {
-      const answer = await post(url, body);
-      assert.equal(answer.status, 400, JSON.stringify(body));
-      await answer.text();
+      const response = await post(url, body);
+      assert.equal(response.status, 400, JSON.stringify(body));
+      await response.text();
     }
     assert.equal(node.runs.length, 0);
-    const answers = await Promise.all(Array.from({ length: 4 }, () => post(url, {})));
+    const responses = await Promise.all(Array.from({ length: 4 }, () => post(url, {})));
     const fifth = await post(url, {});
     assert.equal(fifth.status, 429);
     await fifth.text();
-    for (const { done } of node.runs) done(undefined, nothing);
-    for (const answer of answers) await answer.text();
+    for (const { done } of node.runs) done(undefined, noProgress);
+    for (const response of responses) await response.text();
     const again = await post(url, {});
     assert.equal(again.status, 200);
-    node.runs.at(-1)!.done(undefined, nothing);
+    node.runs.at(-1)!.done(undefined, noProgress);
     await again.text();
   }));

@@ -1,4 +1,4 @@
-/** `GET /status` and the metrics made of the status: all of it, nothing invented, and as documented. */
+/** `GET /status` and the metrics derived from the status are complete, omit unknown values, and match the documentation. */
 
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
@@ -30,8 +30,8 @@ const respServer: RespServerView = {
   },
 };
 
-/** What a node with this status answers. */
-async function answersOf(
+/** Returns the responses of a node with this status. */
+async function responsesOf(
   status: NodeStatus,
   fault?: string,
 ): Promise<{ status: StatusResponse; page: string }> {
@@ -41,10 +41,10 @@ async function answersOf(
   const server = new HttpServer({ port: 0 }, sources, LOG_SILENT);
   const url = `http://127.0.0.1:${await server.listen()}`;
   try {
-    const answer = await fetch(`${url}/status`);
-    assert.equal(answer.status, 200);
+    const response = await fetch(`${url}/status`);
+    assert.equal(response.status, 200);
     return {
-      status: (await answer.json()) as StatusResponse,
+      status: (await response.json()) as StatusResponse,
       page: await (await fetch(`${url}/metrics`)).text(),
     };
   } finally {
@@ -95,16 +95,16 @@ const busy = (cluster: Statuses): void => {
   Object.assign(cluster.of('n1').horizon, { held: 2, heldBy: 'n3', reason: 'it is away' });
 };
 
-test('the answer has everything the status has, with version and fault, and nothing lost in the schema', async () => {
+test('the response has the whole status, the version and the fault', async () => {
   const status = statusOf(busy);
-  const { status: answer } = await answersOf(status, 'the node is stopping');
-  assert.deepEqual(answer, { ...status, version: '1.2.3', fault: 'the node is stopping' });
+  const { status: response } = await responsesOf(status, 'the node is stopping');
+  assert.deepEqual(response, { ...status, version: '1.2.3', fault: 'the node is stopping' });
 });
 
-test('parts that a node does not have are left out', async () => {
+test('parts that a node does not have are omitted', async () => {
   const { hints, repair, horizon, past, siblings, ...rest } = statusOf();
-  const { status: answer, page } = await answersOf(rest);
-  assert.deepEqual(answer, { ...rest, version: '1.2.3', fault: '' });
+  const { status: response, page } = await responsesOf(rest);
+  assert.deepEqual(response, { ...rest, version: '1.2.3', fault: '' });
   for (const name of [
     'dure_hints',
     'dure_horizon_age_seconds',
@@ -117,8 +117,8 @@ test('parts that a node does not have are left out', async () => {
   }
 });
 
-test('metrics tell the same', async () => {
-  const { page } = await answersOf(statusOf(busy));
+test('the metrics match the status', async () => {
+  const { page } = await responsesOf(statusOf(busy));
   for (const sample of [
     'dure_verdict 1',
     'dure_settled 0',
@@ -167,11 +167,15 @@ test('metrics tell the same', async () => {
   ]) {
     assert.ok(page.includes(`\n${sample}\n`), sample);
   }
-  assert.doesNotMatch(page, /dure_replication_lag_seconds\{peer="n1"\}/, 'a node is no peer of itself');
-  assert.doesNotMatch(page, /dure_peer_clock_offset_seconds\{peer="n3"\}/, 'not known is no zero');
+  assert.doesNotMatch(page, /dure_replication_lag_seconds\{peer="n1"\}/, 'a node is not its own peer');
+  assert.doesNotMatch(
+    page,
+    /dure_peer_clock_offset_seconds\{peer="n3"\}/,
+    'an unknown value is not exported as zero',
+  );
 });
 
-/** Names of every property of a schema, with those of the objects inside it. */
+/** Returns the names of all properties of a schema, recursively. */
 function namesOf(schema: unknown): unknown {
   const { properties, items } = schema as { properties?: Record<string, unknown>; items?: unknown };
   if (items !== undefined) return [namesOf(items)];

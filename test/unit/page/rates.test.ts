@@ -4,7 +4,7 @@ import { ratesBetween } from '../../../page/rates.ts';
 import type { ActivityResponse } from '../../../src/http/api/activity.ts';
 import type { ClusterOverview } from '../../../src/http/page/cluster-overview.ts';
 
-const quiet: Omit<ActivityResponse, 'node' | 'clockMs'> = {
+const idle: Omit<ActivityResponse, 'node' | 'clockMs'> = {
   reads: 0,
   writes: 0,
   failures: 0,
@@ -16,19 +16,22 @@ const quiet: Omit<ActivityResponse, 'node' | 'clockMs'> = {
   slow: [],
 };
 
-function look(
+function overviewOf(
   ...activities: readonly (Partial<ActivityResponse> & { node: string; clockMs: number })[]
 ): ClusterOverview {
-  const nodes = activities.map((activity) => ({ id: activity.node, activity: { ...quiet, ...activity } }));
+  const nodes = activities.map((activity) => ({ id: activity.node, activity: { ...idle, ...activity } }));
   return { nodes } as unknown as ClusterOverview;
 }
 
 const get = { name: 'get', failed: 0, p50Ms: 1, p99Ms: 2 };
 
 describe('rates of the page', () => {
-  test('are sums over the nodes, by the clock of each', () => {
-    const before = look({ node: 'a', clockMs: 1000, reads: 10 }, { node: 'b', clockMs: 70_000, reads: 500 });
-    const now = look(
+  test('are sums over the nodes, each by its own clock', () => {
+    const before = overviewOf(
+      { node: 'a', clockMs: 1000, reads: 10 },
+      { node: 'b', clockMs: 70_000, reads: 500 },
+    );
+    const now = overviewOf(
       { node: 'a', clockMs: 3000, reads: 30, processorMs: 500 },
       { node: 'b', clockMs: 71_000, reads: 505 },
     );
@@ -38,8 +41,8 @@ describe('rates of the page', () => {
   });
 
   test('include the hit ratio and the evictions, without nodes that report no lookups', () => {
-    const before = look({ node: 'a', clockMs: 0, hits: 10, misses: 10 }, { node: 'b', clockMs: 0 });
-    const now = look(
+    const before = overviewOf({ node: 'a', clockMs: 0, hits: 10, misses: 10 }, { node: 'b', clockMs: 0 });
+    const now = overviewOf(
       { node: 'a', clockMs: 1000, hits: 40, misses: 20, evictions: 7 },
       { node: 'b', clockMs: 1000, evictions: 2 },
     );
@@ -47,10 +50,10 @@ describe('rates of the page', () => {
     assert.deepEqual([rates?.hitPercent, rates?.evictions], [75, 9]);
   });
 
-  test('of a command: calls add up, times are the longest', () => {
+  test('add up the calls of a command, and take its highest latencies', () => {
     const commands = [{ ...get, calls: 4 }];
-    const before = look({ node: 'a', clockMs: 0, commands }, { node: 'b', clockMs: 0 });
-    const now = look(
+    const before = overviewOf({ node: 'a', clockMs: 0, commands }, { node: 'b', clockMs: 0 });
+    const now = overviewOf(
       { node: 'a', clockMs: 1000, commands: [{ ...get, calls: 10, failed: 2, p99Ms: null }] },
       { node: 'b', clockMs: 1000, commands: [{ ...get, calls: 5, p50Ms: 0.5, p99Ms: 9 }] },
     );
@@ -59,15 +62,15 @@ describe('rates of the page', () => {
     ]);
   });
 
-  test('a node that was started again, or is new, says nothing for once', () => {
-    const before = look({ node: 'a', clockMs: 9000, reads: 900 });
-    assert.equal(ratesBetween(before, look({ node: 'a', clockMs: 100, reads: 5 }), 0), undefined);
-    assert.equal(ratesBetween(before, look({ node: 'b', clockMs: 9900 }), 0), undefined);
+  test('ignore a restarted or new node for one interval', () => {
+    const before = overviewOf({ node: 'a', clockMs: 9000, reads: 900 });
+    assert.equal(ratesBetween(before, overviewOf({ node: 'a', clockMs: 100, reads: 5 }), 0), undefined);
+    assert.equal(ratesBetween(before, overviewOf({ node: 'b', clockMs: 9900 }), 0), undefined);
   });
 
-  test('keys of several nodes are one list, the hottest first', () => {
+  test('merge the keys of all nodes into one list, the hottest first', () => {
     const key = { db: 0, writes: 0 };
-    const now = look(
+    const now = overviewOf(
       {
         node: 'a',
         clockMs: 2,
@@ -85,7 +88,7 @@ describe('rates of the page', () => {
         ],
       },
     );
-    const rates = ratesBetween(look({ node: 'a', clockMs: 1 }, { node: 'b', clockMs: 1 }), now, 0);
+    const rates = ratesBetween(overviewOf({ node: 'a', clockMs: 1 }, { node: 'b', clockMs: 1 }), now, 0);
     assert.deepEqual(
       rates?.keys.map(({ key, db, reads, isCopied }) => [key, db, reads, isCopied]),
       [
