@@ -1,4 +1,4 @@
-/** When the controller grows, shrinks and holds: targets, hysteresis, cool-down, floor and ceiling, over made-up loads. */
+/** When the controller grows, shrinks and holds: targets, hysteresis, cool-down, minimum and maximum, on synthetic loads. */
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
@@ -22,12 +22,12 @@ const settings: AutoscaleSettings = {
   coolDownMs: 200,
 };
 
-function load(id: string, operations: number | undefined, more: Partial<NodeLoad> = {}): NodeLoad {
-  return { id, zone: 'default', operations, cpu: 0, p99Ms: 0, diskBytes: 0, ...more };
+function load(id: string, operations: number | undefined, overrides: Partial<NodeLoad> = {}): NodeLoad {
+  return { id, zone: 'default', operations, cpu: 0, p99Ms: 0, diskBytes: 0, ...overrides };
 }
 
-/** `count` nodes that share `operations`. */
-function seen(count: number, operations: number, more: Partial<Observation> = {}): Observation {
+/** Returns an observation of `count` nodes that share `operations`. */
+function observationOf(count: number, operations: number, overrides: Partial<Observation> = {}): Observation {
   const nodes = Array.from({ length: count }, (_, i) => load(`n${i + 1}`, operations / count));
   return {
     epoch: 1,
@@ -37,11 +37,11 @@ function seen(count: number, operations: number, more: Partial<Observation> = {}
     progress: '',
     obstacle: '',
     removable: nodes.map(({ id }) => id),
-    ...more,
+    ...overrides,
   };
 }
 
-/** Observes every `stepMs` from `from` to `to` (excluded); the decisions other than to hold. */
+/** Observes every `stepMs` from `from` to `to` (exclusive), and returns all decisions except holds. */
 function run(
   controller: Controller,
   from: number,
@@ -49,44 +49,44 @@ function run(
   observation: Observation,
   stepMs = 10,
 ): string[] {
-  const acts: string[] = [];
+  const actions: string[] = [];
   for (let now = from; now < to; now += stepMs) {
     const { action, node } = controller.observe(now, observation);
-    if (action !== 'hold') acts.push(`${now} ${action}${node === '' ? '' : ` ${node}`}`);
+    if (action !== 'hold') actions.push(`${now} ${action}${node === '' ? '' : ` ${node}`}`);
   }
-  return acts;
+  return actions;
 }
 
 describe('the controller', () => {
-  test('grows when a target has been exceeded for long enough, once a cool-down', () => {
+  test('grows when a target has been exceeded for long enough, at most once per cool-down', () => {
     const controller = new Controller(settings);
-    assert.deepEqual(run(controller, 0, 100, seen(3, 2900)), []);
+    assert.deepEqual(run(controller, 0, 100, observationOf(3, 2900)), []);
     assert.equal(controller.log.entries.at(-1)!.code, 'in-band');
-    assert.deepEqual(run(controller, 100, 200, seen(3, 4000)), ['130 grow']);
+    assert.deepEqual(run(controller, 100, 200, observationOf(3, 4000)), ['130 grow']);
     const grown = controller.log.entries.find(({ action }) => action === 'grow')!;
     assert.match(
       grown.reason,
       /^1,333 operations\/s per node on 3 nodes, above the target of 1,000 operations\/s for 30ms$/,
     );
-    // The change begins, and ends at 300: the next one is decided 200 later, not 200 after the decision.
-    const underWay = seen(3, 4000, { epoch: 2, changeInProgress: 'join of n4' });
-    assert.deepEqual(run(controller, 200, 300, underWay), []);
-    assert.deepEqual(run(controller, 300, 560, seen(4, 4800, { epoch: 4 })), ['500 grow']);
+    // The change ends at 300. The cool-down of 200 counts from then, not from the decision.
+    const inProgress = observationOf(3, 4000, { epoch: 2, changeInProgress: 'join of n4' });
+    assert.deepEqual(run(controller, 200, 300, inProgress), []);
+    assert.deepEqual(run(controller, 300, 560, observationOf(4, 4800, { epoch: 4 })), ['500 grow']);
   });
 
-  test('one sample within the target begins the wait anew', () => {
+  test('restarts the wait after one sample within the target', () => {
     const controller = new Controller(settings);
-    run(controller, 0, 30, seen(3, 4000));
-    run(controller, 30, 40, seen(3, 3000));
-    assert.deepEqual(run(controller, 40, 100, seen(3, 4000)), ['70 grow']);
+    run(controller, 0, 30, observationOf(3, 4000));
+    run(controller, 30, 40, observationOf(3, 3000));
+    assert.deepEqual(run(controller, 40, 100, observationOf(3, 4000)), ['70 grow']);
   });
 
-  test('shrinks only if the others would stay below the lower share of the target', () => {
+  test('shrinks only if the remaining nodes would stay below the lower share of the target', () => {
     const controller = new Controller(settings);
     // 2,800 on 4 nodes are 700 each; on 3 they would be 933, above 70 % of the target.
-    assert.deepEqual(run(controller, 0, 400, seen(4, 2800)), []);
+    assert.deepEqual(run(controller, 0, 400, observationOf(4, 2800)), []);
     // 2,000 on 3 would be 667.
-    assert.deepEqual(run(controller, 400, 600, seen(4, 2000)), ['500 shrink n4']);
+    assert.deepEqual(run(controller, 400, 600, observationOf(4, 2000)), ['500 shrink n4']);
     const shrunk = controller.log.entries.find(({ action }) => action === 'shrink')!;
     assert.match(
       shrunk.reason,
@@ -94,81 +94,81 @@ describe('the controller', () => {
     );
   });
 
-  test('floor and ceiling, and never fewer nodes than copies', () => {
+  test('stays between the minimum and the maximum, and keeps at least as many nodes as replicas', () => {
     const top = new Controller(settings);
-    assert.deepEqual(run(top, 0, 400, seen(6, 60_000)), []);
+    assert.deepEqual(run(top, 0, 400, observationOf(6, 60_000)), []);
     assert.equal(top.log.entries.at(-1)!.code, 'at-ceiling');
     const bottom = new Controller(settings);
-    assert.deepEqual(run(bottom, 0, 400, seen(3, 0)), []);
+    assert.deepEqual(run(bottom, 0, 400, observationOf(3, 0)), []);
     assert.match(bottom.log.entries.at(-1)!.reason, /3 nodes, and that is the minimum/);
-    const copies = new Controller({ ...settings, nodesMin: 1 });
-    assert.deepEqual(run(copies, 0, 400, seen(3, 0)), []);
-    assert.match(copies.log.entries.at(-1)!.reason, /3 replicas need as many nodes/);
+    const replicated = new Controller({ ...settings, nodesMin: 1 });
+    assert.deepEqual(run(replicated, 0, 400, observationOf(3, 0)), []);
+    assert.match(replicated.log.entries.at(-1)!.reason, /3 replicas need as many nodes/);
     const few = new Controller({ ...settings, nodesMin: 4 });
-    assert.deepEqual(run(few, 0, 20, seen(3, 0)), ['0 grow']);
+    assert.deepEqual(run(few, 0, 20, observationOf(3, 0)), ['0 grow']);
   });
 
-  test('after a restart it waits for a cool-down, unless there was never a change', () => {
+  test('waits for a cool-down after a restart, unless the topology has never changed', () => {
     const fresh = new Controller(settings);
-    assert.deepEqual(run(fresh, 0, 40, seen(3, 4000)), ['30 grow']);
+    assert.deepEqual(run(fresh, 0, 40, observationOf(3, 4000)), ['30 grow']);
     const restarted = new Controller(settings);
-    assert.deepEqual(run(restarted, 0, 250, seen(3, 4000, { epoch: 4 })), ['200 grow']);
+    assert.deepEqual(run(restarted, 0, 250, observationOf(3, 4000, { epoch: 4 })), ['200 grow']);
   });
 
-  test('a change by somebody else begins a cool-down too', () => {
+  test('starts a cool-down after a change that it did not make', () => {
     const controller = new Controller(settings);
-    run(controller, 0, 20, seen(3, 3000));
-    assert.deepEqual(run(controller, 20, 300, seen(3, 4000, { epoch: 4 })), ['220 grow']);
+    run(controller, 0, 20, observationOf(3, 3000));
+    assert.deepEqual(run(controller, 20, 300, observationOf(3, 4000, { epoch: 4 })), ['220 grow']);
   });
 
-  test('what was seen before and during a change counts for nothing after it', () => {
+  test('discards the samples from before and during a change', () => {
     const controller = new Controller({ ...settings, growAfterMs: 100, coolDownMs: 10 });
-    assert.deepEqual(run(controller, 0, 90, seen(3, 4000)), []);
+    assert.deepEqual(run(controller, 0, 90, observationOf(3, 4000)), []);
     assert.deepEqual(
-      run(controller, 90, 200, seen(3, 4000, { epoch: 2, changeInProgress: 'weight of n1' })),
+      run(controller, 90, 200, observationOf(3, 4000, { epoch: 2, changeInProgress: 'weight of n1' })),
       [],
     );
-    assert.deepEqual(run(controller, 200, 320, seen(3, 4000, { epoch: 4 })), ['300 grow']);
+    assert.deepEqual(run(controller, 200, 320, observationOf(3, 4000, { epoch: 4 })), ['300 grow']);
   });
 
-  test('a node that tells nothing: no shrinking; most of them: nothing at all', () => {
-    const silent = seen(4, 0);
+  test('does not shrink if one node has no sample, and holds if half of them have none', () => {
+    const silent = observationOf(4, 0);
     const nodes = [...silent.nodes.slice(0, 3), load('n4', undefined)];
     const controller = new Controller(settings);
     assert.deepEqual(run(controller, 0, 400, { ...silent, nodes }), []);
     assert.equal(controller.log.entries.at(-1)!.code, 'samples-missing');
     assert.match(controller.log.entries.at(-1)!.reason, /operations from 3 of 4/);
-    const dark = new Controller(settings);
+    const halfSilent = new Controller(settings);
     const two = [load('n1', 9000), load('n2', 9000), load('n3', undefined), load('n4', undefined)];
-    assert.deepEqual(run(dark, 0, 400, { ...silent, nodes: two }), []);
-    assert.equal(dark.log.entries.at(-1)!.code, 'unknown');
-    // Three of four that are overloaded are enough to grow.
+    assert.deepEqual(run(halfSilent, 0, 400, { ...silent, nodes: two }), []);
+    assert.equal(halfSilent.log.entries.at(-1)!.code, 'unknown');
+    // Three overloaded nodes of four are enough to grow.
     const three = [load('n1', 9000), load('n2', 9000), load('n3', 9000), load('n4', undefined)];
     assert.deepEqual(run(new Controller(settings), 0, 40, { ...silent, nodes: three }), ['30 grow']);
   });
 
-  test('an unknown topology and an obstacle: nothing', () => {
+  test('holds while the topology is unknown or an obstacle is reported', () => {
     const controller = new Controller(settings);
-    assert.deepEqual(run(controller, 0, 200, seen(3, 9000, { epoch: undefined })), []);
+    assert.deepEqual(run(controller, 0, 200, observationOf(3, 9000, { epoch: undefined })), []);
     assert.equal(controller.log.entries.at(-1)!.code, 'unknown');
-    assert.deepEqual(run(controller, 200, 400, seen(3, 9000, { obstacle: 'n2 is away' })), []);
+    assert.deepEqual(run(controller, 200, 400, observationOf(3, 9000, { obstacle: 'n2 is away' })), []);
     assert.match(controller.log.entries.at(-1)!.reason, /^n2 is away$/);
-    assert.deepEqual(run(controller, 400, 450, seen(3, 9000)), ['430 grow']);
+    assert.deepEqual(run(controller, 400, 450, observationOf(3, 9000)), ['430 grow']);
   });
 
-  test('what could not be begun is tried again, after a while', () => {
+  test('retries a failed action after a cool-down', () => {
     const controller = new Controller(settings);
-    run(controller, 0, 40, seen(3, 9000));
+    run(controller, 0, 40, observationOf(3, 9000));
     controller.failed(40, 'the API server answered 503');
-    assert.deepEqual(run(controller, 40, 400, seen(3, 9000)), ['240 grow']);
+    assert.deepEqual(run(controller, 40, 400, observationOf(3, 9000)), ['240 grow']);
     assert.ok(controller.log.entries.some(({ code, reason }) => code === 'failed' && /503/.test(reason)));
   });
 
-  test('every measure counts: CPU as a mean, p99 of the node in the middle, the fullest disk', () => {
+  test("scales by mean CPU, by the median node's p99 latency, and by the fullest disk", () => {
     const all = { ...settings, operationsTarget: 0, cpuTarget: 0.5, p99TargetMs: 10, diskTargetBytes: 1000 };
     const codeOf = (nodes: readonly NodeLoad[]): string => {
       const controller = new Controller(all);
-      const observation = { ...seen(nodes.length, 0), nodes };
+      const observation = { ...observationOf(nodes.length, 0), nodes };
       run(controller, 0, 200, observation);
       const last = controller.log.entries.find(({ action }) => action !== 'hold');
       return last === undefined ? controller.log.entries.at(-1)!.code : `${last.action}: ${last.reason}`;
@@ -179,11 +179,11 @@ describe('the controller', () => {
       four.map((node, i) => ({ ...node, ...(i === 0 ? first : others) }));
     assert.equal(codeOf(four), 'in-band');
     assert.match(codeOf(changed({ cpu: 0.9 })), /grow: 0\.53 cores per node/);
-    // One slow node is not mended by another node.
+    // Adding a node does not help one slow node.
     assert.equal(codeOf(changed({ p99Ms: 500 })), 'in-band');
     assert.match(codeOf(changed({}, { p99Ms: 12 })), /grow: p99 12 ms per node/);
     assert.match(codeOf(changed({ diskBytes: 1001 })), /grow: 1\.0 KiB stored per node/);
-    // All of them must be low for a node to go: here latency is not.
+    // All measures must be low to shrink, and latency is not.
     assert.equal(codeOf(changed({ cpu: 0, diskBytes: 0 }, { cpu: 0, diskBytes: 0 })), 'in-band');
     assert.match(
       codeOf(changed({ cpu: 0, diskBytes: 0, p99Ms: 1 }, { cpu: 0, diskBytes: 0, p99Ms: 1 })),
@@ -191,10 +191,10 @@ describe('the controller', () => {
     );
   });
 
-  test('gives away the last of the largest zone', () => {
+  test('removes the last removable node of the largest zone', () => {
     const zones = ['a', 'b', 'a', 'b', 'a', 'c'];
     const nodes = zones.map((zone, i) => load(`n${i + 1}`, 0, { zone }));
-    const observation = { ...seen(6, 0), nodes };
+    const observation = { ...observationOf(6, 0), nodes };
     const of = (...removable: string[]): string | undefined =>
       chooseNodeToRemove({ ...observation, removable });
     assert.equal(of('n1', 'n2', 'n3', 'n4', 'n5', 'n6'), 'n5');
@@ -206,9 +206,9 @@ describe('the controller', () => {
     assert.equal(controller.log.entries.at(-1)!.code, 'none-removable');
   });
 
-  test('the log takes each change of mind down once, and is bounded', () => {
+  test('logs an unchanged decision once, and bounds the log', () => {
     const controller = new Controller(settings);
-    run(controller, 0, 20_000, seen(3, 2900));
+    run(controller, 0, 20_000, observationOf(3, 2900));
     assert.equal(controller.log.entries.length, 1);
     const log = new DecisionLog(3);
     const decision = controller.log.entries[0]!;
@@ -220,7 +220,7 @@ describe('the controller', () => {
     assert.equal(log.add({ ...decision, at: 10 }, '9'), false);
   });
 
-  test('settings that cannot be meant are told', () => {
+  test('reports invalid settings', () => {
     assert.deepEqual(settingsProblems(AUTOSCALE_DEFAULTS), []);
     assert.match(
       settingsProblems({ ...AUTOSCALE_DEFAULTS, nodesMin: 10 })[0]!,

@@ -1,4 +1,4 @@
-/** What is read from the text of metrics, and the load that two readings make. */
+/** Parsing a node's metrics, and computing its load from two readings. */
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
@@ -10,7 +10,7 @@ import {
   readMetrics,
 } from '../../../src/autoscale/samples.ts';
 
-const page = `# HELP dure_reads_total Reads this node coordinated
+const metricsText = `# HELP dure_reads_total Reads this node coordinated
 # TYPE dure_reads_total counter
 dure_reads_total 100
 dure_writes_total 40
@@ -38,22 +38,22 @@ const members = [
   { id: 'n2', zone: 'b' },
 ];
 
-function reading(more: Partial<Reading>): Reading {
-  return { ...readMetrics(page), ...more };
+function reading(overrides: Partial<Reading>): Reading {
+  return { ...readMetrics(metricsText), ...overrides };
 }
 
 describe('samples', () => {
-  test('of the page of a machine, only the first process is read', () => {
+  test('only the first process is read from the metrics of a machine', () => {
     const labelled = (process: number, text: string): string =>
       text.replace(
         /^(\w+)(?:\{(.*)\})? /gm,
         (_, name, labels) => `${name}{process="${process}"${labels ? `,${labels}` : ''}} `,
       );
-    const machine = labelled(1, page) + labelled(12, page.replaceAll(/ \d+$/gm, ' 7'));
-    assert.deepEqual(readMetrics(machine), readMetrics(page));
+    const machine = labelled(1, metricsText) + labelled(12, metricsText.replaceAll(/ \d+$/gm, ' 7'));
+    assert.deepEqual(readMetrics(machine), readMetrics(metricsText));
   });
 
-  test('the processes of a machine make one load', () => {
+  test('the processes of a machine are combined into one load', () => {
     const processes = ['n1', 'n1~2'].map((id) => ({ id, zone: 'a' }));
     const sampler = new LoadSampler();
     const after = (cpuSeconds: number) => reading({ uptimeSeconds: 70, operations: 212, cpuSeconds });
@@ -70,8 +70,8 @@ describe('samples', () => {
     );
   });
 
-  test('a page is read', () => {
-    assert.deepEqual(readMetrics(page), {
+  test('all measures are parsed from the metrics', () => {
+    assert.deepEqual(readMetrics(metricsText), {
       uptimeSeconds: 60,
       operations: 112,
       cpuSeconds: 1.75,
@@ -81,10 +81,10 @@ describe('samples', () => {
     });
   });
 
-  test('a page that lacks something says nothing of it, and nonsense is no page', () => {
-    const less = readMetrics(page.replace('dure_writes_total 40\n', '').replace('1.5', 'NaN'));
-    assert.equal(less.operations, undefined);
-    assert.equal(less.cpuSeconds, undefined);
+  test('a missing or invalid metric is undefined, and other text yields no measures', () => {
+    const incomplete = readMetrics(metricsText.replace('dure_writes_total 40\n', '').replace('1.5', 'NaN'));
+    assert.equal(incomplete.operations, undefined);
+    assert.equal(incomplete.cpuSeconds, undefined);
     assert.deepEqual(readMetrics('<html>\n{"a": 1}\n'), {
       uptimeSeconds: undefined,
       operations: undefined,
@@ -96,8 +96,8 @@ describe('samples', () => {
   });
 
   test('the load is the difference of two readings', () => {
-    const meters = new LoadSampler();
-    const first = meters.read(members, new Map([['n1', reading({})]]));
+    const sampler = new LoadSampler();
+    const first = sampler.read(members, new Map([['n1', reading({})]]));
     const unknown = { operations: undefined, cpu: undefined, p99Ms: undefined, diskBytes: undefined };
     assert.deepEqual(first, [
       { id: 'n1', zone: 'a', ...unknown, diskBytes: 4096 },
@@ -109,7 +109,7 @@ describe('samples', () => {
       cpuSeconds: 3.75,
       latency: buckets(110, 120, 120),
     });
-    assert.deepEqual(meters.read(members, new Map([['n1', later]]))[0], {
+    assert.deepEqual(sampler.read(members, new Map([['n1', later]]))[0], {
       id: 'n1',
       zone: 'a',
       operations: 200,
@@ -121,27 +121,30 @@ describe('samples', () => {
 
   test('a saturated node counts as a busy core, and one of an earlier release by its CPU time', () => {
     const cpuWith = (saturatedSeconds: number | undefined) => {
-      const meters = new LoadSampler();
-      meters.read(members, new Map([['n1', reading({})]]));
+      const sampler = new LoadSampler();
+      sampler.read(members, new Map([['n1', reading({})]]));
       const later = reading({ uptimeSeconds: 64, cpuSeconds: 2.75, saturatedSeconds });
-      return meters.read(members, new Map([['n1', later]]))[0]!.cpu;
+      return sampler.read(members, new Map([['n1', later]]))[0]!.cpu;
     };
     assert.deepEqual([6, 2.5, undefined].map(cpuWith), [1, 0.25, 0.25]);
   });
 
-  test('a process that was started again, or was not read in between, says nothing yet', () => {
-    const meters = new LoadSampler();
-    meters.read(members, new Map([['n1', reading({ uptimeSeconds: 100 })]]));
-    const [anew] = meters.read(members, new Map([['n1', reading({ uptimeSeconds: 1, operations: 500 })]]));
-    assert.equal(anew!.operations, undefined);
-    meters.read(members, new Map());
-    const [gap] = meters.read(members, new Map([['n1', reading({ uptimeSeconds: 3 })]]));
+  test('a process that restarted or missed a reading has no load until the next reading', () => {
+    const sampler = new LoadSampler();
+    sampler.read(members, new Map([['n1', reading({ uptimeSeconds: 100 })]]));
+    const [restarted] = sampler.read(
+      members,
+      new Map([['n1', reading({ uptimeSeconds: 1, operations: 500 })]]),
+    );
+    assert.equal(restarted!.operations, undefined);
+    sampler.read(members, new Map());
+    const [gap] = sampler.read(members, new Map([['n1', reading({ uptimeSeconds: 3 })]]));
     assert.equal(gap!.operations, undefined);
-    const [then] = meters.read(members, new Map([['n1', reading({ uptimeSeconds: 4, operations: 120 })]]));
-    assert.equal(then!.operations, 8);
+    const [next] = sampler.read(members, new Map([['n1', reading({ uptimeSeconds: 4, operations: 120 })]]));
+    assert.equal(next!.operations, 8);
   });
 
-  test('quantiles of what came in between', () => {
+  test('quantiles cover the requests between two readings', () => {
     const none = buckets(10, 10, 10);
     const of = (quantile: number, ...counts: number[]): number => {
       const value = quantileBetween(none, buckets(...counts), quantile);
@@ -150,7 +153,7 @@ describe('samples', () => {
     assert.equal(of(0.99, 10, 10, 10), 0);
     assert.equal(of(0.5, 10, 110, 110), 5.5);
     assert.equal(of(0.5, 110, 110, 110), 0.5);
-    // Slower than the last bound: at least that.
+    // A latency above the last bound counts as that bound.
     assert.equal(of(0.99, 10, 10, 20), 10);
     assert.equal(quantileBetween(none, buckets(9, 20, 20), 0.99), undefined);
     assert.equal(quantileBetween([], none, 0.99), undefined);

@@ -1,4 +1,4 @@
-/** The autoscaler from look to deed, on machines that are made up: whom it starts, lets leave, waits for, and what it says. */
+/** The autoscaler from poll to scaling action, on fake machines: which nodes it adds, removes and waits for, and why. */
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
@@ -22,12 +22,12 @@ const settings: AutoscaleSettings = {
 
 const stepMs = 1000;
 
-/** Machines that are there as soon as they are asked for. */
+/** Machines that exist as soon as they are requested. */
 class FakeProvisioner implements Provisioner {
   readonly name = 'fake machines';
   readonly ids: string[];
   failure: string | undefined;
-  readonly deeds: string[] = [];
+  readonly actions: string[] = [];
 
   constructor(ids: readonly string[]) {
     this.ids = [...ids];
@@ -41,22 +41,22 @@ class FakeProvisioner implements Provisioner {
   add(instances: readonly Instance[]): Promise<string> {
     const id = `n${instances.length + 1}`;
     this.ids.push(id);
-    this.deeds.push(`add ${id}`);
+    this.actions.push(`add ${id}`);
     return Promise.resolve(id);
   }
 
   remove(id: string): Promise<void> {
     this.ids.splice(this.ids.indexOf(id), 1);
-    this.deeds.push(`remove ${id}`);
+    this.actions.push(`remove ${id}`);
     return Promise.resolve();
   }
 }
 
-/** An autoscaler and all it stands on; `look` passes a second and looks. */
-class Stage {
+/** An autoscaler with its dependencies. `cycle` advances the clock by a second and runs one cycle. */
+class AutoscalerFixture {
   readonly topology: FakeTopology;
   readonly decisions: Decision[] = [];
-  readonly deeds: ScalingAction[] = [];
+  readonly actions: ScalingAction[] = [];
   autoscaler: Autoscaler;
   readonly #provisioner: Provisioner | undefined;
   readonly #dryRun: boolean;
@@ -80,17 +80,17 @@ class Stage {
       site: this.#site,
       intervalMs: stepMs,
       onDecision: (decision) => this.decisions.push(decision),
-      onAction: (deed) => this.deeds.push(deed),
+      onAction: (action) => this.actions.push(action),
       now: () => this.#now,
     });
   }
 
-  /** The process is ended and started again. */
+  /** Simulates a restart of the process. */
   restart(): void {
     this.autoscaler = this.#make();
   }
 
-  async look(times = 1): Promise<Decision> {
+  async cycle(times = 1): Promise<Decision> {
     let decision: Decision | undefined;
     for (let i = 0; i < times; i++) {
       this.#now += stepMs;
@@ -105,16 +105,16 @@ const three = ['n1', 'n2', 'n3'];
 
 describe('the autoscaler in a cluster with sites', () => {
   /** All load is in eu, whose three nodes exceed their target. The mean of all seven does not. */
-  async function run(site: string | undefined, own: readonly string[]) {
+  async function run(site: string | undefined, ids: readonly string[]) {
     const us = ['u1', 'u2', 'u3', 'u4'];
-    const stage = new Stage([...three, ...us], new FakeProvisioner(own), false, site);
-    stage.topology.siteOf = Object.fromEntries([
+    const fixture = new AutoscalerFixture([...three, ...us], new FakeProvisioner(ids), false, site);
+    fixture.topology.siteOf = Object.fromEntries([
       ...three.map((id) => [id, 'eu']),
       ...us.map((id) => [id, 'us']),
     ]);
-    stage.topology.load = 4500;
-    const { reason } = await stage.look(7);
-    return { reason, actions: stage.deeds.map(({ action, node }) => `${action} ${node}`) };
+    fixture.topology.load = 4500;
+    const { reason } = await fixture.cycle(7);
+    return { reason, actions: fixture.actions.map(({ action, node }) => `${action} ${node}`) };
   }
 
   test('scales each site by its own load', async () => {
@@ -122,7 +122,7 @@ describe('the autoscaler in a cluster with sites', () => {
     assert.deepEqual((await run('us', ['u1', 'u2', 'u3', 'u4'])).actions, ['leave u4']);
   });
 
-  test('does nothing without the name of a site, and says why', async () => {
+  test('holds without a valid site name, and gives the reason', async () => {
     assert.deepEqual(await run(undefined, three), {
       reason: 'the cluster has the sites eu, us: run "dure autoscale --site NAME" for each',
       actions: [],
@@ -137,121 +137,123 @@ describe('the autoscaler in a cluster with sites', () => {
 describe('the autoscaler', () => {
   test('grows, waits for the new node, and grows again only after the cool-down', async () => {
     const machines = new FakeProvisioner(three);
-    const stage = new Stage(three, machines);
-    stage.topology.load = 6000;
-    await stage.look(5);
-    assert.deepEqual(machines.deeds, ['add n4']);
-    const waiting = await stage.look(20);
+    const fixture = new AutoscalerFixture(three, machines);
+    fixture.topology.load = 6000;
+    await fixture.cycle(5);
+    assert.deepEqual(machines.actions, ['add n4']);
+    const waiting = await fixture.cycle(20);
     assert.equal(waiting.reason, 'waiting for n4 to join');
-    stage.topology.begin('join', ['n4']);
-    const copying = await stage.look();
+    fixture.topology.begin('join', ['n4']);
+    const copying = await fixture.cycle();
     assert.match(copying.reason, /^join of n4: phase copy, started .* ago, 5 of 20 partitions moved$/);
-    stage.topology.advanceEpoch();
-    await stage.look();
-    stage.topology.advanceEpoch();
-    await stage.look(4);
-    assert.deepEqual(machines.deeds, ['add n4']);
-    await stage.look(1);
-    assert.deepEqual(machines.deeds, ['add n4', 'add n5']);
+    fixture.topology.advanceEpoch();
+    await fixture.cycle();
+    fixture.topology.advanceEpoch();
+    await fixture.cycle(4);
+    assert.deepEqual(machines.actions, ['add n4']);
+    await fixture.cycle(1);
+    assert.deepEqual(machines.actions, ['add n4', 'add n5']);
     assert.deepEqual(
-      stage.decisions.map(({ action, code }) => (action === 'hold' ? code : action)),
+      fixture.decisions.map(({ action, code }) => (action === 'hold' ? code : action)),
       ['unknown', 'above', 'grow', 'under-way', 'under-way', 'under-way', 'cooling-down', 'grow'],
     );
   });
 
-  test('shrinks: asks the node to leave, waits, takes its process away', async () => {
+  test('shrinks by asking a node to leave, and removes its machine once it has left', async () => {
     const machines = new FakeProvisioner([...three, 'n4']);
-    const stage = new Stage([...three, 'n4'], machines);
-    await stage.look(7);
-    assert.deepEqual(stage.topology.leaves, ['n4']);
-    await stage.look(3);
-    stage.topology.advanceEpoch();
-    await stage.look(3);
-    assert.deepEqual(machines.deeds, []);
-    stage.topology.advanceEpoch();
-    await stage.look(3);
-    assert.deepEqual(machines.deeds, ['remove n4']);
-    assert.deepEqual(stage.topology.leaves, ['n4']);
-    assert.deepEqual(stage.topology.members, three);
+    const fixture = new AutoscalerFixture([...three, 'n4'], machines);
+    await fixture.cycle(7);
+    assert.deepEqual(fixture.topology.leaves, ['n4']);
+    await fixture.cycle(3);
+    fixture.topology.advanceEpoch();
+    await fixture.cycle(3);
+    assert.deepEqual(machines.actions, []);
+    fixture.topology.advanceEpoch();
+    await fixture.cycle(3);
+    assert.deepEqual(machines.actions, ['remove n4']);
+    assert.deepEqual(fixture.topology.leaves, ['n4']);
+    assert.deepEqual(fixture.topology.members, three);
   });
 
-  test('a dry run says what it would do, and does nothing', async () => {
+  test('only reports its decisions in a dry run or without a provisioner', async () => {
     const machines = new FakeProvisioner(three);
-    const stage = new Stage(three, machines, true);
-    stage.topology.load = 6000;
-    await stage.look(30);
-    assert.deepEqual(machines.deeds, []);
-    assert.ok(stage.decisions.some(({ action }) => action === 'grow'));
-    const looking = new Stage([...three, 'n4'], undefined);
-    await looking.look(30);
-    assert.ok(looking.decisions.some(({ action, node }) => action === 'shrink' && node === 'n4'));
-    assert.deepEqual(looking.topology.leaves, []);
+    const fixture = new AutoscalerFixture(three, machines, true);
+    fixture.topology.load = 6000;
+    await fixture.cycle(30);
+    assert.deepEqual(machines.actions, []);
+    assert.ok(fixture.decisions.some(({ action }) => action === 'grow'));
+    const observing = new AutoscalerFixture([...three, 'n4'], undefined);
+    await observing.cycle(30);
+    assert.ok(observing.decisions.some(({ action, node }) => action === 'shrink' && node === 'n4'));
+    assert.deepEqual(observing.topology.leaves, []);
   });
 
-  test('holds while a member is away, a provisioner does not answer, or nobody does', async () => {
+  test('holds while a member, the provisioner or the whole cluster is unreachable', async () => {
     const machines = new FakeProvisioner(three);
-    const stage = new Stage(three, machines);
-    stage.topology.load = 6000;
-    stage.topology.down.add('n2');
-    assert.match((await stage.look(10)).reason, /a change would wait for n2, which cannot be reached/);
-    stage.topology.down.clear();
+    const fixture = new AutoscalerFixture(three, machines);
+    fixture.topology.load = 6000;
+    fixture.topology.down.add('n2');
+    assert.match((await fixture.cycle(10)).reason, /a change would wait for n2, which cannot be reached/);
+    fixture.topology.down.clear();
     machines.failure = 'out of order';
-    assert.equal((await stage.look(10)).reason, 'fake machines: out of order');
-    stage.topology.isUnreachable = true;
-    const dark = await stage.look(10);
-    assert.equal(dark.code, 'unknown');
-    assert.match(dark.reason, /no node reports the topology: 127\.0\.0\.1:1: nothing listens there/);
-    assert.deepEqual(machines.deeds, []);
+    assert.equal((await fixture.cycle(10)).reason, 'fake machines: out of order');
+    fixture.topology.isUnreachable = true;
+    const unreachable = await fixture.cycle(10);
+    assert.equal(unreachable.code, 'unknown');
+    assert.match(unreachable.reason, /no node reports the topology: 127\.0\.0\.1:1: nothing listens there/);
+    assert.deepEqual(machines.actions, []);
   });
 
-  test('what cannot be begun is told, and tried again', async () => {
+  test('reports a failed action, and retries it', async () => {
     const machines = new FakeProvisioner([...three, 'n4']);
-    const stage = new Stage([...three, 'n4'], machines);
+    const fixture = new AutoscalerFixture([...three, 'n4'], machines);
     let refusals = 1;
-    const leave = stage.topology.leave.bind(stage.topology);
-    stage.topology.leave = (id) => (refusals-- > 0 ? Promise.reject(new Error('too busy')) : leave(id));
-    await stage.look(7);
-    assert.deepEqual(stage.deeds, [{ action: 'leave', node: 'n4', error: 'too busy' }]);
-    assert.match((await stage.look()).reason, /leave n4 failed: too busy/);
-    await stage.look(8);
-    assert.deepEqual(stage.topology.leaves, ['n4']);
+    const leave = fixture.topology.leave.bind(fixture.topology);
+    fixture.topology.leave = (id) => (refusals-- > 0 ? Promise.reject(new Error('too busy')) : leave(id));
+    await fixture.cycle(7);
+    assert.deepEqual(fixture.actions, [{ action: 'leave', node: 'n4', error: 'too busy' }]);
+    assert.match((await fixture.cycle()).reason, /leave n4 failed: too busy/);
+    await fixture.cycle(8);
+    assert.deepEqual(fixture.topology.leaves, ['n4']);
   });
 
-  test('started again in the middle of a change, it goes on with it', async () => {
+  test('resumes a change after a restart', async () => {
     const machines = new FakeProvisioner([...three, 'n4']);
-    const stage = new Stage([...three, 'n4'], machines);
-    await stage.look(7);
-    assert.deepEqual(stage.topology.leaves, ['n4']);
-    stage.restart();
-    await stage.look(10);
-    stage.topology.advanceEpoch();
-    stage.topology.advanceEpoch();
-    stage.restart();
-    await stage.look();
-    assert.deepEqual(machines.deeds, ['remove n4']);
-    await stage.look(20);
-    assert.deepEqual(stage.topology.leaves, ['n4']);
+    const fixture = new AutoscalerFixture([...three, 'n4'], machines);
+    await fixture.cycle(7);
+    assert.deepEqual(fixture.topology.leaves, ['n4']);
+    fixture.restart();
+    await fixture.cycle(10);
+    fixture.topology.advanceEpoch();
+    fixture.topology.advanceEpoch();
+    fixture.restart();
+    await fixture.cycle();
+    assert.deepEqual(machines.actions, ['remove n4']);
+    await fixture.cycle(20);
+    assert.deepEqual(fixture.topology.leaves, ['n4']);
     assert.deepEqual(machines.ids, three);
   });
 
-  test('one that an operator let go is not taken for one that is coming', async () => {
+  test('does not wait for a node that an operator decommissioned to join', async () => {
     const machines = new FakeProvisioner([...three, 'n4']);
-    const stage = new Stage([...three, 'n4'], machines);
+    const fixture = new AutoscalerFixture([...three, 'n4'], machines);
     machines.list = () => Promise.resolve(machines.ids.map((id) => ({ id, removable: id === 'n4' })));
-    stage.topology.load = 3500;
-    stage.topology.begin('leave', ['n2']);
-    stage.topology.advanceEpoch();
-    stage.topology.advanceEpoch();
-    // n2 is not the last: its machine stays. The load is for four, and there are three.
-    await stage.look(20);
-    assert.deepEqual(machines.deeds, ['add n5']);
+    fixture.topology.load = 3500;
+    fixture.topology.begin('leave', ['n2']);
+    fixture.topology.advanceEpoch();
+    fixture.topology.advanceEpoch();
+    // n2 is not the last node, so its machine stays. The load needs four nodes, and three remain.
+    await fixture.cycle(20);
+    assert.deepEqual(machines.actions, ['add n5']);
   });
 });
 
 describe('the autoscaler on Kubernetes', () => {
   const pods = ['dure-0', 'dure-1', 'dure-2'];
 
-  async function stageOn(count: number): Promise<{ stage: Stage; server: FakeKubernetes }> {
+  async function fixtureOnKubernetes(
+    count: number,
+  ): Promise<{ fixture: AutoscalerFixture; server: FakeKubernetes }> {
     const server = await FakeKubernetes.start(count);
     const { config } = server;
     const provisioner = await kubernetesProvisioner({
@@ -260,31 +262,31 @@ describe('the autoscaler on Kubernetes', () => {
       config,
       retryMs: 1,
     });
-    return { stage: new Stage([...pods, 'dure-3'].slice(0, count), provisioner), server };
+    return { fixture: new AutoscalerFixture([...pods, 'dure-3'].slice(0, count), provisioner), server };
   }
 
-  test('a pod more joins by itself; the last one leaves and is taken away', async () => {
-    const { stage, server } = await stageOn(3);
+  test('adds a pod and waits for it to join, and removes the last pod after it has left', async () => {
+    const { fixture, server } = await fixtureOnKubernetes(3);
     try {
-      stage.topology.load = 6000;
-      await stage.look(20);
+      fixture.topology.load = 6000;
+      await fixture.cycle(20);
       assert.equal(server.replicas, 4);
-      stage.topology.begin('join', ['dure-3']);
-      stage.topology.advanceEpoch();
-      stage.topology.advanceEpoch();
-      stage.topology.load = 0;
-      await stage.look(12);
-      assert.deepEqual(stage.topology.leaves, ['dure-3']);
+      fixture.topology.begin('join', ['dure-3']);
+      fixture.topology.advanceEpoch();
+      fixture.topology.advanceEpoch();
+      fixture.topology.load = 0;
+      await fixture.cycle(12);
+      assert.deepEqual(fixture.topology.leaves, ['dure-3']);
       assert.equal(server.replicas, 4);
-      stage.topology.advanceEpoch();
-      stage.topology.advanceEpoch();
-      await stage.look();
+      fixture.topology.advanceEpoch();
+      fixture.topology.advanceEpoch();
+      await fixture.cycle();
       assert.equal(server.replicas, 3);
-      // The pod of the same name that is asked for next is not the one that left.
-      stage.topology.load = 6000;
-      await stage.look(20);
+      // The next pod reuses the name of the pod that left.
+      fixture.topology.load = 6000;
+      await fixture.cycle(20);
       assert.equal(server.replicas, 4);
-      assert.equal((await stage.look()).reason, 'waiting for dure-3 to join');
+      assert.equal((await fixture.cycle()).reason, 'waiting for dure-3 to join');
       const puts = server.calls.filter((call) => call !== 'GET');
       assert.deepEqual(puts, ['PUT 4', 'PUT 3', 'PUT 4']);
     } finally {
@@ -292,21 +294,21 @@ describe('the autoscaler on Kubernetes', () => {
     }
   });
 
-  test('ended between leaving and scaling down, it scales down when it is back', async () => {
-    const { stage, server } = await stageOn(4);
+  test('scales down after a restart between the leave and the scale-down', async () => {
+    const { fixture, server } = await fixtureOnKubernetes(4);
     try {
-      await stage.look(7);
-      assert.deepEqual(stage.topology.leaves, ['dure-3']);
-      stage.topology.advanceEpoch();
-      stage.topology.advanceEpoch();
-      stage.restart();
-      // The first tries meet a server in trouble.
+      await fixture.cycle(7);
+      assert.deepEqual(fixture.topology.leaves, ['dure-3']);
+      fixture.topology.advanceEpoch();
+      fixture.topology.advanceEpoch();
+      fixture.restart();
+      // The API server fails the first attempts.
       server.faults.push(undefined, undefined, 503, undefined, 'lost');
-      await stage.look(2);
+      await fixture.cycle(2);
       assert.equal(server.replicas, 3);
-      await stage.look(20);
+      await fixture.cycle(20);
       assert.equal(server.replicas, 3);
-      assert.deepEqual(stage.topology.leaves, ['dure-3']);
+      assert.deepEqual(fixture.topology.leaves, ['dure-3']);
     } finally {
       await server.close();
     }

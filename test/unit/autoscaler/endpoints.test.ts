@@ -1,4 +1,4 @@
-/** The pages that the autoscaler serves: health, metrics, decisions. */
+/** The HTTP endpoints of the autoscaler: health, metrics and decisions. */
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
@@ -7,36 +7,36 @@ import { AUTOSCALE_DEFAULTS } from '../../../src/autoscale/settings.ts';
 import { AutoscaleEndpoints, listenAddressOf } from '../../../src/autoscaler/endpoints.ts';
 import { BUSY_CLUSTER } from '../../support/observation.ts';
 
-describe('the page of the autoscaler', () => {
-  async function withPage(
+describe("the autoscaler's endpoints", () => {
+  async function withEndpoints(
     silenceMsMax: number,
     run: (
       ask: (path: string) => Promise<Response>,
-      page: AutoscaleEndpoints,
+      endpoints: AutoscaleEndpoints,
       controller: Controller,
     ) => Promise<void>,
   ): Promise<void> {
     const controller = new Controller({ ...AUTOSCALE_DEFAULTS, growAfterMs: 0 });
-    const page = new AutoscaleEndpoints({ log: controller.log, silenceMsMax });
-    const port = await page.listen({ host: '127.0.0.1', port: 0 });
+    const endpoints = new AutoscaleEndpoints({ log: controller.log, silenceMsMax });
+    const port = await endpoints.listen({ host: '127.0.0.1', port: 0 });
     try {
-      await run((path) => fetch(`http://127.0.0.1:${port}${path}`), page, controller);
+      await run((path) => fetch(`http://127.0.0.1:${port}${path}`), endpoints, controller);
     } finally {
-      await page.close();
+      await endpoints.close();
     }
   }
 
-  test('shows figures and decisions', async () => {
-    await withPage(60_000, async (ask, page, controller) => {
-      page.recordPoll(controller.observe(0, BUSY_CLUSTER));
-      page.recordAction({ action: 'add', node: 'n4', error: '' });
+  test('serve metrics and decisions', async () => {
+    await withEndpoints(60_000, async (ask, endpoints, controller) => {
+      endpoints.recordPoll(controller.observe(0, BUSY_CLUSTER));
+      endpoints.recordAction({ action: 'add', node: 'n4', error: '' });
       const text = await (await ask('/metrics')).text();
       assert.match(text, /^dure_autoscale_nodes 3$/m);
       assert.match(text, /^dure_autoscale_measure\{measure="cpu",of="value"\} 0\.9$/m);
       assert.match(text, /^dure_autoscale_decisions_total\{action="grow"\} 1$/m);
       assert.match(text, /^dure_autoscale_deeds_total\{action="add",outcome="ok"\} 1$/m);
-      // When nobody tells, there is no figure.
-      page.recordPoll(
+      // A measure that no node reports has no value.
+      endpoints.recordPoll(
         controller.observe(1, { ...BUSY_CLUSTER, nodes: [{ ...BUSY_CLUSTER.nodes[0]!, cpu: undefined }] }),
       );
       assert.doesNotMatch(await (await ask('/metrics')).text(), /of="value"/);
@@ -50,19 +50,19 @@ describe('the page of the autoscaler', () => {
     });
   });
 
-  test('is dead when it has not looked for too long', async () => {
-    await withPage(-1, async (ask) => {
+  test('fail the liveness probe when the last poll is too old', async () => {
+    await withEndpoints(-1, async (ask) => {
       assert.equal((await ask('/health/live')).status, 503);
     });
   });
 
-  test('addresses to listen on', () => {
+  test('listen on a valid address, and reject any other', () => {
     assert.deepEqual(listenAddressOf(':9371'), { host: '127.0.0.1', port: 9371 });
     assert.deepEqual(listenAddressOf('*:9371'), { host: undefined, port: 9371 });
     assert.deepEqual(listenAddressOf('[::1]:80'), { host: '::1', port: 80 });
     assert.deepEqual(listenAddressOf('0.0.0.0:9371'), { host: '0.0.0.0', port: 9371 });
-    for (const wrong of ['9371', 'somewhere:1', '127.0.0.1:70000', '']) {
-      assert.throws(() => listenAddressOf(wrong), /expected an address and a port/);
+    for (const invalid of ['9371', 'somewhere:1', '127.0.0.1:70000', '']) {
+      assert.throws(() => listenAddressOf(invalid), /expected an address and a port/);
     }
   });
 });

@@ -1,4 +1,4 @@
-/** The provisioner of Kubernetes, through the official client, against a make-believe API server. */
+/** The Kubernetes provisioner, through the official client, against a fake API server. */
 
 import assert from 'node:assert/strict';
 import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
@@ -9,7 +9,7 @@ import { kubernetesProvisioner } from '../../../src/autoscaler/kubernetes.ts';
 import type { Provisioner } from '../../../src/autoscaler/provisioner.ts';
 import { FakeKubernetes } from '../../support/fake-kubernetes.ts';
 
-describe('the provisioner of Kubernetes', () => {
+describe('the Kubernetes provisioner', () => {
   let server: FakeKubernetes;
   let provisioner: Provisioner;
 
@@ -24,7 +24,7 @@ describe('the provisioner of Kubernetes', () => {
     return kubernetesProvisioner({ statefulSet, namespace: 'shop', config, retryMs: 1, timeoutMs });
   }
 
-  test('lists the pods, of which the last can be taken away', async () => {
+  test('lists the pods, of which only the last is removable', async () => {
     assert.equal(provisioner.name, 'StatefulSet shop/dure');
     assert.deepEqual(await provisioner.list(), [
       { id: 'dure-0', removable: false },
@@ -35,7 +35,7 @@ describe('the provisioner of Kubernetes', () => {
     assert.deepEqual(await provisioner.list(), []);
   });
 
-  test('one more, and asked again it is still one more', async () => {
+  test('adds one pod, even if the call is repeated', async () => {
     const before = await provisioner.list();
     assert.equal(await provisioner.add(before), 'dure-3');
     assert.equal(server.replicas, 4);
@@ -51,7 +51,7 @@ describe('the provisioner of Kubernetes', () => {
     assert.equal(server.replicas, 0);
   });
 
-  test('takes away the last pod only, once', async () => {
+  test('removes only the last pod, and only once', async () => {
     await assert.rejects(
       provisioner.remove('dure-1'),
       /dure-1 is not the last pod .* dure-2 would be deleted/,
@@ -63,19 +63,19 @@ describe('the provisioner of Kubernetes', () => {
     assert.deepEqual(server.calls, ['GET', 'GET', 'PUT 2', 'GET']);
   });
 
-  test('a conflict: what somebody else did is looked at before it is tried again', async () => {
+  test('rereads the scale after a conflict, before it retries', async () => {
     const before = await provisioner.list();
     server.beforePut = () => server.set(5);
     await provisioner.add(before);
     assert.equal(server.replicas, 5);
     assert.deepEqual(server.calls, ['GET', 'GET', 'PUT 409', 'GET']);
     server.beforePut = () => server.set(6);
-    // Another pod is the last one now: this one must not go.
+    // Another pod is now the last one, so this one must not be removed.
     await assert.rejects(provisioner.remove('dure-4'), /dure-5 would be deleted instead/);
     assert.equal(server.replicas, 6);
   });
 
-  test('a server in trouble is asked again, and what was done without an answer is not done twice', async () => {
+  test('retries after server errors, and does not repeat an update whose reply was lost', async () => {
     server.faults.push(503, 429, 'cut');
     assert.equal((await provisioner.list()).length, 3);
     const before = await provisioner.list();
@@ -85,7 +85,7 @@ describe('the provisioner of Kubernetes', () => {
     assert.deepEqual(server.calls.slice(-5), ['GET', 'PUT 500', 'GET', 'PUT 4', 'GET']);
   });
 
-  test('gives up in words, when it is refused at once', async () => {
+  test('fails with the reason after its retries, and at once after a 403 or 404', async () => {
     server.faults.push(503, 503, 503, 503, 503);
     await assert.rejects(provisioner.list(), /the API server answered 503 \(a fault of the test\)/);
     server.calls.length = 0;
@@ -101,7 +101,7 @@ describe('the provisioner of Kubernetes', () => {
     await assert.rejects(slow.list(), /cannot be reached: .*timeout/);
   });
 
-  test('a number of pods that cannot be is not believed', async () => {
+  test('rejects an implausible number of pods', async () => {
     server.set(1_000_000);
     await assert.rejects(provisioner.list(), /reports 1000000 replicas/);
   });
@@ -109,7 +109,7 @@ describe('the provisioner of Kubernetes', () => {
 
 const serviceAccount = '/var/run/secrets/kubernetes.io/serviceaccount/token';
 
-describe('which API server is meant', {
+describe('the choice of the API server', {
   skip: existsSync(serviceAccount) ? 'THIS IS A POD, AND MEANS ITS OWN' : false,
 }, () => {
   const { HOME, KUBECONFIG } = process.env;
@@ -128,24 +128,25 @@ describe('which API server is meant', {
     rmSync(home, { recursive: true, force: true });
   });
 
-  // Nothing is asked of any server: what is looked at is which one would be.
-  const named = async (): Promise<string> => (await kubernetesProvisioner({ statefulSet: 'dure' })).name;
+  // Sends no request: the name shows which server would be used.
+  const provisionerName = async (): Promise<string> =>
+    (await kubernetesProvisioner({ statefulSet: 'dure' })).name;
 
-  test('nothing says it: it is refused, and not guessed', async () => {
-    await assert.rejects(named(), /there is no ~\/\.kube\/config, KUBECONFIG names no file/);
+  test('fails without a kubeconfig, and uses no default server', async () => {
+    await assert.rejects(provisionerName(), /there is no ~\/\.kube\/config, KUBECONFIG names no file/);
   });
 
-  test('a kubeconfig says it, where kubectl looks for one', async () => {
+  test('follows the kubeconfig in the locations that kubectl uses', async () => {
     const fake = await FakeKubernetes.start(3);
     try {
       mkdirSync(join(home, '.kube'));
       writeFileSync(join(home, '.kube', 'config'), fake.config.exportConfig());
-      assert.equal(await named(), 'StatefulSet default/dure');
+      assert.equal(await provisionerName(), 'StatefulSet default/dure');
       process.env.KUBECONFIG = join(home, 'other');
-      await assert.rejects(named(), /kubeconfig cannot be used: .*other/);
+      await assert.rejects(provisionerName(), /kubeconfig cannot be used: .*other/);
       for (const text of ['', 'clusters: []\n', '{ not yaml']) {
         writeFileSync(join(home, 'other'), text);
-        await assert.rejects(named(), /kubeconfig/, JSON.stringify(text));
+        await assert.rejects(provisionerName(), /kubeconfig/, JSON.stringify(text));
       }
     } finally {
       await fake.close();

@@ -1,4 +1,4 @@
-/** The lookout against small HTTP servers: who is asked, what counts when they differ, and how one is asked to let another go. */
+/** The metrics poller against small HTTP servers: which nodes it polls, which topology wins, and how it requests a leave. */
 
 import assert from 'node:assert/strict';
 import { createServer, type Server } from 'node:http';
@@ -16,15 +16,15 @@ interface Member {
   readonly port: number;
 }
 
-/** A node as the lookout sees it. */
-class Door {
+/** The HTTP port of a node, as the poller sees it. */
+class FakeMember {
   readonly id: string;
   epoch = 1;
   members: readonly Member[] = [];
-  /** Answers to `leave`: a status and a body. */
+  /** The status and body of the reply to `leave`. */
   refusal: readonly [number, string] | undefined;
-  silent = false;
-  readonly asked: string[] = [];
+  isSilent = false;
+  readonly requests: string[] = [];
   port = 0;
   readonly #server: Server;
 
@@ -32,8 +32,8 @@ class Door {
     this.id = id;
     this.#server = createServer((request, response) => {
       const { method, url, headers } = request;
-      this.asked.push(`${method} ${url} ${headers.authorization ?? ''}`.trim());
-      if (this.silent) return;
+      this.requests.push(`${method} ${url} ${headers.authorization ?? ''}`.trim());
+      if (this.isSilent) return;
       if (url === '/metrics') response.end(metrics);
       else if (url === '/v1/topology') response.end(JSON.stringify(this.#topology()));
       else if (this.refusal !== undefined) {
@@ -65,84 +65,84 @@ class Door {
   }
 }
 
-describe('the lookout', () => {
-  const doors: Door[] = [];
-  afterEach(() => Promise.all(doors.splice(0).map((door) => door.close())));
+describe('the metrics poller', () => {
+  const servers: FakeMember[] = [];
+  afterEach(() => Promise.all(servers.splice(0).map((member) => member.close())));
 
-  async function open(...ids: string[]): Promise<Door[]> {
-    const opened = ids.map((id) => new Door(id));
-    doors.push(...opened);
-    const members = await Promise.all(opened.map((door) => door.open()));
-    for (const door of opened) door.members = members;
+  async function open(...ids: string[]): Promise<FakeMember[]> {
+    const opened = ids.map((id) => new FakeMember(id));
+    servers.push(...opened);
+    const members = await Promise.all(opened.map((member) => member.open()));
+    for (const member of opened) member.members = members;
     return opened;
   }
 
-  /** How long an answer is waited for. */
+  /** The options of the poller, so that a test can change its timeout. */
   const options = { timeoutMs: 60_000 };
 
-  function lookoutAt(port: number, password?: string): MetricsPoller {
+  function pollerAt(port: number, password?: string): MetricsPoller {
     return new MetricsPoller(Object.assign(options, { seeds: [`127.0.0.1:${port}`], login: password }));
   }
 
-  test('asks everybody, and believes the highest epoch', async () => {
-    const [one, two, three] = (await open('a', 'b', 'c')) as [Door, Door, Door];
+  test('polls every member, and uses the highest epoch', async () => {
+    const [one, two, three] = (await open('a', 'b', 'c')) as [FakeMember, FakeMember, FakeMember];
     two.epoch = 4;
-    const lookout = lookoutAt(one.port);
-    const sight = await lookout.poll();
-    assert.equal(sight.topology!.node, 'b');
-    assert.deepEqual([...sight.readings.keys()].sort(), ['a', 'b', 'c']);
-    assert.equal(sight.readings.get('c')!.operations, 4);
-    assert.deepEqual(sight.problems, []);
-    assert.equal(three.asked.length, 2);
+    const poller = pollerAt(one.port);
+    const result = await poller.poll();
+    assert.equal(result.topology!.node, 'b');
+    assert.deepEqual([...result.readings.keys()].sort(), ['a', 'b', 'c']);
+    assert.equal(result.readings.get('c')!.operations, 4);
+    assert.deepEqual(result.problems, []);
+    assert.equal(three.requests.length, 2);
   });
 
-  test('goes on when the one it began with is gone, and says who does not answer', async () => {
-    const [one, two] = (await open('a', 'b')) as [Door, Door];
-    const lookout = lookoutAt(one.port);
-    await lookout.poll();
+  test('continues when its seed is down, and reports the nodes that do not reply', async () => {
+    const [one, two] = (await open('a', 'b')) as [FakeMember, FakeMember];
+    const poller = pollerAt(one.port);
+    await poller.poll();
     await one.close();
-    two.silent = true;
+    two.isSilent = true;
     options.timeoutMs = 300;
-    const none = await lookout.poll();
+    const failed = await poller.poll();
     options.timeoutMs = 60_000;
-    assert.equal(none.topology, undefined);
-    assert.match(none.problems.join('\n'), /nothing listens there\n.*no answer within 0\.3 s/);
-    two.silent = false;
-    const sight = await lookout.poll();
-    assert.equal(sight.topology!.node, 'b');
-    assert.deepEqual([...sight.readings.keys()], ['b']);
+    assert.equal(failed.topology, undefined);
+    assert.match(failed.problems.join('\n'), /nothing listens there\n.*no answer within 0\.3 s/);
+    two.isSilent = false;
+    const result = await poller.poll();
+    assert.equal(result.topology!.node, 'b');
+    assert.deepEqual([...result.readings.keys()], ['b']);
   });
 
-  test('what is no node is not believed', async () => {
-    const nonsense = createServer((_, response) => response.end('<html>'));
-    await new Promise<void>((done) => nonsense.listen(0, '127.0.0.1', done));
-    const sight = await lookoutAt((nonsense.address() as AddressInfo).port).poll();
-    assert.equal(sight.topology, undefined);
-    assert.match(sight.problems[0]!, /its answer is not JSON/);
-    nonsense.closeAllConnections();
-    await new Promise((done) => nonsense.close(done));
+  test('rejects a server that is not a node', async () => {
+    const webServer = createServer((_, response) => response.end('<html>'));
+    await new Promise<void>((done) => webServer.listen(0, '127.0.0.1', done));
+    const result = await pollerAt((webServer.address() as AddressInfo).port).poll();
+    assert.equal(result.topology, undefined);
+    assert.match(result.problems[0]!, /its answer is not JSON/);
+    webServer.closeAllConnections();
+    await new Promise((done) => webServer.close(done));
   });
 
-  test('asks one that stays to let another go, with the password', async () => {
-    const [one, two, three] = (await open('a', 'b', 'c')) as [Door, Door, Door];
-    const lookout = lookoutAt(two.port, 'secret');
-    await lookout.poll();
+  test('sends a leave request to a remaining member, with the password', async () => {
+    const [one, two, three] = (await open('a', 'b', 'c')) as [FakeMember, FakeMember, FakeMember];
+    const poller = pollerAt(two.port, 'secret');
+    await poller.poll();
     await one.close();
-    for (const door of [two, three]) door.asked.length = 0;
-    await lookout.leave('b');
-    assert.deepEqual(two.asked, []);
-    assert.deepEqual(three.asked, ['HEAD /v1/activity', 'POST /v1/nodes/b/leave Bearer secret']);
+    for (const member of [two, three]) member.requests.length = 0;
+    await poller.leave('b');
+    assert.deepEqual(two.requests, []);
+    assert.deepEqual(three.requests, ['HEAD /v1/activity', 'POST /v1/nodes/b/leave Bearer secret']);
     three.refusal = [409, '{"detail": "a change is under way"}'];
-    await assert.rejects(lookout.leave('b'), /c \(127\.0\.0\.1:\d+\): a change is under way$/);
+    await assert.rejects(poller.leave('b'), /c \(127\.0\.0\.1:\d+\): a change is under way$/);
   });
 
-  test('reads what a node of ours says', async () => {
+  test('parses the topology and metrics of a real node', async () => {
     await withHttpApi(async ({ port, node }) => {
-      const sight = await lookoutAt(port).poll();
-      assert.equal(sight.topology!.node, node.id);
-      assert.equal(sight.readings.get(node.id)!.operations, 0);
-      assert.ok(sight.readings.get(node.id)!.cpuSeconds! > 0);
-      assert.ok(sight.readings.get(node.id)!.latency.length > 10);
+      const result = await pollerAt(port).poll();
+      assert.equal(result.topology!.node, node.id);
+      assert.equal(result.readings.get(node.id)!.operations, 0);
+      assert.ok(result.readings.get(node.id)!.cpuSeconds! > 0);
+      assert.ok(result.readings.get(node.id)!.latency.length > 10);
     });
   });
 });

@@ -12,7 +12,7 @@ const capacities = (
   ] as const
 ).map(([size, workload, perSecond]) => ({ size, workload, perSecond, client: 'plain' }));
 
-test('the table of capacities has the ratios of the sizes that were measured', () => {
+test('the capacity table has the ratios between the measured cluster sizes', () => {
   assert.deepEqual(capacityTable(capacities).split('\n').toSpliced(1, 1), [
     '| Capacity, operations/s | Client | 3 | 6 | valkey | 6 ÷ 3 | 3 ÷ valkey | Kept |',
     '| SET | plain | 10 000 | 18 000 | 40 000 | 1.80 | 0.25 |  |',
@@ -21,6 +21,6 @@ test('the table of capacities has the ratios of the sizes that were measured', (
   ]);
 });
 
-test('the plot of capacities is to scale', () => {
+test('the capacity plot is to scale', () => {
   assert.match(capacityPlot(capacities), /points="170\.0,245\.0 280\.0,201\.0"/);
 });

@@ -98,9 +98,9 @@ test('a reply of the wrong type or length fails its operation, and not the next'
       `${queued}*2\r\n:1\r\n-ERR no\r\n`,
     ],
   ];
-  for (const [operation, right, ...wrongs] of cases) {
+  for (const [operation, right, ...wrongReplies] of cases) {
     const shape = replyShapeOf({ ...job, operation, valueBytes: 2 });
-    for (const wrong of wrongs) {
+    for (const wrong of wrongReplies) {
       for (const [replicas, wait] of ['', ':1\r\n'].entries()) {
         const { reader, replies } = collect(
           (on) => new RespReplies(replicas, on, repliesOf(operation), shape),
@@ -142,7 +142,7 @@ test('etcd replies count as success only when a message came before the end', ()
     feed(reader!, bytes, size);
     assert.deepEqual(replies, [undefined, 'refused: too busy'], `chunks of ${size}`);
     assert.equal(reader!.windowBytes, 65_535 + 1000);
-    // The settings and the ping are acknowledged, the ping with its own bytes.
+    // The settings and the ping are acknowledged, the ping with its own payload.
     assert.deepEqual(
       sent.map((out) => [out[3], out[4], out.subarray(9).toString()]),
       [
@@ -153,7 +153,7 @@ test('etcd replies count as success only when a message came before the end', ()
   }
 });
 
-test('requests carry the keys asked for, in place', () => {
+test('requests carry the generated keys and values', () => {
   const pool = values(job.valueBytes, 1);
   const requests = new Requests({ ...job, pipeline: 2 }, pool, new Random32(3), 'h:1');
   let key = 41;
@@ -168,7 +168,7 @@ test('requests carry the keys asked for, in place', () => {
   assert.ok(pool.some((value) => one.endsWith(`${value.toString('latin1')}\r\n`)));
 });
 
-test('etcd requests give each call its stream', () => {
+test('each etcd request has its own HTTP/2 stream', () => {
   const etcd: LoadJob = { ...job, protocol: 'etcd' };
   const requests = new Requests(etcd, values(job.valueBytes, 1), new Random32(3), 'h:1');
   const bytes = requests.next(1, () => 12, 77);
@@ -183,12 +183,12 @@ test('etcd requests give each call its stream', () => {
   assert.deepEqual([...message.subarray(23, 25)], [0x12, job.valueBytes]);
 });
 
-test('a job that takes each key once does so, and waits for no replicas after a GET', async () => {
-  const asked: string[] = [];
+test('a job with isOnce requests each key once, and sends no WAIT after a GET', async () => {
+  const requested: string[] = [];
   const server = createServer((socket) => {
     socket.setEncoding('latin1').on('data', (text: string) => {
       const keys = text.match(/key:\d{12}/g) ?? [];
-      asked.push(...keys);
+      requested.push(...keys);
       socket.write('$1\r\na\r\n'.repeat(keys.length));
     });
   });
@@ -201,7 +201,7 @@ test('a job that takes each key once does so, and waits for no replicas after a 
     const { operations, errors } = await load.perform({ ...once, waitReplicas: 1, keys: 50, valueBytes: 1 });
     assert.deepEqual([operations, errors], [50, 0]);
     const expected = Array.from({ length: 50 }, (_, key) => `key:${String(key).padStart(12, '0')}`);
-    assert.deepEqual(asked.toSorted(), expected);
+    assert.deepEqual(requested.toSorted(), expected);
   } finally {
     load.end();
     server.close();
@@ -246,19 +246,19 @@ test('a checkout that is missing, not installed or not built is refused with the
   }
 });
 
-test('a routed job asks each node for the keys of its slots', async () => {
+test('a routed job sends each node only the keys of its slots', async () => {
   const ports: number[] = [];
   const slots: number[][] = [[], []];
   const half = SLOT_COUNT / 2;
   const range = (at: number): string =>
     `*3\r\n:${at * half}\r\n:${(at + 1) * half - 1}\r\n*2\r\n$9\r\n127.0.0.1\r\n:${ports[at]}\r\n`;
-  const servers = slots.map((asked) =>
+  const servers = slots.map((requested) =>
     createServer((socket) => {
       socket.on('error', () => {});
       socket.setEncoding('latin1').on('data', (text: string) => {
         for (const command of text.split(/^\*\d+\r\n/m).slice(1)) {
           const key = /num:\d{12}/.exec(command)?.[0];
-          if (key !== undefined) asked.push(slotOf(key));
+          if (key !== undefined) requested.push(slotOf(key));
           if (command.includes('SLOTS')) socket.write(`*2\r\n${range(0)}${range(1)}`);
           else socket.write(key === undefined ? "-ERR unknown command 'that'\r\n" : ':1\r\n');
         }
@@ -282,7 +282,7 @@ test('a routed job asks each node for the keys of its slots', async () => {
       measureMs: 50,
     });
     assert.deepEqual(
-      slots.map((asked) => [...new Set(asked.map((slot) => Math.floor(slot / half)))]),
+      slots.map((requested) => [...new Set(requested.map((slot) => Math.floor(slot / half)))]),
       [[0], [1]],
     );
   } finally {
@@ -291,7 +291,7 @@ test('a routed job asks each node for the keys of its slots', async () => {
   }
 });
 
-test('the output of redis-benchmark is read', () => {
+test('the output of redis-benchmark is parsed', () => {
   const { perSecond, latency } = parseOutput(
     [
       '99.099% <= 17.103 milliseconds (cumulative count 99070)',
@@ -312,7 +312,7 @@ test('the output of redis-benchmark is read', () => {
   assert.throws(() => parseOutput('no such thing'), /unexpected/);
 });
 
-test('a profile is summed up by self time, idle left out, within the span', () => {
+test('a profile is summarized by self time within the span, without idle time', () => {
   const directory = mkdtempSync(join(tmpdir(), 'dure-profile-'));
   try {
     const file = join(directory, 'a.cpuprofile');

@@ -84,7 +84,7 @@ describe('a user with keys of one prefix', () => {
   });
 
   for (const mutant of [undefined, 'pipeline-authorized-once']) {
-    it(`${mutant === undefined ? 'is authorized for each command of a batch' : `is authorized once per batch with the mutant ${mutant}`}`, async () => {
+    it(`is authorized for each command of a batch${mutant === undefined ? '' : `, but not with ${mutant}`}`, async () => {
       const mutated =
         mutant && (await loadMutant<typeof import('../../../src/commands/dispatcher.ts')>(mutant, file));
       const { node, bob, admin } = setUp(mutated ? mutated.Dispatcher : undefined);

@@ -1,6 +1,6 @@
 /**
- * The Helm chart, rendered by Helm and checked against the schemas of Kubernetes and against Dure's configuration.
- * `test/integration/helm-upgrade.test.ts` has what needs an API server.
+ * The Helm chart, rendered by Helm and checked against the Kubernetes schemas and Dure's configuration.
+ * `test/integration/helm-upgrade.test.ts` has the tests that need an API server.
  */
 
 import assert from 'node:assert/strict';
@@ -35,18 +35,18 @@ interface Model {
 
 const models = client as unknown as Readonly<Record<string, Model | undefined>>;
 
-/** Fields that the models of the official client do not have: the schemas let anything pass that they do not know. */
-function strangers(value: unknown, type: string, path: string): string[] {
+/** Returns the fields that the models of the official client lack. The schemas accept unknown fields. */
+function unknownFields(value: unknown, type: string, path: string): string[] {
   const list = /^Array<(.+)>$/.exec(type);
   if (list !== null) {
-    return (value as unknown[]).flatMap((item, i) => strangers(item, list[1]!, `${path}[${i}]`));
+    return (value as unknown[]).flatMap((item, i) => unknownFields(item, list[1]!, `${path}[${i}]`));
   }
   const model = models[type];
   if (model?.getAttributeTypeMap === undefined) return [];
   const fields = new Map(model.getAttributeTypeMap().map((field) => [field.baseName, field.type]));
   return Object.entries(value as object).flatMap(([name, inner]) => {
     const field = fields.get(name);
-    return field === undefined ? [`${path}.${name}`] : strangers(inner, field, `${path}.${name}`);
+    return field === undefined ? [`${path}.${name}`] : unknownFields(inner, field, `${path}.${name}`);
   });
 }
 
@@ -61,12 +61,12 @@ const schemas = {
   'rbac.authorization.k8s.io/v1': rbac,
 } as unknown as Readonly<Record<string, Kinds | undefined>>;
 
-/** What is wrong with a manifest: by the JSON schema of its kind, and by the fields that there are. */
+/** Returns the problems of a manifest: violations of its JSON schema, and unknown fields. */
 function faults(manifest: Manifest): string[] {
   const { apiVersion, kind } = manifest;
   const Kind = schemas[apiVersion]?.[kind];
   if (Kind === undefined) return [`no schema of ${apiVersion} ${kind}`];
-  const found = strangers(manifest, `V1${kind}`, kind);
+  const found = unknownFields(manifest, `V1${kind}`, kind);
   try {
     new Kind(manifest).validate();
   } catch (error) {
@@ -142,7 +142,7 @@ interface Workload {
   };
 }
 
-interface Texts {
+interface ConfigMap {
   readonly data: Readonly<Record<string, string>>;
 }
 
@@ -150,7 +150,7 @@ describe('the Helm chart', { skip: skipWithout('helm') }, () => {
   const directory = mkdtempSync(join(tmpdir(), 'dure-helm-'));
   after(() => rmSync(directory, { recursive: true, force: true }));
 
-  test('every object fits the schemas of Kubernetes and has no field that there is not', () => {
+  test('every object matches the Kubernetes schemas and has no unknown field', () => {
     const sets = [
       {},
       everything,
@@ -177,7 +177,7 @@ describe('the Helm chart', { skip: skipWithout('helm') }, () => {
     );
   });
 
-  test('the checks find a wrong field, a wrong type and a wrong word', () => {
+  test('the schema checks detect an unknown field, a wrong type, an invalid enum value and a missing field', () => {
     const set = one<Manifest>(render(), 'StatefulSet');
     const broken = (change: (spec: Record<string, unknown>) => void): string => {
       const copy = structuredClone(set) as Manifest & { spec: Record<string, unknown> };
@@ -202,41 +202,41 @@ describe('the Helm chart', { skip: skipWithout('helm') }, () => {
     );
   });
 
-  test('founders get a configuration in which they are members, the others one in which they join', () => {
+  test('bootstrap pods are configured as members, and the other pods to join', () => {
     const manifests = render();
-    const { data } = one<Texts>(manifests, 'ConfigMap');
+    const { data } = one<ConfigMap>(manifests, 'ConfigMap');
     const file = join(directory, 'node.yaml');
     const load = (
       id: string,
       text: string,
-      more: Record<string, string> = {},
+      extra: Record<string, string> = {},
     ): ReturnType<typeof loadConfig> => {
       writeFileSync(file, text);
       const host = `${id}.shop-nodes.data.svc`;
-      return loadConfig({ file, environment: { DURE_NODE_ID: id, DURE_HOST: host, ...more } });
+      return loadConfig({ file, environment: { DURE_NODE_ID: id, DURE_HOST: host, ...extra } });
     };
-    const founder = load('shop-1', `${data['common.yaml']}${data['founders.yaml']}`);
-    assert.deepEqual(founder.problems, []);
-    assert.equal(founder.config!.members.length, 3);
-    assert.equal(founder.config!.self.host, 'shop-1.shop-nodes.data.svc');
-    assert.equal(founder.config!.storage.durability, 'always');
-    assert.equal(founder.config!.bind, '0.0.0.0');
+    const bootstrap = load('shop-1', `${data['common.yaml']}${data['founders.yaml']}`);
+    assert.deepEqual(bootstrap.problems, []);
+    assert.equal(bootstrap.config!.members.length, 3);
+    assert.equal(bootstrap.config!.self.host, 'shop-1.shop-nodes.data.svc');
+    assert.equal(bootstrap.config!.storage.durability, 'always');
+    assert.equal(bootstrap.config!.bind, '0.0.0.0');
     const joins = /DURE_JOIN="([^"]*)"/.exec(data['start.sh']!)![1]!;
     const joiner = load('shop-3', data['common.yaml']!, { DURE_JOIN: joins });
     assert.deepEqual(joiner.problems, []);
     assert.equal(joiner.config!.join.length, 3);
     assert.equal(joiner.config!.self.httpPort, 8371);
-    const zoned = one<Texts>(render(everything), 'ConfigMap').data;
-    const alone = load('shop-0', `${zoned['common.yaml']}${zoned['founders.yaml']}`, { DURE_ZONE: 'eu-1a' });
-    assert.deepEqual(alone.problems, []);
-    assert.equal(alone.config!.self.zone, 'eu-1a');
-    assert.ok(alone.config!.http.hosts.includes('dure.example'));
+    const zoned = one<ConfigMap>(render(everything), 'ConfigMap').data;
+    const single = load('shop-0', `${zoned['common.yaml']}${zoned['founders.yaml']}`, { DURE_ZONE: 'eu-1a' });
+    assert.deepEqual(single.problems, []);
+    assert.equal(single.config!.self.zone, 'eu-1a');
+    assert.ok(single.config!.http.hosts.includes('dure.example'));
   });
 
-  test('nodes speak TLS with each other once there is a secret for it, and plain text by name until then', () => {
+  test('peers use TLS if a secret is given, and explicitly insecure plain text otherwise', () => {
     const load = (values: Values): NodeConfig => {
       const file = join(directory, 'peers.yaml');
-      writeFileSync(file, one<Texts>(render(values), 'ConfigMap').data['common.yaml']!);
+      writeFileSync(file, one<ConfigMap>(render(values), 'ConfigMap').data['common.yaml']!);
       const { config, problems } = loadConfig({ file, environment: {} });
       assert.deepEqual(problems, []);
       return config!;
@@ -248,14 +248,14 @@ describe('the Helm chart', { skip: skipWithout('helm') }, () => {
       [secured.insecure, secured.peers!.authorityKeyFile],
       [undefined, '/etc/dure-peers/authority.key'],
     );
-    // On its way there it takes both.
+    // During the migration to TLS, a node accepts both.
     assert.equal(load({ peers: { secretName: 'own' }, config: { insecure: true } }).insecure, true);
     assert.equal(load({ config: { insecure: true } }).insecure, true);
   });
 
   function configOf(values: Values): NodeConfig {
     const file = join(directory, 'common.yaml');
-    writeFileSync(file, one<Texts>(render(values), 'ConfigMap').data['common.yaml']!);
+    writeFileSync(file, one<ConfigMap>(render(values), 'ConfigMap').data['common.yaml']!);
     const { config, problems } = loadConfig({ file, environment: {} });
     assert.deepEqual(problems, []);
     return config!;
@@ -308,27 +308,27 @@ describe('the Helm chart', { skip: skipWithout('helm') }, () => {
     ]);
   });
 
-  test('the start script founds or joins by the ordinal, and knows no zone that is empty', () => {
+  test("the start script bootstraps or joins by the pod's ordinal, and ignores an empty zone", () => {
     const script = (values: object): string =>
-      one<Texts>(render(values as Values), 'ConfigMap').data['start.sh']!;
-    /** Runs it with a `dure` that says how it was called. */
+      one<ConfigMap>(render(values as Values), 'ConfigMap').data['start.sh']!;
+    /** Runs the script with a stub `dure` that prints its arguments and environment. */
     const run = (
       text: string,
       pod: string,
       zone: string,
-      more: { ip?: string; again?: true } = {},
+      extra: { ip?: string; isRestart?: true } = {},
     ): string => {
       const file = join(directory, 'start.sh');
       writeFileSync(file, text.replaceAll('/tmp/', `${directory}/`).replaceAll('/etc/dure', directory));
       writeFileSync(join(directory, 'common.yaml'), 'a: 1\n');
       writeFileSync(join(directory, 'founders.yaml'), 'members: []\n');
-      // What the container before this one left in the pod.
-      if (!more.again) rmSync(join(directory, 'node.yaml'), { force: true });
-      const said = `#!/bin/sh\necho "$*|join=\${DURE_JOIN:-}|zone=\${DURE_ZONE-unset}\${DURE_BIND:+|bind=$DURE_BIND}\${DURE_SITE:+|site=$DURE_SITE}"\n`;
-      writeFileSync(join(directory, 'dure'), said, { mode: 0o755 });
-      // Nobody is next to it.
+      // A restarted container finds the file that the previous one left in the pod.
+      if (!extra.isRestart) rmSync(join(directory, 'node.yaml'), { force: true });
+      const stub = `#!/bin/sh\necho "$*|join=\${DURE_JOIN:-}|zone=\${DURE_ZONE-unset}\${DURE_BIND:+|bind=$DURE_BIND}\${DURE_SITE:+|site=$DURE_SITE}"\n`;
+      writeFileSync(join(directory, 'dure'), stub, { mode: 0o755 });
+      // The stub `node` fails, as if no other pod were reachable.
       writeFileSync(join(directory, 'node'), '#!/bin/sh\nexit 1\n', { mode: 0o755 });
-      const { ip = '10.1.0.7' } = more;
+      const { ip = '10.1.0.7' } = extra;
       const env = { PATH: `${directory}:${process.env.PATH}`, POD_NAME: pod, DURE_ZONE: zone, POD_IP: ip };
       const output = execFileSync('/bin/sh', [file], { env, encoding: 'utf8' });
       return (
@@ -347,18 +347,21 @@ describe('the Helm chart', { skip: skipWithout('helm') }, () => {
     const three = script({});
     assert.equal(run(three, 'shop-2', ''), 'start --config /node.yaml|join=|zone=unseta: 1;members: [];');
     const joins = /^start --config \/node\.yaml\|join=shop-0\.shop-nodes\.data\.svc:8371,.*\|zone=ba: 1;$/;
-    const [first, ...then] = run(three, 'shop-10', 'b').split('\n');
+    const [first, ...later] = run(three, 'shop-10', 'b').split('\n');
     assert.match(first!, /^autoscale pod-start --id shop-10 --volume \/data\|/);
-    assert.match(then.join('\n'), joins);
-    // The node of this very pod may have left just now: its disk is what keeps it from joining again.
-    assert.match(run(three, 'shop-10', 'b', { again: true }), joins);
+    assert.match(later.join('\n'), joins);
+    // The node of this pod may have just left. Only its disk keeps it from joining again.
+    assert.match(run(three, 'shop-10', 'b', { isRestart: true }), joins);
     assert.match(run(three, 'shop-2', '', { ip: 'fd00::7' }), /\|bind=::a: 1;/);
     const single = script(everything);
     assert.equal(run(single, 'shop-0', 'b'), 'start --config /node.yaml|join=|zone=ba: 1;');
-    assert.match(run(single, 'shop-1', 'b', { again: true }), /join=shop-0\.shop-nodes\.data\.svc:8371\|/);
+    assert.match(
+      run(single, 'shop-1', 'b', { isRestart: true }),
+      /join=shop-0\.shop-nodes\.data\.svc:8371\|/,
+    );
   });
 
-  test('the stateful set: as many pods as founders, started together, selected by what they are', () => {
+  test('the StatefulSet starts the bootstrap pods in parallel, selects them by label, and spreads them', () => {
     const manifests = render();
     const { spec } = one<Workload>(manifests, 'StatefulSet');
     assert.equal(spec.replicas, 3);
@@ -385,7 +388,7 @@ describe('the Helm chart', { skip: skipWithout('helm') }, () => {
     );
   });
 
-  test('an installed release can be upgraded: what Kubernetes lets nobody change is as it was released', () => {
+  test('the immutable fields of the StatefulSet are as released, so that an installation can be upgraded', () => {
     const { spec } = one<Workload>(render(), 'StatefulSet');
     const changeable = ['replicas', 'template', 'updateStrategy', 'minReadySeconds'];
     const fixed = Object.entries(spec).filter(
@@ -409,14 +412,14 @@ describe('the Helm chart', { skip: skipWithout('helm') }, () => {
 
   test('the stop hook knows the bootstrap pods, and which event deletes the data', () => {
     const settingsOf = (values: Values): string =>
-      /export (.*)/.exec(one<Texts>(render(values), 'ConfigMap').data['stop.sh']!)![1]!;
+      /export (.*)/.exec(one<ConfigMap>(render(values), 'ConfigMap').data['stop.sh']!)![1]!;
     assert.equal(settingsOf({ founders: 5 }), 'POD_FOUNDERS=5 POD_DATA_LOST_ON=never POD_WAIT=10m');
     assert.match(settingsOf({ persistence: { whenScaled: 'Delete' } }), /LOST_ON=scale-in /);
     assert.match(settingsOf({ persistence: { enabled: false } }), /LOST_ON=stop /);
     assert.match(settingsOf({ config: { storage: { engine: 'memory' } } }), /LOST_ON=stop /);
   });
 
-  test('no service of the cluster is taken for a setting', () => {
+  test('service links are off, so that their variables are not read as settings', () => {
     const manifests = render(everything);
     for (const [kind, name] of [
       ['StatefulSet', 'shop'],
@@ -426,16 +429,16 @@ describe('the Helm chart', { skip: skipWithout('helm') }, () => {
     }
   });
 
-  test('memory is enough for the heap, what storage keeps, clients, and the hook of the pod', () => {
+  test("the memory limit covers the heap, the storage caches, the client buffers and the pod's hook", () => {
     const manifests = render();
     const [container] = one<Workload>(manifests, 'StatefulSet').spec.template.spec.containers;
     const limit = Number(/^(\d+)Mi$/.exec(container!.resources.limits.memory)![1]);
     const file = join(directory, 'memory.yaml');
-    writeFileSync(file, one<Texts>(manifests, 'ConfigMap').data['common.yaml']!);
+    writeFileSync(file, one<ConfigMap>(manifests, 'ConfigMap').data['common.yaml']!);
     const { storage, limits } = loadConfig({ file, environment: {} }).config!;
-    const kept =
+    const storageBytes =
       storage.cacheBytes + 6 * storage.writeBufferBytes + storage.hotBytesMax + limits.bufferedBytesMax;
-    assert.ok(limit / 2 + kept / 2 ** 20 + 300 <= limit, `${limit} Mi`);
+    assert.ok(limit / 2 + storageBytes / 2 ** 20 + 300 <= limit, `${limit} Mi`);
   });
 
   test('the autoscaler of a site scales only that site', () => {
@@ -444,7 +447,7 @@ describe('the Helm chart', { skip: skipWithout('helm') }, () => {
     assert.ok(containers[0]!.args!.includes('--site=eu'));
   });
 
-  test('the autoscaler is called as it can be, with settings that it takes', () => {
+  test('the autoscaler gets valid arguments and settings', () => {
     const manifests = render(everything);
     const { args = [] } = one<Workload>(manifests, 'Deployment', 'shop-autoscaler').spec.template.spec
       .containers[0]!;
@@ -456,7 +459,7 @@ describe('the Helm chart', { skip: skipWithout('helm') }, () => {
     ]);
     assert.ok(args.includes('--dry-run'));
     const file = join(directory, 'settings.yaml');
-    writeFileSync(file, one<Texts>(manifests, 'ConfigMap', 'shop-autoscaler').data['settings.yaml']!);
+    writeFileSync(file, one<ConfigMap>(manifests, 'ConfigMap', 'shop-autoscaler').data['settings.yaml']!);
     const { config, problems } = loadAutoscale({ file, flags: new Map(), environment: {} });
     assert.deepEqual(problems, []);
     assert.equal(config!.p99TargetMs, 20);
@@ -550,8 +553,8 @@ describe('the Helm chart', { skip: skipWithout('helm') }, () => {
     assert.equal(mutual.pod.volumes![2]!.secret!.items, undefined);
   });
 
-  test('values that cannot be meant are refused, in words', () => {
-    const refused = (values: Values, words: RegExp): void => assert.throws(() => render(values), words);
+  test('invalid values are refused with an explanation', () => {
+    const refused = (values: Values, message: RegExp): void => assert.throws(() => render(values), message);
     refused({ founder: 3 }, /additional propert.*founder/i);
     refused({ founders: 0 }, /founders.*(?:minimum|greater than or equal to 1)/);
     refused({ config: { nodeId: 'x' } }, /nodeId/);

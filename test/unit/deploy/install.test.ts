@@ -1,6 +1,6 @@
 /**
- * Ways to install Dure, without fetching anything: when npm builds the package, what the image brings along, and what
- * the `dure` command says where it cannot run. `test/integration/package.test.ts` uses the package that comes of it.
+ * The ways to install Dure, offline: when npm builds the package, what the image contains, and the errors of the `dure`
+ * command where it cannot run. `test/integration/package.test.ts` uses the resulting package.
  */
 
 import assert from 'node:assert/strict';
@@ -40,7 +40,7 @@ describe('installing', () => {
     return to;
   }
 
-  /** Runs a command line with npm on the path, which is to fetch nothing. */
+  /** Runs a command line with npm on the path, in offline mode. */
   async function shell(line: string, cwd: string, env: Record<string, string> = {}): Promise<ProcessResult> {
     const path = [dirname(process.execPath), npmFolder(), process.env.PATH].join(':');
     const offline = { npm_config_offline: 'true', npm_config_cache: join(directory, 'cache') };
@@ -53,12 +53,12 @@ describe('installing', () => {
     return finished;
   }
 
-  test('npm builds what it installs from git, and a package once, and never a checkout', {
+  test('npm builds once for a pack or an install from git, and never for an install in a checkout', {
     skip,
   }, async () => {
     const checkout = copy('checkout', ['scripts/build.ts', 'page/style.css']);
     const manifest = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as Record<string, unknown>;
-    // Its scripts and files are looked at; a compiler that counts, and nothing else, is to be installed.
+    // Keep the real scripts and files, and replace the dependencies by stub tools whose compiler counts its runs.
     const tools = {
       name: 'tools',
       version: '1.0.0',
@@ -96,14 +96,16 @@ describe('installing', () => {
     const project = join(directory, 'project');
     mkdirSync(project);
     writeFileSync(join(project, 'package.json'), '{}');
-    // npm 12 asks for this word before it fetches from git.
+    // npm 12 needs this permission to fetch from git.
     await shell(`npm install 'git+file://${checkout}'`, project, { npm_config_allow_git: 'root' });
     assert.equal(builds(), 2);
     const module = join(project, 'node_modules', 'dure', 'dist', 'client', 'index.js');
     assert.equal(readFileSync(module, 'utf8'), 'made\n');
   });
 
-  test('the image has the Kubernetes and S3 clients, an installed package has not', { skip }, async () => {
+  test('the image has the Kubernetes and S3 clients, and an installed package does not', {
+    skip,
+  }, async () => {
     const folder = copy('image', ['package.json', 'package-lock.json']);
     const dockerfile = readFileSync(join(root, 'deploy', 'Dockerfile'), 'utf8').replaceAll('\\\n', ' ');
     const line = /^RUN (.*npm ci.*)$/m.exec(dockerfile)![1]!;
@@ -130,27 +132,27 @@ describe('installing', () => {
     }
   });
 
-  test('the command says in a sentence why it cannot run', async () => {
+  test('the command explains in one line why it cannot run', async () => {
     const folder = copy('plain', ['src/main/bin.mjs']);
     const bin = join(folder, 'src', 'main', 'bin.mjs');
-    const says = async (...flags: string[]): Promise<string> => {
+    const errorOf = async (...flags: string[]): Promise<string> => {
       const { code, stderr } = await run([process.execPath, ...flags, bin, 'dev'], { cwd: folder });
       assert.equal(code, 1);
       assert.equal(stderr.trim().split('\n').length, 1, stderr);
       return stderr;
     };
-    assert.match(await says(), /^dure: this copy was never built, .* "npm uninstall dure"/);
+    assert.match(await errorOf(), /^dure: this copy was never built, .* "npm uninstall dure"/);
     mkdirSync(join(folder, 'dist', 'src', 'main'), { recursive: true });
     writeFileSync(join(folder, 'dist', 'src', 'main', 'cli.js'), '');
     const old = 'Object.defineProperty(process, "versions", { value: { node: "20.19.0" } })';
-    const words = await says('--import', `data:text/javascript,${encodeURIComponent(old)}`);
+    const message = await errorOf('--import', `data:text/javascript,${encodeURIComponent(old)}`);
     assert.match(
-      words,
+      message,
       /^dure: Node\.js 20\.19\.0 is too old .* install Node\.js 24 .* "npm install node@24"/,
     );
   });
 
-  test('nodes begin with little memory for new objects, unless told otherwise', async () => {
+  test('nodes start with a small young generation, unless NODE_OPTIONS sets its size', async () => {
     const folder = copy('young', ['src/main/bin.mjs']);
     const [bin, cli] = ['bin.mjs', 'cli.ts'].map((name) => join(folder, 'src', 'main', name)) as [
       string,

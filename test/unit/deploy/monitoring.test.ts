@@ -1,4 +1,7 @@
-/** The alert rules and the dashboard in `deploy/monitoring/` against what a node really shows at `/metrics`, and evaluated by promtool. */
+/**
+ * The alert rules and the dashboard in `deploy/monitoring/`, checked against a node's `/metrics` and evaluated by
+ * promtool.
+ */
 
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
@@ -32,22 +35,22 @@ const rules = groups.flatMap((group) => group.rules);
 const { panels } = JSON.parse(read('grafana-dashboard.json')) as { panels: readonly Panel[] };
 
 describe('monitoring', () => {
-  const shown = new Set<string>();
+  const exported = new Set<string>();
   before(() =>
     withHttpApi(async ({ ask }) => {
       const page = await (await ask('/metrics')).text();
       for (const [, name, type] of page.matchAll(/^# TYPE (\w+) (\w+)$/gm)) {
-        shown.add(name!);
-        if (type === 'histogram') shown.add(`${name}_bucket`);
+        exported.add(name!);
+        if (type === 'histogram') exported.add(`${name}_bucket`);
       }
     }),
   );
 
-  /** Metrics in an expression that no node has. */
+  /** Returns the metrics of an expression that no node exports. */
   const unknown = (expr: string): string[] =>
-    [...expr.matchAll(/\bdure_\w+/g)].map(([name]) => name).filter((name) => !shown.has(name));
+    [...expr.matchAll(/\bdure_\w+/g)].map(([name]) => name).filter((name) => !exported.has(name));
 
-  test('every alert asks for metrics that there are, and says what is the matter', () => {
+  test('every alert uses existing metrics, and has a severity and a summary', () => {
     assert.ok(rules.length > 10);
     for (const { alert, expr, labels, annotations } of rules) {
       assert.match(expr, /\bdure_/, alert);
@@ -58,7 +61,7 @@ describe('monitoring', () => {
     assert.equal(new Set(rules.map(({ alert }) => alert)).size, rules.length);
   });
 
-  test('every panel of the dashboard draws metrics that there are', () => {
+  test('every panel of the dashboard uses existing metrics', () => {
     assert.ok(panels.length > 8);
     for (const { title, targets } of panels) {
       assert.ok(targets.length > 0, title);
@@ -70,12 +73,16 @@ describe('monitoring', () => {
     const combines =
       /\b(?:sum|min|max|avg|count|group|stddev|stdvar|topk|bottomk|quantile|on|ignoring)\b(?: by)?\s*\(?/g;
     for (const { alert, expr } of rules) {
-      for (const { 0: words, index } of expr.matchAll(combines))
-        assert.match(expr.slice(index + words.length), /^cluster, namespace, job\b/, `${alert}: ${words}`);
+      for (const { 0: operator, index } of expr.matchAll(combines))
+        assert.match(
+          expr.slice(index + operator.length),
+          /^cluster, namespace, job\b/,
+          `${alert}: ${operator}`,
+        );
     }
   });
 
-  test('a metric that is gone is noticed', () => {
+  test('the check detects a metric that does not exist', () => {
     assert.deepEqual(unknown('rate(dure_reads_total[1m]) + dure_gone'), ['dure_gone']);
   });
 });
@@ -129,17 +136,17 @@ function assertFiring(input: readonly Series[], alerts: readonly Labels[]): void
 }
 
 /** What happens to a node at minute 10. `vanishes`: service discovery drops its target. */
-type Fate = 'runs' | 'fails' | 'vanishes';
+type Scenario = 'runs' | 'fails' | 'vanishes';
 
 /** The series of the nodes n1, n2, … Each sees all peers alive, except for those in `down`. */
-function cluster(labels: Labels, fates: readonly Fate[], down: readonly string[] = []): Series[] {
-  const ids = fates.map((_, i) => `n${i + 1}`);
-  return fates.flatMap((fate, i) => {
+function cluster(labels: Labels, scenarios: readonly Scenario[], down: readonly string[] = []): Series[] {
+  const ids = scenarios.map((_, i) => `n${i + 1}`);
+  return scenarios.flatMap((scenario, i) => {
     const target = { ...labels, instance: ids[i]! };
-    const constant = (value: number): string => (fate === 'runs' ? `${value}x30` : `${value}x9 stale`);
+    const constant = (value: number): string => (scenario === 'runs' ? `${value}x30` : `${value}x9 stale`);
     const peers = ids.filter((id) => id !== target.instance);
     return [
-      series('up', target, fate === 'fails' ? '1x9 0x20' : constant(1)),
+      series('up', target, scenario === 'fails' ? '1x9 0x20' : constant(1)),
       series('dure_verdict', target, constant(0)),
       ...peers.flatMap((peer) => [
         series(
@@ -165,7 +172,7 @@ describe('monitoring, evaluated by promtool', { skip: skipWithout('promtool') },
     { ...shop, namespace: 'test' },
     { ...shop, job: 'mail' },
   ];
-  const healthy: readonly Fate[] = ['runs', 'runs', 'runs'];
+  const healthy: readonly Scenario[] = ['runs', 'runs', 'runs'];
   const neighbours = others.flatMap((labels) => cluster(labels, healthy));
 
   test('the rules are valid', () => promtool('check', 'rules', pathOf('alerts.yaml')));
@@ -230,9 +237,9 @@ describe('monitoring, evaluated by promtool', { skip: skipWithout('promtool') },
     );
   });
 
-  for (const fate of ['fails', 'vanishes'] as const) {
-    test(`a cluster is down when every target ${fate}, alone or beside healthy clusters`, () => {
-      const dead = (labels: Labels): Series[] => cluster(labels, [fate, fate, fate]);
+  for (const scenario of ['fails', 'vanishes'] as const) {
+    test(`a cluster is down when every target ${scenario}, alone or beside healthy clusters`, () => {
+      const dead = (labels: Labels): Series[] => cluster(labels, [scenario, scenario, scenario]);
       assertFiring(dead({ job: 'shop' }), [{ alertname: 'DureClusterDown', job: 'shop' }]);
       assertFiring([...dead(shop), ...neighbours], [{ alertname: 'DureClusterDown', ...shop }]);
     });
@@ -314,12 +321,12 @@ describe('monitoring, evaluated by promtool', { skip: skipWithout('promtool') },
     );
   });
 
-  test('an old backup raises an alert, and none at all only where one is required', () => {
+  test('an old backup raises an alert, and a missing one only where backups are required', () => {
     const hourly = (labels: Labels, hours: readonly number[]): Series[] =>
       hours.map((age, i) =>
         series('dure_backup_age_seconds', { ...labels, instance: `n${i + 1}` }, `${age * 3600}+60x30`),
       );
-    const stamps = (labels: Labels, times: readonly number[]): Series[] =>
+    const timestamps = (labels: Labels, times: readonly number[]): Series[] =>
       times.map((time, i) =>
         series('dure_backup_timestamp_seconds', { ...labels, instance: `n${i + 1}` }, `${time}x30`),
       );
@@ -333,9 +340,9 @@ describe('monitoring, evaluated by promtool', { skip: skipWithout('promtool') },
     assertFiring(
       [
         ...neighbours,
-        ...stamps(us, [0, 0]),
-        ...stamps({ ...test, backup }, [0, 5]),
-        ...stamps({ ...mail, backup }, [0, 0]),
+        ...timestamps(us, [0, 0]),
+        ...timestamps({ ...test, backup }, [0, 5]),
+        ...timestamps({ ...mail, backup }, [0, 0]),
       ],
       [{ alertname: 'DureBackupMissing', ...mail }],
     );

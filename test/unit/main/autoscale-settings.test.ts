@@ -1,4 +1,4 @@
-/** Settings of the autoscaler, right and wrong, and the lines in which it tells what it does. */
+/** The settings of the autoscaler, their validation, and its output lines. */
 
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
@@ -25,7 +25,7 @@ describe('settings of the autoscaler', () => {
     return loadAutoscale({ file, flags: new Map(Object.entries(flags)), environment });
   };
 
-  test('defaults, and what counts before what', () => {
+  test('have defaults, and a flag overrides a variable, which overrides the file', () => {
     assert.deepEqual(load({}).config, { ...AUTOSCALE_DEFAULTS, intervalMs: 5000 });
     const text = 'nodesMax: 20\ncoolDownMs: 30s\ngrowAfterMs: 2m\n';
     const { config } = load(
@@ -47,7 +47,7 @@ describe('settings of the autoscaler', () => {
     );
   });
 
-  test('all problems are told at once, each with its place', () => {
+  test('report all problems at once, each with its source', () => {
     const { config, problems } = load(
       { 'nodes-min': 'three' },
       { DURE_AUTOSCALE_SHRINK_BELOW: '2' },
@@ -69,33 +69,33 @@ describe('settings of the autoscaler', () => {
     );
   });
 
-  test('every setting has a flag and a variable of its own', () => {
+  test('each have their own flag and variable', () => {
     assert.equal(new Set(AUTOSCALE_SETTINGS.map(({ flag }) => flag)).size, AUTOSCALE_SETTINGS.length);
-    const cool = AUTOSCALE_SETTINGS.find(({ name }) => name === 'coolDownMs')!;
+    const coolDown = AUTOSCALE_SETTINGS.find(({ name }) => name === 'coolDownMs')!;
     assert.deepEqual(
-      [cool.flag, cool.variable, cool.defaultText],
+      [coolDown.flag, coolDown.variable, coolDown.defaultText],
       ['cool-down', 'DURE_AUTOSCALE_COOL_DOWN', '5m'],
     );
   });
 });
 
-describe('lines of the autoscaler', () => {
+describe('output lines of the autoscaler', () => {
   const decision = new Controller({ ...AUTOSCALE_DEFAULTS, growAfterMs: 0 }).observe(0, BUSY_CLUSTER);
   const at = Date.UTC(2026, 10, 21, 12);
 
-  test('for people', () => {
+  test('describe decisions and actions in text', () => {
     assert.equal(
       decisionLine(decision, { json: false, dryRun: true, at }),
       '2026-11-21T12:00:00.000Z grow (dry run): 0.90 cores per node on 3 nodes, above the target of 0.70 cores for 0ms [0.90 cores (129 %)]\n',
     );
-    const line = (deed: Parameters<typeof actionLine>[0]): string =>
-      actionLine(deed, { json: false, dryRun: false, at }).slice(25);
+    const line = (action: Parameters<typeof actionLine>[0]): string =>
+      actionLine(action, { json: false, dryRun: false, at }).slice(25);
     assert.equal(line({ action: 'add', node: 'n4', error: '' }), 'n4 was requested\n');
     assert.equal(line({ action: 'add', node: '', error: 'no' }), 'add failed: no\n');
     assert.equal(line({ action: 'leave', node: 'n4', error: 'no' }), 'leave n4 failed: no\n');
   });
 
-  test('for programs', () => {
+  test('keep their field names in JSON', () => {
     const { reason, ...line } = JSON.parse(decisionLine(decision, { json: true, dryRun: false, at })) as {
       reason: string;
     };

@@ -1,4 +1,4 @@
-/** The schema of the configuration for editors: it takes what a node takes, and warns of what a node refuses. */
+/** The JSON schema of the configuration, for editors, agrees with the node's validation. */
 
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
@@ -9,7 +9,7 @@ import { configJsonSchema, readTree, SETTINGS } from '../../../src/main/config/s
 
 const isValid = new Ajv({ strict: false }).compile(configJsonSchema());
 
-/** Values of all kinds: each setting takes some of them. */
+/** Values of all types. Each setting accepts some of them. */
 const values: readonly unknown[] = [
   ...[0, 1, 3, 5, 64, 6371, 70_000, 100_000, 50_000_000, -1, 0.5, true, false],
   ...[
@@ -47,23 +47,23 @@ function treeOf(path: string, value: unknown): Record<string, unknown> {
 describe('the schema of the configuration', () => {
   test('has every setting, and is no looser than the node', () => {
     for (const { path } of SETTINGS) {
-      let taken = 0;
+      let accepted = 0;
       for (const value of values) {
         const tree = treeOf(path, value);
         const { issues } = readTree(tree);
-        // How much `64MiB` is no pattern can tell; the node does.
+        // A pattern cannot check the range of an amount such as `64MiB`. The node does.
         const isAmount = typeof value === 'string' && /^\d/.test(value);
         if (!isValid(tree)) continue;
-        taken++;
+        accepted++;
         if (!isAmount) assert.deepEqual(issues, [], `${path}: ${JSON.stringify(value)}`);
       }
-      assert.ok(taken > 0, `${path} takes something`);
+      assert.ok(accepted > 0, `${path} accepts some value`);
     }
     assert.equal(isValid({ storage: { enginee: 'memory' } }), false);
     assert.equal(isValid({ members: [{ id: 'n1' }] }), false);
   });
 
-  test('takes the configurations of the documents', () => {
+  test('accepts the configurations of the deployment guide', () => {
     const text = readFileSync(new URL('../../../docs/operating/deployment.md', import.meta.url), 'utf8');
     const samples = [...text.matchAll(/```yaml\n([\s\S]*?)```/g)].map(([, yaml]) => parse(yaml!) as unknown);
     assert.ok(samples.length >= 3);

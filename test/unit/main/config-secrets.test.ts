@@ -117,12 +117,12 @@ describe('a secret is not shown', () => {
   });
 
   it('for a mistake on the command line', async () => {
-    for (const [expected, ...words] of [
+    for (const [expected, ...args] of [
       ['word 5 after.*\n.*-a…: unknown', 'config', 'check', '--password', 'my', secret, `-a${secret}`],
       ["unknown option '--password…'", 'policy', 'list', `--password=${secret}`],
       ['--source-tls-key-file expects the path', 'import', 'none', `--source-tls-key-file=${pem}`],
     ]) {
-      const { stderr } = await new TestProcess([...DURE, ...words]).finished();
+      const { stderr } = await new TestProcess([...DURE, ...args]).finished();
       assert.match(stderr, new RegExp(expected!));
       assert.doesNotMatch(stderr, new RegExp(secret));
     }

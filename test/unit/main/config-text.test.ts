@@ -1,6 +1,6 @@
 /**
- * Configurations as people save and type them: on Windows, by templates, copied from web pages, as secrets in files.
- * Each gives the settings of the plain file, or a message that names the cause.
+ * Configurations as people save and type them: on Windows, from templates, copied from web pages, with secrets in
+ * files. Each gives the settings of the plain file, or a message that names the cause.
  */
 
 import assert from 'node:assert/strict';
@@ -22,13 +22,13 @@ function file(content: string | Uint8Array): string {
 
 const load = (content: string | Uint8Array): LoadedConfig => loadConfig({ file: file(content) });
 
-function good({ config, problems }: LoadedConfig): NodeConfig {
+function validConfig({ config, problems }: LoadedConfig): NodeConfig {
   assert.deepEqual(problems, []);
   return config!;
 }
 
-/** The problems as lines, without the directory. */
-function bad({ config, problems }: LoadedConfig): string {
+/** Returns the problems as lines, without the directory. */
+function problemsOf({ config, problems }: LoadedConfig): string {
   assert.equal(config, undefined);
   return problems
     .map(({ where, message }) => `${where}: ${message}`.replaceAll(/\S*\/\d+(?=\.yaml)/g, ''))
@@ -42,15 +42,15 @@ policies:
 `;
 const swapped = (text: string): Uint8Array => Buffer.from(text, 'utf16le').swap16();
 
-describe('how a file is saved', () => {
+describe('the encoding of a file', () => {
   const same: Readonly<Record<string, string | Uint8Array>> = {
     'a byte-order mark': `\ufeff${plain}`,
     'lines ended by CR LF': plain.replaceAll('\n', '\r\n'),
     'lines ended by CR': plain.replaceAll('\n', '\r'),
-    'UTF-16, little end first': Buffer.from(`\ufeff${plain}`, 'utf16le'),
-    'UTF-16, big end first': swapped(`\ufeff${plain}`),
-    'UTF-16 without a mark': Buffer.from(plain, 'utf16le'),
-    'UTF-16 without a mark, big end first': swapped(plain),
+    'UTF-16, little-endian': Buffer.from(`\ufeff${plain}`, 'utf16le'),
+    'UTF-16, big-endian': swapped(`\ufeff${plain}`),
+    'UTF-16 without a byte-order mark': Buffer.from(plain, 'utf16le'),
+    'UTF-16 without a byte-order mark, big-endian': swapped(plain),
   };
   for (const [name, content] of Object.entries(same)) {
     it(`${name} makes no difference`, () => {
@@ -60,31 +60,34 @@ describe('how a file is saved', () => {
     });
   }
 
-  const loadedNode = (content: string | Uint8Array): NodeConfig => good(load(content));
+  const loadedNode = (content: string | Uint8Array): NodeConfig => validConfig(load(content));
 
-  it('letters of a code page are told with their line, and do no harm in a comment', () => {
-    const words = bad(load(Buffer.from(plain, 'latin1')));
-    assert.match(words, /^\.yaml:4: the line is not UTF-8 .*save the file as UTF-8$/);
+  it('Latin-1 characters are reported with their line, and are harmless in a comment', () => {
+    const pattern = problemsOf(load(Buffer.from(plain, 'latin1')));
+    assert.match(pattern, /^\.yaml:4: the line is not UTF-8 .*save the file as UTF-8$/);
     assert.equal(loadedNode(Buffer.from('# é\nnodeId: n3\n', 'latin1')).nodeId, 'n3');
   });
 
-  it('UTF-32 is named', () => {
-    assert.match(bad(load(Uint8Array.of(0xff, 0xfe, 0, 0, 0x61, 0, 0, 0))), /UTF-32: save it as UTF-8/);
+  it('UTF-32 is refused by name', () => {
+    assert.match(
+      problemsOf(load(Uint8Array.of(0xff, 0xfe, 0, 0, 0x61, 0, 0, 0))),
+      /UTF-32: save it as UTF-8/,
+    );
   });
 
-  for (const [text, words] of [
+  for (const [text, pattern] of [
     ['nodeId: n1\nstorage:\n\tengine: memory\n', /^\.yaml:3: .*indented with a tab/],
     ['nodeId:\u00a0n1\nclusterName: a\n', /^\.yaml:1: .*no-break space/],
     ['```yaml\nnodeId: n1\n```\n', /^\.yaml:1: .*Markdown code fence/],
   ] as const) {
-    it(`the cause is named where the parser sees only what follows: ${words}`, () => {
-      const lines = bad(load(text)).split('\n');
-      assert.match(lines[0]!, words);
-      assert.equal(lines.length, 2, 'and the first complaint of the parser');
+    it(`the root cause precedes the parser's error: ${pattern}`, () => {
+      const lines = problemsOf(load(text)).split('\n');
+      assert.match(lines[0]!, pattern);
+      assert.equal(lines.length, 2, "the parser's first error follows");
     });
   }
 
-  it('typographic quotes are told: they belong to the value', () => {
+  it('typographic quotes get a warning, because they become part of the value', () => {
     const { warnings, config } = load('policies: [{prefix: “cart:”, policy: PA/EC}]\n');
     assert.ok(config);
     assert.match(warnings.join(), /\.yaml:1: the quotes are typographic/);
@@ -92,19 +95,19 @@ describe('how a file is saved', () => {
   });
 });
 
-describe('how settings are written', () => {
-  it('a pattern of host names without quotes is one, and a reference stays one', () => {
-    const { http } = good(load('http: {hosts: [*.example.com, kv.example], api: false}\n'));
+describe('the syntax of settings', () => {
+  it('an unquoted host pattern is a string, and a YAML alias stays an alias', () => {
+    const { http } = validConfig(load('http: {hosts: [*.example.com, kv.example], api: false}\n'));
     assert.deepEqual(http.hosts, ['*.example.com', 'kv.example']);
-    const named = good(load('nodeId: &name n5\nclusterName: *name\n'));
-    assert.equal(named.clusterName, 'n5');
+    const aliased = validConfig(load('nodeId: &name n5\nclusterName: *name\n'));
+    assert.equal(aliased.clusterName, 'n5');
     const environment = { DURE_HTTP_HOSTS: '*.example.com, "*.farm"' };
-    assert.deepEqual(good(loadConfig({ environment })).http.hosts, ['*.example.com', '*.farm']);
-    assert.deepEqual(good(loadConfig({ environment: { DURE_HTTP_HOSTS: '' } })).http.hosts, []);
+    assert.deepEqual(validConfig(loadConfig({ environment })).http.hosts, ['*.example.com', '*.farm']);
+    assert.deepEqual(validConfig(loadConfig({ environment: { DURE_HTTP_HOSTS: '' } })).http.hosts, []);
   });
 
-  it('letter case, quotes around numbers, and units of others make no difference', () => {
-    const { storage, limits, self, http } = good(
+  it('letter case, quoted numbers and other spellings of units make no difference', () => {
+    const { storage, limits, self, http } = validConfig(
       load(`storage: {engine: Memory, durability: ALWAYS, memoryBytesMax: 64Mi, cacheBytes: 16 MB}
 ports: {resp: "6400"}
 weight: "1.5"
@@ -133,42 +136,46 @@ limits: {requestsMax: 20_000, requestTimeoutMs: 2 seconds, idleTimeoutMs: 5min, 
     'http: {origins: ["*"]}',
     'http: {api: maybe}',
   ]) {
-    it(`what has no one meaning is a problem with its line: ${text}`, () => {
-      assert.match(bad(load(`nodeId: n1\n${text}\n`)), /^\.yaml:2/);
+    it(`an ambiguous value is refused with its line: ${text}`, () => {
+      assert.match(problemsOf(load(`nodeId: n1\n${text}\n`)), /^\.yaml:2/);
     });
   }
 });
 
 describe('variables and secrets', () => {
-  it('the line end of a file of variables belongs to no value, nor do its quotes', () => {
+  it('line endings and quotes from an environment file are stripped from values', () => {
     const environment = { DURE_HOST: '"10.0.0.7"\r', DURE_NODE_ID: 'n7\n', DURE_LOG_LEVEL: "'WARN'" };
-    const { self, log } = good(loadConfig({ environment }));
+    const { self, log } = validConfig(loadConfig({ environment }));
     assert.deepEqual([self.id, self.host, log.level], ['n7', '10.0.0.7', 'warn']);
   });
 
-  it('a password keeps all but the line end; quotes around it are told', () => {
+  it('a password keeps everything but its line ending, and surrounding quotes get a warning', () => {
     const loaded = loadConfig({ environment: { DURE_PASSWORD: '" a b "\r\n' } });
-    assert.equal(good(loaded).password, '" a b "');
+    assert.equal(validConfig(loaded).password, '" a b "');
     assert.match(loaded.warnings.join(), /the quotes around DURE_PASSWORD are part of the password/);
   });
 
-  it('a password never ends with a line end, wherever it is said', () => {
-    assert.equal(good(load('password: |\n  s3cret\n')).password, 's3cret');
-    assert.equal(good(loadConfig({ flags: new Map([['password', 's3cret\n']]) })).password, 's3cret');
+  it('a password loses its line ending in a file and in a flag too', () => {
+    assert.equal(validConfig(load('password: |\n  s3cret\n')).password, 's3cret');
+    assert.equal(validConfig(loadConfig({ flags: new Map([['password', 's3cret\n']]) })).password, 's3cret');
   });
 
-  it('a password may lie in a file, beside the configuration or named by a variable', () => {
+  it('a password may be in a file, which the configuration or a variable names', () => {
     const secret = file('\ufeffpäss "1"\r\n');
     const name = secret.slice(directory.length + 1);
-    assert.equal(good(load(`passwordFile: ${name}\n`)).password, 'päss "1"');
+    assert.equal(validConfig(load(`passwordFile: ${name}\n`)).password, 'päss "1"');
     const environment = { DURE_PASSWORD_FILE: `${secret}\n` };
-    assert.equal(good(loadConfig({ environment })).password, 'päss "1"');
+    assert.equal(validConfig(loadConfig({ environment })).password, 'päss "1"');
     assert.match(
-      bad(load(`password: a\npasswordFile: ${name}\n`)),
+      problemsOf(load(`password: a\npasswordFile: ${name}\n`)),
       /:2 passwordFile: there is a password too/,
     );
-    assert.match(bad(load(`passwordFile: nowhere\n`)), /passwordFile: the file cannot be read: ENOENT/);
-    for (const content of ['', '\n']) assert.match(bad(load(`passwordFile: ${file(content)}\n`)), /is empty/);
-    assert.match(bad(load(`passwordFile: ${file('a\nb\n')}\n`)), /expected one line of text/);
+    assert.match(
+      problemsOf(load(`passwordFile: nowhere\n`)),
+      /passwordFile: the file cannot be read: ENOENT/,
+    );
+    for (const content of ['', '\n'])
+      assert.match(problemsOf(load(`passwordFile: ${file(content)}\n`)), /is empty/);
+    assert.match(problemsOf(load(`passwordFile: ${file('a\nb\n')}\n`)), /expected one line of text/);
   });
 });

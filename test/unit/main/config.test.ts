@@ -17,14 +17,14 @@ function file(text: string): string {
   return path;
 }
 
-function good(sources: Sources): NodeConfig {
+function validConfig(sources: Sources): NodeConfig {
   const { config, problems } = loadConfig(sources);
   assert.deepEqual(problems, []);
   return config!;
 }
 
-/** The problems as `where: message`, without the directory. */
-function bad(sources: Sources): string[] {
+/** Returns the problems as `where: message`, without the directory. */
+function problemsOf(sources: Sources): string[] {
   const { config, problems } = loadConfig(sources);
   assert.equal(config, undefined);
   return problems.map(({ where, message }) => `${where}: ${message}`.replaceAll(`${directory}/`, ''));
@@ -38,8 +38,8 @@ members:
 `;
 
 describe('configuration', () => {
-  it('has a default for everything: one node alone', () => {
-    const config = good({});
+  it('defaults to a single node', () => {
+    const config = validConfig({});
     assert.equal(config.nodeId, 'n1');
     assert.deepEqual(config.self, {
       id: 'n1',
@@ -63,25 +63,29 @@ describe('configuration', () => {
       { environment: { DURE_STORAGE_ENGINE: 'Classic-Level' } },
       { values: { storage: { engine: 'classic-level' } } },
     ];
-    for (const source of sources) assert.equal(good(source).storage.engine, 'disk');
+    for (const source of sources) assert.equal(validConfig(source).storage.engine, 'disk');
   });
 
-  it('takes settings from a program, and port 0 for no port', () => {
-    const alone = good({
+  it('accepts settings from a program, and port 0 for no port', () => {
+    const single = validConfig({
       values: { nodeId: 'a', ports: { resp: 0, peer: 0, http: 0 }, storage: { engine: 'memory' } },
     });
-    const { respPort, peerPort, httpPort } = alone.self;
+    const { respPort, peerPort, httpPort } = single.self;
     assert.deepEqual([respPort, peerPort, httpPort], [0, 0, 0]);
-    assert.equal(good({ values: { ports: { resp: 0 } } }).self.peerPort, 7371, 'the default');
+    assert.equal(validConfig({ values: { ports: { resp: 0 } } }).self.peerPort, 7371, 'the default');
     const members = ['a', 'b'].map((id, i) => ({ id, respPort: 0, httpPort: 0, peerPort: 7001 + i }));
-    assert.equal(good({ values: { nodeId: 'b', members } }).self.peerPort, 7002, 'no port clashes with none');
+    assert.equal(
+      validConfig({ values: { nodeId: 'b', members } }).self.peerPort,
+      7002,
+      'ports of 0 do not conflict',
+    );
     const portless = members.map((member) => ({ ...member, peerPort: 0 }));
-    const [first] = bad({ values: { nodeId: 'b', members: portless } });
+    const [first] = problemsOf({ values: { nodeId: 'b', members: portless } });
     assert.match(first!, /members\[0\]\.peerPort: expected a port, 1 to 65535; found 0/);
   });
 
   it('reads a file, with units, and finds the node among the members', () => {
-    const config = good({
+    const config = validConfig({
       file: file(`nodeId: n2
 clusterName: farm
 dataDir: data
@@ -112,7 +116,7 @@ limits: {requestTimeoutMs: 250ms, pairBytesMax: 1MiB}
 
   it('prefers a flag over a variable over the file over the default', () => {
     const path = file('storage: {engine: memory, durability: always, cacheBytes: 8MiB}\nclusterName: one\n');
-    const config = good({
+    const config = validConfig({
       file: path,
       environment: { DURE_STORAGE_DURABILITY: 'interval', DURE_STORAGE_CACHE_BYTES: '16MiB' },
       flags: new Map([['storage-cache-bytes', '32MiB']]),
@@ -123,7 +127,7 @@ limits: {requestTimeoutMs: 250ms, pairBytesMax: 1MiB}
     assert.equal(config.clusterName, 'one');
   });
 
-  it('takes every setting as a flag and as a variable', () => {
+  it('accepts every setting as a flag and as a variable', () => {
     const texts: Readonly<Record<string, string>> = {
       nodeId: 'n7',
       clusterName: '0123',
@@ -177,13 +181,13 @@ limits: {requestTimeoutMs: 250ms, pairBytesMax: 1MiB}
     const of = (path: string): string =>
       texts[path] ??
       (path.endsWith('Ms') ? '3s' : path.endsWith('BytesMax') || path.startsWith('storage') ? '5MiB' : '700');
-    // It excludes the password itself.
+    // `passwordFile` conflicts with `password`.
     const settings = SETTINGS.filter(({ path }) => path !== 'passwordFile');
     const asFlags = new Map(settings.map((info) => [info.flag, of(info.path)]));
     asFlags.set('limits-heartbeat-interval-ms', '300');
-    const byFlags = good({ flags: asFlags });
+    const byFlags = validConfig({ flags: asFlags });
     const asVariables = Object.fromEntries(settings.map((info) => [info.variable, asFlags.get(info.flag)]));
-    const byVariables = good({ environment: asVariables });
+    const byVariables = validConfig({ environment: asVariables });
     assert.deepEqual(byFlags, byVariables);
     assert.equal(byFlags.clusterName, '0123');
     assert.equal(byFlags.password, '1234');
@@ -208,25 +212,25 @@ limits: {requestTimeoutMs: 250ms, pairBytesMax: 1MiB}
     assert.equal(byFlags.storage.hotBytesMax, 5 * 1024 * 1024);
   });
 
-  it('wants a certificate with its key, looks for both beside the file, and has nothing of TLS without', () => {
+  it('requires a certificate and its key together, resolves both relative to the file, and has no TLS by default', () => {
     const path = file('tls: {certificateFile: node.crt, keyFile: /etc/node.key}');
-    const { tls } = good({ file: path });
+    const { tls } = validConfig({ file: path });
     assert.deepEqual(
       [tls?.certificateFile, tls?.keyFile],
       [join(dirname(path), 'node.crt'), '/etc/node.key'],
     );
     assert.match(
-      bad({ file: file('tls: {certificateFile: a}') })[0]!,
+      problemsOf({ file: file('tls: {certificateFile: a}') })[0]!,
       /:1 tls.certificateFile: its key is missing/,
     );
     assert.match(
-      bad({ file: file('tls: {required: true}') })[0]!,
+      problemsOf({ file: file('tls: {required: true}') })[0]!,
       /:1 tls.required: there is no certificate/,
     );
-    assert.equal(good({}).tls, undefined);
+    assert.equal(validConfig({}).tls, undefined);
   });
 
-  it('tells all problems at once, each with its place and what was expected', () => {
+  it('reports all problems at once, each with its source and what was expected', () => {
     const path = file(`nodeId: n9
 clustrName: farm
 storage:
@@ -247,7 +251,7 @@ members:
   - {id: n1, respPort: 6371, peerPort: 7371, httpPort: 8371}
   - {id: n2, respPort: 6371, peerPort: 7372}
 `);
-    const problems = bad({
+    const problems = problemsOf({
       file: path,
       environment: { DURE_REPLICAS: 'many' },
       flags: new Map([['log-level', 'x']]),
@@ -267,24 +271,24 @@ members:
       /^DURE_REPLICAS \(replicas\): expected a whole number from 1 to 15; found "many"/,
       /^--log-level \(log.level\): expected one of debug, info/,
     ];
-    for (const words of expected) {
+    for (const pattern of expected) {
       assert.ok(
-        problems.some((problem) => words.test(problem)),
-        `${words} in\n${problems.join('\n')}`,
+        problems.some((problem) => pattern.test(problem)),
+        `${pattern} in\n${problems.join('\n')}`,
       );
     }
     assert.equal(problems.length, expected.length, problems.join('\n'));
   });
 
-  it('shows what a list looks like where something else is written', () => {
-    const problems = bad({ file: file('nodeId: n1\nmembers: n1\npolicies: "cart: PA/EC"\n') });
+  it('gives an example of a list if a setting has another type', () => {
+    const problems = problemsOf({ file: file('nodeId: n1\nmembers: n1\npolicies: "cart: PA/EC"\n') });
     assert.equal(problems.length, 2, problems.join('\n'));
     assert.match(problems[0]!, /members: expected a list such as \[\{id: n1, host: /);
     assert.match(problems[1]!, /policies: expected a list such as \[\{prefix: "cart:", policy: /);
   });
 
-  it('reads what a policy says of conflicts and expiry, as text or as keys', () => {
-    const config = good({
+  it('reads the conflict resolution and TTL of a policy, as text or as keys', () => {
+    const config = validConfig({
       file: file(`nodeId: n1
 policy: PA/EC TTL=1h
 policies:
@@ -307,7 +311,7 @@ members: [{id: n1, respPort: 1, peerPort: 2, httpPort: 3}, {id: n2, respPort: 4,
         policy: { r: 1, w: 1, strict: true, conflicts: 'last-write-wins', ttlMs: 172_800_000 },
       },
     ]);
-    const problems = bad({
+    const problems = problemsOf({
       file: file(`nodeId: n1
 policies:
   - {prefix: a, policy: PA/EC, conflicts: keep}
@@ -315,25 +319,25 @@ policies:
   - {prefix: c, policy: PA/EC, confl: siblings}
 `),
     });
-    for (const words of [
+    for (const pattern of [
       /policies\[0\]: expected siblings or last-write-wins for conflicts; found "keep"/,
       /policies\[1\]: expected a time with its unit.*; found "TTL=5"/,
       /policies\[2\]: unknown key "confl"/,
     ]) {
       assert.ok(
-        problems.some((problem) => words.test(problem)),
-        `${words} in\n${problems.join('\n')}`,
+        problems.some((problem) => pattern.test(problem)),
+        `${pattern} in\n${problems.join('\n')}`,
       );
     }
     assert.match(
-      bad({ file: file('nodeId: n1\npolicies: [{prefix: d, policy: PA/EC W=4}]\n') }).join(),
+      problemsOf({ file: file('nodeId: n1\npolicies: [{prefix: d, policy: PA/EC W=4}]\n') }).join(),
       /policies\[0\]: expected w from 1 to 3 .*; found 4/,
     );
   });
 
-  it('checks policies against N, and tells where there are too few members for it yet', () => {
-    const alone = 'nodeId: n1\npolicies: [{prefix: d, policy: PA/EC W=3}, {prefix: e, policy: PC/EC}]\n';
-    const { config, warnings } = loadConfig({ file: file(alone) });
+  it('accepts a policy within N, and warns if there are too few members for it yet', () => {
+    const single = 'nodeId: n1\npolicies: [{prefix: d, policy: PA/EC W=3}, {prefix: e, policy: PC/EC}]\n';
+    const { config, warnings } = loadConfig({ file: file(single) });
     assert.deepEqual(
       config?.policies.map(({ policy }) => policy),
       [
@@ -343,13 +347,13 @@ policies:
     );
     assert.equal(warnings.length, 1);
     assert.match(warnings[0]!, /policies\[0\]: w is 3 and there is 1 member: until there are more/);
-    const joining = loadConfig({ file: file(`${alone}join: [127.0.0.1:8380]\n`) });
+    const joining = loadConfig({ file: file(`${single}join: [127.0.0.1:8380]\n`) });
     assert.deepEqual(joining.problems, []);
     assert.deepEqual(joining.warnings, []);
   });
 
-  it('checks what settings mean together', () => {
-    const problems = bad({
+  it('checks settings against each other', () => {
+    const problems = problemsOf({
       file: file(`nodeId: n4
 ${three}  - {id: n3, respPort: 6371, peerPort: 7374, httpPort: 8374}
 policy: {r: 5, w: 2}
@@ -367,54 +371,57 @@ limits: {silenceMaxMs: 210, outputBytesSoft: 256MiB, horizonMarginMs: 1s, horizo
       /limits.horizonMarginMs: expected at least/,
       /limits.horizonAlarmMs: expected at least/,
     ];
-    for (const words of expected) {
+    for (const pattern of expected) {
       assert.ok(
-        problems.some((problem) => words.test(problem)),
-        `${words} in\n${problems.join('\n')}`,
+        problems.some((problem) => pattern.test(problem)),
+        `${pattern} in\n${problems.join('\n')}`,
       );
     }
     assert.match(
-      bad({ file: file(`nodeId: n1\n${three}policy: {r: 5, w: 2}\n`) }).join(),
+      problemsOf({ file: file(`nodeId: n1\n${three}policy: {r: 5, w: 2}\n`) }).join(),
       /expected r from 1 to 3/,
     );
     assert.match(
-      bad({ file: file(`nodeId: n1\n${three}ports: {peer: 1}\nhost: other\n`) }).join('\n'),
+      problemsOf({ file: file(`nodeId: n1\n${three}ports: {peer: 1}\nhost: other\n`) }).join('\n'),
       /ports.peer: expected 7371[\s\S]*host: expected 127.0.0.1/,
     );
-    assert.match(bad({ flags: new Map([['ports-resp', '64000']]) }).join(), /leaves room/);
+    assert.match(problemsOf({ flags: new Map([['ports-resp', '64000']]) }).join(), /leaves room/);
   });
 
-  it('a node that joins knows itself alone; what the cluster is, it will be told', () => {
-    const alone = good({
+  it('of a joining node describes only that node, and validates the join addresses', () => {
+    const single = validConfig({
       values: { nodeId: 'n4', host: '10.0.0.4', zone: 'b', weight: 2, join: ['http://10.0.0.1:8371'] },
     });
-    const { id, host, peerPort, zone, weight } = alone.self;
+    const { id, host, peerPort, zone, weight } = single.self;
     assert.deepEqual([id, host, peerPort, zone, weight], ['n4', '10.0.0.4', 7371, 'b', 2]);
-    assert.deepEqual(alone.policy, { r: 2, w: 2, strict: false }, 'not that of one node');
-    assert.deepEqual(good({ values: { join: null } }).join, []);
+    assert.deepEqual(single.policy, { r: 2, w: 2, strict: false }, 'the policy is not reduced to one node');
+    assert.deepEqual(validConfig({ values: { join: null } }).join, []);
     const flags = (...pairs: readonly [string, string][]): Sources => ({ flags: new Map(pairs) });
     for (const address of ['n1', 'https://n1:1', 'n1:0', 'n1:70000', 'n1:1/v1', '']) {
-      assert.match(bad(flags(['join', address])).join(), /--join.*expected HTTP addresses/, address);
+      assert.match(problemsOf(flags(['join', address])).join(), /--join.*expected HTTP addresses/, address);
     }
-    assert.match(bad(flags(['join', '127.0.0.1:8371'])).join(), /join.*other members than this node/);
+    assert.match(problemsOf(flags(['join', '127.0.0.1:8371'])).join(), /join.*other members than this node/);
     assert.match(
-      bad({ values: { join: ['n1:8371'], ports: { peer: 0 } } }).join(),
+      problemsOf({ values: { join: ['n1:8371'], ports: { peer: 0 } } }).join(),
       /join: a node that joins a cluster needs a peer port/,
     );
     assert.match(
-      bad({ file: file(`nodeId: n1\n${three}zone: a\nweight: 3\n`) }).join('\n'),
+      problemsOf({ file: file(`nodeId: n1\n${three}zone: a\nweight: 3\n`) }).join('\n'),
       /zone: expected default, as members specifies[\s\S]*weight: expected 1/,
     );
   });
 
-  it('tells a file that is missing or not YAML, with lines', () => {
-    assert.match(bad({ file: join(directory, 'none.yaml') }).join(), /none.yaml: there is no such file/);
-    assert.match(bad({ file: file('a: [1\nb: }\n') }).join('\n'), /yaml:\d+: not YAML/);
-    assert.match(bad({ file: file('- a\n- b\n') }).join(), /expected settings/);
-    assert.deepEqual(good({ file: file('# nothing\n') }).nodeId, 'n1');
+  it('reports a file that is missing or not YAML, with the line', () => {
+    assert.match(
+      problemsOf({ file: join(directory, 'none.yaml') }).join(),
+      /none.yaml: there is no such file/,
+    );
+    assert.match(problemsOf({ file: file('a: [1\nb: }\n') }).join('\n'), /yaml:\d+: not YAML/);
+    assert.match(problemsOf({ file: file('- a\n- b\n') }).join(), /expected settings/);
+    assert.deepEqual(validConfig({ file: file('# nothing\n') }).nodeId, 'n1');
   });
 
-  it('warns of a variable that is no setting', () => {
+  it('warns about a variable that is not a setting', () => {
     const { warnings, config } = loadConfig({
       environment: { DURE_STORAGE_ENGIN: 'memory', DURE_PORT: 'tcp://x' },
     });
@@ -425,7 +432,7 @@ limits: {silenceMaxMs: 210, outputBytesSoft: 256MiB, horizonMarginMs: 1s, horizo
     );
   });
 
-  it('writes problems as lines, with their number', () => {
+  it('formats problems as lines below their count', () => {
     const { problems } = loadConfig({ flags: new Map([['replicas', '0']]) });
     assert.match(
       formatProblems(problems),

@@ -1,4 +1,4 @@
-/** The form of a data directory: written at its first use, and left alone if it is a later one. */
+/** The format version of a data directory is written at its first use. A directory of a later format is left unchanged. */
 
 import assert from 'node:assert/strict';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -21,7 +21,7 @@ function withFormat(format: unknown): void {
   writeFileSync(path, JSON.stringify({ ...JSON.parse(readFileSync(path, 'utf8')), format }));
 }
 
-test('a new directory has none until it is marked, and then that of this release', () => {
+test('a new directory has no format until its identity is written, and then that of this release', () => {
   assert.equal(dataFormat(config), undefined);
   checkIdentity(config);
   ensureIdentity(config, undefined);
@@ -29,7 +29,7 @@ test('a new directory has none until it is marked, and then that of this release
   checkIdentity(config);
 });
 
-test('a directory of a later release is refused, with what to do, and is not changed', () => {
+test('a directory of a later release is refused with the remedy, and is not changed', () => {
   for (const format of [DATA_FORMAT + 1, 'x']) {
     withFormat(format);
     const before = readFileSync(path, 'utf8');

@@ -1,4 +1,4 @@
-/** The provisioner of `dure dev`, and what its command line makes of the settings. */
+/** The provisioner of `dure dev`, and its autoscaling flags. */
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
@@ -7,11 +7,11 @@ import { addAutoscaleSettings, localAutoscaleOf } from '../../../src/main/cli/au
 import { ProcessProvisioner } from '../../../src/main/dev/autoscale.ts';
 import type { Child, Supervisor } from '../../../src/main/dev/supervisor.ts';
 
-type FakeHand = { -readonly [K in keyof Child]: Child[K] };
+type FakeChild = { -readonly [K in keyof Child]: Child[K] };
 
-/** A crew without processes. */
-class FakeCrew {
-  readonly #hands: FakeHand[] = [];
+/** A supervisor without processes. */
+class FakeSupervisor {
+  readonly #children: FakeChild[] = [];
   isStopping = false;
   readonly settledIds: string[] = [];
 
@@ -19,21 +19,21 @@ class FakeCrew {
     for (let i = 0; i < count; i++) this.addNode().isReady = true;
   }
 
-  get children(): readonly FakeHand[] {
-    return this.#hands.filter(({ departed }) => departed === undefined);
+  get children(): readonly FakeChild[] {
+    return this.#children.filter(({ departed }) => departed === undefined);
   }
 
-  addNode(): FakeHand {
+  addNode(): FakeChild {
     const ended = Promise.withResolvers<void>();
-    const hand = {
-      node: { id: `n${this.#hands.length + 1}` },
+    const state = {
+      node: { id: `n${this.#children.length + 1}` },
       isReady: false,
       hasExited: false,
       departed: undefined,
     };
-    const whole = { ...hand, ended: ended.promise } as unknown as FakeHand;
-    this.#hands.push(whole);
-    return whole;
+    const child = { ...state, ended: ended.promise } as unknown as FakeChild;
+    this.#children.push(child);
+    return child;
   }
 
   markJoined({ node }: Child): void {
@@ -41,8 +41,8 @@ class FakeCrew {
   }
 }
 
-function provisionerOf(crew: FakeCrew): ProcessProvisioner {
-  return new ProcessProvisioner(crew as unknown as Supervisor);
+function provisionerOf(supervisor: FakeSupervisor): ProcessProvisioner {
+  return new ProcessProvisioner(supervisor as unknown as Supervisor);
 }
 
 async function ids(provisioner: ProcessProvisioner): Promise<string[]> {
@@ -50,9 +50,9 @@ async function ids(provisioner: ProcessProvisioner): Promise<string[]> {
 }
 
 describe('the provisioner of dure dev', () => {
-  test('hires one more, and asked again it is still one more', async () => {
-    const crew = new FakeCrew(3);
-    const provisioner = provisionerOf(crew);
+  test('adds one node, even if the call is repeated', async () => {
+    const supervisor = new FakeSupervisor(3);
+    const provisioner = provisionerOf(supervisor);
     const before = await provisioner.list();
     assert.deepEqual(
       before.map(({ id }) => id),
@@ -61,46 +61,46 @@ describe('the provisioner of dure dev', () => {
     assert.equal(await provisioner.add(before), 'n4');
     assert.equal(await provisioner.add(before), 'n4');
     assert.deepEqual(await ids(provisioner), ['n1', 'n2', 'n3', 'n4']);
-    // n4 is started again if it falls over, until it is ready.
-    assert.ok(!crew.settledIds.includes('n4'));
-    crew.children.at(-1)!.isReady = true;
+    // n4 is not marked as joined until it is ready, so the supervisor still restarts it.
+    assert.ok(!supervisor.settledIds.includes('n4'));
+    supervisor.children.at(-1)!.isReady = true;
     await provisioner.list();
-    assert.ok(crew.settledIds.includes('n4'));
+    assert.ok(supervisor.settledIds.includes('n4'));
   });
 
-  test('a newcomer that ended before it was ready is none; a member that ended stays one', async () => {
-    const crew = new FakeCrew(3);
-    const provisioner = provisionerOf(crew);
-    crew.addNode().hasExited = true;
-    crew.children[0]!.hasExited = true;
+  test('omits a joining node that exited before it was ready, and lists a member that exited', async () => {
+    const supervisor = new FakeSupervisor(3);
+    const provisioner = provisionerOf(supervisor);
+    supervisor.addNode().hasExited = true;
+    supervisor.children[0]!.hasExited = true;
     assert.deepEqual(await ids(provisioner), ['n1', 'n2', 'n3']);
   });
 
-  test('one that has left is gone by itself', async () => {
-    const crew = new FakeCrew(3);
-    const provisioner = provisionerOf(crew);
-    crew.children[2]!.ended = Promise.resolve();
+  test('removes a node that has left, and tolerates a repeated removal', async () => {
+    const supervisor = new FakeSupervisor(3);
+    const provisioner = provisionerOf(supervisor);
+    supervisor.children[2]!.ended = Promise.resolve();
     await provisioner.remove('n3');
-    crew.children[2]!.departed = 'left';
+    supervisor.children[2]!.departed = 'left';
     assert.deepEqual(await ids(provisioner), ['n1', 'n2']);
     await provisioner.remove('n3');
   });
 
-  test('nobody is hired while the cluster is being stopped', async () => {
-    const crew = new FakeCrew(3);
-    crew.isStopping = true;
-    await assert.rejects(provisionerOf(crew).add([]), /being stopped/);
+  test('adds no node while the cluster is stopping', async () => {
+    const supervisor = new FakeSupervisor(3);
+    supervisor.isStopping = true;
+    await assert.rejects(provisionerOf(supervisor).add([]), /being stopped/);
   });
 });
 
 describe('dure dev on the command line', () => {
-  function parsed(...words: string[]): ReturnType<typeof localAutoscaleOf> {
+  function parsed(...args: string[]): ReturnType<typeof localAutoscaleOf> {
     const command = new Command().option('--autoscale').option('--autoscale-dry-run');
-    addAutoscaleSettings(command).parse(words, { from: 'user' });
+    addAutoscaleSettings(command).parse(args, { from: 'user' });
     return localAutoscaleOf(command);
   }
 
-  test('settings of the autoscaler', () => {
+  test('parses the settings of the autoscaler, which require --autoscale', () => {
     assert.deepEqual(parsed(), { autoscale: undefined, problems: [] });
     const { autoscale } = parsed('--autoscale', '--nodes-max', '5', '--cool-down', '3s');
     assert.equal(autoscale!.dryRun, false);

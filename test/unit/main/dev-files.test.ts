@@ -1,4 +1,4 @@
-/** The files of `dure dev`: made anew when damaged, kept from others, and who is no member any more. */
+/** The files of `dure dev`: recovery from corruption, permissions, and the detection of departed members. */
 
 import assert from 'node:assert/strict';
 import {
@@ -37,7 +37,7 @@ describe('the files of dure dev', () => {
   after(() => rmSync(root, { recursive: true }));
   let folders = 0;
 
-  /** A cluster of three founders and one that joined, at port 7001. */
+  /** Writes a cluster of three bootstrap nodes and one that joined, at port 7001. */
   function cluster(): { directory: string; file: ClusterFile } {
     const directory = join(root, String(folders++));
     const specs = [1, 2, 3, 4].map((number) => nodeSpecOf(number, 7001, number === 4));
@@ -48,36 +48,36 @@ describe('the files of dure dev', () => {
     return { directory, file: readClusterFile(directory)! };
   }
 
-  /** What a node noted of the members. */
-  function note(directory: string, id: string, epoch: number, numbers: readonly number[]): void {
+  /** Writes the members file of a node. */
+  function writeMembersFile(directory: string, id: string, epoch: number, numbers: readonly number[]): void {
     const members = numbers.map((number) => ({ id: `n${number}`, http: `127.0.0.1:${9000 + number}` }));
     mkdirSync(dataOf(directory, id), { recursive: true });
     const file = { format: 1, epoch, replicas: 3, members };
     writeFileSync(join(dataOf(directory, id), 'members.json'), JSON.stringify(file));
   }
 
-  it('cluster.json that is damaged or gone is told by the folders of the nodes', () => {
+  it('recover a corrupt or missing cluster.json from the directories of the nodes', () => {
     const { directory, file } = cluster();
     const path = join(directory, 'cluster.json');
-    const whole = readFileSync(path, 'utf8');
-    for (const damaged of ['', whole.slice(0, 99), '\0'.repeat(whole.length), 'null', '{"nodes":[null]}']) {
+    const intact = readFileSync(path, 'utf8');
+    for (const damaged of ['', intact.slice(0, 99), '\0'.repeat(intact.length), 'null', '{"nodes":[null]}']) {
       writeFileSync(path, damaged);
       assert.deepEqual(readClusterFile(directory), file);
     }
     rmSync(path);
     assert.deepEqual(readClusterFile(directory), file);
-    // One configuration is left; then only what the nodes noted of each other; then nothing.
+    // First one configuration is left, then none, and then only a members file.
     for (const id of ['n1', 'n2', 'n4']) writeFileSync(join(directory, id, 'node.yaml'), '\0\0\0');
     const specs = earlierSpecs(readClusterFile(directory)!, 7001);
     assert.deepEqual(specs.slice(0, 3), earlierSpecs(file, 7001).slice(0, 3));
     assert.equal(portOf(readClusterFile(directory)!), 7001);
     writeFileSync(join(directory, 'n3', 'node.yaml'), '');
     assert.equal(portOf(readClusterFile(directory)!), undefined);
-    note(directory, 'n2', 4, [1, 2, 3, 4]);
+    writeMembersFile(directory, 'n2', 4, [1, 2, 3, 4]);
     assert.equal(portOf(readClusterFile(directory)!), 7001);
   });
 
-  it('a damaged cluster.json with no nodes beside it is an error that says what to do', () => {
+  it('report a corrupt cluster.json without node directories, with the remedy', () => {
     const directory = join(root, 'lonely');
     assert.equal(readClusterFile(directory), undefined);
     mkdirSync(directory);
@@ -85,17 +85,17 @@ describe('the files of dure dev', () => {
     assert.throws(() => readClusterFile(directory), /cluster\.json is corrupt.*delete it/);
   });
 
-  it('tells who was removed, and not who is yet to be taken in', () => {
+  it('identify removed nodes, but not nodes that have yet to join', () => {
     const { directory } = cluster();
     const departed = () => [...departedFrom(directory, ['n1', 'n2', 'n3', 'n4'])];
     assert.deepEqual(departed(), []);
-    for (const id of ['n1', 'n2', 'n3']) note(directory, id, 1, [1, 2, 3]);
+    for (const id of ['n1', 'n2', 'n3']) writeMembersFile(directory, id, 1, [1, 2, 3]);
     assert.deepEqual(departed(), []);
-    note(directory, 'n2', 5, [1, 2]);
+    writeMembersFile(directory, 'n2', 5, [1, 2]);
     assert.deepEqual(departed(), ['n3']);
   });
 
-  it('keeps its folder out of version control, and no other one', () => {
+  it('are kept out of version control, unless the folder has other content', () => {
     const { directory } = cluster();
     const ignore = join(directory, '.gitignore');
     ignoreFolder(directory);
@@ -109,7 +109,7 @@ describe('the files of dure dev', () => {
     assert.equal(existsSync(ignore), false);
   });
 
-  it('nobody else may read a configuration, which may hold a password', () => {
+  it('make a configuration private, because it may hold a password', () => {
     const { directory } = cluster();
     const path = join(directory, 'n1', 'node.yaml');
     chmodSync(path, 0o644);
@@ -117,13 +117,13 @@ describe('the files of dure dev', () => {
     assert.equal(statSync(path).mode & 0o777, 0o600);
   });
 
-  it('a request for a restart is taken once', () => {
+  it('let a restart request be claimed once', () => {
     const { directory } = cluster();
     assert.equal(claimRestartRequest(directory, 'n1'), false);
     writeFileSync(join(directory, 'n1', 'restart'), '');
     assert.equal(claimRestartRequest(directory, 'n1'), true);
     assert.equal(claimRestartRequest(directory, 'n1'), false);
-    assert.ok(existsSync(join(directory, 'n1', 'restarting')), 'who asked waits');
+    assert.ok(existsSync(join(directory, 'n1', 'restarting')), 'the requester keeps waiting');
     finishRestartRequest(directory, 'n1');
     assert.equal(existsSync(join(directory, 'n1', 'restarting')), false);
   });

@@ -1,4 +1,7 @@
-/** How `dure dev` lets a node go: against an HTTP door over a node in memory that takes the change, and turns its pages. */
+/**
+ * How `dure dev` decommissions a node, against an HTTP server on a fake node that accepts the change and advances its
+ * epochs.
+ */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -11,57 +14,62 @@ import type { Topology } from '../../../src/topology/topology.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 import { withHttpApi } from '../../support/http-api.ts';
 
-/** So long a page stands, milliseconds. */
-const pageMs = 100;
+/** The duration of each epoch. */
+const epochMs = 100;
 
-/** Begins every change it is asked for, and then turns the page as it is told to. */
-class Host extends FakeNode {
-  readonly #turns: ((topology: Topology) => Topology)[];
+/** Accepts every change, and then applies the given transitions, one per epoch. */
+class AdvancingNode extends FakeNode {
+  readonly #transitions: ((topology: Topology) => Topology)[];
 
-  constructor(turns: ((topology: Topology) => Topology)[]) {
+  constructor(transitions: ((topology: Topology) => Topology)[]) {
     super(3);
-    this.#turns = turns;
+    this.#transitions = transitions;
   }
 
   override changeTopology(request: TopologyRequest, done: TopologyDone): void {
     this.topology = applyRequest(this.topology, request, 7, 1000).topology;
-    this.#turnLater();
+    this.#advanceLater();
     done(undefined, this.topology);
   }
 
-  #turnLater(): void {
-    const turn = this.#turns.shift();
-    if (turn === undefined) return;
+  #advanceLater(): void {
+    const transition = this.#transitions.shift();
+    if (transition === undefined) return;
     setTimeout(() => {
-      this.topology = turn(this.topology);
-      this.#turnLater();
-    }, pageMs);
+      this.topology = transition(this.topology);
+      this.#advanceLater();
+    }, epochMs);
   }
 }
 
-function handOf(number: number, httpPort: number): Child {
+function childOf(number: number, httpPort: number): Child {
   const { member, joined } = nodeSpecOf(number, 6371, false);
   const spec = { member: { ...member, httpPort }, joined };
   const node = { ...member, httpPort, argv: [], config: '' } as unknown as Child['node'];
-  const over = Promise.resolve();
-  const is = { pid: 1, isReady: true, hasExited: false, departed: undefined };
-  return { spec, node, ...is, settled: over, ended: over };
+  const resolved = Promise.resolve();
+  const state = { pid: 1, isReady: true, hasExited: false, departed: undefined };
+  return { spec, node, ...state, settled: resolved, ended: resolved };
 }
 
-/** Makes a crew of three one of two. @returns whether it came to that, and what was written */
-async function shrink(turns: ((topology: Topology) => Topology)[]): Promise<{ done: boolean; text: string }> {
-  const host = new Host(turns);
+/**
+ * Shrinks three nodes to two.
+ * @returns whether it succeeded, and its output
+ */
+async function shrink(
+  transitions: ((topology: Topology) => Topology)[],
+): Promise<{ done: boolean; text: string }> {
+  const host = new AdvancingNode(transitions);
   const written: string[] = [];
   let done: boolean | undefined;
   await withHttpApi(
     async ({ port }) => {
-      const hands = [1, 2, 3].map((number) => handOf(number, port));
+      const children = [1, 2, 3].map((number) => childOf(number, port));
       const supervisor: ResizeOptions['supervisor'] = {
         get children(): readonly Child[] {
-          return host.topology.members.length === 3 ? hands : hands.slice(0, 2);
+          return host.topology.members.length === 3 ? children : children.slice(0, 2);
         },
         isStopping: false,
-        addNode: (): ReturnType<Supervisor['addNode']> => assert.fail('nobody is to come'),
+        addNode: (): ReturnType<Supervisor['addNode']> => assert.fail('no node is added'),
         markJoined: () => {},
       };
       const out = { write: (text: string) => written.push(text) };
@@ -73,14 +81,14 @@ async function shrink(turns: ((topology: Topology) => Topology)[]): Promise<{ do
   return { done: done!, text: written.join('') };
 }
 
-describe('dure dev that becomes smaller', () => {
-  it('is done when the node is a member no more', async () => {
+describe('shrinking dure dev', () => {
+  it('succeeds when the node is no longer a member', async () => {
     const { done, text } = await shrink([advanceEpoch, advanceEpoch]);
     assert.match(text, /n3 leaves, and transfers its data to the other nodes\.\n.*leave of n3: done after /s);
     assert.equal(done, true);
   });
 
-  it('says that the node stays when somebody cancels its leaving', async () => {
+  it('reports that the node stays if its decommissioning is cancelled', async () => {
     const { done, text } = await shrink([(topology) => cancelChange(topology).topology]);
     assert.match(
       text,

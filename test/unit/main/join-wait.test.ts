@@ -1,4 +1,4 @@
-/** What a newcomer logs while its join waits for a member that is down. */
+/** What a joining node logs while its join waits for a member that is down. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -9,8 +9,8 @@ import { advanceEpoch, applyRequest } from '../../../src/topology/changes.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 import { pumpedMember } from '../../support/pumped-cluster.ts';
 
-/** A cluster of three that takes in a fourth; `down` is dead, and has not settled the epoch. */
-class Growing {
+/** A cluster of three that admits a fourth node. The members in `down` are dead, and have not settled the epoch. */
+class JoiningCluster {
   readonly node = new FakeNode(3);
   readonly lines: LogFields[] = [];
   readonly wait: JoinWait;
@@ -27,8 +27,8 @@ class Growing {
     });
   }
 
-  /** Looks ten times a second, from one second to another. */
-  look(from: number, to: number): void {
+  /** Checks ten times per second, from second `from` to second `to`. */
+  poll(from: number, to: number): void {
     const { topology } = this.node;
     const members = topology.members.map(({ id }) => {
       const isDown = this.down.includes(id);
@@ -40,46 +40,46 @@ class Growing {
   }
 }
 
-describe('a newcomer whose join waits', () => {
-  it('says for whom after five seconds, and again every minute', () => {
-    const growing = new Growing('n4');
-    growing.down = ['n3'];
-    growing.look(0, 5);
-    assert.equal(growing.lines.length, 0);
-    growing.look(5, 65);
-    assert.equal(growing.lines.length, 1);
-    const [line] = growing.lines;
+describe('a joining node whose join is blocked', () => {
+  it('logs the members that it waits for after five seconds, and again every minute', () => {
+    const joining = new JoiningCluster('n4');
+    joining.down = ['n3'];
+    joining.poll(0, 5);
+    assert.equal(joining.lines.length, 0);
+    joining.poll(5, 65);
+    assert.equal(joining.lines.length, 1);
+    const [line] = joining.lines;
     assert.deepEqual([line!.waitsFor, line!.phase, line!.sinceMs], ['n3', 'enrol', 5000]);
     assert.match(
       String(line!.action),
       /^start n3 again; .*"dure node remove n3", or cancel .*"dure node cancel"$/,
     );
-    growing.look(65, 130);
-    assert.equal(growing.lines.length, 3);
-    // It came back, and another went: that is not said sooner than after the minute.
-    growing.down = [];
-    growing.look(130, 131);
-    growing.down = ['n1', 'n2'];
-    growing.look(131, 184);
-    assert.equal(growing.lines.length, 3);
-    growing.look(184, 186);
-    assert.equal(growing.lines[3]!.waitsFor, 'n1,n2');
+    joining.poll(65, 130);
+    assert.equal(joining.lines.length, 3);
+    // That member returns and two others fail, which is logged only after the minute.
+    joining.down = [];
+    joining.poll(130, 131);
+    joining.down = ['n1', 'n2'];
+    joining.poll(131, 184);
+    assert.equal(joining.lines.length, 3);
+    joining.poll(184, 186);
+    assert.equal(joining.lines[3]!.waitsFor, 'n1,n2');
   });
 
-  it('says nothing while nobody is down, once it owns its share, and where it is no newcomer', () => {
-    const growing = new Growing('n4');
-    growing.look(0, 10);
-    const host = new Growing('n1');
-    host.down = ['n3'];
-    host.look(0, 10);
-    assert.equal(growing.lines.length + host.lines.length, 0);
-    // In the last page but one it can be cancelled no more.
-    growing.node.topology = advanceEpoch(advanceEpoch(growing.node.topology));
-    growing.down = ['n3'];
-    growing.look(10, 16);
-    assert.doesNotMatch(String(growing.lines[0]!.action), /cancel/);
-    growing.node.topology = advanceEpoch(growing.node.topology);
-    growing.look(16, 100);
-    assert.equal(growing.lines.length, 1);
+  it('logs nothing while no member is down or once it has joined, and an existing member never logs', () => {
+    const joining = new JoiningCluster('n4');
+    joining.poll(0, 10);
+    const existing = new JoiningCluster('n1');
+    existing.down = ['n3'];
+    existing.poll(0, 10);
+    assert.equal(joining.lines.length + existing.lines.length, 0);
+    // In the second-to-last epoch, the join can no longer be cancelled.
+    joining.node.topology = advanceEpoch(advanceEpoch(joining.node.topology));
+    joining.down = ['n3'];
+    joining.poll(10, 16);
+    assert.doesNotMatch(String(joining.lines[0]!.action), /cancel/);
+    joining.node.topology = advanceEpoch(joining.node.topology);
+    joining.poll(16, 100);
+    assert.equal(joining.lines.length, 1);
   });
 });

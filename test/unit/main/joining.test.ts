@@ -1,4 +1,4 @@
-/** How a node is taken in, and what it hears of what it missed: against HTTP doors over nodes in memory. */
+/** How a node joins a cluster, and how it learns the epochs that it missed, against HTTP servers on fake nodes. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -21,25 +21,25 @@ import { withHttpApi } from '../../support/http-api.ts';
 import { freePortBase } from '../../support/ports.ts';
 
 const quick = { pauseMsMax: 50 };
-/** For where nobody will take it in. */
+/** For tests in which no member admits the node. */
 const brief = { ...quick, noResponseMsMax: 1500 };
-/** A busy machine answers late, milliseconds. */
-const patienceMs = 60_000;
+/** A busy machine responds late. */
+const timeoutMs = 60_000;
 /** A port at which nothing listens. */
-const nowhere = await freePortBase(1);
+const closedPort = await freePortBase(1);
 
-/** Takes in whoever asks. */
-class Host extends FakeNode {
-  /** How often it was asked to take somebody in. */
-  asked = 0;
-  /** It says that it took somebody in, and did not. */
-  forgets = false;
+/** Admits every node that asks. */
+class AdmittingNode extends FakeNode {
+  /** The number of join requests. */
+  requestCount = 0;
+  /** Acknowledges a join without applying it. */
+  dropsJoins = false;
 
   override changeTopology(request: TopologyRequest, done: TopologyDone): void {
-    this.asked++;
-    const { forgets } = this;
+    this.requestCount++;
+    const { dropsJoins } = this;
     super.changeTopology(request, (error, topology) => {
-      if (error === undefined && request.kind === 'join' && !forgets) this.admit(request.member);
+      if (error === undefined && request.kind === 'join' && !dropsJoins) this.admit(request.member);
       done(error, error === undefined ? this.topology : topology);
     });
   }
@@ -59,7 +59,7 @@ class Host extends FakeNode {
   }
 }
 
-function newcomer(values: Readonly<Record<string, unknown>>): NodeConfig {
+function joiningConfig(values: Readonly<Record<string, unknown>>): NodeConfig {
   const { config, problems } = loadConfig({
     values: { nodeId: 'n4', clusterName: 'fake', ports: { resp: 9, peer: 10, http: 11 }, ...values },
   });
@@ -67,14 +67,14 @@ function newcomer(values: Readonly<Record<string, unknown>>): NodeConfig {
   return config!;
 }
 
-/** What was logged: `event words`. */
+/** Returns a log that appends `event fields` to `lines`. */
 function logTo(lines: string[]): Log {
   return { write: (_level, event, fields) => lines.push(`${event} ${JSON.stringify(fields)}`) };
 }
 
 async function refusal(joined: Promise<unknown>): Promise<string> {
   const error = await joined.then(
-    () => assert.fail('it was taken in'),
+    () => assert.fail('the node joined'),
     (thrown: unknown) => thrown,
   );
   assert.ok(error instanceof StartError, String(error));
@@ -82,14 +82,14 @@ async function refusal(joined: Promise<unknown>): Promise<string> {
   return error.message;
 }
 
-describe('a node that is to join', () => {
-  it('asks one after the other, whoever is gone, and is told the topology it is in', async () => {
-    const node = new Host();
+describe('a joining node', () => {
+  it('tries each address in turn, skips dead ones, and receives its topology', async () => {
+    const node = new AdmittingNode();
     await withHttpApi(
       async ({ port }) => {
         const lines: string[] = [];
-        const config = newcomer({
-          join: [`127.0.0.1:${nowhere}`, `127.0.0.1:${port}`],
+        const config = joiningConfig({
+          join: [`127.0.0.1:${closedPort}`, `127.0.0.1:${port}`],
           zone: 'b',
           weight: 2,
         });
@@ -98,61 +98,61 @@ describe('a node that is to join', () => {
         assert.equal(topology.phase, 'copy');
         assert.equal(topology.partitionCount, 1024);
         assert.match(lines.join(), /joined .*"epoch":2/);
-        // Once more, as after a crash: it is in already, and nobody is asked to change anything.
+        // As after a crash: the node is already a member, so it requests no change.
         assert.equal((await joinCluster(config, logTo([]), quick)).epoch, 2);
-        assert.equal(node.asked, 1);
+        assert.equal(node.requestCount, 1);
       },
       {},
       node,
     );
   });
 
-  it('asks again while the cluster is busy, and tells what it waits for', async () => {
-    const node = new Host();
+  it('retries while the cluster is busy, and logs what it waits for', async () => {
+    const node = new AdmittingNode();
     await withHttpApi(
       async ({ port }) => {
         const busy = (): CodedError =>
           new CodedError('unavailable', 'fail', 'the join of n9 is under way; nothing was done');
         node.failures.push(busy(), busy());
-        node.forgets = true;
+        node.dropsJoins = true;
         const lines: string[] = [];
         const log: Log = {
           write(level, event, fields) {
             logTo(lines).write(level, event, fields);
-            if (lines.at(-1)!.includes('then cancelled')) node.forgets = false;
+            if (lines.at(-1)!.includes('then cancelled')) node.dropsJoins = false;
           },
         };
-        const joined = await joinCluster(newcomer({ join: [`127.0.0.1:${port}`] }), log, quick);
+        const joined = await joinCluster(joiningConfig({ join: [`127.0.0.1:${port}`] }), log, quick);
         assert.equal(joined.has('n4'), true);
         assert.match(lines[0]!, /^joining .*the join of n9 is under way/);
         assert.ok(lines.some((line) => line.includes('then cancelled')));
-        assert.ok(node.asked > 3);
+        assert.ok(node.requestCount > 3);
       },
       {},
       node,
     );
   });
 
-  it('finds members that it was not told of, through one that cannot take it in', async () => {
-    const node = new Host();
+  it('discovers other members through one that cannot admit it', async () => {
+    const node = new AdmittingNode();
     await withHttpApi(
       async ({ port }) => {
-        const other = new Host();
+        const other = new AdmittingNode();
         const failing = (): CodedError =>
           new CodedError('quorum-unreachable', 'fail', 'too few members answer');
         other.failures.push(failing());
-        // It names the one that takes in among its members.
+        // This node lists the admitting node among its members.
         const { members, read } = other.topology;
         other.topology = Topology.bootstrap([{ ...members[0]!, httpPort: port }, ...members.slice(1)], read);
         await withHttpApi(
           async (second) => {
             const joined = await joinCluster(
-              newcomer({ join: [`127.0.0.1:${second.port}`] }),
+              joiningConfig({ join: [`127.0.0.1:${second.port}`] }),
               logTo([]),
               quick,
             );
             assert.equal(joined.has('n4'), true);
-            assert.deepEqual([node.asked, other.asked], [1, 1]);
+            assert.deepEqual([node.requestCount, other.requestCount], [1, 1]);
           },
           {},
           other,
@@ -163,84 +163,94 @@ describe('a node that is to join', () => {
     );
   });
 
-  it('gives up for what asking again would not change', async () => {
+  it('gives up on an error that a retry cannot fix', async () => {
     await withHttpApi(
       async ({ port }) => {
         const join = [`127.0.0.1:${port}`];
-        assert.match(await refusal(joinCluster(newcomer({ join }), logTo([]), quick)), /node n4: .*password/);
-        const told = await joinCluster(newcomer({ join, password: 'secret' }), logTo([]), quick);
-        assert.equal(told.has('n4'), true);
-        // Somebody else has this name, at another address.
-        const twin = newcomer({ join, password: 'secret', ports: { peer: 77 } });
-        const words = await refusal(joinCluster(twin, logTo([]), quick));
-        assert.match(words, /knows n4 at another address[\s\S]*peerPort is 10 there, and 77 here/);
+        assert.match(
+          await refusal(joinCluster(joiningConfig({ join }), logTo([]), quick)),
+          /node n4: .*password/,
+        );
+        const result = await joinCluster(joiningConfig({ join, password: 'secret' }), logTo([]), quick);
+        assert.equal(result.has('n4'), true);
+        // Another node has this id, at another address.
+        const duplicate = joiningConfig({ join, password: 'secret', ports: { peer: 77 } });
+        const message = await refusal(joinCluster(duplicate, logTo([]), quick));
+        assert.match(message, /knows n4 at another address[\s\S]*peerPort is 10 there, and 77 here/);
       },
       { password: 'secret' },
-      new Host(),
+      new AdmittingNode(),
     );
     await withHttpApi(
       async ({ port, node }) => {
-        // It is asked again where its answer comes late.
+        // A late response causes a retry, so queue several refusals.
         for (let i = 0; i < 10; i++)
           node.failures.push(new CodedError('invalid', 'fail', 'n4 has the address of n1'));
-        const words = await refusal(joinCluster(newcomer({ join: [`127.0.0.1:${port}`] }), logTo([]), quick));
-        assert.match(words, /n4 has the address of n1/);
+        const message = await refusal(
+          joinCluster(joiningConfig({ join: [`127.0.0.1:${port}`] }), logTo([]), quick),
+        );
+        assert.match(message, /n4 has the address of n1/);
       },
       {},
-      new Host(),
+      new AdmittingNode(),
     );
   });
 
-  it('gives up when nobody answers for long, or only another cluster does', async () => {
+  it('gives up if no member responds for too long, or only another cluster does', async () => {
     const lines: string[] = [];
-    const config = newcomer({ join: [`127.0.0.1:${nowhere}`] });
+    const config = joiningConfig({ join: [`127.0.0.1:${closedPort}`] });
     assert.match(await refusal(joinCluster(config, logTo(lines), brief)), /nothing listens there/);
-    assert.equal(lines.length, 1, 'the same is told once');
+    assert.equal(lines.length, 1, 'a repeated message is logged once');
     assert.doesNotMatch(lines[0]!, /clusterName/);
     await withHttpApi(async ({ port }) => {
-      const stranger = newcomer({ join: [`127.0.0.1:${port}`], clusterName: 'other' });
-      const told: string[] = [];
+      const otherCluster = joiningConfig({ join: [`127.0.0.1:${port}`], clusterName: 'other' });
+      const result: string[] = [];
       const log: Log = {
-        write: (level, event, fields) => told.push(`${level} ${event} ${JSON.stringify(fields)}`),
+        write: (level, event, fields) => result.push(`${level} ${event} ${JSON.stringify(fields)}`),
       };
-      const words = await refusal(joinCluster(stranger, log, brief));
-      assert.match(words, /belongs to cluster "fake"\nFix the configuration.*set clusterName to "fake"/);
-      // Waiting does not mend a name: that is no mere news.
-      assert.match(told[0]!, /^warn joining .*belongs to cluster .*set clusterName to \\"fake\\"/);
+      const message = await refusal(joinCluster(otherCluster, log, brief));
+      assert.match(message, /belongs to cluster "fake"\nFix the configuration.*set clusterName to "fake"/);
+      // Waiting cannot fix a wrong cluster name, so this is a warning.
+      assert.match(result[0]!, /^warn joining .*belongs to cluster .*set clusterName to \\"fake\\"/);
     });
   });
 });
 
-describe('a node that was away', () => {
-  it('hears of a later epoch, and of nothing from strangers and those who know less', async () => {
-    const node = new Host();
+describe('a restarting node', () => {
+  it('learns a later epoch, and ignores other clusters and older epochs', async () => {
+    const node = new AdmittingNode();
     await withHttpApi(
       async ({ port }) => {
-        const addresses = [`127.0.0.1:${nowhere}`, `127.0.0.1:${port}`];
-        const config = newcomer({});
-        assert.deepEqual(await queryTopology(config, addresses, 1, patienceMs), {
+        const addresses = [`127.0.0.1:${closedPort}`, `127.0.0.1:${port}`];
+        const config = joiningConfig({});
+        assert.deepEqual(await queryTopology(config, addresses, 1, timeoutMs), {
           latest: undefined,
           answers: 1,
           silent: 0,
         });
         node.admit(config.self);
-        assert.equal((await queryTopology(config, addresses, 1, patienceMs)).latest!.epoch, 2);
-        assert.equal((await queryTopology(config, addresses, 2, patienceMs)).latest, undefined);
-        const stranger = await queryTopology(newcomer({ clusterName: 'other' }), addresses, 1, patienceMs);
-        assert.deepEqual(stranger, { latest: undefined, answers: 0, silent: 1 });
-        assert.equal((await queryTopology(config, [], 1, patienceMs)).latest, undefined);
-        const self = newcomer({ ports: { http: port } });
-        const itself = await queryTopology(self, [`127.0.0.1:${port}`], 1, patienceMs);
-        assert.equal(itself.answers, 0, 'it does not ask itself');
+        assert.equal((await queryTopology(config, addresses, 1, timeoutMs)).latest!.epoch, 2);
+        assert.equal((await queryTopology(config, addresses, 2, timeoutMs)).latest, undefined);
+        const otherCluster = await queryTopology(
+          joiningConfig({ clusterName: 'other' }),
+          addresses,
+          1,
+          timeoutMs,
+        );
+        assert.deepEqual(otherCluster, { latest: undefined, answers: 0, silent: 1 });
+        assert.equal((await queryTopology(config, [], 1, timeoutMs)).latest, undefined);
+        const self = joiningConfig({ ports: { http: port } });
+        const itself = await queryTopology(self, [`127.0.0.1:${port}`], 1, timeoutMs);
+        assert.equal(itself.answers, 0, 'the node does not query itself');
       },
       {},
       node,
     );
   });
 
-  it('does not start at another address than the others know; what else differs is told', () => {
-    const config = newcomer({ zone: 'b', weight: 3 });
-    const node = new Host();
+  it('refuses to start at another address than the topology has, and warns about other differences', () => {
+    const config = joiningConfig({ zone: 'b', weight: 3 });
+    const node = new AdmittingNode();
     node.admit({ ...config.self, zone: 'a', weight: 1 });
     checkAddress(config, node.topology);
     const warnings = topologyWarnings(config, node.topology).join('\n');
@@ -249,12 +259,15 @@ describe('a node that was away', () => {
       /zone of this node is b in the configuration and a in the topology, which takes precedence/,
     );
     assert.match(warnings, /weight of this node is 3 .*"dure node weight" changes it/);
-    const moved = newcomer({ host: '10.0.0.9' });
+    const moved = joiningConfig({ host: '10.0.0.9' });
     assert.throws(() => checkAddress(moved, node.topology), /host is 127.0.0.1 there, and 10.0.0.9 here/);
     const members = ['n4', 'n8'].map((id, i) => {
       return { id, respPort: 9 + i * 10, peerPort: 10 + i * 10, httpPort: 11 + i * 10, zone: 'a' };
     });
-    const founded = newcomer({ members, ports: {} });
-    assert.match(topologyWarnings(founded, node.topology).join(), /members lists n8, not in the cluster/);
+    const bootstrapped = joiningConfig({ members, ports: {} });
+    assert.match(
+      topologyWarnings(bootstrapped, node.topology).join(),
+      /members lists n8, not in the cluster/,
+    );
   });
 });

@@ -1,35 +1,35 @@
-/** Who a command of `dure` asks as: by the address it is given, by `--user`, or as the default user. */
+/** The user as which a `dure` command logs in: from the address, from `--user`, or the default user. */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { headersOf } from '../../../src/http/client/http-call.ts';
 import { findSeeds, loginOf, type SeedOptions } from '../../../src/main/cli/cluster-seeds.ts';
 
-const options = (more: Partial<SeedOptions>): SeedOptions => ({
+const options = (overrides: Partial<SeedOptions>): SeedOptions => ({
   ...{ node: '', config: '', dataDir: '/nowhere' },
   environment: { DURE_PASSWORD: 'sesame' },
-  ...more,
+  ...overrides,
 });
 
-test('the password is that of the default user, or of the one who is named', () => {
+test('the password belongs to the default user, or to the one that --user names', () => {
   assert.equal(loginOf(options({})), 'sesame');
   assert.deepEqual(loginOf(options({ user: 'root' })), { user: 'root', password: 'sesame' });
   assert.equal(loginOf(options({ environment: {} })), undefined);
   assert.deepEqual(loginOf(options({ user: 'root', environment: {} })), { user: 'root', password: '' });
 });
 
-test('an address may say both, and shows neither when it is wrong', () => {
+test('an address may contain user and password, and an error about it shows neither', () => {
   const node = 'http://root:s%40cret@kv:8371';
   assert.deepEqual(loginOf(options({ node })), { user: 'root', password: 's@cret' });
   assert.deepEqual(loginOf(options({ node: 'http://root@kv:8371' })), { user: 'root', password: 'sesame' });
-  const complaints: string[] = [];
-  const complain = { write: (text: string) => complaints.push(text) };
-  assert.deepEqual(findSeeds(options({ node }), complain), ['kv:8371']);
-  assert.equal(findSeeds(options({ node: 'http://root:secret@kv' }), complain), undefined);
-  assert.match(complaints.join(), /--node kv: expected host:port/);
+  const errors: string[] = [];
+  const stderr = { write: (text: string) => errors.push(text) };
+  assert.deepEqual(findSeeds(options({ node }), stderr), ['kv:8371']);
+  assert.equal(findSeeds(options({ node: 'http://root:secret@kv' }), stderr), undefined);
+  assert.match(errors.join(), /--node kv: expected host:port/);
 });
 
-test('it is sent as HTTP has it', () => {
+test('a login is sent as a bearer token, or by basic authentication if it has a user', () => {
   assert.deepEqual(headersOf(undefined), {});
   assert.deepEqual(headersOf('sesame'), { authorization: 'Bearer sesame' });
   const { authorization } = headersOf({ user: 'root', password: 'sesame' });

@@ -1,4 +1,7 @@
-/** What `dure node` and `dure ring` show: the bar of a change, advice, the members, the ring and the place of a key. */
+/**
+ * The output of `dure node` and `dure ring`: the progress of a change, advice, the members, the ring and the location
+ * of a key.
+ */
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
@@ -16,7 +19,7 @@ import { locateKey, renderRing } from '../../../src/main/cli/ring.ts';
 import { advanceEpoch, applyRequest } from '../../../src/topology/changes.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 
-const newcomer = {
+const joiningMember = {
   id: 'n4',
   host: '::1',
   respPort: 6374,
@@ -28,12 +31,12 @@ const newcomer = {
 
 function growing(phase: 'enrol' | 'copy' = 'copy'): FakeNode {
   const node = new FakeNode(3);
-  const { topology } = applyRequest(node.topology, { kind: 'join', member: newcomer }, 7, 1000);
+  const { topology } = applyRequest(node.topology, { kind: 'join', member: joiningMember }, 7, 1000);
   node.topology = phase === 'enrol' ? topology : advanceEpoch(topology);
   return node;
 }
 
-function sum(part: Partial<RebalanceProgress> = {}): RebalanceProgress {
+function progressOf(part: Partial<RebalanceProgress> = {}): RebalanceProgress {
   return {
     partitions: 500,
     partitionsDone: 210,
@@ -47,110 +50,121 @@ function sum(part: Partial<RebalanceProgress> = {}): RebalanceProgress {
   };
 }
 
-describe('a change as dure node shows it', () => {
-  test('draws how far it is', () => {
-    const answer = topologyResponse(growing());
+describe('the output of dure node', () => {
+  test('shows the progress of a change', () => {
+    const response = topologyResponse(growing());
     assert.match(
-      changeLine(answer, sum()),
+      changeLine(response, progressOf()),
       /^join of n4 \[█{10}─{14}\] 42 % · 210 of 500 partitions · 12\.0 MiB · 4\.0 MiB\/s · 5\.0s left$/,
     );
     const fetching = [
       { node: 'n1', partitions: 10, done: 5 },
       { node: 'n4', partitions: 490, done: 205 },
     ];
-    assert.match(changeLine(answer, sum({ fetching })), / · n1 50 %, n4 41 %$/);
-    assert.match(changeLine(answer, sum({ partitions: 0, partitionsDone: 0 })), /nothing fetched yet$/);
-    assert.match(changeLine({ ...answer, phase: 'switch' }, sum()), /switching replica sets$/);
-    assert.equal(changeLine({ ...answer, phase: 'steady' }, sum()), 'join of n4: done');
+    assert.match(changeLine(response, progressOf({ fetching })), / · n1 50 %, n4 41 %$/);
+    assert.match(
+      changeLine(response, progressOf({ partitions: 0, partitionsDone: 0 })),
+      /nothing fetched yet$/,
+    );
+    assert.match(changeLine({ ...response, phase: 'switch' }, progressOf()), /switching replica sets$/);
+    assert.equal(changeLine({ ...response, phase: 'steady' }, progressOf()), 'join of n4: done');
   });
 
-  test('says whom it waits for, and what to do', () => {
-    const answer = topologyResponse(growing());
-    const waiting = sum({ waitsFor: ['n2'] });
-    assert.match(changeLine(answer, waiting), / · waits for n2$/);
-    const advice = waitAdvice(waiting, answer);
+  test('names the members that block a change, and the remedy', () => {
+    const response = topologyResponse(growing());
+    const waiting = progressOf({ waitsFor: ['n2'] });
+    assert.match(changeLine(response, waiting), / · waits for n2$/);
+    const advice = waitAdvice(waiting, response);
     assert.match(advice, /^n2 is blocking the change, .*"dure node remove n2", or .*"dure node cancel"/);
-    assert.doesNotMatch(waitAdvice(waiting, { ...answer, phase: 'switch' }), /cancel/);
-    assert.equal(waitAdvice(sum(), answer), '');
+    assert.doesNotMatch(waitAdvice(waiting, { ...response, phase: 'switch' }), /cancel/);
+    assert.equal(waitAdvice(progressOf(), response), '');
   });
 
-  test('tells that a newcomer is waited for', () => {
-    const answer = topologyResponse(growing('enrol'));
+  test('shows that a change waits for the joining node to start', () => {
+    const response = topologyResponse(growing('enrol'));
     const none = { partitions: 0, partitionsDone: 0 };
-    assert.match(changeLine(answer, sum(none)), /^join of n4 \[─{24}\] · registering n4$/);
-    const away = sum({ ...none, waitsFor: ['n4'] });
-    assert.match(changeLine(answer, away), / · waits for n4 to start$/);
-    assert.match(waitAdvice(away, answer), /when n4 is running\. Start it, or .*"dure node cancel"/);
-    const more = sum({ ...none, waitsFor: ['n2', 'n4'] });
-    assert.match(changeLine(answer, more), / · waits for n4 to start · waits for n2$/);
-    assert.match(waitAdvice(more, answer), /n2, n4 are blocking the change, .* or cancel the change/);
-    assert.match(membersTable(answer), /^n4 +joining /m);
+    assert.match(changeLine(response, progressOf(none)), /^join of n4 \[─{24}\] · registering n4$/);
+    const notStarted = progressOf({ ...none, waitsFor: ['n4'] });
+    assert.match(changeLine(response, notStarted), / · waits for n4 to start$/);
+    assert.match(waitAdvice(notStarted, response), /when n4 is running\. Start it, or .*"dure node cancel"/);
+    const more = progressOf({ ...none, waitsFor: ['n2', 'n4'] });
+    assert.match(changeLine(response, more), / · waits for n4 to start · waits for n2$/);
+    assert.match(waitAdvice(more, response), /n2, n4 are blocking the change, .* or cancel the change/);
+    assert.match(membersTable(response), /^n4 +joining /m);
   });
 
-  test('adds up what the nodes tell that know the latest epoch', () => {
-    const answer = topologyResponse(growing());
-    const members = answer.members.map((member) => ({ ...member, live: true }));
+  test('adds up the progress of the nodes that know the latest epoch', () => {
+    const response = topologyResponse(growing());
+    const members = response.members.map((member) => ({ ...member, live: true }));
     const moves = {
-      ...answer.moves,
+      ...response.moves,
       epoch: 3,
       partitions: 10,
       partitionsDone: 4,
       bytes: 100,
       waitsFor: ['n3'],
     };
-    const answers: TopologyResponse[] = [
-      { ...answer, node: 'n4', moves, members },
-      { ...answer, node: 'n1', moves: { ...moves, partitions: 0, partitionsDone: 0, waitsFor: [] }, members },
-      { ...answer, node: 'n2', epoch: 2, moves: { ...moves, partitions: 99 }, members },
+    const responses: TopologyResponse[] = [
+      { ...response, node: 'n4', moves, members },
+      {
+        ...response,
+        node: 'n1',
+        moves: { ...moves, partitions: 0, partitionsDone: 0, waitsFor: [] },
+        members,
+      },
+      { ...response, node: 'n2', epoch: 2, moves: { ...moves, partitions: 99 }, members },
     ];
-    const all = rebalanceProgressOf(answers);
+    const all = rebalanceProgressOf(responses);
     assert.equal(all.partitions, 10);
     assert.equal(all.partitionsDone, 4);
     assert.deepEqual(all.fetching, [{ node: 'n4', partitions: 10, done: 4 }]);
     assert.deepEqual(all.waitsFor, ['n2', 'n3']);
   });
 
-  test('names changes, their end and the members', () => {
+  test('names a change and its outcome, and lists the members', () => {
     assert.equal(changeName({ kind: 'replace', nodes: ['n5'], gone: ['n2'] }), 'replacement of n2 by n5');
-    const answer = topologyResponse(growing());
+    const response = topologyResponse(growing());
     assert.match(
-      formatOutcome(answer.change, answer, 1024, 2000),
+      formatOutcome(response.change, response, 1024, 2000),
       /^join of n4: done after 2.*s, 1\.0 KiB fetched\. Epoch 3, 4 members in 1 zone\.$/,
     );
-    // Given up is not done, and what follows is not what was looked at.
-    const change = answer.change!;
-    const givenUp = { ...answer, change: { ...change, cancelled: true } } as const;
-    assert.equal(changeOutcome(change, givenUp), 'cancelled');
-    assert.match(formatOutcome(change, givenUp, 1024, 2000), /^join of n4: cancelled; .* Epoch 3, 4 members/);
+    // A cancelled change is not done, and a later change is not mistaken for the watched one.
+    const change = response.change!;
+    const cancelled = { ...response, change: { ...change, cancelled: true } } as const;
+    assert.equal(changeOutcome(change, cancelled), 'cancelled');
+    assert.match(
+      formatOutcome(change, cancelled, 1024, 2000),
+      /^join of n4: cancelled; .* Epoch 3, 4 members/,
+    );
     const members = (state: 'owning' | 'joining') =>
-      answer.members.map((member) => (member.id === 'n4' ? { ...member, state } : member));
+      response.members.map((member) => (member.id === 'n4' ? { ...member, state } : member));
     const other = { ...change, id: change.id + 1, nodes: ['n9'] };
-    const joined = { ...answer, change: other, members: members('owning') };
+    const joined = { ...response, change: other, members: members('owning') };
     assert.equal(changeOutcome(change, joined), 'done');
     assert.match(formatOutcome(change, joined, 0, 2000), /^join of n4: done after /);
     assert.equal(changeOutcome(change, { ...joined, members: members('joining') }), 'cancelled');
     assert.equal(changeOutcome({ ...change, kind: 'leave' }, joined), 'cancelled');
     assert.equal(changeOutcome({ ...change, kind: 'weight' }, joined), 'unknown');
     assert.match(formatOutcome({ ...change, kind: 'weight' }, joined, 0, 2000), /another change followed/);
-    const table = membersTable(answer);
+    const table = membersTable(response);
     assert.match(table, /^n4 +joining +z2 +1 +0 → \d+ +0 → \d+ +\[::1\]:6374, HTTP 8374/m);
     assert.match(table, /^n1 +owning +z +1 +\d+ → \d+ +1024 → \d+/m);
   });
 });
 
 describe('dure ring', () => {
-  test('draws every partition, and marks where a key lives', () => {
+  test('draws every partition, and marks the location of a key', () => {
     const node = new FakeNode(3);
-    const answer = topologyResponse(node);
+    const response = topologyResponse(node);
     const lists = listsJson(node.topology);
-    const place = locateKey(answer, lists, '{user:17}:cart');
-    assert.equal(place.slot, 4440);
-    assert.equal(place.hashed, 'user:17');
-    assert.deepEqual(place.owners, node.table.preferenceList(4440));
-    const text = renderRing(answer, lists, place, { width: 100, color: false });
+    const location = locateKey(response, lists, '{user:17}:cart');
+    assert.equal(location.slot, 4440);
+    assert.equal(location.hashed, 'user:17');
+    assert.deepEqual(location.owners, node.table.preferenceList(4440));
+    const text = renderRing(response, lists, location, { width: 100, color: false });
     const strip = [...text.matchAll(/│([ABC]+)│/g)].map(([, cells]) => cells).join('');
     assert.equal(strip.length, 1024);
-    assert.equal(strip[277], 'ABC'[['n1', 'n2', 'n3'].indexOf(place.owners[0]!)]);
+    assert.equal(strip[277], 'ABC'[['n1', 'n2', 'n3'].indexOf(location.owners[0]!)]);
     const lines = text.split('\n');
     const mark = lines.findIndex((line) => line.includes('▲'));
     assert.equal(lines[mark]!.indexOf('▲') - lines[mark - 1]!.indexOf('│') - 1, 277 % 64);
@@ -158,18 +172,18 @@ describe('dure ring', () => {
     assert.ok(lines.every((line) => line.length <= 100));
   });
 
-  test('shows both owners while a partition moves', () => {
+  test('shows both replica sets while a partition moves', () => {
     const node = growing();
-    const answer = topologyResponse(node);
+    const response = topologyResponse(node);
     const lists = listsJson(node.topology);
-    const places = Array.from({ length: 200 }, (_, i) => locateKey(answer, lists, `key:${i}`));
-    const moving = places.find(({ ownersNext }) => ownersNext?.includes('n4'));
+    const locations = Array.from({ length: 200 }, (_, i) => locateKey(response, lists, `key:${i}`));
+    const moving = locations.find(({ ownersNext }) => ownersNext?.includes('n4'));
     assert.ok(moving !== undefined);
-    const text = renderRing(answer, lists, moving, { width: 80, color: false });
+    const text = renderRing(response, lists, moving, { width: 80, color: false });
     assert.match(text, /after the change in progress on/);
   });
 
-  test('colours by owner, and says the same without', () => {
+  test('prints the same text with and without colours', () => {
     const node = new FakeNode(3);
     const render = (color: boolean): string =>
       renderRing(topologyResponse(node), listsJson(node.topology), undefined, { width: 100, color });

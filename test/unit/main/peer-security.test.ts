@@ -1,6 +1,6 @@
 /**
- * How a node decides to speak with others where nothing is said of that. Nothing listens here: what counts is the address it would
- * listen on.
+ * How a node chooses between TLS and plain text for its peers if that is not configured. Nothing listens here: the
+ * choice depends on the address that the node would bind.
  */
 
 import assert from 'node:assert/strict';
@@ -15,33 +15,33 @@ import { type PeerSecurityDependencies, securePeers } from '../../../src/main/pr
 import type { LogFields } from '../../../src/ports/log.ts';
 import { freePortBase } from '../../support/ports.ts';
 
-describe('how a node speaks with others', () => {
+describe('peer security', () => {
   const folder = mkdtempSync(join(tmpdir(), 'dure-peer-security-'));
   const events: string[] = [];
-  const ends: (() => void)[] = [];
+  const cleanups: (() => void)[] = [];
   afterEach(() => {
     events.length = 0;
-    for (const end of ends.splice(0)) end();
+    for (const end of cleanups.splice(0)) end();
   });
   after(() => rmSync(folder, { recursive: true }));
 
-  async function speaks(
+  async function tlsModeOf(
     values: Readonly<Record<string, unknown>>,
-    more: Partial<PeerSecurityDependencies> = {},
+    overrides: Partial<PeerSecurityDependencies> = {},
   ): Promise<string> {
     const dataDir = mkdtempSync(join(folder, 'n'));
     const { config, problems } = loadConfig({ values: { dataDir, ...values } });
     assert.deepEqual(problems, []);
     const log = { write: (_level: string, event: string, _fields?: LogFields) => void events.push(event) };
-    const parts = { config: config!, log, hasDirectory: true, isEmbedded: false, ...more };
+    const parts = { config: config!, log, hasDirectory: true, isEmbedded: false, ...overrides };
     const found = await securePeers(parts);
     if (found === undefined) return 'plain';
-    ends.push(() => found.close());
+    cleanups.push(() => found.close());
     return found.tlsMode!;
   }
 
   const outside = { bind: '0.0.0.0' };
-  async function founders(): Promise<Readonly<Record<string, unknown>>> {
+  async function bootstrapMembers(): Promise<Readonly<Record<string, unknown>>> {
     const base = await freePortBase(2);
     const member = (i: number) => ({
       id: `n${i + 1}`,
@@ -51,8 +51,8 @@ describe('how a node speaks with others', () => {
     });
     return { ...outside, members: [member(0), member(1)] };
   }
-  /** A data directory as a node of the first release leaves it. */
-  function used(): string {
+  /** Returns a data directory as the first release leaves it. */
+  function existingDataDir(): string {
     const dataDir = mkdtempSync(join(folder, 'used-'));
     const identity = {
       format: 1,
@@ -67,45 +67,45 @@ describe('how a node speaks with others', () => {
     return dataDir;
   }
 
-  it('costs nothing on loopback', async () => {
+  it('is plain text on loopback, without files or log entries', async () => {
     const dataDir = mkdtempSync(join(folder, 'n'));
-    assert.equal(await speaks({ dataDir }), 'plain');
+    assert.equal(await tlsModeOf({ dataDir }), 'plain');
     assert.equal(existsSync(join(dataDir, 'peers')), false);
     assert.deepEqual(events, []);
   });
 
-  it('makes an authority for a founder who is alone, and finds it again', async () => {
+  it('creates a CA for a single bootstrap node, and reuses it', async () => {
     const dataDir = mkdtempSync(join(folder, 'n'));
-    assert.equal(await speaks({ ...outside, dataDir }), 'tls');
+    assert.equal(await tlsModeOf({ ...outside, dataDir }), 'tls');
     assert.deepEqual(events, ['ca-created']);
-    assert.equal(await speaks({ ...outside, dataDir }), 'tls');
-    assert.equal(await speaks({ ...outside, dataDir, insecure: true }), 'both');
+    assert.equal(await tlsModeOf({ ...outside, dataDir }), 'tls');
+    assert.equal(await tlsModeOf({ ...outside, dataDir, insecure: true }), 'both');
     assert.deepEqual(events, ['ca-created']);
   });
 
-  it('goes on in plain text, with a warning, where it did before there was a choice', async () => {
-    const dataDir = used();
+  it('stays plain text, with a warning, in the setups that worked before peer TLS existed', async () => {
+    const dataDir = existingDataDir();
     for (const values of [
       { ...outside, dataDir },
-      { ...(await founders()), dataDir },
+      { ...(await bootstrapMembers()), dataDir },
     ]) {
-      assert.equal(await speaks(values), 'plain');
+      assert.equal(await tlsModeOf(values), 'plain');
     }
     const memory = { storage: { engine: 'memory' } };
-    assert.equal(await speaks({ ...(await founders()), ...memory }), 'plain');
-    assert.equal(await speaks({ ...outside, ...memory }), 'plain');
-    assert.equal(await speaks(await founders(), { isEmbedded: true }), 'plain');
-    assert.equal(await speaks({ ...outside, join: ['127.0.0.1:1'] }), 'plain');
+    assert.equal(await tlsModeOf({ ...(await bootstrapMembers()), ...memory }), 'plain');
+    assert.equal(await tlsModeOf({ ...outside, ...memory }), 'plain');
+    assert.equal(await tlsModeOf(await bootstrapMembers(), { isEmbedded: true }), 'plain');
+    assert.equal(await tlsModeOf({ ...outside, join: ['127.0.0.1:1'] }), 'plain');
     assert.deepEqual(new Set(events), new Set(['peers-in-plain-text']));
     assert.equal(events.length, 6);
   });
 
-  it('asks several founders of a new cluster to choose, and says nothing any more when they have', async () => {
-    await assert.rejects(speaks(await founders()), {
+  it('requires several bootstrap nodes of a new cluster to choose, and logs no warning once they have', async () => {
+    await assert.rejects(tlsModeOf(await bootstrapMembers()), {
       exitCode: 2,
       message: /Choose one:.*authorityFile.*token.*insecure: true/s,
     });
-    assert.equal(await speaks({ ...(await founders()), insecure: true }), 'plain');
+    assert.equal(await tlsModeOf({ ...(await bootstrapMembers()), insecure: true }), 'plain');
     const { cert, key } = makeAuthority('dure');
     const peers = {
       authorityFile: join(folder, 'authority.crt'),
@@ -113,28 +113,28 @@ describe('how a node speaks with others', () => {
     };
     writeFileSync(peers.authorityFile, cert);
     writeFileSync(peers.authorityKeyFile, key);
-    assert.equal(await speaks({ ...(await founders()), peers }), 'tls');
+    assert.equal(await tlsModeOf({ ...(await bootstrapMembers()), peers }), 'tls');
     assert.deepEqual(events, []);
   });
 
-  it('makes a new certificate in time, and where another authority signs now', async () => {
+  it('replaces a certificate that has expired or that a previous CA signed', async () => {
     const dataDir = mkdtempSync(join(folder, 'n'));
-    await speaks({ dataDir, insecure: false });
+    await tlsModeOf({ dataDir, insecure: false });
     const files = peerFilePathsOf({ dataDir, peers: undefined });
     assert.equal(certificateStateOf(files), 'good');
     const authority = makeAuthority('dure');
     writeFileSync(files.authorityFile, authority.cert);
     writeFileSync(files.authorityKeyFile, authority.key);
     assert.equal(certificateStateOf(files), 'useless');
-    await speaks({ dataDir });
+    await tlsModeOf({ dataDir });
     assert.equal(certificateStateOf(files), 'good');
     writeFileSync(files.certificateFile, signNode(authority, 'n1', await publicKeyOf(files), -1));
     assert.equal(certificateStateOf(files), 'useless');
-    await speaks({ dataDir });
+    await tlsModeOf({ dataDir });
     assert.equal(certificateStateOf(files), 'good');
   });
 
-  it('replaces an authority in steps, and never signs with the key of another', async () => {
+  it('rotates a CA in steps, and never signs with a key that does not match it', async () => {
     const [old, next] = [makeAuthority('dure'), makeAuthority('dure')];
     const peers = { authorityFile: join(folder, 'both.crt'), authorityKeyFile: join(folder, 'both.key') };
     const write = (key: string, ...certs: readonly string[]): void => {
@@ -143,33 +143,33 @@ describe('how a node speaks with others', () => {
     };
     const dataDir = mkdtempSync(join(folder, 'n'));
     const files = peerFilePathsOf({ dataDir, peers });
-    const shown = (): Buffer => readFileSync(files.certificateFile);
+    const certificate = (): Buffer => readFileSync(files.certificateFile);
     write(old.key, old.cert, next.cert);
-    await speaks({ dataDir, peers });
-    const first = shown();
+    await tlsModeOf({ dataDir, peers });
+    const first = certificate();
     assert.equal(certificateStateOf(files), 'good');
     write(next.key, next.cert, old.cert);
-    await speaks({ dataDir, peers });
-    assert.notDeepEqual(shown(), first);
+    await tlsModeOf({ dataDir, peers });
+    assert.notDeepEqual(certificate(), first);
     write(old.key, next.cert);
     rmSync(files.certificateFile);
     await assert.rejects(
-      speaks({ dataDir, peers }),
+      tlsModeOf({ dataDir, peers }),
       /the private key of the CA does not match its certificate/,
     );
   });
 
-  it('says what is missing where a node cannot get a certificate', async () => {
+  it('names the remedy if a node cannot get a certificate', async () => {
     const dataDir = mkdtempSync(join(folder, 'n'));
-    await speaks({ dataDir, insecure: false });
+    await tlsModeOf({ dataDir, insecure: false });
     rmSync(join(dataDir, 'peers', 'authority.key'));
     rmSync(join(dataDir, 'peers', 'node.crt'));
     const other = mkdtempSync(join(folder, 'n'));
     mkdirSync(join(other, 'peers'));
     cpSync(join(dataDir, 'peers', 'authority.crt'), join(other, 'peers', 'authority.crt'));
-    const join1 = { insecure: false, join: ['127.0.0.1:1'] };
+    const joining = { insecure: false, join: ['127.0.0.1:1'] };
     await assert.rejects(
-      speaks({ dataDir: other, ...join1 }),
+      tlsModeOf({ dataDir: other, ...joining }),
       /n1 has no peer certificate\. Start it with --join and a new token/,
     );
   });

@@ -1,4 +1,4 @@
-/** What a new pod does with the volume of one before it: real nodes of this process, and their real directories. */
+/** What a new pod does with the volume of its predecessor, on real nodes in this process and their directories. */
 
 import assert from 'node:assert/strict';
 import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync } from 'node:fs';
@@ -22,7 +22,7 @@ describe('a new pod', () => {
     const base = await freePortBase(2);
     const ports = (i: number) => ({ peer: base + i, http: base + i + 2000 });
     const address = `127.0.0.1:${base + 2000}`;
-    const founder = await createNode({
+    const bootstrapNode = await createNode({
       nodeId: 'shop-0',
       dataDir: join(directory, 'shop-0'),
       ports: ports(0),
@@ -37,24 +37,27 @@ describe('a new pod', () => {
       };
       joined = await createNode(options);
       const members = (): string =>
-        founder
+        bootstrapNode
           .status()
           .members.map(({ id }) => id)
           .join(' ');
       await until(async () => {
-        // A change that is under way is waited for.
-        const answer = await httpCall(address, '/v1/nodes/shop-1/leave', { method: 'POST', timeoutMs: 2000 });
-        await readBodyText(answer);
-        return answer.status < 300;
+        // Retry while the previous change is in progress.
+        const response = await httpCall(address, '/v1/nodes/shop-1/leave', {
+          method: 'POST',
+          timeoutMs: 2000,
+        });
+        await readBodyText(response);
+        return response.status < 300;
       }, members);
       await until(() => members() === 'shop-0', members);
-      // It hears of it a moment later.
+      // The leaving node learns this a moment later.
       const leaver = joined;
       await until(() => leaver.status().members.every(({ id }) => id !== 'shop-1'), members);
       await joined.close();
     } finally {
       await joined?.close();
-      await founder.close();
+      await bootstrapNode.close();
     }
     assert.equal(await check('shop-0'), false);
     assert.ok(existsSync(join(directory, 'shop-0', 'identity.json')));
@@ -64,7 +67,7 @@ describe('a new pod', () => {
     assert.equal(await check('shop-1'), false);
   });
 
-  test('goes on with what it did not finish', async () => {
+  test('resumes an interrupted clean-up', async () => {
     mkdirSync(join(directory, 'shop-2', 'left'), { recursive: true });
     assert.equal(await check('shop-2'), true);
     assert.deepEqual(readdirSync(join(directory, 'shop-2')), []);

@@ -1,4 +1,7 @@
-/** `dure policy`: whom it asks, what it says, and how it tells that nodes differ: against small HTTP servers. */
+/**
+ * `dure policy` against small HTTP servers: which nodes it calls, its output, and how it reports differences between
+ * nodes.
+ */
 
 import assert from 'node:assert/strict';
 import { createServer, type IncomingMessage } from 'node:http';
@@ -23,21 +26,21 @@ interface Reply {
   readonly status: number;
   readonly body: unknown;
 }
-interface Asked {
+interface RecordedRequest {
   readonly id: string;
   readonly method: string;
   readonly url: string;
   readonly body: string;
   readonly authorization: string | undefined;
 }
-type Answering = (asked: Asked) => Reply | 'cut';
+type Responder = (requests: RecordedRequest) => Reply | 'cut';
 
-/** Three nodes, and what was asked of them. */
+/** Starts three nodes, and records their requests. */
 async function cluster(
-  answering: Answering,
+  respond: Responder,
   statuses: Statuses = new Statuses(),
-): Promise<{ asked: Asked[]; node: string }> {
-  const asked: Asked[] = [];
+): Promise<{ requests: RecordedRequest[]; node: string }> {
+  const requests: RecordedRequest[] = [];
   const ports: number[] = [];
   for (const status of statuses.answers) {
     const server = createServer(async (request: IncomingMessage, response) => {
@@ -48,9 +51,15 @@ async function cluster(
         response.end(JSON.stringify(status));
         return;
       }
-      const call: Asked = { id: status.node, method, url, body, authorization: headers.authorization };
-      asked.push(call);
-      const reply = answering(call);
+      const call: RecordedRequest = {
+        id: status.node,
+        method,
+        url,
+        body,
+        authorization: headers.authorization,
+      };
+      requests.push(call);
+      const reply = respond(call);
       if (reply === 'cut') response.destroy();
       else
         response
@@ -66,20 +75,20 @@ async function cluster(
   }
   for (const { members } of statuses.answers)
     for (const [i, member] of members.entries()) member.httpPort = ports[i]!;
-  return { asked, node: `127.0.0.1:${ports[0]}` };
+  return { requests, node: `127.0.0.1:${ports[0]}` };
 }
 
-interface Ran {
+interface CommandResult {
   readonly code: number;
   readonly out: string;
-  readonly complaints: string;
+  readonly stderr: string;
 }
 
-async function ran(
-  run: (out: { write(text: string): void }, complain: { write(text: string): void }) => Promise<number>,
-): Promise<Ran> {
+async function capture(
+  run: (out: { write(text: string): void }, errors: { write(text: string): void }) => Promise<number>,
+): Promise<CommandResult> {
   let out = '';
-  let complaints = '';
+  let stderr = '';
   const code = await run(
     {
       write: (text) => {
@@ -88,20 +97,20 @@ async function ran(
     },
     {
       write: (text) => {
-        complaints += text;
+        stderr += text;
       },
     },
   );
-  return { code, out, complaints };
+  return { code, out, stderr };
 }
 
-interface Given {
+interface Overrides {
   readonly database?: number;
   readonly json?: boolean;
   readonly environment?: NodeJS.ProcessEnv;
 }
 
-const options = (node: string, { json = false, environment = {} }: Given = {}) => ({
+const options = (node: string, { json = false, environment = {} }: Overrides = {}) => ({
   node,
   config: '',
   dataDir: '/nonexistent',
@@ -109,13 +118,23 @@ const options = (node: string, { json = false, environment = {} }: Given = {}) =
   json,
 });
 
-function change(node: string, prefix: string, policyText: string | undefined, given?: Given): Promise<Ran> {
-  const wish = { ...options(node, given), database: given?.database ?? 0, prefix, policyText };
-  return ran((out, complain) => runPolicyChange(wish, out, complain));
+function change(
+  node: string,
+  prefix: string,
+  policyText: string | undefined,
+  overrides?: Overrides,
+): Promise<CommandResult> {
+  const changeOptions = {
+    ...options(node, overrides),
+    database: overrides?.database ?? 0,
+    prefix,
+    policyText,
+  };
+  return capture((out, errors) => runPolicyChange(changeOptions, out, errors));
 }
 
-function list(node: string, given?: Given): Promise<Ran> {
-  return ran((out, complain) => runPolicyList(options(node, given), out, complain));
+function list(node: string, overrides?: Overrides): Promise<CommandResult> {
+  return capture((out, errors) => runPolicyList(options(node, overrides), out, errors));
 }
 
 const problem = (code: ProblemCode, outcome: Outcome, message: string): Reply => {
@@ -138,7 +157,7 @@ const known: PoliciesStatus = {
   fingerprint: 'aa',
   inForce: 'bb',
 };
-const told = (id: string, policies: readonly PolicyJson[], of: PoliciesStatus = known) => ({
+const nodeResult = (id: string, policies: readonly PolicyJson[], of: PoliciesStatus = known) => ({
   id,
   address: `${id}:8371`,
   answer: { node: id, replicas: 3, policies, known: of } satisfies PoliciesResponse,
@@ -146,8 +165,8 @@ const told = (id: string, policies: readonly PolicyJson[], of: PoliciesStatus = 
 });
 
 describe('dure policy set and unset', () => {
-  it('asks one node, with the prefix to the letter, and says who was missed', async () => {
-    const { asked, node } = await cluster(({ method }) => ({
+  it('calls one node with the exact prefix, and names the members that missed the change', async () => {
+    const { requests, node } = await cluster(({ method }) => ({
       status: 200,
       body:
         method === 'PUT'
@@ -156,7 +175,7 @@ describe('dure policy set and unset', () => {
     }));
     const set = await change(node, 'a/b ä', 'PC/EC');
     assert.deepEqual(
-      asked.map(({ id, method, url, body }) => [id, method, url, body]),
+      requests.map(({ id, method, url, body }) => [id, method, url, body]),
       [['n1', 'PUT', '/v1/policies/a%2Fb%20%C3%A4', '"PC/EC"']],
     );
     assert.equal(set.code, 0);
@@ -165,7 +184,10 @@ describe('dure policy set and unset', () => {
       /^PC\/EC for keys that begin with "a\/b \\xc3\\xa4", on n1, n2\.\nMissed: n3\. It uses the previous policy/,
     );
     const unset = await change(node, '', undefined);
-    assert.deepEqual([asked[1]!.method, asked[1]!.url, asked[1]!.body], ['DELETE', '/v1/policies/', '']);
+    assert.deepEqual(
+      [requests[1]!.method, requests[1]!.url, requests[1]!.body],
+      ['DELETE', '/v1/policies/', ''],
+    );
     assert.equal(
       unset.out,
       'Reset to the configured policy for keys without a rule of their own, on n1, n2, n3.\n',
@@ -180,7 +202,7 @@ describe('dure policy set and unset', () => {
   });
 
   it('names the database of the keys, if it is not 0', async () => {
-    const { asked, node } = await cluster(({ url }) => ({
+    const { requests, node } = await cluster(({ url }) => ({
       status: 200,
       body: {
         prefix: url.includes('cart') ? 'cart:' : '',
@@ -191,18 +213,18 @@ describe('dure policy set and unset', () => {
       },
     }));
     const { out } = await change(node, 'cart:', 'PC/EC', { database: 3 });
-    assert.equal(asked[0]!.url, '/v1/policies/cart%3A?db=3');
+    assert.equal(requests[0]!.url, '/v1/policies/cart%3A?db=3');
     assert.equal(out, 'PC/EC for keys that begin with cart: (database 3), on n1.\n');
     const whole = await change(node, '', 'PC/EC', { database: 3 });
     assert.equal(whole.out, 'PC/EC for keys of database 3, on n1.\n');
   });
 
-  it('asks the next node only where the first did nothing and another may do better', async () => {
+  it('tries the next node only if the first did nothing and another may succeed', async () => {
     const done: Reply = {
       status: 200,
       body: { prefix: 'a', policy: 'PC/EC', acknowledged: ['n2'], missed: [] },
     };
-    const cases: readonly (readonly [Reply | 'cut', asks: number, code: number, RegExp])[] = [
+    const cases: readonly (readonly [Reply | 'cut', requestCount: number, code: number, RegExp])[] = [
       [problem('unavailable', 'fail', 'it is stopping'), 2, 0, /^$/],
       [problem('clock-offset', 'fail', 'its clock'), 2, 0, /^$/],
       [
@@ -216,61 +238,61 @@ describe('dure policy set and unset', () => {
       [{ status: 404, body: { error: 'no such page' } }, 2, 0, /^$/],
       ['cut', 1, 1, /n1 .*: .*; the change may or may not have been accepted\n$/],
     ];
-    for (const [reply, asks, code, words] of cases) {
-      const { asked, node } = await cluster(({ id }) => (id === 'n1' ? reply : done));
+    for (const [reply, requestCount, code, pattern] of cases) {
+      const { requests, node } = await cluster(({ id }) => (id === 'n1' ? reply : done));
       const result = await change(node, 'a', 'PC/EC');
-      assert.equal(asked.length, asks, JSON.stringify(reply));
+      assert.equal(requests.length, requestCount, JSON.stringify(reply));
       assert.equal(result.code, code);
-      assert.match(result.complaints, words);
+      assert.match(result.stderr, pattern);
     }
   });
 
-  it('tells a password that is wrong from one that is missing', async () => {
+  it('distinguishes a wrong password from a missing one', async () => {
     const { node } = await cluster(() => problem('unauthorized', 'none', 'password'));
     const wrong = await change(node, 'a', 'PC/EC', { environment: { DURE_PASSWORD: 'guess' } });
-    assert.match(wrong.complaints, /rejected this password/);
+    assert.match(wrong.stderr, /rejected this password/);
   });
 
-  it('says where the data API is switched off, and how it goes without', async () => {
+  it('reports a disabled data API, and names the Redis command to use instead', async () => {
     for (const body of [{ error: 'no such page' }, problem('no-such-page', 'fail', 'no page').body]) {
-      const { asked, node } = await cluster(() => ({ status: 404, body }));
-      const { code, complaints } = await change(node, 'a', 'PC/EC');
+      const { requests, node } = await cluster(() => ({ status: 404, body }));
+      const { code, stderr } = await change(node, 'a', 'PC/EC');
       assert.equal(code, 1);
-      assert.equal(asked.length, 3, 'another node may have it switched on');
-      assert.match(complaints, /n3 .*http\.api.*DURE\.POLICY at its Redis port does the same\n$/);
+      assert.equal(requests.length, 3, 'another node may have it enabled');
+      assert.match(stderr, /n3 .*http\.api.*DURE\.POLICY at its Redis port does the same\n$/);
     }
   });
 
-  it('shows the password of the environment', async () => {
+  it('sends the password from the environment, but not in its probes', async () => {
     const body = { prefix: '', policy: 'PC/EC', acknowledged: ['n1'], missed: [] };
-    const { asked, node } = await cluster(() => ({ status: 200, body }));
+    const { requests, node } = await cluster(() => ({ status: 200, body }));
     await change(node, '', 'PC/EC', { environment: { DURE_PASSWORD: 'secret' } });
-    const [probes, calls] = [asked.slice(0, -1), asked.slice(-1)];
+    const [probes, calls] = [requests.slice(0, -1), requests.slice(-1)];
     assert.ok(probes.every(({ method, authorization }) => method === 'HEAD' && authorization === undefined));
     assert.equal(calls[0]!.authorization, 'Bearer secret');
   });
 
-  it('says what is wrong where nobody answers, or nobody serves', async () => {
+  it('reports that no node responds, or that none serves requests', async () => {
     const silent = await change('127.0.0.1:1', 'a', 'PC/EC');
     assert.equal(silent.code, 1);
-    assert.match(silent.complaints, /no node answers:\n {2}127\.0\.0\.1:1: nothing listens there/);
+    assert.match(silent.stderr, /no node answers:\n {2}127\.0\.0\.1:1: nothing listens there/);
     const statuses = new Statuses();
     for (const answer of statuses.answers) answer.fault = 'it is starting';
-    const { asked, node } = await cluster(() => 'cut', statuses);
+    const { requests, node } = await cluster(() => 'cut', statuses);
     const none = await change(node, 'a', 'PC/EC');
-    assert.equal(asked.length, 0);
-    assert.match(none.complaints, /no node is accepting requests/);
+    assert.equal(requests.length, 0);
+    assert.match(none.stderr, /no node is accepting requests/);
   });
 });
 
 describe('dure policy list', () => {
-  it('asks every node, and writes what all go by once', async () => {
-    const { asked, node } = await cluster(({ id }) => {
+  it('calls every node, and prints the policies that they share once', async () => {
+    const { requests, node } = await cluster(({ id }) => {
       if (id === 'n3') return 'cut';
       return { status: 200, body: { node: id, replicas: 3, policies: [byDefault], known } };
     });
     const shown = await list(node);
-    assert.deepEqual(asked.map(({ id, url }) => `${id} ${url}`).sort(), [
+    assert.deepEqual(requests.map(({ id, url }) => `${id} ${url}`).sort(), [
       'n1 /v1/policies',
       'n2 /v1/policies',
       'n3 /v1/policies',
@@ -281,7 +303,7 @@ describe('dure policy list', () => {
       'PREFIX     POLICY  R  W  QUORUM  CONFLICTS        TTL  SET\n' +
         '(default)  PA/EC   2  2  sloppy  last-write-wins  -    default\n',
     );
-    assert.match(shown.complaints, /^dure: n3 .*: the connection was reset\n$/);
+    assert.match(shown.stderr, /^dure: n3 .*: the connection was reset\n$/);
     const { policies, nodes, agreed } = JSON.parse((await list(node, { json: true })).out);
     assert.equal(agreed, true);
     assert.deepEqual(policies, [{ ...byDefault, nodes: ['n1', 'n2'] }]);
@@ -295,7 +317,7 @@ describe('dure policy list', () => {
     );
   });
 
-  it('shows both where nodes differ, and says why', () => {
+  it('shows both versions if nodes differ, with the reason', () => {
     const now = known.changedAt + 60_000;
     const setAt = new Date(known.changedAt).toISOString();
     const cart: PolicyJson = {
@@ -308,9 +330,9 @@ describe('dure policy list', () => {
     };
     const old = { ...known, changedAt: known.changedAt - 5000, fingerprint: 'cc', inForce: 'dd' };
     const view = groupPolicies([
-      told('n1', [byDefault, cart]),
-      told('n2', [byDefault, cart]),
-      told('n3', [byDefault], old),
+      nodeResult('n1', [byDefault, cart]),
+      nodeResult('n2', [byDefault, cart]),
+      nodeResult('n3', [byDefault], old),
     ]);
     const text = renderPolicies(view, now);
     assert.match(text, /\(default\) .* n1, n2, n3\n/);
@@ -318,7 +340,7 @@ describe('dure policy list', () => {
     assert.match(text, /! n3 is missing policy changes .*5\.0s older than the newest on n1.*\.\n$/);
   });
 
-  it('tells a different configuration from a node that is behind', () => {
+  it('distinguishes a different configuration from a node that is behind', () => {
     const here = { node: 'n1', known };
     assert.deepEqual(differencesOf([]), []);
     assert.deepEqual(differencesOf([here, { node: 'n2', known }]), []);
@@ -341,7 +363,7 @@ describe('dure policy list', () => {
 });
 
 describe('dure status', () => {
-  it('tells when nodes go by different policies, and by how much one is behind', () => {
+  it('reports that nodes have different policies, and how far one is behind', () => {
     const statuses = new Statuses();
     assert.deepEqual(clusterView(statuses.report()).reasons, []);
     for (const answer of statuses.answers) answer.policies = { ...known };

@@ -1,4 +1,4 @@
-/** The line that says how far something is, on a terminal and in a file. */
+/** The progress line, on a terminal and in a file. */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -10,7 +10,7 @@ function output(isTTY: boolean, columns?: number): { readonly texts: string[]; r
   return { texts, line: new ProgressLine({ write, isTTY, ...(columns === undefined ? {} : { columns }) }) };
 }
 
-test('on a terminal it is drawn over, whole, and never wider than the terminal', () => {
+test('on a terminal the line is fully overwritten, and never exceeds the width', () => {
   const { texts, line } = output(true, 11);
   line.show('a long line of text');
   line.show('short');
@@ -19,7 +19,7 @@ test('on a terminal it is drawn over, whole, and never wider than the terminal',
   assert.deepEqual(texts, ['\ra long lin', '\rshort     ', `\r${' '.repeat(5)}\r`]);
 });
 
-test('in a file the first line is there at once, the next only after a while or if it is news', () => {
+test('in a file the first line is written at once, and later ones only after an interval or if they are important', () => {
   const { texts, line } = output(false);
   line.show('one');
   line.show('two');
@@ -28,7 +28,7 @@ test('in a file the first line is there at once, the next only after a while or 
   assert.deepEqual(texts, ['one\n', 'three\n']);
 });
 
-test('the bar is as full as the share', () => {
+test('the bar is filled in proportion to the progress', () => {
   assert.equal(bar(0), `[${'─'.repeat(24)}]`);
   assert.equal(bar(0.5), `[${'█'.repeat(12)}${'─'.repeat(12)}]`);
   assert.equal(bar(1), `[${'█'.repeat(24)}]`);

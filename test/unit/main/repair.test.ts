@@ -1,4 +1,4 @@
-/** What `dure repair` shows: the sum over the nodes, as a bar and as a last line. */
+/** The output of `dure repair`: the sum over the nodes, as a progress bar and as a summary. */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -22,7 +22,7 @@ const line: RepairLine = {
   error: '',
 };
 
-test('adds up what the nodes tell', () => {
+test('adds up the progress of the nodes', () => {
   const sum = sumOf([line, { ...line, node: 'n2', equal: 90, failed: 0, elapsedMs: 8000 }]);
   assert.deepEqual(sum, {
     pairs: 200,
@@ -36,7 +36,7 @@ test('adds up what the nodes tell', () => {
   });
 });
 
-test('draws how far it is, and the time left', () => {
+test('shows the progress and the remaining time', () => {
   const bar = progressLine(sumOf([line]));
   assert.match(
     bar,
@@ -46,7 +46,7 @@ test('draws how far it is, and the time left', () => {
   assert.doesNotMatch(progressLine(sumOf([{ ...line, equal: 100, failed: 0 }])), /left/);
 });
 
-test('says in one line what was done', () => {
+test('summarizes the result in one line', () => {
   assert.equal(
     summaryLine(sumOf([{ ...line, equal: 100, failed: 0 }])),
     'all 100 pairs of replicas equal after 10s: 12 rows differed, 12 exchanged, 4.0 KiB transferred',

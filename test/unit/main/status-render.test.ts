@@ -1,4 +1,4 @@
-/** What `dure status` prints, as golden texts: several situations, several widths, with and without colour. */
+/** The output of `dure status` as golden texts: several situations and widths, with and without colour. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -11,13 +11,13 @@ import { Statuses } from '../../support/statuses.ts';
 const minuteMs = 60_000;
 const hourMs = 60 * minuteMs;
 
-function picture(look: ClusterReport, width: number = Number.POSITIVE_INFINITY, color = false): string {
-  return renderCluster(clusterView(look), { width, color });
+function render(report: ClusterReport, width: number = Number.POSITIVE_INFINITY, color = false): string {
+  return renderCluster(clusterView(report), { width, color });
 }
 
-/** The picture without the legend, which is the same everywhere. */
-function body(look: ClusterReport, width?: number): string {
-  const text = picture(look, width);
+/** Returns the output without the legend, which never changes. */
+function body(report: ClusterReport, width?: number): string {
+  const text = render(report, width);
   const at = text.indexOf('\nhints held: ');
   assert.ok(at > 0, 'there is a legend');
   return text.slice(0, at);
@@ -27,16 +27,16 @@ function golden(actual: string, expected: string): void {
   assert.equal(actual, expected.replace(/^\n/, ''));
 }
 
-describe('dure status, as text', () => {
-  it('with the latest backup that any node knows of', () => {
+describe('the text of dure status', () => {
+  it('shows the latest backup that any node knows of', () => {
     const statuses = new Statuses();
     assert.equal(clusterView(statuses.report()).backup, null);
     statuses.of('n1').backup = { id: 'older', time: 1000, ageMs: 27 * hourMs };
     statuses.of('n3').backup = { id: 'newer', time: 2000, ageMs: 3 * hourMs };
-    assert.equal(picture(statuses.report()).split('\n')[1], 'Last backup: 3h ago (newer)');
+    assert.equal(render(statuses.report()).split('\n')[1], 'Last backup: 3h ago (newer)');
   });
 
-  it('of storage, beside a node that has no such figures and one that has done nothing', () => {
+  it('shows storage statistics, also for a node without them and for an idle one', () => {
     const statuses = new Statuses();
     const idle = {
       bytesLive: 0,
@@ -66,9 +66,9 @@ describe('dure status, as text', () => {
     assert.match(text, /^live: uncompressed size/m);
   });
 
-  it('all is well', () => {
+  it('shows a healthy cluster', () => {
     golden(
-      picture(new Statuses().report()),
+      render(new Statuses().report()),
       `
 Cluster shop: 3 nodes, N=3, epoch 1, Dure 0.1.0
 
@@ -86,11 +86,11 @@ horizon; older tombstones are collected.
     );
   });
 
-  it('says once which policy locks and counters need, and is well all the same', () => {
+  it('names the policy that locks and counters need once, and stays healthy', () => {
     const cluster = new Statuses();
-    for (const [i, own] of cluster.answers.entries()) {
-      own.unsafeUpdates.push({ family: 'counter', count: 7 + i, prefix: i === 0 ? '' : 'id:' });
-      own.unsafeUpdates.push({ family: 'lock', count: 1, prefix: 'lock:' });
+    for (const [i, status] of cluster.answers.entries()) {
+      status.unsafeUpdates.push({ family: 'counter', count: 7 + i, prefix: i === 0 ? '' : 'id:' });
+      status.unsafeUpdates.push({ family: 'lock', count: 1, prefix: 'lock:' });
     }
     const advice = `
 All is well, and nothing is outstanding.
@@ -103,18 +103,18 @@ failure.
     const korean = adviceInKorean(clusterView(cluster.report()).advice);
     assert.match(korean, /^잠금과 고유 번호.*npx dure policy set lock: PC\/EC.*SET NX.*있습니다\.$/);
     for (const { unsafeUpdates } of cluster.answers) for (const each of unsafeUpdates) each.prefix = '';
-    assert.equal(body(cluster.report()), body(new Statuses().report()), 'their policy is strict by now');
+    assert.equal(body(cluster.report()), body(new Statuses().report()), 'their policy is now strict');
   });
 
-  it('one joins: its own word on how far it is counts', () => {
+  it('shows the progress that a joining node reports itself', () => {
     const cluster = new Statuses();
-    for (const own of cluster.answers) {
-      own.epoch = 2;
-      cluster.view(own.node, 'n3').state = 'joining';
-      // It holds nothing yet that could be compared.
-      if (own.node === 'n3') Object.assign(own.repair, { comparisons: 0, equal: 0, roundAgeMs: null });
-      const stats = own.node === 'n3' ? { partitions: 512, partitionsDone: 320 } : {};
-      own.change = {
+    for (const status of cluster.answers) {
+      status.epoch = 2;
+      cluster.view(status.node, 'n3').state = 'joining';
+      // The joining node has no replica to compare yet.
+      if (status.node === 'n3') Object.assign(status.repair, { comparisons: 0, equal: 0, roundAgeMs: null });
+      const stats = status.node === 'n3' ? { partitions: 512, partitionsDone: 320 } : {};
+      status.change = {
         ...{ kind: 'join', nodes: ['n3'], gone: [], cancelled: false, phase: 'copy', sinceMs: 40_000 },
         ...{ busy: ['n3'], waitsFor: [], bytes: 0, bytesLeft: 6_000_000, bytesPerSecond: 100_000 },
         ...{ partitions: 0, partitionsDone: 0, ...stats },
@@ -141,7 +141,7 @@ Degraded: all keys are served, but a node or a replica is unavailable, lagging, 
     );
   });
 
-  it('one down, hints kept for it', () => {
+  it('shows a node that is down, and the hints that are pending for it', () => {
     const cluster = new Statuses();
     cluster.down('n3', 200_000);
     cluster.hint('n1', 'n3', { count: 1204, bytes: 118_300, oldestAgeMs: 198_400 });
@@ -168,12 +168,12 @@ Degraded: all keys are served, but a node or a replica is unavailable, lagging, 
     assert.equal(detailsInKorean(isDown!), '3m 20s 동안 응답 없음, 기다리는 행 2,004개');
   });
 
-  it('columns that matter least go first where the terminal is narrow, and that is said', () => {
+  it('drops the least important columns in a narrow terminal, and names them', () => {
     const cluster = new Statuses();
     cluster.down('n3', 200_000);
-    const look = cluster.report();
+    const report = cluster.report();
     golden(
-      picture(look, 72),
+      render(report, 72),
       `
 Cluster shop: 3 nodes, 2 answer, N=3, epoch 1, Dure 0.1.0
 
@@ -199,13 +199,13 @@ columns here.
 `,
     );
     for (const width of [40, 60, 80, 100, 120, 200]) {
-      const lines = picture(look, width).split('\n');
+      const lines = render(report, width).split('\n');
       const longest = lines.reduce((one, other) => (other.length > one.length ? other : one));
       assert.ok(longest.length <= width, `${width} columns: ${longest}`);
     }
   });
 
-  it('a node that lost its data is being made whole', () => {
+  it('shows a node that is rebuilding after data loss', () => {
     const cluster = new Statuses();
     const { past, repair } = cluster.of('n2');
     Object.assign(past, {
@@ -236,7 +236,7 @@ Degraded: all keys are served, but a node or a replica is unavailable, lagging, 
     );
   });
 
-  it('a horizon held for hours names the member', () => {
+  it('names the member that has blocked the horizon for hours', () => {
     const cluster = new Statuses(4);
     cluster.down('n4', 4 * hourMs);
     for (const id of ['n1', 'n2']) {
@@ -268,7 +268,7 @@ Degraded: all keys are served, but a node or a replica is unavailable, lagging, 
     );
   });
 
-  it('two that do not reach each other while others hear both', () => {
+  it('shows a network partition between two nodes that the others can reach', () => {
     const cluster = new Statuses();
     Object.assign(cluster.view('n1', 'n2'), { reachable: false, seenThrough: 'n3' });
     golden(
@@ -310,7 +310,7 @@ Degraded: all keys are served, but a node or a replica is unavailable, lagging, 
     );
   });
 
-  it('critical: no quorum and a full disk come before what is only missing', () => {
+  it('lists a full disk and a lost quorum as critical, before the nodes that are down', () => {
     const cluster = new Statuses();
     cluster.down('n2', 20_000);
     cluster.down('n3', 20_000);
@@ -347,7 +347,7 @@ Critical: some requests are failing, or will fail soon.
     );
   });
 
-  it('a node that the others hear and that does not answer us', () => {
+  it('shows a node that its peers reach but that does not respond to the command', () => {
     const cluster = new Statuses();
     cluster.silent.set('n2', 'no answer within 1 s');
     golden(
@@ -369,7 +369,7 @@ Degraded: all keys are served, but a node or a replica is unavailable, lagging, 
     );
   });
 
-  it('siblings at the cap: which keys, and what to do; nothing outstanding is not well', () => {
+  it('reports keys at the siblings cap as critical, with their prefix and the remedy', () => {
     const cluster = new Statuses();
     for (const { siblings } of cluster.answers) {
       Object.assign(siblings, {
@@ -397,7 +397,7 @@ Critical: some requests are failing, or will fail soon.
     );
   });
 
-  it('parts that a node does not tell of are left open, and nothing is called settled', () => {
+  it('shows dashes for parts that a node does not report, and does not call the cluster settled', () => {
     const cluster = new Statuses();
     const nodes = cluster.report().nodes.map((node) => {
       const { hints, repair, horizon, past, ...answer } = node.answer!;
@@ -418,20 +418,20 @@ All is well.
     );
   });
 
-  it('colours, where they are wanted, and the words stay the same', () => {
+  it('adds colours on request, without changing the text', () => {
     const cluster = new Statuses();
     cluster.down('n3', 200_000);
-    const look = cluster.report();
-    const colored = picture(look, 120, true);
+    const report = cluster.report();
+    const colored = render(report, 120, true);
     assert.ok(colored.includes('\x1b[31mdown\x1b[0m'), 'down is red');
     assert.ok(colored.includes('\x1b[33m!  n3 is down'), 'a warning is yellow');
-    assert.equal(colored.replace(/\x1b\[\d*m/g, ''), picture(look, 120));
-    assert.ok(!picture(look, 120).includes('\x1b'));
+    assert.equal(colored.replace(/\x1b\[\d*m/g, ''), render(report, 120));
+    assert.ok(!render(report, 120).includes('\x1b'));
   });
 });
 
 describe('the view of a cluster', () => {
-  it('says once what several say, with their names, and takes the worst of what they tell', () => {
+  it('merges the same reason from several nodes, names them, and takes the worst values', () => {
     const cluster = new Statuses(5);
     cluster.down('n5', 10_000);
     Object.assign(cluster.view('n1', 'n5'), { status: 'suspect' });
@@ -455,7 +455,7 @@ describe('the view of a cluster', () => {
     assert.deepEqual([n5!.others.down, n5!.others.suspect, n5!.answer], [3, 1, undefined]);
   });
 
-  it('of a node that is being made whole takes its own word, and its lag is told as no more than a bound', () => {
+  it("uses a rebuilding node's own progress, and shows its lag as a lower bound", () => {
     const cluster = new Statuses();
     cluster.eachView('n2', { rebuildingMs: 90_000, lagMs: 90_000 });
     const lost = { whole: false, state: 'lost', vouched: 256, progress: 0.25, sinceMs: 90_000 } as const;
@@ -466,13 +466,13 @@ describe('the view of a cluster', () => {
       [['rebuilding', 'n2', 'n1 n2 n3']],
     );
     assert.match(reasons[0]!.what, /256 of 1024 partitions/);
-    assert.match(picture(cluster.report(), 200), /^ {2}n2 .*>1m 30s .*rebuilding 25 %/m);
-    // It does not answer us: what the others heard of it is left.
+    assert.match(render(cluster.report(), 200), /^ {2}n2 .*>1m 30s .*rebuilding 25 %/m);
+    // If the node does not respond, the view of its peers remains.
     cluster.silent.set('n2', 'nothing listens there');
-    assert.match(picture(cluster.report(), 200), /^ {2}n2 .*no answer.*>1m 30s .*rebuilding /m);
+    assert.match(render(cluster.report(), 200), /^ {2}n2 .*no answer.*>1m 30s .*rebuilding /m);
   });
 
-  it('does not mix up two nodes that are short of room for hints', () => {
+  it('keeps the hint warnings of two nodes apart', () => {
     const cluster = new Statuses();
     cluster.down('n3', 10_000);
     cluster.hint('n1', 'n3', { count: 9, bytes: 230 * 1024 * 1024, oldestAgeMs: 9000 });
@@ -489,7 +489,7 @@ describe('the view of a cluster', () => {
     assert.equal(view.verdict, 'degraded');
   });
 
-  it('is settled only when every node answers and says so', () => {
+  it('is settled only if every node responds and is settled', () => {
     const cluster = new Statuses();
     assert.equal(clusterView(cluster.report()).settled, true);
     cluster.of('n2').repair.unknown = 1;
@@ -499,7 +499,7 @@ describe('the view of a cluster', () => {
     assert.equal(clusterView(cluster.report()).settled, false);
   });
 
-  it('a node that said goodbye was stopped, and is not called down', () => {
+  it('shows a node that shut down gracefully as stopped, not as down', () => {
     const cluster = new Statuses();
     cluster.down('n3', 5000);
     cluster.eachView('n3', { status: 'left' });
@@ -512,7 +512,7 @@ describe('the view of a cluster', () => {
     assert.match(renderCluster(view, { width: 120, color: false }), /n3 +c +no answer +stopped /);
   });
 
-  it('tells of a node that answers and does not serve', () => {
+  it('reports a node that responds but does not serve', () => {
     const cluster = new Statuses();
     cluster.of('n2').fault = 'the node is stopping';
     const { reasons, verdict } = clusterView(cluster.report());

@@ -1,4 +1,4 @@
-/** How `dure status` finds whom to ask, asks, and writes: against small HTTP servers in this process. */
+/** How `dure status` finds and queries the nodes, and formats its output, against small HTTP servers in this process. */
 
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
@@ -12,34 +12,34 @@ import type { StatusResponse } from '../../../src/http/status.ts';
 import { runStatus, type StatusOptions } from '../../../src/main/cli/status.ts';
 import { Statuses } from '../../support/statuses.ts';
 
-const ends: (() => unknown)[] = [];
+const cleanups: (() => unknown)[] = [];
 
-async function served(listener: RequestListener, port = 0): Promise<number> {
+async function serve(listener: RequestListener, port = 0): Promise<number> {
   const server: Server = createServer(listener);
   await new Promise<void>((done, refuse) => {
     server.on('error', refuse);
     server.listen(port, '127.0.0.1', done);
   });
-  ends.push(() => {
+  cleanups.push(() => {
     server.closeAllConnections();
     server.close();
   });
   return (server.address() as AddressInfo).port;
 }
 
-interface World {
+interface FakeCluster {
   readonly ports: readonly number[];
-  readonly asked: string[];
+  readonly requests: string[];
 }
 
-/** A server for each node of a cluster, whose members name each other's ports. */
-async function world(cluster: Statuses): Promise<World> {
-  const asked: string[] = [];
+/** Starts a server for each node of a cluster, and gives the members each other's ports. */
+async function startCluster(cluster: Statuses): Promise<FakeCluster> {
+  const requests: string[] = [];
   const ports: number[] = [];
   for (const [i, { node }] of cluster.answers.entries()) {
-    const port = await served((request, response) => {
-      asked.push(`${node} ${request.url}`);
-      // Read when it is asked: a test may change what a node says.
+    const port = await serve((request, response) => {
+      requests.push(`${node} ${request.url}`);
+      // The status is read at each request, so that a test can change it.
       response.end(JSON.stringify(cluster.report().nodes[i]!.answer));
     });
     ports.push(port);
@@ -47,126 +47,126 @@ async function world(cluster: Statuses): Promise<World> {
   for (const { members } of cluster.answers) {
     for (const [i, member] of members.entries()) member.httpPort = ports[i]!;
   }
-  return { ports, asked };
+  return { ports, requests };
 }
 
-interface Ran {
+interface CommandResult {
   readonly code: number;
   readonly out: string;
-  readonly complaints: string;
+  readonly stderr: string;
 }
 
-async function ran(
+async function runCommand(
   options: Partial<StatusOptions>,
   terminal: { isTTY?: boolean; columns?: number } = {},
-): Promise<Ran> {
+): Promise<CommandResult> {
   let out = '';
-  let complaints = '';
+  let stderr = '';
   const defaults = { node: '', config: '', dataDir: '/nonexistent', json: false, check: false };
   const code = await runStatus(
     { ...defaults, watchSeconds: undefined, environment: {}, ...options },
     { ...terminal, write: (text: string) => (out += text) },
-    { write: (text: string) => (complaints += text) },
+    { write: (text: string) => (stderr += text) },
   );
-  return { code, out, complaints };
+  return { code, out, stderr };
 }
 
 function directory(): string {
   const path = mkdtempSync(join(tmpdir(), 'dure-test-'));
-  ends.push(() => rmSync(path, { recursive: true }));
+  cleanups.push(() => rmSync(path, { recursive: true }));
   return path;
 }
 
-describe('dure status, asking', () => {
+describe('dure status', () => {
   afterEach(() => {
-    for (const end of ends.splice(0)) end();
+    for (const end of cleanups.splice(0)) end();
   });
 
-  it('asks one node and through it the others, each once', async () => {
-    const { ports, asked } = await world(new Statuses());
-    const { code, out, complaints } = await ran({ node: `127.0.0.1:${ports[1]}` });
-    assert.deepEqual([code, complaints], [0, '']);
+  it('queries one node and the members that it lists, each once', async () => {
+    const { ports, requests } = await startCluster(new Statuses());
+    const { code, out, stderr } = await runCommand({ node: `127.0.0.1:${ports[1]}` });
+    assert.deepEqual([code, stderr], [0, '']);
     assert.match(out, /^Cluster shop: 3 nodes, N=3/);
-    assert.deepEqual(asked.sort(), ['n1 /status', 'n2 /status', 'n3 /status']);
+    assert.deepEqual(requests.sort(), ['n1 /status', 'n2 /status', 'n3 /status']);
   });
 
-  it('takes a port alone, and a URL', async () => {
-    const { ports } = await world(new Statuses());
-    assert.equal((await ran({ node: `:${ports[0]}` })).code, 0);
-    assert.equal((await ran({ node: `http://127.0.0.1:${ports[0]}/status` })).code, 0);
+  it('accepts a bare port or a URL, and refuses a malformed address', async () => {
+    const { ports } = await startCluster(new Statuses());
+    assert.equal((await runCommand({ node: `:${ports[0]}` })).code, 0);
+    assert.equal((await runCommand({ node: `http://127.0.0.1:${ports[0]}/status` })).code, 0);
     for (const wrong of ['n1', '127.0.0.1:', '127.0.0.1:0', '127.0.0.1:99999', 'a b:1', '::1:80']) {
-      const { code, complaints } = await ran({ node: wrong });
+      const { code, stderr } = await runCommand({ node: wrong });
       assert.equal(code, 1, wrong);
-      assert.match(complaints, /expected host:port/);
+      assert.match(stderr, /expected host:port/);
     }
   });
 
-  it('finds the nodes by cluster.json, and goes on when the first of them is dead', async () => {
+  it('finds the nodes in cluster.json, and continues if the first is dead', async () => {
     const cluster = new Statuses();
-    const { ports } = await world(cluster);
+    const { ports } = await startCluster(cluster);
     const dataDir = directory();
     const nodes = [1, ports[1], ports[2]].map((httpPort, i) => ({ id: `n${i + 1}`, httpPort }));
     writeFileSync(join(dataDir, 'cluster.json'), JSON.stringify({ nodes }));
-    const { code, out } = await ran({ dataDir });
+    const { code, out } = await runCommand({ dataDir });
     assert.equal(code, 0);
     assert.match(out, /3 nodes, N=3/);
     writeFileSync(join(dataDir, 'cluster.json'), '{');
-    const damaged = await ran({ dataDir });
+    const damaged = await runCommand({ dataDir });
     assert.equal(damaged.code, 1);
-    assert.match(damaged.complaints, /cluster\.json is corrupt/);
+    assert.match(damaged.stderr, /cluster\.json is corrupt/);
   });
 
-  it('finds the nodes by a configuration, and tells its problems', async () => {
-    const { ports } = await world(new Statuses());
+  it('finds the nodes in a configuration, and reports its problems', async () => {
+    const { ports } = await startCluster(new Statuses());
     const config = join(directory(), 'node.yaml');
     const members = ports.map((httpPort, i) => {
       const others = `respPort: ${20_000 + i}, peerPort: ${21_000 + i}`;
       return `  - { id: n${i + 1}, host: 127.0.0.1, ${others}, httpPort: ${httpPort} }`;
     });
     writeFileSync(config, `nodeId: n1\nmembers:\n${members.join('\n')}\n`);
-    const { code, out, complaints } = await ran({ config });
-    assert.equal(code, 0, complaints);
+    const { code, out, stderr } = await runCommand({ config });
+    assert.equal(code, 0, stderr);
     assert.match(out, /3 nodes, N=3/);
     writeFileSync(config, 'nodeID: n1\n');
-    const wrong = await ran({ config });
+    const wrong = await runCommand({ config });
     assert.equal(wrong.code, 1);
-    assert.match(wrong.complaints, /nodeID/);
+    assert.match(wrong.stderr, /nodeID/);
   });
 
-  it('says why nobody answers: another program, a page that is not there, silence', async () => {
-    const text = await served((_, response) => response.end('hello'));
-    const missing = await served((_, response) => {
+  it('explains why no node responds: another program, a missing route, or a timeout', async () => {
+    const text = await serve((_, response) => response.end('hello'));
+    const missing = await serve((_, response) => {
       response.statusCode = 404;
       response.end('{}');
     });
-    const other = await served((_, response) => response.end('{"node":1}'));
-    const mute = await served(() => {});
-    const gone = await served((_, response) => response.destroy());
-    for (const [port, why] of [
+    const other = await serve((_, response) => response.end('{"node":1}'));
+    const unresponsive = await serve(() => {});
+    const gone = await serve((_, response) => response.destroy());
+    for (const [port, message] of [
       [text, /the response is not JSON/],
       [missing, /answered HTTP 404/],
       [other, /not a Dure node/],
-      [mute, /no answer within 0\.2 s/],
+      [unresponsive, /no answer within 0\.2 s/],
       [gone, /./],
     ] as const) {
       const { nodes, problems } = await fetchClusterStatus([`127.0.0.1:${port}`], 200);
       assert.deepEqual(nodes, []);
-      assert.match(problems[0]!, why);
+      assert.match(problems[0]!, message);
     }
   });
 
-  it('asks at ports that browsers refuse, such as that of "dure dev --port 8080"', async () => {
+  it('connects to ports that browsers block, such as that of "dure dev --port 8080"', async () => {
     const cluster = new Statuses(1);
     const listener: RequestListener = (_, response) =>
       response.end(JSON.stringify(cluster.report().nodes[0]!.answer));
-    // The first of them that is free here.
+    // Use the first of these ports that is free.
     let found = 0;
     for (const port of [10_080, 6000, 6566, 6665, 6697, 5061, 4045]) {
-      found = await served(listener, port).catch(() => 0);
+      found = await serve(listener, port).catch(() => 0);
       if (found !== 0) break;
     }
     assert.notEqual(found, 0);
-    await assert.rejects(fetch(`http://127.0.0.1:${found}/status`), 'fetch does refuse it');
+    await assert.rejects(fetch(`http://127.0.0.1:${found}/status`), 'fetch blocks this port');
     cluster.of('n1').members[0]!.httpPort = found;
     const { nodes } = await fetchClusterStatus([`127.0.0.1:${found}`], 1000);
     assert.deepEqual(
@@ -175,15 +175,15 @@ describe('dure status, asking', () => {
     );
   });
 
-  it('gives up at its time an answer that begins and does not end', async () => {
-    const port = await served((_, response) => void response.write('{"node":'));
+  it('times out on a response that never ends', async () => {
+    const port = await serve((_, response) => void response.write('{"node":'));
     const { problems } = await fetchClusterStatus([`127.0.0.1:${port}`], 200);
     assert.match(problems[0]!, /no answer within 0\.2 s/);
   });
 
-  it('is not fooled by another node at the address of a member', async () => {
+  it('detects another node at the address of a member', async () => {
     const cluster = new Statuses();
-    const { ports } = await world(cluster);
+    const { ports } = await startCluster(cluster);
     for (const { members } of cluster.answers) members[2]!.httpPort = ports[1]!;
     const { nodes } = await fetchClusterStatus([`127.0.0.1:${ports[0]}`], 1000);
     assert.deepEqual(
@@ -196,21 +196,21 @@ describe('dure status, asking', () => {
     );
   });
 
-  it('--check: 2 unless all is well; --json: everything each node said', async () => {
+  it("exits with 2 under --check unless all is well, and prints every node's status under --json", async () => {
     const cluster = new Statuses();
-    const { ports } = await world(cluster);
+    const { ports } = await startCluster(cluster);
     const node = `127.0.0.1:${ports[0]}`;
-    assert.equal((await ran({ node, check: true })).code, 0);
+    assert.equal((await runCommand({ node, check: true })).code, 0);
     cluster.of('n2').storage.state = 'full';
-    assert.equal((await ran({ node })).code, 0);
-    assert.equal((await ran({ node, check: true })).code, 2);
-    const told = JSON.parse((await ran({ node, json: true })).out) as {
+    assert.equal((await runCommand({ node })).code, 0);
+    assert.equal((await runCommand({ node, check: true })).code, 2);
+    const json = JSON.parse((await runCommand({ node, json: true })).out) as {
       verdict: string;
       nodes: { id: string; answers: boolean; status: StatusResponse }[];
     };
-    assert.equal(told.verdict, 'critical');
+    assert.equal(json.verdict, 'critical');
     assert.deepEqual(
-      told.nodes.map(({ id, answers, status }) => [id, answers, status.storage.state]),
+      json.nodes.map(({ id, answers, status }) => [id, answers, status.storage.state]),
       [
         ['n1', true, 'ok'],
         ['n2', true, 'full'],
@@ -219,18 +219,18 @@ describe('dure status, asking', () => {
     );
   });
 
-  it('colours a terminal only, NO_COLOR and dumb ones not, FORCE_COLOR always; and keeps to its width', async () => {
-    const { ports } = await world(new Statuses());
+  it('uses colours as the terminal, NO_COLOR and FORCE_COLOR require, and respects the width', async () => {
+    const { ports } = await startCluster(new Statuses());
     const node = `127.0.0.1:${ports[0]}`;
     const isColored = async (environment: NodeJS.ProcessEnv, isTTY: boolean): Promise<boolean> =>
-      (await ran({ node, environment }, { isTTY })).out.includes('\x1b[');
+      (await runCommand({ node, environment }, { isTTY })).out.includes('\x1b[');
     assert.equal(await isColored({}, true), true);
     assert.equal(await isColored({}, false), false);
     assert.equal(await isColored({ NO_COLOR: '1' }, true), false);
     assert.equal(await isColored({ NO_COLOR: '' }, true), true);
     assert.equal(await isColored({ TERM: 'dumb' }, true), false);
     assert.equal(await isColored({ FORCE_COLOR: '1' }, false), true);
-    const { out } = await ran({ node, environment: { NO_COLOR: '1' } }, { isTTY: true, columns: 64 });
+    const { out } = await runCommand({ node, environment: { NO_COLOR: '1' } }, { isTTY: true, columns: 64 });
     assert.ok(
       out.split('\n').every((line) => line.length <= 64),
       out,

@@ -1,4 +1,4 @@
-/** The flags that a node sets are known to this V8, and buffers that it held for long are still freed. */
+/** This V8 knows the flags that a node sets, and they have the intended effect on garbage collection. */
 
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
@@ -6,7 +6,7 @@ import { constants } from 'node:perf_hooks';
 import { it } from 'node:test';
 import { fileURLToPath } from 'node:url';
 
-it('a process that holds 64 MiB of buffers and replaces them 20 times stays far below what it made', () => {
+it('a process that replaces its 64 MiB of buffers 20 times holds less than half of all that it allocated', () => {
   const program = `
     import { setImmediate } from 'node:timers/promises';
     import { cachedDataVersionTag } from 'node:v8';
@@ -30,7 +30,7 @@ it('a process that holds 64 MiB of buffers and replaces them 20 times stays far 
 });
 
 it('short-lived buffers are freed sooner near the memory budget', () => {
-  const mostMiB = (budgetBytes: number): number => {
+  const peakMiB = (budgetBytes: number): number => {
     // The held buffer keeps a major collection from starting.
     const program = `
       import { setImmediate, setTimeout } from 'node:timers/promises';
@@ -52,11 +52,11 @@ it('short-lived buffers are freed sooner near the memory budget', () => {
     assert.equal(stderr, '');
     return Number(stdout);
   };
-  const [near, far] = [mostMiB(1), mostMiB(2 ** 50)];
+  const [near, far] = [peakMiB(1), peakMiB(2 ** 50)];
   assert.ok(near < 32 && far > 48, `${near} MiB near the budget, and ${far} MiB far from it`);
 });
 
-it('objects are young when they are made, though a burst of their kind lived long', () => {
+it('new objects start in the young generation, even after a burst of long-lived ones from the same site', () => {
   const run = (call: string): string => {
     const program = `
       import { disablePretenuring } from '${new URL('../../../src/main/process/v8-tuning.ts', import.meta.url)}';

@@ -1,4 +1,4 @@
-/** The plan of faults, the command line, the figures and the page of the nemesis. */
+/** The fault plan, the command line, the statistics and the chart of the chaos test. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -10,13 +10,13 @@ import { percentile, statisticsOf, worstGap } from '../../nemesis/statistics.ts'
 
 const input: PlanInput = { seed: 1, nodes: 3, classes: FAULT_CLASSES, smallDisks: [1], chaosMs: 90_000 };
 
-describe('the plan of faults', () => {
-  it('is the same for the same seed and another for another', () => {
+describe('the fault plan', () => {
+  it('is the same for the same seed, and differs for another', () => {
     assert.deepEqual(drawPlan(input), drawPlan(input));
     assert.notDeepEqual(drawPlan(input), drawPlan({ ...input, seed: 2 }));
   });
 
-  it('has every class of fault, ends all before healing, and begins quietly', () => {
+  it('has every class of fault, starts without one, and ends them all before healing', () => {
     for (let seed = 0; seed < 200; seed++) {
       const { faults, healAtMs } = drawPlan({ ...input, seed });
       const kinds = new Set(faults.map(({ kind }) => kind));
@@ -39,7 +39,7 @@ describe('the plan of faults', () => {
     }
   });
 
-  it('never has one node harmed by two faults at a time', () => {
+  it('never gives one node two faults at a time', () => {
     for (let seed = 0; seed < 200; seed++) {
       const { faults } = drawPlan({ ...input, nodes: 5, seed });
       for (const a of faults) {
@@ -51,7 +51,7 @@ describe('the plan of faults', () => {
     }
   });
 
-  it('fills no disk where none is small', () => {
+  it('fills no disk unless one is small', () => {
     const { faults } = drawPlan({ ...input, smallDisks: [] });
     assert.ok(faults.length > 5 && faults.every(({ kind }) => kind !== 'disk-full'));
     assert.deepEqual(drawPlan({ ...input, classes: ['disk'], smallDisks: [] }).faults, []);
@@ -59,7 +59,7 @@ describe('the plan of faults', () => {
 });
 
 describe('the command line of the nemesis', () => {
-  it('is read', () => {
+  it('is parsed', () => {
     const options = readOptions(['--minutes', '3', '--nodes', '5', '--seed', '7', '--faults', 'kill,cut']);
     assert.ok(options !== 'help');
     assert.deepEqual([options.minutes, options.nodes, options.seed], [3, 5, 7]);
@@ -67,7 +67,7 @@ describe('the command line of the nemesis', () => {
     assert.equal(readOptions(['--help']), 'help');
   });
 
-  it('is refused with the reason', () => {
+  it('is refused with the reason if it is invalid', () => {
     for (const [argv, reason] of [
       [['--nodes', '4'], /3 or 5/],
       [['--faults', 'fire'], /kill, freeze, cut, disk; found fire/],
@@ -82,7 +82,7 @@ describe('the command line of the nemesis', () => {
   });
 });
 
-describe('the figures of a run', () => {
+describe('the statistics of a run', () => {
   const ops = Array.from({ length: 100 }, (_, i): Op => {
     const isLost = i >= 40 && i < 60;
     return {
@@ -111,14 +111,14 @@ describe('the figures of a run', () => {
   };
   const statistics = statisticsOf(ops, [fault], 10_000);
 
-  it('count, and find the gap', () => {
+  it('count outcomes, and find the longest gap', () => {
     assert.deepEqual([statistics.requests, statistics.acknowledged, statistics.unknown], [100, 80, 20]);
     assert.deepEqual(statistics.errors, { 'unknown deadline': 20 });
     assert.equal(statistics.worstGapMs, 2100);
     assert.equal(statistics.worstGapAtMs, 3905);
     assert.equal(statistics.maxMs, 90);
-    const [felt] = statistics.faults;
-    assert.deepEqual([felt!.requests, felt!.failed, felt!.p99Ms], [40, 20, 90]);
+    const [duringFault] = statistics.faults;
+    assert.deepEqual([duringFault!.requests, duringFault!.failed, duringFault!.p99Ms], [40, 20, 90]);
     assert.equal(
       statistics.steps.reduce((sum, step) => sum + step.ok + step.unknown, 0),
       100,
@@ -128,7 +128,7 @@ describe('the figures of a run', () => {
     assert.equal(percentile([], 0.5), 0);
   });
 
-  it('are drawn with every fault by name, and names cannot break the drawing', () => {
+  it('are drawn with the escaped name of every fault', () => {
     const svg = chartOf(statistics, 9000, 1000);
     assert.match(svg, />1 n1 &#60;killed&#62;</);
     assert.equal(svg.match(/class="band kill"/g)?.length, 1);

@@ -1,4 +1,4 @@
-/** Histories of sets that are right, and each way in which one may be wrong. */
+/** The set checker, on valid histories and on each kind of violation. */
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
@@ -18,22 +18,22 @@ const members = [
   member('kept', 'ok', 'fail'),
 ];
 
-function brokenBy(...nodes: readonly (readonly string[])[]): string[] {
+function violationsOf(...nodes: readonly (readonly string[])[]): string[] {
   const seen = new Map([['k', nodes.map((names) => new Set(names))]]);
   return checkSets(members, seen).violations.map(({ guarantee }) => guarantee);
 }
 
-it('knows of each member what must be', () => {
-  const right = ['stays', 'kept'];
-  assert.deepEqual(brokenBy(right, right), []);
-  assert.deepEqual(brokenBy([...right, 'perhaps', 'half'], [...right, 'perhaps', 'half']), []);
-  assert.deepEqual(brokenBy(right, ['kept']), ['a member of a set was lost']);
-  assert.deepEqual(brokenBy([...right, 'goes'], right), [
+it('the set checker finds lost, resurrected and diverging members, and allows unknown outcomes', () => {
+  const valid = ['stays', 'kept'];
+  assert.deepEqual(violationsOf(valid, valid), []);
+  assert.deepEqual(violationsOf([...valid, 'perhaps', 'half'], [...valid, 'perhaps', 'half']), []);
+  assert.deepEqual(violationsOf(valid, ['kept']), ['a member of a set was lost']);
+  assert.deepEqual(violationsOf([...valid, 'goes'], valid), [
     'a member that was removed, or never added, is there',
   ]);
-  assert.deepEqual(brokenBy([...right, 'refused'], [...right, 'refused']), [
+  assert.deepEqual(violationsOf([...valid, 'refused'], [...valid, 'refused']), [
     'a member that was removed, or never added, is there',
   ]);
-  assert.deepEqual(brokenBy([...right, 'half'], right), ['nodes differ over a member of a set']);
+  assert.deepEqual(violationsOf([...valid, 'half'], valid), ['nodes differ over a member of a set']);
   assert.deepEqual(checkSets(members, new Map([['k', [undefined]]])).violations.length, 1);
 });

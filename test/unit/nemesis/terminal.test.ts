@@ -1,4 +1,4 @@
-/** A command on a connection that was lost while nothing was asked: its end is not told a second time. */
+/** A connection that closed while it was idle emits no further event, so a later command must not wait for one. */
 
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
@@ -7,7 +7,7 @@ import { it } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { Terminal } from '../../nemesis/terminal.ts';
 
-it('a command after the other side has closed fails at once', async (test) => {
+it('a command fails at once after the server has closed the connection', async (test) => {
   const server = createServer((socket) => socket.end()).listen(0, '127.0.0.1');
   test.after(() => server.close());
   await once(server, 'listening');

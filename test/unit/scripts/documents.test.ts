@@ -1,7 +1,4 @@
-/**
- * Documents against the tree: links lead somewhere, files that are named exist, every script
- * and every package has its word of explanation.
- */
+/** The documents against the tree: links resolve, named files exist, and every script and package is documented. */
 
 import assert from 'node:assert/strict';
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
@@ -27,8 +24,8 @@ const manifest = JSON.parse(read('package.json')) as Readonly<
   Record<'scripts' | 'dependencies' | 'devDependencies', Readonly<Record<string, string>>>
 >;
 
-/** What links of a document and names of files in it lead to nowhere. */
-function lostIn(document: string, text: string): string[] {
+/** Returns the links and file names of a document that do not resolve. */
+function missingTargets(document: string, text: string): string[] {
   const here = dirname(document);
   const links = [...text.matchAll(/\]\((?!\w+:)([^)#\s]+)(?:#[^)]*)?\)/g)].map(([, link]) => link!);
   const named = [...text.matchAll(/`([\w./-]+\.(?:ts|mjs|md|txt))`/g)].map(([, name]) => name!);
@@ -62,7 +59,7 @@ function brokenReferences(directory: string, references: readonly string[], text
 }
 
 describe('documents', () => {
-  test('links to headings lead somewhere', () => {
+  test('have no broken link to a heading', () => {
     const broken = documents.flatMap((document) => {
       const text = read(document);
       const links = [...text.matchAll(/\]\(((?:[\w./-]+\.md)?#[^)\s]+)\)/g)].map(([, link]) => link!);
@@ -71,22 +68,23 @@ describe('documents', () => {
     assert.deepEqual(broken, []);
   });
 
-  test('a missing heading is noticed', () => {
+  test('are checked by a function that detects a missing heading', () => {
     const links = ['README.md#limits', 'README.md#nowhere', '#here', '#gone', 'nowhere.md'];
     assert.deepEqual(brokenReferences('.', links, '## Here'), ['README.md#nowhere', '#gone', 'nowhere.md']);
   });
 
-  test('links and names of files lead somewhere', () => {
+  test('have no broken link or file name', () => {
     assert.ok(documents.length > 25, `${documents.length} documents`);
-    for (const document of documents) assert.deepEqual(lostIn(document, read(document)), [], document);
+    for (const document of documents)
+      assert.deepEqual(missingTargets(document, read(document)), [], document);
   });
 
-  test('a link and a file that are not there are noticed', () => {
+  test('are checked by a function that detects a missing link target or file', () => {
     const text = 'see [this](../nowhere.md#part), `src/base/bytes.ts` and `src/base/nothing.ts`';
-    assert.deepEqual(lostIn('docs/x.md', text), ['../nowhere.md', 'src/base/nothing.ts']);
+    assert.deepEqual(missingTargets('docs/x.md', text), ['../nowhere.md', 'src/base/nothing.ts']);
   });
 
-  test('comments and messages name documents and source files that exist', () => {
+  test('and source files that comments and messages name exist', () => {
     const sources = files.filter((file) =>
       /^(?:src|client|embed|page|sim|deploy|examples|bench)\/.*\.(?:ts|mjs|yaml|json|txt|service)$/.test(
         file,
@@ -104,12 +102,12 @@ describe('documents', () => {
     assert.deepEqual(broken, []);
   });
 
-  test('every script is told of, and every script told of is there', () => {
-    const told = read('CONTRIBUTING.md') + read('README.md');
+  test('mention every npm script, and no other', () => {
+    const documented = read('CONTRIBUTING.md') + read('README.md');
     for (const script of Object.keys(manifest.scripts)) {
       // npm runs these itself.
       if (['prepack', 'prepare'].includes(script)) continue;
-      assert.match(told, new RegExp(`npm (?:run )?${script}\\b|npx ${script}\\b`), script);
+      assert.match(documented, new RegExp(`npm (?:run )?${script}\\b|npx ${script}\\b`), script);
     }
     for (const document of documents) {
       for (const [, script] of read(document).matchAll(/npm run ([\w:-]+)/g)) {
@@ -118,7 +116,7 @@ describe('documents', () => {
     }
   });
 
-  test('every package has its reason', () => {
+  test('give a reason for every package', () => {
     const reasons = read('docs/internals/dependencies.md');
     for (const name of Object.keys({ ...manifest.dependencies, ...manifest.devDependencies })) {
       const major = Number.parseInt(

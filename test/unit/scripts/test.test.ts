@@ -1,4 +1,4 @@
-/** `npm test FILE`: one seed for all random tests, told in the end, and an exit code that says how it went. */
+/** `npm test FILE`: one seed for all random tests, which the summary prints, and an exit code that reflects the result. */
 
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
@@ -12,19 +12,19 @@ function npmTest(
   args = ['test/fixtures/seed/draws.ts'],
 ): { code: number | null; out: string; drew: string } {
   const all: NodeJS.ProcessEnv = { ...process.env, DURE_TEST_SEED: '1', ...env };
-  // A run of its own, and not one of the tests of this run.
+  // Start an independent run, not a child of this one.
   delete all.NODE_TEST_CONTEXT;
   const argv = ['scripts/test.ts', ...args];
   const { status, stdout } = spawnSync(process.execPath, argv, { env: all, encoding: 'utf8' });
   return { code: status, out: stdout, drew: /drew ([\d,]+)/.exec(stdout)?.[1] ?? '' };
 }
 
-test('the same seed draws the same, another draws another; a failure is counted', () => {
-  const [first, again] = [npmTest(), npmTest()];
+test('equal seeds give equal random values, different seeds different ones, and a failure is counted', () => {
+  const [first, repeated] = [npmTest(), npmTest()];
   assert.equal(first.code, 0, first.out);
   assert.match(first.out, /seed 1 \(set DURE_TEST_SEED[\s\S]*\n1 passed, 0 failed\n$/);
   assert.notEqual(first.drew, '');
-  assert.equal(again.drew, first.drew);
+  assert.equal(repeated.drew, first.drew);
 
   const other = npmTest({ DURE_TEST_SEED: '-7', DURE_FIXTURE_FAILS: 'yes' });
   assert.notEqual(other.drew, first.drew);

@@ -1,11 +1,11 @@
-/** The support for child processes must not hang where a test would have failed. */
+/** The helper for child processes must fail a test instead of hanging. */
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { TestProcess } from '../../support/process.ts';
 
-it('one that is late is told to end, and fails the test, whoever still holds its output open', async (test) => {
-  // It ends at SIGTERM, but leaves a process behind that has the same output.
+it('a process that does not exit in time is terminated and fails the test, even if its child keeps the output open', async (test) => {
+  // This process exits at SIGTERM, but leaves a child that shares its output.
   const child = `
     const { spawn } = require('node:child_process');
     const left = spawn(process.execPath, ['-e', 'setTimeout(() => {}, 60_000)'], { stdio: 'inherit' });

@@ -57,7 +57,7 @@ describe('a later backup', () => {
     assert.deepEqual(await readBack(store), contents);
   });
 
-  it('reuses an unchanged large value, unless it is told to store everything', async () => {
+  it('reuses an unchanged large value, unless it is a full backup', async () => {
     const store = new MemoryStore();
     const contents = keys(3).set('0/key00001', 'x'.repeat(5000));
     assert.equal((await backUp(store, contents, { limits })).files.length, 2);
@@ -199,18 +199,18 @@ describe('damage', () => {
     assert.equal(delivered, 1);
   });
 
-  for (const [what, edit] of Object.entries({
+  for (const [defect, edit] of Object.entries({
     'is truncated': (text: string) => text.slice(0, -20),
     'is damaged: its checksum': (text: string) => text.replace('"records": 2', '"records": 1'),
     'has format 2': (text: string) => text.replace('"format": 1', '"format": 2'),
   })) {
-    it(`a manifest that ${what} is not skipped, and stops prune`, async () => {
+    it(`a manifest that ${defect} is not skipped, and stops prune`, async () => {
       const store = new MemoryStore();
       const first = await backUp(store, keys(1));
       const name = `backups/${(await backUp(store, keys(2, 'new'))).id}.json`;
       change(store, name, (content) => Buffer.from(edit(content.toString())));
       const names = store.names();
-      await failsWith(openBackup(store), `${name} ${what}`);
+      await failsWith(openBackup(store), `${name} ${defect}`);
       await failsWith(pruneTo(store, 1), name);
       assert.deepEqual(store.names(), names);
       assert.deepEqual(await readBack(store, first.id), keys(1));

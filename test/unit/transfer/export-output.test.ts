@@ -35,7 +35,7 @@ describe('the output of an export', () => {
     assert.equal(statSync(path).mode & 0o777, 0o600);
   });
 
-  it('keeps a file that exists or appears meanwhile, unless told to replace it', async () => {
+  it('keeps a file that exists or appears meanwhile, unless it may replace it', async () => {
     const output = await written('new', false);
     writeFileSync(path, 'old');
     await assert.rejects(output.commit(), /exists.*--force/);

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import type { KeyPiece } from '../../../src/rdb/items.ts';
 import { selectedKeys } from '../../../src/transfer/restore/backup-keys.ts';
 import { planUsers } from '../../../src/transfer/restore/metadata-plan.ts';
@@ -19,7 +19,7 @@ describe('selectedKeys', () => {
       const all = { database: undefined, prefix: '' };
       for await (const { pieces, share } of selectedKeys({ keys: 4, fileCount: 3, readFile }, all)) {
         events.push(`${pieces[0]!.key} ${share}`);
-        await nextTurn();
+        await nextIteration();
       }
     }, /damaged/);
     assert.deepEqual(events.slice(0, 4), ['open 0', 'open 1', 'a 0.25', 'b 0.5']);

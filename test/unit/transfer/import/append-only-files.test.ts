@@ -15,7 +15,7 @@ describe('append-only files', () => {
     return `*${words.length}\r\n${words.map((word) => `$${word.length}\r\n${word}\r\n`).join('')}`;
   };
 
-  it('yield only complete commands and transactions, wherever they are cut', () => {
+  it('yield only complete commands and transactions, wherever they are split', () => {
     const first = `#TS:1\r\n${encoded('SET a #\r\n*')}`;
     const log = first + ['MULTI', 'SELECT 3', 'SET b ', 'EXEC'].map(encoded).join('');
     const parser = new CommandParser();

@@ -42,7 +42,7 @@ describe('an input file', () => {
     assert.ok(whole.equals(await read(...frames.flatMap((frame) => [skippable, frame]), Buffer.alloc(5))));
   });
 
-  it('is refused if a zstd frame is cut off or followed by other data', async () => {
+  it('is refused if a zstd frame is truncated or followed by other data', async () => {
     for (const rest of [frames[1]!.subarray(0, -1), frames[1]!.subarray(0, 3), hex('00000001')])
       await assert.rejects(read(frames[0]!, rest), /zstd data is truncated or damaged/);
   });

@@ -237,7 +237,7 @@ describe('the key ledger', () => {
     );
   });
 
-  it('never takes a key for current because its copy did not fit into memory', () => {
+  it('never treats a key as current because the record of its copy did not fit in memory', () => {
     const ledger = new KeyLedger(0, { dirtyBytesMax: 1000, aheadBytesMax: 1000 });
     const keys = Array.from({ length: 50 }, (_, at) => key(`k${at}`));
     for (const [at, each] of keys.entries()) ledger.markCopied(each, 100 + at);
