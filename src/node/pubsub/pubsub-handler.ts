@@ -343,8 +343,6 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
       this.#changed[kind]!.clear();
     }
     for (const peer of this.#interest.peers) {
-      // A member that was never reached gets all subscriptions when it connects.
-      if (peer.link.version === 0) continue;
       const writer = this.#context.links.writer(peer.link);
       if (writer === undefined) continue;
       peer.announcedAt = this.#context.now();
