@@ -280,10 +280,6 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
     bias: { ...QUORUM, keys: 1, nodes: [3], faultKinds: ['slow'], faults: [2, 6], iterationUs: 0 },
   },
   {
-    mutant: 'batched-read-unchecked',
-    bias: { ...QUORUM, keys: 1, nodes: [3], faultKinds: ['slow'], faults: [2, 6], iterationUs: 0 },
-  },
-  {
     mutant: 'hlc-not-observed',
     bias: { ...SLOPPY, r: 1, w: 3, skewMs: 200, faultKinds: ['cut', 'isolate'], faults: [0, 3] },
   },

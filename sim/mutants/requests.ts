@@ -107,15 +107,4 @@ export const REQUEST_MUTANTS: readonly Mutant[] = [
       },
     ],
   },
-  {
-    name: 'batched-read-unchecked',
-    description: 'a replica confirms the timestamps of a read batch without comparing them',
-    patches: [
-      {
-        file: 'src/node/requests/quorum/read-batches.ts',
-        original: ' || !this.#holds(rowKey, timestamp)',
-        mutated: '',
-      },
-    ],
-  },
 ];

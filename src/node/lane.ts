@@ -4,7 +4,6 @@
  */
 
 import type { MutableContext } from './make-context.ts';
-import type { FamilyHandler } from './peers/handler.ts';
 import { KeyspaceRequests } from './requests/keyspace/keyspace-requests.ts';
 import type { LocalScans } from './requests/keyspace/local-scans.ts';
 import type { Policies } from './requests/policies.ts';
@@ -31,10 +30,5 @@ export class Lane {
     this.context = context;
     this.requests = new Requests(context, policies, updates, wake);
     this.keyspace = new KeyspaceRequests(context, policies, this.requests, scans);
-  }
-
-  /** The handlers of the messages that belong to a lane. */
-  get handlers(): readonly FamilyHandler[] {
-    return [this.context.collections, this.requests.readBatches];
   }
 }

@@ -30,8 +30,9 @@ export class SiteLane extends Lane {
     whole.context.nearPlans = sites.plans.own;
   }
 
-  override get handlers(): readonly FamilyHandler[] {
-    return [...super.handlers, this.sites];
+  /** The handlers of the messages that belong to this lane. */
+  get handlers(): readonly FamilyHandler[] {
+    return [this.context.collections, this.sites];
   }
 
   /** Call it as soon as the whole lane has a new topology. */

@@ -172,7 +172,6 @@ export const FAMILY_TRACKING = 12;
 export const FAMILY_PARTS = 14;
 export const FAMILY_CLOCKS = 15;
 export const FAMILY_SNAPSHOTS = 16;
-export const FAMILY_READ_BATCHES = 19;
 export const FAMILY_EVICTION = 20;
 export const FAMILY_SITES = 21;
 export const FAMILY_UPGRADE = 22;

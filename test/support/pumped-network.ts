@@ -8,7 +8,6 @@ import type { ByteReader } from '../../src/base/bytes.ts';
 import { ByteWriter } from '../../src/base/bytes.ts';
 import { ROLES } from '../../src/node/groups/messages.ts';
 import type { NodeId, TransportHandler } from '../../src/ports/transport.ts';
-import { TIMESTAMP_BYTES } from '../../src/rows/row.ts';
 import {
   DISK_RECORD_MARK,
   DISK_RECORD_REPLY,
@@ -36,7 +35,6 @@ import {
   readInterestKind,
   readTopicKind,
 } from '../../src/wire/pubsub-messages.ts';
-import { READ_BATCH, READ_BATCH_REPLY } from '../../src/wire/read-batch-messages.ts';
 import { MISSED, RELAY, readMissed, readRelay } from '../../src/wire/site-messages.ts';
 import { TRACKING_ANY, TRACKING_CHANGED } from '../../src/wire/tracking-messages.ts';
 
@@ -341,17 +339,6 @@ function skipFamily(type: number, reader: ByteReader): string {
     reader.u48();
     reader.blobReader();
     return type === ROLES ? 'roles' : 'log';
-  }
-  if (type === READ_BATCH) {
-    for (let left = reader.u8(); left > 0; left--) {
-      reader.u8();
-      reader.skip(reader.u16() + TIMESTAMP_BYTES);
-    }
-    return 'read-batch';
-  }
-  if (type === READ_BATCH_REPLY) {
-    reader.skip(reader.u8());
-    return 'read-batch-reply';
   }
   if (type === RELAY) {
     readRelay(reader);

@@ -1,7 +1,6 @@
 /**
- * Single-key reads. Without the log, a replica coordinates them itself, and other nodes forward them.
- * Reads of one key that arrive
- * in the same event-loop iteration share a quorum read: they are concurrent, so one result is valid for all.
+ * Single-key reads. Without the log, a replica coordinates them itself, and other nodes forward them. Reads of one key
+ * that arrive in the same event-loop iteration share a quorum read: they are concurrent, so one result is valid for all.
  */
 
 import type { ByteString } from '../../base/bytes.ts';
@@ -33,9 +32,7 @@ import { HotCopies } from './hot-copies.ts';
 import type { LargeRequests } from './large-requests.ts';
 import type { Policies } from './policies.ts';
 import { Prefetch } from './prefetch.ts';
-import type { ReadRequest } from './quorum/quorum-read.ts';
 import { QuorumRead } from './quorum/quorum-read.ts';
-import { type BatchedRead, type ReadBatches, SHARED_DEADLINE_MS } from './quorum/read-batches.ts';
 import { type Routable, RoutedRequest } from './routed-request.ts';
 import { coordinatorOf, isHomeElsewhere, mayCoordinate, NONE_TRIED, plansFor } from './routing.ts';
 import type { Updates } from './updates.ts';
@@ -50,6 +47,9 @@ export const ERROR_LARGE_ROW: CodedError = new CodedError(
 
 const smallOnly: ReadOptions = { isSmallOnly: true };
 
+/** Reads are shared only if their deadlines are this close. */
+const sharedDeadlineMs = 20;
+
 export class Reads {
   readonly copies: HotCopies;
   readonly #context: NodeContext;
@@ -57,32 +57,25 @@ export class Reads {
   readonly #admission: Admission;
   readonly #large: LargeRequests;
   readonly #updates: Updates;
-  readonly #readBatches: ReadBatches;
   /** The reads started in this iteration, which other reads of the same key may join. */
-  #shared: Map<RowKey, QuorumRead | BatchedRead> = new Map();
+  #shared: Map<RowKey, QuorumRead> = new Map();
   /** `Links.framesSent` before those reads. Once a peer has been asked, its answer may predate a later read. */
   #framesSent = 0;
 
-  constructor(dependencies: RequestDependencies, updates: Updates, readBatches: ReadBatches) {
+  constructor(dependencies: RequestDependencies, updates: Updates) {
     const { context, policies, admission, large } = dependencies;
     this.#context = context;
     this.#policies = policies;
     this.#admission = admission;
     this.#large = large;
     this.#updates = updates;
-    this.#readBatches = readBatches;
     this.copies = new HotCopies(context, (key, policy, done) =>
       this.route(key, policy, admission.deadline(REQUEST_DEFAULTS), smallOnly, done),
     );
   }
 
-  /** Call it last before the iteration's frames are sent. */
-  endIteration(): void {
-    this.#readBatches.send();
-    this.#stopSharing();
-  }
-
-  #stopSharing(): void {
+  /** Keeps later reads from joining those that have started. Call it last before the iteration's frames are sent. */
+  stopSharing(): void {
     // Not `clear`: see `young-map.ts`.
     if (this.#shared.size > 0) this.#shared = new Map();
     this.#framesSent = this.#context.links.framesSent;
@@ -158,7 +151,17 @@ export class Reads {
     const bytes = this.#queuedBytesOf(key);
     if (bytes === undefined) this.#read(key, options, forwarded, done, raw);
     else if (options.isSmallOnly === true && bytes > LARGE_BYTES) done(ERROR_LARGE_ROW, undefined);
-    else this.#submitLarge(key, bytes, options, forwarded, done, raw);
+    else {
+      const start = (left: RequestOptions, release: () => void): void => {
+        const onRow: ReadDone = (error, row) => {
+          release();
+          done(error, row);
+        };
+        this.#read(key, left, forwarded, onRow, raw);
+      };
+      const fail = (error: CodedError): void => done(error, undefined);
+      this.#large.submit({ key, bytes, isWrite: false, options, start, fail });
+    }
   }
 
   /** Returns the size of the local row if its read must go through `LargeRequests`, and otherwise undefined. */
@@ -166,31 +169,6 @@ export class Reads {
     if (!this.#large.isActive) return undefined;
     const bytes = this.#context.replica.sizeOf(rowKeyOf(key));
     return bytes > LARGE_BYTES || this.#large.holdsWriteOf(key) ? bytes : undefined;
-  }
-
-  #submitLarge(
-    key: ByteString,
-    bytes: number,
-    options: ReadOptions,
-    forwarded: boolean,
-    done: ReadDone,
-    raw: boolean,
-  ): void {
-    const start = (left: RequestOptions, release: () => void): void => {
-      const onRow: ReadDone = (error, row) => {
-        release();
-        done(error, row);
-      };
-      this.#read(key, left, forwarded, onRow, raw);
-    };
-    this.#large.submit({
-      key,
-      bytes,
-      isWrite: false,
-      options,
-      start,
-      fail: (error) => done(error, undefined),
-    });
   }
 
   #read(
@@ -340,23 +318,18 @@ export class Reads {
   /** Starts a quorum read, or joins an equivalent one from this iteration. */
   #readByQuorum(rowKey: RowKey, plan: Plan, policy: Policy, deadline: number, onRow: ReadDone): void {
     const context = this.#context;
-    if (context.links.framesSent !== this.#framesSent) this.#stopSharing();
+    if (context.links.framesSent !== this.#framesSent) this.stopSharing();
     const joined = this.#shared.get(rowKey);
-    const near = joined !== undefined && Math.abs(joined.deadline - deadline) <= SHARED_DEADLINE_MS;
+    const near = joined !== undefined && Math.abs(joined.deadline - deadline) <= sharedDeadlineMs;
     if (near && !joined.isFinished && joined.policy === policy) {
       context.counters.readsShared++;
       joined.join(onRow);
       return;
     }
-    const read = this.startQuorumRead({ rowKey, plan, policy, deadline }, onRow);
+    const read = new QuorumRead(context, { rowKey, plan, policy, deadline }, onRow);
+    read.start();
     this.#shared.set(rowKey, read);
     if (read.localRowBytes > LARGE_BYTES && !read.isFinished) this.#large.recordLargeRow();
-  }
-
-  startQuorumRead(request: ReadRequest, done: ReadDone): QuorumRead | BatchedRead {
-    const read = this.#readBatches.start(request, done) ?? new QuorumRead(this.#context, request, done);
-    if (read instanceof QuorumRead) read.start();
-    return read;
   }
 
   /** See `NodeApi.readNow`. */

@@ -13,7 +13,6 @@ import type { DeferredDeletes } from './batches/deferred-deletes.ts';
 import { UpdateBatches } from './batches/update-batches.ts';
 import { LargeRequests } from './large-requests.ts';
 import type { Policies } from './policies.ts';
-import { ReadBatches } from './quorum/read-batches.ts';
 import { Reads } from './reads.ts';
 import type { Path } from './transaction.ts';
 import { Updates, type UpdateTable } from './updates.ts';
@@ -23,7 +22,6 @@ export class Requests {
   readonly context: NodeContext;
   readonly admission: Admission;
   readonly reads: Reads;
-  readonly readBatches: ReadBatches;
   readonly writes: Writes;
   readonly updates: Updates;
   readonly large: LargeRequests;
@@ -44,8 +42,7 @@ export class Requests {
     };
     this.writes = new Writes(dependencies);
     this.updates = new Updates(dependencies, updateTable);
-    this.readBatches = new ReadBatches(context, wake);
-    this.reads = new Reads(dependencies, this.updates, this.readBatches);
+    this.reads = new Reads(dependencies, this.updates);
   }
 
   /** Runs an admitted request with plain quorums, because the log cannot serve it. */

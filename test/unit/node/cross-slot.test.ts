@@ -6,6 +6,7 @@ import { bytesOf } from '../../../src/base/bytes.ts';
 import { CodedError } from '../../../src/base/errors.ts';
 import { CROSS_SLOT_METADATA_KEY } from '../../../src/node/api/options.ts';
 import { TransactionView } from '../../../src/node/requests/batches/transaction-view.ts';
+import { QuorumRead } from '../../../src/node/requests/quorum/quorum-read.ts';
 import { slotOf, WIDE_SLOT } from '../../../src/ring/slots.ts';
 import { PumpedCluster, type PumpedOptions, textOf } from '../../support/pumped-cluster.ts';
 import { PumpedClient, shown } from '../../support/pumped-commands.ts';
@@ -456,7 +457,7 @@ describe('a transaction over several slots', () => {
 
   it('fetches a borrowed key once, and again after a write around the log', (t) => {
     const { cluster, wide, lender, far, at, both } = begin({ policy: 'PA/EC' });
-    const fetches = t.mock.method(cluster.node(wide).groups.lane(false).reads, 'startQuorumRead');
+    const fetches = t.mock.method(QuorumRead.prototype, 'start');
     for (let count = 1; count <= 6; count++) {
       assert.equal(at(wide).askAndWait(...both), `*2|:${count}|:${count}|`);
       cluster.advance(100, 20);

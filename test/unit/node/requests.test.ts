@@ -6,7 +6,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { CodedError } from '../../../src/base/errors.ts';
-import { UpdateError } from '../../../src/node/api/api.ts';
+import { REQUEST_DEFAULTS, UpdateError } from '../../../src/node/api/api.ts';
 import { rowActor, rowCounter, rowLogical, rowTime } from '../../../src/rows/row.ts';
 import { SLOPPY_QUORUMS, STRICT_QUORUMS } from '../../support/leaderless-policies.ts';
 import { PumpedCluster, textBody, textOf, updatesForTests } from '../../support/pumped-cluster.ts';
@@ -319,6 +319,28 @@ describe('shared reads', () => {
     cluster.releaseAll();
     cluster.pump();
     for (const call of [...together, own]) assert.equal(textOf(call.value), 'old');
+    cluster.finish();
+  });
+
+  test('a read does not share one that began while the previous iteration was ending', () => {
+    const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS });
+    const key = cluster.keyOf('n1', 'n2');
+    cluster.mustWrite('n1', key, 'old');
+    cluster.advance(20);
+    cluster.trace.length = 0;
+    cluster.hold('n2', 'n1');
+    cluster.hold('n3', 'n1');
+    // The write completes when the iteration's batch is stored, and its pipeline then starts a read.
+    const write = cluster.call<never>('write', () => cluster.read('n1', key));
+    const local = { ...REQUEST_DEFAULTS, policy: { r: 1, w: 1, strict: false } };
+    cluster.node('n1').write(`{${key}}b`, textBody('x'), local, write.done);
+    cluster.pump();
+    assert.ok(cluster.trace.some((line) => line.startsWith('n1>n2 read')));
+    cluster.mustWrite('n3', key, 'new');
+    const later = cluster.read('n1', key);
+    cluster.release('n2', 'n1');
+    cluster.pump();
+    assert.equal(textOf(later.value), 'new');
     cluster.finish();
   });
 });

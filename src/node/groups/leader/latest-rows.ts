@@ -17,6 +17,7 @@ import type { PartReader } from '../../interfaces/collections.ts';
 import { withPending } from '../../interfaces/collections.ts';
 import type { KeyState } from '../../requests/batches/transaction-view.ts';
 import { Prefetch } from '../../requests/prefetch.ts';
+import { QuorumRead } from '../../requests/quorum/quorum-read.ts';
 import { returnedFor } from '../../requests/returned-request.ts';
 import type { BorrowedRows } from './borrowed-rows.ts';
 import type { Borrower } from './borrower.ts';
@@ -77,7 +78,10 @@ export function readAtOnce(
   return true;
 }
 
-/** Loads the rows for which `readAtOnce` has returned false, or sets their errors, and caches the borrowed ones. The keys must be locked. */
+/**
+ * Loads the rows for which `readAtOnce` has returned false, or sets their errors, and caches the borrowed ones.
+ * The keys must be locked.
+ */
 export function fetchRows(
   { draft, loans }: { readonly draft: Draft; readonly loans: Borrower },
   lane: NodeContext,
@@ -145,11 +149,9 @@ function readMajority(
     policy: majorityPolicy(lane, r),
     deadline,
   };
-  draft.environment
-    .lane(lane.isSiteLane)
-    .reads.startQuorumRead(request, (error, row) =>
-      done(error, withPending(lane.replica, rowKey, row, pending)),
-    );
+  new QuorumRead(lane, request, (error, row) =>
+    done(error, withPending(lane.replica, rowKey, row, pending)),
+  ).start();
 }
 
 /** Loads all parts of a large collection, or sets its error. */
