@@ -117,7 +117,7 @@ export function resolvePolicy(spec: PolicySpec, n: number): Policy {
 }
 
 /** @throws CodedError `invalid` */
-export function policySpecFromText(text: string): PolicySpec {
+function policySpecFromText(text: string): PolicySpec {
   if (text.length > POLICY_TEXT_MAX) {
     throw invalid(`a policy has at most ${POLICY_TEXT_MAX} characters; found ${text.length}`);
   }

@@ -67,7 +67,7 @@ export function listLengthOf({
 }
 
 /** Returns only the properties that a table keeps. */
-export function ringMemberOf({ id, weight, zone, site }: RingMember): RingMember {
+function ringMemberOf({ id, weight, zone, site }: RingMember): RingMember {
   return site === undefined ? { id, weight, zone } : { id, weight, zone, site };
 }
 
