@@ -72,7 +72,7 @@ test('a burst of messages ends the silence, but does not change the mean interva
   assert.ok(phi.phi(at + 50 + 1050) >= 8);
 });
 
-test('a local pause counts neither as the peer’s silence nor as an interval', () => {
+test("a local pause counts neither as the peer's silence nor as an interval", () => {
   const { phi, at } = regular(200, 50);
   phi.creditPause(5000, at + 5000);
   assert.equal(phi.phi(at + 5100), 0);

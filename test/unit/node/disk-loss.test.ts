@@ -373,7 +373,7 @@ describe('an older copy of the disk', () => {
     cluster.finish();
   });
 
-  test('that lacks one acknowledged row is detected by that write’s coordinator', () => {
+  test("that lacks one acknowledged row is detected by that write's coordinator", () => {
     const cluster = new DiskLossCluster();
     cluster.mustWrite('n2', 'k', 'one');
     cluster.advance(600);
@@ -482,7 +482,7 @@ describe('a loss that is detected locally', () => {
     cluster.finish();
   });
 
-  test('discards the node’s horizons, so that its peers keep the rows that it lost', () => {
+  test("discards the node's horizons, so that its peers keep the rows that it lost", () => {
     const cluster = new DiskLossCluster();
     cluster.mustWrite('n2', 'k', 'v');
     cluster.kill('n1');
@@ -619,7 +619,7 @@ describe('a row that fails its checksum', () => {
 });
 
 for (const [name, options] of Object.entries({ strict, sloppy, leaderless })) {
-  test(`a disk that lost only the last write is detected by that write’s coordinator (${name})`, () => {
+  test(`a disk that lost only the last write is detected by that write's coordinator (${name})`, () => {
     const cluster = new DiskLossCluster();
     const key = cluster.keyOf('n1');
     cluster.mustWrite('n1', key, 'before', options);

@@ -50,7 +50,7 @@ describe('FLUSHALL with per-prefix policies', () => {
     cluster.finish();
   });
 
-  test('at a node with a slow clock covers a write that was acknowledged under a prefix’s smaller quorum', () => {
+  test("at a node with a slow clock covers a write that was acknowledged under a prefix's smaller quorum", () => {
     const cluster = new PumpedCluster({ policy: all, rules: [{ prefix: 'money:', policy: strict }] });
     for (const id of ['n2', 'n3']) cluster.machine(id).clock.wallMs += 400;
     const key = keyOf(cluster, 'money:', 'n2', 'n3');

@@ -250,7 +250,7 @@ describe('a read between two writes of a pipeline', () => {
 });
 
 describe('requests that wait for those of an earlier epoch', () => {
-  it('are not overtaken by a request that the first one’s failure triggers', () => {
+  it("are not overtaken by a request that the first one's failure triggers", () => {
     const cluster = new MovingPartitionCluster(1, options);
     elect(cluster, 'n1', 'key');
     cluster.mustWrite('n4', 'key', '0');

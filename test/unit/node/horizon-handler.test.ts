@@ -106,7 +106,7 @@ class HorizonNode {
     writer.u16(this.partition);
     writer.u48(time);
     const link = { member: { id: this.peers[0]! }, generation: 1 } as Link;
-    this.handler.message(link, type, id, new ByteReader(writer.mergeOldTombstone()));
+    this.handler.message(link, type, id, new ByteReader(writer.take()));
     this.replica.commit();
   }
 
@@ -225,7 +225,7 @@ test('no round begins while a member that is being replaced could still return w
   }
 });
 
-describe('a replica in a peer’s horizon round', () => {
+describe("a replica in a peer's horizon round", () => {
   const time = wall - NODE_LIMITS_DEFAULT.horizonMarginMs;
 
   test('accepts only the commit of the round for which it raised its fence', () => {

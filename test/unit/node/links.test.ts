@@ -232,7 +232,7 @@ describe('the clock check after a membership change', () => {
     assert.ok(links.isClockSkewed(fixture.now, fixture.wall));
   });
 
-  it('trusts a sole member’s clock until the new member has replied', () => {
+  it("trusts a sole member's clock until the new member has replied", () => {
     const fixture = new LinksFixture('b');
     assert.ok(fixture.links.isClockConfirmed(fixture.now, fixture.wall));
     fixture.links.setMembers(membersOf('a', 'b'), fixture.now);

@@ -221,7 +221,7 @@ describe('transactions that pause briefly', () => {
     return { cluster, key, start, repliesAtFirstCommit };
   }
 
-  it('do not wait for each other’s commits', () => {
+  it("do not wait for each other's commits", () => {
     const { cluster, start, repliesAtFirstCommit } = stepping();
     for (const id of ['n2', 'n3']) cluster.hold(id, 'n1');
     const calls = [start(3), start(3), start(0), start(3)];

@@ -285,7 +285,7 @@ describe('a member that leaves', () => {
     cluster.finish();
   });
 
-  it('causes no false disk loss if it rejoins during another node’s disk check', () => {
+  it("causes no false disk loss if it rejoins during another node's disk check", () => {
     const cluster = new Cluster({ nodes: 4 });
     cluster.kill('n1');
     cluster.restart('n1');

@@ -173,7 +173,7 @@ describe('gossip messages', () => {
     ]);
   });
 
-  test('an unknown target is ignored, and an unknown type only resets the sender’s connection', () => {
+  test("an unknown target is ignored, and an unknown type only resets the sender's connection", () => {
     const cluster = new PumpedCluster({ policy: 'PA/EC' });
     cluster.advance(300);
     const before = view(cluster, 'n1', 'n3');

@@ -44,16 +44,16 @@ const list = ['RPUSH k a b c'];
 const stream = ['XADD k 1-0 F a', 'XADD k 2-0 F b', 'XADD k 3-0 F c'];
 const group = [...stream, 'XGROUP CREATE k G $'];
 
-const fields = (words: string): Replies => ({
-  'HGETALL k': words,
-  'HLEN k': `${words.split(' ').length / 2}`,
+const fields = (reply: string): Replies => ({
+  'HGETALL k': reply,
+  'HLEN k': `${reply.split(' ').length / 2}`,
 });
-const members = (words: string): Replies => ({
-  'SMEMBERS k': words,
-  'SCARD k': `${words.split(' ').length}`,
+const members = (reply: string): Replies => ({
+  'SMEMBERS k': reply,
+  'SCARD k': `${reply.split(' ').length}`,
 });
-const scores = (words: string): Replies => ({ 'ZRANGE k 0 -1 WITHSCORES': words });
-const elements = (words: string | RegExp): Replies => ({ 'LRANGE k 0 -1': words });
+const scores = (reply: string): Replies => ({ 'ZRANGE k 0 -1 WITHSCORES': reply });
+const elements = (reply: string | RegExp): Replies => ({ 'LRANGE k 0 -1': reply });
 const gone: Replies = { 'EXISTS k': '0', 'TYPE k': 'none' };
 
 const ofCollections: readonly Rule[] = [
@@ -387,14 +387,10 @@ function runCase(rule: Rule, size: Size, policy: PolicyPreset, isOneLater: boole
   const advance = (ms: number): void => cluster.advance(ms, 100);
 
   const ask = (id: string, command: string): string => {
-    const words = command.split(' ');
+    const args = command.split(' ');
     const answer = clients
       .get(id)!
-      .send(
-        words.map((word) =>
-          word === 'k' ? key : /^[a-z]$/.test(word) ? word.padEnd(size.bytes, '_') : word,
-        ),
-      );
+      .send(args.map((arg) => (arg === 'k' ? key : /^[a-z]$/.test(arg) ? arg.padEnd(size.bytes, '_') : arg)));
     cluster.pump();
     for (let i = 0; i < 40 && answer.pending; i++) advance(100);
     assert.equal(answer.pending, false, `${where}: ${command} at ${id} is answered`);

@@ -43,7 +43,7 @@ for (const [name, policy] of [
       });
     }
 
-    it('causes no lookup on any replica if its timestamp is above the slot’s high-water mark', (context) => {
+    it("causes no lookup on any replica if its timestamp is above the slot's high-water mark", (context) => {
       const { cluster, key } = begin(policy);
       cluster.mustWrite('n4', key, 'earlier');
       const lookups = replicas.map((id) => context.mock.method(cluster.machine(id).storage, 'get').mock);

@@ -76,7 +76,7 @@ test('the most precise sample is kept until it is old or contradicted, and a loc
   measure(clock, 1000, 300, 300, 100);
   assert.equal(clock.uncertaintyMs, 5);
   measure(clock, 2000, 300, 300, 3000);
-  assert.equal(clock.uncertaintyMs, 300, 'the peer’s clock was stepped');
+  assert.equal(clock.uncertaintyMs, 300, "the peer's clock was stepped");
   assert.equal(clock.isCertainlySkewed(limitMs, 2600, 2600), true);
   measure(clock, 3000, 5, 5, 0);
   measure(clock, 8500, 300, 300, 0);

@@ -99,7 +99,7 @@ describe('peer records', () => {
   });
 });
 
-describe('the record that a member’s disk check receives', () => {
+describe("the record that a member's disk check receives", () => {
   const { time } = past;
 
   it('is that of the first contact with its current process, however late and often it asks', () => {
@@ -122,7 +122,7 @@ describe('the record that a member’s disk check receives', () => {
     assert.deepEqual(records.snapshotOf('a'), { generation: 0, actor: 0, reserved: 0, time, logical: 1 });
   });
 
-  it('is stored urgently if it is the member’s first, and can be loaded', () => {
+  it("is stored urgently if it is the member's first, and can be loaded", () => {
     const records = new PeerRecords(['a']);
     records.acknowledged('a', time, 1);
     assert.ok(records.isUrgent);
@@ -197,7 +197,7 @@ describe('the replies to a disk check', () => {
     assert.equal(answers.dueForReport(past, 11_000).length, 3);
   });
 
-  it('are compared with the disk’s state at startup, also for a new member and after a restart', () => {
+  it("are compared with the disk's state at startup, also for a new member and after a restart", () => {
     const opened = { ...past, time: 10 };
     const metadata = new StoredMetadata();
     const answers = new PeerAnswers([link('a')]);

@@ -48,7 +48,7 @@ describe('with all nodes up', () => {
     cluster.finish();
   });
 
-  test('a write’s progress counts acknowledgements after its reply, and is settled at the last', () => {
+  test("a write's progress counts acknowledgements after its reply, and is settled at the last", () => {
     const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS, storageAutomatic: false });
     const write = cluster.write('n1', 'plum', 'blue');
     cluster.pump();
@@ -169,7 +169,7 @@ describe('the outcome of a write', () => {
     cluster.finish();
   });
 
-  test('is fail, with storage-full, if every replica’s disk is full', () => {
+  test("is fail, with storage-full, if every replica's disk is full", () => {
     const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS });
     for (const { storage } of cluster.machines.values()) {
       storage.writeError = new CodedError('storage-full', 'fail', 'the disk is full');
@@ -243,7 +243,7 @@ describe('the outcome of a write', () => {
     });
   }
 
-  test('is unknown if a replica’s storage read fails, and no connection is reset', () => {
+  test("is unknown if a replica's storage read fails, and no connection is reset", () => {
     const cluster = new PumpedCluster({ policy: { r: 2, w: 3, strict: false, leaderless: true } });
     cluster.hold('n1', 'n2');
     const write = cluster.write('n1', 'plum', 'blue');
@@ -261,7 +261,7 @@ describe('the outcome of a write', () => {
     cluster.finish();
   });
 
-  test('is ok while one node’s storage is being reopened, and reads, scans and flushes complete too', () => {
+  test("is ok while one node's storage is being reopened, and reads, scans and flushes complete too", () => {
     for (const policy of ['PA/EL', 'PA/EC', 'PC/EC'] as const) {
       const cluster = new PumpedCluster({ policy });
       const key = cluster.keyOf('n1', 'n2', 'n3');

@@ -196,7 +196,7 @@ describe('a join', () => {
 describe('a leave', () => {
   for (const nodes of [4, 3]) {
     const recipients = nodes === 4 ? 'to the new owners' : 'to the remaining owners if there are no new ones';
-    it(`hands the node’s rows over ${recipients}`, () => {
+    it(`hands the node's rows over ${recipients}`, () => {
       const cluster = filled({ ...rareRepair, nodes, policy: STRICT_QUORUMS });
       const id = `n${nodes}`;
       const ownedKeys = names.filter((name) => cluster.table.preferenceList(slotOf(name)).includes(id));

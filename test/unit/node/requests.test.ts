@@ -32,7 +32,7 @@ describe('forwarding', () => {
     }
   });
 
-  test('the coordinator’s error reaches the origin with its code and outcome', () => {
+  test("the coordinator's error reaches the origin with its code and outcome", () => {
     const cluster = new PumpedCluster({ nodes: 5, limits: { pairBytesMax: 100 } });
     const key = cluster.keyNotAt('n1');
     const large = cluster.update('n1', key, 'append', ['x'.repeat(200)]);

@@ -151,7 +151,7 @@ describe('a sloppy write', () => {
     assert.equal(large.error?.code, 'overloaded');
     assert.equal(large.error?.outcome, 'unknown');
     for (const id of fallbacks) assert.equal(cluster.node(id).stats().hintsRefused, 1, id);
-    assert.equal(hintsEverywhere(cluster), 1, 'only the coordinator’s reference hint is stored');
+    assert.equal(hintsEverywhere(cluster), 1, "only the coordinator's reference hint is stored");
     // The first fallback node is silent at first, and then dies.
     cluster.hold(replicas[0]!, fallbacks[0]!);
     const small = cluster.write(replicas[0]!, 'plum', 'blue');
@@ -236,7 +236,7 @@ describe('without a quorum of live replicas,', () => {
 });
 
 describe('a read while replicas are down', () => {
-  test('uses a fallback node’s hint if too few replicas are live', () => {
+  test("uses a fallback node's hint if too few replicas are live", () => {
     const cluster = cluster5();
     const { replicas, fallbacks } = placeOf(cluster, 'plum');
     const [a, b, c] = replicas as [string, string, string];

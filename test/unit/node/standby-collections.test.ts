@@ -119,7 +119,7 @@ it('a collection that expires while it is loaded reads as empty, and blocks no r
   cluster.finish();
 });
 
-it('a deposed leader’s cache stays correct when the next leader writes the field that it failed to commit', () => {
+it("a deposed leader's cache stays correct when the next leader writes the field that it failed to commit", () => {
   const { cluster, key, change } = start();
   cluster.advance(1500);
   elect(cluster, 'n2', key);

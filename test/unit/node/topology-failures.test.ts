@@ -77,7 +77,7 @@ describe('a crash', () => {
 });
 
 describe('an isolated minority', () => {
-  it('cannot change the topology, names the missing voters, and later adopts the majority’s change', () => {
+  it("cannot change the topology, names the missing voters, and later adopts the majority's change", () => {
     const cluster = new TopologyCluster();
     cluster.isolate('n1');
     const call = cluster.ask('n1', heavier);

@@ -242,7 +242,7 @@ describe('joining and leaving', () => {
   });
 });
 
-describe('a node’s topology', () => {
+describe("a node's topology", () => {
   it('is stored, and in effect after a restart before any peer replies', () => {
     const cluster = new TopologyCluster();
     cluster.mustBegin('n1', heavier);

@@ -32,7 +32,7 @@ describe('an announced epoch', () => {
 
   it('is not decoded if it is already known', () => assert.deepEqual(resetsAfter(1), []));
 
-  it('is rejected if it is malformed, and its sender’s connection is reset', () => {
+  it("is rejected if it is malformed, and its sender's connection is reset", () => {
     assert.match(resetsAfter(2).join(), /not a topology|members/);
   });
 

@@ -109,7 +109,7 @@ describe('the verdict', () => {
     assert.match(joins(2)[0]!.action, /^add 1 more node /);
   });
 
-  it('reports each member’s remaining work and whom a change waits for, but not a quick change', () => {
+  it("reports each member's remaining work and whom a change waits for, but not a quick change", () => {
     const join: Draft<ChangeStatus> = {
       kind: 'join',
       nodes: ['n3'],
@@ -236,7 +236,7 @@ describe('the verdict', () => {
     assert.equal(reasonsAfter(held), 'horizon-held degraded n3');
   });
 
-  it('reports a member’s rebuild instead of its lag, as critical if reads fail because of it', () => {
+  it("reports a member's rebuild instead of its lag, as critical if reads fail because of it", () => {
     const rebuilt = (onRebuilding: number, status = 'alive'): string =>
       reasonsAfter((own, cluster) => {
         Object.assign(cluster.view('n1', 'n2'), { rebuildingMs: 200_000, lagMs: 200_000, status });

@@ -113,7 +113,7 @@ describe('the warm-up of a restarted node', () => {
     assert.ok(reachesFirst('n3'));
   });
 
-  it('lasts while its ticks are late, but not for ever', () => {
+  it('lasts while its ticks are late, but not forever', () => {
     const { cluster, reachesFirst, restart } = start();
     restart();
     cluster.advance(10 * warmUpMs, 150);

@@ -71,7 +71,7 @@ describe('a push-only session', () => {
     assert.equal(pair.b.replica.horizons.horizonOf(0), 0);
     assert.ok(
       pair.b.storage.entries!.has(rowKeyOf('only ours')),
-      'a row below the sender’s horizon was proved live on all replicas',
+      "a row below the sender's horizon was proved live on all replicas",
     );
   });
 
@@ -96,7 +96,7 @@ describe('a push-only session', () => {
     );
   });
 
-  it('stays unresolved while the owner’s row is damaged, but not for a damaged local row', () => {
+  it("stays unresolved while the owner's row is damaged, but not for a damaged local row", () => {
     const pair = new Pair({ partitionCount: 1 });
     for (const key of ['one', 'two']) for (const side of [pair.a, pair.b]) side.put(key, 10);
     damage(pair.a, 'one');

@@ -299,7 +299,7 @@ describe('a session between replicas with different horizons', () => {
     }
   });
 
-  it('keeps a row of the lagging replica if the other replica’s copy is damaged', () => {
+  it("keeps a row of the lagging replica if the other replica's copy is damaged", () => {
     const pair = new Pair({ partitionCount: 1 });
     for (let i = 0; i < 20; i++) for (const side of [pair.a, pair.b]) side.put(`key ${i}`, i);
     pair.a.replica.raiseHorizon(0, horizonOf(100), done);
@@ -347,7 +347,7 @@ describe('mutants', () => {
     return new mutant.Pair(partitionCount === undefined ? {} : { partitionCount });
   };
 
-  it('sync-skips-older: the initiator’s newer rows never reach the responder', async () => {
+  it("sync-skips-older: the initiator's newer rows never reach the responder", async () => {
     const pair = await pairWith('sync-skips-older');
     pair.a.put('key', 1);
     pair.compare(pair.a);

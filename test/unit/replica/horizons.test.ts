@@ -84,7 +84,7 @@ describe('horizons', () => {
     assert.equal(mergeResult(other, row(100), 'sync'), 'ok');
   });
 
-  test('behind the fence, a read-repair row is accepted only if its source’s horizon is not below the local one', () => {
+  test("behind the fence, a read-repair row is accepted only if its source's horizon is not below the local one", () => {
     const readRepair = (ours: number, theirs: number, body: Row = row(50)): string => {
       const storage = new ManualStorage(true);
       const replica = replicaOn(storage);
@@ -130,7 +130,7 @@ describe('horizons', () => {
     assert.equal(horizonOfRow(replica, key), 0);
   });
 
-  test('the fence also rejects a row that is above its slot’s earlier high-water mark', () => {
+  test("the fence also rejects a row that is above its slot's earlier high-water mark", () => {
     const replica = replicaOn(new ManualStorage(true));
     assert.equal(mergeResult(replica, row(10)), 'ok');
     replica.raiseFence(partition, 100, ignored);

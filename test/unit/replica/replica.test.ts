@@ -618,7 +618,7 @@ describe('a deferred change', () => {
       return waiter.state;
     };
     assert.deepEqual([fixture.wakes, stateAfterCommit()], [0, 'waiting']);
-    return { made: fixture, stateAfterCommit };
+    return { fixture, stateAfterCommit };
   }
 
   const triggers: Record<string, (fixture: ReplicaFixture) => unknown> = {
@@ -629,7 +629,7 @@ describe('a deferred change', () => {
   };
   for (const [name, trigger] of Object.entries(triggers)) {
     test(`is stored after ${name}, in one write`, () => {
-      const { made: fixture, stateAfterCommit } = deferred();
+      const { fixture, stateAfterCommit } = deferred();
       const { commits } = fixture.storage;
       trigger(fixture);
       assert.ok(fixture.wakes > 0);
@@ -638,7 +638,7 @@ describe('a deferred change', () => {
   }
 
   test('skips one tick at most', () => {
-    const { made: fixture, stateAfterCommit } = deferred();
+    const { fixture, stateAfterCommit } = deferred();
     const states = [1, 2].map(() => {
       fixture.replica.submitDeferred(true);
       return stateAfterCommit();

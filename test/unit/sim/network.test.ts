@@ -155,7 +155,7 @@ describe('simulated network', () => {
     assert.equal(sent(12), 8);
   });
 
-  it('corrupts frames on demand, without changing the sender’s bytes', () => {
+  it("corrupts frames on demand, without changing the sender's bytes", () => {
     const { schedule, network, b, transport } = up(1);
     network.corrupt(0, 1, 2);
     const frames = [0, 1, 2].map((fill) => sampleFrame(50, fill));

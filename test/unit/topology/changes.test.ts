@@ -364,7 +364,7 @@ describe('a replacement', () => {
 });
 
 describe('a weight change', () => {
-  test('changes the member’s share, and does nothing if the weight is the same', () => {
+  test("changes the member's share, and does nothing if the weight is the same", () => {
     const five = bootstrapTopologyOfSize(5, 1, 1024);
     const steady = completeChange(five, { kind: 'weight', id: 'n1', weight: 0.5 });
     const counts = steady.read.replicaCounts();
