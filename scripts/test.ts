@@ -1,5 +1,5 @@
 /**
- * `npm test`: runs the checks and tests of one level, or chosen files. CONTRIBUTING.md describes the levels, and
+ * `npm test`: runs the checks and tests of one level, or chosen files. docs/internals/testing.md describes the levels, and
  * `scripts/test/catalog.ts` assigns the tests to them.
  *
  * Every step runs even if an earlier one failed. The output of a job appears only if it fails, unless files were chosen.

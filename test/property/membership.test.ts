@@ -218,13 +218,11 @@ test('a node that lost its disk raises its incarnation above the one that its pe
 
 test('a message has the same size bound in any cluster, and a damaged one throws only coded errors', () => {
   for (const size of [1, 2, 3, 10, 100, 1000]) {
-    const world = new Lists(Math.min(size, 12));
     const list = new GossipList('n0', idsOf(size), 1, limits);
     for (let i = 1; i < Math.min(size, 30); i++) list.accuse(i, STATUS_DOWN);
     const writer = new ByteWriter();
     if (size > 1) list.write(writer, 1);
     assert.ok(writer.length <= 5 + ENTRY_BYTES + 1 + 8 * (ENTRY_BYTES + 5), `${writer.length} bytes`);
-    assert.ok(world.lists.length > 0);
   }
   const world = new Lists(5);
   for (let i = 0; i < 3; i++) world.deliver(world.message(1, 0), 1, 0);

@@ -39,7 +39,9 @@ describe('scenarios', () => {
       'join c at a -> fail',
       'lose c\nexpect steady',
     ]) {
-      assert.throws(() => runScenario(setup + wrong), ScenarioError, wrong);
+      const isMismatch = (error: unknown) =>
+        error instanceof ScenarioError && !/there is no|needs "at|is not a number/.test(error.message);
+      assert.throws(() => runScenario(setup + wrong), isMismatch, wrong);
     }
   });
 

@@ -197,7 +197,8 @@ test('close waits for calls in flight, and emits one event', async () => {
   assert.equal(await outcomeOf(node.get('k1')), 'closed none');
 });
 
-test('a node adds no listener to the process, and closing it adds no timer', async () => {
+test('a node adds no listener to the process, and leaves no timer once it is closed', async () => {
+  const before = process.getActiveResourcesInfo().filter((name) => name === 'Timeout').length;
   const events = process.eventNames().filter((name) => process.listenerCount(name) > 0);
   const counts = events.map((name) => process.listenerCount(name));
   const node = await createNode({ nodeId: 'solo', memory: true });
@@ -209,7 +210,6 @@ test('a node adds no listener to the process, and closing it adds no timer', asy
     process.eventNames().filter((name) => process.listenerCount(name) > 0),
     events,
   );
-  const before = process.getActiveResourcesInfo().filter((name) => name === 'Timeout').length;
   await node.close();
   assert.ok(process.getActiveResourcesInfo().filter((name) => name === 'Timeout').length <= before);
 });

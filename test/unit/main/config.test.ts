@@ -438,6 +438,5 @@ limits: {silenceMaxMs: 210, outputBytesSoft: 256MiB, horizonMarginMs: 1s, horizo
       formatProblems(problems),
       /^1 problem in the configuration; nothing was started:\n {2}--replicas/,
     );
-    assert.ok(dirname(directory).length > 0);
   });
 });
