@@ -36,6 +36,12 @@ export function clampedIntegerOf(bytes: Uint8Array, error: ErrorReply = ERROR_NO
   return value > 0n ? Number.MAX_SAFE_INTEGER : Number.MIN_SAFE_INTEGER;
 }
 
+/** Like `clampedIntegerOf`, with the same error for a value below `min`. */
+export function integerFrom(min: number, bytes: Uint8Array, error: ErrorReply): number {
+  const value = clampedIntegerOf(bytes, error);
+  return value < min ? refuse(error) : value;
+}
+
 const errorRange32 = errorReply('ERR value is out of range, value must between -2147483648 and 2147483647');
 
 /** Parses a signed 32-bit integer, such as a database number. */

@@ -7,7 +7,7 @@
  * later, and only a read of the key can tell. docs/reference/commands.md includes this mapping.
  */
 
-import type { CodedError, ErrorCode } from '../base/errors.ts';
+import { CodedError, type ErrorCode } from '../base/errors.ts';
 import { ErrorReply } from '../resp/value.ts';
 
 /** Thrown by argument parsers and caught by the dispatcher: the command ends with this reply. */
@@ -29,6 +29,21 @@ export function errorReply(text: string): ErrorReply {
 
 export const ERROR_SYNTAX: ErrorReply = errorReply('ERR syntax error');
 export const ERROR_NOT_INTEGER: ErrorReply = errorReply('ERR value is not an integer or out of range');
+export const ERROR_NOT_FLOAT: ErrorReply = errorReply('ERR value is not a valid float');
+export const ERROR_NOT_POSITIVE: ErrorReply = errorReply('ERR value is out of range, must be positive');
+export const ERROR_OVERFLOW: ErrorReply = errorReply('ERR increment or decrement would overflow');
+export const ERROR_FLOAT_OVERFLOW: ErrorReply = errorReply('ERR increment would produce NaN or Infinity');
+export const ERROR_KEY_COUNT: ErrorReply = errorReply('ERR numkeys should be greater than 0');
+export const ERROR_TOO_FEW_KEYS: ErrorReply = errorReply(
+  "ERR Number of keys can't be greater than number of args",
+);
+export const ERROR_POP_COUNT: ErrorReply = errorReply('ERR count should be greater than 0');
+export const ERROR_CURSOR: ErrorReply = errorReply('ERR invalid cursor');
+export const ERROR_TIMEOUT_NOT_INTEGER: ErrorReply = errorReply(
+  'ERR timeout is not an integer or out of range',
+);
+export const ERROR_TIMEOUT_NEGATIVE: ErrorReply = errorReply('ERR timeout is negative');
+export const ERROR_TIMEOUT_RANGE: ErrorReply = errorReply('ERR timeout is out of range');
 export const ERROR_NO_KEY: ErrorReply = errorReply('ERR no such key');
 export const ERROR_DB_INDEX: ErrorReply = errorReply('ERR DB index is out of range');
 export const ERROR_NO_AUTH: ErrorReply = errorReply('NOAUTH Authentication required.');
@@ -36,6 +51,17 @@ export const ERROR_WRONG_PASSWORD: ErrorReply = errorReply(
   'WRONGPASS invalid username-password pair or user is disabled.',
 );
 export const ERROR_PROTOCOL_VERSION: ErrorReply = errorReply('NOPROTO unsupported protocol version');
+
+export function arityError({ fullName }: { readonly fullName: string }): ErrorReply {
+  return errorReply(`ERR wrong number of arguments for '${fullName}' command`);
+}
+
+/** @param word the subcommand, as the client wrote it */
+export function subcommandError(container: string, word: string): ErrorReply {
+  return errorReply(
+    `ERR unknown subcommand or wrong number of arguments for '${word}'. Try ${container} HELP.`,
+  );
+}
 
 /** How a node error is presented to clients. `code` is the error prefix. */
 export interface ErrorDescription {
@@ -120,6 +146,23 @@ export function replyOfError(error: CodedError): ErrorReply {
   const statesAdvice = description.advice === '' || error.message.endsWith(description.advice);
   const advice = statesAdvice ? '' : `; ${description.advice}`;
   return new ErrorReply(description.code, `${error.message}${nothing}${advice}`);
+}
+
+/** Returns the reply for an error that a handler threw. Anything else is a bug, and is thrown again. */
+export function replyOfThrown(error: unknown): ErrorReply {
+  if (error instanceof CommandError) return error.reply;
+  if (error instanceof CodedError) return replyOfError(error);
+  throw error;
+}
+
+/** Returns the result of `run`, or the reply of the `CommandError` that it throws. */
+export function replyOrRefusal<T>(run: () => T): T | ErrorReply {
+  try {
+    return run();
+  } catch (error) {
+    if (error instanceof CommandError) return error.reply;
+    throw error;
+  }
 }
 
 /**

@@ -10,7 +10,6 @@
  */
 
 import type { ByteString } from '../base/bytes.ts';
-import type { CodedError } from '../base/errors.ts';
 import { ErrorReply, OK, type RespValue } from '../resp/value.ts';
 import { mayNeedSteps } from './dump/restore-steps.ts';
 import {
@@ -25,6 +24,7 @@ import {
   needsAtomicity,
   policyOf,
 } from './execution/key-groups.ts';
+import type { KeyRequest } from './execution/node-requests.ts';
 import { gather, performWith, replyValuesBytesMax, tooManyValuesError } from './execution/node-requests.ts';
 import { readSnapshot, readsSnapshotOfSlots } from './execution/snapshot.ts';
 import { replyBytes } from './monitoring/call-size.ts';
@@ -197,11 +197,7 @@ function performParts(
   const { step } = command.spec.keys!;
   const bytesMax = replyValuesBytesMax(call);
   let bytes = 0;
-  const runPart = (
-    _: ByteString,
-    index: number,
-    done: (error: CodedError | undefined, reply: RespValue) => void,
-  ): void => {
+  const runPart: KeyRequest<RespValue> = (_, index, done) => {
     const part = parts[index]!;
     const own = {
       args: [args[0]!, ...part.flatMap((at) => args.slice(1 + at * step, 1 + (at + 1) * step))],

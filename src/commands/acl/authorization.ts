@@ -5,7 +5,7 @@
  * checked too.
  */
 
-import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
+import { BYTES_EMPTY, type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
 import { unpackArguments } from '../../base/packed-arguments.ts';
 import { ErrorReply } from '../../resp/value.ts';
 import type { Account } from '../../users/account.ts';
@@ -29,8 +29,6 @@ import { keysOf } from '../table/key-specs.ts';
 import type { Step } from '../transactions/conditional-batch.ts';
 import type { DenialContext } from './denial-log.ts';
 
-const noBytes = new Uint8Array(0);
-
 /** The command whose permissions apply to each DURE.TRANSACT step. */
 const commandOfStep: Readonly<Record<Exclude<Step['name'], 'COMMAND'>, string>> = {
   EXISTS: 'exists',
@@ -50,7 +48,7 @@ export function accessRequestOfStep(
   { name: word, argument }: Omit<Step, 'key'>,
   key: ByteString,
 ): AccessRequest {
-  const [name = noBytes, ...others] =
+  const [name = BYTES_EMPTY, ...others] =
     word === 'COMMAND' ? unpackArguments(argument) : [bytesOf(commandOfStep[word]), argument];
   const args = [name, bytesOf(key), ...others];
   const command = table.find(name)!;
@@ -177,7 +175,7 @@ export function isPermittedInScript(
   const { arity, keys } = command.spec;
   if (args.length >= Math.abs(arity))
     return firstDenial(permissions, accessRequestsOf(table, args)) === undefined;
-  const padded = [...args, ...Array.from({ length: Math.abs(arity) - args.length }, () => noBytes)];
+  const padded = [...args, ...Array.from({ length: Math.abs(arity) - args.length }, () => BYTES_EMPTY)];
   const givenKeys = keys === undefined ? [] : keysOf(command, padded).filter((key) => key !== '');
   return permissions.denialOf({ command, args, keys: givenKeys }) === undefined;
 }

@@ -10,8 +10,8 @@ import { ErrorReply, MapReply, OK, type RespValue, SetReply, SimpleString } from
 import { formatDenial } from '../../users/permissions.ts';
 import { categoriesOfCommand, type Selector } from '../../users/selector.ts';
 import { clampedIntegerOf, isWord, refuse } from '../arguments.ts';
-import { errorReply } from '../error-replies.ts';
-import { type Call, findSubcommand, type HandlerTable } from '../table/command.ts';
+import { arityError, errorReply } from '../error-replies.ts';
+import { type Call, findCommand, type HandlerTable, matchesArity, replying } from '../table/command.ts';
 import { accessRequestsOf, firstDenial, mayReadAll } from './authorization.ts';
 
 const errorPassword = errorReply(
@@ -76,13 +76,9 @@ function dryRun({ args, context }: Call): RespValue {
   const [, , name, ...tokens] = args;
   const account = context.users.find(byteString(name!));
   if (account === undefined) refuse(errorReply(`ERR User '${utf8Text(name!)}' not found`));
-  const found = context.table.find(tokens[0]!);
-  const command =
-    found?.subcommands === undefined || tokens.length === 1 ? found : findSubcommand(found, tokens[1]!);
+  const command = findCommand(context.table, tokens);
   if (command === undefined) refuse(errorReply(`ERR Command '${utf8Text(tokens[0]!)}' not found`));
-  const { arity } = command.spec;
-  if (arity < 0 ? tokens.length < -arity : tokens.length !== arity)
-    refuse(errorReply(`ERR wrong number of arguments for '${command.fullName}' command`));
+  if (!matchesArity(command, tokens)) refuse(arityError(command));
   const { permissions } = account;
   const denial =
     permissions === undefined ? undefined : firstDenial(permissions, accessRequestsOf(context.table, tokens));
@@ -107,11 +103,11 @@ function aclLog(call: Call): RespValue {
  */
 function replyAfterChange(call: Call, reply: RespValue): (error?: CodedError, change?: PolicyChange) => void {
   return (error, change) => {
-    if (error !== undefined || change === undefined) {
-      call.fail(error ?? new CodedError('unavailable', 'unknown', 'the change returned no result'));
+    if (error !== undefined) {
+      call.fail(error);
       return;
     }
-    const { missed } = change;
+    const { missed } = change!;
     if (missed.length === 0) call.reply(reply);
     else if (reply === OK) call.reply(new SimpleString(`OK, but ${describeMissed(missed)}`));
     else call.reply(new ErrorReply('MISSED', `deleted, but ${describeMissed(missed)}`));
@@ -132,10 +128,6 @@ function deleteUsers(call: Call): void {
   const { users } = call.context;
   const known = new Set(names.filter((name) => users.find(name) !== undefined)).size;
   users.delete(names, replyAfterChange(call, known));
-}
-
-function replying(replyOf: (call: Call) => RespValue): (call: Call) => void {
-  return (call) => call.reply(replyOf(call));
 }
 
 export const ACL_HANDLERS: HandlerTable = {

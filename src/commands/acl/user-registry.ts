@@ -9,7 +9,7 @@
  * The default user exists without an entry. It has all permissions and the configured password.
  */
 
-import { type ByteString, equalBytes } from '../../base/bytes.ts';
+import { BYTES_EMPTY, type ByteString, equalBytes } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import { packArguments, unpackArguments } from '../../base/packed-arguments.ts';
 import type { NodeApi, PolicyDone, VersionsChange } from '../../node/api/api.ts';
@@ -34,7 +34,6 @@ const nameBytesMax = 240;
 const errorSpaces = errorReply("ERR Usernames can't contain spaces or null characters");
 const errorLong = errorReply(`ERR a username may have at most ${nameBytesMax} bytes`);
 const errorDefault = errorReply("ERR The 'default' user cannot be removed");
-const noBytes = new Uint8Array(0);
 
 export interface UserRegistryOptions {
   readonly node: Pick<NodeApi, 'updateMetadataVersions' | 'onMetadata' | 'monotonic'>;
@@ -193,7 +192,7 @@ export class UserRegistry {
     const known = new Set(names.filter((name) => this.#accounts.has(name)));
     const changes = [...known].map((name): [ByteString, VersionsChange] => [
       entryPrefix + name,
-      () => noBytes,
+      () => BYTES_EMPTY,
     ]);
     if (changes.length === 0) done(undefined, { acknowledged: [], missed: [] });
     else this.#options.node.updateMetadataVersions(new Map(changes), done);

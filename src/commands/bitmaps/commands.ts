@@ -3,14 +3,14 @@
  * the first byte.
  */
 
-import { byteString } from '../../base/bytes.ts';
-import type { CodedError } from '../../base/errors.ts';
+import { BYTES_EMPTY, byteString } from '../../base/bytes.ts';
 import type { ValuesView } from '../../node/api/api.ts';
 import { parseSafeInteger } from '../../resp/number.ts';
 import type { RespValue } from '../../resp/value.ts';
 import { BODY_TOMBSTONE, KIND_STRING, type Row, rowKind, rowValue } from '../../rows/row.ts';
 import { clampedIntegerOf, integerOf, isWord, refuse, syntaxError } from '../arguments.ts';
-import { CommandError, errorReply } from '../error-replies.ts';
+import { errorReply, replyOrRefusal } from '../error-replies.ts';
+import type { KeyRequest } from '../execution/node-requests.ts';
 import { ERROR_WRONG_TYPE, gather, readString, writeKeyIf } from '../execution/node-requests.ts';
 import { changeString, currentString, emit, updating } from '../execution/updates.ts';
 import type { Call, HandlerTable } from '../table/command.ts';
@@ -28,7 +28,6 @@ const errorOverflow = errorReply('ERR Invalid OVERFLOW type specified');
 const errorReadOnly = errorReply('ERR BITFIELD_RO only supports the GET subcommand');
 /** A string has at most 512 MiB. */
 const bitsMax = 2 ** 32;
-const noBytes = new Uint8Array(0);
 
 /**
  * Parses a bit offset.
@@ -49,7 +48,7 @@ function writeFields(
   operations: readonly FieldOperation[],
 ): readonly (bigint | null)[] {
   const current = currentString(call, view);
-  const old = current?.value ?? noBytes;
+  const old = current?.value ?? BYTES_EMPTY;
   // Allocate once for all operations. The result may be 512 MiB, which the pair limit then rejects; zeroed
   // pages cost nothing until they are copied.
   const value = new Uint8Array(Math.max(old.length, lengthNeeded(operations)));
@@ -70,7 +69,7 @@ function setbit(call: Call, view: ValuesView): RespValue {
 
 function getbit(call: Call): void {
   const at = offsetOf(call.args[2]!);
-  readString(call, (value) => call.reply(bitAt(value ?? noBytes, at)));
+  readString(call, (value) => call.reply(bitAt(value ?? BYTES_EMPTY, at)));
 }
 
 /**
@@ -118,18 +117,7 @@ function replyForRange(
   count: (value: Uint8Array, part: RangeArguments) => number,
 ): void {
   readString(call, (value) => {
-    if (value === undefined) {
-      call.reply(none);
-      return;
-    }
-    let reply: RespValue;
-    try {
-      reply = count(value, parseRange(call.args));
-    } catch (error) {
-      if (!(error instanceof CommandError)) throw error;
-      reply = error.reply;
-    }
-    call.reply(reply);
+    call.reply(value === undefined ? none : replyOrRefusal(() => count(value, parseRange(call.args))));
   });
 }
 
@@ -203,17 +191,13 @@ function bitop(call: Call): void {
   const operator = operators.get(name);
   if (operator === undefined && name !== 'NOT') syntaxError();
   if (name === 'NOT' && keys.length !== 2) refuse(errorNot);
-  const readKey = (
-    key: string,
-    _: number,
-    done: (error: CodedError | undefined, row: Row | undefined) => void,
-  ): void => data.read(key, call.requestOptions, done);
+  const readKey: KeyRequest<Row | undefined> = (key, _, done) => data.read(key, call.requestOptions, done);
   gather<Row | undefined>(call, withoutDuplicates(keys.slice(1), name === 'XOR'), readKey, (rows) => {
     if (rows.some((row) => row !== undefined && rowKind(row) !== KIND_STRING)) {
       call.reply(ERROR_WRONG_TYPE);
       return;
     }
-    const values = rows.map((row) => (row === undefined ? noBytes : rowValue(row)));
+    const values = rows.map((row) => (row === undefined ? BYTES_EMPTY : rowValue(row)));
     const value = new Uint8Array(values.reduce((most, { length }) => Math.max(most, length), 0));
     value.set(operator === undefined ? values[0]!.map((byte) => ~byte) : values[0]!);
     for (const other of values.slice(1)) {
@@ -271,7 +255,7 @@ function operationsOf(args: readonly Uint8Array[], isReadOnly: boolean): readonl
 }
 
 function readFields(call: Call, operations: readonly FieldOperation[]): void {
-  readString(call, (value = noBytes) =>
+  readString(call, (value = BYTES_EMPTY) =>
     call.reply(operations.map((operation) => applyOperation(value, operation))),
   );
 }

@@ -19,7 +19,7 @@ import { KIND_LIST, KIND_SORTED_SET, KIND_STREAM } from '../../rows/names.ts';
 import { permissionError } from '../acl/authorization.ts';
 import { refuse } from '../arguments.ts';
 import { checkKeyCount } from '../collections/collections.ts';
-import { errorReply } from '../error-replies.ts';
+import { ERROR_TIMEOUT_NEGATIVE, ERROR_TIMEOUT_RANGE, errorReply } from '../error-replies.ts';
 import { maySpanSlots } from '../execution/key-groups.ts';
 import { performWith } from '../execution/node-requests.ts';
 import { mpopOf, popFirst, sideOf } from '../lists/commands.ts';
@@ -29,8 +29,6 @@ import type { Call, Handler, HandlerTable } from '../table/command.ts';
 import { storedKeysOf } from '../table/key-specs.ts';
 
 const errorTimeout = errorReply('ERR timeout is not a float or out of range');
-const errorTimeoutLarge = errorReply('ERR timeout is out of range');
-const errorTimeoutNegative = errorReply('ERR timeout is negative');
 const errorUnblocked = new ErrorReply('UNBLOCKED', 'client unblocked via CLIENT UNBLOCK');
 
 /** The data type that the commands of each group wait for. */
@@ -62,8 +60,8 @@ export interface BlockingRequest {
 function timeoutOf(bytes: Uint8Array, wall: number): number {
   const seconds = parseDouble(byteString(bytes)) ?? refuse(errorTimeout);
   const milliseconds = Math.ceil(seconds * 1000);
-  if (milliseconds < 0) refuse(errorTimeoutNegative);
-  return wall + milliseconds >= 2 ** 63 ? refuse(errorTimeoutLarge) : milliseconds;
+  if (milliseconds < 0) refuse(ERROR_TIMEOUT_NEGATIVE);
+  return wall + milliseconds >= 2 ** 63 ? refuse(ERROR_TIMEOUT_RANGE) : milliseconds;
 }
 
 /**

@@ -1,6 +1,7 @@
 /** CLUSTER: presents the cluster in Redis Cluster's terms, so that cluster clients connect directly to the leader of a key. */
 
 import { bytesOf, utf8Text } from '../../base/bytes.ts';
+import { memoized } from '../../base/memoized.ts';
 import type { MemberView } from '../../node/api/api.ts';
 import { nodeIdHex } from '../../node/identity/id-hex.ts';
 import { partitionsWithoutQuorum } from '../../node/status/availability.ts';
@@ -19,8 +20,10 @@ import { type SlotMap, type SlotRange, slotMapOf } from './slot-map.ts';
 const noMetadata = new MapReply([]);
 
 /** The encoded replies to CLUSTER SLOTS. */
-const withReplicas: WeakMap<SlotMap, readonly RespValue[]> = new WeakMap();
-const withoutReplicas: WeakMap<SlotMap, readonly RespValue[]> = new WeakMap();
+const withReplicas = memoized(({ ranges }: SlotMap) => cacheEncoding(withOnePrimary(ranges).map(slotsReply)));
+const withoutReplicas = memoized(({ ranges }: SlotMap) =>
+  cacheEncoding(ranges.map((range) => slotsReply({ ...range, nodes: range.nodes.slice(0, 1) }))),
+);
 
 /** Returns true if DBSIZE, KEYS and SCAN must reply as if this node had no keys (`glide.ts`). */
 export function isKeylessFor(call: Call): boolean {
@@ -50,14 +53,7 @@ function slots(call: Call): void {
   const map = slotMapOf(call.context);
   const hidesReplicas = isGlide(call.session);
   if (hidesReplicas) recordSlotMap(call.session, map.stableMaster === call.node.id);
-  const replies = hidesReplicas ? withoutReplicas : withReplicas;
-  if (!replies.has(map)) {
-    const ranges = hidesReplicas
-      ? map.ranges.map((range) => ({ ...range, nodes: range.nodes.slice(0, 1) }))
-      : withOnePrimary(map.ranges);
-    replies.set(map, cacheEncoding(ranges.map(slotsReply)));
-  }
-  call.reply(replies.get(map)!);
+  call.reply(hidesReplicas ? withoutReplicas(map) : withReplicas(map));
 }
 
 function slotsReply({ from, to, nodes }: SlotRange): RespValue {

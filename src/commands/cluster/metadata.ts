@@ -7,18 +7,15 @@
 
 import { UNSUPPORTED_CLUSTER_SUBCOMMANDS } from '../server/unsupported-metadata.ts';
 import type { CommandSpec } from '../table/command.ts';
+import { CONTAINER, helpSubcommand } from '../table/containers.ts';
 
 export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
   {
+    ...CONTAINER,
     name: 'cluster',
-    arity: -2,
-    flags: '',
-    categories: 'slow',
     group: 'cluster',
     since: '3.0.0',
     summary: 'A container for cluster commands',
-    complexity: 'Depends on subcommand',
-    syntax: '',
     subcommands: [
       {
         name: 'slots',
@@ -201,18 +198,7 @@ export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
         differs: 'Returns one link per reachable node, with only its direction and node id.',
       },
       ...UNSUPPORTED_CLUSTER_SUBCOMMANDS,
-      {
-        name: 'help',
-        arity: 2,
-        flags: 'loading stale',
-        categories: 'slow',
-        group: 'cluster',
-        since: '5.0.0',
-        summary: 'Show helpful text about the different subcommands',
-        complexity: 'O(1)',
-        syntax: '',
-        order: 'free',
-      },
+      helpSubcommand('cluster', '5.0.0'),
     ],
   },
   {

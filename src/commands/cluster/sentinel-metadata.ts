@@ -3,6 +3,7 @@
  */
 
 import type { CommandSpec } from '../table/command.ts';
+import { helpSubcommand } from '../table/containers.ts';
 
 export const SENTINEL_COMMANDS: readonly CommandSpec[] = [
   {
@@ -123,18 +124,7 @@ export const SENTINEL_COMMANDS: readonly CommandSpec[] = [
         syntax: '',
         order: 'free',
       },
-      {
-        name: 'help',
-        arity: 2,
-        flags: 'admin loading stale',
-        categories: 'admin slow dangerous',
-        group: 'cluster',
-        since: '6.2.0',
-        summary: 'Show helpful text about the different subcommands',
-        complexity: 'O(1)',
-        syntax: '',
-        order: 'free',
-      },
+      { ...helpSubcommand('cluster', '6.2.0', 'admin slow dangerous'), flags: 'admin loading stale' },
     ],
   },
 ];

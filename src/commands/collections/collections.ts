@@ -5,7 +5,6 @@
  */
 
 import type { ByteString } from '../../base/bytes.ts';
-import type { CodedError } from '../../base/errors.ts';
 import { isSteps, type Steps, type Stepwise } from '../../base/steps.ts';
 import type { CollectionDone } from '../../node/api/api.ts';
 import type { RespValue } from '../../resp/value.ts';
@@ -14,6 +13,7 @@ import type { Values } from '../../rows/values.ts';
 import { refuse } from '../arguments.ts';
 import { CommandError, crossSlotError, errorReply } from '../error-replies.ts';
 import { areInOneSlot, maySpanSlots } from '../execution/key-groups.ts';
+import type { KeyRequest } from '../execution/node-requests.ts';
 import { ERROR_WRONG_TYPE, gather } from '../execution/node-requests.ts';
 import type { Call, Handler } from '../table/command.ts';
 import { executeBatch, executeUpdate } from '../transactions/commands.ts';
@@ -220,11 +220,8 @@ function withCollections(
     data.readCollection(call.key, requestOptions, found, mayBeClosed);
     return;
   }
-  const readKey = (
-    key: string,
-    _: number,
-    done: (error: CodedError | undefined, found: Collection) => void,
-  ): void => data.readCollection(key, requestOptions, (error, found) => done(error, found!), mayBeClosed);
+  const readKey: KeyRequest<Collection> = (key, _, done) =>
+    data.readCollection(key, requestOptions, (error, found) => done(error, found!), mayBeClosed);
   // Read each key once, because a read may copy the whole collection.
   const distinct = [...new Set(keys)];
   gather<Collection>(call, distinct, readKey, (found) => {

@@ -11,13 +11,12 @@ import type { RespValue } from '../../resp/value.ts';
 import { hashOfEntry } from '../../rows/abbreviations.ts';
 import type { Collection, NamedValue } from '../../rows/collection.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from '../arguments.ts';
-import { errorReply } from '../error-replies.ts';
+import { ERROR_CURSOR } from '../error-replies.ts';
 import { encodingOf } from '../keys/encodings.ts';
 import type { Call, Handler } from '../table/command.ts';
 import { expectKind, readingAny } from './collections.ts';
 import { listReply } from './long-commands.ts';
 
-const errorCursor = errorReply('ERR invalid cursor');
 const countDefault = 10;
 /** Redis returns a collection with one of these encodings in a single page, regardless of the cursor. */
 const compactEncodings: ReadonlySet<string> = new Set(['listpack', 'intset']);
@@ -28,7 +27,7 @@ const compactEncodings: ReadonlySet<string> = new Set(['listpack', 'intset']);
  */
 function cursorOf(bytes: Uint8Array): number {
   const text = byteString(bytes);
-  return /^(\+?\d{1,20})?$/.test(text) && BigInt(text) < 2n ** 64n ? Number(text) : refuse(errorCursor);
+  return /^(\+?\d{1,20})?$/.test(text) && BigInt(text) < 2n ** 64n ? Number(text) : refuse(ERROR_CURSOR);
 }
 
 /** Parses the options after the cursor: MATCH, COUNT and an optional command-specific keyword. */

@@ -6,7 +6,7 @@ import { TOPIC_CHANNEL, TOPIC_PATTERN, TOPIC_SHARD, type TopicKind } from '../..
 import { parseSafeInteger } from '../../resp/number.ts';
 import { OK, VerbatimReply } from '../../resp/value.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from '../arguments.ts';
-import { errorReply } from '../error-replies.ts';
+import { errorReply, subcommandError } from '../error-replies.ts';
 import type { Session } from '../session/session.ts';
 import type { Call, CommandContext, HandlerTable } from '../table/command.ts';
 import { CLIENT_TRACKING_HANDLERS, trackingRedirectOf } from './client-tracking.ts';
@@ -20,9 +20,6 @@ const errorListLong = errorReply(
 const errorNoClient = errorReply('ERR No such client');
 const errorClientId = errorReply('ERR Invalid client ID');
 const errorKillId = errorReply('ERR client-id should be greater than 0');
-const errorUnblockArity = errorReply(
-  "ERR unknown subcommand or wrong number of arguments for 'UNBLOCK'. Try CLIENT HELP.",
-);
 const errorUnblock = errorReply('ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR');
 
 /** Returns true for printable ASCII without spaces, which keeps CLIENT LIST parseable. */
@@ -158,7 +155,7 @@ function reply(call: Call): void {
 function unblock(call: Call): void {
   const { args, context } = call;
   const [, , client, reason] = args;
-  if (args.length > 4) refuse(errorUnblockArity);
+  if (args.length > 4) refuse(subcommandError('CLIENT', 'UNBLOCK'));
   const isError = reason !== undefined && isWord(reason, 'ERROR');
   if (reason !== undefined && !isError && !isWord(reason, 'TIMEOUT')) refuse(errorUnblock);
   const id = clampedIntegerOf(client!);

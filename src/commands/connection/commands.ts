@@ -9,11 +9,12 @@ import { DEFAULT_USER } from '../../users/account.ts';
 import { recordDenial } from '../acl/authorization.ts';
 import { clampedIntegerOf, integer32Of, isWord, refuse, syntaxError } from '../arguments.ts';
 import {
-  CommandError,
+  arityError,
   ERROR_DB_INDEX,
   ERROR_PROTOCOL_VERSION,
   ERROR_WRONG_PASSWORD,
   errorReply,
+  replyOrRefusal,
 } from '../error-replies.ts';
 import { isInSubscribedMode } from '../pubsub/commands.ts';
 import { REDIS_VERSION } from '../server/versions.ts';
@@ -42,7 +43,7 @@ function throttled(call: Call, credentials: readonly Uint8Array[], run: () => Re
   const { users } = call.context;
   const check = (failed: () => void): void => {
     session.blocked = false;
-    const reply = session.closed ? errorThrottled : replyOf(run);
+    const reply = session.closed ? errorThrottled : replyOrRefusal(run);
     if (reply === ERROR_WRONG_PASSWORD) failed();
     call.reply(reply);
   };
@@ -51,15 +52,6 @@ function throttled(call: Call, credentials: readonly Uint8Array[], run: () => Re
   if (users.throttle.submit({ host, digest: () => users.digestOf(credentials), check })) return;
   session.blocked = false;
   refuse(errorThrottled);
-}
-
-function replyOf(run: () => RespValue): RespValue {
-  try {
-    return run();
-  } catch (error) {
-    if (error instanceof CommandError) return error.reply;
-    throw error;
-  }
 }
 
 /** Authenticates the session, or returns the error. */
@@ -136,7 +128,7 @@ function helloReply(session: Session): MapReply {
 }
 
 function ping(call: Call): void {
-  if (call.args.length > 2) refuse(errorReply("ERR wrong number of arguments for 'ping' command"));
+  if (call.args.length > 2) refuse(arityError(call.command));
   if (isInSubscribedMode(call.session)) call.reply(['pong', call.args[1] ?? '']);
   else call.reply(call.args[1] ?? PONG);
 }

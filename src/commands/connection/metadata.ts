@@ -7,6 +7,7 @@
 
 import { UNSUPPORTED_CLIENT_SUBCOMMANDS } from '../server/unsupported-metadata.ts';
 import type { CommandSpec } from '../table/command.ts';
+import { CONTAINER, helpSubcommand } from '../table/containers.ts';
 
 export const CONNECTION_COMMANDS: readonly CommandSpec[] = [
   {
@@ -89,15 +90,11 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = [
       'There are databases 0 to 15. Each of databases 1 to 15 is stored in a single slot: see [differences from Redis](../coding/redis-differences.md). The database cannot be changed inside `MULTI` or a script.',
   },
   {
+    ...CONTAINER,
     name: 'client',
-    arity: -2,
-    flags: '',
-    categories: 'slow',
     group: 'connection',
     since: '2.4.0',
     summary: 'A container for client connection commands',
-    complexity: 'Depends on subcommand',
-    syntax: '',
     subcommands: [
       {
         name: 'id',
@@ -295,18 +292,7 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = [
         differs: '`MAXAGE` is not supported.',
       },
       ...UNSUPPORTED_CLIENT_SUBCOMMANDS,
-      {
-        name: 'help',
-        arity: 2,
-        flags: 'loading stale',
-        categories: 'slow connection',
-        group: 'connection',
-        since: '5.0.0',
-        summary: 'Show helpful text about the different subcommands',
-        complexity: 'O(1)',
-        syntax: '',
-        order: 'free',
-      },
+      helpSubcommand('connection', '5.0.0', 'slow connection'),
     ],
   },
   {

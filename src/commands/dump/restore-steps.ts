@@ -8,7 +8,7 @@ import { TYPE } from '../../rdb/codes.ts';
 import { type DumpPayload, RdbError } from '../../rdb/rdb.ts';
 import { ErrorReply, OK } from '../../resp/value.ts';
 import { keyInDatabase } from '../../ring/databases.ts';
-import { CommandError, errorReply, replyOfError } from '../error-replies.ts';
+import { errorReply, replyOfError, replyOrRefusal } from '../error-replies.ts';
 import { performWith } from '../execution/node-requests.ts';
 import { loadLimitsOf, notifyRestored, sendSteps } from '../load/commands.ts';
 import {
@@ -58,15 +58,9 @@ export function mayNeedSteps({ command: { fullName }, args }: Call): boolean {
  * @param atomically the handler for a collection that turns out to be small
  */
 export function restoreInSteps(call: Call, parse: () => RestoreRequest, atomically: Handler): void {
-  let request: RestoreRequest;
-  try {
-    request = parse();
-  } catch (error) {
-    if (!(error instanceof CommandError)) throw error;
-    reject(call, error.reply);
-    return;
-  }
-  new SteppedRestore(call, request).validate(atomically);
+  const request = replyOrRefusal(parse);
+  if (request instanceof ErrorReply) reject(call, request);
+  else new SteppedRestore(call, request).validate(atomically);
 }
 
 /** Replies with an error in the arguments, unless the key is busy: Redis checks that first. */

@@ -5,7 +5,7 @@
 
 import { assert } from '../../base/assert.ts';
 import { decodeBase64Url, encodeBase64Url } from '../../base/base64.ts';
-import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
+import { BYTES_EMPTY, type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import { unpackArguments } from '../../base/packed-arguments.ts';
 import { policyText, requestPolicyFromText } from '../../policy/policy-text.ts';
@@ -41,8 +41,8 @@ const connectionDefault = new SimpleString('DEFAULT');
 function getVersions(call: Call): void {
   const { statistics } = call.context;
   readVersionsAsJson(call.data, call.key, call.requestOptions, (error, read) => {
-    if (error !== undefined || read === undefined) {
-      call.fail(error ?? new CodedError('unavailable', 'none', 'the read returned no result'));
+    if (read === undefined) {
+      call.fail(error!);
       return;
     }
     if (read.versions.length === 0) statistics.keyspaceMisses++;
@@ -124,7 +124,6 @@ function deleteVersions(call: Call): void {
 const errorStep = errorReply(
   `ERR expected triples of key, step and argument, where step is one of ${STEP_NAMES.join(', ')}; nothing was done`,
 );
-const empty = new Uint8Array(0);
 
 /** Parses one step of DURE.TRANSACT. @throws CommandError if it is invalid */
 function stepOf(key: ByteString, word: Uint8Array, argument: Uint8Array): Step {
@@ -141,7 +140,7 @@ function stepOf(key: ByteString, word: Uint8Array, argument: Uint8Array): Step {
       if (integerOf(argument) <= 0) refuse(expireTimeError('dure.transact'));
       return { key, name: step, argument };
     case 'COMMAND': {
-      const [name = empty] = unpackArguments(argument);
+      const [name = BYTES_EMPTY] = unpackArguments(argument);
       if (!COLLECTION_COMMANDS.has(byteString(name))) refuse(errorStep);
       return { key, name: step, argument };
     }
@@ -149,7 +148,7 @@ function stepOf(key: ByteString, word: Uint8Array, argument: Uint8Array): Step {
     case 'VALUE':
       return { key, name: step, argument };
     default:
-      return argument.length === 0 ? { key, name: step, argument: empty } : refuse(errorStep);
+      return argument.length === 0 ? { key, name: step, argument: BYTES_EMPTY } : refuse(errorStep);
   }
 }
 

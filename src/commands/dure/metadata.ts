@@ -4,6 +4,7 @@
  */
 
 import type { CommandSpec } from '../table/command.ts';
+import { CONTAINER, helpSubcommand } from '../table/containers.ts';
 
 export const DURE_COMMANDS: readonly CommandSpec[] = [
   {
@@ -124,15 +125,11 @@ export const DURE_COMMANDS: readonly CommandSpec[] = [
       'Returns a map with `epoch`, `phase` (`steady`, or `enrol`, `copy` or `switch` during a membership change), the `change` in progress with its `nodes` and `gone`, and `members`. Each member is a map with `state` (`owning`, `joining` or `leaving`), its address, `zone`, `weight`, `live`, and the partition counts `primaries`, `replicas` and `replicas-next`. With `KEY`, it returns the `slot`, `partition`, `owners` and `owners-next` (primary first) of that key in the selected database. Maps are flat arrays in RESP2.',
   },
   {
+    ...CONTAINER,
     name: 'dure.backup',
-    arity: -2,
-    flags: '',
-    categories: 'slow',
     group: 'dure',
     since: '0.3.0',
     summary: 'A container for commands on the record of the last good backup',
-    complexity: 'Depends on subcommand',
-    syntax: '',
     subcommands: [
       {
         name: 'record',
@@ -161,30 +158,15 @@ export const DURE_COMMANDS: readonly CommandSpec[] = [
         differs:
           'Returns a map with `time` (of its snapshot, in Unix milliseconds), `location` and `id`, or null.',
       },
-      {
-        name: 'help',
-        arity: 2,
-        flags: 'loading stale',
-        categories: 'slow',
-        group: 'dure',
-        since: '0.3.0',
-        summary: 'Show helpful text about the different subcommands',
-        complexity: 'O(1)',
-        syntax: '',
-        order: 'free',
-      },
+      helpSubcommand('dure', '0.3.0'),
     ],
   },
   {
+    ...CONTAINER,
     name: 'dure.policy',
-    arity: -2,
-    flags: '',
-    categories: 'slow',
     group: 'dure',
     since: '0.1.0',
     summary: 'A container for key prefix policy commands',
-    complexity: 'Depends on subcommand',
-    syntax: '',
     subcommands: [
       {
         name: 'list',
@@ -242,18 +224,7 @@ export const DURE_COMMANDS: readonly CommandSpec[] = [
         differs:
           'The reply is that of `DURE.POLICY SET`. A policy from a configuration file can be overridden but not unset.',
       },
-      {
-        name: 'help',
-        arity: 2,
-        flags: 'loading stale',
-        categories: 'slow',
-        group: 'dure',
-        since: '0.1.0',
-        summary: 'Show helpful text about the different subcommands',
-        complexity: 'O(1)',
-        syntax: '',
-        order: 'free',
-      },
+      helpSubcommand('dure', '0.1.0'),
     ],
   },
 ];

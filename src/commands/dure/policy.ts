@@ -4,7 +4,6 @@
  */
 
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
-import { CodedError } from '../../base/errors.ts';
 import type { PolicyEntry } from '../../node/api/api.ts';
 import type { Policy } from '../../policy/policy.ts';
 import { policyFromText, policyText } from '../../policy/policy-text.ts';
@@ -52,11 +51,11 @@ function get(call: Call): void {
 
 function change(call: Call, policy: Policy | undefined): void {
   call.node.setPolicy(prefixOf(call), policy, (error, done) => {
-    if (error !== undefined || done === undefined) {
-      call.fail(error ?? new CodedError('unavailable', 'unknown', 'the change returned no result'));
+    if (error !== undefined) {
+      call.fail(error);
       return;
     }
-    const { acknowledged, missed } = done;
+    const { acknowledged, missed } = done!;
     call.reply(
       new MapReply([
         ['acknowledged', acknowledged],

@@ -187,15 +187,7 @@ export function performWith(
   const longReplies = own.isPassedOn === true ? 'unchanged' : undefined;
   const runner: CallRunner = { context, data, finish, longReplies, outer: call, run: () => {} };
   const options = call.isOverridden ? call.requestOptions : undefined;
-  const inner = new Call(runner, session, command, args, keys, options, () => {});
-  try {
-    handler(inner);
-  } catch (error) {
-    if (inner.replied) throw error;
-    if (error instanceof CommandError) inner.reply(error.reply);
-    else if (error instanceof CodedError) inner.reply(replyOfError(error));
-    else throw error;
-  }
+  new Call(runner, session, command, args, keys, options, () => {}).runHandler(handler);
 }
 
 /**
@@ -209,6 +201,13 @@ const partsMax = 256;
 const nodePartsMax = 512;
 const partsMin = 4;
 
+/** Makes the request for one key of `gather`. */
+export type KeyRequest<T> = (
+  key: ByteString,
+  index: number,
+  done: (error: CodedError | undefined, result: T) => void,
+) => void;
+
 /**
  * Runs `request` concurrently for each key, and passes the results to `then` in key order. After an error it
  * starts no more requests, and replies with `errorOfParts`.
@@ -217,7 +216,7 @@ const partsMin = 4;
 export function gather<T>(
   call: Call,
   keys: readonly ByteString[],
-  request: (key: ByteString, index: number, done: (error: CodedError | undefined, result: T) => void) => void,
+  request: KeyRequest<T>,
   then: (results: readonly T[]) => void,
   inFlightMax: number = partsMax,
 ): boolean {
@@ -278,7 +277,7 @@ export function tooManyValuesError(bytesMax: number): CodedError {
 export function gatherValues<T extends Uint8Array | undefined>(
   call: Call,
   keys: readonly ByteString[],
-  request: Parameters<typeof gather<T>>[2],
+  request: KeyRequest<T>,
   then: (results: readonly T[]) => void,
   bytesMax: number = valuesBytesMax,
 ): boolean {

@@ -6,7 +6,7 @@ import { DoubleReply, NULL_ARRAY, type RespValue } from '../../resp/value.ts';
 import type { Collection } from '../../rows/collection.ts';
 import { KIND_SORTED_SET } from '../../rows/names.ts';
 import { isWord, syntaxError } from '../arguments.ts';
-import { expectKind, reading, readingAny, writingAny } from '../collections/collections.ts';
+import { expectKind, expectWritable, reading, readingAny, writingAny } from '../collections/collections.ts';
 import { listReply } from '../collections/long-commands.ts';
 import { type AddRequest, addMembers, storeScored } from '../sorted-sets/commands.ts';
 import { scoreOf } from '../sorted-sets/score-order.ts';
@@ -115,8 +115,7 @@ function perMemberHandler(reply: (call: Call, score: number) => RespValue, missi
 export const GEO_HANDLERS: HandlerTable = {
   geoadd: writingAny(({ args }, set) => {
     const addition = additionOf(args);
-    expectKind(set!, KIND_SORTED_SET);
-    set!.kindNew = KIND_SORTED_SET;
+    expectWritable(set!, KIND_SORTED_SET);
     return addMembers(set!, addition);
   }),
   geodist: readingAny((call, set) => geodist(call, set!)),

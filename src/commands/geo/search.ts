@@ -8,7 +8,7 @@ import { STEP_ITEMS, type Steps, sortInSteps } from '../../base/steps.ts';
 import { formatDouble, parseDouble } from '../../resp/number.ts';
 import type { Collection } from '../../rows/collection.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from '../arguments.ts';
-import { errorReply } from '../error-replies.ts';
+import { ERROR_NOT_FLOAT, errorReply } from '../error-replies.ts';
 import { countWhile, type ScoredMember, scoredBetween, scoreOf } from '../sorted-sets/score-order.ts';
 import type { Call } from '../table/command.ts';
 import {
@@ -21,7 +21,6 @@ import {
   scoresAround,
 } from './geohash.ts';
 
-const errorFloat = errorReply('ERR value is not a valid float');
 const errorUnit = errorReply('ERR unsupported unit provided. please use M, KM, FT, MI');
 const errorMember = errorReply('ERR could not decode requested zset member');
 const errorRadius = errorReply('ERR need numeric radius');
@@ -72,7 +71,7 @@ export function unitOf(bytes: Uint8Array): number {
 
 export function positionOf(longitudeBytes: Uint8Array, latitudeBytes: Uint8Array): Position {
   const [longitude, latitude] = [longitudeBytes, latitudeBytes].map(
-    (bytes) => parseDouble(byteString(bytes)) ?? refuse(errorFloat),
+    (bytes) => parseDouble(byteString(bytes)) ?? refuse(ERROR_NOT_FLOAT),
   ) as [number, number];
   if (Math.abs(longitude) <= LONGITUDE_MAX && Math.abs(latitude) <= LATITUDE_MAX)
     return { longitude, latitude };

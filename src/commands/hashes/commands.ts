@@ -26,7 +26,13 @@ import {
 import { type ListShape, listReply } from '../collections/long-commands.ts';
 import { pairCountOf, pickCounted, pickOne, randomOf } from '../collections/pick-random.ts';
 import { scanHandler } from '../collections/scan-collection.ts';
-import { errorReply } from '../error-replies.ts';
+import {
+  arityError,
+  ERROR_FLOAT_OVERFLOW,
+  ERROR_NOT_FLOAT,
+  ERROR_OVERFLOW,
+  errorReply,
+} from '../error-replies.ts';
 import {
   addLongDoubles,
   formatLongDouble,
@@ -37,23 +43,16 @@ import type { Call, HandlerTable } from '../table/command.ts';
 
 const errorNotInteger = errorReply('ERR hash value is not an integer');
 const errorNotFloat = errorReply('ERR hash value is not a float');
-const errorFloat = errorReply('ERR value is not a valid float');
 const errorInfinite = errorReply('ERR value is NaN or Infinity');
-const errorOverflow = errorReply('ERR increment or decrement would overflow');
-const errorFloatOverflow = errorReply('ERR increment would produce NaN or Infinity');
 /** HMGET may repeat a field, so without a limit the reply for a small hash could exhaust memory. */
 const valuesBytesMax = 32 * 1024 * 1024;
 const errorTooMuch = errorReply(
   `ERR the reply would be more than ${valuesBytesMax} bytes; request less data at a time`,
 );
 
-function arityError(name: string): never {
-  return refuse(errorReply(`ERR wrong number of arguments for '${name}' command`));
-}
-
 /** Sets the field-value pairs that follow the key. @param reply by default, the number of new fields */
 function setPairs({ args, command }: Call, hash: Collection, reply?: RespValue): Stepwise<RespValue> {
-  if (args.length % 2 !== 0) arityError(command.fullName);
+  if (args.length % 2 !== 0) refuse(arityError(command));
   expectWritable(hash, KIND_HASH);
   const before = hash.size;
   const setField = (field: Uint8Array, at: number): void => {
@@ -78,20 +77,20 @@ function hincrby({ args }: Call, hash: Collection): RespValue {
   const old = current === undefined ? 0n : parseInteger64(current.value);
   if (old === undefined) refuse(errorNotInteger);
   const value = old + by;
-  if (!fitsInteger64(value)) refuse(errorOverflow);
+  if (!fitsInteger64(value)) refuse(ERROR_OVERFLOW);
   hash.setSum(field, bytesOf(value.toString()), current?.expireAt ?? 0);
   return value;
 }
 
 function hincrbyfloat({ args }: Call, hash: Collection): RespValue {
-  const by = parseLongDouble(byteString(args[3]!)) ?? refuse(errorFloat);
+  const by = parseLongDouble(byteString(args[3]!)) ?? refuse(ERROR_NOT_FLOAT);
   if (by.infinite) refuse(errorInfinite);
   expectWritable(hash, KIND_HASH);
   const field = byteString(args[2]!);
   const current = hash.get(field);
   const old = current === undefined ? LONG_DOUBLE_ZERO : parseLongDouble(byteString(current.value));
   if (old === undefined) refuse(errorNotFloat);
-  const sum = addLongDoubles(old, by) ?? refuse(errorFloatOverflow);
+  const sum = addLongDoubles(old, by) ?? refuse(ERROR_FLOAT_OVERFLOW);
   const value = bytesOf(formatLongDouble(sum));
   hash.setSum(field, value, current?.expireAt ?? 0);
   return value;

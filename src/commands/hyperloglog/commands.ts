@@ -3,7 +3,6 @@
  */
 
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
-import type { CodedError } from '../../base/errors.ts';
 import type { TransactionFunction, ValuesView, Versions } from '../../node/api/api.ts';
 import { UpdateError } from '../../node/api/api.ts';
 import { OK, type RespValue } from '../../resp/value.ts';
@@ -20,6 +19,7 @@ import {
 } from '../../rows/hyperloglog.ts';
 import { KIND_STRING } from '../../rows/row.ts';
 import { errorReply } from '../error-replies.ts';
+import type { KeyRequest } from '../execution/node-requests.ts';
 import { ERROR_WRONG_TYPE, gather, updateKey } from '../execution/node-requests.ts';
 import { emit, updating } from '../execution/updates.ts';
 import type { Call, HandlerTable } from '../table/command.ts';
@@ -80,11 +80,8 @@ function pfadd(call: Call, view: ValuesView): RespValue {
 /** Reads and merges the sketches of all keys. Replies with an error if one is invalid. */
 function readAll(call: Call, then: (read: readonly Versions[], registers: Registers) => void): void {
   const { data, keys, requestOptions } = call;
-  const readKey = (
-    key: ByteString,
-    _: number,
-    done: (error: CodedError | undefined, seen: Versions) => void,
-  ): void => data.readVersions(key, requestOptions, (error, seen) => done(error, seen!));
+  const readKey: KeyRequest<Versions> = (key, _, done) =>
+    data.readVersions(key, requestOptions, (error, seen) => done(error, seen!));
   gather<Versions>(call, keys, readKey, (read) => {
     const { statistics } = call.context;
     for (const [at, { versions }] of read.entries()) {

@@ -105,8 +105,8 @@ function partialRenameError(error: CodedError): ErrorReply {
 function rename(call: Call, onlyIfNone: boolean, none: RespValue = ERROR_NO_KEY): void {
   const { statistics } = call.context;
   call.data.readVersions(call.key, call.requestOptions, (error, read) => {
-    if (error !== undefined || read === undefined) {
-      call.fail(error ?? new CodedError('unavailable', 'none', 'the read returned no result'));
+    if (read === undefined) {
+      call.fail(error!);
       return;
     }
     const { versions, context } = read;

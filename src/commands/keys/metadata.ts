@@ -6,6 +6,7 @@
  */
 
 import type { CommandSpec } from '../table/command.ts';
+import { CONTAINER, helpSubcommand } from '../table/containers.ts';
 
 export const KEYS_COMMANDS: readonly CommandSpec[] = [
   {
@@ -310,15 +311,11 @@ export const KEYS_COMMANDS: readonly CommandSpec[] = [
       'Returns a key near a random ring position, so keys that follow a long gap are somewhat more likely.',
   },
   {
+    ...CONTAINER,
     name: 'object',
-    arity: -2,
-    flags: '',
-    categories: 'slow',
     group: 'generic',
     since: '2.2.3',
     summary: 'A container for object introspection commands',
-    complexity: 'Depends on subcommand',
-    syntax: '',
     subcommands: [
       {
         name: 'encoding',
@@ -382,18 +379,7 @@ export const KEYS_COMMANDS: readonly CommandSpec[] = [
         order: 'read',
         differs: 'Always 1.',
       },
-      {
-        name: 'help',
-        arity: 2,
-        flags: 'loading stale',
-        categories: 'keyspace slow',
-        group: 'generic',
-        since: '6.2.0',
-        summary: 'Show helpful text about the different subcommands',
-        complexity: 'O(1)',
-        syntax: '',
-        order: 'free',
-      },
+      helpSubcommand('generic', '6.2.0', 'keyspace slow'),
     ],
   },
   {

@@ -17,11 +17,10 @@ import { databaseSlot, keyInDatabase } from '../../ring/databases.ts';
 import { SLOT_COUNT, slotOf } from '../../ring/slots.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from '../arguments.ts';
 import { isKeylessFor } from '../cluster/commands.ts';
-import { errorReply } from '../error-replies.ts';
+import { ERROR_CURSOR, errorReply } from '../error-replies.ts';
 import type { Call, HandlerTable } from '../table/command.ts';
 import { kindName } from './type-names.ts';
 
-const errorCursor = errorReply('ERR invalid cursor');
 const errorPattern = errorReply(`ERR pattern is longer than ${PATTERN_CHARS_MAX} bytes`);
 const errorSlot = errorReply('ERR Invalid slot');
 const errorSlotOrCount = errorReply('ERR Invalid slot or number of keys');
@@ -53,7 +52,7 @@ export function matchesFilter({ pattern, type }: KeyFilter, stored: ByteString, 
 export function scanRequestOf(args: readonly Uint8Array[]): KeyFilter & { cursor: number; count: number } {
   // Redis also treats an empty cursor as 0.
   const cursor = args[1]!.length === 0 ? 0 : parseSafeInteger(args[1]!);
-  if (cursor === undefined || cursor < 0) refuse(errorCursor);
+  if (cursor === undefined || cursor < 0) refuse(ERROR_CURSOR);
   let [pattern, count] = ['*', countDefault];
   let type: string | undefined;
   for (let at = 2; at < args.length; at += 2) {

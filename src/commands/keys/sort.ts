@@ -20,6 +20,7 @@ import { clampedIntegerOf, isWord, refuse, syntaxError } from '../arguments.ts';
 import { afterSteps, listReply, replyAfterSteps } from '../collections/long-commands.ts';
 import { errorReply } from '../error-replies.ts';
 import { areInOneSlot, GROUP_KEYS_MAX, maySpanSlots, needsAtomicity } from '../execution/key-groups.ts';
+import type { KeyRequest } from '../execution/node-requests.ts';
 import { ERROR_WRONG_TYPE, gatherValues, updateKey } from '../execution/node-requests.ts';
 import { replaceAll } from '../sets/commands.ts';
 import type { Call, HandlerTable } from '../table/command.ts';
@@ -159,7 +160,7 @@ function lookUp(
   };
   // In a transaction, request all missing keys before the retry. Otherwise it would be retried once per key.
   let unknown: KeyNotLoaded | undefined;
-  const readOrDefer: Parameters<typeof gatherValues>[2] = (pattern, at, done) => {
+  const readOrDefer: KeyRequest<Uint8Array | undefined> = (pattern, at, done) => {
     try {
       readValue(elements[Math.floor(at / patterns.length)]!, pattern, done);
     } catch (error) {

@@ -11,9 +11,10 @@ import { NULL_ARRAY, OK, type RespValue } from '../../resp/value.ts';
 import type { Collection } from '../../rows/collection.ts';
 import { positionBetween, push, type Side } from '../../rows/list-positions.ts';
 import { KIND_LIST } from '../../rows/names.ts';
-import { clampedIntegerOf, isWord, refuse, syntaxError } from '../arguments.ts';
+import { clampedIntegerOf, integerFrom, isWord, refuse, syntaxError } from '../arguments.ts';
 import {
   expectKind,
+  expectWritable,
   reading,
   readingAny,
   readingValues,
@@ -22,18 +23,22 @@ import {
 } from '../collections/collections.ts';
 import { listReply } from '../collections/long-commands.ts';
 import { signedCountOf } from '../collections/pick-random.ts';
-import { ERROR_NO_KEY, errorReply } from '../error-replies.ts';
+import {
+  arityError,
+  ERROR_KEY_COUNT,
+  ERROR_NO_KEY,
+  ERROR_NOT_POSITIVE,
+  ERROR_POP_COUNT,
+  errorReply,
+} from '../error-replies.ts';
 import type { Call, Handler, HandlerTable } from '../table/command.ts';
 
-const errorNotPositive = errorReply('ERR value is out of range, must be positive');
 const errorIndex = errorReply('ERR index out of range');
 const errorRank = errorReply(
   "ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... or use negative to start from the end of the list",
 );
 const errorCount = errorReply("ERR COUNT can't be negative");
 const errorLength = errorReply("ERR MAXLEN can't be negative");
-const errorKeyCount = errorReply('ERR numkeys should be greater than 0');
-const errorPopCount = errorReply('ERR count should be greater than 0');
 
 export function sideOf(word: Uint8Array): Side {
   if (isWord(word, 'LEFT')) return 'left';
@@ -75,11 +80,8 @@ function pushHandler(side: Side, onlyIfExists = false): Handler {
 function popHandler(side: Side): Handler {
   return writingAny((call, list) => {
     const { args, command } = call;
-    if (args.length > 3) {
-      refuse(errorReply(`ERR wrong number of arguments for '${command.fullName}' command`));
-    }
-    const count = args.length === 3 ? clampedIntegerOf(args[2]!, errorNotPositive) : undefined;
-    if (count !== undefined && count < 0) refuse(errorNotPositive);
+    if (args.length > 3) refuse(arityError(command));
+    const count = args.length === 3 ? integerFrom(0, args[2]!, ERROR_NOT_POSITIVE) : undefined;
     expectKind(list!, KIND_LIST);
     if (count === undefined) return popOne(list!, side);
     if (list!.kind === 0) return NULL_ARRAY;
@@ -185,11 +187,6 @@ function* lrem({ args }: Call, list: Collection): Steps<RespValue> {
   return removed.length;
 }
 
-function nonNegativeOf(bytes: Uint8Array, error: typeof errorCount): number {
-  const value = clampedIntegerOf(bytes, error);
-  return value < 0 ? refuse(error) : value;
-}
-
 function* lpos({ args }: Call, list: Collection): Steps<RespValue> {
   let rank = 1;
   let count: number | undefined;
@@ -200,8 +197,8 @@ function* lpos({ args }: Call, list: Collection): Steps<RespValue> {
     if (isWord(args[at]!, 'RANK')) {
       rank = signedCountOf(value);
       if (rank === 0) refuse(errorRank);
-    } else if (isWord(args[at]!, 'COUNT')) count = nonNegativeOf(value, errorCount);
-    else if (isWord(args[at]!, 'MAXLEN')) lengthMax = nonNegativeOf(value, errorLength);
+    } else if (isWord(args[at]!, 'COUNT')) count = integerFrom(0, value, errorCount);
+    else if (isWord(args[at]!, 'MAXLEN')) lengthMax = integerFrom(0, value, errorLength);
     else syntaxError();
   }
   expectKind(list, KIND_LIST);
@@ -216,8 +213,7 @@ function* lpos({ args }: Call, list: Collection): Steps<RespValue> {
 function move(source: Collection, destination: Collection, from: Side, to: Side): RespValue {
   expectKind(source, KIND_LIST);
   if (source.kind === 0) return null;
-  expectKind(destination, KIND_LIST);
-  destination.kindNew = KIND_LIST;
+  expectWritable(destination, KIND_LIST);
   const name = source.nameAt(from === 'left' ? 0 : -1)!;
   const { value } = source.get(name)!;
   // Push before deleting, so that a rotated list never becomes empty and keeps its expiry time.
@@ -231,14 +227,12 @@ function move(source: Collection, destination: Collection, from: Side, to: Side)
  * @param countAt the index of `numkeys`
  */
 export function mpopOf(args: readonly Uint8Array[], countAt: number): { side: Side; count: number } {
-  const keyCount = clampedIntegerOf(args[countAt]!, errorKeyCount);
-  if (keyCount < 1) refuse(errorKeyCount);
+  const keyCount = integerFrom(1, args[countAt]!, ERROR_KEY_COUNT);
   const [where, word, count, ...more] = args.slice(countAt + keyCount + 1);
   const side = where === undefined ? syntaxError() : sideOf(where);
   if (word === undefined) return { side, count: 1 };
   if (count === undefined || !isWord(word, 'COUNT')) syntaxError();
-  const limit = clampedIntegerOf(count, errorPopCount);
-  if (limit < 1) refuse(errorPopCount);
+  const limit = integerFrom(1, count, ERROR_POP_COUNT);
   return more.length > 0 ? syntaxError() : { side, count: limit };
 }
 

@@ -1,18 +1,15 @@
 /** Metadata of DURE.LOAD. `src/commands/table/command.ts` documents the fields. */
 
 import type { CommandSpec } from '../table/command.ts';
+import { CONTAINER } from '../table/containers.ts';
 
 export const LOAD_COMMANDS: readonly CommandSpec[] = [
   {
+    ...CONTAINER,
     name: 'dure.load',
-    arity: -2,
-    flags: '',
-    categories: 'slow',
     group: 'dure',
     since: '0.3.0',
     summary: 'A container for the commands that `dure restore` and `dure import` send',
-    complexity: 'Depends on subcommand',
-    syntax: '',
     subcommands: [
       {
         name: 'exists',

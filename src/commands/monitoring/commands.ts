@@ -11,6 +11,7 @@ import { mayReadAll } from '../acl/authorization.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from '../arguments.ts';
 import { errorReply } from '../error-replies.ts';
 import type { Call, Command, HandlerTable } from '../table/command.ts';
+import { replying } from '../table/command.ts';
 import { KeyUsage, type KeyUsageOptions, type Usage } from './key-usage.ts';
 import type { CallLog } from './slow-log.ts';
 import type { Statistics } from './statistics.ts';
@@ -18,10 +19,6 @@ import type { Statistics } from './statistics.ts';
 const errorCount = errorReply('ERR count should be greater than or equal to -1');
 const errorType = errorReply('ERR type should be one of the following: slow, large-request, large-reply');
 const logCountDefault = 10;
-
-function replying(answer: (call: Call) => RespValue): (call: Call) => void {
-  return (call) => call.reply(answer(call));
-}
 
 /**
  * Returns log entries. They contain keys and values, so a user who may not read all keys sees only their own

@@ -4,6 +4,7 @@
  */
 
 import type { CommandSpec } from '../table/command.ts';
+import { helpSubcommand, serverContainer } from '../table/containers.ts';
 
 const common = { group: 'server', complexity: 'O(1)', order: 'free' } as const;
 const adminCommand = { ...common, flags: 'admin noscript loading stale', categories: 'admin slow dangerous' };
@@ -12,24 +13,7 @@ const onAll = 'request_policy:all_nodes';
 const special = `nondeterministic_output ${onAll} response_policy:special`;
 const resets = `${onAll} response_policy:all_succeeded`;
 
-/** Builds a container command from its subcommands, and adds HELP. */
-function container(
-  name: string,
-  since: string,
-  summary: string,
-  subcommands: readonly CommandSpec[],
-  helpSince = since,
-): CommandSpec {
-  const help: CommandSpec = {
-    ...common,
-    ...{ name: 'help', arity: 2, flags: 'loading stale', categories: 'slow' },
-    ...{ summary: 'Show helpful text about the different subcommands', syntax: '', since: helpSince },
-  };
-  const own = { arity: -2, flags: '', categories: 'slow', complexity: 'Depends on subcommand', syntax: '' };
-  return { name, since, summary, subcommands: [...subcommands, help], group: 'server', ...own };
-}
-
-const latency = container('latency', '2.8.13', 'A container for latency diagnostics commands', [
+const latency = serverContainer('latency', '2.8.13', 'A container for latency diagnostics commands', [
   {
     ...{ ...adminCommand, name: 'latest', arity: 2, since: '2.8.13', syntax: '', tips: special },
     summary: 'Return the latest latency samples for all events',
@@ -73,38 +57,34 @@ const latency = container('latency', '2.8.13', 'A container for latency diagnost
     ...{ ...adminCommand, name: 'doctor', arity: 2, since: '2.8.13', syntax: '', tips: special },
     summary: 'Return a human-readable latency report',
   },
+  helpSubcommand('server', '2.8.13'),
 ]);
 
 const slowLogDiffers =
   'Per node. By default it keeps the last 128 commands that took at least 10 ms from start to reply. That includes waiting for other nodes; blocking commands (`BLPOP`) are not logged. Commands that wait for no other node are sampled, one in eight.';
 
-const slowlog = container(
-  'slowlog',
-  '2.2.12',
-  'A container for slow log commands',
-  [
-    {
-      ...{ ...logCommand, name: 'get', arity: -2, since: '2.2.12', syntax: '[count]' },
-      tips: `${onAll} nondeterministic_output`,
-      summary: 'Return the slow log entries, newest first',
-      differs: slowLogDiffers,
-    },
-    {
-      ...{ ...logCommand, name: 'len', arity: 2, since: '2.2.12', syntax: '' },
-      tips: `${onAll} response_policy:agg_sum nondeterministic_output`,
-      summary: 'Return the number of entries in the slow log',
-    },
-    {
-      ...{ ...logCommand, name: 'reset', arity: 2, since: '2.2.12', syntax: '', tips: resets },
-      summary: 'Clear the slow log',
-    },
-  ],
-  '6.2.0',
-);
+const slowlog = serverContainer('slowlog', '2.2.12', 'A container for slow log commands', [
+  {
+    ...{ ...logCommand, name: 'get', arity: -2, since: '2.2.12', syntax: '[count]' },
+    tips: `${onAll} nondeterministic_output`,
+    summary: 'Return the slow log entries, newest first',
+    differs: slowLogDiffers,
+  },
+  {
+    ...{ ...logCommand, name: 'len', arity: 2, since: '2.2.12', syntax: '' },
+    tips: `${onAll} response_policy:agg_sum nondeterministic_output`,
+    summary: 'Return the number of entries in the slow log',
+  },
+  {
+    ...{ ...logCommand, name: 'reset', arity: 2, since: '2.2.12', syntax: '', tips: resets },
+    summary: 'Clear the slow log',
+  },
+  helpSubcommand('server', '6.2.0'),
+]);
 
 const logType = '(type=SLOW|LARGE-REQUEST|LARGE-REPLY)';
 
-const commandlog = container('commandlog', '8.1.0', 'A container for command log commands', [
+const commandlog = serverContainer('commandlog', '8.1.0', 'A container for command log commands', [
   {
     ...{ ...logCommand, name: 'get', arity: 4, since: '8.1.0', syntax: `count ${logType}` },
     tips: `${onAll} nondeterministic_output`,
@@ -121,9 +101,10 @@ const commandlog = container('commandlog', '8.1.0', 'A container for command log
     ...{ ...logCommand, name: 'reset', arity: 3, since: '8.1.0', syntax: logType, tips: resets },
     summary: 'Clear a command log',
   },
+  helpSubcommand('server', '8.1.0'),
 ]);
 
-const hotkeys = container('hotkeys', '8.6.0', 'A container for hotkeys tracking commands', [
+const hotkeys = serverContainer('hotkeys', '8.6.0', 'A container for hotkeys tracking commands', [
   {
     ...{ ...adminCommand, name: 'start', arity: -5, since: '8.6.0', tips: special },
     syntax:
@@ -146,6 +127,7 @@ const hotkeys = container('hotkeys', '8.6.0', 'A container for hotkeys tracking 
     ...{ ...adminCommand, name: 'reset', arity: 2, since: '8.6.0', syntax: '', tips: special },
     summary: 'Discard the hot key results',
   },
+  helpSubcommand('server', '8.6.0'),
 ]);
 
 const monitor: CommandSpec = {

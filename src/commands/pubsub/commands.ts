@@ -12,7 +12,7 @@ import { type ErrorReply, PushReply, Replies, type RespValue } from '../../resp/
 import { slotOf } from '../../ring/slots.ts';
 import { refuse } from '../arguments.ts';
 import { masterOf, slotMapOf } from '../cluster/slot-map.ts';
-import { errorReply, replyOfError } from '../error-replies.ts';
+import { errorReply, replyOfError, subcommandError } from '../error-replies.ts';
 import { gather } from '../execution/node-requests.ts';
 import type { QueuedCommand } from '../session/queued-commands.ts';
 import type { Session } from '../session/session.ts';
@@ -145,12 +145,7 @@ function publishing(kind: TopicKind): (call: Call) => void {
 function listing(kind: TopicKind): (call: Call) => void {
   return (call) => {
     const { args, node } = call;
-    if (args.length > 3) {
-      const word = byteString(args[1]!).toUpperCase();
-      refuse(
-        errorReply(`ERR unknown subcommand or wrong number of arguments for '${word}'. Try PUBSUB HELP.`),
-      );
-    }
+    if (args.length > 3) refuse(subcommandError('PUBSUB', call.text(1).toUpperCase()));
     const pattern = args.length > 2 ? call.text(2) : '*';
     checkName(TOPIC_PATTERN, pattern);
     const { permissions } = call.session.account;

@@ -1,6 +1,7 @@
 /** Metadata of the Pub/Sub commands. See `commands.ts`. */
 
 import type { CommandSpec } from '../table/command.ts';
+import { helpSubcommand } from '../table/containers.ts';
 
 export const PUBSUB_COMMANDS: readonly CommandSpec[] = [
   {
@@ -196,18 +197,7 @@ export const PUBSUB_COMMANDS: readonly CommandSpec[] = [
         differs:
           'Only the master of the slot reports the cluster-wide count. Other nodes return 0, so that cluster clients can sum the replies.',
       },
-      {
-        name: 'help',
-        arity: 2,
-        flags: 'loading stale',
-        categories: 'slow',
-        group: 'pubsub',
-        since: '6.2.0',
-        summary: 'Show helpful text about the different subcommands',
-        complexity: 'O(1)',
-        syntax: '',
-        order: 'free',
-      },
+      helpSubcommand('pubsub', '6.2.0'),
     ],
   },
 ];

@@ -6,7 +6,7 @@
  * coordinator and restarted.
  */
 
-import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
+import { BYTES_EMPTY, type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import { runToEnd, type Steps, stepsOf } from '../../base/steps.ts';
 import { KeyNotLoaded, type KeysApi, WouldBlock } from '../../node/api/api.ts';
@@ -14,7 +14,7 @@ import type { Script } from '../../ports/scripts.ts';
 import { ErrorReply, OK } from '../../resp/value.ts';
 import { isWord, refuse } from '../arguments.ts';
 import { afterSteps } from '../collections/long-commands.ts';
-import { CommandError, errorReply } from '../error-replies.ts';
+import { ERROR_TOO_FEW_KEYS, errorReply, replyOfThrown } from '../error-replies.ts';
 import { areInOneSlot, maySpanSlots, withSpan } from '../execution/key-groups.ts';
 import { gather } from '../execution/node-requests.ts';
 import { publishAll } from '../execution/outbox.ts';
@@ -36,7 +36,6 @@ import { ERROR_SCRIPT_SLOT } from './runner.ts';
 import { readScript } from './shebang.ts';
 
 const errorNoScript = errorReply('NOSCRIPT No matching script. Please use EVAL.');
-const errorKeysMany = errorReply("ERR Number of keys can't be greater than number of args");
 const errorKeysNegative = errorReply("ERR Number of keys can't be negative");
 const errorNotBusy = errorReply('NOTBUSY No scripts in execution right now.');
 const errorFlush = errorReply('ERR SCRIPT FLUSH only support SYNC|ASYNC option');
@@ -48,7 +47,6 @@ const errorFull = errorReply('OOM too many scripts are loaded; SCRIPT FLUSH drop
 const errorTooLarge = errorReply(
   `ERR a script, its keys and arguments may have at most ${TRANSACTION_BYTES_MAX} bytes in total; nothing was done`,
 );
-const noBytes = new Uint8Array(0);
 
 /**
  * Returns a `KeysApi` for a script whose slot is not yet known. It reports each key access to `use` and
@@ -170,7 +168,7 @@ function send(call: Call, key: ByteString, script: ScriptRun): void {
 /** Validates numkeys. @param error the reply if it is not an integer */
 export function checkKeys(call: Call, error?: ErrorReply): void {
   const count = keyCountOf(call.args, 2, error);
-  if (count > call.args.length - 3) refuse(errorKeysMany);
+  if (count > call.args.length - 3) refuse(ERROR_TOO_FEW_KEYS);
   if (count < 0) refuse(errorKeysNegative);
 }
 
@@ -201,9 +199,7 @@ function evaluateSha(mayWrite: boolean): (call: Call) => void {
         if (script === undefined) refuse(errorNoScript);
         run(call, script, mayWrite);
       } catch (error) {
-        if (error instanceof CommandError) call.reply(error.reply);
-        else if (error instanceof CodedError) call.fail(error);
-        else throw error;
+        call.reply(replyOfThrown(error));
       }
     });
   };
@@ -230,15 +226,15 @@ export function inlineSources(
   for (const [at, { index, args }] of queued.entries()) {
     const { fullName } = context.table.all[index]!;
     if (fullName.startsWith('fcall')) {
-      const [name = noBytes, called = noBytes, ...others] = args;
+      const [name = BYTES_EMPTY, called = BYTES_EMPTY, ...others] = args;
       const found = context.scripts.libraries
         .of(node.metadata)
         .functions.get(byteString(called).toLowerCase());
-      commands[at] = [name, found === undefined ? noBytes : packFunction(found), ...others];
+      commands[at] = [name, found === undefined ? BYTES_EMPTY : packFunction(found), ...others];
       continue;
     }
     if (!fullName.startsWith('eval')) continue;
-    const [, script = noBytes, ...rest] = args;
+    const [, script = BYTES_EMPTY, ...rest] = args;
     const sha = fullName.startsWith('evalsha') ? parseSha(script) : undefined;
     if (sha === undefined) {
       node.scripts.note({ sha: context.scripts.engine.sha1(script), source: script });

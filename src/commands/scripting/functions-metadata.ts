@@ -1,6 +1,7 @@
 /** Metadata of FCALL and FUNCTION. See `functions.ts`. */
 
 import type { CommandSpec, KeySpec } from '../table/command.ts';
+import { helpSubcommand } from '../table/containers.ts';
 
 const keysCounted = (flags: string): KeySpec => ({ first: 0, last: 0, step: 0, countAt: 2, flags });
 const complexity = 'Depends on the function that is executed.';
@@ -72,15 +73,7 @@ export const FUNCTIONS_COMMANDS: readonly CommandSpec[] = [
         complexity: 'O(N) where N is the number of functions deleted',
         syntax: '[flush-type=ASYNC|SYNC]',
       },
-      {
-        ...common,
-        name: 'help',
-        arity: 2,
-        flags: 'loading stale',
-        summary: 'Show helpful text about the different subcommands',
-        complexity: 'O(1)',
-        syntax: '',
-      },
+      helpSubcommand('scripting', '7.0.0', 'slow scripting'),
       {
         ...common,
         name: 'kill',

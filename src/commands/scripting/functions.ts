@@ -11,7 +11,7 @@ import { dumpOfLibraries, sourcesOf } from '../../rdb/functions.ts';
 import { ErrorReply, MapReply, OK, type RespValue, SetReply, SimpleString } from '../../resp/value.ts';
 import { isWord, refuse } from '../arguments.ts';
 import { isClusterApplication } from '../cluster/cluster-applications.ts';
-import { errorReply } from '../error-replies.ts';
+import { errorReply, subcommandError } from '../error-replies.ts';
 import type { Call, HandlerTable } from '../table/command.ts';
 import { checkKeys, killScript, runScriptOf } from './commands.ts';
 import {
@@ -151,13 +151,9 @@ function deleteLibrary(call: Call): void {
   else refuse(errorNoLibrary);
 }
 
-function wrongArguments(word: string): ErrorReply {
-  return errorReply(`ERR unknown subcommand or wrong number of arguments for '${word}'. Try FUNCTION HELP.`);
-}
-
 function flush(call: Call): void {
   const { args } = call;
-  if (args.length > 3) refuse(wrongArguments(call.text(1)));
+  if (args.length > 3) refuse(subcommandError('FUNCTION', call.text(1)));
   if (args.length === 3 && !isWord(args[2]!, 'SYNC') && !isWord(args[2]!, 'ASYNC')) refuse(errorFlush);
   change(call, [], librariesOf(call).all.keys(), OK);
 }
@@ -200,7 +196,7 @@ function libraryReply({ name, source, functions }: Library, isWithCode: boolean)
 
 function restore(call: Call): void {
   const { args } = call;
-  if (args.length > 4) refuse(wrongArguments(call.text(1)));
+  if (args.length > 4) refuse(subcommandError('FUNCTION', call.text(1)));
   const policy = args.length === 4 ? call.text(3).toLowerCase() : 'append';
   if (!['append', 'replace', 'flush'].includes(policy)) refuse(errorRestore);
   const sources = sourcesOf(args[2]!);

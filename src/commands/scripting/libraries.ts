@@ -7,6 +7,7 @@
  */
 
 import { ByteReader, type ByteString, ByteWriter, byteString, bytesOf } from '../../base/bytes.ts';
+import { memoized } from '../../base/memoized.ts';
 import { type LibraryFunction, SCRIPT_FLAGS, type Script, type ScriptEngine } from '../../ports/scripts.ts';
 import { splitInline } from '../../resp/inline.ts';
 import { ErrorReply } from '../../resp/value.ts';
@@ -68,19 +69,12 @@ export interface Libraries {
 /** Decodes the libraries in the cluster metadata, and caches them until it changes. */
 export class LibraryRegistry {
   readonly #engine: Pick<ScriptEngine<unknown>, 'sha1'>;
-  readonly #cache: WeakMap<ReadonlyMap<ByteString, Uint8Array>, Libraries> = new WeakMap();
+  readonly of: (entries: ReadonlyMap<ByteString, Uint8Array>) => Libraries = memoized((entries) =>
+    this.#decodeAll(entries),
+  );
 
   constructor(engine: Pick<ScriptEngine<unknown>, 'sha1'>) {
     this.#engine = engine;
-  }
-
-  of(entries: ReadonlyMap<ByteString, Uint8Array>): Libraries {
-    let libraries = this.#cache.get(entries);
-    if (libraries === undefined) {
-      libraries = this.#decodeAll(entries);
-      this.#cache.set(entries, libraries);
-    }
-    return libraries;
   }
 
   #decodeAll(entries: ReadonlyMap<ByteString, Uint8Array>): Libraries {

@@ -1,6 +1,7 @@
 /** Metadata of EVAL, its variants and SCRIPT. See `commands.ts`. */
 
 import type { CommandSpec, KeySpec } from '../table/command.ts';
+import { CONTAINER, helpSubcommand } from '../table/containers.ts';
 
 const keysCounted = (flags: string): KeySpec => ({ first: 0, last: 0, step: 0, countAt: 2, flags });
 const updated: KeySpec = keysCounted('RW access update');
@@ -68,15 +69,11 @@ export const SCRIPTING_COMMANDS: readonly CommandSpec[] = [
     differs: 'As `EVAL`.',
   },
   {
+    ...CONTAINER,
     name: 'script',
-    arity: -2,
-    flags: '',
-    categories: 'slow',
     group: 'scripting',
     since: '2.6.0',
     summary: 'A container for Lua scripts management commands',
-    complexity: 'Depends on subcommand',
-    syntax: '',
     subcommands: [
       {
         ...common,
@@ -111,16 +108,7 @@ export const SCRIPTING_COMMANDS: readonly CommandSpec[] = [
         syntax: '[flush-type=ASYNC|SYNC]',
         order: 'barrier',
       },
-      {
-        ...common,
-        name: 'help',
-        arity: 2,
-        flags: 'loading stale',
-        since: '5.0.0',
-        summary: 'Show helpful text about the different subcommands',
-        complexity: 'O(1)',
-        syntax: '',
-      },
+      helpSubcommand('scripting', '5.0.0', 'slow scripting'),
       {
         ...common,
         name: 'kill',

@@ -14,7 +14,13 @@ import { isIdempotencyRecordKey } from '../../ring/idempotency-record-keys.ts';
 import { slotOf } from '../../ring/slots.ts';
 import { crossSlotError, ERROR_DB_INDEX, errorReply } from '../error-replies.ts';
 import type { OutboxMessage } from '../execution/outbox.ts';
-import { type Command, type CommandLookup, findSubcommand, type Handler } from '../table/command.ts';
+import {
+  type Command,
+  type CommandLookup,
+  findCommand,
+  type Handler,
+  matchesArity,
+} from '../table/command.ts';
 import { ERROR_RESERVED_KEY, parseDatabase, storedKeysOf } from '../table/key-specs.ts';
 import type { ScriptResult, ScriptRun } from './codec.ts';
 import { LISTING_COMMANDS, ListingNeeded } from './listings.ts';
@@ -72,30 +78,23 @@ class CommandHost implements ScriptHost<RespValue> {
     this.#slot = key === undefined ? undefined : slotOf(databasePrefix(run.database) + key);
   }
 
-  #find(args: readonly Uint8Array[]): Command | undefined {
-    const named = this.#table.find(args[0]!);
-    if (named?.subcommands === undefined || args.length < 2) return named;
-    return findSubcommand(named, args[1]!);
-  }
-
   permits(args: readonly Uint8Array[]): boolean | undefined {
-    const command = this.#find(args);
+    const command = findCommand(this.#table, args);
     return command === undefined ? undefined : this.#commands.permits(command, args);
   }
 
   call(args: readonly Uint8Array[]): Stepwise<RespValue> {
-    const command = this.#find(args);
+    const command = findCommand(this.#table, args);
     if (command === undefined) return errorUnknown;
     const { spec, flags, fullName } = command;
-    const { arity, keys } = spec;
-    if (arity < 0 ? args.length < -arity : args.length !== arity) return errorArity;
+    if (!matchesArity(command, args)) return errorArity;
     if (flags.has('noscript')) return errorNotAllowed;
     const refusal = this.#commands.permissionErrorOf(args);
     if (refusal !== undefined) return refusal;
     if (this.#isReadOnly && flags.has('write')) return errorReadOnly;
     if (fullName === 'select') return this.#select(args[1]!);
     if (fullName === 'publish' || fullName === 'spublish') return this.#publish(fullName, args);
-    if (keys === undefined) return this.#callKeyless(command, args);
+    if (spec.keys === undefined) return this.#callKeyless(command, args);
     const stored = storedKeysOf(command, args, this.#database);
     for (const key of stored) {
       if (isIdempotencyRecordKey(key)) return ERROR_RESERVED_KEY;

@@ -1,18 +1,20 @@
 /** Server commands: TIME, ROLE, WAIT, WAITAOF, FLUSHDB and FLUSHALL, and the handlers of `sync.ts`. */
 
 import { OK, type RespValue } from '../../resp/value.ts';
-import { clampedIntegerOf, isWord, refuse, syntaxError } from '../arguments.ts';
-import { errorReply } from '../error-replies.ts';
+import { clampedIntegerOf, integerFrom, isWord, refuse, syntaxError } from '../arguments.ts';
+import {
+  ERROR_NOT_POSITIVE,
+  ERROR_TIMEOUT_NEGATIVE,
+  ERROR_TIMEOUT_NOT_INTEGER,
+  errorReply,
+} from '../error-replies.ts';
 import type { Call, HandlerTable } from '../table/command.ts';
 import { SYNC_HANDLERS } from './sync.ts';
 
-const errorTimeout = errorReply('ERR timeout is not an integer or out of range');
 const errorLocal = errorReply('ERR value is out of range, value must between 0 and 1');
-const errorNotPositive = errorReply('ERR value is out of range, must be positive');
 const errorDurability = errorReply(
   'ERR WAITAOF needs storage.durability: always; otherwise writes are acknowledged before they reach the disk; use WAIT to count the replicas that have them',
 );
-const errorTimeoutNegative = errorReply('ERR timeout is negative');
 
 /** Replies with seconds and microseconds. The node's clock has millisecond resolution. */
 function time(call: Call): void {
@@ -64,8 +66,8 @@ function replicasReached(call: Call): number {
 
 /** Parses the timeout argument of WAIT, in milliseconds. @throws CommandError */
 export function waitTimeoutOf(timeout: Uint8Array): number {
-  const timeoutMs = clampedIntegerOf(timeout, errorTimeout);
-  if (timeoutMs < 0) refuse(errorTimeoutNegative);
+  const timeoutMs = clampedIntegerOf(timeout, ERROR_TIMEOUT_NOT_INTEGER);
+  if (timeoutMs < 0) refuse(ERROR_TIMEOUT_NEGATIVE);
   return timeoutMs;
 }
 
@@ -108,8 +110,7 @@ function waitaof(call: Call): void {
   const [, local, replicas, timeout] = call.args;
   const localCount = clampedIntegerOf(local!);
   if (localCount < 0 || localCount > 1) refuse(errorLocal);
-  const wanted = clampedIntegerOf(replicas!, errorNotPositive);
-  if (wanted < 0) refuse(errorNotPositive);
+  const wanted = integerFrom(0, replicas!, ERROR_NOT_POSITIVE);
   const { storageDurable, storageDurability } = call.context.server.stats();
   if (!storageDurable || storageDurability !== 'always') refuse(errorDurability);
   waitFor(call, wanted, timeout!, (reached) => [1, reached]);

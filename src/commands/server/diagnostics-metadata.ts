@@ -4,39 +4,16 @@
  */
 
 import type { CommandSpec } from '../table/command.ts';
+import { helpSubcommand, serverContainer } from '../table/containers.ts';
 import { UNSUPPORTED_ACL_SUBCOMMANDS, UNSUPPORTED_MODULE_SUBCOMMANDS } from './unsupported-metadata.ts';
 
 const common = { group: 'server', complexity: 'O(1)', order: 'free' } as const;
 const adminCommand = { ...common, flags: 'admin noscript loading stale', categories: 'admin slow dangerous' };
 const publicCommand = { ...common, flags: 'noscript loading stale', categories: 'slow' };
-const help = {
-  ...common,
-  ...{ name: 'help', arity: 2, flags: 'loading stale', categories: 'slow' },
-  ...{ summary: 'Show helpful text about the different subcommands', syntax: '' },
-};
-
-function container(
-  name: string,
-  since: string,
-  summary: string,
-  subcommands: readonly CommandSpec[],
-): CommandSpec {
-  return {
-    ...{ name, since, summary, subcommands },
-    ...{
-      arity: -2,
-      flags: '',
-      categories: 'slow',
-      group: 'server',
-      complexity: 'Depends on subcommand',
-      syntax: '',
-    },
-  };
-}
 
 const onShards = 'request_policy:all_shards response_policy:special';
 
-const acl = container('acl', '6.0.0', 'A container for access control commands', [
+const acl = serverContainer('acl', '6.0.0', 'A container for access control commands', [
   {
     ...{ ...publicCommand, name: 'cat', arity: -2, since: '6.0.0', syntax: '[category]' },
     summary: 'List the ACL categories, or the commands in one category',
@@ -93,17 +70,17 @@ const acl = container('acl', '6.0.0', 'A container for access control commands',
     differs: 'Per node. A denial inside a script is logged on the node that ran the script.',
   },
   ...UNSUPPORTED_ACL_SUBCOMMANDS,
-  { ...help, since: '6.0.0' },
+  helpSubcommand('server', '6.0.0'),
 ]);
 
-const modules = container('module', '4.0.0', 'A container for module commands', [
+const modules = serverContainer('module', '4.0.0', 'A container for module commands', [
   {
     ...{ ...adminCommand, name: 'list', arity: 2, flags: 'admin noscript', since: '4.0.0', syntax: '' },
     tips: 'nondeterministic_output_order',
     summary: 'List the loaded modules (always empty)',
   },
   ...UNSUPPORTED_MODULE_SUBCOMMANDS,
-  { ...help, since: '5.0.0' },
+  helpSubcommand('server', '5.0.0'),
 ]);
 
 export const DIAGNOSTICS_COMMANDS: readonly CommandSpec[] = [

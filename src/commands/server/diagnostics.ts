@@ -13,6 +13,7 @@ import { ERROR_NO_KEY, errorReply } from '../error-replies.ts';
 import { readContent } from '../execution/node-requests.ts';
 import { encodingOf } from '../keys/encodings.ts';
 import type { Call, HandlerTable } from '../table/command.ts';
+import { replying } from '../table/command.ts';
 import { validateKey } from '../table/key-specs.ts';
 import { REDIS_VERSION } from './versions.ts';
 
@@ -69,10 +70,6 @@ function debug(call: Call): void {
     },
     key,
   );
-}
-
-function replying(answer: (call: Call) => RespValue): (call: Call) => void {
-  return (call) => call.reply(answer(call));
 }
 
 export const DIAGNOSTICS_HANDLERS: HandlerTable = {

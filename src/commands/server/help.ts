@@ -3,6 +3,7 @@
  */
 
 import { type RespValue, SimpleString } from '../../resp/value.ts';
+import { COMMANDS } from '../metadata.ts';
 import type { Call, HandlerTable } from '../table/command.ts';
 import { formatSyntax } from '../table/syntax.ts';
 
@@ -18,25 +19,9 @@ function help(call: Call): void {
   call.reply(lines.map((line): RespValue => new SimpleString(line)));
 }
 
-export const HELP_HANDLERS: HandlerTable = {
-  'slowlog|help': help,
-  'commandlog|help': help,
-  'hotkeys|help': help,
-  'module|help': help,
-  'latency|help': help,
-  'acl|help': help,
-  'client|help': help,
-  'cluster|help': help,
-  'command|help': help,
-  'config|help': help,
-  'dure.backup|help': help,
-  'dure.policy|help': help,
-  'function|help': help,
-  'memory|help': help,
-  'object|help': help,
-  'pubsub|help': help,
-  'script|help': help,
-  'sentinel|help': help,
-  'xgroup|help': help,
-  'xinfo|help': help,
-};
+export const HELP_HANDLERS: HandlerTable = Object.fromEntries(
+  COMMANDS.filter(({ subcommands }) => subcommands?.some(({ name }) => name === 'help')).map(({ name }) => [
+    `${name}|help`,
+    help,
+  ]),
+);

@@ -31,11 +31,11 @@ export function replicationFields(
     ['dure_partitions_strays', status.partitions.strays],
     ...changeFields(status),
     ...unsafeFields(status),
-    ['dure_lag_ms_max', rounded(Math.max(0, ...others.map(({ lagMs }) => lagMs)))],
+    ['dure_lag_ms_max', Math.round(Math.max(0, ...others.map(({ lagMs }) => lagMs)))],
     ...others.map(
       ({ id, status: state, reachable, lagMs }, index): Field => [
         `dure_lag${index}`,
-        `id=${id},state=${state},reachable=${reachable ? 1 : 0},lag_ms=${rounded(lagMs)}`,
+        `id=${id},state=${state},reachable=${reachable ? 1 : 0},lag_ms=${Math.round(lagMs)}`,
       ],
     ),
     ...rebuildFields(status),
@@ -108,11 +108,11 @@ export function membershipFields({ members }: NodeStatus): readonly Field[] {
           `reachable=${member.reachable ? 1 : 0}`,
           `phi=${member.phi.toFixed(2)}`,
           `incarnation=${member.incarnation}`,
-          `silence_ms=${rounded(member.silenceMs)}`,
-          `clock_offset_ms=${member.clockOffsetMs === null ? '' : rounded(member.clockOffsetMs)}`,
+          `silence_ms=${Math.round(member.silenceMs)}`,
+          `clock_offset_ms=${member.clockOffsetMs === null ? '' : Math.round(member.clockOffsetMs)}`,
           `reply_p95_ms=${member.replyP95Ms.toFixed(3)}`,
           `seen_through=${member.seenThrough}`,
-          `lag_ms=${rounded(member.lagMs)}`,
+          `lag_ms=${Math.round(member.lagMs)}`,
         ].join(','),
       ],
     ),
@@ -126,7 +126,7 @@ export function hintsFields({ hints: hintStatus }: NodeStatus): readonly Field[]
     ['hints_bytes', hintStatus.bytes],
     ['hints_unreadable', hintStatus.unreadable],
     ['hints_bytes_max', hintStatus.bytesMax],
-    ['hints_oldest_ms', rounded(hintStatus.oldestAgeMs)],
+    ['hints_oldest_ms', Math.round(hintStatus.oldestAgeMs)],
     ['hints_delivered', hintStatus.delivered],
     ...hintStatus.targets.map(
       (target, index): Field => [
@@ -136,9 +136,9 @@ export function hintsFields({ hints: hintStatus }: NodeStatus): readonly Field[]
           `state=${target.state}`,
           `count=${target.count}`,
           `bytes=${target.bytes}`,
-          `oldest_ms=${rounded(target.oldestAgeMs)}`,
+          `oldest_ms=${Math.round(target.oldestAgeMs)}`,
           `delivered=${target.delivered}`,
-          `rows_per_sec=${rounded(target.rowsPerSecond)}`,
+          `rows_per_sec=${Math.round(target.rowsPerSecond)}`,
         ].join(','),
       ],
     ),
@@ -154,7 +154,7 @@ export function repairFields({ repair: state }: NodeStatus): readonly Field[] {
     ['repair_equal', state.equal],
     ['repair_differing', state.differing],
     ['repair_unknown', state.unknown],
-    ['repair_round_age_ms', state.roundAgeMs === null ? '' : rounded(state.roundAgeMs)],
+    ['repair_round_age_ms', state.roundAgeMs === null ? '' : Math.round(state.roundAgeMs)],
     ['repair_rows_sent', state.rowsSent],
     ['repair_rows_taken', state.rowsTaken],
     ['repair_time_share', state.timeShare.toFixed(4)],
@@ -164,7 +164,7 @@ export function repairFields({ repair: state }: NodeStatus): readonly Field[] {
 export function horizonFields({ horizon: state }: NodeStatus): readonly Field[] {
   if (state === undefined) return [];
   return [
-    ['horizon_age_ms', rounded(state.ageMs)],
+    ['horizon_age_ms', Math.round(state.ageMs)],
     ['horizon_alarm_ms', state.alarmMs],
     ['horizon_held', state.held],
     ['horizon_held_by', state.heldBy],
@@ -188,8 +188,4 @@ export function siblingsFields({ siblings: state }: NodeStatus): readonly Field[
     ['siblings_vector_entries_most', state.actorsMost],
     ['siblings_row_bytes_most', state.rowBytesMost],
   ];
-}
-
-function rounded(value: number): number {
-  return Math.round(value);
 }

@@ -360,16 +360,8 @@ function sectionText(title: string, fields: readonly Field[]): string {
   return `# ${title}\r\n${fields.map(([name, value]) => `${name}:${value}\r\n`).join('')}`;
 }
 
-/** Caches the INFO field name of each counter. */
-const fieldNames: Map<string, string> = new Map();
-
 function fieldNameOf(counter: string): string {
-  let name = fieldNames.get(counter);
-  if (name === undefined) {
-    name = `dure_${counter.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`)}`;
-    fieldNames.set(counter, name);
-  }
-  return name;
+  return `dure_${counter.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`)}`;
 }
 
 const units = ['B', 'K', 'M', 'G', 'T', 'P'];

@@ -20,6 +20,7 @@ import {
   findSubcommand,
   type HandlerTable,
   type KeySpec,
+  matchesArity,
 } from '../table/command.ts';
 import { keysOf } from '../table/key-specs.ts';
 import { type Argument, parseSyntax } from '../table/syntax.ts';
@@ -97,11 +98,11 @@ const keysCounted = new MapReply([
   ],
 ]);
 
-function keysInRange(last: number, step: number): MapReply {
+function keysInRange(last: number, step: number, limit = 0): MapReply {
   const spec = new MapReply([
     ['lastkey', last],
     ['keystep', step],
-    ['limit', 0],
+    ['limit', limit],
   ]);
   return new MapReply([
     ['type', 'range'],
@@ -121,21 +122,11 @@ function halfSpecOf(flags: string, { word, from }: NonNullable<KeySpec['halfAfte
       ]),
     ],
   ]);
-  const range = new MapReply([
-    ['type', 'range'],
-    [
-      'spec',
-      new MapReply([
-        ['lastkey', -1],
-        ['keystep', 1],
-        ['limit', 2],
-      ]),
-    ],
-  ]);
+
   return new MapReply([
     ['flags', new SetReply(statuses(tokens(flags)))],
     ['begin_search', search],
-    ['find_keys', range],
+    ['find_keys', keysInRange(-1, 1, 2)],
   ]);
 }
 
@@ -268,8 +259,7 @@ function targetCommandOf(call: Call): { readonly command: Command; readonly args
   if (command?.subcommands !== undefined && args.length > 1) command = findSubcommand(command, args[1]!);
   if (command === undefined) refuse(errorNoCommand);
   if (command.spec.keys === undefined) refuse(errorNoKeys);
-  const { arity } = command.spec;
-  if (arity < 0 ? args.length < -arity : args.length !== arity) refuse(errorArguments);
+  if (!matchesArity(command, args)) refuse(errorArguments);
   return { command, args };
 }
 
@@ -292,18 +282,11 @@ function getkeysandflags(call: Call): void {
   );
 }
 
-/** The cached reply to COMMAND, which some cluster clients send on every connection. */
-const commandReplies: WeakMap<CommandLookup, readonly RespValue[]> = new WeakMap();
-
-function all(call: Call): void {
-  const { table } = call.context;
-  const known = commandReplies.get(table) ?? cacheEncoding(table.commands.map(infoOf));
-  commandReplies.set(table, known);
-  call.reply(known);
-}
+/** The reply to COMMAND, which some cluster clients send on every connection. */
+const cachedInfoOfAll = memoized(({ commands }: CommandLookup) => cacheEncoding(commands.map(infoOf)));
 
 export const COMMAND_HANDLERS: HandlerTable = {
-  command: all,
+  command: (call) => call.reply(cachedInfoOfAll(call.context.table)),
   'command|count': (call) => call.reply(call.context.table.commands.length),
   'command|info': (call) =>
     call.reply(

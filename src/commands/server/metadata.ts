@@ -6,6 +6,7 @@
  */
 
 import type { CommandSpec } from '../table/command.ts';
+import { CONTAINER, helpSubcommand } from '../table/containers.ts';
 import { MEMORY_DIAGNOSTICS } from './diagnostics-metadata.ts';
 import { UNSUPPORTED_CONFIG_SUBCOMMANDS } from './unsupported-metadata.ts';
 
@@ -98,30 +99,15 @@ export const SERVER_COMMANDS: readonly CommandSpec[] = [
         syntax: 'command [arg]...',
         order: 'free',
       },
-      {
-        name: 'help',
-        arity: 2,
-        flags: 'loading stale',
-        categories: 'slow connection',
-        group: 'server',
-        since: '5.0.0',
-        summary: 'Show helpful text about the different subcommands',
-        complexity: 'O(1)',
-        syntax: '',
-        order: 'free',
-      },
+      helpSubcommand('server', '5.0.0', 'slow connection'),
     ],
   },
   {
+    ...CONTAINER,
     name: 'config',
-    arity: -2,
-    flags: '',
-    categories: 'slow',
     group: 'server',
     since: '2.0.0',
     summary: 'A container for server configuration commands',
-    complexity: 'Depends on subcommand',
-    syntax: '',
     subcommands: [
       {
         name: 'get',
@@ -166,18 +152,7 @@ export const SERVER_COMMANDS: readonly CommandSpec[] = [
         order: 'barrier',
       },
       ...UNSUPPORTED_CONFIG_SUBCOMMANDS,
-      {
-        name: 'help',
-        arity: 2,
-        flags: 'loading stale',
-        categories: 'slow',
-        group: 'server',
-        since: '5.0.0',
-        summary: 'Show helpful text about the different subcommands',
-        complexity: 'O(1)',
-        syntax: '',
-        order: 'free',
-      },
+      helpSubcommand('server', '5.0.0'),
     ],
   },
   {
@@ -196,15 +171,11 @@ export const SERVER_COMMANDS: readonly CommandSpec[] = [
       'Reports only measured values. Dure adds the sections `membership`, `hints`, `repair`, `horizon`, `siblings`, `dure` and `dure_members`, and its fields in Redis sections start with `dure_`. With `maxmemory`, `used_memory` is the data that the limit counts, and otherwise the JavaScript heap. `expired_keys` and `evicted_keys` count each key at one node; `expired_keys` is estimated from a sample if a node holds more than about 8,000 keys with an expiry. `replication` shows the known lag of each other member. `keyspace` covers the whole cluster. Up to 10,000 keys are counted on every call. Above that, `INFO` reports the last background count, or an estimate from a subset of slots until the first one completes; `INFO keyspace` counts as `DBSIZE` does. With more than 200 keys, `expires` and `avg_ttl` are estimated from a sample, which may be a minute old with more than 100,000 keys. So it may be if sampling takes more than 25 ms, unless `keyspace` is named. If counting takes more than 10 ms, a connection in databases 1 to 15 also gets the last count, unless it names `keyspace`. Times in `commandstats` include waiting for the quorum; after the first 64 calls of a command, one in eight is timed.',
   },
   {
+    ...CONTAINER,
     name: 'memory',
-    arity: -2,
-    flags: '',
-    categories: 'slow',
     group: 'server',
     since: '4.0.0',
     summary: 'A container for memory diagnostics commands',
-    complexity: 'Depends on subcommand',
-    syntax: '',
     subcommands: [
       {
         name: 'usage',
@@ -222,18 +193,7 @@ export const SERVER_COMMANDS: readonly CommandSpec[] = [
           'Returns the size of the value plus the estimated overhead of the memory engine, for one replica.',
       },
       ...MEMORY_DIAGNOSTICS,
-      {
-        name: 'help',
-        arity: 2,
-        flags: 'loading stale',
-        categories: 'slow',
-        group: 'server',
-        since: '4.0.0',
-        summary: 'Show helpful text about the different subcommands',
-        complexity: 'O(1)',
-        syntax: '',
-        order: 'free',
-      },
+      helpSubcommand('server', '4.0.0'),
     ],
   },
   {

@@ -12,7 +12,6 @@
  */
 
 import { bytesOf } from '../../base/bytes.ts';
-import { CodedError } from '../../base/errors.ts';
 import type { SnapshotReader } from '../../node/api/snapshot.ts';
 import {
   COMMON_FORMAT,
@@ -24,7 +23,7 @@ import { type ErrorReply, OK } from '../../resp/value.ts';
 import { replyOfDenial } from '../../users/permissions.ts';
 import { recordDenial } from '../acl/authorization.ts';
 import { refuse, syntaxError } from '../arguments.ts';
-import { CommandError, errorReply, replyOfError } from '../error-replies.ts';
+import { errorReply, replyOfError, replyOfThrown } from '../error-replies.ts';
 import type { Session } from '../session/session.ts';
 import type { Call, HandlerTable } from '../table/command.ts';
 import { REPLICA_REFUSAL } from './unsupported-metadata.ts';
@@ -191,9 +190,7 @@ class FileTransfer {
         else if (next.value.length > 0) session.link.push(next.value);
       }
     } catch (error) {
-      if (error instanceof CommandError) this.#fail(error.reply);
-      else if (error instanceof CodedError) this.#fail(replyOfError(error));
-      else throw error;
+      this.#fail(replyOfThrown(error));
     }
   }
 

@@ -3,10 +3,11 @@
  * completes, so their keys cannot be resolved before then.
  */
 
+import { Fifo } from '../../base/fifo.ts';
+
 export class ConnectionGate {
   #isClosed = false;
-  #waiting: (() => void)[] = [];
-  #startedCount = 0;
+  readonly #waiting: Fifo<() => void> = new Fifo();
   #isDraining = false;
 
   /** True if a new command must wait. */
@@ -29,11 +30,11 @@ export class ConnectionGate {
     // grow.
     if (this.#isDraining) return;
     this.#isDraining = true;
-    while (!this.#isClosed && this.#startedCount < this.#waiting.length)
-      this.#waiting[this.#startedCount++]!();
+    while (!this.#isClosed && this.#waiting.length > 0) {
+      // The command stays queued while it begins, so that a new one cannot overtake it.
+      this.#waiting.peek()!();
+      this.#waiting.shift();
+    }
     this.#isDraining = false;
-    if (this.#startedCount * 2 < this.#waiting.length) return;
-    this.#waiting = this.#waiting.slice(this.#startedCount);
-    this.#startedCount = 0;
   }
 }

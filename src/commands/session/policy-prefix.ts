@@ -8,12 +8,11 @@
 
 import type { ByteString } from '../../base/bytes.ts';
 import { byteString } from '../../base/bytes.ts';
-import { CodedError } from '../../base/errors.ts';
 import type { RequestOptions } from '../../node/api/api.ts';
 import { POLICY_TEXT_MAX, requestPolicyFromText } from '../../policy/policy-text.ts';
 import { ErrorReply } from '../../resp/value.ts';
 import { isWord } from '../arguments.ts';
-import { errorReply, replyOfError } from '../error-replies.ts';
+import { errorReply, replyOfThrown } from '../error-replies.ts';
 
 /** The shortest form is `DURE.WITH token DO COMMAND`. */
 export const prefixArgumentsMin = 4;
@@ -77,7 +76,6 @@ function optionsOf(text: string, n: number): RequestOptions | ErrorReply {
   try {
     return { policy: requestPolicyFromText(text, n) };
   } catch (error) {
-    if (!(error instanceof CodedError)) throw error;
-    return replyOfError(error);
+    return replyOfThrown(error);
   }
 }

@@ -1,6 +1,6 @@
 /** Set commands. A member is stored as a name with an empty value, and members are returned in byte order. */
 
-import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
+import { BYTES_EMPTY, type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
 import {
   countWhere,
   filterInSteps,
@@ -14,7 +14,7 @@ import type { RespValue } from '../../resp/value.ts';
 import type { Collection } from '../../rows/collection.ts';
 import { KIND_SET } from '../../rows/names.ts';
 import type { Values } from '../../rows/values.ts';
-import { clampedIntegerOf, isWord, refuse, syntaxError } from '../arguments.ts';
+import { integerFrom, isWord, refuse, syntaxError } from '../arguments.ts';
 import {
   expectKind,
   reading,
@@ -26,14 +26,10 @@ import {
 import { listReply } from '../collections/long-commands.ts';
 import { pickCounted, pickDistinct, pickOne, randomOf, signedCountOf } from '../collections/pick-random.ts';
 import { scanHandler } from '../collections/scan-collection.ts';
-import { errorReply } from '../error-replies.ts';
+import { ERROR_KEY_COUNT, ERROR_NOT_POSITIVE, ERROR_TOO_FEW_KEYS, errorReply } from '../error-replies.ts';
 import type { Call, Handler, HandlerTable } from '../table/command.ts';
 
-const errorNotPositive = errorReply('ERR value is out of range, must be positive');
-const errorKeyCount = errorReply('ERR numkeys should be greater than 0');
-const errorFewKeys = errorReply("ERR Number of keys can't be greater than number of args");
 const errorLimit = errorReply("ERR LIMIT can't be negative");
-const noBytes = new Uint8Array(0);
 
 /** A set operation. A set that is named several times is traversed once. */
 type Combine = (sets: readonly Collection[]) => Steps<readonly ByteString[]>;
@@ -73,7 +69,7 @@ export function* difference([first, ...rest]: readonly Collection[]): Steps<read
 
 function add(set: Collection, name: ByteString): boolean {
   const isNew = set.get(name) === undefined;
-  if (isNew) set.set(name, noBytes);
+  if (isNew) set.set(name, BYTES_EMPTY);
   else set.reaffirm(name);
   return isNew;
 }
@@ -92,7 +88,7 @@ function storeHandler(combine: Combine): Handler {
     for (const set of sets) expectKind(set, KIND_SET);
     const members = yield* combine(sets);
     replaceAll(target!, KIND_SET);
-    yield* forEachInSteps(members, (member) => target!.set(member, noBytes));
+    yield* forEachInSteps(members, (member) => target!.set(member, BYTES_EMPTY));
     return members.length;
   });
 }
@@ -103,28 +99,20 @@ export function replaceAll(target: Collection, kind: number): void {
   target.kindNew = kind;
 }
 
-/** Parses the non-negative count of SPOP and ZPOPMIN or ZPOPMAX. */
-export function positiveOf(bytes: Uint8Array): number {
-  const count = clampedIntegerOf(bytes, errorNotPositive);
-  return count < 0 ? refuse(errorNotPositive) : count;
-}
-
 /** Parses the LIMIT option of SINTERCARD and ZINTERCARD. Returns Infinity for no limit. */
 export function cardinalityLimitOf(args: readonly Uint8Array[], from: number): number {
   let limit = 0;
   for (let at = from; at < args.length; at += 2) {
     const value = args[at + 1];
     if (value === undefined || !isWord(args[at]!, 'LIMIT')) syntaxError();
-    limit = clampedIntegerOf(value, errorLimit);
-    if (limit < 0) refuse(errorLimit);
+    limit = integerFrom(0, value, errorLimit);
   }
   return limit === 0 ? Infinity : limit;
 }
 
 function sintercard({ args }: Call, sets: readonly Collection[]): Steps<RespValue> {
-  const count = clampedIntegerOf(args[1]!, errorKeyCount);
-  if (count < 1) refuse(errorKeyCount);
-  if (count > args.length - 2) refuse(errorFewKeys);
+  const count = integerFrom(1, args[1]!, ERROR_KEY_COUNT);
+  if (count > args.length - 2) refuse(ERROR_TOO_FEW_KEYS);
   const limit = cardinalityLimitOf(args, 2 + count);
   for (const set of sets) expectKind(set, KIND_SET);
   return thenInSteps(intersection(sets, limit), ({ length }) => length);
@@ -145,7 +133,7 @@ function smove(call: Call, source: Collection, target: Collection): RespValue {
 function spop(call: Call, set: Collection): Stepwise<RespValue> {
   const { args } = call;
   if (args.length > 3) syntaxError();
-  const count = args.length === 3 ? positiveOf(args[2]!) : undefined;
+  const count = args.length === 3 ? integerFrom(0, args[2]!, ERROR_NOT_POSITIVE) : undefined;
   expectKind(set, KIND_SET);
   if (count !== undefined) return popMembers(call, set, count);
   const member = pickOne(randomOf(call), set);

@@ -21,24 +21,35 @@ import type { Collection } from '../../rows/collection.ts';
 import { scoreOfEntry, scoreOfValue, valueOfScore } from '../../rows/entry-index.ts';
 import { KIND_SORTED_SET } from '../../rows/names.ts';
 import type { Values } from '../../rows/values.ts';
-import { clampedIntegerOf, isWord, refuse, syntaxError } from '../arguments.ts';
-import { expectKind, readingAny, readingValues, writing, writingAny } from '../collections/collections.ts';
+import { integerFrom, isWord, refuse, syntaxError } from '../arguments.ts';
+import {
+  expectKind,
+  expectWritable,
+  readingAny,
+  readingValues,
+  writing,
+  writingAny,
+} from '../collections/collections.ts';
 import { listReply } from '../collections/long-commands.ts';
 import { pairCountOf, pickCounted, pickOne, randomOf } from '../collections/pick-random.ts';
 import { scanHandler } from '../collections/scan-collection.ts';
-import { errorReply } from '../error-replies.ts';
-import { positiveOf, replaceAll } from '../sets/commands.ts';
+import {
+  arityError,
+  ERROR_KEY_COUNT,
+  ERROR_NOT_FLOAT,
+  ERROR_NOT_POSITIVE,
+  ERROR_POP_COUNT,
+  errorReply,
+} from '../error-replies.ts';
+import { replaceAll } from '../sets/commands.ts';
 import type { Call, Handler, HandlerTable } from '../table/command.ts';
 import { type RangeBy, rangeOf, rangeQueryOf } from './ranges.ts';
 import { type ScoredMember, scoredInSteps, scoreOf, setScore } from './score-order.ts';
 
-const errorFloat = errorReply('ERR value is not a valid float');
 const errorNotNumber = errorReply('ERR resulting score is not a number (NaN)');
 const errorNxXx = errorReply('ERR XX and NX options at the same time are not compatible');
 const errorGtLt = errorReply('ERR GT, LT, and/or NX options at the same time are not compatible');
 const errorIncrement = errorReply('ERR INCR option supports a single increment-element pair');
-const errorKeyCount = errorReply('ERR numkeys should be greater than 0');
-const errorCount = errorReply('ERR count should be greater than 0');
 
 const addFlags = ['NX', 'XX', 'GT', 'LT', 'CH', 'INCR'] as const;
 type AddFlag = (typeof addFlags)[number];
@@ -87,7 +98,7 @@ function additionOf(args: readonly Uint8Array[], isIncrement: boolean): AddReque
   if (count === 0 || !Number.isInteger(count)) syntaxError();
   checkAddition(flags, count);
   const members = Array.from({ length: count }, (_, at) => ({
-    score: parseDouble(byteString(args[from + 2 * at]!)) ?? refuse(errorFloat),
+    score: parseDouble(byteString(args[from + 2 * at]!)) ?? refuse(ERROR_NOT_FLOAT),
     member: byteString(args[from + 2 * at + 1]!),
   }));
   return { flags, members };
@@ -126,8 +137,7 @@ export function addMembers(set: Collection, { flags, members }: AddRequest): Ste
 function addHandler(isIncrement: boolean): Handler {
   return writingAny((call, set) => {
     const addition = additionOf(call.args, isIncrement);
-    expectKind(set!, KIND_SORTED_SET);
-    set!.kindNew = KIND_SORTED_SET;
+    expectWritable(set!, KIND_SORTED_SET);
     return addMembers(set!, addition);
   });
 }
@@ -182,8 +192,7 @@ function* removeAll(set: Collection, list: readonly ScoredMember[]): Steps<numbe
 
 function rankHandler(isReverse: boolean): Handler {
   return readingAny(({ args, command }, set) => {
-    if (args.length > 4)
-      refuse(errorReply(`ERR wrong number of arguments for '${command.fullName}' command`));
+    if (args.length > 4) refuse(arityError(command));
     const withScore = args.length === 4;
     if (withScore && !isWord(args[3]!, 'WITHSCORE')) syntaxError();
     expectKind(set!, KIND_SORTED_SET);
@@ -208,7 +217,7 @@ function popHandler(isMax: boolean): Handler {
   return writingAny(function* (call, set) {
     const { args } = call;
     if (args.length > 3) syntaxError();
-    const count = args.length === 3 ? positiveOf(args[2]!) : undefined;
+    const count = args.length === 3 ? integerFrom(0, args[2]!, ERROR_NOT_POSITIVE) : undefined;
     expectKind(set!, KIND_SORTED_SET);
     const popped = yield* popMembers(set!, isMax, count ?? 1);
     return count === undefined ? popped.flatMap(pairOf) : yield* replyOfScored(call, popped, true);
@@ -223,8 +232,7 @@ export interface PopQuery {
 
 /** @param at the index of `numkeys` */
 export function popQueryOf(args: readonly Uint8Array[], at: number): PopQuery {
-  const keyCount = clampedIntegerOf(args[at]!, errorKeyCount);
-  if (keyCount < 1) refuse(errorKeyCount);
+  const keyCount = integerFrom(1, args[at]!, ERROR_KEY_COUNT);
   const where = args[at + keyCount + 1];
   if (where === undefined) syntaxError();
   const isMax = isWord(where, 'MAX');
@@ -232,8 +240,7 @@ export function popQueryOf(args: readonly Uint8Array[], at: number): PopQuery {
   const rest = args.slice(at + keyCount + 2);
   if (rest.length === 0) return { isMax, count: 1 };
   if (rest.length === 1 || !isWord(rest[0]!, 'COUNT')) syntaxError();
-  const count = clampedIntegerOf(rest[1]!, errorCount);
-  if (count < 1) refuse(errorCount);
+  const count = integerFrom(1, rest[1]!, ERROR_POP_COUNT);
   if (rest.length > 2) syntaxError();
   return { isMax, count };
 }

@@ -33,7 +33,14 @@ import {
   writingAny,
 } from '../collections/collections.ts';
 import { listReply } from '../collections/long-commands.ts';
-import { ERROR_NO_KEY, errorReply } from '../error-replies.ts';
+import {
+  arityError,
+  ERROR_NO_KEY,
+  ERROR_TIMEOUT_NEGATIVE,
+  ERROR_TIMEOUT_NOT_INTEGER,
+  ERROR_TIMEOUT_RANGE,
+  errorReply,
+} from '../error-replies.ts';
 import type { Call, Handler, HandlerTable } from '../table/command.ts';
 import { ERROR_STREAM_ID, idReply, rangeIdOf, strictIdOf } from './ids.ts';
 
@@ -56,7 +63,6 @@ const errorExhausted = errorReply(
 );
 const errorStart = errorReply('ERR invalid start ID for the interval');
 const errorEnd = errorReply('ERR invalid end ID for the interval');
-const errorArity = errorReply("ERR wrong number of arguments for 'xadd' command");
 const errorSetId = errorReply('ERR The ID specified in XSETID is smaller than the target stream top item');
 const errorSetAdded = errorReply(
   'ERR The entries_added specified in XSETID is smaller than the target stream length',
@@ -174,10 +180,10 @@ function nextId(stream: Stream, given: string, wall: number): StreamId {
   return id > lastId ? id : refuse(errorSmallId);
 }
 
-function xadd({ args, data }: Call, values: Collection): Stepwise<RespValue> {
+function xadd({ args, command, data }: Call, values: Collection): Stepwise<RespValue> {
   const { trim, onlyIfExists, idAt } = addOptionsOf(args, true);
   const fields = args.slice(idAt + 1);
-  if (fields.length < 2 || fields.length % 2 === 1) refuse(errorArity);
+  if (fields.length < 2 || fields.length % 2 === 1) refuse(arityError(command));
   const given = byteString(args[idAt]!);
   if (parseId(given) === ID_MIN) refuse(errorZeroId);
   const stream = streamToWrite(values);
@@ -257,9 +263,6 @@ function xsetid({ args }: Call, values: Collection): RespValue {
 }
 
 const errorNoGroup = errorReply('ERR Missing GROUP option for XREADGROUP');
-const errorTimeout = errorReply('ERR timeout is not an integer or out of range');
-const errorTimeoutNegative = errorReply('ERR timeout is negative');
-const errorTimeoutLarge = errorReply('ERR timeout is out of range');
 const errorGroupOnly = errorReply(
   'ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.',
 );
@@ -278,9 +281,9 @@ export interface ReadOptions {
 }
 
 function timeoutOf(bytes: Uint8Array, wall: number): number {
-  const timeoutMs = integerOf(bytes, errorTimeout);
-  if (timeoutMs < 0) refuse(errorTimeoutNegative);
-  return fitsInteger64(BigInt(timeoutMs) + BigInt(wall)) ? Number(timeoutMs) : refuse(errorTimeoutLarge);
+  const timeoutMs = integerOf(bytes, ERROR_TIMEOUT_NOT_INTEGER);
+  if (timeoutMs < 0) refuse(ERROR_TIMEOUT_NEGATIVE);
+  return fitsInteger64(BigInt(timeoutMs) + BigInt(wall)) ? Number(timeoutMs) : refuse(ERROR_TIMEOUT_RANGE);
 }
 
 /** Parses the options, which may come in any order, including GROUP. */

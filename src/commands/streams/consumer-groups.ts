@@ -24,7 +24,7 @@ import { entriesUpTo, hasGaps, lagOf } from '../../rows/stream-lag.ts';
 import { clampedIntegerOf, integerOf, isWord, refuse, syntaxError } from '../arguments.ts';
 import { reading, readingAny, writing, writingAny } from '../collections/collections.ts';
 import { listReply } from '../collections/long-commands.ts';
-import { ERROR_NO_KEY, errorReply } from '../error-replies.ts';
+import { ERROR_NO_KEY, errorReply, subcommandError } from '../error-replies.ts';
 import type { Call, Handler, HandlerTable } from '../table/command.ts';
 import {
   boundOf,
@@ -72,11 +72,8 @@ function noGroup(group: Uint8Array, key: Uint8Array, where = ''): never {
   );
 }
 
-function subcommandError(call: Call): never {
-  const [name, word] = [call.text(0).toUpperCase(), call.text(1)];
-  return refuse(
-    errorReply(`ERR unknown subcommand or wrong number of arguments for '${word}'. Try ${name} HELP.`),
-  );
+function refuseSubcommand(call: Call): never {
+  return refuse(subcommandError(call.text(0).toUpperCase(), call.text(1)));
 }
 
 // XGROUP.
@@ -94,7 +91,7 @@ function groupOptionsOf(
     else if (isWord(args[at]!, 'ENTRIESREAD') && at + 1 < args.length) {
       entriesRead = clampedIntegerOf(args[++at]!);
       if (entriesRead < READ_UNKNOWN) refuse(errorRead);
-    } else subcommandError(call);
+    } else refuseSubcommand(call);
   }
   return { createsStream, entriesRead };
 }
@@ -108,7 +105,7 @@ function create(call: Call, values: Collection): RespValue {
   const { createsStream, entriesRead } = groupOptionsOf(call, true);
   const stream = streamToWrite(values);
   if (!stream.exists && !createsStream) refuse(errorNoStream);
-  if (args.length > 8) subcommandError(call);
+  if (args.length > 8) refuseSubcommand(call);
   const group = byteString(args[3]!);
   const lastId = positionOf(stream, args[4]!, strictIdOf);
   if (!stream.exists) stream.metadata = { lastId: ID_MIN, maxDeletedId: ID_MIN, entriesAdded: 0 };
@@ -138,7 +135,7 @@ function setid(call: Call, values: Collection): RespValue {
   const { entriesRead } = groupOptionsOf(call, false);
   const stream = streamToWrite(values);
   const group = groupOf(call, stream);
-  if (args.length > 7) subcommandError(call);
+  if (args.length > 7) refuseSubcommand(call);
   stream.setGroup(group, { lastId: positionOf(stream, args[4]!, rangeIdOf), entriesRead });
   return OK;
 }
@@ -483,8 +480,8 @@ function* infoStream(call: Call, stream: Stream): Steps<RespValue> {
   const { args } = call;
   if (!stream.exists) refuse(ERROR_NO_KEY);
   const isFull = args.length > 3;
-  if (isFull && (!isWord(args[3]!, 'FULL') || args.length === 5 || args.length > 6)) subcommandError(call);
-  if (args.length === 6 && !isWord(args[4]!, 'COUNT')) subcommandError(call);
+  if (isFull && (!isWord(args[3]!, 'FULL') || args.length === 5 || args.length > 6)) refuseSubcommand(call);
+  if (args.length === 6 && !isWord(args[4]!, 'COUNT')) refuseSubcommand(call);
   const given = args.length === 6 ? clampedIntegerOf(args[5]!) : fullDefault;
   const count = given > 0 ? given : given === 0 ? Number.POSITIVE_INFINITY : fullDefault;
   const { lastId, maxDeletedId, entriesAdded } = stream.metadata;

@@ -1,6 +1,7 @@
 /** Metadata of the stream commands. The fields are described in `src/commands/table/command.ts`. */
 
 import type { CommandSpec } from '../table/command.ts';
+import { CONTAINER, helpSubcommand } from '../table/containers.ts';
 
 export const STREAMS_COMMANDS: readonly CommandSpec[] = [
   {
@@ -20,15 +21,11 @@ export const STREAMS_COMMANDS: readonly CommandSpec[] = [
     order: 'read',
   },
   {
+    ...CONTAINER,
     name: 'xinfo',
-    arity: -2,
-    flags: '',
-    categories: 'slow',
     group: 'stream',
     since: '5.0.0',
     summary: 'A container for stream introspection commands',
-    complexity: 'Depends on subcommand',
-    syntax: '',
     subcommands: [
       {
         name: 'stream',
@@ -72,18 +69,7 @@ export const STREAMS_COMMANDS: readonly CommandSpec[] = [
         syntax: 'key group',
         order: 'read',
       },
-      {
-        name: 'help',
-        arity: 2,
-        flags: 'loading stale',
-        categories: 'stream slow',
-        group: 'stream',
-        since: '5.0.0',
-        summary: 'Show helpful text about the different subcommands',
-        complexity: 'O(1)',
-        syntax: '',
-        order: 'free',
-      },
+      helpSubcommand('stream', '5.0.0', 'stream slow'),
     ],
   },
   {
@@ -149,15 +135,11 @@ export const STREAMS_COMMANDS: readonly CommandSpec[] = [
     event: null,
   },
   {
+    ...CONTAINER,
     name: 'xgroup',
-    arity: -2,
-    flags: '',
-    categories: 'slow',
     group: 'stream',
     since: '5.0.0',
     summary: 'A container for consumer groups commands',
-    complexity: 'Depends on subcommand',
-    syntax: '',
     subcommands: [
       {
         name: 'createconsumer',
@@ -211,18 +193,7 @@ export const STREAMS_COMMANDS: readonly CommandSpec[] = [
         syntax: 'key group consumer',
         order: 'update',
       },
-      {
-        name: 'help',
-        arity: 2,
-        flags: 'loading stale',
-        categories: 'stream slow',
-        group: 'stream',
-        since: '5.0.0',
-        summary: 'Show helpful text about the different subcommands',
-        complexity: 'O(1)',
-        syntax: '',
-        order: 'free',
-      },
+      helpSubcommand('stream', '5.0.0', 'stream slow'),
       {
         name: 'setid',
         arity: -5,

@@ -4,6 +4,7 @@
  */
 
 import type { ByteString } from '../../base/bytes.ts';
+import { BYTES_EMPTY } from '../../base/bytes.ts';
 import type { RequestOptions, ValuesView } from '../../node/api/api.ts';
 import { parseSafeInteger } from '../../resp/number.ts';
 import { OK, type RespValue } from '../../resp/value.ts';
@@ -25,7 +26,7 @@ import {
   refuse,
   syntaxError,
 } from '../arguments.ts';
-import { errorReply } from '../error-replies.ts';
+import { arityError } from '../error-replies.ts';
 import {
   checkPairBytes,
   gather,
@@ -40,8 +41,6 @@ import { currentString, emit, updating } from '../execution/updates.ts';
 import type { Session } from '../session/session.ts';
 import type { Call, CommandContext, HandlerTable } from '../table/command.ts';
 import { executeUpdate } from '../transactions/commands.ts';
-
-const noBytes = new Uint8Array(0);
 
 function get(call: Call): void {
   readString(call, (value) => call.reply(value ?? null));
@@ -249,12 +248,8 @@ function pairsOf(call: Call): ReadonlyMap<ByteString, Uint8Array> {
   return pairs;
 }
 
-function wrongArity(call: Call): never {
-  return refuse(errorReply(`ERR wrong number of arguments for '${call.command.fullName}' command`));
-}
-
 function mset(call: Call): void {
-  if (call.args.length % 2 === 0) wrongArity(call);
+  if (call.args.length % 2 === 0) refuse(arityError(call.command));
   const pairs = pairsOf(call);
   const isSent = gather<undefined>(
     call,
@@ -277,7 +272,7 @@ function mset(call: Call): void {
  * others are deleted again.
  */
 function msetnx(call: Call): void {
-  if (call.args.length % 2 === 0) wrongArity(call);
+  if (call.args.length % 2 === 0) refuse(arityError(call.command));
   const pairs = pairsOf(call);
   const keys = [...pairs.keys()];
   gather<Row | undefined>(
@@ -325,15 +320,15 @@ function undo(call: Call, keys: readonly ByteString[], pairs: ReadonlyMap<ByteSt
 function getrange(call: Call): void {
   const from = clampedIntegerOf(call.args[2]!);
   const to = clampedIntegerOf(call.args[3]!);
-  readString(call, (value) => call.reply(value === undefined ? noBytes : rangeOf(value, from, to)));
+  readString(call, (value) => call.reply(value === undefined ? BYTES_EMPTY : rangeOf(value, from, to)));
 }
 
 /** Returns the bytes in `[from, to]`. Negative indices count from the end. */
 function rangeOf(value: Uint8Array, from: number, to: number): Uint8Array {
-  if (from < 0 && to < 0 && from > to) return noBytes;
+  if (from < 0 && to < 0 && from > to) return BYTES_EMPTY;
   const start = Math.max(0, from < 0 ? from + value.length : from);
   const end = Math.min(value.length - 1, Math.max(0, to < 0 ? to + value.length : to));
-  return start > end || value.length === 0 ? noBytes : value.subarray(start, end + 1);
+  return start > end || value.length === 0 ? BYTES_EMPTY : value.subarray(start, end + 1);
 }
 
 export const STRINGS_HANDLERS: HandlerTable = {

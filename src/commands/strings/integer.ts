@@ -2,9 +2,7 @@
 
 import { fitsInteger64, parseInteger } from '../../resp/number.ts';
 import type { ErrorReply } from '../../resp/value.ts';
-import { ERROR_NOT_INTEGER, errorReply } from '../error-replies.ts';
-
-const errorOverflow = errorReply('ERR increment or decrement would overflow');
+import { ERROR_NOT_INTEGER, ERROR_OVERFLOW } from '../error-replies.ts';
 
 /** Returns the sum, or the error of INCRBY. A missing value counts as 0. */
 export function incremented(
@@ -16,5 +14,5 @@ export function incremented(
   if (typeof old === 'number' && typeof delta === 'number' && Number.isSafeInteger(old + delta))
     return old + delta;
   const sum = BigInt(old) + BigInt(delta);
-  return fitsInteger64(sum) ? sum : errorOverflow;
+  return fitsInteger64(sum) ? sum : ERROR_OVERFLOW;
 }

@@ -2,11 +2,12 @@
  * LCS: the longest common subsequence of two strings, and its positions in each. Ties are broken as in Redis.
  */
 
-import type { CodedError } from '../../base/errors.ts';
+import { BYTES_EMPTY } from '../../base/bytes.ts';
 import { MapReply, type RespValue } from '../../resp/value.ts';
 import { KIND_STRING, type Row, rowKind, rowValue } from '../../rows/row.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from '../arguments.ts';
-import { CommandError, errorReply } from '../error-replies.ts';
+import { errorReply, replyOrRefusal } from '../error-replies.ts';
+import type { KeyRequest } from '../execution/node-requests.ts';
 import { gather } from '../execution/node-requests.ts';
 import type { Call, HandlerTable } from '../table/command.ts';
 
@@ -16,7 +17,6 @@ const cellsMax = 32 * 1024 * 1024;
 const errorTooLong = errorReply(
   `ERR the strings are too long for LCS: the product of their lengths must be below ${cellsMax} (5791 bytes each)`,
 );
-const noBytes = new Uint8Array(0);
 
 /** A common substring. */
 interface Match {
@@ -104,25 +104,14 @@ function replyOf(a: Uint8Array, b: Uint8Array, options: Options): RespValue {
 
 function lcs(call: Call): void {
   const { args, data, keys, requestOptions } = call;
-  const readKey = (
-    key: string,
-    _: number,
-    done: (error: CodedError | undefined, row: Row | undefined) => void,
-  ): void => data.read(key, requestOptions, done);
+  const readKey: KeyRequest<Row | undefined> = (key, _, done) => data.read(key, requestOptions, done);
   gather<Row | undefined>(call, keys, readKey, (rows) => {
     if (rows.some((row) => row !== undefined && rowKind(row) !== KIND_STRING)) {
       call.reply(errorKind);
       return;
     }
-    const [a, b] = rows.map((row) => (row === undefined ? noBytes : rowValue(row)));
-    let reply: RespValue;
-    try {
-      reply = replyOf(a!, b!, optionsOf(args));
-    } catch (error) {
-      if (!(error instanceof CommandError)) throw error;
-      reply = error.reply;
-    }
-    call.reply(reply);
+    const [a, b] = rows.map((row) => (row === undefined ? BYTES_EMPTY : rowValue(row)));
+    call.reply(replyOrRefusal(() => replyOf(a!, b!, optionsOf(args))));
   });
 }
 

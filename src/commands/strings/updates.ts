@@ -4,7 +4,7 @@ import { byteString, bytesOf, transientBytesOf } from '../../base/bytes.ts';
 import type { ValuesView } from '../../node/api/api.ts';
 import { ErrorReply, type RespValue } from '../../resp/value.ts';
 import { clampedIntegerOf, integerOf, refuse } from '../arguments.ts';
-import { errorReply } from '../error-replies.ts';
+import { ERROR_FLOAT_OVERFLOW, ERROR_NOT_FLOAT, errorReply } from '../error-replies.ts';
 import { checkPairBytes } from '../execution/node-requests.ts';
 import { changeString, currentString, emit, updating } from '../execution/updates.ts';
 import type { Call, Handler, HandlerTable } from '../table/command.ts';
@@ -16,8 +16,6 @@ const stringBytesMax = 512 * 1024 * 1024;
 const errorTooLong = errorReply('ERR string exceeds maximum allowed size (proto-max-bulk-len)');
 const errorOffset = errorReply('ERR offset is out of range');
 const errorDecrement = errorReply('ERR decrement would overflow');
-const errorNotFloat = errorReply('ERR value is not a valid float');
-const errorFloatOverflow = errorReply('ERR increment would produce NaN or Infinity');
 const integerMin = -(2n ** 63n);
 
 /** Returns a copy of `old` with `patch` at `offset`, padded with zeros. */
@@ -74,9 +72,9 @@ function incrbyfloat(call: Call, view: ValuesView): RespValue {
   const current = currentString(call, view);
   const old = current === undefined ? LONG_DOUBLE_ZERO : parseLongDouble(byteString(current.value));
   const increment = parseLongDouble(call.text(2));
-  if (old === undefined || increment === undefined) return errorNotFloat;
+  if (old === undefined || increment === undefined) return ERROR_NOT_FLOAT;
   const sum = addLongDoubles(old, increment);
-  if (sum === undefined) return errorFloatOverflow;
+  if (sum === undefined) return ERROR_FLOAT_OVERFLOW;
   const value = bytesOf(formatLongDouble(sum));
   changeString(call, view, current, value, true);
   emit(call, 'incrbyfloat');

@@ -21,7 +21,7 @@ import type { UserRegistry } from '../acl/user-registry.ts';
 import type { BlockedClients } from '../blocking/blocked-clients.ts';
 import { runsInOwnSite } from '../cluster/own-site.ts';
 import type { SentinelMasters } from '../cluster/sentinel-masters.ts';
-import { replyOfError } from '../error-replies.ts';
+import { replyOfError, replyOfThrown } from '../error-replies.ts';
 import type { OutboxMessage } from '../execution/outbox.ts';
 import type { Statistics } from '../monitoring/statistics.ts';
 import type { ScriptsContext } from '../scripting/scripts-context.ts';
@@ -433,6 +433,16 @@ export class Call implements Footprint {
     return this.#runner.takeSameCommand?.(this) ?? [];
   }
 
+  /** Runs a handler, and replies with the error that it throws before its reply. */
+  runHandler(handler: Handler): void {
+    try {
+      handler(this);
+    } catch (error) {
+      if (this.replied) throw error;
+      this.reply(replyOfThrown(error));
+    }
+  }
+
   /** Sends the reply. Must be called exactly once. */
   reply(value: RespValue): void {
     if (!(value instanceof EncodedReply) || this.#runner.longReplies === 'unchanged')
@@ -469,6 +479,22 @@ export class Call implements Footprint {
 /** Looks up a subcommand by name, ignoring case. */
 export function findSubcommand(command: Command, name: Uint8Array): Command | undefined {
   return command.subcommands?.get(byteString(name).toLowerCase());
+}
+
+/** Returns true if the command accepts this many arguments, including its name. */
+export function matchesArity({ spec: { arity } }: Command, args: readonly Uint8Array[]): boolean {
+  return arity < 0 ? args.length >= -arity : args.length === arity;
+}
+
+/** Looks up the command that the arguments name, or its subcommand if they name one. */
+export function findCommand(table: CommandLookup, args: readonly Uint8Array[]): Command | undefined {
+  const named = table.find(args[0]!);
+  return named?.subcommands === undefined || args.length < 2 ? named : findSubcommand(named, args[1]!);
+}
+
+/** Returns a handler that replies at once. */
+export function replying(replyOf: (call: Call) => RespValue): Handler {
+  return (call) => call.reply(replyOf(call));
 }
 
 /** The handlers of a command family, by full name. */
