@@ -226,7 +226,7 @@ export class LocalStore implements Store, CallHost {
   }
 
   /**
-   * Without a context, deletes the versions that the coordinator sees, like DEL. With one, deletes the
+   * Without a context, deletes the versions that the leader or coordinator sees, like DEL. With one, deletes the
    * versions that it covers.
    */
   async delete(

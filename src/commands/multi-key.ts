@@ -122,7 +122,7 @@ export function mayShareTransaction(call: Call): boolean {
   return call.command.spec.order !== 'plain-write' || policyOf(call, call.key).conflicts !== 'siblings';
 }
 
-/** Returns true for MSET, which does not depend on the old values and so does not need the coordinator. */
+/** Returns true for MSET, which does not depend on the old values and so can be written blindly. */
 function isBlind({ command }: Call): boolean {
   return command.mode === 'write';
 }
@@ -134,10 +134,10 @@ function performInSlot(call: Call, byKey: Handler): void {
 }
 
 /**
- * Writes the keys in one transaction. That needs a read quorum and the coordinator, which blind writes do
- * not. So if it definitely wrote nothing, keys that need no atomicity are written one by one, as are values too
- * large for one transaction. There is no fallback after an unknown outcome: the transaction might still run,
- * and overwrite the client's next write.
+ * Writes the keys in one transaction. That can fail where blind writes would succeed. So if it definitely wrote
+ * nothing, keys that need no atomicity are written one by one, as are values too large for one transaction.
+ * There is no fallback after an unknown outcome: the transaction might still run, and overwrite the client's
+ * next write.
  */
 function writeTogether(call: Call, byKey: Handler): void {
   sendTransaction([call], (error, replies) => {

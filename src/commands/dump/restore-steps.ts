@@ -1,5 +1,5 @@
 /**
- * RESTORE of a large collection. One transaction would block the coordinator beyond its deadline, so the node
+ * RESTORE of a large collection. One transaction would block the key's leader beyond its deadline, so the node
  * validates the payload in slices, and then writes it in load steps (`src/commands/load/transaction.ts`).
  */
 
@@ -44,7 +44,7 @@ const smallPayloadBytes = 512;
 const attemptMs = 5000;
 const retryForMs = 30_000;
 const retryDelayMs = 100;
-/** Allows for the clock of the coordinator being behind. */
+/** Allows for the leader's clock being behind. */
 const clockMarginMs = 1000;
 
 /** Returns true for a RESTORE that must not be batched into a transaction before its payload is examined. */

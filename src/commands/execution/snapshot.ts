@@ -1,7 +1,7 @@
 /**
  * Reads a consistent snapshot of several keys that one transaction can access.
  *
- * The command normally runs as a transaction at their coordinator, in the same queue as the transactions
+ * The command normally runs as a transaction at their leader, in the same queue as the transactions
  * that change its keys. With R=1 a replica answers from its own rows instead: it stores a transaction in one
  * write batch, so it holds all of it or none.
  *

@@ -2,7 +2,7 @@
  * Writes or deletes one key if a condition holds. This is one step of a command on several keys, or a
  * conditional request over HTTP.
  *
- * Inside a transaction it acts on the view. Otherwise the key's coordinator receives it as SET or DEL, or as a
+ * Inside a transaction it acts on the view. Otherwise the key's leader receives it as SET or DEL, or as a
  * conditional batch if it compares with an earlier read.
  */
 

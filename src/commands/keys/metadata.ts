@@ -233,7 +233,7 @@ export const KEYS_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(N) where N is the length of the value',
     syntax: 'key newkey',
     order: 'update',
-    differs: 'As `RENAME`. The coordinator of the new key checks that it does not exist.',
+    differs: 'As `RENAME`. The leader or coordinator of the new key checks that it does not exist.',
   },
   {
     name: 'move',
@@ -396,7 +396,7 @@ export const KEYS_COMMANDS: readonly CommandSpec[] = [
     syntax: 'numreplicas timeout',
     order: 'barrier',
     differs:
-      'Counts the replicas, excluding the coordinator, that have acknowledged every write of this connection since its last completed `WAIT`. It also returns when no more acknowledgements can arrive. Without a preceding write, it returns the number of other live replicas.',
+      'Counts the replicas, excluding the leader or coordinator, that have acknowledged every write of this connection since its last completed `WAIT`. It also returns when no more acknowledgements can arrive. Without a preceding write, it returns the number of other live replicas.',
   },
   {
     name: 'waitaof',
@@ -411,6 +411,6 @@ export const KEYS_COMMANDS: readonly CommandSpec[] = [
     syntax: 'numlocal:integer numreplicas timeout',
     order: 'barrier',
     differs:
-      'As `WAIT` if `storage.durability` is `always`, and otherwise an error. The coordinator of a write counts as the local node.',
+      'As `WAIT` if `storage.durability` is `always`, and otherwise an error. The leader or coordinator of a write counts as the local node.',
   },
 ];

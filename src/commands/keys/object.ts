@@ -34,7 +34,7 @@ function replyWithAccess(call: Call, render: (access: KeyAccess) => RespValue): 
 
 /**
  * Replies with a property of a key's value. Tools request this for every key, so a large collection is
- * inspected at its coordinator instead of being transferred.
+ * inspected at its leader instead of being transferred.
  */
 function describe(call: Call, render: (content: Uint8Array | Collection) => RespValue): void {
   const answer = (content: Uint8Array | Collection | undefined): void =>

@@ -288,7 +288,7 @@ function sortByKey(call: Call, options: Options): void {
     else if (collection!.isClosed) executeBatch([call]);
     else afterSteps(call, elementsOf(collection!), onElements);
   };
-  // A large collection is sorted at its coordinator, unless other keys must be read or written elsewhere.
+  // A large collection is sorted at its leader, unless other keys must be read or written elsewhere.
   const isSelfContained =
     patternsOf(options).length === 0 &&
     (call.isInTransaction || areInOneSlot(call.keys) || maySpanSlots(call));

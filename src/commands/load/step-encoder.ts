@@ -27,7 +27,7 @@ export interface EncodedStep {
   readonly mayCreate: boolean;
 }
 
-/** A step blocks its coordinator for some milliseconds. A single element may exceed the byte limit. */
+/** A step blocks the key's leader for some milliseconds. A single element may exceed the byte limit. */
 export const STEP_ELEMENTS_MAX = 1000;
 const stepBytesMax = 256 * 1024;
 /** The limit of `Collection.set`. */

@@ -34,7 +34,7 @@ import {
   type Step,
 } from './step.ts';
 
-/** The transaction's name in the peer protocol, since version 7. */
+/** The transaction's name in the peer protocol. */
 export const LOAD_TRANSACTION = 'load';
 
 const emptyString: RowBody = { kind: KIND_STRING, value: new Uint8Array(0), expireAt: 0 };

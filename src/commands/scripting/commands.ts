@@ -2,8 +2,8 @@
  * EVAL, its variants and SCRIPT: Lua scripts.
  *
  * The source is sent with each request, so the executing node does not need to have it cached. A script
- * that declares no keys starts on this node. If it accesses a key anyway, it is forwarded to that key's
- * coordinator and restarted.
+ * that declares no keys starts on this node. If it accesses a key anyway, it is forwarded to that key's leader
+ * and restarted.
  */
 
 import { BYTES_EMPTY, type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
@@ -91,7 +91,7 @@ export function callerPermissionsOf(session: Session): CallerPermissions | undef
 }
 
 /**
- * Runs a script at the coordinator of its keys, and replies. The call's arguments are: command name, script,
+ * Runs a script at the leader of its keys, and replies. The call's arguments are: command name, script,
  * numkeys, keys, script arguments.
  */
 export function runScriptOf(call: Call, callable: Pick<ScriptRun, 'script' | 'name' | 'isReadOnly'>): void {
@@ -160,7 +160,7 @@ function send(call: Call, key: ByteString, script: ScriptRun): void {
     if (progress !== undefined) session.recordWrite(progress);
     if (error !== undefined) call.fail(error);
     else if (reply instanceof Uint8Array) publishAndReply(call, decodeScriptResult(reply));
-    else call.fail(new CodedError('protocol', 'unknown', 'the coordinator returned no script result'));
+    else call.fail(new CodedError('protocol', 'unknown', 'the node that ran the script returned no result'));
   });
   call.sent();
 }
@@ -211,7 +211,7 @@ function parseSha(name: Uint8Array): string | undefined {
 
 /**
  * Inlines the sources of scripts and functions that queued commands refer to by hash or name, because the
- * coordinator may not have them.
+ * leader may not have them.
  */
 export function inlineSources(
   { context, node }: Call,

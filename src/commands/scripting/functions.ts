@@ -1,8 +1,8 @@
 /**
  * FUNCTION, FCALL and FCALL_RO: persistent scripts that are called by name.
  *
- * A function call runs like any other script (`commands.ts`): its library is sent with it to the coordinator
- * of its slot.
+ * A function call runs like any other script (`commands.ts`): its library is sent with it to the leader of its
+ * keys.
  */
 
 import { type ByteString, byteString, bytesOf, equalBytes } from '../../base/bytes.ts';

@@ -100,7 +100,7 @@ export class LibraryRegistry {
 }
 
 /**
- * Packs a function and its library into one argument, for a transaction's coordinator, which may not have the
+ * Packs a function and its library into one argument, for a transaction's leader, which may not have the
  * library yet.
  */
 export function packFunction({ name, isReadOnly, script }: Callable): Uint8Array {

@@ -24,7 +24,7 @@ const pageKeysMin = 1000;
 const keysMax = 100_000;
 /** A script whose pattern or cursor differs in each run would otherwise never end. */
 const restartsMax = 100;
-/** The slot's other updates wait for the listings of a transaction, at most for this many milliseconds. */
+/** Other updates of its keys wait for the listings of a transaction, at most for this many milliseconds. */
 const listingMsMax = 5000;
 
 interface Page {

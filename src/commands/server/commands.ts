@@ -54,7 +54,7 @@ function flush(call: Call, database: number | undefined): void {
 }
 
 /**
- * Returns how many replicas, excluding the coordinator, have acknowledged this connection's writes since its
+ * Returns how many replicas, excluding the leader, have acknowledged this connection's writes since its
  * last WAIT.
  */
 function replicasReached(call: Call): number {
@@ -72,7 +72,7 @@ export function waitTimeoutOf(timeout: Uint8Array): number {
 }
 
 /**
- * Waits until `wanted` replicas, excluding the coordinator, have acknowledged every write of this connection.
+ * Waits until `wanted` replicas, excluding the leader, have acknowledged every write of this connection.
  * Also returns on timeout (0 means none), or when no more acknowledgements can arrive.
  * @param render builds the reply from the number of replicas reached
  */
@@ -105,7 +105,7 @@ function wait(call: Call): void {
   waitFor(call, clampedIntegerOf(call.args[1]!), call.args[2]!, (reached) => reached);
 }
 
-/** `WAITAOF numlocal numreplicas timeout`. An acknowledged write is already on its coordinator's disk. */
+/** `WAITAOF numlocal numreplicas timeout`. An acknowledged write is already on its leader's disk. */
 function waitaof(call: Call): void {
   const [, local, replicas, timeout] = call.args;
   const localCount = clampedIntegerOf(local!);

@@ -55,7 +55,7 @@ export interface ServerStats {
 }
 
 export interface ServerContext {
-  /** Dure's own version, `0.1.0`. */
+  /** Dure's own version. */
   readonly version: string;
   /** 40 hex digits that differ at each start of the process. */
   readonly runId: string;

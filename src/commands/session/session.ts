@@ -241,7 +241,7 @@ export class Session {
   }
 
   /**
-   * Returns the minimum acknowledgement count, including the coordinator, over the writes since the last
+   * Returns the minimum acknowledgement count, including the leader, over the writes since the last
    * completed WAIT. Returns undefined before the first write.
    */
   writeAcknowledgements(): number | undefined {

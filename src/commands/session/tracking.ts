@@ -99,7 +99,7 @@ export class Tracking implements CachingClient {
   }
 
   /**
-   * Tracks the keys that a transaction or script reads at the coordinator. It does not report their expiry
+   * Tracks the keys that a transaction or script reads at the leader. It does not report their expiry
    * times, so each key is read once more to learn them.
    */
   #trackTransactionKeys(keys: readonly ByteString[], options: RequestOptions): void {

@@ -18,7 +18,7 @@ import { READ_GROUP } from './consumer-groups.ts';
 const newestEntryArgs = ['+', '-', 'COUNT', '1'].map(bytesOf);
 
 /**
- * Executes a separate command for each stream of a call, so that a large stream is read at its coordinator
+ * Executes a separate command for each stream of a call, so that a large stream is read at its leader
  * and not transferred.
  * @param commandOf returns undefined to skip a stream
  */

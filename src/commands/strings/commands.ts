@@ -1,6 +1,6 @@
 /**
  * String commands. A read fetches the key's row, and a write that ignores the old value is a blind write.
- * Every other command runs at the key's coordinator; `updates.ts` has those that compute a new value.
+ * Every other command runs at the key's leader; `updates.ts` has those that compute a new value.
  */
 
 import type { ByteString } from '../../base/bytes.ts';

@@ -315,7 +315,7 @@ export class Call implements Footprint {
   /**
    * True if the call must run alone in its pipeline. A command that declares zero keys may access any key. A
    * command with many keys in one transaction runs alone too: a pipeline of such transactions would queue more work
-   * than the coordinator can finish before their deadlines.
+   * than the leader can finish before their deadlines.
    */
   get barrier(): boolean {
     const { keys } = this;

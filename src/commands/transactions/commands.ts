@@ -1,7 +1,7 @@
 /**
  * MULTI, EXEC, DISCARD, WATCH and UNWATCH.
  *
- * The dispatcher queues the commands between MULTI and EXEC. EXEC sends them to their coordinator as one transaction
+ * The dispatcher queues the commands between MULTI and EXEC. EXEC sends them to their leader as one transaction
  * (`src/commands/operations.ts`), which executes them atomically, and then puts the replies in queue order. A command
  * that applies to all keys runs on its own, after all earlier commands and before all later ones. Commands that access
  * no data run last.
@@ -109,7 +109,7 @@ type Scope = number | 'everywhere' | 'here';
 class Execution {
   readonly #call: Call;
   readonly #queued: readonly QueuedCommand[];
-  /** The queued commands as sent to coordinators, with script sources inlined. */
+  /** The queued commands as sent to leaders, with script sources inlined. */
   #commands: readonly (readonly Uint8Array[])[] = [];
   readonly #watched: readonly WatchedKey[];
   readonly #replies: RespValue[];
@@ -264,7 +264,7 @@ class Execution {
     this.#resume();
   }
 
-  /** Sends the commands of one slot to its coordinator. */
+  /** Sends the commands of one transaction to their leader. */
   #send(
     key: ByteString,
     part: readonly number[],
@@ -320,7 +320,7 @@ class Execution {
 }
 
 /**
- * Sends calls to the coordinator of their keys as one transaction. `done` receives one reply per
+ * Sends calls to the leader of their keys as one transaction. `done` receives one reply per
  * call, which describes the error if the transaction failed.
  * @param stage `sent` if `done` makes no further request
  */
@@ -373,13 +373,13 @@ export function sendTransaction(
   } else send(calls.map(({ args }) => args));
 }
 
-/** Returns true for scripts and SORT, which find keys as they run, so the coordinator checks permissions. */
+/** Returns true for scripts and SORT, which find keys as they run, so the leader checks permissions. */
 function findsKeys({ command: { spec } }: Call): boolean {
   return spec.group === 'scripting' || spec.keys?.isIncomplete === true;
 }
 
 /**
- * Returns the key that a transaction is routed by. The coordinator receives only that key's policy, and
+ * Returns the key that a transaction is routed by. The leader receives only that key's policy, and
  * applies it to all keys if it differs from the key's own. Under `DURE.WITH` or `DURE.CONSISTENCY`, it must
  * therefore be a key whose policy the override changes.
  */
@@ -393,7 +393,7 @@ function routingKeyOf(call: Call, commands: readonly Pick<Call, 'keys'>[]): Byte
   return commands.find(({ keys }) => keys.length > 0)?.keys[0] ?? WIDE_KEY;
 }
 
-/** Executes a call that writes at the coordinator of its keys, and replies. Not for scripts or SORT. */
+/** Executes a call that writes at the leader of its keys, and replies. Not for scripts or SORT. */
 export function executeUpdate(call: Call): void {
   const { data, session, keys } = call;
   if (keys.length > 1 || data.eventClasses !== 0 || call.requestId !== undefined) {

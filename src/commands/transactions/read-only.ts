@@ -11,7 +11,7 @@ import { readScript } from '../scripting/shebang.ts';
 import type { Command } from '../table/command.ts';
 import { keysOf } from '../table/key-specs.ts';
 
-/** @param args the command as it is sent to the coordinator, with the source of its script inlined */
+/** @param args the command as it is sent to the leader, with the source of its script inlined */
 export function isReadOnly(command: Command, args: readonly Uint8Array[]): boolean {
   const { flags, spec, fullName } = command;
   if (flags.has('readonly')) return true;
@@ -22,7 +22,7 @@ export function isReadOnly(command: Command, args: readonly Uint8Array[]): boole
   try {
     return readScript(args[1]!).isReadOnly;
   } catch (error) {
-    // The coordinator rejects the script.
+    // The leader rejects the script.
     if (error instanceof CommandError) return true;
     throw error;
   }

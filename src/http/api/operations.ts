@@ -3,7 +3,7 @@
  *
  * A write with an ETag depends on the policy. Under `siblings` the context determines which siblings the
  * write replaces. Unseen siblings remain, so a stale context does not fail the write. Under `last-write-wins`
- * it is a compare-and-set at the key's coordinator, with the same guarantees as any read-modify-write
+ * it is a compare-and-set at the key's leader or coordinator, with the same guarantees as any read-modify-write
  * (docs/concepts/guarantees.md).
  */
 
