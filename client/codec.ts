@@ -1,6 +1,7 @@
 /** Codecs convert between application values and the opaque bytes that Dure stores. */
 
 import { utf8Bytes, utf8Text } from '../src/base/bytes.ts';
+import { DureError } from './errors.ts';
 
 /**
  * Converts values to bytes and back. Both functions must be pure, because the bytes of a put may be sent more
@@ -46,3 +47,21 @@ export const bigintCodec: Codec<bigint> = {
   encode: (value) => utf8Bytes(value.toString()),
   decode: (bytes) => BigInt(utf8Text(bytes)),
 };
+
+/** @throws DureError `codec` */
+export function encodeWith<T>(codec: Codec<T>, value: T, what = 'the value'): Uint8Array {
+  try {
+    return codec.encode(value);
+  } catch (error) {
+    throw new DureError('codec', 'fail', false, `${what} cannot be encoded: ${error}`, error);
+  }
+}
+
+/** @throws DureError `codec` */
+export function decodeWith<T>(codec: Codec<T>, bytes: Uint8Array, what = 'the value'): T {
+  try {
+    return codec.decode(bytes);
+  } catch (error) {
+    throw new DureError('codec', 'none', false, `${what} cannot be decoded: ${error}`, error);
+  }
+}

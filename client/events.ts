@@ -1,6 +1,6 @@
 /**
- * A typed event emitter for clients and embedded nodes. An exception thrown by a listener is rethrown as an
- * uncaught exception in a microtask, so it affects neither the client nor other listeners.
+ * A typed event emitter for clients and embedded nodes. A listener that throws affects neither the client nor
+ * other listeners.
  */
 
 /** The events of a client and their payloads. `node` is always `host:port`. */
@@ -36,14 +36,18 @@ export class Emitter<Events = ClientEvents> {
   }
 
   emit<K extends keyof Events>(name: K, event: Events[K]): void {
-    for (const listener of this.#listeners.get(name) ?? []) {
-      try {
-        (listener as Listener<Events[K]>)(event);
-      } catch (error) {
-        queueMicrotask(() => {
-          throw error;
-        });
-      }
-    }
+    for (const listener of this.#listeners.get(name) ?? [])
+      runCallback(() => (listener as Listener<Events[K]>)(event));
+  }
+}
+
+/** Runs an application's callback. An exception is rethrown in a microtask, as an uncaught one. */
+export function runCallback(callback: () => void): void {
+  try {
+    callback();
+  } catch (error) {
+    queueMicrotask(() => {
+      throw error;
+    });
   }
 }

@@ -278,6 +278,6 @@ function readScanPage(reply: RespValue): ScanPage {
 }
 
 /** Returns a SCAN pattern that matches all keys that start with `prefix`. */
-export function prefixPattern(consistency: string): string {
-  return `${consistency.replace(/[\\*?[\]]/g, '\\$&')}*`;
+export function prefixPattern(prefix: string): string {
+  return `${prefix.replace(/[\\*?[\]]/g, '\\$&')}*`;
 }

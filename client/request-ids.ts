@@ -1,9 +1,9 @@
 /**
  * Request ids (`DURE.ONCE`), with which the cluster executes a write at most once however often it is sent.
  *
- * An id names a *lane*, which carries one request at a time; the request's time orders it within the lane. The
- * cluster keeps one row for each lane in each slot. Lanes are therefore allocated by slot and reused, so that
- * the number of rows follows the client's concurrency and not its throughput.
+ * An id carries one request at a time, and the request's time orders its uses. The cluster keeps one row for
+ * each id in each slot. Ids are therefore numbered by slot and reused, so that the number of rows follows the
+ * client's concurrency and not its throughput.
  */
 
 import type { ErrorReply } from '../src/resp/value.ts';
@@ -11,14 +11,14 @@ import type { Argument } from './connection.ts';
 
 export interface RequestId {
   readonly slot: number;
-  readonly lane: number;
+  readonly index: number;
   readonly name: string;
   /** Unix microseconds, in decimal. */
   readonly time: string;
 }
 
-interface SlotLanes {
-  /** Lanes below this number are in use or in `free`. */
+interface SlotIndexes {
+  /** Indexes below this number are in use or in `free`. */
   count: number;
   readonly free: number[];
 }
@@ -33,7 +33,7 @@ function randomName(): string {
 export class RequestIds {
   readonly #suspensionMs: number;
   /** Only slots with a request in flight. */
-  readonly #slots: Map<number, SlotLanes> = new Map();
+  readonly #slots: Map<number, SlotIndexes> = new Map();
   #name = randomName();
   #time = 0;
   /** Monotonic milliseconds; 0 if ids are not suspended. */
@@ -56,19 +56,19 @@ export class RequestIds {
       this.#time = 0;
     }
     this.#time = Math.max(this.#time + 1, wall);
-    let lanes = this.#slots.get(slot);
-    if (lanes === undefined) {
-      lanes = { count: 0, free: [] };
-      this.#slots.set(slot, lanes);
+    let indexes = this.#slots.get(slot);
+    if (indexes === undefined) {
+      indexes = { count: 0, free: [] };
+      this.#slots.set(slot, indexes);
     }
-    const lane = lanes.free.pop() ?? lanes.count++;
-    return { slot, lane, name: `${this.#name}${lane}`, time: String(this.#time) };
+    const index = indexes.free.pop() ?? indexes.count++;
+    return { slot, index, name: `${this.#name}${index}`, time: String(this.#time) };
   }
 
-  /** Frees the lane. The request must not be sent again. */
-  release({ slot, lane }: RequestId): void {
-    const lanes = this.#slots.get(slot)!;
-    if (lanes.free.push(lane) === lanes.count) this.#slots.delete(slot);
+  /** Frees the id. The request must not be sent again. */
+  release({ slot, index }: RequestId): void {
+    const indexes = this.#slots.get(slot)!;
+    if (indexes.free.push(index) === indexes.count) this.#slots.delete(slot);
   }
 
   suspend(): void {

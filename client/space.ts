@@ -4,7 +4,7 @@
  */
 
 import type { CallOptions } from './call.ts';
-import type { Codec } from './codec.ts';
+import { type Codec, decodeWith, encodeWith } from './codec.ts';
 import { Collections } from './collections.ts';
 import type { Consistency } from './consistency.ts';
 import { CallerLimitError, sharedDeadline, withDeadline } from './deadlines.ts';
@@ -197,7 +197,13 @@ export class Space<T> extends Collections {
       const context = options?.context;
       const ttlMs = options?.ttlMs ?? this.#ttlMs;
       checkTtl(ttlMs);
-      return this.#store.put(prefix, fullKey, this.#encode(value), { context, ttlMs, isRepeatable }, options);
+      return this.#store.put(
+        prefix,
+        fullKey,
+        encodeWith(this.#codec, value),
+        { context, ttlMs, isRepeatable },
+        options,
+      );
     });
   }
 
@@ -327,7 +333,7 @@ export class Space<T> extends Collections {
       deadlineMs: this.#store.deadlineMs,
       ttlMs: this.#ttlMs,
       fullKey: (key) => this.#fullKey(key),
-      encode: (value) => this.#encode(value),
+      encode: (value) => encodeWith(this.#codec, value),
       decode: (bytes) => this.#decode(bytes),
       versions: (fullKey, options) => this.#rawVersions(fullKey, options),
       mergeSiblings: (fullKey, values, { merge = this.#merge }) =>
@@ -489,20 +495,7 @@ export class Space<T> extends Collections {
     }
   }
 
-  #encode(value: T): Uint8Array {
-    try {
-      return this.#codec.encode(value);
-    } catch (error) {
-      throw new DureError('codec', 'fail', false, `the value cannot be encoded: ${error}`, error);
-    }
-  }
-
   #decode(bytes: Uint8Array | null): T | undefined {
-    if (bytes === null) return undefined;
-    try {
-      return this.#codec.decode(bytes);
-    } catch (error) {
-      throw new DureError('codec', 'none', false, `the value cannot be decoded: ${error}`, error);
-    }
+    return bytes === null ? undefined : decodeWith(this.#codec, bytes);
   }
 }

@@ -3,12 +3,12 @@
  * channel or pattern is subscribed to once, however many subscriptions use it.
  */
 
-import { utf8Text } from '../src/base/bytes.ts';
 import { ErrorReply, type PushReply, type RespValue } from '../src/resp/value.ts';
 import { type Connection, InternalRequest } from './connection.ts';
 import type { Dispatcher, NodeWatcher } from './dispatcher.ts';
 import { DureError } from './errors.ts';
 import type { Subscription } from './subscription.ts';
+import { textOf } from './topology.ts';
 
 type Kind = 'SUBSCRIBE' | 'PSUBSCRIBE';
 
@@ -30,8 +30,6 @@ interface PendingSubscription {
 
 /** Delay before retrying a rejected subscribe command. */
 const retryDelayMs = 250;
-
-const textOf = (value: RespValue | undefined): string => (value instanceof Uint8Array ? utf8Text(value) : '');
 
 export class SubscriptionManager implements NodeWatcher {
   readonly #dispatcher: Dispatcher;

@@ -4,8 +4,9 @@
  */
 
 import { utf8Bytes, utf8Text } from '../src/base/bytes.ts';
-import type { Codec } from './codec.ts';
+import { type Codec, decodeWith, encodeWith } from './codec.ts';
 import { DureError, invalid } from './errors.ts';
+import { runCallback } from './events.ts';
 import { checkOptionNames, SUBSCRIBE_NAMES, TOPICS_NAMES } from './option-names.ts';
 
 /** A message received by a subscription. */
@@ -64,11 +65,7 @@ const defaultCodec: Codec<unknown> = {
  * @throws DureError `codec`
  */
 export function encodeMessage<M>(value: M, codec: Codec<M> | undefined): Uint8Array {
-  try {
-    return (codec ?? (defaultCodec as Codec<M>)).encode(value);
-  } catch (error) {
-    throw new DureError('codec', 'fail', false, `the message cannot be encoded: ${error}`, error);
-  }
+  return encodeWith(codec ?? (defaultCodec as Codec<M>), value, 'the message');
 }
 
 export interface NamedTopics {
@@ -168,7 +165,7 @@ export class Subscription<M> implements AsyncIterable<Message<M>>, AsyncDisposab
 
   /** Reports a gap in delivery by calling `onGap`. */
   missed(): void {
-    if (!this.#isEnded) this.#runCallback(() => this.#options.onGap?.());
+    if (!this.#isEnded) runCallback(() => this.#options.onGap?.());
   }
 
   /**
@@ -179,7 +176,7 @@ export class Subscription<M> implements AsyncIterable<Message<M>>, AsyncDisposab
     if (this.#isEnded) return;
     const message = { channel, pattern, value };
     if (this.#listener !== undefined) {
-      this.#runCallback(() => this.#listener!(this.#decode(message)));
+      runCallback(() => this.#listener!(this.#decode(message)));
       return;
     }
     const waiting = this.#waiting.shift();
@@ -196,29 +193,8 @@ export class Subscription<M> implements AsyncIterable<Message<M>>, AsyncDisposab
     this.end(new DureError('overloaded', 'none', true, text));
   }
 
-  /** Runs an application callback. As with event listeners, an exception is rethrown as an uncaught one. */
-  #runCallback(callback: () => void): void {
-    try {
-      callback();
-    } catch (error) {
-      queueMicrotask(() => {
-        throw error;
-      });
-    }
-  }
-
   #decode({ channel, pattern, value }: Message<Uint8Array>): Message<M> {
-    try {
-      return { channel, pattern, value: this.#codec.decode(value) };
-    } catch (error) {
-      throw new DureError(
-        'codec',
-        'none',
-        false,
-        `a message of ${channel} cannot be decoded: ${error}`,
-        error,
-      );
-    }
+    return { channel, pattern, value: decodeWith(this.#codec, value, `a message of ${channel}`) };
   }
 
   #deliver(message: Message<Uint8Array>, { resolve, reject }: PendingNext<M>): void {

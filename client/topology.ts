@@ -5,7 +5,8 @@
  * latency but never correctness.
  */
 
-import { byteString, utf8Bytes, utf8Text } from '../src/base/bytes.ts';
+import { formatAddress } from '../src/base/address.ts';
+import { utf8ByteString, utf8Text } from '../src/base/bytes.ts';
 import type { RespValue } from '../src/resp/value.ts';
 import { SLOT_COUNT, slotOf } from '../src/ring/slots.ts';
 import { DureError } from './errors.ts';
@@ -84,14 +85,9 @@ function addressOf(node: RespValue, queriedHost: string): string {
   if (!Array.isArray(node)) throw malformed();
   const [host, port] = node as readonly RespValue[];
   if (typeof port !== 'number' || !(port > 0 && port < 65_536)) throw malformed();
-  const address = joinAddress(textOf(host) || queriedHost, port);
+  const address = formatAddress(textOf(host) || queriedHost, port);
   if (splitAddress(address) === undefined) throw malformed();
   return address;
-}
-
-/** Formats `host:port`, with brackets around an IPv6 address. */
-export function joinAddress(host: string, port: number): string {
-  return host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`;
 }
 
 /** Parses `host:port` or `[v6]:port`. Returns undefined if it is malformed. */
@@ -104,8 +100,5 @@ export function splitAddress(address: string): { host: string; port: number } | 
 
 /** Returns the hash slot of a key's UTF-8 encoding. */
 export function slotOfText(key: string): number {
-  for (let i = 0; i < key.length; i++) {
-    if (key.charCodeAt(i) >= 0x80) return slotOf(byteString(utf8Bytes(key)));
-  }
-  return slotOf(key);
+  return slotOf(utf8ByteString(key));
 }

@@ -4,7 +4,7 @@
  */
 
 import { NearCache, type NearCacheOptions } from '../client/near-cache.ts';
-import { type ByteString, bytesOf, utf8Text } from '../src/base/bytes.ts';
+import { type ByteString, displayText } from '../src/base/bytes.ts';
 import type { NodeApi } from '../src/node/api/api.ts';
 import type { CachingClient } from '../src/node/api/tracking.ts';
 import { keyInDatabase } from '../src/ring/databases.ts';
@@ -48,6 +48,6 @@ export class LocalCache implements CachingClient {
 
   invalidate(key: ByteString | undefined): void {
     if (key === undefined) this.near.clear();
-    else this.near.invalidate(utf8Text(bytesOf(keyInDatabase(key))));
+    else this.near.invalidate(displayText(keyInDatabase(key)));
   }
 }

@@ -20,13 +20,7 @@ import { Statistics } from '../src/commands/monitoring/statistics.ts';
 import type { ScriptsContext } from '../src/commands/scripting/scripts-context.ts';
 import type { ServerContext } from '../src/commands/server/server-context.ts';
 import { Session } from '../src/commands/session/session.ts';
-import {
-  Call,
-  type CallRunner,
-  type Command,
-  type CommandContext,
-  findSubcommand,
-} from '../src/commands/table/command.ts';
+import { Call, type CallRunner, type CommandContext, findCommand } from '../src/commands/table/command.ts';
 import { CommandTable } from '../src/commands/table/command-lookup.ts';
 import { storedKeysOf } from '../src/commands/table/key-specs.ts';
 import type { NodeApi, RequestOptions } from '../src/node/api/api.ts';
@@ -157,7 +151,7 @@ export class LocalCommands {
       run: () => {},
       ...(blockedClients === undefined ? {} : { blockedClients }),
     };
-    const command = commandOf(args);
+    const command = findCommand(table, args)!;
     const keys = storedKeysOf(command, args, this.#database);
     const call = new EmbeddedCall(done, runner, session, command, args, keys, options, () => {});
     try {
@@ -175,11 +169,6 @@ export class LocalCommands {
     clearInterval(this.#timer);
     this.#checks = [];
   }
-}
-
-function commandOf(args: readonly Uint8Array[]): Command {
-  const command = table.find(args[0]!)!;
-  return command.subcommands === undefined ? command : findSubcommand(command, args[1]!)!;
 }
 
 /** Converts an error reply to a `DureError`. `UNKNOWN` always has an unknown outcome. */

@@ -5,13 +5,10 @@
 
 import { DureError } from '../client/errors.ts';
 import type { Subscription } from '../client/subscription.ts';
-import { type ByteString, byteString, bytesOf, utf8Bytes, utf8Text } from '../src/base/bytes.ts';
+import { displayText, utf8ByteString } from '../src/base/bytes.ts';
 import type { CodedError } from '../src/base/errors.ts';
 import { type PubSubApi, type Subscriber, TOPIC_CHANNEL, TOPIC_PATTERN } from '../src/node/api/pubsub.ts';
 import { errorOf } from './local-call.ts';
-
-const nameOf = (text: string): ByteString => byteString(utf8Bytes(text));
-const textOf = (name: ByteString): string => utf8Text(bytesOf(name));
 
 export class LocalMessages {
   readonly #pubsub: PubSubApi;
@@ -25,14 +22,14 @@ export class LocalMessages {
   async begin(subscription: Subscription<unknown>): Promise<void> {
     const { topics } = subscription;
     const names = [
-      [TOPIC_CHANNEL, topics.channels.map(nameOf)],
-      [TOPIC_PATTERN, topics.patterns.map(nameOf)],
+      [TOPIC_CHANNEL, topics.channels.map(utf8ByteString)],
+      [TOPIC_PATTERN, topics.patterns.map(utf8ByteString)],
     ] as const;
     const subscriber: Subscriber = {
       // Copy the payload, which the node owns.
       take: ({ kind, name, channel, payload }) => {
-        const pattern = kind === TOPIC_PATTERN ? textOf(name) : undefined;
-        subscription.take(textOf(channel), pattern, new Uint8Array(payload));
+        const pattern = kind === TOPIC_PATTERN ? displayText(name) : undefined;
+        subscription.take(displayText(channel), pattern, new Uint8Array(payload));
       },
     };
     this.#subscriptions.add(subscription);
@@ -55,7 +52,7 @@ export class LocalMessages {
 
   publish(channel: string, message: Uint8Array): Promise<number> {
     return new Promise((resolve, reject) => {
-      this.#pubsub.publish(TOPIC_CHANNEL, nameOf(channel), message, (error, receivers) => {
+      this.#pubsub.publish(TOPIC_CHANNEL, utf8ByteString(channel), message, (error, receivers) => {
         if (error === undefined) resolve(receivers);
         else reject(errorOf(error, 'fail', error.code === 'overloaded'));
       });

@@ -6,7 +6,7 @@
 import { createHash, randomInt } from 'node:crypto';
 import { DureError, invalid } from '../client/errors.ts';
 import { argumentsOf, type Script, type ScriptArgument } from '../client/script.ts';
-import { byteString, utf8Bytes } from '../src/base/bytes.ts';
+import { utf8ByteString, utf8Bytes } from '../src/base/bytes.ts';
 import { CommandError } from '../src/commands/error-replies.ts';
 import { publishAll } from '../src/commands/execution/outbox.ts';
 import { decodeScriptResult, encodeScript, type ScriptRun } from '../src/commands/scripting/codec.ts';
@@ -56,7 +56,7 @@ export async function runLocally(
   keys: readonly string[],
   args: readonly ScriptArgument[],
 ): Promise<RespValue> {
-  const names = keys.map((key) => byteString(utf8Bytes(key)));
+  const names = keys.map((key) => utf8ByteString(key));
   if (names.length === 0) throw invalid('a script run on an embedded node needs at least one key');
   if (database === 0 && !node.mayCrossSlots && names.some((name) => slotOf(name) !== slotOf(names[0]!))) {
     throw invalid('the keys of a script must be in one slot: give them a common {tag}');

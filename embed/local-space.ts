@@ -1,8 +1,7 @@
 /** A space of an embedded node. It adds `peek`, a synchronous read of the local replica. */
 
-import type { Codec } from '../client/codec.ts';
+import { type Codec, decodeWith } from '../client/codec.ts';
 import type { Consistency } from '../client/consistency.ts';
-import { DureError } from '../client/errors.ts';
 import { Space, type SpaceOptions } from '../client/space.ts';
 import type { LocalStore } from './local-store.ts';
 
@@ -34,11 +33,6 @@ export class LocalSpace<T> extends Space<T> {
   peek(key: string): Peeked<T> | undefined {
     const bytes = this.#store.peek(oneReplica, this.prefix + key);
     if (bytes === undefined) return undefined;
-    if (bytes === null) return { value: undefined };
-    try {
-      return { value: this.#codec.decode(bytes) };
-    } catch (error) {
-      throw new DureError('codec', 'none', false, `the value cannot be decoded: ${error}`, error);
-    }
+    return { value: bytes === null ? undefined : decodeWith(this.#codec, bytes) };
   }
 }

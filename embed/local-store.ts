@@ -24,18 +24,31 @@ import type {
 } from '../client/operations.ts';
 import type { Script, ScriptArgument } from '../client/script.ts';
 import type { SpaceCounters, Store } from '../client/store.ts';
-import { type ByteString, byteString, bytesOf, utf8Bytes, utf8Text } from '../src/base/bytes.ts';
+import { type ByteString, displayText, utf8ByteString, utf8Bytes } from '../src/base/bytes.ts';
 import type { Outcome } from '../src/base/errors.ts';
 import { readVersionsAsJson } from '../src/commands/collection-json.ts';
 import { writeIf } from '../src/commands/execution/write-if.ts';
 import { SCRIPT_TRANSACTION } from '../src/commands/scripting/codec.ts';
 import type { ScriptsContext } from '../src/commands/scripting/scripts-context.ts';
 import { transact } from '../src/commands/transactions/conditional-batch.ts';
-import type { NodeApi, RequestOptions, ScanDone, UpdateReply } from '../src/node/api/api.ts';
-import { REQUEST_DEFAULTS } from '../src/node/api/api.ts';
+import {
+  type NodeApi,
+  REQUEST_DEFAULTS,
+  type RequestOptions,
+  type ScanDone,
+  type UpdateReply,
+} from '../src/node/api/api.ts';
 import type { RespValue } from '../src/resp/value.ts';
 import { databasePrefix, keyInDatabase } from '../src/ring/databases.ts';
-import { BODY_TOMBSTONE, KIND_STRING, type Row, type RowBody, rowKind, rowValue } from '../src/rows/row.ts';
+import {
+  BODY_TOMBSTONE,
+  EXPIRE_AT_MAX,
+  KIND_STRING,
+  type Row,
+  type RowBody,
+  rowKind,
+  rowValue,
+} from '../src/rows/row.ts';
 import { CallQueue } from './call-queue.ts';
 import type { LocalCache } from './local-cache.ts';
 import { type Attempt, type CallHost, LocalCall } from './local-call.ts';
@@ -83,8 +96,6 @@ const waitMsMax = 60_000;
 const pageKeysMax = 10_000;
 /** Number of gets after which the store yields to the event loop. */
 const readsInARowMax = 1024;
-/** The latest expiry time that a row can store: 48 bits of wall-clock milliseconds. */
-const expireAtMax = 2 ** 48 - 1;
 
 class LocalCounters implements SpaceCounters {
   requests = 0;
@@ -220,7 +231,7 @@ export class LocalStore implements Store, CallHost {
     { context, ttlMs, isRepeatable }: WriteParams,
     options: CallOptions | undefined,
   ): Promise<void> {
-    const expireAt = ttlMs === undefined ? 0 : Math.min(this.#node.wall() + ttlMs, expireAtMax);
+    const expireAt = ttlMs === undefined ? 0 : Math.min(this.#node.wall() + ttlMs, EXPIRE_AT_MAX);
     const body: RowBody = { kind: KIND_STRING, value, expireAt };
     return this.#write(prefix, key, body, context, isRepeatable, options);
   }
@@ -373,7 +384,7 @@ export class LocalStore implements Store, CallHost {
           }
           const keys: string[] = [];
           for (const { key } of page.entries) {
-            if (key.startsWith(prefix)) keys.push(utf8Text(bytesOf(keyInDatabase(key))));
+            if (key.startsWith(prefix)) keys.push(displayText(keyInDatabase(key)));
           }
           done(undefined, { cursor: String(page.cursor), keys });
         };
@@ -387,7 +398,7 @@ export class LocalStore implements Store, CallHost {
   /** Returns the stored form of a key: its UTF-8 bytes, after the database prefix. */
   storedKey(key: string): ByteString {
     const { database = 0 } = this.#options;
-    return database === 0 ? keyOf(key) : databasePrefix(database) + keyOf(key);
+    return database === 0 ? utf8ByteString(key) : databasePrefix(database) + utf8ByteString(key);
   }
 
   /** Fails all current and future calls after a storage failure. */
@@ -500,10 +511,4 @@ function writeAttempt(
 
 function withTimeout(request: RequestOptions, timeoutMs: number | undefined): RequestOptions {
   return timeoutMs === undefined ? request : { ...request, timeoutMs };
-}
-
-/** Returns the UTF-8 byte string of a key. An ASCII string already is one. */
-function keyOf(key: string): ByteString {
-  for (let i = 0; i < key.length; i++) if (key.charCodeAt(i) > 0x7f) return byteString(utf8Bytes(key));
-  return key;
 }

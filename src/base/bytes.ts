@@ -140,6 +140,17 @@ export function utf8Text(bytes: Uint8Array): string {
   return utf8Decoder.decode(bytes);
 }
 
+/** Encodes a string as a UTF-8 byte string. An ASCII string already is one. */
+export function utf8ByteString(text: string): ByteString {
+  for (let i = 0; i < text.length; i++) if (text.charCodeAt(i) > 0x7f) return byteString(utf8Bytes(text));
+  return text;
+}
+
+/** Decodes a byte string as `utf8Text` does. */
+export function displayText(text: ByteString): string {
+  return utf8Text(bytesOf(text));
+}
+
 /**
  * Compares lexicographically. Returns a negative number, zero or a positive number as `a` is less than, equal
  * to or greater than `b`.

@@ -8,7 +8,7 @@
  */
 
 /** A thousand years. A timestamp has 48 bits of milliseconds, which last for 8,900. */
-export const TIMESTAMP_OFFSET_MAX_MS: number = 1000 * 365 * 86_400_000;
+const timestampOffsetMaxMs: number = 1000 * 365 * 86_400_000;
 
 export class TimestampOffset {
   /** Milliseconds; 0 in a cluster whose clocks were never set back. */
@@ -18,7 +18,7 @@ export class TimestampOffset {
 
   /** Adopts a greater offset. Returns true if the offset changed. */
   raise(ms: number, since: number): boolean {
-    if (ms <= this.ms || ms > TIMESTAMP_OFFSET_MAX_MS) return false;
+    if (ms <= this.ms || ms > timestampOffsetMaxMs) return false;
     this.ms = ms;
     this.since = since;
     return true;

@@ -24,8 +24,13 @@ import {
   needsAtomicity,
   policyOf,
 } from './execution/key-groups.ts';
-import type { KeyRequest } from './execution/node-requests.ts';
-import { gather, performWith, replyValuesBytesMax, tooManyValuesError } from './execution/node-requests.ts';
+import {
+  gather,
+  type KeyRequest,
+  performWith,
+  replyValuesBytesMax,
+  tooManyValuesError,
+} from './execution/node-requests.ts';
 import { readSnapshot, readsSnapshotOfSlots } from './execution/snapshot.ts';
 import { replyBytes } from './monitoring/call-size.ts';
 import type { Call, Command, CommandSpec, Handler } from './table/command.ts';

@@ -11,7 +11,7 @@ import { readU32, writeU32 } from '../base/bytes.ts';
 import type { Disk, DiskDone, DiskFile } from '../ports/disk.ts';
 import { FRAME_KIND, frameOf, readFrame, saltOf } from './frame.ts';
 
-export const DURABLE_NAME = 'durable';
+const durableName = 'durable';
 const copyOffset = 4096;
 const frameLength = 24;
 const salt = saltOf(0, 2);
@@ -29,7 +29,7 @@ export class DurableWatermark {
 
   /** Opens or creates the file. */
   constructor(disk: Disk) {
-    this.file = disk.list().includes(DURABLE_NAME) ? disk.open(DURABLE_NAME) : disk.create(DURABLE_NAME);
+    this.file = disk.list().includes(durableName) ? disk.open(durableName) : disk.create(durableName);
     for (const copy of [0, 1]) {
       const frame = readFrame(this.file, copy * copyOffset, frameLength, salt);
       if (frame === undefined || frame.number < (this.found?.commit ?? 0)) continue;

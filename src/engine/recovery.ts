@@ -41,7 +41,7 @@ export interface UnflushedWal {
 }
 
 /** The files found in a store's directory. */
-export class StoreFiles {
+class StoreFiles {
   readonly manifests: ManifestFiles;
   readonly durable: DurableWatermark;
   readonly store: number;

@@ -16,7 +16,7 @@
 import { type ByteString, type ByteWriter, byteString, readU32 } from '../base/bytes.ts';
 import { VALUE_HEAD_BYTES } from '../ports/storage.ts';
 
-export const ROW_FLAG = {
+const ROW_FLAG = {
   /** A deletion marker, which shadows older rows. */
   deleted: 1,
   separated: 2,

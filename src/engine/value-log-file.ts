@@ -20,7 +20,7 @@ export interface Compression {
    * @param length the uncompressed length
    * @param into the output buffer; longer than `length`
    * @returns the filled part of `into`
-   * @throws if decompression fails; a CodedError if the cause is not corrupt input
+   * @throws if the input is corrupt
    */
   decompress(compressed: Uint8Array, length: number, into: Uint8Array): Uint8Array;
 }
@@ -121,7 +121,6 @@ export class ValueLogFile {
 /**
  * Copies or decompresses a value block out of its frame. Returns undefined if it is corrupt.
  * @param scratch the output buffer; by default a new one is allocated
- * @throws CodedError if the block's codec is unavailable
  */
 export function decodeValueBlock(
   { payload, number }: { payload: Uint8Array; number: number },
@@ -137,8 +136,7 @@ export function decodeValueBlock(
   try {
     const block = compression.decompress(payload, number, into);
     return block.length === number ? block : undefined;
-  } catch (error) {
-    if (error instanceof CodedError) throw error;
+  } catch {
     return undefined;
   }
 }

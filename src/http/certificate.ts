@@ -19,7 +19,7 @@ export interface ValidityView {
 
 /** Implemented by `Certificates`. */
 export interface CertificateView {
-  readonly now: { readonly expiresAt: number; readonly validities?: readonly ValidityView[] };
+  readonly now: { readonly expiresAt: number; readonly validities: readonly ValidityView[] };
   /** Why the current files were rejected; empty if they are in use. */
   readonly problem: string;
 }
@@ -40,15 +40,9 @@ const units = [
   ['minutes', 60_000],
 ] as const;
 
-/** A view that has only an expiry time is treated as a single long-lived certificate. */
-function validitiesOf({ now: { expiresAt, validities } }: CertificateView): readonly ValidityView[] {
-  const warnsAt = expiresAt - 21 * dayMs;
-  return validities ?? [{ role: 'leaf', subject: '', file: '', expiresAt, warnsAt, isEssential: true }];
-}
-
 /** Returns the Unix time in milliseconds at which the status starts to warn of an expiry. */
 export function warningTimeOf(view: CertificateView): number {
-  return Math.min(...validitiesOf(view).map(({ warnsAt }) => warnsAt));
+  return Math.min(...view.now.validities.map(({ warnsAt }) => warnsAt));
 }
 
 /** The message fragments for client-facing or peer certificates. */
@@ -137,7 +131,7 @@ function expiryReason(
 function reasonsOf(subject: string, view: CertificateView, use: CertificateUse): StatusReason[] {
   const { problem } = view;
   const { audience } = use;
-  const due = validitiesOf(view).filter(({ warnsAt }) => warnsAt <= Date.now());
+  const due = view.now.validities.filter(({ warnsAt }) => warnsAt <= Date.now());
   // A leaf whose lifetime was capped at its issuer's expiry cannot be renewed, so report the issuer instead.
   const endsWithIssuer = ({ expiresAt }: ValidityView): boolean =>
     due.some((each) => each.role !== 'leaf' && each.isEssential && each.expiresAt === expiresAt);

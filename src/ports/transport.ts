@@ -41,7 +41,7 @@ export interface Transport {
   reset(peer: NodeId, reason: string): void;
   /**
    * Sets the members, which may or may not include this node, as of a topology epoch. The default is 1, the
-   * bootstrap epoch; later epochs use only protocol versions that support them.
+   * bootstrap epoch.
    *
    * New members are dialled at once, and a member whose address changed is redialled (`peerDown`, then
    * `peerUp`). Connections with all other nodes are closed without notifying the handler, after draining in

@@ -29,7 +29,15 @@
  * `bytesOf`.
  */
 
-import { type ByteString, byteString, bytesOf, utf8Bytes, utf8Text } from '../base/bytes.ts';
+import {
+  type ByteString,
+  byteString,
+  bytesOf,
+  displayText,
+  utf8ByteString,
+  utf8Bytes,
+  utf8Text,
+} from '../base/bytes.ts';
 
 /** Any reply of a command. See the table at the top of the file. */
 export type RespValue =
@@ -89,7 +97,7 @@ export class ErrorReply {
 
   /** Creates an error whose line is sent byte for byte, because a script may return any bytes. */
   static ofLine(line: ByteString): ErrorReply {
-    const text = utf8Text(bytesOf(line));
+    const text = displayText(line);
     const space = text.indexOf(' ');
     const error =
       space < 0 ? new ErrorReply(text, '') : new ErrorReply(text.slice(0, space), text.slice(space + 1));
@@ -99,7 +107,7 @@ export class ErrorReply {
 
   /** The bytes on the wire, without `-` and CR LF. */
   get line(): ByteString {
-    return this.#line ?? byteString(utf8Bytes(this.text));
+    return this.#line ?? utf8ByteString(this.text);
   }
 
   /** Code and message in one line. */

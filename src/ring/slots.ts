@@ -11,6 +11,9 @@ import { crc16 } from '../base/crc16.ts';
 
 export const SLOT_COUNT = 16384;
 
+/** A scan position is a slot times this, plus a 32-bit hash of the key. */
+export const POSITIONS_PER_SLOT: number = 2 ** 32;
+
 /** The slot whose group also runs the transactions over several groups. See docs/internals/cross-slot.md. */
 export const WIDE_SLOT = 0;
 /** A key of `WIDE_SLOT`, by which requests without keys are routed there. */

@@ -72,7 +72,7 @@ function stepBeyond(last: ByteString, side: Side, mark: WriterMark): ByteString 
  * Returns a new position at one end of a list.
  * @param outermost the current position at that end, or undefined for an empty list
  */
-export function positionAtEnd(outermost: ByteString = '', side: Side, mark: WriterMark): ByteString {
+function positionAtEnd(outermost: ByteString = '', side: Side, mark: WriterMark): ByteString {
   return stepBeyond(outermost.slice(0, stepLength), side, mark) + terminator;
 }
 

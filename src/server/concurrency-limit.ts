@@ -5,7 +5,7 @@
  */
 
 /** Fewer commands would leave log entries and write batches too small to be efficient. */
-export const CONCURRENCY_MIN = 64;
+const concurrencyMin = 64;
 export const CONCURRENCY_INITIAL = 256;
 /** If the commands suddenly become expensive, this many must still finish within the request timeout. */
 export const CONCURRENCY_MAX = 2048;
@@ -37,7 +37,7 @@ export class ConcurrencyLimit {
     const error = Math.max(errorMin, 1 - latencyMs / this.#targetMs);
     // Fast commands say nothing about a concurrency that was never tried.
     if (error > 0 && 2 * this.#peak < this.value) return;
-    this.value = Math.max(CONCURRENCY_MIN, Math.min(CONCURRENCY_MAX, this.value + gain * error * count));
+    this.value = Math.max(concurrencyMin, Math.min(CONCURRENCY_MAX, this.value + gain * error * count));
   }
 
   /**

@@ -9,6 +9,7 @@
 
 import { createServer, type Server, type Socket } from 'node:net';
 import { performance } from 'node:perf_hooks';
+import { formatAddress } from '../base/address.ts';
 import { ByteWriter } from '../base/bytes.ts';
 import type { Session } from '../commands/session/session.ts';
 import type { EventLoop } from '../ports/event-loop.ts';
@@ -310,5 +311,5 @@ export class RespServer implements ConnectionHost {
 function addressOf(host: string | undefined, port: number | undefined): string {
   if (host === undefined) return '?:0';
   const plain = host.startsWith('::ffff:') ? host.slice('::ffff:'.length) : host;
-  return plain.includes(':') ? `[${plain}]:${port ?? 0}` : `${plain}:${port ?? 0}`;
+  return formatAddress(plain, port ?? 0);
 }

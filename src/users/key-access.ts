@@ -4,6 +4,7 @@
  */
 
 import { byteString } from '../base/bytes.ts';
+import { memoized } from '../base/memoized.ts';
 import type { KnownCommand } from './known-command.ts';
 import { ACCESS_READ, ACCESS_WRITE } from './selector.ts';
 
@@ -14,8 +15,6 @@ function isWord(bytes: Uint8Array, word: string): boolean {
   return bytes.length === word.length && byteString(bytes).toUpperCase() === word;
 }
 
-const accessCache: WeakMap<KnownCommand, KeyAccess> = new WeakMap();
-
 /** Returns the `ACCESS_…` bits for a set of key flags. Reading only a key's existence or type needs none. */
 function accessOf(flags: string): number {
   const tokens = flags.split(' ');
@@ -23,15 +22,10 @@ function accessOf(flags: string): number {
   return (tokens.includes('access') ? ACCESS_READ : 0) | (isWritten ? ACCESS_WRITE : 0);
 }
 
-function declaredAccess(command: KnownCommand): KeyAccess {
-  let access = accessCache.get(command);
-  if (access === undefined) {
-    const each = command.spec.keys!.flags.split('; ').map(accessOf);
-    access = [each[0]!, each.at(-1)!];
-    accessCache.set(command, access);
-  }
-  return access;
-}
+const declaredAccess = memoized(({ spec }: KnownCommand): KeyAccess => {
+  const each = spec.keys!.flags.split('; ').map(accessOf);
+  return [each[0]!, each.at(-1)!];
+});
 
 const write: KeyAccess = [ACCESS_WRITE, ACCESS_WRITE];
 const read: KeyAccess = [ACCESS_READ, ACCESS_READ];

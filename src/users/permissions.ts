@@ -10,7 +10,7 @@
  * allow. A concurrent change therefore cannot undo a revocation.
  */
 
-import { type ByteString, byteString, bytesOf, utf8Text } from '../base/bytes.ts';
+import { type ByteString, byteString, bytesOf, displayText } from '../base/bytes.ts';
 import { packArguments, unpackArguments } from '../base/packed-arguments.ts';
 import { ErrorReply } from '../resp/value.ts';
 import { hasKeys, keyAccessOf } from './key-access.ts';
@@ -132,10 +132,6 @@ function selectorDenial(
   const names = named.map((name) => byteString(name));
   const at = names.findIndex((name) => !selector.allowsChannel(name, channels === 'pattern'));
   return at < 0 ? undefined : { reason: 'channel', object: names[at]!, at };
-}
-
-export function displayText(text: ByteString): string {
-  return utf8Text(bytesOf(text));
 }
 
 /**

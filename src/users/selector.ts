@@ -8,6 +8,7 @@
 
 import { type ByteString, byteString } from '../base/bytes.ts';
 import { matchesGlob, PATTERN_CHARS_MAX } from '../base/glob.ts';
+import { memoized } from '../base/memoized.ts';
 import type { KnownCommand, KnownCommands } from './known-command.ts';
 
 /** Key access bits. */
@@ -21,7 +22,7 @@ interface KeyPattern {
 }
 
 /** The errors of ACL SETUSER for an invalid rule. */
-export const RULE_UNKNOWN = 'Unknown command or category name in ACL';
+const ruleUnknown = 'Unknown command or category name in ACL';
 export const RULE_SYNTAX = 'Syntax error';
 const ruleAllKeys =
   "Adding a pattern after the * pattern (or the 'allkeys' flag) is not valid and does not have any effect. Try 'resetkeys' to start with an empty list of patterns";
@@ -40,17 +41,10 @@ export function hasSpaces(text: ByteString): boolean {
   return spaces.test(text);
 }
 
-const categoriesOf: WeakMap<KnownCommand, ReadonlySet<string>> = new WeakMap();
-
 /** Returns the categories of a command, without `@`. */
-export function categoriesOfCommand(command: KnownCommand): ReadonlySet<string> {
-  let categories = categoriesOf.get(command);
-  if (categories === undefined) {
-    categories = new Set(command.spec.categories.split(' '));
-    categoriesOf.set(command, categories);
-  }
-  return categories;
-}
+export const categoriesOfCommand: (command: KnownCommand) => ReadonlySet<string> = memoized(
+  ({ spec }) => new Set(spec.categories.split(' ')),
+);
 
 export class Selector {
   readonly #table: KnownCommands;
@@ -103,7 +97,7 @@ export class Selector {
     if (first === '&') return this.#addChannel(rule.slice(1));
     if (first !== '+' && first !== '-') return RULE_SYNTAX;
     const problem = word[1] === '@' ? this.#applyCategoryRule(word) : this.#applyCommandRule(word);
-    if (problem !== RULE_UNKNOWN || !isStored) return problem;
+    if (problem !== ruleUnknown || !isStored) return problem;
     this.#recordRule(word);
     return undefined;
   }
@@ -158,8 +152,8 @@ export class Selector {
     const isAllowed = word[0] === '+';
     const name = word.slice(1);
     const bar = isAllowed ? name.lastIndexOf('|') : -1;
-    const command = this.#find(bar < 0 ? name : name.slice(0, bar));
-    if (command === undefined) return RULE_UNKNOWN;
+    const command = this.#table.findFull(bar < 0 ? name : name.slice(0, bar));
+    if (command === undefined) return ruleUnknown;
     if (bar < 0) {
       this.#set(command, isAllowed);
       this.#recordRule(word[0]! + command.fullName);
@@ -170,7 +164,7 @@ export class Selector {
     if (argument === '') return RULE_SYNTAX;
     if (command.subcommands !== undefined) {
       const subcommand = command.subcommands.get(argument);
-      if (subcommand === undefined) return RULE_UNKNOWN;
+      if (subcommand === undefined) return ruleUnknown;
       this.#set(subcommand, true);
     } else {
       const known = this.#firstArguments.get(command.index);
@@ -181,16 +175,11 @@ export class Selector {
     return undefined;
   }
 
-  /** Finds a command by its lowercase full name, such as `get` or `config|set`. */
-  #find(name: string): KnownCommand | undefined {
-    return this.#table.findFull(name);
-  }
-
   /** Applies a category rule, such as `+@read`. */
   #applyCategoryRule(word: string): string | undefined {
     const category = word.slice(2);
     const all = this.#table.all.filter((command) => categoriesOfCommand(command).has(category));
-    if (all.length === 0) return RULE_UNKNOWN;
+    if (all.length === 0) return ruleUnknown;
     this.#recordRule(word);
     for (const command of all) this.#set(command, word[0] === '+');
     return undefined;

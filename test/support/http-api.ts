@@ -34,7 +34,7 @@ export function idleRespServer(): RespServerView {
 const peers: PeerCertificateView = {
   isRequired: false,
   isOwn: true,
-  certificates: { now: { expiresAt: Date.now() + 365 * 24 * 3_600_000 }, problem: '' },
+  certificates: { now: { expiresAt: Date.now() + 365 * 24 * 3_600_000, validities: [] }, problem: '' },
   unproven: new Map(),
   makeToken: () => ({ token: 'dure-join-x', expiresAt: new Date().toISOString() }),
 };

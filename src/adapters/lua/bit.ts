@@ -10,7 +10,7 @@ const roundingBias = 2 ** 52 + 2 ** 51;
 const double = new DataView(new ArrayBuffer(8));
 
 /** Converts a number to a signed 32-bit integer: the nearest integer, modulo 2^32. */
-export function toBits(value: number): number {
+function toBits(value: number): number {
   double.setFloat64(0, value + roundingBias);
   return double.getInt32(4);
 }

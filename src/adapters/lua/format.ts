@@ -26,7 +26,7 @@ function isLong(kind: string, value: number): boolean {
 }
 
 /** Formats a 64-bit integer as `printf` does. */
-export function formatInteger(
+function formatInteger(
   flags: string,
   width: string,
   precision: string | undefined,

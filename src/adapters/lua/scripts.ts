@@ -32,7 +32,7 @@ import { structFunctions } from './struct.ts';
 import { errorOfLine, LuaValues } from './values.ts';
 
 /** How long a script may block the node before it is moved to `LongScripts`, in milliseconds. */
-export const BLOCKING_MS_MAX = 50;
+const blockingMsMax = 50;
 /** The time limit for compiling a script or loading a library, which block the node. Redis has the same. */
 const loadingMsMax = 500;
 /** Maximum number of cached compiled scripts. */
@@ -75,7 +75,7 @@ export class LuaScripts implements ScriptEngine<RespValue> {
 
   /** @param version the Redis version reported to scripts */
   constructor(limits: ScriptLimits, version: string, log: Log, long?: LongScripts<RespValue>) {
-    this.long = limits.timeMs > BLOCKING_MS_MAX ? long : undefined;
+    this.long = limits.timeMs > blockingMsMax ? long : undefined;
     this.#limits = limits;
     this.#version = version;
     this.#log = log;
@@ -122,7 +122,7 @@ export class LuaScripts implements ScriptEngine<RespValue> {
     host: ScriptHost<RespValue>,
     name?: string,
   ): RespValue {
-    const timeMs = this.long === undefined ? this.#limits.timeMs : BLOCKING_MS_MAX;
+    const timeMs = this.long === undefined ? this.#limits.timeMs : blockingMsMax;
     return this.#withRuntime(timeMs, (runtime) => this.#run(runtime, script, keys, args, seed, host, name));
   }
 

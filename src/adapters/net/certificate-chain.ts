@@ -111,7 +111,7 @@ export function validitiesOf(own: Bundle, authorities: readonly Bundle[]): Valid
 }
 
 /** Names a certificate other than the leaf, for messages. */
-export function describeIssuer({ role, subject, file }: Validity): string {
+function describeIssuer({ role, subject, file }: Validity): string {
   return `the ${role === 'authority' ? 'CA certificate' : 'intermediate certificate'} "${subject}" in ${file}`;
 }
 

@@ -87,11 +87,6 @@ export class InboundConnection {
     return this.#hello?.bootId;
   }
 
-  /** The connection's protocol version; undefined until the hello is accepted. */
-  get version(): number | undefined {
-    return this.#hello?.protocolVersion;
-  }
-
   /** Monotonic time at which bytes last arrived. */
   get receivedAt(): number {
     return this.#receivedAt;

@@ -81,7 +81,6 @@ export class FaultInjectingTransport implements Transport {
     };
   }
 
-  /** Queues the frame and returns true, unless there is no fault and the queue is empty. */
   #isCut(peer: NodeId): boolean {
     return this.#fault.isCut || (this.#fault.interSite?.isCut === true && this.#distant.has(peer));
   }
@@ -91,6 +90,7 @@ export class FaultInjectingTransport implements Transport {
     return delayMs + (queues === this.#outgoing && this.#distant.has(peer) ? (interSite?.delayMs ?? 0) : 0);
   }
 
+  /** Queues the frame and returns true, unless there is no fault and the queue is empty. */
   #enqueue(queues: Map<NodeId, Queue>, peer: NodeId, frame: Uint8Array): boolean {
     const queue = queues.get(peer) ?? { frames: [], bytes: 0 };
     if (!this.#isCut(peer) && this.#delayMs(queues, peer) === 0 && queue.frames.length === 0) return false;

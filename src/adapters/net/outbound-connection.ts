@@ -112,11 +112,6 @@ export class OutboundConnection {
     return this.#state === 'up';
   }
 
-  /** The protocol version; meaningful while the connection is up. */
-  get version(): number {
-    return this.#version;
-  }
-
   get bootIdOfPeer(): number | undefined {
     return this.#bootIdOfPeer;
   }

@@ -158,7 +158,7 @@ export class PeerTls {
    * @param expiresAt expiry of the peer's own certificate
    */
   #expiryFault(expiresAt: number): string {
-    const { validities = [] } = this.#options.certificates.now;
+    const { validities } = this.#options.certificates.now;
     const authorities = validities.filter(({ role }) => role === 'authority');
     const authority = expiredIssuer(authorities);
     if (authority !== undefined) return `cannot be verified on this node: ${authority}`;

@@ -1,6 +1,6 @@
 /**
- * Block compression for the storage engine: Zstandard where Node.js has it (22.15 and later), otherwise
- * Deflate. The first byte of a compressed block names the codec.
+ * Block compression for the storage engine: Zstandard. The first byte of a compressed block names the codec,
+ * because releases that ran on Node.js 20 wrote Deflate.
  *
  * `zstdCompressSync` and `zstdDecompressSync` create a stream per block, which costs several times as much as
  * the work itself. So one stream per direction is reused through its native handle. That interface is
@@ -8,14 +8,10 @@
  */
 
 import * as zlib from 'node:zlib';
-import { CodedError } from '../../base/errors.ts';
 import type { Compression } from '../../engine/value-log-file.ts';
 
 const zstandard = 1;
-const deflate = 2;
 
-// The type declarations claim that it always exists.
-const hasZstandard = typeof (zlib as Partial<typeof zlib>).zstdCompressSync === 'function';
 const zstandardParams = { [zlib.constants.ZSTD_c_compressionLevel]: 1 };
 /**
  * Output is produced in chunks of `chunkSize` and then concatenated. With spare room it fits one chunk, which
@@ -106,11 +102,9 @@ class ReusedStream {
 
 function compressWithPublicApi(bytes: Uint8Array): Uint8Array {
   const chunkSize = bytes.length + spareBytes;
-  const compressed = hasZstandard
-    ? zlib.zstdCompressSync(bytes, { params: zstandardParams, chunkSize })
-    : zlib.deflateRawSync(bytes, { level: 1, chunkSize });
+  const compressed = zlib.zstdCompressSync(bytes, { params: zstandardParams, chunkSize });
   const marked = new Uint8Array(compressed.length + 1);
-  marked[0] = hasZstandard ? zstandard : deflate;
+  marked[0] = zstandard;
   marked.set(compressed, 1);
   return marked;
 }
@@ -146,7 +140,7 @@ export function blockCompressionWith(
   });
   return {
     compress(bytes) {
-      if (!hasZstandard || !compressor.isUsable) return compressWithPublicApi(bytes);
+      if (!compressor.isUsable) return compressWithPublicApi(bytes);
       // Incompressible data grows by 1/256, plus a few bytes.
       const room = bytes.length + (bytes.length >>> 8) + spareBytes;
       const into = room < compressedBuffer.length ? compressedBuffer : new Uint8Array(room + 1);
@@ -154,16 +148,8 @@ export function blockCompressionWith(
       return into.slice(0, 1 + compressor.run(bytes, 0, into, 1, room));
     },
     decompress(compressed, length, into) {
-      if (compressed[0] !== zstandard) return decompressWithPublicApi(compressed, length, into);
-      if (!hasZstandard) {
-        const advice = 'start this node with Node.js 22.15 or later, as before';
-        throw new CodedError(
-          'unsupported',
-          'none',
-          `values are compressed with Zstandard, which this Node.js lacks: ${advice}`,
-        );
-      }
-      if (!decompressor.isUsable) return decompressWithPublicApi(compressed, length, into);
+      if (compressed[0] !== zstandard || !decompressor.isUsable)
+        return decompressWithPublicApi(compressed, length, into);
       return into.subarray(0, decompressor.run(compressed, 1, into, 0, length + 1));
     },
   };

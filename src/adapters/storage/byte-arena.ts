@@ -19,7 +19,7 @@ import { type ByteString, byteString } from '../../base/bytes.ts';
 import type { PackedKey } from '../../base/packed-key.ts';
 import { ROW_OFFSET, ROW_SLAB, ROW_WORDS, type RowTable } from './row-table.ts';
 
-export const slabBytes = 262_144;
+const slabBytes = 262_144;
 /** Records longer than this get a slab of their own. */
 const recordBytesMax = slabBytes / 8;
 const headerWords = 3;

@@ -68,3 +68,12 @@ function restrict(path: string, withContents: boolean): void {
     if (!unchangeable.includes((error as NodeJS.ErrnoException).code)) throw error;
   }
 }
+
+/** Lists a directory. One that is missing or unreadable counts as empty. */
+export function namesIn(directory: string): string[] {
+  try {
+    return readdirSync(directory);
+  } catch {
+    return [];
+  }
+}

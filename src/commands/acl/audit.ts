@@ -9,7 +9,7 @@
  * | `all`       | the above, and every command that reads keys |
  */
 
-import { byteString, bytesOf, utf8Text } from '../../base/bytes.ts';
+import { byteString, displayText } from '../../base/bytes.ts';
 import type { Log } from '../../ports/log.ts';
 import { ErrorReply, type RespValue } from '../../resp/value.ts';
 import type { AuditLog, Command, Requester } from '../table/command.ts';
@@ -29,7 +29,7 @@ const namesMax = 10;
 const charsMax = 200;
 
 function truncated(text: string): string {
-  const decoded = utf8Text(bytesOf(text));
+  const decoded = displayText(text);
   return decoded.length > charsMax ? `${decoded.slice(0, charsMax)}…` : decoded;
 }
 

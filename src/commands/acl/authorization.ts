@@ -43,7 +43,7 @@ const commandOfStep: Readonly<Record<Exclude<Step['name'], 'COMMAND'>, string>> 
 };
 
 /** Returns the access request for one step. @param key as the client names it, without the database prefix */
-export function accessRequestOfStep(
+function accessRequestOfStep(
   table: CommandLookup,
   { name: word, argument }: Omit<Step, 'key'>,
   key: ByteString,

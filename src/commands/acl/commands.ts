@@ -4,7 +4,7 @@
  */
 
 import { type ByteString, byteString, bytesOf, utf8Text } from '../../base/bytes.ts';
-import { CodedError } from '../../base/errors.ts';
+import type { CodedError } from '../../base/errors.ts';
 import type { PolicyChange } from '../../node/api/api.ts';
 import { ErrorReply, MapReply, OK, type RespValue, SetReply, SimpleString } from '../../resp/value.ts';
 import { formatDenial } from '../../users/permissions.ts';

@@ -9,7 +9,7 @@
  * The default user exists without an entry. It has all permissions and the configured password.
  */
 
-import { BYTES_EMPTY, type ByteString, equalBytes } from '../../base/bytes.ts';
+import { BYTES_EMPTY, type ByteString, displayText, equalBytes } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import { packArguments, unpackArguments } from '../../base/packed-arguments.ts';
 import type { NodeApi, PolicyDone, VersionsChange } from '../../node/api/api.ts';
@@ -18,7 +18,6 @@ import { versionsOf } from '../../policy/multi-value-register.ts';
 import { Account, DEFAULT_USER } from '../../users/account.ts';
 import type { KnownCommands } from '../../users/known-command.ts';
 import { LoginThrottle } from '../../users/login-throttle.ts';
-import { displayText } from '../../users/permissions.ts';
 import { hasSpaces } from '../../users/selector.ts';
 import { mergedRules, UserRules } from '../../users/user-rules.ts';
 import { refuse } from '../arguments.ts';

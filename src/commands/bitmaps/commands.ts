@@ -10,8 +10,13 @@ import type { RespValue } from '../../resp/value.ts';
 import { BODY_TOMBSTONE, KIND_STRING, type Row, rowKind, rowValue } from '../../rows/row.ts';
 import { clampedIntegerOf, integerOf, isWord, refuse, syntaxError } from '../arguments.ts';
 import { errorReply, replyOrRefusal } from '../error-replies.ts';
-import type { KeyRequest } from '../execution/node-requests.ts';
-import { ERROR_WRONG_TYPE, gather, readString, writeKeyIf } from '../execution/node-requests.ts';
+import {
+  ERROR_WRONG_TYPE,
+  gather,
+  type KeyRequest,
+  readString,
+  writeKeyIf,
+} from '../execution/node-requests.ts';
 import { changeString, currentString, emit, updating } from '../execution/updates.ts';
 import type { Call, HandlerTable } from '../table/command.ts';
 import { executeUpdate } from '../transactions/commands.ts';

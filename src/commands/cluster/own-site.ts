@@ -7,7 +7,7 @@ import type { Table } from '../../ring/table.ts';
 type SiteSource = Pick<NodeApi, 'id' | 'topology' | 'table' | 'members'>;
 
 /** Returns the site that runs this node's requests; undefined in a cluster without sites. */
-export function servingSiteOf({ id, topology }: SiteSource): string | undefined {
+function servingSiteOf({ id, topology }: SiteSource): string | undefined {
   if (!topology.hasSites) return undefined;
   const [own, { servingSites }] = [topology.siteOf(id), topology];
   return servingSites.find((name) => name === own) ?? servingSites[0];

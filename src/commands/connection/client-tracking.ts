@@ -1,8 +1,7 @@
 /** CLIENT TRACKING, CACHING, TRACKINGINFO and GETREDIR: invalidation messages for client-side caching. */
 
-import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
+import { type ByteString, byteString, bytesOf, displayText } from '../../base/bytes.ts';
 import { type ErrorReply, MapReply, OK, type RespValue, SetReply } from '../../resp/value.ts';
-import { displayText } from '../../users/permissions.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from '../arguments.ts';
 import { errorReply } from '../error-replies.ts';
 import type { Session } from '../session/session.ts';

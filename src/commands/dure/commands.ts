@@ -11,8 +11,7 @@ import { unpackArguments } from '../../base/packed-arguments.ts';
 import { policyText, requestPolicyFromText } from '../../policy/policy-text.ts';
 import { ErrorReply, MapReply, OK, SimpleString } from '../../resp/value.ts';
 import { CONTEXT_BYTES_MAX } from '../../rows/causal-context.ts';
-import type { RowBody } from '../../rows/row.ts';
-import { BODY_TOMBSTONE, KIND_STRING } from '../../rows/row.ts';
+import { BODY_TOMBSTONE, KIND_STRING, type RowBody } from '../../rows/row.ts';
 import {
   EXPIRE_UNITS,
   expireTimeError,

@@ -294,7 +294,7 @@ export function gatherValues<T extends Uint8Array | undefined>(
  * Returns the reply for a command of which some parts failed: their error if no part can have been applied,
  * and otherwise `UNKNOWN`.
  */
-export function errorOfParts(errors: readonly CodedError[], ended: number, partCount: number): ErrorReply {
+function errorOfParts(errors: readonly CodedError[], ended: number, partCount: number): ErrorReply {
   const unknown = errors.find((error) => error.outcome === 'unknown');
   const first = unknown ?? errors[0]!;
   const applied = ended - errors.length;

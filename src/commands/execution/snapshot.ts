@@ -74,7 +74,7 @@ export function readsSnapshotOfSlots(call: Call): boolean {
 }
 
 /** Returns true if this node reads all keys synchronously from its own rows, so that no write can come between them. */
-export function isLocalRead(call: Call, keys: readonly ByteString[]): boolean {
+function isLocalRead(call: Call, keys: readonly ByteString[]): boolean {
   const { node } = call;
   const isAlone = node.table.members.length === 1;
   // Reads of large rows take turns, so only the first would be synchronous.

@@ -3,8 +3,7 @@
  */
 
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
-import type { TransactionFunction, ValuesView, Versions } from '../../node/api/api.ts';
-import { UpdateError } from '../../node/api/api.ts';
+import { type TransactionFunction, UpdateError, type ValuesView, type Versions } from '../../node/api/api.ts';
 import { OK, type RespValue } from '../../resp/value.ts';
 import {
   addElement,
@@ -19,8 +18,7 @@ import {
 } from '../../rows/hyperloglog.ts';
 import { KIND_STRING } from '../../rows/row.ts';
 import { errorReply } from '../error-replies.ts';
-import type { KeyRequest } from '../execution/node-requests.ts';
-import { ERROR_WRONG_TYPE, gather, updateKey } from '../execution/node-requests.ts';
+import { ERROR_WRONG_TYPE, gather, type KeyRequest, updateKey } from '../execution/node-requests.ts';
 import { emit, updating } from '../execution/updates.ts';
 import type { Call, HandlerTable } from '../table/command.ts';
 

@@ -7,14 +7,13 @@
  * A client sees only the keys that its user has some permission on.
  */
 
-import type { ByteString } from '../../base/bytes.ts';
-import { byteString, bytesOf } from '../../base/bytes.ts';
+import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
 import { matchesAll, matchesGlob, PATTERN_CHARS_MAX } from '../../base/glob.ts';
 import type { CountDone, ScanDone, ScanEntry, ScanPage } from '../../node/api/api.ts';
 import { parseSafeInteger } from '../../resp/number.ts';
 import { databaseSlot, keyInDatabase } from '../../ring/databases.ts';
-import { SLOT_COUNT, slotOf } from '../../ring/slots.ts';
+import { POSITIONS_PER_SLOT, SLOT_COUNT, slotOf } from '../../ring/slots.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from '../arguments.ts';
 import { isKeylessFor } from '../cluster/commands.ts';
 import { ERROR_CURSOR, errorReply } from '../error-replies.ts';
@@ -30,7 +29,6 @@ const errorKeys = errorReply(`ERR more than ${keysMax} keys; use SCAN`);
 const countDefault = 10;
 /** A page is buffered before it is sent, so COUNT is capped at this value. */
 const countMax = 10_000;
-const positionsPerSlot = 2 ** 32;
 
 export function patternOf(bytes: Uint8Array): ByteString {
   return bytes.length > PATTERN_CHARS_MAX ? refuse(errorPattern) : byteString(bytes);
@@ -74,7 +72,7 @@ function scan(call: Call): void {
   // A client that reads from replicas may scan only this node, if an older release advertised it as a
   // replica.
   const isSkipped = cursor === 0 && !call.session.readOnly && isKeylessFor(call);
-  if (isSkipped || cursor >= SLOT_COUNT * positionsPerSlot) {
+  if (isSkipped || cursor >= SLOT_COUNT * POSITIONS_PER_SLOT) {
     call.reply(['0', []]);
     return;
   }
@@ -159,7 +157,7 @@ function randomkey(call: Call): void {
   const { random } = call.context.server;
   const { database } = call.session;
   const slot = database === 0 ? Math.floor((random.u32() / 2 ** 32) * SLOT_COUNT) : databaseSlot(database);
-  const from = slot * positionsPerSlot + random.u32();
+  const from = slot * POSITIONS_PER_SLOT + random.u32();
   let found: readonly ScanEntry[] = [];
   const each = (page: ScanPage): boolean => {
     found = page.entries.filter(({ key }) => call.session.account.canSeeKey(keyInDatabase(key)));
@@ -214,7 +212,7 @@ function getkeysinslot(call: Call): void {
   const limit = Math.min(requested, keysMax);
   scanPages(
     call,
-    slot * positionsPerSlot,
+    slot * POSITIONS_PER_SLOT,
     (page) => {
       let past = false;
       for (const { key } of page.entries) {
@@ -223,7 +221,7 @@ function getkeysinslot(call: Call): void {
         if (isVisible && found.length < limit) found.push(bytesOf(name));
         if (slotOf(key) > slot) past = true;
       }
-      return past || found.length >= limit || page.cursor >= (slot + 1) * positionsPerSlot;
+      return past || found.length >= limit || page.cursor >= (slot + 1) * POSITIONS_PER_SLOT;
     },
     (error) => {
       if (error !== undefined) call.fail(error);

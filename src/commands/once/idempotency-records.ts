@@ -30,7 +30,7 @@ const windowMs = 5 * 60_000;
 /** A record outlives its window by this margin, which covers the clock skew between leaders. */
 const marginMs = 60_000;
 /** The lifetime of an untimed record. */
-export const UNTIMED_RETENTION_MS: number = 24 * 3_600_000;
+const untimedRetentionMs: number = 24 * 3_600_000;
 
 /** A larger reply is not recorded. */
 const replyBytesMax = 1024 * 1024;
@@ -94,7 +94,7 @@ export function writeRecord(view: KeysView, { key, time }: IdempotencyRecord, re
   writer.f64(time);
   if (fits) writer.raw(reply);
   const expireAt =
-    time === UNTIMED ? view.wall + UNTIMED_RETENTION_MS : Math.ceil(time / 1000) + windowMs + marginMs;
+    time === UNTIMED ? view.wall + untimedRetentionMs : Math.ceil(time / 1000) + windowMs + marginMs;
   view.put(key, { kind: KIND_STRING, value: writer.view(), expireAt }, true);
 }
 

@@ -23,7 +23,7 @@ export interface Shebang {
 const engine = '#!lua';
 
 /** Parses the shebang line, or returns undefined if there is none. @throws CommandError */
-export function shebangOf(source: Uint8Array): Shebang | undefined {
+function shebangOf(source: Uint8Array): Shebang | undefined {
   if (source[0] !== 0x23 || source[1] !== 0x21) return undefined;
   const end = source.indexOf(0x0a);
   if (end < 0) refuse(errorReply('ERR Invalid script shebang'));
@@ -35,7 +35,7 @@ export function shebangOf(source: Uint8Array): Shebang | undefined {
 }
 
 /** Returns true if the flags include `no-writes`. @throws CommandError for an unknown flag */
-export function hasNoWritesFlag(flags: readonly string[]): boolean {
+function hasNoWritesFlag(flags: readonly string[]): boolean {
   for (const flag of flags) {
     if (!SCRIPT_FLAGS.includes(flag))
       refuse(ErrorReply.ofLine(`ERR Unexpected flag in script shebang: ${flag}`));

@@ -12,8 +12,7 @@ import { dumpOf } from '../dump/payload.ts';
 import { ERROR_NO_KEY, errorReply } from '../error-replies.ts';
 import { readContent } from '../execution/node-requests.ts';
 import { encodingOf } from '../keys/encodings.ts';
-import type { Call, HandlerTable } from '../table/command.ts';
-import { replying } from '../table/command.ts';
+import { type Call, type HandlerTable, replying } from '../table/command.ts';
 import { validateKey } from '../table/key-specs.ts';
 import { REDIS_VERSION } from './versions.ts';
 

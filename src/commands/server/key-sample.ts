@@ -7,7 +7,7 @@
 import type { ByteString } from '../../base/bytes.ts';
 import { type NodeApi, REQUEST_DEFAULTS, type ScanDone } from '../../node/api/api.ts';
 import { databaseSlot } from '../../ring/databases.ts';
-import { SLOT_COUNT } from '../../ring/slots.ts';
+import { POSITIONS_PER_SLOT, SLOT_COUNT } from '../../ring/slots.ts';
 import { rowExpireAt } from '../../rows/row.ts';
 import type { ServerContext } from './server-context.ts';
 
@@ -30,7 +30,6 @@ const keysMax = 200;
 /** Otherwise the sample is `keysPerPosition` keys from each of this many random ring positions. */
 const samplePositions = 8;
 const keysPerPosition = 25;
-const positionsPerSlot = 2 ** 32;
 
 /** Samples a database, skipping keys that cannot be read. @param keys the number of keys in the database */
 export function sampleKeys(
@@ -54,8 +53,8 @@ export function sampleKeys(
   };
   const randomCursor = (): number => {
     const part = server.random.u32();
-    if (database > 0) return databaseSlot(database) * positionsPerSlot + part;
-    return Math.floor((part / 2 ** 32) * SLOT_COUNT) * positionsPerSlot;
+    if (database > 0) return databaseSlot(database) * POSITIONS_PER_SLOT + part;
+    return Math.floor((part / 2 ** 32) * SLOT_COUNT) * POSITIONS_PER_SLOT;
   };
   if (keys === 0) readAll(sources, keys, [], done);
   else scanFrom(isExact ? 0 : randomCursor());

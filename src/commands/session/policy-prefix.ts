@@ -6,8 +6,7 @@
  * (`src/node/requests/policies.ts`).
  */
 
-import type { ByteString } from '../../base/bytes.ts';
-import { byteString } from '../../base/bytes.ts';
+import { type ByteString, byteString } from '../../base/bytes.ts';
 import type { RequestOptions } from '../../node/api/api.ts';
 import { POLICY_TEXT_MAX, requestPolicyFromText } from '../../policy/policy-text.ts';
 import { ErrorReply } from '../../resp/value.ts';

@@ -79,7 +79,7 @@ function doubleOrNull(score: number | undefined): RespValue {
 }
 
 /** @throws CommandError if the options are incompatible */
-export function checkAddition(flags: ReadonlySet<string>, memberCount: number): void {
+function checkAddition(flags: ReadonlySet<string>, memberCount: number): void {
   if (flags.has('NX') && flags.has('XX')) refuse(errorNxXx);
   if ([...flags].filter((word) => word === 'NX' || word === 'GT' || word === 'LT').length > 1)
     refuse(errorGtLt);

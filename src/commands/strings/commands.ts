@@ -3,8 +3,7 @@
  * Every other command runs at the key's leader; `updates.ts` has those that compute a new value.
  */
 
-import type { ByteString } from '../../base/bytes.ts';
-import { BYTES_EMPTY } from '../../base/bytes.ts';
+import { BYTES_EMPTY, type ByteString } from '../../base/bytes.ts';
 import type { RequestOptions, ValuesView } from '../../node/api/api.ts';
 import { parseSafeInteger } from '../../resp/number.ts';
 import { OK, type RespValue } from '../../resp/value.ts';

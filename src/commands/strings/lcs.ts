@@ -7,8 +7,7 @@ import { MapReply, type RespValue } from '../../resp/value.ts';
 import { KIND_STRING, type Row, rowKind, rowValue } from '../../rows/row.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from '../arguments.ts';
 import { errorReply, replyOrRefusal } from '../error-replies.ts';
-import type { KeyRequest } from '../execution/node-requests.ts';
-import { gather } from '../execution/node-requests.ts';
+import { gather, type KeyRequest } from '../execution/node-requests.ts';
 import type { Call, HandlerTable } from '../table/command.ts';
 
 const errorKind = errorReply('ERR The specified keys must contain string values');

@@ -8,8 +8,7 @@
  * in `src/commands/handlers.ts`.
  */
 
-import type { ByteString } from '../../base/bytes.ts';
-import { byteString } from '../../base/bytes.ts';
+import { type ByteString, byteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { Steps } from '../../base/steps.ts';
 import type { KeysApi, NodeApi, RequestOptions } from '../../node/api/api.ts';

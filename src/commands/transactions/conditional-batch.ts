@@ -21,7 +21,14 @@
  * are allowed.
  */
 
-import { BYTES_EMPTY, type ByteString, byteString, bytesOf, equalBytes, utf8Text } from '../../base/bytes.ts';
+import {
+  BYTES_EMPTY,
+  type ByteString,
+  byteString,
+  bytesOf,
+  displayText,
+  equalBytes,
+} from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import { unpackArguments } from '../../base/packed-arguments.ts';
 import type {
@@ -376,5 +383,5 @@ function invalidError(why: string): CodedError {
 
 /** Quotes a key for an error message, truncating a long one. */
 function quoted(key: ByteString): string {
-  return `'${utf8Text(bytesOf(key.slice(0, 64)))}${key.length > 64 ? '…' : ''}'`;
+  return `'${displayText(key.slice(0, 64))}${key.length > 64 ? '…' : ''}'`;
 }

@@ -7,7 +7,7 @@
  */
 
 import type { FastifyInstance } from 'fastify';
-import { type ByteString, bytesOf, utf8Text } from '../../base/bytes.ts';
+import { bytesOf, displayText, utf8Text } from '../../base/bytes.ts';
 import type { Statistics } from '../../commands/monitoring/statistics.ts';
 import type { CommandLookup } from '../../commands/table/command.ts';
 import type { NodeApi } from '../../node/api/api.ts';
@@ -102,7 +102,7 @@ function changeRequester(
 ): Pick<ActivityResponse, 'changeAskedBy'> {
   if (lastChange === undefined || lastChange.id !== topology.change?.id) return {};
   const { user, from } = lastChange.requester;
-  return { changeAskedBy: { user: textOf(user), from } };
+  return { changeAskedBy: { user: displayText(user), from } };
 }
 
 function activityResponse(node: NodeApi, { statistics, table }: ActivitySources): ActivityResponse {
@@ -129,7 +129,7 @@ function activityResponse(node: NodeApi, { statistics, table }: ActivitySources)
       return [{ name: fullName, calls, failed: statistics.failed[index]!, p50Ms, p99Ms }];
     }),
     keys: activity.hotKeys(now).map(({ key, ...rates }) => ({
-      key: textOf(keyInDatabase(key)),
+      key: displayText(keyInDatabase(key)),
       db: databaseOf(key),
       ...rates,
       ...(copiedKeys.includes(key) ? ({ isCopied: true } as const) : {}),
@@ -140,10 +140,6 @@ function activityResponse(node: NodeApi, { statistics, table }: ActivitySources)
     }),
     large: largest(statistics, table),
   };
-}
-
-function textOf(key: ByteString): string {
-  return utf8Text(bytesOf(key));
 }
 
 /** Parses a SLOWLOG or COMMANDLOG entry (`src/commands/monitoring/slow-log.ts`). */

@@ -7,11 +7,13 @@
 
 import type { FastifyInstance } from 'fastify';
 import { z } from 'zod';
+import { formatAddress } from '../../base/address.ts';
 import type { Authenticator } from './authentication.ts';
 import { memberIdOf, parseBody } from './body.ts';
+import { jsonBody, type Problems } from './openapi-parts.ts';
 import { Problem } from './problem.ts';
 import { validate } from './schemas.ts';
-import { ID_PARAMETER, type Problems } from './topology-schemas.ts';
+import { ID_PARAMETER } from './topology-schemas.ts';
 import type { UserNode } from './user-node.ts';
 
 /** Limit on the grace period in milliseconds, so that the drain ends within the response time limit. */
@@ -60,16 +62,13 @@ function wrongNodeMessage(node: UserNode, id: string): string {
   const member = node.topology.members.find((each) => each.id === id);
   if (member === undefined) return `${id} is not a member; nothing was done`;
   const { host, httpPort } = member;
-  const address = `http://${host.includes(':') ? `[${host}]` : host}:${httpPort}`;
+  const address = `http://${formatAddress(host, httpPort)}`;
   const where = httpPort === 0 ? 'it has no HTTP port: stop its process' : `ask it at ${address}`;
   return `this is ${node.id}, and only ${id} itself can drain; ${where}; nothing was done`;
 }
 
 /** Returns the OpenAPI path item. */
 export function drainPath(problems: Problems): object {
-  const content = (name: string) => ({
-    'application/json': { schema: { $ref: `#/components/schemas/${name}` } },
-  });
   return {
     parameters: [ID_PARAMETER],
     post: {
@@ -78,9 +77,9 @@ export function drainPath(problems: Problems): object {
       description:
         'Must be sent to the node itself. It reports not ready, stops accepting requests, completes those in flight, ' +
         'and then responds. It remains a member, and stays drained until it is restarted.',
-      requestBody: { required: false, content: content('NodeDrain') },
+      requestBody: { required: false, content: jsonBody('NodeDrain') },
       responses: {
-        200: { description: 'The node is drained.', content: content('NodeDrained') },
+        200: { description: 'The node is drained.', content: jsonBody('NodeDrained') },
         ...problems('body-too-large', 'unsupported-media-type'),
       },
     },

@@ -24,7 +24,7 @@ import { type Policy, policyFor } from '../../policy/policy.ts';
 import { ErrorReply } from '../../resp/value.ts';
 import { Problem } from './problem.ts';
 
-export const IDEMPOTENCY_KEY_LENGTH_MAX = 255;
+const idempotencyKeyLengthMax = 255;
 
 /** A string of RFC 8941, section 3.3.3. */
 const quotedPattern = /^"((?:[ !#-[\]-~]|\\["\\])*)"$/;
@@ -39,8 +39,8 @@ export function idempotencyKeyOf({ headers }: FastifyRequest): string | undefine
   const header = headers['idempotency-key']?.toString();
   if (header === undefined) return undefined;
   const key = barePattern.test(header) ? header : quotedPattern.exec(header)?.[1]?.replace(/\\(.)/g, '$1');
-  if (key !== undefined && key.length > 0 && key.length <= IDEMPOTENCY_KEY_LENGTH_MAX) return key;
-  const expected = `one string of 1 to ${IDEMPOTENCY_KEY_LENGTH_MAX} printable ASCII characters`;
+  if (key !== undefined && key.length > 0 && key.length <= idempotencyKeyLengthMax) return key;
+  const expected = `one string of 1 to ${idempotencyKeyLengthMax} printable ASCII characters`;
   throw new Problem('invalid', `Idempotency-Key must be ${expected}; nothing was done`, 'fail');
 }
 

@@ -9,9 +9,10 @@ import type { FastifyInstance } from 'fastify';
 import { z } from 'zod';
 import type { Authenticator } from './authentication.ts';
 import { parseBody } from './body.ts';
+import { jsonBody, type Problems } from './openapi-parts.ts';
 import { Problem } from './problem.ts';
 import { validate } from './schemas.ts';
-import { JOIN, MEMBER_ID, type Problems } from './topology-schemas.ts';
+import { JOIN, MEMBER_ID } from './topology-schemas.ts';
 
 /** This node's peer TLS configuration. */
 export interface PeerTlsView {
@@ -80,17 +81,17 @@ const plainTextMessage =
 
 /** Returns the OpenAPI path item. */
 export function tokenPath(problems: Problems): object {
-  const content = (name: string) => ({
-    'application/json': { schema: { $ref: `#/components/schemas/${name}` } },
-  });
   return {
     post: {
       operationId: 'makeJoinToken',
       summary: 'Create a join token, which one new node exchanges for a certificate',
       description: 'Only a member that holds the CA key can create or verify a token.',
-      requestBody: { required: false, content: content('TokenWish') },
+      requestBody: { required: false, content: jsonBody('TokenWish') },
       responses: {
-        200: { description: 'The token, for the `join` setting of the new node.', content: content('Token') },
+        200: {
+          description: 'The token, for the `join` setting of the new node.',
+          content: jsonBody('Token'),
+        },
         ...problems('body-too-large', 'unsupported-media-type'),
       },
     },

@@ -8,11 +8,11 @@
  */
 
 import type { FastifyInstance, FastifyRequest } from 'fastify';
-import type { ByteString } from '../../base/bytes.ts';
-import { byteString, utf8Bytes } from '../../base/bytes.ts';
+import { type ByteString, byteString, utf8ByteString } from '../../base/bytes.ts';
 import { murmur3 } from '../../base/murmur3.ts';
-import type { RequestOptions, ScanDone, ScanPage } from '../../node/api/api.ts';
-import { SLOT_COUNT, slotOf } from '../../ring/slots.ts';
+import type { RequestOptions, ScanPage } from '../../node/api/api.ts';
+import { POSITIONS_PER_SLOT, SLOT_COUNT, slotOf } from '../../ring/slots.ts';
+import { promised } from '../promised.ts';
 import type { Authenticator } from './authentication.ts';
 import { decodeCursor, encodeCursor } from './cursor.ts';
 import { bytesOfBase64, type KeyJson, keyJson, storedKey } from './key.ts';
@@ -25,7 +25,6 @@ import type { UserNode } from './user-node.ts';
 const scansMax = 16;
 /** Limit on the keys of one scan. Scans grow beyond the page size when the prefix filters out most keys. */
 const keysPerScanMax = 1000;
-const positionsPerSlot = 2 ** 32;
 /** Default time limit for a page, in milliseconds. */
 const pageMsMax = 1000;
 
@@ -48,17 +47,14 @@ function scan(
   options: RequestOptions,
   database: number | undefined,
 ): Promise<ScanPage> {
-  return new Promise((resolve, reject) => {
-    const done: ScanDone = (error, page) => (error === undefined ? resolve(page!) : reject(error));
-    node.scan(cursor, count, options, done, database ?? 0);
-  });
+  return promised((done) => node.scan(cursor, count, options, done, database ?? 0));
 }
 
 function prefixOf({ prefix, prefixBase64 }: ListQuery): ByteString {
   if (prefix !== undefined && prefixBase64 !== undefined) {
     throw new Problem('invalid', 'prefix and prefixBase64 are mutually exclusive');
   }
-  if (prefixBase64 === undefined) return byteString(utf8Bytes(prefix ?? ''));
+  if (prefixBase64 === undefined) return utf8ByteString(prefix ?? '');
   const bytes = bytesOfBase64(prefixBase64);
   if (bytes === undefined) throw new Problem('invalid', 'prefixBase64 is not base64');
   return byteString(bytes);
@@ -68,9 +64,9 @@ function prefixOf({ prefix, prefixBase64 }: ListQuery): ByteString {
 function rangeOf(prefix: ByteString): readonly [number, number] {
   const open = prefix.indexOf('{');
   const close = prefix.indexOf('}', open);
-  if (open < 0 || close <= open + 1) return [0, SLOT_COUNT * positionsPerSlot];
+  if (open < 0 || close <= open + 1) return [0, SLOT_COUNT * POSITIONS_PER_SLOT];
   const slot = slotOf(prefix);
-  return [slot * positionsPerSlot, (slot + 1) * positionsPerSlot];
+  return [slot * POSITIONS_PER_SLOT, (slot + 1) * POSITIONS_PER_SLOT];
 }
 
 /** A matching key and its scan position. */
@@ -81,7 +77,7 @@ interface Match {
 
 const matchOf = (key: ByteString): Match => ({
   key,
-  position: slotOf(key) * positionsPerSlot + murmur3(key),
+  position: slotOf(key) * POSITIONS_PER_SLOT + murmur3(key),
 });
 
 async function list(node: UserNode, query: ListQuery): Promise<Page> {

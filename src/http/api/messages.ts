@@ -15,7 +15,7 @@
 import { PassThrough } from 'node:stream';
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { z } from 'zod';
-import { BYTES_EMPTY, type ByteString, byteString, utf8Bytes } from '../../base/bytes.ts';
+import { BYTES_EMPTY, type ByteString, bytesOf, utf8ByteString } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
 import { PATTERN_CHARS_MAX } from '../../base/glob.ts';
 import { jsonTextOf, strictUtf8Text } from '../../base/json.ts';
@@ -26,10 +26,12 @@ import {
   TOPIC_CHANNEL,
   TOPIC_PATTERN,
 } from '../../node/api/pubsub.ts';
+import { promised } from '../promised.ts';
 import type { Authenticator } from './authentication.ts';
 import { idempotencyKeyOf } from './idempotency.ts';
 import { base64Of } from './key.ts';
-import { Problem, type ProblemCode } from './problem.ts';
+import { type Json, jsonBody, type Problems } from './openapi-parts.ts';
+import { Problem } from './problem.ts';
 import { validate } from './schemas.ts';
 import type { UserNode } from './user-node.ts';
 import { keyFields, objectText } from './value-json.ts';
@@ -80,7 +82,7 @@ export function addMessageRoutes(app: FastifyInstance, authenticator: Authentica
 }
 
 function nameOf(text: string, bytesMax: number): ByteString {
-  const name = byteString(utf8Bytes(text));
+  const name = utf8ByteString(text);
   if (name.length <= bytesMax) return name;
   throw new Problem(
     'invalid',
@@ -89,12 +91,7 @@ function nameOf(text: string, bytesMax: number): ByteString {
 }
 
 function publish(node: UserNode, channel: ByteString, payload: Uint8Array): Promise<number> {
-  return new Promise((resolve, reject) => {
-    node.publish(TOPIC_CHANNEL, channel, payload, (error, receivers) => {
-      if (error === undefined) resolve(receivers);
-      else reject(error);
-    });
-  });
+  return promised((done) => node.publish(TOPIC_CHANNEL, channel, payload, done));
 }
 
 async function listen(
@@ -164,7 +161,7 @@ class MessageStream extends PassThrough {
   send({ kind, name, channel, payload }: Message): void {
     if (this.destroyed) return;
     const pattern =
-      kind === TOPIC_PATTERN ? [['pattern', JSON.stringify(strictUtf8Text(bytes(name)))] as const] : [];
+      kind === TOPIC_PATTERN ? [['pattern', JSON.stringify(strictUtf8Text(bytesOf(name)))] as const] : [];
     const names = keyFields(channel).map(([field, json]) => [field.replace('key', 'channel'), json] as const);
     const data = objectText([...names, ...pattern, payloadField(payload)]);
     // JSON may span several lines, and each needs its own `data:` prefix.
@@ -178,10 +175,6 @@ class MessageStream extends PassThrough {
   }
 }
 
-function bytes(name: ByteString): Uint8Array {
-  return Uint8Array.from(name, (char) => char.charCodeAt(0));
-}
-
 /** Embeds JSON verbatim, other UTF-8 as `text`, and anything else as `base64`. */
 function payloadField(payload: Uint8Array): readonly [string, string] {
   const json = jsonTextOf(payload);
@@ -190,10 +183,8 @@ function payloadField(payload: Uint8Array): readonly [string, string] {
   return text === undefined ? ['base64', JSON.stringify(base64Of(payload))] : ['text', JSON.stringify(text)];
 }
 
-type Json = Readonly<Record<string, unknown>>;
-
 /** Returns the OpenAPI path item. */
-export function messagesPath(problems: (...codes: readonly ProblemCode[]) => Json): Json {
+export function messagesPath(problems: Problems): Json {
   const names = (name: string, description: string): Json => ({
     name,
     in: 'query',
@@ -235,7 +226,7 @@ export function messagesPath(problems: (...codes: readonly ProblemCode[]) => Jso
       responses: {
         200: {
           description: 'The number of receivers.',
-          content: { 'application/json': { schema: { $ref: '#/components/schemas/Published' } } },
+          content: jsonBody('Published'),
         },
         ...problems('body-too-large'),
       },

@@ -8,13 +8,11 @@ import type { NodeApi } from '../../node/api/api.ts';
 import { DRAIN_REQUEST, DRAIN_RESPONSE, drainPath } from './drain.ts';
 import { TOKEN_REQUEST, TOKEN_RESPONSE, tokenPath } from './join-tokens.ts';
 import { messagesPath, PUBLISH_RESPONSE } from './messages.ts';
+import { type Json, jsonBody, refTo } from './openapi-parts.ts';
 import { POLICY_QUERY, POLICY_SCHEMAS, policyPaths } from './policy-schemas.ts';
 import { PROBLEM_KINDS, PROBLEM_TYPE, type ProblemCode } from './problem.ts';
 import { BODIES, QUERIES } from './schemas.ts';
 import { TOPOLOGY_SCHEMAS, topologyPaths } from './topology-schemas.ts';
-
-/** A JSON object in the document. */
-type Json = Readonly<Record<string, unknown>>;
 
 /** @param io with `input`, fields that have a default are optional */
 function schemaOf(schema: z.ZodType, io: 'input' | 'output' = 'output'): Json {
@@ -69,10 +67,6 @@ const idempotencyKey = headerParameter(
   'A unique string, such as a UUID. For 24 hours, the same request with the same key returns the first result and writes nothing, on any node.',
 );
 
-function reference(name: string): Json {
-  return { $ref: `#/components/schemas/${name}` };
-}
-
 function header(description: string, format?: string): Json {
   return { description, schema: { type: 'string', ...(format === undefined ? {} : { format }) } };
 }
@@ -105,7 +99,7 @@ function problems(...codes: readonly ProblemCode[]): Readonly<Record<string, Jso
       String(status),
       {
         description: names.map((name) => `${name}: ${PROBLEM_KINDS[name].title}`).join('. '),
-        content: { [PROBLEM_TYPE]: { schema: reference('Problem') } },
+        content: { [PROBLEM_TYPE]: { schema: refTo('Problem') } },
       },
     ]),
   );
@@ -160,7 +154,7 @@ const readOperation: {
     300: {
       description: 'The key has siblings (concurrent writes). A write with this ETag replaces them.',
       headers: valueHeaders,
-      content: { 'application/json': { schema: reference('Siblings') } },
+      content: jsonBody('Siblings'),
     },
     304: { description: 'Not modified.' },
     ...problems(...coordinatorErrors, 'not-found', 'not-acceptable', 'precondition-failed'),
@@ -216,7 +210,7 @@ const listPath: Json = {
       'Keys are unordered. Each page scans a bounded part of the key space and may contain few or no matches; continue until cursor is null.',
     parameters: parametersOf(QUERIES.list),
     responses: {
-      200: { description: 'A page of keys.', content: { 'application/json': { schema: reference('Keys') } } },
+      200: { description: 'A page of keys.', content: jsonBody('Keys') },
       ...problems(...coordinatorErrors),
     },
   },
@@ -230,12 +224,12 @@ const batchPath: Json = {
     parameters: [idempotencyKey, ...parametersOf(QUERIES.batch)],
     requestBody: {
       required: true,
-      content: { 'application/json': { schema: reference('Batch') } },
+      content: jsonBody('Batch'),
     },
     responses: {
       200: {
         description: 'One result per operation, in request order.',
-        content: { 'application/json': { schema: reference('BatchAnswer') } },
+        content: jsonBody('BatchAnswer'),
       },
       ...problems('body-too-large', 'unsupported-media-type', 'idempotency-key-reused'),
     },
@@ -251,12 +245,12 @@ const transactionsPath: Json = {
     parameters: [idempotencyKey, ...parametersOf(QUERIES.transaction)],
     requestBody: {
       required: true,
-      content: { 'application/json': { schema: reference('Transaction') } },
+      content: jsonBody('Transaction'),
     },
     responses: {
       200: {
         description: 'Committed. One result per operation, in request order.',
-        content: { 'application/json': { schema: reference('TransactionAnswer') } },
+        content: jsonBody('TransactionAnswer'),
       },
       ...problems(...writeErrors, 'wrong-type'),
     },

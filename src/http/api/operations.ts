@@ -16,6 +16,7 @@ import type { Policy } from '../../policy/policy.ts';
 import { decodeContext } from '../../rows/causal-context.ts';
 import { rowKeyOf } from '../../rows/key.ts';
 import { BODY_TOMBSTONE, KIND_STRING, type RowBody } from '../../rows/row.ts';
+import { promised } from '../promised.ts';
 import type { Precondition } from './etag.ts';
 import { Problem } from './problem.ts';
 import type { UserNode } from './user-node.ts';
@@ -29,17 +30,11 @@ export function readVersions(
   key: ByteString,
   options: ResolvedRequestOptions,
 ): Promise<Versions> {
-  return new Promise((resolve, reject) => {
-    readVersionsAsJson(node, key, options, (error, read) =>
-      error === undefined ? resolve(read!) : reject(error),
-    );
-  });
+  return promised((done) => readVersionsAsJson(node, key, options, done));
 }
 
 function write(node: UserNode, key: ByteString, body: RowBody, options: RequestOptions): Promise<void> {
-  return new Promise((resolve, reject) => {
-    node.write(key, body, options, (error) => (error === undefined ? resolve() : reject(error)));
-  });
+  return promised((done) => node.write(key, body, options, (error) => done(error)));
 }
 
 /** Resolves to true if the condition held. */

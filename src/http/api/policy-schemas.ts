@@ -2,11 +2,9 @@
 
 import { z } from 'zod';
 import { DATABASE_COUNT } from '../../ring/databases.ts';
+import { type Json, jsonBody, type Problems, queryFlag, refTo } from './openapi-parts.ts';
 import type { ProblemCode } from './problem.ts';
 import { integerParameter } from './schemas.ts';
-
-/** A JSON object in the document. */
-type Json = Readonly<Record<string, unknown>>;
 
 const database = integerParameter(
   0,
@@ -148,21 +146,10 @@ const prefixParameter: Json = {
   schema: { type: 'string' },
 };
 
-function refTo(name: keyof PolicySchemas): Json {
-  return { $ref: `#/components/schemas/${name}` };
-}
-
-function jsonBody(name: keyof PolicySchemas): Json {
-  return { 'application/json': { schema: refTo(name) } };
-}
-
-const planParameter: Json = {
-  name: 'plan',
-  in: 'query',
-  required: false,
-  description: 'Dry run: return the current and resulting policies without changing anything.',
-  schema: { type: 'string', enum: ['true', 'false'] },
-};
+const planParameter = queryFlag(
+  'plan',
+  'Dry run: return the current and resulting policies without changing anything.',
+);
 
 /**
  * Returns the OpenAPI paths.
@@ -171,7 +158,7 @@ const planParameter: Json = {
  * @param query the parameters of `POLICY_QUERY`
  */
 export function policyPaths(
-  problems: (...codes: readonly ProblemCode[]) => Json,
+  problems: Problems,
   coordinatorErrors: readonly ProblemCode[],
   query: readonly Json[],
 ): Json {

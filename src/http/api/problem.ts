@@ -114,10 +114,6 @@ export class Problem extends Error {
     this.headers = headers;
     this.failed = failed;
   }
-
-  get status(): number {
-    return PROBLEM_KINDS[this.code].status;
-  }
 }
 
 /** The body of an error response. */

@@ -46,7 +46,7 @@ function overrideOf(node: UserNode, key: ByteString, query: ConsistencyQuery): P
 }
 
 /** Returns the key's policy with the query's overrides applied. @throws CodedError `invalid` */
-export function policyOf(node: UserNode, key: ByteString, query: ConsistencyQuery): Policy {
+function policyOf(node: UserNode, key: ByteString, query: ConsistencyQuery): Policy {
   const own = node.policyOf(key);
   const override = overrideOf(node, key, query);
   return override === undefined ? own : { ...own, ...override };

@@ -3,10 +3,8 @@
 import { z } from 'zod';
 import { SITE_NAME_PATTERN, SITE_NAME_SYNTAX, SITE_ROLES, type Site } from '../../ring/sites.ts';
 import type { TopologyMember } from '../../topology/topology.ts';
+import { type Json, jsonBody, type Problems, queryFlag, refTo } from './openapi-parts.ts';
 import type { ProblemCode } from './problem.ts';
-
-/** A JSON object in the document. */
-type Json = Readonly<Record<string, unknown>>;
 
 const flag = z.enum(['true', 'false']).transform((text) => text === 'true');
 
@@ -221,16 +219,6 @@ export const ID_PARAMETER: Json = {
   schema: { type: 'string', pattern: idPattern.source },
 };
 
-function refTo(name: keyof TopologySchemas): Json {
-  return { $ref: `#/components/schemas/${name}` };
-}
-
-function jsonBody(name: keyof TopologySchemas): Json {
-  return { 'application/json': { schema: refTo(name) } };
-}
-
-export type Problems = (...codes: readonly ProblemCode[]) => Json;
-
 /** Returns the OpenAPI operation for a topology change. */
 function changeOperation(
   operationId: string,
@@ -254,16 +242,6 @@ function changeOperation(
       },
       ...errorResponses,
     },
-  };
-}
-
-function queryFlag(name: string, description: string): Json {
-  return {
-    name,
-    in: 'query',
-    required: false,
-    description,
-    schema: { type: 'string', enum: ['true', 'false'] },
   };
 }
 

@@ -43,7 +43,7 @@ export type LockedReason = 'unauthorized' | 'forbidden';
 
 export interface OverviewOptions {
   /** Host and HTTP port of this node. */
-  readonly self: () => string;
+  readonly self: string;
   /** Protects the login that is forwarded to the other nodes. */
   readonly tls: CallTls;
 }
@@ -89,8 +89,7 @@ export function makeOverviewFetcher({ self, tls }: OverviewOptions): FetchOvervi
   };
 
   const overview = async (authorization: string | undefined): Promise<ClusterOverview> => {
-    const own = self();
-    const cluster = await fetchClusterStatus([own], timeoutMs);
+    const cluster = await fetchClusterStatus([self], timeoutMs);
     if (cluster.nodes.length === 0) {
       throw new CodedError(
         'unavailable',
@@ -110,7 +109,7 @@ export function makeOverviewFetcher({ self, tls }: OverviewOptions): FetchOvervi
         return { ...node, own: summaryOf(answer), ...(activity === undefined ? {} : { activity }) };
       }),
     );
-    const node = nodes.find(({ address }) => address === own)?.id ?? '';
+    const node = nodes.find(({ address }) => address === self)?.id ?? '';
     return { ...view, node, nodes: pageNodes, ...lockedFor(authorization) };
   };
 

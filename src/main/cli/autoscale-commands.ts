@@ -10,6 +10,8 @@ import { EXIT } from '../exit-codes.ts';
 import { addSeedOptions, exitOnBrokenPipe, flagsOf, type ParsedOptions, seedOptionsOf } from './options.ts';
 import { fail } from './output.ts';
 
+const text = (value: string | true | undefined): string => String(value ?? '');
+
 /** Adds a flag for each autoscaler setting. */
 export function addAutoscaleSettings(command: Command): Command {
   for (const { flag, description, defaultText } of AUTOSCALE_SETTINGS) {
@@ -62,7 +64,6 @@ export function autoscaleCommand(): Command {
     const stop = new AbortController();
     for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, () => stop.abort());
     const { runAutoscale } = await import('./autoscale.ts');
-    const text = (value: string | true | undefined): string => String(value ?? '');
     process.exitCode = await runAutoscale(
       {
         ...seedOptionsOf({ ...options, node: options.through ?? options.node }),
@@ -131,7 +132,6 @@ export function podStopCommand(): Command {
     if (!Number.isInteger(bootstrapPods) || bootstrapPods < 1)
       refuse(`--founders ${options.founders}: expected a whole number, at least 1`);
     const { runPodStop } = await import('./pod-stop.ts');
-    const text = (value: string | true | undefined): string => String(value ?? '');
     process.exitCode = await runPodStop({
       ...seedOptionsOf(options),
       id: text(options.id),

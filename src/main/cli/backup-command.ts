@@ -1,12 +1,13 @@
 /** The options of `dure backup` and its subcommands. */
 
 import { Command } from 'commander';
-import { bytes, duration, integer } from '../config/values.ts';
+import { duration, integer } from '../config/values.ts';
 import type * as Commands from './backup.ts';
 import {
   addSeedOptions,
   exitOnBrokenPipe,
   type ParsedOptions,
+  parseRate,
   parser,
   runTransfer,
   seedOptionsOf,
@@ -81,11 +82,7 @@ export function backupCommand(): Command {
   const command = repositoryCommand('backup', 'back up a running cluster to a directory or to S3')
     .usage('<location> [options]\n       dure backup list|verify|prune <location> [options]')
     .option('--full', 'store every key again, instead of reusing the files of the previous backup')
-    .option(
-      '--rate <size>',
-      'read at most this much per second, such as 20MiB',
-      parser(bytes(1024), 'a size of at least 1KiB, such as 20MiB'),
-    );
+    .option('--rate <size>', 'read at most this much per second, such as 20MiB', parseRate);
   return addSeedOptions(command)
     .addCommand(listCommand())
     .addCommand(verifyCommand())

@@ -1,17 +1,14 @@
 /** The options of `dure export`. */
 
 import { Command } from 'commander';
-import { bytes } from '../config/values.ts';
 import {
   addSeedOptions,
   type ParsedOptions,
   parseDatabase,
-  parser,
+  parseRate,
   runTransfer,
   seedOptionsOf,
 } from './options.ts';
-
-const parseRate = parser(bytes(1024), 'a size of at least 1KiB, such as 20MiB');
 
 interface Flags {
   readonly for?: string;

@@ -3,7 +3,7 @@
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import { DATABASE_COUNT } from '../../ring/databases.ts';
 import { TransferError } from '../../transfer/errors.ts';
-import type { ValueType } from '../config/values.ts';
+import { bytes, type ValueType } from '../config/values.ts';
 import type { SeedOptions } from './cluster-seeds.ts';
 import { fail } from './output.ts';
 
@@ -102,3 +102,8 @@ export function parser(type: ValueType<number>, expected: string): (text: string
     return value;
   };
 }
+
+export const parseRate: (text: string) => number = parser(
+  bytes(1024),
+  'a size of at least 1KiB, such as 20MiB',
+);

@@ -12,6 +12,7 @@ import { join } from 'node:path';
 import { SecureRandom } from '../../adapters/random.ts';
 import { DiskStorage, storeDirectory } from '../../adapters/storage/disk-storage.ts';
 import { LevelDbReader, levelDbDirectory } from '../../adapters/storage/leveldb/database.ts';
+import { promised } from '../../http/promised.ts';
 import { storedTopology } from '../../node/topology/topology-storage.ts';
 import { LOG_SILENT } from '../../ports/log.ts';
 import type { Topology } from '../../topology/topology.ts';
@@ -64,8 +65,6 @@ async function topologyIn(dataDir: string): Promise<Topology | undefined> {
   try {
     return storedTopology(storage).topology;
   } finally {
-    await new Promise<void>((done, fail) => {
-      storage.close((error) => (error === undefined ? done() : fail(error)));
-    });
+    await promised((done) => storage.close(done));
   }
 }

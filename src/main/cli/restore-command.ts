@@ -1,7 +1,7 @@
 /** The options of `dure restore`. */
 
 import { Command, InvalidArgumentError, Option } from 'commander';
-import { byteString, utf8Bytes } from '../../base/bytes.ts';
+import { utf8ByteString } from '../../base/bytes.ts';
 import { type RestoreOptions, SECTIONS } from '../../transfer/restore/options.ts';
 import { addSeedOptions, type ParsedOptions, parseDatabase, runTransfer, seedOptionsOf } from './options.ts';
 import { addStoreOptions, storeOptionsOf } from './store-options.ts';
@@ -23,7 +23,7 @@ interface Flags {
 
 /** An unset shell variable must not select every key. */
 function parsePrefix(text: string): string {
-  if (text !== '') return byteString(utf8Bytes(text));
+  if (text !== '') return utf8ByteString(text);
   throw new InvalidArgumentError('Expected a prefix; omit the option to restore all keys.');
 }
 

@@ -5,7 +5,7 @@
  * around: the last cell is followed by the first. Below it, a bar shows each member's share.
  */
 
-import { byteString, utf8Bytes } from '../../base/bytes.ts';
+import { utf8ByteString } from '../../base/bytes.ts';
 import { plural } from '../../base/format.ts';
 import type { ListsJson, TopologyMemberJson, TopologyResponse } from '../../http/api/topology-json.ts';
 import { callNode } from '../../http/client/api-call.ts';
@@ -83,7 +83,7 @@ export function locateKey(
   lists: ListsJson,
   key: string,
 ): KeyLocation {
-  const bytes = byteString(utf8Bytes(key));
+  const bytes = utf8ByteString(key);
   const slot = slotOf(bytes);
   const partition = Math.floor(slot / (SLOT_COUNT / partitions));
   const idsOf = (list: readonly number[]): string[] => list.map((index) => lists.ids[index] ?? '?');

@@ -7,7 +7,7 @@ import { readFileSync } from 'node:fs';
 import { parse } from 'yaml';
 import { AUTOSCALE_DEFAULTS, type AutoscaleSettings, settingsProblems } from '../../autoscale/settings.ts';
 import { type ConfigProblem, suggestion } from './sources.ts';
-import { bytes, duration, integer, number, show, type ValueType } from './values.ts';
+import { bytes, duration, fieldsOf, integer, number, show, type ValueType } from './values.ts';
 
 export interface AutoscaleConfig extends AutoscaleSettings {
   /** Interval between polls of the cluster. */
@@ -132,9 +132,8 @@ export function loadAutoscale(sources: AutoscaleSources): {
 function readFile(path: string, problems: ConfigProblem[]): Readonly<Record<string, unknown>> {
   if (path === '') return {};
   try {
-    const tree: unknown = parse(readFileSync(path, 'utf8')) ?? {};
-    if (typeof tree === 'object' && tree !== null && !Array.isArray(tree))
-      return tree as Record<string, unknown>;
+    const tree = fieldsOf(parse(readFileSync(path, 'utf8')) ?? {});
+    if (tree !== undefined) return tree;
     problems.push({ where: path, message: 'expected settings, one "name: value" per line' });
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException;

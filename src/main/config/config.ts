@@ -10,9 +10,9 @@ import { readFileSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { type JoinToken, readToken } from '../../adapters/pki/join-token.ts';
 import { formatAddress } from '../../base/address.ts';
-import { type ByteString, byteString, utf8Bytes } from '../../base/bytes.ts';
+import { type ByteString, utf8ByteString } from '../../base/bytes.ts';
 import { eventClassesOf } from '../../node/api/events.ts';
-import { type Policy, type PolicyRule, PolicyTable } from '../../policy/policy.ts';
+import { type Policy, PolicyTable } from '../../policy/policy.ts';
 import { type PolicySpec, resolvePolicy } from '../../policy/policy-text.ts';
 import { databasePrefix } from '../../ring/databases.ts';
 import type { Site } from '../../ring/sites.ts';
@@ -64,7 +64,6 @@ export interface NodeConfig {
   /** The sites at bootstrap. Empty if the members name none. */
   readonly sites: readonly Site[];
   readonly policy: Policy;
-  readonly policies: readonly PolicyRule[];
   /** The policies as written, before N is applied; see `policyTableOf`. */
   readonly policySpec: PolicySpec;
   readonly policyRuleSpecs: readonly PolicyRuleConfig[];
@@ -151,7 +150,7 @@ interface TokenRead {
 
 /** Returns a rule's key prefix in stored form, including the database prefix. */
 function storedPrefix({ database, prefix }: PolicyRuleConfig): ByteString {
-  return databasePrefix(database) + byteString(utf8Bytes(prefix));
+  return databasePrefix(database) + utf8ByteString(prefix);
 }
 
 /** Builds the policy table for `n` replicas. R and W are capped at `n`, since the cluster may have shrunk. */
@@ -406,7 +405,6 @@ function complete(
   sources: Sources,
 ): Omit<NodeConfig, 'joinToken'> {
   const self = members.find((member) => member.id === values.nodeId)!;
-  const n = values.replicas;
   const memoryBudgetBytes = machineBudgetOf(values.limits);
   // A relative path is resolved against the configuration file's directory or, if it came from a flag or a
   // variable, against the working directory.
@@ -427,11 +425,7 @@ function complete(
     sites: bootstrapSites(values, members),
     notifyKeyspaceEvents: eventClassesOf(values.notifyKeyspaceEvents)!,
     crossSlot: values.crossSlot,
-    policy: resolvePolicy(values.policy, n),
-    policies: values.policies.map((rule) => ({
-      prefix: storedPrefix(rule),
-      policy: resolvePolicy(rule.policy, n),
-    })),
+    policy: resolvePolicy(values.policy, values.replicas),
     policySpec: values.policy,
     policyRuleSpecs: values.policies,
     memoryBudgetBytes,

@@ -3,7 +3,7 @@
  * names where an equivalent exists, since tools query those, and the prefix `dure-` otherwise.
  */
 
-import { bytesOf, utf8Text } from '../../base/bytes.ts';
+import { bytesOf, displayText, utf8Text } from '../../base/bytes.ts';
 import { logSettings } from '../../commands/monitoring/log-settings.ts';
 import type { Statistics } from '../../commands/monitoring/statistics.ts';
 import { fixedSetting, integerSetting, memoryBytesOf } from '../../commands/server/config-parameters.ts';
@@ -177,7 +177,7 @@ function formatPolicies(node: NodeApi, isSelected: (prefix: string) => boolean):
     .policies()
     .filter(({ prefix }) => isSelected(prefix))
     .map(({ prefix, policy }) => {
-      return `${utf8Text(bytesOf(prefix))} ${policyText(policy, node.topology.read.replicaCount)}`.trimStart();
+      return `${displayText(prefix)} ${policyText(policy, node.topology.read.replicaCount)}`.trimStart();
     })
     .join('; ');
 }

@@ -28,6 +28,7 @@ import {
   describe,
   duration,
   FLAG,
+  fieldsOf,
   HOST,
   integer,
   metadataOf,
@@ -52,12 +53,6 @@ const MiB = 1024 * KiB;
 
 /** A parsed value, or an error message. */
 type ParseResult<T> = { readonly value: T } | { readonly problem: string };
-
-function fieldsOf(value: unknown): Readonly<Record<string, unknown>> | undefined {
-  return typeof value === 'object' && value !== null && !Array.isArray(value)
-    ? (value as Readonly<Record<string, unknown>>)
-    : undefined;
-}
 
 /** Parses a policy with the same grammar as `dure policy`, HTTP and Redis commands (`policy-text.ts`). */
 function readPolicy(value: unknown): ParseResult<PolicySpec> {

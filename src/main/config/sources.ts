@@ -9,7 +9,7 @@ import { redisConfMessage } from './redis-conf.ts';
 import { SETTINGS, type SettingInfo } from './schema.ts';
 import { leadingName } from './secrets.ts';
 import { decodedText, isEmptyValue, readYaml, withoutLineEnd } from './text.ts';
-import { show } from './values.ts';
+import { fieldsOf, show } from './values.ts';
 
 /** A configuration problem: its location (`node.yaml:12 storage.engine`) and what was expected. */
 export interface ConfigProblem {
@@ -111,8 +111,8 @@ function readFile(path: string): FileRead {
   if (document === undefined || problems.length > 0) {
     return unreadable(...problems.map(({ line, message }) => ({ where: `${path}:${line}`, message })));
   }
-  const tree: unknown = document.toJS() ?? {};
-  if (typeof tree !== 'object' || tree === null || Array.isArray(tree)) {
+  const tree = fieldsOf(document.toJS() ?? {});
+  if (tree === undefined) {
     return unreadable({ where: path, message: 'expected settings, one "name: value" per line' });
   }
   const lineOf: LineLookup = (place) => {
@@ -129,7 +129,7 @@ function readFile(path: string): FileRead {
     );
   }
   return {
-    tree: tree as Record<string, unknown>,
+    tree,
     problems: [],
     warnings: messages,
     lineOf,
@@ -152,9 +152,7 @@ function assign(tree: Record<string, unknown>, path: string, value: unknown): vo
     tree[section!] = value;
     return;
   }
-  const within = tree[section!];
-  const old = typeof within === 'object' && within !== null && !Array.isArray(within) ? within : {};
-  tree[section!] = { ...old, [key]: value };
+  tree[section!] = { ...fieldsOf(tree[section!]), [key]: value };
 }
 
 /** Warns of unknown `DURE_…` variables. They are not errors, because a platform may set its own. */

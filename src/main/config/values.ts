@@ -404,3 +404,10 @@ function readOrReport<T>(kind: ValueType<T>, value: unknown, context: z.core.$Re
   });
   return z.NEVER;
 }
+
+/** Returns the value if it is a mapping of names to values. */
+export function fieldsOf(value: unknown): Record<string, unknown> | undefined {
+  return typeof value === 'object' && value !== null && !Array.isArray(value)
+    ? (value as Record<string, unknown>)
+    : undefined;
+}

@@ -10,12 +10,12 @@
  * ```
  */
 
-import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parse, stringify } from 'yaml';
 import { createCa, peerFilePathsOf } from '../../adapters/pki/peer-files.ts';
 import { writeDurably } from '../../adapters/storage/durable-file.ts';
-import { makePrivateDirectory } from '../../adapters/storage/private-files.ts';
+import { makePrivateDirectory, namesIn } from '../../adapters/storage/private-files.ts';
 import type { NodeConfig } from '../config/config.ts';
 import type { MemberConfig } from '../config/schema.ts';
 import { readMembersFile } from '../process/identity-file.ts';
@@ -111,14 +111,6 @@ type Ports = Pick<MemberConfig, 'respPort' | 'peerPort' | 'httpPort' | 'site'>;
 
 const folderName = /^n\d{1,3}$/;
 const nodeFiles: readonly string[] = ['node.yaml', 'data'];
-
-function namesIn(directory: string): string[] {
-  try {
-    return readdirSync(directory);
-  } catch {
-    return [];
-  }
-}
 
 /** Returns no settings if the file is unreadable. */
 function settingsIn(path: string): Readonly<Record<string, unknown>> {

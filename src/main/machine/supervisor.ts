@@ -13,7 +13,8 @@
  */
 
 import { type ChildProcess, spawn } from 'node:child_process';
-import { existsSync, readdirSync, renameSync, rmSync } from 'node:fs';
+import { existsSync, renameSync, rmSync } from 'node:fs';
+import { namesIn } from '../../adapters/storage/private-files.ts';
 import type { Log } from '../../ports/log.ts';
 import { machineOf } from '../../ring/machines.ts';
 import { processOf } from '../../topology/processes.ts';
@@ -37,15 +38,6 @@ export function processesToRun({ nodeId, dataDir, processes }: NodeConfig): numb
   const members = readMembersFile({ dataDir })?.members.filter(({ id }) => machineOf(id) === nodeId) ?? [];
   const stored = namesIn(dataDir).flatMap((name) => processOfDirectory(name) ?? []);
   return [...new Set([...configured, ...members.map(({ id }) => processOf(id)), ...stored])];
-}
-
-function namesIn(directory: string): string[] {
-  try {
-    return readdirSync(directory);
-  } catch {
-    // It is new, or the first process reports what is wrong with it.
-    return [];
-  }
 }
 
 /** A member of the machine, and its current process. */

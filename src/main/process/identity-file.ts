@@ -18,6 +18,7 @@ import { formatAddress } from '../../base/address.ts';
 import type { ByteString } from '../../base/bytes.ts';
 import { verifiedBody, withChecksum } from '../../base/checksummed-record.ts';
 import { CodedError } from '../../base/errors.ts';
+import { promised } from '../../http/promised.ts';
 import type { NodeOptions } from '../../node/api/options.ts';
 import type { Storage } from '../../ports/storage.ts';
 import { META_PREFIX } from '../../rows/key.ts';
@@ -199,10 +200,8 @@ export function copiedIdentity(storage: Storage): IdentityFile | undefined {
 export async function copyIdentity(config: NodeConfig, storage: Storage): Promise<void> {
   const text = textFor(readIdentity(config));
   if (!storage.durable || text === textFor(copiedIdentity(storage))) return;
-  await new Promise<void>((resolve, reject) => {
-    const value = withChecksum(Buffer.from(text));
-    storage.write([{ key: copyKey, value }], 'always', (error) => (error ? reject(error) : resolve()));
-  });
+  const value = withChecksum(Buffer.from(text));
+  await promised((done) => storage.write([{ key: copyKey, value }], 'always', done));
 }
 
 /** Returns `NodeOptions.sealDirectory`. */

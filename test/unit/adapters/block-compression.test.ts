@@ -6,8 +6,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { createZstdCompress, createZstdDecompress } from 'node:zlib';
-import { blockCompression, blockCompressionWith } from '../../../src/adapters/storage/block-compression.ts';
-import { CodedError } from '../../../src/base/errors.ts';
+import { blockCompressionWith } from '../../../src/adapters/storage/block-compression.ts';
 import { type Compression, decodeValueBlock } from '../../../src/engine/value-log-file.ts';
 
 const blocks = [5000, 1, 16_384, 300_000].map((length) =>
@@ -64,16 +63,4 @@ test('blocks round-trip if the internals of the streams are not as expected', ()
       ),
     );
   }
-});
-
-test('a missing codec is reported as unsupported, not as corruption', () => {
-  const decompress = (): never => {
-    throw new CodedError('unsupported', 'none', 'start it with a later Node.js');
-  };
-  assert.throws(
-    () => decodeValueBlock({ payload: blocks[0]!, number: 5000 }, { ...blockCompression, decompress }),
-    {
-      code: 'unsupported',
-    },
-  );
 });

@@ -8,7 +8,8 @@ import { Cooldowns } from '../../../client/cooldowns.ts';
 import { DureError } from '../../../client/errors.ts';
 import { LatencyHistogram } from '../../../client/metrics.ts';
 import { readPolicies } from '../../../client/policies.ts';
-import { joinAddress, readTopology, splitAddress, Topology } from '../../../client/topology.ts';
+import { readTopology, splitAddress, Topology } from '../../../client/topology.ts';
+import { formatAddress } from '../../../src/base/address.ts';
 import { bytesOf } from '../../../src/base/bytes.ts';
 import { Fifo } from '../../../src/base/fifo.ts';
 import { ErrorReply, MapReply, type RespValue } from '../../../src/resp/value.ts';
@@ -176,7 +177,7 @@ test('any reply about slots or policies is parsed or fails with a protocol error
 test('addresses round-trip through split and join, and invalid ones are rejected', () => {
   for (const address of ['127.0.0.1:6371', 'node-1.example:1', '[::1]:65535']) {
     const { host, port } = splitAddress(address)!;
-    assert.equal(joinAddress(host, port), address);
+    assert.equal(formatAddress(host, port), address);
   }
   for (const bad of ['', 'h', 'h:', 'h:0', 'h:65536', ':1', '::1:5', '[::1]', 'h:1 ', 'h:-1']) {
     assert.equal(splitAddress(bad), undefined, bad);

@@ -10,7 +10,10 @@ const dayMs = 24 * 3_600_000;
 describe('certificates in the status', () => {
   const status = new FakeNode().status();
   const reasonsAt = (days: number, more: Partial<PeerCertificateView> = {}, problem = ''): string[] => {
-    const certificates = { now: { expiresAt: Date.now() + (days + 0.5) * dayMs }, problem };
+    const expiresAt = Date.now() + (days + 0.5) * dayMs;
+    const leaf = { role: 'leaf', subject: '', file: '', isEssential: true } as const;
+    const validities = [{ ...leaf, expiresAt, warnsAt: expiresAt - 21 * dayMs }];
+    const certificates = { now: { expiresAt, validities }, problem };
     const view = { isRequired: true, isOwn: false, unproven: new Map(), makeToken: assert.fail, ...more };
     const { reasons, verdict } = withCertificates(status, { peers: { ...view, certificates } });
     const found = reasons.slice(status.reasons.length);

@@ -8,7 +8,12 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
-import { type LoadedConfig, loadConfig, type NodeConfig } from '../../../src/main/config/config.ts';
+import {
+  type LoadedConfig,
+  loadConfig,
+  type NodeConfig,
+  policyTableOf,
+} from '../../../src/main/config/config.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'dure-text-'));
 after(() => rmSync(directory, { recursive: true }));
@@ -54,9 +59,9 @@ describe('the encoding of a file', () => {
   };
   for (const [name, content] of Object.entries(same)) {
     it(`${name} makes no difference`, () => {
-      const { nodeId, policies } = loadedNode(content);
-      assert.equal(nodeId, 'n2');
-      assert.equal(policies[0]?.prefix, '\xc3\xa9:');
+      const config = loadedNode(content);
+      assert.equal(config.nodeId, 'n2');
+      assert.equal(policyTableOf(config, config.replicas).rules[0]?.prefix, '\xc3\xa9:');
     });
   }
 

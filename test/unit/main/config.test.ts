@@ -3,7 +3,12 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
 import { after, describe, it } from 'node:test';
-import { formatProblems, loadConfig, type NodeConfig } from '../../../src/main/config/config.ts';
+import {
+  formatProblems,
+  loadConfig,
+  type NodeConfig,
+  policyTableOf,
+} from '../../../src/main/config/config.ts';
 import { SETTINGS } from '../../../src/main/config/schema.ts';
 import type { Sources } from '../../../src/main/config/sources.ts';
 
@@ -36,6 +41,8 @@ members:
   - {id: n2, respPort: 6372, peerPort: 7372, httpPort: 8372, zone: b}
   - {id: n3, respPort: 6373, peerPort: 7373, httpPort: 8373, weight: 2}
 `;
+
+const rulesOf = (config: NodeConfig | undefined) => policyTableOf(config!, config!.replicas).rules;
 
 describe('configuration', () => {
   it('defaults to a single node', () => {
@@ -102,7 +109,7 @@ limits: {requestTimeoutMs: 250ms, pairBytesMax: 1MiB}
     assert.equal(config.self.respPort, 6372);
     assert.equal(config.dataDir, join(directory, 'data'));
     assert.deepEqual(config.policy, { r: 2, w: 2, strict: true });
-    assert.deepEqual(config.policies, [
+    assert.deepEqual(rulesOf(config), [
       { prefix: 'cache:', policy: { r: 1, w: 1, strict: false } },
       { prefix: '\xc3\xa9:', policy: { r: 1, w: 3, strict: true } },
       { prefix: '\xff{db03}cache:', policy: { r: 2, w: 2, strict: true } },
@@ -300,7 +307,7 @@ members: [{id: n1, respPort: 1, peerPort: 2, httpPort: 3}, {id: n2, respPort: 4,
     });
     const sloppy = { r: 2, w: 2, strict: false };
     assert.deepEqual(config.policy, { ...sloppy, ttlMs: 3_600_000 });
-    assert.deepEqual(config.policies, [
+    assert.deepEqual(rulesOf(config), [
       { prefix: 'carts:', policy: { ...sloppy, conflicts: 'siblings' } },
       {
         prefix: 'boxes:',
@@ -339,7 +346,7 @@ policies:
     const single = 'nodeId: n1\npolicies: [{prefix: d, policy: PA/EC W=3}, {prefix: e, policy: PC/EC}]\n';
     const { config, warnings } = loadConfig({ file: file(single) });
     assert.deepEqual(
-      config?.policies.map(({ policy }) => policy),
+      rulesOf(config).map(({ policy }) => policy),
       [
         { r: 2, w: 3, strict: false },
         { r: 2, w: 2, strict: true },

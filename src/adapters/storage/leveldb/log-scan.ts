@@ -30,14 +30,14 @@ for (let n = 0; n < 256; n++) {
 }
 
 /** CRC-32C of `bytes[start..end)`. */
-export function crc32c(bytes: Uint8Array, start: number, end: number): number {
+function crc32c(bytes: Uint8Array, start: number, end: number): number {
   let c = -1;
   for (let i = start; i < end; i++) c = table[(c ^ bytes[i]!) & 0xff]! ^ (c >>> 8);
   return ~c >>> 0;
 }
 
 /** Masks a CRC as LevelDB does, because the CRC of data that embeds CRCs is weak. */
-export function masked(crc: number): number {
+function masked(crc: number): number {
   return (((crc >>> 15) | (crc << 17)) + 0xa282ead8) >>> 0;
 }
 
