@@ -1,7 +1,6 @@
 /**
  * DURE.LOAD, the command behind `dure restore` and `dure import`. It takes load steps (`step.ts`) for keys of
- * any slots and databases, and runs one transaction per slot and policy. Where that has the same effect, strings take
- * a cheaper path: those that replace their keys are written blindly.
+ * any slots and databases, and runs one transaction per slot and policy.
  */
 
 import { type ByteString, bytesOf, writeU48 } from '../../base/bytes.ts';
@@ -26,7 +25,6 @@ import {
   parseStep,
   STEP_ABORT,
   STEP_LAST,
-  STEP_REPLACE,
   type Step,
 } from './step.ts';
 import type { LoadLimits } from './step-encoder.ts';
@@ -109,26 +107,11 @@ function prepareStep(call: Call, at: number): PreparedStep {
   return { ...prepared, bytes: encodeStep(reduced), step: reduced };
 }
 
-/**
- * Returns true if a blind write can replace the step's transaction. This node must timestamp it, which a replica
- * does at once under a sloppy quorum; a forwarded write could get its timestamp after the deadline.
- */
-function mayWriteBlindly({ node }: Call, { step, policy, slot }: PreparedStep): boolean {
-  if (step.kind !== KIND_STRING || (step.flags & (STEP_REPLACE | STEP_ABORT)) !== STEP_REPLACE) return false;
-  if (policy.strict || policy.conflicts === 'siblings' || isExpired(step.elements[0]!, node.wall()))
-    return false;
-  return node.table.isReplica(slot, node.id);
-}
-
-/** Groups steps by slot and policy, because a transaction cannot mix linearizable keys with others. Blind writes stay alone. */
-function groupsOf(call: Call, steps: readonly PreparedStep[]): PreparedStep[][] {
+/** Groups steps by slot and policy, because a transaction cannot mix linearizable keys with others. */
+function groupsOf(steps: readonly PreparedStep[]): PreparedStep[][] {
   const groups: PreparedStep[][] = [];
   const bySlot = new Map<number, PreparedStep[][]>();
   for (const step of steps) {
-    if (mayWriteBlindly(call, step)) {
-      groups.push([step]);
-      continue;
-    }
     const { slot } = step;
     const inSlot = bySlot.get(slot) ?? [];
     const group = inSlot.find(([first]) => first!.policy === step.policy);
@@ -158,7 +141,7 @@ class StepBatch {
   /** Runs the steps, and replies with this node's time and the outcome or error of each. */
   run(steps: readonly PreparedStep[]): void {
     const call = this.#call;
-    const groups = groupsOf(call, steps);
+    const groups = groupsOf(steps);
     gather<undefined>(
       call,
       groups.map(([first]) => first!.key),
@@ -168,14 +151,6 @@ class StepBatch {
   }
 
   #runGroup(group: readonly PreparedStep[], done: () => void): void {
-    const [first] = group as [PreparedStep];
-    if (group.length === 1 && mayWriteBlindly(this.#call, first)) {
-      this.#write(first, first.step.elements[0]!, (error) => {
-        if (error === undefined) this.#finish(first, OUTCOME_WRITTEN, done);
-        else this.#fail(first, error, done);
-      });
-      return;
-    }
     sendSteps(this.#call, group, this.#deadline, (error, outcomes) => {
       let left = group.length;
       const stepDone = (): void => {

@@ -58,8 +58,8 @@ describe('the loader', () => {
       world.ask('PEXPIRETIME', key),
     );
     assert.deepEqual(times, [-1, -1, -1, expireAt, expireAt, -2]);
-    await world.load(piecesOf('set', rdbValue('blind')), world.loader(true));
-    assert.deepEqual([world.ask('GET', 'set'), world.ask('PTTL', 'set')], ['blind', -1]);
+    await world.load(piecesOf('set', rdbValue('plain')), world.loader(true));
+    assert.deepEqual([world.ask('GET', 'set'), world.ask('PTTL', 'set')], ['plain', -1]);
     world.ask('LPUSH', 'list', 'first');
     world.ask('RPUSH', 'list', 'last');
     world.ask('LINSERT', 'list', 'AFTER', '0', 'between');
