@@ -139,9 +139,9 @@ export function inspectHints({ disk }: Machine): number {
   return count;
 }
 
-/** Counts the records of logs on a disk that still hold rows. */
-export function inspectRecords({ disk }: Machine): number {
-  return [...disk.entries()].filter(([key, value]) => loggedRows(key, value).length > 0).length;
+/** Returns true if a record of a log on the disk still holds rows. */
+export function hasLoggedRows({ disk }: Machine): boolean {
+  return disk.entries().some(([key, value]) => loggedRows(key, value).length > 0);
 }
 
 /** Returns each running node's view of the topology. */

@@ -14,10 +14,10 @@ import { expiredBy, mustConverge } from './faults.ts';
 import {
   differenceOf,
   greatestFlushMark,
+  hasLoggedRows,
   inspectFlushMarks,
   inspectHints,
   inspectKeys,
-  inspectRecords,
   unsettledTopology,
 } from './inspection.ts';
 import type { Plan } from './plan.ts';
@@ -90,7 +90,9 @@ export class Recovery {
       if (problems.length > 0) healthySince = this.#schedule.now;
       else if (this.#schedule.now - healthySince >= stableMs * 1000) return [];
       if (problems.length > 0 && this.#schedule.now >= deadline)
-        return problems.map((problem) => `${limitMs} ms after healing ${problem}`);
+        return [...new Set([...problems, ...this.#unfinished()])].map(
+          (problem) => `${limitMs} ms after healing ${problem}`,
+        );
       this.#schedule.runUntil(this.#schedule.now + pollIntervalMs * 1000);
     }
   }
@@ -135,8 +137,8 @@ export class Recovery {
   #problems(): string[] {
     const checks = [
       () => this.#unready(),
+      () => this.#retainedEntries(),
       () => this.#unfinished(),
-      () => this.#openRecords(),
       () => this.#notAuthoritative(),
       () => (mustConverge(this.#plan) ? this.#differences() : []),
     ];
@@ -175,15 +177,10 @@ export class Recovery {
     return problems;
   }
 
-  /** Reports log entries that are still retained. All members have applied the others. */
-  #openRecords(): string[] {
-    const records = this.#cluster.present.map((machine) => ({
-      id: machine.id,
-      count: inspectRecords(machine),
-    }));
-    return records
-      .filter(({ count }) => count > 0)
-      .map(({ id, count }) => `${id} holds ${count} log entries with rows`);
+  /** Reports the first node that retains log entries. Most polls end here, after reading one disk. */
+  #retainedEntries(): string[] {
+    const machine = this.#cluster.present.find(hasLoggedRows);
+    return machine === undefined ? [] : [`${machine.id} holds log entries with rows`];
   }
 
   /**
