@@ -1,6 +1,6 @@
 /**
  * Nodes with a small memory budget are sent collections that exceed it. `DURE_MEMORY_MIB=5120` writes that much to three
- * nodes, and prints the measurements for docs/reference/benchmarks.md.
+ * nodes, and prints the measurements.
  */
 
 import assert from 'node:assert/strict';

@@ -2,7 +2,7 @@
  * Every collection command on large collections, compared with Redis. `DURE_LONG_KINDS=list,set` selects types.
  *
  * `DURE_LONG_ELEMENTS=1000000` runs them with default timeouts, fails if a node is suspected, and prints each one's
- * time and how long a GET of another key waited, for docs/reference/benchmarks.md. An idle Redis gets the same GETs, to
+ * time and how long a GET of another key waited. An idle Redis gets the same GETs, to
  * show the pauses of the machine.
  */
 

@@ -1,6 +1,6 @@
 /**
  * Three nodes with default settings are offered ten times their capacity. No command may fail, and another client must
- * be served. `DURE_OVERLOAD_SECONDS=60` runs every workload under both policies, for docs/reference/benchmarks.md.
+ * be served. `DURE_OVERLOAD_SECONDS=60` runs every workload under both policies, and prints the measurements.
  */
 
 import assert from 'node:assert/strict';

@@ -361,6 +361,8 @@ function sectionText(title: string, fields: readonly Field[]): string {
 }
 
 function fieldNameOf(counter: string): string {
+  // The released name.
+  if (counter === 'fallbackWrites') return 'dure_stand_ins';
   return `dure_${counter.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`)}`;
 }
 

@@ -330,7 +330,7 @@ export interface HintStats {
   readonly hintStragglers: number;
 }
 
-/** Counters since startup, and gauges, for INFO and metrics. The embedding API exposes these names, so they are stable. */
+/** Counters since startup, and gauges, for INFO and metrics. INFO and the embedding API expose these names, so they are stable. */
 export interface NodeStats extends HintStats, RepairStats {
   readonly reads: number;
   readonly writes: number;
