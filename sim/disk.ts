@@ -197,7 +197,7 @@ export class SimDisk {
   }
 
   /** Returns all stored entries. For oracles only. */
-  entries(): MapIterator<[ByteString, Uint8Array]> {
+  entries(): IterableIterator<[ByteString, Uint8Array]> {
     return this.#read().entries();
   }
 

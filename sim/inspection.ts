@@ -141,7 +141,7 @@ export function inspectHints({ disk }: Machine): number {
 
 /** Returns true if a record of a log on the disk still holds rows. */
 export function hasLoggedRows({ disk }: Machine): boolean {
-  return disk.entries().some(([key, value]) => loggedRows(key, value).length > 0);
+  return [...disk.entries()].some(([key, value]) => loggedRows(key, value).length > 0);
 }
 
 /** Returns each running node's view of the topology. */

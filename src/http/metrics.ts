@@ -99,7 +99,11 @@ const nodeCounters: readonly MetricDefinition<NodeStats>[] = [
     'Updates that this node sent to the wide leader, or received as the wide leader',
     (f) => f.wideUpdates,
   ],
-  ['dure_slot_loans_total', 'Partitions this node borrowed for transactions over several slots', (f) => f.loans],
+  [
+    'dure_slot_loans_total',
+    'Partitions this node borrowed for transactions over several slots',
+    (f) => f.loans,
+  ],
   ['dure_reads_shared_total', 'Reads coalesced with an identical in-flight read', (f) => f.readsShared],
   [
     'dure_reads_from_copies_total',
