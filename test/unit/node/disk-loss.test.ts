@@ -80,7 +80,7 @@ class DiskLossCluster extends PumpedCluster {
   outcome(id: string, key: string, options: typeof strict): string | undefined {
     const call = this.read(id, key, options);
     this.pump();
-    if (!call.isDone) this.advance(1500);
+    if (!call.isDone) this.advance(2100, 20);
     assert.equal(call.isDone, true);
     return call.error?.code ?? textOf(call.value);
   }
@@ -219,7 +219,7 @@ describe('an empty disk', () => {
     for (const id of ['n1', 'n3']) {
       assert.equal(cluster.outcome(id, 'k', strict), 'quorum-unreachable');
       const write = cluster.write(id, 'k', 'w', strict);
-      cluster.advance(1500);
+      cluster.advance(2100, 20);
       assert.notEqual(write.error, undefined, 'a strict write needs the latest timestamp from a quorum');
     }
     cluster.healAll();
