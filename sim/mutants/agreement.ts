@@ -121,7 +121,7 @@ export const AGREEMENT_MUTANTS: readonly Mutant[] = [
         file: 'src/membership/membership.ts',
         original: 'if (peer.localStatus === STATUS_DOWN) return;\n',
         mutated:
-          'if (peer.localStatus === STATUS_DOWN) return;\n    if (silent) {\n      if (this.list.entries[peer.number].status < STATUS_DOWN) this.list.accuse(peer.number, STATUS_DOWN);\n      this.#setVerdict(peer, STATUS_DOWN);\n      return;\n    }\n',
+          'if (peer.localStatus === STATUS_DOWN) return;\n    if (silent) {\n      if (this.list.entries[peer.number].status < STATUS_DOWN) this.list.accuse(peer.number, STATUS_DOWN);\n      this.#setLocalStatus(peer, STATUS_DOWN);\n      return;\n    }\n',
       },
     ],
   },
