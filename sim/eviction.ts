@@ -285,8 +285,9 @@ export class Eviction {
   }
 
   #awaitLimit(sizeOf: (machine: Machine) => number, patienceMs: number): void {
-    const { bytesMax } = this.#plan.eviction!.limit;
-    const excessOf = (machine: Machine): number => Math.max(0, sizeOf(machine) - bytesMax);
+    // The processes of a machine divide the plan's limit.
+    const excessOf = (machine: Machine): number =>
+      Math.max(0, sizeOf(machine) - (machine.node?.sizeLimit.bytesMax ?? Infinity));
     for (let least = Infinity, idleMs = 0; idleMs < patienceMs; idleMs += 100) {
       const excess = this.#cluster.present.reduce((sum, machine) => sum + excessOf(machine), 0);
       if (excess === 0) return;
