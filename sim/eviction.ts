@@ -260,7 +260,12 @@ export class Eviction {
       !plan.eviction!.isSilent && isFaultFree(plan) && plan.churn === undefined && !this.#hasFlush;
     for (const key of this.#keys) {
       const onRead = (exists: boolean): void => {
-        if (hasExactEvents && key.change === undefined && key.evictedEvents !== (exists ? 0 : 1))
+        // A hash is evicted by a DEL, which several sites may run concurrently.
+        const eventsMax = key.isHash && !isLinearizablePlan(plan) ? (plan.sites?.sites.length ?? 1) : 1;
+        const isExpected = exists
+          ? key.evictedEvents === 0
+          : key.evictedEvents >= 1 && key.evictedEvents <= eventsMax;
+        if (hasExactEvents && key.change === undefined && !isExpected)
           this.#findings.push(
             `${key.name} ${exists ? 'exists' : 'is gone'} after ${key.evictedEvents} evicted events`,
           );
