@@ -267,7 +267,7 @@ describe('the outcome of a write', () => {
       const key = cluster.keyOf('n1', 'n2', 'n3');
       cluster.mustWrite('n1', key, 'blue');
       const { storage } = cluster.machine('n1');
-      storage.getError = new CodedError('unavailable', 'none', 'the database is being opened anew');
+      storage.getError = new CodedError('unavailable', 'none', 'the database is being reopened');
       storage.rangeError = storage.getError;
       for (const id of cluster.ids) assert.equal(cluster.mustRead(id, key), 'blue');
       cluster.mustWrite('n2', key, 'grey');

@@ -121,7 +121,7 @@ describe('scans', () => {
   test('a node that refuses a page or a count is skipped, and the request fails only if all refuse', () => {
     const cluster = new PumpedCluster({ nodes: 5 });
     for (let i = 0; i < 60; i++) cluster.mustWrite('n1', `key ${i}`, 'v');
-    const refusal = new CodedError('unavailable', 'none', 'the database is being opened anew');
+    const refusal = new CodedError('unavailable', 'none', 'the database is being reopened');
     for (const victim of cluster.ids) {
       cluster.machine(victim).storage.rangeError = refusal;
       assert.equal(cluster.mustScan('n1', 7).length, 60, `without ${victim}`);

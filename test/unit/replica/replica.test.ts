@@ -222,7 +222,7 @@ describe('storage errors', () => {
     const { replica, storage, merge, read } = newFixture();
     storage.entries.set(rowKey, row(1));
     const writer = merge(row(2));
-    const older = merge(row(1, 'a greater value of the same stamp'));
+    const older = merge(row(1, 'a greater value of the same timestamp'));
     replica.commit();
     const reader = read();
     storage.complete(full);
@@ -588,7 +588,7 @@ describe('damaged rows', () => {
       replica.commit();
       assert.equal(replica.replaceDamaged(rowKey, row(900), longAfter), false);
       storage.complete();
-      storage.getError = new CodedError('unavailable', 'none', 'being opened anew');
+      storage.getError = new CodedError('unavailable', 'none', 'being reopened');
       assert.equal(replica.replaceDamaged(rowKey, row(900), longAfter), false);
       storage.getError = new CodedError('corrupt', 'none', 'a block fails its checksum');
       assert.equal(replica.replaceDamaged(rowKey, row(900), longAfter), true);
