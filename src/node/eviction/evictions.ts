@@ -69,6 +69,8 @@ export class Evictions {
   /** The keys whose eviction has begun, but is not visible in the replica. */
   readonly #pending: Set<RowKey> = new Set();
   #transactions = 0;
+  /** A transaction has failed since the last tick. The next may fail at once too, so it waits for a tick. */
+  #hasFailed = false;
   /** The bytes that evictions in progress will free, beyond `DataSize.reservedBytes`. */
   pendingBytes = 0;
   /** The deleted collections whose parts are still being emptied, by head row, longest unchanged first. */
@@ -91,6 +93,7 @@ export class Evictions {
   }
 
   tick(now: number): void {
+    this.#hasFailed = false;
     for (const [head, { bytes, changedAt }] of this.#emptying) {
       if (now - changedAt < partsStalledMs) return;
       this.#expectParts(head, -bytes);
@@ -98,6 +101,7 @@ export class Evictions {
   }
 
   get isSaturated(): boolean {
+    if (this.#hasFailed) return true;
     return this.#transactions >= backgroundConcurrency(transactionsMax, this.#context.limits.requestsMax);
   }
 
@@ -200,6 +204,7 @@ export class Evictions {
       this.#pending.delete(rowKey);
       this.#transactions--;
       this.pendingBytes -= bytes;
+      this.#hasFailed ||= error !== undefined;
       if (error !== undefined || isDeleted !== 1) return this.#expectParts(rowKey, -partBytes);
       if (condition !== 'expired') this.#report(rowKey);
       this.#deps.wake();

@@ -248,6 +248,26 @@ describe('the eviction policies', () => {
     for (const size of cache.sizes().slice(0, 2)) assert.ok(size <= 50_000 && size > 15_000, `${size}`);
   });
 
+  it('evictions that fail at once are repeated at the next tick, and not in a loop', () => {
+    const cache = new Cache('allkeys-random', { policy: { r: 2, w: 2, strict: false, leaderless: true } });
+    for (const key of names('h', 90)) cache.ask(`HSET ${key} f ${value}`);
+    cache.cluster.kill('n3');
+    cache.cluster.advance(100);
+    // Without its own copy, n1 reaches no read quorum.
+    for (const [key, row] of cache.cluster.machine('n1').storage.entries)
+      if (isRowKey(key)) row[row.length - 1]! ^= 1;
+    const node = cache.cluster.node('n1');
+    const endIteration = node.endIteration.bind(node);
+    let iterations = 0;
+    node.endIteration = () => {
+      assert.ok(++iterations < 2000);
+      endIteration();
+    };
+    cache.setLimit('maxmemory', '50000');
+    cache.cluster.advance(100);
+    assert.ok(node.stats().rowsDamaged > 0);
+  });
+
   it('a burst is refused once it exceeds the limit by 10 % plus 32 MiB', () => {
     const size = { liveBytes: bytesMax, reservedBytes: 0, tombstoneBytes: 0 };
     const capacity = new Capacity('n1', size as DataSize, { memoryBudgetBytes: 0 });
