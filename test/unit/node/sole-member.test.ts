@@ -2,9 +2,13 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { CodedError } from '../../../src/base/errors.ts';
 import { Prng } from '../../../src/base/prng.ts';
 import type { Topology } from '../../../src/topology/topology.ts';
-import { pumpedMember } from '../../support/pumped-cluster.ts';
+import { PumpedCluster, pumpedMember } from '../../support/pumped-cluster.ts';
+import { PumpedClient, shown } from '../../support/pumped-commands.ts';
+import { advanceUntil } from '../../support/pumped-faults.ts';
+import { OPERATIONS } from '../../support/scripts.ts';
 import { TopologyCluster } from '../../support/topology-cluster.ts';
 import type { Call } from '../../support/watched-calls.ts';
 
@@ -70,3 +74,27 @@ for (const strict of [false, true]) {
     });
   });
 }
+
+describe('a read-only transaction at a sole member', () => {
+  it('does not return an unstored update after an earlier write batch has failed', () => {
+    const cluster = new PumpedCluster({ nodes: 1, updates: OPERATIONS });
+    const client = () => new PumpedClient(cluster, 'n1');
+    assert.equal(client().askAndWait('INCR {t}a'), ':1|');
+    const { storage } = cluster.machine('n1');
+    storage.automatic = false;
+    for (const key of ['{t}b', '{t}a']) {
+      client().send(`INCR ${key}`);
+      cluster.pump();
+    }
+    storage.complete(new CodedError('storage-full', 'unknown', 'no space left'));
+    cluster.pump();
+    const reader = client();
+    const read = ['MULTI', 'GET {t}a', 'GET {t}b', 'EXEC'].map((command) => reader.send(command)).at(-1)!;
+    cluster.pump();
+    assert.equal(read.pending, true, 'the read waits for the outcome of the update');
+    storage.automatic = true;
+    storage.complete();
+    advanceUntil(cluster, () => !read.pending);
+    assert.equal(shown(read), '*2|$1|2|$1|1|');
+  });
+});

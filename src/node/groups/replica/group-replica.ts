@@ -179,9 +179,11 @@ export class GroupReplica implements LogHost<GroupEntry>, StoredWaiter {
 
   /** Returns true if the local rows of a slot are those of the committed log. */
   serves(lane: NodeContext, slot: number): boolean {
-    const { state, group } = this;
+    const { state, group, log } = this;
     const { layout } = this.#environment;
-    if (!this.isComplete || this.applied !== this.log.commit || !state.isCurrentAt(lane)) return false;
+    if (!this.isComplete || this.applied !== log.commit || !state.isCurrentAt(lane)) return false;
+    // A failed write sets `applied` back, while the next batch may still hold the rows of uncommitted entries.
+    if (this.isSole && log.commit < log.entries.last.index) return false;
     return (
       layout.ownerOf(lane.plans.of(slot)) === group && state.accessTo(lane, slot, group, layout) === 'served'
     );
