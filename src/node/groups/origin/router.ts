@@ -321,13 +321,20 @@ export class Router implements StreamListener, Scheduled {
   }
 
   #collect(request: LogRequest): void {
-    const { lane, transaction, deadline } = request;
+    const { lane, transaction } = request;
     assert(transaction !== undefined, 'a read across groups knows its keys');
     const options: ReadOptions = { needsMajority: true, isSmallOnly: true };
-    const read = (key: ByteString, done: UpdateDone): void =>
-      this.#dispatch(
-        this.#newRequest(lane, readOperation(key, transaction.policyOf(key)), options, done, deadline),
-      );
+    const read = (key: ByteString, done: UpdateDone): void => {
+      const onRow: UpdateDone = (...result) => {
+        // A leader may have extended its deadline. The request still needs time to run at the wide leader.
+        if (request.options.timeoutMs === undefined)
+          request.deadline = Math.max(request.deadline, part.deadline);
+        done(...result);
+      };
+      const operation = readOperation(key, transaction.policyOf(key));
+      const part = this.#newRequest(lane, operation, options, onRow, request.deadline);
+      this.#dispatch(part);
+    };
     request.phase = 'elsewhere';
     request.mayReadLocally = false;
     readAcrossGroups(transaction, read, (error, reply) => {
