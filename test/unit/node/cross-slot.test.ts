@@ -4,11 +4,12 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { bytesOf } from '../../../src/base/bytes.ts';
 import { CodedError } from '../../../src/base/errors.ts';
+import type { TransactionFunction } from '../../../src/node/api/api.ts';
 import { CROSS_SLOT_METADATA_KEY } from '../../../src/node/api/options.ts';
 import { TransactionView } from '../../../src/node/requests/batches/transaction-view.ts';
 import { QuorumRead } from '../../../src/node/requests/quorum/quorum-read.ts';
 import { slotOf, WIDE_SLOT } from '../../../src/ring/slots.ts';
-import { PumpedCluster, type PumpedOptions, textOf } from '../../support/pumped-cluster.ts';
+import { PumpedCluster, type PumpedOptions, textBody, textOf } from '../../support/pumped-cluster.ts';
 import { PumpedClient, shown } from '../../support/pumped-commands.ts';
 import { advanceUntil, deliverAll, deliverOne, freeze, holdAll } from '../../support/pumped-faults.ts';
 import { elect, leaderOf, replicaOf } from '../../support/pumped-logs.ts';
@@ -507,6 +508,34 @@ describe('a transaction over several slots', () => {
     at(follower).askAndWait(`SET ${far} ${near}`);
     assert.equal(at(follower).askAndWait(['EVAL', script, '1', far]), ':1|');
     assert.equal(at(follower).askAndWait(`GET ${near}`), '$1|1|');
+    cluster.finish();
+  });
+});
+
+describe('a read across groups', () => {
+  it('outlasts the request timeout while one of its keys waits for a long transaction', () => {
+    let resume = (): void => {};
+    const slow: TransactionFunction = {
+      keysOf: (_, key) => [key],
+      *run(view, _, key) {
+        yield (done) => {
+          resume = done;
+        };
+        view.put(key, textBody('new'), false);
+        return null;
+      },
+    };
+    const { cluster, second, lender, near, far, at } = begin({
+      updates: new Map([...OPERATIONS, ['slow', slow]]),
+    });
+    cluster.update(lender, far, 'slow');
+    cluster.pump();
+    const answer = at(second).send(`MGET ${near} ${far}`);
+    cluster.advance(2 * cluster.node(second).groups.context.limits.requestTimeoutMs, 20);
+    assert.ok(answer.pending);
+    resume();
+    advanceUntil(cluster, () => !answer.pending);
+    assert.equal(shown(answer), '*2|$-1|$3|new|');
     cluster.finish();
   });
 });
