@@ -2,10 +2,14 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { CodedError } from '../../../src/base/errors.ts';
+import type { Policy } from '../../../src/policy/policy.ts';
 import { isHeadKey, rowKeyOf } from '../../../src/rows/key.ts';
 import { updatesWithEdit as updates } from '../../support/edit-hash.ts';
+import { SLOPPY_QUORUMS } from '../../support/leaderless-policies.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
-import { PumpedClient } from '../../support/pumped-commands.ts';
+import { PumpedClient, shown } from '../../support/pumped-commands.ts';
+import { advanceUntil } from '../../support/pumped-faults.ts';
 import { OPERATIONS } from '../../support/scripts.ts';
 
 const limits = { parts: { headBytes: 150, partBytes: 200, standbyBytes: 100_000 } };
@@ -118,3 +122,67 @@ describe('a leaderless transaction that finds a part missing when it commits', (
     cluster.finish();
   });
 });
+
+/** Returns a cluster in which n1 has cached the index of a large set, and then lost its parts. */
+function withoutPartsAtN1(policy: Policy) {
+  const cluster = new PumpedCluster({ updates: OPERATIONS, policy, limits });
+  const key = cluster.keyOf('n1', 'n2');
+  const ask = (command: string) => new PumpedClient(cluster, 'n1').askAndWait(command);
+  for (const field of fields) ask(`SADD ${key} ${field}`);
+  cluster.advance(100);
+  deleteParts(cluster, 'n1', key);
+  const increment = `INCR {${key}}count`;
+  /**
+   * Runs the pipelines of several clients in one batch, and then an increment, while n2 hears nothing from n1.
+   * Returns the last reply of each.
+   */
+  const race = (...pipelines: string[][]) => {
+    const send = (commands: string[]) => {
+      const client = new PumpedClient(cluster, 'n1');
+      return commands.map((command) => client.send(command)).at(-1)!;
+    };
+    const answers = pipelines.map(send);
+    cluster.hold('n1', 'n2');
+    cluster.pump();
+    answers.push(send([increment]));
+    cluster.pump();
+    cluster.releaseAll();
+    advanceUntil(cluster, () => answers.every(({ pending }) => !pending));
+    return answers.map(shown);
+  };
+  return { cluster, key, ask, race, increment, remove: `SREM ${key} ${fields.slice(1).join(' ')}` };
+}
+
+for (const [name, quorums] of Object.entries({ 'W=1': policy, LEADERLESS: SLOPPY_QUORUMS })) {
+  describe(`a batch that finds a part missing when it commits under ${name}`, () => {
+    it('keeps the updates of other keys at its coordinator', () => {
+      const { cluster, race, increment, remove } = withoutPartsAtN1(quorums);
+      assert.deepEqual(race([increment], [remove]), [':1|', ':11|', ':2|']);
+      cluster.finish();
+    });
+
+    it('fetches the part, and keeps the transaction that needs it', () => {
+      const { cluster, race, increment, remove } = withoutPartsAtN1(quorums);
+      assert.deepEqual(race(['MULTI', increment, remove, 'EXEC']), ['*2|:1|:11|', ':2|']);
+      cluster.finish();
+    });
+
+    it('changes another large collection once', () => {
+      const { cluster, key, ask, race, remove } = withoutPartsAtN1(quorums);
+      for (const field of fields) ask(`RPUSH {${key}}list ${field}`);
+      assert.deepEqual(race([`RPUSH {${key}}list x`], [remove]), [':13|', ':11|', ':1|']);
+      assert.equal(ask(`LLEN {${key}}list`), ':13|');
+      cluster.finish();
+    });
+
+    it('reroutes only the updates of a key that fails again', (t) => {
+      const { cluster, key, ask, race, increment, remove } = withoutPartsAtN1(quorums);
+      t.mock.method(cluster.node('n1').groups.context.siblings, 'composeChange', () => {
+        throw new CodedError('unavailable', 'fail', 'a part is missing');
+      });
+      assert.deepEqual(race([increment], [remove]), [':1|', ':11|', ':2|']);
+      assert.equal(ask(`SCARD ${key}`), ':1|');
+      cluster.finish();
+    });
+  });
+}

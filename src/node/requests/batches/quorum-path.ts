@@ -2,6 +2,7 @@
  * Reads and writes each key of an update batch with its own quorum. See "Update batches" in docs/internals/requests.md.
  */
 
+import type { ByteString } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import { contextOf } from '../../../causality/version-set.ts';
 import { quorumOf } from '../../../policy/policy.ts';
@@ -25,6 +26,8 @@ export interface PathListener {
   readonly deadline: number;
   /** Every written key has its outcome. */
   ended(): void;
+  /** Nothing was written, because the rows of these keys could not be composed. */
+  composeFailed(failures: ReadonlyMap<ByteString, CodedError>): void;
 }
 
 export class QuorumPath {
@@ -118,14 +121,11 @@ export class QuorumPath {
       if (--left === 0) this.#listener.ended();
     };
     // All changes are composed first, because that can fail, and must not leave half of a transaction written.
-    let changes: readonly (ChangedRows | undefined)[];
-    try {
-      changes = states.map((state) => this.#compose(state));
-    } catch (thrown) {
-      if (!(thrown instanceof CodedError)) throw thrown;
-      const error = new CodedError(thrown.code, 'fail', thrown.message);
+    const failures: Map<ByteString, CodedError> = new Map();
+    const changes = states.map((state) => this.#tryCompose(state, failures));
+    if (failures.size > 0) {
       for (const state of states) if (isVersionedWrite(state)) context.collections.evict(state.rowKey);
-      for (const state of states) onKeyDone(state, { error, progress: undefined });
+      this.#listener.composeFailed(failures);
       return;
     }
     // Collections, counters and siblings are sent only once they are durable here. If the other rows went ahead, a replica
@@ -147,6 +147,16 @@ export class QuorumPath {
           (error, progress) => onKeyDone(state, { error, progress }),
         ).start(true);
       }
+    }
+  }
+
+  #tryCompose(state: KeyState, failures: Map<ByteString, CodedError>): ChangedRows | undefined {
+    try {
+      return this.#compose(state);
+    } catch (thrown) {
+      if (!(thrown instanceof CodedError)) throw thrown;
+      failures.set(state.key, new CodedError(thrown.code, 'fail', thrown.message));
+      return undefined;
     }
   }
 

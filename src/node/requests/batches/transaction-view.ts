@@ -116,7 +116,7 @@ export class KeyState {
   readonly rowKey: RowKey;
   /** The policy whose quorums apply to the key. */
   readonly policy: Policy;
-  /** Why the read failed. */
+  /** Why transactions cannot access the key: its read failed, or its rows are damaged. */
   error: CodedError | undefined = undefined;
   row: Row | undefined = undefined;
   timestamp: Timestamp | undefined = undefined;

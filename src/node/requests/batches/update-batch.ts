@@ -73,6 +73,8 @@ export class UpdateBatch implements BatchKeys, PathListener {
   readonly #path: QuorumPath;
   #transactions: readonly QueuedTransaction[];
   readonly #states: Map<ByteString, KeyState> = new Map();
+  /** The keys whose rows could not be composed, each with its error if that has happened twice. */
+  readonly #damaged: Map<ByteString, CodedError | undefined> = new Map();
   /** The number of keys that are `isLoading`. */
   #pending = 0;
   /** The slot's flush marks when the batch began. */
@@ -270,6 +272,7 @@ export class UpdateBatch implements BatchKeys, PathListener {
     if (state === undefined) {
       state = new KeyState(key, rowKeyOf(key), policy);
       state.batch = this;
+      state.error = this.#damaged.get(key);
       this.#states.set(key, state);
       const isCold = isDeclared && this.#context.replica.wouldBlock(state.rowKey, 'value');
       if (isCold || !this.#path.tryRead(state)) this.#readWaiting(state, isCold);
@@ -491,6 +494,16 @@ export class UpdateBatch implements BatchKeys, PathListener {
     this.#isWriting = written.length > 0;
     if (this.#isWriting) this.#path.commit(written);
     else this.ended();
+  }
+
+  /**
+   * Restarts the batch, which reloads its collections and fetches their missing parts. If a key fails again, only the
+   * transactions that access it fail. Failing the others would send them to the next replica while this node goes on
+   * coordinating their keys, so that concurrent updates could be lost.
+   */
+  composeFailed(failures: ReadonlyMap<ByteString, CodedError>): void {
+    for (const [key, error] of failures) this.#damaged.set(key, this.#damaged.has(key) ? error : undefined);
+    this.#restart();
   }
 
   ended(): void {
