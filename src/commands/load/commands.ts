@@ -20,6 +20,7 @@ import { gather } from '../execution/node-requests.ts';
 import type { Call, HandlerTable } from '../table/command.ts';
 import {
   encodeStep,
+  isOverwrite,
   markRetry,
   OUTCOME_WRITTEN,
   parseStep,
@@ -107,14 +108,19 @@ function prepareStep(call: Call, at: number): PreparedStep {
   return { ...prepared, bytes: encodeStep(reduced), step: reduced };
 }
 
-/** Groups steps by slot and policy, because a transaction cannot mix linearizable keys with others. */
+/**
+ * Groups steps by slot and policy, because a transaction cannot mix linearizable keys with others. Overwrites form
+ * groups of their own, which read no key.
+ */
 function groupsOf(steps: readonly PreparedStep[]): PreparedStep[][] {
   const groups: PreparedStep[][] = [];
   const bySlot = new Map<number, PreparedStep[][]>();
   for (const step of steps) {
     const { slot } = step;
     const inSlot = bySlot.get(slot) ?? [];
-    const group = inSlot.find(([first]) => first!.policy === step.policy);
+    const group = inSlot.find(
+      ([first]) => first!.policy === step.policy && isOverwrite(first!.bytes) === isOverwrite(step.bytes),
+    );
     if (group !== undefined) group.push(step);
     else {
       const created = [step];

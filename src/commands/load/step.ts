@@ -93,6 +93,12 @@ export function markRetry(step: Uint8Array): void {
   step[0] = step[0]! | STEP_RETRY;
 }
 
+/** Returns true if an encoded step replaces its key by a string, whatever the key holds. */
+export function isOverwrite(step: Uint8Array): boolean {
+  const [flags = 0, , kind] = step;
+  return kind === KIND_STRING && (flags & (STEP_REPLACE | STEP_ABORT)) === STEP_REPLACE;
+}
+
 /** The values of the result are views of `bytes`. @throws CodedError `protocol` if the step is truncated */
 export function decodeStep(bytes: Uint8Array): Step {
   const reader = new ByteReader(bytes);

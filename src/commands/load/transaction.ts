@@ -22,6 +22,7 @@ import { KIND_LIST } from '../../rows/names.ts';
 import { BODY_TOMBSTONE, KIND_STRING, type RowBody } from '../../rows/row.ts';
 import {
   decodeStep,
+  isOverwrite,
   OUTCOME_CONFLICT,
   OUTCOME_EQUAL,
   OUTCOME_EXPIRED,
@@ -166,8 +167,11 @@ function compare(view: KeysView, key: ByteString, step: Step, current: RowBody |
   return OUTCOME_EQUAL;
 }
 
-function applyStep(view: KeysView, key: ByteString, step: Step): number {
-  const current = currentOf(view, key);
+function applyStep(view: KeysView, key: ByteString, bytes: Uint8Array): number {
+  const step = decodeStep(bytes);
+  // Like SET, it does not read the key, so a restore can replace a damaged row.
+  const isBlind = isOverwrite(bytes) && step.elements.some((element) => !isExpired(element, view.wall));
+  const current = isBlind ? undefined : currentOf(view, key);
   if (!has(step, STEP_ABORT))
     return (step.kind === KIND_STRING ? loadString : loadCollection)(view, key, step, current);
   if (stepsApplied(current, step) > step.index + 1) return OUTCOME_CONFLICT;
@@ -180,9 +184,10 @@ function prepare(args: readonly Uint8Array[]): PreparedTransaction {
   for (let at = 1; at < args.length; at += 2) keys.push(byteString(args[at]!));
   return {
     keys,
+    isBlind: keys.every((_, at) => isOverwrite(args[2 * at + 2]!)),
     run(view) {
       if (view.wall > readU48(args[0]!, 0)) throw ERROR_LATE_STEP;
-      return keys.map((key, at) => applyStep(view, key, decodeStep(args[2 * at + 2]!)));
+      return keys.map((key, at) => applyStep(view, key, args[2 * at + 2]!));
     },
   };
 }

@@ -41,6 +41,26 @@ function reasonsOf({ skipped }: PumpedLoad): string[] {
 }
 
 describe('the loader', () => {
+  for (const options of [oneNode, {}]) {
+    it(`replaces a string that is damaged on every replica, with N=${options.replicas ?? 3}`, async () => {
+      const world = new PumpedLoad(options);
+      world.ask('SET', '{a}damaged', 'old');
+      world.cluster.advance(3000);
+      for (const id of world.cluster.ids) {
+        const { entries } = world.cluster.machine(id).storage;
+        const row = entries.get(rowKeyOf('{a}damaged'))!;
+        entries.set(rowKeyOf('{a}damaged'), row.with(-1, row.at(-1)! ^ 1));
+      }
+      assert.notEqual(world.ask('GET', '{a}damaged'), 'old');
+      const pieces = [
+        ...piecesOf('{a}damaged', rdbValue('new')),
+        ...piecesOf('{a}set', rdbValue(['x'], RDB_SET)),
+      ];
+      await world.load(pieces, world.loader(true));
+      assert.deepEqual([world.ask('GET', '{a}damaged'), world.ask('SCARD', '{a}set')], ['new', 1]);
+    });
+  }
+
   it('writes all databases with their expiry times, and without the default TTL', async () => {
     const world = new PumpedLoad({ policy: { ...policyFor('PA/EC', 3), ttlMs: 5000 } });
     const expireAt = world.wall + 60_000;
