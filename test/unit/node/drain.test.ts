@@ -60,6 +60,23 @@ describe('a node that drains', () => {
     cluster.finish();
   });
 
+  test('counts a committed write as in flight until W replicas have it', () => {
+    const cluster = new PumpedCluster({ policy: { r: 1, w: 3, strict: true } });
+    elect(cluster, 'n2', 'key');
+    const { storage } = cluster.machine('n3');
+    storage.automatic = false;
+    const write = cluster.write('n1', 'key', 'v');
+    cluster.node('n1').drain();
+    cluster.advance(50);
+    assert.deepEqual([write.isDone, cluster.node('n1').stats().requestsInFlight], [false, 1]);
+    storage.automatic = true;
+    storage.complete();
+    cluster.advance(50);
+    assert.deepEqual([write.isDone, write.error], [true, undefined]);
+    assert.equal(cluster.node('n1').stats().requestsInFlight, 0);
+    cluster.finish();
+  });
+
   test('still acts as a replica, so a write with W=N is acknowledged', () => {
     const cluster = new PumpedCluster({ policy: { r: 1, w: 3, strict: true } });
     cluster.node('n1').drain();

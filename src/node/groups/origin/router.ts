@@ -390,8 +390,11 @@ export class Router implements StreamListener, Scheduled {
       readsThroughLog(policy, context.n) ||
       (!request.mayBorrow && this.#ownerOf(request, request.slot) === group);
     if (needed > progress.acknowledgements || !isDelivered) {
+      // It stays in flight, so that a node that stops or leaves waits for it.
+      context.inFlight.sharedCount++;
       request.done = () =>
         progress.waitFor(needed, { timeoutMs: Math.max(0, deadline - context.now()) }, () => {
+          context.inFlight.sharedCount--;
           if (progress.acknowledgements >= needed) done(undefined, reply, progress);
           else
             done(
