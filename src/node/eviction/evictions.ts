@@ -228,9 +228,11 @@ export class Evictions {
     return { policy: { ...policy, r: Math.min(r, n) }, needsMajority: true };
   }
 
-  #isReachable(rowKey: RowKey, { r, w }: Policy): boolean {
-    const plan = this.#context.nearPlans.of(rowKeySlot(rowKey));
-    return reachableNodes(plan, false) >= quorumOf(Math.max(r, w), plan.replicas.length);
+  /** A linearizable key has its quorum among the replicas of all sites, and any other key in this site. */
+  #isReachable(rowKey: RowKey, policy: Policy): boolean {
+    const { plans, nearPlans, n } = this.#context;
+    const plan = (isLinearizablePolicy(policy, n) ? plans : nearPlans).of(rowKeySlot(rowKey));
+    return reachableNodes(plan, false) >= quorumOf(Math.max(policy.r, policy.w), plan.replicas.length);
   }
 
   #report(rowKey: RowKey): void {

@@ -493,3 +493,18 @@ describe('OBJECT', () => {
     assert.equal(frequency(), 5);
   });
 });
+
+describe('eviction of linearizable keys in a cluster with sites', () => {
+  it('continues at a node whose own site has lost its quorum', () => {
+    // The nodes of the larger site stay below the limit, and so evict nothing.
+    const sites = ['eu', 'eu', 'us', 'us', 'us', 'us'];
+    const policy = { r: 2, w: 2, strict: true };
+    const cache = new Cache('allkeys-lru', { nodes: sites.length, replicas: 2, sites, policy });
+    cache.fill(names('before', 90));
+    cache.cluster.kill('n2');
+    cache.cluster.advance(2000, 20);
+    cache.fill(names('after', 50));
+    cache.cluster.advance(100);
+    assert.ok(cache.cluster.node('n1').stats().dataBytes <= bytesMax);
+  });
+});
