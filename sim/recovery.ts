@@ -77,11 +77,14 @@ export class Recovery {
     const stableMs = this.#plan.faults.some(({ kind }) => kind === 'half-open') ? stableForMs : 0;
     let healthySince = this.#schedule.now;
     for (let poll = 0; ; poll++) {
-      if (poll % pollsPerStatusCheck === 0 && this.statusMismatches(lastWriteAt).length > 0) {
-        // A node may have just completed an interrupted write, which needs a moment to reach the other
-        // replicas.
+      const suspected = poll % pollsPerStatusCheck === 0 ? this.statusMismatches(lastWriteAt) : [];
+      if (suspected.length > 0) {
+        // A node may have just evicted a key or completed an interrupted write, which needs a moment to reach the
+        // other replicas. By then it may have evicted another key.
         this.#schedule.runUntil(this.#schedule.now + inFlightMs * 1000);
-        const statusMismatches = this.statusMismatches(lastWriteAt);
+        const statusMismatches = this.statusMismatches(lastWriteAt).filter((text) =>
+          suspected.includes(text),
+        );
         if (statusMismatches.length > 0) return statusMismatches;
       }
       // A process that was shutting down may have exited only now.
@@ -113,7 +116,7 @@ export class Recovery {
       const roundAgeMs = status?.repair?.roundAgeMs ?? Number.POSITIVE_INFINITY;
       settled &&= status?.settled === true && roundAgeMs < quietMs;
       if (status?.settled && hints > 0)
-        statusMismatches.push(`${machine.id} reports settled but holds ${hints} hints`);
+        statusMismatches.push(`${machine.id} reports settled but holds hints`);
     }
     if (!settled) return statusMismatches;
     return [
