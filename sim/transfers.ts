@@ -8,6 +8,7 @@
 
 import { Prng } from '../src/base/prng.ts';
 import type { RequestOptions } from '../src/node/api/api.ts';
+import { INTER_SITE_TRIPS } from '../src/node/requests/admission.ts';
 import { ErrorReply } from '../src/resp/value.ts';
 import { hashTagOf } from '../src/ring/idempotency-record-keys.ts';
 import { WIDE_SLOT } from '../src/ring/slots.ts';
@@ -239,7 +240,9 @@ export class Transfers {
       const result = record.error?.text ?? accesses.map(({ length }) => length).join(' ');
       this.#trace.log(schedule.now, () => `${id} → ${kind} ${record.number} ${record.outcome} ${result}`);
     };
-    const options = this.#isFinal ? { timeoutMs: finalTimeoutMs } : {};
+    // The plan's own timeout may be very short, so the final requests get the default one.
+    const timeoutMs = finalTimeoutMs + INTER_SITE_TRIPS * (this.#plan.sites?.roundTripMs ?? 0);
+    const options = this.#isFinal ? { timeoutMs } : {};
     this.#cluster.input(machine, (api) => sendPipeline(api, [{ commands, done }], options));
   }
 
