@@ -52,6 +52,7 @@ export function asFailoverPlan(prng: Prng, base: Plan, bias: FailoverBias): Plan
   const durationMs = Math.max(...faults.map(({ atMs, forMs }) => atMs + forMs)) + 300;
   const churn = hasChurn ? drawJoinsAndLeaves(prng.fork(), nodes, n, durationMs) : undefined;
   const skewMs = prng.pick([0, 20, 200]);
+  const logBytesMin = (mode === 'single' && base.disk.delayMeanUs > 2000 ? 64 : 16) * 1024;
   const { siblings: _siblings, churn: _churn, parts: _parts, ...kept } = base;
   return {
     ...kept,
@@ -61,7 +62,7 @@ export function asFailoverPlan(prng: Prng, base: Plan, bias: FailoverBias): Plan
     ...((bias.parts ?? prng.chance(0.5)) ? { parts: smallParts(base.seed, 60) } : {}),
     // Latency spikes, full connections and a stalled WAL would be faults of their own.
     network: { ...base.network, tailShare: 0, queueFramesMax: 10_000 },
-    disk: { ...base.disk, logBytes: Math.max(base.disk.logBytes, 16 * 1024) },
+    disk: { ...base.disk, logBytes: Math.max(base.disk.logBytes, logBytesMin) },
     clocks: Array.from({ length: nodes + (churn?.spares ?? 0) }, () => ({
       skewMs: prng.below(2 * skewMs + 1) - skewMs,
       driftPpm: prng.chance(0.3) ? prng.between(-2000, 2000) : 0,
