@@ -259,10 +259,12 @@ export class ByteWriter {
   length = 0;
   /** A write that would have to grow the buffer beyond this size throws `WriterFull`. */
   bytesMax: number = Number.POSITIVE_INFINITY;
+  readonly #slab: Slab | undefined;
 
-  /** @param slab allocates the initial buffer, if given */
+  /** @param slab allocates the buffer, also when it grows */
   constructor(capacity = 1024, slab?: Slab) {
-    this.bytes = slab === undefined ? new Uint8Array(capacity) : slab.take(capacity);
+    this.#slab = slab;
+    this.bytes = slab?.take(capacity) ?? new Uint8Array(capacity);
   }
 
   /** Ensures room for `count` more bytes. Doubling keeps the total copying linear. */
@@ -275,7 +277,8 @@ export class ByteWriter {
     const needed = this.length + count;
     if (needed > this.bytesMax) throw new WriterFull();
     // The spare room keeps a few bytes after a large value from doubling the buffer.
-    const larger = new Uint8Array(Math.max(needed + (count >>> 10), this.bytes.length * 2));
+    const capacity = Math.max(needed + (count >>> 10), this.bytes.length * 2);
+    const larger = this.#slab?.take(capacity) ?? new Uint8Array(capacity);
     larger.set(this.bytes.subarray(0, this.length));
     this.bytes = larger;
   }

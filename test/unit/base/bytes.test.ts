@@ -13,6 +13,7 @@ import {
   flatSlice,
   readU32,
   readU48,
+  transientWriter,
   utf8Bytes,
   utf8Text,
   writeU32,
@@ -195,4 +196,18 @@ test('long text converts exactly, whatever follows its ASCII start', () => {
       assert.deepEqual([...bytesOf(text)], codes);
     }
   }
+});
+
+test('transient writers that grow in turns keep their own contents', () => {
+  fc.assert(
+    fc.property(fc.array(anyBytes, { maxLength: 200, size: 'max' }), (chunks) => {
+      const writers = [transientWriter(8), transientWriter(8)];
+      for (const [at, chunk] of chunks.entries()) writers[at % 2]!.raw(chunk);
+      for (const [parity, writer] of writers.entries())
+        assert.deepEqual(
+          Buffer.from(writer.view()),
+          Buffer.concat(chunks.filter((_, at) => at % 2 === parity)),
+        );
+    }),
+  );
 });
