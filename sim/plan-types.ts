@@ -1,6 +1,7 @@
 /** The data types of a simulation plan, shared by `plan.ts` and the generators that it calls. */
 
 import type { SizeLimit } from '../src/node/api/eviction.ts';
+import { INTER_SITE_TRIPS } from '../src/node/requests/admission.ts';
 import type { Site } from '../src/ring/sites.ts';
 import type { PartLimits } from '../src/rows/parts.ts';
 import type { ChurnPlan } from './churn-plan.ts';
@@ -184,6 +185,11 @@ export function raceWindowMsOf({ network, disk, iterationUs }: Plan): number {
 /** Virtual time at which a plan's times begin, in milliseconds. The nodes have connected by then. */
 export function startMsOf({ sites }: Plan): number {
   return 300 + 6 * (sites?.roundTripMs ?? 0);
+}
+
+/** The timeout of requests after healing, in milliseconds: a node's default, since the plan's own may be very short. */
+export function finalTimeoutMsOf({ sites }: Plan): number {
+  return 3000 + INTER_SITE_TRIPS * (sites?.roundTripMs ?? 0);
 }
 
 export interface Plan {

@@ -45,7 +45,7 @@ import { CLOCK_UNCERTAINTY_MS, type Finding, type RunRecord } from './oracles/or
 import { OVERWRITTEN_KEYS, Overwrites } from './overwrites.ts';
 import { checkPartialOutage } from './partial-outage.ts';
 import { type Plan, type PlanOp, policyOfPlan } from './plan.ts';
-import { CLOCK_OFFSET_MAX_MS, startMsOf } from './plan-types.ts';
+import { CLOCK_OFFSET_MAX_MS, finalTimeoutMsOf, startMsOf } from './plan-types.ts';
 import { idOfNode } from './process-plan.ts';
 import { Recovery } from './recovery.ts';
 import { hasRenewals, RENEWED_KEYS, Renewals } from './renewals.ts';
@@ -93,9 +93,6 @@ export interface RunResult {
   /** Duration of the run in virtual milliseconds. */
   readonly virtualMs: number;
 }
-
-/** Timeout of requests after healing, which must succeed. */
-const FINAL_TIMEOUT_MS = 3000;
 
 /** Interval between checks of resource limits. */
 const boundsEveryUs = 100_000;
@@ -410,7 +407,7 @@ class Run {
    * the last may still be propagating.
    */
   #awaitSameEpoch(): void {
-    const deadline = this.#schedule.now + FINAL_TIMEOUT_MS * 1000;
+    const deadline = this.#schedule.now + finalTimeoutMsOf(this.#plan) * 1000;
     const epochs = (): number =>
       new Set(inspectTopologies(this.#cluster).map(({ topology }) => topology.epoch)).size;
     while (epochs() > 1 && this.#schedule.now < deadline) this.#advance(20);
@@ -441,7 +438,7 @@ class Run {
    * outlasts every deadline counts as leaked.
    */
   #awaitIdle(): void {
-    const deadline = this.#schedule.now + FINAL_TIMEOUT_MS * 1000;
+    const deadline = this.#schedule.now + finalTimeoutMsOf(this.#plan) * 1000;
     while (this.#schedule.now < deadline && this.#leftovers().length > 0) this.#advance(50);
   }
 
@@ -452,7 +449,10 @@ class Run {
   #detectDamage(): void {
     if (!this.#plan.faults.some(({ kind }) => kind === 'rot' || kind === 'decay')) return;
     this.#readAll('discover');
-    const options = { timeoutMs: FINAL_TIMEOUT_MS, policy: { ...policyOfPlan(this.#plan), r: this.#plan.n } };
+    const options = {
+      timeoutMs: finalTimeoutMsOf(this.#plan),
+      policy: { ...policyOfPlan(this.#plan), r: this.#plan.n },
+    };
     this.#backups?.readKeys(options);
     this.#transfers?.readKeys(options);
     this.#eviction?.readKeys(options);
@@ -468,7 +468,7 @@ class Run {
     const probes = this.#cluster.present.flatMap(({ index }) =>
       (['write', 'read'] as const).map((kind) => {
         const op = { atMs: 0, node: index, kind, key: this.#plan.keys };
-        const record = this.#workload.invoke(op, { timeoutMs: FINAL_TIMEOUT_MS, phase: 'probe' });
+        const record = this.#workload.invoke(op, { timeoutMs: finalTimeoutMsOf(this.#plan), phase: 'probe' });
         this.#waitForRequests();
         return record;
       }),
@@ -480,7 +480,7 @@ class Run {
   #rewrite(): void {
     const plan = this.#plan;
     if (!hasLargeClockJumps(plan) || plan.siblings !== undefined) return;
-    const options = { timeoutMs: FINAL_TIMEOUT_MS, phase: 'rewrite' } as const;
+    const options = { timeoutMs: finalTimeoutMsOf(this.#plan), phase: 'rewrite' } as const;
     const policy = { ...policyOfPlan(plan), r: plan.n };
     // Wait out the skew within which an eventually consistent policy may misorder two writes.
     this.#advance(CLOCK_UNCERTAINTY_MS);
@@ -504,7 +504,11 @@ class Run {
     // With small limits, send one request at a time so that none is rejected.
     const oneByOne = plan.requestsMax < 100 || plan.network.queueFramesMax < 100;
     const policy = { ...policyOfPlan(plan), r: plan.n };
-    const options = { timeoutMs: FINAL_TIMEOUT_MS, phase, ...(phase === 'quorum' ? {} : { policy }) };
+    const options = {
+      timeoutMs: finalTimeoutMsOf(this.#plan),
+      phase,
+      ...(phase === 'quorum' ? {} : { policy }),
+    };
     const everywhere = phase === 'quorum' || phase === 'discover';
     for (const op of this.#finalReads(phase)) {
       const readers = everywhere ? this.#cluster.present.map(({ index }) => index) : [this.#readerOf(op.key)];
@@ -539,7 +543,7 @@ class Run {
     const key = collectionKey('stream');
     if (!this.#collections.has(key)) return;
     const op = collectionRead(key, this.#readerOf(key), 'drain', true);
-    const options = { timeoutMs: FINAL_TIMEOUT_MS, phase: 'drain' } as const;
+    const options = { timeoutMs: finalTimeoutMsOf(this.#plan), phase: 'drain' } as const;
     this.#workload.invoke(op, options);
     this.#waitForRequests();
     // That is a write. One replica may merge it with an expired head that another has collected, and they then differ until a read.
@@ -564,10 +568,10 @@ class Run {
     const failed = (what: string, error: CodedError) => {
       this.#cluster.faults.push(`after healing a ${what} failed: ${error.message}`);
     };
-    let deadline = this.#schedule.now + FINAL_TIMEOUT_MS * 1000;
+    let deadline = this.#schedule.now + finalTimeoutMsOf(this.#plan) * 1000;
     const page = (cursor: number): void => {
       this.#cluster.input(first, (node) =>
-        node.scan(cursor, 3, { timeoutMs: FINAL_TIMEOUT_MS }, (error, result) => {
+        node.scan(cursor, 3, { timeoutMs: finalTimeoutMsOf(this.#plan) }, (error, result) => {
           if (error || !result) {
             if (error) failed('scan', error);
             return;
@@ -582,7 +586,7 @@ class Run {
     };
     page(0);
     this.#cluster.input(last, (node) =>
-      node.count(0, SLOT_COUNT, { timeoutMs: FINAL_TIMEOUT_MS }, (error, count) => {
+      node.count(0, SLOT_COUNT, { timeoutMs: finalTimeoutMsOf(this.#plan) }, (error, count) => {
         if (error) failed('count', error);
         else counted = count;
       }),
@@ -593,7 +597,7 @@ class Run {
   }
 
   #waitForRequests(): void {
-    const deadline = this.#schedule.now + 2 * FINAL_TIMEOUT_MS * 1000;
+    const deadline = this.#schedule.now + 2 * finalTimeoutMsOf(this.#plan) * 1000;
     while (this.#workload.pending > 0 && this.#schedule.now < deadline) this.#advance(2);
   }
 

@@ -8,18 +8,17 @@
 
 import { Prng } from '../src/base/prng.ts';
 import type { RequestOptions } from '../src/node/api/api.ts';
-import { INTER_SITE_TRIPS } from '../src/node/requests/admission.ts';
 import { ErrorReply } from '../src/resp/value.ts';
 import { hashTagOf } from '../src/ring/idempotency-record-keys.ts';
 import { WIDE_SLOT } from '../src/ring/slots.ts';
 import type { Cluster, Machine } from './cluster.ts';
 import { isLinearizablePlan, type Plan } from './plan.ts';
+import { finalTimeoutMsOf } from './plan-types.ts';
 import { type CommandLine, type Reply, sendPipeline } from './resp.ts';
 import type { Micros, Schedule } from './schedule.ts';
 import type { Trace } from './trace.ts';
 
 const entryLength = 5;
-const finalTimeoutMs = 3000;
 
 /** Each hash tag but one names a key of the main workload. */
 const tags = [
@@ -240,16 +239,14 @@ export class Transfers {
       const result = record.error?.text ?? accesses.map(({ length }) => length).join(' ');
       this.#trace.log(schedule.now, () => `${id} → ${kind} ${record.number} ${record.outcome} ${result}`);
     };
-    // The plan's own timeout may be very short, so the final requests get the default one.
-    const timeoutMs = finalTimeoutMs + INTER_SITE_TRIPS * (this.#plan.sites?.roundTripMs ?? 0);
-    const options = this.#isFinal ? { timeoutMs } : {};
+    const options = this.#isFinal ? { timeoutMs: finalTimeoutMsOf(this.#plan) } : {};
     this.#cluster.input(machine, (api) => sendPipeline(api, [{ commands, done }], options));
   }
 
   /** Waits until every request is answered or lost with its process, or for twice the longest timeout. */
   settle(): void {
     const schedule = this.#schedule;
-    for (const deadline = schedule.now + 4000 * finalTimeoutMs; schedule.now < deadline; ) {
+    for (const deadline = schedule.now + 4000 * finalTimeoutMsOf(this.#plan); schedule.now < deadline; ) {
       for (const [record, isRunning] of this.#pending) {
         if (isRunning()) continue;
         record.outcome = 'lost';
@@ -282,7 +279,7 @@ export class Transfers {
     const schedule = this.#schedule;
     for (const key of [...this.#accounts.map((account) => this.#keyOf(account)), ...this.#pairKeys]) {
       for (const machine of this.#cluster.present) {
-        let until = schedule.now + finalTimeoutMs * 1000;
+        let until = schedule.now + finalTimeoutMsOf(this.#plan) * 1000;
         const answered = (): void => {
           until = 0;
         };
