@@ -15,11 +15,13 @@ export function withEviction(prng: Prng, plan: Plan, { sites, isVaried }: PlanBi
   const nodes = sites === undefined ? plan.nodes : Math.max(...sites.sizes);
   const hasSmallKeys = isVaried === true && plan.siblings === undefined;
   const policies = EVICTION_POLICIES.filter((policy) => policy !== 'noeviction');
+  // The transactions of the backup workload store up to 45 KiB.
+  const scale = plan.backups === undefined ? 1 : 2;
   const eviction = {
-    limit: { bytesMax, policy: prng.pick(policies) },
+    limit: { bytesMax: scale * bytesMax, policy: prng.pick(policies) },
     // Long enough for horizons to pass some of the keys.
     forMs: Math.max(plan.maintenance.lingerMs, ...plan.ops.map(({ atMs }) => atMs)),
-    keys: Math.ceil((prng.pick([40, 60]) * nodes) / plan.n),
+    keys: Math.ceil((scale * prng.pick([40, 60]) * nodes) / plan.n),
     valueBytes: Math.floor(bytesMax / 12),
     ...(isVaried && prng.chance(0.7) ? { isSilent: true } : {}),
     ...(hasSmallKeys ? { hasSmallKeys } : {}),
