@@ -22,6 +22,7 @@ import type { NodeContext } from '../context/context.ts';
 import type { GroupsApi, LogTail, Operation } from '../interfaces/groups.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/link.ts';
+import { isHomeElsewhere } from '../requests/routing.ts';
 import type { Control, ControlOptions, Environment, Scheduled } from './environment.ts';
 import { GroupMember } from './group-member.ts';
 import { receiveFragment, sendLargeResults } from './large-results.ts';
@@ -444,14 +445,11 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
     flushGroups(this, database, deadline, onMark, done);
   }
 
-  mayReadLocally(
-    isSiteLane: boolean,
-    key: ByteString,
-    { r, strict }: Policy,
-    { order }: RequestOptions,
-  ): boolean {
+  mayReadLocally(isSiteLane: boolean, key: ByteString, policy: Policy, { order }: RequestOptions): boolean {
     const { context } = this.lane(isSiteLane);
+    const { r, strict } = policy;
     if ((context.n > 1 && (r > 1 || strict)) || (order?.requests ?? 0) > 0) return false;
+    if (isHomeElsewhere(context, key, policy)) return false;
     if (this.context.topology.members.length === 1 && this.layout.groups.size === 1) return true;
     const slot = slotOf(key);
     const replica = this.#replicaOf(isSiteLane, slot);

@@ -169,6 +169,18 @@ describe('a key with a home', () => {
     assert.equal(cluster.ask('n4', 'INCR only:n'), ':1');
   });
 
+  it('counts a read in the local site as a fallback, also with one replica in each site', () => {
+    const cluster = new MultiSiteCluster('eu us', { replicas: 1, rules: [] });
+    cluster.ask('n1', 'DURE.POLICY SET job: PA/EC HOME=us');
+    cluster.ask('n1', 'SET job:n 1');
+    // The group of the site eu has a leader, and could serve the read at once.
+    cluster.ask('n1', 'INCR other');
+    cluster.advance(20);
+    cluster.isolateSite(['n2']);
+    assert.equal(cluster.ask('n1', 'GET job:n'), '$1|1');
+    assert.equal(cluster.node('n1').stats().requestsWithoutMajority, 1);
+  });
+
   it('is reported as expired by a replica in another site', (t) => {
     const cluster = new MultiSiteCluster();
     cluster.node('n1').setMetadata(new Map([[EVENTS_METADATA_KEY, bytesOf('Ex')]]), assert.ifError);
