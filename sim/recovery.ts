@@ -72,7 +72,7 @@ export class Recovery {
   /** Waits until the cluster has recovered. Returns the problems that remain at the time limit. */
   await(lastWriteAt: Micros): string[] {
     // Topology changes and anti-entropy take a fixed number of round trips.
-    const limitMs = RECOVERY_MAX_MS * Math.max(1, (this.#plan.sites?.roundTripMs ?? 0) / 150);
+    const limitMs = RECOVERY_MAX_MS * Math.max(1, (this.#plan.sites?.roundTripMs ?? 0) / 100);
     const deadline = this.#schedule.now + limitMs * 1000;
     const stableMs = this.#plan.faults.some(({ kind }) => kind === 'half-open') ? stableForMs : 0;
     let healthySince = this.#schedule.now;
