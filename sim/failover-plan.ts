@@ -52,6 +52,7 @@ export function asFailoverPlan(prng: Prng, base: Plan, bias: FailoverBias): Plan
   const durationMs = Math.max(...faults.map(({ atMs, forMs }) => atMs + forMs)) + 300;
   const churn = hasChurn ? drawJoinsAndLeaves(prng.fork(), nodes, n, durationMs) : undefined;
   const skewMs = prng.pick([0, 20, 200]);
+  // On a slow disk, a small WAL fills up and stalls writes, which would be a second fault.
   const logBytesMin = (mode === 'single' && base.disk.delayMeanUs > 2000 ? 64 : 16) * 1024;
   const { siblings: _siblings, churn: _churn, parts: _parts, ...kept } = base;
   return {

@@ -1,6 +1,7 @@
 /** The data types of a simulation plan, shared by `plan.ts` and the generators that it calls. */
 
 import type { SizeLimit } from '../src/node/api/eviction.ts';
+import { NODE_LIMITS_DEFAULT } from '../src/node/api/options.ts';
 import { INTER_SITE_TRIPS } from '../src/node/requests/admission.ts';
 import type { Site } from '../src/ring/sites.ts';
 import type { PartLimits } from '../src/rows/parts.ts';
@@ -189,7 +190,7 @@ export function startMsOf({ sites }: Plan): number {
 
 /** The timeout of requests after healing, in milliseconds: a node's default, since the plan's own may be very short. */
 export function finalTimeoutMsOf({ sites }: Plan): number {
-  return 3000 + INTER_SITE_TRIPS * (sites?.roundTripMs ?? 0);
+  return NODE_LIMITS_DEFAULT.requestTimeoutMs + INTER_SITE_TRIPS * (sites?.roundTripMs ?? 0);
 }
 
 export interface Plan {
