@@ -23,6 +23,7 @@ import {
   mixesDatabases,
   needsAtomicity,
   policyOf,
+  reportSplit,
 } from './execution/key-groups.ts';
 import {
   gather,
@@ -111,6 +112,7 @@ function writeAcrossSlots(call: Call, bySlot: Handler, canDivide: boolean): void
   sendTransaction([call], (error, replies) => {
     const isSplit =
       error !== undefined && (lacksMajority(call, call.keys, error) || (canDivide && isTooLarge(error)));
+    if (isSplit) reportSplit(call, call.keys, error);
     if (isSplit) performWith(call, bySlot, (reply) => call.reply(reply));
     else call.reply(replies[0]!);
   });
@@ -152,7 +154,10 @@ function writeTogether(call: Call, byKey: Handler): void {
       (call.keys.some((key) => needsAtomicity(call, key, error)) && error.code !== 'pair-too-large')
     )
       call.fail(error);
-    else performWith(call, byKey, (reply) => call.reply(reply));
+    else {
+      reportSplit(call, call.keys, error);
+      performWith(call, byKey, (reply) => call.reply(reply));
+    }
   });
 }
 

@@ -116,6 +116,12 @@ export function lacksMajority(
   return !keys.some((key) => hasLinearizablePolicy(call, key));
 }
 
+/** Reports that the parts of a failed transaction now run separately, unless it was only too large. */
+export function reportSplit(call: Call, keys: readonly ByteString[], failure: CodedError): void {
+  if (!isTooLarge(failure))
+    call.node.onSplit?.(keys, policyOf(call, keys[0] ?? ''), failure.outcome === 'none');
+}
+
 /** Returns true if a transaction wrote nothing because it exceeds a size limit. */
 export function isTooLarge({ code, outcome }: CodedError): boolean {
   return (code === 'invalid' || code === 'pair-too-large') && outcome !== 'unknown';

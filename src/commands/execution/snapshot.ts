@@ -27,6 +27,7 @@ import {
   maySpanSlots,
   needsAtomicity,
   policyOf,
+  reportSplit,
 } from './key-groups.ts';
 import { gather, performWith, silent } from './node-requests.ts';
 
@@ -106,6 +107,7 @@ function countLookups({ command, context: { statistics }, keys }: Call, reply: R
 function readValidated(call: Call, byKey: Handler, failure?: CodedError): void {
   const validated = [...new Set(call.keys)].filter((key) => needsAtomicity(call, key, failure));
   if (validated.length < 2) {
+    if (failure !== undefined) reportSplit(call, call.keys, failure);
     performWith(call, byKey, (reply) => call.reply(reply), { isPassedOn: true });
     return;
   }

@@ -28,6 +28,7 @@ import {
   maySpanSlots,
   mixesDatabases,
   policyOf,
+  reportSplit,
   withSpan,
 } from '../execution/key-groups.ts';
 import { gather } from '../execution/node-requests.ts';
@@ -239,7 +240,7 @@ class Execution {
         }),
       (areUnchanged) => {
         if (areUnchanged.includes(false)) this.#call.reply(NULL_ARRAY);
-        else if (failure !== undefined && this.#maySplit(parts[0]!, failure)) this.#split(parts[0]![0]!);
+        else if (failure !== undefined && this.#maySplit(parts[0]!, failure)) this.#split(parts[0]!, failure);
         else if (failure !== undefined && isOnlyPart) this.#call.fail(failure);
         else {
           this.#hasStarted = true;
@@ -256,8 +257,11 @@ class Execution {
     return !isInOneSlot && (lacksMajority(this.#call, keys, failure) || isTooLarge(failure));
   }
 
-  /** Goes on slot by slot, from the command at `from`. */
-  #split(from: number): void {
+  /** Goes on slot by slot, from the first command of the part that failed. */
+  #split(part: readonly number[], failure: CodedError): void {
+    const from = part[0]!;
+    const keys = part.flatMap((at) => this.#queued[at]!.keys);
+    reportSplit(this.#call, keys, failure);
     while ((this.#local.at(-1) ?? -1) > from) this.#local.pop();
     this.#spansSlots = false;
     this.#at = from;

@@ -476,6 +476,8 @@ export interface NodeApi extends KeysApi {
   readonly pubsub: PubSubApi;
   readonly scripts: ScriptsApi;
   readonly tracking: TrackingApi;
+  /** Set by the simulation. Called when the parts of a command or transaction run separately, because it failed as a whole. */
+  onSplit?: (keys: readonly ByteString[], policy: Policy, isReadOnly: boolean) => void;
   monotonic(): number;
   /** Returns the policy that applies to a key unless a request overrides it. */
   policyOf(key: ByteString): Policy;

@@ -8,6 +8,7 @@ import type { Storage } from '../../ports/storage.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { UpdateDone } from '../api/api.ts';
 import type { NodeContext } from '../context/context.ts';
+import type { Operation } from '../interfaces/groups.ts';
 import type { Requests } from '../requests/requests.ts';
 import type { Group, GroupLayout } from './layout.ts';
 import type { Answer, RequestBatch } from './messages.ts';
@@ -75,6 +76,8 @@ export interface Environment {
   retainedBytes: number;
   /** False while a restarted node would serve more slowly than its peers. */
   readonly isWarm: boolean;
+  /** Set by the simulation. Called when a request leaves its log for lack of a majority, for plain quorums or another site. */
+  readonly onFallback?: ((lane: Requests, operation: Operation) => void) | undefined;
   lane(isSiteLane: boolean): Requests;
   schedule(part: Scheduled): void;
   control(group: Group, control: Control, done: UpdateDone, options?: ControlOptions): void;

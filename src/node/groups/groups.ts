@@ -78,6 +78,7 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
   isSuspended = false;
   leaderships = 0;
   retainedBytes = 0;
+  onFallback: Environment['onFallback'] = undefined;
   readonly #wake: () => void;
   readonly #router: Router;
   readonly #warmUp: WarmUp;

@@ -543,6 +543,7 @@ export class Router implements StreamListener, Scheduled {
       return;
     }
     if (!hasSiblings) counters[isUpdate ? 'updatesWithoutMajority' : 'requestsWithoutMajority']++;
+    if (!hasSiblings) this.#environment.onFallback?.(lane, operation);
     this.#recall(request, 'elsewhere');
     request.plans = plans;
     if (changesSite) {
