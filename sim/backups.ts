@@ -24,6 +24,7 @@ import type { Cluster } from './cluster.ts';
 import type { Coverage } from './coverage.ts';
 import type { Fallback } from './fallbacks.ts';
 import { hasDataLoss } from './faults.ts';
+import { isAlwaysExact } from './oracles/fallbacks.ts';
 import type { Finding } from './oracles/oracle.ts';
 import { hasExactTransactions } from './oracles/serializable.ts';
 import { isLinearizablePlan, type Plan } from './plan.ts';
@@ -269,7 +270,7 @@ export class Backups {
         this.#findings.push('an engine snapshot is open after every lease has expired');
       failure = this.#finalSnapshot();
     }
-    if (fallbacks.length === 0) this.#findings.push(...this.#findingsUnlessSplit);
+    if (isAlwaysExact({ fallbacks }, ['first', 'last'])) this.#findings.push(...this.#findingsUnlessSplit);
     return [...this.#findings.map((text) => ({ oracle: 'P12', text })), ...failureOf('a snapshot', failure)];
   }
 

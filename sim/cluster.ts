@@ -77,6 +77,10 @@ export class Machine {
   /** True if the process is shutting down and must be restarted once it has exited. */
   shouldRestart = false;
   isStopping = false;
+  /** True from the moment that a process announces its shutdown until the next one has started. */
+  hasShutDown = false;
+  /** When the machine last lost data, or may have. */
+  lostDataAt: Micros = Number.NEGATIVE_INFINITY;
   /**
    * `unborn`: a spare that has not joined. `gone`: decommissioned or permanently lost, and its process has
    * exited.
@@ -131,6 +135,8 @@ export class Cluster {
   readonly #epochs: Map<number, { readonly node: NodeId; readonly summary: string }> = new Map();
   /** Returns the topology that a starting process fetches over HTTP, or undefined if it reaches no peer. */
   fetchTopology: ((machine: Machine) => Topology | undefined) | undefined;
+  /** Called with the node of a new process, before it starts. */
+  onStart: ((machine: Machine, node: SimulatedNode) => void) | undefined;
   /** Called before a process exits, while its node can still be inspected. */
   beforeEnd: ((machine: Machine) => void) | undefined;
   /** Called when a process exits, so that its clients can be notified. */
@@ -193,6 +199,7 @@ export class Cluster {
     if (silent) this.losePower(index);
     else this.crash(index);
     this.machines[index]!.state = 'gone';
+    this.machines[index]!.hasShutDown = !silent;
   }
 
   /** Starts a process on a machine that has none. */
@@ -241,11 +248,16 @@ export class Cluster {
     this.#trace.log(this.#schedule.now, () => `${machine.id} starts`);
     machine.node = this.#read(machine, () => this.#factory(options, ports));
     if (machine.node === undefined) return;
+    if (storage.loss !== undefined || machine.disk.isDamaged) machine.lostDataAt = this.#schedule.now;
+    this.onStart?.(machine, machine.node);
     this.input(machine, (node) =>
       node.start((error) => {
         if (machine.incarnation !== incarnation) return;
-        if (error === undefined) machine.ready = !machine.isStopping;
-        else this.#startFailed(machine, error);
+        if (error !== undefined) this.#startFailed(machine, error);
+        else if (!machine.isStopping) {
+          machine.ready = true;
+          machine.hasShutDown = false;
+        }
       }),
     );
     this.#tickLater(machine, incarnation, this.#prng.below(this.#config.tickUs));
@@ -292,11 +304,13 @@ export class Cluster {
   /** Replaces the machine with an empty one. */
   wipe(index: number): void {
     this.#end(index, true, (disk) => disk.wipe());
+    this.machines[index]!.lostDataAt = this.#schedule.now;
   }
 
   /** Restores the machine's disk from an older snapshot. */
   restore(index: number, snapshot: DiskSnapshot): void {
     this.#end(index, true, (disk) => disk.restore(snapshot));
+    this.machines[index]!.lostDataAt = this.#schedule.now;
   }
 
   /** Sets the CPU time per input; 0 restores normal speed. */
@@ -323,6 +337,7 @@ export class Cluster {
       STOP_TIMES.drain,
       (node) => node.stats().requestsInFlight === 0,
       () => {
+        machine.hasShutDown = true;
         machine.node!.stop();
         this.#when(
           machine,

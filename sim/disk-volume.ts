@@ -176,6 +176,12 @@ export class SimVolume {
   writesFail = 0;
   /** Multiplier for all latencies. */
   slowFactor = 1;
+  /** Latency added to every operation. Writes then complete asynchronously. */
+  addedDelayUs: Micros = 0;
+  /** The operations that do not complete until `recover`: all, or all except writes and reads, which the page cache serves. */
+  hung: 'none' | 'syncs' | 'all' = 'none';
+  /** The operations that wait for a hung disk. */
+  readonly held: (() => void)[] = [];
   /** Called before and after each operation takes effect. It may kill the process. */
   onStep: (() => void) | undefined;
   /** Number of fsyncs so far. */
@@ -193,6 +199,18 @@ export class SimVolume {
     this.schedule = schedule;
     this.prng = prng;
     this.profile = profile;
+  }
+
+  /** Ends a hang or an added delay. */
+  recover(): void {
+    this.hung = 'none';
+    this.addedDelayUs = 0;
+    for (const resume of this.held.splice(0)) resume();
+  }
+
+  /** True while even a write to the page cache would block. */
+  get isCongested(): boolean {
+    return this.hung === 'all' || this.addedDelayUs > 0;
   }
 
   /** Kills the previous process and returns the disk port of a new one. `complete` runs its completions. */
@@ -349,7 +367,7 @@ class SimVolumeDisk implements Disk {
   }
 
   get hasSlowReads(): boolean {
-    return this.volume.slowFactor > 1 || this.volume.profile.writeLaterShare === 1;
+    return this.volume.slowFactor > 1 || this.volume.isCongested || this.volume.profile.writeLaterShare === 1;
   }
 
   list(): string[] {
@@ -404,7 +422,7 @@ class SimVolumeDisk implements Disk {
       this.changed();
       return this.#store(write);
     };
-    if (volume.prng.chance(volume.profile.writeLaterShare)) this.later(run, done);
+    if (volume.prng.chance(volume.profile.writeLaterShare) || volume.isCongested) this.later(run, done, true);
     else {
       let error: CodedError | undefined;
       this.step(() => {
@@ -414,11 +432,18 @@ class SimVolumeDisk implements Disk {
     }
   }
 
-  /** Runs an operation after a random delay. `done` is called only if the process is still alive. */
-  later(run: () => CodedError | undefined, done: DiskDone): void {
-    const { schedule, prng, profile, slowFactor } = this.volume;
+  /**
+   * Runs an operation after a random delay. `done` is called only if the process is still alive.
+   * @param isCached the page cache can serve it
+   */
+  later(run: () => CodedError | undefined, done: DiskDone, isCached = false): void {
+    const { schedule, prng, profile, slowFactor, addedDelayUs, hung, held } = this.volume;
+    if (hung === 'all' || (hung === 'syncs' && !isCached)) {
+      held.push(() => this.later(run, done, isCached));
+      return;
+    }
     const delay: Micros = profile.delayMinUs - profile.delayMeanUs * Math.log(1 - prng.unit());
-    schedule.after(delay * slowFactor, () => {
+    schedule.after(delay * slowFactor + addedDelayUs, () => {
       let error: CodedError | undefined;
       this.step(() => {
         error = run();
@@ -509,7 +534,7 @@ class SimFile implements DiskFile {
 
   prefetch(_at: number, _bytes: number, done: () => void): void {
     assert(!this.#closed, 'a closed file is not read');
-    this.#disk.later(() => undefined, done);
+    this.#disk.later(() => undefined, done, true);
   }
 
   truncate(size: number): void {

@@ -68,7 +68,7 @@ export function asFailoverPlan(prng: Prng, base: Plan, bias: FailoverBias): Plan
       skewMs: prng.below(2 * skewMs + 1) - skewMs,
       driftPpm: prng.chance(0.3) ? prng.between(-2000, 2000) : 0,
     })),
-    ops: drawRequests(prng.fork(), base, { nodes, durationMs, faults }),
+    ops: drawRequests(prng.fork(), base, { nodes, durationMs, faults, nearShare: 0.5 }),
   };
 }
 
@@ -116,7 +116,7 @@ export function faultEndMs({ kind, atMs, forMs }: PlanFault): number {
 }
 
 /** Draws changes that leave at least N members, so that a majority survives one fault. */
-function drawJoinsAndLeaves(prng: Prng, nodes: number, n: number, durationMs: number): ChurnPlan {
+export function drawJoinsAndLeaves(prng: Prng, nodes: number, n: number, durationMs: number): ChurnPlan {
   const kinds = nodes > n ? (['join', 'leave', 'leave'] as const) : (['join'] as const);
   const churn = drawChurn(prng, { nodes, w: 1, durationMs, kinds, count: [1, 2] });
   const extraLeaves = churn.changes.filter(({ kind }) => kind === 'leave').slice(nodes - n);
@@ -126,7 +126,9 @@ function drawJoinsAndLeaves(prng: Prng, nodes: number, n: number, durationMs: nu
 interface RequestsContext {
   readonly nodes: number;
   readonly durationMs: number;
-  readonly faults: readonly PlanFault[];
+  readonly faults: readonly Pick<PlanFault, 'atMs' | 'forMs'>[];
+  /** The share of requests that are sent just before a fault begins or ends. */
+  readonly nearShare: number;
 }
 
 const stringRequests: readonly Pick<PlanOp, 'kind' | 'key' | 'command'>[] = [
@@ -141,7 +143,8 @@ const stringRequests: readonly Pick<PlanOp, 'kind' | 'key' | 'command'>[] = [
   { kind: 'read', key: blindKey },
 ];
 
-function drawRequests(prng: Prng, base: Plan, { nodes, durationMs, faults }: RequestsContext): PlanOp[] {
+export function drawRequests(prng: Prng, base: Plan, context: RequestsContext): PlanOp[] {
+  const { nodes, durationMs, faults, nearShare } = context;
   const operations = ['add', 'add', 'add-first', 'take', 'take', 'take-last'] as const;
   const bias = { families: ['list'], ops: 50, operations } as const;
   const list = drawCollectionOps(prng, { nodes, durationMs, bias }).filter(
@@ -151,11 +154,11 @@ function drawRequests(prng: Prng, base: Plan, { nodes, durationMs, faults }: Req
     ...{ atMs: prng.below(durationMs), node: prng.below(nodes) },
     ...prng.pick(stringRequests),
   }));
-  // A fault must meet requests in every stage, so half of them are sent within a few round trips before one begins or ends.
+  // A fault must meet requests in every stage, so some are sent within a few round trips before one begins or ends.
   const { network, disk } = base;
   const windowMs = (6 * (network.delayMinUs + network.delayMeanUs) + 2 * disk.delayMeanUs) / 1000;
   const nearFault = (op: PlanOp): PlanOp => {
-    if (prng.chance(0.5)) return op;
+    if (prng.chance(1 - nearShare)) return op;
     const { atMs, forMs } = prng.pick(faults);
     const nearMs = atMs + (prng.chance(0.3) ? forMs : 0) + windowMs * (0.2 - prng.unit());
     return { ...op, atMs: Math.max(0, Math.round(nearMs * 1000) / 1000) };

@@ -49,8 +49,21 @@ export function drawFeatures(seed: number, forced: readonly Feature[] = []): Rea
   return features;
 }
 
-/** Returns the bias that gives a seed its ordinary plan. */
+/** The features that a liveness plan can have. */
+export const LIVENESS_FEATURES: readonly Feature[] = ['churn', 'transfers'];
+
+/** Returns the bias of a liveness plan. Most have transactions and scripts across groups. */
+export function livenessBias(seed: number, forced: readonly Feature[] = []): PlanBias {
+  const prng = new Prng(seed ^ 0x6a11);
+  const churn = prng.chance(0.25) || forced.includes('churn');
+  const transfers = prng.chance(0.7) || forced.includes('transfers');
+  return { liveness: { churn }, transfers, ops: 0, faultFree: true };
+}
+
+/** Returns the bias that gives a seed its ordinary plan. Every third is a liveness plan, unless a forced feature excludes that. */
 export function ordinaryBias(seed: number, forced: readonly Feature[] = []): PlanBias {
+  if (seed % 3 === 2 && forced.every((name) => LIVENESS_FEATURES.includes(name)))
+    return livenessBias(seed, forced);
   const features = drawFeatures(seed, forced);
   const [churn, parts, isFailover] = [features.has('churn'), features.has('parts'), features.has('failover')];
   const prng = new Prng(seed ^ 0x517e);

@@ -16,10 +16,11 @@ export const USAGE = `npm run sim -- [options]
                               check that a second process produces the same trace hash
   --churn                     topology changes in every plan
   --failover                  only failover plans (sim/failover-plan.ts)
+  --liveness                  only liveness plans (sim/liveness-plan.ts); combines with --churn and --transfers
   --transfers                 transactions over several slots in every plan
   --sites                     sites in every plan
   --eviction                  a cache beside protected keys in every plan
-                              (these five combine with each other and with the options above)
+                              (the other five combine with each other and with the options above)
   --seed 17 --mutant NAME        run a mutant (sim/mutants/) on a plan of its search
   --mutants [--mutant NAME]         search for every mutant, or for one, and record the seed that catches it
   --seeds 500 --ci            a sweep, and some of its seeds again in a second process
@@ -40,6 +41,7 @@ export interface Flags {
   readonly trace: boolean;
   readonly churn: boolean;
   readonly failover: boolean;
+  readonly liveness: boolean;
   readonly transfers: boolean;
   readonly eviction: boolean;
   readonly sites: boolean;
@@ -69,6 +71,7 @@ export function readFlags(argv: readonly string[]): Flags {
         'print-plan': { type: 'boolean', default: false },
         churn: { type: 'boolean', default: false },
         failover: { type: 'boolean', default: false },
+        liveness: { type: 'boolean', default: false },
         transfers: { type: 'boolean', default: false },
         eviction: { type: 'boolean', default: false },
         sites: { type: 'boolean', default: false },
@@ -94,5 +97,7 @@ export function readFlags(argv: readonly string[]): Flags {
     if (text === undefined || (/^\d{1,15}$/.test(text) && Number(text) >= minimum)) continue;
     throw new UsageError(`--${name} ${text}: expected a whole number from ${minimum}`);
   }
+  if (flags.liveness && (flags.failover || flags.sites || flags.eviction))
+    throw new UsageError('--liveness does not combine with --failover, --sites or --eviction');
   return flags;
 }

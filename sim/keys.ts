@@ -32,7 +32,7 @@ export function twinOf(key: ByteString): ByteString {
 
 /** Returns true if every increment of the run is a transaction on a counter and its twin. */
 export function hasTwins(plan: Plan): boolean {
-  return plan.seed % 2 === 1 && (isLinearizablePlan(plan) || plan.failover !== undefined);
+  return plan.seed % 2 === 1 && (isLinearizablePlan(plan) || (plan.failover ?? plan.liveness) !== undefined);
 }
 
 const registerKinds: ReadonlySet<OpKind> = new Set([

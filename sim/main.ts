@@ -12,7 +12,7 @@ import { setImmediate as nextIteration } from 'node:timers/promises';
 import { crc32 as platformCrc32 } from 'node:zlib';
 import { accelerateCrc32 } from '../src/base/crc32.ts';
 import { bundleSimulator } from './bundle.ts';
-import { ordinaryBias } from './features.ts';
+import { livenessBias, ordinaryBias } from './features.ts';
 import { type Flags, readFlags, USAGE, UsageError } from './flags.ts';
 import {
   MUTANT_SEARCHES,
@@ -81,16 +81,15 @@ const forced = (['churn', 'failover', 'transfers', 'sites', 'eviction'] as const
 );
 
 function planOf(seed: number): Plan {
-  return drawPlan(
-    seed,
-    flags.mutant === undefined ? ordinaryBias(seed, forced) : mutantSearchOf(flags.mutant).bias,
-  );
+  if (flags.mutant !== undefined) return drawPlan(seed, mutantSearchOf(flags.mutant).bias);
+  return drawPlan(seed, (flags.liveness ? livenessBias : ordinaryBias)(seed, forced));
 }
 
 /** The flags that select plans and code, for child processes and replay commands. */
 const planFlags = [
   ...(flags.mutant === undefined ? [] : ['--mutant', flags.mutant]),
   ...forced.map((name) => `--${name}`),
+  ...(flags.liveness ? ['--liveness'] : []),
 ];
 
 /** Runs a plan on the original code, or on the mutant given by `--mutant`. */
@@ -129,8 +128,9 @@ function describe(result: RunResult): string {
   const { plan } = result;
   const quorum = `N=${plan.n} R=${plan.r} W=${plan.w}${plan.strict ? ' strict' : ''}${plan.leaderless ? ' leaderless' : ''}`;
   return (
-    `seed ${plan.seed}: ${plan.nodes} nodes, ${quorum}, ${plan.durability}, ${plan.faults.length} faults, ` +
+    `seed ${plan.seed}: ${plan.nodes} nodes, ${quorum}, ${plan.durability}, ${(plan.liveness ?? plan).faults.length} faults, ` +
     (plan.failover === undefined ? '' : `failover (${plan.failover}), `) +
+    (plan.liveness === undefined ? '' : `liveness (${plan.liveness.mode}), `) +
     (plan.sites === undefined ? '' : `${describeSites(plan.sites)}, `) +
     (plan.pairs === undefined ? '' : `${plan.nodes - plan.pairs} machines, `) +
     (plan.transfers === undefined ? '' : 'transfers, ') +
@@ -164,8 +164,9 @@ async function sweep(from: number, count: number, workers: number): Promise<Swee
     const script = flags.mutant === undefined ? await bundleSimulator() : import.meta.filename;
     await sweepInWorkers([script, ...planFlags], from, count, workers, stats);
   }
-  // Most oracles do not apply to the narrow plans of a mutant, or to failover plans. Transfers exclude siblings.
-  if (flags.mutant === undefined && !flags.failover && !flags.transfers) stats.checkCoverage();
+  // Most oracles do not apply to the narrow plans of a mutant, or to failover and liveness plans. Transfers exclude siblings.
+  if (flags.mutant === undefined && !flags.failover && !flags.liveness && !flags.transfers)
+    stats.checkCoverage();
   stats.end(count);
   return stats;
 }

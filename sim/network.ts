@@ -38,7 +38,7 @@ export interface NetworkProfile {
   readonly interSite?: { readonly ofNode: readonly string[]; readonly delayUs: number };
 }
 
-/** The faults of one direction of a link: three probabilities per frame, and a delay for all frames. */
+/** The faults of one direction of a link: four probabilities per frame, and a delay for all frames. */
 export interface LinkFaults {
   /** The frame is lost, although later ones arrive. */
   readonly drop: number;
@@ -46,16 +46,21 @@ export interface LinkFaults {
   readonly double: number;
   /** The frame is delivered after later frames. */
   readonly reorder: number;
+  /** A packet is lost, and TCP sends it again after a timeout that doubles each time. Later frames wait for it. */
+  readonly loss: number;
   readonly delayUs: number;
 }
 
-const NO_FAULTS: LinkFaults = { drop: 0, double: 0, reorder: 0, delayUs: 0 };
+const NO_FAULTS: LinkFaults = { drop: 0, double: 0, reorder: 0, loss: 0, delayUs: 0 };
 
 /** Maximum extra delay of a reordered or duplicated frame. */
 const REORDER_DELAY_MAX_US = 150_000;
 
-/** Maximum latency, however slow the link. */
+/** Maximum latency, however slow the link, without the delays of `LinkFaults`. */
 const DELAY_MAX_US = 1_500_000;
+
+/** TCP's first retransmission timeout, and the one after which a simulated packet always arrives. */
+const RETRANSMISSION_US = { min: 200_000, max: 3_200_000 } as const;
 
 const slabBytes = 64 * 1024;
 
@@ -94,6 +99,9 @@ class Connection {
   slowFactor = 1;
   corruptNext = 0;
   faults: LinkFaults = NO_FAULTS;
+  /** When it last opened, and when it last lost or damaged a frame. */
+  openedAt: Micros = 0;
+  lostFrameAt: Micros = Number.NEGATIVE_INFINITY;
   lastAt: Micros = 0;
   /** Time of the next delivery event; infinity if none is scheduled. */
   pumpAt: Micros = Number.POSITIVE_INFINITY;
@@ -336,6 +344,25 @@ export class SimNetwork {
     this.#connections[from]![to]!.corruptNext += count;
   }
 
+  /** Returns true if one direction passes no frames, whether or not a process sends any. */
+  isCut(from: number, to: number): boolean {
+    const { blocked, refused } = this.#connections[from]![to]!;
+    return blocked > 0 || refused;
+  }
+
+  /** Returns true if the current process of `from` has a connection that delivers frames to the current one of `to`. */
+  isOpen(from: number, to: number): boolean {
+    const { up, wanted, isHalfOpen, blocked, toIncarnation } = this.#connections[from]![to]!;
+    return up && wanted && !isHalfOpen && blocked === 0 && toIncarnation === this.#incarnations[to];
+  }
+
+  /** Returns true if that connection has been open and lost no frame since a time, and delivers its frames within `lateUs`. */
+  isPrompt(from: number, to: number, since: Micros, lateUs: Micros): boolean {
+    const { openedAt, lostFrameAt, lastAt, faults } = this.#connections[from]![to]!;
+    const delayUs = Math.max(lastAt - this.#schedule.now, faults.delayUs);
+    return this.isOpen(from, to) && Math.max(openedAt, lostFrameAt) < since && delayUs < lateUs;
+  }
+
   #send(from: number, to: number, frame: Uint8Array): boolean {
     if (to < 0 || to === from) return false;
     const connection = this.#connections[from]![to]!;
@@ -376,6 +403,7 @@ export class SimNetwork {
     const { drop, double, reorder } = connection.faults;
     if (drop > 0 && this.#prng.chance(drop)) {
       this.framesDropped++;
+      connection.lostFrameAt = this.#schedule.now;
       this.#trace.log(
         this.#schedule.now,
         () => `${this.#name(connection)} a frame of ${frame.length} bytes is lost`,
@@ -407,6 +435,7 @@ export class SimNetwork {
       damaged[at] = damaged[at]! ^ (1 << this.#prng.below(8));
     }
     this.framesCorrupted++;
+    connection.lostFrameAt = this.#schedule.now;
     this.#trace.add(this.#schedule.now, EVENT.frameCorrupted, connection.from, connection.to, flips);
     this.#trace.log(
       this.#schedule.now,
@@ -423,7 +452,15 @@ export class SimNetwork {
     const { interSite } = profile;
     const interSiteUs =
       interSite?.ofNode[connection.from] === interSite?.ofNode[connection.to] ? 0 : interSite!.delayUs;
-    return Math.min(delay * connection.slowFactor + interSiteUs + connection.faults.delayUs, DELAY_MAX_US);
+    const { loss, delayUs } = connection.faults;
+    let totalUs = Math.min(delay * connection.slowFactor + interSiteUs, DELAY_MAX_US) + delayUs;
+    for (
+      let us: number = RETRANSMISSION_US.min;
+      loss > 0 && us <= RETRANSMISSION_US.max && this.#prng.chance(loss);
+      us *= 2
+    )
+      totalUs += us;
+    return totalUs;
   }
 
   #arm(connection: Connection): void {
@@ -568,7 +605,7 @@ export class SimNetwork {
     connection.isHalfOpen = false;
     connection.fromIncarnation = this.#incarnations[connection.from]!;
     connection.toIncarnation = this.#incarnations[connection.to]!;
-    connection.lastAt = this.#schedule.now;
+    connection.openedAt = connection.lastAt = this.#schedule.now;
     this.#trace.add(this.#schedule.now, EVENT.pipeUp, connection.from, connection.to, 0);
     this.#trace.log(this.#schedule.now, () => `${this.#name(connection)} connection up`);
     this.#host.input(connection.from, (handler) => handler.peerUp(this.#ids[connection.to]!));

@@ -7,6 +7,7 @@ import type { PlanChange } from './churn-plan.ts';
 import type { CollectionBias } from './collection-plan.ts';
 import type { FailoverBias } from './failover-plan.ts';
 import type { FaultKind } from './faults.ts';
+import type { LivenessBias } from './liveness-plan.ts';
 import type { Maintenance, OpKind } from './plan-types.ts';
 import type { SiteLayout } from './site-plan.ts';
 
@@ -60,6 +61,8 @@ export interface PlanBias {
   readonly sites?: SiteLayout;
   /** Makes the plan a failover plan. */
   readonly failover?: FailoverBias;
+  /** Makes the plan a liveness plan. */
+  readonly liveness?: LivenessBias;
   /** If true, nodes beyond N share machines with others. */
   readonly processes?: boolean;
   /** If true, the run ends with an outage of some nodes (`partial-outage.ts`). */

@@ -173,6 +173,47 @@ export interface Maintenance {
 /** Whether the faults of a failover plan occur one at a time. */
 export type FailoverMode = 'single' | 'overlapping';
 
+/** In a liveness plan, single members are faulty, or all nodes are slow alike. */
+export type LivenessMode = 'member' | 'uniform';
+
+/**
+ * - `disk-hung`: no operation of the disk completes. `sync-hung`: writes still reach the page cache.
+ * - `starved`: the process runs only in short slices.
+ * - `cut` closes connections and refuses new ones. `black-hole` delivers nothing, and closes nothing.
+ * - `lossy` loses packets, which TCP sends again.
+ * - `dead` kills the process, to cause an election.
+ */
+export type GrayFaultKind =
+  | ('disk-hung' | 'sync-hung' | 'disk-slow')
+  | ('starved' | 'slow-cpu' | 'dead')
+  | ('cut' | 'black-hole' | 'lossy' | 'delay');
+
+/** A fault of a liveness plan. It lasts until every request is answered. */
+export interface GrayFault {
+  readonly atMs: number;
+  readonly kind: GrayFaultKind;
+  /** The role of the member that it hits: in the group of `key`, or in the wide group if that is empty. */
+  readonly target: 'leader' | 'follower' | 'candidate' | 'all';
+  readonly key: string;
+  /** For a fault of links: how many of the member's it affects, and in which direction. */
+  readonly links: 'one' | 'some' | 'all';
+  readonly direction: 'both' | 'in' | 'out';
+  /**
+   * The magnitude, by kind:
+   * - `disk-slow`, `delay`: milliseconds added to each operation or frame
+   * - `starved`: milliseconds between two slices
+   * - `slow-cpu`: microseconds per input
+   * - `lossy`: percentage of packets
+   */
+  readonly amount: number;
+}
+
+/** See `liveness-plan.ts`. */
+export interface LivenessPlan {
+  readonly mode: LivenessMode;
+  readonly faults: readonly GrayFault[];
+}
+
 /** The time of the plan's last request, in milliseconds. */
 export function lastRequestMsOf({ ops }: Plan): number {
   return Math.max(0, ...ops.map(({ atMs }) => atMs));
@@ -207,6 +248,8 @@ export interface Plan {
   readonly siblings?: SiblingsPlan;
   /** Present in the plans of `failover-plan.ts`. */
   readonly failover?: FailoverMode;
+  /** Present in the plans of `liveness-plan.ts`, whose `faults` are empty. */
+  readonly liveness?: LivenessPlan;
   /** Updates carry request ids, and are retried at other nodes (`retrying-client.ts`). */
   readonly usesRequestIds?: boolean;
   /** Present if the topology changes. */

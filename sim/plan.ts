@@ -26,6 +26,7 @@ import { withEviction } from './eviction-plan.ts';
 import { asFailoverPlan, type FailoverBias } from './failover-plan.ts';
 import { drawFaults, FAULT_KINDS, type PlanFault } from './faults.ts';
 import { ordinaryBias } from './features.ts';
+import { asLivenessPlan } from './liveness-plan.ts';
 import type { NetworkProfile } from './network.ts';
 import type { PlanBias } from './plan-bias.ts';
 import type { Maintenance, OpKind, Plan, PlanOp, SiblingsPlan } from './plan-types.ts';
@@ -39,9 +40,10 @@ export type { Maintenance, OpKind, Plan, PlanBias, PlanOp, SiblingsPlan };
 
 /** Generates the plan of a seed. Each step has its own random numbers, so that it does not affect the others. */
 export function drawPlan(seed: number, bias: PlanBias = ordinaryBias(seed)): Plan {
-  const { failover, sites, isVaried = false } = bias;
+  const { failover, liveness, sites, isVaried = false } = bias;
   let plan = drawBasePlan(seed, bias);
-  if (failover !== undefined) plan = withFailover(plan, failover);
+  if (liveness !== undefined) plan = asLivenessPlan(new Prng(seed ^ 0x11fe), plan, liveness);
+  else if (failover !== undefined) plan = withFailover(plan, failover);
   else if (isVaried) plan = withVariations(plan);
   if (bias.expiry) plan = withExpiry(new Prng(seed ^ 0xe891), plan);
   if (bias.backups) plan = withBackups(new Prng(seed ^ 0xbac5), plan);

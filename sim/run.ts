@@ -2,7 +2,7 @@
  * Executes a plan and checks the result.
  *
  * 1. The nodes start.
- * 2. Clients send requests while faults occur. Only safety is required.
+ * 2. Clients send requests while faults occur. Only safety is required, except in failover and liveness plans.
  * 3. All faults are healed, and the cluster must recover within a time limit (`recovery.ts`).
  * 4. Every key is read at R from every node, then at R=N, and all keys are listed.
  * 5. All processes are killed, and every key is read again.
@@ -30,6 +30,7 @@ import { Coverage, type KeyCounts } from './coverage.ts';
 import { CACHE_PREFIX, Eviction } from './eviction.ts';
 import { FallbackMonitor } from './fallbacks.ts';
 import { hasLargeClockJumps, type PlanFault } from './faults.ts';
+import { GrayNemesis } from './gray-nemesis.ts';
 import { DiskMonitor, type Phase } from './history.ts';
 import {
   greatestFlushMark,
@@ -39,8 +40,10 @@ import {
   inspectTopologies,
   type KeyState,
 } from './inspection.ts';
+import { PAUSE_MS_MAX } from './liveness-plan.ts';
 import { Nemesis } from './nemesis.ts';
 import { ORACLES } from './oracles/all.ts';
+import { checkFallbacks } from './oracles/fallbacks.ts';
 import { CLOCK_UNCERTAINTY_MS, type Finding, type RunRecord } from './oracles/oracle.ts';
 import { OVERWRITTEN_KEYS, Overwrites } from './overwrites.ts';
 import { checkPartialOutage } from './partial-outage.ts';
@@ -205,6 +208,7 @@ class Run {
   readonly #diskMonitor = new DiskMonitor();
   readonly #workload: Workload;
   readonly #nemesis: Nemesis;
+  readonly #grayNemesis: GrayNemesis | undefined;
   readonly #recovery: Recovery;
   readonly #churn: Churn;
   readonly #backups: Backups | undefined;
@@ -250,6 +254,7 @@ class Run {
     this.#diskMonitor.reAdded = this.#workload.reAdded;
     this.#diskMonitor.isStaging = plan.parts?.unstagedPartsMax !== undefined;
     this.#nemesis = new Nemesis(this.#schedule, this.#trace, this.#cluster, plan);
+    this.#grayNemesis = plan.liveness && new GrayNemesis(this.#schedule, this.#trace, this.#cluster, plan);
     this.#churn = new Churn(this.#schedule, this.#trace, this.#cluster, plan, membersOf(plan));
     this.#backups =
       plan.backups && new Backups(this.#schedule, this.#trace, this.#cluster, plan, this.#coverage);
@@ -271,9 +276,11 @@ class Run {
 
   execute(): RunResult {
     const plan = this.#plan;
+    const { fallbacks } = new FallbackMonitor(this.#schedule, this.#trace, this.#cluster, plan);
     for (const machine of this.#cluster.present) this.#cluster.start(machine.index);
     const startMs = startMsOf(plan);
     this.#nemesis.begin(startMs);
+    this.#grayNemesis?.begin(startMs);
     this.#churn.begin(startMs);
     this.#workload.begin(startMs);
     this.#backups?.begin(startMs);
@@ -285,8 +292,6 @@ class Run {
     const subscriber = plan.notifications?.subscriber;
     const expiryEvents = subscriber === undefined ? [] : subscribe(this.#schedule, this.#cluster, subscriber);
     this.#watchBounds();
-    const monitor = new FallbackMonitor(this.#schedule, this.#cluster);
-    monitor.poll();
     const lastMs = Math.max(
       plan.backups?.forMs ?? 0,
       plan.transfers?.forMs ?? 0,
@@ -296,8 +301,10 @@ class Run {
       ...plan.faults.map(awaitedUntilMs),
     );
     this.#advance(startMs + lastMs + 20);
+    if (plan.liveness !== undefined) this.#awaitService();
     const chaosEndedAt = this.#schedule.now;
     const chaosEnded = this.#states();
+    const liveness = this.#grayNemesis?.heal();
     this.#nemesis.healAll();
     this.#churn.healed();
     this.#transfers?.settle();
@@ -329,7 +336,7 @@ class Run {
     this.#quiesce();
     const afterRepair = this.#states();
     leftovers.push(...(this.#extension?.check() ?? []));
-    const backupFindings = this.#backups?.check(monitor.fallbacks) ?? [];
+    const backupFindings = this.#backups?.check(fallbacks) ?? [];
     const evictionFindings = this.#eviction?.check() ?? [];
     const scannedAtMs = this.#cluster.present[0]!.clock.wall();
     const { scanned, counted } = this.#list();
@@ -356,8 +363,8 @@ class Run {
       overwrites: this.#overwrites?.history ?? [],
       diskMonitor: this.#diskMonitor,
       expiryEvents,
-      fallbacks: monitor.fallbacks,
-      firstFallback: monitor.first,
+      fallbacks: [...fallbacks],
+      liveness,
       coverage: this.#coverage,
       chaosEndedAt,
       chaosEnded,
@@ -378,6 +385,7 @@ class Run {
     };
     const findings = [...ORACLES.flatMap((oracle) => oracle(record)), ...backupFindings, ...evictionFindings];
     findings.push(...this.#lastPhase());
+    findings.push(...checkFallbacks({ fallbacks: fallbacks.slice(record.fallbacks.length) }));
     return {
       plan,
       findings,
@@ -388,6 +396,15 @@ class Run {
       opsOk: record.history.filter((op) => op.outcome === 'ok').length,
       virtualMs: this.#schedule.now / 1000,
     };
+  }
+
+  /** Keeps the faults of a liveness plan until every request is answered, or late. */
+  #awaitService(): void {
+    const deadline = this.#schedule.now + PAUSE_MS_MAX * 1000;
+    const isWaiting = (): boolean =>
+      this.#workload.pending > 0 ||
+      this.#transfers?.history.some(({ outcome }) => outcome === 'pending') === true;
+    while (isWaiting() && this.#schedule.now < deadline) this.#advance(20);
   }
 
   /** Runs the checks that change what the oracles have seen. The last leaves the cluster unhealthy. */

@@ -8,7 +8,7 @@ export function withTransfers(prng: Prng, plan: Plan): Plan {
   const transfers = {
     forMs: lastRequestMsOf(plan),
     accounts: prng.pick([2, 3, 5, 8]),
-    requests: prng.pick([40, 100, 200]),
+    requests: prng.pick(plan.liveness === undefined ? [40, 100, 200] : [40, 60, 100]),
     singleShare: prng.pick([0.2, 0.5, 0.9]),
     // A loan must outlast a batch, or the wide leader would spend its time borrowing the same slots.
     loanIdleMs: Math.max(prng.pick([30, 300, 60_000]), (25 * plan.disk.delayMeanUs) / 1000),

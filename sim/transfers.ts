@@ -32,6 +32,13 @@ const tags = [
   '{counter1}',
 ];
 
+export function accountKeyOf(account: number): string {
+  return `${tags[account]}account`;
+}
+
+/** These two keys are only written together. */
+export const PAIR_KEYS: readonly string[] = [`${tags[0]}pair`, `${tags[1]}pair`];
+
 /** Runs the commands in its arguments, each preceded by its length, and returns their replies. */
 const script = `local replies, at = {}, 1
 while at <= #ARGV do
@@ -92,22 +99,20 @@ export class Transfers {
     return (account + this.#plan.seed) % 3 === 0;
   }
 
-  #keyOf(account: number): string {
-    return `${tags[account]}account`;
-  }
-
-  get #pairKeys(): readonly string[] {
-    return [`${tags[0]}pair`, `${tags[1]}pair`];
-  }
-
   /** Half of the requests come in bursts, some of them at the start of a fault. */
   begin(startMs: number): void {
     const { forMs, requests } = this.#plan.transfers!;
     const random = this.#random;
-    const faults = this.#plan.faults.filter(({ atMs }) => atMs > 20 && atMs < forMs - 20);
+    // Some liveness plans begin with their fault.
+    const firstMs = this.#plan.liveness === undefined ? 0 : (this.#plan.ops[0]?.atMs ?? 0);
+    const faults = (this.#plan.liveness ?? this.#plan).faults.filter(
+      ({ atMs }) => atMs > 20 && atMs < forMs - 20,
+    );
     for (let left = requests; left > 0; ) {
-      const isAtFault = faults.length > 0 && random.chance(0.3);
-      const atMs = isAtFault ? random.pick(faults).atMs - 15 : random.unit() * Math.max(0, forMs - 20);
+      const isAtFault = faults.length > 0 && random.chance(this.#plan.liveness === undefined ? 0.3 : 0.1);
+      const atMs = isAtFault
+        ? random.pick(faults).atMs - 15
+        : firstMs + random.unit() * Math.max(0, forMs - firstMs - 20);
       for (let burst = random.pick([1, 1, 1, 2, 6]); burst > 0; burst--, left--) {
         const atUs = Math.round((startMs + atMs) * 1000) + random.below(20_000);
         this.#schedule.after(atUs - this.#schedule.now, () => this.#request());
@@ -143,7 +148,7 @@ export class Transfers {
   }
 
   #commandOf({ account, entry }: Access): CommandLine {
-    const key = this.#keyOf(account);
+    const key = accountKeyOf(account);
     if (entry !== undefined) return [this.#isList(account) ? 'RPUSH' : 'APPEND', key, entry];
     return this.#isList(account) ? ['LRANGE', key, '0', '-1'] : ['GET', key];
   }
@@ -163,7 +168,7 @@ export class Transfers {
     const read = checked === undefined ? [] : [this.#access(checked)];
     const isWatched = read.length > 0 && this.#random.chance(0.5);
     const inside = isWatched ? writes : [...read, ...writes];
-    const watch = isWatched ? [['WATCH', this.#keyOf(checked!)], this.#commandOf(read[0]!)] : [];
+    const watch = isWatched ? [['WATCH', accountKeyOf(checked!)], this.#commandOf(read[0]!)] : [];
     const each = inside.map((access) => this.#commandOf(access));
     const isScript = !isWatched && this.#random.chance(0.4);
     const commands = isScript ? [this.#scriptOf(each)] : [...watch, ['MULTI'], ...each, ['EXEC']];
@@ -205,7 +210,7 @@ export class Transfers {
   /** Blind writes take another path than updates. */
   #pair(machine: Machine, isWrite: boolean): void {
     const value = String(this.history.length);
-    const keys = this.#pairKeys;
+    const keys = PAIR_KEYS;
     const command = isWrite ? ['MSET', ...keys.flatMap((key) => [key, value])] : ['MGET', ...keys];
     this.#send(machine, 'pair', [], [command], ([reply], record) => {
       record.isTorn = Array.isArray(reply) && reply[0] !== reply[1];
@@ -277,7 +282,7 @@ export class Transfers {
   /** Reads each key at each node, one at a time, so that damaged rows are found and repaired. */
   readKeys(options: RequestOptions): void {
     const schedule = this.#schedule;
-    for (const key of [...this.#accounts.map((account) => this.#keyOf(account)), ...this.#pairKeys]) {
+    for (const key of [...this.#accounts.map((account) => accountKeyOf(account)), ...PAIR_KEYS]) {
       for (const machine of this.#cluster.present) {
         let until = schedule.now + finalTimeoutMsOf(this.#plan) * 1000;
         const answered = (): void => {

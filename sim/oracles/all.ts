@@ -8,9 +8,11 @@ import { checkCounters } from './counters.ts';
 import { checkDeleted } from './deleted.ts';
 import { checkExactlyOnce } from './exactly-once.ts';
 import { checkFailover } from './failover.ts';
+import { checkFallbacks } from './fallbacks.ts';
 import { checkFlush } from './flush.ts';
 import { checkLinearizable } from './linearizable.ts';
 import { checkListing } from './listing.ts';
+import { checkLiveness } from './liveness.ts';
 import type { Oracle } from './oracle.ts';
 import { checkOrder } from './order.ts';
 import { checkOutcomes } from './outcomes.ts';
@@ -25,6 +27,8 @@ import { checkTopology } from './topology.ts';
 import { checkUpdatesSeeWrites } from './updates.ts';
 
 export const ORACLES: readonly Oracle[] = [
+  checkLiveness,
+  checkFallbacks,
   checkSnapshots,
   checkLinearizable,
   checkSerializable,

@@ -108,11 +108,10 @@ function checkFaultFree(run: RunRecord): Finding[] {
     if (op.kind === 'incr') increments.set(op.key, [...(increments.get(op.key) ?? []), op]);
   }
   // Only a node that joins or leaves may reach no majority.
-  if (run.firstFallback !== undefined && run.plan.churn === undefined) {
-    const { node, until } = run.firstFallback;
-    const text = `in a fault-free run, ${node} ran a request without a majority by ${until / 1000} ms`;
-    findings.push({ oracle: 'fault-free', text });
-  }
+  const moving = run.plan.churn?.changes.filter(({ kind }) => kind === 'join' || kind === 'leave') ?? [];
+  const fallback = run.fallbacks.find(({ node }) => !moving.some((change) => change.node === node));
+  if (fallback !== undefined)
+    findings.push({ oracle: 'fault-free', text: `in a fault-free run, ${fallback.text}` });
   // When a key's primary changes, two nodes may briefly coordinate it (docs/concepts/guarantees.md).
   if (run.plan.churn !== undefined || run.history.some((op) => op.kind === 'flush')) return findings;
   // Each site replies with the increments that have reached it. `counters.ts` checks the totals.

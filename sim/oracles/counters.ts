@@ -8,13 +8,15 @@
 
 import { hasDataLoss, hasLargeClockJumps } from '../faults.ts';
 import { isLinearizablePlan, isLoggedPlan } from '../plan.ts';
+import { isAlwaysExact, keysOfOp } from './fallbacks.ts';
 import { isFaultFree } from './fault-free.ts';
 import { describeOp, type Finding, mayHaveApplied, type RunRecord } from './oracle.ts';
 
 /** Returns true if each site ran its increments one after another, and kept them. */
-function addsUpAcrossSites({ plan, history, fallbacks }: RunRecord): boolean {
+function addsUpAcrossSites(run: RunRecord, keys: readonly string[]): boolean {
+  const { plan, history } = run;
   const { sites, siblings, churn } = plan;
-  if (sites === undefined || siblings !== undefined || fallbacks.length > 0) return false;
+  if (sites === undefined || siblings !== undefined || !isAlwaysExact(run, keys)) return false;
   // Without a leader, only faults and changes of members let two nodes of a site run updates at once.
   if (!isLoggedPlan(plan) && !(isFaultFree(plan) && churn === undefined)) return false;
   const losesNode = churn?.changes.some(({ kind }) => ['remove', 'replace', 'remove-site'].includes(kind));
@@ -41,7 +43,7 @@ export function checkCounters(run: RunRecord): Finding[] {
     }
     const last = answered.find(({ phase }) => phase === 'repair');
     const acknowledged = increments.filter(({ outcome }) => outcome === 'ok').length;
-    if (last !== undefined && last.reply < acknowledged && addsUpAcrossSites(run)) {
+    if (last !== undefined && last.reply < acknowledged && addsUpAcrossSites(run, keysOfOp(last))) {
       const text = `${describeOp(last)} returned ${last.reply} after recovery, and ${acknowledged} increments were acknowledged`;
       findings.push({ oracle: 'counter', text });
     }

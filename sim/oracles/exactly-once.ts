@@ -7,8 +7,7 @@
  * acknowledged before they were sent.
  *
  * - Keys with blind writes or a TTL are left to other oracles, because clocks order those.
- * - Unless the policy is linearizable, the history ends at the first flush, and at the first update that a node ran without a
- *   majority (`../fallbacks.ts`). `failover.ts` checks that it had a reason to.
+ * - The history ends at the first flush. Under a sloppy quorum, it leaves out what a justified fallback affects (`fallbacks.ts`).
  * - Keys that would take too long to search are skipped and counted (`../coverage.ts`).
  */
 
@@ -19,14 +18,15 @@ import { checkKey } from '../linearizability/checker.ts';
 import { COLLECTION } from '../linearizability/collections.ts';
 import { type KeyValue, type Model, UPDATES, type UpdateAction } from '../linearizability/model.ts';
 import { type Operation, SEARCH_LIMITS_DEFAULT } from '../linearizability/search.ts';
-import { hasLoggedWrites, hasQuorumOverlap, isLinearizablePlan, type Plan } from '../plan.ts';
+import { hasLoggedReads, hasLoggedWrites, hasQuorumOverlap, isLinearizablePlan, type Plan } from '../plan.ts';
 import { isReadOnly } from '../workload.ts';
+import { opsWithin, withoutStaleReads } from './fallbacks.ts';
 import { isFaultFree } from './fault-free.ts';
 import {
-  beforeFallback,
   collectionOperations,
   counterViolation,
   historyBefore,
+  orderedPeriods,
   timed,
 } from './linearizable.ts';
 import { describeOp, type Finding, mayHaveApplied, type RunRecord } from './oracle.ts';
@@ -37,27 +37,29 @@ type Verdict = string[] | undefined;
 export function checkExactlyOnce(run: RunRecord): Finding[] {
   const { plan, coverage } = run;
   if (!hasLoggedWrites(plan)) return [];
-  const history = exactHistory(run);
+  const flush = run.history.find((op) => op.kind === 'flush' && mayHaveApplied(op));
   const findings: Finding[] = [];
   for (const [name, all] of Map.groupBy(run.history, ({ kind, key }) => keyOf(kind, key))) {
     const check = checkerOf(plan, all);
     if (check === undefined) continue;
-    const ops = all.flatMap(({ id }) => history[id - 1] ?? []).flatMap((op) => asObserved(run, op));
-    const verdict = ops.length === 0 ? [] : check(name, ops);
-    coverage.count('exactly-once', verdict !== undefined && history === run.history);
-    const torn = ops
-      .filter(({ isTorn }) => isTorn)
-      .map((op) => `${describeOp(op)} found half of a transaction`);
-    for (const text of [...(verdict ?? []), ...torn])
-      findings.push({ oracle: 'exactly-once', text: `${name}: ${text}` });
+    const unflushed = historyBefore(all, flush?.invokeOrder);
+    const fresh = readsSeeUpdates(plan) ? unflushed : withoutStaleReads(run, unflushed);
+    const periods = orderedPeriods(run, all[0]!);
+    for (const period of check === checkCounter ? periods : periods.slice(0, 1)) {
+      const ops = opsWithin(fresh, period).flatMap((op) => asObserved(run, op));
+      const verdict = ops.length === 0 ? [] : check(name, ops);
+      const texts = [...(verdict ?? [])];
+      if (period.from === 0) {
+        coverage.count(
+          'exactly-once',
+          verdict !== undefined && flush === undefined && period.until === Infinity,
+        );
+        for (const op of ops) if (op.isTorn) texts.push(`${describeOp(op)} found half of a transaction`);
+      }
+      for (const text of texts) findings.push({ oracle: 'exactly-once', text: `${name}: ${text}` });
+    }
   }
   return findings;
-}
-
-/** Returns the part of the history for which updates are exact. */
-function exactHistory({ plan, history, fallbacks }: RunRecord): readonly OpRecord[] {
-  const flush = history.find((op) => op.kind === 'flush' && mayHaveApplied(op));
-  return beforeFallback(historyBefore(history, flush?.invokeOrder), plan.strict ? undefined : fallbacks[0]);
 }
 
 /** Returns the checker for a key's requests, or undefined if this oracle does not apply to the key. */
@@ -65,8 +67,11 @@ function checkerOf(plan: Plan, ops: readonly OpRecord[]): typeof checkCounter | 
   const changes = ops.filter((op) => !isReadOnly(op));
   const isEvery = (test: (op: OpRecord) => boolean): boolean => changes.length > 0 && changes.every(test);
   if (isEvery(({ kind }) => kind === 'incr')) return checkCounter;
-  // Only failover plans release every lock by GETDEL, whose reply names the holder.
-  if (plan.failover !== undefined && isEvery(({ kind }) => kind === 'setnx' || kind === 'del'))
+  // Only failover and liveness plans release every lock by GETDEL, whose reply names the holder.
+  if (
+    (plan.failover ?? plan.liveness) !== undefined &&
+    isEvery(({ kind }) => kind === 'setnx' || kind === 'del')
+  )
     return checkLock;
   // `linearizable.ts` checks the collections of linearizable plans, with all their reads.
   if (isLinearizablePlan(plan)) return undefined;
@@ -80,7 +85,7 @@ function asObserved({ plan, history }: RunRecord, op: OpRecord): OpRecord[] {
   if (!isReadOnly(op)) return [op];
   if (op.outcome !== 'ok') return [];
   if (op.phase === 'repair' || op.phase === 'restart') return [op];
-  return readsSeeUpdates(plan) ? [{ ...op, returnOrder: 2 * history.length }] : [];
+  return readsSeeUpdates(plan) || hasLoggedReads(plan) ? [{ ...op, returnOrder: 2 * history.length }] : [];
 }
 
 /** Returns true if every read quorum includes a replica of every write quorum. A fallback node would not be one. */

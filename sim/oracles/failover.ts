@@ -21,7 +21,7 @@ import { describeOp, type Finding, type RunRecord } from './oracle.ts';
 /** A node waits a second for a majority. Ticks and clock drift make that a little less. */
 const fallbackAfterMs = 950;
 
-export function checkFailover({ plan, history, fallbacks, firstFallback }: RunRecord): Finding[] {
+export function checkFailover({ plan, history, fallbacks }: RunRecord): Finding[] {
   const texts = history
     .filter((op) => isReadOnly(op) && op.code === 'UNKNOWN')
     .map((op) => `${describeOp(op)} writes nothing, but answered UNKNOWN`);
@@ -29,15 +29,11 @@ export function checkFailover({ plan, history, fallbacks, firstFallback }: RunRe
     if (op.outcome !== 'ok' && (op.hasId || isAtSurvivingNode(plan, op)))
       texts.push(`with one fault at a time, ${describeOp(op)} returned ${op.outcome} ${op.code}`);
   }
-  const early = plan.failover === undefined ? undefined : fallbacks.find((one) => !isJustified(plan, one));
-  if (early !== undefined)
-    texts.push(
-      `${early.node} ran an update without a majority by ${early.until / 1000} ms, but could have had one`,
-    );
-  if (plan.failover === 'single' && firstFallback !== undefined)
-    texts.push(
-      `with one fault at a time, ${firstFallback.node} ran a request without a majority by ${firstFallback.until / 1000} ms`,
-    );
+  const updates = fallbacks.filter(({ kind, isSplit }) => kind === 'update' || isSplit);
+  const early = plan.failover === undefined ? undefined : updates.find((one) => !hasWaited(plan, one));
+  if (early !== undefined) texts.push(`a majority may have been about to return, but ${early.text}`);
+  if (plan.failover === 'single' && fallbacks.length > 0)
+    texts.push(`with one fault at a time, ${fallbacks[0]!.text}`);
   return texts.map((text) => ({ oracle: 'failover', text }));
 }
 
@@ -69,11 +65,11 @@ function mayBeRemoved({ faults, churn }: Plan, node: number, timeMs: number): bo
 }
 
 /** Returns true if too many nodes were faulty both a second or more before the fallback, and during that last second. */
-function isJustified(plan: Plan, { after, until }: Fallback): boolean {
-  const [afterMs, untilMs] = [after / 1000 - startMsOf(plan), until / 1000 - startMsOf(plan)];
+function hasWaited(plan: Plan, { at }: Fallback): boolean {
+  const atMs = at / 1000 - startMsOf(plan);
   return (
-    mayLackMajority(plan, afterMs - plan.requestTimeoutMs, untilMs - fallbackAfterMs) &&
-    mayLackMajority(plan, afterMs - fallbackAfterMs, untilMs)
+    mayLackMajority(plan, atMs - plan.requestTimeoutMs, atMs - fallbackAfterMs) &&
+    mayLackMajority(plan, atMs - fallbackAfterMs, atMs)
   );
 }
 

@@ -6,6 +6,7 @@ import type { Plan } from '../plan-types.ts';
 export function isFaultFree(plan: Plan): boolean {
   return (
     plan.faults.length === 0 &&
+    plan.liveness === undefined &&
     !plan.churn?.changes.some(({ kind }) => kind.startsWith('remove') || kind === 'replace') &&
     plan.network.tailShare === 0 &&
     !isDiskSlow(plan) &&

@@ -1,6 +1,6 @@
 /**
  * P6: under a strict quorum with R+W>N, each key is a linearizable register, including read-modify-write
- * operations. So it is under a sloppy quorum whose reads and writes go through one log, until a request falls back. Under
+ * operations. So it is under a sloppy quorum whose reads and writes go through one log, except where a fallback affects the key (`fallbacks.ts`). Under
  * `LEADERLESS`, a strict quorum orders only the keys without updates, until a flush.
  *
  * The first checker follows Gibbons and Korach ("Testing shared memories", 1997). If every write has a unique
@@ -25,7 +25,6 @@
  */
 
 import { familyOf } from '../collection-plan.ts';
-import type { Fallback } from '../fallbacks.ts';
 import { hasLargeClockJumps } from '../faults.ts';
 import type { OpRecord } from '../history.ts';
 import { isOnRegister, keyOf } from '../keys.ts';
@@ -41,6 +40,15 @@ import {
 import { type Operation, SEARCH_LIMITS_DEFAULT } from '../linearizability/search.ts';
 import { hasLoggedReads, hasQuorumOverlap, isLinearizablePlan } from '../plan.ts';
 import { isReadOnly } from '../workload.ts';
+import {
+  asUnknown,
+  exactPeriods,
+  keysOfOp,
+  opsBefore,
+  opsWithin,
+  type Period,
+  withoutStaleReads,
+} from './fallbacks.ts';
 import {
   CLOCK_UNCERTAINTY_MS,
   describeOp,
@@ -169,7 +177,7 @@ export function checkLinearizable(run: RunRecord): Finding[] {
   if (!hasLoggedReads(plan)) return plan.leaderless ? checkLeaderless(run) : [];
   const ofKey = new Map<string, OpRecord[]>();
   const flushes: OpRecord[] = [];
-  const history = orderedHistory(run);
+  const { ops: history, isWhole } = orderedHistory(run);
   for (const op of history) {
     if (op.kind === 'flush') {
       if (op.outcome !== 'fail' && op.outcome !== 'none') flushes.push(op);
@@ -186,9 +194,16 @@ export function checkLinearizable(run: RunRecord): Finding[] {
   let checked = 0;
   for (const [name, ops] of ofKey) {
     const ordered = readsLocally ? ops.filter((op) => !isReadDuringWrite(op, [...ops, ...flushes])) : ops;
-    const verdict = ordered.length === 0 ? [] : checkKeyOfRun(run, name, ordered, flushes);
-    findings.push(...(verdict ?? []));
-    if (verdict !== undefined && history === run.history) checked++;
+    const periods = orderedPeriods(run, ops[0]!);
+    const verdicts = periods.map((period) => {
+      const within = opsWithin(ordered, period);
+      // A flush that began before the period may or may not have deleted its initial value.
+      const isFlushed = period.from > 0 && flushes.some(({ invokedAt }) => invokedAt < period.from);
+      if (within.length === 0 || isFlushed) return [];
+      return checkKeyOfRun(run, name, within, opsBefore(flushes, period.until));
+    });
+    findings.push(...verdicts.flatMap((verdict) => verdict ?? []));
+    if (verdicts[0] !== undefined && isWhole && periods[0]!.until === Infinity) checked++;
   }
   const keys = new Set(run.history.filter(isCheckedHere).map(({ kind, key }) => keyOf(kind, key))).size;
   const oracle = isLinearizablePlan(plan) ? 'linearizable' : 'sloppy-log';
@@ -217,24 +232,16 @@ function checkLeaderless(run: RunRecord): Finding[] {
     .flatMap(([name, ops]) => checkKeyOfRun(run, name, ops, []) ?? []);
 }
 
-/** Returns the history up to the first flush of unknown outcome and, under a sloppy quorum, up to the first fallback. */
-export function orderedHistory({ plan, history, firstFallback }: RunRecord): readonly OpRecord[] {
-  const flush = history.find(({ kind, outcome }) => kind === 'flush' && isUnknown(outcome));
-  return beforeFallback(historyBefore(history, flush?.invokeOrder), plan.strict ? undefined : firstFallback);
+/** Returns the history up to the first flush of unknown outcome, without the reads that may have fallen back. */
+export function orderedHistory(run: RunRecord): { ops: readonly OpRecord[]; isWhole: boolean } {
+  const flush = run.history.find(({ kind, outcome }) => kind === 'flush' && isUnknown(outcome));
+  const ops = historyBefore(run.history, flush?.invokeOrder);
+  return { ops: run.plan.strict ? ops : withoutStaleReads(run, ops), isWhole: flush === undefined };
 }
 
-/** Returns the history as it stood before any reply that a fallback may have affected. */
-export function beforeFallback(
-  history: readonly OpRecord[],
-  fallback: Fallback | undefined,
-): readonly OpRecord[] {
-  const later = history.filter(({ returnedAt }) => returnedAt >= (fallback?.after ?? Infinity));
-  if (later.length === 0) return history;
-  const end = Math.min(...later.map(({ returnOrder }) => returnOrder));
-  return historyBefore(
-    history.filter(({ invokedAt }) => invokedAt < fallback!.after),
-    end,
-  );
+/** Returns the periods in which the log orders all writes of a request's key. */
+export function orderedPeriods(run: RunRecord, op: OpRecord): Period[] {
+  return run.plan.strict ? [{ from: 0, until: Infinity }] : exactPeriods(run, keysOfOp(op));
 }
 
 /** Returns the history as it stood before position `end`, or all of it. Requests still in flight have unknown outcomes. */
@@ -242,9 +249,7 @@ export function historyBefore(history: readonly OpRecord[], end: number | undefi
   if (end === undefined) return history;
   return history
     .filter(({ invokeOrder }) => invokeOrder < end)
-    .map((op) =>
-      op.returnOrder < end ? op : { ...op, outcome: 'unknown', result: undefined, isTorn: false },
-    );
+    .map((op) => (op.returnOrder < end ? op : asUnknown(op)));
 }
 
 const isUnknown = (outcome: OpRecord['outcome']): boolean => outcome === 'unknown' || outcome === 'pending';

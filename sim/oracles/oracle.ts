@@ -8,6 +8,7 @@ import type { Topology } from '../../src/topology/topology.ts';
 import { EPOCH_MS } from '../clock.ts';
 import type { Coverage } from '../coverage.ts';
 import type { Fallback } from '../fallbacks.ts';
+import type { LivenessRecord } from '../gray-nemesis.ts';
 import type { DiskMonitor, OpRecord } from '../history.ts';
 import type { KeyState } from '../inspection.ts';
 import { keyOf } from '../keys.ts';
@@ -37,10 +38,10 @@ export interface RunRecord {
   readonly diskMonitor: DiskMonitor;
   /** The `expired` events that the subscriber received. */
   readonly expiryEvents: readonly ExpiryEvent[];
-  /** The times at which updates ran without a majority. */
+  /** The requests that left their log or were split, in order of time. */
   readonly fallbacks: readonly Fallback[];
-  /** The first request of any kind that ran without a majority. */
-  readonly firstFallback: Fallback | undefined;
+  /** Present in a liveness plan. */
+  readonly liveness: LivenessRecord | undefined;
   /** Counts the keys that the oracles check and skip. */
   readonly coverage: Coverage;
   /** When the fault phase ended, and the state of the disks at that time. */

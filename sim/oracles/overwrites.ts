@@ -4,68 +4,77 @@
  * 1. Under every policy, a reply names a write of that key that was sent before and did not fail (P2).
  * 2. An acknowledged write replaces those that ended more than the clock uncertainty before it (P1). That holds for the final
  *    reads. An update reads only its leader's rows, which a SET that fell back reaches later.
- * 3. Where a log orders the writes, all are linearizable until a request falls back. If only reads and SETs do, updates remain
- *    so (P13), as does an MSET that is atomic across slots (P14).
+ * 3. Where a log orders the writes, all are linearizable, except while a write of that key that fell back affects it
+ *    (`fallbacks.ts`). If only SETs fall back, updates remain so (P13), as does an MSET that is atomic across slots (P14).
  *
  * Checks 2 and 3 skip runs with a flush and, where clocks order the writes, runs with wrong clocks.
  */
 
-import { describeCall } from '../client.ts';
+import { type Call, describeCall } from '../client.ts';
 import { hasLargeClockJumps } from '../faults.ts';
 import { checkKey } from '../linearizability/checker.ts';
 import { UPDATES, type UpdateAction } from '../linearizability/model.ts';
 import { type Operation, SEARCH_LIMITS_DEFAULT } from '../linearizability/search.ts';
 import { OVERWRITTEN_KEYS, type Overwrite } from '../overwrites.ts';
 import { hasLoggedWrites, isLinearizablePlan } from '../plan.ts';
-import type { Micros } from '../schedule.ts';
+import { exactPeriods, isAlwaysExact, type Period } from './fallbacks.ts';
 import { CLOCK_UNCERTAINTY_MS, type Finding, type RunRecord } from './oracle.ts';
 
-type Run = Pick<RunRecord, 'plan' | 'overwrites' | 'history' | 'fallbacks' | 'firstFallback' | 'coverage'>;
+type Run = Pick<RunRecord, 'plan' | 'overwrites' | 'history' | 'fallbacks' | 'coverage'>;
 type Kind = Overwrite['kind'];
 
 export function checkOverwrites(run: Run): Finding[] {
   if (run.overwrites.length === 0) return [];
   return OVERWRITTEN_KEYS.flatMap((key) => {
     const requests = run.overwrites.filter(({ keys, call }) => keys.includes(key) && call.outcome !== 'fail');
-    const finding = checkRequests(run, requests);
+    const finding = checkRequests(run, key, requests);
     return finding === undefined ? [] : [{ ...finding, text: `${key}: ${finding.text}` }];
   });
 }
 
 /** @param requests those of one key that may have taken effect */
-function checkRequests(run: Run, requests: readonly Overwrite[]): Finding | undefined {
-  const { plan, history, fallbacks, firstFallback, coverage } = run;
+function checkRequests(run: Run, key: string, requests: readonly Overwrite[]): Finding | undefined {
+  const { plan, history, coverage } = run;
   if (requests.at(-1)?.kind !== 'get' || requests.at(-1)!.call.outcome !== 'ok')
     return { oracle: 'bounds', text: 'the read after healing failed' };
   const readers = requests.filter(hasRead);
   const invented = readers.find((one) => one.call.reply !== null && writerOf(one, requests) === undefined);
   if (invented !== undefined)
     return { oracle: 'P2', text: `${describeRead(invented)}, which no earlier request can have written` };
-  const isLinearizable = isLinearizablePlan(plan) || (hasLoggedWrites(plan) && firstFallback === undefined);
+  const isLinearizable = isLinearizablePlan(plan) || (hasLoggedWrites(plan) && isAlwaysExact(run, [key]));
   const isChecked =
     !history.some(({ kind }) => kind === 'flush') && (isLinearizable || !hasLargeClockJumps(plan));
   coverage.count('overwrites', isChecked);
   if (!isChecked) return undefined;
   if (isLinearizable) return orderViolation('P6', requests, []);
-  const early = hasLoggedWrites(plan) && orderViolation('P6', before(requests, firstFallback!.after), []);
-  if (early) return early;
-  const isExact = hasLoggedWrites(plan) && fallbacks.length === 0;
+  const violationIn = (
+    periods: readonly Period[],
+    oracle: string,
+    exempt: readonly Kind[],
+  ): Finding | undefined =>
+    hasLoggedWrites(plan)
+      ? periods.map((period) => orderViolation(oracle, within(requests, period), exempt)).find(Boolean)
+      : undefined;
+  const unordered = violationIn(exactPeriods(run, [key]), 'P6', []);
+  if (unordered !== undefined) return unordered;
   const final = requests.at(-1)!;
   const missed = missedBy(final, requests);
   if (missed !== undefined)
     return { oracle: 'P1', text: `${describeRead(final)}, which ${describeCall(missed.call)} had replaced` };
-  if (!isExact) return undefined;
-  const ofUpdates = orderViolation('exactly-once', requests, ['set', 'mset']);
+  const ofUpdates = exactPeriods(run, [key], ['update']);
   // In the mode `split`, an MSET is a plain SET of each key.
-  if (ofUpdates !== undefined || plan.transfers === undefined) return ofUpdates;
-  return orderViolation('P14', requests, ['set']);
+  return (
+    violationIn(ofUpdates, 'exactly-once', ['set', 'mset']) ??
+    (plan.transfers === undefined ? undefined : violationIn(ofUpdates, 'P14', ['set']))
+  );
 }
 
-/** Returns the requests as they stood at a time. Those in flight have unknown outcomes. */
-function before(requests: readonly Overwrite[], time: Micros): Overwrite[] {
+/** Returns the requests as they stood at the end of a period. Those in flight, and those sent before it, have unknown outcomes. */
+function within(requests: readonly Overwrite[], { from, until }: Period): Overwrite[] {
+  const isInside = ({ sentAt, answeredAt }: Call): boolean => sentAt >= from && answeredAt < until;
   return requests
-    .filter(({ call }) => call.sentAt < time)
-    .map((one) => (one.call.answeredAt < time ? one : { ...one, call: { ...one.call, outcome: 'unknown' } }));
+    .filter(({ call }) => call.sentAt < until)
+    .map((one) => (isInside(one.call) ? one : { ...one, call: { ...one.call, outcome: 'unknown' } }));
 }
 
 function hasRead({ kind, call }: Overwrite): boolean {

@@ -6,18 +6,21 @@
  * the graph of write-write, write-read, read-write and real-time dependencies has no cycle (Adya 1999; Kingsbury and
  * Alvaro 2020).
  *
- * Under an available policy with a majority as W, that holds unless an update ran without a majority. Single-key reads are
- * exempt if R+W≤N, or once any request has. Runs with a flush are skipped, because it empties the ledgers.
+ * Under an available policy with a majority as W, that holds for the accounts of which no write fell back or was split, and
+ * for the reads that did not (`fallbacks.ts`). Single-key reads are exempt if R+W≤N. Runs with a flush are skipped, because it empties the ledgers.
  */
 
 import { hasDataLoss } from '../faults.ts';
 import { hasLoggedReads, hasLoggedWrites, isLinearizablePlan, type Plan } from '../plan.ts';
 import { startMsOf } from '../plan-types.ts';
-import type { TransferRecord } from '../transfers.ts';
+import type { Micros } from '../schedule.ts';
+import { type Access, accountKeyOf, PAIR_KEYS, type TransferRecord } from '../transfers.ts';
+import { exactPeriods, hasReadFallenBack } from './fallbacks.ts';
 import { isFaultFree } from './fault-free.ts';
 import type { Finding, RunRecord } from './oracle.ts';
 
-type Ledgers = readonly (readonly string[])[];
+/** The final entries of each account; undefined for one that is not checked. */
+type Ledgers = readonly (readonly string[] | undefined)[];
 
 export function checkSerializable(run: RunRecord): Finding[] {
   const { plan, transfers, coverage } = run;
@@ -25,15 +28,43 @@ export function checkSerializable(run: RunRecord): Finding[] {
   const texts = transfers.flatMap((record) => availabilityViolation(plan, record) ?? []);
   const final = transfers.at(-1)!;
   if (hasExactTransactions(plan) && final.outcome === 'ok') {
-    const isChecked =
-      !run.history.some(({ kind }) => kind === 'flush') &&
-      (isLinearizablePlan(plan) || run.fallbacks.length === 0);
-    coverage.count('serializable', isChecked, final.accesses.length);
-    const ledgers = final.accesses.map(({ entries }) => entries!);
+    const isFlushed = run.history.some(({ kind }) => kind === 'flush');
+    const exactUntil = final.accesses.map(({ account }) => exactUntilOf(run, [accountKeyOf(account)]));
+    for (const until of exactUntil) coverage.count('serializable', !isFlushed && until === Infinity);
+    const isExact = ({ account }: Access): boolean => exactUntil[account] === Infinity;
+    const ledgers = final.accesses.map((access) => (isExact(access) ? access.entries : undefined));
     const ordered = transfers.filter((record) => isOrdered(run, record));
-    if (isChecked) texts.push(...safetyViolations(ordered, ledgers));
+    const exact = ordered.map((record) => ({ ...record, accesses: record.accesses.filter(isExact) }));
+    if (!isFlushed) texts.push(...safetyViolations(exact, ledgers), ...earlyViolations(ordered, exactUntil));
   }
   return texts.map((text) => ({ oracle: 'P14', text }));
+}
+
+/** Returns when a write of one of the keys first fell back or was split; infinity if none did. */
+function exactUntilOf(run: RunRecord, keys: readonly string[]): Micros {
+  return isLinearizablePlan(run.plan) ? Infinity : exactPeriods(run, keys)[0]!.until;
+}
+
+/** Checks the accounts whose final ledgers may have lost entries: until the fallback, each write had a position of its own. */
+function earlyViolations(history: readonly TransferRecord[], exactUntil: readonly Micros[]): string[] {
+  return exactUntil.flatMap((until, account) => {
+    const writes = history.flatMap((record) => {
+      const access = record.accesses.find((one) => one.account === account && one.entry !== undefined);
+      return access?.length !== undefined && record.answeredAt < until
+        ? [{ record, position: access.length }]
+        : [];
+    });
+    writes.sort((a, b) => a.position - b.position);
+    const at = writes.findIndex(({ record, position }, index) => {
+      const next = writes[index + 1];
+      return next !== undefined && (next.position === position || next.record.answeredAt < record.sentAt);
+    });
+    if (until === Infinity || at < 0) return [];
+    const [one, next] = writes
+      .slice(at)
+      .map(({ record, position }) => `${describeTransfer(record)} returned position ${position}`);
+    return [`in account ${account}, ${one}, and ${next}`];
+  });
 }
 
 export function hasExactTransactions(plan: Plan): boolean {
@@ -42,22 +73,23 @@ export function hasExactTransactions(plan: Plan): boolean {
 }
 
 /** Returns false for the requests that an available policy orders by the clock, or reads at the nearest replica. */
-function isOrdered(
-  { plan, firstFallback }: RunRecord,
-  { kind, isFinal, answeredAt }: TransferRecord,
-): boolean {
-  if (isLinearizablePlan(plan) || isFinal) return true;
-  if (hasLoggedReads(plan) && answeredAt < (firstFallback?.after ?? Infinity)) return true;
-  return kind === 'audit' ? plan.r > 1 : kind !== 'lookup' && kind !== 'pair';
+function isOrdered(run: RunRecord, record: TransferRecord): boolean {
+  const { plan } = run;
+  const { kind, isFinal, node, accesses, sentAt, answeredAt } = record;
+  if (isLinearizablePlan(plan) || isFinal || kind === 'transfer' || kind === 'append') return true;
+  const keys = kind === 'pair' ? PAIR_KEYS : accesses.map(({ account }) => accountKeyOf(account));
+  if (hasReadFallenBack(run, node, keys, { from: sentAt, until: answeredAt })) return false;
+  if (kind === 'pair' && answeredAt >= exactUntilOf(run, keys)) return false;
+  return hasLoggedReads(plan) || (kind === 'audit' && plan.r > 1);
 }
 
-function describe({ kind, number, node, sentAt }: TransferRecord): string {
+export function describeTransfer({ kind, number, node, sentAt }: TransferRecord): string {
   return `${kind} ${number} (at node ${node}, ${(sentAt / 1000).toFixed(3)} ms)`;
 }
 
 function availabilityViolation(plan: Plan, record: TransferRecord): string | undefined {
   const { outcome, error, kind, isFinal, node, answeredAt } = record;
-  if (outcome === 'pending') return `${describe(record)} was never answered`;
+  if (outcome === 'pending') return `${describeTransfer(record)} was never answered`;
   if (error === undefined) return undefined;
   const isRead = kind === 'audit' || kind === 'lookup';
   const isSurvivor =
@@ -66,7 +98,7 @@ function availabilityViolation(plan: Plan, record: TransferRecord): string | und
   const mustSucceed =
     isFinal || (isSurvivor && (plan.failover === 'single' || (isFaultFree(plan) && !hasFlush(plan))));
   return mustSucceed || (isRead && error.code === 'UNKNOWN')
-    ? `${describe(record)} failed: ${error.code} ${error.text}`
+    ? `${describeTransfer(record)} failed: ${error.code} ${error.text}`
     : undefined;
 }
 
@@ -77,17 +109,17 @@ function hasFlush({ ops }: Plan): boolean {
 export function safetyViolations(history: readonly TransferRecord[], ledgers: Ledgers): string[] {
   const texts = history.flatMap((record) => effectViolation(record, ledgers) ?? []);
   const total = ledgers.flat().reduce((sum, entry) => sum + (Number(entry) || 0), 0);
-  if (total !== 0) texts.push(`the total of the accounts is ${total}`);
+  if (total !== 0 && !ledgers.includes(undefined)) texts.push(`the total of the accounts is ${total}`);
   const cycle = texts.length === 0 ? cycleIn(dependencies(history, ledgers)) : undefined;
   return cycle === undefined
     ? texts
-    : [`each of these must precede the next: ${cycle.map(describe).join(', ')}`];
+    : [`each of these must precede the next: ${cycle.map(describeTransfer).join(', ')}`];
 }
 
 /** Compares the replies of one request with the final ledgers. */
 function effectViolation(record: TransferRecord, ledgers: Ledgers): string | undefined {
   const { accesses, outcome, isTorn } = record;
-  const name = describe(record);
+  const name = describeTransfer(record);
   if (isTorn) return `${name} found half of an MSET`;
   const writes = accesses.filter(({ entry }) => entry !== undefined);
   const counts = writes.map(
@@ -111,7 +143,7 @@ type Graph = ReadonlyMap<TransferRecord, ReadonlySet<TransferRecord>>;
 /** Maps each request that took effect to those that must follow it. */
 function dependencies(history: readonly TransferRecord[], ledgers: Ledgers): Graph {
   const byNumber = new Map(history.map((record) => [record.number, record]));
-  const writers = ledgers.map((ledger) => ledger.map((entry) => byNumber.get(Number(entry.slice(1)))!));
+  const writers = ledgers.map((ledger = []) => ledger.map((entry) => byNumber.get(Number(entry.slice(1)))!));
   const effective = [...new Set([...writers.flat(), ...history.filter(({ outcome }) => outcome === 'ok')])];
   const graph = new Map(effective.map((record) => [record, new Set<TransferRecord>()]));
   const precedes = (earlier: TransferRecord | undefined, later: TransferRecord | undefined): void => {

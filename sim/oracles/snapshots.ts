@@ -8,19 +8,23 @@
 import type { OpRecord } from '../history.ts';
 import { hasTwins, isOnRegister, keyOf } from '../keys.ts';
 import { hasLoggedReads, isLinearizablePlan } from '../plan.ts';
-import { orderedHistory } from './linearizable.ts';
+import { orderedHistory, orderedPeriods } from './linearizable.ts';
 import { describeOp, type Finding, type RunRecord } from './oracle.ts';
 
 export function checkSnapshots(run: RunRecord): Finding[] {
   const { plan, history, coverage } = run;
   if (!hasLoggedReads(plan)) return [];
-  const checked = orderedHistory(run);
+  const { ops, isWhole } = orderedHistory(run);
   const isOnTwoKeys = (op: OpRecord): boolean =>
     op.kind === 'locate' ||
     (op.kind === 'incr' ? hasTwins(plan) : isOnRegister(op) && op.key < (plan.twinned ?? 0));
-  const pairs = new Set(history.filter(isOnTwoKeys).map(({ kind, key }) => keyOf(kind, key)));
-  coverage.count(isLinearizablePlan(plan) ? 'snapshots' : 'sloppy-log', checked === history, pairs.size);
-  return checked
-    .filter(({ isTorn }) => isTorn)
+  const pairs = Map.groupBy(history.filter(isOnTwoKeys), ({ kind, key }) => keyOf(kind, key));
+  for (const [op] of pairs.values()) {
+    const isChecked = isWhole && orderedPeriods(run, op!)[0]!.until === Infinity;
+    coverage.count(isLinearizablePlan(plan) ? 'snapshots' : 'sloppy-log', isChecked);
+  }
+  // Twins that a fallback has left unequal stay so, and only the first period counts.
+  return ops
+    .filter((op) => op.isTorn && op.returnedAt < orderedPeriods(run, op)[0]!.until)
     .map((op) => ({ oracle: 'P9', text: `${describeOp(op)} found half of an atomic write to two keys` }));
 }

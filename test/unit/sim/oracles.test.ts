@@ -5,14 +5,17 @@ import { describe, it } from 'node:test';
 import { EPOCH_MS } from '../../../sim/clock.ts';
 import { requestOf } from '../../../sim/commands.ts';
 import { Coverage } from '../../../sim/coverage.ts';
+import type { Fallback } from '../../../sim/fallbacks.ts';
 import type { OpRecord } from '../../../sim/history.ts';
 import { checkBounds } from '../../../sim/oracles/bounds.ts';
 import { checkCounters } from '../../../sim/oracles/counters.ts';
+import { checkExactlyOnce } from '../../../sim/oracles/exactly-once.ts';
 import { checkLinearizable } from '../../../sim/oracles/linearizable.ts';
 import type { Oracle, RunRecord } from '../../../sim/oracles/oracle.ts';
 import { checkSessions } from '../../../sim/oracles/sessions.ts';
 import { checkSnapshots } from '../../../sim/oracles/snapshots.ts';
 import { drawPlan } from '../../../sim/plan.ts';
+import { fallbackOf } from '../../support/fallbacks.ts';
 
 type Step = Partial<OpRecord> & Pick<OpRecord, 'kind'>;
 
@@ -25,7 +28,7 @@ function runOracle(oracle: Oracle, strict: boolean, steps: readonly Step[], more
   }));
   const plan = { seed: 2, strict, n: 3, r: 2, w: 2, nodes: 3, twinned: 1, faults: [{ kind: 'cut' }] };
   const coverage = new Coverage();
-  const run = { plan, history, coverage, expiryEvents: [], ...more } as unknown as RunRecord;
+  const run = { plan, history, coverage, expiryEvents: [], fallbacks: [], ...more } as unknown as RunRecord;
   const findings = oracle(run).map(({ text }) => text);
   return { text: findings.join('\n'), counts: coverage.counts };
 }
@@ -150,8 +153,8 @@ describe('a fault-free run', () => {
     returnedAt: 2e6,
     returnOrder: 9,
   };
-  const text = (steps: readonly Step[], firstFallback?: RunRecord['firstFallback']): string => {
-    const more = { plan, firstFallback, faults: [], leftovers: [], diskMonitor: { violations: [] } };
+  const text = (steps: readonly Step[], fallbacks: RunRecord['fallbacks'] = []): string => {
+    const more = { plan, fallbacks, faults: [], leftovers: [], diskMonitor: { violations: [] } };
     return runOracle(checkBounds, false, steps, more as unknown as RunRecord).text;
   };
 
@@ -161,22 +164,47 @@ describe('a fault-free run', () => {
 
   it('fails if a request falls back', () => {
     assert.equal(text([]), '');
-    assert.match(text([], { node: 'a', after: 0, until: 1 }), /without a majority/);
+    assert.match(text([], [fallbackOf('set', 'key0', 0)]), /fell back/);
   });
 });
 
 describe('a register under the default policy', () => {
-  it('is linearizable until a request falls back', () => {
-    const stale: Step[] = [
-      { kind: 'write' },
-      { kind: 'write' },
-      { kind: 'read', seen: 1 },
-      { kind: 'write' },
-    ];
-    const text = (after: number): string =>
-      runOracle(checkLinearizable, false, stale, { firstFallback: { node: 'a', after, until: after } }).text;
-    assert.match(runOracle(checkLinearizable, false, stale).text, /not linearizable/);
-    assert.match(text(2.5e6), /not linearizable/);
-    assert.equal(text(1.5e6), '');
+  const stale: Step[] = [{ kind: 'write' }, { kind: 'write' }, { kind: 'read', seen: 1 }, { kind: 'write' }];
+  const textOf = (steps: readonly Step[], ...fallbacks: Fallback[]): string =>
+    runOracle(checkLinearizable, false, steps, { fallbacks }).text;
+
+  it('is linearizable until a write of it falls back with justification', () => {
+    assert.match(textOf(stale), /not linearizable/);
+    assert.match(textOf(stale, fallbackOf('set', 'key0', 2.5e6)), /not linearizable/);
+    assert.equal(textOf(stale, fallbackOf('set', 'key0', 1e6)), '');
+    assert.match(textOf(stale, fallbackOf('set', 'key1', 1e6)), /not linearizable/);
+    assert.match(textOf(stale, fallbackOf('set', 'key0', 1e6, { isJustified: false })), /not linearizable/);
+  });
+
+  it('may be stale only for the read that falls back', () => {
+    assert.equal(textOf(stale, fallbackOf('get', 'key0', 2e6)), '');
+    assert.match(textOf(stale, fallbackOf('get', 'key0', 1.5e6)), /not linearizable/);
+    assert.match(textOf(stale, fallbackOf('get', 'key0', 2e6, { node: 1 })), /not linearizable/);
+  });
+
+  it('is linearizable again once that write has settled, whichever write has won', () => {
+    const fallback = fallbackOf('set', 'key0', 1e6, { settledAt: 1.5e6 });
+    assert.equal(textOf(stale, fallback), '');
+    assert.match(textOf([...stale, { kind: 'read', seen: 1 }], fallback), /not linearizable/);
+    assert.match(textOf(stale.with(3, { kind: 'read', seen: 2 }), fallback), /not linearizable/);
+  });
+});
+
+describe('a counter under the default policy', () => {
+  const textOf = (replies: readonly number[], ...fallbacks: Fallback[]): string => {
+    const steps = replies.map((reply): Step => ({ kind: 'incr', reply }));
+    return runOracle(checkExactlyOnce, false, steps, { fallbacks }).text;
+  };
+
+  it('may lose increments only from a fallback of its own until that has settled', () => {
+    const fallback = fallbackOf('update', 'counter0', 1e6, { settledAt: 2.5e6 });
+    assert.equal(textOf([1, 2, 2, 3, 4], fallback), '');
+    assert.match(textOf([1, 2, 2, 3, 4], { ...fallback, keys: ['counter1'] }), /as did another increment/);
+    assert.match(textOf([1, 2, 2, 3, 3], fallback), /as did another increment/);
   });
 });

@@ -7,6 +7,7 @@ import { Coverage } from '../../../sim/coverage.ts';
 import { checkOverwrites } from '../../../sim/oracles/overwrites.ts';
 import { OVERWRITTEN_KEYS, type Overwrite } from '../../../sim/overwrites.ts';
 import { drawPlan, type PlanBias } from '../../../sim/plan.ts';
+import { fallbackOf } from '../../support/fallbacks.ts';
 
 /** A request that takes 10 ms, and writes its position. `seen` is the position that it returns. */
 type Step = readonly [kind: Overwrite['kind'], atMs: number, seen?: number | null, outcome?: Call['outcome']];
@@ -30,8 +31,7 @@ function check(
     plan,
     overwrites,
     history: [],
-    fallbacks: [],
-    firstFallback: after === Infinity ? undefined : { node: 'a', after, until: after },
+    fallbacks: after === Infinity ? [] : [fallbackOf('set', '', after, { keys: OVERWRITTEN_KEYS })],
     coverage: new Coverage(),
   });
   return finding?.oracle ?? '';

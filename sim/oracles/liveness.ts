@@ -1,0 +1,122 @@
+/**
+ * P15, in a liveness plan (`../liveness-plan.ts`). While the faults of single members last, at every healthy node:
+ *
+ * - no request fails, takes more than two seconds, falls back or is split;
+ * - from two seconds after a fault began, nine of ten requests are about as fast as they were before it. A member that adds
+ *   little may be tolerated, and each of a request's round trips may then wait for it.
+ *
+ * If all nodes are slow alike, no member is better than its leader, so each group may change its leader at most once.
+ */
+
+import type { LivenessRecord, Onset } from '../gray-nemesis.ts';
+import { addedMsOf, PAUSE_MS_MAX } from '../liveness-plan.ts';
+import { raceWindowMsOf } from '../plan-types.ts';
+import type { Micros } from '../schedule.ts';
+import { describeOp, type Finding, type RunRecord } from './oracle.ts';
+import { describeTransfer } from './serializable.ts';
+
+/** A member that adds up to so many milliseconds to a round trip need not be avoided. */
+const toleratedMs = 100;
+/** The round trips of a transaction across groups: to its leader, for the loans and the reads, and to commit each. */
+const roundTripsMax = 10;
+const leaderChangesMax = 1;
+
+/** A request of any workload, as its client saw it. */
+interface Served {
+  readonly node: number;
+  readonly sentAt: Micros;
+  readonly tookMs: number;
+  readonly error: string | undefined;
+  readonly name: string;
+}
+
+export function checkLiveness(run: RunRecord): Finding[] {
+  const { plan, liveness } = run;
+  if (liveness === undefined) return [];
+  const texts = plan.liveness!.mode === 'uniform' ? lostLeaders(liveness) : lostService(run, liveness);
+  const faults = liveness.onsets.map(({ text, at }) => `${text} from ${at / 1000} ms`).join(' and ');
+  return texts.map((text) => ({ oracle: 'P15', text: `with ${faults}: ${text}` }));
+}
+
+function lostLeaders({ onsets, leaderChanges }: LivenessRecord): string[] {
+  const changes = leaderChanges.filter(({ at }) => at >= (onsets[0]?.at ?? Infinity));
+  return [...Map.groupBy(changes, ({ group }) => group)]
+    .filter(([, { length }]) => length > leaderChangesMax)
+    .map(([group, own]) => {
+      const list = own.map(({ leader, at }) => `${leader} at ${at / 1000} ms`).join(', ');
+      return `the group ${group} changed its leader ${own.length} times: ${list}`;
+    });
+}
+
+function lostService(run: RunRecord, { onsets }: LivenessRecord): string[] {
+  const isHealthy = (node: number, time: Micros): boolean =>
+    !onsets.some(({ at, unhealthy }) => at <= time && unhealthy.includes(node));
+  const served = requestsOf(run).filter(({ node, sentAt, tookMs }) =>
+    isHealthy(node, sentAt + 1000 * tookMs),
+  );
+  const failed = served.filter(({ error }) => error !== undefined);
+  const late = served.filter(({ error, tookMs }) => error === undefined && tookMs > PAUSE_MS_MAX);
+  const fallbacks = run.fallbacks.filter(({ node, at }) => at < run.chaosEndedAt && isHealthy(node, at));
+  return [
+    ...failed
+      .slice(0, 1)
+      .map(({ name, error }) => `${failed.length} requests failed, first ${name}: ${error}`),
+    ...late
+      .slice(0, 1)
+      .map(
+        ({ name, tookMs }) =>
+          `${late.length} requests were late, first ${name} with ${Math.round(tookMs)} ms`,
+      ),
+    ...fallbacks
+      .slice(0, 1)
+      .map(({ text }) => `${fallbacks.length} requests fell back or were split, first: ${text}`),
+    ...lastingDelay(run, onsets, served),
+  ];
+}
+
+function lastingDelay({ plan }: RunRecord, onsets: readonly Onset[], served: readonly Served[]): string[] {
+  if (onsets.length === 0) return [];
+  const before = served.filter(({ sentAt, tookMs }) => sentAt + 1000 * tookMs < onsets[0]!.at);
+  const after = served.filter(({ sentAt }) => sentAt >= onsets.at(-1)!.at + 1000 * PAUSE_MS_MAX);
+  // A plan that begins with its fault has no measurement.
+  const normalMs = before.length < 10 ? roundTripsMax * raceWindowMsOf(plan) : p90Of(before);
+  const addedMs = onsets.map(({ fault }) => addedMsOf(fault)).filter((ms) => ms <= toleratedMs);
+  const limitMs = 2 * normalMs + toleratedMs + roundTripsMax * Math.max(0, ...addedMs);
+  if (after.length < 10 || p90Of(after) <= limitMs) return [];
+  const slow = after.filter(({ tookMs }) => tookMs > limitMs);
+  return [
+    `p90 latency stayed at ${Math.round(p90Of(after))} ms, and is normally ${Math.round(normalMs)} ms; ` +
+      `${slow.length} of ${after.length} requests were slow, last ${slow.at(-1)!.name}`,
+  ];
+}
+
+function p90Of(requests: readonly Served[]): number {
+  return requests.map(({ tookMs }) => tookMs).sort((a, b) => a - b)[Math.floor(0.9 * requests.length)]!;
+}
+
+/** Returns the requests that were sent under the faults, except those that a joining or leaving node turned away. */
+function requestsOf({ plan, history, transfers }: RunRecord): Served[] {
+  const all = [
+    ...history
+      .filter(({ phase }) => phase === 'workload')
+      .map((op) => ({
+        node: op.node,
+        sentAt: op.invokedAt,
+        tookMs: (op.returnedAt - op.invokedAt) / 1000,
+        error: op.outcome === 'ok' ? undefined : op.code || op.outcome,
+        name: describeOp(op),
+      })),
+    ...transfers
+      .filter(({ isFinal }) => !isFinal)
+      .map((record) => ({
+        node: record.node,
+        sentAt: record.sentAt,
+        tookMs: (record.answeredAt - record.sentAt) / 1000,
+        error: record.error && `${record.error.code} ${record.error.text}`,
+        name: describeTransfer(record),
+      })),
+  ];
+  const isTurnedAway = ({ node, error = '' }: Served): boolean =>
+    /^(LOADING|MOVED)/.test(error) && plan.churn?.changes.some((change) => change.node === node) === true;
+  return all.filter((request) => !isTurnedAway(request)).sort((a, b) => a.sentAt - b.sentAt);
+}
