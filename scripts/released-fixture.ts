@@ -27,9 +27,11 @@ import { type Directories, type Manifest, readManifest } from '../test/released/
 import {
   FIRST_RELEASE,
   fixtureOf,
+  hasReplicatedLogs,
   installReleased,
   releaseNamed,
   SECOND_RELEASE,
+  THIRD_RELEASE,
 } from '../test/released/package.ts';
 import { until } from '../test/support/wait.ts';
 import { pack } from './released/archive.ts';
@@ -41,7 +43,9 @@ import {
   writeUnapplied,
   writeWhileAway,
 } from './released/collections.ts';
+import { RowHold } from './released/held-writes.ts';
 import { writeJournal } from './released/journal.ts';
+import { writeLogs } from './released/logs.ts';
 import { writeSites } from './released/sites.ts';
 import { writeSizeLimit } from './released/size-limit.ts';
 import { FAR_AWAY, noise, Writer } from './released/writer.ts';
@@ -49,9 +53,10 @@ import { FAR_AWAY, noise, Writer } from './released/writer.ts';
 const release = releaseNamed(process.argv[2]);
 /** The first release has strings in one database, and nothing else. */
 const hasCollections = release !== FIRST_RELEASE;
-/** Later releases store such writes in a consensus journal, which has a fixture of its own. */
+/** Later releases store such writes in a consensus journal or in replicated logs, which have fixtures of their own. */
 const hasRedoRecords = release === SECOND_RELEASE;
-const hasJournal = hasCollections && !hasRedoRecords;
+const hasJournal = release === THIRD_RELEASE;
+const hasLogs = hasReplicatedLogs(release);
 const root = join(import.meta.dirname, '..');
 const scratch = mkdtempSync(join(tmpdir(), 'dure-released-'));
 /** So that the directories hold SSTables and value logs beside the write-ahead log. */
@@ -229,7 +234,7 @@ async function writeCluster(command: readonly string[]): Promise<Directories> {
 
 /** One line for each entry and probe. */
 function textOf(manifest: Manifest): string {
-  return `${JSON.stringify(manifest).replace(/\{"(key|words|request)":|"(lone|cluster|journal|multiSite|sizeLimit|backups)":\{/g, '\n$&')}\n`;
+  return `${JSON.stringify(manifest).replace(/\{"(key|words|request)":|"(lone|cluster|journal|logs|multiSite|sizeLimit|backups)":\{/g, '\n$&')}\n`;
 }
 
 try {
@@ -241,12 +246,14 @@ try {
   const hook = new URL('./released/hold-records.ts', import.meta.url);
   hook.searchParams.set('package', installed);
   const holding = hasRedoRecords ? command.toSpliced(1, 0, '--import', hook.href) : command;
+  const hold = new RowHold(scratch, command, hasLogs ? 'hold-entries.ts' : 'hold-rows.ts');
   const writers = {
     lone: () => writeLone(command),
     cluster: () => writeCluster(holding),
-    ...(hasJournal && {
-      journal: () => writeJournal(scratch, command, fixtureOf(release, 'journal.tar.br')),
-      multiSite: () => writeSites(scratch, command, fixtureOf(release, 'sites.tar.br')),
+    ...(hasJournal && { journal: () => writeJournal(scratch, hold, fixtureOf(release, 'journal.tar.br')) }),
+    ...(hasLogs && { logs: () => writeLogs(scratch, hold, fixtureOf(release, 'logs.tar.br')) }),
+    ...((hasJournal || hasLogs) && {
+      multiSite: () => writeSites(scratch, hold, fixtureOf(release, 'sites.tar.br')),
       sizeLimit: () => writeSizeLimit(scratch, command, fixtureOf(release, 'size-limit.tar.br')),
       backups: () => writeBackups(scratch, command, release, readManifest(release).cluster),
     }),

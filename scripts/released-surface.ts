@@ -117,11 +117,11 @@ async function shownBy(
 async function surfaceOf(installed: ReleasedPackage): Promise<Surface> {
   const { cluster, multiSite, sizeLimit } = readManifest(release);
   const main = join(installed.root, 'dist', 'src', 'main');
-  const load = (file: string): Promise<Record<string, SettingNote[]>> => import(join(main, file));
-  const { SETTINGS } = await load(
-    existsSync(join(main, 'config', 'schema.js')) ? 'config/schema.js' : 'config-schema.js',
-  );
-  const { AUTOSCALE_SETTINGS } = await load('autoscale/settings.js');
+  /** Imports the first of the files that the release has. */
+  const load = (...files: string[]): Promise<Record<string, SettingNote[]>> =>
+    import(files.map((file) => join(main, file)).find(existsSync)!);
+  const { SETTINGS } = await load('config/schema.js', 'config-schema.js');
+  const { AUTOSCALE_SETTINGS } = await load('config/autoscale.js', 'autoscale/settings.js');
   const live = await shownBy(installed, 'cluster.tar.br', cluster, cluster.entries);
   const added = async (archive: string, stored: StoredCluster): Promise<LiveSurface> => {
     const { replies, status, metrics } = await shownBy(installed, archive, stored);

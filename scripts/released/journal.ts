@@ -7,7 +7,7 @@ import assert from 'node:assert/strict';
 import { Terminal } from '../../test/nemesis/terminal.ts';
 import type { KilledCluster, Tally } from '../../test/released/manifest.ts';
 import { delay, until } from '../../test/support/wait.ts';
-import { commandsOf, type HeldWrite, prepare, RowHold } from './held-writes.ts';
+import { commandsOf, type HeldWrite, prepare, type RowHold } from './held-writes.ts';
 import { FAR_AWAY, Writer } from './writer.ts';
 
 const names = ['n1', 'n2', 'n3', 'n4'];
@@ -18,7 +18,7 @@ const checkpointMs = 1300;
 
 const fillHash = "for i = 1, ARGV[1] do redis.call('HSET', KEYS[1], 'f' .. i, string.rep('v', 60)) end";
 
-function inOneSlot(p: string): HeldWrite[] {
+export function inOneSlot(p: string): HeldWrite[] {
   const update = (setup: string, write: string, reads: HeldWrite['reads']): HeldWrite => ({
     setup: setup === '' ? [] : [setup],
     write: [write],
@@ -60,16 +60,14 @@ function inOneSlot(p: string): HeldWrite[] {
   ];
 }
 
+export function transfer(from: string, to: string, amount: number): string[] {
+  return ['MULTI', `DECRBY ${from} ${amount}`, `INCRBY ${to} ${amount}`, 'EXEC'];
+}
+
 /** `a` and `b` are hash tags of slots with the replicas of slot 0, whose rows need no delivery. `other` has other replicas. */
 function acrossSlots(p: string, [a, b]: readonly string[], other: string): HeldWrite[] {
   // This key's row is delivered to its replicas before the reply, so only a part of its transaction is applied.
   const delivered = `${p.replace('held', 'delivered')}${other}`;
-  const transfer = (from: string, to: string, amount: number): string[] => [
-    'MULTI',
-    `DECRBY ${from} ${amount}`,
-    `INCRBY ${to} ${amount}`,
-    'EXEC',
-  ];
   // The transfers of 0 make the wide leader borrow the slots.
   return [
     {
@@ -114,7 +112,7 @@ const others: readonly HeldWrite[] = [
 ];
 
 /** Returns hash tags of distinct slots, by whether they have the replicas of slot 0. */
-async function findTags(nodes: Writer): Promise<{ shared: string[]; other: string[] }> {
+export async function findTags(nodes: Writer): Promise<{ shared: string[]; other: string[] }> {
   type Range = [first: number, last: number, ...replicas: [host: unknown, port: number][]];
   const terminal = await Terminal.open(nodes.port('n1'));
   const ranges = (await terminal.ask('CLUSTER', 'SLOTS')).reply as unknown as Range[];
@@ -125,9 +123,11 @@ async function findTags(nodes: Writer): Promise<{ shared: string[]; other: strin
   const tags = { shared: [] as string[], other: [] as string[] };
   for (let i = 0; i < 100; i++) {
     const slot = (await terminal.ask('CLUSTER', 'KEYSLOT', `{${i}}`)).reply as number;
-    tags[replicasOf(slot) === replicasOf(0) ? 'shared' : 'other'].push(`{${i}}`);
+    // Slot 1 is in the same partition as slot 0, for which the map of 0.4.0 lists all nodes.
+    tags[replicasOf(slot) === replicasOf(1) ? 'shared' : 'other'].push(`{${i}}`);
   }
   terminal.close();
+  assert.ok(tags.shared.length >= 8, `only ${tags.shared.length} tags have the replicas of slot 0`);
   return tags;
 }
 
@@ -147,7 +147,7 @@ function loadRequests(): string[][] {
 }
 
 /** Repeats a request, one at a time, until its node is killed. */
-async function repeat(port: number, lines: readonly string[]): Promise<Tally> {
+export async function repeat(port: number, lines: readonly string[]): Promise<Tally> {
   const terminal = await Terminal.open(port);
   const request = lines.map((line) => line.split(' '));
   for (let acknowledged = 0; ; acknowledged++) {
@@ -157,12 +157,7 @@ async function repeat(port: number, lines: readonly string[]): Promise<Tally> {
   }
 }
 
-export async function writeJournal(
-  scratch: string,
-  command: readonly string[],
-  archive: string,
-): Promise<KilledCluster> {
-  const hold = new RowHold(scratch, command);
+export async function writeJournal(scratch: string, hold: RowHold, archive: string): Promise<KilledCluster> {
   // The timeouts are long, because a replica that does not apply a record in time gets its rows as hints.
   const settings = {
     clusterName: 'bank',

@@ -7,7 +7,7 @@ import assert from 'node:assert/strict';
 import type { Probe, SitesCluster } from '../../test/released/manifest.ts';
 import { until } from '../../test/support/wait.ts';
 import { command } from './collections.ts';
-import { commandsOf, type HeldWrite, prepare, RowHold } from './held-writes.ts';
+import { commandsOf, type HeldWrite, prepare, type RowHold } from './held-writes.ts';
 import { FAR_AWAY, Writer } from './writer.ts';
 
 const sites = { eu1: 'eu', eu2: 'eu', us1: 'us', us2: 'us', witness: 'third' };
@@ -63,12 +63,7 @@ function converged(nodes: Writer, name: string, probes: readonly Probe[]): Promi
   );
 }
 
-export async function writeSites(
-  scratch: string,
-  released: readonly string[],
-  archive: string,
-): Promise<SitesCluster> {
-  const hold = new RowHold(scratch, released);
+export async function writeSites(scratch: string, hold: RowHold, archive: string): Promise<SitesCluster> {
   const settings = {
     clusterName: 'world',
     partitions: 16,

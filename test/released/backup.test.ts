@@ -1,22 +1,21 @@
-/** Backups that 0.3.0 made of three nodes. The present code verifies them, restores them to one node, and adds to them. */
+/** Backups that a release made of three nodes. The present code verifies them, restores them to one node, and adds to them. */
 
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { before, describe, it } from 'node:test';
 import { DURE, run } from '../support/process.ts';
-import { readManifest } from './manifest.ts';
-import { THIRD_RELEASE, unpack } from './package.ts';
+import { readManifest, releasesWith } from './manifest.ts';
+import { type Release, unpack } from './package.ts';
 import { checkKeyListing, checkPolicies, readByRedis, replay, temporaryNodes } from './stored.ts';
 
-const { cluster, backups } = readManifest(THIRD_RELEASE);
-const { full, incremental, changes, reads } = backups!;
-
-describe('the backups of 0.3.0', () => {
+function testBackups(release: Release): void {
+  const { cluster, backups } = readManifest(release);
+  const { full, incremental, changes, reads } = backups!;
   const settings = { clusterName: cluster.settings.clusterName, partitions: 16 };
   const { directory, nodes } = temporaryNodes({ nodes: ['new'], settings });
   const location = join(directory, 'backups');
   before(async () => {
-    unpack(THIRD_RELEASE, 'backups.tar.br', directory);
+    unpack(release, 'backups.tar.br', directory);
     await nodes.startAll(DURE);
     await nodes.settled();
   });
@@ -56,4 +55,7 @@ describe('the backups of 0.3.0', () => {
       [id]: [],
     });
   });
-});
+}
+
+for (const release of releasesWith('backups'))
+  describe(`the backups of ${release.version}`, () => testBackups(release));

@@ -3,7 +3,7 @@
 import { createHash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { replyShown, type Terminal } from '../nemesis/terminal.ts';
-import { fixtureOf, type Release } from './package.ts';
+import { fixtureOf, RELEASES, type Release } from './package.ts';
 
 /** Printable text, or other bytes in base64. */
 export type Key = string | { readonly base64: string };
@@ -54,7 +54,7 @@ export interface Directories extends StoredCluster {
   readonly updates?: readonly Probe[];
 }
 
-/** A read of an acknowledged write that only the consensus journal holds. */
+/** A read of an acknowledged write that only the consensus journal, or a replicated log, holds. */
 export interface JournaledProbe extends Probe {
   /** The reply before that write. */
   readonly before: Bytes;
@@ -104,7 +104,10 @@ export interface Backups {
 export interface Manifest {
   readonly lone: Directories;
   readonly cluster: Directories;
+  /** Only 0.3.0. */
   readonly journal?: KilledCluster;
+  /** From 0.4.0 on. */
+  readonly logs?: KilledCluster;
   readonly multiSite?: SitesCluster;
   readonly sizeLimit?: LimitedCluster;
   readonly backups?: Backups;
@@ -141,4 +144,9 @@ export async function replyTo(terminal: Terminal, { words, sortBy }: Omit<Probe,
 
 export function readManifest(release: Release): Manifest {
   return JSON.parse(readFileSync(fixtureOf(release, 'manifest.json'), 'utf8')) as Manifest;
+}
+
+/** Returns the releases that made one of the optional parts. */
+export function releasesWith(part: keyof Manifest): Release[] {
+  return RELEASES.filter((release) => readManifest(release)[part] !== undefined);
 }

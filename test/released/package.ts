@@ -36,11 +36,22 @@ export const THIRD_RELEASE: Release = {
   protocol: 7,
   guides: { client: 'docs/coding/typescript-client.md', embedding: 'docs/coding/embedding.md' },
 };
-export const RELEASES: readonly Release[] = [FIRST_RELEASE, SECOND_RELEASE, THIRD_RELEASE];
+export const FOURTH_RELEASE: Release = {
+  version: '0.4.0',
+  commit: '3f7f19d8',
+  protocol: 8,
+  guides: { client: 'docs/coding/typescript-client.md', embedding: 'docs/coding/embedding.md' },
+};
+export const RELEASES: readonly Release[] = [FIRST_RELEASE, SECOND_RELEASE, THIRD_RELEASE, FOURTH_RELEASE];
 
 /** Returns true if new clusters of the release run transactions across slots, which came with peer protocol 7. */
 export function crossesSlots({ protocol }: Release): boolean {
   return protocol >= 7;
+}
+
+/** Returns true if the release keeps a replicated log for each replica set, which came with peer protocol 8. */
+export function hasReplicatedLogs({ protocol }: Release): boolean {
+  return protocol >= 8;
 }
 
 export function releaseNamed(commit: string | undefined): Release {

@@ -1,24 +1,23 @@
 /**
- * Two sites and a witness of 0.3.0, opened by the present code. Each site changed the same counters while the other was
- * down, and was killed with acknowledged writes that only its consensus journals hold.
+ * Two sites and a witness of a release, opened by the present code. Each site changed the same counters while the other was
+ * down, and was killed with acknowledged writes that only its consensus journals or replicated logs hold.
  *
- * The second suite validates the fixture: without the journals, the release itself lacks those writes.
+ * The last suite validates the fixture of 0.3.0: without the journals, the release itself lacks those writes.
  */
 
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { deleteRecords } from './journal-entries.ts';
-import { type Probe, readManifest } from './manifest.ts';
-import { installReleased, THIRD_RELEASE, unpack } from './package.ts';
+import { type Probe, readManifest, releasesWith } from './manifest.ts';
+import { installReleased, type Release, THIRD_RELEASE, unpack } from './package.ts';
 import { checkPolicies, converge, nodesOnArchive, readUnapplied, replay, temporaryNodes } from './stored.ts';
 import { compareSurface, readSurface } from './surface.ts';
 
-const stored = readManifest(THIRD_RELEASE).multiSite!;
-const { nodes: names, policies, reads, journaled } = stored;
-
-describe('the data of two sites and a witness of 0.3.0', () => {
-  const nodes = nodesOnArchive(THIRD_RELEASE, 'sites.tar.br', stored);
+function testSites(release: Release): void {
+  const stored = readManifest(release).multiSite!;
+  const { nodes: names, policies, reads, journaled } = stored;
+  const nodes = nodesOnArchive(release, 'sites.tar.br', stored);
 
   it('has the linearizable writes in both sites, from the first reply on', async () => {
     const strict = [...journaled, ...reads].filter(({ words }) => words[1]!.startsWith('strict:'));
@@ -37,7 +36,7 @@ describe('the data of two sites and a witness of 0.3.0', () => {
   });
 
   it('is served by nodes that expose everything that the release exposed', () =>
-    compareSurface(readSurface(THIRD_RELEASE).withSites!, nodes));
+    compareSurface(readSurface(release).withSites!, nodes));
 
   it('merges new increments from both sites', async () => {
     await Promise.all([
@@ -47,9 +46,14 @@ describe('the data of two sites and a witness of 0.3.0', () => {
     const sum: Probe = { words: ['GET', 'shares'], reply: '321111' };
     for (const name of names) await converge(nodes, name, [sum]);
   });
-});
+}
 
-describe('the same data without its consensus records', () => {
+for (const release of releasesWith('multiSite'))
+  describe(`the data of two sites and a witness of ${release.version}`, () => testSites(release));
+
+describe('the sites of 0.3.0 without their consensus records', () => {
+  const stored = readManifest(THIRD_RELEASE).multiSite!;
+  const { reads, journaled } = stored;
   const { directory, nodes } = temporaryNodes(stored);
 
   it('lacks the writes that the logs of the sites and of the whole cluster held', async () => {

@@ -1,18 +1,17 @@
-/** A cache of 0.3.0 that had evicted keys under a limit set by CONFIG SET, and was killed, opened by the present code. */
+/** A cache of a release that had evicted keys under a limit set by CONFIG SET, and was killed, opened by the present code. */
 
 import assert from 'node:assert/strict';
 import { before, describe, it } from 'node:test';
 import { until } from '../support/wait.ts';
-import { readManifest } from './manifest.ts';
-import { THIRD_RELEASE } from './package.ts';
+import { readManifest, releasesWith } from './manifest.ts';
+import type { Release } from './package.ts';
 import { checkPolicies, nodesOnArchive, readByRedis, replay } from './stored.ts';
 import { compareSurface, readSurface } from './surface.ts';
 
-const stored = readManifest(THIRD_RELEASE).sizeLimit!;
-const { nodes: names, bytesMax, policies, protectedKeys, reads } = stored;
-
-describe('the data of two nodes of 0.3.0 with a size limit', () => {
-  const nodes = nodesOnArchive(THIRD_RELEASE, 'size-limit.tar.br', stored);
+function testSizeLimit(release: Release): void {
+  const stored = readManifest(release).sizeLimit!;
+  const { nodes: names, bytesMax, policies, protectedKeys, reads } = stored;
+  const nodes = nodesOnArchive(release, 'size-limit.tar.br', stored);
   before(() => nodes.settled());
 
   it('has the keys that were kept, and none that was evicted', async () => {
@@ -34,7 +33,7 @@ describe('the data of two nodes of 0.3.0 with a size limit', () => {
   });
 
   it('is served by nodes that expose everything that the release exposed', () =>
-    compareSurface(readSurface(THIRD_RELEASE).withSizeLimit!, nodes));
+    compareSurface(readSurface(release).withSizeLimit!, nodes));
 
   it('evicts to stay within the limit, but no protected key', async () => {
     const value = 'v'.repeat(3000);
@@ -47,4 +46,7 @@ describe('the data of two nodes of 0.3.0 with a size limit', () => {
     assert.ok((await keyCount()) * value.length > bytesMax / 2);
     for (const name of names) await readByRedis(nodes, name, protectedKeys);
   });
-});
+}
+
+for (const release of releasesWith('sizeLimit'))
+  describe(`the data of two nodes of ${release.version} with a size limit`, () => testSizeLimit(release));

@@ -161,7 +161,11 @@ const [client, embed] = [join(present, 'client/index.js'), join(present, 'embed/
 /** Returns a module that imports from the present code every type and value that the package at `root` exports. */
 function importsOfEveryName(root: string): string {
   const lines = ['client', 'embed'].map((part) => {
-    const declared = readFileSync(join(root, 'dist', part, 'index.d.ts'), 'utf8');
+    const declarationsOf = (module: string): string =>
+      readFileSync(join(root, 'dist', part, `${module}.d.ts`), 'utf8');
+    const declared = declarationsOf('index').replace(/^export \* from '(.*)\.js';/gm, (_, module: string) =>
+      declarationsOf(module),
+    );
     const names = [...declared.matchAll(/^export (?:type )?\{(.*?)\}/gms)].flatMap(
       ([, list]) => list!.match(/\b(?!type\b)\w+/g)!,
     );
