@@ -97,7 +97,7 @@ export const AREAS: readonly Area[] = [
         'client-registers client-request-ids differential-churn long-commands disk-loss',
       ),
       ...under('sim', 'scenarios simulation overload'),
-      ...under('released', 'data journal'),
+      ...under('released', 'data journal logs upgrade-five'),
       ...under('unit/node', 'large-records leader-death sole-member'),
       'unit/commands/multi-key*',
       'compat/workers',

@@ -17,7 +17,7 @@ import { UpdateLoad } from './update-load.ts';
 export const BOOTSTRAP_NODES: readonly string[] = ['n1', 'n2', 'n3'];
 
 /** A node that rebuilt from its peers would hide that it could not read its data. */
-const damage =
+export const DAMAGE: RegExp =
   /disk-lost-rows|storage-quarantined|storage-set-aside|-damaged|upgrade-stalled|"event":"crashed"/;
 
 /** Returns the settings for TLS between nodes, with a new certificate authority in `directory`. */
@@ -85,7 +85,7 @@ export function testUpgrade(release: Release): Nodes {
       await start(['n1'], installed.command);
       await nodes.settled();
     });
-    assert.doesNotMatch(nodes.processes.get('n1')!.stdout, damage);
+    assert.doesNotMatch(nodes.processes.get('n1')!.stdout, DAMAGE);
     await load.proceed();
   });
 
@@ -113,7 +113,7 @@ export function testUpgrade(release: Release): Nodes {
     await useStrings(nodes, 'b');
     await useCollections(nodes, 'b');
     await useClient(await releasedModules(installed), addresses(), 'z:');
-    for (const { stdout, stderr } of nodes.processes.values()) assert.doesNotMatch(stdout + stderr, damage);
+    for (const { stdout, stderr } of nodes.processes.values()) assert.doesNotMatch(stdout + stderr, DAMAGE);
   });
 
   it('has data that the release refuses, and restarts without waiting for all members', async () => {

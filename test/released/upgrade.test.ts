@@ -1,9 +1,9 @@
-/** A running cluster of 0.3.0 is upgraded to the present code. */
+/** Three nodes of the previous release are upgraded one at a time, under load. */
 
 import { describe } from 'node:test';
-import { THIRD_RELEASE } from './package.ts';
-import { testUpgrade } from './stop-all-upgrade.ts';
+import { FOURTH_RELEASE } from './package.ts';
+import { testRollingUpgrade } from './rolling-upgrade.ts';
 
-describe('an upgrade from 0.3.0', () => {
-  testUpgrade(THIRD_RELEASE);
+describe('a rolling upgrade of three nodes from 0.4.0', () => {
+  testRollingUpgrade(FOURTH_RELEASE, 3);
 });

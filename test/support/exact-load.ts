@@ -13,11 +13,14 @@ import { delay, until } from './wait.ts';
 const pauseMs = 60;
 /** How often each activity must succeed in `progress`. */
 const stepsMin = 5;
+const incrementBoth = "return {redis.call('INCR', KEYS[1]), redis.call('INCR', KEYS[2])}";
 
 /** A group of keys: one counter, one hash counter, one lock and one queue. */
 export interface KeyGroup {
   readonly database: number;
   readonly prefix: string;
+  /** Adds two counters that transactions and scripts increment together. */
+  readonly hasTransactions?: boolean;
 }
 
 type Ask = (...words: string[]) => Promise<RespValue>;
@@ -31,6 +34,7 @@ class Ledger {
   readonly group: KeyGroup;
   readonly #increments: number[] = [];
   readonly #fieldIncrements: number[] = [];
+  readonly #pairIncrements: number[] = [];
   readonly #popped: number[] = [];
   #pushed = 0;
   #locks = 0;
@@ -52,6 +56,7 @@ class Ledger {
     this.#increments.push((await ask('INCR', this.#key('counter'))) as number);
     this.#fieldIncrements.push((await ask('HINCRBY', this.#key('hash'), 'field', '1')) as number);
     await ask('LPUSH', this.#key('queue'), String(++this.#pushed));
+    if (this.group.hasTransactions) await this.#incrementPair(ask);
     if ((await ask('SET', this.#key('lock'), 'held', 'NX')) === null) return;
     assert.ok(!this.#isLocked, 'the lock has two holders');
     this.#isLocked = true;
@@ -60,6 +65,19 @@ class Ledger {
     await ask('SET', this.#key('guarded'), String(++this.#locks));
     this.#isLocked = false;
     assert.equal(await ask('DEL', this.#key('lock')), 1);
+  }
+
+  async #incrementPair(ask: Ask): Promise<void> {
+    const keys = [this.#key('left'), this.#key('right')];
+    await ask('MULTI');
+    for (const key of keys) await ask('INCR', key);
+    for (const reply of [await ask('EXEC'), await ask('EVAL', incrementBoth, '2', ...keys)]) {
+      const [left, right] = reply as [number, number];
+      assert.equal(left, right, 'a transaction saw half of another');
+      this.#pairIncrements.push(left);
+    }
+    const [left, right] = ((await ask('MGET', ...keys)) as RespValue[]).map(textOf);
+    assert.equal(left, right, 'a read saw half of a transaction');
   }
 
   async consume(ask: Ask): Promise<void> {
@@ -78,6 +96,10 @@ class Ledger {
     assert.deepEqual(sorted(this.#increments), oneTo(counter), what('counter'));
     const field = await this.#number(ask, 'HGET', this.#key('hash'), 'field');
     assert.deepEqual(sorted(this.#fieldIncrements), oneTo(field), what('hash'));
+    for (const name of ['left', 'right']) {
+      const value = await this.#number(ask, 'GET', this.#key(name));
+      assert.deepEqual(sorted(this.#pairIncrements), oneTo(value), what(name));
+    }
     const queued = ((await ask('LRANGE', this.#key('queue'), '0', '-1')) as RespValue[]).map(textOf);
     assert.deepEqual(sorted([...this.#popped, ...queued.map(Number)]), oneTo(this.#pushed), what('queue'));
     assert.equal(await ask('EXISTS', this.#key('lock')), 0, what('lock'));

@@ -1,0 +1,83 @@
+/**
+ * The rolling upgrade of `docs/operating/upgrading.md`, on processes of a release that serve counters, locks, queues and
+ * transactions. Each node is stopped as soon as the previous one is ready. Its clients leave it before the stop, and return
+ * once it is ready, as behind a load balancer. No client may get an error, and all results must be exact.
+ */
+
+import assert from 'node:assert/strict';
+import { join } from 'node:path';
+import { after, before, it } from 'node:test';
+import { ExactLoad } from '../support/exact-load.ts';
+import { DURE } from '../support/process.ts';
+import { delay, until } from '../support/wait.ts';
+import { installReleased, type Release } from './package.ts';
+import { DAMAGE } from './stop-all-upgrade.ts';
+import { temporaryNodes } from './stored.ts';
+
+/** Adds the tests to the enclosing suite. */
+export function testRollingUpgrade(release: Release, count: number): void {
+  const names = Array.from({ length: count }, (_, at) => `n${at + 1}`);
+  // Without hash tags, the keys of a transaction span groups if there are several.
+  const load = new ExactLoad([
+    ...['{a}', 'plain:', 'strict:'].map((prefix) => ({ database: 0, prefix, hasTransactions: true })),
+    { database: 1, prefix: '', hasTransactions: true },
+  ]);
+  after(() => load.detachAll());
+  const settings = {
+    partitions: 64,
+    policies: [{ prefix: 'strict:', policy: 'PC/EC' }],
+    // A busy machine may stall a node for a second, which would be a second fault.
+    limits: { requestTimeoutMs: '10s', silenceMaxMs: '3s' },
+    // A configuration may spell out the default of its release.
+    protocolVersionMax: release.protocol,
+  };
+  const { directory, nodes } = temporaryNodes({ nodes: names, settings });
+  const released = installReleased(release, join(directory, 'program')).command;
+
+  async function attachWhenReady(name: string): Promise<void> {
+    const isReady = async (): Promise<boolean> =>
+      (await fetch(nodes.url(name, '/health/ready'))).ok || delay(20, false);
+    await until(isReady, `${name} is ready`, 90_000);
+    load.attach(nodes.redisPort(name));
+  }
+
+  async function restart(name: string, command: readonly string[]): Promise<void> {
+    await load.detach(nodes.redisPort(name));
+    const { stdout, stderr } = await nodes.stop(name);
+    assert.doesNotMatch(stdout + stderr, DAMAGE);
+    // The node misses these writes, and must catch up from peers of either release.
+    await load.progress();
+    await nodes.start([name], command);
+    await attachWhenReady(name);
+  }
+
+  before(async () => {
+    await nodes.startAll(released);
+    await nodes.connected();
+    for (const name of names) await attachWhenReady(name);
+    await load.progress();
+  });
+
+  it('serves with one upgraded node', async () => {
+    await restart('n1', DURE);
+    await load.progress();
+  });
+
+  it('lets that node roll back on the same data', async () => {
+    await restart('n1', released);
+    await load.progress();
+  });
+
+  it('serves while each node is upgraded in turn', async () => {
+    for (const name of names) await restart(name, DURE);
+    await load.progress();
+  });
+
+  it('has lost no command, run none twice, and torn no transaction', async (test) => {
+    await load.detachAll();
+    for (const name of names.slice(1)) await load.verify(nodes.redisPort(name));
+    test.diagnostic(await load.verify(nodes.redisPort('n1')));
+    await nodes.settled();
+    for (const { stdout, stderr } of nodes.processes.values()) assert.doesNotMatch(stdout + stderr, DAMAGE);
+  });
+}
