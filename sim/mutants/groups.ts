@@ -83,8 +83,8 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
     'complete-without-comparison',
     'an incomplete replica becomes complete without fetching any rows',
     'src/node/groups/replica/completion.ts',
-    '[...group.partitions]',
-    '[]',
+    ': group.partitions)',
+    ': [])',
   ),
   mutant(
     'vote-after-data-loss',

@@ -6,6 +6,20 @@ const log = 'src/log/replicated-log.ts';
 
 export const LOG_MUTANTS: readonly Mutant[] = [
   mutant(
+    'backlog-awaited',
+    'commits wait for the whole backlog of a follower',
+    log,
+    'this.#skipBacklogIfAwaited(progress);',
+    '',
+  ),
+  mutant(
+    'skipped-entry-counted',
+    'a follower counts as a holder of the entries that it has skipped',
+    log,
+    'skipped < index && ',
+    '',
+  ),
+  mutant(
     'ballot-not-stored',
     'a candidate uses a ballot before it is stored',
     log,

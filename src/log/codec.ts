@@ -56,6 +56,7 @@ export function writeMessage(writer: ByteWriter, message: Message<Entry>): void 
       writer.u8(message.health);
       writer.u8(Number(message.resumeAfter !== undefined));
       if (message.resumeAfter !== undefined) writePosition(writer, message.resumeAfter);
+      writer.u48(message.skipped);
       return;
     case 'poll':
       writer.u48(message.round);
@@ -114,6 +115,8 @@ export function readMessage<E extends Entry>(
         common: reader.u48(),
         health: reader.u8(),
         resumeAfter: reader.u8() === 1 ? readPosition(reader) : undefined,
+        // Release 0.4.0 ends the message before this field.
+        skipped: reader.remaining > 0 ? reader.u48() : 0,
       };
     case 'poll':
       return { type, round: reader.u48(), hasLostData: reader.u8() === 1 };

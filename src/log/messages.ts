@@ -111,6 +111,8 @@ export interface Appended {
   readonly health: number;
   /** Set if the entries did not continue the sender's log: its last committed position. */
   readonly resumeAfter: Position | undefined;
+  /** See `ReplicatedLog.skipped`. */
+  readonly skipped: number;
 }
 
 export type Message<E extends Entry> = Poll | Status | Campaign | RequestVote | Vote | Append<E> | Appended;

@@ -24,10 +24,13 @@ export class Progress {
   sentAt = 0;
   sentCommit = 0;
   isVoter = true;
+  /** Set while the follower receives a backlog and no majority has the entry after `index`. */
+  stall: { readonly index: number; readonly since: number } | undefined = undefined;
 
   // As reported by the follower.
   match = 0;
   applied = 0;
+  skipped = 0;
   stable = 0;
   common = 0;
   round = 0;
@@ -51,10 +54,11 @@ export class Progress {
     this.#inFlightBytes += bytes;
   }
 
-  acknowledged({ match, applied, stable, common }: Appended): void {
+  acknowledged({ match, applied, skipped, stable, common }: Appended): void {
     this.match = Math.max(this.match, match);
     this.next = Math.max(this.next, match + 1);
     this.applied = applied;
+    this.skipped = skipped;
     this.stable = stable;
     this.common = common;
     for (

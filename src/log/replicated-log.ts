@@ -61,6 +61,8 @@ export interface LogHost<E extends Entry> {
 const messageBytesMax = 512 * 1024;
 /** How often a replica that is below `#required` asks again, in units of `retryMs`. */
 const requiredRetries = 5;
+/** How long commits wait for a follower's backlog before the follower skips it, in units of `retryMs`. */
+const backlogRetries = 4;
 
 export class ReplicatedLog<E extends Entry> {
   readonly entries: Entries<E>;
@@ -75,6 +77,8 @@ export class ReplicatedLog<E extends Entry> {
   common = 0;
   /** A request waits for the entries up to here to be applied, so nothing about them is deferred. */
   urgentUpTo = 0;
+  /** A checkpoint has replaced the entries up to here. The host resets it once it has fetched their rows. */
+  skipped = 0;
 
   // What the host has stored, besides `entries.stored`.
   storedPromise: Ballot;
@@ -394,6 +398,7 @@ export class ReplicatedLog<E extends Entry> {
     if (position.index >= this.commit && this.entries.has(position)) return;
     this.entries.reset(position);
     this.commit = this.stable = position.index;
+    this.skipped = position.index;
     this.common = this.storedApplied = 0;
     this.#host.restore(checkpoint);
   }
@@ -448,6 +453,7 @@ export class ReplicatedLog<E extends Entry> {
       common: this.common,
       health: this.#host.health,
       resumeAfter,
+      skipped: this.skipped,
     };
     this.#host.send(ownerOf(this.promised), this.#replied, mayWait);
   }
@@ -488,7 +494,14 @@ export class ReplicatedLog<E extends Entry> {
     return this.#reached(this.#host.quorum, Number.POSITIVE_INFINITY, roundOf);
   }
 
-  /** Returns the index up to which so many members have stored the rows. */
+  /** Returns how many members have stored the rows of an entry. Those that skipped it do not count. */
+  holdersOf(index: number): number {
+    const own = { applied: this.storedApplied, skipped: this.skipped };
+    const members = [own, ...this.#host.peers.flatMap((peer) => this.followers.get(peer) ?? [])];
+    return members.filter(({ applied, skipped }) => skipped < index && index <= applied).length;
+  }
+
+  /** Returns the index up to which so many members have stored the rows, or skipped them. */
   appliedBy(count: number): number {
     return this.#reached(count, this.storedApplied, appliedOf);
   }
@@ -525,6 +538,7 @@ export class ReplicatedLog<E extends Entry> {
       progress.state = 'replicating';
       progress.acknowledged(message);
       this.#advance();
+      this.#skipBacklogIfAwaited(progress);
       return;
     }
     if (this.entries.has(resumeAfter)) progress.restart('probing', resumeAfter.index + 1, this.#round);
@@ -532,6 +546,29 @@ export class ReplicatedLog<E extends Entry> {
     // A follower that takes nothing is tried again by `tick`.
     progress.isDue = resumeAfter.index !== progress.rejectedAt;
     progress.rejectedAt = resumeAfter.index;
+  }
+
+  /**
+   * Sends a checkpoint to a follower whose backlog holds up commits, because another member has failed or stalled.
+   *
+   * The follower skips only evicted entries. Those are stable, so a majority has stored their rows without its help, and
+   * invariant 6 holds. It receives, stores and applies every entry that it helps to commit.
+   *
+   * The wait is measured between the follower's own replies. A short backlog is therefore replayed, however long the group
+   * had no majority before, and a follower that is itself stalled skips nothing.
+   */
+  #skipBacklogIfAwaited(progress: Progress): void {
+    const { entries } = this;
+    const { stall } = progress;
+    progress.stall = undefined;
+    if (progress.next > entries.evicted.index) return;
+    assert(entries.evicted.index <= this.stable, 'only stable entries are skipped');
+    // Unlike `commit`, this advances during a series of continued entries.
+    const index = Math.max(this.commit, this.#reached(this.#host.quorum, entries.stored, matchOf));
+    if (index === entries.last.index) return;
+    if (stall?.index !== index) progress.stall = { index, since: this.#now };
+    else if (this.#now - stall.since < backlogRetries * this.#host.retryMs) progress.stall = stall;
+    else progress.restart('checkpointing', 1, this.#round);
   }
 
   #advance(): void {

@@ -29,6 +29,19 @@ describe('a replicated log', () => {
     assert.ok(runAll(world, runs) > 30, 'entries are committed during the faults');
   });
 
+  it('commits without waiting for the backlog of a follower that the majority needs', () => {
+    for (let run = seed; run < seed + 100; run++) world.runBacklog(run);
+  });
+
+  for (const name of ['backlog-awaited', 'skipped-entry-counted']) {
+    it(`fails with the mutant ${name}`, async () => {
+      const { runBacklog } = await loadMutant<typeof world>(name, 'test/support/log-world.ts');
+      assert.throws(() => {
+        for (let run = seed; run < seed + 100; run++) runBacklog(run);
+      }, assert.AssertionError);
+    });
+  }
+
   for (const name of [
     'ballot-not-stored',
     'vote-not-stored',

@@ -61,14 +61,18 @@ class Host implements LogHost<Entry> {
   disk: Disk = emptyDisk;
   /** What the disk returns to when it loses data. */
   image: Disk = emptyDisk;
-  /** The highest index that any of its disks has applied. */
-  appliedMax = 0;
+  /** The indexes of the entries whose rows any of its disks has stored. Skipped entries are missing. */
+  readonly rows: Set<number> = new Set();
+  /** The number of checkpoints that it has taken. */
+  skips = 0;
   /** The unread messages of each sender. `restarted` precedes those of a new process. */
   inbox: (Message<Entry> | 'restarted')[][] = [];
   /** The reads that wait for a round, and whether each has missed a committed entry. */
   reads: { readonly round: number; readonly isStale: boolean }[] = [];
   readonly #world: World;
-  #writing: { readonly disk: Disk; isOutdated: boolean } | undefined;
+  #writing: { readonly disk: Disk; readonly firstRow: number; isOutdated: boolean } | undefined;
+  /** The first entry that was committed since the last start or checkpoint. */
+  #firstRow = 1;
   /** The highest ballot that any of its processes has voted for. */
   #voted: Ballot = 0;
   #delivered = 0;
@@ -91,6 +95,7 @@ class Host implements LogHost<Entry> {
     this.reads = [];
     this.#writing = undefined;
     this.#delivered = evicted.index;
+    this.#firstRow = evicted.index + 1;
     this.log.commitUpTo(applied);
     this.log.storedApplied = this.log.commit;
     if (isRecovering) this.log.recover();
@@ -147,6 +152,9 @@ class Host implements LogHost<Entry> {
     const { index, ballot } = this.log.entries.base;
     assert.equal(this.#world.chosen[index - 1]?.ballot ?? 0, ballot, 'a checkpoint is committed');
     this.#delivered = index;
+    this.#firstRow = index + 1;
+    this.skips++;
+    this.#world.checkStable(index);
     if (this.#writing !== undefined) this.#writing.isOutdated = true;
   }
 
@@ -181,15 +189,16 @@ class Host implements LogHost<Entry> {
         applied: Math.min(log.commit, last),
         isRecovering,
       };
-      this.#writing = { disk, isOutdated: false };
+      this.#writing = { disk, firstRow: this.#firstRow, isOutdated: false };
       entries.beginWrite(last);
     } else if (!fails) {
       this.disk = writing.disk;
-      this.appliedMax = Math.max(this.appliedMax, this.disk.applied);
+      for (let index = writing.firstRow; index <= this.disk.applied; index++) this.rows.add(index);
       this.#world.checkDisks();
       log.storedPromise = this.disk.promised;
       if (writing.isOutdated) return;
       log.storedApplied = this.disk.applied;
+      this.#firstRow = Math.max(this.#firstRow, this.disk.applied + 1);
       entries.writeSucceeded();
     }
   }
@@ -206,12 +215,10 @@ class Host implements LogHost<Entry> {
 
   endIteration(): void {
     const { log } = this;
-    const { now, hosts } = this.#world;
-    log.flush(now);
+    log.flush(this.#world.now);
     while (this.reads.length > 0 && this.reads[0]!.round <= log.confirmedRound)
       assert.ok(!this.reads.shift()!.isStale, 'a confirmed read has seen all committed entries (3, 4)');
-    const holders = hosts.filter(({ appliedMax }) => appliedMax >= log.stable);
-    assert.ok(holders.length >= this.quorum, 'a majority has applied a stable entry (6)');
+    this.#world.checkStable(log.stable);
     log.entries.evictUpTo(Math.min(log.stable, log.storedApplied));
   }
 }
@@ -231,6 +238,7 @@ class World {
   #side = 0;
   #stalled = 0;
   #lossShare: number;
+  #checkedStable = 0;
 
   constructor(seed: number) {
     this.random = new Prng(seed);
@@ -255,6 +263,15 @@ class World {
     for (const disk of lacking) {
       const voters = intact.filter((other) => isAtLeast(lastOn(disk), lastOn(other)));
       assert.ok(voters.length < quorum, 'no log without a committed entry could win an election (2)');
+    }
+  }
+
+  /** Checks that a majority has stored the rows of each entry up to `index`, and not merely skipped it. */
+  checkStable(index: number): void {
+    while (this.#checkedStable < index) {
+      const next = ++this.#checkedStable;
+      const holders = this.hosts.filter(({ rows }) => rows.has(next));
+      assert.ok(holders.length >= this.hosts[0]!.quorum, 'a majority has applied a stable entry (6)');
     }
   }
 
@@ -325,16 +342,58 @@ class World {
     assert.ok(this.#settle(survivors) === successor, 'a healthy leader stays');
   }
 
+  /**
+   * One member misses entries and returns with a slow disk. Then so many others fail, possibly the leader among them, that
+   * the majority needs it. It must skip a long backlog, and only that.
+   */
+  checkBacklog(): void {
+    const { random, hosts } = this;
+    this.#lossShare = 0;
+    const leader = this.#settle(hosts);
+    if (hosts.length === leader.quorum) return;
+    const late = random.pick(hosts.filter((host) => host !== leader));
+    const others = hosts.filter((host) => host !== late);
+    const isLong = random.chance(0.7);
+    this.suspect = late.self;
+    this.#side = 1 << late.self;
+    for (let left = isLong ? 200 : 6; left > 0; left--) leader.write(1, large);
+    this.#settle(others);
+    this.suspect = undefined;
+    this.#side = 0;
+    late.restart();
+    for (let round = random.below(60); round > 0; round--) this.#round(hosts, late);
+    assert.equal(late.skips, 0, 'a follower that holds up no commit skips nothing');
+
+    const first = random.below(others.length);
+    const survivors = [late, ...[...others, ...others].slice(first, first + leader.quorum - 1)];
+    const index = this.chosen.length + 1;
+    if (survivors.includes(leader)) leader.write(1, small);
+    else survivors[1]!.log.elect(leader.log.promised);
+    for (let round = 0; this.chosen.length < index; round++) {
+      assert.ok(round < 45, 'a commit does not wait for a backlog');
+      this.#round(survivors, late);
+    }
+    assert.equal(late.skips, Number(isLong), 'only a long backlog is skipped');
+    const { log } = this.#settle(hosts);
+    const holders = hosts.filter(({ rows }) => rows.has(index - 1));
+    assert.equal(log.holdersOf(index - 1), holders.length, 'a skipped entry does not count as stored');
+  }
+
+  /** Runs 20 ms of some hosts. The disk of a `slow` one stores one entry in each write. */
+  #round(hosts: readonly Host[], slow?: Host): void {
+    this.now += 20;
+    for (const host of hosts) {
+      for (const peer of host.peers) host.receive(peer, Infinity);
+      host.store(host === slow ? 1 : Infinity, false);
+      host.log.tick(this.now);
+      host.endIteration();
+    }
+  }
+
   /** Returns the leader, once all of `hosts` have applied its log and it has confirmed its reads. */
   #settle(hosts: readonly Host[]): Host {
     for (let round = 0; round < settleRoundsMax; round++) {
-      this.now += 20;
-      for (const host of hosts) {
-        for (const peer of host.peers) host.receive(peer, Infinity);
-        host.store(Infinity, false);
-        host.log.tick(this.now);
-        host.endIteration();
-      }
+      this.#round(hosts);
       const ballot = Math.max(...hosts.map(({ log }) => log.promised));
       const leader = hosts.find(({ log }) => log.role === 'leader' && log.promised === ballot);
       if (leader === undefined) {
@@ -358,4 +417,9 @@ export function runLogWorld(seed: number): number {
   world.runFaults();
   world.checkProgress();
   return world.chosen.length;
+}
+
+/** @throws Error if a commit waits for the backlog of a follower, or a check fails */
+export function runBacklog(seed: number): void {
+  new World(seed).checkBacklog();
 }

@@ -147,7 +147,7 @@ function* settle(draft: Draft, index: number, count: number): ControlSteps {
   const end = yield* stable(draft, index);
   yield* delivered(draft, end);
   yield () => log.appliedBy(Math.min(count, liveCountOf(environment.context, replica.group))) >= end;
-  return replica.group.members.filter((_, at) => log.appliedBy(at + 1) >= end).length;
+  return log.holdersOf(end);
 }
 
 function* lend(

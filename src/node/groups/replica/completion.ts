@@ -1,6 +1,9 @@
 /**
  * Makes an incomplete replica complete, by comparing each of its group's partitions with all other members. A majority
  * held the rows that it lacks before the pass began, and the log brings all later ones.
+ *
+ * While a member is down, the partitions are compared once with the live ones. The rows would otherwise stay on a single
+ * live disk for as long as that member is absent. The replica stays incomplete, because a live member may have lost data.
  */
 
 import type { NodeId } from '../../../ports/transport.ts';
@@ -12,40 +15,59 @@ const comparisonsMax = 8;
 export class Completion {
   readonly #environment: Environment;
   readonly #peers: readonly NodeId[];
-  readonly #left: number[];
+  readonly #quorum: number;
+  /** The partitions that were not compared with any majority. */
+  readonly #unfetched: Set<number>;
+  /** The partitions that were not compared with all members, and are not being compared. */
+  readonly #left: Set<number>;
   #running = 0;
+  #isCancelled = false;
 
   constructor(environment: Environment, group: Group) {
     this.#environment = environment;
     this.#peers = group.candidates.filter((id) => id !== environment.context.self);
-    this.#left = this.#peers.length === 0 ? [] : [...group.partitions];
+    this.#quorum = group.quorum;
+    this.#left = new Set(this.#peers.length === 0 ? [] : group.partitions);
+    this.#unfetched = new Set(this.#left);
   }
 
   get isDone(): boolean {
-    return this.#left.length === 0 && this.#running === 0;
+    return this.#left.size === 0 && this.#running === 0;
+  }
+
+  /** True once the replica has the rows of a majority of the members. */
+  get isFetched(): boolean {
+    return this.#unfetched.size === 0;
   }
 
   /** Starts comparisons. A rebuild goes first, since it would fetch the same rows. */
   advance(): void {
     const { readiness, links } = this.#environment.context;
-    if (!readiness.isFull || !this.#peers.every((id) => links.isLive(id))) return;
-    for (const partition of this.#left.splice(0, comparisonsMax - this.#running)) {
+    const live = this.#peers.filter((id) => links.isLive(id));
+    if (this.#isCancelled || !readiness.isFull || live.length + 1 < this.#quorum) return;
+    const due = [...this.#left].filter(
+      (partition) => live.length === this.#peers.length || this.#unfetched.has(partition),
+    );
+    for (const partition of due.slice(0, comparisonsMax - this.#running)) {
+      this.#left.delete(partition);
       this.#running++;
-      this.#compare(partition, 0);
+      this.#compare(partition, live, 0);
     }
   }
 
   cancel(): void {
-    this.#left.length = 0;
+    this.#isCancelled = true;
   }
 
   /** After a failure all peers are compared again, because a row may have moved to an earlier one by then. */
-  #compare(partition: number, at: number): void {
-    this.#environment.compare(partition, this.#peers[at]!, (error) => {
-      if (error === undefined && at + 1 < this.#peers.length) return this.#compare(partition, at + 1);
+  #compare(partition: number, peers: readonly NodeId[], at: number): void {
+    this.#environment.compare(partition, peers[at]!, (error) => {
+      if (error === undefined && at + 1 < peers.length) return this.#compare(partition, peers, at + 1);
       this.#running--;
-      if (error === undefined) this.advance();
-      else this.#left.push(partition);
+      if (error !== undefined || peers.length < this.#peers.length) this.#left.add(partition);
+      if (error !== undefined) return;
+      this.#unfetched.delete(partition);
+      this.advance();
     });
   }
 }
