@@ -4,7 +4,7 @@
  *
  * | Desired size                          | Meaning     | The hook                                      |
  * |---------------------------------------|-------------|-----------------------------------------------|
- * | above the pod's ordinal               | replacement | waits while another member is unavailable     |
+ * | above the pod's ordinal               | replacement | waits while another member is down or behind  |
  * | at least the number of bootstrap pods | scale-in    | decommissions the node                        |
  * | less                                  | pause       | returns at once, and the node stays a member  |
  *
@@ -155,6 +155,11 @@ function waitOfReplacement(pod: Pod, own: StatusResponse, nodes: readonly NodeRe
   const rebuilding = peers.filter((peer) => !down.includes(peer) && isRebuilding(statusOf(peer.id)!));
   const isEphemeral = pod.dataLostOn === 'stop';
   if (down.length + rebuilding.length === 0) {
+    const behind = peers.filter(({ id }) => (statusOf(id)?.groupsCatchingUp ?? 0) > 0);
+    if (behind.length > 0) {
+      const reason = `waiting for ${idsOf(behind)} to catch up`;
+      return { reason, limitMs: pod.waitMs };
+    }
     const hints = nodes.flatMap(({ id, answer }) => (machineOf(id) === pod.id ? (answer?.hints ?? []) : []));
     const hasHints = hints.some(({ count, unreadable }) => count > unreadable);
     return isEphemeral && hasHints ? { reason: 'delivering hints', limitMs: pod.waitMs } : undefined;

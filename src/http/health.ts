@@ -7,6 +7,9 @@
  * rest and no other node would do better. A node at a limit (load, connections, disk space) stays ready and
  * reports the problem, because moving its clients would push the next node to the same limit.
  *
+ * After a start, a node is ready only once it has caught up with its logs, because an orchestrator then stops the next node.
+ * Lag that arises later does not count: the node still serves through the leaders.
+ *
  * A node that rebuilds lost data is ready too, because it forwards requests. An orchestrator, however, stops the next node
  * once this one is ready, which may delete the last copy of a key. It must use `rebuiltReadinessOf`.
  */
@@ -34,8 +37,17 @@ const notReadyCodes: readonly ReasonCode[] = [
   'upgrade-pending',
 ];
 
-/** @param fault why the process cannot serve, such as that it is starting or has lost its storage */
-export function readinessOf(node: NodeApi, fault: string | undefined, { reasons }: NodeStatus): Readiness {
+export interface ProcessState {
+  /** Returns why the process cannot serve, such as that it is starting or has lost its storage. */
+  fault(): string | undefined;
+  /** Returns true from when it can serve until it has first caught up (`src/node/status/loading.ts`). */
+  isCatchingUp?(): boolean;
+}
+
+const catchingUpProblem = 'the node has started, and is catching up on the writes that it missed';
+
+export function readinessOf(node: NodeApi, state: ProcessState, { reasons }: NodeStatus): Readiness {
+  const fault = state.fault() ?? (state.isCatchingUp?.() === true ? catchingUpProblem : undefined);
   const members = node.members();
   const membersLive = members.filter(({ live }) => live).length;
   const partitions = node.table.partitionCount;

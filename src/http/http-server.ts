@@ -316,7 +316,7 @@ export class HttpServer {
   #readiness(mustBeRebuilt: boolean): Readiness {
     const { node, respServer } = this.#sources;
     const status = withClientLimits(node.status(), respServer.statistics);
-    const serving = readinessOf(node, this.#sources.fault(), status);
+    const serving = readinessOf(node, this.#sources, status);
     return mustBeRebuilt ? rebuiltReadinessOf(serving, status) : serving;
   }
 

@@ -75,6 +75,8 @@ export interface MetricsSources {
   readonly peers?: PeerCertificateView | undefined;
   /** Returns why the node cannot serve, or undefined if it can. */
   fault(): string | undefined;
+  /** See `ProcessState`. */
+  isCatchingUp?(): boolean;
 }
 
 const nodeCounters: readonly MetricDefinition<NodeStats>[] = [
@@ -313,7 +315,7 @@ export class Metrics {
     const { node, respServer } = sources;
     this.#stats = node.stats();
     this.#status = node.status();
-    this.#readiness = readinessOf(node, undefined, this.#status);
+    this.#readiness = readinessOf(node, { fault: () => undefined }, this.#status);
     for (const [name, help, read] of nodeCounters) this.#counter(name, help, () => read(this.#stats));
     for (const [name, help, read] of nodeGauges) this.#gauge(name, help, () => read(this.#stats));
     for (const [name, help, read] of rebalanceCounters)
@@ -377,7 +379,7 @@ export class Metrics {
     const { node } = this.#sources;
     this.#stats = node.stats();
     const status = withClientLimits(node.status(), this.#sources.respServer.statistics);
-    this.#readiness = readinessOf(node, this.#sources.fault(), status);
+    this.#readiness = readinessOf(node, this.#sources, status);
     this.#status = withCertificates(status, this.#sources);
     return await this.registry.metrics();
   }

@@ -192,6 +192,7 @@ export const STATUS_SCHEMA: object = objectSchema(
       reason: STRING,
     }),
     wideShare: NUMBER,
+    groupsCatchingUp: INTEGER,
     unsafeUpdates: listSchema(
       objectSchema({ family: enumSchema('lock', 'counter', 'watch'), count: INTEGER, prefix: STRING }),
     ),

@@ -3,6 +3,7 @@
  *
  * 1. The readiness check fails, but all clients are still served for a grace period, since load balancers poll only
  *    periodically. Sentinels already name another master to the applications that can move while this node serves.
+ *    The node serves a little longer while a peer that must replace it in a majority is catching up.
  * 2. Each connection is retired between two commands: its further input is dropped, and its replies are still sent. A
  *    client may therefore resend every command that has no reply.
  * 3. New requests are rejected, and those in flight complete. Clients that follow redirections were not retired, and get
@@ -21,6 +22,8 @@ import type { RetirePoint } from './connection.ts';
 export interface Drainable {
   /** Makes the readiness check fail with this reason. */
   setNotReady(fault: string): void;
+  /** See `NodeApi.awaitedPeers`. */
+  awaitedPeers(): readonly string[];
   /** Rejects new requests. In-flight requests continue. */
   rejectRequests(): void;
   /** Returns the number of in-flight requests. */
@@ -49,6 +52,8 @@ export interface DrainableClients {
 
 /** The shortest grace period of a Sentinel master: its applications learn of the new one, and finish their commands. */
 const sentinelGraceMs = 500;
+/** The wait for peers that are catching up. A supervisor allows a stop only a few seconds, and a peer can skip its backlog. */
+const catchUpMaxMs = 2000;
 /** How long connections may take to become idle, and to leave their transactions. */
 const idleMaxMs = 200;
 const betweenCommandsMaxMs = 800;
@@ -89,6 +94,7 @@ export class Drain {
     target.setNotReady('the node is draining');
     if (clients?.isSentinelMaster()) await delay(sentinelGraceMs);
     await until(() => performance.now() >= this.#graceUntil);
+    await this.#awaitPeers();
     const finishBy = performance.now() + idleMaxMs + betweenCommandsMaxMs + finishMaxMs;
     if (clients !== undefined) await retire(clients, finishBy);
     target.rejectRequests();
@@ -98,6 +104,17 @@ export class Drain {
     const unfinished = target.inFlightCount();
     this.#log.write(unfinished === 0 ? 'info' : 'warn', 'node-drained', { unfinished });
     return unfinished;
+  }
+
+  async #awaitPeers(): Promise<void> {
+    await until(() => this.#target.awaitedPeers().length === 0, performance.now() + catchUpMaxMs);
+    const peers = this.#target.awaitedPeers();
+    if (peers.length === 0) return;
+    this.#log.write('warn', 'peers-catching-up', {
+      peers: peers.join(),
+      meaning:
+        'this node stops before these peers have caught up, so writes may pause briefly; no data is lost; in a rolling restart, wait for /health/ready of each node',
+    });
   }
 }
 

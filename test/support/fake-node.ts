@@ -85,6 +85,8 @@ export interface FakeProgress extends WriteProgress {
 }
 
 export class FakeNode implements NodeApi {
+  groupsCatchingUp = 0;
+  awaitedPeers: readonly string[] = [];
   readonly mayCrossSlots = false;
   readonly id = 'n1';
   readonly idHex: string = nodeIdHex('n1');
@@ -625,7 +627,7 @@ export class FakeNode implements NodeApi {
       storage: { engine: 'memory', durable: false },
       failure: undefined,
       clockSkewed: false,
-      isLogCatchingUp: false,
+      isLogUnsettled: false,
       clockOffsetOf: () => 0,
       differenceAgeMs: () => 0,
       horizonAlarmMs: 3 * 3_600_000,

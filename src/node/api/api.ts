@@ -473,6 +473,10 @@ export interface NodeApi extends KeysApi {
   readonly roundTripMs: number;
   /** Set until the data of an earlier release is converted: the members that are down, or still run that release. */
   readonly upgradeWaitsFor?: readonly NodeId[] | undefined;
+  /** The number of groups in which this node has yet to fetch committed writes from live members. */
+  readonly groupsCatchingUp: number;
+  /** The live peers that are catching up, and that a group would need for its majority if this node stopped. */
+  readonly awaitedPeers: readonly NodeId[];
   readonly pubsub: PubSubApi;
   readonly scripts: ScriptsApi;
   readonly tracking: TrackingApi;

@@ -454,4 +454,6 @@ export interface NodeStatus {
   readonly unsafeUpdates?: readonly UnsafeUpdatesStatus[];
   /** The share of this node's recent requests that the wide leader executed. Omitted if there were none. */
   readonly wideShare?: number;
+  /** See `NodeApi.groupsCatchingUp`. Omitted if there are none. */
+  readonly groupsCatchingUp?: number;
 }

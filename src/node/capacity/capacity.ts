@@ -27,6 +27,11 @@ export class Capacity {
   evicts = false;
   /** True if a whole pass over the rows has found no key that may be evicted. */
   isExhausted = false;
+  /**
+   * True while this node receives writes that it missed. They include values that the other replicas have evicted or
+   * deleted since, so its size says nothing about the room in the cluster.
+   */
+  isCatchingUp = false;
   /** The peers that have announced that they are full. */
   readonly fullPeers: Map<NodeId, FullReason> = new Map();
   /** The writes that did not fit this node. */
@@ -34,7 +39,7 @@ export class Capacity {
   readonly #self: NodeId;
   readonly #size: DataSize;
   readonly #limits: MemoryLimits;
-  /** The limit or, after the limit was lowered, the least size since then. */
+  /** The limit or, after the limit was lowered or the node has caught up, the least size since then. */
   #baseBytes = 0;
 
   constructor(self: NodeId, size: DataSize, limits: MemoryLimits) {
@@ -55,7 +60,8 @@ export class Capacity {
 
   /** Call it on every tick. */
   tick(): void {
-    if (this.#size.isCounting) return;
+    if (this.isCatchingUp) this.#baseBytes = Number.POSITIVE_INFINITY;
+    if (this.#size.isCounting || this.isCatchingUp) return;
     this.#baseBytes = Math.max(this.limit.bytesMax, Math.min(this.#baseBytes, this.#size.liveBytes));
   }
 
@@ -83,7 +89,7 @@ export class Capacity {
   /** Returns why this node has no room for so many more bytes, or undefined if it has. */
   fullReason(bytes: number): FullReason | undefined {
     const { bytesMax } = this.limit;
-    if (bytesMax === 0) return undefined;
+    if (bytesMax === 0 || this.isCatchingUp) return undefined;
     if (this.#size.tombstoneBytes > this.tombstoneBytesMax) return 'tombstones';
     const mayOvershoot = this.evicts && !this.isExhausted && bytes <= bytesMax;
     const tolerated = mayOvershoot ? this.#baseBytes * (1 + overshootShare) + overshootBytes - bytesMax : 0;

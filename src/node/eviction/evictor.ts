@@ -61,6 +61,8 @@ const fullWritesPerTick = 64;
 /** FULL is a lease, so that a lost message cannot block writes for good. */
 const renewEveryMs = 200;
 const leaseMs = 1000;
+/** A handoff counts as over once no hint has arrived for this long. */
+const handoffQuietMs = 1000;
 /** Above this share of tombstones among the rows, horizons advance more often. */
 const manyTombstonesShare = 1 / 8;
 
@@ -97,6 +99,7 @@ export class Evictor implements FamilyHandler {
   #sweptAt = 0;
   #refusals = 0;
   #refusedAt = Number.NEGATIVE_INFINITY;
+  #hintedAt = Number.NEGATIVE_INFINITY;
   #announced: FullReason | undefined = undefined;
   #renewAt = 0;
   /** What the limit was last derived from. */
@@ -174,6 +177,8 @@ export class Evictor implements FamilyHandler {
     if (this.#leases.size > 0) this.#expireLeases(now);
     if (capacity.limit.bytesMax === 0 && this.#announced === undefined) return;
     if (this.#context.topology.read !== this.#table) this.#configure(this.#metadata);
+    const isReceivingHints = capacity.evicts && now - this.#hintedAt < handoffQuietMs;
+    capacity.isCatchingUp = isReceivingHints || this.#context.groups.catchingUpCount > 0;
     capacity.tick();
     this.#evictions.tick(now);
     if (replica.size.isCounting) this.#deps.wake();
@@ -186,6 +191,11 @@ export class Evictor implements FamilyHandler {
     if (this.#deps.mayEvict()) this.#tombstoneFlush.tick(now);
     this.#makeRoom(true);
     this.#announce(now);
+  }
+
+  /** Records that a hint has arrived. The other replicas may have evicted its row since. */
+  hintDelivered(): void {
+    this.#hintedAt = this.#context.now();
   }
 
   /** Call it before the iteration's write batch is submitted. */

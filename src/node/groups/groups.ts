@@ -304,7 +304,8 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
     for (const member of this.members.values()) {
       member.tick(now);
       if (member.leader !== undefined) continue;
-      if (member.needsLeader) this.#router.streamOf(member.replica.group).search.verify(now);
+      if (member.needsLeader || member.replica.lag.needsLeader(now))
+        this.#router.streamOf(member.replica.group).search.verify(now);
       else if (member.wantsLeader) this.#router.streamOf(member.replica.group).search.find(now);
     }
   }
@@ -517,8 +518,26 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
     return Math.max(0, ...this.#replicas.map((each) => each.lagMsOf(each.group.members.indexOf(peer))));
   }
 
-  get isCatchingUp(): boolean {
+  get catchingUpCount(): number {
+    let count = 0;
+    for (const { replica } of this.members.values()) if (replica.isCatchingUp) count++;
+    return count;
+  }
+
+  get awaitedPeers(): readonly NodeId[] {
+    const { self, links } = this.context;
+    const awaitedIn = ({ group }: GroupReplica): readonly NodeId[] => {
+      const live = group.candidates.filter((id) => id !== self && links.isLive(id));
+      const behind = live.filter((id) => this.directory.isCatchingUp(id, group));
+      return live.length - behind.length < group.quorum ? behind : [];
+    };
+    return [...new Set(this.#replicas.flatMap(awaitedIn))];
+  }
+
+  get isUnsettled(): boolean {
     const since = this.context.now() - stalledMs;
-    return [...this.members.values()].some((each) => !each.replica.isComplete || each.stalledSince < since);
+    return [...this.members.values()].some(
+      ({ replica, stalledSince }) => !replica.isComplete || replica.isCatchingUp || stalledSince < since,
+    );
   }
 }

@@ -1,7 +1,7 @@
 /**
- * Knows the leaders and the incomplete replicas of all groups, for the slot map. Each node sends its roles to all others when
- * they change, and again when a peer may have missed them, so idle groups send nothing. The result is only a hint for
- * clients: requests find their leader through `origin/leader-search.ts`.
+ * Knows the leaders of all groups, and the replicas that are incomplete or catching up. Each node sends its roles to all
+ * others when they change, and again when a peer may have missed them, so idle groups send nothing. The result is only a hint
+ * for the slot map and the drain: requests find their leader through `origin/leader-search.ts`.
  */
 
 import type { ByteReader } from '../../base/bytes.ts';
@@ -27,6 +27,9 @@ export class LeaderDirectory {
   readonly #environment: Environment;
   readonly #roles: Map<NodeId, Roles> = new Map();
   #own: Roles = new Map();
+  /** By node: the ids of the groups in which it is catching up. */
+  readonly #catchingUp: Map<NodeId, ReadonlySet<number>> = new Map();
+  #ownCatchingUp: ReadonlySet<number> = new Set();
   #cached: { readonly table: Table; readonly routes: Routes } | undefined = undefined;
 
   constructor(environment: Environment) {
@@ -37,13 +40,21 @@ export class LeaderDirectory {
   update(members: Iterable<GroupMember>): void {
     const { context, leaderships } = this.#environment;
     const own = new Map<number, Ballot>();
+    const catchingUp = new Set<number>();
     for (const { leader, replica } of members) {
+      if (replica.isCatchingUp) catchingUp.add(replica.group.id);
       if (leader !== undefined) own.set(replica.group.id, replica.log.promised);
       else if (!replica.isComplete) own.set(replica.group.id, incomplete);
     }
     this.leaderships = leaderships;
-    if (own.size === this.#own.size && [...own].every(([id, role]) => this.#own.get(id) === role)) return;
+    const hasSameRoles =
+      own.size === this.#own.size && [...own].every(([id, role]) => this.#own.get(id) === role);
+    const hasSameLag =
+      catchingUp.size === this.#ownCatchingUp.size &&
+      [...catchingUp].every((id) => this.#ownCatchingUp.has(id));
+    if (hasSameRoles && hasSameLag) return;
     this.#own = own;
+    this.#ownCatchingUp = catchingUp;
     this.#roles.set(context.self, own);
     for (const link of context.links.all()) this.sendTo(link);
     this.invalidate();
@@ -56,14 +67,25 @@ export class LeaderDirectory {
         writer.u48(id);
         writer.f64(role);
       }
+      writer.u32(this.#ownCatchingUp.size);
+      for (const id of this.#ownCatchingUp) writer.u48(id);
     });
   }
 
   receive(from: NodeId, reader: ByteReader): void {
     const roles = new Map<number, Ballot>();
     for (let left = reader.u32(); left > 0; left--) roles.set(reader.u48(), reader.f64());
+    const catchingUp = new Set<number>();
+    // Release 0.4.0 ends the message before this list.
+    for (let left = reader.remaining > 0 ? reader.u32() : 0; left > 0; left--) catchingUp.add(reader.u48());
     this.#roles.set(from, roles);
+    this.#catchingUp.set(from, catchingUp);
     this.invalidate();
+  }
+
+  /** Returns true if a peer has reported that it is catching up in a group. */
+  isCatchingUp(peer: NodeId, { id }: Group): boolean {
+    return this.#catchingUp.get(peer)?.has(id) === true;
   }
 
   /** Call it when liveness or the topology changes. */

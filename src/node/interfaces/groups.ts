@@ -111,6 +111,10 @@ export interface GroupsApi {
   readonly leadershipsToTransfer: number;
   /** Returns the age of the oldest entry that a peer lacks in the groups that this node leads, in milliseconds. */
   lagMs(peer: NodeId): number;
-  /** True while a replica is incomplete, or has entries that nobody commits. */
-  readonly isCatchingUp: boolean;
+  /** See `NodeApi.groupsCatchingUp`. */
+  readonly catchingUpCount: number;
+  /** See `NodeApi.awaitedPeers`. */
+  readonly awaitedPeers: readonly NodeId[];
+  /** True while a replica is incomplete or catching up, or has entries that nobody commits. */
+  readonly isUnsettled: boolean;
 }

@@ -1,8 +1,14 @@
 /**
- * Whether a node that has started is still *loading*: it has not yet been able to serve the default policy.
+ * The phases of a node from its start until it is ready.
  *
- * Redis clients know this state from a Redis that reads its dump, and wait or retry until it ends. A node that loses its
- * quorum later does not return to it.
+ * - `loading`: it has not yet been able to serve the default policy. Redis clients know this state from a Redis that reads
+ *   its dump, and wait or retry until it ends.
+ * - `catching-up`: it serves through the leaders, but lacks writes that it missed. It fails its readiness check, so that a
+ *   rolling restart does not stop the next node yet.
+ * - `serving`.
+ *
+ * A node never returns to an earlier phase, even if it loses its quorum or falls behind. Readiness therefore cannot flap
+ * with the load.
  */
 
 import { quorumOf } from '../../policy/policy.ts';
@@ -16,7 +22,7 @@ const peerStartMs = DISK_RECORD_WAIT_MS + 250;
 const graceMs = 10_000;
 
 export class Loading {
-  isLoading = true;
+  phase: 'loading' | 'catching-up' | 'serving' = 'loading';
   readonly #node: NodeApi;
   readonly #startedAt: number;
   /** Monotonic time since which every partition has had a quorum. */
@@ -27,14 +33,19 @@ export class Loading {
     this.#startedAt = node.monotonic();
   }
 
+  get isLoading(): boolean {
+    return this.phase === 'loading';
+  }
+
   /** True if the node is loading but has its quorum, so that it will serve within about a second. */
   get isAlmostDone(): boolean {
     return this.isLoading && this.#quorumSince !== undefined;
   }
 
-  /** Updates `isLoading`. Call it several times a second, from the start of the node until that is false. */
+  /** Updates `phase`. Call it several times a second, from the start of the node until it is `serving`. */
   check(): void {
-    this.isLoading &&= !this.#canServe();
+    if (this.phase === 'loading' && this.#canServe()) this.phase = 'catching-up';
+    if (this.phase === 'catching-up' && this.#node.groupsCatchingUp === 0) this.phase = 'serving';
   }
 
   #canServe(): boolean {

@@ -152,7 +152,7 @@ export class NodeReporter {
       upgradeWaitsFor: node.upgradeWaitsFor,
       clockSetBackMs: clockSetBackMs(context),
       isOverloaded: context.now() - this.#overloadedAt < REFUSED_RECENTLY_MS,
-      isLogCatchingUp: context.groups.isCatchingUp,
+      isLogUnsettled: context.groups.isUnsettled,
       clockOffsetOf: (id) => links.clockOffsetOf(id, context.now(), context.wall()),
       hints: hints.status(),
       diskLoss: diskLoss.stats(),

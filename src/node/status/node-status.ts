@@ -40,8 +40,8 @@ export interface StatusSources extends VerdictContext {
   /** The error that made storage unusable. */
   readonly failure: CodedError | undefined;
   readonly fullReason?: FullReason | undefined;
-  /** See `GroupsApi.isCatchingUp`. */
-  readonly isLogCatchingUp: boolean;
+  /** See `GroupsApi.isUnsettled`. */
+  readonly isLogUnsettled: boolean;
   /** Returns a member's clock minus ours in milliseconds, or null if unknown. */
   readonly clockOffsetOf: (id: NodeId) => number | null;
   /** Returns the age of the oldest row that a log or anti-entropy has to bring to a member, in milliseconds. */
@@ -66,6 +66,7 @@ function rounded(value: number): number {
 export function nodeStatus(sources: StatusSources): NodeStatus {
   const { node, hints, repair, policies, unsafeUpdates = [], wideShare = 0, sites = [] } = sources;
   const { withoutQuorum, onFallbacks, onRebuilding } = sources.availability;
+  const { groupsCatchingUp } = node;
   const findings = {
     node: node.id,
     cluster: node.clusterName,
@@ -92,12 +93,13 @@ export function nodeStatus(sources: StatusSources): NodeStatus {
     ...backupStatus(node),
     ...(unsafeUpdates.length === 0 ? {} : { unsafeUpdates }),
     ...(wideShare === 0 ? {} : { wideShare }),
+    ...(groupsCatchingUp === 0 ? {} : { groupsCatchingUp }),
   };
   const reasons = reasonsOf(findings, sources);
   // A table that still names a departed member needs another topology change, which the nodes start by
   // themselves.
   const hasNoDepartedReplicas = sources.node.topology.departedReplicas.length === 0;
-  const settled = isSettled(findings) && hasNoDepartedReplicas && !sources.isLogCatchingUp;
+  const settled = isSettled(findings) && hasNoDepartedReplicas && !sources.isLogUnsettled;
   return { ...findings, verdict: verdictOf(reasons), reasons, settled };
 }
 

@@ -8,7 +8,7 @@ import type { NodeReport } from '../../../src/http/client/status-fetch.ts';
 import type { StatusResponse } from '../../../src/http/status.ts';
 
 /** `loose`: it has read all live replicas, and would complete its rebuild if no member were down. */
-type State = 'up' | 'down' | 'draining' | 'rebuilding' | 'loose';
+type State = 'up' | 'down' | 'draining' | 'behind' | 'rebuilding' | 'loose';
 
 const graceSeconds = 3600;
 const changeSeconds = 3;
@@ -97,6 +97,7 @@ class Cluster implements PodEnvironment {
         reachable: each !== 'down',
       })),
       change: this.#change,
+      groupsCatchingUp: state === 'behind' ? 1 : undefined,
       hints: { count: this.hints, unreadable: 0 },
       past: {
         whole,
@@ -115,6 +116,8 @@ describe('a pod that is replaced', () => {
     ['up up up', 'member after 0 s', 'member after 0 s'],
     ['down up up', 'member after 600 s', 'member after 600 s'],
     ['draining up up', 'member after 600 s', 'member after 600 s'],
+    ['behind up up', 'member after 600 s', 'member after 600 s'],
+    ['up up behind', 'member after 0 s', 'member after 0 s'],
     ['down loose up', 'member after 600 s', 'member after 600 s'],
     ['rebuilding up up', 'member after 600 s', killed],
     ['loose up up', 'member after 600 s', killed],
@@ -135,6 +138,14 @@ describe('a pod that is replaced', () => {
     cluster.at[20] = () => cluster.states.set('shop-0', 'rebuilding');
     cluster.at[2000] = () => cluster.states.set('shop-0', 'up');
     assert.equal(await cluster.stop(2, 'stop'), 'member after 2000 s');
+  });
+
+  test('stops once the other member has returned and caught up', async () => {
+    const cluster = new Cluster(3, 'down up up');
+    cluster.at[20] = () => cluster.states.set('shop-0', 'behind');
+    cluster.at[60] = () => cluster.states.set('shop-0', 'up');
+    assert.equal(await cluster.stop(2), 'member after 60 s');
+    assert.deepEqual(cluster.reports, ['waiting for shop-0 to return', 'waiting for shop-0 to catch up']);
   });
 
   test('without persistence, delivers its hints first', async () => {

@@ -65,7 +65,7 @@ const codesOf = (cluster: PumpedCluster, id: string) =>
     .reasons.map(({ code }) => code);
 
 function isReady(cluster: PumpedCluster, id: string) {
-  return readinessOf(cluster.node(id), undefined, cluster.node(id).status()).ready;
+  return readinessOf(cluster.node(id), { fault: () => undefined }, cluster.node(id).status()).ready;
 }
 
 for (const [nodes, policy] of [

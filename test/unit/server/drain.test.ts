@@ -12,6 +12,8 @@ class RecordingNode implements Drainable, DrainableClients {
   readonly stepTimes: Map<string, number> = new Map();
   requests = 0;
   isMaster = false;
+  /** A peer catches up until then. */
+  peerLagsUntil = 0;
   /** The point at which its connections retire. */
   retiresAt: RetirePoint = 'idle';
   arePeersInformed = true;
@@ -27,6 +29,9 @@ class RecordingNode implements Drainable, DrainableClients {
     if (!this.stepTimes.has(step)) this.stepTimes.set(step, performance.now() - this.#startedAt);
   }
 
+  awaitedPeers(): string[] {
+    return performance.now() < this.peerLagsUntil ? ['n3'] : [];
+  }
   setNotReady(fault: string): void {
     this.#record(fault);
   }
@@ -87,6 +92,21 @@ test('a Sentinel master serves for half a second without any grace period', asyn
   node.isMaster = true;
   await new Drain(node, silent).run(0);
   assertNotBefore(node, 'idle', 500);
+});
+
+test('a node serves while a peer catches up, and warns if that takes over two seconds', async () => {
+  const warningsOf = async (lagMs: number, waitMs: number): Promise<string[]> => {
+    const node = new RecordingNode();
+    const warnings: string[] = [];
+    node.peerLagsUntil = performance.now() + lagMs;
+    await new Drain(node, { write: (level, event) => void (level === 'warn' && warnings.push(event)) }).run(
+      0,
+    );
+    assertNotBefore(node, 'idle', waitMs);
+    return warnings;
+  };
+  const warnings = await Promise.all([warningsOf(300, 300), warningsOf(Number.POSITIVE_INFINITY, 2000)]);
+  assert.deepEqual(warnings, [[], ['peers-catching-up']]);
 });
 
 test('connections get time to become idle, and then to leave their transactions', async () => {

@@ -22,12 +22,13 @@ import { observeTime } from '../../context/context.ts';
 import { compareMarks } from '../../identity/identity.ts';
 import type { Link } from '../../peers/link.ts';
 import type { Environment } from '../environment.ts';
-import { roundTripMsOf } from '../environment.ts';
+import { liveCountOf, roundTripMsOf } from '../environment.ts';
 import type { Group } from '../layout.ts';
 import { LOG, sendMessage, TIME_NONE } from '../messages.ts';
 import { Completion } from './completion.ts';
 import { CONTENT_NONE, decodeEntry, encodeContent, GroupEntry } from './entry.ts';
 import { flushesBeyond, GroupState } from './group-state.ts';
+import { Lag } from './lag.ts';
 import type { Checkpoint, LogHeader, StoredLog } from './log-store.ts';
 import { decodeCheckpoint, encodeCheckpoint, LogStore } from './log-store.ts';
 import { Retention } from './retention.ts';
@@ -67,6 +68,7 @@ export class GroupReplica implements LogHost<GroupEntry>, StoredWaiter {
   failure: CodedError | undefined = undefined;
   /** True if the stored log was unreadable. */
   readonly wasDamaged: boolean;
+  readonly lag: Lag;
   readonly #environment: Environment;
   readonly #context: NodeContext;
   readonly #listener: ReplicaListener;
@@ -101,6 +103,8 @@ export class GroupReplica implements LogHost<GroupEntry>, StoredWaiter {
     this.#listener = listener;
     this.#store = new LogStore(storage, group.id);
     this.#retention = new Retention(environment);
+    this.lag = new Lag(context.now());
+    if (isNew) this.lag.heard(context.now(), true);
     this.group = group;
     this.self = group.members.indexOf(context.self);
     const found = isNew ? undefined : this.#store.load();
@@ -151,6 +155,21 @@ export class GroupReplica implements LogHost<GroupEntry>, StoredWaiter {
 
   get isComplete(): boolean {
     return this.#completion === undefined;
+  }
+
+  /**
+   * True while the replica lacks committed rows that it can get from live members, or has not found out whether it does.
+   * One that refuses entries is not catching up, and neither is a rebuild: the node reports those conditions separately.
+   */
+  get isCatchingUp(): boolean {
+    const context = this.#context;
+    const isFetching = this.#completion?.isFetched === false && context.readiness.isFull;
+    if (!isFetching && !this.lag.isLagging(context.now())) return false;
+    return this.peers.length > 0 && this.#hasLiveMajority && this.canStore && !this.#rejectsTime;
+  }
+
+  get #hasLiveMajority(): boolean {
+    return liveCountOf(this.#context, this.group) >= this.quorum;
   }
 
   markIncomplete(): void {
@@ -261,6 +280,8 @@ export class GroupReplica implements LogHost<GroupEntry>, StoredWaiter {
       message = { ...message, entries: [] };
     }
     log.step(from, message);
+    if (message.type === 'append' && message.ballot === log.promised && log.isVoter)
+      this.lag.heard(this.#context.now(), log.commit >= message.commit);
     if (
       message.type === 'appended' &&
       log.role === 'leader' &&
@@ -322,7 +343,7 @@ export class GroupReplica implements LogHost<GroupEntry>, StoredWaiter {
     this.#context.log.write('info', 'log-entries-skipped', {
       group: this.group.members.join(),
       meaning:
-        'the leader no longer has all entries that this replica missed, so anti-entropy fetches their rows',
+        'the entries that this replica missed were dropped, or commits could not wait for them, so anti-entropy fetches their rows',
     });
   }
 
@@ -489,6 +510,8 @@ export class GroupReplica implements LogHost<GroupEntry>, StoredWaiter {
   tick(now: number): void {
     const { log } = this;
     log.tick(now);
+    if (log.isEstablished) this.lag.heard(now, true);
+    else if (!this.#hasLiveMajority) this.lag.isolated(now);
     if (now < this.#retentionAt) return;
     this.#retentionAt = now + retentionEveryMs;
     const dropped = this.#retention.tick(now, log, this.peers.length > 0);
@@ -499,7 +522,9 @@ export class GroupReplica implements LogHost<GroupEntry>, StoredWaiter {
       this.#checkpointIndex = -1;
     }
     if (log.isVoter) this.#completion?.advance();
-    if (this.#completion?.isDone) this.#completion = undefined;
+    if (!this.#completion?.isDone) return;
+    this.#completion = undefined;
+    log.skipped = 0;
   }
 
   /** Returns the entries in memory, without those that are void or may become so. */
