@@ -13,6 +13,7 @@
 import { assert } from '../base/assert.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { EventLoop } from '../ports/event-loop.ts';
+import { cpuTimeMs } from './cpu-time.ts';
 
 /** The part of a node that the driver calls. */
 export interface DrivenNode {
@@ -60,6 +61,8 @@ export class NodeDriver implements EventLoop {
   #loadedTicksLeft = 0;
   #tickAt = 0;
   #lateMs = 0;
+  #busyMs = 0;
+  #cpuMs: number = cpuTimeMs();
   /** Called with the delay of a tick that was at least `lateReportMs` late. */
   onLate: ((milliseconds: number) => void) | undefined;
 
@@ -73,6 +76,10 @@ export class NodeDriver implements EventLoop {
   /** Delay of the latest tick. */
   get lateMs(): number {
     return this.#lateMs;
+  }
+
+  get busyMs(): number {
+    return this.#busyMs;
   }
 
   wake(): void {
@@ -140,6 +147,9 @@ export class NodeDriver implements EventLoop {
 
   #tick(): void {
     this.#recordLateness();
+    const cpuMs = cpuTimeMs();
+    this.#busyMs = cpuMs - this.#cpuMs;
+    this.#cpuMs = cpuMs;
     this.#node?.tick();
     if (this.#stopped) return;
     if (this.#node?.isQuiet !== true) {

@@ -35,10 +35,10 @@ export class FrameReceiver {
 
   /** Processes a frame. Frames from non-members are ignored. */
   receive(peer: NodeId, frame: Uint8Array): void {
-    const { links, inFlight, counters, log, now } = this.#context;
+    const { links, inFlight, counters, now } = this.#context;
     const link = links.get(peer);
     if (link === undefined) return;
-    const { transport, peers, topology, handlers } = this.#listeners;
+    const { peers, topology, handlers } = this.#listeners;
     try {
       checkFrame(frame);
       if (!link.frameOrder.accept(frame)) {
@@ -55,11 +55,16 @@ export class FrameReceiver {
       decodeMessages(frame, link, peers);
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
-      // Reset the connection after a malformed frame.
-      counters.framesDamaged++;
-      log.write('warn', 'frame-damaged', { peer, code: error.code, message: error.message });
-      transport.reset(peer, error.message);
+      this.reject(peer, error);
     }
+  }
+
+  /** Resets the connection after a malformed frame. */
+  reject(peer: NodeId, { code, message }: CodedError): void {
+    const { counters, log } = this.#context;
+    counters.framesDamaged++;
+    log.write('warn', 'frame-damaged', { peer, code, message });
+    this.#listeners.transport.reset(peer, message);
   }
 
   /**

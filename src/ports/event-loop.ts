@@ -13,4 +13,10 @@ export interface EventLoop {
    * work or for a core. Absent means no lag.
    */
   readonly lateMs?: number;
+
+  /**
+   * The CPU time that this thread took between the last two ticks, in milliseconds. Lag beyond it is time in which the
+   * thread was blocked or did not get a core. Absent means 0.
+   */
+  readonly busyMs?: number;
 }

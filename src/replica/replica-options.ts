@@ -46,6 +46,8 @@ export interface ReplicaOptions {
   readonly storage: Storage;
   readonly durability: Durability;
   readonly log: Log;
+  /** Monotonic milliseconds, to time the writes. If omitted, they take no time. */
+  readonly now?: () => number;
   /** Schedules the end of the event-loop iteration. */
   readonly wake: () => void;
   /** Returns the metadata record to store with every batch: the clock's high-water mark. */

@@ -12,7 +12,7 @@
  * Sequence numbers increase over the lifetime of the sending process, which is identified by a random *boot
  * id*. The receiver (`FrameOrder`) accepts only frames numbered above the last one from that process. A
  * duplicated or reordered frame is thus no worse than a lost one, which the layers above must tolerate
- * anyway.
+ * anyway. The number 0 marks a frame of `detour-frames.ts`.
  */
 
 import { type ByteWriter, readU32, readU48, writeU32, writeU48 } from '../base/bytes.ts';
@@ -23,7 +23,7 @@ import { CodedError } from '../base/errors.ts';
  * Incremented when an encoding changes or a message is added. A connection uses the latest version that both
  * ends speak (`handshake.ts`), and senders check it where encodings differ.
  */
-export const PROTOCOL_VERSION = 8;
+export const PROTOCOL_VERSION = 9;
 
 /** The oldest supported version. A rolling upgrade needs it to be at most the previous release's latest. */
 export const PROTOCOL_VERSION_MIN = 8;

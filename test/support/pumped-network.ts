@@ -8,6 +8,7 @@ import type { ByteReader } from '../../src/base/bytes.ts';
 import { ByteWriter } from '../../src/base/bytes.ts';
 import { ROLES } from '../../src/node/groups/messages.ts';
 import type { NodeId, TransportHandler } from '../../src/ports/transport.ts';
+import { decodeDetourFrame, encodeDetourFrame, isDetourFrame } from '../../src/wire/detour-frames.ts';
 import {
   DISK_RECORD_MARK,
   DISK_RECORD_REPLY,
@@ -15,7 +16,7 @@ import {
   readDiskRecordReply,
 } from '../../src/wire/disk-record-messages.ts';
 import { FRAME_HEADER_BYTES, frameBootId, frameEpoch, openFrame, sealFrame } from '../../src/wire/frame.ts';
-import { readGossipTarget } from '../../src/wire/gossip-messages.ts';
+import { GOSSIP_DELAYS, readDelays, readGossipTarget } from '../../src/wire/gossip-messages.ts';
 import { HINT, readHint } from '../../src/wire/hint-messages.ts';
 import {
   decodeMessages,
@@ -260,19 +261,31 @@ export abstract class PumpedNetwork {
   }
 
   #receive(from: NodeId, to: NodeId, frame: Uint8Array): void {
+    if (!isDetourFrame(frame)) {
+      this.handlerOf(to)?.frame(from, this.#arrive(from, to, frame));
+      return;
+    }
+    // A frame on a detour is watched, traced and numbered like one that came directly.
+    const message = decodeDetourFrame(frame);
+    const isArriving = message.type === 'envelope' && message.target === to;
+    const body = isArriving ? this.#arrive(message.source, to, message.body) : message.body;
+    this.handlerOf(to)?.frame(from, encodeDetourFrame({ ...message, body }, frameBootId(frame)));
+  }
+
+  /** Returns the frame with the next number of its pipe, so that forged frames fit into the sequence. */
+  #arrive(from: NodeId, to: NodeId, frame: Uint8Array): Uint8Array {
     this.watch?.(from, to, frame);
     for (const name of messageNames(frame)) {
       if (!background.has(name)) this.trace.push(`${from}>${to} ${name}`);
     }
-    const pipe = this.#pipe(from, to);
+    const pipe = this.#pipes.get(`${from}>${to}`);
+    if (pipe === undefined) return frame;
     if (pipe.bootId !== frameBootId(frame)) pipe.sequence = 0;
     pipe.bootId = frameBootId(frame);
-    // The frame is renumbered on delivery, so that forged frames fit into the sequence.
     const writer = new ByteWriter(frame.length);
     openFrame(writer, frame[8]);
     writer.raw(frame.subarray(FRAME_HEADER_BYTES));
-    const numbered = sealFrame(writer, pipe.bootId, ++pipe.sequence, frameEpoch(frame));
-    this.handlerOf(to)?.frame(from, numbered);
+    return sealFrame(writer, pipe.bootId, ++pipe.sequence, frameEpoch(frame));
   }
 
   /** Afterwards no pipe is held, full or cut. */
@@ -285,6 +298,7 @@ export abstract class PumpedNetwork {
 
 /** Returns the names of a frame's messages, in order. Most messages of a family get the family's name. */
 export function messageNames(frame: Uint8Array): string[] {
+  if (isDetourFrame(frame)) return ['detour'];
   const names: string[] = [];
   const handler: MessageHandler<undefined> = new Proxy({} as MessageHandler<undefined>, {
     get:
@@ -327,7 +341,8 @@ function skipFamily(type: number, reader: ByteReader): string {
     return 'hint';
   }
   if (Math.floor(type / 10) === FAMILY_GOSSIP) {
-    readGossipTarget(reader);
+    if (type === GOSSIP_DELAYS) readDelays(reader);
+    else readGossipTarget(reader);
     return 'ping';
   }
   if (Math.floor(type / 10) === FAMILY_REPAIR) {

@@ -13,6 +13,7 @@
 import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { assert } from '../../base/assert.ts';
+import { cpuTimeMs } from '../cpu-time.ts';
 import type { LuaExports } from './exports.ts';
 import { meter } from './wasm-meter.ts';
 import { WASM, type WasmModule, wrapperOf } from './webassembly.ts';
@@ -72,12 +73,6 @@ function compile(): { readonly module: WasmModule; readonly tickAt: number } {
   const { bytes, tickAt } = meter(withFullStringHash(readFileSync(path)));
   compiled = { module: new WASM.Module(bytes), tickAt };
   return compiled;
-}
-
-/** Returns the CPU time used by this thread, or by the process on older Node.js releases. */
-export function cpuTimeMs(): number {
-  const { user, system } = process.threadCpuUsage?.() ?? process.cpuUsage();
-  return (user + system) / 1000;
 }
 
 function panic(name: string): never {

@@ -19,11 +19,12 @@ import {
   ScriptTimeout,
 } from '../../ports/scripts.ts';
 import { ErrorReply, type RespValue } from '../../resp/value.ts';
+import { cpuTimeMs } from '../cpu-time.ts';
 import { bitFunctions } from './bit.ts';
 import { MULTIPLE, STRING, TABLE } from './exports.ts';
 import { LuaJson } from './json.ts';
 import { LuaLibrary } from './library.ts';
-import { cpuTimeMs, LuaPanic, LuaTimeout } from './machine.ts';
+import { LuaPanic, LuaTimeout } from './machine.ts';
 import { pushMsgpack } from './msgpack.ts';
 import { LuaRedis, sha1Of } from './redis.ts';
 import { LuaSandbox } from './sandbox.ts';

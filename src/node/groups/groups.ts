@@ -422,6 +422,10 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
     this.#router.livenessChanged();
   }
 
+  detourSearchFailed(): void {
+    this.#router.livenessChanged();
+  }
+
   // `GroupsApi`.
 
   submit(

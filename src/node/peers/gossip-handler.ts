@@ -1,11 +1,17 @@
 /**
  * Receives indirect probes (SWIM's ping-req) and their acknowledgements, and passes them through the links to
- * the membership state machine.
+ * the membership state machine. Also receives the delays that a peer reports about itself.
  */
 
 import type { ByteReader } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
-import { GOSSIP_HEARD, GOSSIP_PROBE, readGossipTarget } from '../../wire/gossip-messages.ts';
+import {
+  GOSSIP_DELAYS,
+  GOSSIP_HEARD,
+  GOSSIP_PROBE,
+  readDelays,
+  readGossipTarget,
+} from '../../wire/gossip-messages.ts';
 import { FAMILY_GOSSIP } from '../../wire/messages.ts';
 import type { FamilyHandler } from './handler.ts';
 import type { Link, Links } from './links.ts';
@@ -21,6 +27,10 @@ export class GossipHandler implements FamilyHandler {
   }
 
   message(link: Link, type: number, _id: number, reader: ByteReader): void {
+    if (type === GOSSIP_DELAYS) {
+      link.delay.reported = readDelays(reader);
+      return;
+    }
     const target = this.#links.get(readGossipTarget(reader));
     // The target is undefined for an unknown member or this node, and the message is then ignored.
     if (type === GOSSIP_PROBE) this.#links.probeRequested(link, target, this.#now());

@@ -12,6 +12,7 @@ import type { StoredWaiter } from '../../replica/write-batch.ts';
 import { FrameOrder } from '../../wire/frame.ts';
 import type { Member } from '../api/options.ts';
 import { PeerClock } from './peer-clock.ts';
+import { PeerDelay } from './peer-delay.ts';
 
 /** The `number` of a link to a former member. */
 export const NO_NUMBER = -1;
@@ -29,7 +30,7 @@ export class Link {
   isDeferred = false;
   /** The pending frame has been deferred past a tick. */
   hasSkippedTick = false;
-  /** The outgoing connection is open. */
+  /** The outgoing connection is open, directly or on a detour. */
   up = false;
   /**
    * It was heard since the outgoing connection opened, so its own connection is open too and it can reply.
@@ -49,9 +50,12 @@ export class Link {
   resetAt = 0;
   /** A message was sent to it since the last tick, and nothing has been received since. */
   awaitsReply = false;
+  /** A message other than gossip was sent to it since the last tick. */
+  isInUse = false;
   /** Incremented when the connection breaks, which cancels pending replies. */
   generation = 0;
   readonly clock: PeerClock = new PeerClock();
+  readonly delay: PeerDelay = new PeerDelay();
   /** The sequence number of the latest ping; -1 if none was sent since the peer restarted. */
   pingSequence = 0;
   /** The ping that announced this node's shutdown, until it is answered. */

@@ -5,6 +5,8 @@
  * (`src/membership`) has no reason to avoid it. Each side opens its own connection, so a peer that has not
  * been heard might receive a request and be unable to reply.
  *
+ * A connection may be a detour through another node (`detours.ts`), and a live member may be slow (`slow-members.ts`).
+ *
  * The messages of an event-loop iteration are batched into one frame per peer, which is sealed and passed to
  * the transport when the iteration ends. A frame that holds only deferred messages waits for a later
  * iteration. Liveness only routes requests; it never changes replica sets.
@@ -24,11 +26,19 @@ import { FlushMarks } from '../../replica/flush-marks.ts';
 import { machineCountOf, machineOf } from '../../ring/machines.ts';
 import { writeTimestampOffset } from '../../wire/clock-messages.ts';
 import { isFrameEmpty, openFrame, PROTOCOL_VERSION, sealFrameInPlace } from '../../wire/frame.ts';
-import { writeGossipHeard, writeGossipProbe } from '../../wire/gossip-messages.ts';
+import type { OwnDelays } from '../../wire/gossip-messages.ts';
+import {
+  DELAYS_VERSION,
+  writeDelays,
+  writeGossipHeard,
+  writeGossipProbe,
+} from '../../wire/gossip-messages.ts';
 import { writeFlushedUpTo, writePingHeader, writePongHeader } from '../../wire/messages.ts';
 import type { Member, NodeLimits } from '../api/options.ts';
 import { ClockMajority } from './clock-majority.ts';
+import type { Detours } from './detours.ts';
 import { Link, NO_NUMBER } from './link.ts';
+import { SlowMembers } from './slow-members.ts';
 
 export type { Link } from './link.ts';
 
@@ -48,12 +58,17 @@ export const INTER_SITE_ROUND_TRIP_MS_MAX = 400;
 export interface LinkEvents {
   /** Called when `link.live` changes. */
   livenessChanged(link: Link): void;
+  /** Called when `isSlow` changes for any member. */
+  slownessChanged(): void;
 }
+
+export type LinkTransport = Transport & Pick<Detours, 'viaOf' | 'isSearching' | 'suspect'>;
 
 export interface LinksOptions {
   readonly self: Member;
   readonly members: readonly Member[];
-  readonly transport: Transport;
+  readonly transport: LinkTransport;
+  readonly ownDelays: () => OwnDelays;
   readonly random: Random;
   readonly limits: NodeLimits;
   readonly log: Log;
@@ -64,12 +79,13 @@ export interface LinksOptions {
 }
 
 export class Links implements Liveness, MembershipActions {
+  readonly slow: SlowMembers;
   #self: Member;
   #links: Map<NodeId, Link> = new Map();
   /** Indexed by position in the membership list. This node's entry is empty. */
   #byNumber: (Link | undefined)[] = [];
   readonly #membership: Membership;
-  readonly #transport: Transport;
+  readonly #transport: LinkTransport;
   readonly #limits: NodeLimits;
   readonly #log: Log;
   readonly #events: LinkEvents;
@@ -108,6 +124,11 @@ export class Links implements Liveness, MembershipActions {
     const ids = members.map((member) => member.id);
     this.#membership = new Membership({ self: self.id, members: ids, times, random }, this, now);
     this.#majority = new ClockMajority(limits, options.log);
+    this.slow = new SlowMembers(
+      { self: self.id, links: () => this.#links, own: options.ownDelays },
+      limits,
+      options.log,
+    );
     this.#rebuildLinks(members);
   }
 
@@ -230,6 +251,27 @@ export class Links implements Liveness, MembershipActions {
     return id === this.#self.id || this.#links.get(id)?.live === true;
   }
 
+  /** See `SlowMembers.has`. */
+  isSlow(id: NodeId): boolean {
+    return this.slow.has(id);
+  }
+
+  /** Returns true if a member is live, or may be in a moment, because a detour to it is being sought. */
+  mayBeReachable(id: NodeId): boolean {
+    return this.isLive(id) || this.#transport.isSearching(id);
+  }
+
+  /** Returns true if the failure detector has marked a member down, or the member has announced its shutdown. */
+  isDown(id: NodeId): boolean {
+    const status = this.#links.get(id)?.status;
+    return status === 'down' || status === 'left';
+  }
+
+  /** See `Detours.viaOf`. */
+  viaOf(id: NodeId): NodeId | undefined {
+    return this.#transport.viaOf(id);
+  }
+
   /** The longest round trip to a live member of another site, in milliseconds; 0 if there is none. */
   get interSiteRoundTripMs(): number {
     let longest = 0;
@@ -274,12 +316,13 @@ export class Links implements Liveness, MembershipActions {
   }
 
   writer(link: Link, staysWithPrevious = false): ByteWriter | undefined {
-    link.awaitsReply = true;
+    link.awaitsReply = link.isInUse = true;
     return this.#writer(link, false, staysWithPrevious);
   }
 
   /** Like `writer`, for a message without a reply. Silence after it causes no ping. */
   oneWayWriter(link: Link): ByteWriter | undefined {
+    link.isInUse = true;
     return this.#writer(link);
   }
 
@@ -358,6 +401,7 @@ export class Links implements Liveness, MembershipActions {
     link.version = version;
     link.heardAt = now;
     link.resetAt = now;
+    link.delay.distanceMs = this.#distanceMsOf(link);
     // Before anything else, so that the peer checks and issues timestamps as we do.
     this.#sendOffset(link);
     this.#membership.answered(link.number, now);
@@ -382,6 +426,7 @@ export class Links implements Liveness, MembershipActions {
     // Replies are dropped from now on. The gap in frame numbers tells the peer.
     link.frameSequence++;
     link.clock.connectionLost();
+    link.delay.clear();
     this.#setLive(link, false, reason);
   }
 
@@ -411,6 +456,7 @@ export class Links implements Liveness, MembershipActions {
     this.#pingSequence = (this.#pingSequence + 1) >>> 0;
     link.pingSequence = this.#pingSequence;
     link.clock.pingSent(this.#pingSequence, this.#now);
+    link.delay.pingSent(this.#pingSequence, this.#now, 0.75 * this.#limits.heartbeatIntervalMs);
     const { least } = this.#flushes;
     const at = writePingHeader(writer, this.#pingSequence, this.#wall, least);
     this.#writeGossip(writer, link);
@@ -491,6 +537,7 @@ export class Links implements Liveness, MembershipActions {
     this.#membership.readGossip(gossip, link.number, now);
     const writer = this.#writer(link);
     if (writer === undefined) return;
+    if (link.version >= DELAYS_VERSION) writeDelays(writer, this.slow.own);
     const at = writePongHeader(writer, sequence, wall);
     this.#writeGossip(writer, link);
     writer.blobEnd(at);
@@ -517,8 +564,20 @@ export class Links implements Liveness, MembershipActions {
     this.#membership.readGossip(gossip, link.number, now);
     this.#membership.answered(link.number, now);
     link.clock.pongReceived(sequence, peerWall, now);
+    link.delay.distanceMs = this.#distanceMsOf(link);
+    link.delay.pongReceived(sequence, now);
     link.isNewMember = false;
     this.#majority.decide(this.#clockPeers, now, wall);
+  }
+
+  /** Returns the round trip that is normal for a peer's site, with room for jitter; 0 for this node's own site. */
+  #distanceMsOf(link: Link): number {
+    if (this.isNear(link)) return 0;
+    let shortestMs = INTER_SITE_ROUND_TRIP_MS_MAX;
+    for (const { member, clock } of this.#links.values())
+      if (member.site === link.member.site)
+        shortestMs = Math.min(shortestMs, clock.roundTripMinMs ?? shortestMs);
+    return 1.5 * shortestMs;
   }
 
   /** See `ClockMajority.isSelfSkewed`. */
@@ -578,6 +637,26 @@ export class Links implements Liveness, MembershipActions {
       if (!link.live && link.status !== 'left') this.#reconnectIfStalled(link, now);
     }
     this.#membership.tick(now);
+    for (const link of this.#links.values()) if (link.up) this.#watch(link, now, pauseMs);
+    if (this.slow.tick(now)) this.#events.slownessChanged();
+  }
+
+  /**
+   * Keeps the delay of a link that is in use current, because gossip pings only two peers in each round. A late reply starts
+   * the search for a detour.
+   * @param sinceTickMs the time since the previous tick
+   */
+  #watch(link: Link, now: number, sinceTickMs: number): void {
+    const { heartbeatIntervalMs, silenceMaxMs } = this.#limits;
+    const { delay } = link;
+    if (sinceTickMs > heartbeatIntervalMs / 2) delay.creditPause(sinceTickMs, now);
+    if (link.isInUse) delay.watchedUntil = now + silenceMaxMs;
+    link.isInUse = false;
+    // Gossip comes first, if it pings this peer in every round.
+    const isPingDue = now < delay.watchedUntil && now - delay.sampledAt >= 1.25 * heartbeatIntervalMs;
+    if (isPingDue && link.live) this.ping(link.number);
+    if (now - delay.unansweredSince > this.slow.floorMs + delay.distanceMs)
+      this.#transport.suspect(link.member.id);
   }
 
   /**

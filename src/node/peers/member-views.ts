@@ -21,6 +21,7 @@ export function memberViews(
     const link = links.get(member.id);
     if (link === undefined) return selfView(member, links.incarnation, own);
     const view = links.view(link, now);
+    const via = links.viaOf(member.id);
     return {
       ...member,
       live: link.live,
@@ -29,8 +30,8 @@ export function memberViews(
       status: view.status,
       incarnation: view.incarnation,
       phi: view.phi,
-      reachable: link.up,
-      seenThrough: view.seenThrough,
+      reachable: link.up && via === undefined,
+      seenThrough: via ?? view.seenThrough,
       rebuildingSince: view.rebuildingSince,
       epoch: view.epoch,
       settledEpoch: view.settledEpoch,

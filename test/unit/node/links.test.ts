@@ -41,8 +41,12 @@ class LinksFixture {
       isDrained: () => this.isDrained,
       reset: () => {},
       setPeers: () => {},
+      viaOf: () => undefined,
+      isSearching: () => false,
+      suspect: () => {},
     };
     const events = {
+      slownessChanged: () => {},
       livenessChanged: (link: Link) => {
         this.events.push(`${link.member.id} ${link.live ? 'live' : 'lost'}`);
       },
@@ -51,6 +55,7 @@ class LinksFixture {
       self: pumpedMember('b'),
       members: membersOf(...ids),
       transport,
+      ownDelays: () => ({ storageMs: 0, busyMs: 0 }),
       random: { u32: () => 0 },
       limits: NODE_LIMITS_DEFAULT,
       log: LOG_SILENT,

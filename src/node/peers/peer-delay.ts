@@ -1,0 +1,80 @@
+/**
+ * Estimates how much one peer delays a request: by its link, by waiting for a core, or by its disk. Each ping is a sample,
+ * and one that is unanswered counts with its age, so the estimate rises without waiting for a slow reply.
+ */
+
+import type { OwnDelays } from '../../wire/gossip-messages.ts';
+
+/** The estimate is the median of so many pings, so a single pause or a lost frame does not change it. */
+const samplesKept = 5;
+/** A node that works for x ms at a time answers within a few x, however healthy it is. */
+const busyFactor = 4;
+
+interface Sample {
+  readonly sequence: number;
+  sentAt: number;
+  /** Undefined until the reply arrives. */
+  delayMs: number | undefined;
+}
+
+/** Returns the part of a delay that the node's own work does not explain. */
+export function unexplainedMs(roundTripMs: number, { storageMs, busyMs }: OwnDelays): number {
+  return Math.max(0, Math.max(roundTripMs, storageMs) - busyFactor * busyMs);
+}
+
+export class PeerDelay {
+  /** What the peer said in its last reply. An earlier release says nothing. */
+  reported: OwnDelays = { storageMs: 0, busyMs: 0 };
+  /** The part of a round trip that is due to the distance between two sites, in milliseconds. */
+  distanceMs = 0;
+  /** When the oldest unanswered ping was sent. All times are monotonic milliseconds. */
+  unansweredSince: number = Number.POSITIVE_INFINITY;
+  /** The peer gets a ping in every heartbeat interval until then. */
+  watchedUntil = 0;
+  #samples: Sample[] = [];
+
+  get sampledAt(): number {
+    return this.#samples.at(-1)?.sentAt ?? Number.NEGATIVE_INFINITY;
+  }
+
+  /** @param spacingMs a ping that follows the last sample sooner is no sample, so that a burst cannot displace the others */
+  pingSent(sequence: number, now: number, spacingMs: number): void {
+    this.unansweredSince = Math.min(this.unansweredSince, now);
+    if (now - this.sampledAt < spacingMs) return;
+    if (this.#samples.push({ sequence, sentAt: now, delayMs: undefined }) > samplesKept)
+      this.#samples.shift();
+  }
+
+  /** Replies arrive in order, so the earlier pings that are still unanswered were lost. They count until now. */
+  pongReceived(sequence: number, now: number): void {
+    this.unansweredSince = Number.POSITIVE_INFINITY;
+    for (const sample of this.#samples) {
+      if (sample.delayMs !== undefined) continue;
+      if ((sequence - sample.sequence) >>> 0 < 0x8000_0000) sample.delayMs = this.#delayOf(sample, now);
+      else this.unansweredSince = Math.min(this.unansweredSince, sample.sentAt);
+    }
+  }
+
+  #delayOf({ sentAt }: Sample, now: number): number {
+    return unexplainedMs(now - sentAt - this.distanceMs, this.reported);
+  }
+
+  /** Discounts a pause of this process, during which it read no reply. */
+  creditPause(pauseMs: number, now: number): void {
+    if (this.unansweredSince < now) this.unansweredSince = Math.min(now, this.unansweredSince + pauseMs);
+    for (const sample of this.#samples)
+      if (sample.delayMs === undefined) sample.sentAt = Math.min(now, sample.sentAt + pauseMs);
+  }
+
+  /** Forgets the samples of a connection that has closed. */
+  clear(): void {
+    this.#samples = [];
+    this.unansweredSince = Number.POSITIVE_INFINITY;
+  }
+
+  /** Missing samples count as 0. */
+  medianMs(now: number): number {
+    const delays = this.#samples.map((sample) => sample.delayMs ?? this.#delayOf(sample, now));
+    return delays.sort((a, b) => b - a)[samplesKept >> 1] ?? 0;
+  }
+}

@@ -1,0 +1,105 @@
+/** The path that this node's frames take to one peer, and the decision to change it. `detours.ts` sends the frames. */
+
+import type { NodeId } from '../../ports/transport.ts';
+import type { NodeLimits } from '../api/options.ts';
+import { PeerProcess } from './peer-process.ts';
+import type { ProbeRound } from './probe-round.ts';
+
+/** A path is left after so many successive rounds in which it was clearly slower than another. */
+const roundsToLeave = 2;
+/** A detour that works is left after so many in which the direct path was as good. */
+const roundsToReturn = 5;
+/** Echoes queue behind bulk data, and would do so on any path. A path that carries some is left only after so many rounds. */
+const roundsToLeaveInBulk = 20;
+/** The lowest rate that is expected of a healthy path: 4 MiB/s. */
+const bytesPerMs = 4096;
+
+export interface Detour {
+  readonly via: NodeId;
+  /** The process of the peer that has echoed. No other accepts the frames. */
+  readonly bootId: number;
+}
+
+export class Route {
+  readonly peer: NodeId;
+  readonly process: PeerProcess = new PeerProcess();
+  /** The protocol version of the direct connection; 0 while that is closed. */
+  directVersion = 0;
+  /** When the direct connection opened, or last echoed. All times are monotonic milliseconds. */
+  directProvenAt = 0;
+  detour: Detour | undefined = undefined;
+  round: ProbeRound | undefined = undefined;
+  /** The process that sent the latest echo, and the protocol version that both ends speak. */
+  echo: { readonly bootId: number; readonly version: number } | undefined = undefined;
+  /** The node doubts the current path. */
+  isSuspected = false;
+  /** The route was lost, and the first round since then may still find a detour, until this time. */
+  searchUntil = 0;
+  /** The bytes of the frames in both directions since the last tick. */
+  bytes = 0;
+  /** No round begins earlier. */
+  probeAt: number;
+  readonly #limits: NodeLimits;
+  /** The successive rounds that preferred another path, and those that changed nothing. */
+  #roundsAgainst = 0;
+  #roundsIdle = 0;
+  /** Until when the recent frames would occupy a path of the lowest rate. */
+  #occupiedUntil = 0;
+
+  constructor(peer: NodeId, limits: NodeLimits, now: number) {
+    this.peer = peer;
+    this.#limits = limits;
+    // The first connection usually opens before that.
+    this.probeAt = now + limits.silenceMaxMs / 2;
+  }
+
+  /** The next hop: the peer itself, an intermediate node, or undefined if there is no path. */
+  get hop(): NodeId | undefined {
+    return this.detour?.via ?? (this.directVersion > 0 ? this.peer : undefined);
+  }
+
+  isRoundDue(now: number): boolean {
+    return this.round === undefined && now >= this.probeAt && (this.isSuspected || this.hop !== this.peer);
+  }
+
+  tick(now: number): void {
+    const until = Math.max(this.#occupiedUntil, now) + this.bytes / bytesPerMs;
+    this.#occupiedUntil = Math.min(until, now + this.#limits.silenceMaxMs);
+    this.bytes = 0;
+  }
+
+  begin(round: ProbeRound): void {
+    if (round.startedAt - this.probeAt > this.#limits.silenceMaxMs) this.#roundsIdle = 0;
+    this.round = round;
+    this.isSuspected = false;
+  }
+
+  /** Ends a round, and schedules the next. Returns the hop that the route should change to, if any. */
+  end({ echoed }: ProbeRound, now: number): NodeId | undefined {
+    const { hop, peer } = this;
+    const { heartbeatIntervalMs, silenceMaxMs } = this.#limits;
+    const isWorking = hop !== undefined && echoed.includes(hop);
+    const best =
+      echoed.includes(peer) && this.directVersion > 0
+        ? peer
+        : isWorking
+          ? hop
+          : echoed.find((id) => id !== peer);
+    const isAgainst = best !== undefined && best !== hop;
+    this.round = undefined;
+    this.searchUntil = 0;
+    this.#roundsAgainst = isAgainst ? this.#roundsAgainst + 1 : 0;
+    this.#roundsIdle = isAgainst ? 0 : this.#roundsIdle + 1;
+    this.isSuspected = isAgainst;
+    // A peer without a path probes too, and its probes start a round here at once.
+    const pauseMsMax = hop === undefined ? 4 * silenceMaxMs : silenceMaxMs / 2;
+    this.probeAt =
+      now + Math.min(pauseMsMax, (heartbeatIntervalMs / 4) * 2 ** Math.min(this.#roundsIdle, 16));
+    if (!isAgainst) return undefined;
+    const isInBulk = this.#occupiedUntil - now > heartbeatIntervalMs / 4;
+    const needed = isInBulk ? roundsToLeaveInBulk : isWorking ? roundsToReturn : roundsToLeave;
+    if (hop !== undefined && this.#roundsAgainst < needed) return undefined;
+    this.#roundsAgainst = 0;
+    return best;
+  }
+}
