@@ -4,7 +4,6 @@ import { type Mutant, mutant } from './mutant.ts';
 
 const leader = 'src/node/groups/leader/leader.ts';
 const replica = 'src/node/groups/replica/group-replica.ts';
-const router = 'src/node/groups/origin/router.ts';
 const draft = 'src/node/groups/leader/draft.ts';
 const control = 'src/node/groups/leader/control.ts';
 const transfers = 'src/node/groups/leader/transfers.ts';
@@ -124,7 +123,7 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
   mutant(
     'position-not-awaited',
     'a follower reads its rows before it has applied the commit index',
-    router,
+    'src/node/groups/origin/local-reads.ts',
     'replica.applied < index',
     'false',
   ),

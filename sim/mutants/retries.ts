@@ -3,7 +3,7 @@
 import { type Mutant, mutant } from './mutant.ts';
 
 const leader = 'src/node/groups/leader/leader.ts';
-const router = 'src/node/groups/origin/router.ts';
+const fallback = 'src/node/groups/origin/fallback.ts';
 const routedRequest = 'src/node/requests/routed-request.ts';
 
 export const RETRY_MUTANTS: readonly Mutant[] = [
@@ -38,23 +38,23 @@ export const RETRY_MUTANTS: readonly Mutant[] = [
   mutant(
     'fallback-at-once',
     'an update falls back as soon as no majority is live',
-    'src/node/groups/origin/outage.ts',
-    '&& !needsLog && !isUpdate',
-    '',
+    fallback,
+    "request === 'plain'",
+    "request !== 'logged'",
   ),
   mutant(
     'fallback-in-doubt',
     'an update that may have been committed falls back, and runs again',
-    router,
-    'request.needsReceipt || previous',
-    'previous',
+    'src/node/groups/origin/request.ts',
+    'return this.attempts > 0 && (!this.operation.isReadOnly || this.isOvertaken);',
+    'return false;',
   ),
   mutant(
     'strict-falls-back',
     'a linearizable request falls back to plain quorums',
-    'src/node/groups/origin/outage.ts',
-    'needsLog ||',
-    '',
+    'src/node/groups/origin/evidence.ts',
+    "if (role === 'control' || isLinearizablePolicy(policy, n)) return 'none';",
+    "if (role !== 'control' && isLinearizablePolicy(policy, n)) return 'quorums';\n  if (role === 'control') return 'none';",
   ),
   {
     name: 'request-id-ignored',

@@ -3,7 +3,7 @@
 import type { Mutant } from './mutant.ts';
 
 const counter = 'src/rows/counter.ts';
-const router = 'src/node/groups/origin/router.ts';
+const outages = 'src/node/groups/origin/outages.ts';
 const shareCounts = '({ since }: Share): boolean => isCountable && compareReadings(since, baseAt) >= 0';
 
 export const SITE_MUTANTS: readonly Mutant[] = [
@@ -132,7 +132,7 @@ export const SITE_MUTANTS: readonly Mutant[] = [
       'a linearizable request between sites ends at its first deadline, although a majority is live',
     patches: [
       {
-        file: router,
+        file: outages,
         original: 'if (mayExtend &&',
         mutated: 'if (false &&',
       },
@@ -141,6 +141,6 @@ export const SITE_MUTANTS: readonly Mutant[] = [
   {
     name: 'deadline-extended-after-overflow',
     description: 'a request between sites is retried although a send queue has overflowed',
-    patches: [{ file: router, original: 'links.overflowedAt < request.startedAt', mutated: 'true' }],
+    patches: [{ file: outages, original: 'links.overflowedAt < request.startedAt', mutated: 'true' }],
   },
 ];

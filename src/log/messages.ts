@@ -56,11 +56,11 @@ export interface Status {
   /** The sender votes for no lower log. After data loss it may be above `last`. */
   readonly required: Position;
   readonly isVoter: boolean;
-  /** The sender considers the owner of `promised` live. */
+  /** The sender trusts the owner of `promised`, or is that owner and leads or campaigns. */
   readonly hasLeader: boolean;
 }
 
-/** Tells the receiver to start an election, unless it has promised more than `ballot`. A leader transfers to the sender instead. */
+/** Tells the receiver to start an election, unless it has promised more than `ballot`. */
 export interface Campaign {
   readonly type: 'campaign';
   readonly ballot: Ballot;

@@ -25,6 +25,7 @@ import {
   type Status,
   type Vote,
 } from './messages.ts';
+import { preVoteOutcome } from './pre-vote.ts';
 import { Progress } from './progress.ts';
 
 /** A `recovering` replica may have lost promises or entries, and asks all other members before it takes part again. */
@@ -45,6 +46,10 @@ export interface LogHost<E extends Entry> {
   /** After so many milliseconds an unanswered message is repeated. */
   readonly retryMs: number;
   isLive(member: Member): boolean;
+  /** Returns true if a member, which may be this one, is clearly slower than a quorum of the others. */
+  isSlow(member: Member): boolean;
+  /** Returns false if a leader or candidate should be replaced, because it is down, unresponsive or slow. */
+  trusts(leader: Member): boolean;
   /** Messages may be lost, but are neither reordered nor repeated. */
   send(to: Member, message: Message<E>, mayWait: boolean): void;
   emptyEntry(position: Position): E;
@@ -95,7 +100,6 @@ export class ReplicatedLog<E extends Entry> {
   // Recovering, pre-candidate and candidate.
   readonly #statuses: Map<Member, Status> = new Map();
   readonly #votes: Map<Member, boolean> = new Map();
-  #suspected: Ballot = 0;
 
   // Follower.
   /** The log equals that of the leader of `promised` up to here; -1 until one of its messages has matched. */
@@ -106,8 +110,6 @@ export class ReplicatedLog<E extends Entry> {
 
   // Leader.
   readonly followers: Map<Member, Progress> = new Map();
-  /** A member that asks to lead, for an origin that cannot reach this one. */
-  challenger: Member | undefined = undefined;
   /** The index of this ballot's first entry. */
   #first = 0;
   /** The latest round that a read waits for. */
@@ -156,8 +158,7 @@ export class ReplicatedLog<E extends Entry> {
       else if (message.type === 'appended') this.#onAppended(from, message);
       else if (message.type === 'request-vote') this.#onRequestVote(from, message);
       else if (message.type === 'vote') this.#onVote(from, message);
-      else if (this.role === 'leader') this.challenger = from;
-      else if (this.role !== 'candidate') this.#campaign();
+      else if (this.role !== 'leader' && this.role !== 'candidate') this.#campaign();
     }
   }
 
@@ -231,12 +232,12 @@ export class ReplicatedLog<E extends Entry> {
     this.#become('recovering');
   }
 
-  /** Starts an election, unless a majority reveals a live leader with a ballot above `suspected`. */
-  elect(suspected: Ballot): void {
-    if (this.role === 'pre-candidate') this.#suspected = Math.max(this.#suspected, suspected);
-    if (this.role !== 'follower' || this.#host.canStore === false || !this.#reachesQuorum) return;
+  /** Starts a pre-vote. It leads to an election unless the group has a leader that its members trust. */
+  elect(): void {
+    const host = this.#host;
+    if (this.role !== 'follower' || host.canStore === false || host.isSlow(host.self) || !this.#reachesQuorum)
+      return;
     this.#become('pre-candidate');
-    this.#suspected = suspected;
     this.#poll();
   }
 
@@ -263,7 +264,9 @@ export class ReplicatedLog<E extends Entry> {
     const isVoter = this.isVoter && this.#host.canStore !== false;
     const owner = ownerOf(promised);
     const hasLeader =
-      owner === this.#host.self ? role === 'leader' || role === 'candidate' : this.#host.isLive(owner);
+      owner === this.#host.self
+        ? role === 'leader' || role === 'candidate'
+        : promised > 0 && this.#host.trusts(owner);
     const { last } = this.entries;
     const required = this.#required ?? last;
     this.#host.send(to, { type: 'status', round, promised, last, required, isVoter, hasLeader }, false);
@@ -300,26 +303,15 @@ export class ReplicatedLog<E extends Entry> {
 
   #endPreVote(): void {
     const host = this.#host;
-    const voters = [...this.#statuses].filter(([, { isVoter }]) => isVoter);
-    if (1 + voters.length < host.quorum) return;
-    const ballot = Math.max(this.promised, ...voters.map(([, { promised }]) => promised));
-    const hasLeader =
-      ballot > this.#suspected &&
-      ownerOf(ballot) !== host.self &&
-      voters.some(([, { promised, hasLeader }]) => promised === ballot && hasLeader);
-    let [best, highest] = [host.self, this.entries.last];
-    for (const [member, { last }] of voters)
-      if (comparePositions(last, highest) > 0) [best, highest] = [member, last];
-    // A leader that answers is asked to hand over. Under load, an election against it would find the voters ahead.
-    if (this.#statuses.get(ownerOf(ballot))?.hasLeader && ballot > 0) best = ownerOf(ballot);
-    // A voter that has lost data may require the log of a member that has not answered yet.
-    const votes = voters.filter(([, { required }]) => comparePositions(highest, required) >= 0).length;
-    if (!hasLeader && (1 + votes < host.quorum || !this.#mayElect(highest))) return;
+    const { last } = this.entries;
+    const own = { promised: this.promised, last, required: this.#required ?? last };
+    const outcome = preVoteOutcome(host, own, this.#statuses);
+    if (outcome === undefined) return;
+    const { ballot, candidate } = outcome;
     this.#promise(ballot);
     this.#become('follower');
-    if (hasLeader) return;
-    if (best === host.self) this.#campaign();
-    else host.send(best, { type: 'campaign', ballot }, false);
+    if (candidate === host.self) this.#campaign();
+    else if (candidate !== undefined) host.send(candidate, { type: 'campaign', ballot }, false);
   }
 
   // Election.
@@ -376,7 +368,6 @@ export class ReplicatedLog<E extends Entry> {
 
   #onAppend(from: Member, message: Append<E>): void {
     assert(from === ownerOf(message.ballot) && this.role !== 'leader', 'a ballot has one leader');
-    if (this.role === 'pre-candidate' && this.#suspected < message.ballot) this.#become('follower');
     const { previous, checkpoint } = message;
     this.#leaderRound = message.round;
     if (checkpoint !== undefined && this.#verified < previous.index) this.#restore(previous, checkpoint);

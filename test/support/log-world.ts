@@ -106,6 +106,16 @@ class Host implements LogHost<Entry> {
     return member !== this.#world.suspect;
   }
 
+  isSlow(member: Member): boolean {
+    return member === this.#world.slow;
+  }
+
+  /** During faults a member distrusts a healthy leader at random, so that leaders duel. */
+  trusts(leader: Member): boolean {
+    const { random, distrustShare } = this.#world;
+    return this.isLive(leader) && !this.isSlow(leader) && !random.chance(distrustShare);
+  }
+
   send(to: Member, message: Message<Entry>): void {
     if (message.type === 'request-vote' || (message.type === 'vote' && message.isGranted)) {
       assert.ok(this.disk.promised >= message.ballot, 'a vote is stored before it is sent (1)');
@@ -234,6 +244,9 @@ class World {
   now = 0;
   /** The member that the others consider down. */
   suspect: Member | undefined = undefined;
+  /** The member that all consider slow. */
+  slow: Member | undefined = undefined;
+  distrustShare = 0.7;
   /** Bit sets of members: one side of a network partition, and those whose disks stall. */
   #side = 0;
   #stalled = 0;
@@ -279,7 +292,7 @@ class World {
   runFaults(): void {
     const { random, hosts } = this;
     const faults: readonly ((host: Host) => void)[] = [
-      ({ log }) => log.elect(random.pick([0, log.promised])),
+      ({ log }) => log.elect(),
       (host) => host.restart(),
       (host) => this.#loseData(host),
       ({ log: { entries } }) => entries.dropUpTo(entries.evicted),
@@ -292,6 +305,9 @@ class World {
       },
       ({ self }) => {
         this.suspect = random.chance(0.3) ? self : undefined;
+      },
+      ({ self }) => {
+        this.slow = random.chance(0.3) ? self : undefined;
       },
       () => {
         this.#side = random.below(1 << hosts.length);
@@ -308,7 +324,7 @@ class World {
       this.now += 3;
       if (random.chance(faultShare)) random.pick(mix)(host);
       const { log, peers, self } = host;
-      if (random.chance(0.04) && !hosts.some(({ log }) => log.role === 'leader')) log.elect(log.promised);
+      if (random.chance(0.04) && !hosts.some(({ log }) => log.role === 'leader')) log.elect();
       host.receive(random.pick(peers), random.below(5));
       if (((this.#stalled >> self) & 1) === 0 && random.chance(0.7))
         host.store(random.pick([1, 1, 100]), random.chance(0.05));
@@ -328,8 +344,8 @@ class World {
 
   /** Once faults end, all replicas catch up and fall silent. Then a majority goes on without the leader. */
   checkProgress(): void {
-    this.#side = this.#lossShare = 0;
-    this.suspect = undefined;
+    this.#side = this.#lossShare = this.distrustShare = 0;
+    this.suspect = this.slow = undefined;
     for (const host of this.hosts) host.mayVote = true;
     const leader = this.#settle(this.hosts);
     if (this.hosts.length === leader.quorum) return;
@@ -368,7 +384,7 @@ class World {
     const survivors = [late, ...[...others, ...others].slice(first, first + leader.quorum - 1)];
     const index = this.chosen.length + 1;
     if (survivors.includes(leader)) leader.write(1, small);
-    else survivors[1]!.log.elect(leader.log.promised);
+    else survivors[1]!.log.elect();
     for (let round = 0; this.chosen.length < index; round++) {
       assert.ok(round < 45, 'a commit does not wait for a backlog');
       this.#round(survivors, late);
@@ -397,7 +413,7 @@ class World {
       const ballot = Math.max(...hosts.map(({ log }) => log.promised));
       const leader = hosts.find(({ log }) => log.role === 'leader' && log.promised === ballot);
       if (leader === undefined) {
-        if (round % 20 === 0) hosts[(round / 20) % hosts.length]!.log.elect(ballot);
+        if (round % 20 === 0) hosts[(round / 20) % hosts.length]!.log.elect();
         continue;
       }
       const isDone = ({ log, disk }: Host): boolean =>

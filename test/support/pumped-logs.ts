@@ -35,7 +35,14 @@ export function siteLeaderOf(cluster: PumpedCluster, site: readonly NodeId[], ke
 
 /** Makes a node the leader of a key's group. If it then leads more than its share, it hands back after two seconds. */
 export function elect(cluster: PumpedCluster, id: NodeId, key: string): void {
-  if (leaderOf(cluster, key) === id) return;
-  memberOf(cluster, id, key)!.findLeader(id, replicaOf(cluster, id, key).log.promised);
+  const leader = leaderOf(cluster, key);
+  if (leader === id) return;
+  if (leader === undefined)
+    memberOf(cluster, id, key)!.findLeader(id, replicaOf(cluster, id, key).log.promised);
+  else {
+    cluster.pump();
+    const { log, group } = replicaOf(cluster, leader, key);
+    log.transferTo(group.members.indexOf(id));
+  }
   advanceUntil(cluster, () => leaderOf(cluster, key) === id);
 }

@@ -7,6 +7,7 @@
 import type { ByteString } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
 import type { RequestOptions } from '../../node/api/api.ts';
+import { MajorityDownError } from '../../node/api/majority-down.ts';
 import { isLinearizablePolicy, type Policy } from '../../policy/policy.ts';
 import { databaseOf } from '../../ring/databases.ts';
 import { SLOT_COUNT, slotOf } from '../../ring/slots.ts';
@@ -45,7 +46,7 @@ export function isOrdered({ node, requestOptions }: Call, key: ByteString): bool
  * @param error the failure of its transaction, if it has tried one
  */
 export function needsAtomicity(call: Call, key: ByteString, error?: CodedError): boolean {
-  return hasLinearizablePolicy(call, key) || (error?.code !== 'quorum-unreachable' && isOrdered(call, key));
+  return hasLinearizablePolicy(call, key) || (!(error instanceof MajorityDownError) && isOrdered(call, key));
 }
 
 /** Returns `Footprint.group` for a call with keys. */
@@ -104,15 +105,11 @@ export function mixesDatabases({ data }: Call, keys: readonly ByteString[]): boo
 }
 
 /**
- * Returns true if a transaction over several slots wrote nothing for lack of a majority, and its keys are available
+ * Returns true if a transaction over several slots wrote nothing because a majority is down, and its keys are available
  * without one. Its parts then run separately.
  */
-export function lacksMajority(
-  call: Call,
-  keys: readonly ByteString[],
-  { code, outcome }: CodedError,
-): boolean {
-  if (code !== 'quorum-unreachable' || outcome === 'unknown') return false;
+export function lacksMajority(call: Call, keys: readonly ByteString[], error: CodedError): boolean {
+  if (!(error instanceof MajorityDownError) || error.outcome === 'unknown') return false;
   return !keys.some((key) => hasLinearizablePolicy(call, key));
 }
 

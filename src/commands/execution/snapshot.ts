@@ -14,6 +14,7 @@
 import { type ByteString, equalBytes } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import { LARGE_BYTES, type ReadOptions } from '../../node/api/large-values.ts';
+import { MajorityDownError } from '../../node/api/majority-down.ts';
 import { ErrorReply, type RespValue } from '../../resp/value.ts';
 import { slotOf } from '../../ring/slots.ts';
 import type { Call, Handler } from '../table/command.ts';
@@ -54,7 +55,7 @@ export function readSnapshot(call: Call, byKey: Handler): void {
     if (call.session.tracking !== undefined) for (const key of keys) node.read(key, silent(call), () => {});
     sendTransaction([call], (error, replies) => {
       const [reply] = replies;
-      const isRefused = error !== undefined && error.code !== 'quorum-unreachable' && !isTooLarge(error);
+      const isRefused = error !== undefined && !(error instanceof MajorityDownError) && !isTooLarge(error);
       if (isRefused && !areInOneSlot(keys)) call.fail(error);
       else if (error !== undefined) readValidated(call, byKey, error);
       else {

@@ -53,6 +53,9 @@ export interface ControlOptions {
   readonly rows?: Uint8Array;
 }
 
+/** Why a live replica may take no part in an election. */
+export type Inability = 'lost-data' | 'storage-full';
+
 /** A part that acts at the end of an event-loop iteration. */
 export interface Scheduled {
   isScheduled: boolean;
@@ -81,6 +84,8 @@ export interface Environment {
   lane(isSiteLane: boolean): Requests;
   schedule(part: Scheduled): void;
   control(group: Group, control: Control, done: UpdateDone, options?: ControlOptions): void;
+  /** Returns what a member, which may be this node, has last reported about its replica. */
+  inabilityOf(node: NodeId, group: Group): Inability | undefined;
   /** These reach this node too. */
   sendFind(to: NodeId, group: Group, suspected: Ballot): void;
   sendRequests(to: NodeId, group: Group, batch: RequestBatch): void;
@@ -99,4 +104,22 @@ export function liveCountOf({ links }: NodeContext, { candidates }: Group): numb
   let count = 0;
   for (const id of candidates) if (links.isLive(id)) count++;
   return count;
+}
+
+/** Returns true if a member, which may be this node, is clearly slower than a quorum of the others. */
+export function isSlowIn(
+  { links, now }: Pick<NodeContext, 'links' | 'now'>,
+  group: Group,
+  id: NodeId,
+): boolean {
+  return links.slow.isSlowAmong(id, group.candidates, group.quorum, now());
+}
+
+/** Returns the delay of a quorum without one member, in milliseconds. Timeouts for that member grow with it. */
+export function usualDelayMsOf(
+  { links, limits, now }: Pick<NodeContext, 'links' | 'limits' | 'now'>,
+  group: Group,
+  id: NodeId,
+): number {
+  return Math.min(limits.silenceMaxMs, links.slow.delayMsWithout(id, group.candidates, group.quorum, now()));
 }

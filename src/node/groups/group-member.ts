@@ -17,7 +17,8 @@ import { FITNESS, FITNESS_MASK, GroupReplica } from './replica/group-replica.ts'
 const transferRetries = 2;
 /** The least time between transfers that only spread the load, in milliseconds. */
 const balanceEveryMs = 2000;
-const contestedMs = 15_000;
+/** A slow member takes over only from an unfit leader, and only if no other member can. */
+const slowFitness = (FITNESS.unfit + FITNESS.incomplete) / 2;
 
 export class GroupMember implements ReplicaListener, Scheduled {
   readonly replica: GroupReplica;
@@ -57,7 +58,7 @@ export class GroupMember implements ReplicaListener, Scheduled {
       log.role === 'follower' && log.promised > suspected && replica.isLive(ownerOf(log.promised));
     if (this.leader !== undefined || hasLeader) this.#notify(from, log.promised);
     else {
-      log.elect(suspected);
+      log.elect();
       if (log.role === 'follower' || log.role === 'recovering') this.#notify(from, 0);
       else this.#askers.set(from, suspected);
       this.schedule();
@@ -120,11 +121,7 @@ export class GroupMember implements ReplicaListener, Scheduled {
     const { group, log } = this.replica;
     this.leader = new Leader(this.#environment, this.replica, () => this.schedule());
     this.#environment.leaderships++;
-    // An origin that has given up a live node would do so again.
-    const isContested = [...this.#askers.values()].some(
-      (ballot) => ballot > 0 && this.replica.isLive(ownerOf(ballot)),
-    );
-    this.#balanceAt = now + (isContested ? contestedMs : balanceEveryMs);
+    this.#balanceAt = now + balanceEveryMs;
     this.#environment.context.log.write('debug', 'leader-elected', {
       group: group.members.join(),
       ballot: log.promised,
@@ -140,8 +137,7 @@ export class GroupMember implements ReplicaListener, Scheduled {
     const { replica } = this;
     const { log } = replica;
     if (this.#transfer === undefined) {
-      const to = now < this.#transferAt ? undefined : (log.challenger ?? this.#successor(now));
-      log.challenger = undefined;
+      const to = now < this.#transferAt ? undefined : this.#successor(now);
       if (to === undefined) return;
       this.#transfer = { to, until: now + transferRetries * replica.retryMs, isSent: false };
     }
@@ -171,11 +167,15 @@ export class GroupMember implements ReplicaListener, Scheduled {
     const own = replica.health & FITNESS_MASK;
     if (own >= FITNESS.cold && now < this.#balanceAt) return undefined;
     const { followers, entries } = replica.log;
+    const { links } = this.#environment.context;
     const fitnessOf = (member: Member): number => {
       const progress = followers.get(member);
       const isCurrent =
         progress?.isVoter && replica.isLive(member) && progress.match >= entries.evicted.index;
-      return isCurrent ? (progress.health ?? 0) & FITNESS_MASK : FITNESS.unfit;
+      if (!isCurrent) return FITNESS.unfit;
+      const fitness = (progress.health ?? 0) & FITNESS_MASK;
+      const isSlow = replica.isSlow(member) || links.isSlow(replica.group.members[member]!);
+      return isSlow ? Math.min(fitness, slowFitness) : fitness;
     };
     // Long commands would have to start again.
     if (own !== FITNESS.unfit && this.leader?.executor.hasLongWork !== false) return undefined;

@@ -23,7 +23,7 @@ import type { GroupsApi, LogTail, Operation } from '../interfaces/groups.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/link.ts';
 import { isHomeElsewhere } from '../requests/routing.ts';
-import type { Control, ControlOptions, Environment, Scheduled } from './environment.ts';
+import type { Control, ControlOptions, Environment, Inability, Scheduled } from './environment.ts';
 import { GroupMember } from './group-member.ts';
 import { receiveFragment, sendLargeResults } from './large-results.ts';
 import type { Group } from './layout.ts';
@@ -367,7 +367,11 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
       request === undefined || from !== stream?.search.leader ? undefined : receiveFragment(request, reader);
     if (answer !== undefined) stream?.receive(from, answer);
     else if (request !== undefined && request.options.timeoutMs === undefined)
-      this.#router.extend(request, this.context.limits.requestTimeoutMs);
+      request.extend(this.context.limits.requestTimeoutMs);
+  }
+
+  inabilityOf(node: NodeId, group: Group): Inability | undefined {
+    return this.directory.inabilityOf(node, group);
   }
 
   sendFind(to: NodeId, { id }: Group, suspected: Ballot): void {
@@ -423,7 +427,7 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
   }
 
   detourSearchFailed(): void {
-    this.#router.livenessChanged();
+    this.#router.detourSearchFailed();
   }
 
   // `GroupsApi`.

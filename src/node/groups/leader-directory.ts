@@ -1,7 +1,7 @@
 /**
- * Knows the leaders of all groups, and the replicas that are incomplete or catching up. Each node sends its roles to all
- * others when they change, and again when a peer may have missed them, so idle groups send nothing. The result is only a hint
- * for the slot map and the drain: requests find their leader through `origin/leader-search.ts`.
+ * Knows the leaders of all groups, and the condition of their replicas. Each node sends its roles to all others when they
+ * change, and again when a peer may have missed them, so idle groups send nothing. The leaders are only a hint for the slot
+ * map: requests find theirs through `origin/leader-search.ts`.
  */
 
 import type { ByteReader } from '../../base/bytes.ts';
@@ -10,7 +10,7 @@ import type { NodeId } from '../../ports/transport.ts';
 import type { Table } from '../../ring/table.ts';
 import type { Routes } from '../api/api.ts';
 import type { Link } from '../peers/link.ts';
-import type { Environment } from './environment.ts';
+import type { Environment, Inability } from './environment.ts';
 import type { GroupMember } from './group-member.ts';
 import type { Group } from './layout.ts';
 import { ROLES, sendMessage } from './messages.ts';
@@ -18,6 +18,12 @@ import { ROLES, sendMessage } from './messages.ts';
 /** By group id: the ballot that a node leads, or `incomplete`. A complete follower has no entry. */
 type Roles = ReadonlyMap<number, Ballot>;
 const incomplete = 0;
+
+/** By group id: a set of the bits below. A replica with none has no entry. */
+type Conditions = ReadonlyMap<number, number>;
+const catchingUp = 1;
+const lostData = 2;
+const storageFull = 4;
 
 export class LeaderDirectory {
   /** Called once after each result of `routesOf`, when that may have become outdated. */
@@ -27,9 +33,8 @@ export class LeaderDirectory {
   readonly #environment: Environment;
   readonly #roles: Map<NodeId, Roles> = new Map();
   #own: Roles = new Map();
-  /** By node: the ids of the groups in which it is catching up. */
-  readonly #catchingUp: Map<NodeId, ReadonlySet<number>> = new Map();
-  #ownCatchingUp: ReadonlySet<number> = new Set();
+  readonly #conditions: Map<NodeId, Conditions> = new Map();
+  #ownConditions: Conditions = new Map();
   #cached: { readonly table: Table; readonly routes: Routes } | undefined = undefined;
 
   constructor(environment: Environment) {
@@ -40,21 +45,21 @@ export class LeaderDirectory {
   update(members: Iterable<GroupMember>): void {
     const { context, leaderships } = this.#environment;
     const own = new Map<number, Ballot>();
-    const catchingUp = new Set<number>();
+    const conditions = new Map<number, number>();
     for (const { leader, replica } of members) {
-      if (replica.isCatchingUp) catchingUp.add(replica.group.id);
+      const condition =
+        (replica.isCatchingUp ? catchingUp : 0) |
+        (replica.log.isRecovering ? lostData : 0) |
+        (replica.canStore ? 0 : storageFull);
+      if (condition !== 0) conditions.set(replica.group.id, condition);
       if (leader !== undefined) own.set(replica.group.id, replica.log.promised);
       else if (!replica.isComplete) own.set(replica.group.id, incomplete);
     }
     this.leaderships = leaderships;
-    const hasSameRoles =
-      own.size === this.#own.size && [...own].every(([id, role]) => this.#own.get(id) === role);
-    const hasSameLag =
-      catchingUp.size === this.#ownCatchingUp.size &&
-      [...catchingUp].every((id) => this.#ownCatchingUp.has(id));
-    if (hasSameRoles && hasSameLag) return;
+    if (areEqual(own, this.#own) && areEqual(conditions, this.#ownConditions)) return;
     this.#own = own;
-    this.#ownCatchingUp = catchingUp;
+    this.#ownConditions = conditions;
+    this.#conditions.set(context.self, conditions);
     this.#roles.set(context.self, own);
     for (const link of context.links.all()) this.sendTo(link);
     this.invalidate();
@@ -67,25 +72,36 @@ export class LeaderDirectory {
         writer.u48(id);
         writer.f64(role);
       }
-      writer.u32(this.#ownCatchingUp.size);
-      for (const id of this.#ownCatchingUp) writer.u48(id);
+      writer.u32(this.#ownConditions.size);
+      for (const [id, condition] of this.#ownConditions) {
+        writer.u48(id);
+        writer.u8(condition);
+      }
     });
   }
 
   receive(from: NodeId, reader: ByteReader): void {
     const roles = new Map<number, Ballot>();
     for (let left = reader.u32(); left > 0; left--) roles.set(reader.u48(), reader.f64());
-    const catchingUp = new Set<number>();
+    const conditions = new Map<number, number>();
     // Release 0.4.0 ends the message before this list.
-    for (let left = reader.remaining > 0 ? reader.u32() : 0; left > 0; left--) catchingUp.add(reader.u48());
+    for (let left = reader.remaining > 0 ? reader.u32() : 0; left > 0; left--)
+      conditions.set(reader.u48(), reader.u8());
     this.#roles.set(from, roles);
-    this.#catchingUp.set(from, catchingUp);
+    this.#conditions.set(from, conditions);
     this.invalidate();
   }
 
   /** Returns true if a peer has reported that it is catching up in a group. */
   isCatchingUp(peer: NodeId, { id }: Group): boolean {
-    return this.#catchingUp.get(peer)?.has(id) === true;
+    return ((this.#conditions.get(peer)?.get(id) ?? 0) & catchingUp) !== 0;
+  }
+
+  /** See `Environment.inabilityOf`. */
+  inabilityOf(node: NodeId, { id }: Group): Inability | undefined {
+    const condition = this.#conditions.get(node)?.get(id) ?? 0;
+    if ((condition & storageFull) !== 0) return 'storage-full';
+    return (condition & lostData) === 0 ? undefined : 'lost-data';
   }
 
   /** Call it when liveness or the topology changes. */
@@ -115,4 +131,8 @@ export class LeaderDirectory {
     const complete = candidates.filter((node) => links.isLive(node) && roleOf(node) !== incomplete);
     return complete.length === 0 ? candidates : complete.sort((a, b) => (roleOf(b) ?? 0) - (roleOf(a) ?? 0));
   }
+}
+
+function areEqual(a: ReadonlyMap<number, number>, b: ReadonlyMap<number, number>): boolean {
+  return a.size === b.size && [...a].every(([id, value]) => b.get(id) === value);
 }

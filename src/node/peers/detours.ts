@@ -147,6 +147,8 @@ export class Detours implements Transport, TransportHandler {
     }
     route.directVersion = version;
     route.directProvenAt = route.probeAt = this.#now();
+    // The peer may reach those that this node does not.
+    for (const other of this.#routes.values()) other.probeSoon(this.#now());
     if (route.detour === undefined) this.#listener.peerUp(peer, version);
   }
 
@@ -258,8 +260,7 @@ export class Detours implements Transport, TransportHandler {
     const body = Uint8Array.of(PROTOCOL_VERSION);
     this.#sendOn(hop, { type: 'echo', source: this.#self, target: route.peer, number: round, body });
     // The peer reaches this node, so the same path is likely to work in the other direction.
-    if (route.hop === undefined)
-      route.probeAt = Math.min(route.probeAt, this.#now() + this.#limits.heartbeatIntervalMs / 4);
+    route.probeSoon(this.#now());
   }
 
   #onEcho(route: Route, hop: NodeId, number: number, bootId: number, version: number): void {

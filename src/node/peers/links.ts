@@ -256,6 +256,12 @@ export class Links implements Liveness, MembershipActions {
     return this.slow.has(id);
   }
 
+  /** Keeps the delay of a member current for a while, as if its link were in use. */
+  watch(id: NodeId, now: number): void {
+    const link = this.#links.get(id);
+    if (link !== undefined) link.delay.watchedUntil = now + this.#limits.silenceMaxMs;
+  }
+
   /** Returns true if a member is live, or may be in a moment, because a detour to it is being sought. */
   mayBeReachable(id: NodeId): boolean {
     return this.isLive(id) || this.#transport.isSearching(id);
@@ -637,7 +643,7 @@ export class Links implements Liveness, MembershipActions {
       if (!link.live && link.status !== 'left') this.#reconnectIfStalled(link, now);
     }
     this.#membership.tick(now);
-    for (const link of this.#links.values()) if (link.up) this.#watch(link, now, pauseMs);
+    for (const link of this.#links.values()) if (link.up) this.#measure(link, now, pauseMs);
     if (this.slow.tick(now)) this.#events.slownessChanged();
   }
 
@@ -646,7 +652,7 @@ export class Links implements Liveness, MembershipActions {
    * the search for a detour.
    * @param sinceTickMs the time since the previous tick
    */
-  #watch(link: Link, now: number, sinceTickMs: number): void {
+  #measure(link: Link, now: number, sinceTickMs: number): void {
     const { heartbeatIntervalMs, silenceMaxMs } = this.#limits;
     const { delay } = link;
     if (sinceTickMs > heartbeatIntervalMs / 2) delay.creditPause(sinceTickMs, now);

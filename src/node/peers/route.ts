@@ -62,6 +62,12 @@ export class Route {
     return this.round === undefined && now >= this.probeAt && (this.isSuspected || this.hop !== this.peer);
   }
 
+  /** Shortens the pause of a route without a path. A direct connection that is about to open still comes first. */
+  probeSoon(now: number): void {
+    if (this.hop === undefined)
+      this.probeAt = Math.min(this.probeAt, now + this.#limits.heartbeatIntervalMs / 2);
+  }
+
   tick(now: number): void {
     const until = Math.max(this.#occupiedUntil, now) + this.bytes / bytesPerMs;
     this.#occupiedUntil = Math.min(until, now + this.#limits.silenceMaxMs);

@@ -1,150 +1,221 @@
 /**
- * An origin's knowledge of who leads a group. It asks one member after another, and a member that knows no live leader
- * starts an election. Ballots make a wrong suspicion harmless, so a leader is given up long before gossip gives up its node.
+ * An origin's knowledge of who leads a group. An origin decides nothing about leadership. If it finds no leader, or a silent
+ * or slow one, it asks a member, the *elector*, which polls the others. They elect another leader only if a majority agrees.
+ *
+ *   idle ──► searching ──► following ◄──► replacing
+ *     ▲        │    ▲          │              │
+ *     └────────┘    └──────────┴──────────────┘
  */
 
+import { assert } from '../../../base/assert.ts';
 import type { Ballot } from '../../../log/messages.ts';
 import { ownerOf } from '../../../log/messages.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { Environment } from '../environment.ts';
-import { liveCountOf, roundTripMsOf } from '../environment.ts';
+import { isSlowIn, liveCountOf, roundTripMsOf, usualDelayMsOf } from '../environment.ts';
 import type { Group } from '../layout.ts';
 import type { Answer } from '../messages.ts';
 
 const askEveryMs = 40;
-/** A leader or candidate may be silent for this share of `limits.silenceMaxMs`. */
+/** A leader or elector may be silent for this share of `limits.silenceMaxMs`. */
 const timeoutShare = 0.5;
-/** The backoff outlasts a search, because the election that a timeout has started may depose the leader just found. */
-const backoffKeptMs = 10_000;
+
+/**
+ * - `idle`: no leader is known. Nobody has asked for one, or too few members are live to elect one.
+ * - `searching`: no leader is known, and members are being asked.
+ * - `following`: requests go to the leader.
+ * - `replacing`: requests still go to the leader, but it is slow, and members are being asked for another.
+ */
+export type SearchState = 'idle' | 'searching' | 'following' | 'replacing';
+
+/** The members that one search has asked. Times are monotonic milliseconds. */
+interface Inquiry {
+  readonly startedAt: number;
+  /** The highest ballot whose owner this origin has given up. */
+  suspected: Ballot;
+  elector: NodeId | undefined;
+  electorSince: number;
+  /** The members that have produced no leader in this pass. */
+  readonly passedOver: Set<NodeId>;
+}
 
 export class LeaderSearch {
   group: Group;
+  /** Set in `following` and `replacing`. */
   leader: NodeId | undefined = undefined;
   /** The ballot of `leader`, or else the latest that a member has named. */
   ballot: Ballot = 0;
-  /** Monotonic milliseconds; infinite unless a search is in progress. */
-  searchingSince: number = Number.POSITIVE_INFINITY;
   readonly #environment: Environment;
-  #suspected: Ballot = 0;
-  /** The members that have failed to name a leader in this pass. */
-  #failed: NodeId[] = [];
-  #target: NodeId | undefined = undefined;
-  #targetSince = 0;
+  #state: SearchState = 'idle';
+  /** Set in `searching` and `replacing`. */
+  #inquiry: Inquiry | undefined = undefined;
   #askAt = 0;
-  #timeouts = 0;
-  #timedOutAt = 0;
 
   constructor(environment: Environment, group: Group) {
     this.#environment = environment;
     this.group = group;
   }
 
-  get #timeoutMs(): number {
-    const { context } = this.#environment;
-    return timeoutShare * context.limits.silenceMaxMs + 4 * roundTripMsOf(context, this.group);
+  get state(): SearchState {
+    return this.#state;
+  }
+
+  /** Returns for how many milliseconds the search for a missing leader has lasted. */
+  searchedMs(now: number): number {
+    return this.#state === 'searching' ? now - this.#inquiry!.startedAt : 0;
+  }
+
+  /** @param suspected the ballot that is given up, for the states that ask members */
+  #enter(state: SearchState, leader: NodeId | undefined, suspected: Ballot = 0): void {
+    const hasLeader = state === 'following' || state === 'replacing';
+    assert(hasLeader === (leader !== undefined), 'a leader is known in exactly two states');
+    assert(state !== 'replacing' || this.#state === 'following', 'only a known leader is replaced');
+    const now = this.#environment.context.now();
+    const isAsking = state === 'searching' || state === 'replacing';
+    this.#state = state;
+    this.leader = leader;
+    this.#askAt = 0;
+    this.#inquiry = isAsking
+      ? { startedAt: now, suspected, elector: undefined, electorSince: now, passedOver: new Set() }
+      : undefined;
   }
 
   get #owner(): NodeId | undefined {
     return this.ballot === 0 ? undefined : this.group.members[ownerOf(this.ballot)];
   }
 
-  /** Like `find`, but also asks a known leader now and then, which may have stepped down without notice. */
-  verify(now: number): void {
-    if (this.leader === undefined) this.find(now);
-    else if (now >= this.#askAt + this.#timeoutMs) this.#ask(this.leader, now);
+  /** The least time for which a member may be silent, in milliseconds. */
+  get #timeoutMs(): number {
+    const { context } = this.#environment;
+    return timeoutShare * context.limits.silenceMaxMs + 4 * roundTripMsOf(context, this.group);
   }
 
-  /** Starts or continues the search. */
+  /** In a group that is slow everywhere, a member gets more time. */
+  #isOverdue(member: NodeId, waitedMs: number): boolean {
+    if (waitedMs <= this.#timeoutMs) return false;
+    return waitedMs > this.#timeoutMs + 2 * usualDelayMsOf(this.#environment.context, this.group, member);
+  }
+
+  /** Starts or continues the search, unless a leader is known. */
   find(now: number): void {
-    const { context } = this.#environment;
     if (this.leader !== undefined) return;
-    // This node may be the one that is cut off, and must not depose a healthy leader when it returns.
-    if (liveCountOf(context, this.group) < this.group.quorum) {
-      this.searchingSince = Number.POSITIVE_INFINITY;
-      this.#suspected = this.#timeouts = 0;
-      this.#target = undefined;
-      this.#failed = [];
+    if (liveCountOf(this.#environment.context, this.group) < this.group.quorum) {
+      if (this.#state !== 'idle') this.#enter('idle', undefined);
       return;
     }
-    this.searchingSince = Math.min(this.searchingSince, now);
-    if (now - this.#timedOutAt > backoffKeptMs) this.#timeouts = 0;
-    // Slow disks may need longer for an election, and another would interrupt it.
-    if (
-      this.#target !== undefined &&
-      now - this.#targetSince > this.#timeoutMs * 2 ** Math.min(this.#timeouts, 2)
-    ) {
-      this.#timeouts++;
-      this.#timedOutAt = now;
-      this.#suspected = this.ballot;
-      this.#skip(this.#target);
-    }
-    const isUsable = (id: NodeId | undefined): boolean =>
-      id !== undefined && context.links.isLive(id) && !this.#failed.includes(id);
-    const target = [this.#owner, this.#target, ...this.group.candidates].find(isUsable);
-    if (target === undefined) {
-      this.#failed = [];
-      this.#askAt = now + askEveryMs;
-    } else if (now >= this.#askAt || (this.#target !== undefined && target !== this.#target)) {
-      if (target !== this.#target) this.#targetSince = now;
-      this.#target = target;
-      this.#ask(target, now);
-    }
+    if (this.#state === 'idle') this.#enter('searching', undefined);
+    this.#inquire(now);
   }
 
-  #ask(member: NodeId, now: number): void {
-    this.#askAt = now + askEveryMs + roundTripMsOf(this.#environment.context, this.group);
-    this.#environment.sendFind(member, this.group, this.#suspected);
+  /** Like `find`, for a group without requests. A known leader may have stepped down without notice, or be slow. */
+  verify(now: number): void {
+    if (this.leader === undefined) this.find(now);
+    else if (this.#checkSpeed(this.leader, now) === 'following' && now >= this.#askAt + this.#timeoutMs)
+      this.#ask(this.leader, 0, now);
   }
 
-  #skip(member: NodeId): void {
-    this.#failed.push(member);
-    this.#target = undefined;
-    this.#askAt = 0;
-    if (member === this.#owner) this.#suspected = this.ballot;
-  }
-
-  /** Gives up a leader that is down, or has been silent since requests began to wait. */
+  /** Gives up a leader that is down, or has been silent since requests began to wait. Asks for another if it is slow. */
   check(now: number, waitingSince: number): void {
     const { leader } = this;
+    if (leader === undefined) return;
     const { links, self } = this.#environment.context;
-    if (leader === undefined || leader === self) return;
-    const link = links.get(leader);
-    const silenceMs = now - Math.max(waitingSince, link?.heardAt ?? 0);
-    if (link?.live !== true || silenceMs > this.#timeoutMs) {
-      this.leader = undefined;
-      this.#suspected = this.ballot;
-      this.#askAt = 0;
-      if (link?.live) this.#failed.push(leader);
-    } else if (silenceMs > this.#timeoutMs / 4 && now >= this.#askAt) this.#ask(leader, now);
+    const silenceMs = leader === self ? 0 : now - Math.max(waitingSince, links.get(leader)?.heardAt ?? 0);
+    if (!links.isLive(leader) || this.#isOverdue(leader, silenceMs)) {
+      this.#enter('searching', undefined, this.ballot);
+      this.#inquiry!.passedOver.add(leader);
+    } else if (this.#checkSpeed(leader, now) === 'following') {
+      // A leader that is working on a long command sends nothing unless it is asked.
+      if (silenceMs > this.#timeoutMs / 4 && now >= this.#askAt) this.#ask(leader, 0, now);
+    }
+  }
+
+  /** Moves between `following` and `replacing`. Returns the state. */
+  #checkSpeed(leader: NodeId, now: number): SearchState {
+    const isSlow = isSlowIn(this.#environment.context, this.group, leader);
+    if (isSlow && this.#state === 'following') this.#enter('replacing', leader, this.ballot);
+    else if (!isSlow && this.#state === 'replacing') this.#enter('following', leader);
+    if (isSlow) this.#inquire(now);
+    return this.#state;
+  }
+
+  /** Asks the elector, and also the presumed leader, which the other members may want to keep. */
+  #inquire(now: number): void {
+    const inquiry = this.#inquiry;
+    assert(inquiry !== undefined, 'members are asked only during a search');
+    const previous = inquiry.elector;
+    if (previous !== undefined && this.#isOverdue(previous, now - inquiry.electorSince))
+      this.#passOver(inquiry, previous);
+    const elector = this.#chooseElector(inquiry);
+    const isReplaced = inquiry.elector !== undefined && elector !== inquiry.elector;
+    if (now < this.#askAt && !isReplaced) return;
+    if (elector === undefined) {
+      inquiry.passedOver.clear();
+      inquiry.elector = undefined;
+      this.#askAt = now + askEveryMs;
+      return;
+    }
+    if (elector !== inquiry.elector) inquiry.electorSince = now;
+    inquiry.elector = elector;
+    const owner = this.#owner;
+    this.#ask(elector, inquiry.suspected, now);
+    // An elector on this node has answered already.
+    if (this.#inquiry !== inquiry || owner === undefined || owner === elector) return;
+    if (this.#environment.context.links.isLive(owner)) this.#environment.sendFind(owner, this.group, 0);
+  }
+
+  /** Origins prefer the same member, so that their elections do not compete. A slow one comes last. */
+  #chooseElector({ elector, passedOver }: Inquiry): NodeId | undefined {
+    const { context } = this.#environment;
+    const usable = [this.#owner, elector, ...this.group.candidates].filter(
+      (id): id is NodeId => id !== undefined && context.links.isLive(id) && !passedOver.has(id),
+    );
+    return usable.find((id) => !isSlowIn(context, this.group, id)) ?? usable[0];
+  }
+
+  #ask(member: NodeId, suspected: Ballot, now: number): void {
+    this.#askAt = now + askEveryMs + roundTripMsOf(this.#environment.context, this.group);
+    this.#environment.sendFind(member, this.group, suspected);
+  }
+
+  #passOver(inquiry: Inquiry, member: NodeId): void {
+    inquiry.passedOver.add(member);
+    inquiry.elector = undefined;
+    this.#askAt = 0;
+    if (member === this.#owner) inquiry.suspected = this.ballot;
   }
 
   answered(from: NodeId, { isLeader, ballot }: Answer): void {
-    if (isLeader) {
-      if (
-        this.leader !== undefined &&
-        ballot <= this.ballot &&
-        (from !== this.leader || ballot === this.ballot)
-      )
-        return;
-      if (!this.#environment.context.links.isLive(from)) return;
-      this.leader = from;
-      this.ballot = ballot;
-      this.searchingSince = Number.POSITIVE_INFINITY;
-      this.#suspected = this.#askAt = 0;
-      this.#target = undefined;
-      this.#failed = [];
-    } else if (from === this.leader) {
-      this.leader = undefined;
-      this.#suspected = this.ballot;
+    const inquiry = this.#inquiry;
+    if (isLeader) this.#onLeader(from, ballot);
+    else if (from === this.leader) {
+      this.#enter('searching', undefined, this.ballot);
       this.ballot = Math.max(ballot, this.ballot);
-      this.#askAt = 0;
-    } else if (from === this.#target) {
-      if (ballot === 0) this.#skip(from);
-      else if (ballot > this.ballot) {
-        this.ballot = ballot;
-        this.#failed = this.#failed.filter((id) => id !== this.#owner);
-      } else if (this.#failed.includes(this.group.members[ownerOf(ballot)]!))
-        this.#suspected = Math.max(ballot, this.#suspected);
-    }
+    } else if (inquiry?.elector === from) this.#onElector(inquiry, from, ballot);
+  }
+
+  #onLeader(from: NodeId, ballot: Ballot): void {
+    // A leader that has lost its data may lead again under a lower ballot.
+    const isNews =
+      this.leader === undefined || ballot > this.ballot || (from === this.leader && ballot !== this.ballot);
+    if (!isNews || !this.#environment.context.links.isLive(from)) return;
+    this.ballot = ballot;
+    this.#enter('following', from);
+  }
+
+  /** @param ballot that of the elector's presumed leader, or 0 if it can neither name nor elect one */
+  #onElector(inquiry: Inquiry, elector: NodeId, ballot: Ballot): void {
+    const { links } = this.#environment.context;
+    const named = this.group.members[ownerOf(ballot)]!;
+    if (ballot === 0) this.#passOver(inquiry, elector);
+    else if (ballot > this.ballot) {
+      if (this.#state === 'replacing') this.#enter('searching', undefined, this.ballot);
+      this.ballot = ballot;
+      inquiry.passedOver.delete(named);
+    } else if (
+      inquiry.passedOver.has(named) ||
+      !links.isLive(named) ||
+      isSlowIn(this.#environment.context, this.group, named)
+    )
+      inquiry.suspected = Math.max(ballot, inquiry.suspected);
   }
 }

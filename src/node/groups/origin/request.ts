@@ -1,14 +1,16 @@
 /** A request at its origin, the node that received it from the client. */
 
+import { assert } from '../../../base/assert.ts';
 import type { CodedError } from '../../../base/errors.ts';
 import { quorumOf } from '../../../policy/policy.ts';
 import type { PlanCache } from '../../../quorum/plan.ts';
 import { slotOf } from '../../../ring/slots.ts';
 import type { UpdateDone } from '../../api/api.ts';
-import type { ConnectionOrder } from '../../api/connection-order.ts';
 import type { ReadOptions } from '../../api/large-values.ts';
 import type { Operation } from '../../interfaces/groups.ts';
 import type { Requests } from '../../requests/requests.ts';
+import type { ReturnReason } from '../../requests/returned-request.ts';
+import { extendedDeadline } from '../../requests/routed-request.ts';
 import type { Transaction } from '../../requests/transaction.ts';
 import { bytesOfArguments } from '../../requests/updates.ts';
 import type { ResultTransfer } from '../large-results.ts';
@@ -21,19 +23,62 @@ import type { Group } from '../layout.ts';
  */
 export type RequestMode = 'local' | 'read' | 'logged';
 
+/**
+ * - `client`: a command, transaction or script.
+ * - `part`: the read of one key, for a client's read of several groups.
+ * - `control`: a `Control` request to one group.
+ */
+export type RequestRole = 'client' | 'part' | 'control';
+
+/**
+ * - `waiting`: for its connection's earlier requests, for `resumeAt`, or for the end of the iteration.
+ * - `admitting`: for the budget of large values, or for a disk.
+ * - `unsent`, `sent`: it is in a stream.
+ * - `returned`: it stays in its stream until the later requests of its connection are returned too.
+ * - `collecting`: its parts read the keys of several groups.
+ * - `leaderless`: it runs on plain quorums.
+ */
+export type Phase =
+  | 'waiting'
+  | 'admitting'
+  | 'unsent'
+  | 'sent'
+  | 'returned'
+  | 'collecting'
+  | 'leaderless'
+  | 'done';
+
+/** Returns true if a request may go from one phase to another. Each is answered once, in any phase. */
+function mayMove(from: Phase, to: Phase): boolean {
+  switch (to) {
+    case 'waiting':
+      return from !== 'leaderless' && from !== 'done';
+    case 'admitting':
+      return from === 'waiting' || from === 'sent';
+    case 'unsent':
+      return from === 'waiting' || from === 'unsent' || from === 'sent';
+    case 'sent':
+      return from === 'unsent';
+    case 'returned':
+      return from === 'unsent' || from === 'sent' || from === 'returned';
+    case 'collecting':
+      return from === 'waiting';
+    case 'leaderless':
+      return from === 'waiting' || from === 'unsent';
+    default:
+      return from !== 'done';
+  }
+}
+
 export class LogRequest {
+  readonly role: RequestRole;
   readonly lane: Requests;
   readonly operation: Operation;
   readonly options: ReadOptions;
   readonly slot: number;
   done: UpdateDone;
-  /**
-   * - `waiting`: for its connection's earlier requests, or for `resumeAt`.
-   * - `unsent`, `sent`: it is in a stream.
-   * - `returned`: it stays in its stream until the later requests of its connection are returned too.
-   * - `elsewhere`: it waits for flow control or a disk, reads several groups, or runs without a leader.
-   */
-  phase: 'waiting' | 'unsent' | 'sent' | 'returned' | 'elsewhere' | 'done' = 'waiting';
+  /** Only `moveTo` changes it. */
+  phase: Phase = 'waiting';
   mode: RequestMode = 'logged';
   /** Its group and its number in that group's stream. */
   group: Group | undefined = undefined;
@@ -55,9 +100,11 @@ export class LogRequest {
   unloggedCount = 0;
   /** A later write of its connection may have been executed. */
   isOvertaken = false;
-  /** Since when leaders have been unable to run it. */
-  failingSince: number = Number.POSITIVE_INFINITY;
+  /** The error with which a leader last refused it, and the reason for which one last returned it. */
   refusal: CodedError | undefined = undefined;
+  returnReason: ReturnReason | undefined = undefined;
+  /** It has left the log by the rule of `fallback.ts`. */
+  isMajorityDown = false;
 
   /** The plans of the site that runs it. */
   plans: PlanCache;
@@ -74,13 +121,35 @@ export class LogRequest {
   isCounted = false;
   transfer: ResultTransfer | undefined = undefined;
 
-  constructor(lane: Requests, operation: Operation, options: ReadOptions, done: UpdateDone) {
+  constructor(
+    role: RequestRole,
+    lane: Requests,
+    operation: Operation,
+    options: ReadOptions,
+    done: UpdateDone,
+  ) {
+    this.role = role;
     this.lane = lane;
     this.operation = operation;
     this.options = options;
     this.slot = slotOf(operation.key);
     this.done = done;
-    this.plans = lane.context.plans;
+    this.plans = lane.context.sites?.preferred(operation.key, operation.policy) ?? lane.context.plans;
+  }
+
+  moveTo(phase: Phase): void {
+    assert(mayMove(this.phase, phase), 'a request moves between its phases in order');
+    this.phase = phase;
+  }
+
+  startTimeout(now: number): void {
+    this.startedAt = now;
+    this.deadline = now + this.lane.admission.timeoutMs(this.options, this.bytes, this.operation.args.length);
+  }
+
+  /** Gives it at least so many more milliseconds. */
+  extend(milliseconds: number): void {
+    this.deadline = Math.max(this.deadline, extendedDeadline(this.lane.context, this.slot, milliseconds));
   }
 
   get isInStream(): boolean {
@@ -117,25 +186,5 @@ export class LogRequest {
       isReadOnly,
     } = this.operation;
     return Math.max(quorum, quorumOf(isReadOnly ? r : kind === 'write' ? w : Math.max(r, w), members.length));
-  }
-
-  /** Makes it the last of its connection's requests for a group. */
-  link(order: ConnectionOrder, sequence: number): void {
-    this.sequence = sequence;
-    this.previous = order.latest[sequence] as LogRequest | undefined;
-    if (this.previous !== undefined) this.previous.next = this;
-    order.latest[sequence] = this;
-    order.requests++;
-    if (!this.operation.isReadOnly) order.writes++;
-  }
-
-  unlink(order: ConnectionOrder): void {
-    const { previous, next } = this;
-    if (previous !== undefined) previous.next = next;
-    if (next !== undefined) next.previous = previous;
-    else order.latest[this.sequence] = previous;
-    this.previous = this.next = undefined;
-    order.requests--;
-    if (!this.operation.isReadOnly) order.writes--;
   }
 }

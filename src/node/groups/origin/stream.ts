@@ -65,12 +65,12 @@ export class Stream implements Scheduled {
   }
 
   get isIdle(): boolean {
-    return this.requests.size === 0 && this.search.searchingSince === Number.POSITIVE_INFINITY;
+    return this.requests.size === 0 && this.search.state !== 'searching';
   }
 
   add(request: LogRequest, now: number): void {
     if (this.requests.size === 0) this.#waitingSince = now;
-    request.phase = 'unsent';
+    request.moveTo('unsent');
     request.number = ++this.#number;
     request.enteredAt = now;
     request.unloggedCount = this.#environment.context.replica.unloggedCount;
@@ -84,7 +84,7 @@ export class Stream implements Scheduled {
 
   /** Sends the unanswered requests again. */
   resend(): void {
-    for (const request of this.requests.values()) if (request.phase === 'sent') request.phase = 'unsent';
+    for (const request of this.requests.values()) if (request.phase === 'sent') request.moveTo('unsent');
     this.#reads = new Fifo();
     this.#collectUnsent();
   }
@@ -123,7 +123,7 @@ export class Stream implements Scheduled {
       const isLate =
         now >= request.deadline || (request.needsReceipt && now - request.enteredAt > RECEIPTS_KEPT_MS / 2);
       if (request.phase !== 'unsent' || request.group?.id !== group.id || isLate) continue;
-      request.phase = 'sent';
+      request.moveTo('sent');
       if (request.mode === 'local') {
         readsUpTo = Math.max(readsUpTo, request.number);
         this.#reads.push(request.number);
@@ -178,7 +178,7 @@ export class Stream implements Scheduled {
       if (result.status === 'position' || request?.isInStream !== true) continue;
       if (result.status === 'refused' || result.status === 'script-unknown') {
         request.attempts--;
-        request.phase = 'unsent';
+        request.moveTo('unsent');
         this.#includesSources ||= result.status === 'script-unknown';
       } else if (request.operation.kind === 'control' && compareMarks(time, context.identity.hlc) > 0) {
         // A group that takes over a partition must write later timestamps than the one before it.

@@ -22,13 +22,14 @@ import { observeTime } from '../../context/context.ts';
 import { compareMarks } from '../../identity/identity.ts';
 import type { Link } from '../../peers/link.ts';
 import type { Environment } from '../environment.ts';
-import { liveCountOf, roundTripMsOf } from '../environment.ts';
+import { isSlowIn, liveCountOf, roundTripMsOf } from '../environment.ts';
 import type { Group } from '../layout.ts';
 import { LOG, sendMessage, TIME_NONE } from '../messages.ts';
 import { Completion } from './completion.ts';
 import { CONTENT_NONE, decodeEntry, encodeContent, GroupEntry } from './entry.ts';
 import { flushesBeyond, GroupState } from './group-state.ts';
 import { Lag } from './lag.ts';
+import { LeaderTrust } from './leader-trust.ts';
 import type { Checkpoint, LogHeader, StoredLog } from './log-store.ts';
 import { decodeCheckpoint, encodeCheckpoint, LogStore } from './log-store.ts';
 import { Retention } from './retention.ts';
@@ -74,6 +75,7 @@ export class GroupReplica implements LogHost<GroupEntry>, StoredWaiter {
   readonly #listener: ReplicaListener;
   readonly #store: LogStore;
   readonly #retention: Retention;
+  readonly #trust: LeaderTrust;
   /** The last entry that `state` includes. After a checkpoint it may be above `log.commit`. */
   #statePosition: Position = POSITION_NONE;
   #completion: Completion | undefined = undefined;
@@ -105,6 +107,7 @@ export class GroupReplica implements LogHost<GroupEntry>, StoredWaiter {
     this.#retention = new Retention(environment);
     this.lag = new Lag(context.now());
     if (isNew) this.lag.heard(context.now(), true);
+    this.#trust = new LeaderTrust(context);
     this.group = group;
     this.self = group.members.indexOf(context.self);
     const found = isNew ? undefined : this.#store.load();
@@ -254,6 +257,14 @@ export class GroupReplica implements LogHost<GroupEntry>, StoredWaiter {
 
   isLive(member: Member): boolean {
     return this.#linkTo(member)?.live === true;
+  }
+
+  isSlow(member: Member): boolean {
+    return isSlowIn(this.#context, this.group, this.group.members[member] ?? '');
+  }
+
+  trusts(leader: Member): boolean {
+    return this.isLive(leader) && this.#trust.trusts(this.group.members[leader]!, this.group);
   }
 
   send(to: Member, message: Message<GroupEntry>, mayWait: boolean): void {

@@ -1,0 +1,82 @@
+/** Gathers the inputs of `fallback.ts`: what a request may do without its log, and what this node knows about its replicas. */
+
+import { isLinearizablePolicy, isLoggedPolicy } from '../../../policy/policy.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { Environment } from '../environment.ts';
+import type { Group } from '../layout.ts';
+import type { Evidence, RequestClass } from './fallback.ts';
+import type { LeaderSearch } from './leader-search.ts';
+import type { LogRequest } from './request.ts';
+
+/**
+ * How a request leaves the log.
+ *
+ * - `quorums`: it runs on leaderless quorums, with fallback nodes.
+ * - `split`: it ends with `MajorityDownError`, and the command layer runs its parts separately.
+ * - `none`: it cannot, at least in this site.
+ */
+export type Exit = 'quorums' | 'split' | 'none';
+
+export function exitOf({ lane, operation, options, role }: LogRequest): Exit {
+  const { policy, isReadOnly } = operation;
+  const { n } = lane.context;
+  if (role === 'control' || isLinearizablePolicy(policy, n)) return 'none';
+  if (role === 'part' || options.spansSlots === true) return 'split';
+  // A strict update of a leaderless key came here only because its partition is lent.
+  const isStrictWrite = !isReadOnly && policy.strict && isLoggedPolicy(policy, n);
+  return isStrictWrite || options.needsMajority === true ? 'none' : 'quorums';
+}
+
+/** @param hasOtherSite another site could run it */
+export function classOf(request: LogRequest, hasOtherSite: boolean): RequestClass {
+  const { kind, isReadOnly } = request.operation;
+  const exit = exitOf(request);
+  if (exit === 'none' && !hasOtherSite) return 'logged';
+  const isPlain = kind !== 'update' || (isReadOnly && request.transaction?.keys.length === 1);
+  return isPlain && exit === 'quorums' ? 'plain' : 'exact';
+}
+
+export type GroupEvidence = Pick<Evidence, 'reachesEnough' | 'areTooManyDown'>;
+
+/**
+ * Returns the evidence about one group.
+ *
+ * Two kinds of live replica count as down, because they have said that they cannot serve, which no wait would change. One
+ * has lost data, and votes only once it has heard all members, of which one is down. The other has a full disk, and matters
+ * only to reads, which must go on although no entry can be committed.
+ */
+export function evidenceOf(
+  environment: Environment,
+  request: LogRequest,
+  search: LeaderSearch,
+  now: number,
+): GroupEvidence {
+  const { group } = search;
+  const { links, limits } = environment.context;
+  const needed = request.quorumIn(group);
+  const isLeaderless = search.searchedMs(now) >= limits.silenceMaxMs;
+  const countsLost = isLeaderless && group.candidates.some((id) => links.isDown(id));
+  const countsFull = request.operation.isReadOnly && (isLeaderless || request.returnReason === 'unavailable');
+  const isUnable = (id: NodeId): boolean => {
+    const inability = countsLost || countsFull ? environment.inabilityOf(id, group) : undefined;
+    return inability === 'lost-data' ? countsLost : inability === 'storage-full' && countsFull;
+  };
+  return {
+    reachesEnough: countOf(group, (id) => links.mayBeReachable(id) && !isUnable(id)) >= needed,
+    areTooManyDown: countOf(group, (id) => !links.isDown(id) && !isUnable(id)) < needed,
+  };
+}
+
+/** Returns true if no leader can be elected, because too many live members have a full disk. */
+export function isStorageFull(environment: Environment, group: Group): boolean {
+  const { links } = environment.context;
+  const isFull = (id: NodeId): boolean =>
+    links.isLive(id) && environment.inabilityOf(id, group) === 'storage-full';
+  return countOf(group, (id) => !isFull(id)) < group.quorum;
+}
+
+function countOf({ candidates }: Group, isCounted: (id: NodeId) => boolean): number {
+  let count = 0;
+  for (const id of candidates) if (isCounted(id)) count++;
+  return count;
+}

@@ -1,0 +1,58 @@
+/**
+ * A member's opinion of the leader, or candidate, of its group. A member that trusts it supports no election, so a leader is
+ * replaced only if a majority finds it down, unresponsive or slow. One origin's trouble changes nothing.
+ */
+
+import type { NodeId } from '../../../ports/transport.ts';
+import type { NodeContext } from '../../context/context.ts';
+import { isSlowIn, usualDelayMsOf } from '../environment.ts';
+import type { Group } from '../layout.ts';
+
+/** For so many milliseconds after one slow leader, the next is checked for having become slow by leading. */
+const probationMs = 30_000;
+/** A delay above this share of `limits.silenceMaxMs` is never put down to the load of leading. */
+const loadDelayShareMax = 0.4;
+
+export class LeaderTrust {
+  readonly #context: Pick<NodeContext, 'links' | 'limits' | 'now'>;
+  /** The last leader that this member found slow, and when, in monotonic milliseconds. */
+  #slowLeader: { readonly id: NodeId; readonly at: number } | undefined = undefined;
+
+  constructor(context: Pick<NodeContext, 'links' | 'limits' | 'now'>) {
+    this.#context = context;
+  }
+
+  /** Also starts measuring the group's members, so that the next answer rests on current delays. */
+  trusts(leader: NodeId, group: Group): boolean {
+    const context = this.#context;
+    const now = context.now();
+    for (const id of group.candidates) context.links.watch(id, now);
+    if (!this.#isResponsive(leader, group, now)) return false;
+    if (!isSlowIn(context, group, leader) || this.#isSlowByLeading(leader, group, now)) return true;
+    this.#slowLeader = { id: leader, at: now };
+    return false;
+  }
+
+  /** Silence alone is no evidence, because the members of an idle group send each other nothing. */
+  #isResponsive(leader: NodeId, group: Group, now: number): boolean {
+    const { links, limits } = this.#context;
+    const link = links.get(leader);
+    if (link?.live !== true) return false;
+    const waitedMs = now - Math.max(link.heardAt, link.delay.unansweredSince) - link.delay.distanceMs;
+    return waitedMs < limits.heartbeatIntervalMs + 2 * usualDelayMsOf(this.#context, group, leader);
+  }
+
+  /**
+   * A leader does more work than its followers, and may saturate its network. If the previous leader has recovered since it
+   * was replaced, and this one has become slow, then the delay follows the leadership, and another change would not help.
+   */
+  #isSlowByLeading(leader: NodeId, group: Group, now: number): boolean {
+    const { links, limits } = this.#context;
+    const previous = this.#slowLeader;
+    if (previous === undefined || previous.id === leader || now - previous.at > probationMs) return false;
+    return (
+      !isSlowIn(this.#context, group, previous.id) &&
+      links.slow.delayMsOf(leader, now) < loadDelayShareMax * limits.silenceMaxMs
+    );
+  }
+}
