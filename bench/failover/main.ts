@@ -1,102 +1,148 @@
 /**
- * Failover under a fixed load, on Dure and on Redis or Valkey with Sentinel. Both get the same runs (`usage`), the same
- * clients (`systems.ts`) and the same requests (`workload.ts`).
+ * Faults of the leader under a fixed load, on Dure and on Redis or Valkey with Sentinel. Both get the same faults
+ * (`faults.ts`), the same clients (`systems.ts`) and the same requests (`workload.ts`).
  */
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import { positive, readFlags, whole } from '../support/flags.ts';
-import { count, ms, table } from '../support/format.ts';
+import { listOf, positive, readFlags, whole } from '../support/flags.ts';
 import { scratchDirectory } from '../support/scratch.ts';
-import { kill, restart, type Started, stopStarted } from '../systems/processes.ts';
+import { requireRunnable } from '../systems/dure-nodes.ts';
+import { THIS_MACHINE } from '../systems/machine.ts';
+import { stopStarted } from '../systems/processes.ts';
 import { redisVersion } from '../systems/redis.ts';
-import { type FailoverSystem, startDure, startSentinel } from './systems.ts';
+import { FAULTS, type Fault } from './faults.ts';
+import { AFTERWARDS_MS, outcomeOf, type Sample } from './outcome.ts';
+import { publish, type Result, tableOf } from './report.ts';
+import { type FailoverSystem, type Setup, startDure, startSentinel } from './systems.ts';
+import { enterNamespaces, Testbed } from './testbed.ts';
 import { Records, UPDATE_SHARES } from './workload.ts';
 
 const usage = `npm run bench -- failover [options]
-Runs the YCSB workloads A and B. Then runs A three more times: while the leader is killed with SIGKILL, while it
-restarts, and while the leader is frozen with SIGSTOP, which closes no connection, like a machine that loses power.
+Runs the YCSB workload A once for each row. A fault hits the leader after 2 s, and lasts until the run ends.
 Redis or Valkey is the redis-server on the PATH.
+  --rows none,freeze,disk,starve,link,kill
+      none      no fault
+      reads     no fault, workload B
+      freeze    SIGSTOP, which closes no connection, like a machine that loses power
+      disk      its disk completes no write (needs Linux and root)
+      starve    it is stopped for 300 ms and runs for 30 ms, in turn
+      link      the link to one other machine drops all packets (needs Linux and root)
+      kill      SIGKILL
+      restart   the killed server starts again; the row kill runs first
+  --systems dure,redis
+  --rounds 1             each starts new servers, and takes about four minutes with all default rows
   --rate 500             requests per second
   --seconds 10           of each run; twice that for the restart, and with a fault at least --down-after-ms + 7 s
   --warm-up 20           seconds of workload A, for Dure's JIT compiler
   --records 10000
   --connections 64
+  --timeout-ms 1000      after which a request fails, and a silent connection is closed
   --down-after-ms 5000   Sentinel's down-after-milliseconds
-  --built                run dist/ (npm run build) instead of the sources`;
+  --checkout DIRECTORY   run the Dure of another checkout
+  --built                run dist/ (npm run build) instead of the sources
+  --publish              write the table into docs/reference/benchmarks.md`;
 
 const flags = readFlags(usage, {
+  rows: { type: 'string', default: 'none,freeze,disk,starve,link,kill' },
+  systems: { type: 'string', default: 'dure,redis' },
+  rounds: { type: 'string', default: '1' },
   rate: { type: 'string', default: '500' },
   seconds: { type: 'string', default: '10' },
   'warm-up': { type: 'string', default: '20' },
   records: { type: 'string', default: '10000' },
   connections: { type: 'string', default: '64' },
+  'timeout-ms': { type: 'string', default: '1000' },
   'down-after-ms': { type: 'string', default: '5000' },
+  checkout: { type: 'string' },
   built: { type: 'boolean', default: false },
+  publish: { type: 'boolean', default: false },
 });
+const rows = new Set(listOf(flags, 'rows', ['none', 'reads', ...Object.keys(FAULTS), 'restart']));
+if (rows.has('restart')) rows.add('kill');
+const faults = Object.entries(FAULTS).flatMap(([row, fault]) => (rows.has(row) ? [fault] : []));
+const needsTestbed = faults.some((fault) => fault.needsTestbed);
+const systems = listOf(flags, 'systems', ['dure', 'redis']);
+const rounds = whole(flags, 'rounds');
 const rate = positive(flags, 'rate');
 const seconds = positive(flags, 'seconds');
 const warmUpSeconds = positive(flags, 'warm-up');
 const recordCount = whole(flags, 'records');
 const connections = whole(flags, 'connections');
+const timeoutMs = whole(flags, 'timeout-ms');
 const downAfterMs = whole(flags, 'down-after-ms');
 
 /** The time from the start of a run to its fault. */
 const faultAfterMs = 2000;
-/** The time that Sentinel gets for the failover, after it has noticed the fault. */
-const failoverMs = 5000;
-const faultSeconds = Math.max(seconds, (faultAfterMs + downAfterMs + failoverMs) / 1000);
+/** The time that Sentinel and its clients get for the failover, after it has noticed the fault. */
+const failoverMs = 3000;
+const faultSeconds = Math.max(seconds, (faultAfterMs + downAfterMs + failoverMs + AFTERWARDS_MS) / 1000);
 
-/** The rows of the report. */
-const lines: string[][] = [];
+const results: Result[] = [];
 
-async function measure(system: FailoverSystem, warmUp: number): Promise<void> {
+async function measure(system: FailoverSystem, warmUp: number, testbed: Testbed | undefined): Promise<void> {
   const say = (text: string): void => console.log(`${system.label}: ${text}`);
   const records = new Records(system, recordCount);
-  const run = async (name: string, updateShare: number, length: number): Promise<void> => {
-    say(`${name} for ${length} s`);
-    const outcome = await records.run({ rate, seconds: length, updateShare });
-    if (outcome.firstFailure !== undefined) say(`first failure: ${outcome.firstFailure}`);
-    const { p50Us, p99Us, maxUs } = outcome.latency;
-    lines.push([
-      ...[system.label, name, ...[p50Us, p99Us, maxUs].map(ms)],
-      `${count(outcome.failed)} of ${count(outcome.requests)}`,
-      `${outcome.endsInGap ? 'over ' : ''}${(outcome.writeGapMs / 1000).toFixed(2)}`,
-      count(await records.countLostWrites()),
-    ]);
-  };
-  const signalLeader = async (signal: NodeJS.Signals): Promise<Started> => {
+  const run = (length: number, updateShare: number = UPDATE_SHARES.A): Promise<Sample[]> =>
+    records.run({ rate, seconds: length, updateShare });
+
+  /** @param faulty the machine whose own clients are not among those of healthy nodes */
+  async function record(title: string, samples: Sample[], length: number, faulty?: number): Promise<void> {
+    const groups = Map.groupBy(samples, ({ connection }) => system.machineOf(connection));
+    const all = outcomeOf([...groups.values()], length * 1000);
+    if (faulty !== undefined) groups.delete(faulty);
+    const healthy = outcomeOf([...groups.values()], length * 1000);
+    const { failed, firstFailure, writeGapMs } = healthy;
+    say(
+      `${title}: longest pause ${Math.round(writeGapMs)} ms, ${failed} failed${failed > 0 ? `: ${firstFailure}` : ''}`,
+    );
+    results.push({ title, system: system.label, healthy, all, lost: await records.countLostWrites() });
+  }
+
+  async function runWith(fault: Fault): Promise<void> {
+    await system.recover();
+    const running = run(faultSeconds);
     await sleep(faultAfterMs);
     const leader = await system.leader();
-    leader.child.kill(signal);
-    say(`sent ${signal} to the leader, ${leader.name}`);
-    return leader;
-  };
-  const runWithFault = async (signal: NodeJS.Signals): Promise<Started> => {
-    await system.recover();
-    const name = `A, leader gets ${signal}`;
-    return (await Promise.all([signalLeader(signal), run(name, UPDATE_SHARES.A, faultSeconds)]))[0];
-  };
+    const end = await fault.begin({ ...leader, testbed });
+    const samples = await running;
+    const faulty = fault.sparesClients ? undefined : leader.machine;
+    // Writes are read back during the fault. A thawed server still runs the requests that wait in its sockets, although
+    // ioredis has resent them elsewhere, and such a duplicate would look like the loss of a later write.
+    await record(fault.title, samples, faultSeconds, faulty);
+    await end();
+    if (fault === FAULTS.kill && rows.has('restart'))
+      await record('restarting', await run(2 * seconds), 2 * seconds);
+  }
 
-  say(`loading ${count(recordCount)} records, and warming up for ${warmUp} s`);
+  say(`loading ${recordCount} records, and warming up for ${warmUp} s`);
   await records.load();
-  await records.run({ rate, seconds: warmUp, updateShare: UPDATE_SHARES.A });
-  await run('A', UPDATE_SHARES.A, seconds);
-  await run('B', UPDATE_SHARES.B, seconds);
-  restart(await runWithFault('SIGKILL'));
-  await run('A, it restarts', UPDATE_SHARES.A, 2 * seconds);
-  await kill(await runWithFault('SIGSTOP'));
+  await run(warmUp);
+  if (rows.has('none')) await record('none', await run(seconds), seconds);
+  if (rows.has('reads')) await record('none, workload B', await run(seconds, UPDATE_SHARES.B), seconds);
+  for (const fault of faults) await runWith(fault);
   for (const connection of system.connections) connection.disconnect();
-  await stopStarted();
 }
 
-if (redisVersion() === undefined) throw new Error('there is no redis-server on the PATH');
-try {
-  await measure(await startDure(scratchDirectory(), connections, flags.built), warmUpSeconds);
+async function runRound(name: (typeof systems)[number]): Promise<void> {
+  const testbed = needsTestbed ? new Testbed() : undefined;
+  const machines = testbed?.machines ?? [THIS_MACHINE, THIS_MACHINE, THIS_MACHINE];
+  const setup: Setup = { directory: scratchDirectory(), machines, connections, timeoutMs };
+  if (name === 'dure')
+    await measure(await startDure(setup, flags.built, flags.checkout), warmUpSeconds, testbed);
   // Redis needs no warm-up, and the client has had its own.
-  await measure(await startSentinel(scratchDirectory(), connections, downAfterMs), 1);
-} finally {
-  const head =
-    'system|run|p50 ms|p99 ms|max ms|failed requests|longest time without a write, s|acknowledged writes lost';
-  console.log(`\n${rate} requests/s, ${connections} connections; Sentinel: down after ${downAfterMs} ms`);
-  console.log(table(head.split('|'), lines, 2));
+  else await measure(await startSentinel(setup, downAfterMs), 1, testbed);
+  await stopStarted();
+  testbed?.close();
 }
+
+if (systems.includes('dure')) requireRunnable(flags.built, flags.checkout);
+if (systems.includes('redis') && redisVersion() === undefined)
+  throw new Error('there is no redis-server on the PATH');
+if (needsTestbed) enterNamespaces();
+try {
+  for (let round = 0; round < rounds; round++) for (const name of systems) await runRound(name);
+} finally {
+  console.log(`\n${rate} requests/s, ${connections} connections; Sentinel: down after ${downAfterMs} ms`);
+  console.log(tableOf(results));
+}
+if (flags.publish) publish(results);

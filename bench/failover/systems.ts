@@ -3,25 +3,39 @@
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Redis, type RedisOptions } from 'ioredis';
+import type { Target } from '../load/job.ts';
 import { startNodes } from '../systems/dure-nodes.ts';
-import { ask, freePort, loopback, type Started, start, startedAs, until } from '../systems/processes.ts';
-import { isReplicated, startRedis } from '../systems/redis.ts';
+import { type Machine, startOn } from '../systems/machine.ts';
+import { ask, freePort, loopback, type Started, until } from '../systems/processes.ts';
+import { isReplicated, redisVersion, startReplicated } from '../systems/redis.ts';
 import type { Clients } from './workload.ts';
+
+export interface Setup {
+  readonly directory: string;
+  /** Three, one for each server. */
+  readonly machines: readonly Machine[];
+  readonly connections: number;
+  /** A request fails, and a silent connection is closed, after this time. */
+  readonly timeoutMs: number;
+}
 
 export interface FailoverSystem extends Clients {
   readonly label: string;
+  /** Returns the machine of a connection after `recover`, or undefined if all connections follow the leader. */
+  machineOf(connection: number): number | undefined;
   /** Returns the process that executes the writes now: the leader of Dure's group, or the master. */
-  leader(): Promise<Started>;
-  /** Waits until all three servers are up and know each other, and the clients are connected as at the start. */
+  leader(): Promise<{ machine: number; server: Started }>;
+  /** Waits until all three servers are up and have caught up, and the clients are connected as at the start. */
   recover(): Promise<void>;
 }
 
-/** A request fails, and a silent connection is closed, after this time. */
-const timeoutMs = 1000;
 /** By default ioredis backs off for up to 5 s, which would add to the longer outage. */
 const reconnectMs = 100;
 
-function connect(options: Pick<RedisOptions, 'host' | 'port' | 'sentinels' | 'name'>): Redis {
+function connect(
+  options: Pick<RedisOptions, 'host' | 'port' | 'sentinels' | 'name'>,
+  timeoutMs: number,
+): Redis {
   const connection = new Redis({
     ...options,
     commandTimeout: timeoutMs,
@@ -35,25 +49,30 @@ function connect(options: Pick<RedisOptions, 'host' | 'port' | 'sentinels' | 'na
 
 /** Three nodes. Connections are spread over them, and a broken one goes to the next, as behind a load balancer. */
 export async function startDure(
-  directory: string,
-  connections: number,
+  { directory, machines, connections, timeoutMs }: Setup,
   isBuilt: boolean,
+  source: string | undefined,
 ): Promise<FailoverSystem> {
-  const { respPorts, processes } = await startNodes({ count: 3, directory, isBuilt });
+  // The other addresses are those of a testbed, which nothing else reaches.
+  const settings = machines[0]!.host === loopback ? {} : { insecure: true };
+  const options = { count: 3, directory, machines, settings, isBuilt, source };
+  const { respPorts, httpPorts, processes } = await startNodes(options);
+  const nodes = machines.map(({ host }, at) => ({ host, port: respPorts[at]! }));
   /** For each connection, its node, modulo 3. */
   const nodeOf = Array.from({ length: connections }, (_, at) => at);
   const clients = nodeOf.map((first, at) => {
-    const connection = connect({ host: loopback, port: respPorts[first % 3]! });
-    connection.on('reconnecting', () => {
-      connection.options.port = respPorts[++nodeOf[at]! % 3]!;
-    });
+    const connection = connect(nodes[first % 3]!, timeoutMs);
+    connection.on('reconnecting', () => Object.assign(connection.options, nodes[++nodeOf[at]! % 3]));
     return connection;
   });
-  const views = (): Promise<string[]> => Promise.all(respPorts.map((port) => ask(port, 'CLUSTER', 'NODES')));
+  const views = (): Promise<string[]> => Promise.all(nodes.map((node) => ask(node, 'CLUSTER', 'NODES')));
+  const isReady = async ({ host }: Target, at: number): Promise<boolean> =>
+    (await fetch(`http://${host}:${httpPorts[at]}/health/ready`)).ok;
   return {
-    label: 'Dure, 3 nodes',
+    label: 'Dure',
     connections: clients,
     waitReplicas: 0,
+    machineOf: (connection) => connection % 3,
     leader: async () => {
       let port = 0;
       // Three nodes are one group, and the master of slot 0 is its leader. All nodes must name the same.
@@ -62,11 +81,13 @@ export async function startDure(
         port = named[0]!;
         return named.every((each) => each === port);
       });
-      return startedAs(processes[respPorts.indexOf(port)]!.name);
+      const machine = respPorts.indexOf(port);
+      return { machine, server: processes[machine]! };
     },
     recover: async () => {
       await until([], async () => (await views()).every((view) => !view.includes('fail')));
-      // A restarted node has no connections, so its next failure would affect no client.
+      await until(processes, async () => (await Promise.all(nodes.map(isReady))).every(Boolean));
+      // The clients have left the faulty node, so its next fault would affect none.
       await Promise.all(
         clients.map((connection, at) => {
           nodeOf[at] = at - 1;
@@ -78,48 +99,52 @@ export async function startDure(
   };
 }
 
-/** A master, two replicas and three Sentinels. */
+/** A master and two replicas, each with a Sentinel on its machine. The Sentinels' files are not on the data disks. */
 export async function startSentinel(
-  directory: string,
-  connections: number,
+  { directory, machines, connections, timeoutMs }: Setup,
   downAfterMs: number,
 ): Promise<FailoverSystem> {
-  const redis = await startRedis({ directory, durability: 'interval' });
-  const sentinels: { host: string; port: number }[] = [];
+  const redis = await startReplicated({ directory, durability: 'interval' }, machines);
+  const first = redis.targets[0]!;
+  const sentinels: Target[] = [];
   const processes: Started[] = [];
-  for (const name of ['sentinel1', 'sentinel2', 'sentinel3']) {
-    const [own, port] = [join(directory, name), await freePort()];
+  for (const [at, machine] of machines.entries()) {
+    const name = `sentinel${at + 1}`;
+    const own = join(directory, name);
+    const port = await freePort();
     const file = join(own, 'sentinel.conf');
     mkdirSync(own);
     const lines = [
-      `sentinel monitor main ${loopback} ${redis.targets[0]!.port} 2`,
+      `sentinel monitor main ${first.host} ${first.port} 2`,
       `sentinel down-after-milliseconds main ${downAfterMs}`,
     ];
     writeFileSync(file, `${lines.join('\n')}\n`);
-    const args = [file, '--sentinel', '--port', String(port), '--bind', loopback, '--dir', own];
-    processes.push(start(name, 'redis-server', args, join(own, 'output.txt')));
-    sentinels.push({ host: loopback, port });
+    const args = [file, '--sentinel', '--port', String(port), '--bind', machine.host, '--dir', own];
+    processes.push(startOn(machine, name, ['redis-server', ...args], join(own, 'output.txt')));
+    sentinels.push({ host: machine.host, port });
   }
   /** Waits until all Sentinels know each other and both replicas, and name the same master. */
-  const masterPort = async (): Promise<number> => {
+  const findMaster = async (): Promise<Target & { machine: number }> => {
     let port = 0;
     await until(processes, async () => {
-      const infos = await Promise.all(sentinels.map((sentinel) => ask(sentinel.port, 'INFO', 'sentinel')));
+      const infos = await Promise.all(sentinels.map((sentinel) => ask(sentinel, 'INFO', 'sentinel')));
       const named = infos.map((info) => Number(/status=ok,.*:(\d+),slaves=2,sentinels=3/.exec(info)?.[1]));
       port = named[0]!;
       return named.every((each) => each === port);
     });
-    return port;
+    const machine = redis.processes.findIndex(({ child }) => child.spawnargs.includes(String(port)));
+    return { machine, host: machines[machine]!.host, port };
   };
-  await masterPort();
+  await findMaster();
   return {
-    label: `${redis.label}, Sentinel`,
-    connections: Array.from({ length: connections }, () => connect({ sentinels, name: 'main' })),
+    label: redisVersion()!.split(' ')[0]!,
+    connections: Array.from({ length: connections }, () => connect({ sentinels, name: 'main' }, timeoutMs)),
     waitReplicas: redis.waitReplicas,
+    machineOf: () => undefined,
     leader: async () => {
-      const port = String(await masterPort());
-      return startedAs(redis.processes.find(({ child }) => child.spawnargs.includes(port))!.name);
+      const { machine } = await findMaster();
+      return { machine, server: redis.processes[machine]! };
     },
-    recover: () => until(processes, async () => isReplicated(await masterPort())),
+    recover: () => until(processes, async () => isReplicated(await findMaster())),
   };
 }

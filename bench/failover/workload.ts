@@ -9,9 +9,9 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Redis } from 'ioredis';
 import { Prng } from '../../src/base/prng.ts';
-import { Latencies, type Latency } from '../load/latency.ts';
 import { Zipf } from '../support/zipf.ts';
 import { until } from '../systems/processes.ts';
+import type { Sample } from './outcome.ts';
 
 /** The share of updates in each workload. */
 export const UPDATE_SHARES = { A: 0.5, B: 0.05 } as const;
@@ -27,18 +27,6 @@ export interface Load {
   /** Requests per second. */
   readonly rate: number;
   readonly seconds: number;
-}
-
-export interface Outcome {
-  readonly requests: number;
-  readonly failed: number;
-  readonly firstFailure: string | undefined;
-  /** Of the requests that succeeded. */
-  readonly latency: Latency;
-  /** The longest time without an acknowledged update. */
-  readonly writeGapMs: number;
-  /** True if the run ended during that time, so that it is only a lower bound. */
-  readonly endsInGap: boolean;
 }
 
 interface Update {
@@ -77,38 +65,33 @@ export class Records {
     await this.#forEach(this.#count, (connection, record) => connection.hset(keyOf(record), ...fields));
   }
 
-  async run({ updateShare, rate, seconds }: Load): Promise<Outcome> {
+  /** Resolves when every request has been answered or has failed. */
+  async run({ updateShare, rate, seconds }: Load): Promise<Sample[]> {
     const { connections } = this.#clients;
-    const latencies = new Latencies();
     const requests = Math.round(rate * seconds);
     const startedAt = performance.now();
-    let [failed, answered, writeGapMs, writtenAt] = [0, 0, 0, startedAt];
-    let firstFailure: string | undefined;
-    const send = async (connection: Redis, dueAt: number): Promise<void> => {
+    const now = (): number => performance.now() - startedAt;
+    const samples: Sample[] = [];
+    const send = async (connection: number, dueAt: number): Promise<void> => {
+      const client = connections[connection]!;
       const key = keyOf(this.#zipf.rankOf(this.#prng.unit()));
       const isUpdate = this.#prng.chance(updateShare);
+      let failure: string | undefined;
       try {
-        await (isUpdate ? this.#update(connection, key) : this.#read(connection, key));
-        const now = performance.now();
-        latencies.record((now - dueAt) * 1000);
-        if (isUpdate) [writeGapMs, writtenAt] = [Math.max(writeGapMs, now - writtenAt), now];
+        await (isUpdate ? this.#update(client, key) : this.#read(client, key));
       } catch (error) {
-        failed++;
-        firstFailure ??= (error as Error).message;
+        failure = (error as Error).message;
       }
-      answered++;
+      samples.push({ connection, isUpdate, dueAt, endedAt: now(), failure });
     };
     this.#runStart = this.#updates.length;
     for (let sent = 0; sent < requests; ) {
-      const dueAt = startedAt + (1000 * sent) / rate;
-      if (dueAt > performance.now()) await sleep(1);
-      else void send(connections[sent++ % connections.length]!, dueAt);
+      const dueAt = (1000 * sent) / rate;
+      if (dueAt > now()) await sleep(1);
+      else void send(sent++ % connections.length, dueAt);
     }
-    const lastGapMs = performance.now() - writtenAt;
-    while (answered < requests) await sleep(10);
-    const endsInGap = lastGapMs > writeGapMs;
-    if (endsInGap) writeGapMs = lastGapMs;
-    return { requests, failed, firstFailure, latency: latencies.latency(), writeGapMs, endsInGap };
+    while (samples.length < requests) await sleep(10);
+    return samples;
   }
 
   /**

@@ -4,7 +4,9 @@ import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { ask, freePort, loopback, type Started, start, until } from './processes.ts';
+import type { Target } from '../load/job.ts';
+import { type Machine, startOn, THIS_MACHINE } from './machine.ts';
+import { ask, freePort, type Started, until } from './processes.ts';
 
 const checkout = fileURLToPath(new URL('../../', import.meta.url));
 const readyInARow = 20;
@@ -22,6 +24,8 @@ export interface NodesOptions {
   readonly source?: string | undefined;
   /** Run the checkout's `dist/` instead of its sources. */
   readonly isBuilt?: boolean;
+  /** One for each node, if they do not run on loopback. */
+  readonly machines?: readonly Machine[];
 }
 
 export interface Nodes {
@@ -34,12 +38,13 @@ export interface Nodes {
 export async function startNodes(options: NodesOptions): Promise<Nodes> {
   const { count, directory, settings, flags = [], isProfiled = false, source = checkout } = options;
   const program = programOf(options.isBuilt ?? false, source);
+  const machineOf = (at: number): Machine => options.machines?.[at] ?? THIS_MACHINE;
   const members: { id: string; host: string; respPort: number; peerPort: number; httpPort: number }[] = [];
   for (let index = 1; index <= count; index++) {
     const [respPort, peerPort, httpPort] = [await freePort(), await freePort(), await freePort()];
-    members.push({ id: `n${index}`, host: loopback, respPort, peerPort, httpPort });
+    members.push({ id: `n${index}`, host: machineOf(index - 1).host, respPort, peerPort, httpPort });
   }
-  const processes = members.map(({ id }) => {
+  const processes = members.map(({ id }, at) => {
     const own = join(directory, id);
     mkdirSync(own, { recursive: true });
     const file = join(own, 'node.yaml');
@@ -47,7 +52,7 @@ export async function startNodes(options: NodesOptions): Promise<Nodes> {
     const config = {
       nodeId: id,
       clusterName: 'bench',
-      dataDir: join(own, 'data'),
+      dataDir: machineOf(at).dataDirectory ?? join(own, 'data'),
       members,
       log,
       ...settings,
@@ -56,10 +61,10 @@ export async function startNodes(options: NodesOptions): Promise<Nodes> {
     writeFileSync(file, JSON.stringify(config));
     const profile = isProfiled ? ['--cpu-prof', `--cpu-prof-dir=${own}`, '--cpu-prof-interval=500'] : [];
     const args = [...profile, ...program, 'start', '--config', file, ...flags];
-    return start(`dure ${id}`, process.execPath, args, join(own, 'output.txt'));
+    return startOn(machineOf(at), `dure ${id}`, [process.execPath, ...args], join(own, 'output.txt'));
   });
   const respPorts = members.map(({ respPort }) => respPort);
-  await until(processes, () => acceptWrites(respPorts));
+  await until(processes, () => acceptWrites(members.map(({ host, respPort }) => ({ host, port: respPort }))));
   return { respPorts, httpPorts: members.map(({ httpPort }) => httpPort), processes };
 }
 
@@ -87,10 +92,10 @@ export function programOf(isBuilt: boolean, source: string = checkout): readonly
   return ['--max-semi-space-size=8', cli];
 }
 
-async function acceptWrites(ports: readonly number[]): Promise<boolean> {
+async function acceptWrites(nodes: readonly Target[]): Promise<boolean> {
   for (let index = 0; index < readyInARow; index++) {
-    for (const port of ports) {
-      if (!(await ask(port, 'SET', `ready:${index}`, '1')).startsWith('+OK')) return false;
+    for (const node of nodes) {
+      if (!(await ask(node, 'SET', `ready:${index}`, '1')).startsWith('+OK')) return false;
     }
   }
   return true;

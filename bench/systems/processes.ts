@@ -8,6 +8,7 @@ import { once } from 'node:events';
 import { closeSync, openSync, readFileSync } from 'node:fs';
 import { connect, createServer } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
+import type { Target } from '../load/job.ts';
 
 export const loopback = '127.0.0.1';
 
@@ -36,11 +37,6 @@ export function start(name: string, command: string, args: readonly string[], lo
 /** Starts a process that has exited again, with the same name and arguments. */
 export function restart({ name, child, logFile }: Started): Started {
   return start(name, child.spawnfile, child.spawnargs.slice(1), logFile);
-}
-
-/** Returns the process that was last started under this name. */
-export function startedAs(name: string): Started {
-  return [...registered].findLast((started) => started.name === name)!;
 }
 
 function hasExited(child: ChildProcess): boolean {
@@ -116,10 +112,13 @@ function isFree(port: number): Promise<boolean> {
   });
 }
 
-/** Sends one command on a new connection. Returns the content of a bulk reply, and the first line of any other. */
-export function ask(port: number, ...words: readonly string[]): Promise<string> {
+/**
+ * Sends one command on a new connection. Returns the content of a bulk reply, and the first line of any other.
+ * @param server a number is a port on loopback
+ */
+export function ask(server: number | Target, ...words: readonly string[]): Promise<string> {
   return new Promise((resolve, reject) => {
-    const socket = connect({ port, host: loopback });
+    const socket = connect(typeof server === 'number' ? { port: server, host: loopback } : server);
     let reply = '';
     socket.setEncoding('latin1');
     socket.setTimeout(3000, () => socket.destroy(new Error('no reply')));

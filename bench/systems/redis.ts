@@ -6,14 +6,23 @@
 
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { ask, freePort, loopback, type Started, start, until, versionOf } from './processes.ts';
+import type { Target } from '../load/job.ts';
+import { type Machine, startOn, THIS_MACHINE } from './machine.ts';
+import { ask, freePort, type Started, until, versionOf } from './processes.ts';
 import { type Starter, type System, type SystemStart, target } from './system.ts';
 
-function startOne(port: number, options: SystemStart, name: string, extra: readonly string[]): Started {
+function startOne(
+  port: number,
+  options: SystemStart,
+  name: string,
+  extra: readonly string[],
+  machine: Machine = THIS_MACHINE,
+): Started {
   const directory = join(options.directory, name.replace(' ', '-'));
   mkdirSync(directory, { recursive: true });
-  const args = ['--port', String(port), '--bind', loopback, '--dir', directory, '--save', '', ...extra];
-  return start(name, 'redis-server', args, join(directory, 'output.txt'));
+  const network = ['--port', String(port), '--bind', machine.host, '--protected-mode', 'no'];
+  const args = [...network, '--dir', machine.dataDirectory ?? directory, '--save', '', ...extra];
+  return startOn(machine, name, ['redis-server', ...args], join(directory, 'output.txt'));
 }
 
 /** Returns the name and version of `redis-server`, such as `Valkey 9.1.0`, or undefined if it is not installed. */
@@ -24,11 +33,11 @@ export function redisVersion(): string | undefined {
 const productName = (): string => redisVersion()!.split(' ')[0]!;
 
 /** Returns true once the master has two replicas, and accepts writes. */
-export async function isReplicated(port: number): Promise<boolean> {
-  const info = await ask(port, 'INFO', 'replication');
+export async function isReplicated(master: number | Target): Promise<boolean> {
+  const info = await ask(master, 'INFO', 'replication');
   // Kvrocks lists only replicas that are online, without a state.
   const online = info.match(/^slave\d:(?!.*state=(?!online))/gm) ?? [];
-  return online.length === 2 && (await ask(port, 'SET', 'ready', '1')) === '+OK';
+  return online.length === 2 && (await ask(master, 'SET', 'ready', '1')) === '+OK';
 }
 
 async function startSingle(options: SystemStart): Promise<System> {
@@ -45,24 +54,26 @@ async function startSingle(options: SystemStart): Promise<System> {
   };
 }
 
-async function startReplicated(options: SystemStart): Promise<System> {
+/** @param machines those of the master and of its replicas */
+export async function startReplicated(
+  options: SystemStart,
+  machines: readonly Machine[] = [THIS_MACHINE, THIS_MACHINE, THIS_MACHINE],
+): Promise<System> {
   const fsync = options.durability === 'always' ? 'always' : 'everysec';
   const common = ['--appendonly', 'yes', '--appendfsync', fsync, '--repl-diskless-sync-delay', '0'];
-  const port = await freePort();
-  const master = startOne(port, options, 'redis master', common);
-  await until([master], async () => (await ask(port, 'PING')) === '+PONG');
-  const replicas: Started[] = [];
-  for (const name of ['redis replica1', 'redis replica2']) {
-    const extra = [...common, '--replicaof', `${loopback} ${port}`];
-    replicas.push(startOne(await freePort(), options, name, extra));
+  const master = { host: machines[0]!.host, port: await freePort() };
+  const processes = [startOne(master.port, options, 'redis master', common, machines[0])];
+  await until(processes, async () => (await ask(master, 'PING')) === '+PONG');
+  for (const at of [1, 2]) {
+    const extra = [...common, '--replicaof', `${master.host} ${master.port}`];
+    processes.push(startOne(await freePort(), options, `redis replica${at}`, extra, machines[at]));
   }
-  const processes = [master, ...replicas];
-  await until(processes, () => isReplicated(port));
+  await until(processes, () => isReplicated(master));
   return {
     name: 'redis',
     label: `${productName()}, 2 replicas, ${options.isRead ? 'GET at the master' : `${fsync}, WAIT 1`}`,
     protocol: 'resp',
-    targets: [target(port)],
+    targets: [master],
     waitReplicas: 1,
     processes,
   };

@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Redis } from 'ioredis';
+import { outcomeOf, type Sample } from '../../../bench/failover/outcome.ts';
 import { Records } from '../../../bench/failover/workload.ts';
 import { Zipf } from '../../../bench/support/zipf.ts';
 
@@ -21,7 +22,8 @@ test('an update that WAIT does not confirm has failed, and is no write', async (
     wait: async () => (++updates > 10 ? 0 : 1),
   } as unknown as Redis;
   const load = { updateShare: 1, rate: 1000, seconds: 0.1 };
-  const outcome = await new Records({ connections: [connection], waitReplicas: 1 }, 10).run(load);
+  const samples = await new Records({ connections: [connection], waitReplicas: 1 }, 10).run(load);
+  const outcome = outcomeOf([samples], 100);
   assert.deepEqual([outcome.requests, outcome.failed], [100, 90]);
   assert.equal(outcome.firstFailure, 'WAIT found too few replicas');
 });
@@ -40,4 +42,20 @@ test('acknowledged updates that a server drops are counted as lost, and overwrit
   isDropping = true;
   await records.run(load);
   assert.equal(await records.countLostWrites(), 50);
+});
+
+test('the writes of one node do not hide the pause of another, and latency afterwards omits the pause', () => {
+  /** An update every 100 ms for 10 s. Those of the outage end with it, or fail if it never ends. */
+  const node = (outageFrom: number, outageTo: number): Sample[] =>
+    Array.from({ length: 100 }, (_, at) => {
+      const dueAt = 100 * at;
+      const isHit = outageFrom < dueAt && dueAt < outageTo;
+      const failure = isHit && outageTo > 10_000 ? 'timeout' : undefined;
+      return { connection: 0, isUpdate: true, dueAt, endedAt: 1 + (isHit ? outageTo : dueAt), failure };
+    });
+  const paused = outcomeOf([node(0, 0), node(2000, 3500)], 10_000);
+  assert.deepEqual([paused.writeGapMs, paused.endsInGap, paused.failed], [1500, false, 0]);
+  assert.ok(paused.latency.maxUs > 1_000_000 && paused.afterwards!.maxUs < 2000);
+  const down = outcomeOf([node(2000, 20_000)], 10_000);
+  assert.deepEqual([down.writeGapMs, down.endsInGap, down.afterwards], [7999, true, undefined]);
 });

@@ -1,0 +1,86 @@
+/** The faults of the failover benchmark. Each hits the machine of the leader, in the same way for both systems. */
+
+import { setTimeout as sleep } from 'node:timers/promises';
+import { kill, restart, type Started } from '../systems/processes.ts';
+import type { Testbed } from './testbed.ts';
+
+/** A starved process is stopped and continued in turn, for these times. */
+const starvation = { stoppedMs: 300, runningMs: 30 };
+
+export interface Victim {
+  readonly machine: number;
+  readonly server: Started;
+  /** Defined if the fault `needsTestbed`. */
+  readonly testbed: Testbed | undefined;
+}
+
+export interface Fault {
+  readonly title: string;
+  readonly needsTestbed: boolean;
+  /** True if the leader's own clients count as those of a healthy node. */
+  readonly sparesClients: boolean;
+  /** Begins the fault, and returns the function that ends it. */
+  begin(victim: Victim): Promise<() => Promise<unknown>>;
+}
+
+/** In the order of a round. The kill comes last, since a restarted node is cold. */
+export const FAULTS: Readonly<Record<'freeze' | 'disk' | 'starve' | 'link' | 'kill', Fault>> = {
+  freeze: {
+    title: 'frozen (SIGSTOP)',
+    needsTestbed: false,
+    sparesClients: false,
+    async begin({ server: { child } }) {
+      child.kill('SIGSTOP');
+      return async () => child.kill('SIGCONT');
+    },
+  },
+  disk: {
+    title: 'hung disk',
+    needsTestbed: true,
+    sparesClients: false,
+    async begin({ machine, testbed }) {
+      const disk = testbed!.disks[machine]!;
+      await disk.hang();
+      return () => disk.resume();
+    },
+  },
+  starve: {
+    title: 'starved',
+    needsTestbed: false,
+    sparesClients: false,
+    async begin({ server: { child } }) {
+      let isOver = false;
+      const slices = (async (): Promise<void> => {
+        while (!isOver) {
+          child.kill('SIGSTOP');
+          await sleep(starvation.stoppedMs);
+          child.kill('SIGCONT');
+          await sleep(starvation.runningMs);
+        }
+      })();
+      return () => {
+        isOver = true;
+        return slices;
+      };
+    },
+  },
+  link: {
+    title: 'cut link',
+    needsTestbed: true,
+    // Neither end of the link is more at fault than the other.
+    sparesClients: true,
+    async begin({ machine, testbed }) {
+      testbed!.cutLinks([machine, (machine + 1) % 3]);
+      return async () => testbed!.cutLinks([]);
+    },
+  },
+  kill: {
+    title: 'killed (SIGKILL)',
+    needsTestbed: false,
+    sparesClients: false,
+    async begin({ server }) {
+      await kill(server);
+      return async () => restart(server);
+    },
+  },
+};
