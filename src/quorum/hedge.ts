@@ -24,6 +24,7 @@ export class ReplyTime {
 
 const balanceMax = 100;
 const delayMinMs = 2;
+const overdueFactor = 4;
 
 /** A token bucket for hedges: each read earns a fraction of a token, and each hedge spends one. */
 export class HedgeBudget {
@@ -49,4 +50,13 @@ export class HedgeBudget {
 /** Returns how long to wait for a peer before hedging, in milliseconds. */
 export function hedgeDelayMs(p95Ms: number): number {
   return Math.max(delayMinMs, p95Ms);
+}
+
+/**
+ * Returns after how many milliseconds an urgent read hedges regardless of the budget.
+ * @param floorMs a delay that is never slow
+ * @param spareP95Ms the reply time of the replica that the hedge would ask
+ */
+export function overdueDelayMs(floorMs: number, spareP95Ms: number): number {
+  return floorMs + overdueFactor * spareP95Ms;
 }

@@ -36,8 +36,8 @@ export interface Plan extends JointMasks {
   /** True if this node is in `targets`, and so stores the partition's rows. */
   readonly selfIsTarget: boolean;
   /**
-   * The live remote replicas, by preference: same site and zone first, then members of both replica sets, then ring
-   * order.
+   * The live remote replicas, by preference: slow members last, and otherwise same site and zone first, then members
+   * of both replica sets, then ring order.
    */
   readonly remotesLive: readonly NodeId[];
   /** The remote replicas that are considered dead or have been removed. */
@@ -55,9 +55,10 @@ export interface Plan extends JointMasks {
   readonly primary: NodeId | undefined;
 }
 
-/** The liveness and zone of each member. */
+/** The liveness, speed and zone of each member. */
 export interface Liveness {
   isLive(id: NodeId): boolean;
+  isSlow(id: NodeId): boolean;
   zoneOf(id: NodeId): string;
 }
 
@@ -145,7 +146,7 @@ export class PlanCache {
     return plan;
   }
 
-  /** Discards all plans. Call this when liveness changes. */
+  /** Discards all plans. Call this when a member's liveness or speed changes. */
   invalidate(): void {
     this.#plans.fill(undefined);
     this.#distinct.clear();
@@ -201,13 +202,14 @@ export class PlanCache {
   }
 
   /**
-   * Returns the live remote nodes: same site and zone first and, within a zone, members of the second replica set
-   * first.
+   * Returns the live remote nodes: slow members last, same site and zone first and, within a zone, members of the
+   * second replica set first.
    */
   #nearestFirst(ids: readonly NodeId[], second: readonly NodeId[]): NodeId[] {
     const zone = this.#liveness.zoneOf(this.#self);
     const site = this.#topology.siteOf(this.#self);
     const rank = (id: NodeId): number =>
+      (this.#liveness.isSlow(id) ? 8 : 0) +
       (this.#topology.siteOf(id) !== site ? 4 : this.#liveness.zoneOf(id) === zone ? 0 : 2) +
       (second.includes(id) ? 0 : 1);
     return ids.filter((id) => id !== this.#self && this.#isLive(id)).sort((a, b) => rank(a) - rank(b));

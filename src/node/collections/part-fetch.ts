@@ -46,6 +46,8 @@ export class PartFetch extends InFlightRequest {
    */
   #listed: AcknowledgementTracker;
   #outstanding: Map<NodeId, number> = new Map();
+  /** Once enough replicas have listed, the others are awaited until then. Monotonic milliseconds. */
+  #awaitedUntil = Number.POSITIVE_INFINITY;
   /** Parts whose version on another replica differs from the indexed one. */
   readonly #differing: Set<ByteString> = new Set();
 
@@ -127,6 +129,7 @@ export class PartFetch extends InFlightRequest {
     const linearizable = hasStrictQuorumOverlap(this.#reader.policy, this.#context.n);
     this.#listed = new AcknowledgementTracker(plan, 0, 0);
     this.#outstanding = new Map();
+    this.#awaitedUntil = Number.POSITIVE_INFINITY;
     if (readiness.mayServeRead(slot, linearizable)) this.#listed.storedBy(self);
     const { series } = this.#cached.collection;
     for (const peer of this.#needsOthers ? plan.targets : []) {
@@ -195,8 +198,23 @@ export class PartFetch extends InFlightRequest {
     this.#requestLists();
   }
 
+  override tick(): void {
+    if (this.#outstanding.size > 0) this.#check();
+  }
+
+  /** Returns true if the outstanding lists are needed, or may still come soon. A slow replica counts like one that is down. */
+  #awaitsLists(): boolean {
+    const { links, now, interSiteRoundTripMs } = this.#context;
+    if (this.#listed.acknowledgementsLeast < this.#needed) return true;
+    if ([...this.#outstanding.keys()].every((peer) => links.isSlow(peer))) return false;
+    if (!this.#needsOthers)
+      this.#awaitedUntil = Math.min(this.#awaitedUntil, now() + links.slow.floorMs + interSiteRoundTripMs);
+    return now() < this.#awaitedUntil;
+  }
+
   #check(): void {
-    if (this.#isFinished || this.#outstanding.size > 0) return;
+    if (this.#isFinished || (this.#outstanding.size > 0 && this.#awaitsLists())) return;
+    this.#outstanding.clear();
     const have = this.#listed.acknowledgementsLeast;
     if (have < this.#needed) this.#finish(quorumError(this.#context, 'read', have, this.#needed, 'fail'));
     else {

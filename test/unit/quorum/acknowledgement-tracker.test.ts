@@ -37,7 +37,7 @@ function subsets(ids: readonly NodeId[]): NodeId[][] {
 }
 
 function plansOf(owners: Owners): Plan[] {
-  const liveness = { isLive: () => true, zoneOf: () => 'z' };
+  const liveness = { isLive: () => true, isSlow: () => false, zoneOf: () => 'z' };
   // The coordinator is not a replica, so all replicas are remote.
   return epochsOf(owners).map((topology) => new PlanCache('n9', topology, liveness).of(0));
 }

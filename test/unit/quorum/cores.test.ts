@@ -202,9 +202,10 @@ describe('PlanCache', () => {
   const addresses = { host: '127.0.0.1', respPort: 6371, peerPort: 7371, httpPort: 0 };
   const addressed = members.map((member) => ({ ...member, ...addresses }));
 
-  function planCacheOf(self: string, dead: Set<string>): PlanCache {
+  function planCacheOf(self: string, dead: Set<string>, slow?: string): PlanCache {
     return new PlanCache(self, Topology.bootstrap(addressed, table), {
       isLive: (id) => id === self || !dead.has(id),
+      isSlow: (id) => id === slow,
       zoneOf: (id) => members.find((member) => member.id === id)!.zone,
     });
   }
@@ -241,6 +242,13 @@ describe('PlanCache', () => {
         }
       }
     }
+  });
+
+  test('lists a slow replica last, even if it is in the local zone', () => {
+    const plans = planCacheOf('n1', new Set(), 'n2');
+    const slots = Array.from({ length: 128 }, (_, at) => at * 128);
+    const lists = slots.map((slot) => plans.of(slot).remotesLive).filter((list) => list.includes('n2'));
+    assert.deepEqual([...new Set(lists.map((list) => list.at(-1)))], ['n2']);
   });
 
   test('caches one plan for all slots of a partition, until it is invalidated', () => {

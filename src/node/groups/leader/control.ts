@@ -6,6 +6,7 @@
 import { BYTES_EMPTY, ByteReader, byteString, bytesOf } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import type { HlcReading } from '../../../causality/hlc.ts';
+import type { NodeId } from '../../../ports/transport.ts';
 import type { Timestamp } from '../../../rows/row.ts';
 import { encodeTimestamp } from '../../../rows/row.ts';
 import type { UpdateReply } from '../../api/api.ts';
@@ -186,7 +187,9 @@ function* lend(
   // The borrower reads a majority. Any live replica may be coordinating updates of leaderless keys until it has applied the loan.
   const end = yield* stable(draft, draft.index);
   const until = context.now() + replica.retryMs;
-  yield () => context.now() >= until || replica.log.appliedBy(liveCountOf(context, replica.group)) >= end;
+  const isPrompt = (id: NodeId): boolean => context.links.isLive(id) && !context.links.isSlow(id);
+  yield () =>
+    context.now() >= until || replica.log.appliedBy(replica.group.candidates.filter(isPrompt).length) >= end;
   return null;
 }
 

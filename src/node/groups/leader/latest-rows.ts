@@ -148,6 +148,7 @@ function readMajority(
     plan: lane.plans.of(rowKeySlot(rowKey)),
     policy: majorityPolicy(lane, r),
     deadline,
+    isUrgent: true,
   };
   new QuorumRead(lane, request, (error, row) =>
     done(error, withPending(lane.replica, rowKey, row, pending)),

@@ -12,6 +12,9 @@
  * must then be on enough replicas of both, so the read prefers nodes that are in both and writes back to
  * both. If a new epoch changes the replica sets, the read restarts with its remaining time.
  *
+ * No read waits for one slow replica, which may be the local one. A late reply is hedged within a budget, and
+ * an overdue one in any case (`#awaitReplies`).
+ *
  * In a sloppy quorum, fallback nodes answer for missing replicas from their hints. The coordinator may be one
  * of them.
  */
@@ -26,7 +29,7 @@ import {
   readQuorumOf,
 } from '../../../policy/policy.ts';
 import type { NodeId } from '../../../ports/transport.ts';
-import { hedgeDelayMs } from '../../../quorum/hedge.ts';
+import { hedgeDelayMs, overdueDelayMs } from '../../../quorum/hedge.ts';
 import {
   hasSameReplicaSets,
   type Plan,
@@ -88,6 +91,8 @@ export interface ReadRequest {
   readonly isRepair?: boolean;
   /** How many other replicas may report a corrupt row, each reducing the quorum by one. */
   readonly corruptTolerated?: number;
+  /** A leader holds locks meanwhile, so a reply is overdue much sooner than for a single client. */
+  readonly isUrgent?: boolean;
 }
 
 export class QuorumRead extends InFlightRequest {
@@ -98,6 +103,7 @@ export class QuorumRead extends InFlightRequest {
   #second: readonly NodeId[] | undefined = undefined;
   readonly policy: Policy;
   readonly #isRepair: boolean;
+  readonly #isUrgent: boolean;
   readonly #corruptToleratedMax: number;
   #corruptTolerated = 0;
   readonly #timestampOnly: boolean;
@@ -122,7 +128,9 @@ export class QuorumRead extends InFlightRequest {
   #askedFirstAt = 0;
   #askedAt = 0;
   #askedLast: NodeId = '';
+  /** When the outstanding replies are later than usual, and when they are overdue. */
   #hedgeAt = Number.POSITIVE_INFINITY;
+  #overdueAt = Number.POSITIVE_INFINITY;
   /** True while a linearizable read waits for its write-back. */
   #writingBack = false;
   /** The tombstone horizon of a replica that replied with the reconciled row; 0 if unknown. */
@@ -139,6 +147,7 @@ export class QuorumRead extends InFlightRequest {
     this.policy = request.policy;
     this.#timestampOnly = request.timestampOnly ?? false;
     this.#isRepair = request.isRepair ?? false;
+    this.#isUrgent = request.isUrgent ?? false;
     this.#corruptToleratedMax = request.corruptTolerated ?? 0;
     this.#core = this.#coreOf(request.plan);
     this.#done = [done];
@@ -175,10 +184,18 @@ export class QuorumRead extends InFlightRequest {
     if (!this.#prepare()) return;
     context.inFlight.add(this);
     context.hedgeBudget.earn();
-    if (this.#localWaiting) this.#context.replica.read(this.#rowKey, this.#localReader);
+    this.#readReplicas();
+  }
+
+  #readReplicas(): void {
+    const context = this.#context;
+    if (this.#localWaiting) context.replica.read(this.#rowKey, this.#localReader);
     if (this.#finished) return;
     // The peers can be asked while the local row is still becoming durable.
     this.#askEnough();
+    if (this.#finished || this.#writingBack || !this.#localWaiting) return;
+    if (context.links.isSlow(context.self)) this.#hedge();
+    else if (this.#waiting.length === 0) this.#awaitReplies(context.now(), Number.POSITIVE_INFINITY);
   }
 
   /** Determines which nodes may answer. If there are too few, fails the read and returns false. */
@@ -222,14 +239,13 @@ export class QuorumRead extends InFlightRequest {
     this.#waiting = [];
     this.#localDamaged = false;
     this.#askedLast = '';
-    this.#hedgeAt = Number.POSITIVE_INFINITY;
+    this.#hedgeAt = this.#overdueAt = Number.POSITIVE_INFINITY;
     this.#writingBack = false;
     this.#horizon = 0;
     this.#localReader = this.#newLocalReader();
     if (!this.#prepare()) return;
     context.inFlight.renumber(this);
-    if (this.#localWaiting) this.#context.replica.read(this.#rowKey, this.#localReader);
-    if (!this.#finished) this.#askEnough();
+    this.#readReplicas();
   }
 
   /** Asks as many peers as the quorum still lacks. Fails the read if there are too few. */
@@ -268,8 +284,9 @@ export class QuorumRead extends InFlightRequest {
     )
       return false;
     if (this.#isReplicatedIn(list)) return false;
-    if (this.#localWaiting && list.includes(this.#context.self)) return true;
-    return this.#waiting.some((id) => list.includes(id));
+    const { links, self } = this.#context;
+    const isAwaited = (id: NodeId): boolean => list.includes(id) && !links.isSlow(id);
+    return (this.#localWaiting && isAwaited(self)) || this.#waiting.some(isAwaited);
   }
 
   #possible(): number {
@@ -306,13 +323,17 @@ export class QuorumRead extends InFlightRequest {
 
   /** Asks the next replica or fallback node. Returns false if none is left. */
   #askNext(): boolean {
+    return this.#askReplica() || (this.#usesFallbacks && this.#askFallback());
+  }
+
+  #askReplica(): boolean {
     const context = this.#context;
     while (this.#nextRemote < this.#plan.remotesLive.length) {
       const peer = this.#plan.remotesLive[this.#nextRemote++]!;
       const link = context.links.get(peer);
       if (link !== undefined && this.#ask(link)) return true;
     }
-    return this.#usesFallbacks && this.#askFallback();
+    return false;
   }
 
   /** Asks the next fallback node, which may be this node. Returns false if none is left. */
@@ -340,7 +361,7 @@ export class QuorumRead extends InFlightRequest {
     this.#askedAt = context.now();
     if (this.#askedLast === '') this.#askedFirstAt = this.#askedAt;
     this.#askedLast = peer;
-    this.#hedgeAt = this.#askedAt + hedgeDelayMs(link.replyTime.p95Ms) + context.interSiteRoundTripMs;
+    this.#awaitReplies(this.#askedAt, hedgeDelayMs(link.replyTime.p95Ms));
     this.#waiting.push(peer);
     const isStrict = hasStrictQuorumOverlap(this.policy, context.n);
     writeRead(
@@ -358,15 +379,35 @@ export class QuorumRead extends InFlightRequest {
     return true;
   }
 
+  /**
+   * Sets the times for a hedge. An urgent read judges by the reply time of the replica that it would ask instead, so
+   * replicas that are all slow do not get more reads.
+   * @param usualMs the time within which the replica that was just asked usually replies
+   */
+  #awaitReplies(now: number, usualMs: number): void {
+    const { links, limits, interSiteRoundTripMs } = this.#context;
+    const spare = this.#plan.remotesLive[this.#nextRemote];
+    const spareMs = spare === undefined ? 0 : (links.get(spare)?.replyTime.p95Ms ?? 0);
+    const urgentMs = this.#isUrgent ? overdueDelayMs(links.slow.floorMs, spareMs) : Number.POSITIVE_INFINITY;
+    const overdueMs = Math.min(urgentMs, limits.silenceMaxMs / 2);
+    this.#overdueAt = now + overdueMs + interSiteRoundTripMs;
+    this.#hedgeAt = now + Math.min(usualMs, overdueMs) + interSiteRoundTripMs;
+  }
+
   override tick(now: number): void {
-    if (now < this.#hedgeAt || this.#writingBack || this.#waiting.length === 0) return;
-    this.#hedgeAt = Number.POSITIVE_INFINITY;
+    if (now < this.#hedgeAt || this.#writingBack) return;
     if (this.#core.hasQuorum) {
-      // Only the holders are unconfirmed, and the peer that could complete them is slow.
+      // Only the holders are unconfirmed, and the replica that could complete them is slow.
       this.#conclude();
-    } else if (this.#nextRemote < this.#plan.remotesLive.length && this.#context.hedgeBudget.spend()) {
-      if (this.#askNext()) this.#context.counters.hedges++;
+    } else if (this.#nextRemote < this.#plan.remotesLive.length) {
+      if (now >= this.#overdueAt || this.#context.hedgeBudget.spend()) this.#hedge();
+      else this.#hedgeAt = this.#overdueAt;
     }
+  }
+
+  /** Asks one more replica. A fallback node cannot answer for a replica that is only slow. */
+  #hedge(): void {
+    if (this.#askReplica()) this.#context.counters.hedges++;
   }
 
   override readEqual(link: Link): void {
