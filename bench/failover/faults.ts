@@ -70,8 +70,8 @@ export const FAULTS: Readonly<Record<'freeze' | 'disk' | 'starve' | 'link' | 'ki
     // Neither end of the link is more at fault than the other.
     sparesClients: true,
     async begin({ machine, testbed }) {
-      testbed!.cutLinks([machine, (machine + 1) % 3]);
-      return async () => testbed!.cutLinks([]);
+      await testbed!.cutLinks([machine, (machine + 1) % 3]);
+      return () => testbed!.cutLinks([]);
     },
   },
   kill: {

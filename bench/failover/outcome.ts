@@ -22,7 +22,7 @@ export interface Outcome {
   readonly latency: Latency;
   /** The same for the end of the run. Undefined if none succeeded then. */
   readonly afterwards: Latency | undefined;
-  /** The longest time in which one group of connections got no update acknowledged. */
+  /** The longest time in which one group of connections had an update due, and got none acknowledged. */
   readonly writeGapMs: number;
   /** True if the run ended during that time, so that it is only a lower bound. */
   readonly endsInGap: boolean;
@@ -34,20 +34,37 @@ function latencyOf(samples: readonly Sample[]): Latency {
   return latencies.latency();
 }
 
+type Gap = Pick<Outcome, 'writeGapMs' | 'endsInGap'>;
+
+/** A gap begins with an acknowledgement, or later if no update was due then, and ends with the next one. */
+function gapsOf(samples: readonly Sample[], lengthMs: number): Gap[] {
+  const updates = samples.filter(({ isUpdate }) => isUpdate).sort((a, b) => b.endedAt - a.endedAt);
+  const gaps: Gap[] = [];
+  /** The next acknowledgement, and the earliest due time of the updates that end later, going back in time. */
+  let endedAt: number | undefined;
+  let dueAt = Number.POSITIVE_INFINITY;
+  const addGapFrom = (time: number): void => {
+    gaps.push({
+      writeGapMs: (endedAt ?? lengthMs) - Math.max(time, dueAt),
+      endsInGap: endedAt === undefined,
+    });
+  };
+  for (const update of updates) {
+    if (update.failure === undefined) {
+      addGapFrom(update.endedAt);
+      endedAt = update.endedAt;
+    }
+    dueAt = Math.min(dueAt, update.dueAt);
+  }
+  addGapFrom(0);
+  return gaps;
+}
+
 /** @param groups their pauses are measured separately, so that the writes of one do not hide the outage of another */
 export function outcomeOf(groups: readonly (readonly Sample[])[], lengthMs: number): Outcome {
-  let writeGapMs = 0;
-  let endsInGap = false;
-  for (const group of groups) {
-    const writes = group.filter(({ isUpdate, failure }) => isUpdate && failure === undefined);
-    const times = [0, ...writes.map(({ endedAt }) => endedAt).sort((a, b) => a - b)];
-    for (const [at, time] of times.entries()) {
-      const gapMs = (times[at + 1] ?? lengthMs) - time;
-      if (gapMs <= writeGapMs) continue;
-      writeGapMs = gapMs;
-      endsInGap = at === times.length - 1;
-    }
-  }
+  let longest: Gap = { writeGapMs: 0, endsInGap: false };
+  for (const gap of groups.flatMap((group) => gapsOf(group, lengthMs)))
+    if (gap.writeGapMs > longest.writeGapMs) longest = gap;
   const samples = groups.flat();
   const succeeded = samples.filter(({ failure }) => failure === undefined);
   const last = succeeded.filter(({ dueAt }) => dueAt >= lengthMs - AFTERWARDS_MS);
@@ -57,7 +74,6 @@ export function outcomeOf(groups: readonly (readonly Sample[])[], lengthMs: numb
     firstFailure: samples.find(({ failure }) => failure !== undefined)?.failure,
     latency: latencyOf(succeeded),
     afterwards: last.length === 0 ? undefined : latencyOf(last),
-    writeGapMs,
-    endsInGap,
+    ...longest,
   };
 }

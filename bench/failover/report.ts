@@ -47,8 +47,7 @@ function failures(outcomes: readonly Outcome[]): string {
 function lineOf(rounds: readonly Result[]): string[] {
   const healthy = rounds.map((round) => round.healthy);
   const pauseMs = median(healthy.map(({ writeGapMs }) => writeGapMs));
-  // A gap at the end of a run without an outage is as short as any other.
-  const isLowerBound = healthy.some(({ endsInGap, writeGapMs }) => endsInGap && writeGapMs > 1000);
+  const isLowerBound = healthy.some(({ endsInGap }) => endsInGap);
   return [
     rounds[0]!.title,
     rounds[0]!.system,

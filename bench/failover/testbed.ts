@@ -4,10 +4,11 @@
  * outside, and the network and mounts of the host stay as they are. It needs Linux, root and iproute2.
  */
 
-import { execFileSync, spawnSync } from 'node:child_process';
+import { execFile, execFileSync, spawnSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { networkInterfaces } from 'node:os';
 import { join } from 'node:path';
+import { promisify } from 'node:util';
 import { scratchDirectory } from '../support/scratch.ts';
 import type { Machine } from '../systems/machine.ts';
 import { Disk } from './disk.ts';
@@ -86,10 +87,19 @@ export class Testbed {
   }
 
   /** Silently drops all packets among these machines, and no others. With none, it restores all links. */
-  cutLinks(among: readonly number[]): void {
+  async cutLinks(among: readonly number[]): Promise<void> {
     for (const at of this.machines.keys()) {
       const isolated = among.includes(at) ? 'on' : 'off';
-      run('ip', 'link', 'set', `port${at}`, 'type', 'bridge_slave', 'isolated', isolated);
+      // Not `run`, which would pause the clients.
+      await promisify(execFile)('ip', [
+        'link',
+        'set',
+        `port${at}`,
+        'type',
+        'bridge_slave',
+        'isolated',
+        isolated,
+      ]);
     }
   }
 

@@ -53,9 +53,10 @@ test('the writes of one node do not hide the pause of another, and latency after
       const failure = isHit && outageTo > 10_000 ? 'timeout' : undefined;
       return { connection: 0, isUpdate: true, dueAt, endedAt: 1 + (isHit ? outageTo : dueAt), failure };
     });
+  assert.equal(outcomeOf([node(0, 0)], 10_000).writeGapMs, 1);
   const paused = outcomeOf([node(0, 0), node(2000, 3500)], 10_000);
-  assert.deepEqual([paused.writeGapMs, paused.endsInGap, paused.failed], [1500, false, 0]);
+  assert.deepEqual([paused.writeGapMs, paused.endsInGap, paused.failed], [1401, false, 0]);
   assert.ok(paused.latency.maxUs > 1_000_000 && paused.afterwards!.maxUs < 2000);
   const down = outcomeOf([node(2000, 20_000)], 10_000);
-  assert.deepEqual([down.writeGapMs, down.endsInGap, down.afterwards], [7999, true, undefined]);
+  assert.deepEqual([down.writeGapMs, down.endsInGap, down.afterwards], [7900, true, undefined]);
 });
