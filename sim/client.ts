@@ -24,6 +24,8 @@ export interface Call {
   /** The reply to the last command, and the first error in it. */
   reply: Reply | undefined;
   error: ErrorReply | undefined;
+  /** The replies to all its commands. */
+  replies: readonly Reply[];
 }
 
 /** Wraps commands in MULTI and EXEC. */
@@ -63,17 +65,21 @@ export class Client {
     const words = commands.map((command) => command.map((word) => word.slice(0, 24).trim()).join(' '));
     const call: Call = {
       ...{ text: `${words.join('; ')} at ${machine.id}`, sentAt: schedule.now, answeredAt: Infinity },
-      ...{ outcome: 'unknown', reply: undefined, error: undefined },
+      ...{ outcome: 'unknown', reply: undefined, error: undefined, replies: [] },
     };
     const done = (replies: readonly Reply[]): void => {
       this.#pending.delete(call);
       call.answeredAt = schedule.now;
+      call.replies = replies;
       call.reply = replies.at(-1)!;
       call.error = [call.reply].flat().find((reply) => reply instanceof ErrorReply);
       // A transaction that was split has a reply for each part.
       if (call.error === undefined) call.outcome = 'ok';
       else if (call.error === call.reply && call.error.code !== 'UNKNOWN') call.outcome = 'fail';
-      this.#trace.log(schedule.now, () => `→ ${call.text}: ${call.error?.text ?? call.reply}`);
+      this.#trace.log(
+        schedule.now,
+        () => `→ ${call.text}: ${call.error?.text ?? String(call.reply).slice(0, 200)}`,
+      );
     };
     this.#trace.log(schedule.now, () => `← ${call.text}`);
     const { incarnation } = machine;

@@ -14,6 +14,7 @@ import type { NodeApi } from '../src/node/api/api.ts';
 import type { NodeOptions, NodePorts } from '../src/node/api/options.ts';
 import { knownTopology } from '../src/node/topology/topology-handler.ts';
 import type { Log, LogFields, LogLevel } from '../src/ports/log.ts';
+import type { StorageWrite } from '../src/ports/storage.ts';
 import type { NodeId, TransportHandler } from '../src/ports/transport.ts';
 import type { Topology } from '../src/topology/topology.ts';
 import { type ClockFaults, SimClock } from './clock.ts';
@@ -93,6 +94,9 @@ export class Machine {
   epochLearned = 0;
   /** CPU time per input, in microseconds; 0 unless the machine is slow. */
   slowUs = 0;
+  /** The CPU time that the process has taken since its last tick, and between the two before. A paused one takes none. */
+  busyUs = 0;
+  busyBeforeTickUs = 0;
   /** When a slow machine will have processed its backlog. */
   busyUntil = 0;
   /** When the process began waiting for storage to complete a write batch. */
@@ -136,7 +140,9 @@ export class Cluster {
   /** Returns the topology that a starting process fetches over HTTP, or undefined if it reaches no peer. */
   fetchTopology: ((machine: Machine) => Topology | undefined) | undefined;
   /** Called with the node of a new process, before it starts. */
-  onStart: ((machine: Machine, node: SimulatedNode) => void) | undefined;
+  readonly startListeners: ((machine: Machine, node: SimulatedNode) => void)[] = [];
+  /** Called with every batch that a node submits to its storage. */
+  onWrite: ((machine: Machine, batch: readonly StorageWrite[]) => void) | undefined;
   /** Called before a process exits, while its node can still be inspected. */
   beforeEnd: ((machine: Machine) => void) | undefined;
   /** Called when a process exits, so that its clients can be notified. */
@@ -224,6 +230,7 @@ export class Cluster {
     storage.onWrite = (batch) => {
       machine.hintBatchBytesMax = Math.max(machine.hintBatchBytesMax, hintBytesOf(batch));
       machine.writingSince ??= this.#schedule.now;
+      this.onWrite?.(machine, batch);
     };
     storage.onDone = (entries, failed) => {
       machine.writingSince = undefined;
@@ -242,14 +249,19 @@ export class Cluster {
       transport: this.network.attach(index, known),
       storage,
       log,
-      eventLoop: { wake: () => this.#wake(machine, incarnation) },
+      eventLoop: {
+        wake: () => this.#wake(machine, incarnation),
+        get busyMs() {
+          return machine.busyBeforeTickUs / 1000;
+        },
+      },
     };
     this.#trace.add(this.#schedule.now, EVENT.start, index, incarnation, 0);
     this.#trace.log(this.#schedule.now, () => `${machine.id} starts`);
     machine.node = this.#read(machine, () => this.#factory(options, ports));
     if (machine.node === undefined) return;
     if (storage.loss !== undefined || machine.disk.isDamaged) machine.lostDataAt = this.#schedule.now;
-    this.onStart?.(machine, machine.node);
+    for (const listener of this.startListeners) listener(machine, machine.node);
     this.input(machine, (node) =>
       node.start((error) => {
         if (machine.incarnation !== incarnation) return;
@@ -429,6 +441,7 @@ export class Cluster {
     machine.busyUntil = free + costUs;
     this.#schedule.at(machine.busyUntil, () => {
       if (machine.incarnation !== incarnation || !machine.node) return;
+      machine.busyUs += costUs;
       if (machine.frozen) machine.pending.push(() => this.#run(machine, incarnation, run));
       else this.#runNow(machine, incarnation, run);
     });
@@ -474,7 +487,11 @@ export class Cluster {
       if (machine.frozen) return;
       this.#trace.events++;
       this.#trace.add(this.#schedule.now, EVENT.tick, machine.index, 0, 0);
-      this.input(machine, (node) => node.tick());
+      this.input(machine, (node) => {
+        machine.busyBeforeTickUs = machine.busyUs;
+        machine.busyUs = 0;
+        node.tick();
+      });
       this.#recordTopology(machine);
     };
     this.#schedule.after(wait, tick);

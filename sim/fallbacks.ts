@@ -2,12 +2,14 @@
  * Records each request that left its log or was split for lack of a majority, and decides by the true state of the cluster
  * (`reachability.ts`) whether it had to. No reply reveals a fallback, so the nodes report them through two hooks.
  *
- * A request needs a majority of the replicas of each key, or its R or W if that is more. A request across slots also needs the
- * wide group. Shortly before the fallback, too many of them must have been:
+ * A request needs a majority of the replicas of each key, or its R or W if that is more. A request across slots, or for a
+ * partition that is lent, also needs the wide group. Shortly before the fallback, too many of them must have been:
  *
  * - for a read or blind write of one key, without a prompt path from its node, directly or through one other;
  * - for any other request, down: shut down, or without any path for a sustained time. While one replica is down, another that has
  *   lost data counts too, because it may not vote before it has polled that one.
+ *
+ * For a read, a replica with a full disk counts as well, since reads must go on while no leader can be elected.
  */
 
 import { equalBytes } from '../src/base/bytes.ts';
@@ -21,7 +23,7 @@ import { rowKeyOf } from '../src/rows/key.ts';
 import type { Cluster, Machine, SimulatedNode } from './cluster.ts';
 import { groupsOf } from './leaders.ts';
 import type { Plan } from './plan-types.ts';
-import { Reachability } from './reachability.ts';
+import type { Reachability } from './reachability.ts';
 import type { Micros, Schedule } from './schedule.ts';
 import type { Trace } from './trace.ts';
 
@@ -67,15 +69,14 @@ export class FallbackMonitor {
   readonly #unsettled: Set<Unsettled> = new Set();
 
   /** Create it before any node starts. */
-  constructor(schedule: Schedule, trace: Trace, cluster: Cluster, plan: Plan) {
+  constructor(schedule: Schedule, trace: Trace, cluster: Cluster, plan: Plan, reachability: Reachability) {
     this.#schedule = schedule;
     this.#trace = trace;
     this.#cluster = cluster;
-    this.#reachability = new Reachability(schedule, cluster);
+    this.#reachability = reachability;
     this.#lagUs = 4000 * (plan.sites?.roundTripMs ?? 0);
-    cluster.onStart = (machine, node) => this.#attach(machine, node);
+    cluster.startListeners.push((machine, node) => this.#attach(machine, node));
     cluster.beforeEnd = (machine) => this.#compareCounters(machine);
-    this.#reachability.watch();
     this.#poll();
   }
 
@@ -120,7 +121,8 @@ export class FallbackMonitor {
     this.#reachability.sample();
     const plansOf = (key: string) => context.sites?.preferred(key, policy) ?? context.plans;
     const replicaSets = keys.map((key) => plansOf(key).of(slotOf(key)).replicas);
-    if (isSplit && spansSlots(keys)) replicaSets.push(plansOf(keys[0] ?? '').of(WIDE_SLOT).replicas);
+    if ((isSplit && spansSlots(keys)) || this.#isLent(context, keys))
+      replicaSets.push(plansOf(keys[0] ?? '').of(WIDE_SLOT).replicas);
     const missing = replicaSets.map((replicas) => this.#missingOf(origin, replicas, kind));
     const isJustified = replicaSets.some(
       ({ length }, index) => length - missing[index]!.length < neededOf(kind, policy, length),
@@ -134,6 +136,13 @@ export class FallbackMonitor {
     if (kind === 'set' || kind === 'update')
       this.#unsettled.add({ fallback, isInFlight: true, equalAt: undefined });
     this.#trace.log(at, () => `FALLBACK ${text}`);
+  }
+
+  /** Returns true if the log of any replica says that the partition of one of the keys is lent. */
+  #isLent({ isSiteLane }: NodeContext, keys: readonly string[]): boolean {
+    return this.#cluster.machines.some(
+      ({ node }) => node !== undefined && keys.some((key) => groupsOf(node).isLent(isSiteLane, slotOf(key))),
+    );
   }
 
   /** Returns the replicas that a request of this kind could not use. */
@@ -151,7 +160,9 @@ export class FallbackMonitor {
     return machines
       .filter(
         (machine) =>
-          lost.includes(machine) || (isOneDown && reachability.wasRecovering(machine.index, since)),
+          lost.includes(machine) ||
+          ((kind === 'get' || kind === 'snapshot') && reachability.wasFull(machine.index, since)) ||
+          (isOneDown && reachability.wasRecovering(machine.index, since)),
       )
       .map(({ id }) => id);
   }

@@ -7,6 +7,7 @@ import { Prng } from '../src/base/prng.ts';
 import { type CollectionBias, FAMILIES, smallParts } from './collection-plan.ts';
 import type { PlanBias } from './plan-bias.ts';
 import { drawLayout, nodeCountOf } from './site-plan.ts';
+import { LONG_OUTAGE_RUN_MS, type Stress } from './stress-plan.ts';
 
 /** The probability of each feature, before exclusions. Sites make a run two to three times as expensive. */
 export const FEATURE_SHARES = {
@@ -94,6 +95,43 @@ export function ordinaryBias(seed: number, forced: readonly Feature[] = []): Pla
     ...(features.has('eviction') ? { nodes: [1, 1, 1, 2, 3, 3, 3, 4, 5] } : {}),
     ...(size === undefined ? {} : { sites, nodes: [size.nodes], n: size.n }),
     ...(isFailover ? { failover: { churn, parts, ...size } } : {}),
+    ...stressBias(new Prng(seed ^ 0x57e6), features),
+  };
+}
+
+/** Each variation of `stress-plan.ts`, with its probability in a plan that has none of the features that it excludes. */
+const STRESSES: readonly (readonly [Stress, share: number, excluded: readonly Feature[]])[] = [
+  ['long-outage', 0.2, ['failover', 'sites', 'eviction', 'backups', 'siblings', 'leaderless']],
+  ['long-commands', 0.12, ['failover', 'eviction', 'backups']],
+  ['large-values', 0.2, ['sites', 'eviction', 'backups', 'siblings', 'flushes']],
+  ['policy-changes', 0.3, ['failover', 'eviction', 'siblings', 'flushes']],
+  [
+    'slow-retention',
+    0.1,
+    ['failover', 'sites', 'eviction', 'backups', 'transfers', 'churn', 'siblings', 'leaderless'],
+  ],
+];
+
+function stressBias(prng: Prng, features: ReadonlySet<Feature>): PlanBias {
+  const [stress] =
+    STRESSES.find(
+      ([, share, excluded]) => prng.chance(share) && !excluded.some((name) => features.has(name)),
+    ) ?? [];
+  if (stress === undefined) return {};
+  // These faults need no other, and most show best without.
+  if (stress !== 'long-outage') return { stress, ...(prng.chance(0.4) ? { faultFree: true } : {}) };
+  return {
+    stress,
+    nodes: [3, 4, 5, 5, 5, 6],
+    n: 3,
+    r: 2,
+    w: 2,
+    strict: false,
+    durationMs: LONG_OUTAGE_RUN_MS,
+    tickMs: 20,
+    ops: 200,
+    faults: [0, 4],
+    opKinds: { read: 2, write: 1, incr: 2, setnx: 0.2, flush: features.has('flushes') ? 0.04 : 0 },
   };
 }
 

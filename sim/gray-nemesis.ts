@@ -8,6 +8,7 @@ import { WIDE_KEY } from '../src/ring/slots.ts';
 import type { Cluster, Machine } from './cluster.ts';
 import { hasRole, type LeaderChange, replicasOf, watchLeaders } from './leaders.ts';
 import type { GrayFault, Plan } from './plan-types.ts';
+import { restartWhenSafe } from './rolling-restart.ts';
 import type { Micros, Schedule } from './schedule.ts';
 import { EVENT, type Trace } from './trace.ts';
 
@@ -21,6 +22,8 @@ const linkKinds: ReadonlySet<GrayFault['kind']> = new Set(['cut', 'black-hole', 
 /** A fault as it was injected. */
 export interface Onset {
   readonly at: Micros;
+  /** When a restarted node was ready again; infinity for any other fault. */
+  until: Micros;
   readonly fault: GrayFault;
   /** The machines that P15 no longer covers. A fault of a single link has none, since its ends can use a relay. */
   readonly unhealthy: readonly number[];
@@ -29,11 +32,14 @@ export interface Onset {
 
 /** What happened in a liveness plan until its faults were healed. */
 export interface LivenessRecord {
+  readonly isRestarting: boolean;
   readonly onsets: readonly Onset[];
   readonly leaderChanges: readonly LeaderChange[];
 }
 
 export class GrayNemesis {
+  /** True from the first restart of a plan until its last node is ready. */
+  isRestarting = false;
   readonly #schedule: Schedule;
   readonly #trace: Trace;
   readonly #cluster: Cluster;
@@ -55,7 +61,8 @@ export class GrayNemesis {
 
   begin(startMs: number): void {
     this.#leaderChanges = watchLeaders(this.#schedule, this.#cluster);
-    for (const fault of this.#faults) {
+    // Each restart begins the next.
+    for (const fault of this.#faults[0]?.kind === 'restart' ? this.#faults.slice(0, 1) : this.#faults) {
       const at = (startMs + fault.atMs) * 1000;
       this.#schedule.at(at, () => this.#aim(fault, at + candidateWait.maxUs));
     }
@@ -65,7 +72,7 @@ export class GrayNemesis {
   heal(): LivenessRecord {
     this.#isOver = true;
     for (const { disk } of this.#cluster.machines) disk.volume.recover();
-    return { onsets: this.#onsets, leaderChanges: [...this.#leaderChanges] };
+    return { isRestarting: this.isRestarting, onsets: this.#onsets, leaderChanges: [...this.#leaderChanges] };
   }
 
   #aim(fault: GrayFault, until: Micros): void {
@@ -89,23 +96,42 @@ export class GrayNemesis {
       this.#hit(fault, leader, 'leader', leader);
     else {
       const followers = replicas.filter((machine) => isSpared(machine) && machine !== leader);
-      this.#hit(fault, this.#prng.pick(followers), 'follower', leader);
+      if (followers.length > 0) this.#hit(fault, this.#prng.pick(followers), 'follower', leader);
+      else this.#hit(fault, leader!, 'leader', leader);
     }
   }
 
   #hit(fault: GrayFault, victim: Machine, role: string, leader: Machine | undefined): void {
     const peers = linkKinds.has(fault.kind) ? this.#peersOf(fault, victim, leader) : [];
     this.#victims.add(victim);
+    if (fault.kind === 'restart') {
+      this.#restart(fault, victim, role);
+      return;
+    }
     this.#inject(fault, victim, peers);
     const links =
       peers.length === 0 ? '' : `, links ${fault.direction} with ${peers.map(({ id }) => id).join(' ')}`;
     this.#record(fault, peers.length === 1 ? [] : [victim], `the ${role} ${victim.id}${links}`);
   }
 
+  #restart(fault: GrayFault, victim: Machine, role: string): void {
+    const schedule = this.#schedule;
+    this.isRestarting = true;
+    restartWhenSafe(schedule, this.#cluster, victim, fault.amount * 1000, {
+      stopping: () => this.#record(fault, [victim], `the ${role} ${victim.id}`),
+      ready: () => {
+        this.isRestarting = false;
+        this.#onsets.at(-1)!.until = schedule.now;
+        const next = this.#faults[this.#onsets.length];
+        if (next !== undefined) this.#aim(next, schedule.now);
+      },
+    });
+  }
+
   #record(fault: GrayFault, unhealthy: readonly Machine[], where: string): void {
     const at = this.#schedule.now;
     const text = `${fault.kind}${fault.amount === 0 ? '' : ` ${fault.amount}`} at ${where}`;
-    this.#onsets.push({ at, fault, unhealthy: unhealthy.map(({ index }) => index), text });
+    this.#onsets.push({ at, until: Infinity, fault, unhealthy: unhealthy.map(({ index }) => index), text });
     this.#trace.add(at, EVENT.fault, unhealthy[0]?.index ?? 0, this.#onsets.length, fault.amount);
     this.#trace.log(at, () => `FAULT ${text}`);
   }

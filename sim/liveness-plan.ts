@@ -29,6 +29,11 @@ const onsetMs = { min: 1500, max: 2200 } as const;
 /** Requests go on for so many milliseconds after the last fault began, which is longer than it takes to declare a node down. */
 const faultMs = 6500;
 
+/** A restart takes about so many milliseconds besides the time for which its node is down. */
+const restartMs = 700;
+
+const modes: readonly LivenessMode[] = [...new Array(7).fill('member'), 'uniform', 'uniform', 'restarts'];
+
 const memberKinds: readonly GrayFaultKind[] = [
   'disk-hung',
   'sync-hung',
@@ -54,14 +59,14 @@ const amounts: Readonly<Partial<Record<GrayFaultKind, { one: number[]; all: numb
 
 /** Keeps the seed, ticks and maintenance of `base`, and replaces its cluster, policy, requests and faults. */
 export function asLivenessPlan(prng: Prng, base: Plan, bias: LivenessBias): Plan {
-  const mode = bias.mode ?? (bias.churn || prng.chance(0.8) ? 'member' : 'uniform');
+  const mode = bias.mode ?? (bias.churn ? 'member' : prng.pick(modes));
   const nodes = bias.nodes ?? prng.pick([3, 3, 3, 4, 4, 5, 5, 6]);
   const n = nodes >= 5 && prng.chance(0.3) ? 5 : 3;
   const { r, w, strict } = policyFor(prng.pick(['PA/EC', 'PA/EC', 'PA/EC', 'PC/EC'] as const), n);
-  const faults =
-    mode === 'member' ? drawMemberFaults(prng.fork(), n, bias) : [drawUniformFault(prng.fork(), bias)];
+  const faults = drawFaults(prng.fork(), mode, n, bias);
   const firstMs = faults[0]!.atMs;
-  const durationMs = faults.at(-1)!.atMs + faultMs;
+  const last = faults.at(-1)!;
+  const durationMs = last.atMs + (mode === 'restarts' ? last.amount + 2 * restartMs : faultMs);
   const drawn = mode === 'member' && bias.churn ? drawJoinsAndLeaves(prng.fork(), nodes, n, 1) : undefined;
   // A change takes a fraction of a second. It begins just before the fault, or under it.
   const changes = drawn?.changes
@@ -103,11 +108,36 @@ export function asLivenessPlan(prng: Prng, base: Plan, bias: LivenessBias): Plan
       driftPpm: prng.chance(0.3) ? prng.between(-2000, 2000) : 0,
     })),
   };
+  // The times of later restarts are only estimates.
   const moments = faults.map(({ atMs }) => ({ atMs, forMs: 0 }));
   const ops = drawRequests(prng.fork(), plan, { nodes, durationMs, faults: moments, nearShare: 0.1 });
   // A group elects its first leader for its first request, so without other elections that is when it has a candidate.
   const startsCold = faults[0]!.target === 'candidate' && churn === undefined;
   return { ...plan, ops: startsCold ? ops.filter(({ atMs }) => atMs >= firstMs) : ops };
+}
+
+function drawFaults(prng: Prng, mode: LivenessMode, n: number, bias: LivenessBias): GrayFault[] {
+  if (mode === 'member') return drawMemberFaults(prng, n, bias);
+  return mode === 'uniform' ? [drawUniformFault(prng, bias)] : drawRestarts(prng);
+}
+
+/** Restarts the three first replicas of a key. One may be down for long enough to be declared so. */
+function drawRestarts(prng: Prng): GrayFault[] {
+  let atMs = onsetMs.min;
+  return [prng.pick([50, 1200, 4500]), prng.pick([50, 1200]), 50].map((amount) => {
+    const target = prng.pick(['leader', 'follower'] as const);
+    const fault = {
+      atMs,
+      kind: 'restart',
+      target,
+      key: 'counter0',
+      links: 'all',
+      direction: 'both',
+      amount,
+    } as const;
+    atMs += amount + restartMs;
+    return fault;
+  });
 }
 
 /** Groups of five also get a second faulty member, after the first or in the election that follows a crash. */

@@ -175,6 +175,7 @@ class OverloadRun {
         dirty: new Set(),
         spend: (microseconds) => {
           machine.busyUntil = Math.max(this.#schedule.now, machine.busyUntil) + Math.round(microseconds);
+          machine.busyUs += microseconds;
           ports.eventLoop.wake();
         },
       };

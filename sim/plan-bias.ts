@@ -10,6 +10,7 @@ import type { FaultKind } from './faults.ts';
 import type { LivenessBias } from './liveness-plan.ts';
 import type { Maintenance, OpKind } from './plan-types.ts';
 import type { SiteLayout } from './site-plan.ts';
+import type { Stress } from './stress-plan.ts';
 
 export interface PlanBias {
   readonly nodes?: readonly number[];
@@ -63,6 +64,7 @@ export interface PlanBias {
   readonly failover?: FailoverBias;
   /** Makes the plan a liveness plan. */
   readonly liveness?: LivenessBias;
+  readonly stress?: Stress;
   /** If true, nodes beyond N share machines with others. */
   readonly processes?: boolean;
   /** If true, the run ends with an outage of some nodes (`partial-outage.ts`). */

@@ -158,6 +158,11 @@ export interface EvictionPlan {
   readonly isSilent?: boolean;
 }
 
+/** The workload of `large-values.ts`. */
+export interface LargeValuesPlan {
+  readonly pattern: 'swaps' | 'pipelines' | 'pages';
+}
+
 /** Settings of anti-entropy, hinted handoff and tombstone collection, as in `NodeLimits`. */
 export interface Maintenance {
   readonly repairIntervalMs: number;
@@ -173,8 +178,8 @@ export interface Maintenance {
 /** Whether the faults of a failover plan occur one at a time. */
 export type FailoverMode = 'single' | 'overlapping';
 
-/** In a liveness plan, single members are faulty, or all nodes are slow alike. */
-export type LivenessMode = 'member' | 'uniform';
+/** In a liveness plan, single members are faulty, all nodes are slow alike, or nodes restart one after another. */
+export type LivenessMode = 'member' | 'uniform' | 'restarts';
 
 /**
  * - `disk-hung`: no operation of the disk completes. `sync-hung`: writes still reach the page cache.
@@ -182,10 +187,11 @@ export type LivenessMode = 'member' | 'uniform';
  * - `cut` closes connections and refuses new ones. `black-hole` delivers nothing, and closes nothing.
  * - `lossy` loses packets, which TCP sends again.
  * - `dead` kills the process, to cause an election.
+ * - `restart` stops and starts it, once the previous one is ready (`rolling-restart.ts`).
  */
 export type GrayFaultKind =
   | ('disk-hung' | 'sync-hung' | 'disk-slow')
-  | ('starved' | 'slow-cpu' | 'dead')
+  | ('starved' | 'slow-cpu' | 'dead' | 'restart')
   | ('cut' | 'black-hole' | 'lossy' | 'delay');
 
 /** A fault of a liveness plan. It lasts until every request is answered. */
@@ -202,6 +208,7 @@ export interface GrayFault {
    * The magnitude, by kind:
    * - `disk-slow`, `delay`: milliseconds added to each operation or frame
    * - `starved`: milliseconds between two slices
+   * - `restart`: milliseconds for which the node is down
    * - `slow-cpu`: microseconds per input
    * - `lossy`: percentage of packets
    */
@@ -265,6 +272,13 @@ export interface Plan {
   readonly sites?: SitesPlan;
   /** If true, the workload of `overwrites.ts` runs. */
   readonly hasOverwrites?: boolean;
+  /** The start and the duration of each script of `long-commands.ts`. */
+  readonly longCommands?: readonly { readonly atMs: number; readonly forMs: number }[];
+  readonly largeValues?: LargeValuesPlan;
+  /** The number of changes in the workload of `policy-changes.ts`. */
+  readonly policyChanges?: number;
+  /** Present if logs drop fewer entries in each tick than by default. */
+  readonly droppedEntriesMax?: number;
   /** So many of the first machines have two nodes (`process-plan.ts`). */
   readonly pairs?: number;
   /** If true, the run ends with the phase of `partial-outage.ts`. */

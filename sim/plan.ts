@@ -34,6 +34,7 @@ import { withProcesses } from './process-plan.ts';
 import { mayInterruptRepair, withInterruptedRepair } from './repair-plan.ts';
 import { mayReadStale, withSessions } from './session-plan.ts';
 import { withSites } from './site-plan.ts';
+import { withStress } from './stress-plan.ts';
 import { withTransfers } from './transfer-plan.ts';
 
 export type { Maintenance, OpKind, Plan, PlanBias, PlanOp, SiblingsPlan };
@@ -45,6 +46,7 @@ export function drawPlan(seed: number, bias: PlanBias = ordinaryBias(seed)): Pla
   if (liveness !== undefined) plan = asLivenessPlan(new Prng(seed ^ 0x11fe), plan, liveness);
   else if (failover !== undefined) plan = withFailover(plan, failover);
   else if (isVaried) plan = withVariations(plan);
+  if (bias.stress !== undefined) plan = withStress(new Prng(seed ^ 0x57e5), plan, bias.stress);
   if (bias.expiry) plan = withExpiry(new Prng(seed ^ 0xe891), plan);
   if (bias.backups) plan = withBackups(new Prng(seed ^ 0xbac5), plan);
   if (bias.eviction) plan = withEviction(new Prng(seed ^ 0xe71c), plan, bias);

@@ -18,6 +18,8 @@ class View {
   missedAt: Micros = Number.NEGATIVE_INFINITY;
   /** Since when it has had no path of any length or speed; infinity while it has one. */
   cutOffSince: Micros = Number.POSITIVE_INFINITY;
+  /** The earlier periods without a path. */
+  readonly cutOffs: { readonly since: Micros; readonly until: Micros }[] = [];
   /** When the other had last been cut off for a sustained time, or had announced its shutdown. */
   downAt: Micros = Number.NEGATIVE_INFINITY;
 }
@@ -34,6 +36,9 @@ export class Reachability {
   /** For each machine, since when it has reached all others, and when it was last recovering from a loss of data. */
   readonly #reachesAllSince: Micros[];
   readonly #recoveringAt: Micros[];
+  readonly #fullAt: Micros[];
+  /** For each machine, each change of the number of members to which it had no prompt path, or that had lost data. */
+  readonly #misses: readonly { readonly at: Micros; readonly count: number }[][];
   #sampledAt: Micros = 0;
 
   constructor(schedule: Schedule, cluster: Cluster) {
@@ -41,7 +46,9 @@ export class Reachability {
     this.#schedule = schedule;
     this.#cluster = cluster;
     this.#views = machines.map(() => machines.map(() => new View()));
+    this.#misses = machines.map(() => []);
     this.#reachesAllSince = machines.map(() => Number.POSITIVE_INFINITY);
+    this.#fullAt = machines.map(() => Number.NEGATIVE_INFINITY);
     this.#recoveringAt = machines.map(() => Number.NEGATIVE_INFINITY);
   }
 
@@ -59,6 +66,27 @@ export class Reachability {
   /** Returns true if, at some time since `since`, `to` had shut down, or had been cut off from `from` for `SUSTAINED_US`. */
   wasDown(from: number, to: number, since: Micros): boolean {
     return this.#views[from]![to]!.downAt >= since;
+  }
+
+  /** Returns the most members that a node missed at once within a period. */
+  mostMissed(from: number, since: Micros, until: Micros): number {
+    const misses = this.#misses[from]!.filter(({ at }) => at <= until);
+    const first = Math.max(
+      0,
+      misses.findLastIndex(({ at }) => at <= since),
+    );
+    return Math.max(0, ...misses.slice(first).map(({ count }) => count));
+  }
+
+  /** Returns true if `from` had no path to `to` throughout a period. */
+  wasCutOff(from: number, to: number, since: Micros, until: Micros): boolean {
+    const { cutOffs, cutOffSince } = this.#views[from]![to]!;
+    return cutOffSince <= since || cutOffs.some((period) => period.since <= since && until <= period.until);
+  }
+
+  /** Returns true if the machine's disk was full at some time since `since`. */
+  wasFull(index: number, since: Micros): boolean {
+    return this.#fullAt[index]! >= since;
   }
 
   /** Returns true if, at some time since `since`, the machine had lost data and not yet reached all others for long. */
@@ -81,6 +109,7 @@ export class Reachability {
     let isWhole = (prompt & present) === present;
     for (const machine of machines) {
       const { index } = machine;
+      if (machine.disk.volume.bytesMax === 0) this.#fullAt[index] = now;
       const direct = hasBit(prompt, index) ? fast[index]! & prompt : 0;
       const near = neighborsOf(direct, fast) & prompt;
       // A node's own absence is no evidence about the others, so it then has the links that it could open.
@@ -95,11 +124,19 @@ export class Reachability {
         if (other === machine) continue;
         const view = this.#views[index]![other.index]!;
         if (!hasBit(near, other.index)) view.missedAt = now;
+        if (hasBit(connected, other.index) && view.cutOffSince < now)
+          view.cutOffs.push({ since: view.cutOffSince, until: this.#sampledAt });
         view.cutOffSince = hasBit(connected, other.index)
           ? Number.POSITIVE_INFINITY
           : Math.min(view.cutOffSince, now);
         if (now - view.cutOffSince >= SUSTAINED_US || other.hasShutDown) view.downAt = now;
       }
+      const count = machines.filter(
+        (other) =>
+          other.state !== 'unborn' &&
+          (this.wasMissed(index, other.index, now) || this.wasRecovering(other.index, this.#sampledAt)),
+      ).length;
+      if (count !== this.#misses[index]!.at(-1)?.count) this.#misses[index]!.push({ at: now, count });
       this.#sampleRecovery(machine, isRunning(machine) && (connected & present) === present);
       if (hasBit(present, index)) isWhole &&= (direct & present) === present;
     }

@@ -70,6 +70,31 @@ export interface CommandLayer {
 /** Created for a process's first client, unless the node's factory set one, as for an earlier release. */
 export const COMMAND_LAYERS: WeakMap<NodeApi, CommandLayer> = new WeakMap();
 
+/** What clients have sent and received. */
+export class Traffic {
+  commands = 0;
+  bytesSent = 0;
+  bytesReturned = 0;
+  /** How often each short argument, and so each key, was sent in a command that may write. */
+  readonly uses: Map<string, number> = new Map();
+
+  sent(command: CommandLine): void {
+    this.commands++;
+    for (const word of command) {
+      this.bytesSent += word.length;
+      if (word.length < 64 && command[0] !== 'GET') this.uses.set(word, (this.uses.get(word) ?? 0) + 1);
+    }
+  }
+
+  returned(reply: Reply): void {
+    if (typeof reply === 'string') this.bytesReturned += reply.length;
+    else if (Array.isArray(reply)) for (const item of reply) this.returned(item);
+  }
+}
+
+/** Where the traffic of a process is counted, if anywhere. */
+export const TRAFFIC: WeakMap<NodeApi, Traffic> = new WeakMap();
+
 export interface ConnectionOptions {
   /**
    * The request deadline in milliseconds, by default the node's `requestTimeoutMs`. No command can set it.
@@ -98,14 +123,17 @@ export function sendPipeline(
   };
   COMMAND_LAYERS.set(node, layer);
   const session = openSession(layer, options);
+  const traffic = TRAFFIC.get(node);
   let unsent = exchanges.reduce((sum, { commands }) => sum + commands.length, 0);
   for (const exchange of exchanges) {
     const replies: Reply[] = [];
     let waiting = exchange.commands.length;
     for (const [at, command] of exchange.commands.entries()) {
       session.hasMoreInput = --unsent > 0;
+      traffic?.sent(command);
       layer.dispatcher.execute(session, command.map(bytesOf), (value) => {
         replies[at] = replyOf(value ?? null);
+        traffic?.returned(replies[at]);
         if (--waiting <= 0) exchange.done(replies);
       });
     }

@@ -40,16 +40,22 @@ import {
   inspectTopologies,
   type KeyState,
 } from './inspection.ts';
+import { knownFaultOf } from './known-faults.ts';
+import { LARGE_LIMITS, LargeValues } from './large-values.ts';
 import { PAUSE_MS_MAX } from './liveness-plan.ts';
+import { LongCommands } from './long-commands.ts';
 import { Nemesis } from './nemesis.ts';
 import { ORACLES } from './oracles/all.ts';
 import { checkFallbacks } from './oracles/fallbacks.ts';
+import { isFaultFree } from './oracles/fault-free.ts';
 import { CLOCK_UNCERTAINTY_MS, type Finding, type RunRecord } from './oracles/oracle.ts';
 import { OVERWRITTEN_KEYS, Overwrites } from './overwrites.ts';
 import { checkPartialOutage } from './partial-outage.ts';
 import { type Plan, type PlanOp, policyOfPlan } from './plan.ts';
 import { CLOCK_OFFSET_MAX_MS, finalTimeoutMsOf, startMsOf } from './plan-types.ts';
+import { PolicyChanges } from './policy-changes.ts';
 import { idOfNode } from './process-plan.ts';
+import { Reachability } from './reachability.ts';
 import { Recovery } from './recovery.ts';
 import { hasRenewals, RENEWED_KEYS, Renewals } from './renewals.ts';
 import { overLimits } from './resource-limits.ts';
@@ -60,6 +66,7 @@ import { subscribe } from './subscriber.ts';
 import { Trace, type TraceSink } from './trace.ts';
 import { Transfers } from './transfers.ts';
 import { Workload } from './workload.ts';
+import { WriteCost } from './write-cost.ts';
 
 /** Abbreviates all fields and members of the workload. They then tie in their prefix. */
 const abbreviations = { ...ABBREVIATIONS, nameBytesMin: 2, prefixBytes: 1 };
@@ -81,11 +88,15 @@ export interface RunOptions {
   readonly extension?: RunExtension;
   /** Creates the nodes; `NODE_FACTORY` by default. */
   readonly nodes?: NodeFactory;
+  /** If true, the faults of `known-faults.ts` are findings like any other. */
+  readonly failsOnKnownFaults?: boolean;
 }
 
 export interface RunResult {
   readonly plan: Plan;
   readonly findings: readonly Finding[];
+  /** The other findings, each with the name of the known fault that explains it. */
+  readonly known: readonly (Finding & { readonly name: string })[];
   /** The keys that each oracle checked and skipped. */
   readonly coverage: KeyCounts;
   readonly hash: string;
@@ -99,6 +110,9 @@ export interface RunResult {
 
 /** Interval between checks of resource limits. */
 const boundsEveryUs = 100_000;
+
+/** After healing, the nodes reconnect and catch up within this time. */
+const SETTLING_US = 2_000_000;
 
 const tables = new Map<string, Table>();
 
@@ -165,6 +179,8 @@ export function simOptions(plan: Plan, index: number): NodeOptions {
       stepsPerSlice: plan.parts?.partsPerIteration,
       warmUpMs: plan.warmUpMs,
       logBytesMax: plan.logBytesMax,
+      droppedEntriesMax: plan.droppedEntriesMax,
+      ...(plan.largeValues === undefined ? {} : LARGE_LIMITS),
       loanIdleMs: plan.transfers?.loanIdleMs,
       vectorEntriesKept: 2,
       ...maintenance,
@@ -188,7 +204,17 @@ function policiesOf(plan: Plan): PolicyTable {
 
 /** Executes a plan and runs the oracles. */
 export function runPlan(plan: Plan, options: RunOptions = {}): RunResult {
-  return new Run(plan, options).execute();
+  const result = new Run(plan, options).execute();
+  const nameOf = (finding: Finding) =>
+    options.failsOnKnownFaults ? undefined : knownFaultOf(plan, finding)?.name;
+  return {
+    ...result,
+    findings: result.findings.filter((finding) => nameOf(finding) === undefined),
+    known: result.findings.flatMap((finding) => {
+      const name = nameOf(finding);
+      return name === undefined ? [] : { ...finding, name };
+    }),
+  };
 }
 
 /**
@@ -218,6 +244,9 @@ class Run {
   readonly #overwrites: Overwrites | undefined;
   readonly #renewals: Renewals | undefined;
   readonly #smallKeys: SmallCacheKeys | undefined;
+  readonly #longCommands: LongCommands | undefined;
+  readonly #largeValues: LargeValues | undefined;
+  readonly #policyChanges: PolicyChanges | undefined;
   readonly #coverage = new Coverage();
   /** The number of register keys in use, and the keys of collections. */
   #keys: number;
@@ -238,7 +267,10 @@ class Run {
       clocks: plan.clocks,
       network: plan.network,
       disk: plan.disk,
-      optionsOf: (index: number) => simOptions(plan, index),
+      optionsOf: (index: number) => ({
+        ...simOptions(plan, index),
+        updates: this.#longCommands?.operationsFor(this.#cluster.machines[index]!) ?? OPERATIONS,
+      }),
       tickUs: plan.tickMs * 1000,
       iterationUs: plan.iterationUs,
     };
@@ -264,6 +296,9 @@ class Run {
     this.#overwrites = plan.hasOverwrites ? new Overwrites(this.#client, plan) : undefined;
     this.#renewals = hasRenewals(plan) ? new Renewals(this.#client, plan) : undefined;
     this.#smallKeys = plan.eviction?.hasSmallKeys ? new SmallCacheKeys(this.#client, plan) : undefined;
+    this.#longCommands = plan.longCommands && new LongCommands(this.#client, plan);
+    this.#largeValues = plan.largeValues && new LargeValues(this.#client, plan);
+    this.#policyChanges = plan.policyChanges ? new PolicyChanges(this.#client, plan) : undefined;
     this.#recovery = new Recovery(
       this.#schedule,
       this.#cluster,
@@ -274,9 +309,13 @@ class Run {
     );
   }
 
-  execute(): RunResult {
+  execute(): Omit<RunResult, 'known'> {
     const plan = this.#plan;
-    const { fallbacks } = new FallbackMonitor(this.#schedule, this.#trace, this.#cluster, plan);
+    const reachability = new Reachability(this.#schedule, this.#cluster);
+    reachability.watch();
+    const { fallbacks } = new FallbackMonitor(this.#schedule, this.#trace, this.#cluster, plan, reachability);
+    const cost = new WriteCost(this.#schedule, this.#cluster);
+    if (isFaultFree(plan)) cost.calmSince = 0;
     for (const machine of this.#cluster.present) this.#cluster.start(machine.index);
     const startMs = startMsOf(plan);
     this.#nemesis.begin(startMs);
@@ -288,11 +327,15 @@ class Run {
     this.#eviction?.begin(startMs);
     this.#overwrites?.begin(startMs);
     this.#renewals?.begin(startMs);
+    this.#longCommands?.begin(startMs);
+    this.#policyChanges?.begin(startMs);
+    const largeValuesMs = this.#largeValues?.begin(startMs) ?? 0;
     this.#extension?.begin(this.#cluster, this.#schedule);
     const subscriber = plan.notifications?.subscriber;
     const expiryEvents = subscriber === undefined ? [] : subscribe(this.#schedule, this.#cluster, subscriber);
     this.#watchBounds();
     const lastMs = Math.max(
+      largeValuesMs,
       plan.backups?.forMs ?? 0,
       plan.transfers?.forMs ?? 0,
       plan.eviction?.forMs ?? 0,
@@ -306,6 +349,7 @@ class Run {
     const chaosEnded = this.#states();
     const liveness = this.#grayNemesis?.heal();
     this.#nemesis.healAll();
+    cost.calmSince = Math.min(cost.calmSince, chaosEndedAt + SETTLING_US);
     this.#churn.healed();
     this.#transfers?.settle();
     this.#client.settle();
@@ -344,6 +388,12 @@ class Run {
     leftovers.push(...this.#leftovers());
     // Its transactions would be missing from the states that the listing is compared with.
     backupFindings.push(...(this.#backups?.checkUnderWrites() ?? []));
+    const stressFindings = [
+      ...(this.#longCommands?.check() ?? []),
+      ...(this.#largeValues?.check(fallbacks) ?? []),
+      ...(this.#policyChanges?.check(fallbacks) ?? []),
+      ...cost.check(),
+    ];
     this.#smallKeys?.beforeKill();
     for (const machine of this.#cluster.present) this.#cluster.crash(machine.index);
     this.#advance(10);
@@ -364,6 +414,15 @@ class Run {
       diskMonitor: this.#diskMonitor,
       expiryEvents,
       fallbacks: [...fallbacks],
+      wasCutOff: (node, member, since, until) =>
+        reachability.wasCutOff(
+          node,
+          this.#cluster.machines.findIndex(({ id }) => id === member),
+          since,
+          until,
+        ),
+      lackedMajority: (node, since, until) =>
+        reachability.mostMissed(node, since, until) > plan.n - Math.max(plan.r, plan.w, (plan.n >> 1) + 1),
       liveness,
       coverage: this.#coverage,
       chaosEndedAt,
@@ -384,7 +443,7 @@ class Run {
       leftovers: [...leftovers, ...this.#leftovers(), ...this.#limitViolations],
     };
     const findings = [...ORACLES.flatMap((oracle) => oracle(record)), ...backupFindings, ...evictionFindings];
-    findings.push(...this.#lastPhase());
+    findings.push(...stressFindings, ...this.#lastPhase());
     findings.push(...checkFallbacks({ fallbacks: fallbacks.slice(record.fallbacks.length) }));
     return {
       plan,
@@ -398,13 +457,14 @@ class Run {
     };
   }
 
-  /** Keeps the faults of a liveness plan until every request is answered, or late. */
+  /** Keeps the faults of a liveness plan until every request is answered and every restart has ended, or they are late. */
   #awaitService(): void {
-    const deadline = this.#schedule.now + PAUSE_MS_MAX * 1000;
+    const deadline = this.#schedule.now + 2 * PAUSE_MS_MAX * 1000;
     const isWaiting = (): boolean =>
       this.#workload.pending > 0 ||
       this.#transfers?.history.some(({ outcome }) => outcome === 'pending') === true;
-    while (isWaiting() && this.#schedule.now < deadline) this.#advance(20);
+    while ((isWaiting() || this.#grayNemesis!.isRestarting) && this.#schedule.now < deadline)
+      this.#advance(20);
   }
 
   /** Runs the checks that change what the oracles have seen. The last leaves the cluster unhealthy. */

@@ -113,6 +113,9 @@ function simplifications(plan: Plan): ((plan: Plan) => Plan)[] {
     ({ transfers: _, ...p }) => p,
     ({ hasOverwrites: _, ...p }) => p,
     ({ hasPartialOutage: _, ...p }) => p,
+    ({ longCommands: _, ...p }) => p,
+    ({ largeValues: _, ...p }) => p,
+    ({ policyChanges: _, ...p }) => p,
     (p) => (p.churn === undefined ? p : { ...p, churn: { ...p.churn, zones: 1 } }),
     (p) => ({ ...p, ops: p.ops.map(({ padBytes: _, ...op }) => op) }),
   ];

@@ -4,7 +4,7 @@ import { ByteReader } from '../src/base/bytes.ts';
 import { verifiedBody } from '../src/base/checksummed-record.ts';
 import { readEntry } from '../src/log/codec.ts';
 import type { LoggedRow } from '../src/node/groups/replica/entry.ts';
-import { decodeEntry } from '../src/node/groups/replica/entry.ts';
+import { decodeEntry, encodeContent } from '../src/node/groups/replica/entry.ts';
 import { decodeCheckpoint, LOG_PREFIX } from '../src/node/groups/replica/log-store.ts';
 
 const kindAt = LOG_PREFIX.length + 6;
@@ -19,4 +19,12 @@ export function loggedRows(key: string, value: Uint8Array): readonly LoggedRow[]
     ...content.rows,
     ...content.changes.flatMap((change) => (change.type === 'send' ? change.rows : [])),
   ];
+}
+
+/** Returns how many bytes of a stored checkpoint are receipts; 0 for any other record of a log. */
+export function receiptBytesOf(key: string, value: Uint8Array): number {
+  const body = key[kindAt] === 'c' ? verifiedBody(value) : undefined;
+  if (body === undefined) return 0;
+  const { content } = decodeCheckpoint(body);
+  return encodeContent(content).length - encodeContent({ ...content, receipts: [] }).length;
 }

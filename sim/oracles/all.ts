@@ -10,6 +10,7 @@ import { checkExactlyOnce } from './exactly-once.ts';
 import { checkFailover } from './failover.ts';
 import { checkFallbacks } from './fallbacks.ts';
 import { checkFlush } from './flush.ts';
+import { checkUpdatesHaveReplica } from './from-nothing.ts';
 import { checkLinearizable } from './linearizable.ts';
 import { checkListing } from './listing.ts';
 import { checkLiveness } from './liveness.ts';
@@ -33,6 +34,7 @@ export const ORACLES: readonly Oracle[] = [
   checkLinearizable,
   checkSerializable,
   checkExactlyOnce,
+  checkUpdatesHaveReplica,
   checkOverwrites,
   checkCounters,
   checkSessions,

@@ -4,6 +4,7 @@
  * fault-free run, no request fails and every increment counts.
  */
 
+import { NODE_LIMITS_DEFAULT } from '../../src/node/api/options.ts';
 import { INTER_SITE_ROUND_TRIP_MS_MAX } from '../../src/node/peers/links.ts';
 import { INTER_SITE_TRIPS } from '../../src/node/requests/admission.ts';
 import type { OpRecord } from '../history.ts';
@@ -12,6 +13,9 @@ import { isLinearizablePlan, isWrittenBySeveralSites } from '../plan.ts';
 import { CLOCK_OFFSET_MAX_MS } from '../plan-types.ts';
 import { isFaultFree } from './fault-free.ts';
 import { describeOp, type Finding, type RunRecord } from './oracle.ts';
+
+/** The failure detector declares a member down within so many milliseconds. */
+const VERDICT_MS_MAX = 6 * NODE_LIMITS_DEFAULT.silenceMaxMs;
 
 /**
  * Returns the allowed delay after a deadline: two ticks, an iteration, and two more ticks for a forwarded
@@ -23,14 +27,23 @@ function slackMs(plan: Plan): number {
 
 /**
  * Returns how much later a request's deadline may be because of the latest extension while it ran. Its origin waits a
- * quarter of a timeout longer than its coordinator. Only collections with parts cause long work, and a ledger of
+ * quarter of a timeout longer than its coordinator. Long scripts, large replies and collections with parts cause long work, and a ledger of
  * `../transfers.ts` grows to have some at the default limits. Between sites, a live majority also extends a deadline.
  */
 function extendedMs({ plan, extensions }: RunRecord, { invokedAt, returnedAt }: OpRecord): number {
   const hasParts = plan.parts !== undefined || plan.transfers !== undefined;
   const at =
-    hasParts || plan.sites !== undefined ? extensions.findLast((time) => time <= returnedAt) : undefined;
+    hasParts || (plan.longCommands ?? plan.largeValues) !== undefined || plan.sites !== undefined
+      ? extensions.findLast((time) => time <= returnedAt)
+      : undefined;
   return at === undefined || at < invokedAt ? 0 : (at - invokedAt) / 1000 + plan.requestTimeoutMs / 4;
+}
+
+/** Returns how long a request may wait for the failure detector, which is only while its node truly lacks a majority. */
+function verdictMs({ lackedMajority }: RunRecord, { node, invokedAt, returnedAt }: OpRecord): number {
+  return lackedMajority(node, invokedAt - 1000 * NODE_LIMITS_DEFAULT.silenceMaxMs, returnedAt)
+    ? VERDICT_MS_MAX
+    : 0;
 }
 
 export function checkBounds(run: RunRecord): Finding[] {
@@ -62,7 +75,8 @@ export function checkBounds(run: RunRecord): Finding[] {
       tookMs >
         (run.plan.requestTimeoutMs + slack + interSiteMs(run.plan)) * op.deadlines +
           waitMs +
-          extendedMs(run, op)
+          extendedMs(run, op) +
+          verdictMs(run, op)
     ) {
       report(
         'bounds',

@@ -7,6 +7,7 @@ export function isFaultFree(plan: Plan): boolean {
   return (
     plan.faults.length === 0 &&
     plan.liveness === undefined &&
+    plan.longCommands === undefined &&
     !plan.churn?.changes.some(({ kind }) => kind.startsWith('remove') || kind === 'replace') &&
     plan.network.tailShare === 0 &&
     !isDiskSlow(plan) &&

@@ -5,6 +5,8 @@
  * - from two seconds after a fault began, nine of ten requests are about as fast as they were before it. A member that adds
  *   little may be tolerated, and each of a request's round trips may then wait for it.
  *
+ * The same holds during a rolling restart, for the nodes that are ready.
+ *
  * If all nodes are slow alike, no member is better than its leader, so each group may change its leader at most once.
  */
 
@@ -48,15 +50,15 @@ function lostLeaders({ onsets, leaderChanges }: LivenessRecord): string[] {
     });
 }
 
-function lostService(run: RunRecord, { onsets }: LivenessRecord): string[] {
-  const isHealthy = (node: number, time: Micros): boolean =>
-    !onsets.some(({ at, unhealthy }) => at <= time && unhealthy.includes(node));
+function lostService(run: RunRecord, { onsets, isRestarting }: LivenessRecord): string[] {
+  const isHealthy = (node: number, from: Micros, to: Micros): boolean =>
+    !onsets.some(({ at, until, unhealthy }) => at <= to && from <= until && unhealthy.includes(node));
   const served = requestsOf(run).filter(({ node, sentAt, tookMs }) =>
-    isHealthy(node, sentAt + 1000 * tookMs),
+    isHealthy(node, sentAt, sentAt + 1000 * tookMs),
   );
   const failed = served.filter(({ error }) => error !== undefined);
   const late = served.filter(({ error, tookMs }) => error === undefined && tookMs > PAUSE_MS_MAX);
-  const fallbacks = run.fallbacks.filter(({ node, at }) => at < run.chaosEndedAt && isHealthy(node, at));
+  const fallbacks = run.fallbacks.filter(({ node, at }) => at < run.chaosEndedAt && isHealthy(node, at, at));
   return [
     ...failed
       .slice(0, 1)
@@ -70,6 +72,7 @@ function lostService(run: RunRecord, { onsets }: LivenessRecord): string[] {
     ...fallbacks
       .slice(0, 1)
       .map(({ text }) => `${fallbacks.length} requests fell back or were split, first: ${text}`),
+    ...(isRestarting ? ['the rolling restart did not finish'] : []),
     ...lastingDelay(run, onsets, served),
   ];
 }

@@ -40,6 +40,10 @@ export interface RunRecord {
   readonly expiryEvents: readonly ExpiryEvent[];
   /** The requests that left their log or were split, in order of time. */
   readonly fallbacks: readonly Fallback[];
+  /** Returns true if a node, by its index, truly had no path to a member throughout a period. */
+  readonly wasCutOff: (node: number, member: string, since: Micros, until: Micros) => boolean;
+  /** Returns true if a node, at some time in a period, truly missed so many members that some key may have lacked its quorum. */
+  readonly lackedMajority: (node: number, since: Micros, until: Micros) => boolean;
   /** Present in a liveness plan. */
   readonly liveness: LivenessRecord | undefined;
   /** Counts the keys that the oracles check and skip. */

@@ -131,7 +131,8 @@ export class LargeRequests {
   }
 
   get #hasRoom(): boolean {
-    if (this.#hasStarted || this.#inFlightBytes >= inFlightBytesMax) return false;
+    const { largeBytesInFlightMax = inFlightBytesMax } = this.#context.limits;
+    if (this.#hasStarted || this.#inFlightBytes >= largeBytesInFlightMax) return false;
     return this.#context.links.queuedBytesMax < inFlightBytesMax;
   }
 

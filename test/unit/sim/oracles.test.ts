@@ -154,7 +154,14 @@ describe('a fault-free run', () => {
     returnOrder: 9,
   };
   const text = (steps: readonly Step[], fallbacks: RunRecord['fallbacks'] = []): string => {
-    const more = { plan, fallbacks, faults: [], leftovers: [], diskMonitor: { violations: [] } };
+    const more = {
+      plan,
+      fallbacks,
+      lackedMajority: () => false,
+      faults: [],
+      leftovers: [],
+      diskMonitor: { violations: [] },
+    };
     return runOracle(checkBounds, false, steps, more as unknown as RunRecord).text;
   };
 

@@ -25,7 +25,7 @@ function check(
     const [sentAt, answeredAt] = [1000 * atMs, 1000 * (atMs + 10)];
     const call = { text: kind, sentAt, answeredAt, outcome, reply: seen === null ? null : String(seen) };
     const value = kind === 'get' ? '' : String(at);
-    return { kind, keys: OVERWRITTEN_KEYS, value, call: { ...call, error: undefined } };
+    return { kind, keys: OVERWRITTEN_KEYS, value, call: { ...call, error: undefined, replies: [] } };
   });
   const [finding] = checkOverwrites({
     plan,

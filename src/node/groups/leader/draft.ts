@@ -83,9 +83,10 @@ export class Draft {
   addResult(job: Job): void {
     const { session } = job;
     const bytes = bytesOfReply(job.value);
+    const { receiptBytesMax = RECEIPT_BYTES_MAX } = this.environment.context.limits;
     if (session.unlogged.length === 0) this.#sessions.push(session);
     session.unlogged.push(
-      bytes > RECEIPT_BYTES_MAX ? { number: job.number, status: 'unkept', value: null } : job,
+      bytes > receiptBytesMax ? { number: job.number, status: 'unkept', value: null } : job,
     );
   }
 

@@ -15,7 +15,7 @@ const absenceMsMax = 300_000;
 const diskBytesMax = 512 * 1024 * 1024;
 const memoryShareMax = 1 / 64;
 /** Each dropped entry is a write. */
-const droppedEntriesMax = 4096;
+const droppedEntriesMaxDefault = 4096;
 
 /** The entries that left memory between two ticks. */
 interface Segment {
@@ -52,7 +52,7 @@ export class Retention {
       environment.retainedBytes += this.newBytes;
       this.newBytes = 0;
     }
-    const { logBytesMax, memoryBudgetBytes } = context.limits;
+    const { logBytesMax, memoryBudgetBytes, droppedEntriesMax = droppedEntriesMaxDefault } = context.limits;
     const bytesMax = logBytesMax ?? (storage.durable ? diskBytesMax : memoryBudgetBytes * memoryShareMax);
     const keepMs = storage.durable && hasPeers && !context.replica.waitsForDisk ? syncMs : 0;
     for (const segment of this.#segments)

@@ -1,0 +1,115 @@
+/**
+ * The policy of a prefix changes while clients increment its counters. No increment may count twice. None may be lost either,
+ * if each of the policies alone would have kept them all: a logged one unless a write of that counter fell back, and a
+ * leaderless one without faults.
+ */
+
+import { Prng } from '../src/base/prng.ts';
+import { isLoggedPolicy, type Policy } from '../src/policy/policy.ts';
+import { policyFromText, policyText } from '../src/policy/policy-text.ts';
+import type { Call, Client } from './client.ts';
+import type { Fallback } from './fallbacks.ts';
+import { hasDataLoss, hasLargeClockJumps } from './faults.ts';
+import { isAlwaysExact } from './oracles/fallbacks.ts';
+import { isFaultFree } from './oracles/fault-free.ts';
+import type { Finding } from './oracles/oracle.ts';
+import { policyOfPlan } from './plan.ts';
+import { lastRequestMsOf, type Plan, raceWindowMsOf } from './plan-types.ts';
+
+const prefix = 'changing:';
+const keys = [`${prefix}a`, `${prefix}b`];
+const policies = ['PA/EC', 'PC/EC', 'PC/EL', 'PA/EC LEADERLESS'];
+const incrementsPerChange = 30;
+
+export class PolicyChanges {
+  readonly #client: Client;
+  readonly #plan: Plan;
+  readonly #random: Prng;
+  /** The first is the plan's. */
+  readonly #policies: Policy[];
+  readonly #increments: { readonly key: string; readonly call: Call }[] = [];
+
+  /** @param plan must have `policyChanges` */
+  constructor(client: Client, plan: Plan) {
+    this.#client = client;
+    this.#plan = plan;
+    this.#random = new Prng(plan.seed ^ 0x901c);
+    this.#policies = [policyOfPlan(plan)];
+  }
+
+  /** The increments are sent while a change spreads. */
+  begin(startMs: number): void {
+    const client = this.#client;
+    const random = this.#random;
+    const plan = this.#plan;
+    const windowMs = 4 * raceWindowMsOf(plan) + 2 * (plan.sites?.roundTripMs ?? 0);
+    for (let changes = plan.policyChanges!; changes > 0; changes--) {
+      const fromMs = startMs + random.unit() * Math.max(0, lastRequestMsOf(plan) - windowMs);
+      client.at(fromMs + windowMs / 4, () => this.#change());
+      for (let left = incrementsPerChange; left > 0; left--) {
+        client.at(fromMs + random.unit() * windowMs, () => {
+          const key = random.pick(keys);
+          this.#increments.push({
+            key,
+            call: client.send(random.pick(client.cluster.present), [['INCR', key]]),
+          });
+        });
+      }
+    }
+  }
+
+  #change(): void {
+    const { cluster } = this.#client;
+    const machine = this.#random.pick(cluster.present);
+    const policy = policyFromText(this.#random.pick(policies), this.#plan.n);
+    if (!machine.ready) return;
+    this.#policies.push(policy);
+    cluster.input(machine, (node) => node.setPolicy(prefix, policy, () => {}));
+  }
+
+  /** Call after recovery. */
+  check(fallbacks: readonly Fallback[]): Finding[] {
+    const { cluster } = this.#client;
+    const plan = this.#plan;
+    const names = this.#policies.map((policy) => policyText(policy, plan.n)).join(' to ');
+    const isLogged = this.#policies.every((policy) => isLoggedPolicy(policy, plan.n));
+    const path = !isLogged
+      ? 'with a leaderless policy'
+      : plan.sites === undefined
+        ? 'within one log'
+        : 'between sites';
+    return keys.flatMap((key): Finding[] => {
+      const outcomes = this.#increments.filter((one) => one.key === key).map(({ call }) => call.outcome);
+      const acknowledged = outcomes.filter((outcome) => outcome === 'ok').length;
+      const possible = outcomes.filter((outcome) => outcome !== 'fail').length;
+      const read = this.#client.call(cluster.present[0]!, ['GET', key]);
+      const sum = Number(read.reply);
+      if (read.outcome !== 'ok')
+        return [{ oracle: 'bounds', text: `after healing, the read of ${key} failed` }];
+      if (sum > possible)
+        return [
+          {
+            oracle: 'counter',
+            text: `${key} is ${sum}, and only ${possible} increments were acknowledged or unknown`,
+          },
+        ];
+      if (sum >= acknowledged || !this.#keepsAll(isLogged) || !isAlwaysExact({ fallbacks }, [key])) return [];
+      return [
+        {
+          oracle: 'policy',
+          text: `a change ${path} (${names}) left ${key} at ${sum} after ${acknowledged} acknowledged increments`,
+        },
+      ];
+    });
+  }
+
+  #keepsAll(isLogged: boolean): boolean {
+    const plan = this.#plan;
+    const losesNode = plan.churn?.changes.some(({ kind }) =>
+      ['remove', 'replace', 'remove-site'].includes(kind),
+    );
+    if (plan.ops.some(({ kind }) => kind === 'flush')) return false;
+    if (!isLogged) return isFaultFree(plan) && plan.churn === undefined;
+    return losesNode !== true && !hasDataLoss(plan) && !hasLargeClockJumps(plan);
+  }
+}

@@ -1,0 +1,75 @@
+/** Variations that reach the limits of ordinary plans: long outages, long commands, large values, policy changes and long logs. */
+
+import type { Prng } from '../src/base/prng.ts';
+import type { FaultKind, PlanFault } from './faults.ts';
+import { type LargeValuesPlan, lastRequestMsOf, type Plan } from './plan-types.ts';
+
+/** A plan has at most one, since each is expensive or changes what the others would measure. */
+export type Stress = 'long-outage' | 'long-commands' | 'large-values' | 'policy-changes' | 'slow-retention';
+
+/** The requests of a plan with a long outage last so many milliseconds. */
+export const LONG_OUTAGE_RUN_MS = 10_000;
+
+export function withStress(prng: Prng, plan: Plan, stress: Stress): Plan {
+  if (stress === 'long-outage') return withLongOutage(prng, plan);
+  // The workloads of the others do not read their keys at every node to find damaged rows.
+  if (plan.faults.some(({ kind }) => kind === 'rot' || kind === 'decay')) return plan;
+  switch (stress) {
+    case 'long-commands':
+      return withLongCommands(prng, plan);
+    case 'large-values':
+      return withLargeValues(prng, plan);
+    case 'policy-changes':
+      return { ...plan, policyChanges: prng.between(1, 3) };
+    case 'slow-retention':
+      // A log drops entries four times a second. It then gains them faster, and still drops them all during recovery.
+      return { ...plan, droppedEntriesMax: Math.ceil(plan.ops.length / 50) };
+  }
+}
+
+/** Takes several nodes away, one after another, until the others have declared them down. Updates then fall back. */
+function withLongOutage(prng: Prng, plan: Plan): Plan {
+  const kinds: readonly FaultKind[] = ['crash', 'stop', 'freeze', 'isolate'];
+  const first = prng.below(plan.nodes);
+  const endMs = prng.between(6000, 7000);
+  const outage = Array.from(
+    { length: Math.max(1, plan.nodes - prng.pick([2, 2, 3])) },
+    (_, at): PlanFault => {
+      const node = (first + at) % plan.nodes;
+      const atMs = prng.between(300, 1500);
+      return {
+        atMs,
+        forMs: endMs - atMs + prng.below(300),
+        kind: prng.pick(kinds),
+        node,
+        peer: node,
+        amount: 0,
+      };
+    },
+  );
+  // The end of a short fault would restart or thaw these nodes.
+  const others = plan.faults.filter(
+    ({ atMs, node }) => atMs < endMs && !outage.some((one) => one.node === node),
+  );
+  return { ...plan, faults: [...others, ...outage].sort((a, b) => a.atMs - b.atMs) };
+}
+
+function withLongCommands(prng: Prng, plan: Plan): Plan {
+  const longCommands = Array.from({ length: prng.between(1, 2) }, () => ({
+    atMs: prng.below(Math.ceil(lastRequestMsOf(plan) / 2) + 1),
+    forMs: prng.pick([1000, 2500, 4900]),
+  }));
+  // No command may take half of the margin.
+  return { ...plan, longCommands, maintenance: { ...plan.maintenance, horizonMarginMs: 30_000 } };
+}
+
+function withLargeValues(prng: Prng, plan: Plan): Plan {
+  const patterns: readonly LargeValuesPlan['pattern'][] =
+    plan.failover === undefined ? ['swaps', 'pipelines', 'pages'] : ['swaps'];
+  return {
+    ...plan,
+    largeValues: { pattern: prng.pick(patterns) },
+    disk: { ...plan.disk, logBytes: 1024 * 1024 },
+    maintenance: { ...plan.maintenance, handoffBytesPerSecond: 10_000_000 },
+  };
+}
