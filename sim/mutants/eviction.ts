@@ -1,12 +1,19 @@
 /** Mutants of eviction (`sim/eviction.ts`, `sim/memory-cache.ts`). */
 
-import type { Mutant } from './mutant.ts';
+import { type Mutant, mutant } from './mutant.ts';
 
 const evictions = 'src/node/eviction/evictions.ts';
 const flush = 'src/node/eviction/tombstone-flush.ts';
 const sweep = 'src/node/eviction/victim-sweep.ts';
 
 export const EVICTION_MUTANTS: readonly Mutant[] = [
+  mutant(
+    'full-while-catching-up',
+    'a replica that replays evicted values announces that it is full',
+    'src/node/eviction/evictor.ts',
+    'isReceivingHints || this.#context.groups.catchingUpCount > 0',
+    'false',
+  ),
   {
     name: 'protected-prefix-evicted',
     description: 'NOEVICT is ignored',

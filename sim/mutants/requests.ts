@@ -1,8 +1,15 @@
 /** Mutants of reads and writes: quorums, read repair and reported outcomes. */
 
-import type { Mutant } from './mutant.ts';
+import { type Mutant, mutant } from './mutant.ts';
 
 export const REQUEST_MUTANTS: readonly Mutant[] = [
+  mutant(
+    'update-from-nothing',
+    'an update takes a key for absent that only fallback nodes have answered for',
+    'src/node/requests/batches/quorum-path.ts',
+    '!wasAuthoritative || !read.includesLocalReplica',
+    'false',
+  ),
   {
     name: 'quorum-write-one-short',
     description: 'a write returns after W-1 acknowledgements',

@@ -385,7 +385,8 @@ export class Call implements Footprint {
 
   /** The request options from `DURE.WITH`, or else those of the connection. */
   get requestOptions(): RequestOptions {
-    return this.#override ?? this.session.requestOptions;
+    const options = this.#override ?? this.session.requestOptions;
+    return this.mode === 'update' ? optionsOfUpdate(options) : options;
   }
 
   get node(): NodeApi {
@@ -498,3 +499,15 @@ export function replying(replyOf: (call: Call) => RespValue): Handler {
 
 /** The handlers of a command family, by full name. */
 export type HandlerTable = Readonly<Record<string, Handler>>;
+
+const updateOptions: WeakMap<RequestOptions, RequestOptions> = new WeakMap();
+
+/** An update that is split by slot makes separate reads, and derives its writes from them. */
+function optionsOfUpdate(options: RequestOptions): RequestOptions {
+  let derived = updateOptions.get(options);
+  if (derived === undefined) {
+    derived = { ...options, needsReplica: true };
+    updateOptions.set(options, derived);
+  }
+  return derived;
+}

@@ -201,6 +201,8 @@ class WriteBuffer {
   #command(key: ByteString, tokens: readonly Uint8Array[]): StepResult | undefined {
     // Fail the step: the buffered write to this key would overwrite the in-place change.
     if (this.#pending.has(key)) return undefined;
+    // Opening it for the rollback reveals nothing. The command itself decides whether it needs the old value.
+    this.#view.additionKey = key;
     const collection = this.#view.collection(key);
     this.#opened.push({ collection, changes: collection.changes });
     const { reply, events: emitted } = this.#perform(this.#view, [
@@ -208,6 +210,7 @@ class WriteBuffer {
       bytesOf(key),
       ...tokens.slice(1),
     ]);
+    this.#view.additionKey = undefined;
     if (reply instanceof ErrorReply) return undefined;
     this.events.push(...emitted);
     if (reply instanceof Uint8Array) return reply;
@@ -224,7 +227,10 @@ class WriteBuffer {
     const event = events[name];
     if (event === undefined) return;
     const pending = this.#pending.get(key);
-    const existed = pending === undefined ? exists(this.#view, key) : pending.body !== undefined;
+    const existed =
+      pending === undefined
+        ? this.#view.isUnknown?.(key) === true || exists(this.#view, key)
+        : pending.body !== undefined;
     if (existed) this.events.push(bytesOf(key), event);
     else if (name === 'SET' || name === 'INCRBY') this.events.push(bytesOf(key), 'new', bytesOf(key), event);
   }

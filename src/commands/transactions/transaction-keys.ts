@@ -26,6 +26,7 @@ import { EVENTS_NEW, eventClassOf } from '../../node/api/events.ts';
 import { KIND_TOMBSTONE, type RowBody, rowOfBody } from '../../rows/row.ts';
 import { checkBitfield } from '../bitmaps/increments.ts';
 import { KEY_EVENT, type OutboxMessage } from '../execution/outbox.ts';
+import { isAddition } from './additions.ts';
 
 /**
  * These follow from a command's arguments or the key's content, like WRONGTYPE. A temporary failure is never among
@@ -66,8 +67,19 @@ export class TransactionKeys implements KeysApi, ValuesView {
     this.#transactions = transactions;
   }
 
-  /** @throws CodedError if the command must not run on its key here */
-  checkCommand(name: string, args: readonly Uint8Array[], keys: readonly ByteString[]): void {
+  /** Call it before each command. @throws CodedError if the command must not run on its key here */
+  beginCommand(
+    name: string,
+    args: readonly Uint8Array[],
+    keys: readonly ByteString[],
+    isScript: boolean,
+  ): void {
+    const view = this.#view;
+    const added = view.additionKey;
+    view.additionKey = undefined;
+    // A script has seen the reply of its addition, and may have chosen this command by it. That counts as a read.
+    if (isScript && added !== undefined && view.isUnknown?.(added) === true) this.get(added);
+    if (isAddition(name, args)) view.additionKey = keys[0];
     if (name === 'bitfield') checkBitfield(this.#view, keys[0]!, args);
   }
 
@@ -96,7 +108,9 @@ export class TransactionKeys implements KeysApi, ValuesView {
   /** Returns true if a write creates the key and `new` events are enabled. */
   #isNew(key: ByteString, body: RowBody): boolean {
     if ((this.eventClasses & EVENTS_NEW) === 0 || body.kind === KIND_TOMBSTONE) return false;
-    return this.#try(() => this.#view.get(key)) === undefined;
+    return (
+      this.#try(() => this.#view.isUnknown?.(key) !== true && this.#view.get(key) === undefined) === true
+    );
   }
 
   /**

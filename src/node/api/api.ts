@@ -62,6 +62,8 @@ export interface RequestOptions {
    * whose idempotency record only a majority is certain to hold.
    */
   readonly needsMajority?: boolean;
+  /** A write will derive from the read, so under a logged policy it fails unless a replica of the key answers. */
+  readonly needsReplica?: boolean;
   /** The update accesses several slots of database 0. Without this hint, finding that out takes a round trip. */
   readonly spansSlots?: boolean;
   /** Requests with the same object, and with keys of one group, take effect in the order of their calls. */
@@ -177,6 +179,13 @@ export interface KeysView {
   put(key: ByteString, body: RowBody, isNew: boolean, isSum?: boolean): void;
   /** Opens a key as a collection. Changes to it commit with the rest of the transaction. */
   collection(key: ByteString): Collection;
+  /**
+   * Returns true if the value of a key is unknown, because none of its replicas has answered. `put` can replace such a key,
+   * but reading it aborts the transaction.
+   */
+  isUnknown?(key: ByteString): boolean;
+  /** While it is set, this key reads as the answering nodes know it, for a command that only adds to it. */
+  additionKey?: ByteString | undefined;
   /** Lets the transaction enlarge this key although the size limit is reached. */
   exemptFromSizeLimit?(key: ByteString): void;
   readonly keyspace: Keyspace;

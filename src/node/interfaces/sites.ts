@@ -13,8 +13,11 @@ export interface Sites {
   isWrittenBySeveral(key: ByteString): boolean;
   /** Returns the plans of the site that normally runs requests for the key: its home, or else this node's. */
   preferred(key: ByteString, policy: Policy): PlanCache;
-  /** Like `preferred`, unless fewer than `needed` nodes can be reached there, and that many in another site. */
-  available(key: ByteString, policy: Policy, needed: number): PlanCache;
+  /**
+   * Like `preferred`, unless fewer than `needed` nodes can be reached there, and that many in another site.
+   * @param prefersReplica a site that has only fallback nodes left comes last
+   */
+  available(key: ByteString, policy: Policy, needed: number, prefersReplica: boolean): PlanCache;
   /** Sends a row that this site has stored to the other sites. */
   relay(rowKey: RowKey, row: Row): void;
 }

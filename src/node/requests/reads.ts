@@ -30,6 +30,7 @@ import {
 import { writeReadCall } from './forward-codec.ts';
 import { HotCopies } from './hot-copies.ts';
 import type { LargeRequests } from './large-requests.ts';
+import { policyOfRead } from './no-replica.ts';
 import type { Policies } from './policies.ts';
 import { Prefetch } from './prefetch.ts';
 import { QuorumRead } from './quorum/quorum-read.ts';
@@ -188,7 +189,7 @@ export class Reads {
     const rowKey = rowKeyOf(key);
     const slot = rowKeySlot(rowKey);
     const plan = context.plans.of(slot);
-    const policy = this.#admission.policyOf(key, options, forwarded);
+    const policy = policyOfRead(context, key, this.#admission.policyOf(key, options, forwarded), options);
     if (forwarded && !mayCoordinate(context, plan, 'read', policy)) {
       done(notAReplica('none'), undefined);
       return;

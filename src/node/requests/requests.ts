@@ -12,6 +12,7 @@ import { Admission } from './admission.ts';
 import type { DeferredDeletes } from './batches/deferred-deletes.ts';
 import { UpdateBatches } from './batches/update-batches.ts';
 import { LargeRequests } from './large-requests.ts';
+import { policyOfRead } from './no-replica.ts';
 import type { Policies } from './policies.ts';
 import { Reads } from './reads.ts';
 import type { Path } from './transaction.ts';
@@ -56,7 +57,13 @@ export class Requests {
     const { kind, key, policy, body } = operation;
     if (kind === 'update') this.updates.route(operation, options, deadline, path, done);
     else if (body === undefined)
-      this.reads.route(key, policy, deadline, options, (error, row) => done(error, row ?? null, undefined));
+      this.reads.route(
+        key,
+        policyOfRead(this.context, key, policy, options),
+        deadline,
+        options,
+        (error, row) => done(error, row ?? null, undefined),
+      );
     else {
       const write = { key, rowKey: rowKeyOf(key), body, policy, deadline, seen: undefined };
       this.writes.route(write, options, (error, progress) => done(error, null, progress));

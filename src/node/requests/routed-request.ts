@@ -34,6 +34,7 @@ import {
   STATUS_ROW,
   STATUS_SCRIPT_UNKNOWN,
 } from './forward-codec.ts';
+import { ERROR_NO_REPLICA } from './no-replica.ts';
 import { ReceivedFragments } from './reply-fragments.ts';
 import type { Requester } from './requester.ts';
 import { ReturnedRequest, returnedFor } from './returned-request.ts';
@@ -216,9 +217,11 @@ export class RoutedRequest extends InFlightRequest implements Requester {
   #onError(error: CodedError): void {
     const target = this.#target!;
     this.#endAttempt();
-    // As the coordinator, this node has already tried every replica that it reaches.
+    // As the coordinator, this node has already tried every replica that it reaches, unless it lacked only its own row.
     const mayTryAnother =
-      error.code === 'unavailable' || (error.code === 'quorum-unreachable' && target !== this.#context.self);
+      error === ERROR_NO_REPLICA ||
+      error.code === 'unavailable' ||
+      (error.code === 'quorum-unreachable' && target !== this.#context.self);
     const isInDoubt = error.outcome === 'unknown' && !this.#request.isReadOnly;
     if (!mayTryAnother || isInDoubt || error instanceof ReturnedRequest) {
       this.#finish(error);

@@ -1,7 +1,7 @@
 /** Decides where a request without a leader runs. See "Routing" in docs/internals/requests.md. */
 
 import type { ByteString } from '../../base/bytes.ts';
-import { type Policy, quorumOf } from '../../policy/policy.ts';
+import { isLoggedPolicy, type Policy, quorumOf } from '../../policy/policy.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { type Plan, type PlanCache, reachableNodes } from '../../quorum/plan.ts';
 import type { NodeContext } from '../context/context.ts';
@@ -18,12 +18,19 @@ export type Route = 'read' | 'write' | 'timestamped-write' | 'update';
 
 /** Returns the plans of the site that can run a request now. */
 export function plansFor(
-  { sites, plans }: NodeContext,
+  { sites, plans, n }: NodeContext,
   key: ByteString,
   route: Route,
   policy: Policy,
 ): PlanCache {
-  return sites?.available(key, policy, nodesNeeded(route, policy)) ?? plans;
+  return (
+    sites?.available(
+      key,
+      policy,
+      nodesNeeded(route, policy),
+      route === 'update' && isLoggedPolicy(policy, n),
+    ) ?? plans
+  );
 }
 
 /** Returns true if requests for the key normally run in another site. */

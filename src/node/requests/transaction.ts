@@ -81,6 +81,10 @@ export class Transaction implements KeyPolicies {
     return this.#operation.kind === 'read';
   }
 
+  get isReadOnly(): boolean {
+    return this.#operation.isReadOnly;
+  }
+
   get mayCrossSlots(): boolean {
     return this.#operation.spansSlots || this.context.crossSlot === 'atomic';
   }

@@ -54,8 +54,8 @@ export class SiteHandler implements FamilyHandler, Sites {
     return this.plans.preferred(key, policy);
   }
 
-  available(key: ByteString, policy: Policy, needed: number): PlanCache {
-    return this.plans.available(key, policy, needed);
+  available(key: ByteString, policy: Policy, needed: number, prefersReplica: boolean): PlanCache {
+    return this.plans.available(key, policy, needed, prefersReplica);
   }
 
   relay(rowKey: RowKey, row: Row): void {

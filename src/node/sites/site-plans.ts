@@ -74,7 +74,7 @@ export class SitePlans {
   }
 
   /** See `Sites.available`. Under a strict quorum a key never leaves its home. */
-  available(key: ByteString, policy: Policy, needed: number): PlanCache {
+  available(key: ByteString, policy: Policy, needed: number, prefersReplica: boolean): PlanCache {
     const preferred = this.preferred(key, policy);
     const slot = slotOf(key);
     const isAvailable = (plans: PlanCache): boolean => {
@@ -84,9 +84,12 @@ export class SitePlans {
         reachableNodes(plan, !policy.strict && plans === this.own) >= quorumOf(needed, plan.replicas.length)
       );
     };
-    if (isAvailable(preferred) || isLinearizablePolicy(policy, this.#whole.n)) return preferred;
+    const isSuitable = (plans: PlanCache): boolean =>
+      isAvailable(plans) && (!prefersReplica || plans.of(slot).primary !== undefined);
+    if (isSuitable(preferred) || isLinearizablePolicy(policy, this.#whole.n)) return preferred;
     if (policy.strict && this.#homeOf(key) !== undefined) return preferred;
-    return [...this.#serving.values()].find(isAvailable) ?? preferred;
+    const serving = [...this.#serving.values()];
+    return serving.find(isSuitable) ?? serving.find(isAvailable) ?? preferred;
   }
 
   /** See `Sites.isWrittenBySeveral`. */

@@ -5,6 +5,7 @@ import { describe, it } from 'node:test';
 import { readinessOf } from '../../../src/http/health.ts';
 import { Loading } from '../../../src/node/status/loading.ts';
 import { policyFromText } from '../../../src/policy/policy-text.ts';
+import { nodesWithMutant } from '../../support/mutant-nodes.ts';
 import { PumpedCluster, type PumpedOptions, textOf } from '../../support/pumped-cluster.ts';
 import { advanceUntil, replyOf } from '../../support/pumped-faults.ts';
 import { elect, leaderOf, replicaOf } from '../../support/pumped-logs.ts';
@@ -183,34 +184,43 @@ describe('a follower with a backlog of seconds that the majority needs', () => {
 });
 
 describe('a node that replays values which the others have evicted', () => {
-  const sizeLimit = { bytesMax: 2 * mebibyte, policy: 'allkeys-lru' } as const;
+  /** Returns the first error of the writes during the replay, and in the two seconds after it. */
+  function errorDuringReplay(policy: string, options: PumpedOptions = {}): string | undefined {
+    const hasHints = policy.includes('LEADERLESS');
+    const world = new Returning({
+      sizeLimit: { bytesMax: 2 * mebibyte, policy: 'allkeys-lru' },
+      policy: policyFromText(policy, 3),
+      nodes: hasHints ? 4 : 3,
+      ...options,
+    });
+    const { cluster } = world;
+    cluster.kill('n3');
+    world.write(hasHints ? 54 : 40, true);
+    world.restart();
+    world.stepUntil(() => world.isServing);
+    // As on a large store, neither its sweep nor anti-entropy keeps up with the replay.
+    cluster.machine('n3').storage.range = () => {};
+    const node = cluster.node('n3');
+    for (let round = 0, changedAt = 0; round < changedAt + 40; round++) {
+      const before = node.stats().dataBytes;
+      const write = cluster.write('n1', cluster.keyOf('n3'), 'v'.repeat(round + 1));
+      world.step();
+      world.stepUntil(() => write.isDone);
+      if (write.error !== undefined) return write.error.code;
+      if (node.stats().dataBytes > before + filler.length) changedAt = round;
+    }
+    assert.ok(node.stats().dataBytes > 36 * mebibyte, 'n3 is far above the limit');
+    assert.equal(node.groupsCatchingUp, 0);
+    return undefined;
+  }
 
-  for (const policy of ['PA/EC', 'PA/EC LEADERLESS'] as const) {
+  for (const policy of ['PA/EC', 'PA/EC LEADERLESS']) {
     it(`makes no node refuse a write under ${policy}`, () => {
-      const world = new Returning({
-        sizeLimit,
-        policy: policyFromText(policy, 3),
-        nodes: policy === 'PA/EC' ? 3 : 4,
-      });
-      const { cluster } = world;
-      cluster.kill('n3');
-      world.write(policy === 'PA/EC' ? 40 : 54, true);
-      world.restart();
-      world.stepUntil(() => world.isServing);
-      // As on a large store, neither its sweep nor anti-entropy keeps up with the replay.
-      cluster.machine('n3').storage.range = () => {};
-      const node = cluster.node('n3');
-      // The writes go on for two seconds after the last large row has arrived.
-      for (let round = 0, changedAt = 0; round < changedAt + 40; round++) {
-        const before = node.stats().dataBytes;
-        const write = cluster.write('n1', cluster.keyOf('n3'), 'v'.repeat(round + 1));
-        world.step();
-        world.stepUntil(() => write.isDone);
-        assert.equal(write.error, undefined);
-        if (node.stats().dataBytes > before + filler.length) changedAt = round;
-      }
-      assert.ok(node.stats().dataBytes > 36 * mebibyte, 'n3 is far above the limit');
-      assert.equal(node.groupsCatchingUp, 0);
+      assert.equal(errorDuringReplay(policy), undefined);
     });
   }
+
+  it('mutant full-while-catching-up is found', async () => {
+    assert.equal(errorDuringReplay('PA/EC', await nodesWithMutant('full-while-catching-up')), 'storage-full');
+  });
 });

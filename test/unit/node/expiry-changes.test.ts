@@ -22,16 +22,32 @@ const cases = renewals.flatMap((renewal) =>
   changes.map(([change, expected]) => ({ renewal, change, expected })),
 );
 
-function ask(cluster: PumpedCluster, at: string, command: string, key: string): string {
+function ask(
+  cluster: PumpedCluster,
+  at: string,
+  command: string,
+  key: string,
+  mayLackReplica = false,
+): string {
   const reply = new PumpedClient(cluster, at).askAndWait(command.replace('%', key));
-  assert.doesNotMatch(reply, /^-/, `${command} at ${at}`);
+  assert.doesNotMatch(
+    reply,
+    mayLackReplica ? /^-(?!TRYAGAIN this command depends)/ : /^-/,
+    `${command} at ${at}`,
+  );
   return reply;
 }
 
 /** Sets a key for each case, and returns functions that run the commands of all cases at a node. */
 function prepare(cluster: PumpedCluster) {
-  const run = (at: string, commandOf: (each: (typeof cases)[number]) => string): string[] => {
-    const replies = cases.map((each, index) => ask(cluster, at, commandOf(each), `key${index}`));
+  const run = (
+    at: string,
+    commandOf: (each: (typeof cases)[number]) => string,
+    mayLackReplica = false,
+  ): string[] => {
+    const replies = cases.map((each, index) =>
+      ask(cluster, at, commandOf(each), `key${index}`, mayLackReplica),
+    );
     cluster.advance(20);
     return replies;
   };
@@ -120,7 +136,7 @@ describe('in one site with a network partition', () => {
     it(`a change at ${changer} wins over a later renewal at ${renewer}`, () => {
       const { cluster, run, assertChanged } = partitioned();
       run(changer, blind);
-      assert.ok(run(renewer, ({ renewal }) => renewal).includes(':1|'));
+      assert.ok(run(renewer, ({ renewal }) => renewal, true).includes(':1|'));
       heal(cluster);
       assertChanged();
     });

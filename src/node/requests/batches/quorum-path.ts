@@ -13,6 +13,7 @@ import type { WriteProgress } from '../../api/api.ts';
 import type { ChangedRows } from '../../conflicts/sibling-composer.ts';
 import { type NodeContext, nextTimestamp } from '../../context/context.ts';
 import type { PartReader } from '../../interfaces/collections.ts';
+import { isAuthoritative } from '../no-replica.ts';
 import { QuorumRead } from '../quorum/quorum-read.ts';
 import { QuorumWrite } from '../quorum/quorum-write.ts';
 import { vectorPruner } from '../quorum/vector-pruning.ts';
@@ -61,6 +62,7 @@ export class QuorumPath {
         else {
           state.row = row;
           state.timestamp = timestamp;
+          state.lacksReplica = !isAuthoritative(this.#context, this.#slot);
           done(error);
         }
       }).start(state.rowKey);
@@ -71,11 +73,15 @@ export class QuorumPath {
     const { rowKey, policy } = state;
     const plan = this.#plan;
     const request = { rowKey, plan, policy, deadline: this.#deadline };
-    new QuorumRead(this.#context, request, (error, row, timestamp) => {
+    // The disk check or a rebuild may end between the local read and the last reply.
+    const wasAuthoritative = isAuthoritative(this.#context, this.#slot);
+    const read: QuorumRead = new QuorumRead(this.#context, request, (error, row, timestamp) => {
       state.row = row;
       state.timestamp = timestamp;
+      state.lacksReplica = !wasAuthoritative || !read.includesLocalReplica;
       done(error);
-    }).start();
+    });
+    read.start();
   }
 
   /** Loads the local row into `state`. Returns false if the row is corrupt or not durable yet. */
@@ -87,6 +93,7 @@ export class QuorumPath {
       const row = replica.peek(rowKey);
       state.row = row;
       state.timestamp = row === undefined ? replica.flushes.of(rowKey) : rowTimestamp(row);
+      state.lacksReplica = !isAuthoritative(this.#context, this.#slot);
       return true;
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;

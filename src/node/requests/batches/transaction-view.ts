@@ -10,7 +10,7 @@ import type { ByteString } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import { appended } from '../../../base/short-list.ts';
 import { type CausalContext, contextOf } from '../../../causality/version-set.ts';
-import { isLinearizablePolicy, type Policy, quorumOf } from '../../../policy/policy.ts';
+import { isLinearizablePolicy, isLoggedPolicy, type Policy, quorumOf } from '../../../policy/policy.ts';
 import { reachableNodes, reachableOthers } from '../../../quorum/plan.ts';
 import type { Replica } from '../../../replica/replica.ts';
 import { isIdempotencyRecordKey } from '../../../ring/idempotency-record-keys.ts';
@@ -48,6 +48,7 @@ import {
 } from '../../api/api.ts';
 import { isTooFarAhead, type NodeContext, quorumError } from '../../context/context.ts';
 import { newestOf, type PendingRows } from '../../interfaces/collections.ts';
+import { ERROR_NO_REPLICA } from '../no-replica.ts';
 import { returnedFor } from '../returned-request.ts';
 import { pairError } from '../size-limit.ts';
 import { isSiblingsPolicy, visibleRow, visibleVersions, withDefaultExpiry } from '../visible-value.ts';
@@ -122,6 +123,8 @@ export class KeyState {
   timestamp: Timestamp | undefined = undefined;
   /** True if the key was not read, because the batch only writes it. */
   isBlind = false;
+  /** True if `row` was read without a leader, and may come from no authoritative replica. */
+  lacksReplica = false;
   /** True while the row is being read. Transactions must not access the key. */
   isReading = false;
   /** True while the batch waits for the row or for the parts of its collection. */
@@ -260,6 +263,7 @@ export interface KeyPolicies {
   readonly isLogged: boolean;
   /** Its origin records the access, unless the command does not count as one. */
   readonly isPlainRead?: boolean;
+  readonly isReadOnly?: boolean;
 }
 
 export class TransactionView implements KeysView {
@@ -280,6 +284,8 @@ export class TransactionView implements KeysView {
   hasWritten = false;
   /** The largest W of the written keys if their quorums differ, or else 0. Valid after `commit`. */
   largestW = 0;
+  /** See `KeysView`. */
+  additionKey: ByteString | undefined = undefined;
 
   constructor(context: NodeContext, keys: BatchKeys, policies: KeyPolicies) {
     this.#context = context;
@@ -343,6 +349,23 @@ export class TransactionView implements KeysView {
     return state;
   }
 
+  /** Like `#state`, for every method that reveals a key's value. @throws CodedError if that is unknown */
+  #knownState(key: ByteString): KeyState {
+    const state = this.#state(key);
+    if (state.lacksReplica && key !== this.additionKey && this.isUnknown(key)) throw ERROR_NO_REPLICA;
+    return state;
+  }
+
+  /**
+   * See `KeysView`. A transaction that only reads may be stale, like any read without a majority. A first attempt expects
+   * no idempotency record, and a retry needs a majority.
+   */
+  isUnknown(key: ByteString): boolean {
+    const { lacksReplica, uncommitted } = this.#state(key, true);
+    if (!lacksReplica || uncommitted !== undefined || this.#policies.isReadOnly === true) return false;
+    return !isIdempotencyRecordKey(key) && isLoggedPolicy(this.#policies.policyOf(key), this.#context.n);
+  }
+
   #writtenOf(state: KeyState): KeyWrite | undefined {
     const { opened } = state;
     if (opened !== undefined && isChanged(opened)) {
@@ -363,7 +386,7 @@ export class TransactionView implements KeysView {
 
   /** Opens a collection. For a large one, only the head row may be loaded. */
   #collection(key: ByteString): Collection {
-    const state = this.#state(key);
+    const state = this.#knownState(key);
     if (state.opened !== undefined) return state.opened.collection;
     const written = this.#writtenOf(state);
     const { collections, limits, replica, topology, n } = this.#context;
@@ -396,7 +419,7 @@ export class TransactionView implements KeysView {
   }
 
   get(key: ByteString): RowBody | undefined {
-    const state = this.#state(key);
+    const state = this.#knownState(key);
     const written = this.#writtenOf(state);
     if (written?.collection !== undefined) return bodyOf(written.collection);
     if (written?.body !== undefined) return written.body.kind === KIND_TOMBSTONE ? undefined : written.body;
@@ -412,7 +435,7 @@ export class TransactionView implements KeysView {
   }
 
   versions(key: ByteString): Versions {
-    const state = this.#state(key);
+    const state = this.#knownState(key);
     const written = this.#writtenOf(state);
     if (written === undefined || written.collection?.differsSince(0) === false)
       return visibleVersions(this.#context, state.rowKey, state.row, state.policy);
@@ -426,7 +449,7 @@ export class TransactionView implements KeysView {
    * of their batch.
    */
   rowOf(key: ByteString): Row | undefined {
-    return this.#state(key).row;
+    return this.#knownState(key).row;
   }
 
   put(key: ByteString, newBody: RowBody, isNew: boolean, isSum = false): void {

@@ -179,6 +179,11 @@ export class QuorumRead extends InFlightRequest {
     return this.#finished;
   }
 
+  /** True if this node is a replica, and its own row is among the replies. */
+  get includesLocalReplica(): boolean {
+    return this.#plan.selfIsReplica && this.#core.hasAnswered(this.#context.self);
+  }
+
   start(): void {
     const context = this.#context;
     if (!this.#prepare()) return;
