@@ -47,7 +47,7 @@ export const SLOW_IN_PROCESS: readonly string[] = [
   ...under('unit/http', 'api-batch api-conditions api-problems broken-input openapi'),
   ...under('unit/node', 'eviction large-collections large-records leader-death long-names merge-rules'),
   ...under('unit/node', 'rebalancing repair-under-load siblings-limits site-counters sites sole-member'),
-  ...under('unit/node', 'topology-failures tracking joint-quorums vector-pruning'),
+  ...under('unit/node', 'catching-up topology-failures tracking joint-quorums vector-pruning'),
   ...under('unit', 'main/pod-start membership/detection membership/membership resp/fuzz'),
   'unit/sim/linearizability-search',
 ];
@@ -98,7 +98,7 @@ export const AREAS: readonly Area[] = [
       ),
       ...under('sim', 'scenarios simulation overload'),
       ...under('released', 'data journal logs upgrade-five'),
-      ...under('unit/node', 'large-records leader-death sole-member'),
+      ...under('unit/node', 'catching-up large-records leader-death sole-member'),
       'unit/commands/multi-key*',
       'compat/workers',
       ...under('property', 'replicated-log wire'),
@@ -184,7 +184,7 @@ export const AREAS: readonly Area[] = [
     paths: ['src/node/eviction'],
     tests: [
       'integration/eviction',
-      'unit/node/eviction',
+      ...under('unit/node', 'catching-up eviction'),
       ...under('released', 'cache size-limit'),
       'sim/memory-cache',
     ],
