@@ -59,6 +59,14 @@ export class FrameReceiver {
     }
   }
 
+  /** The frames that this node has just sent to a peer may be lost, and with them their replies. */
+  pathChanged(peer: NodeId): void {
+    const link = this.#context.links.get(peer);
+    if (link === undefined) return;
+    for (const handler of this.#listeners.handlers) handler.framesLost?.(link);
+    this.#context.inFlight.framesLost(peer);
+  }
+
   /** Resets the connection after a malformed frame. */
   reject(peer: NodeId, { code, message }: CodedError): void {
     const { counters, log } = this.#context;

@@ -117,6 +117,7 @@ export class PumpedCluster extends PumpedNetwork {
   readonly #options: PumpedOptions;
   readonly #policies: PolicyTable;
   readonly #calls: WatchedCalls = new WatchedCalls();
+  #hasDetours = true;
   readonly #prng: Prng = new Prng(20_240_607);
 
   constructor(options: PumpedOptions = {}) {
@@ -194,7 +195,7 @@ export class PumpedCluster extends PumpedNetwork {
         sizeLimit: this.#options.sizeLimit ?? NO_SIZE_LIMIT,
         isUpgraded: this.#options.upgraded?.includes(id) === true,
         durability: this.#options.durability ?? 'always',
-        limits: { ...NODE_LIMITS_DEFAULT, ...this.#options.limits },
+        limits: { ...NODE_LIMITS_DEFAULT, hasDetours: this.#hasDetours, ...this.#options.limits },
         updates: asTransactions(this.#options.updates ?? updatesForTests),
       },
       {
@@ -219,6 +220,13 @@ export class PumpedCluster extends PumpedNetwork {
   protected override handlerOf(id: NodeId): Node | undefined {
     const machine = this.machines.get(id);
     return machine?.running ? machine.node : undefined;
+  }
+
+  /** From now on, a faulty link separates its two nodes, as it does when no other node reaches both. */
+  disableDetours(): void {
+    this.#hasDetours = false;
+    for (const { node } of this.machines.values())
+      Object.assign(node.groups.context.limits, { hasDetours: false });
   }
 
   /** Ends the iteration of each node that has asked for it. Returns false if none had. */

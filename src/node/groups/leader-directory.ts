@@ -49,7 +49,7 @@ export class LeaderDirectory {
     for (const { leader, replica } of members) {
       const condition =
         (replica.isCatchingUp ? catchingUp : 0) |
-        (replica.log.isRecovering ? lostData : 0) |
+        (replica.log.isRecovering || !replica.log.isVoter ? lostData : 0) |
         (replica.canStore ? 0 : storageFull);
       if (condition !== 0) conditions.set(replica.group.id, condition);
       if (leader !== undefined) own.set(replica.group.id, replica.log.promised);

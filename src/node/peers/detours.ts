@@ -30,6 +30,8 @@ import { Route } from './route.ts';
 const intermediatesPerRound = 3;
 
 export interface DetourListener extends TransportHandler {
+  /** The route to a peer has changed without a break. Frames that were on their way may be lost. */
+  pathChanged(peer: NodeId): void;
   /** A search has ended without a detour; see `isSearching`. */
   searchFailed(): void;
   /** A frame of `peer` is malformed. */
@@ -78,10 +80,10 @@ export class Detours implements Transport, TransportHandler {
     return this.#routes.get(peer)?.detour?.via;
   }
 
-  /** Returns true if the connection to a peer has just closed, and the other nodes have yet to say whether they reach it. */
+  /** Returns true if the connection to a peer has just closed, and a detour is being sought or opened. */
   isSearching(peer: NodeId): boolean {
     const route = this.#routes.get(peer);
-    return route !== undefined && route.hop === undefined && this.#now() < route.searchUntil;
+    return route !== undefined && this.#now() < route.searchUntil;
   }
 
   /** Compares the paths to a peer soon, because it answers late. */
@@ -124,8 +126,9 @@ export class Detours implements Transport, TransportHandler {
 
   reset(peer: NodeId, reason: string): void {
     const route = this.#routes.get(peer);
-    if (route?.detour !== undefined) this.#endDetour(route, reason);
+    // The direct connection closes first, so that the node sees one break and no change of path.
     this.#transport.reset(peer, reason);
+    if (route?.detour !== undefined) this.#endDetour(route, reason);
   }
 
   setPeers(peers: readonly PeerAddress[], epoch?: number): void {
@@ -145,8 +148,7 @@ export class Detours implements Transport, TransportHandler {
       route.process.downgraded();
       if (route.detour !== undefined) this.#endDetour(route, 'the peer runs an earlier release');
     }
-    route.directVersion = version;
-    route.directProvenAt = route.probeAt = this.#now();
+    route.directOpened(version, this.#now());
     // The peer may reach those that this node does not.
     for (const other of this.#routes.values()) other.probeSoon(this.#now());
     if (route.detour === undefined) this.#listener.peerUp(peer, version);
@@ -180,6 +182,8 @@ export class Detours implements Transport, TransportHandler {
         route.isSuspected = true;
         return;
       }
+      if (route.detour !== undefined && route.detour.bootId !== frameBootId(frame))
+        this.#endDetour(route, 'the peer was restarted');
     }
     route.bytes += frame.length;
     this.#listener.frame(route.peer, frame);
@@ -308,7 +312,13 @@ export class Detours implements Transport, TransportHandler {
       via,
       meaning: 'the direct link to this peer is cut or slow, so its frames travel through another node',
     });
-    if (hop === undefined) this.#listener.peerUp(peer, echo.version);
+    if (hop !== undefined) {
+      this.#listener.pathChanged(peer);
+      return;
+    }
+    // The peer is live once it has been heard, for which it needs a detour of its own.
+    route.searchUntil = this.#now() + this.#limits.silenceMaxMs / 2;
+    this.#listener.peerUp(peer, echo.version);
   }
 
   #endDetour(route: Route, reason: string): void {
@@ -316,6 +326,7 @@ export class Detours implements Transport, TransportHandler {
     route.detour = undefined;
     this.#log.write('info', 'detour-ended', { peer: route.peer, reason });
     if (route.hop === undefined) this.#lose(route, reason);
+    else this.#listener.pathChanged(route.peer);
   }
 
   /** The node learns of the loss at once, because the peer has more likely died than a link. */

@@ -14,7 +14,7 @@ import type { Link } from './links.ts';
 export interface NodeListener {
   /** Called every 5 to 40 ms ("Ticks" in docs/internals/runtime.md), with the monotonic time in milliseconds. */
   tick?(now: number): void;
-  /** Called when frames from a peer were lost. They may have held an awaited reply. */
+  /** Called when frames from or to a peer were lost. They may have held an awaited reply, or its request. */
   framesLost?(link: Link): void;
   /** Called before the first message of a peer's new process. */
   peerRestarted?(link: Link): void;

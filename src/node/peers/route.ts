@@ -33,7 +33,7 @@ export class Route {
   echo: { readonly bootId: number; readonly version: number } | undefined = undefined;
   /** The node doubts the current path. */
   isSuspected = false;
-  /** The route was lost, and the first round since then may still find a detour, until this time. */
+  /** Until then, the peer may soon be live on a detour, although its route was lost. */
   searchUntil = 0;
   /** The bytes of the frames in both directions since the last tick. */
   bytes = 0;
@@ -56,6 +56,14 @@ export class Route {
   /** The next hop: the peer itself, an intermediate node, or undefined if there is no path. */
   get hop(): NodeId | undefined {
     return this.detour?.via ?? (this.directVersion > 0 ? this.peer : undefined);
+  }
+
+  /** A round in progress has no probe on the new connection, and would count against it. */
+  directOpened(version: number, now: number): void {
+    this.directVersion = version;
+    this.directProvenAt = this.probeAt = now;
+    this.round = undefined;
+    this.#roundsAgainst = 0;
   }
 
   isRoundDue(now: number): boolean {
@@ -93,7 +101,7 @@ export class Route {
           : echoed.find((id) => id !== peer);
     const isAgainst = best !== undefined && best !== hop;
     this.round = undefined;
-    this.searchUntil = 0;
+    if (hop === undefined) this.searchUntil = 0;
     this.#roundsAgainst = isAgainst ? this.#roundsAgainst + 1 : 0;
     this.#roundsIdle = isAgainst ? 0 : this.#roundsIdle + 1;
     this.isSuspected = isAgainst;

@@ -429,6 +429,8 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
   framesLost(link: Link): void {
     const peer = this.#interest.of(link);
     if (peer !== undefined) this.#interest.markUnknown(peer);
+    // A message is delivered at most once, so it is not sent again.
+    for (const [id, request] of this.#requests) this.#answered(id, request, link, 0);
   }
 
   livenessChanged(link: Link): void {

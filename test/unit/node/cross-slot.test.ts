@@ -645,7 +645,7 @@ describe('without a majority of the wide leader', () => {
     cluster.advance(4000);
     thaw();
     advanceUntil(cluster, () => !write.pending);
-    assert.match(shown(write), /^-TRYAGAIN the write did not finish in time; nothing was written/);
+    assert.match(shown(write), /^-TRYAGAIN only 1 of 3 replicas .*; nothing was written/);
   });
 
   it('linearizable transactions are refused, and write nothing', () => {

@@ -7,6 +7,7 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { SLOPPY_QUORUMS } from '../../support/leaderless-policies.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
+import { replyOf } from '../../support/pumped-faults.ts';
 import { elect } from '../../support/pumped-logs.ts';
 
 it('a shutdown counts as acknowledged only after the requests that were sent before it have arrived', () => {
@@ -65,13 +66,13 @@ it('a leaderless update that was sent to a stopping node waits for its reply, ev
 
 it('a restarted node is sent no request until it has a connection to reply on', () => {
   const cluster = new PumpedCluster();
+  cluster.disableDetours();
   cluster.advance(600);
   cluster.kill('n1');
   cluster.cut('n1', 'n2');
   cluster.restart('n1');
   const call = cluster.update('n2', cluster.keyOf('n1', 'n2'), 'incr');
-  cluster.pump();
-  assert.deepEqual([call.error, call.reply], [undefined, 1]);
+  assert.equal(replyOf(cluster, call), 1);
   cluster.heal('n1', 'n2');
   cluster.advance(600);
   cluster.finish();

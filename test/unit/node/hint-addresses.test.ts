@@ -87,6 +87,7 @@ describe('hints for a member', () => {
 
   test('that leaves reach the new owner', () => {
     const { cluster, owner, at } = onlyHinted();
+    cluster.disableDetours();
     // The hint's holder cannot reach the restarted owner, but the other nodes can.
     cluster.cut(at, owner);
     cluster.cut(owner, at);

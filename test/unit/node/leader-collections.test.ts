@@ -54,6 +54,7 @@ describe('a change of a small collection', () => {
 
   it('at a node that missed an earlier change builds on that change', () => {
     const { cluster, key, send, fieldsAt } = begin();
+    cluster.disableDetours();
     cluster.isolate('n1');
     cluster.advance(50);
     const other = cluster.update('n2', key, 'edit', [key, '+a']);
@@ -63,6 +64,7 @@ describe('a change of a small collection', () => {
     cluster.heal('n3', 'n1');
     cluster.advance(200);
     assert.equal(cluster.stored('n1', key), undefined);
+    elect(cluster, 'n3', key);
     assert.equal(replyOf(cluster, send('+b')), '2 a b');
     cluster.advance(20);
     assert.deepEqual(fieldsAt('n3'), ['a', 'b']);

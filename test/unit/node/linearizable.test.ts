@@ -126,6 +126,7 @@ describe('read repair', () => {
 
   test('the local replica counts at once if it has meanwhile received the row', () => {
     const cluster = new PumpedCluster({ policy: STRICT_QUORUMS });
+    cluster.disableDetours();
     const key = cluster.keyOf('n2', 'n1', 'n3');
     cluster.mustWrite('n2', key, 'old');
     cluster.kill('n3');

@@ -103,6 +103,7 @@ describe('incarnations', () => {
 describe('member views', () => {
   test('two nodes that are partitioned from each other stay alive through the third', () => {
     const cluster = new PumpedCluster({ policy: 'PA/EC' });
+    cluster.disableDetours();
     cluster.advance(500);
     cluster.cut('n1', 'n2');
     cluster.cut('n2', 'n1');

@@ -93,6 +93,7 @@ for (const [name, policy] of [
 describe('a leaderless SET at a non-replica', () => {
   it('leaves a hint for a replica that missed it, even if no fallback node is reachable', () => {
     const { cluster, key, stored } = begin();
+    cluster.disableDetours();
     cluster.kill('n5');
     cutBetween(cluster, 'n4', 'n3');
     cluster.mustWrite('n4', key, 'v');

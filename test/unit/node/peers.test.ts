@@ -172,6 +172,7 @@ describe('invalid messages from a peer', () => {
 describe('liveness', () => {
   test('the connection to a silent peer is reset, and the peer is live again once it replies', () => {
     const cluster = new PumpedCluster({ policy: 'PA/EC' });
+    cluster.disableDetours();
     cluster.hold('n2', 'n1');
     const machine = cluster.machine('n1');
     const live = (): boolean => machine.node.members()[1]!.live;

@@ -121,7 +121,7 @@ describe('with N=1', () => {
     const { cluster, connect, one } = begin(1, { replicas: 1 });
     one.ask('ZADD k 1 a');
     cluster.isolate('n1');
-    cluster.advance(3000, 100);
+    cluster.advance(5000, 100);
     assert.equal(connect('n2').ask('ZADD k 2 a'), ':1|');
     assert.equal(one.ask('ZADD k 1 a'), ':0|');
     cluster.healAll();

@@ -11,6 +11,7 @@ import type { Topology } from '../../../src/topology/topology.ts';
 import { STRICT_QUORUMS } from '../../support/leaderless-policies.ts';
 import { nodesWithMutant } from '../../support/mutant-nodes.ts';
 import type { PumpedOptions } from '../../support/pumped-cluster.ts';
+import { elect } from '../../support/pumped-logs.ts';
 import { PumpedCluster, pumpedMember, textOf } from '../../support/pumped-cluster.ts';
 import { partitionsOf } from '../../support/ring-balance.ts';
 
@@ -345,10 +346,12 @@ describe('a replica set that shrinks', () => {
         policy,
         limits: { repairShareMax: 0 },
       });
+      cluster.disableDetours();
       const key = cluster.keyOf('n2');
       const removed = cluster.ids.slice(1, quorum);
       const unaware = ['n1', ...cluster.ids.slice(quorum + 1)];
       cluster.advance(1000, 20);
+      elect(cluster, 'n2', key);
       for (const one of removed) {
         for (const other of unaware) {
           cluster.cut(one, other);

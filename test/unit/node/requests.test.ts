@@ -135,7 +135,7 @@ describe('forwarding', () => {
     const key = cluster.keyNotAt('n1');
     for (const id of cluster.ids.slice(1)) cluster.hold(id, 'n1');
     const write = cluster.write('n1', key, 'v', { timeoutMs: 30, policy: { r: 1, w: 1, strict: false } });
-    const update = cluster.update('n1', key, 'incr', [], { timeoutMs: 30 });
+    const update = cluster.update('n1', key, 'incr', [], { timeoutMs: 30, policy: SLOPPY_QUORUMS });
     const read = cluster.read('n1', key, { timeoutMs: 30 });
     cluster.advance(40);
     assert.equal(write.error?.outcome, 'unknown');

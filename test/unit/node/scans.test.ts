@@ -85,6 +85,7 @@ describe('scans', () => {
   test('another replica takes over if a node is lost during a page or a count', () => {
     for (const victim of ['n2', 'n3', 'n4', 'n5']) {
       const cluster = new PumpedCluster({ nodes: 5 });
+      cluster.disableDetours();
       for (let i = 0; i < 60; i++) cluster.mustWrite('n1', `key ${i}`, 'v');
       let lost = 0;
       const keys = new Set<string>();

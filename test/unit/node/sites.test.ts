@@ -56,6 +56,7 @@ describe('an available key', () => {
   ] as const) {
     it(`that ${name} wrote during an outage causes no hint, shows as lag, and is caught up`, () => {
       const cluster = new MultiSiteCluster(sites, isLogged ? {} : { policy: SLOPPY_QUORUMS });
+      cluster.disableDetours();
       const writer = isLogged ? siteLeaderOf(cluster, eu, 'k') : 'n8';
       const key = isLogged ? 'k' : cluster.keyNotAt(writer);
       // Only the writer loses the site, so no other node compares when it returns.

@@ -108,6 +108,7 @@ it('a collection that expires while it is loaded reads as empty, and blocks no r
   cluster.kill('n1');
   cluster.restart('n1');
   cluster.advance(50);
+  elect(cluster, 'n1', key);
   const release = holdReads(cluster, 'n1');
   const call = cluster.update('n1', key, 'fill', [key]);
   cluster.advance(600);

@@ -59,6 +59,7 @@ describe('a joining node', () => {
 
   it('stays in enrol until every member reaches it', () => {
     const cluster = new TopologyCluster({ nodes: 3, policy: all });
+    cluster.disableDetours();
     const topology = cluster.mustBegin('n1', join);
     cluster.add('n4', topology);
     cluster.cut('n2', 'n4');

@@ -38,6 +38,7 @@ describe('an announced epoch', () => {
 
   it('is forwarded by other members to a node that its proposer cannot reach', () => {
     const cluster = new TopologyCluster({ nodes: 4 });
+    cluster.disableDetours();
     const senders = new Set<string>();
     cluster.watch = (from, to, frame) => {
       if (to === 'n4' && frame[FRAME_HEADER_BYTES] === TOPOLOGY_TOPOLOGY) senders.add(from);

@@ -74,6 +74,7 @@ describe('tracking', () => {
 
     it(`invalidates a key whose change reaches the serving replica late${unless}`, async () => {
       const cluster = new PumpedCluster({ ...weak, nodes: 4, ...(await nodesWithMutant(mutant)) });
+      cluster.disableDetours();
       const key = cluster.keyNotAt('n1');
       cluster.mustWrite('n1', key, 'old');
       const cache = cacheAt(cluster, 'n1');

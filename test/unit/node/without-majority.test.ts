@@ -29,12 +29,15 @@ function killFollowers(cluster: PumpedCluster): void {
 
 describe('an update without a majority', () => {
   for (const origin of ['n2', 'n4']) {
-    it(`waits a second at ${origin} before it uses fallback nodes, and later ones do not wait`, () => {
+    it(`waits at ${origin} until the replicas are marked down, then uses fallback nodes, and later ones do not wait`, () => {
       const { cluster, increment, fallbacks } = begin();
       killFollowers(cluster);
       const first = increment(origin);
-      const waitedMs = advanceUntil(cluster, () => first.isDone);
-      assert.ok(waitedMs >= silenceMaxMs && waitedMs < silenceMaxMs + 100, `${waitedMs} ms`);
+      const statuses = (): string[] =>
+        ['n1', 'n3'].map((id) => cluster.node(origin).members()[Number(id[1]) - 1]!.status);
+      advanceUntil(cluster, () => first.isDone || statuses().every((status) => status === 'down'));
+      assert.deepEqual(statuses(), ['down', 'down']);
+      assert.ok(advanceUntil(cluster, () => first.isDone) <= 20);
       const second = increment(origin);
       cluster.pump();
       assert.deepEqual([first.reply, second.reply, fallbacks()], [2, 3, 2]);
@@ -51,12 +54,12 @@ describe('an update without a majority', () => {
     cluster.finish();
   });
 
-  it('stays exact if a replica returns within that second', () => {
+  it('stays exact if a replica returns while it is only suspected', () => {
     const { cluster, increment, fallbacks } = begin();
     cluster.kill('n3');
     cluster.isolate('n1');
     const call = increment('n4');
-    cluster.advance(silenceMaxMs / 2, 20);
+    cluster.advance(2.5 * silenceMaxMs, 20);
     cluster.healAll();
     assert.deepEqual([replyOf(cluster, call), fallbacks()], [2, 0]);
     cluster.finish();
@@ -110,10 +113,13 @@ describe('an update without a majority', () => {
     cluster.finish();
   });
 
-  it('waits for at most half of its timeout', () => {
-    const { cluster, key } = begin();
+  it('with a timeout of its own fails until the replicas are marked down', () => {
+    const { cluster, key, fallbacks } = begin();
+    const increment = () => cluster.update('n4', key, 'incr', [], { timeoutMs: 200 });
     killFollowers(cluster);
-    assert.equal(replyOf(cluster, cluster.update('n4', key, 'incr', [], { timeoutMs: 200 })), 2);
+    assert.deepEqual([outcomeOf(cluster, increment()), fallbacks()], ['fail', 0]);
+    cluster.advance(4 * silenceMaxMs, 50);
+    assert.equal(replyOf(cluster, increment()), 2);
     cluster.finish();
   });
 

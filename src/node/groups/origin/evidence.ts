@@ -36,13 +36,19 @@ export function classOf(request: LogRequest, hasOtherSite: boolean): RequestClas
   return isPlain && exit === 'quorums' ? 'plain' : 'exact';
 }
 
+/**
+ * A replica that has restarted with all its data waits `limits.silenceMaxMs` for the members that are down, and then votes.
+ * Its report counts only once the group has had no leader for so many times as long.
+ */
+const leaderlessPeriods = 1.5;
+
 export type GroupEvidence = Pick<Evidence, 'reachesEnough' | 'areTooManyDown'>;
 
 /**
  * Returns the evidence about one group.
  *
  * Two kinds of live replica count as down, because they have said that they cannot serve, which no wait would change. One
- * has lost data, and votes only once it has heard all members, of which one is down. The other has a full disk, and matters
+ * may have lost data, and votes only once it has heard all members, of which one is down. The other has a full disk, and matters
  * only to reads, which must go on although no entry can be committed.
  */
 export function evidenceOf(
@@ -54,16 +60,19 @@ export function evidenceOf(
   const { group } = search;
   const { links, limits } = environment.context;
   const needed = request.quorumIn(group);
-  const isLeaderless = search.searchedMs(now) >= limits.silenceMaxMs;
-  const countsLost = isLeaderless && group.candidates.some((id) => links.isDown(id));
+  const isLeaderless = search.searchedMs(now) >= leaderlessPeriods * limits.silenceMaxMs;
   const countsFull = request.operation.isReadOnly && (isLeaderless || request.returnReason === 'unavailable');
-  const isUnable = (id: NodeId): boolean => {
-    const inability = countsLost || countsFull ? environment.inabilityOf(id, group) : undefined;
-    return inability === 'lost-data' ? countsLost : inability === 'storage-full' && countsFull;
+  const areEnoughWithout = (isAbsent: (id: NodeId) => boolean): boolean => {
+    const countsLost = isLeaderless && group.candidates.some(isAbsent);
+    const isUnable = (id: NodeId): boolean => {
+      const inability = countsLost || countsFull ? environment.inabilityOf(id, group) : undefined;
+      return inability === 'lost-data' ? countsLost : inability === 'storage-full' && countsFull;
+    };
+    return countOf(group, (id) => !isAbsent(id) && !isUnable(id)) >= needed;
   };
   return {
-    reachesEnough: countOf(group, (id) => links.mayBeReachable(id) && !isUnable(id)) >= needed,
-    areTooManyDown: countOf(group, (id) => !links.isDown(id) && !isUnable(id)) < needed,
+    reachesEnough: areEnoughWithout((id) => !links.mayBeReachable(id)),
+    areTooManyDown: !areEnoughWithout((id) => links.isDown(id)),
   };
 }
 

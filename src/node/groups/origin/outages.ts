@@ -207,21 +207,16 @@ export class Outages {
       else if (request.phase === 'waiting') this.#table.retry(request);
     } else if (inFlight.closed || group === undefined)
       this.#table.finish(request, deadlineError(context, request.verb, 'fail'));
-    else if (!isLive || this.#hasHadNoLeader(request, group, now)) this.#fail(request, group);
+    else if (!isLive) this.#fail(request, group);
     else if (request.refusal?.code === 'clock-offset') this.#table.finish(request, request.refusal);
     else this.#table.finish(request, deadlineError(context, request.verb, 'fail'));
-  }
-
-  #hasHadNoLeader(request: LogRequest, group: Group, now: number): boolean {
-    const searchedMs = this.#table.streamOf(group).search.searchedMs(now);
-    return !request.needsReceipt && searchedMs > 0 && searchedMs >= (now - request.startedAt) / 2;
   }
 }
 
 const errorNoLeader = new CodedError(
   'quorum-unreachable',
   'fail',
-  'the replicas of this key have no leader: too few are ready, because they are slow, starting or have lost data; nothing was written',
+  'the replicas of this key have no leader: too few are ready, because they are starting or have lost data; nothing was written',
 );
 
 const errorStorageFull = new CodedError(
