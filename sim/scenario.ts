@@ -12,7 +12,8 @@
  *                                 # sites 80ms (node a is site a, and so on, with this round trip),
  *                                 # queue 8 (frames in the send queue of a connection)
  *                                 # path log, path leaderless (the only path that the scenario is for),
- *                                 # retention off (a replica that was away needs a checkpoint)
+ *                                 # retention off (a replica that was away needs a checkpoint),
+ *                                 # detours (by default, a faulty link separates its two nodes)
  * write k v1 at a -> ok           # a request and its expected result: ok, fail, unknown, error
  * read k at b r=1 -> v1           # the value, nothing or error
  * send SET k 1 ; GET k at a -> OK 1 # a pipeline of Redis commands; incr k and setnx k v need no send
@@ -159,6 +160,7 @@ class Scenario {
     roundTripMs: 0,
   };
   readonly #limits = {
+    hasDetours: false,
     repairIntervalMs: 3_600_000,
     horizonIntervalMs: 3_600_000,
     horizonMarginMs: 1000,
@@ -205,6 +207,7 @@ class Scenario {
     const [name, value, more] = line.split(/\s+/);
     if (name === 'path') return value === this.#path;
     if (line === 'retention off') this.#limits.logBytesMax = 0;
+    else if (line === 'detours') this.#limits.hasDetours = true;
     else if (name === 'strict') this.#settings.strict = true;
     else if (name === 'fetch-topology') this.#settings.fetchesTopology = true;
     else if (name === 'durability') this.#settings.durability = value!;

@@ -11,8 +11,8 @@ import type { Topology } from '../../../src/topology/topology.ts';
 import { STRICT_QUORUMS } from '../../support/leaderless-policies.ts';
 import { nodesWithMutant } from '../../support/mutant-nodes.ts';
 import type { PumpedOptions } from '../../support/pumped-cluster.ts';
-import { elect } from '../../support/pumped-logs.ts';
 import { PumpedCluster, pumpedMember, textOf } from '../../support/pumped-cluster.ts';
+import { elect } from '../../support/pumped-logs.ts';
 import { partitionsOf } from '../../support/ring-balance.ts';
 
 const rareRepair: PumpedOptions = {
@@ -352,6 +352,7 @@ describe('a replica set that shrinks', () => {
       const unaware = ['n1', ...cluster.ids.slice(quorum + 1)];
       cluster.advance(1000, 20);
       elect(cluster, 'n2', key);
+      cluster.advance(500, 20);
       for (const one of removed) {
         for (const other of unaware) {
           cluster.cut(one, other);

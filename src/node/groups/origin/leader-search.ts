@@ -2,9 +2,9 @@
  * An origin's knowledge of who leads a group. An origin decides nothing about leadership. If it finds no leader, or a silent
  * or slow one, it asks a member, the *elector*, which polls the others. They elect another leader only if a majority agrees.
  *
- *   idle ──► searching ──► following ◄──► replacing
- *     ▲        │    ▲          │              │
- *     └────────┘    └──────────┴──────────────┘
+ *   idle ◄──► searching ──► following ◄──► replacing
+ *     ▲                         │              │
+ *     └─────────────────────────┴──────────────┘
  */
 
 import { assert } from '../../../base/assert.ts';
@@ -21,22 +21,18 @@ const askEveryMs = 40;
 const timeoutShare = 0.5;
 
 /**
- * - `idle`: no leader is known. Nobody has asked for one, or too few members are live to elect one.
+ * - `idle`: no leader is known. No request or unfinished work needs one, or too few members are live to elect one.
  * - `searching`: no leader is known, and members are being asked.
  * - `following`: requests go to the leader.
  * - `replacing`: requests still go to the leader, but it is slow, and members are being asked for another.
  */
 export type SearchState = 'idle' | 'searching' | 'following' | 'replacing';
 
-/** The members that one search has asked. Times are monotonic milliseconds. */
+/** One search for a leader. Times are monotonic milliseconds. */
 interface Inquiry {
   readonly startedAt: number;
-  /** The highest ballot whose owner this origin has given up. */
-  suspected: Ballot;
   elector: NodeId | undefined;
   electorSince: number;
-  /** The members that have produced no leader in this pass. */
-  readonly passedOver: Set<NodeId>;
 }
 
 export class LeaderSearch {
@@ -49,6 +45,10 @@ export class LeaderSearch {
   #state: SearchState = 'idle';
   /** Set in `searching` and `replacing`. */
   #inquiry: Inquiry | undefined = undefined;
+  /** The highest ballot whose owner this origin has given up, since it last found a leader. */
+  #suspected: Ballot = 0;
+  /** The members that have been silent, or have produced no leader in this pass. */
+  readonly #passedOver: Set<NodeId> = new Set();
   #askAt = 0;
 
   constructor(environment: Environment, group: Group) {
@@ -65,19 +65,21 @@ export class LeaderSearch {
     return this.#state === 'searching' ? now - this.#inquiry!.startedAt : 0;
   }
 
-  /** @param suspected the ballot that is given up, for the states that ask members */
-  #enter(state: SearchState, leader: NodeId | undefined, suspected: Ballot = 0): void {
+  #enter(state: SearchState, leader: NodeId | undefined): void {
     const hasLeader = state === 'following' || state === 'replacing';
     assert(hasLeader === (leader !== undefined), 'a leader is known in exactly two states');
     assert(state !== 'replacing' || this.#state === 'following', 'only a known leader is replaced');
+    assert(state !== 'searching' || this.#state === 'idle', 'a search begins without a leader');
     const now = this.#environment.context.now();
-    const isAsking = state === 'searching' || state === 'replacing';
+    if (state === 'following') {
+      this.#suspected = 0;
+      this.#passedOver.clear();
+    } else if (this.leader !== undefined) this.#suspected = this.ballot;
     this.#state = state;
     this.leader = leader;
     this.#askAt = 0;
-    this.#inquiry = isAsking
-      ? { startedAt: now, suspected, elector: undefined, electorSince: now, passedOver: new Set() }
-      : undefined;
+    const isAsking = state === 'searching' || state === 'replacing';
+    this.#inquiry = isAsking ? { startedAt: now, elector: undefined, electorSince: now } : undefined;
   }
 
   get #owner(): NodeId | undefined {
@@ -111,7 +113,7 @@ export class LeaderSearch {
   verify(now: number): void {
     if (this.leader === undefined) this.find(now);
     else if (this.#checkSpeed(this.leader, now) === 'following' && now >= this.#askAt + this.#timeoutMs)
-      this.#ask(this.leader, 0, now);
+      this.#ask(this.leader, now);
   }
 
   /** Gives up a leader that is down, or has been silent since requests began to wait. Asks for another if it is slow. */
@@ -121,18 +123,18 @@ export class LeaderSearch {
     const { links, self } = this.#environment.context;
     const silenceMs = leader === self ? 0 : now - Math.max(waitingSince, links.get(leader)?.heardAt ?? 0);
     if (!links.isLive(leader) || this.#isOverdue(leader, silenceMs)) {
-      this.#enter('searching', undefined, this.ballot);
-      this.#inquiry!.passedOver.add(leader);
+      this.#enter('idle', undefined);
+      if (links.isLive(leader)) this.#passedOver.add(leader);
     } else if (this.#checkSpeed(leader, now) === 'following') {
       // A leader that is working on a long command sends nothing unless it is asked.
-      if (silenceMs > this.#timeoutMs / 4 && now >= this.#askAt) this.#ask(leader, 0, now);
+      if (silenceMs > this.#timeoutMs / 4 && now >= this.#askAt) this.#ask(leader, now);
     }
   }
 
   /** Moves between `following` and `replacing`. Returns the state. */
   #checkSpeed(leader: NodeId, now: number): SearchState {
     const isSlow = isSlowIn(this.#environment.context, this.group, leader);
-    if (isSlow && this.#state === 'following') this.#enter('replacing', leader, this.ballot);
+    if (isSlow && this.#state === 'following') this.#enter('replacing', leader);
     else if (!isSlow && this.#state === 'replacing') this.#enter('following', leader);
     if (isSlow) this.#inquire(now);
     return this.#state;
@@ -149,7 +151,7 @@ export class LeaderSearch {
     const isReplaced = inquiry.elector !== undefined && elector !== inquiry.elector;
     if (now < this.#askAt && !isReplaced) return;
     if (elector === undefined) {
-      inquiry.passedOver.clear();
+      this.#passedOver.clear();
       inquiry.elector = undefined;
       this.#askAt = now + askEveryMs;
       return;
@@ -157,38 +159,38 @@ export class LeaderSearch {
     if (elector !== inquiry.elector) inquiry.electorSince = now;
     inquiry.elector = elector;
     const owner = this.#owner;
-    this.#ask(elector, inquiry.suspected, now);
+    this.#ask(elector, now);
     // An elector on this node has answered already.
     if (this.#inquiry !== inquiry || owner === undefined || owner === elector) return;
     if (this.#environment.context.links.isLive(owner)) this.#environment.sendFind(owner, this.group, 0);
   }
 
   /** Origins prefer the same member, so that their elections do not compete. A slow one comes last. */
-  #chooseElector({ elector, passedOver }: Inquiry): NodeId | undefined {
+  #chooseElector({ elector }: Inquiry): NodeId | undefined {
     const { context } = this.#environment;
     const usable = [this.#owner, elector, ...this.group.candidates].filter(
-      (id): id is NodeId => id !== undefined && context.links.isLive(id) && !passedOver.has(id),
+      (id): id is NodeId => id !== undefined && context.links.isLive(id) && !this.#passedOver.has(id),
     );
     return usable.find((id) => !isSlowIn(context, this.group, id)) ?? usable[0];
   }
 
-  #ask(member: NodeId, suspected: Ballot, now: number): void {
+  #ask(member: NodeId, now: number): void {
     this.#askAt = now + askEveryMs + roundTripMsOf(this.#environment.context, this.group);
-    this.#environment.sendFind(member, this.group, suspected);
+    this.#environment.sendFind(member, this.group, this.#suspected);
   }
 
   #passOver(inquiry: Inquiry, member: NodeId): void {
-    inquiry.passedOver.add(member);
+    this.#passedOver.add(member);
     inquiry.elector = undefined;
     this.#askAt = 0;
-    if (member === this.#owner) inquiry.suspected = this.ballot;
+    if (member === this.#owner) this.#suspected = this.ballot;
   }
 
   answered(from: NodeId, { isLeader, ballot }: Answer): void {
     const inquiry = this.#inquiry;
     if (isLeader) this.#onLeader(from, ballot);
     else if (from === this.leader) {
-      this.#enter('searching', undefined, this.ballot);
+      this.#enter('idle', undefined);
       this.ballot = Math.max(ballot, this.ballot);
     } else if (inquiry?.elector === from) this.#onElector(inquiry, from, ballot);
   }
@@ -208,14 +210,14 @@ export class LeaderSearch {
     const named = this.group.members[ownerOf(ballot)]!;
     if (ballot === 0) this.#passOver(inquiry, elector);
     else if (ballot > this.ballot) {
-      if (this.#state === 'replacing') this.#enter('searching', undefined, this.ballot);
+      if (this.#state === 'replacing') this.#enter('idle', undefined);
       this.ballot = ballot;
-      inquiry.passedOver.delete(named);
+      this.#passedOver.delete(named);
     } else if (
-      inquiry.passedOver.has(named) ||
+      this.#passedOver.has(named) ||
       !links.isLive(named) ||
       isSlowIn(this.#environment.context, this.group, named)
     )
-      inquiry.suspected = Math.max(ballot, inquiry.suspected);
+      this.#suspected = Math.max(ballot, this.#suspected);
   }
 }
