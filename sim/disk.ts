@@ -98,7 +98,8 @@ export class SimDisk {
     const { schedule } = this.volume;
     const disk = this.volume.open(complete);
     const later = (run: () => void): void => schedule.after(laterUs, () => complete(run));
-    this.#storage = new SimStorage(this, { ...this.#options, disk, log, later });
+    const now = (): number => schedule.now / 1000;
+    this.#storage = new SimStorage(this, { ...this.#options, disk, log, later, now });
     return this.#storage;
   }
 

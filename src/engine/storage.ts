@@ -67,6 +67,8 @@ export interface EngineOptions {
   readonly later: (run: () => void) => void;
   /** Schedules `run` in about a millisecond; see `WriteAheadLogOptions`. */
   readonly soon?: (run: () => void) => void;
+  /** Monotonic milliseconds, for `syncOverdueMs`. If omitted, no fsync is ever overdue. */
+  readonly now?: () => number;
   /** See `JobRunner`. */
   readonly clock?: () => number;
   /** The size of a WAL file (default 32 MiB). Up to five may be in memory. Other file sizes derive from it. */
@@ -96,6 +98,8 @@ type Done = (error?: CodedError) => void;
 const spaceProbeKey: ByteString = '\xff\x00space';
 /** Writes stall with more memtables than this, including the active one. */
 const memtablesMax = 4;
+/** An fsync in the background delays no request, so it is overdue only after so many milliseconds. */
+const syncMsMax = 1000;
 /** The job cost that the main thread spends per iteration. */
 const jobCostPerIteration = 200;
 
@@ -212,6 +216,7 @@ export class EngineStorage implements Storage, Prefetcher {
       },
       onFail: (error) => this.#fail(error),
       soon: options.soon,
+      now: options.now ?? (() => 0),
     });
     // A loss found while opening needs no callback: the caller reads `loss`.
     this.#tree.isLossUnreported = false;
@@ -245,6 +250,10 @@ export class EngineStorage implements Storage, Prefetcher {
     }
     const row = this.#checkedRead(() => this.#tree.find(key));
     return row?.isDeleted === false ? row.valueLength : 0;
+  }
+
+  get syncOverdueMs(): number {
+    return Math.max(0, this.#wal.syncingMs - syncMsMax);
   }
 
   get hasSlowReads(): boolean {

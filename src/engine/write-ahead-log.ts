@@ -61,6 +61,8 @@ export interface WriteAheadLogOptions {
   readonly onRows: (rows: readonly StorageWrite[], buffer: WalBuffer, at: number) => number;
   /** Schedules `run` in about a millisecond. If omitted, an fsync is never delayed to gather more writers. */
   readonly soon?: ((run: () => void) => void) | undefined;
+  /** Monotonic milliseconds. */
+  readonly now: () => number;
   /** Called after an error that leaves the disk contents unknown. */
   readonly onFail: (error: CodedError) => void;
 }
@@ -107,6 +109,7 @@ export class WriteAheadLog {
   #isDraining = false;
   #isCompleting = false;
   #isSyncing = false;
+  #syncBeganAt = 0;
   #isDirectorySynced = false;
   #isWatermarkSynced = false;
   /** The number of queued batches that need an fsync. */
@@ -139,6 +142,11 @@ export class WriteAheadLog {
   /** How full the current file is, from 0 to 1. */
   get fillRatio(): number {
     return Math.min(1, this.#fill / this.#options.logBytes);
+  }
+
+  /** For how many milliseconds the fsync in flight has lasted; 0 if there is none. */
+  get syncingMs(): number {
+    return this.#isSyncing && this.#failure === undefined ? this.#options.now() - this.#syncBeganAt : 0;
   }
 
   /** True if some batches are not written yet. */
@@ -208,6 +216,7 @@ export class WriteAheadLog {
       this.syncs++;
       this.#synced(commit);
     };
+    this.#syncBeganAt = this.#options.now();
     if (left === 0) this.#synced(commit);
     else this.#isSyncing = true;
     this.#isSyncSlow = false;

@@ -50,6 +50,7 @@ export class DiskStorage extends EngineStorage {
       ...engineDependencies(directory),
       worker: new ThreadWorker({ directory, log: options.log }),
       soon: (run) => void setTimeout(run, 1),
+      now: () => performance.now(),
     });
     this.#dataDir = dataDir;
     this.#bootMarker = new BootMarker(dataDir);

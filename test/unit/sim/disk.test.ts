@@ -54,6 +54,22 @@ class World {
 }
 
 describe('disk of a simulated machine', () => {
+  it('reports an fsync that hangs for over a second, while buffered writes complete', () => {
+    const world = new World(1);
+    world.write('a');
+    world.disk.volume.hung = 'syncs';
+    assert.equal(world.write('b', 'b', 'interval'), undefined);
+    world.storage.tick();
+    world.advance(500);
+    assert.equal(world.write('c', 'c', 'interval'), undefined);
+    assert.equal(world.storage.syncOverdueMs, 0);
+    world.advance(2000);
+    assert.equal(world.storage.syncOverdueMs, 2000);
+    world.disk.volume.recover();
+    world.advance(500);
+    assert.equal(world.storage.syncOverdueMs, 0);
+  });
+
   it('lists the entries that a process would find if it opened the store now', () => {
     for (let seed = 1; seed <= 20; seed++) {
       const world = new World(seed, { logBytes: 4096, writeLaterShare: 0.5 });
