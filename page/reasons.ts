@@ -27,6 +27,11 @@ const rows: Readonly<Record<Code, Row>> = {
     '읽기는 되지만 쓰기를 받지 않습니다. 이 복제본이 필요한 쓰기는 실패합니다.',
     '공간을 확보하세요. 쓰기는 저절로 재개됩니다.',
   ],
+  'storage-stalled': [
+    '디스크 멈춤',
+    '디스크가 쓰기를 끝내지 못합니다. 이 노드의 키는 다른 복제본이 처리합니다. 정전이 나면 이 노드의 최근 쓰기가 사라집니다.',
+    '디스크를 확인하세요. 디스크가 돌아오면 노드도 재개합니다. 아니면 노드를 멈추고 디스크를 교체하거나 노드를 제거하세요.',
+  ],
   'quorum-lost': [
     '정족수 부족',
     '정족수가 필요한 요청이 일부 키에서 실패합니다. 데이터는 잃지 않았습니다.',
@@ -94,8 +99,13 @@ const rows: Readonly<Record<Code, Row>> = {
   ],
   'member-unreachable': [
     '노드 사이 연결 끊김',
-    '두 노드 사이의 네트워크가 끊겼거나 느립니다. 각자 닿는 노드와 계속 일합니다.',
+    '두 노드 사이의 네트워크가 끊겼거나 느립니다. 다른 노드를 거쳐 통신하고, 그럴 수 없으면 각자 닿는 노드와 계속 일합니다.',
     '두 노드 사이의 네트워크를 확인하세요.',
+  ],
+  'member-slow': [
+    '느린 노드',
+    '다른 노드보다 훨씬 느립니다. 데이터는 모두 받지만, 다른 노드가 리더를 맡고 이 노드를 기다리지 않습니다.',
+    '이 노드의 디스크, CPU 부하, 네트워크를 확인하세요.',
   ],
   'hints-full': [
     '대신 보관할 공간이 가득 참',
@@ -145,7 +155,7 @@ const rows: Readonly<Record<Code, Row>> = {
   'change-waits': [
     '구성원 변경 대기 중',
     '모든 요청을 전과 같이 처리합니다. 기다리는 노드가 올 때까지 변경은 멈춥니다.',
-    '그 노드를 시작하세요. 오지 않을 노드라면 제거하거나 변경을 취소하세요.',
+    '그 노드를 시작하거나 디스크를 고치세요. 오지 않을 노드라면 제거하거나 변경을 취소하세요.',
   ],
   'certificate-expires': [
     '인증서 만료 임박',
@@ -214,8 +224,11 @@ const detailPatterns: readonly (readonly [english: string, korean: string])[] = 
     String.raw`beginning with (\S+) were written by up to ${count} actors .*; the cap is ${count}`,
     '$1…로 시작하는 키를 쓴 곳 최대 $2개, 한도 $3개',
   ],
+  [String.raw`detour through (\S+);`, '$1 경유'],
+  [`a write has waited for ${time}`, '쓰기가 $1 동안 대기 중'],
+  [`it adds ${time} to a request`, '요청마다 $1 지연'],
   [`expires in ${count} days`, '$1일 후 만료'],
-  [String.raw`(\S+) cannot reach (\S+?)[,;]`, '$1 → $2'],
+  [String.raw`(\S+) cannot reach (\S+?)(?: directly)?[,;]`, '$1 → $2'],
   [String.raw`(\S+) and (\S+) cannot reach each other`, '$1 ↔ $2'],
 ];
 const patterns = detailPatterns.map(([english, korean]) => [new RegExp(english), korean] as const);

@@ -34,6 +34,12 @@ groups:
         labels: { severity: page }
         annotations:
           summary: The storage of {{ $labels.instance }} failed, or is full and rejects writes
+      - alert: DureDiskStalled
+        expr: dure_storage_stalled == 1
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "The disk of {{ $labels.instance }} does not complete its writes: check it, or stop the node and replace the disk"
       - alert: DureHintsFilling
         expr: dure_hints_bytes / on (cluster, namespace, job, instance, process) group_left () dure_hints_bytes_max > 0.8
         labels: { severity: page }
@@ -171,6 +177,18 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: Writes on {{ $labels.instance }} are stalling because the disk cannot keep up
+      - alert: DureMemberSlow
+        expr: max by (cluster, namespace, job, peer) (dure_peer_slow) == 1
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.peer }} is much slower than the other members: check its disk, CPU and network"
+      - alert: DureDetour
+        expr: dure_peer_detour == 1
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }} reaches {{ $labels.peer }} only through another node: check the network between them"
       - alert: DureCertificateExpires
         expr: dure_certificate_warning_timestamp_seconds < time() or dure_peer_certificate_warning_timestamp_seconds < time()
         labels: { severity: ticket }

@@ -5,7 +5,8 @@
  * serve requests: it has started, its storage works, its clock allows writes, and it reaches a quorum for at
  * least one partition. A node that lacks a quorum for only some partitions stays ready, because it serves the
  * rest and no other node would do better. A node at a limit (load, connections, disk space) stays ready and
- * reports the problem, because moving its clients would push the next node to the same limit.
+ * reports the problem, because moving its clients would push the next node to the same limit. For that reason a node
+ * whose disk has stalled is not ready only while the disks of most others work.
  *
  * After a start, a node is ready only once it has caught up with its logs, because an orchestrator then stops the next node.
  * Lag that arises later does not count: the node still serves through the leaders.
@@ -46,7 +47,7 @@ export interface ProcessState {
 
 const catchingUpProblem = 'the node has started, and is catching up on the writes that it missed';
 
-export function readinessOf(node: NodeApi, state: ProcessState, { reasons }: NodeStatus): Readiness {
+export function readinessOf(node: NodeApi, state: ProcessState, { reasons, storage }: NodeStatus): Readiness {
   const fault = state.fault() ?? (state.isCatchingUp?.() === true ? catchingUpProblem : undefined);
   const members = node.members();
   const membersLive = members.filter(({ live }) => live).length;
@@ -59,8 +60,9 @@ export function readinessOf(node: NodeApi, state: ProcessState, { reasons }: Nod
       `no quorum for ${without} of ${partitions} partitions: ${membersLive} of ${members.length} live`,
     );
   }
-  for (const { code, what } of reasons) {
-    if (code === 'quorum-lost' || !REFUSAL_CODES.includes(code)) continue;
+  for (const { code, subject, what } of reasons) {
+    const isOwnStall = code === 'storage-stalled' && subject === node.id;
+    if (code === 'quorum-lost' || !(isOwnStall || REFUSAL_CODES.includes(code))) continue;
     // Health checks need no login, and this reason's text contains key names.
     problems.push(
       code === 'siblings-full' ? 'writes are rejected for keys that have too many siblings' : what,
@@ -68,7 +70,7 @@ export function readinessOf(node: NodeApi, state: ProcessState, { reasons }: Nod
   }
   const rejectsWrites = reasons.some(({ code }) => notReadyCodes.includes(code));
   return {
-    ready: fault === undefined && !rejectsWrites && without < partitions,
+    ready: fault === undefined && !rejectsWrites && storage.stall !== 'alone' && without < partitions,
     problems,
     membersLive,
     members: members.length,

@@ -279,6 +279,13 @@ const memberGauges: readonly MetricDefinition<MemberView>[] = [
   ['dure_peer_live', 'Whether requests are sent to the member', (m) => (m.live ? 1 : 0)],
   ['dure_peer_silence_seconds', 'Time since the last message from the member', (m) => m.silenceMs / 1000],
   ['dure_peer_reply_p95_seconds', "Estimated p95 of the member's reply time", (m) => m.replyP95Ms / 1000],
+  [
+    'dure_peer_delay_seconds',
+    "Delay that the member's links, CPU or disk add to a request",
+    (m) => m.delayMs / 1000,
+  ],
+  ['dure_peer_slow', 'Whether the member is clearly slower than the others', (m) => (m.slowMs > 0 ? 1 : 0)],
+  ['dure_peer_detour', 'Whether the member is reached through another one', (m) => (m.detourMs > 0 ? 1 : 0)],
 ];
 
 /** These use the names that Node.js dashboards expect. */

@@ -313,5 +313,13 @@ export const STATUS_METRICS: readonly StatusMetric[] = [
   gauge('dure_storage_full', 'Whether storage rejects writes because it is full', (s) =>
     flag(s.storage.state === 'full'),
   ),
+  gauge('dure_storage_stalled', 'Whether the disk does not complete its writes in time', (s) =>
+    flag(s.storage.stall !== undefined),
+  ),
+  gauge(
+    'dure_storage_delay_seconds',
+    'Time that a write to the disk takes now, or by which an fsync is overdue',
+    (s) => (s.members.find(({ id }) => id === s.node)?.storageDelayMs ?? 0) / 1000,
+  ),
   gauge('dure_storage_failed', 'Whether storage failed', (s) => flag(s.storage.state === 'failed')),
 ];

@@ -59,7 +59,7 @@ export const STATUS_SCHEMA: object = objectSchema(
           lagMs: NUMBER,
           rebuildingMs: NUMBER,
         },
-        { site: STRING },
+        { site: STRING, slowMs: NUMBER, delayMs: NUMBER, detourMs: NUMBER, storageDelayMs: NUMBER },
       ),
     ),
     partitions: objectSchema({
@@ -80,6 +80,7 @@ export const STATUS_SCHEMA: object = objectSchema(
         rowsDamaged: INTEGER,
       },
       {
+        stall: enumSchema('alone', 'shared'),
         limit: objectSchema(
           { bytesMax: INTEGER, policy: enumSchema(...EVICTION_POLICIES), bytes: INTEGER },
           { full: enumSchema('data', 'tombstones') },

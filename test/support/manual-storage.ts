@@ -38,6 +38,7 @@ export class ManualStorage implements Storage {
   rangeError: CodedError | undefined = undefined;
   /** The data loss that the engine reports. */
   loss: string | undefined = undefined;
+  syncOverdueMs = 0;
   /** Set by `storeAtOnce`. */
   put?: NonNullable<Storage['put']>;
   commits = 0;

@@ -5,6 +5,7 @@
  */
 
 import type { MemberView, NodeApi } from '../../node/api/api.ts';
+import { GRAY_QUIET_MS } from '../../node/api/verdict.ts';
 import { partitionsWithoutQuorum } from '../../node/status/availability.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { machineCountOf, machineOf } from '../../ring/machines.ts';
@@ -33,7 +34,7 @@ const pauseMsMin = 500;
 
 /**
  * - `serving`: it may be named.
- * - `retiring`: it still executes commands, but has begun to drain.
+ * - `retiring`: it still executes commands, but has begun to drain, or has been slow for some seconds while another would do.
  * - `doubtful`: it has just gone down.
  * - `lost`: it is drained, no longer a member, or down for this node and for half of the other Sentinels.
  */
@@ -50,7 +51,7 @@ export type Isolation = 'no' | 'perhaps' | 'yes';
 export interface SentinelView {
   readonly members: ReadonlyMap<NodeId, MemberView>;
   stateOf(id: NodeId): MemberState;
-  /** The members that may be named. */
+  /** The members that may be named. A slow one is among them only if all are slow. */
   readonly candidates: readonly MemberView[];
   readonly isolation: Isolation;
 }
@@ -66,7 +67,9 @@ interface Outage {
 export function machineViewOf({ topology }: NodeApi, processes: readonly MemberView[]): MemberView {
   const first = processes[0]!;
   const { respPort } = topology.member(first.id) ?? first;
-  return { ...first, respPort, live: processes.some(({ live }) => live) };
+  // The shared port gives a connection to any process.
+  const slowMs = Math.max(...processes.map((each) => each.slowMs));
+  return { ...first, respPort, slowMs, live: processes.some(({ live }) => live) };
 }
 
 export class SentinelMembers {
@@ -135,11 +138,14 @@ export class SentinelMembers {
       if (processes.some((each) => each.live && serving.has(each.id) && stateOf(each) === 'serving'))
         candidates.push(machine);
     }
+    const prompt = candidates.filter(({ slowMs }) => slowMs === 0);
+    for (const { id, slowMs } of prompt.length > 0 ? candidates : [])
+      if (slowMs >= GRAY_QUIET_MS) states.set(id, 'retiring');
     const isIsolated = 2 * machineCountOf(live) < machines.size && partitionsWithoutQuorum(this.#node) > 0;
     return {
       members: machines,
       stateOf: (id) => states.get(id) ?? 'lost',
-      candidates,
+      candidates: prompt.length > 0 ? prompt : candidates,
       isolation: !isIsolated ? 'no' : isStale || now < this.#isolatedAt ? 'perhaps' : 'yes',
     };
   }

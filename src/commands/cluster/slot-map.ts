@@ -47,7 +47,8 @@ export function slotMapOf({ node, server }: CommandContext): SlotMap {
   const byTable = (partition: number) => servingNodesOf(table.preferenceListOfPartition(partition), members);
   const byLeader = (partition: number) => servingNodesOf(routes[partition]!, members);
   const holders = table.members.flatMap(({ id }) => members.get(id) ?? []);
-  const ranges = withEveryMaster(rangesOf(table, hasLeaders ? byLeader : byTable), holders);
+  const nodesOf = (partition: number) => withoutSlow(hasLeaders ? byLeader(partition) : byTable(partition));
+  const ranges = withEveryMaster(rangesOf(table, nodesOf), holders);
   const own = ranges.filter(({ nodes }) => nodes[0]!.id === node.id);
   const ownShare = own.reduce((sum, { from, to }) => sum + to + 1 - from, 0) / SLOT_COUNT;
   const map = { ranges, stableMaster: byTable(0)[0]!.id, ownShare, routes, inputs };
@@ -75,6 +76,12 @@ function servingNodesOf(
 
 function isUsable({ live, respPort }: MemberView): boolean {
   return live && respPort > 0;
+}
+
+/** Leaves out the slow nodes, unless all are slow. */
+function withoutSlow(nodes: readonly MemberView[]): readonly MemberView[] {
+  const prompt = nodes.filter(({ slowMs }) => slowMs === 0);
+  return prompt.length > 0 ? prompt : nodes;
 }
 
 /** Merges adjacent partitions that are served by the same nodes. */

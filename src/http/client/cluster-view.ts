@@ -219,9 +219,10 @@ function mergeMutual(reasons: readonly SharedReason[]): readonly SharedReason[] 
       continue;
     }
     const one = result[at]!;
+    const how = one.what.includes(' directly') ? ' directly' : '';
     result[at] = {
       ...one,
-      what: `${one.saidBy[0]} and ${one.subject} cannot reach each other; other nodes reach both`,
+      what: `${one.saidBy[0]} and ${one.subject} cannot reach each other${how}; other nodes reach both`,
       saidBy: [...one.saidBy, ...reason.saidBy],
     };
   }

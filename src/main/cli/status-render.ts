@@ -342,6 +342,7 @@ function storageCell(row: Row): Cell {
   if (worst === undefined) return none;
   const { state, durable } = worst;
   if (state !== 'ok') return { text: state, tone: 'bad' };
+  if (all.some(({ stall }) => stall !== undefined)) return { text: 'stalled', tone: 'bad' };
   const size = formatBytes(all.reduce((sum, each) => sum + (durable ? each.bytesDisk : each.bytesMemory), 0));
   const rowsDamaged = all.reduce((sum, each) => sum + each.rowsDamaged, 0);
   if (rowsDamaged > 0) return { text: `${size}, ${plural(rowsDamaged, 'corrupt row')}`, tone: 'warn' };

@@ -283,8 +283,20 @@ export type VersionsChange = (versions: readonly Uint8Array[]) => Uint8Array;
 
 export type FlushDone = (error: CodedError | undefined) => void;
 
+/** How a live member delays requests, in milliseconds. All are 0 for a member that is not live. */
+export interface MemberDelays {
+  /** What it adds to a request, through its links, its CPU or its disk. Of itself, a node sees only the disk. */
+  readonly delayMs: number;
+  /** How long its disk takes for a write, or is late with an fsync, as it reports. */
+  readonly storageDelayMs: number;
+  /** For how long it has been clearly slower than the others; otherwise 0. */
+  readonly slowMs: number;
+  /** For how long this node has reached it through another member; otherwise 0. */
+  readonly detourMs: number;
+}
+
 /** This node's current view of a member. */
-export interface MemberView extends TopologyMember {
+export interface MemberView extends TopologyMember, MemberDelays {
   /** Whether requests are sent to it. Always true for the node itself. */
   readonly live: boolean;
   /** Milliseconds since its last message; 0 for the node itself. */

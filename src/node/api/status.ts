@@ -26,6 +26,7 @@ export type Verdict = 'well' | 'degraded' | 'critical';
 export type ReasonCode =
   | 'storage-failed'
   | 'storage-full'
+  | 'storage-stalled'
   | 'quorum-lost'
   | 'quorum-on-stand-ins'
   | 'copies-few'
@@ -36,6 +37,7 @@ export type ReasonCode =
   | 'member-down'
   | 'member-suspect'
   | 'member-unreachable'
+  | 'member-slow'
   | 'hints-full'
   | 'hints-filling'
   | 'hints-unreadable'
@@ -128,6 +130,13 @@ export interface MemberStatus {
   readonly lagMs: number;
   /** How long it has been rebuilding lost data, in milliseconds, as it gossips; otherwise 0. */
   readonly rebuildingMs: number;
+  /** Present while it is slow: for how long it has been, and what it adds to a request. Milliseconds. */
+  readonly slowMs?: number;
+  readonly delayMs?: number;
+  /** Present while this node reaches it only through `seenThrough`: for how many milliseconds it has done so. */
+  readonly detourMs?: number;
+  /** How long its disk takes for a write, or is late with an fsync, as it reports. Omitted below a millisecond. */
+  readonly storageDelayMs?: number;
 }
 
 /** Hints for one member. */
@@ -345,6 +354,9 @@ export interface SizeLimitStatus extends SizeLimit {
   readonly full?: FullReason;
 }
 
+/** `shared` if the disks of most members are slow too. */
+export type StorageStall = 'alone' | 'shared';
+
 export interface StorageStatus {
   readonly engine: string;
   /** Whether data outlives the process. */
@@ -357,6 +369,8 @@ export interface StorageStatus {
   readonly bytesDisk: number;
   /** Rows that failed their checksum since start. */
   readonly rowsDamaged: number;
+  /** Present while the disk does not complete its writes in time. */
+  readonly stall?: StorageStall;
   /** Present if there is a size limit. */
   readonly limit?: SizeLimitStatus;
   /** Omitted by the memory engine, and by nodes of release 0.1.0. */
@@ -399,7 +413,7 @@ export interface ChangeStatus {
   readonly sinceMs: number;
   /** Members that, as far as this node knows, have not settled the current epoch. */
   readonly busy: readonly NodeId[];
-  /** The members of `busy` that this node cannot reach. The change resumes when they return. */
+  /** The members of `busy` that this node cannot reach, or whose disk has stalled. The change resumes when they recover. */
   readonly waitsFor: readonly NodeId[];
   /** Partitions that this node must copy, and those that it has copied. */
   readonly partitions: number;

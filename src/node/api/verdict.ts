@@ -21,6 +21,10 @@ export const SIBLINGS_REFUSED_MS = 60_000;
 export const REFUSED_RECENTLY_MS = 15_000;
 /** A topology change that completes within this time is not reported. Milliseconds. */
 export const CHANGE_QUIET_MS = 3000;
+/** A disk has stalled once a write has waited, or an fsync has been overdue, for so many milliseconds. */
+export const STORAGE_STALL_MS = 2000;
+/** A slow member or a detour is reported once it has lasted so many milliseconds. */
+export const GRAY_QUIET_MS = 4000;
 /** The share of the siblings limit above which a key is reported. */
 const siblingsManyShare = 0.75;
 
@@ -42,6 +46,7 @@ export interface VerdictContext {
 export function reasonsOf(findings: Findings, context: VerdictContext): readonly StatusReason[] {
   const reasons: StatusReason[] = [];
   storageReasons(findings, reasons);
+  stallReason(findings, reasons);
   // The other reasons describe a node that serves.
   if (context.upgradeWaitsFor !== undefined) return [...reasons, upgradeReason(context.upgradeWaitsFor)];
   if (context.clockSkewed) reasons.push(clockReason(findings.node));
@@ -49,6 +54,7 @@ export function reasonsOf(findings: Findings, context: VerdictContext): readonly
   if (context.isOverloaded === true) reasons.push(overloadReason(findings.node));
   quorumReason(findings, reasons);
   for (const member of findings.members) memberReason(findings, member, reasons);
+  for (const member of findings.members) delayReasons(findings, member, reasons);
   changeReasons(findings, reasons);
   replicaCountReason(findings, reasons);
   hintReasons(findings, reasons);
@@ -121,6 +127,60 @@ function storageReasons({ node, storage }: Findings, reasons: StatusReason[]): v
       ]),
     );
   }
+}
+
+function stallReason({ node, storage }: Findings, reasons: StatusReason[]): void {
+  if (storage.stall === undefined || storage.state === 'failed') return;
+  const risk = 'a power loss would take its recent writes, and a membership change waits for it';
+  const texts: [string, string, string] =
+    storage.stall === 'alone'
+      ? [
+          `the disk of ${node} has stalled: it does not complete its writes`,
+          `the node is not ready, and any other replicas serve its keys with reduced redundancy; ${risk}`,
+          stallAction(node),
+        ]
+      : [
+          `the disk of ${node} has stalled, and those of most nodes are slow`,
+          `the node stays ready, because no other would do better, but writes may be slow or fail; ${risk}`,
+          'check the storage that the nodes share, and its limits; reduce the load or add nodes',
+        ];
+  reasons.push(reason('critical', 'storage-stalled', node, texts));
+}
+
+function stallAction(id: NodeId): string {
+  return `check the disk of ${id}: the node resumes when the disk does; otherwise stop the node, and replace its disk or remove it`;
+}
+
+/** Reports a live member that delays requests. */
+function delayReasons({ node, storage }: Findings, member: MemberStatus, reasons: StatusReason[]): void {
+  const { id, slowMs = 0, delayMs = 0, detourMs = 0, storageDelayMs = 0, seenThrough } = member;
+  if (id === node && storage.stall !== undefined) return;
+  if (id !== node && storageDelayMs >= STORAGE_STALL_MS) {
+    reasons.push(
+      reason('degraded', 'storage-stalled', id, [
+        `the disk of ${id} has stalled: a write has waited for ${formatDuration(storageDelayMs)}`,
+        'its keys are served by their other replicas, with reduced redundancy',
+        stallAction(id),
+      ]),
+    );
+  } else if (slowMs >= GRAY_QUIET_MS) {
+    const isDisk = 2 * storageDelayMs > delayMs;
+    reasons.push(
+      reason('degraded', 'member-slow', id, [
+        `${id} is much slower than the other members: it adds ${formatDuration(delayMs)} to a request`,
+        'it still gets all its data, but the others lead and do not wait for it; its own clients may be slow',
+        isDisk ? `check the disk of ${id}` : `check the CPU load of the machine of ${id}, and its network`,
+      ]),
+    );
+  }
+  if (detourMs < GRAY_QUIET_MS) return;
+  reasons.push(
+    reason('degraded', 'member-unreachable', id, [
+      `${node} cannot reach ${id} directly, and takes a detour through ${seenThrough}`,
+      'the link between the two is cut or slow; all requests are served, with one more hop',
+      `check the network between ${node} and ${id}`,
+    ]),
+  );
 }
 
 export function upgradeReason(waitsFor: readonly NodeId[]): StatusReason {
@@ -246,7 +306,17 @@ function changeReasons(findings: Findings, reasons: StatusReason[]): void {
   if (change === undefined) return;
   const description = describeChange(change);
   for (const id of change.waitsFor) {
-    const status = members.find((member) => member.id === id)?.status;
+    const { status, storageDelayMs = 0 } = members.find((member) => member.id === id) ?? {};
+    if (storageDelayMs >= STORAGE_STALL_MS) {
+      reasons.push(
+        reason('degraded', 'change-waits', id, [
+          `${description} waits for ${id}, whose disk has stalled`,
+          'all keys are served as before; the change cannot advance until every member has stored its step',
+          `fix the disk of ${id}, or stop ${id} and remove it`,
+        ]),
+      );
+      continue;
+    }
     const is = status === 'down' ? 'is down' : status === 'left' ? 'was stopped' : 'is unreachable';
     const texts: [string, string, string] = isJoiningNode(change, id)
       ? [

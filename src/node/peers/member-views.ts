@@ -1,7 +1,8 @@
 /** Builds this node's view of each member from the topology and the links. */
 
+import type { NodeId } from '../../ports/transport.ts';
 import { withOwnPorts } from '../../topology/processes.ts';
-import type { MemberView } from '../api/api.ts';
+import type { MemberDelays, MemberView } from '../api/api.ts';
 import type { Member } from '../api/options.ts';
 import type { Links } from './links.ts';
 
@@ -16,14 +17,17 @@ export function memberViews(
   links: Links,
   now: number,
   own: OwnState,
+  delaysOf: (id: NodeId) => MemberDelays,
 ): readonly MemberView[] {
   return withOwnPorts(members).map((member) => {
     const link = links.get(member.id);
-    if (link === undefined) return selfView(member, links.incarnation, own);
+    const delays = delaysOf(member.id);
+    if (link === undefined) return { ...selfView(member, links.incarnation, own), ...delays };
     const view = links.view(link, now);
     const via = links.viaOf(member.id);
     return {
       ...member,
+      ...delays,
       live: link.live,
       silenceMs: Math.max(0, now - link.heardAt),
       replyP95Ms: link.replyTime.p95Ms,
@@ -39,7 +43,7 @@ export function memberViews(
   });
 }
 
-function selfView(member: Member, incarnation: number, own: OwnState): MemberView {
+function selfView(member: Member, incarnation: number, own: OwnState): Omit<MemberView, keyof MemberDelays> {
   return {
     ...member,
     live: true,

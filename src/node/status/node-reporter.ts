@@ -19,6 +19,7 @@ import type { Requests } from '../requests/requests.ts';
 import type { HorizonHandler } from '../tombstones/horizon-handler.ts';
 import type { TopologyHandler } from '../topology/topology-handler.ts';
 import { type Availability, availabilityOf } from './availability.ts';
+import { GrayFailures } from './gray-failures.ts';
 import { nodeStatus } from './node-status.ts';
 import { type SiteSources, sitesStatus } from './site-status.ts';
 
@@ -46,6 +47,7 @@ const wideShareMs = 5000;
 export class NodeReporter {
   readonly #sources: ReporterSources;
   readonly #startedAt: number;
+  readonly #grayFailures: GrayFailures;
   #gossipedAt = Number.NEGATIVE_INFINITY;
   /** Requests and rows rejected for overload as of the last tick, and when that count last rose. */
   #overloads = 0;
@@ -60,14 +62,16 @@ export class NodeReporter {
   constructor(sources: ReporterSources) {
     this.#sources = sources;
     this.#startedAt = sources.context.now();
+    this.#grayFailures = new GrayFailures(sources.context);
   }
 
-  /** Tracks overload, and periodically refreshes the gossiped state. */
+  /** Tracks overload and gray failures, and periodically refreshes the gossiped state. */
   tick(now: number): void {
     const { counters, replica } = this.#sources.context;
     const overloads = counters.failuresOverload + replica.rowsRejectedFull;
     if (overloads !== this.#overloads) this.#overloadedAt = now;
     this.#overloads = overloads;
+    this.#grayFailures.tick(now);
     if (now - this.#gossipedAt >= gossipRefreshMs) this.updateGossip();
     if (now - this.#sample.at >= wideShareMs) this.#sampleWideShare(now);
   }
@@ -110,7 +114,8 @@ export class NodeReporter {
     const { topology, links } = context;
     const { rebuildingSince } = diskLoss;
     const { epoch, settledEpoch } = topologyHandler;
-    return memberViews(topology.members, links, context.now(), { rebuildingSince, epoch, settledEpoch });
+    const own = { rebuildingSince, epoch, settledEpoch };
+    return memberViews(topology.members, links, context.now(), own, (id) => this.#grayFailures.delaysOf(id));
   }
 
   stats(): NodeStats {
@@ -147,6 +152,7 @@ export class NodeReporter {
       availability: this.#availabilityOf(node),
       storage,
       failure: replica.failure,
+      stall: this.#grayFailures.stall,
       fullReason: this.#sources.evictor.fullReason,
       clockSkewed: links.clockSkewed,
       upgradeWaitsFor: node.upgradeWaitsFor,

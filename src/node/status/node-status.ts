@@ -23,10 +23,11 @@ import type {
   RepairStatus,
   SiblingsStatus,
   SiteStatus,
+  StorageStall,
   StorageStatus,
   UnsafeUpdatesStatus,
 } from '../api/status.ts';
-import { isSettled, reasonsOf, type VerdictContext, verdictOf } from '../api/verdict.ts';
+import { isSettled, reasonsOf, STORAGE_STALL_MS, type VerdictContext, verdictOf } from '../api/verdict.ts';
 import type { DiskLossStats } from '../recovery/disk-loss-detector.ts';
 import type { HorizonStatus } from '../tombstones/horizon-handler.ts';
 import type { Availability } from './availability.ts';
@@ -39,6 +40,7 @@ export interface StatusSources extends VerdictContext {
   readonly storage: Pick<Storage, 'engine' | 'durable'>;
   /** The error that made storage unusable. */
   readonly failure: CodedError | undefined;
+  readonly stall?: StorageStall | undefined;
   readonly fullReason?: FullReason | undefined;
   /** See `GroupsApi.isUnsettled`. */
   readonly isLogUnsettled: boolean;
@@ -121,7 +123,9 @@ function changeStatus(node: NodeApi): { change?: ChangeStatus } {
       phase,
       sinceMs: Math.max(0, node.wall() - beganAt),
       busy: busy.map(({ id }) => id),
-      waitsFor: busy.filter(({ live }) => !live).map(({ id }) => id),
+      waitsFor: busy
+        .filter(({ live, storageDelayMs }) => !live || storageDelayMs >= STORAGE_STALL_MS)
+        .map(({ id }) => id),
       partitions,
       partitionsDone,
       bytes,
@@ -207,10 +211,13 @@ function memberStatus(sources: StatusSources, member: MemberView): MemberStatus 
     seenThrough: member.seenThrough ?? '',
     lagMs: rounded(Math.max(hinted?.oldestAgeMs ?? 0, sources.differenceAgeMs(member), rebuildingMs)),
     rebuildingMs: rounded(rebuildingMs),
+    ...(member.slowMs === 0 ? {} : { slowMs: rounded(member.slowMs), delayMs: rounded(member.delayMs) }),
+    ...(member.detourMs === 0 ? {} : { detourMs: rounded(member.detourMs) }),
+    ...(member.storageDelayMs < 1 ? {} : { storageDelayMs: Math.round(member.storageDelayMs) }),
   };
 }
 
-function storageStatus({ node, storage, failure, fullReason: full }: StatusSources): StorageStatus {
+function storageStatus({ node, storage, failure, stall, fullReason: full }: StatusSources): StorageStatus {
   const stats = node.stats();
   const { files } = stats.storage;
   const limit = { ...node.sizeLimit, bytes: stats.dataBytes, ...(full === undefined ? {} : { full }) };
@@ -223,6 +230,7 @@ function storageStatus({ node, storage, failure, fullReason: full }: StatusSourc
     bytesMemory: stats.storage.bytesMemory,
     bytesDisk: stats.storage.bytesDisk,
     rowsDamaged: stats.rowsDamaged,
+    ...(stall === undefined ? {} : { stall }),
     ...(limit.bytesMax === 0 ? {} : { limit }),
     ...(files === undefined ? {} : { files }),
   };
