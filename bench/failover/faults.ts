@@ -1,7 +1,7 @@
 /** The faults of the failover benchmark. Each hits the machine of the leader, in the same way for both systems. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import { kill, restart, type Started } from '../systems/processes.ts';
+import { kill, type Started } from '../systems/processes.ts';
 import type { Testbed } from './testbed.ts';
 
 /** A starved process is stopped and continued in turn, for these times. */
@@ -19,19 +19,24 @@ export interface Fault {
   readonly needsTestbed: boolean;
   /** True if the leader's own clients count as those of a healthy node. */
   readonly sparesClients: boolean;
-  /** Begins the fault, and returns the function that ends it. */
-  begin(victim: Victim): Promise<() => Promise<unknown>>;
+  /** Begins the fault. Returns a function if it must be ended before the servers are killed. */
+  begin(victim: Victim): Promise<(() => Promise<void>) | undefined>;
 }
 
-/** In the order of a round. The kill comes last, since a restarted node is cold. */
-export const FAULTS: Readonly<Record<'freeze' | 'disk' | 'starve' | 'link' | 'kill', Fault>> = {
+export const FAULTS: Readonly<Record<string, Fault>> = {
+  kill: {
+    title: 'killed (SIGKILL)',
+    needsTestbed: false,
+    sparesClients: false,
+    begin: ({ server }) => kill(server).then(() => undefined),
+  },
   freeze: {
     title: 'frozen (SIGSTOP)',
     needsTestbed: false,
     sparesClients: false,
     async begin({ server: { child } }) {
       child.kill('SIGSTOP');
-      return async () => child.kill('SIGCONT');
+      return undefined;
     },
   },
   disk: {
@@ -70,17 +75,8 @@ export const FAULTS: Readonly<Record<'freeze' | 'disk' | 'starve' | 'link' | 'ki
     // Neither end of the link is more at fault than the other.
     sparesClients: true,
     async begin({ machine, testbed }) {
-      await testbed!.cutLinks([machine, (machine + 1) % 3]);
-      return () => testbed!.cutLinks([]);
-    },
-  },
-  kill: {
-    title: 'killed (SIGKILL)',
-    needsTestbed: false,
-    sparesClients: false,
-    async begin({ server }) {
-      await kill(server);
-      return async () => restart(server);
+      await testbed!.cutLink(machine, (machine + 1) % 3);
+      return undefined;
     },
   },
 };

@@ -8,7 +8,7 @@ import { listOf, positive, readFlags, whole } from '../support/flags.ts';
 import { scratchDirectory } from '../support/scratch.ts';
 import { requireRunnable } from '../systems/dure-nodes.ts';
 import { THIS_MACHINE } from '../systems/machine.ts';
-import { stopStarted } from '../systems/processes.ts';
+import { restart, stopStarted } from '../systems/processes.ts';
 import { redisVersion } from '../systems/redis.ts';
 import { FAULTS, type Fault } from './faults.ts';
 import { AFTERWARDS_MS, outcomeOf, type Sample } from './outcome.ts';
@@ -18,22 +18,22 @@ import { enterNamespaces, Testbed } from './testbed.ts';
 import { Records, UPDATE_SHARES } from './workload.ts';
 
 const usage = `npm run bench -- failover [options]
-Runs the YCSB workload A once for each row. A fault hits the leader after 2 s, and lasts until the run ends.
+Runs the YCSB workload A on new servers for each row. A fault hits the leader after 2 s, and lasts until the run ends.
 Redis or Valkey is the redis-server on the PATH.
-  --rows none,freeze,disk,starve,link,kill
+  --rows none,kill,freeze,disk,starve,link
       none      no fault
       reads     no fault, workload B
+      kill      SIGKILL
       freeze    SIGSTOP, which closes no connection, like a machine that loses power
       disk      its disk completes no write (needs Linux and root)
       starve    it is stopped for 300 ms and runs for 30 ms, in turn
       link      the link to one other machine drops all packets (needs Linux and root)
-      kill      SIGKILL
-      restart   the killed server starts again; the row kill runs first
+      restart   kill, and then a run in which the server starts again
   --systems dure,redis
-  --rounds 1             each starts new servers, and takes about four minutes with all default rows
+  --rounds 1             each takes about four minutes with the default rows
   --rate 500             requests per second
   --seconds 10           of each run; twice that for the restart, and with a fault at least --down-after-ms + 7 s
-  --warm-up 20           seconds of workload A, for Dure's JIT compiler
+  --warm-up 5            seconds of workload A at four times the rate, for Dure's JIT compiler
   --records 10000
   --connections 64
   --timeout-ms 1000      after which a request fails, and a silent connection is closed
@@ -43,12 +43,12 @@ Redis or Valkey is the redis-server on the PATH.
   --publish              write the table into docs/reference/benchmarks.md`;
 
 const flags = readFlags(usage, {
-  rows: { type: 'string', default: 'none,freeze,disk,starve,link,kill' },
+  rows: { type: 'string', default: 'none,kill,freeze,disk,starve,link' },
   systems: { type: 'string', default: 'dure,redis' },
   rounds: { type: 'string', default: '1' },
   rate: { type: 'string', default: '500' },
   seconds: { type: 'string', default: '10' },
-  'warm-up': { type: 'string', default: '20' },
+  'warm-up': { type: 'string', default: '5' },
   records: { type: 'string', default: '10000' },
   connections: { type: 'string', default: '64' },
   'timeout-ms': { type: 'string', default: '1000' },
@@ -57,10 +57,9 @@ const flags = readFlags(usage, {
   built: { type: 'boolean', default: false },
   publish: { type: 'boolean', default: false },
 });
-const rows = new Set(listOf(flags, 'rows', ['none', 'reads', ...Object.keys(FAULTS), 'restart']));
-if (rows.has('restart')) rows.add('kill');
-const faults = Object.entries(FAULTS).flatMap(([row, fault]) => (rows.has(row) ? [fault] : []));
-const needsTestbed = faults.some((fault) => fault.needsTestbed);
+const rows = listOf(flags, 'rows', ['none', 'reads', ...Object.keys(FAULTS), 'restart']);
+const faultOf = (row: string): Fault | undefined => FAULTS[row === 'restart' ? 'kill' : row];
+const needsTestbed = rows.some((row) => faultOf(row)?.needsTestbed);
 const systems = listOf(flags, 'systems', ['dure', 'redis']);
 const rounds = whole(flags, 'rounds');
 const rate = positive(flags, 'rate');
@@ -77,10 +76,17 @@ const faultAfterMs = 2000;
 const failoverMs = 3000;
 const faultSeconds = Math.max(seconds, (faultAfterMs + downAfterMs + failoverMs + AFTERWARDS_MS) / 1000);
 
+/** Twenty seconds at the default rate would compile as much. */
+const warmUpFactor = 4;
+
 const results: Result[] = [];
 
-async function measure(system: FailoverSystem, warmUp: number, testbed: Testbed | undefined): Promise<void> {
-  const say = (text: string): void => console.log(`${system.label}: ${text}`);
+async function measure(
+  row: string,
+  system: FailoverSystem,
+  warmUp: number,
+  testbed: Testbed | undefined,
+): Promise<void> {
   const records = new Records(system, recordCount);
   const run = (length: number, updateShare: number = UPDATE_SHARES.A): Promise<Sample[]> =>
     records.run({ rate, seconds: length, updateShare });
@@ -92,46 +98,46 @@ async function measure(system: FailoverSystem, warmUp: number, testbed: Testbed 
     if (faulty !== undefined) groups.delete(faulty);
     const healthy = outcomeOf([...groups.values()], length * 1000);
     const { failed, firstFailure, writeGapMs } = healthy;
-    say(
-      `${title}: longest pause ${Math.round(writeGapMs)} ms, ${failed} failed${failed > 0 ? `: ${firstFailure}` : ''}`,
-    );
+    const failures = failed === 0 ? 'no failure' : `${failed} failed, the first with "${firstFailure}"`;
+    console.log(`${system.label}, ${title}: longest pause ${Math.round(writeGapMs)} ms, ${failures}`);
     results.push({ title, system: system.label, healthy, all, lost: await records.countLostWrites() });
   }
 
-  async function runWith(fault: Fault): Promise<void> {
-    await system.recover();
-    const running = run(faultSeconds);
-    await sleep(faultAfterMs);
-    const leader = await system.leader();
-    const end = await fault.begin({ ...leader, testbed });
-    const samples = await running;
-    const faulty = fault.sparesClients ? undefined : leader.machine;
-    // Writes are read back during the fault. A thawed server still runs the requests that wait in its sockets, although
-    // ioredis has resent them elsewhere, and such a duplicate would look like the loss of a later write.
-    await record(fault.title, samples, faultSeconds, faulty);
-    await end();
-    if (fault === FAULTS.kill && rows.has('restart'))
-      await record('restarting', await run(2 * seconds), 2 * seconds);
-  }
-
-  say(`loading ${recordCount} records, and warming up for ${warmUp} s`);
   await records.load();
-  await run(warmUp);
-  if (rows.has('none')) await record('none', await run(seconds), seconds);
-  if (rows.has('reads')) await record('none, workload B', await run(seconds, UPDATE_SHARES.B), seconds);
-  for (const fault of faults) await runWith(fault);
-  for (const connection of system.connections) connection.disconnect();
+  await records.run({ rate: warmUpFactor * rate, seconds: warmUp, updateShare: UPDATE_SHARES.A });
+  await system.settle();
+  const fault = faultOf(row);
+  if (row === 'reads') return record('none, workload B', await run(seconds, UPDATE_SHARES.B), seconds);
+  if (fault === undefined) return record('none', await run(seconds), seconds);
+  const running = run(faultSeconds);
+  await sleep(faultAfterMs);
+  const leader = await system.leader();
+  const end = await fault.begin({ ...leader, testbed });
+  // Writes are read back during the fault. A thawed server still runs the requests that wait in its sockets, although
+  // ioredis has resent them elsewhere, and such a duplicate would look like the loss of a later write.
+  await record(fault.title, await running, faultSeconds, fault.sparesClients ? undefined : leader.machine);
+  await end?.();
+  if (row !== 'restart') return;
+  restart(leader.server);
+  await record('restarting', await run(2 * seconds), 2 * seconds);
 }
 
-async function runRound(name: (typeof systems)[number]): Promise<void> {
+/**
+ * Starts new servers, because both systems remember a fault. After one failover, a single Sentinel that loses its link starts
+ * another, on the strength of the others' reports about the former master.
+ */
+async function runRow(row: string, name: (typeof systems)[number]): Promise<void> {
   const testbed = needsTestbed ? new Testbed() : undefined;
   const machines = testbed?.machines ?? [THIS_MACHINE, THIS_MACHINE, THIS_MACHINE];
   const setup: Setup = { directory: scratchDirectory(), machines, connections, timeoutMs };
-  if (name === 'dure')
-    await measure(await startDure(setup, flags.built, flags.checkout), warmUpSeconds, testbed);
+  const isDure = name === 'dure';
+  const system = await (isDure
+    ? startDure(setup, flags.built, flags.checkout)
+    : startSentinel(setup, downAfterMs));
   // Redis needs no warm-up, and the client has had its own.
-  else await measure(await startSentinel(setup, downAfterMs), 1, testbed);
-  await stopStarted();
+  await measure(row, system, isDure ? warmUpSeconds : 1, testbed);
+  for (const connection of system.connections) connection.disconnect();
+  await stopStarted('SIGKILL');
   testbed?.close();
 }
 
@@ -140,7 +146,8 @@ if (systems.includes('redis') && redisVersion() === undefined)
   throw new Error('there is no redis-server on the PATH');
 if (needsTestbed) enterNamespaces();
 try {
-  for (let round = 0; round < rounds; round++) for (const name of systems) await runRound(name);
+  for (let round = 0; round < rounds; round++)
+    for (const row of rows) for (const name of systems) await runRow(row, name);
 } finally {
   console.log(`\n${rate} requests/s, ${connections} connections; Sentinel: down after ${downAfterMs} ms`);
   console.log(tableOf(results));

@@ -21,12 +21,12 @@ export interface Setup {
 
 export interface FailoverSystem extends Clients {
   readonly label: string;
-  /** Returns the machine of a connection after `recover`, or undefined if all connections follow the leader. */
+  /** Returns the machine of a connection after `settle`, or undefined if all connections follow the leader. */
   machineOf(connection: number): number | undefined;
   /** Returns the process that executes the writes now: the leader of Dure's group, or the master. */
   leader(): Promise<{ machine: number; server: Started }>;
   /** Waits until all three servers are up and have caught up, and the clients are connected as at the start. */
-  recover(): Promise<void>;
+  settle(): Promise<void>;
 }
 
 /** By default ioredis backs off for up to 5 s, which would add to the longer outage. */
@@ -84,10 +84,10 @@ export async function startDure(
       const machine = respPorts.indexOf(port);
       return { machine, server: processes[machine]! };
     },
-    recover: async () => {
+    settle: async () => {
       await until([], async () => (await views()).every((view) => !view.includes('fail')));
       await until(processes, async () => (await Promise.all(nodes.map(isReady))).every(Boolean));
-      // The clients have left the faulty node, so its next fault would affect none.
+      // A client may have moved during the warm-up.
       await Promise.all(
         clients.map((connection, at) => {
           nodeOf[at] = at - 1;
@@ -145,6 +145,6 @@ export async function startSentinel(
       const { machine } = await findMaster();
       return { machine, server: redis.processes[machine]! };
     },
-    recover: () => until(processes, async () => isReplicated(await findMaster())),
+    settle: () => until(processes, async () => isReplicated(await findMaster())),
   };
 }

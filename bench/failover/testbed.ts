@@ -49,7 +49,9 @@ export class Testbed {
   /** Only one may exist at a time, after `enterNamespaces`. */
   constructor() {
     // The scratch directory can be deleted only after this.
-    process.prependOnceListener('exit', () => this.close());
+    const onExit = (): void => this.close();
+    process.prependOnceListener('exit', onExit);
+    this.#cleanups.push(() => process.off('exit', onExit));
     const directory = scratchDirectory();
     for (let at = 0; at < 3; at++) this.#addMachine(directory, at);
   }
@@ -86,21 +88,11 @@ export class Testbed {
     this.machines.push({ host, launcher, dataDirectory: disk.directory });
   }
 
-  /** Silently drops all packets among these machines, and no others. With none, it restores all links. */
-  async cutLinks(among: readonly number[]): Promise<void> {
-    for (const at of this.machines.keys()) {
-      const isolated = among.includes(at) ? 'on' : 'off';
-      // Not `run`, which would pause the clients.
-      await promisify(execFile)('ip', [
-        'link',
-        'set',
-        `port${at}`,
-        'type',
-        'bridge_slave',
-        'isolated',
-        isolated,
-      ]);
-    }
+  /** Silently drops all packets between two machines: isolated ports of a bridge reach only the other ports. */
+  async cutLink(one: number, other: number): Promise<void> {
+    // Not `run`, which would pause the clients.
+    for (const at of [one, other])
+      await promisify(execFile)('ip', ['link', 'set', `port${at}`, 'type', 'bridge_slave', 'isolated', 'on']);
   }
 
   close(): void {

@@ -56,8 +56,8 @@ export async function kill(started: Started, signal: NodeJS.Signals = 'SIGKILL')
 }
 
 /** Stops every process that was started and still runs. */
-export async function stopStarted(): Promise<void> {
-  await Promise.all([...registered].map((started) => kill(started, 'SIGTERM')));
+export async function stopStarted(signal: NodeJS.Signals = 'SIGTERM'): Promise<void> {
+  await Promise.all([...registered].map((started) => kill(started, signal)));
 }
 
 /** Does the same, and makes every later `start` fail. */
