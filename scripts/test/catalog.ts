@@ -63,6 +63,7 @@ export const ALONE: readonly string[] = [
   'integration/eviction',
   'integration/examples',
   'integration/handoff',
+  'integration/hung-disk',
   'integration/kill-one-of-five',
   'integration/kubernetes',
   'integration/kubernetes-restarts',
@@ -94,7 +95,7 @@ export const AREAS: readonly Area[] = [
       ...under('integration', 'failover flush kill* presets registers transactions examples overload'),
       ...under(
         'integration',
-        'client-registers client-request-ids differential-churn long-commands disk-loss',
+        'client-registers client-request-ids differential-churn long-commands disk-loss hung-disk',
       ),
       ...under('sim', 'scenarios simulation overload'),
       ...under('released', 'data journal logs upgrade-five'),
@@ -165,7 +166,7 @@ export const AREAS: readonly Area[] = [
   {
     paths: under('src', 'base ports engine adapters/storage'),
     tests: [
-      ...under('integration', 'kill disk-loss storage-disk-full private-files'),
+      ...under('integration', 'kill disk-loss hung-disk storage-disk-full private-files'),
       ...under('unit', 'adapters/leveldb adapters/thread-worker engine/*'),
       'released/data',
     ],
