@@ -65,6 +65,8 @@ export interface PumpedMachine {
   /** True if the node has asked for `endIteration`. */
   awake: boolean;
   running: boolean;
+  /** Its `EventLoop.busyMs`. */
+  busyMs: number;
   /** The names of the events that it has logged. */
   readonly events: string[];
   /** The reasons for which it has reset connections. */
@@ -161,6 +163,7 @@ export class PumpedCluster extends PumpedNetwork {
       started: undefined,
       awake: false,
       running: false,
+      busyMs: 0,
       events: [],
       resets: [],
     };
@@ -207,6 +210,9 @@ export class PumpedCluster extends PumpedNetwork {
         eventLoop: {
           wake: () => {
             machine.awake = true;
+          },
+          get busyMs() {
+            return machine.busyMs;
           },
         },
       },

@@ -15,7 +15,14 @@ import {
   readDiskRecord,
   readDiskRecordReply,
 } from '../../src/wire/disk-record-messages.ts';
-import { FRAME_HEADER_BYTES, frameBootId, frameEpoch, openFrame, sealFrame } from '../../src/wire/frame.ts';
+import {
+  FRAME_HEADER_BYTES,
+  frameBootId,
+  frameEpoch,
+  frameSequence,
+  openFrame,
+  sealFrame,
+} from '../../src/wire/frame.ts';
 import { GOSSIP_DELAYS, readDelays, readGossipTarget } from '../../src/wire/gossip-messages.ts';
 import { HINT, readHint } from '../../src/wire/hint-messages.ts';
 import {
@@ -49,10 +56,16 @@ interface Pipe {
   /** Boot id and number of the last frame delivered or forged. */
   bootId: number;
   sequence: number;
+  /** The node that passed on the last frame, and the number that its sender gave it. */
+  hop: NodeId | undefined;
+  sentSequence: number;
+  /** The frames that their sender numbered below this were overtaken on another path. */
+  overtakenBelow: number;
 }
 
 function newPipe(): Pipe {
-  return { up: false, cut: false, held: false, full: false, frames: [], bootId: 1, sequence: 0 };
+  const numbers = { bootId: 1, sequence: 0, hop: undefined, sentSequence: 0, overtakenBelow: 0 };
+  return { up: false, cut: false, held: false, full: false, frames: [], ...numbers };
 }
 
 /** Background messages, which are not traced. */
@@ -67,6 +80,8 @@ export abstract class PumpedNetwork {
   watch: ((from: NodeId, to: NodeId, frame: Uint8Array) => void) | undefined = undefined;
   /** Messages delivered, as `n1>n2 write`. Heartbeats and the like are left out. */
   trace: string[] = [];
+  /** The number of probes, echoes and envelopes delivered. */
+  detourFrames = 0;
 
   constructor(ids: readonly NodeId[]) {
     for (const id of ids) this.addId(id);
@@ -262,14 +277,33 @@ export abstract class PumpedNetwork {
 
   #receive(from: NodeId, to: NodeId, frame: Uint8Array): void {
     if (!isDetourFrame(frame)) {
-      this.handlerOf(to)?.frame(from, this.#arrive(from, to, frame));
+      if (!this.#isOvertaken(from, to, from, frame))
+        this.handlerOf(to)?.frame(from, this.#arrive(from, to, frame));
       return;
     }
+    this.detourFrames++;
     // A frame on a detour is watched, traced and numbered like one that came directly.
     const message = decodeDetourFrame(frame);
     const isArriving = message.type === 'envelope' && message.target === to;
+    if (isArriving && this.#isOvertaken(message.source, to, from, message.body)) return;
     const body = isArriving ? this.#arrive(message.source, to, message.body) : message.body;
     this.handlerOf(to)?.frame(from, encodeDetourFrame({ ...message, body }, frameBootId(frame)));
+  }
+
+  /** Renumbering must not hide that a change of path has reordered frames: the receiver sees a gap, and drops the late ones. */
+  #isOvertaken(from: NodeId, to: NodeId, hop: NodeId, frame: Uint8Array): boolean {
+    const pipe = this.#pipes.get(`${from}>${to}`);
+    if (pipe === undefined) return false;
+    const sent = frameSequence(frame);
+    if (pipe.bootId !== frameBootId(frame)) pipe.overtakenBelow = 0;
+    else if (sent < pipe.overtakenBelow) return true;
+    else if (hop !== (pipe.hop ?? hop) && sent > pipe.sentSequence + 1) {
+      pipe.overtakenBelow = sent;
+      pipe.sequence++;
+    }
+    pipe.hop = hop;
+    pipe.sentSequence = sent;
+    return false;
   }
 
   /** Returns the frame with the next number of its pipe, so that forged frames fit into the sequence. */
