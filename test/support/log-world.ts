@@ -383,12 +383,14 @@ class World {
     const first = random.below(others.length);
     const survivors = [late, ...[...others, ...others].slice(first, first + leader.quorum - 1)];
     const index = this.chosen.length + 1;
+    this.distrustShare = survivors.includes(leader) ? 0 : 1;
     if (survivors.includes(leader)) leader.write(1, small);
     else survivors[1]!.log.elect();
     for (let round = 0; this.chosen.length < index; round++) {
       assert.ok(round < 45, 'a commit does not wait for a backlog');
       this.#round(survivors, late);
     }
+    this.distrustShare = 0;
     assert.equal(late.skips, Number(isLong), 'only a long backlog is skipped');
     const { log } = this.#settle(hosts);
     const holders = hosts.filter(({ rows }) => rows.has(index - 1));

@@ -296,15 +296,15 @@ describe('TcpTransport', () => {
 
   it('falls back to the previous protocol version with an older peer, in both directions', async () => {
     const members = [member('a', await freePort()), member('b', await freePort())];
-    const a = await endpoint('a', { members });
-    const b = await endpoint('b', { members, protocolVersion: 9 });
+    const a = await endpoint('a', { members, protocolVersion: 8 });
+    const b = await endpoint('b', { members });
     await until(() => a.handler.count('up b') === 1 && b.handler.count('up a') === 1, 'both are up');
     assert.deepEqual([a.handler.versions, b.handler.versions], [[8], [8]]);
     assert.equal(b.log.lines.filter((line) => line.level !== 'debug').length, 0);
     assert.equal(a.log.find('peer-refused')?.reason, versionRefusal);
     await closed(a.transport);
     await until(() => b.handler.count('down a') === 1, 'b sees a as down');
-    const later = await endpoint('a', { members, protocolVersion: 9 });
+    const later = await endpoint('a', { members });
     await until(
       () => later.handler.count('up b') === 1 && b.handler.count('up a') === 2,
       'both are up again',

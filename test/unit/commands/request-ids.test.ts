@@ -121,11 +121,13 @@ describe('a request id', () => {
 
   it('does not let a retry run without a majority, as a first attempt may', () => {
     const { cluster, ids, ask, leader, third } = setUp({ nodes: 5, policy: 'PA/EC' });
+    cluster.disableDetours();
     for (const id of ids.slice(0, 2)) {
       cluster.cut(id, ids[2]!);
       cluster.cut(ids[2]!, id);
     }
     assert.equal(ask(leader, once('FIRST', 'RPUSH {t}l a')), ':1|');
+    for (const id of ids.slice(0, 2)) cluster.kill(id);
     assert.match(ask(third, once('RETRY', 'RPUSH {t}l a')), /^-TRYAGAIN/);
     assert.equal(ask(third, once('FIRST', 'RPUSH {t}m a', 'b')), ':1|');
   });
