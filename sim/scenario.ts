@@ -37,6 +37,7 @@
  * rot c k 77                      # flips bit 77 of the row of k; rot d k 77 for c: of d's hint for c
  * busy c 5ms                      # CPU time per input; busy c 0ms ends it
  * disk c full                     # full, ok, slow 50, error
+ * comparisons off                 # an incomplete replica fetches no rows, until comparisons on
  * advance 2s                      # advances virtual time: ms or s
  * expect c holds k v1             # on disk: a value, v1+v2, nothing, tombstone, damaged
  * expect c lacks k                # no row on disk, not even a tombstone
@@ -53,11 +54,12 @@
  */
 
 import { byteString, bytesOf, equalBytes } from '../src/base/bytes.ts';
-import type { CodedError } from '../src/base/errors.ts';
+import { CodedError } from '../src/base/errors.ts';
 import { versionsOf } from '../src/causality/version-set.ts';
 import type { RequestOptions } from '../src/node/api/api.ts';
 import { type Member, NODE_LIMITS_DEFAULT } from '../src/node/api/options.ts';
 import { hintKey } from '../src/node/handoff/hint-keys.ts';
+import { Node } from '../src/node/node.ts';
 import { PolicyTable } from '../src/policy/policy.ts';
 import { slotOf } from '../src/ring/slots.ts';
 import type { Table } from '../src/ring/table.ts';
@@ -68,7 +70,7 @@ import { Cluster, type ClusterConfig, type Machine, type SimulatedNode } from '.
 import { DISK_PROFILE_IDLE, type DiskSnapshot } from './disk.ts';
 import { flushMarkOn, inspectHints, inspectHorizon, inspectOffset, isGone } from './inspection.ts';
 import { OPERATIONS, sendPipeline } from './resp.ts';
-import { NODE_FACTORY, simMembers, simTable } from './run.ts';
+import { simMembers, simTable } from './run.ts';
 import { ScenarioMembers } from './scenario-members.ts';
 import {
   answerOnce,
@@ -144,6 +146,7 @@ class Scenario {
   readonly #path: ScenarioPath;
   readonly #sink: TraceSink | undefined;
   readonly #schedule = new Schedule();
+  #mayCompare = true;
   readonly #settings = {
     nodes: 3,
     spares: 0,
@@ -267,11 +270,23 @@ class Scenario {
       tickUs: 5000,
       iterationUs: 0,
     };
-    const cluster = new Cluster(this.#schedule, new Trace(this.#sink), config, NODE_FACTORY);
+    const cluster = new Cluster(this.#schedule, new Trace(this.#sink), config, (options, ports) =>
+      this.#withComparisonSwitch(new Node(options, ports)),
+    );
     this.#members = new ScenarioMembers(this.#schedule, cluster, members, table, fetchesTopology);
     for (const machine of cluster.present) cluster.start(machine.index);
     this.#advance(500 + 6 * roundTripMs);
     return cluster;
+  }
+
+  #withComparisonSwitch(node: Node): Node {
+    const original = node.groups.compare;
+    const compare: typeof original = (partition, peer, done) => {
+      if (this.#mayCompare) original(partition, peer, done);
+      else done(new CodedError('unavailable', 'none', 'comparisons are off'));
+    };
+    Object.assign(node.groups, { compare });
+    return node;
   }
 
   #advance(ms: number): void {
@@ -423,6 +438,7 @@ class Scenario {
     const [verb, first, second, third] = tokens;
     if (verb === 'advance') this.#advance(durationMs(first));
     else if (verb === 'heal') this.#heal();
+    else if (verb === 'comparisons') this.#mayCompare = first === 'on';
     else if (verb === 'expect') this.#expect(tokens.slice(1));
     else if (verb === 'within') this.#within(durationMs(first), tokens.slice(2));
     else if (verb === 'disk') this.#disk(this.#machine(first), second, third);
