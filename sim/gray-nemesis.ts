@@ -8,7 +8,7 @@ import { WIDE_KEY } from '../src/ring/slots.ts';
 import type { Cluster, Machine } from './cluster.ts';
 import { hasRole, type LeaderChange, replicasOf, watchLeaders } from './leaders.ts';
 import type { GrayFault, Plan } from './plan-types.ts';
-import { restartWhenSafe } from './rolling-restart.ts';
+import { restartWhenSafe, startAndAwaitReady } from './rolling-restart.ts';
 import type { Micros, Schedule } from './schedule.ts';
 import { EVENT, type Trace } from './trace.ts';
 
@@ -161,6 +161,7 @@ export class GrayNemesis {
     switch (fault.kind) {
       case 'dead':
         this.#cluster.crash(index);
+        if (fault.amount > 0) this.#schedule.after(fault.amount * 1000, () => this.#revive(machine));
         break;
       case 'disk-hung':
         disk.volume.hung = 'all';
@@ -186,6 +187,14 @@ export class GrayNemesis {
           if (fault.direction !== 'out') this.#degradeLink(fault, peer.index, index);
         }
     }
+  }
+
+  /** Starts a killed process again. It counts as healthy once it is ready, and is not hit again. */
+  #revive(machine: Machine): void {
+    const onset = this.#onsets.find(({ unhealthy }) => unhealthy.includes(machine.index))!;
+    startAndAwaitReady(this.#schedule, this.#cluster, machine, () => {
+      onset.until = this.#schedule.now;
+    });
   }
 
   #degradeLink({ kind, amount }: GrayFault, from: number, to: number): void {

@@ -111,9 +111,7 @@ export function asLivenessPlan(prng: Prng, base: Plan, bias: LivenessBias): Plan
   // The times of later restarts are only estimates.
   const moments = faults.map(({ atMs }) => ({ atMs, forMs: 0 }));
   const ops = drawRequests(prng.fork(), plan, { nodes, durationMs, faults: moments, nearShare: 0.1 });
-  // A group elects its first leader for its first request, so without other elections that is when it has a candidate.
-  const startsCold = faults[0]!.target === 'candidate' && churn === undefined;
-  return { ...plan, ops: startsCold ? ops.filter(({ atMs }) => atMs >= firstMs) : ops };
+  return { ...plan, ops };
 }
 
 function drawFaults(prng: Prng, mode: LivenessMode, n: number, bias: LivenessBias): GrayFault[] {
@@ -140,7 +138,7 @@ function drawRestarts(prng: Prng): GrayFault[] {
   });
 }
 
-/** Groups of five also get a second faulty member, after the first or in the election that follows a crash. */
+/** A group of five may get a second faulty member, once it has recovered from the first. */
 function drawMemberFaults(prng: Prng, n: number, bias: LivenessBias): GrayFault[] {
   const draw = (atMs: number): GrayFault => {
     const kind = prng.pick(bias.kinds ?? memberKinds);
@@ -157,12 +155,12 @@ function drawMemberFaults(prng: Prng, n: number, bias: LivenessBias): GrayFault[
     };
   };
   const first = draw(prng.between(onsetMs.min, onsetMs.max));
-  if (n < 5 || prng.chance(0.3)) return [first];
-  if (prng.chance(0.5)) return [first, draw(first.atMs + PAUSE_MS_MAX + prng.below(500))];
-  return [
-    { ...first, kind: 'dead', target: 'leader', amount: 0 },
-    { ...first, target: 'candidate' },
-  ];
+  if (first.target === 'candidate' && !bias.churn) {
+    // The new groups of a topology change hold elections. Otherwise the leader must die, for good if the group can spare it.
+    const downMs = n >= 5 && prng.chance(0.7) ? 0 : prng.between(5, 50);
+    return [{ ...first, kind: 'dead', target: 'leader', amount: downMs }, first];
+  }
+  return n >= 5 && prng.chance(0.6) ? [first, draw(first.atMs + PAUSE_MS_MAX + prng.below(500))] : [first];
 }
 
 function drawUniformFault(prng: Prng, bias: LivenessBias): GrayFault {

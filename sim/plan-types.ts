@@ -208,7 +208,7 @@ export interface GrayFault {
    * The magnitude, by kind:
    * - `disk-slow`, `delay`: milliseconds added to each operation or frame
    * - `starved`: milliseconds between two slices
-   * - `restart`: milliseconds for which the node is down
+   * - `restart`, `dead`: milliseconds for which the node is down; a dead one stays so if this is 0
    * - `slow-cpu`: microseconds per input
    * - `lossy`: percentage of packets
    */

@@ -4,7 +4,7 @@
  */
 
 import { Loading } from '../src/node/status/loading.ts';
-import type { Cluster, Machine, SimulatedNode } from './cluster.ts';
+import type { Cluster, Machine } from './cluster.ts';
 import type { Micros, Schedule } from './schedule.ts';
 
 const pollIntervalUs = 50_000;
@@ -23,29 +23,34 @@ export function restartWhenSafe(
   downUs: Micros,
   listener: RestartListener,
 ): void {
-  const when = (condition: () => boolean, then: () => void): void => {
-    if (condition()) then();
-    else schedule.after(pollIntervalUs, () => when(condition, then));
+  const restart = (): void =>
+    schedule.after(downUs, () => startAndAwaitReady(schedule, cluster, machine, listener.ready));
+  const stop = (): void => {
+    listener.stopping();
+    cluster.stop(machine.index);
+    when(schedule, () => !machine.up, restart);
   };
-  const start = (): void => {
-    cluster.start(machine.index);
-    let loading: Loading | undefined;
-    const isServing = (node: SimulatedNode): boolean => {
-      loading ??= new Loading(node);
-      loading.check();
-      return loading.phase === 'serving';
-    };
-    when(() => machine.ready && isServing(machine.node!), listener.ready);
+  when(schedule, () => machine.node?.awaitedPeers.length === 0, stop);
+}
+
+export function startAndAwaitReady(
+  schedule: Schedule,
+  cluster: Cluster,
+  machine: Machine,
+  ready: () => void,
+): void {
+  cluster.start(machine.index);
+  let loading: Loading | undefined;
+  const isReady = (): boolean => {
+    if (!machine.ready) return false;
+    loading ??= new Loading(machine.node!);
+    loading.check();
+    return loading.phase === 'serving';
   };
-  when(
-    () => machine.node?.awaitedPeers.length === 0,
-    () => {
-      listener.stopping();
-      cluster.stop(machine.index);
-      when(
-        () => !machine.up,
-        () => schedule.after(downUs, start),
-      );
-    },
-  );
+  when(schedule, isReady, ready);
+}
+
+function when(schedule: Schedule, condition: () => boolean, then: () => void): void {
+  if (condition()) then();
+  else schedule.after(pollIntervalUs, () => when(schedule, condition, then));
 }

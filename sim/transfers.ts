@@ -103,16 +103,12 @@ export class Transfers {
   begin(startMs: number): void {
     const { forMs, requests } = this.#plan.transfers!;
     const random = this.#random;
-    // Some liveness plans begin with their fault.
-    const firstMs = this.#plan.liveness === undefined ? 0 : (this.#plan.ops[0]?.atMs ?? 0);
     const faults = (this.#plan.liveness ?? this.#plan).faults.filter(
       ({ atMs }) => atMs > 20 && atMs < forMs - 20,
     );
     for (let left = requests; left > 0; ) {
       const isAtFault = faults.length > 0 && random.chance(this.#plan.liveness === undefined ? 0.3 : 0.1);
-      const atMs = isAtFault
-        ? random.pick(faults).atMs - 15
-        : firstMs + random.unit() * Math.max(0, forMs - firstMs - 20);
+      const atMs = isAtFault ? random.pick(faults).atMs - 15 : random.unit() * Math.max(0, forMs - 20);
       for (let burst = random.pick([1, 1, 1, 2, 6]); burst > 0; burst--, left--) {
         const atUs = Math.round((startMs + atMs) * 1000) + random.below(20_000);
         this.#schedule.after(atUs - this.#schedule.now, () => this.#request());

@@ -4,7 +4,7 @@
  * - A node writes at most a few times the bytes of the commands, of their replies and of the keys that they name, plus a
  *   constant for each command and each second.
  * - A log gains at most a few entries for each command, plus a constant for each second.
- * - While no fault is active, a replica retains no entry for longer than `retainedUs`.
+ * - A replica retains an entry that it gained without faults for at most `retainedUs`.
  */
 
 import { LOG_PREFIX } from '../src/node/groups/replica/log-store.ts';
@@ -82,7 +82,12 @@ export class WriteCost {
         indexes.push({ at: now, index: last.index });
         this.#entries = Math.max(this.#entries, last.index);
         const old = indexes.findLast(({ at }) => at <= now - retainedUs);
-        if (old === undefined || old.at < this.calmSince || Math.min(old.index, last.index) <= base.index)
+        const first = indexes.find(({ at }) => at >= this.calmSince);
+        if (
+          old === undefined ||
+          first === undefined ||
+          Math.min(old.index, last.index) <= Math.max(base.index, first.index)
+        )
           continue;
         this.#retained ??= `${id} retains ${old.index - base.index} entries of the group ${replica.group.members.join(' ')} at ${now / 1000} ms that are older than ${retainedUs / 1000} ms`;
       }

@@ -81,7 +81,7 @@ function lastingDelay({ plan }: RunRecord, onsets: readonly Onset[], served: rea
   if (onsets.length === 0) return [];
   const before = served.filter(({ sentAt, tookMs }) => sentAt + 1000 * tookMs < onsets[0]!.at);
   const after = served.filter(({ sentAt }) => sentAt >= onsets.at(-1)!.at + 1000 * PAUSE_MS_MAX);
-  // A plan that begins with its fault has no measurement.
+  // A shrunk plan may have too few requests for a measurement.
   const normalMs = before.length < 10 ? roundTripsMax * raceWindowMsOf(plan) : p90Of(before);
   const addedMs = onsets.map(({ fault }) => addedMsOf(fault)).filter((ms) => ms <= toleratedMs);
   const limitMs = 2 * normalMs + toleratedMs + roundTripsMax * Math.max(0, ...addedMs);
