@@ -99,6 +99,8 @@ export class Machine {
   busyBeforeTickUs = 0;
   /** When a slow machine will have processed its backlog. */
   busyUntil = 0;
+  /** True if the latest write batch of this process has failed. */
+  hasWriteFailed = false;
   /** When the process began waiting for storage to complete a write batch. */
   writingSince: Micros | undefined = undefined;
   /** The most bytes of hints in one write batch, of any of its processes. */
@@ -227,6 +229,7 @@ export class Cluster {
     const storage = this.#read(machine, () => machine.disk.open({ complete, log }));
     if (storage === undefined) return;
     machine.writingSince = undefined;
+    machine.hasWriteFailed = false;
     storage.onWrite = (batch) => {
       machine.hintBatchBytesMax = Math.max(machine.hintBatchBytesMax, hintBytesOf(batch));
       machine.writingSince ??= this.#schedule.now;
@@ -234,6 +237,7 @@ export class Cluster {
     };
     storage.onDone = (entries, failed) => {
       machine.writingSince = undefined;
+      machine.hasWriteFailed = failed;
       this.#trace.events++;
       this.#trace.add(this.#schedule.now, EVENT.diskDone, index, entries, failed ? 1 : 0);
     };
@@ -481,13 +485,17 @@ export class Cluster {
   }
 
   #tickLater(machine: Machine, incarnation: number, wait: Micros): void {
+    // A timer fires once, however late it is.
+    let isDue = false;
     const tick = (): void => {
       if (machine.incarnation !== incarnation) return;
       this.#schedule.after(this.#config.tickUs, tick);
-      if (machine.frozen) return;
+      if (machine.frozen || isDue) return;
+      isDue = true;
       this.#trace.events++;
       this.#trace.add(this.#schedule.now, EVENT.tick, machine.index, 0, 0);
       this.input(machine, (node) => {
+        isDue = false;
         machine.busyBeforeTickUs = machine.busyUs;
         machine.busyUs = 0;
         node.tick();

@@ -10,12 +10,12 @@
  */
 export const SHARES_MIN = {
   linearizable: 0.8,
-  // Linearizability under a sloppy quorum, which the first fallback ends.
-  'sloppy-log': 0.3,
+  // Linearizability under a sloppy quorum, which a write that falls back suspends for its key.
+  'sloppy-log': 0.75,
   snapshots: 0.8,
-  // A flush or a network partition ends the checked history of an available key.
-  'exactly-once': 0.7,
-  serializable: 0.6,
+  // A flush ends the checked history of an available key.
+  'exactly-once': 0.75,
+  serializable: 0.75,
   overwrites: 0.6,
   availability: 0.2,
   counters: 0.8,

@@ -9,7 +9,7 @@
  * - for any other request, down: shut down, or without any path for a sustained time. While one replica is down, another that has
  *   lost data counts too, because it may not vote before it has polled that one.
  *
- * For a read, a replica with a full disk counts as well, since reads must go on while no leader can be elected.
+ * For a read, a replica with a full or failed disk counts as well, since reads must go on while no leader can be elected.
  */
 
 import { equalBytes } from '../src/base/bytes.ts';
@@ -161,7 +161,7 @@ export class FallbackMonitor {
       .filter(
         (machine) =>
           lost.includes(machine) ||
-          ((kind === 'get' || kind === 'snapshot') && reachability.wasFull(machine.index, since)) ||
+          ((kind === 'get' || kind === 'snapshot') && reachability.wasUnwritable(machine.index, since)) ||
           (isOneDown && reachability.wasRecovering(machine.index, since)),
       )
       .map(({ id }) => id);

@@ -5,9 +5,9 @@
 
 import { Prng } from '../src/base/prng.ts';
 import { type CollectionBias, FAMILIES, smallParts } from './collection-plan.ts';
-import type { PlanBias } from './plan-bias.ts';
+import type { PlanBias, Stress } from './plan-bias.ts';
 import { drawLayout, nodeCountOf } from './site-plan.ts';
-import { LONG_OUTAGE_RUN_MS, type Stress } from './stress-plan.ts';
+import { LONG_OUTAGE } from './stress-plan.ts';
 
 /** The probability of each feature, before exclusions. Sites make a run two to three times as expensive. */
 export const FEATURE_SHARES = {
@@ -120,19 +120,8 @@ function stressBias(prng: Prng, features: ReadonlySet<Feature>): PlanBias {
   if (stress === undefined) return {};
   // These faults need no other, and most show best without.
   if (stress !== 'long-outage') return { stress, ...(prng.chance(0.4) ? { faultFree: true } : {}) };
-  return {
-    stress,
-    nodes: [3, 4, 5, 5, 5, 6],
-    n: 3,
-    r: 2,
-    w: 2,
-    strict: false,
-    durationMs: LONG_OUTAGE_RUN_MS,
-    tickMs: 20,
-    ops: 200,
-    faults: [0, 4],
-    opKinds: { read: 2, write: 1, incr: 2, setnx: 0.2, flush: features.has('flushes') ? 0.04 : 0 },
-  };
+  const flush = features.has('flushes') ? 0.04 : 0;
+  return { ...LONG_OUTAGE, opKinds: { ...LONG_OUTAGE.opKinds, flush } };
 }
 
 /** Two thirds of the workloads re-add elements. With parts, even small collections are split, and some have a minimal cache. */

@@ -10,7 +10,9 @@ import type { FaultKind } from './faults.ts';
 import type { LivenessBias } from './liveness-plan.ts';
 import type { Maintenance, OpKind } from './plan-types.ts';
 import type { SiteLayout } from './site-plan.ts';
-import type { Stress } from './stress-plan.ts';
+
+/** A variation of `stress-plan.ts`. A plan has at most one, since each is expensive or changes what the others measure. */
+export type Stress = 'long-outage' | 'long-commands' | 'large-values' | 'policy-changes' | 'slow-retention';
 
 export interface PlanBias {
   readonly nodes?: readonly number[];

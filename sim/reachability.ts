@@ -36,7 +36,7 @@ export class Reachability {
   /** For each machine, since when it has reached all others, and when it was last recovering from a loss of data. */
   readonly #reachesAllSince: Micros[];
   readonly #recoveringAt: Micros[];
-  readonly #fullAt: Micros[];
+  readonly #unwritableAt: Micros[];
   /** For each machine, each change of the number of members to which it had no prompt path, or that had lost data. */
   readonly #misses: readonly { readonly at: Micros; readonly count: number }[][];
   #sampledAt: Micros = 0;
@@ -48,7 +48,7 @@ export class Reachability {
     this.#views = machines.map(() => machines.map(() => new View()));
     this.#misses = machines.map(() => []);
     this.#reachesAllSince = machines.map(() => Number.POSITIVE_INFINITY);
-    this.#fullAt = machines.map(() => Number.NEGATIVE_INFINITY);
+    this.#unwritableAt = machines.map(() => Number.NEGATIVE_INFINITY);
     this.#recoveringAt = machines.map(() => Number.NEGATIVE_INFINITY);
   }
 
@@ -84,9 +84,9 @@ export class Reachability {
     return cutOffSince <= since || cutOffs.some((period) => period.since <= since && until <= period.until);
   }
 
-  /** Returns true if the machine's disk was full at some time since `since`. */
-  wasFull(index: number, since: Micros): boolean {
-    return this.#fullAt[index]! >= since;
+  /** Returns true if the machine's disk was full or had failed at some time since `since`. */
+  wasUnwritable(index: number, since: Micros): boolean {
+    return this.#unwritableAt[index]! >= since;
   }
 
   /** Returns true if, at some time since `since`, the machine had lost data and not yet reached all others for long. */
@@ -109,7 +109,7 @@ export class Reachability {
     let isWhole = (prompt & present) === present;
     for (const machine of machines) {
       const { index } = machine;
-      if (machine.disk.volume.bytesMax === 0) this.#fullAt[index] = now;
+      if (machine.disk.volume.bytesMax === 0 || machine.hasWriteFailed) this.#unwritableAt[index] = now;
       const direct = hasBit(prompt, index) ? fast[index]! & prompt : 0;
       const near = neighborsOf(direct, fast) & prompt;
       // A node's own absence is no evidence about the others, so it then has the links that it could open.

@@ -2,13 +2,23 @@
 
 import type { Prng } from '../src/base/prng.ts';
 import type { FaultKind, PlanFault } from './faults.ts';
+import type { PlanBias, Stress } from './plan-bias.ts';
 import { type LargeValuesPlan, lastRequestMsOf, type Plan } from './plan-types.ts';
 
-/** A plan has at most one, since each is expensive or changes what the others would measure. */
-export type Stress = 'long-outage' | 'long-commands' | 'large-values' | 'policy-changes' | 'slow-retention';
-
-/** The requests of a plan with a long outage last so many milliseconds. */
-export const LONG_OUTAGE_RUN_MS = 10_000;
+/** The default policy, and requests that outlast the outage. */
+export const LONG_OUTAGE: PlanBias = {
+  stress: 'long-outage',
+  nodes: [3, 4, 5, 5, 5, 6],
+  n: 3,
+  r: 2,
+  w: 2,
+  strict: false,
+  durationMs: 10_000,
+  tickMs: 20,
+  ops: 200,
+  faults: [0, 4],
+  opKinds: { read: 2, write: 1, incr: 2, setnx: 0.2 },
+};
 
 export function withStress(prng: Prng, plan: Plan, stress: Stress): Plan {
   if (stress === 'long-outage') return withLongOutage(prng, plan);

@@ -2,14 +2,17 @@
 
 import { smallParts } from './collection-plan.ts';
 import type { FailoverBias } from './failover-plan.ts';
+import type { LivenessBias } from './liveness-plan.ts';
 import { isFaultFree } from './oracles/fault-free.ts';
 import type { Plan, PlanBias } from './plan.ts';
+import { LONG_OUTAGE } from './stress-plan.ts';
 
 export interface TargetedSearch {
   /** The mutant's name. */
   readonly mutant: string;
   readonly bias: PlanBias;
   /** See `MutantSearch`. */
+  readonly oracle?: string;
   readonly mayDetect?: (plan: Plan) => boolean;
 }
 
@@ -26,6 +29,7 @@ const STRICT: PlanBias = {
   ops: 300,
   opKinds: REGISTERS,
 };
+const DEFAULT_POLICY: PlanBias = { ...STRICT, strict: false, ops: 100, durationMs: 1500 };
 /** The same keys on plain quorums, which the log would otherwise bypass. */
 const QUORUM: PlanBias = { ...STRICT, leaderless: true };
 const SLOPPY: PlanBias = { ...QUORUM, strict: false, keys: 4 };
@@ -173,6 +177,11 @@ function failover(bias: FailoverBias): PlanBias {
   return {
     failover: { mode: 'overlapping', preset: 'PA/EC', nodes: 3, churn: false, requestIds: false, ...bias },
   };
+}
+
+/** A liveness plan on three nodes. */
+function livenessOf(bias: LivenessBias): PlanBias {
+  return { ops: 0, faultFree: true, liveness: { mode: 'member', nodes: 3, ...bias } };
 }
 
 export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
@@ -452,4 +461,24 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
   { mutant: 'persistent-key-evicted', bias: EVICTION, mayDetect: evictsOnlyVolatile },
   { mutant: 'eviction-reported-by-all', bias: EVICTION, mayDetect: isFaultFree },
   { mutant: 'evicted-without-tombstone', bias: EVICTION_WHILE_ISOLATED },
+  { mutant: 'slow-leader-kept', oracle: 'P15', bias: livenessOf({ kinds: ['starved'], target: 'leader' }) },
+  { mutant: 'slow-by-threshold', oracle: 'P15', bias: livenessOf({ mode: 'uniform', kinds: ['delay'] }) },
+  { mutant: 'detour-never-taken', oracle: 'P15', bias: livenessOf({ kinds: ['cut'], links: 'one' }) },
+  {
+    mutant: 'election-causes-fallback',
+    oracle: 'fallback',
+    bias: { ...DEFAULT_POLICY, faultKinds: ['crash'], faults: [1, 1] },
+  },
+  {
+    mutant: 'timeout-causes-split',
+    oracle: 'fallback',
+    bias: { ...TRANSFERS, strict: false, stress: 'long-commands' },
+  },
+  {
+    mutant: 'update-from-nothing',
+    oracle: 'from-nothing',
+    bias: { ...DEFAULT_POLICY, ...LONG_OUTAGE, nodes: [5], keys: 12, faults: [0, 0] },
+  },
+  { mutant: 'entries-retained-too-long', oracle: 'cost', bias: { ...DEFAULT_POLICY, faultFree: true } },
+  { mutant: 'entries-stored-repeatedly', oracle: 'cost', bias: { ...DEFAULT_POLICY, faultFree: true } },
 ];

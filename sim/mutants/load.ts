@@ -18,6 +18,7 @@ import { ENGINE_MUTANTS } from './engine.ts';
 import { EVICTION_MUTANTS } from './eviction.ts';
 import { GROUP_MUTANTS } from './groups.ts';
 import { HINT_MUTANTS } from './hints.ts';
+import { LIVENESS_MUTANTS } from './liveness.ts';
 import { LOG_MUTANTS } from './log.ts';
 import type { Mutant } from './mutant.ts';
 import { PUBSUB_MUTANTS } from './pubsub.ts';
@@ -41,6 +42,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...LOG_MUTANTS,
   ...GROUP_MUTANTS,
   ...RETRY_MUTANTS,
+  ...LIVENESS_MUTANTS,
   ...CROSS_SLOT_MUTANTS,
   ...HINT_MUTANTS,
   ...REPAIR_MUTANTS,

@@ -1,0 +1,57 @@
+/** Mutants that lose service under a slow member, give up exactness without evidence, or make requests expensive. */
+
+import { type Mutant, mutant } from './mutant.ts';
+
+const slowMembers = 'src/node/peers/slow-members.ts';
+
+export const LIVENESS_MUTANTS: readonly Mutant[] = [
+  mutant(
+    'slow-leader-kept',
+    'no member is ever found slow',
+    slowMembers,
+    'delayMs <= this.floorMs ||',
+    'true ||',
+  ),
+  mutant(
+    'slow-by-threshold',
+    'a member is slow above a fixed delay, however slow the others are',
+    slowMembers,
+    'const slowFactor = 4;',
+    'const slowFactor = 0.5;',
+  ),
+  mutant(
+    'detour-never-taken',
+    'frames never travel through another node',
+    'src/node/peers/detours.ts',
+    'this.#limits.hasDetours === false',
+    'true',
+  ),
+  mutant(
+    'election-causes-fallback',
+    'a GET or SET falls back whenever its group has no leader',
+    'src/node/groups/origin/fallback.ts',
+    'if (reachesEnough) return',
+    "if (reachesEnough && request !== 'plain') return",
+  ),
+  mutant(
+    'timeout-causes-split',
+    'a transaction across slots is split after any definite failure, such as a timeout',
+    'src/commands/execution/key-groups.ts',
+    "!(error instanceof MajorityDownError) || error.outcome === 'unknown'",
+    "error.outcome === 'unknown'",
+  ),
+  mutant(
+    'entries-retained-too-long',
+    'a replica keeps entries for ten seconds after all members have applied them',
+    'src/node/groups/replica/retention.ts',
+    'const syncMs = 2500;',
+    'const syncMs = 10_000;',
+  ),
+  mutant(
+    'entries-stored-repeatedly',
+    'every write batch stores each new entry twenty times',
+    'src/node/groups/replica/group-replica.ts',
+    'written.push(entry);',
+    'written.push(...new Array(20).fill(entry));',
+  ),
+];
