@@ -36,7 +36,7 @@ export function testRollingUpgrade(release: Release, count: number): void {
 
   async function attachWhenReady(name: string): Promise<void> {
     const isReady = async (): Promise<boolean> =>
-      (await fetch(nodes.url(name, '/health/ready'))).ok || delay(20, false);
+      (await fetch(nodes.url(name, '/health/ready?rebuilt=true'))).ok || delay(20, false);
     await until(isReady, `${name} is ready`, 90_000);
     load.attach(nodes.redisPort(name));
   }
