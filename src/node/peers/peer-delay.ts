@@ -6,7 +6,7 @@
 import type { OwnDelays } from '../../wire/gossip-messages.ts';
 
 /** The estimate is the median of so many pings, so a single pause or a lost frame does not change it. */
-const samplesKept = 5;
+export const SAMPLES_KEPT = 5;
 /** A node that works for x ms at a time answers within a few x, however healthy it is. */
 const busyFactor = 4;
 
@@ -20,6 +20,11 @@ interface Sample {
 /** Returns the part of a delay that the node's own work does not explain. */
 export function unexplainedMs(roundTripMs: number, { storageMs, busyMs }: OwnDelays): number {
   return Math.max(0, Math.max(roundTripMs, storageMs) - busyFactor * busyMs);
+}
+
+/** Missing samples count as 0. */
+export function medianOf(samplesMs: readonly number[]): number {
+  return samplesMs.toSorted((a, b) => b - a)[SAMPLES_KEPT >> 1] ?? 0;
 }
 
 export class PeerDelay {
@@ -41,7 +46,7 @@ export class PeerDelay {
   pingSent(sequence: number, now: number, spacingMs: number): void {
     this.unansweredSince = Math.min(this.unansweredSince, now);
     if (now - this.sampledAt < spacingMs) return;
-    if (this.#samples.push({ sequence, sentAt: now, delayMs: undefined }) > samplesKept)
+    if (this.#samples.push({ sequence, sentAt: now, delayMs: undefined }) > SAMPLES_KEPT)
       this.#samples.shift();
   }
 
@@ -72,9 +77,7 @@ export class PeerDelay {
     this.unansweredSince = Number.POSITIVE_INFINITY;
   }
 
-  /** Missing samples count as 0. */
   medianMs(now: number): number {
-    const delays = this.#samples.map((sample) => sample.delayMs ?? this.#delayOf(sample, now));
-    return delays.sort((a, b) => b - a)[samplesKept >> 1] ?? 0;
+    return medianOf(this.#samples.map((sample) => sample.delayMs ?? this.#delayOf(sample, now)));
   }
 }

@@ -7,8 +7,8 @@ import type { ProbeRound } from './probe-round.ts';
 
 /** A path is left after so many successive rounds in which it was clearly slower than another. */
 const roundsToLeave = 2;
-/** A detour that works is left after so many in which the direct path was as good. */
-const roundsToReturn = 5;
+/** A detour that works is left after so many in which the direct path was as good. A lossy link has good moments. */
+const roundsToReturn = 15;
 /** Echoes queue behind bulk data, and would do so on any path. A path that carries some is left only after so many rounds. */
 const roundsToLeaveInBulk = 20;
 /** The lowest rate that is expected of a healthy path: 4 MiB/s. */
@@ -91,7 +91,7 @@ export class Route {
   /** Ends a round, and schedules the next. Returns the hop that the route should change to, if any. */
   end({ echoed }: ProbeRound, now: number): NodeId | undefined {
     const { hop, peer } = this;
-    const { heartbeatIntervalMs, silenceMaxMs } = this.#limits;
+    const { heartbeatIntervalMs } = this.#limits;
     const isWorking = hop !== undefined && echoed.includes(hop);
     const best =
       echoed.includes(peer) && this.directVersion > 0
@@ -105,15 +105,21 @@ export class Route {
     this.#roundsAgainst = isAgainst ? this.#roundsAgainst + 1 : 0;
     this.#roundsIdle = isAgainst ? 0 : this.#roundsIdle + 1;
     this.isSuspected = isAgainst;
-    // A peer without a path probes too, and its probes start a round here at once.
-    const pauseMsMax = hop === undefined ? 4 * silenceMaxMs : silenceMaxMs / 2;
-    this.probeAt =
-      now + Math.min(pauseMsMax, (heartbeatIntervalMs / 4) * 2 ** Math.min(this.#roundsIdle, 16));
+    this.probeAt = now + this.#pauseMs(isWorking);
     if (!isAgainst) return undefined;
     const isInBulk = this.#occupiedUntil - now > heartbeatIntervalMs / 4;
     const needed = isInBulk ? roundsToLeaveInBulk : isWorking ? roundsToReturn : roundsToLeave;
     if (hop !== undefined && this.#roundsAgainst < needed) return undefined;
     this.#roundsAgainst = 0;
     return best;
+  }
+
+  /** Returns the time until the next round. It grows while rounds change nothing. */
+  #pauseMs(isWorking: boolean): number {
+    const { heartbeatIntervalMs, silenceMaxMs } = this.#limits;
+    if (isWorking && this.detour !== undefined) return heartbeatIntervalMs;
+    // A peer without a path probes too, and its probes start a round here at once.
+    const pauseMsMax = this.hop === undefined ? 4 * silenceMaxMs : silenceMaxMs / 2;
+    return Math.min(pauseMsMax, (heartbeatIntervalMs / 4) * 2 ** Math.min(this.#roundsIdle, 16));
   }
 }

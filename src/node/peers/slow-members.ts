@@ -10,7 +10,7 @@ import type { NodeId } from '../../ports/transport.ts';
 import type { OwnDelays } from '../../wire/gossip-messages.ts';
 import type { NodeLimits } from '../api/options.ts';
 import type { Link } from './link.ts';
-import { unexplainedMs } from './peer-delay.ts';
+import { medianOf, SAMPLES_KEPT, unexplainedMs } from './peer-delay.ts';
 
 /** A member is slow if its delay exceeds so many times that of a majority without it, plus `floorMs`. */
 const slowFactor = 4;
@@ -34,6 +34,8 @@ export class SlowMembers {
   /** The members that are slow among all, and until when at least. All times are monotonic milliseconds. */
   readonly #slowUntil: Map<NodeId, number> = new Map();
   #reviewAt = 0;
+  /** The delays of this node's disk, one for each heartbeat interval, as its peers sample them. */
+  readonly #ownSamplesMs: number[] = [];
   /** The most CPU time between two ticks, in this heartbeat interval and in the one before. */
   #busyMs = 0;
   #earlierBusyMs = 0;
@@ -53,7 +55,7 @@ export class SlowMembers {
 
   /** Returns a member's delay; infinity unless it is live. Of its own delays, a node sees only that of its disk. */
   delayMsOf(id: NodeId, now: number): number {
-    if (id === this.#sources.self) return unexplainedMs(0, this.own);
+    if (id === this.#sources.self) return medianOf(this.#ownSamplesMs);
     const link = this.#sources.links().get(id);
     return link?.live === true ? link.delay.medianMs(now) : Number.POSITIVE_INFINITY;
   }
@@ -80,6 +82,7 @@ export class SlowMembers {
   tick(now: number): boolean {
     if (now >= this.#busyResetAt) {
       this.#busyResetAt = now + this.#limits.heartbeatIntervalMs;
+      if (this.#ownSamplesMs.push(unexplainedMs(0, this.own)) > SAMPLES_KEPT) this.#ownSamplesMs.shift();
       this.#earlierBusyMs = this.#busyMs;
       this.#busyMs = 0;
     }
