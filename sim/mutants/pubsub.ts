@@ -9,7 +9,11 @@ export const PUBSUB_MUTANTS: readonly Mutant[] = [
     name: 'subscription-answered-early',
     description: 'a subscription is acknowledged before the other nodes know of it',
     patches: [
-      { file, original: 'if (this.#confirmed() >= change) begin();', mutated: 'if (change >= 0) begin();' },
+      {
+        file,
+        original: 'if (this.#peersUnawareOf(change).length === 0) begin();',
+        mutated: 'if (change >= 0) begin();',
+      },
     ],
   },
   {

@@ -56,7 +56,7 @@ export function isMultiValue({ prefix }: Pick<TimestampedRule, 'prefix'>): boole
 const scriptPrefix = METADATA_ENTRY_PREFIX + SCRIPT_ENTRY_PREFIX;
 const scriptFlushPrefix = METADATA_ENTRY_PREFIX + SCRIPT_FLUSH_ENTRY;
 
-function isScript({ prefix }: Pick<TimestampedRule, 'prefix'>): boolean {
+export function isScript({ prefix }: Pick<TimestampedRule, 'prefix'>): boolean {
   return prefix.startsWith(scriptPrefix);
 }
 

@@ -137,7 +137,12 @@ export class FakeNode implements NodeApi {
     );
     this.replicas = Math.min(3, memberCount);
     this.pairBytesMax = pairBytesMax;
-    const links = { all: () => [].values(), writer: () => undefined, isNear: () => true };
+    const links = {
+      all: () => [].values(),
+      writer: () => undefined,
+      isNear: () => true,
+      isSlow: () => false,
+    };
     const replica = { flushes: { changes: 0 }, isDead: () => false };
     const readiness = { changes: 0 };
     const wall = (): number => this.now;

@@ -312,7 +312,7 @@ function changeReasons(findings: Findings, reasons: StatusReason[]): void {
         reason('degraded', 'change-waits', id, [
           `${description} waits for ${id}, whose disk has stalled`,
           'all keys are served as before; the change cannot advance until every member has stored its step',
-          `fix the disk of ${id}, or stop ${id} and remove it`,
+          `fix the disk of ${id}, or remove ${id} (dure node remove): the change then continues without it`,
         ]),
       );
       continue;

@@ -11,6 +11,7 @@ import { writeFamilyHeader } from '../../wire/messages.ts';
 import type { KeyAccess } from '../api/eviction.ts';
 import type { Access } from '../capacity/access-table.ts';
 import type { NodeContext } from '../context/context.ts';
+import { hasWaitedForSlow } from '../context/slow-waits.ts';
 import type { Link } from '../peers/links.ts';
 import { InFlightRequest } from '../scheduling/in-flight-requests.ts';
 
@@ -90,11 +91,13 @@ class AccessQuery extends InFlightRequest {
   readonly #done: (access: Access | undefined) => void;
   readonly #waiting: Set<NodeId> = new Set();
   #access: Access | undefined = undefined;
+  readonly #beganAt: number;
 
   constructor(context: NodeContext, done: (access: Access | undefined) => void) {
     super(context.now() + context.limits.silenceMaxMs);
     this.#context = context;
     this.#done = done;
+    this.#beganAt = context.now();
   }
 
   start(rowKey: RowKey): void {
@@ -125,6 +128,10 @@ class AccessQuery extends InFlightRequest {
 
   override peerLost(peer: NodeId): void {
     this.answeredBy(peer, undefined);
+  }
+
+  override tick(now: number): void {
+    if (hasWaitedForSlow(this.#context.links, this.#waiting, now - this.#beganAt, 'brief')) this.expire();
   }
 
   override expire(): void {

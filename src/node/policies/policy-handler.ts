@@ -2,7 +2,7 @@
  * Accepts run-time changes to policies and cluster metadata, stores them, and replicates them to all nodes.
  *
  * A change is stored locally, then sent to every live member, which acknowledges it once durable. Unavailable
- * members are not waited for. Instead, every few seconds each node sends the digest of its rules to the next
+ * members are not waited for, and slow ones not for long. Instead, every few seconds each node sends the digest of its rules to the next
  * live peer; if the digests differ, both exchange and merge all their rules. No digests are sent until
  * something has been set at run time.
  *
@@ -22,6 +22,7 @@ import {
   compareRules,
   isDropped,
   isMultiValue,
+  isScript,
   isScriptEntry,
   METADATA_ENTRY_PREFIX,
   MULTI_VALUE_ENTRIES_MAX,
@@ -54,6 +55,7 @@ import {
 import type { PolicyDone, VersionsChange } from '../api/api.ts';
 import type { NodeContext } from '../context/context.ts';
 import { timestampNow } from '../context/context.ts';
+import { hasWaitedForSlow } from '../context/slow-waits.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/links.ts';
 import type { Policies } from '../requests/policies.ts';
@@ -80,7 +82,9 @@ interface PendingChange {
   readonly waiting: Set<NodeId>;
   readonly acknowledged: NodeId[];
   readonly missed: NodeId[];
-  readonly deadline: number;
+  readonly sentAt: number;
+  /** Brief for scripts, which a node fetches when it needs them. */
+  readonly patience: 'brief' | 'patient';
   readonly done: PolicyDone;
 }
 
@@ -414,8 +418,14 @@ export class PolicyHandler implements FamilyHandler {
   #broadcast(rules: readonly TimestampedRule[], done: PolicyDone): void {
     const { self, links, now } = this.#context;
     this.#id = (this.#id + 1) >>> 0;
-    const deadline = now() + acknowledgeMs;
-    const pending: PendingChange = { waiting: new Set(), acknowledged: [self], missed: [], deadline, done };
+    const pending: PendingChange = {
+      waiting: new Set(),
+      acknowledged: [self],
+      missed: [],
+      sentAt: now(),
+      patience: rules.length > 0 && rules.every(isScript) ? 'brief' : 'patient',
+      done,
+    };
     for (const link of links.all()) {
       const { id } = link.member;
       const writer = link.live && this.open ? links.writer(link) : undefined;
@@ -544,7 +554,10 @@ export class PolicyHandler implements FamilyHandler {
 
   tick(now: number): void {
     for (const [id, pending] of this.#pending) {
-      if (now < pending.deadline) continue;
+      const { waiting, sentAt, patience } = pending;
+      const waitedMs = now - sentAt;
+      if (waitedMs < acknowledgeMs && !hasWaitedForSlow(this.#context.links, waiting, waitedMs, patience))
+        continue;
       pending.missed.push(...pending.waiting);
       this.#finish(id, pending);
     }

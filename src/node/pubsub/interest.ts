@@ -58,6 +58,11 @@ export class Interest {
     return peer?.link === link ? peer : undefined;
   }
 
+  isKnown(link: Link): boolean {
+    const peer = this.of(link);
+    return peer !== undefined && !this.unknown.has(peer);
+  }
+
   /** Replaces the set of peers. */
   setLinks(links: Iterable<Link>): void {
     const staying = new Set<Link>(links);

@@ -5,7 +5,7 @@
  * SUBSCRIBE is answered after every live peer has acknowledged that, so a message published afterwards on any
  * node reaches the subscriber. A message goes directly from the publishing node to those with receivers, and
  * each replies with its count. Nothing is stored or retried: messages in flight on a broken connection are
- * lost.
+ * lost. A slow peer is awaited only for a while (`slow-waits.ts`).
  *
  * docs/internals/publish-subscribe.md explains why interest is announced instead of broadcasting messages.
  */
@@ -46,6 +46,7 @@ import {
   type TopicKind,
   topicOfKey,
 } from '../api/pubsub.ts';
+import { hasWaitedForSlow, SLOW_WAIT_MS } from '../context/slow-waits.ts';
 import type { GroupsApi } from '../interfaces/groups.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link, Links } from '../peers/links.ts';
@@ -67,7 +68,7 @@ const kinds = [TOPIC_CHANNEL, TOPIC_PATTERN, TOPIC_SHARD, TOPIC_NODES] as const;
 export interface PubSubContext {
   readonly self: NodeId;
   readonly groups: Pick<GroupsApi, 'leadersOf'>;
-  readonly links: Pick<Links, 'all' | 'writer' | 'isNear'>;
+  readonly links: Pick<Links, 'all' | 'writer' | 'isNear' | 'isSlow'>;
   readonly limits: Pick<NodeLimits, 'requestsMax' | 'requestTimeoutMs' | 'tableBytesMax'>;
   /** Monotonic time in milliseconds. */
   now(): number;
@@ -78,7 +79,7 @@ interface CountRequest {
   /** Peers that have not replied yet. */
   readonly waiting: Set<Link>;
   readonly bytes: number;
-  readonly deadline: number;
+  readonly sentAt: number;
   receivers: number;
   readonly done: (receivers: number) => void;
 }
@@ -87,6 +88,9 @@ interface CountRequest {
 interface PendingSubscribe {
   /** The number of the change that announces it. */
   readonly change: number;
+  readonly since: number;
+  /** Brief for node topics: other members than the slow one report the changes of a key. */
+  readonly patience: 'brief' | 'patient';
   readonly begin: () => void;
 }
 
@@ -157,8 +161,9 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
       done(undefined);
     };
     const change = this.#hasChanges ? this.#change + 1 : this.#change;
-    if (this.#confirmed() >= change) begin();
-    else this.#pendingSubscribes.push({ change, begin });
+    const patience = kind === TOPIC_NODES ? 'brief' : 'patient';
+    if (this.#peersUnawareOf(change).length === 0) begin();
+    else this.#pendingSubscribes.push({ change, since: this.#context.now(), patience, begin });
   }
 
   unsubscribe(kind: InterestKind, names: Iterable<ByteString>, subscriber: Subscriber): void {
@@ -304,9 +309,8 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
       done(0);
       return;
     }
-    const deadline = this.#context.now() + this.#context.limits.requestTimeoutMs;
     this.#inFlightBytes += bytes;
-    this.#requests.set(id, { waiting, bytes, deadline, receivers: 0, done });
+    this.#requests.set(id, { waiting, bytes, sentAt: this.#context.now(), receivers: 0, done });
   }
 
   #answered(id: number, request: CountRequest, link: Link, receivers: number): void {
@@ -361,20 +365,23 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
     for (const kind of kinds) for (const name of this.#own.names(kind)) yield { kind, name, isWanted: true };
   }
 
-  /** Returns the last change that all live peers have acknowledged. */
-  #confirmed(): number {
-    let least = Infinity;
-    for (const { link, confirmed } of this.#interest.peers) {
-      if (link.live) least = Math.min(least, confirmed);
-    }
-    return least;
+  /** Returns the live peers that have not acknowledged a change. */
+  #peersUnawareOf(change: number): readonly NodeId[] {
+    const peers = [...this.#interest.peers].filter(({ link, confirmed }) => link.live && confirmed < change);
+    return peers.map(({ link }) => link.member.id);
   }
 
   #completeSubscribes(): void {
     if (this.#pendingSubscribes.length === 0) return;
-    const confirmed = this.#confirmed();
-    const waiting = this.#pendingSubscribes.findIndex(({ change }) => change > confirmed);
-    const ready = this.#pendingSubscribes.splice(0, waiting < 0 ? Infinity : waiting);
+    const now = this.#context.now();
+    const isReady = ({ change, since, patience }: PendingSubscribe): boolean => {
+      const unaware = this.#peersUnawareOf(change);
+      return unaware.length === 0 || hasWaitedForSlow(this.#context.links, unaware, now - since, patience);
+    };
+    const { ready = [], waiting = [] } = Object.groupBy(this.#pendingSubscribes, (pending) =>
+      isReady(pending) ? 'ready' : 'waiting',
+    );
+    this.#pendingSubscribes = waiting;
     for (const { begin } of ready) begin();
   }
 
@@ -456,9 +463,17 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
     for (const peer of this.#interest.peers) {
       if (peer.confirmed < this.#change && now - peer.announcedAt >= retryMs) this.#announceAll(peer);
     }
-    // The map is ordered by age, and all requests have the same timeout.
+    this.#completeSubscribes();
+    const { links, limits } = this.#context;
     for (const [id, request] of this.#requests) {
-      if (now < request.deadline) break;
+      const waitedMs = now - request.sentAt;
+      // The map is ordered by age.
+      if (waitedMs < Math.min(SLOW_WAIT_MS.brief, limits.requestTimeoutMs)) break;
+      const left = [...request.waiting].map(({ member }) => member.id);
+      if (hasWaitedForSlow(links, left, waitedMs, 'brief')) {
+        // A peer that has announced its interest has at least one receiver.
+        for (const link of request.waiting) if (this.#interest.isKnown(link)) request.receivers++;
+      } else if (waitedMs < limits.requestTimeoutMs) continue;
       this.#finish(id, request);
     }
   }

@@ -253,8 +253,11 @@ export class Rebuild {
     const level = others.every((id) => this.#hasAnswered(id)) ? READY_FULL : READY_LOOSE;
     const isReachable = (id: NodeId): boolean => links.isLive(id) && now >= (this.#retryAt.get(id) ?? 0);
     const isUseful = (id: NodeId): boolean => isReachable(id) && this.#levelsOf(id)[partition]! < level;
-    const owner = move?.owners.find(isReachable);
-    const peer = owner ?? (isLost ? others.find(isUseful) : undefined);
+    // The first comparison transfers most of the rows.
+    const promptFirst = (ids: readonly NodeId[]): NodeId | undefined =>
+      ids.find((id) => !links.isSlow(id)) ?? ids[0];
+    const owner = move && promptFirst(move.owners.filter(isReachable));
+    const peer = owner ?? (isLost ? promptFirst(others.filter(isUseful)) : undefined);
     if (peer === undefined) return;
     this.#inProgress.add(partition);
     const generation = this.#generation;

@@ -63,8 +63,9 @@ export function coordinatorOf(
   const { replicas, remotesLive, selfIsReplica, primary } = plan;
   const isSerial = route === 'update';
   if (isSerial) {
-    if (tried.length === 0 && primary !== undefined) return primary;
-    const next = replicas.find((id) => (id === self || remotesLive.includes(id)) && !tried.includes(id));
+    if (tried.length === 0 && primary !== undefined && !isTooSlow(context, primary)) return primary;
+    const left = replicas.filter((id) => (id === self || remotesLive.includes(id)) && !tried.includes(id));
+    const next = left.find((id) => !isTooSlow(context, id)) ?? left[0];
     if (next !== undefined) return next;
   } else {
     const mayTimestamp =
@@ -79,6 +80,14 @@ export function coordinatorOf(
   // If no replica is live, the first fallback node serializes the slot's updates.
   const first = isSerial && primary === undefined ? plan.fallbacks[0]! : self;
   return [first, self].find((id) => !tried.includes(id));
+}
+
+/**
+ * Returns true if a member is so slow that the updates which it coordinates would time out. A lesser delay is borne, because
+ * nodes do not reach this verdict at the same moment, and updates are atomic only while they agree.
+ */
+function isTooSlow({ links, limits, now }: NodeContext, id: NodeId): boolean {
+  return links.isSlow(id) && links.slow.delayMsOf(id, now()) >= limits.silenceMaxMs / 2;
 }
 
 /**

@@ -30,6 +30,7 @@ import { decodeTopology, encodeTopology } from '../../topology/codec.ts';
 import type { TopologyRequest } from '../../topology/request.ts';
 import type { Topology } from '../../topology/topology.ts';
 import type { TopologyDone } from '../api/api.ts';
+import { STORAGE_STALL_MS } from '../api/verdict.ts';
 import type { NodeContext } from '../context/context.ts';
 import { doAllKnowEpoch, knowsEpoch } from '../context/known-epoch.ts';
 import { TopologyProposal } from './topology-proposal.ts';
@@ -275,11 +276,20 @@ export class TopologyDriver {
     return false;
   }
 
-  /** Returns true if no member declared gone is live. Otherwise the request waits or fails. */
+  /**
+   * Returns true if no member declared gone is live. Otherwise the request waits or fails.
+   *
+   * A member whose disk has stalled counts as down. It could never complete a decommissioning, and acknowledges no write
+   * once it has begun to store the epoch that drops it.
+   */
   #areGoneMembersDown(queued: QueuedChange, next: Topology, now: number): boolean {
     const { topology, links } = this.#context;
     const gone = next.change?.gone ?? [];
-    const live = topology.members.filter(({ id }) => gone.includes(id) && links.isLive(id));
+    const hasStalled = (id: NodeId): boolean =>
+      links.isSlow(id) && (links.get(id)?.delay.reported.storageMs ?? 0) >= STORAGE_STALL_MS;
+    const live = topology.members.filter(
+      ({ id }) => gone.includes(id) && links.isLive(id) && !hasStalled(id),
+    );
     if (live.length === 0) return true;
     if (now < queued.confirmUntil) return false;
     const names = live.map(({ id }) => id).join(', ');
@@ -435,10 +445,11 @@ export class TopologyDriver {
     });
   }
 
-  /** The number of live members with a lower id. */
+  /** The number of live members with a lower id that are not slow. A node that is slow itself comes last. */
   get #rank(): number {
     const { topology, links, self } = this.#context;
-    return topology.members.filter(({ id }) => id < self && links.isLive(id)).length;
+    const prompt = topology.members.filter(({ id }) => links.isLive(id) && !links.isSlow(id));
+    return links.isSlow(self) ? prompt.length : prompt.filter(({ id }) => id < self).length;
   }
 
   // Proposals.

@@ -1,15 +1,17 @@
 /**
  * Reads the local row of a key, for a caller that validates it against other replicas later. If the row is
- * not durable yet, the read waits for it until the deadline.
+ * not durable yet, the read waits for it until the deadline, or until the disk proves slow.
  */
 
-import type { CodedError } from '../../../base/errors.ts';
+import { CodedError } from '../../../base/errors.ts';
 import type { ReadWaiter } from '../../../replica/replica.ts';
 import type { RowKey } from '../../../rows/key.ts';
 import { type Row, TIMESTAMP_NONE, type Timestamp } from '../../../rows/row.ts';
 import { deadlineError, type NodeContext } from '../../context/context.ts';
 import { InFlightRequest } from '../../scheduling/in-flight-requests.ts';
 import type { QuorumReadDone } from '../quorum/quorum-read.ts';
+
+const errorSlowDisk = new CodedError('overloaded', 'none', 'the disk of this node is slow');
 
 /** Any error other than `deadline-exceeded` means that the local row is unusable. */
 export class LocalRead extends InFlightRequest implements ReadWaiter {
@@ -34,6 +36,11 @@ export class LocalRead extends InFlightRequest implements ReadWaiter {
     this.#done = undefined;
     if (this.id !== 0) this.#context.inFlight.remove(this);
     done(error, row, timestamp);
+  }
+
+  override tick(): void {
+    const { links, self } = this.#context;
+    if (links.isSlow(self)) this.local(errorSlowDisk, TIMESTAMP_NONE, undefined);
   }
 
   override expire(): void {

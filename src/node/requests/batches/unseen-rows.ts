@@ -15,6 +15,7 @@ import { mergeRows } from '../../../rows/merge.ts';
 import { isRowIntact, isRowLive, type Row, rowTimestamp, TIMESTAMP_NONE } from '../../../rows/row.ts';
 import { markLane, writeRead } from '../../../wire/messages.ts';
 import { type NodeContext, observeTimestamp } from '../../context/context.ts';
+import { hasWaitedForSlow } from '../../context/slow-waits.ts';
 import type { Link } from '../../peers/links.ts';
 import { InFlightRequest } from '../../scheduling/in-flight-requests.ts';
 import { isSiblingsPolicy } from '../visible-value.ts';
@@ -67,6 +68,7 @@ export class AllReplicasRead extends InFlightRequest {
   readonly #waiting: Set<NodeId> = new Set();
   #row: Row | undefined;
   #silent = 0;
+  readonly #beganAt: number;
 
   /**
    * @param deadline the batch's deadline, in monotonic milliseconds
@@ -83,6 +85,7 @@ export class AllReplicasRead extends InFlightRequest {
     this.#state = state;
     this.#done = done;
     this.#row = state.row;
+    this.#beganAt = context.now();
   }
 
   start(): void {
@@ -145,6 +148,10 @@ export class AllReplicasRead extends InFlightRequest {
 
   override peerLost(peer: NodeId): void {
     this.#onReply(peer, false);
+  }
+
+  override tick(now: number): void {
+    if (hasWaitedForSlow(this.#context.links, this.#waiting, now - this.#beganAt, 'brief')) this.expire();
   }
 
   override expire(): void {

@@ -9,7 +9,7 @@
  *    may hold an acknowledged write, first wait out the clock offset, as Spanner's commit wait does.
  * 2. Send the mark. The flush succeeds when all but N-W members hold it durably, so that every read quorum
  *    includes one. W is the greatest among the policies with R+W>N. Other live members are awaited until the
- *    deadline; unavailable ones learn the mark from heartbeats and reads.
+ *    deadline, and slow ones for a second; unavailable ones learn the mark from heartbeats and reads.
  *
  * These counts are of machines, since no replica set has two members on one. A machine counts once all its members do.
  *
@@ -31,6 +31,7 @@ import { writeFlushedUpTo } from '../../../wire/messages.ts';
 import type { FlushDone } from '../../api/api.ts';
 import type { NodeContext } from '../../context/context.ts';
 import { clockSkewError, deadlineError, observeTimestamp } from '../../context/context.ts';
+import { hasWaitedForSlow } from '../../context/slow-waits.ts';
 import type { Link } from '../../peers/links.ts';
 import { InFlightRequest } from '../../scheduling/in-flight-requests.ts';
 
@@ -73,6 +74,7 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
   /** From this monotonic time on, this node's clock is above that of any member when the flush arrived. */
   readonly #offsetPassedAt: number;
   #isAwaitingOffset = false;
+  readonly #beganAt: number;
 
   /**
    * @param database undefined to flush all databases
@@ -91,6 +93,7 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
     const { clockOffsetMaxMs } = context.limits;
     super(deadline + (mayMissWrites(context, wLeast) ? clockOffsetMaxMs : 0));
     this.#offsetPassedAt = context.now() + clockOffsetMaxMs;
+    this.#beganAt = context.now();
     this.#database = database;
     this.#context = context;
     this.#wMost = wMost;
@@ -130,6 +133,8 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
 
   override tick(now: number): void {
     if (this.#isAwaitingOffset && now >= this.#offsetPassedAt) this.#collectClocks();
+    if (!this.#hasQuorum || this.answered) return;
+    if (hasWaitedForSlow(this.#context.links, this.#waiting, now - this.#beganAt, 'patient')) this.expire();
   }
 
   /** Phase 1: asks the members for their clocks. */
@@ -206,6 +211,15 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
         },
       );
     } else if (machinesAmong(this.#context, [...this.#clocksOf, ...this.#waiting]) < this.#clocksNeeded) {
+      const { links, topology } = this.#context;
+      const live = topology.members.map(({ id }) => id).filter((id) => links.isLive(id));
+      const liveMachines = machinesAmong(this.#context, live);
+      if (this.#needed <= liveMachines && liveMachines < this.#clocksNeeded) {
+        // The flush can do without the lost members, as if they had been down when it began.
+        this.#waiting = [];
+        this.#collectClocks();
+        return;
+      }
       const message =
         'too many nodes became unreachable while the flush was reading their clocks; nothing was flushed';
       this.#refuse(new Coded('quorum-unreachable', 'fail', message));

@@ -8,7 +8,7 @@
  * shortest reach becomes the next cursor. A key's newest timestamp determines whether it is live; with
  * siblings, any live version suffices, and the key is reported as disputed.
  *
- * A replica that is lost or refuses is replaced by another. A page or count fails only if none is left.
+ * A replica that is lost or refuses is replaced by another, and so is a slow one if possible. A page or count fails only if none is left.
  */
 
 import { assert } from '../../../base/assert.ts';
@@ -138,18 +138,37 @@ export class ClusterScan extends InFlightRequest {
   /** Asks further replicas, each once per run, until R replies are possible. Fails if there are too few. */
   #askEnough(): void {
     while (!this.#finished && this.#pages.length + this.#waiting.length < this.#r) {
-      const { selfIsReplica, remotesLive } = this.#context.plans.of(Math.floor(this.#cursor / HASH_SPAN));
-      const replicas = selfIsReplica ? [this.#context.self, ...remotesLive] : remotesLive;
-      const peer = replicas.find((id) => !this.#asked.includes(id));
+      const peer = this.#nextReplica();
       if (peer === undefined) {
         const have = this.#pages.length + this.#waiting.length;
         this.#finish(quorumError(this.#context, 'read', have, this.#r, 'none', this.#notReady));
         return;
       }
-      this.#asked.push(peer);
-      this.#waiting.push(peer);
-      this.#ask(peer);
+      this.#askAnother(peer);
     }
+  }
+
+  /** Returns the nearest replica that has not been asked for this run, and a slow one only as the last. */
+  #nextReplica(): NodeId | undefined {
+    const { plans, links, self } = this.#context;
+    const { selfIsReplica, remotesLive } = plans.of(Math.floor(this.#cursor / HASH_SPAN));
+    const replicas = selfIsReplica ? [self, ...remotesLive] : remotesLive;
+    const left = replicas.filter((id) => !this.#asked.includes(id));
+    return left.find((id) => !links.isSlow(id)) ?? left[0];
+  }
+
+  #askAnother(peer: NodeId): void {
+    this.#asked.push(peer);
+    this.#waiting.push(peer);
+    this.#ask(peer);
+  }
+
+  /** Asks one more replica in place of one that has become slow. */
+  override tick(): void {
+    const { links } = this.#context;
+    if (this.#pages.length + this.#waiting.filter((id) => !links.isSlow(id)).length >= this.#r) return;
+    const peer = this.#nextReplica();
+    if (peer !== undefined) this.#askAnother(peer);
   }
 
   #ask(peer: NodeId): void {
@@ -320,12 +339,14 @@ export class ClusterCount extends InFlightRequest {
   #ask(): void {
     const context = this.#context;
     const asked = ++this.#timesAsked;
-    if (!this.#divide()) {
+    const shares = this.#divide(this.#ranges);
+    if (shares === undefined) {
       // An excluded node that is still live must have refused.
       const refusing = this.#excluded.filter((id) => context.links.isLive(id)).length;
       this.#finish(quorumError(context, 'read', 0, 1, 'none', refusing));
       return;
     }
+    this.#shares = shares;
     const own = this.#shares.get(context.self);
     for (const [peer, ranges] of [...this.#shares]) if (peer !== context.self) this.#askPeer(peer, ranges);
     if (own !== undefined && !mayListAll(context.readiness, own)) {
@@ -352,29 +373,41 @@ export class ClusterCount extends InFlightRequest {
     if (!this.#finished && share !== undefined) this.#askPeer(peer, share);
   }
 
-  /** Assigns each range of slots to its first live replica. Returns false if a range has none. */
-  #divide(): boolean {
-    const { read } = this.#context.topology;
+  /** Assigns each range of slots to its first live replica that is not slow, if any. Returns undefined if one has no replica. */
+  #divide(ranges: readonly number[]): Map<NodeId, number[]> | undefined {
+    const { topology, links } = this.#context;
+    const { read } = topology;
+    const shares: Map<NodeId, number[]> = new Map();
     const step = SLOT_COUNT / read.partitionCount;
-    for (let i = 0; i + 1 < this.#ranges.length; i += 2) {
-      const slotTo = this.#ranges[i + 1]!;
-      for (let slot = this.#ranges[i]!; slot < slotTo; ) {
+    for (let i = 0; i + 1 < ranges.length; i += 2) {
+      const slotTo = ranges[i + 1]!;
+      for (let slot = ranges[i]!; slot < slotTo; ) {
         const end = slot < SLOT_COUNT ? Math.min(slotTo, Math.floor(slot / step) * step + step) : slot + 1;
-        const counter = read
+        const usable = read
           .preferenceList(slotOfCountPosition(slot))
-          .find((id) => this.#context.links.isLive(id) && !this.#excluded.includes(id));
-        if (counter === undefined) return false;
-        let share = this.#shares.get(counter);
+          .filter((id) => links.isLive(id) && !this.#excluded.includes(id));
+        const counter = usable.find((id) => !links.isSlow(id)) ?? usable[0];
+        if (counter === undefined) return undefined;
+        let share = shares.get(counter);
         if (share === undefined) {
           share = [];
-          this.#shares.set(counter, share);
+          shares.set(counter, share);
         }
         if (share.at(-1) === slot) share[share.length - 1] = end;
         else share.push(slot, end);
         slot = end;
       }
     }
-    return true;
+    return shares;
+  }
+
+  /** Takes the share of a replica that has become slow away from it, if others can count all of it. */
+  override tick(): void {
+    const { links } = this.#context;
+    for (const [peer, share] of this.#shares) {
+      const counters = links.isSlow(peer) ? this.#divide(share) : undefined;
+      if (counters !== undefined && !counters.has(peer)) this.#countAgain(peer, share, this.#excluded);
+    }
   }
 
   override countReply(peer: NodeId, count: number): void {
@@ -392,9 +425,12 @@ export class ClusterCount extends InFlightRequest {
     const share = this.#shares.get(peer);
     // For a removed member, `topologyChanged` follows and reassigns its share.
     if (this.#finished || share === undefined || !this.#context.topology.has(peer)) return;
+    this.#countAgain(peer, share, [...this.#excluded, peer]);
+  }
+
+  #countAgain(peer: NodeId, share: readonly number[], excluded: readonly NodeId[]): void {
     this.#shares.delete(peer);
     this.#retries++;
-    const excluded = [...this.#excluded, peer];
     const counted: CountDone = (error, count) => {
       this.#retries--;
       this.#sum += count;

@@ -9,17 +9,20 @@
 import type { NodeId } from '../../../ports/transport.ts';
 import { writeCount } from '../../../wire/messages.ts';
 import type { NodeContext } from '../../context/context.ts';
+import { hasWaitedForSlow } from '../../context/slow-waits.ts';
 import { InFlightRequest } from '../../scheduling/in-flight-requests.ts';
 
 export class WriteBarrier extends InFlightRequest {
   readonly #context: NodeContext;
   readonly #proceed: () => void;
   readonly #waiting: Set<NodeId> = new Set();
+  readonly #beganAt: number;
 
   constructor(context: NodeContext, proceed: () => void) {
     super(context.now() + context.limits.requestTimeoutMs / 2);
     this.#context = context;
     this.#proceed = proceed;
+    this.#beganAt = context.now();
   }
 
   start(): void {
@@ -37,6 +40,10 @@ export class WriteBarrier extends InFlightRequest {
 
   override countReply(peer: NodeId): void {
     if (this.#waiting.delete(peer) && this.#waiting.size === 0) this.expire();
+  }
+
+  override tick(now: number): void {
+    if (hasWaitedForSlow(this.#context.links, this.#waiting, now - this.#beganAt, 'brief')) this.expire();
   }
 
   override refusedBy(peer: NodeId): void {
