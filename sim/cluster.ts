@@ -69,6 +69,7 @@ export class Machine {
   /** Incremented whenever a process starts or exits. */
   incarnation = 0;
   frozen = false;
+  frozenAt: Micros = 0;
   /** Inputs queued while the process is frozen. */
   pending: (() => void)[] = [];
   woken = false;
@@ -400,6 +401,7 @@ export class Cluster {
     const machine = this.machines[index]!;
     if (!machine.up || machine.frozen) return;
     machine.frozen = true;
+    machine.frozenAt = this.#schedule.now;
     this.onFreeze?.(machine);
   }
 

@@ -88,6 +88,8 @@ export function asLivenessPlan(prng: Prng, base: Plan, bias: LivenessBias): Plan
     tickMs: 10,
     keys: 3,
     faults: [],
+    // The requests of about three seconds fill it.
+    ...(mode === 'member' ? { unstableBytesMax: 12 * 1024 } : {}),
     ...(churn === undefined ? {} : { churn }),
     ...(prng.chance(0.2) ? { parts: smallParts(base.seed, 60) } : {}),
     // The healthy nodes are fast, so that the latency of a request shows whether it waited for a slow one.

@@ -279,6 +279,8 @@ export interface Plan {
   readonly policyChanges?: number;
   /** Present if logs drop fewer entries in each tick than by default. */
   readonly droppedEntriesMax?: number;
+  /** Present if a leader whose disk stalls runs out of memory for entries sooner than by default. */
+  readonly unstableBytesMax?: number;
   /** So many of the first machines have two nodes (`process-plan.ts`). */
   readonly pairs?: number;
   /** If true, the run ends with the phase of `partial-outage.ts`. */

@@ -97,8 +97,10 @@ export class Reachability {
   sample(): void {
     const { machines, network } = this.#cluster;
     const { now } = this.#schedule;
+    // A starved process may run only between two samples.
+    const isRunning = (machine: Machine): boolean => hasRun(machine, this.#sampledAt);
     const running = maskOf(machines, isRunning);
-    const prompt = maskOf(machines, (one) => isRunning(one) && one.busyUntil - now < lateUs);
+    const prompt = maskOf(machines, (one) => hasRun(one, now - lateUs) && one.busyUntil - now < lateUs);
     const present = maskOf(machines, ({ state }) => state === 'present');
     const linksOf = (test: (from: number, to: number) => boolean): number[] =>
       machines.map((a) =>
@@ -153,9 +155,9 @@ export class Reachability {
   }
 }
 
-/** Returns true if the process has started, and is neither frozen nor shutting down. */
-function isRunning({ ready, frozen }: Machine): boolean {
-  return ready && !frozen;
+/** Returns true if the process has started, is not shutting down, and has had the CPU since a time. */
+function hasRun({ ready, frozen, frozenAt }: Machine, since: Micros): boolean {
+  return ready && (!frozen || frozenAt >= since);
 }
 
 // A set of machines is a bit mask of their indexes, and `links` has the set of each machine's neighbors.

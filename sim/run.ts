@@ -179,6 +179,7 @@ export function simOptions(plan: Plan, index: number): NodeOptions {
       stepsPerSlice: plan.parts?.partsPerIteration,
       warmUpMs: plan.warmUpMs,
       logBytesMax: plan.logBytesMax,
+      unstableBytesMax: plan.unstableBytesMax,
       droppedEntriesMax: plan.droppedEntriesMax,
       ...(plan.largeValues === undefined ? {} : LARGE_LIMITS),
       loanIdleMs: plan.transfers?.loanIdleMs,

@@ -13,7 +13,7 @@ import type { BatchMode, Condition, Job } from './job.ts';
 /** An iteration executes jobs for so many milliseconds at most. */
 const runMsMax = 20;
 /** Nothing is executed while the entries that a majority has not applied exceed so many bytes. */
-const unstableBytesMax = 32 * 1024 * 1024;
+const unstableBytesMaxDefault = 32 * 1024 * 1024;
 
 export interface ExecutorListener {
   wake(): void;
@@ -69,6 +69,7 @@ export class Executor implements BatchOwner {
   }
 
   get #isOpen(): boolean {
+    const { unstableBytesMax = unstableBytesMaxDefault } = this.draft.environment.context.limits;
     return this.mayExecute && this.draft.replica.log.entries.bytes < unstableBytesMax;
   }
 
