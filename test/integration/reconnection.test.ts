@@ -1,6 +1,7 @@
 /**
- * Links between real nodes over real sockets are interrupted and restored. A link is in use again within a second,
- * however it failed and for how long. Meanwhile both ends stay alive through indirect probes by the third node.
+ * Links between real nodes over real sockets are interrupted and restored. Without detours, a link is in use again within
+ * a second, however it failed and for how long. Meanwhile both ends stay alive through indirect probes by the third node.
+ * With detours, that node carries their frames until the link works again.
  *
  * `DURE_CUT_SECONDS=4,60` sets the durations of the interruption.
  */
@@ -36,6 +37,7 @@ async function startNode(
   id: string,
   members: readonly Member[],
   proxies: Map<string, Link>,
+  hasDetours: boolean,
 ): Promise<RunningNode> {
   const driver = new NodeDriver({ clock });
   const own = members.find((member) => member.id === id)!;
@@ -60,7 +62,7 @@ async function startNode(
     table: place(undefined, members, { partitionCount: 64, replicaCount: 3 }),
     policies: new PolicyTable({ r: 2, w: 2, strict: false }, [], 3),
     durability: 'interval' as const,
-    limits: NODE_LIMITS_DEFAULT,
+    limits: { ...NODE_LIMITS_DEFAULT, hasDetours },
     updates: new Map(),
   };
   const storage = new MemoryStorage({ random });
@@ -83,7 +85,15 @@ async function startNode(
   };
 }
 
-describe('an interrupted link between two nodes', () => {
+interface ProxiedCluster {
+  view(observer: string, peer: string): MemberView;
+  allLive(): boolean;
+  /** Returns the links from `a` to `b`, and from `b` to `a`. */
+  proxiesOf(a: string, b: string): Link[];
+}
+
+/** Runs three nodes during the current suite, with a proxy on every link. */
+function useCluster(hasDetours: boolean): ProxiedCluster {
   const proxies = new Map<string, Link>();
   const nodes = new Map<string, RunningNode>();
 
@@ -113,7 +123,7 @@ describe('an interrupted link between two nodes', () => {
         proxies.set(`${from.id}>${to.id}`, await Link.open(to.peerPort));
       }
     }
-    for (const id of ids) nodes.set(id, await startNode(id, members, proxies));
+    for (const id of ids) nodes.set(id, await startNode(id, members, proxies, hasDetours));
     await until(allLive, 'all nodes reach each other');
   });
 
@@ -121,6 +131,12 @@ describe('an interrupted link between two nodes', () => {
     for (const { stop } of nodes.values()) await stop();
     for (const proxy of proxies.values()) await proxy.close();
   });
+
+  return { view, allLive, proxiesOf };
+}
+
+describe('an interrupted link between two nodes without detours', () => {
+  const { view, allLive, proxiesOf } = useCluster(false);
 
   for (const seconds of cutSeconds) {
     for (const mode of ['silent', 'reset'] as const) {
@@ -164,4 +180,29 @@ describe('an interrupted link between two nodes', () => {
     await until(allLive, 'the link is used again', 5000);
     assert.ok(performance.now() - healedAt <= 1000);
   });
+});
+
+describe('an interrupted link between two nodes with detours', () => {
+  const { view, allLive, proxiesOf } = useCluster(true);
+  const views = (): MemberView[] => [view('a', 'b'), view('b', 'a')];
+
+  for (const [behaviour, mode, directions] of [
+    ['drops all traffic', 'silent', 2],
+    ['refuses connections', 'reset', 2],
+    ['drops the traffic of one direction', 'silent', 1],
+  ] as const) {
+    it(`is bridged by the third node while it ${behaviour}, and is then used again`, async () => {
+      const cut = proxiesOf('a', 'b').slice(0, directions);
+      for (const proxy of cut) proxy.cut(mode);
+      await until(
+        () => views().every(({ live, detourMs, seenThrough }) => live && detourMs > 0 && seenThrough === 'c'),
+        'both ends reach each other through c',
+      );
+      for (const proxy of cut) proxy.heal();
+      await until(
+        () => allLive() && views().every(({ detourMs }) => detourMs === 0),
+        'the link is used again',
+      );
+    });
+  }
 });
