@@ -9,8 +9,12 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { Experiment } from '../../test/nemesis/experiment.ts';
 
-/** Delay of messages from n1 to n2 and to n3, in milliseconds. */
-const [slowMs, slowerMs] = [250, 800];
+/**
+ * Delay of messages from n1 to n2 and to n3, in milliseconds. If the second were over twice the first, n1 would reach n3 by a
+ * detour through n2.
+ */
+const slowMs = 500;
+const slowerMs = 800;
 
 // Anti-entropy must not deliver a value before the write itself does.
 await Experiment.run({ policies: { key: 'PA/EC LEADERLESS' }, repairInterval: '10m' }, async (experiment) => {

@@ -122,7 +122,7 @@ describe('the experiments of docs/concepts/consistency.md', { concurrency: 2 }, 
       assert.equal(comparable(stdout), comparable(documentedTranscript(document, name)));
       if (name === '01-quorum') {
         const [w1, w2, w3] = times(stdout.slice(stdout.indexOf('W=1:')), 's') as [number, number, number];
-        assert.ok(w1 < 0.2 && w2 >= 0.2 && w3 >= 0.8, `writes took ${w1}, ${w2}, ${w3} s`);
+        assert.ok(w1 < 0.2 && w2 >= 0.5 && w3 >= 0.8, `writes took ${w1}, ${w2}, ${w3} s`);
       }
       if (name === '06-latency') checkLatencies(stdout);
     });
