@@ -14,8 +14,8 @@ import { medianOf, SAMPLES_KEPT, unexplainedMs } from './peer-delay.ts';
 
 /** A member is slow if its delay exceeds so many times that of a majority without it, plus `floorMs`. */
 const slowFactor = 4;
-/** A member stays slow for so many times `limits.silenceMaxMs`, because a starved process has good moments. */
-const slowPeriods = 3;
+/** A member stays slow for so many heartbeat intervals, because a starved process has good moments. */
+const slowIntervals = 15;
 
 /** This node and its peers. */
 export interface DelaySources {
@@ -103,7 +103,7 @@ export class SlowMembers {
         isChanged = true;
         this.#log.write('info', 'member-slow', { peer: id, delayMs: Math.round(this.delayMsOf(id, now)) });
       }
-      this.#slowUntil.set(id, now + slowPeriods * this.#limits.silenceMaxMs);
+      this.#slowUntil.set(id, now + slowIntervals * this.#limits.heartbeatIntervalMs);
     }
     for (const [id, until] of this.#slowUntil) {
       if (now < until && live.includes(id)) continue;
