@@ -9,7 +9,8 @@ import { after, before, describe, it, type TestContext } from 'node:test';
 import { Cluster, Redis } from 'ioredis';
 import { createCluster } from 'redis';
 import type { TopologyResponse } from '../../src/http/api/topology-json.ts';
-import type { NemesisCluster } from '../nemesis/cluster.ts';
+import type { NodeStatus } from '../../src/node/api/status.ts';
+import type { NemesisCluster, NemesisNode } from '../nemesis/cluster.ts';
 import { FaultFreeCluster } from '../nemesis/fault-free-cluster.ts';
 import { decommission, topologyOf } from '../nemesis/members.ts';
 import { skipWithout } from '../support/tools.ts';
@@ -21,7 +22,7 @@ const callers = 8;
 const rows = 4000;
 const valueBytes = 1024;
 const changeMaxMs = 90_000;
-/** The slot maps must be correct this long after an epoch takes effect. */
+/** The slot maps must be correct this long after an epoch takes effect, or after a member was last slow. */
 const mapMaxMs = 1000;
 const slotCount = 16_384;
 
@@ -157,6 +158,12 @@ async function mapOfClients(client: Redis): Promise<SlotMap> {
   return map.slice(0, slotCount - 8).map((ports) => ports.toSorted());
 }
 
+/** A busy machine can make a member slow, and the slot map then leaves it out. */
+async function seesSlowMember({ httpPort }: NemesisNode): Promise<boolean> {
+  const { members } = (await (await fetch(`http://${host}:${httpPort}/status`)).json()) as NodeStatus;
+  return members.some(({ slowMs }) => slowMs !== undefined);
+}
+
 /** Waits until all nodes have a steady epoch with this many members, and then checks their slot maps. */
 async function untilSteady(test: TestContext, cluster: NemesisCluster, members: number): Promise<void> {
   const deadline = performance.now() + changeMaxMs;
@@ -174,7 +181,10 @@ async function untilSteady(test: TestContext, cluster: NemesisCluster, members: 
     cluster.nodes.map(async (node) => {
       const client = new Redis({ host, port: node.respPort });
       let shown = await mapOfClients(client);
-      while (JSON.stringify(shown) !== JSON.stringify(wanted) && performance.now() - inForceAt < mapMaxMs) {
+      let dueAt = inForceAt + mapMaxMs;
+      while (JSON.stringify(shown) !== JSON.stringify(wanted)) {
+        if (await seesSlowMember(node)) dueAt = performance.now() + mapMaxMs;
+        if (performance.now() > Math.min(dueAt, deadline)) break;
         await delay(20);
         shown = await mapOfClients(client);
       }

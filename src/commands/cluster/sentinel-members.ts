@@ -5,11 +5,11 @@
  */
 
 import type { MemberView, NodeApi } from '../../node/api/api.ts';
-import { GRAY_QUIET_MS } from '../../node/api/verdict.ts';
 import { partitionsWithoutQuorum } from '../../node/status/availability.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { machineCountOf, machineOf } from '../../ring/machines.ts';
 import { Advertisement } from './sentinel-assignments.ts';
+import { withoutSlow } from './slow-nodes.ts';
 
 /** Advertised from when a node can serve clients until it begins to drain. */
 const servingTopic = 'serving';
@@ -138,14 +138,13 @@ export class SentinelMembers {
       if (processes.some((each) => each.live && serving.has(each.id) && stateOf(each) === 'serving'))
         candidates.push(machine);
     }
-    const prompt = candidates.filter(({ slowMs }) => slowMs === 0);
-    for (const { id, slowMs } of prompt.length > 0 ? candidates : [])
-      if (slowMs >= GRAY_QUIET_MS) states.set(id, 'retiring');
+    const prompt = withoutSlow(candidates);
+    for (const candidate of candidates) if (!prompt.includes(candidate)) states.set(candidate.id, 'retiring');
     const isIsolated = 2 * machineCountOf(live) < machines.size && partitionsWithoutQuorum(this.#node) > 0;
     return {
       members: machines,
       stateOf: (id) => states.get(id) ?? 'lost',
-      candidates: prompt.length > 0 ? prompt : candidates,
+      candidates: prompt,
       isolation: !isIsolated ? 'no' : isStale || now < this.#isolatedAt ? 'perhaps' : 'yes',
     };
   }

@@ -11,6 +11,7 @@ import { SLOT_COUNT } from '../../ring/slots.ts';
 import type { Table } from '../../ring/table.ts';
 import type { CommandContext } from '../table/command.ts';
 import { siteMembersOf, siteTableOf } from './own-site.ts';
+import { untilLeftOutMs, withoutSlow } from './slow-nodes.ts';
 
 /** Slots `from` to `to` inclusive, and the nodes that serve them, the master first. */
 export interface SlotRange {
@@ -27,8 +28,15 @@ export interface SlotMap {
   readonly ownShare: number;
 }
 
+interface CachedMap extends SlotMap {
+  readonly routes: Routes;
+  readonly inputs: string;
+  /** When the next slow member must be left out, in monotonic milliseconds. */
+  readonly expiresAt: number;
+}
+
 /** Cluster clients poll the map every few seconds, and all at once after a failure. */
-const cache: WeakMap<NodeApi, SlotMap & { readonly routes: Routes; readonly inputs: string }> = new WeakMap();
+const cache: WeakMap<NodeApi, CachedMap> = new WeakMap();
 
 export function slotMapOf({ node, server }: CommandContext): SlotMap {
   const table = siteTableOf(node);
@@ -36,7 +44,7 @@ export function slotMapOf({ node, server }: CommandContext): SlotMap {
   const hasLeaders = isLoggedPolicy(node.policyOf(''), node.replicas);
   const inputs = `${hasLeaders} ${server.isDraining}`;
   const last = cache.get(node);
-  if (last?.routes === routes && last.inputs === inputs) return last;
+  if (last?.routes === routes && last.inputs === inputs && node.monotonic() < last.expiresAt) return last;
   // A draining node reports itself as down, so that clients move away.
   const members = new Map(
     siteMembersOf(node).map((each) => [
@@ -51,7 +59,8 @@ export function slotMapOf({ node, server }: CommandContext): SlotMap {
   const ranges = withEveryMaster(rangesOf(table, nodesOf), holders);
   const own = ranges.filter(({ nodes }) => nodes[0]!.id === node.id);
   const ownShare = own.reduce((sum, { from, to }) => sum + to + 1 - from, 0) / SLOT_COUNT;
-  const map = { ranges, stableMaster: byTable(0)[0]!.id, ownShare, routes, inputs };
+  const expiresAt = node.monotonic() + untilLeftOutMs([...members.values()]);
+  const map = { ranges, stableMaster: byTable(0)[0]!.id, ownShare, routes, inputs, expiresAt };
   cache.set(node, map);
   return map;
 }
@@ -76,12 +85,6 @@ function servingNodesOf(
 
 function isUsable({ live, respPort }: MemberView): boolean {
   return live && respPort > 0;
-}
-
-/** Leaves out the slow nodes, unless all are slow. */
-function withoutSlow(nodes: readonly MemberView[]): readonly MemberView[] {
-  const prompt = nodes.filter(({ slowMs }) => slowMs === 0);
-  return prompt.length > 0 ? prompt : nodes;
 }
 
 /** Merges adjacent partitions that are served by the same nodes. */
