@@ -6,7 +6,7 @@
  */
 
 import { Experiment } from '../../test/nemesis/experiment.ts';
-import type { Answer } from '../../test/nemesis/terminal.ts';
+import { leaderOf } from '../../test/support/leader.ts';
 
 /** One-way delay, in milliseconds. */
 const linkMs = 40;
@@ -24,7 +24,7 @@ const policies: readonly (readonly [policy: string, r: number, w: number])[] = [
 
 await Experiment.run({}, async (experiment) => {
   experiment.explain(
-    `A round trip between nodes now takes ${2 * linkMs} ms. ${repeats} requests each to n1, a replica of the key:`,
+    `A round trip between nodes now takes ${2 * linkMs} ms. ${repeats} requests each to the key's leader:`,
   );
   for (const from of [1, 2, 3]) {
     for (const to of [1, 2, 3]) if (from !== to) experiment.slow(from, to, linkMs);
@@ -32,12 +32,12 @@ await Experiment.run({}, async (experiment) => {
   experiment.print('');
   experiment.print('policy          N,R,W   write: best   median   read: best   median');
   for (const [policy, r, w] of policies) {
-    const write = await timed((i) => experiment.ask(1, ...`DURE.WITH ${policy} DO SET key ${i}`.split(' ')));
-    const read = await timed(() => experiment.ask(1, ...`DURE.WITH ${policy} DO GET key`.split(' ')));
+    const write = await timed(experiment, `DURE.WITH ${policy} DO SET key value`);
+    const read = await timed(experiment, `DURE.WITH ${policy} DO GET key`);
     const times = [write.best, write.median, read.best, read.median].map(ms);
     experiment.print(`${policy.padEnd(14)}  3,${r},${w}   ${times.join('   ')}`);
   }
-  experiment.explain("n1 leads the key's group. At another node, a logged write also pays the hop to n1.");
+  experiment.explain('At another node, a logged write also pays the hop to the leader.');
 });
 
 interface Times {
@@ -45,10 +45,11 @@ interface Times {
   readonly median: number;
 }
 
-async function timed(request: (i: number) => Promise<Answer>): Promise<Times> {
+async function timed(experiment: Experiment, command: string): Promise<Times> {
+  const leader = 1 + (await leaderOf(experiment.cluster.nodes));
   const times: number[] = [];
   for (let i = 0; i < repeats; i++) {
-    const { code, text, tookMs } = await request(i);
+    const { code, text, tookMs } = await experiment.ask(leader, ...command.split(' '));
     if (code !== '') throw new Error(text);
     times.push(tookMs);
   }

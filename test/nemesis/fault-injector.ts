@@ -1,8 +1,9 @@
 /**
  * Injects the faults of a plan, and records when each began, was detected, ended and was recovered from.
  *
- * A fault is *detected* when all other nodes see the affected node as down; for a cut link, when its receiver does. The
- * cluster has *recovered* when every node responds and sees all others as live.
+ * A fault is *detected* when all other nodes see the affected node as down; for a cut link, when its receiver does. A link
+ * that a detour bridges first has no such time. The cluster has *recovered* when every node responds and sees all others
+ * as live.
  */
 
 import { setTimeout as delay } from 'node:timers/promises';
