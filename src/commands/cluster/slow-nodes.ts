@@ -1,19 +1,21 @@
 /** The rule by which the slot map and the Sentinels direct clients away from a slow member. */
 
 import type { MemberView } from '../../node/api/api.ts';
-import { GRAY_QUIET_MS } from '../../node/api/verdict.ts';
+
+/** Clients are directed to a member until it has been slow for so many milliseconds. */
+const slowMsMax = 4000;
 
 /**
  * Leaves out the nodes that have been slow for some seconds, unless all have. On a busy machine every node is slow now and
  * then, which is no reason to move clients.
  */
 export function withoutSlow(nodes: readonly MemberView[]): readonly MemberView[] {
-  const prompt = nodes.filter(({ slowMs }) => slowMs < GRAY_QUIET_MS);
+  const prompt = nodes.filter(({ slowMs }) => slowMs < slowMsMax);
   return prompt.length > 0 ? prompt : nodes;
 }
 
 /** Returns the milliseconds until `withoutSlow` leaves out another node that is slow now; infinity if there is none. */
 export function untilLeftOutMs(nodes: readonly MemberView[]): number {
-  const newlySlow = nodes.filter(({ slowMs }) => slowMs > 0 && slowMs < GRAY_QUIET_MS);
-  return Math.min(...newlySlow.map(({ slowMs }) => GRAY_QUIET_MS - slowMs));
+  const newlySlow = nodes.filter(({ slowMs }) => slowMs > 0 && slowMs < slowMsMax);
+  return Math.min(...newlySlow.map(({ slowMs }) => slowMsMax - slowMs));
 }

@@ -23,8 +23,11 @@ export const REFUSED_RECENTLY_MS = 15_000;
 export const CHANGE_QUIET_MS = 3000;
 /** A disk has stalled once a write has waited, or an fsync has been overdue, for so many milliseconds. */
 export const STORAGE_STALL_MS = 2000;
-/** A slow member or a detour is reported once it has lasted so many milliseconds. */
-export const GRAY_QUIET_MS = 4000;
+/**
+ * A slow member or a detour is reported once it has lasted so many milliseconds. Both outlast their cause by 3 s or more, so
+ * a shorter time would report a stall or a late connection that is over.
+ */
+export const GRAY_QUIET_MS = 10_000;
 /** The share of the siblings limit above which a key is reported. */
 const siblingsManyShare = 0.75;
 
