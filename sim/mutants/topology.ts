@@ -73,7 +73,7 @@ export const TOPOLOGY_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'src/node/recovery/rebuild.ts',
-        original: '&& doAllKnowEpoch(this.#context);',
+        original: '&& doAllUseEpoch(this.#context);',
         mutated: ';',
       },
     ],

@@ -134,7 +134,7 @@ function storageReasons({ node, storage }: Findings, reasons: StatusReason[]): v
 
 function stallReason({ node, storage }: Findings, reasons: StatusReason[]): void {
   if (storage.stall === undefined || storage.state === 'failed') return;
-  const risk = 'a power loss would take its recent writes, and a membership change waits for it';
+  const risk = 'a power loss would take its recent writes, and a membership change may wait for it';
   const texts: [string, string, string] =
     storage.stall === 'alone'
       ? [

@@ -90,6 +90,8 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
   readonly #barriers: ApplyBarriers = new ApplyBarriers(this);
   #slowTickAt = 0;
   #isLoaded = false;
+  /** The last epoch for which `hasAppliedEpoch` is known to hold. */
+  #appliedEpoch = 0;
 
   constructor({ context, storage, random, lane, compare, wake }: GroupsDependencies) {
     this.context = context;
@@ -124,9 +126,12 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
   /** Call it once the identity is loaded. */
   start(): void {
     // The process may have ended between recording a loss and storing its effect on a log.
-    for (const replica of this.#replicas)
-      if (replica.storedGeneration !== this.context.identity.opened.generation || replica.wasDamaged)
+    const { identity, readiness } = this.context;
+    for (const replica of this.#replicas) {
+      const isMissing = !replica.isStored && readiness.reason === 'lost';
+      if (replica.storedGeneration !== identity.opened.generation || replica.wasDamaged || isMissing)
         replica.lostData(false);
+    }
     this.#deleteUnusedRecords();
     this.#scheduleAll();
   }
@@ -210,7 +215,7 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
 
   /** True if this node's groups have done their part of the epoch, so that the next may begin. */
   get isSettled(): boolean {
-    const { epoch, phase } = this.context.topology;
+    const { epoch } = this.context.topology;
     const isSettled = ({ group, state, isComplete, log, epochIndex }: GroupReplica): boolean =>
       !group.isChanging ||
       (state.epoch === epoch &&
@@ -218,13 +223,28 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
         log.storedApplied >= epochIndex &&
         isComplete &&
         state.undelivered.every((delivery) => delivery.epoch === epoch));
-    // The receipts of a retired group are deleted with its log.
+    if (!this.#replicas.every(isSettled)) return false;
+    this.#appliedEpoch = epoch;
+    return this.needsNoReceipts;
+  }
+
+  /** True if the changing groups have stored the rows of all entries before that of the current epoch. */
+  get hasAppliedEpoch(): boolean {
+    const { epoch } = this.context.topology;
+    const hasApplied = ({ group, state, log, epochIndex, isComplete }: GroupReplica): boolean =>
+      !group.isChanging ||
+      !group.isOwner ||
+      (isComplete && state.epoch >= epoch && log.storedApplied >= epochIndex);
+    return this.#appliedEpoch === epoch || this.#replicas.every(hasApplied);
+  }
+
+  /** True if no request of this node is at a group that retires, whose receipts are deleted with its log. */
+  get needsNoReceipts(): boolean {
     const needsReceipts = ({ search, requests }: Stream): boolean =>
       !search.group.isOwner &&
       [...requests.values()].some(({ operation }) => operation.operation !== 'deliver');
     return (
-      this.#replicas.every(isSettled) &&
-      (phase !== 'switch' || ![...this.#router.streams.values()].some(needsReceipts))
+      this.context.topology.phase !== 'switch' || ![...this.#router.streams.values()].some(needsReceipts)
     );
   }
 

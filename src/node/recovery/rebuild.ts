@@ -10,7 +10,8 @@
  *   readiness requires comparisons that began after all replicas answered the disk check.
  * - *Gained*: the topology is changing (`move-plan.ts`), and the change waits until every old replica has
  *   been compared. A coordinator that does not know the epoch yet may write to the old replicas alone, after
- *   they were compared. So only comparisons that began after all members know the epoch count.
+ *   they were compared. So only comparisons that began after all members know the epoch count. An old
+ *   replica whose disk has stalled cannot be compared, and is left out if the others have all its writes.
  *
  * Lost partitions are stored in the readiness record, and gained ones follow from the topology. Individual
  * comparisons are not stored. They are repeated after a crash, which is cheap for equal partitions.
@@ -19,15 +20,18 @@
 import type { CodedError } from '../../base/errors.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { READY_FULL, READY_LOOSE, READY_NONE, readinessKey } from '../../replica/partition-readiness.ts';
+import type { Table } from '../../ring/table.ts';
 import type { Topology } from '../../topology/topology.ts';
 import type { NodeContext } from '../context/context.ts';
-import { doAllKnowEpoch } from '../context/known-epoch.ts';
+import { doAllUseEpoch, hasStalledDisk } from '../context/known-epoch.ts';
 import { movesTo } from './move-plan.ts';
 
 /** The rebuild's interface to anti-entropy. */
 export interface RebuildSource {
   /** True once the node has started, so that comparisons may begin. */
   readonly open: boolean;
+  /** True if every acknowledged write is on at least two replicas. */
+  readonly isNoReplicaEssential?: boolean;
   /**
    * Compares a partition with a peer and exchanges the differences. Calls `done` once. See `RepairHandler`.
    */
@@ -50,6 +54,8 @@ export interface Move {
   owners: readonly NodeId[];
   /** The rows of at least one old replica have arrived. */
   isFetched: boolean;
+  /** The old replicas that have been compared, and had not lost data. */
+  intactCount: number;
 }
 
 /** Maximum concurrent comparisons, equal to anti-entropy's limit for rebalancing sessions. */
@@ -73,9 +79,9 @@ export class Rebuild {
   #mayMove = false;
   /**
    * Partitions being compared. Comparisons of an earlier generation count too, since they use a session until
-   * they end.
+   * they end. One with a stalled disk is given up, so that the other peers need not wait for its timeout.
    */
-  readonly #inProgress: Set<number> = new Set();
+  readonly #inProgress: Map<number, { readonly peer: NodeId }> = new Map();
   readonly #retryAt: Map<NodeId, number> = new Map();
   /** Incremented on each loss, which invalidates comparisons in progress. */
   #generation = 0;
@@ -128,14 +134,22 @@ export class Rebuild {
    * Called before a later epoch is stored or installed. If the epoch gives this node partitions whose `copy`
    * phase is over, an earlier run copied them and the disk has lost them, so they are marked lost. While the
    * disk is known to lack rows, the same applies in any phase.
+   *
+   * Partitions that this node keeps are marked too if reads have moved to their new group without it, since it may lack rows
+   * of the former group's log.
+   * @param hasAppliedLogs the groups of this node have done their part of `before`
    */
-  beforeTopologyChange(before: Topology, next: Topology): void {
+  beforeTopologyChange(before: Topology, next: Topology, hasAppliedLogs = true): void {
     const { readiness, self, wall } = this.#context;
     const { reason, sinceWall } = readiness;
     if (next.phase === 'copy' && reason === undefined) return;
+    // The write batch of an earlier epoch may fail, and this one succeed.
+    if (reason === 'lost') this.#store();
     const gained: number[] = [];
     for (let partition = 0; partition < next.partitionCount; partition++) {
-      if (before.isHolder(partition, self) || !next.isHolder(partition, self)) continue;
+      if (!next.isHolder(partition, self)) continue;
+      const isMissed = reason !== 'new' && hasMissedHandover(before, next, partition, hasAppliedLogs);
+      if (before.isHolder(partition, self) && !isMissed) continue;
       if (this.#othersOf(partition, next).length > 0) gained.push(partition);
     }
     if (gained.length === 0) return;
@@ -173,7 +187,8 @@ export class Rebuild {
     const { self, topology, links } = this.#context;
     const moves = movesTo(self, topology, (id) => links.zoneOf(id));
     this.moves.clear();
-    for (const { partition, peers } of moves) this.moves.set(partition, { owners: peers, isFetched: false });
+    for (const { partition, peers } of moves)
+      this.moves.set(partition, { owners: peers, isFetched: false, intactCount: 0 });
     this.movesPlanned = moves.length;
     this.#mayMove = false;
   }
@@ -235,8 +250,10 @@ export class Rebuild {
 
   #startComparisons(now: number): void {
     const isLost = this.#context.readiness.reason === 'lost';
-    this.#mayMove = this.moves.size > 0 && doAllKnowEpoch(this.#context);
+    this.#mayMove = this.moves.size > 0 && doAllUseEpoch(this.#context);
     if (!isLost && !this.#mayMove) return;
+    for (const [partition, { peer }] of this.#inProgress)
+      if (hasStalledDisk(this.#context, peer)) this.#inProgress.delete(partition);
     for (const partition of isLost ? this.partitions : this.moves.keys()) {
       if (this.#inProgress.size >= COMPARISONS_MAX) return;
       if (!this.#inProgress.has(partition)) this.#startComparison(partition, now);
@@ -251,17 +268,21 @@ export class Rebuild {
     if (move === undefined && !isLost) return;
     const others = this.#othersOf(partition);
     const level = others.every((id) => this.#hasAnswered(id)) ? READY_FULL : READY_LOOSE;
-    const isReachable = (id: NodeId): boolean => links.isLive(id) && now >= (this.#retryAt.get(id) ?? 0);
+    const isReachable = (id: NodeId): boolean =>
+      links.isLive(id) && !hasStalledDisk(this.#context, id) && now >= (this.#retryAt.get(id) ?? 0);
     const isUseful = (id: NodeId): boolean => isReachable(id) && this.#levelsOf(id)[partition]! < level;
     // The first comparison transfers most of the rows.
     const promptFirst = (ids: readonly NodeId[]): NodeId | undefined =>
       ids.find((id) => !links.isSlow(id)) ?? ids[0];
+    if (move !== undefined && this.#skipStalledOwner(partition, move)) return;
     const owner = move && promptFirst(move.owners.filter(isReachable));
     const peer = owner ?? (isLost ? promptFirst(others.filter(isUseful)) : undefined);
     if (peer === undefined) return;
-    this.#inProgress.add(partition);
+    const comparison = { peer };
+    this.#inProgress.set(partition, comparison);
     const generation = this.#generation;
     const done = (error: CodedError | undefined, compared: ComparisonResult | undefined): void => {
+      if (this.#inProgress.get(partition) !== comparison) return;
       this.#inProgress.delete(partition);
       if (generation !== this.#generation) return;
       const at = this.#context.now();
@@ -275,11 +296,29 @@ export class Rebuild {
       if (move !== undefined) {
         move.owners = move.owners.filter((id) => id !== peer);
         move.isFetched = true;
+        if (!this.#isRebuilding(peer)) move.intactCount++;
       }
       this.#updateReadiness(partition);
       this.#startComparison(partition, at);
     };
     this.#source.compare(partition, peer, done, { moves: owner !== undefined });
+  }
+
+  #isRebuilding(peer: NodeId): boolean {
+    const { links, now } = this.#context;
+    const link = links.get(peer);
+    return link === undefined || links.view(link, now()).rebuildingSince > 0;
+  }
+
+  /** Ends a move that lacks only a replica with a stalled disk, if all others were intact. Returns true if it did. */
+  #skipStalledOwner(partition: number, move: Move): boolean {
+    const { length } = this.#context.topology.read.preferenceListOfPartition(partition);
+    if (move.owners.length !== 1 || move.intactCount < length - 1) return false;
+    if (!hasStalledDisk(this.#context, move.owners[0]!) || this.#source.isNoReplicaEssential !== true)
+      return false;
+    move.owners = [];
+    this.#updateReadiness(partition);
+    return true;
   }
 
   #count({ rowsTaken, rowBytesTaken }: ComparisonResult, isMove: boolean): void {
@@ -332,4 +371,19 @@ export class Rebuild {
       },
     });
   }
+}
+
+/** Returns true if `next` reads a partition from a replica set whose `copy` phase a node has not been through. */
+function hasMissedHandover(
+  before: Topology,
+  next: Topology,
+  partition: number,
+  hasAppliedLogs: boolean,
+): boolean {
+  const list = next.read.preferenceListOfPartition(partition);
+  const isSame = (table: Table | undefined): boolean => {
+    const other = table?.preferenceListOfPartition(partition);
+    return other?.length === list.length && other.every((id) => list.includes(id));
+  };
+  return !isSame(before.read) && !(isSame(before.other) && (before.phase === 'switch' || hasAppliedLogs));
 }

@@ -7,7 +7,7 @@
  * the next epoch, and the others follow after staggered delays if it fails.
  *
  * This file enforces the central invariant: no epoch is proposed until every member has durably stored the
- * current one (docs/internals/topology.md).
+ * current one, except for one whose disk has stalled during a change (docs/internals/topology.md).
  */
 
 import { CodedError } from '../../base/errors.ts';
@@ -30,9 +30,8 @@ import { decodeTopology, encodeTopology } from '../../topology/codec.ts';
 import type { TopologyRequest } from '../../topology/request.ts';
 import type { Topology } from '../../topology/topology.ts';
 import type { TopologyDone } from '../api/api.ts';
-import { STORAGE_STALL_MS } from '../api/verdict.ts';
 import type { NodeContext } from '../context/context.ts';
-import { doAllKnowEpoch, knowsEpoch } from '../context/known-epoch.ts';
+import { doAllKnowEpoch, doAllUseEpoch, hasStalledDisk, knowsEpoch } from '../context/known-epoch.ts';
 import { TopologyProposal } from './topology-proposal.ts';
 
 /** Request timeout, in milliseconds. */
@@ -60,7 +59,7 @@ export interface DriverActions {
   settledEpoch(): number;
   /** Returns the reason why this node rejects requests, or undefined. */
   rejectionReason(): string | undefined;
-  /** Returns true while a later epoch awaits installation. Nothing is proposed meanwhile. */
+  /** Returns true while an epoch awaits installation or storage. Nothing is proposed meanwhile. */
   hasPendingEpoch(): boolean;
   /** Returns true if this node abstains from voting until later epochs exist. */
   mustRenew(): boolean;
@@ -285,10 +284,8 @@ export class TopologyDriver {
   #areGoneMembersDown(queued: QueuedChange, next: Topology, now: number): boolean {
     const { topology, links } = this.#context;
     const gone = next.change?.gone ?? [];
-    const hasStalled = (id: NodeId): boolean =>
-      links.isSlow(id) && (links.get(id)?.delay.reported.storageMs ?? 0) >= STORAGE_STALL_MS;
     const live = topology.members.filter(
-      ({ id }) => gone.includes(id) && links.isLive(id) && !hasStalled(id),
+      ({ id }) => gone.includes(id) && links.isLive(id) && !hasStalledDisk(this.#context, id),
     );
     if (live.length === 0) return true;
     if (now < queued.confirmUntil) return false;
@@ -377,7 +374,10 @@ export class TopologyDriver {
   /** True if a change is in progress and its current phase is complete. */
   get #areSettled(): boolean {
     const { phase, members } = this.#context.topology;
-    return phase !== 'steady' && (members.every(({ id }) => this.#isSettled(id)) || this.#hasVotedForEnd);
+    if (phase === 'steady') return false;
+    return (
+      (members.every(({ id }) => this.#isSettled(id)) && doAllUseEpoch(this.#context)) || this.#hasVotedForEnd
+    );
   }
 
   /**

@@ -11,6 +11,8 @@
  * 3. The node adopts it.
  * 4. Gossip reports that this node knows it.
  *
+ * A node whose disk has stalled may do step 1 last (`stalled-disk.ts`). It then neither votes nor proposes.
+ *
  * A node that is itself dropped first stops admitting requests, finishes those in flight, and keeps serving
  * members that do not know the epoch yet (`graceful-leave.ts`).
  */
@@ -67,6 +69,8 @@ export interface TopologyDependencies {
   adopt(topology: Topology): void;
   /** Returns true if this node has durably completed its part of the current epoch. */
   isSettled(): boolean;
+  /** Returns true if this node need not wait for its disk to store an epoch. */
+  mayPassDisk(topology: Topology): boolean;
   /** Returns the number of members that have not answered the disk check. */
   unansweredCount(): number;
   /** Returns true while client requests are in flight. */
@@ -91,6 +95,8 @@ export class TopologyHandler implements FamilyHandler {
   readonly #driver: TopologyDriver;
   readonly #gracefulLeave: GracefulLeave;
   #pending: PendingEpoch | undefined = undefined;
+  /** The current epoch, if it was installed before it was stored and has not been stored since. */
+  #unstored: PendingEpoch | undefined = undefined;
   /** The current epoch's encoding, computed on first use. */
   #value: Uint8Array | undefined = undefined;
   #epoch = 0;
@@ -129,7 +135,7 @@ export class TopologyHandler implements FamilyHandler {
       chosen: (topology, value) => this.#chosen(topology, value),
       settledEpoch: () => this.#settledEpoch,
       rejectionReason: () => this.#rejectionReason,
-      hasPendingEpoch: () => this.#pending !== undefined,
+      hasPendingEpoch: () => this.#pending !== undefined || this.#unstored !== undefined,
       mustRenew: () => this.#votes.mustRenew,
       voted: () => this.#votes.voted,
     });
@@ -142,7 +148,7 @@ export class TopologyHandler implements FamilyHandler {
     return this.#epoch;
   }
 
-  /** The latest epoch that this node has durably settled. */
+  /** The latest epoch that this node has settled. It exceeds `epoch` only while the disk has stalled. */
   get settledEpoch(): number {
     return this.#settledEpoch;
   }
@@ -259,6 +265,7 @@ export class TopologyHandler implements FamilyHandler {
   tick(now: number): void {
     if (now < this.#tickAt || !this.#isStarted) return;
     this.#tickAt = now + tickMs;
+    if (this.#unstored !== undefined && now >= this.#unstored.storeAgainAt) this.#store(this.#unstored);
     this.#installPending(now);
     if (this.isDeparting) return;
     this.#settle();
@@ -287,8 +294,9 @@ export class TopologyHandler implements FamilyHandler {
   }
 
   #settle(): void {
-    if (this.#settledEpoch >= this.#epoch || !this.#deps.isSettled()) return;
-    this.#settledEpoch = this.#epoch;
+    const epoch = this.#unstored?.topology.epoch ?? this.#epoch;
+    if (this.#settledEpoch >= epoch || !this.#deps.isSettled()) return;
+    this.#settledEpoch = epoch;
     this.#deps.gossipChanged();
   }
 
@@ -369,15 +377,18 @@ export class TopologyHandler implements FamilyHandler {
     const { epoch, phase } = topology;
     log.write('info', 'topology-learned', { epoch, phase, before: before.epoch });
     this.#pending = { topology, value, isStored: false, storedAt: 0, storeAgainAt: Infinity };
+    // A retry must not overwrite the record of the later epoch.
+    if (this.#unstored !== undefined) this.#unstored.storeAgainAt = Infinity;
     this.#store(this.#pending);
   }
 
   #store(pending: PendingEpoch): void {
     pending.storeAgainAt = Infinity;
     const stored = (error: CodedError | undefined): void => {
-      if (pending !== this.#pending) return;
+      if (pending !== (this.#pending ?? this.#unstored)) return;
       const now = this.#context.now();
-      if (error === undefined) {
+      if (error === undefined && pending === this.#unstored) this.#completeInstall();
+      else if (error === undefined) {
         pending.isStored = true;
         pending.storedAt = now;
         this.#updateAdmission();
@@ -393,8 +404,8 @@ export class TopologyHandler implements FamilyHandler {
     const pending = this.#pending;
     if (pending === undefined) return;
     if (now >= pending.storeAgainAt) this.#store(pending);
-    if (!pending.isStored) return;
-    if (!this.#gracefulLeave.mayInstall(pending, now)) {
+    if (!pending.isStored && !this.#deps.mayPassDisk(pending.topology)) return;
+    if (pending.isStored && !this.#gracefulLeave.mayInstall(pending, now)) {
       this.#updateAdmission();
       return;
     }
@@ -402,11 +413,20 @@ export class TopologyHandler implements FamilyHandler {
     this.#value = pending.value;
     this.#isDamaged = false;
     const { topology } = pending;
+    this.#unstored = pending.isStored ? undefined : pending;
     this.#deps.adopt(topology);
+    if (pending.isStored) this.#completeInstall();
+    else this.#updateAdmission();
+  }
+
+  /** Call it once the current epoch is both adopted and durable. */
+  #completeInstall(): void {
+    const { topology } = this.#context;
+    this.#unstored = undefined;
     this.#votes.advanceTo(topology.epoch);
     this.#announceEpoch();
     this.#updateAdmission();
-    if (topology.has(this.#context.self)) this.#driver.topologyChanged(now);
+    if (topology.has(this.#context.self)) this.#driver.topologyChanged(this.#context.now());
     else this.#leave(topology);
   }
 
@@ -483,7 +503,8 @@ export class TopologyHandler implements FamilyHandler {
 
   /** True if no reachable member knows a later epoch. */
   get #isCaughtUp(): boolean {
-    if (this.#pending !== undefined || this.#onStarted !== undefined) return false;
+    if (this.#pending !== undefined || this.#unstored !== undefined || this.#onStarted !== undefined)
+      return false;
     return this.#tracker.epochMax <= this.#epoch;
   }
 

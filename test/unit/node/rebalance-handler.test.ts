@@ -103,6 +103,7 @@ class RebalancingNode {
         },
       },
       links: {
+        isSlow: () => false,
         zoneOf: (id: string) => topology.member(id)?.zone ?? '',
         isLive: (id: string) => !this.dead.has(id),
         get: (id: string) => ({ id }),

@@ -134,6 +134,10 @@ export class GroupReplica implements LogHost<GroupEntry>, StoredWaiter {
     if (header.isRecovering) log.recover();
   }
 
+  get isStored(): boolean {
+    return this.#stored !== undefined;
+  }
+
   /** The node's count of disk losses when the log was last stored. */
   get storedGeneration(): number {
     return this.#stored?.generation ?? 0;
