@@ -60,7 +60,7 @@ export class FrameReceiver {
   }
 
   /** The frames that this node has just sent to a peer may be lost, and with them their replies. */
-  pathChanged(peer: NodeId): void {
+  sentFramesLost(peer: NodeId): void {
     const link = this.#context.links.get(peer);
     if (link === undefined) return;
     for (const handler of this.#listeners.handlers) handler.framesLost?.(link);

@@ -56,15 +56,14 @@ interface Pipe {
   /** Boot id and number of the last frame delivered or forged. */
   bootId: number;
   sequence: number;
-  /** The node that passed on the last frame, and the number that its sender gave it. */
-  hop: NodeId | undefined;
+  /** The number that the sender gave the last frame. */
   sentSequence: number;
-  /** The frames that their sender numbered below this were overtaken on another path. */
-  overtakenBelow: number;
+  /** A frame has come on a detour, so frames may be repeated or overtaken. */
+  hasDetoured: boolean;
 }
 
 function newPipe(): Pipe {
-  const numbers = { bootId: 1, sequence: 0, hop: undefined, sentSequence: 0, overtakenBelow: 0 };
+  const numbers = { bootId: 1, sequence: 0, sentSequence: 0, hasDetoured: false };
   return { up: false, cut: false, held: false, full: false, frames: [], ...numbers };
 }
 
@@ -290,18 +289,16 @@ export abstract class PumpedNetwork {
     this.handlerOf(to)?.frame(from, encodeDetourFrame({ ...message, body }, frameBootId(frame)));
   }
 
-  /** Renumbering must not hide that a change of path has reordered frames: the receiver sees a gap, and drops the late ones. */
+  /** Renumbering must not hide that a change of path repeats or reorders frames: the receiver drops those, and sees any gap. */
   #isOvertaken(from: NodeId, to: NodeId, hop: NodeId, frame: Uint8Array): boolean {
     const pipe = this.#pipes.get(`${from}>${to}`);
     if (pipe === undefined) return false;
     const sent = frameSequence(frame);
-    if (pipe.bootId !== frameBootId(frame)) pipe.overtakenBelow = 0;
-    else if (sent < pipe.overtakenBelow) return true;
-    else if (hop !== (pipe.hop ?? hop) && sent > pipe.sentSequence + 1) {
-      pipe.overtakenBelow = sent;
-      pipe.sequence++;
+    pipe.hasDetoured ||= hop !== from;
+    if (pipe.hasDetoured && pipe.bootId === frameBootId(frame)) {
+      if (sent <= pipe.sentSequence) return true;
+      if (sent > pipe.sentSequence + 1) pipe.sequence++;
     }
-    pipe.hop = hop;
     pipe.sentSequence = sent;
     return false;
   }

@@ -3,22 +3,24 @@
  * Resilient Overlay Networks: Andersen et al. 2001). It sits between the node and its transport, and the node sees an
  * ordinary connection, so every kind of message takes the detour. See docs/internals/connections.md.
  *
- * A change of path may lose or reorder frames. The receiver drops a frame that was overtaken, and treats the gap in the
- * frame numbers like any other.
+ * A change of path sends the recent frames again (`sent-frames.ts`), and the receiver drops those that it has, by their
+ * numbers. Frames are lost only if a connection breaks or carries bulk data, and the receiver then sees a gap.
  *
- * Healthy links cost nothing here. Probes are sent only for a route that is lost, suspected, or on a detour.
+ * Probes are sent only for a route that is lost, suspected, or on a detour.
  */
 
 import { assert } from '../../base/assert.ts';
-import { BYTES_EMPTY } from '../../base/bytes.ts';
+import { BYTES_EMPTY, bytesOf } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { Log } from '../../ports/log.ts';
 import type { NodeId, PeerAddress, Transport, TransportHandler } from '../../ports/transport.ts';
-import type { DetourFrame } from '../../wire/detour-frames.ts';
+import type { DetourFrame, Echo } from '../../wire/detour-frames.ts';
 import {
   DETOUR_VERSION,
   decodeDetourFrame,
+  decodeEcho,
   encodeDetourFrame,
+  encodeEcho,
   isDetourFrame,
 } from '../../wire/detour-frames.ts';
 import { checkFrame, FRAME_HEADER_BYTES, frameBootId, PROTOCOL_VERSION } from '../../wire/frame.ts';
@@ -30,8 +32,11 @@ import { Route } from './route.ts';
 const intermediatesPerRound = 3;
 
 export interface DetourListener extends TransportHandler {
-  /** The route to a peer has changed without a break. Frames that were on their way may be lost. */
-  pathChanged(peer: NodeId): void;
+  /**
+   * The route to a peer has changed without a break.
+   * @param mayHaveLost not all frames that were on their way could be sent again
+   */
+  pathChanged(peer: NodeId, mayHaveLost: boolean): void;
   /** A search has ended without a detour; see `isSearching`. */
   searchFailed(): void;
   /** A frame of `peer` is malformed. */
@@ -80,7 +85,7 @@ export class Detours implements Transport, TransportHandler {
     return this.#routes.get(peer)?.detour?.via;
   }
 
-  /** Returns true if the connection to a peer has just closed, and a detour is being sought or opened. */
+  /** Returns true if a peer has just echoed on some path, or a detour to it is being sought. */
   isSearching(peer: NodeId): boolean {
     const route = this.#routes.get(peer);
     return route !== undefined && this.#now() < route.searchUntil;
@@ -100,8 +105,14 @@ export class Detours implements Transport, TransportHandler {
 
   send(peer: NodeId, frame: Uint8Array): boolean {
     const route = this.#routes.get(peer);
-    if (route !== undefined) route.bytes += frame.length;
-    if (route?.detour === undefined) return this.#transport.send(peer, frame);
+    if (route === undefined) return this.#transport.send(peer, frame);
+    route.recordSent(frame);
+    return this.#sendOnPath(route, frame);
+  }
+
+  #sendOnPath(route: Route, frame: Uint8Array): boolean {
+    const { peer } = route;
+    if (route.detour === undefined) return this.#transport.send(peer, frame);
     const { via, bootId } = route.detour;
     return this.#sendOn(via, {
       type: 'envelope',
@@ -126,8 +137,8 @@ export class Detours implements Transport, TransportHandler {
 
   reset(peer: NodeId, reason: string): void {
     const route = this.#routes.get(peer);
-    // The direct connection closes first, so that the node sees one break and no change of path.
     this.#transport.reset(peer, reason);
+    route?.sent.skip();
     if (route?.detour !== undefined) this.#endDetour(route, reason);
   }
 
@@ -151,7 +162,9 @@ export class Detours implements Transport, TransportHandler {
     route.directOpened(version, this.#now());
     // The peer may reach those that this node does not.
     for (const other of this.#routes.values()) other.probeSoon(this.#now());
-    if (route.detour === undefined) this.#listener.peerUp(peer, version);
+    if (route.detour !== undefined) return;
+    route.sent.clear();
+    this.#listener.peerUp(peer, version);
   }
 
   peerDown(peer: NodeId, reason: string): void {
@@ -182,10 +195,9 @@ export class Detours implements Transport, TransportHandler {
         route.isSuspected = true;
         return;
       }
-      if (route.detour !== undefined && route.detour.bootId !== frameBootId(frame))
-        this.#endDetour(route, 'the peer was restarted');
+      this.#processSeen(route, frameBootId(frame));
     }
-    route.bytes += frame.length;
+    route.recordReceived(frame);
     this.#listener.frame(route.peer, frame);
   }
 
@@ -195,11 +207,9 @@ export class Detours implements Transport, TransportHandler {
     const { type, source, target, number, body } = message;
     const route = this.#routes.get(source);
     if (route === undefined) return;
-    if (target !== this.#self) {
-      // One intermediate node at most, so that no frame can loop.
-      if (source === hop) this.#forward(frame, message);
-    } else if (type === 'probe') this.#onProbe(route, hop, number);
-    else if (type === 'echo') this.#onEcho(route, hop, number, frameBootId(frame), body[0] ?? DETOUR_VERSION);
+    if (target !== this.#self) this.#forward(frame, message, hop);
+    else if (type === 'probe') this.#onProbe(route, hop, message);
+    else if (type === 'echo') this.#onEcho(route, number, frameBootId(frame), decodeEcho(body));
     else if (type === 'unreachable') this.#unreachableThrough(route, hop);
     else if (number === this.bootId) {
       // The peer has found the direct link faulty, which may hold for both directions.
@@ -208,9 +218,12 @@ export class Detours implements Transport, TransportHandler {
     }
   }
 
-  #forward(frame: Uint8Array, { source, target, type }: DetourFrame): void {
-    if (this.#speaksDetours(target) && this.#transport.send(target, frame)) return;
-    if (type === 'probe' || type === 'envelope')
+  /** Only the first intermediate node may use a detour of its own, so a path has two at most, and no frame can loop. */
+  #forward(frame: Uint8Array, { source, target, type }: DetourFrame, from: NodeId): void {
+    const isFirst = from === source;
+    const next = (isFirst ? this.viaOf(target) : undefined) ?? target;
+    if (next !== source && this.#speaksDetours(next) && this.#transport.send(next, frame)) return;
+    if (isFirst && (type === 'probe' || type === 'envelope'))
       this.#sendOn(source, {
         type: 'unreachable',
         source: target,
@@ -243,8 +256,9 @@ export class Detours implements Transport, TransportHandler {
     const { peer } = route;
     const { heartbeatIntervalMs, silenceMaxMs } = this.#limits;
     const number = this.#nextRound++;
-    const probe: DetourFrame = { type: 'probe', source: this.#self, target: peer, number, body: BYTES_EMPTY };
-    const hops = [peer, ...this.#intermediatesFor(route)].filter((hop) => this.#sendOn(hop, probe));
+    const hops = [peer, ...this.#intermediatesFor(route)].filter((hop) =>
+      this.#sendOn(hop, { type: 'probe', source: this.#self, target: peer, number, body: bytesOf(hop) }),
+    );
     route.begin(new ProbeRound(number, hops, now, heartbeatIntervalMs / 4, silenceMaxMs));
     this.#checkRound(route, now);
   }
@@ -260,23 +274,36 @@ export class Detours implements Transport, TransportHandler {
     return [...chosen];
   }
 
-  #onProbe(route: Route, hop: NodeId, round: number): void {
-    const body = Uint8Array.of(PROTOCOL_VERSION);
-    this.#sendOn(hop, { type: 'echo', source: this.#self, target: route.peer, number: round, body });
+  #onProbe(route: Route, hop: NodeId, { number, body }: DetourFrame): void {
+    this.#sendOn(hop, {
+      type: 'echo',
+      source: this.#self,
+      target: route.peer,
+      number,
+      body: encodeEcho(body),
+    });
     // The peer reaches this node, so the same path is likely to work in the other direction.
     route.probeSoon(this.#now());
   }
 
-  #onEcho(route: Route, hop: NodeId, number: number, bootId: number, version: number): void {
+  #onEcho(route: Route, number: number, bootId: number, { hop, version }: Echo): void {
     const now = this.#now();
     route.process.echoed(bootId, number);
     if (hop === route.peer) route.directProvenAt = now;
     if (route.round?.number !== number) return;
     route.round.echo(hop, now);
     route.echo = { bootId, version: Math.min(version, PROTOCOL_VERSION) };
+    route.searchUntil = now + this.#limits.silenceMaxMs;
+    this.#processSeen(route, bootId);
+    this.#checkRound(route, now);
+  }
+
+  /** A frame for one process of a peer must not reach the next. */
+  #processSeen(route: Route, bootId: number): void {
+    if (route.sentToBootId !== undefined && route.sentToBootId !== bootId) route.sent.skip();
+    route.sentToBootId = bootId;
     if (route.detour !== undefined && route.detour.bootId !== bootId)
       this.#endDetour(route, 'the peer was restarted');
-    else this.#checkRound(route, now);
   }
 
   #unreachableThrough(route: Route, hop: NodeId): void {
@@ -289,7 +316,7 @@ export class Detours implements Transport, TransportHandler {
     const { round, peer } = route;
     const isLost = route.hop === undefined;
     if (round === undefined || !(round.isOver(now) || (isLost && round.echoed.length > 0))) return;
-    const wasSearching = this.isSearching(peer);
+    const wasSearching = isLost && this.isSearching(peer);
     const hop = route.end(round, now);
     if (hop === peer) this.#endDetour(route, 'the direct link works again');
     else if (hop !== undefined && this.#speaksDetours(hop)) this.#takeDetour(route, hop);
@@ -312,13 +339,16 @@ export class Detours implements Transport, TransportHandler {
       via,
       meaning: 'the direct link to this peer is cut or slow, so its frames travel through another node',
     });
-    if (hop !== undefined) {
-      this.#listener.pathChanged(peer);
-      return;
+    if (hop !== undefined) this.#continueOnNewPath(route);
+    else {
+      route.sent.clear();
+      this.#listener.peerUp(peer, echo.version);
     }
-    // The peer is live once it has been heard, for which it needs a detour of its own.
-    route.searchUntil = this.#now() + this.#limits.silenceMaxMs / 2;
-    this.#listener.peerUp(peer, echo.version);
+  }
+
+  #continueOnNewPath(route: Route): void {
+    const isResent = route.sent.all().every((frame) => this.#sendOnPath(route, frame));
+    this.#listener.pathChanged(route.peer, !isResent || !route.sent.isComplete);
   }
 
   #endDetour(route: Route, reason: string): void {
@@ -326,7 +356,7 @@ export class Detours implements Transport, TransportHandler {
     route.detour = undefined;
     this.#log.write('info', 'detour-ended', { peer: route.peer, reason });
     if (route.hop === undefined) this.#lose(route, reason);
-    else this.#listener.pathChanged(route.peer);
+    else this.#continueOnNewPath(route);
   }
 
   /** The node learns of the loss at once, because the peer has more likely died than a link. */

@@ -50,8 +50,8 @@ export class Link {
   resetAt = 0;
   /** A message was sent to it since the last tick, and nothing has been received since. */
   awaitsReply = false;
-  /** A message other than gossip was sent to it since the last tick. */
-  isInUse = false;
+  /** The messages other than gossip that were sent to it in this heartbeat interval. */
+  recentMessages = 0;
   /** Incremented when the connection breaks, which cancels pending replies. */
   generation = 0;
   readonly clock: PeerClock = new PeerClock();

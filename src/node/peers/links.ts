@@ -52,6 +52,9 @@ const lentBytesMax = 20 * 1024 * 1024;
 /** If a peer was heard within so many milliseconds, an urgent message to it is likely before the next tick. */
 const activeMs = 3;
 
+/** A link with so many messages in a heartbeat interval gets a ping in each. On a quieter one, pings would be a large share. */
+const busyLinkMessagesMin = 16;
+
 /** A longer measured round trip between sites is taken for congestion, and extends no timeout further. */
 export const INTER_SITE_ROUND_TRIP_MS_MAX = 400;
 
@@ -99,6 +102,8 @@ export class Links implements Liveness, MembershipActions {
   /** The highest frame number sent to any removed member in this run. */
   #frameSequenceDropped = 0;
   #tickedAt = 0;
+  /** When `Link.recentMessages` is next reset. */
+  #intervalEndsAt = 0;
   /** Values as of the last tick, for use in a PING. */
   #now: number;
   #wall = 0;
@@ -256,7 +261,7 @@ export class Links implements Liveness, MembershipActions {
     return this.slow.has(id);
   }
 
-  /** Keeps the delay of a member current for a while, as if its link were in use. */
+  /** Keeps the delay of a member current for a while, as if its link were busy. */
   watch(id: NodeId, now: number): void {
     const link = this.#links.get(id);
     if (link !== undefined) link.delay.watchedUntil = now + this.#limits.silenceMaxMs;
@@ -264,7 +269,7 @@ export class Links implements Liveness, MembershipActions {
 
   /** Returns true if a member is live, or may be in a moment, because a detour to it is being sought. */
   mayBeReachable(id: NodeId): boolean {
-    return this.isLive(id) || this.#transport.isSearching(id);
+    return this.isLive(id) || (this.#transport.isSearching(id) && this.#links.get(id)?.status !== 'left');
   }
 
   /** Returns true if the failure detector has marked a member down, or the member has announced its shutdown. */
@@ -322,13 +327,14 @@ export class Links implements Liveness, MembershipActions {
   }
 
   writer(link: Link, staysWithPrevious = false): ByteWriter | undefined {
-    link.awaitsReply = link.isInUse = true;
+    link.awaitsReply = true;
+    link.recentMessages++;
     return this.#writer(link, false, staysWithPrevious);
   }
 
   /** Like `writer`, for a message without a reply. Silence after it causes no ping. */
   oneWayWriter(link: Link): ByteWriter | undefined {
-    link.isInUse = true;
+    link.recentMessages++;
     return this.#writer(link);
   }
 
@@ -354,7 +360,8 @@ export class Links implements Liveness, MembershipActions {
       this.#send(link);
       // A full send queue resets the connection, possibly synchronously.
       if (!link.up) return undefined;
-      openFrame(writer, link.version);
+      // A handler of that may have begun the next frame.
+      if (writer.length === 0) openFrame(writer, link.version);
     }
     this.messagesSent++;
     return writer;
@@ -420,6 +427,12 @@ export class Links implements Liveness, MembershipActions {
     if (link === undefined || !link.up) return;
     this.#closed(link, reason);
     this.#membership.disconnected(link.number, now);
+  }
+
+  /** A new path gets as long to answer as a new connection. */
+  pathChanged(id: NodeId, now: number): void {
+    const link = this.#links.get(id);
+    if (link !== undefined) link.resetAt = now;
   }
 
   #closed(link: Link, reason: string): void {
@@ -643,26 +656,29 @@ export class Links implements Liveness, MembershipActions {
       if (!link.live && link.status !== 'left') this.#reconnectIfStalled(link, now);
     }
     this.#membership.tick(now);
-    for (const link of this.#links.values()) if (link.up) this.#measure(link, now, pauseMs);
+    const isNewInterval = now >= this.#intervalEndsAt;
+    if (isNewInterval) this.#intervalEndsAt = now + this.#limits.heartbeatIntervalMs;
+    for (const link of this.#links.values()) if (link.up) this.#measure(link, now, pauseMs, isNewInterval);
     if (this.slow.tick(now)) this.#events.slownessChanged();
   }
 
   /**
-   * Keeps the delay of a link that is in use current, because gossip pings only two peers in each round. A late reply starts
+   * Keeps the delay of a busy or doubtful link current, because gossip pings only two peers in each round. A late reply starts
    * the search for a detour.
    * @param sinceTickMs the time since the previous tick
    */
-  #measure(link: Link, now: number, sinceTickMs: number): void {
+  #measure(link: Link, now: number, sinceTickMs: number, isNewInterval: boolean): void {
     const { heartbeatIntervalMs, silenceMaxMs } = this.#limits;
     const { delay } = link;
     if (sinceTickMs > heartbeatIntervalMs / 2) delay.creditPause(sinceTickMs, now);
-    if (link.isInUse) delay.watchedUntil = now + silenceMaxMs;
-    link.isInUse = false;
+    const isLate = now - delay.unansweredSince > this.slow.floorMs + delay.distanceMs;
+    if (isLate) this.#transport.suspect(link.member.id);
+    if (isLate || delay.latestMs > this.slow.floorMs || link.recentMessages >= busyLinkMessagesMin)
+      delay.watchedUntil = now + silenceMaxMs;
+    if (isNewInterval) link.recentMessages = 0;
     // Gossip comes first, if it pings this peer in every round.
     const isPingDue = now < delay.watchedUntil && now - delay.sampledAt >= 1.25 * heartbeatIntervalMs;
     if (isPingDue && link.live) this.ping(link.number);
-    if (now - delay.unansweredSince > this.slow.floorMs + delay.distanceMs)
-      this.#transport.suspect(link.member.id);
   }
 
   /**

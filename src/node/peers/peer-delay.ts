@@ -10,21 +10,27 @@ export const SAMPLES_KEPT = 5;
 /** A node that works for x ms at a time answers within a few x, however healthy it is. */
 const busyFactor = 4;
 
+/**
+ * A delay in milliseconds. `totalMs` is all of it, and `unexplainedMs` the part that the node's own work does not explain.
+ */
+export type Delay = Readonly<Record<DelayMeasure, number>>;
+export type DelayMeasure = 'totalMs' | 'unexplainedMs';
+
 interface Sample {
   readonly sequence: number;
   sentAt: number;
   /** Undefined until the reply arrives. */
-  delayMs: number | undefined;
+  delay: Delay | undefined;
 }
 
-/** Returns the part of a delay that the node's own work does not explain. */
-export function unexplainedMs(roundTripMs: number, { storageMs, busyMs }: OwnDelays): number {
-  return Math.max(0, Math.max(roundTripMs, storageMs) - busyFactor * busyMs);
+export function delayOf(roundTripMs: number, { storageMs, busyMs }: OwnDelays): Delay {
+  const totalMs = Math.max(roundTripMs, storageMs);
+  return { totalMs, unexplainedMs: Math.max(0, totalMs - busyFactor * busyMs) };
 }
 
 /** Missing samples count as 0. */
-export function medianOf(samplesMs: readonly number[]): number {
-  return samplesMs.toSorted((a, b) => b - a)[SAMPLES_KEPT >> 1] ?? 0;
+export function medianOf(delays: readonly Delay[], measure: DelayMeasure): number {
+  return delays.map((delay) => delay[measure]).sort((a, b) => b - a)[SAMPLES_KEPT >> 1] ?? 0;
 }
 
 export class PeerDelay {
@@ -36,6 +42,8 @@ export class PeerDelay {
   unansweredSince: number = Number.POSITIVE_INFINITY;
   /** The peer gets a ping in every heartbeat interval until then. */
   watchedUntil = 0;
+  /** The unexplained delay of the latest reply. */
+  latestMs = 0;
   #samples: Sample[] = [];
 
   get sampledAt(): number {
@@ -46,38 +54,42 @@ export class PeerDelay {
   pingSent(sequence: number, now: number, spacingMs: number): void {
     this.unansweredSince = Math.min(this.unansweredSince, now);
     if (now - this.sampledAt < spacingMs) return;
-    if (this.#samples.push({ sequence, sentAt: now, delayMs: undefined }) > SAMPLES_KEPT)
-      this.#samples.shift();
+    if (this.#samples.push({ sequence, sentAt: now, delay: undefined }) > SAMPLES_KEPT) this.#samples.shift();
   }
 
   /** Replies arrive in order, so the earlier pings that are still unanswered were lost. They count until now. */
   pongReceived(sequence: number, now: number): void {
     this.unansweredSince = Number.POSITIVE_INFINITY;
     for (const sample of this.#samples) {
-      if (sample.delayMs !== undefined) continue;
-      if ((sequence - sample.sequence) >>> 0 < 0x8000_0000) sample.delayMs = this.#delayOf(sample, now);
+      if (sample.delay !== undefined) continue;
+      if ((sequence - sample.sequence) >>> 0 < 0x8000_0000) sample.delay = this.#delayOf(sample, now);
       else this.unansweredSince = Math.min(this.unansweredSince, sample.sentAt);
+      this.latestMs = sample.delay?.unexplainedMs ?? this.latestMs;
     }
   }
 
-  #delayOf({ sentAt }: Sample, now: number): number {
-    return unexplainedMs(now - sentAt - this.distanceMs, this.reported);
+  #delayOf({ sentAt }: Sample, now: number): Delay {
+    return delayOf(now - sentAt - this.distanceMs, this.reported);
   }
 
   /** Discounts a pause of this process, during which it read no reply. */
   creditPause(pauseMs: number, now: number): void {
     if (this.unansweredSince < now) this.unansweredSince = Math.min(now, this.unansweredSince + pauseMs);
     for (const sample of this.#samples)
-      if (sample.delayMs === undefined) sample.sentAt = Math.min(now, sample.sentAt + pauseMs);
+      if (sample.delay === undefined) sample.sentAt = Math.min(now, sample.sentAt + pauseMs);
   }
 
   /** Forgets the samples of a connection that has closed. */
   clear(): void {
     this.#samples = [];
+    this.latestMs = 0;
     this.unansweredSince = Number.POSITIVE_INFINITY;
   }
 
-  medianMs(now: number): number {
-    return medianOf(this.#samples.map((sample) => sample.delayMs ?? this.#delayOf(sample, now)));
+  medianMs(now: number, measure: DelayMeasure): number {
+    return medianOf(
+      this.#samples.map((sample) => sample.delay ?? this.#delayOf(sample, now)),
+      measure,
+    );
   }
 }

@@ -4,11 +4,15 @@ import type { NodeId } from '../../ports/transport.ts';
 import type { NodeLimits } from '../api/options.ts';
 import { PeerProcess } from './peer-process.ts';
 import type { ProbeRound } from './probe-round.ts';
+import { SentFrames } from './sent-frames.ts';
 
 /** A path is left after so many successive rounds in which it was clearly slower than another. */
 const roundsToLeave = 2;
 /** A detour that works is left after so many in which the direct path was as good. A lossy link has good moments. */
 const roundsToReturn = 15;
+/** A direct path that fails again within so many milliseconds doubles that number. A narrow link looks healthy while it is idle. */
+const relapseMs = 60_000;
+const relapsesMax = 5;
 /** Echoes queue behind bulk data, and would do so on any path. A path that carries some is left only after so many rounds. */
 const roundsToLeaveInBulk = 20;
 /** The lowest rate that is expected of a healthy path: 4 MiB/s. */
@@ -23,6 +27,9 @@ export interface Detour {
 export class Route {
   readonly peer: NodeId;
   readonly process: PeerProcess = new PeerProcess();
+  readonly sent: SentFrames = new SentFrames();
+  /** The process of the peer for which those were meant. */
+  sentToBootId: number | undefined = undefined;
   /** The protocol version of the direct connection; 0 while that is closed. */
   directVersion = 0;
   /** When the direct connection opened, or last echoed. All times are monotonic milliseconds. */
@@ -33,10 +40,8 @@ export class Route {
   echo: { readonly bootId: number; readonly version: number } | undefined = undefined;
   /** The node doubts the current path. */
   isSuspected = false;
-  /** Until then, the peer may soon be live on a detour, although its route was lost. */
+  /** Until then, the peer counts as reachable even if it is not live: it has echoed, or its route was only just lost. */
   searchUntil = 0;
-  /** The bytes of the frames in both directions since the last tick. */
-  bytes = 0;
   /** No round begins earlier. */
   probeAt: number;
   readonly #limits: NodeLimits;
@@ -45,6 +50,13 @@ export class Route {
   #roundsIdle = 0;
   /** Until when the recent frames would occupy a path of the lowest rate. */
   #occupiedUntil = 0;
+  /** The bytes of the frames in both directions since the last tick. */
+  #bytes = 0;
+  #isInBulk = false;
+  #rotateAt = 0;
+  /** When the route last returned to the direct path, and how often that has then failed again. */
+  #returnedAt: number = Number.NEGATIVE_INFINITY;
+  #relapses = 0;
 
   constructor(peer: NodeId, limits: NodeLimits, now: number) {
     this.peer = peer;
@@ -76,10 +88,27 @@ export class Route {
       this.probeAt = Math.min(this.probeAt, now + this.#limits.heartbeatIntervalMs / 2);
   }
 
+  /** Bulk data is not copied: that would cost time, and such a path is left only if it fails for seconds. */
+  recordSent(frame: Uint8Array): void {
+    this.#bytes += frame.length;
+    if (this.#isInBulk) this.sent.skip();
+    else this.sent.add(frame);
+  }
+
+  recordReceived(frame: Uint8Array): void {
+    this.#bytes += frame.length;
+  }
+
   tick(now: number): void {
-    const until = Math.max(this.#occupiedUntil, now) + this.bytes / bytesPerMs;
-    this.#occupiedUntil = Math.min(until, now + this.#limits.silenceMaxMs);
-    this.bytes = 0;
+    const { heartbeatIntervalMs, silenceMaxMs } = this.#limits;
+    const until = Math.max(this.#occupiedUntil, now) + this.#bytes / bytesPerMs;
+    this.#occupiedUntil = Math.min(until, now + silenceMaxMs);
+    this.#isInBulk = this.#occupiedUntil - now > heartbeatIntervalMs / 4;
+    this.#bytes = 0;
+    // Nothing ages while the path is in doubt.
+    if (now < this.#rotateAt || (this.#roundsAgainst > 0 && this.detour === undefined)) return;
+    this.#rotateAt = now + silenceMaxMs;
+    this.sent.rotate();
   }
 
   begin(round: ProbeRound): void {
@@ -91,7 +120,6 @@ export class Route {
   /** Ends a round, and schedules the next. Returns the hop that the route should change to, if any. */
   end({ echoed }: ProbeRound, now: number): NodeId | undefined {
     const { hop, peer } = this;
-    const { heartbeatIntervalMs } = this.#limits;
     const isWorking = hop !== undefined && echoed.includes(hop);
     const best =
       echoed.includes(peer) && this.directVersion > 0
@@ -101,16 +129,19 @@ export class Route {
           : echoed.find((id) => id !== peer);
     const isAgainst = best !== undefined && best !== hop;
     this.round = undefined;
-    if (hop === undefined) this.searchUntil = 0;
+    if (best === undefined && hop === undefined) this.searchUntil = 0;
     this.#roundsAgainst = isAgainst ? this.#roundsAgainst + 1 : 0;
     this.#roundsIdle = isAgainst ? 0 : this.#roundsIdle + 1;
     this.isSuspected = isAgainst;
     this.probeAt = now + this.#pauseMs(isWorking);
     if (!isAgainst) return undefined;
-    const isInBulk = this.#occupiedUntil - now > heartbeatIntervalMs / 4;
-    const needed = isInBulk ? roundsToLeaveInBulk : isWorking ? roundsToReturn : roundsToLeave;
+    const roundsToPrefer = isWorking ? roundsToReturn * 2 ** this.#relapses : roundsToLeave;
+    const needed = Math.max(roundsToPrefer, this.#isInBulk ? roundsToLeaveInBulk : 0);
     if (hop !== undefined && this.#roundsAgainst < needed) return undefined;
     this.#roundsAgainst = 0;
+    if (best === peer) this.#returnedAt = now;
+    else if (hop === peer)
+      this.#relapses = now - this.#returnedAt < relapseMs ? Math.min(this.#relapses + 1, relapsesMax) : 0;
     return best;
   }
 

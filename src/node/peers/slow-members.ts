@@ -10,12 +10,15 @@ import type { NodeId } from '../../ports/transport.ts';
 import type { OwnDelays } from '../../wire/gossip-messages.ts';
 import type { NodeLimits } from '../api/options.ts';
 import type { Link } from './link.ts';
-import { medianOf, SAMPLES_KEPT, unexplainedMs } from './peer-delay.ts';
+import type { Delay, DelayMeasure } from './peer-delay.ts';
+import { delayOf, medianOf, SAMPLES_KEPT } from './peer-delay.ts';
 
 /** A member is slow if its delay exceeds so many times that of a majority without it, plus `floorMs`. */
 const slowFactor = 4;
 /** A member stays slow for so many heartbeat intervals, because a starved process has good moments. */
 const slowIntervals = 15;
+/** Its own work excuses at most so many times `floorMs`. */
+const excusedFloors = 4;
 
 /** This node and its peers. */
 export interface DelaySources {
@@ -35,7 +38,7 @@ export class SlowMembers {
   readonly #slowUntil: Map<NodeId, number> = new Map();
   #reviewAt = 0;
   /** The delays of this node's disk, one for each heartbeat interval, as its peers sample them. */
-  readonly #ownSamplesMs: number[] = [];
+  readonly #ownSamples: Delay[] = [];
   /** The most CPU time between two ticks, in this heartbeat interval and in the one before. */
   #busyMs = 0;
   #earlierBusyMs = 0;
@@ -54,10 +57,10 @@ export class SlowMembers {
   }
 
   /** Returns a member's delay; infinity unless it is live. Of its own delays, a node sees only that of its disk. */
-  delayMsOf(id: NodeId, now: number): number {
-    if (id === this.#sources.self) return medianOf(this.#ownSamplesMs);
+  delayMsOf(id: NodeId, now: number, measure: DelayMeasure = 'totalMs'): number {
+    if (id === this.#sources.self) return medianOf(this.#ownSamples, measure);
     const link = this.#sources.links().get(id);
-    return link?.live === true ? link.delay.medianMs(now) : Number.POSITIVE_INFINITY;
+    return link?.live === true ? link.delay.medianMs(now, measure) : Number.POSITIVE_INFINITY;
   }
 
   /** Returns the delay within which `count` of the members answer, without `id`; infinity if too few are live. */
@@ -66,10 +69,17 @@ export class SlowMembers {
     return delays.sort((a, b) => a - b)[count - 1] ?? Number.POSITIVE_INFINITY;
   }
 
-  /** Returns true if a live member is clearly slower than `count` of the others. */
+  /**
+   * Returns true if a live member is clearly slower than `count` of the others. Its own work excuses some delay, because a
+   * leader has more of it than a follower. It does not excuse all, because a slow CPU looks the same.
+   */
   isSlowAmong(id: NodeId, members: readonly NodeId[], count: number, now: number): boolean {
-    const delayMs = this.delayMsOf(id, now);
-    if (delayMs <= this.floorMs || delayMs === Number.POSITIVE_INFINITY) return false;
+    const totalMs = this.delayMsOf(id, now);
+    if (totalMs <= this.floorMs || totalMs === Number.POSITIVE_INFINITY) return false;
+    const delayMs = Math.max(
+      this.delayMsOf(id, now, 'unexplainedMs'),
+      totalMs - excusedFloors * this.floorMs,
+    );
     return delayMs > this.floorMs + slowFactor * this.delayMsWithout(id, members, count, now);
   }
 
@@ -82,7 +92,7 @@ export class SlowMembers {
   tick(now: number): boolean {
     if (now >= this.#busyResetAt) {
       this.#busyResetAt = now + this.#limits.heartbeatIntervalMs;
-      if (this.#ownSamplesMs.push(unexplainedMs(0, this.own)) > SAMPLES_KEPT) this.#ownSamplesMs.shift();
+      if (this.#ownSamples.push(delayOf(0, this.own)) > SAMPLES_KEPT) this.#ownSamples.shift();
       this.#earlierBusyMs = this.#busyMs;
       this.#busyMs = 0;
     }

@@ -5,7 +5,7 @@ import { describe, it } from 'node:test';
 import { PeerProcess } from '../../../src/node/peers/peer-process.ts';
 import { GrayCluster } from '../../support/gray-cluster.ts';
 import type { PumpedOptions } from '../../support/pumped-cluster.ts';
-import { PumpedClient } from '../../support/pumped-commands.ts';
+import { PumpedClient, shown } from '../../support/pumped-commands.ts';
 import { advanceUntil, cutBetween, replyOf } from '../../support/pumped-faults.ts';
 import { leaderOf, replicaOf } from '../../support/pumped-logs.ts';
 
@@ -82,6 +82,30 @@ describe('a detour', () => {
     cutBetween(cluster, 'n1', 'n2');
     cluster.advance(100);
     assert.equal(new PumpedClient(cluster, 'n2').ask('PUBLISH news 1'), ':1|');
+  });
+
+  it('loses no frame that was on the slow link', () => {
+    const { cluster, viaOf } = begin();
+    const subscriber = new PumpedClient(cluster, 'n1');
+    subscriber.askAndWait('SUBSCRIBE news');
+    const publisher = new PumpedClient(cluster, 'n2');
+    cluster.delay('n1', 'n2', 400);
+    const answers = Array.from({ length: 100 }, (_, at) => {
+      cluster.advance(10, 10);
+      return publisher.send(`PUBLISH news ${at}`);
+    });
+    cluster.advance(100, 10);
+    assert.equal(viaOf('n2', 'n1'), 'n3');
+    assert.deepEqual(new Set(answers.map(shown)), new Set([':1|']));
+  });
+
+  it('leads through two nodes if no one node reaches both ends', () => {
+    const { cluster, key, fallbacks } = begin({ nodes: 4 });
+    cutBetween(cluster, 'n1', 'n3', 'n4');
+    cutBetween(cluster, 'n2', 'n4');
+    cluster.advance(1000, 10);
+    assert.ok(cluster.node('n4').groups.context.links.isLive('n1'));
+    assert.deepEqual([replyOf(cluster, cluster.update('n4', key, 'incr')), fallbacks()], [1, 0]);
   });
 
   it('moves to another node when its own dies', () => {

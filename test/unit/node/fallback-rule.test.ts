@@ -15,7 +15,7 @@ import { OPERATIONS } from '../../support/scripts.ts';
 const allEvidence: readonly Evidence[] = Array.from({ length: 16 }, (_, bits) => ({
   reachesEnough: (bits & 1) !== 0,
   areTooManyDown: (bits & 2) !== 0,
-  hasLivePeer: (bits & 4) !== 0,
+  isCutOff: (bits & 4) !== 0,
   isSettled: (bits & 8) !== 0,
 }));
 
@@ -32,7 +32,7 @@ describe('the rule for leaving the log', () => {
   it('never lets a linearizable request leave (P6)', () => assert.deepEqual(leavingWith('logged'), []));
 
   it('lets an update leave only once a majority has been marked down (P6, P7)', () => {
-    const evidence = { reachesEnough: false, areTooManyDown: true, hasLivePeer: true, isSettled: true };
+    const evidence = { reachesEnough: false, areTooManyDown: true, isCutOff: false, isSettled: true };
     assert.deepEqual(leavingWith('exact'), [evidence]);
   });
 

@@ -63,6 +63,10 @@ const faults: Readonly<Record<string, (cluster: GrayCluster, id: NodeId, passedM
   'a starved process': starve,
   'links of 100 ms': (cluster, id, passedMs) => passedMs === 0 && cluster.impair(id, 'slow links', 100),
   'links of 1,200 ms': (cluster, id, passedMs) => passedMs === 0 && cluster.impair(id, 'slow links', 1200),
+  'a slow CPU': (cluster, id, passedMs) => {
+    cluster.machine(id).busyMs = 400;
+    if (passedMs === 0) cluster.impair(id, 'slow links', 200);
+  },
   'no incoming frames': (cluster, id) => {
     for (const other of cluster.ids) if (other !== id) cluster.hold(other, id);
   },

@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { CodedError } from '../../../src/base/errors.ts';
+import { ConnectionOrder } from '../../../src/node/api/connection-order.ts';
 import { NODE_LIMITS_DEFAULT } from '../../../src/node/api/options.ts';
 import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
 import { advanceUntil, freeze, outcomeOf, replyOf } from '../../support/pumped-faults.ts';
@@ -44,6 +45,15 @@ describe('an update without a majority', () => {
       cluster.finish();
     });
   }
+
+  it('keeps the later requests of its connection from timing out meanwhile', () => {
+    const { cluster, key } = begin();
+    killFollowers(cluster);
+    const options = { order: new ConnectionOrder() };
+    const [update, read] = [cluster.update('n4', key, 'incr', [], options), cluster.read('n4', key, options)];
+    assert.deepEqual([outcomeOf(cluster, read), update.reply], ['ok', 2]);
+    cluster.finish();
+  });
 
   it('fails at a node without peers, and does not count as a fallback', () => {
     const { cluster, increment, fallbacks } = begin();

@@ -20,8 +20,8 @@ export interface Evidence {
   readonly reachesEnough: boolean;
   /** Too many are down for that, by the failure detector, which hears a member on any path. */
   readonly areTooManyDown: boolean;
-  /** It reaches any other member. If not, it is more likely to be cut off itself. */
-  readonly hasLivePeer: boolean;
+  /** It reaches no other member, and the policy needs more than one node. The request could not succeed elsewhere. */
+  readonly isCutOff: boolean;
   /** No member has come or gone for a second. Until then, a node may be restarting, or a network partition healing. */
   readonly isSettled: boolean;
 }
@@ -29,10 +29,10 @@ export interface Evidence {
 export type Decision = 'wait' | 'leave' | 'fail';
 
 export function decideFallback(request: RequestClass, evidence: Evidence): Decision {
-  const { reachesEnough, areTooManyDown, hasLivePeer, isSettled } = evidence;
+  const { reachesEnough, areTooManyDown, isCutOff, isSettled } = evidence;
   if (reachesEnough) return 'wait';
   if (request === 'plain') return 'leave';
   if (!isSettled) return 'wait';
-  if (request === 'logged' || !hasLivePeer) return 'fail';
+  if (request === 'logged' || isCutOff) return 'fail';
   return areTooManyDown ? 'leave' : 'wait';
 }

@@ -131,6 +131,13 @@ export class LeaderSearch {
     }
   }
 
+  /** Has the leader's delay measured while a request takes long. */
+  waited(waitedMs: number, now: number): void {
+    const { context } = this.#environment;
+    const isLong = waitedMs > context.links.slow.floorMs + 2 * roundTripMsOf(context, this.group);
+    if (isLong && this.leader !== undefined) context.links.watch(this.leader, now);
+  }
+
   /** Moves between `following` and `replacing`. Returns the state. */
   #checkSpeed(leader: NodeId, now: number): SearchState {
     const isSlow = isSlowIn(this.#environment.context, this.group, leader);

@@ -80,14 +80,14 @@ export class Outages {
     const worst = outage.find(({ areTooManyDown }) => areTooManyDown) ?? outage[0];
     const plans = worst && this.#otherSiteFor(request);
     const requestClass = classOf(request, plans !== undefined);
-    const hasLivePeer = worst === undefined || this.#context.links.hasLivePeer;
+    const isCutOff = worst !== undefined && !this.#context.links.hasLivePeer && !request.needsOneNode;
     const decision = decideFallback(requestClass, {
       reachesEnough: worst === undefined,
       areTooManyDown: worst?.areTooManyDown === true,
-      hasLivePeer,
+      isCutOff,
       isSettled: now - Math.max(this.#changedAt, this.resumedAt(now)) >= this.#settleMsOf(request),
     });
-    if (worst !== undefined && requestClass === 'exact' && hasLivePeer) this.#awaitVerdict(request, now);
+    if (worst !== undefined && requestClass === 'exact' && !isCutOff) this.#awaitVerdict(request, now);
     // The requests of a connection leave in order.
     if (request.previous !== undefined) return;
     if (decision === 'leave') this.#leave(request, plans, worst?.group);
@@ -122,11 +122,16 @@ export class Outages {
     return Math.min(this.#context.limits.silenceMaxMs, (deadline - startedAt) / 2);
   }
 
-  /** The failure detector takes longer than the default timeout, and the request must not fail meanwhile (P7). */
+  /**
+   * The failure detector takes longer than the default timeout, and the request must not fail meanwhile (P7). Nor must the
+   * later requests of its connection, which wait for it.
+   */
   #awaitVerdict(request: LogRequest, now: number): void {
     const { silenceMaxMs, requestTimeoutMs } = this.#context.limits;
-    if (request.options.timeoutMs === undefined && now - request.startedAt < verdictPeriods * silenceMaxMs)
-      request.deadline = Math.max(request.deadline, now + requestTimeoutMs / 2);
+    if (request.previous !== undefined || now - request.startedAt >= verdictPeriods * silenceMaxMs) return;
+    for (let each: LogRequest | undefined = request; each !== undefined; each = each.next)
+      if (each.options.timeoutMs === undefined)
+        each.deadline = Math.max(each.deadline, now + requestTimeoutMs / 2);
   }
 
   /** Returns the plans of another site that could run a request now, if any. */

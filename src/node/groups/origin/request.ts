@@ -170,6 +170,12 @@ export class LogRequest {
     return this.operation.kind === 'update' && !this.operation.isReadOnly;
   }
 
+  /** True if its policy lets one node serve it without the log. */
+  get needsOneNode(): boolean {
+    const { policy, isReadOnly } = this.operation;
+    return (isReadOnly ? policy.r : policy.w) === 1;
+  }
+
   get verb(): 'read' | 'write' {
     return this.operation.isReadOnly ? 'read' : 'write';
   }

@@ -212,6 +212,8 @@ export class Stream implements Scheduled {
   /** @param resumedAt when this process last resumed from a pause, during which it heard nobody */
   tick(now: number, resumedAt: number): void {
     this.search.check(now, this.requests.size === 0 ? now : Math.max(this.#waitingSince, resumedAt));
+    const oldest: LogRequest | undefined = this.requests.values().next().value;
+    if (oldest !== undefined) this.search.waited(now - oldest.enteredAt, now);
     this.#followLeader();
     if (this.search.leader === undefined && !this.isIdle) this.search.find(now);
     else if (this.#unsent.length > 0) this.#environment.schedule(this);

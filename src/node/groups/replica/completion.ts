@@ -45,13 +45,16 @@ export class Completion {
     const { readiness, links } = this.#environment.context;
     const live = this.#peers.filter((id) => links.isLive(id));
     if (this.#isCancelled || !readiness.isFull || live.length + 1 < this.#quorum) return;
+    const prompt = live.filter((id) => !links.isSlow(id));
+    // A slow member holds up completion, but not the first pass, on which readiness depends.
+    const peers = this.isFetched || prompt.length + 1 < this.#quorum ? live : prompt;
     const due = [...this.#left].filter(
-      (partition) => live.length === this.#peers.length || this.#unfetched.has(partition),
+      (partition) => peers.length === this.#peers.length || this.#unfetched.has(partition),
     );
     for (const partition of due.slice(0, comparisonsMax - this.#running)) {
       this.#left.delete(partition);
       this.#running++;
-      this.#compare(partition, live, 0);
+      this.#compare(partition, peers, 0);
     }
   }
 

@@ -8,8 +8,10 @@ import type { NodeContext } from '../../context/context.ts';
 import { isSlowIn, usualDelayMsOf } from '../environment.ts';
 import type { Group } from '../layout.ts';
 
-/** For so many milliseconds after one slow leader, the next is checked for having become slow by leading. */
-const probationMs = 30_000;
+/** A leader that turns slow within so many milliseconds of its predecessor may have become slow by leading. */
+const successionMs = 3000;
+/** It is then kept for so many. */
+const keptMs = 30_000;
 /** A delay above this share of `limits.silenceMaxMs` is never put down to the load of leading. */
 const loadDelayShareMax = 0.4;
 
@@ -17,6 +19,8 @@ export class LeaderTrust {
   readonly #context: Pick<NodeContext, 'links' | 'limits' | 'now'>;
   /** The last leader that this member found slow, and when, in monotonic milliseconds. */
   #slowLeader: { readonly id: NodeId; readonly at: number } | undefined = undefined;
+  /** The leader that has become slow by leading, and until when it is kept. */
+  #kept: { readonly id: NodeId; readonly until: number } | undefined = undefined;
 
   constructor(context: Pick<NodeContext, 'links' | 'limits' | 'now'>) {
     this.#context = context;
@@ -49,10 +53,11 @@ export class LeaderTrust {
   #isSlowByLeading(leader: NodeId, group: Group, now: number): boolean {
     const { links, limits } = this.#context;
     const previous = this.#slowLeader;
-    if (previous === undefined || previous.id === leader || now - previous.at > probationMs) return false;
-    return (
-      !isSlowIn(this.#context, group, previous.id) &&
-      links.slow.delayMsOf(leader, now) < loadDelayShareMax * limits.silenceMaxMs
-    );
+    if (previous !== undefined && previous.id !== leader && now - previous.at < successionMs) {
+      const hasRecovered = links.isLive(previous.id) && !isSlowIn(this.#context, group, previous.id);
+      if (hasRecovered) this.#kept = { id: leader, until: now + keptMs };
+    }
+    const isKept = this.#kept?.id === leader && now < this.#kept.until;
+    return isKept && links.slow.delayMsOf(leader, now) < loadDelayShareMax * limits.silenceMaxMs;
   }
 }
