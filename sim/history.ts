@@ -191,6 +191,8 @@ export class DiskMonitor {
   #isLogged = false;
   /** For each row key, the greatest timestamp of a tombstone or expiring row. */
   readonly deadMax: Map<RowKey, Timestamp> = new Map();
+  /** The same without the rows of log entries, which may have been abandoned. */
+  readonly mergedDeadMax: Map<RowKey, Timestamp> = new Map();
   /** Flush marks, each with the time when it was first stored on any disk. */
   readonly flushMarks: { readonly at: Micros; readonly timestamp: Timestamp }[] = [];
   /** Invariant violations, such as one dot used for two rows. */
@@ -243,9 +245,11 @@ export class DiskMonitor {
     if (id > 0) this.#recordTimestamp(id, rowTimestamp(value));
     if (rowKind(value) === KIND_TOMBSTONE || rowExpireAt(value) !== 0) {
       const timestamp = rowTimestamp(value);
-      const before = this.deadMax.get(key);
-      if (before === undefined || compareTimestamps(timestamp, before) > 0)
-        this.deadMax.set(key, timestamp.slice());
+      for (const greatest of this.#isLogged ? [this.deadMax] : [this.deadMax, this.mergedDeadMax]) {
+        const before = greatest.get(key);
+        if (before === undefined || compareTimestamps(timestamp, before) > 0)
+          greatest.set(key, timestamp.slice());
+      }
     }
   }
 

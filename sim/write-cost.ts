@@ -82,7 +82,7 @@ export class WriteCost {
         indexes.push({ at: now, index: last.index });
         this.#entries = Math.max(this.#entries, last.index);
         const old = indexes.findLast(({ at }) => at <= now - retainedUs);
-        const first = indexes.find(({ at }) => at >= this.calmSince);
+        const first = indexes.find(({ at }) => at >= this.calmSince && at <= now - retainedUs);
         if (
           old === undefined ||
           first === undefined ||

@@ -73,9 +73,11 @@ function readsSeeAll({ plan }: RunRecord): boolean {
  * collected.
  */
 function isCollected(run: RunRecord, state: KeyState, timestamp: Timestamp): boolean {
-  const dead = run.diskMonitor.deadMax.get(state.rowKey);
-  return (
-    dead !== undefined && compareTimestamps(dead, timestamp) >= 0 && timestampTime(dead) <= state.horizonMs
+  const { deadMax, mergedDeadMax } = run.diskMonitor;
+  // A deposed leader may have logged a later tombstone that never took effect.
+  return [deadMax.get(state.rowKey), mergedDeadMax.get(state.rowKey)].some(
+    (dead) =>
+      dead !== undefined && compareTimestamps(dead, timestamp) >= 0 && timestampTime(dead) <= state.horizonMs,
   );
 }
 

@@ -197,8 +197,8 @@ export function checkLinearizable(run: RunRecord): Finding[] {
     const periods = orderedPeriods(run, ops[0]!);
     const verdicts = periods.map((period) => {
       const within = opsWithin(ordered, period);
-      // A flush that began before the period may or may not have deleted its initial value.
-      const isFlushed = period.from > 0 && flushes.some(({ invokedAt }) => invokedAt < period.from);
+      // A later period takes the key's initial value from the replies, which a flush would confuse.
+      const isFlushed = period.from > 0 && flushes.some(({ invokedAt }) => invokedAt < period.until);
       if (within.length === 0 || isFlushed) return [];
       return checkKeyOfRun(run, name, within, opsBefore(flushes, period.until));
     });
