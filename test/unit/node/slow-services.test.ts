@@ -50,6 +50,19 @@ for (const fault of GRAY_FAULTS) {
         assert.doesNotMatch(askWithin(1100, command), /^-/);
     });
 
+    for (const policy of ['PA/EC', SLOPPY_QUORUMS] as const) {
+      it(`a push wakes a blocked client ${policy === 'PA/EC' ? 'with' : 'without'} a leader`, () => {
+        const { cluster, askWithin } = begin(fault, { nodes: 3, policy });
+        cluster.advance(3000, 50);
+        for (const key of cluster.ids.map((id) => cluster.keyOf(id))) {
+          const popped = new PumpedClient(cluster, 'n3').send(`BLPOP ${key} 0`);
+          cluster.advance(100);
+          assert.equal(askWithin(100, `RPUSH ${key} v`), ':1|');
+          advanceUntil(cluster, () => !popped.pending, 100);
+        }
+      });
+    }
+
     it('another replica coordinates its leaderless updates', () => {
       const { cluster, askWithin } = begin(fault, { nodes: 3, policy: SLOPPY_QUORUMS });
       cluster.advance(3000, 50);
