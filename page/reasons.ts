@@ -226,7 +226,7 @@ const detailPatterns: readonly (readonly [english: string, korean: string])[] = 
   ],
   [String.raw`detour through (\S+);`, '$1 경유'],
   [`a write has waited for ${time}`, '쓰기가 $1 동안 대기 중'],
-  [`it adds ${time} to a request`, '요청마다 $1 지연'],
+  [`it adds ${time} or more`, '요청마다 $1 이상 지연'],
   [`expires in ${count} days`, '$1일 후 만료'],
   [String.raw`(\S+) cannot reach (\S+?)(?: directly)?[,;]`, '$1 → $2'],
   [String.raw`(\S+) and (\S+) cannot reach each other`, '$1 ↔ $2'],

@@ -170,7 +170,7 @@ function delayReasons({ node, storage }: Findings, member: MemberStatus, reasons
     const isDisk = 2 * storageDelayMs > delayMs;
     reasons.push(
       reason('degraded', 'member-slow', id, [
-        `${id} is much slower than the other members: it adds ${formatDuration(delayMs)} to a request`,
+        `${id} is much slower than the other members: it adds ${formatDuration(delayMs)} or more to a request`,
         'it still gets all its data, but the others lead and do not wait for it; its own clients may be slow',
         isDisk ? `check the disk of ${id}` : `check the CPU load of the machine of ${id}, and its network`,
       ]),

@@ -84,10 +84,11 @@ export function coordinatorOf(
 
 /**
  * Returns true if a member is so slow that the updates which it coordinates would time out. A lesser delay is borne, because
- * nodes do not reach this verdict at the same moment, and updates are atomic only while they agree.
+ * nodes do not reach this verdict at the same moment, and updates are atomic only while they agree. The bound is below two
+ * heartbeat intervals, which is all that the estimate shows of a peer whose last pings are still unanswered.
  */
 function isTooSlow({ links, limits, now }: NodeContext, id: NodeId): boolean {
-  return links.isSlow(id) && links.slow.delayMsOf(id, now()) >= limits.silenceMaxMs / 2;
+  return links.isSlow(id) && links.slow.delayMsOf(id, now()) >= limits.silenceMaxMs / 3;
 }
 
 /**
