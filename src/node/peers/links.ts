@@ -691,6 +691,8 @@ export class Links implements Liveness, MembershipActions {
     // If it is still heard, only our direction may be blocked, or it may be busy, so wait longer.
     const timeoutMs = silent ? silenceMaxMs : 2 * silenceMaxMs;
     if (now - link.resetAt <= timeoutMs) return;
+    // In a large cluster a healthy peer can be silent for that long. The ping that follows is answered.
+    if (link.answers && now - link.delay.unansweredSince < silenceMaxMs / 2) return;
     link.resetAt = now;
     this.#transport.reset(link.member.id, silent ? 'silent' : 'pings are not answered');
   }
