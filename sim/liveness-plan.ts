@@ -160,7 +160,11 @@ function drawMemberFaults(prng: Prng, n: number, bias: LivenessBias): GrayFault[
   if (first.target === 'candidate' && !bias.churn) {
     // The new groups of a topology change hold elections. Otherwise the leader must die, for good if the group can spare it.
     const downMs = n >= 5 && prng.chance(0.7) ? 0 : prng.between(5, 50);
-    return [{ ...first, kind: 'dead', target: 'leader', amount: downMs }, first];
+    const death = { ...first, kind: 'dead', target: 'leader', amount: downMs } as const;
+    if (downMs === 0 || n >= 5) return [death, first];
+    // A restarted node waits for silent members before it votes. In a group of three, that would be a second fault.
+    const isSilent = first.kind === 'starved' && first.amount > 500;
+    return [death, { ...first, links: 'one', amount: isSilent ? 450 : first.amount }];
   }
   return n >= 5 && prng.chance(0.6) ? [first, draw(first.atMs + PAUSE_MS_MAX + prng.below(500))] : [first];
 }
