@@ -29,8 +29,8 @@ export function delayOf(roundTripMs: number, { storageMs, busyMs }: OwnDelays): 
 }
 
 /** Missing samples count as 0. */
-export function medianOf(delays: readonly Delay[], measure: DelayMeasure): number {
-  return delays.map((delay) => delay[measure]).sort((a, b) => b - a)[SAMPLES_KEPT >> 1] ?? 0;
+export function medianOf(samplesMs: readonly number[]): number {
+  return samplesMs.toSorted((a, b) => b - a)[SAMPLES_KEPT >> 1] ?? 0;
 }
 
 export class PeerDelay {
@@ -87,9 +87,6 @@ export class PeerDelay {
   }
 
   medianMs(now: number, measure: DelayMeasure): number {
-    return medianOf(
-      this.#samples.map((sample) => sample.delay ?? this.#delayOf(sample, now)),
-      measure,
-    );
+    return medianOf(this.#samples.map((sample) => (sample.delay ?? this.#delayOf(sample, now))[measure]));
   }
 }

@@ -39,10 +39,14 @@ export class SlowMembers {
   #reviewAt = 0;
   /** The delays of this node's disk, one for each heartbeat interval, as its peers sample them. */
   readonly #ownSamples: Delay[] = [];
+  /** The longest pause between this node's ticks, beyond `floorMs`: in each of the last intervals, and in the current one. */
+  readonly #pausesMs: number[] = [];
+  #pauseMs = 0;
+  #tickedAt: number = Number.POSITIVE_INFINITY;
   /** The most CPU time between two ticks, in this heartbeat interval and in the one before. */
   #busyMs = 0;
   #earlierBusyMs = 0;
-  #busyResetAt = 0;
+  #intervalEndsAt = 0;
 
   constructor(sources: DelaySources, limits: NodeLimits, log: Log) {
     this.floorMs = limits.heartbeatIntervalMs / 4;
@@ -58,15 +62,21 @@ export class SlowMembers {
 
   /** Returns a member's delay; infinity unless it is live. Of its own delays, a node sees only that of its disk. */
   delayMsOf(id: NodeId, now: number, measure: DelayMeasure = 'totalMs'): number {
-    if (id === this.#sources.self) return medianOf(this.#ownSamples, measure);
+    if (id === this.#sources.self) return medianOf(this.#ownSamples.map((delay) => delay[measure]));
     const link = this.#sources.links().get(id);
     return link?.live === true ? link.delay.medianMs(now, measure) : Number.POSITIVE_INFINITY;
   }
 
-  /** Returns the delay within which `count` of the members answer, without `id`; infinity if too few are live. */
+  /**
+   * Returns the delay within which `count` of the members answer, without `id`; infinity if too few are live. It is at least
+   * this node's usual pause. A node that is itself starved finds a peer fast or slow by the chance of when both run.
+   */
   delayMsWithout(id: NodeId, members: readonly NodeId[], count: number, now: number): number {
     const delays = members.filter((other) => other !== id).map((other) => this.delayMsOf(other, now));
-    return delays.sort((a, b) => a - b)[count - 1] ?? Number.POSITIVE_INFINITY;
+    return Math.max(
+      medianOf(this.#pausesMs),
+      delays.sort((a, b) => a - b)[count - 1] ?? Number.POSITIVE_INFINITY,
+    );
   }
 
   /**
@@ -90,8 +100,12 @@ export class SlowMembers {
 
   /** Returns true if `has` has changed for any member. */
   tick(now: number): boolean {
-    if (now >= this.#busyResetAt) {
-      this.#busyResetAt = now + this.#limits.heartbeatIntervalMs;
+    this.#pauseMs = Math.max(this.#pauseMs, now - this.#tickedAt - this.floorMs);
+    this.#tickedAt = now;
+    if (now >= this.#intervalEndsAt) {
+      if (this.#pausesMs.push(this.#pauseMs) > SAMPLES_KEPT) this.#pausesMs.shift();
+      this.#pauseMs = 0;
+      this.#intervalEndsAt = now + this.#limits.heartbeatIntervalMs;
       if (this.#ownSamples.push(delayOf(0, this.own)) > SAMPLES_KEPT) this.#ownSamples.shift();
       this.#earlierBusyMs = this.#busyMs;
       this.#busyMs = 0;

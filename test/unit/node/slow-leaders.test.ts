@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { NodeId } from '../../../src/ports/transport.ts';
 import { GrayCluster } from '../../support/gray-cluster.ts';
+import { directionsOf } from '../../support/pumped-faults.ts';
 import { elect, leaderOf, replicaOf } from '../../support/pumped-logs.ts';
 import type { Call } from '../../support/watched-calls.ts';
 
@@ -117,6 +118,20 @@ describe('a leader is kept', () => {
     const before = ballot();
     for (const id of cluster.ids) cluster.impair(id, 'slow links', 150);
     incrementAt('n2', 6000);
+    assert.equal(ballot(), before);
+  });
+
+  it('if all processes are starved', () => {
+    const { cluster, incrementAt, ballot } = begin();
+    const starveAll = (passedMs: number): void => {
+      // The slices of the followers overlap, so they hear each other quickly, and the leader late.
+      for (const [at, offsetMs] of [100, 0, 0].entries())
+        cluster.machine(cluster.ids[at]!).running = (passedMs + offsetMs) % 200 < 30;
+      for (const [from, to] of directionsOf(cluster))
+        cluster[cluster.machine(to).running ? 'release' : 'hold'](from, to);
+    };
+    const before = ballot();
+    incrementAt('n2', 8000, starveAll);
     assert.equal(ballot(), before);
   });
 
