@@ -141,7 +141,7 @@ describe('restarts on Kubernetes', { skip: skipWithoutApiServer() }, () => {
     const { epoch } = (await cluster.status('shop-0'))!;
     const assertNoneLost = await write(cluster);
 
-    await cluster.sh(/## Pausing\n[^#]*?```sh\n([^`]*)```/.exec(guide)![1]!);
+    await cluster.sh(/## Pausing\n(?:[^#\n].*\n|\n)*?```sh\n([^`]*)```/.exec(guide)![1]!);
     assert.deepEqual(kubelet.pods, pods(5));
     const lastExit = kubelet.events.findLastIndex((event) => event.startsWith('exit'));
     assert.equal(kubelet.events.slice(lastExit).filter((event) => event.startsWith('start')).length, 5);
