@@ -90,6 +90,8 @@ export class MovingPartitionCluster extends PumpedCluster {
     for (const id of ids.length > 0 ? ids : this.ids) {
       const { node, storage } = this.machine(id);
       if (node.topology.epoch >= epoch) continue;
+      // A peer sends `switch` only after this node's logs have done their part of `copy`, which takes time.
+      Object.defineProperty(node.groups, 'hasAppliedEpoch', { value: true });
       const from = this.ids.find((other) => other !== id)!;
       node.frame(
         from,

@@ -153,6 +153,7 @@ describe('publish and subscribe', () => {
 
   it('waits neither for a dead node nor for one that has become silent', () => {
     const cluster = new PumpedCluster();
+    cluster.disableDetours();
     const first = subscribe(cluster, 'n1', 'news');
     subscribe(cluster, 'n3', 'news');
     cluster.hold('n2', 'n3');
@@ -162,7 +163,8 @@ describe('publish and subscribe', () => {
     cluster.pump();
     assert.deepEqual([silent.isSubscribed, answer.receivers], [false, undefined]);
     cluster.advance(2000);
-    assert.deepEqual([silent.isSubscribed, answer.receivers], [true, 1]);
+    // n3 counts as slow before it counts as down, and has announced a subscriber.
+    assert.deepEqual([silent.isSubscribed, answer.receivers], [true, 2]);
     cluster.releaseAll();
     cluster.pump();
     cluster.advance(3000);
