@@ -90,7 +90,7 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
   readonly #barriers: ApplyBarriers = new ApplyBarriers(this);
   #slowTickAt = 0;
   #isLoaded = false;
-  /** The last epoch for which `hasAppliedEpoch` is known to hold. */
+  /** The last epoch for which `hasApplied` is known to hold. */
   #appliedEpoch = 0;
 
   constructor({ context, storage, random, lane, compare, wake }: GroupsDependencies) {
@@ -228,12 +228,17 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
     return this.needsNoReceipts;
   }
 
-  /** True if the changing groups have stored the rows of all entries before that of the current epoch. */
-  get hasAppliedEpoch(): boolean {
-    const { epoch } = this.context.topology;
+  /**
+   * Returns true if the groups that give up partitions have stored the rows of all entries before that of a `copy` epoch.
+   * @param epoch the current one or, at startup, the stored one
+   */
+  hasApplied(epoch: number): boolean {
+    const { topology } = this.context;
+    const isCurrent = epoch === topology.epoch;
+    // Their logs are gone after `switch`.
+    if (!isCurrent && (topology.phase !== 'switch' || topology.epoch > epoch + 1)) return false;
     const hasApplied = ({ group, state, log, epochIndex, isComplete }: GroupReplica): boolean =>
-      !group.isChanging ||
-      !group.isOwner ||
+      !(isCurrent ? group.isChanging && group.isOwner : group.isMirror) ||
       (isComplete && state.epoch >= epoch && log.storedApplied >= epochIndex);
     return this.#appliedEpoch === epoch || this.#replicas.every(hasApplied);
   }

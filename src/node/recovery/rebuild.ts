@@ -137,9 +137,10 @@ export class Rebuild {
    *
    * Partitions that this node keeps are marked too if reads have moved to their new group without it, since it may lack rows
    * of the former group's log.
+   * @param before undefined for the bootstrap epoch, if its table is unknown
    * @param hasAppliedLogs the groups of this node have done their part of `before`
    */
-  beforeTopologyChange(before: Topology, next: Topology, hasAppliedLogs = true): void {
+  beforeTopologyChange(before: Topology | undefined, next: Topology, hasAppliedLogs = true): void {
     const { readiness, self, wall } = this.#context;
     const { reason, sinceWall } = readiness;
     if (next.phase === 'copy' && reason === undefined) return;
@@ -149,7 +150,7 @@ export class Rebuild {
     for (let partition = 0; partition < next.partitionCount; partition++) {
       if (!next.isHolder(partition, self)) continue;
       const isMissed = reason !== 'new' && hasMissedHandover(before, next, partition, hasAppliedLogs);
-      if (before.isHolder(partition, self) && !isMissed) continue;
+      if (before?.isHolder(partition, self) !== false && !isMissed) continue;
       if (this.#othersOf(partition, next).length > 0) gained.push(partition);
     }
     if (gained.length === 0) return;
@@ -375,11 +376,13 @@ export class Rebuild {
 
 /** Returns true if `next` reads a partition from a replica set whose `copy` phase a node has not been through. */
 function hasMissedHandover(
-  before: Topology,
+  before: Topology | undefined,
   next: Topology,
   partition: number,
   hasAppliedLogs: boolean,
 ): boolean {
+  // Reads move in epoch 3 at the earliest.
+  if (before === undefined) return next.epoch >= 3 && (next.phase === 'switch' || next.phase === 'steady');
   const list = next.read.preferenceListOfPartition(partition);
   const isSame = (table: Table | undefined): boolean => {
     const other = table?.preferenceListOfPartition(partition);

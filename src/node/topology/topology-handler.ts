@@ -63,8 +63,11 @@ const storeAgainMs = 500;
 
 /** The handler's interface to its node. */
 export interface TopologyDependencies {
-  /** Called before an epoch is stored, so that related state can join the same write batch. */
-  beforeStore(topology: Topology): void;
+  /**
+   * Called before an epoch is stored, so that related state can join the same write batch.
+   * @param before undefined for the bootstrap epoch, whose table a starting node may not know
+   */
+  beforeStore(before: Topology | undefined, topology: Topology): void;
   /** Installs an epoch, which may not include this node. */
   adopt(topology: Topology): void;
   /** Returns true if this node has durably completed its part of the current epoch. */
@@ -207,6 +210,8 @@ export class TopologyHandler implements FamilyHandler {
         this.#tryFinishStart(this.#context.now());
       }
     };
+    // A change may have passed this node, which then got the latest epoch over HTTP.
+    if (!this.#context.identity.opened.isNew) this.#deps.beforeStore(known, topology);
     this.#context.replica.writeMetadata(topologyKey, encodeTopologyRecord(this.#bytes()), { stored }, true);
   }
 
@@ -395,7 +400,7 @@ export class TopologyHandler implements FamilyHandler {
       } else pending.storeAgainAt = now + storeAgainMs;
       this.#deps.wake();
     };
-    this.#deps.beforeStore(pending.topology);
+    this.#deps.beforeStore(this.#context.topology, pending.topology);
     this.#context.replica.writeMetadata(topologyKey, encodeTopologyRecord(pending.value), { stored }, true);
   }
 

@@ -12,7 +12,7 @@ import { advanceUntil } from '../../support/pumped-faults.ts';
 import { leaderOf } from '../../support/pumped-logs.ts';
 import { OPERATIONS } from '../../support/scripts.ts';
 
-const keys = ['a', 'b', 'c', 'd', 'e', 'f', 'g', 'h'];
+const keys = ['a', 'b', 'c', 'd', 'e', 'f', 'g', 'h', 'k1', 'k2', 'k3', 'k4', 'k5', 'k6', 'k7', 'k8'];
 const join = { kind: 'join', member: pumpedMember('n9') } as const;
 
 /** n2 takes all requests. */
@@ -86,6 +86,40 @@ describe('a join', () => {
       assert.ok(cluster.machine('n1').events.includes('rebuild-completed'));
     });
   }
+
+  it('leaves no stale row to a passed member that starts with the latest epoch, as it does after asking over HTTP', () => {
+    const cluster = new Cluster({ nodes: 5, partitionCount: 16, policy: 'PC/EC' });
+    cluster.increment();
+    cluster.advance(500, 50);
+    cluster.impair('n1', 'a hung disk');
+    cluster.increment();
+    cluster.begin(join);
+    advanceUntil(cluster, () => cluster.topology.phase === 'steady', 10_000);
+    cluster.kill('n1');
+    cluster.isolate('n1');
+    cluster.restart('n1', undefined, cluster.topology);
+    // Anti-entropy takes long, as it does with much data. Meanwhile n1 may get its leaderships back.
+    cluster.machine('n1').storage.range = () => {};
+    cluster.healAll();
+    cluster.advance(7000, 100);
+    cluster.increment();
+  });
+
+  it('does not count a member as having lost data if it was only down when `copy` ended', () => {
+    const cluster = new Cluster({ nodes: 5, partitionCount: 16 });
+    cluster.increment();
+    cluster.begin(join);
+    const { storage } = cluster.machine('n1');
+    advanceUntil(cluster, () => cluster.node('n1').topology.phase === 'copy');
+    const { epoch } = cluster.node('n1').topology;
+    advanceUntil(cluster, () => cluster.node('n1').members()[0]!.settledEpoch >= epoch);
+    storage.automatic = false;
+    advanceUntil(cluster, () => cluster.topology.phase === 'switch');
+    cluster.kill('n1');
+    cluster.restart('n1', undefined, cluster.topology);
+    assert.equal(cluster.run(5000), 'steady');
+    assert.ok(!cluster.machine('n1').events.includes('rebuild-completed'));
+  });
 
   it('finishes with a member behind slow links', () => {
     const cluster = new Cluster();
