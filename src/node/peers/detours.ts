@@ -295,6 +295,7 @@ export class Detours implements Transport, TransportHandler {
     route.echo = { bootId, version: Math.min(version, PROTOCOL_VERSION) };
     route.searchUntil = now + this.#limits.silenceMaxMs;
     this.#processSeen(route, bootId);
+    if (hop === route.peer) route.isDirectUnproven = false;
     this.#checkRound(route, now);
   }
 
@@ -354,6 +355,7 @@ export class Detours implements Transport, TransportHandler {
   #endDetour(route: Route, reason: string): void {
     assert(route.detour !== undefined, 'only a detour ends');
     route.detour = undefined;
+    if (route.isDirectUnproven) route.sent.skip();
     this.#log.write('info', 'detour-ended', { peer: route.peer, reason });
     if (route.hop === undefined) this.#lose(route, reason);
     else this.#continueOnNewPath(route);

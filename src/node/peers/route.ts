@@ -34,6 +34,8 @@ export class Route {
   directVersion = 0;
   /** When the direct connection opened, or last echoed. All times are monotonic milliseconds. */
   directProvenAt = 0;
+  /** The direct connection opened during the detour and has not echoed, so it may lead to a later process. */
+  isDirectUnproven = false;
   detour: Detour | undefined = undefined;
   round: ProbeRound | undefined = undefined;
   /** The process that sent the latest echo, and the protocol version that both ends speak. */
@@ -73,6 +75,7 @@ export class Route {
   /** A round in progress has no probe on the new connection, and would count against it. */
   directOpened(version: number, now: number): void {
     this.directVersion = version;
+    this.isDirectUnproven = this.detour !== undefined;
     this.directProvenAt = this.probeAt = now;
     this.round = undefined;
     this.#roundsAgainst = 0;

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { PeerProcess } from '../../../src/node/peers/peer-process.ts';
 import { GrayCluster } from '../../support/gray-cluster.ts';
-import type { PumpedOptions } from '../../support/pumped-cluster.ts';
+import { messageNames, type PumpedOptions } from '../../support/pumped-cluster.ts';
 import { PumpedClient, shown } from '../../support/pumped-commands.ts';
 import { advanceUntil, cutBetween, replyOf } from '../../support/pumped-faults.ts';
 import { leaderOf, replicaOf } from '../../support/pumped-logs.ts';
@@ -130,6 +130,25 @@ describe('a detour', () => {
     cluster.restart('n1');
     advanceUntil(cluster, isLive, 1000);
     assert.equal(replyOf(cluster, cluster.update('n1', key, 'incr')), 2);
+  });
+
+  it('sends the frames of one process of the peer to no other when it breaks', () => {
+    const { cluster, viaOf } = begin();
+    cutBetween(cluster, 'n1', 'n2');
+    cluster.advance(100);
+    new PumpedClient(cluster, 'n1').askAndWait('SUBSCRIBE news');
+    assert.equal(new PumpedClient(cluster, 'n2').askAndWait('PUBLISH news once'), ':1|');
+    // The direct connection to the next process opens before n2 learns that the detour is broken.
+    cluster.hold('n3', 'n2');
+    cluster.kill('n1');
+    cluster.advance(250, 10);
+    cluster.heal('n2', 'n1');
+    cluster.restart('n1');
+    cluster.hold('n2', 'n1');
+    cluster.release('n3', 'n2');
+    cluster.pump();
+    assert.equal(viaOf('n2', 'n1'), undefined);
+    assert.ok(!cluster.waiting('n2', 'n1').flatMap(messageNames).includes('publish'));
   });
 
   it('is not sought while all links are healthy, and not taken while all are equally slow', () => {
