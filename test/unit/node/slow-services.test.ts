@@ -72,3 +72,16 @@ for (const fault of GRAY_FAULTS) {
     });
   });
 }
+
+it('a write at a slow member survives a flush that has answered, although the clocks took a second to collect', () => {
+  const cluster = new GrayCluster({ policy: 'PA/EL', partitionCount: 8 });
+  cluster.machine('n1').clock.wallMs -= 200;
+  cluster.advance(1000, 50);
+  cluster.impair('n1', 'slow links', 550);
+  cluster.advance(5000, 10);
+  assert.equal(new PumpedClient(cluster, 'n2').askAndWait('FLUSHALL'), '+OK|');
+  const client = new PumpedClient(cluster, 'n1');
+  assert.equal(client.askAndWait('SET a 1'), '+OK|');
+  cluster.recover('n1');
+  assert.equal(client.askAndWait('GET a'), '$1|1|');
+});

@@ -74,7 +74,7 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
   /** From this monotonic time on, this node's clock is above that of any member when the flush arrived. */
   readonly #offsetPassedAt: number;
   #isAwaitingOffset = false;
-  readonly #beganAt: number;
+  #markSentAt = 0;
 
   /**
    * @param database undefined to flush all databases
@@ -93,7 +93,6 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
     const { clockOffsetMaxMs } = context.limits;
     super(deadline + (mayMissWrites(context, wLeast) ? clockOffsetMaxMs : 0));
     this.#offsetPassedAt = context.now() + clockOffsetMaxMs;
-    this.#beganAt = context.now();
     this.#database = database;
     this.#context = context;
     this.#wMost = wMost;
@@ -134,7 +133,8 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
   override tick(now: number): void {
     if (this.#isAwaitingOffset && now >= this.#offsetPassedAt) this.#collectClocks();
     if (!this.#hasQuorum || this.answered) return;
-    if (hasWaitedForSlow(this.#context.links, this.#waiting, now - this.#beganAt, 'patient')) this.expire();
+    if (hasWaitedForSlow(this.#context.links, this.#waiting, now - this.#markSentAt, 'patient'))
+      this.expire();
   }
 
   /** Phase 1: asks the members for their clocks. */
@@ -235,6 +235,7 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
     const context = this.#context;
     context.identity.observe(timestamp);
     this.#timestamp = timestamp;
+    this.#markSentAt = context.now();
     for (const link of context.links.all()) {
       const writer = link.live ? context.links.writer(link) : undefined;
       if (writer === undefined) continue;
