@@ -9,7 +9,7 @@ export const LIVENESS_MUTANTS: readonly Mutant[] = [
     'slow-leader-kept',
     'no member is ever found slow',
     slowMembers,
-    'delayMs <= this.floorMs ||',
+    'totalMs <= this.floorMs ||',
     'true ||',
   ),
   mutant(
