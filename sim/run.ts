@@ -315,7 +315,7 @@ class Run {
     const reachability = new Reachability(this.#schedule, this.#cluster);
     reachability.watch();
     const { fallbacks } = new FallbackMonitor(this.#schedule, this.#trace, this.#cluster, plan, reachability);
-    const cost = new WriteCost(this.#schedule, this.#cluster);
+    const cost = new WriteCost(this.#schedule, this.#cluster, plan.sites?.roundTripMs);
     if (isFaultFree(plan)) cost.calmSince = 0;
     for (const machine of this.#cluster.present) this.#cluster.start(machine.index);
     const startMs = startMsOf(plan);

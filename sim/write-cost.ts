@@ -4,7 +4,7 @@
  * - A node writes at most a few times the bytes of the commands, of their replies and of the keys that they name, plus a
  *   constant for each command and each second.
  * - A log gains at most a few entries for each command, plus a constant for each second.
- * - A replica retains an entry that it gained without faults for at most `retainedUs`.
+ * - A replica retains an entry that it gained without faults for at most `retainedBaseUs`, and some round trips between sites.
  */
 
 import { LOG_PREFIX } from '../src/node/groups/replica/log-store.ts';
@@ -27,7 +27,9 @@ const bytesMax = {
 } as const;
 const entriesMax = { perCommand: 3, perSecond: 20 } as const;
 /** A replica keeps an entry for 2.5 s after all members have applied it. */
-const retainedUs = 4_500_000;
+const retainedBaseUs = 4_500_000;
+/** Between sites it learns that later, and has to learn it again from a new leader. */
+const retainedRoundTrips = 6;
 const pollIntervalUs = 500_000;
 
 /** The bytes that one machine has written. */
@@ -48,11 +50,13 @@ export class WriteCost {
   readonly #rowBytes: Map<string, number> = new Map();
   /** For each replica in each process, the index of its last entry at each poll. */
   readonly #lastIndexes: WeakMap<object, { readonly at: Micros; readonly index: number }[]> = new WeakMap();
+  readonly #retainedUs: Micros;
   #entries = 0;
   #retained: string | undefined = undefined;
 
   /** Create it before any node starts. */
-  constructor(schedule: Schedule, cluster: Cluster) {
+  constructor(schedule: Schedule, cluster: Cluster, roundTripMs = 0) {
+    this.#retainedUs = retainedBaseUs + retainedRoundTrips * 1000 * roundTripMs;
     this.#schedule = schedule;
     this.#cluster = cluster;
     this.#written = cluster.machines.map(() => ({ total: 0, receipts: 0 }));
@@ -74,6 +78,7 @@ export class WriteCost {
 
   #poll(): void {
     const { now } = this.#schedule;
+    const retainedUs = this.#retainedUs;
     for (const { id, node } of this.#cluster.machines) {
       for (const { replica } of node === undefined ? [] : groupsOf(node).members.values()) {
         const { base, last } = replica.log.entries;
