@@ -164,7 +164,9 @@ function drawMemberFaults(prng: Prng, n: number, bias: LivenessBias): GrayFault[
     if (downMs === 0 || n >= 5) return [death, first];
     // A restarted node waits for silent members before it votes. In a group of three, that would be a second fault.
     const isSilent = first.kind === 'starved' && first.amount > 500;
-    return [death, { ...first, links: 'one', amount: isSilent ? 450 : first.amount }];
+    // So would a closed connection, which shows at once that the two others are no majority until the third is back.
+    const kind = first.kind === 'cut' ? 'black-hole' : first.kind;
+    return [death, { ...first, kind, links: 'one', amount: isSilent ? 450 : first.amount }];
   }
   return n >= 5 && prng.chance(0.6) ? [first, draw(first.atMs + PAUSE_MS_MAX + prng.below(500))] : [first];
 }

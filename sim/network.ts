@@ -368,6 +368,7 @@ export class SimNetwork {
     const connection = this.#connections[from]![to]!;
     const isFull =
       !this.ignoresQueueLimit && connection.queue.length - connection.head >= this.#profile.queueFramesMax;
+    if (isFull) connection.lostFrameAt = this.#schedule.now;
     if (!connection.up || !connection.wanted || isFull) return false;
     if (connection.isHalfOpen || connection.toIncarnation !== this.#incarnations[to]) return true;
     let sent = this.#copy(frame);

@@ -80,6 +80,9 @@ function isOrdered(run: RunRecord, record: TransferRecord): boolean {
   const keys = kind === 'pair' ? PAIR_KEYS : accesses.map(({ account }) => accountKeyOf(account));
   if (hasReadFallenBack(run, node, keys, { from: sentAt, until: answeredAt })) return false;
   if (kind === 'pair' && answeredAt >= exactUntilOf(run, keys)) return false;
+  // With R=1 a sloppy read takes the nearest row. It can miss a write that has failed to reach all replicas (P6).
+  const isNearestRow = kind === 'lookup' && plan.r === 1 && !plan.strict;
+  if (isNearestRow && run.fallbacks.some(({ at }) => at <= answeredAt)) return false;
   return hasLoggedReads(plan) || (kind === 'audit' && plan.r > 1);
 }
 

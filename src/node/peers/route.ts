@@ -42,7 +42,7 @@ export class Route {
   echo: { readonly bootId: number; readonly version: number } | undefined = undefined;
   /** The node doubts the current path. */
   isSuspected = false;
-  /** Until then, the peer counts as reachable even if it is not live: it has echoed, or its route was only just lost. */
+  /** Until then, the peer counts as reachable even if it is not live: it has echoed, or its route has just changed. */
   searchUntil = 0;
   /** No round begins earlier. */
   probeAt: number;
@@ -77,6 +77,8 @@ export class Route {
     this.directVersion = version;
     this.isDirectUnproven = this.detour !== undefined;
     this.directProvenAt = this.probeAt = now;
+    // The peer is live once it has been heard, a round trip later.
+    this.searchUntil = now + this.#limits.silenceMaxMs / 2;
     this.round = undefined;
     this.#roundsAgainst = 0;
   }
