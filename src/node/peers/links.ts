@@ -673,7 +673,11 @@ export class Links implements Liveness, MembershipActions {
     if (sinceTickMs > heartbeatIntervalMs / 2) delay.creditPause(sinceTickMs, now);
     const isLate = now - delay.unansweredSince > this.slow.floorMs + delay.distanceMs;
     if (isLate) this.#transport.suspect(link.member.id);
-    if (isLate || delay.latestMs > this.slow.floorMs || link.recentMessages >= busyLinkMessagesMin)
+    if (
+      isLate ||
+      delay.latest.unexplainedMs > this.slow.floorMs ||
+      link.recentMessages >= busyLinkMessagesMin
+    )
       delay.watchedUntil = now + silenceMaxMs;
     if (isNewInterval) link.recentMessages = 0;
     // Gossip comes first, if it pings this peer in every round.

@@ -16,6 +16,8 @@ const busyFactor = 4;
 export type Delay = Readonly<Record<DelayMeasure, number>>;
 export type DelayMeasure = 'totalMs' | 'unexplainedMs';
 
+const noDelay: Delay = { totalMs: 0, unexplainedMs: 0 };
+
 interface Sample {
   readonly sequence: number;
   sentAt: number;
@@ -42,8 +44,9 @@ export class PeerDelay {
   unansweredSince: number = Number.POSITIVE_INFINITY;
   /** The peer gets a ping in every heartbeat interval until then. */
   watchedUntil = 0;
-  /** The unexplained delay of the latest reply. */
-  latestMs = 0;
+  /** The latest sample that was answered, and when. */
+  latest: Delay = noDelay;
+  answeredAt: number = Number.NEGATIVE_INFINITY;
   #samples: Sample[] = [];
 
   get sampledAt(): number {
@@ -64,7 +67,9 @@ export class PeerDelay {
       if (sample.delay !== undefined) continue;
       if ((sequence - sample.sequence) >>> 0 < 0x8000_0000) sample.delay = this.#delayOf(sample, now);
       else this.unansweredSince = Math.min(this.unansweredSince, sample.sentAt);
-      this.latestMs = sample.delay?.unexplainedMs ?? this.latestMs;
+      if (sample.delay === undefined) continue;
+      this.latest = sample.delay;
+      this.answeredAt = now;
     }
   }
 
@@ -82,7 +87,7 @@ export class PeerDelay {
   /** Forgets the samples of a connection that has closed. */
   clear(): void {
     this.#samples = [];
-    this.latestMs = 0;
+    this.latest = noDelay;
     this.unansweredSince = Number.POSITIVE_INFINITY;
   }
 

@@ -93,6 +93,23 @@ export class SlowMembers {
     return delayMs > this.floorMs + slowFactor * this.delayMsWithout(id, members, count, now);
   }
 
+  /**
+   * Like `isSlowAmong`, but the others must have been fast in a reply of the last moments. When all links turn slow at once,
+   * a busy one shows it long before an idle one does.
+   */
+  isProvenSlowAmong(id: NodeId, members: readonly NodeId[], count: number, now: number): boolean {
+    const totalMs = this.delayMsOf(id, now);
+    const isProvenFast = (other: NodeId): boolean => {
+      const delay = this.#sources.links().get(other)?.delay;
+      if (delay === undefined) return other === this.#sources.self;
+      return (
+        now - delay.answeredAt <= 2 * this.#limits.heartbeatIntervalMs &&
+        slowFactor * delay.latest.totalMs < totalMs
+      );
+    };
+    return this.isSlowAmong(id, members.filter(isProvenFast), count, now);
+  }
+
   /** Returns true if a member, which may be this node, has recently been clearly slower than a majority of the live members. */
   has(id: NodeId): boolean {
     return this.#slowUntil.size > 0 && this.#slowUntil.has(id);

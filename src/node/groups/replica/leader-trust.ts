@@ -32,7 +32,8 @@ export class LeaderTrust {
     const now = context.now();
     for (const id of group.candidates) context.links.watch(id, now);
     if (!this.#isResponsive(leader, group, now)) return false;
-    if (!isSlowIn(context, group, leader) || this.#isSlowByLeading(leader, group, now)) return true;
+    const isSlow = context.links.slow.isProvenSlowAmong(leader, group.candidates, group.quorum, now);
+    if (!isSlow || this.#isSlowByLeading(leader, group, now)) return true;
     this.#slowLeader = { id: leader, at: now };
     return false;
   }
