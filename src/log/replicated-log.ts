@@ -248,7 +248,8 @@ export class ReplicatedLog<E extends Entry> {
     const poll: Poll = { type: 'poll', round: this.#round, hasLostData: this.role === 'recovering' };
     for (const peer of host.peers) {
       const status = this.#statuses.get(peer);
-      if (!status?.isVoter || comparePositions(status.last, status.required) < 0)
+      // A member is asked again while its answer is one that changes with time.
+      if (!status?.isVoter || status.hasLeader || comparePositions(status.last, status.required) < 0)
         host.send(peer, poll, false);
     }
     this.#countStatuses();
