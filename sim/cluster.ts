@@ -581,6 +581,7 @@ export class Cluster {
 
   #log(machine: Machine, level: LogLevel, event: string, fields: LogFields | undefined): void {
     if (event === 'topology-learned') machine.epochLearned = Number(fields!.epoch);
+    if (event === 'storage-loss-found') machine.lostDataAt = this.#schedule.now;
     if (event === 'deadline-extended') this.extensions.push(this.#schedule.now);
     this.#trace.add(this.#schedule.now, EVENT.log, machine.index, event.length, 0);
     this.#trace.log(
