@@ -68,6 +68,8 @@ class Run {
     const first = isMixed ? this.#pick([1, 2, 2, 3, 3]) : this.#pick([1, 2]);
     this.#advancesEpochs = !isMixed;
     this.#cluster = new MovingPartitionCluster(first, { ...options, storageAutomatic: false }, this.#owners);
+    // A run breaks the links that hold messages. With probes on all links, most requests would find no quorum.
+    this.#cluster.disableDetours();
     // Before the first write, all replicas are equal.
     this.#isCopied = first > 1;
     if (!isMixed || (first === 3 && this.#owners.next.length < 3)) return;

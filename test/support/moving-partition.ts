@@ -91,7 +91,7 @@ export class MovingPartitionCluster extends PumpedCluster {
       const { node, storage } = this.machine(id);
       if (node.topology.epoch >= epoch) continue;
       // A peer sends `switch` only after this node's logs have done their part of `copy`, which takes time.
-      Object.defineProperty(node.groups, 'hasAppliedEpoch', { value: true });
+      node.groups.hasApplied = () => true;
       const from = this.ids.find((other) => other !== id)!;
       node.frame(
         from,
