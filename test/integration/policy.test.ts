@@ -368,11 +368,13 @@ describe('policies at run time', () => {
     await cluster.restart(0);
     await connect(0);
     assert.equal(await policyAt(0, 'early:k'), 'PC/EC');
-    await until(
-      async () => (await at(2).get('early:k')) === 'acknowledged',
-      'the write is readable once n1 is back',
-    );
-    // The write is now on a quorum, so it stays visible.
+    // The write is not in the log, so it reaches each replica on its own, and a read does not copy it.
+    for (const index of [0, 1, 2]) {
+      await until(
+        async () => (await at(index).get('early:k')) === 'acknowledged',
+        `the write is readable at n${index + 1} once n1 is back`,
+      );
+    }
     for (const index of [0, 1, 2]) assert.equal(await at(index).get('early:k'), 'acknowledged');
   });
 
