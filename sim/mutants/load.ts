@@ -13,6 +13,7 @@ import { CLIENT_MUTANTS } from './client.ts';
 import { CLOCK_MUTANTS } from './clocks.ts';
 import { COLLECTION_MUTANTS } from './collections.ts';
 import { COMMAND_MUTANTS } from './commands.ts';
+import { CONNECTION_MUTANTS } from './connections.ts';
 import { CROSS_SLOT_MUTANTS } from './cross-slot.ts';
 import { ENGINE_MUTANTS } from './engine.ts';
 import { EVICTION_MUTANTS } from './eviction.ts';
@@ -56,6 +57,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...CLIENT_MUTANTS,
   ...CLOCK_MUTANTS,
   ...COMMAND_MUTANTS,
+  ...CONNECTION_MUTANTS,
   ...SNAPSHOT_MUTANTS,
   ...EVICTION_MUTANTS,
   ...SITE_MUTANTS,

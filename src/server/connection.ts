@@ -1,11 +1,8 @@
 /**
  * One client connection: parses commands, passes them to the executor, and writes the replies in order.
  *
- * Backpressure: while too many commands are in flight or too many replies are unread, parsing stops, and soon
- * so does reading from the socket. The same happens while the node is saturated (`client-scheduler.ts`). A
- * client thus fills its own machine's buffers, not the node's. The exception is a client that reads nothing,
- * because it may be writing a whole pipeline first (`stall-detector.ts`). Its commands are still executed and
- * its replies buffered, up to a limit at which it is closed.
+ * Parsing pauses at the connection's own limits (`flow-control.ts`), and while the node is saturated
+ * (`client-scheduler.ts`). Every event ends in `regulate`, either directly or through `flush`.
  *
  * Replies are written once per event-loop iteration, in a single write. They are encoded into a writer
  * borrowed from the server, so an idle connection holds no buffer, and then go to `output.ts`.
@@ -16,17 +13,16 @@ import { performance } from 'node:perf_hooks';
 import { type ByteWriter, WriterFull } from '../base/bytes.ts';
 import { isWord } from '../commands/arguments.ts';
 import { Session, type SessionLink, type SessionOptions } from '../commands/session/session.ts';
-import { LARGE_BYTES } from '../node/api/large-values.ts';
 import type { Log, LogFields, LogLevel } from '../ports/log.ts';
 import { encodeReply, writeError } from '../resp/encoder.ts';
 import { ProtocolError, RequestParser } from '../resp/parser.ts';
 import { EncodedReply, ErrorReply, type RespValue } from '../resp/value.ts';
 import { type ClientScheduler, Flow } from './client-scheduler.ts';
+import { type ControlledConnection, FlowControl } from './flow-control.ts';
 import { readFrom } from './input.ts';
 import type { ServerLimits } from './limits.ts';
 import { Output } from './output.ts';
 import { type Protocol, type Reply, ReplyQueue, type ReplySink, type TicketPool } from './reply-queue.ts';
-import { StallDetector } from './stall-detector.ts';
 import type { ServerStatistics } from './statistics.ts';
 
 /** Executes commands: the command layer's dispatcher, or a fake in tests. */
@@ -79,13 +75,11 @@ export type RetirePoint = 'idle' | 'between-commands' | 'now';
 
 /** Output above this size is written out before the iteration ends. */
 const writeBytes = 256 * 1024;
-/** While parsing is paused, this much input is still read, in order to notice a disconnect. */
-const inputBytesPause = 64 * 1024;
 
 /** Maximum length of the reply queue for a callback to be queued behind it. */
 const queuedRepliesMax = 32_768;
 
-export class Connection implements SessionLink, ReplySink {
+export class Connection implements SessionLink, ReplySink, ControlledConnection {
   readonly session: Session;
   readonly takesEncodedReplies = true;
   inputBytes = 0;
@@ -96,7 +90,8 @@ export class Connection implements SessionLink, ReplySink {
   readonly #parser: RequestParser;
   readonly #replies: ReplyQueue;
   readonly #output: Output;
-  readonly #flow: Flow = new Flow(() => this.#onTurn());
+  readonly #flow: Flow = new Flow(() => this.regulate());
+  readonly #control: FlowControl;
   #writer: ByteWriter | undefined;
   /**
    * This iteration's push messages that are not yet in the writer. They are copied late, because thousands of
@@ -109,20 +104,12 @@ export class Connection implements SessionLink, ReplySink {
    * blocking command.
    */
   #following: (() => void)[] = [];
-  /** See `whenWritable`. */
-  #onWritable: (() => void) | undefined;
   /** The amount last reported through `host.buffered`. */
   #bufferedBytes = 0;
 
   #authenticated: boolean;
   #dirty = false;
   #parsing = false;
-  /** True while backpressure stops parsing. */
-  #paused = false;
-  /** The expected size of a command or reply: a decaying maximum of recent ones. */
-  #expectedBytes: number;
-  #largestReplyBytes = 0;
-  readonly #stall: StallDetector = new StallDetector(() => this.#onStallCheck());
   /** True once no more commands are accepted: after QUIT, a protocol error or a kill. */
   #closing = false;
   /** True once the node drains and has stopped executing this connection's commands. Further input is dropped. */
@@ -135,13 +122,9 @@ export class Connection implements SessionLink, ReplySink {
   #socketClosed = false;
   /** Since when the client has been unauthenticated. */
   #unauthenticatedSince: number;
-  /**
-   * When bytes last arrived, when a command was last in flight, and since when output has been stuck above
-   * the soft limit (or 0).
-   */
+  /** When bytes last arrived, and when a command was last in flight. */
   #arrivedAt: number;
   #commandAt: number;
-  #softSince = 0;
 
   /** @param now monotonic milliseconds, like all times in this class */
   constructor(socket: Socket, host: ConnectionHost, options: SessionOptions, now: number) {
@@ -154,7 +137,7 @@ export class Connection implements SessionLink, ReplySink {
       options.authenticated ? host.limits.request : host.limits.requestUnauthenticated,
     );
     this.#replies = new ReplyQueue(host.tickets, this);
-    this.#expectedBytes = host.executor.replyBytesMax ?? 0;
+    this.#control = new FlowControl(this, socket, host, host.executor.replyBytesMax ?? 0);
     this.#unauthenticatedSince = now;
     this.#arrivedAt = now;
     this.#commandAt = now;
@@ -217,7 +200,13 @@ export class Connection implements SessionLink, ReplySink {
     const isBetween =
       this.inputBytesQueued === 0 && session.queued === undefined && session.watched.size === 0;
     const point = this.#host.retirePoint;
-    this.#isRetired ||= point === 'now' || (isBetween && (isAnswered || point === 'between-commands'));
+    if (
+      !this.#isRetired &&
+      (point === 'now' || (isBetween && (isAnswered || point === 'between-commands')))
+    ) {
+      this.#isRetired = true;
+      this.#markDirty();
+    }
     return this.#isRetired && isAnswered && this.outputBytesQueued === 0;
   }
 
@@ -255,11 +244,9 @@ export class Connection implements SessionLink, ReplySink {
       return;
     }
     this.session.tracking?.sweep();
-    this.#output.refresh();
-    this.#updateSoftTimer(now);
-    this.#account();
+    this.regulate();
     if (this.#replies.length > 0) this.#commandAt = now;
-    if (this.#softSince > 0 && now - this.#softSince > limits.outputSoftMs) {
+    if (this.#control.isOverSoftLimit(now)) {
       this.disconnectForOutput('client-output-over-soft-limit', {
         meaning: `the client read nothing for ${limits.outputSoftMs} ms; read replies while sending, or send fewer commands at a time`,
       });
@@ -279,21 +266,46 @@ export class Connection implements SessionLink, ReplySink {
     }
   }
 
+  // Flow control.
+
+  get pendingCommands(): number {
+    return this.#replies.length;
+  }
+
+  get discardsInput(): boolean {
+    return this.#closing || this.#isRetired;
+  }
+
+  isUnderMemoryPressure(): boolean {
+    this.#account();
+    return this.#host.isUnderMemoryPressure;
+  }
+
+  /** Resumes parsing if the limits allow it, and brings the socket, the timers and the server's total up to date. */
+  regulate(): void {
+    this.#output.refresh();
+    if (!this.session.closed && this.#control.tryResume()) {
+      this.#parse();
+      if (this.#inputEnded && !this.#control.isPaused) this.#markDirty();
+    }
+    if (!this.#socketClosed) this.#control.update();
+    this.#account();
+  }
+
   // Input.
 
   /** @param chunk valid only during the call */
   #onData(chunk: Uint8Array): void {
     const host = this.#host;
     if (host.retirePoint !== undefined) this.retire();
-    if (this.#closing || this.#isRetired) return;
+    if (this.discardsInput) return;
     this.inputBytes += chunk.length;
     host.statistics.inputBytes += chunk.length;
     this.#arrivedAt = performance.now();
     this.#parser.push(chunk);
-    if (this.#paused) this.#pause();
-    else this.#parse();
+    if (!this.#control.isPaused) this.#parse();
     this.#parser.detach();
-    this.#account();
+    this.regulate();
   }
 
   /**
@@ -307,18 +319,10 @@ export class Connection implements SessionLink, ReplySink {
   }
 
   #onDrain(): void {
-    this.#stall.recordProgress();
+    this.#control.recordProgress();
     this.#output.pump();
-    this.#softSince = 0;
-    this.#updateSoftTimer(performance.now());
     if (this.#closing || this.#inputEnded) this.#markDirty();
-    if (this.#paused) this.#resume();
-    this.#account();
-  }
-
-  #onTurn(): void {
-    if (this.#paused && !this.session.closed) this.#resume();
-    this.#account();
+    this.regulate();
   }
 
   /** Dispatches commands until the input is exhausted or backpressure applies. */
@@ -330,15 +334,15 @@ export class Connection implements SessionLink, ReplySink {
     let done = 0;
     let count = 0;
     try {
-      while (!this.#closing && !this.#isRetired) {
+      while (!this.discardsInput) {
         const before = this.#parser.bufferedBytes;
-        if (!this.#mayDispatch() || (before > 0 && !scheduler.mayStart(this.#flow))) {
-          this.#pause();
+        if (!this.#control.mayDispatch() || (before > 0 && !scheduler.mayStart(this.#flow))) {
+          this.#control.pause();
           break;
         }
         const args = this.#parser.next();
         if (args === undefined) break;
-        this.#expectedBytes = Math.max(this.#expectedBytes, before - this.#parser.bufferedBytes);
+        this.#control.recordCommand(before - this.#parser.bufferedBytes);
         count++;
         const isDone = this.#dispatch(args, arrivedAt);
         if (isDone) done++;
@@ -377,74 +381,6 @@ export class Connection implements SessionLink, ReplySink {
     this.#authenticated = this.session.authenticated;
     this.#unauthenticatedSince = performance.now();
     this.#parser.limits = this.#authenticated ? limits.request : limits.requestUnauthenticated;
-  }
-
-  #mayDispatch(): boolean {
-    return (
-      this.#isBelowPendingLimits(1) &&
-      !this.session.blocked &&
-      (this.outputBytesQueued < this.#outputBytesPause || this.#mayBufferMore())
-    );
-  }
-
-  /**
-   * Returns true if the commands in flight are below the limits on their count and expected bytes.
-   *
-   * @param share the fraction of the limits to apply, from 0 to 1
-   */
-  #isBelowPendingLimits(share: number): boolean {
-    const { limits } = this.#host;
-    const count = this.#replies.length;
-    const bytes = count * this.#expectedBytes;
-    return count < limits.pendingCommandsMax * share && bytes < limits.pendingBytesMax * share;
-  }
-
-  get #outputBytesPause(): number {
-    const { limits } = this.#host;
-    return Math.min(limits.outputBytesPause, limits.outputBytesHard / 4);
-  }
-
-  /** Returns true if more replies may be buffered for a stalled client. */
-  #mayBufferMore(): boolean {
-    if (!this.#stall.stalled) return false;
-    this.#account();
-    const { outputBytesHard } = this.#host.limits;
-    // The rest is for the replies in flight: a quarter, or one large reply.
-    const reserve = Math.max(outputBytesHard / 4, Math.min(outputBytesHard / 2, this.#largestReplyBytes));
-    return !this.#host.isUnderMemoryPressure && this.outputBytesQueued < outputBytesHard - reserve;
-  }
-
-  /** Returns true if the queued output allows parsing to resume. */
-  #hasRoom(): boolean {
-    return this.outputBytesQueued <= this.#outputBytesPause / 2 || this.#mayBufferMore();
-  }
-
-  #pause(): void {
-    this.#paused = true;
-    if (this.#parser.bufferedBytes > inputBytesPause) this.#socket.pause();
-    if (this.outputBytesQueued > 0) this.#stall.start(this.#host.limits.outputStallMs);
-  }
-
-  #onStallCheck(): void {
-    if (!this.#paused || this.session.closed) return;
-    this.#resume();
-    if (this.#paused) this.#pause();
-    this.#account();
-  }
-
-  /** Resumes parsing once the backlog has halved, or if the client has stalled. */
-  #resume(): void {
-    const onWritable = this.#onWritable;
-    if (onWritable !== undefined && this.#hasRoom()) {
-      this.#onWritable = undefined;
-      onWritable();
-    }
-    if (this.#onWritable !== undefined || !this.#isBelowPendingLimits(0.5) || !this.#hasRoom()) return;
-    this.#paused = false;
-    this.#parse();
-    if (this.#paused) return;
-    this.#socket.resume();
-    if (this.#inputEnded) this.#markDirty();
   }
 
   #failProtocol(error: ProtocolError): void {
@@ -491,12 +427,7 @@ export class Connection implements SessionLink, ReplySink {
   }
 
   #onReplied(length: number): void {
-    const surplus = this.#expectedBytes - length;
-    // The estimate rises immediately and decays slowly. Only replies lower it, since the size of pending ones
-    // is unknown. It forgets a large value quickly, or one such value would serialize hundreds of commands.
-    const decay = surplus > LARGE_BYTES ? 2 : 64;
-    this.#expectedBytes = surplus > 0 ? this.#expectedBytes - surplus / decay : length;
-    if (length > this.#largestReplyBytes) this.#largestReplyBytes = length;
+    this.#control.recordReply(length);
     if (!this.#parsing) this.#markDirty();
   }
 
@@ -538,11 +469,10 @@ export class Connection implements SessionLink, ReplySink {
 
   whenWritable(callback: () => void): void {
     if (this.session.closed) return;
-    if (this.#hasRoom()) callback();
+    if (this.#control.hasRoom()) callback();
     else {
-      this.#onWritable = callback;
+      this.#control.pauseUntilWritable(callback);
       this.#host.scheduler.release(this.#flow);
-      this.#pause();
       this.#markDirty();
     }
   }
@@ -587,8 +517,7 @@ export class Connection implements SessionLink, ReplySink {
     this.#write();
     if (this.session.closed) return;
     if (this.#isDone()) this.#end();
-    else if (this.#paused) this.#resume();
-    this.#account();
+    this.regulate();
   }
 
   /** Returns true if all replies are written and no more commands will arrive. */
@@ -596,7 +525,7 @@ export class Connection implements SessionLink, ReplySink {
     // A blocked command has had no effect, and would never finish on a drained node.
     const isWaiting = this.#replies.length > 0 && !(this.#isRetired && this.session.blocked);
     if (isWaiting || !this.#output.handedOver) return false;
-    return this.#closing || (this.#inputEnded && !this.#paused);
+    return this.#closing || (this.#inputEnded && !this.#control.isPaused);
   }
 
   #write(): void {
@@ -621,21 +550,7 @@ export class Connection implements SessionLink, ReplySink {
       this.disconnect('client-output-unauthenticated', { outputBytes: unsent });
     } else if (unsent > limits.outputBytesHard) {
       this.disconnectForOutput('client-output-over-hard-limit');
-    } else {
-      this.#updateSoftTimer(performance.now());
     }
-  }
-
-  /**
-   * Starts or clears the soft-limit timer. It runs while output exceeds the soft limit, or a stalled client
-   * keeps parsing paused.
-   */
-  #updateSoftTimer(now: number): void {
-    const waits =
-      this.#output.queuedBytes > this.#host.limits.outputBytesSoft ||
-      (this.#stall.stalled && !this.#hasRoom());
-    if (!waits) this.#softSince = 0;
-    else if (this.#softSince === 0) this.#softSince = now;
   }
 
   #account(): void {
@@ -657,9 +572,6 @@ export class Connection implements SessionLink, ReplySink {
     this.#closing = true;
     this.#endedAt = performance.now();
     this.#socket.end();
-    if (this.#inputEnded) return;
-    this.#paused = false;
-    this.#socket.resume();
   }
 
   #destroy(): void {
@@ -676,8 +588,7 @@ export class Connection implements SessionLink, ReplySink {
     this.#messages = [];
     this.#messageBytes = 0;
     this.#following = [];
-    this.#onWritable = undefined;
-    this.#stall.stop();
+    this.#control.stop();
     this.#host.scheduler.release(this.#flow);
     this.#output.clear();
     const writer = this.#writer;

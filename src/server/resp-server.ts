@@ -141,7 +141,7 @@ export class RespServer implements ConnectionHost {
         });
         const address = this.#server.address();
         this.#port = typeof address === 'object' && address !== null ? address.port : port;
-        this.#sweeper = setInterval(() => this.#sweep(), this.#options.sweepIntervalMs ?? 1000);
+        this.#sweeper = setInterval(() => this.sweep(), this.#options.sweepIntervalMs ?? 1000);
         this.#sweeper.unref();
         resolve(this.#port);
       });
@@ -243,7 +243,8 @@ export class RespServer implements ConnectionHost {
     this.#connections.set(id, new Connection(socket, this, options, performance.now()));
   }
 
-  #sweep(): void {
+  /** Enforces the timeouts. `listen` calls this periodically. */
+  sweep(): void {
     const now = performance.now();
     this.executor.statistics?.sampleRate(now, this.statistics.inputBytes, this.statistics.outputBytes);
     this.statistics.sampleSaturation(now, this.scheduler.saturatedMs);

@@ -2,8 +2,8 @@
  * Distinguishes a client that reads its replies slowly from one that reads none.
  *
  * Many clients write a whole pipeline before reading the first reply, so applying backpressure to them would
- * deadlock. A slow reader should get backpressure. Only time tells them apart: the timer runs while replies
- * are queued and parsing is paused.
+ * deadlock. A slow reader should get backpressure. Only time tells them apart: the timer runs while many replies
+ * are unread (`flow-control.ts`).
  */
 
 export class StallDetector {
@@ -19,7 +19,7 @@ export class StallDetector {
   }
 
   /** Starts an interval of `ms`, unless one is running. */
-  start(ms: number): void {
+  run(ms: number): void {
     if (this.#timer !== undefined) return;
     this.#progressed = false;
     this.#timer = setTimeout(() => {
@@ -36,7 +36,11 @@ export class StallDetector {
     this.stalled = false;
   }
 
-  stop(): void {
+  /** Cancels the interval, and forgets a stall. */
+  reset(): void {
+    this.stalled = false;
+    if (this.#timer === undefined) return;
     clearTimeout(this.#timer);
+    this.#timer = undefined;
   }
 }

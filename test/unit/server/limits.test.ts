@@ -271,6 +271,23 @@ test('a client that writes a whole pipeline before it reads gets its replies', (
     assert.ok(!client.closed);
   }));
 
+test('a client can finish writing if its replies pile up only after the connection has paused', () =>
+  withServer({ limits: { pendingCommandsMax: 1 }, sweepIntervalMs: 3_600_000 }, async (fixture) => {
+    const client = await fixture.connect();
+    client.socket.pause();
+    // Both directions exceed the kernel's buffers.
+    const replyBytes = 32 * MiB;
+    let written = false;
+    client.socket.write(command('HOLD', 'a') + command('SILENT', 'x'.repeat(MiB)).repeat(32), () => {
+      written = true;
+    });
+    await until(() => fixture.server.bufferedBytes > 64 * KiB, 'the socket is no longer read');
+    fixture.executor.held[0]!.complete(new Uint8Array(replyBytes));
+    await until(() => written, 'the pipeline is written');
+    const length = countBytes(client);
+    await until(() => length() === replyLength(replyBytes), 'the reply arrived');
+  }));
+
 test('a client that keeps sending and never reads is closed, with a log entry', () =>
   withServer(
     { limits: { outputStallMs: 5, outputBytesHard: 8 * MiB, outputSoftMs: 50 }, sweepIntervalMs: 10 },
