@@ -14,12 +14,14 @@ const syncMs = 2500;
 const absenceMsMax = 300_000;
 const diskBytesMax = 512 * 1024 * 1024;
 const memoryShareMax = 1 / 64;
-/** Each dropped entry is a write. */
+/** Each dropped entry is a write, so a backlog shrinks by so many entries in a tick. */
 const droppedEntriesMaxDefault = 4096;
 
 /** The entries that left memory between two ticks. */
 interface Segment {
   readonly end: Position;
+  /** The number of its entries, without those that the process found on its disk. */
+  readonly gained: number;
   readonly bytes: number;
   readonly at: number;
   commonAt: number;
@@ -30,6 +32,8 @@ export class Retention {
   #segments: Segment[] = [];
   /** The bytes stored since the last segment. */
   newBytes = 0;
+  /** The index of the last evicted entry at the previous tick. */
+  #evicted: number = Number.POSITIVE_INFINITY;
   /** The time of the oldest dropped segment that some member still lacks. */
   #missedAt: number = Number.POSITIVE_INFINITY;
 
@@ -37,7 +41,10 @@ export class Retention {
     this.#environment = environment;
   }
 
-  /** Returns the position up to which entries should be dropped now, if any. */
+  /**
+   * Returns the position up to which entries should be dropped now, if any. A tick adds one segment, and may drop more
+   * entries than the largest has, so retention keeps up with any rate of entries.
+   */
   tick(now: number, { entries, common }: ReplicatedLog<GroupEntry>, hasPeers: boolean): Position | undefined {
     const { base, evicted } = entries;
     const environment = this.#environment;
@@ -45,6 +52,7 @@ export class Retention {
     if (evicted.index > (this.#segments.at(-1)?.end ?? base).index) {
       this.#segments.push({
         end: evicted,
+        gained: Math.max(0, evicted.index - Math.max(this.#evicted, base.index)),
         bytes: this.newBytes,
         at: now,
         commonAt: Number.POSITIVE_INFINITY,
@@ -52,17 +60,21 @@ export class Retention {
       environment.retainedBytes += this.newBytes;
       this.newBytes = 0;
     }
+    this.#evicted = evicted.index;
     const { logBytesMax, memoryBudgetBytes, droppedEntriesMax = droppedEntriesMaxDefault } = context.limits;
     const bytesMax = logBytesMax ?? (storage.durable ? diskBytesMax : memoryBudgetBytes * memoryShareMax);
     const keepMs = storage.durable && hasPeers && !context.replica.waitsForDisk ? syncMs : 0;
-    for (const segment of this.#segments)
+    let gainedMax = 0;
+    for (const segment of this.#segments) {
       if (segment.end.index <= common) segment.commonAt = Math.min(segment.commonAt, now);
+      gainedMax = Math.max(gainedMax, segment.gained);
+    }
     if (base.index <= common) this.#missedAt = Number.POSITIVE_INFINITY;
     let end: Position | undefined;
     for (let first = this.#segments[0]; first !== undefined; first = this.#segments[0]) {
       const isNeeded = first.end.index > common || now - first.commonAt < keepMs;
       if (isNeeded && now - first.at < absenceMsMax && environment.retainedBytes <= bytesMax) break;
-      const index = base.index + droppedEntriesMax;
+      const index = base.index + gainedMax + droppedEntriesMax;
       const ballot = index < first.end.index ? entries.ballotAt(index) : undefined;
       if (ballot !== undefined) return { index, ballot };
       environment.retainedBytes -= first.bytes;
