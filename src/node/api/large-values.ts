@@ -11,4 +11,6 @@ export interface ReadOptions extends RequestOptions {
    * reads at once, and repeats such reads one at a time.
    */
   readonly isSmallOnly?: boolean;
+  /** Set while the request holds the budget for large values. Call it before the request waits for one that may need that. */
+  readonly releaseBudget?: () => void;
 }

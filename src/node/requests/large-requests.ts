@@ -4,11 +4,14 @@
  *
  * Large requests therefore wait in one FIFO queue while too many bytes are in flight, and at most one starts
  * per event-loop iteration. Small requests bypass the queue, unless it holds a write of their key.
+ *
+ * A request that holds the budget must not wait for one that needs it. See "Budgets" in docs/internals/requests.md.
  */
 
 import type { ByteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import type { RequestOptions } from '../api/api.ts';
+import type { ReadOptions } from '../api/large-values.ts';
 import type { NodeContext } from '../context/context.ts';
 import { InFlightRequest } from '../scheduling/in-flight-requests.ts';
 
@@ -25,9 +28,9 @@ export interface LargeRequest {
   /**
    * Runs the request.
    * @param options the request's own, with the time spent waiting deducted from an explicit timeout
-   * @param release must be called once, before the request is answered
+   * @param release must be called before the request is answered
    */
-  start(options: RequestOptions, release: () => void): void;
+  start(options: ReadOptions, release: () => void): void;
   /** Answers a request that never started. */
   fail(error: CodedError): void;
 }
@@ -137,13 +140,15 @@ export class LargeRequests {
   }
 
   #start(request: LargeRequest, options: RequestOptions): void {
-    const { bytes } = request;
-    this.#inFlightBytes += bytes;
+    let heldBytes = request.bytes;
+    this.#inFlightBytes += heldBytes;
     this.recordLargeRow();
-    request.start(options, () => {
-      this.#inFlightBytes -= bytes;
+    const releaseBudget = (): void => {
+      this.#inFlightBytes -= heldBytes;
+      heldBytes = 0;
       this.tick();
-    });
+    };
+    request.start({ ...options, releaseBudget }, releaseBudget);
   }
 
   /** Returns false if the request was no longer waiting. */

@@ -31,7 +31,6 @@ import type { Requests } from '../../requests/requests.ts';
 import { RETURN_REASONS } from '../../requests/returned-request.ts';
 import type { Control, ControlOptions, Environment } from '../environment.ts';
 import type { Group } from '../layout.ts';
-import { RECEIPT_BYTES_MAX } from '../leader/draft.ts';
 import type { Result } from '../messages.ts';
 import { errorOfValue } from '../messages.ts';
 import type { GroupReplica } from '../replica/group-replica.ts';
@@ -91,6 +90,8 @@ export class Router implements Dispatcher {
     done: UpdateDone,
     deadline?: number,
   ): void {
+    // It was admitted to the leaderless path, and may now have to wait for requests that need the budget.
+    options.releaseBudget?.();
     const request = this.#newRequest('client', lane, operation, options, done, deadline);
     this.#context.inFlight.sharedCount++;
     request.isCounted = true;
@@ -147,10 +148,6 @@ export class Router implements Dispatcher {
       return;
     }
     if (now < request.resumeAt || (previous !== undefined && !previous.isInStream)) return;
-    if (!request.isAdmitted && !operation.isReadOnly && request.bytes > LARGE_BYTES) {
-      admitLarge(this.#table, request, request.bytes);
-      return;
-    }
     const group = this.#choice.groupOf(request);
     const mode = this.#choice.modeOf(
       request,
@@ -163,6 +160,11 @@ export class Router implements Dispatcher {
     const mayFollow =
       !isCollected && !hasSiblings && previous?.group?.id === group?.id && previous?.mode === mode;
     if (previous !== undefined && !mayFollow) return;
+    // This is its last wait, so that it holds the budget only while it can be sent.
+    if (!request.isAdmitted && !operation.isReadOnly && request.bytes > LARGE_BYTES) {
+      admitLarge(this.#table, request, request.bytes);
+      return;
+    }
     if (request.deadline === Number.POSITIVE_INFINITY) request.startTimeout(now);
     request.group = group;
     request.mode = mode;
@@ -312,10 +314,11 @@ export class Router implements Dispatcher {
   }
 }
 
+/** Only a leader of 0.4.0 leaves such a receipt. */
 const errorUnkept = new CodedError(
   'deadline-exceeded',
   'unknown',
-  `the leader changed during the write, and its reply was not kept: it exceeds ${RECEIPT_BYTES_MAX} bytes`,
+  'the leader changed during the write, and its reply was not kept, because release 0.4.0 keeps none above 1 MiB',
 );
 
 function replacedError({ verb }: LogRequest): CodedError {
