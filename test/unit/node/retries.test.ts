@@ -2,7 +2,6 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { RECEIPT_BYTES_MAX } from '../../../src/node/groups/leader/draft.ts';
 import { RECEIPTS_KEPT_MS } from '../../../src/node/groups/leader/leader.ts';
 import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
 import { advanceUntil, cutBetween, outcomeOf, replyOf } from '../../support/pumped-faults.ts';
@@ -80,23 +79,18 @@ describe('a retry of a committed request', () => {
     cluster.finish();
   });
 
-  for (const [bytes, outcome] of [
-    [RECEIPT_BYTES_MAX - 16, 'ok'],
-    [RECEIPT_BYTES_MAX + 1, 'unknown'],
-  ] as const) {
-    it(`with a reply of ${bytes} bytes ends as ${outcome}, and is not executed again`, () => {
-      const { cluster, key, unanswered } = begin();
-      cluster.mustWrite('n1', key, 'x'.repeat(bytes));
-      const take = unanswered(cluster.update('n4', key, 'take'));
-      replyOf(cluster, cluster.update('n2', key, 'append', ['next']));
-      cluster.kill('n1');
-      assert.equal(outcomeOf(cluster, take), outcome);
-      if (outcome === 'ok') assert.equal((take.reply as string).length, bytes);
-      else assert.match(take.error!.message, /its reply was not kept/);
-      assert.equal(cluster.mustRead('n2', key), 'next');
-      cluster.finish();
-    });
-  }
+  it('gets a reply that is as large as a value can be', () => {
+    const pairBytesMax = 16 * 1024 * 1024;
+    const { cluster, key, unanswered } = begin({ limits: { pairBytesMax } });
+    const bytes = pairBytesMax - key.length;
+    cluster.mustWrite('n1', key, 'x'.repeat(bytes));
+    const take = unanswered(cluster.update('n4', key, 'take'));
+    replyOf(cluster, cluster.update('n2', key, 'append', ['next']));
+    cluster.kill('n1');
+    assert.equal((replyOf(cluster, take) as string).length, bytes);
+    assert.equal(cluster.mustRead('n2', key), 'next');
+    cluster.finish();
+  });
 
   it('is not executed again if its origin gives up before the reply', () => {
     const { cluster, key, unanswered } = begin({ limits: { silenceMaxMs: 10_000 } });

@@ -2,13 +2,17 @@
 
 import { assert } from '../../../base/assert.ts';
 import { ByteWriter } from '../../../base/bytes.ts';
+import { CodedError } from '../../../base/errors.ts';
 import { Slab } from '../../../base/slab.ts';
 import type { HlcReading } from '../../../causality/hlc.ts';
 import { isHeadKey, rowKeySlot } from '../../../rows/key.ts';
 import type { Row } from '../../../rows/row.ts';
 import { compareRowTimestamps } from '../../../rows/row.ts';
+import type { UpdateReply } from '../../api/api.ts';
+import { LARGE_BYTES } from '../../api/large-values.ts';
 import { clockSetBackMs } from '../../context/context.ts';
 import { bytesOfReply } from '../../requests/forward-codec.ts';
+import { returnedFor } from '../../requests/returned-request.ts';
 import type { Environment } from '../environment.ts';
 import type { Group } from '../layout.ts';
 import { writeResult } from '../messages.ts';
@@ -18,9 +22,10 @@ import type { GroupReplica } from '../replica/group-replica.ts';
 import { GroupState } from '../replica/group-state.ts';
 import type { Job, OriginSession } from './job.ts';
 import { Overlay } from './overlay.ts';
+import { ReceiptBudget } from './receipt-budget.ts';
 
-/** A larger reply is not logged, so a request that loses it with its leader has an unknown outcome. */
-export const RECEIPT_BYTES_MAX: number = 1024 * 1024;
+/** The largest reply that is logged: twice the largest value that `limits.pairBytesMax` can allow. */
+export const RECEIPT_BYTES_MAX: number = 32 * 1024 * 1024;
 /** The parts of collections beyond so many bytes go ahead in entries of that size, which no node blocks on for long. */
 const fragmentBytesDefault = 512 * 1024;
 
@@ -32,6 +37,7 @@ export class Draft {
   readonly replica: GroupReplica;
   readonly state: GroupState;
   readonly overlay: Overlay = new Overlay();
+  readonly receipts: ReceiptBudget;
   /** The bytes of its rows and results. */
   bytes = 0;
   /** This iteration's results have seen the rows of the entries up to here, and all have seen the last change of the state. */
@@ -39,7 +45,7 @@ export class Draft {
   changedAt = 0;
   #rows: LoggedRow[] = [];
   #changes: Change[] = [];
-  #sessions: OriginSession[] = [];
+  #sessions: Set<OriginSession> = new Set();
   #loggedTime: HlcReading;
 
   constructor(environment: Environment, replica: GroupReplica) {
@@ -47,6 +53,7 @@ export class Draft {
     assert(commit === entries.last.index, 'a leader begins with a committed log');
     this.environment = environment;
     this.replica = replica;
+    this.receipts = new ReceiptBudget(environment.context.limits.groupReceiptBytesMax);
     this.state = new GroupState({ ...replica.state.checkpoint(), receipts: [] });
     this.#loggedTime = this.state.time;
     environment.context.identity.hlc.observe(this.state.time.time, this.state.time.logical);
@@ -57,7 +64,7 @@ export class Draft {
 
   get isEmpty(): boolean {
     return (
-      this.#rows.length + this.#changes.length + this.#sessions.length === 0 &&
+      this.#rows.length + this.#changes.length + this.#sessions.size === 0 &&
       this.state.time === this.#loggedTime
     );
   }
@@ -80,14 +87,29 @@ export class Draft {
     if (clockSetBackMs(context) === 0) this.state.advanceTo({ time, logical });
   }
 
+  /**
+   * Call it while the job can still be rolled back. A read needs a receipt only behind an unanswered write of its connection,
+   * so it is returned, and runs again after that.
+   * @throws CodedError if the job needs a receipt, and none can hold its reply
+   */
+  checkReply({ attempt, operation }: Job, reply: UpdateReply): void {
+    const { receiptBytesMax = RECEIPT_BYTES_MAX } = this.environment.context.limits;
+    const bytes = attempt.hasReceipt ? bytesOfReply(reply) : 0;
+    if (bytes <= receiptBytesMax) return;
+    if (operation.isReadOnly) throw returnedFor('out-of-order');
+    const message = `the reply would be ${bytes} bytes, and the limit for a command that may write is ${receiptBytesMax}; nothing was written; request less data at a time`;
+    throw new CodedError('invalid', 'fail', message);
+  }
+
   addResult(job: Job): void {
     const { session } = job;
-    const bytes = bytesOfReply(job.value);
-    const { receiptBytesMax = RECEIPT_BYTES_MAX } = this.environment.context.limits;
-    if (session.unlogged.length === 0) this.#sessions.push(session);
-    session.unlogged.push(
-      bytes > receiptBytesMax ? { number: job.number, status: 'unkept', value: null } : job,
-    );
+    this.receipts.add(session, job.number, bytesOfReply(job.value));
+    if (session.unlogged.push(job) === 1) this.#sessions.add(session);
+  }
+
+  /** Logs which results an origin has received, so that the replicas drop their receipts although it writes no more. */
+  addAcknowledgement(session: OriginSession): void {
+    this.#sessions.add(session);
   }
 
   /**
@@ -165,13 +187,13 @@ export class Draft {
         this.#append({ ...CONTENT_NONE, time, changes }, true);
         changes = [];
       }
-      this.#append({ time, changes, receipts: this.#sessions.map(takeReceipts), rows }, false);
+      this.#append({ time, changes, receipts: Array.from(this.#sessions, takeReceipts), rows }, false);
       if (this.#changes.some(({ type }) => type !== 'forget'))
         this.changedAt = this.replica.log.entries.last.index;
       this.#loggedTime = time;
       this.#rows = [];
       this.#changes = [];
-      this.#sessions = [];
+      this.#sessions = new Set();
     }
     this.bytes = 0;
     return !isEmpty;
@@ -193,7 +215,7 @@ export class Draft {
 
 function takeReceipts(session: OriginSession): Receipts {
   const { origin, floor, open, unlogged } = session;
-  let lowest = unlogged[0]!.number;
+  let lowest = unlogged[0]?.number ?? 0;
   let highest = lowest;
   resultWriter.clear();
   for (const result of unlogged) {
@@ -202,5 +224,7 @@ function takeReceipts(session: OriginSession): Receipts {
     writeResult(resultWriter, result);
   }
   session.unlogged = [];
-  return { origin, lowest, highest, floor, open, results: slab.copy(resultWriter.view()) };
+  // The shared writer must not keep the memory of a large reply.
+  const results = resultWriter.length > LARGE_BYTES ? resultWriter.take() : slab.copy(resultWriter.view());
+  return { origin, lowest, highest, floor, open, results };
 }

@@ -11,6 +11,7 @@ import { readsThroughLog } from '../../../policy/policy.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { LARGE_BYTES } from '../../api/large-values.ts';
 import { clockSkewError } from '../../context/context.ts';
+import { bytesOfReply } from '../../requests/forward-codec.ts';
 import { ERROR_LARGE_ROW } from '../../requests/reads.ts';
 import { RETURN_REASONS, returnedFor } from '../../requests/returned-request.ts';
 import type { Environment } from '../environment.ts';
@@ -73,11 +74,13 @@ export class Leader implements ExecutorListener, ControlledLeader {
     this.transfers = new Transfers(this.draft, this.executor, wake);
     this.#tickedAt = environment.context.now();
     for (const [origin, receipts] of replica.state.receipts) {
-      const { inherited } = this.#sessionOf(origin);
+      const session = this.#sessionOf(origin);
+      const { inherited } = session;
       for (const { results } of receipts) {
         for (const reader = new ByteReader(results); reader.remaining > 0; ) {
           const result = readResult(reader);
           inherited.set(result.number, result);
+          this.draft.receipts.add(session, result.number, bytesOfReply(result.value));
         }
       }
     }
@@ -106,6 +109,8 @@ export class Leader implements ExecutorListener, ControlledLeader {
     const session = this.#sessionOf(batch.origin);
     session.node = from;
     session.advance(batch);
+    if (this.draft.receipts.release(session) > LARGE_BYTES && this.#writeRefusal() === undefined)
+      this.draft.addAcknowledgement(session);
     if (batch.readsUpTo > 0) {
       for (const unit of batch.readUnits) this.executor.loans.lender.count(unit);
       const round = batch.isConfirmation && from !== self && quorum <= 2 ? 0 : log.confirm();
@@ -185,6 +190,7 @@ export class Leader implements ExecutorListener, ControlledLeader {
     const { draft } = this;
     const { log } = this.#replica;
     this.transfers.run();
+    for (const job of draft.receipts.excessOf(this.executor.queue)) this.refuse(job, undefined);
     this.executor.run();
     if (this.#controls.length > 0) this.#controls = this.#controls.filter((job) => !this.#runControl(job));
     const isAppended = draft.seal();
@@ -320,6 +326,7 @@ export class Leader implements ExecutorListener, ControlledLeader {
       session.silentMs += Math.min(elapsedMs, 500);
       if (session.silentMs < RECEIPTS_KEPT_MS) continue;
       this.#sessions.delete(session.origin);
+      this.draft.receipts.forget(session);
       if (this.#replica.state.receipts.has(session.origin))
         this.draft.change({ type: 'forget', origin: session.origin });
     }
