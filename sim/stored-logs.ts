@@ -11,7 +11,7 @@ const kindAt = LOG_PREFIX.length + 6;
 
 /** Returns the rows in a stored entry or checkpoint, including those for other groups; none for any other record. */
 export function loggedRows(key: string, value: Uint8Array): readonly LoggedRow[] {
-  const body = key.startsWith(LOG_PREFIX) && key[kindAt] !== 'h' ? verifiedBody(value) : undefined;
+  const body = key.startsWith(LOG_PREFIX) && 'ce'.includes(key[kindAt]!) ? verifiedBody(value) : undefined;
   if (body === undefined) return [];
   const { content } =
     key[kindAt] === 'c' ? decodeCheckpoint(body) : readEntry(new ByteReader(body), 0, decodeEntry);

@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import type { GroupReplica } from '../../src/node/groups/replica/group-replica.ts';
+import { LOG_PREFIX } from '../../src/node/groups/replica/log-store.ts';
 import type { NodeId } from '../../src/ports/transport.ts';
 import { slotOf } from '../../src/ring/slots.ts';
 import type { PumpedCluster } from './pumped-cluster.ts';
@@ -17,6 +18,11 @@ export function replicaOf(cluster: PumpedCluster, id: NodeId, key: string): Grou
   const member = memberOf(cluster, id, key);
   assert.ok(member !== undefined, `${id} is a replica of ${key}`);
   return member.replica;
+}
+
+/** Returns true for the key of a record with receipts, which outlasts its entry until their origin acknowledges them. */
+export function isReceiptRecord(key: string): boolean {
+  return key.startsWith(LOG_PREFIX) && key[LOG_PREFIX.length + 6] === 'r';
 }
 
 /** Returns the running node that leads a key's group, if any. */

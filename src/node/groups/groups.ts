@@ -163,10 +163,11 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
   }
 
   #deleteUnusedRecords(): void {
-    deleteUnusedRecords(this.storage, this.context.replica, (id, index) => {
-      const replica = this.members.get(id)?.replica;
-      return replica !== undefined && (index === undefined || replica.uses(index));
-    });
+    deleteUnusedRecords(
+      this.storage,
+      this.context.replica,
+      (id, key) => this.members.get(id)?.replica.uses(key) === true,
+    );
   }
 
   /** Call it as soon as the plans follow a new epoch. */

@@ -9,7 +9,7 @@ import { updatesWithEdit } from '../../support/edit-hash.ts';
 import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
 import { PumpedClient } from '../../support/pumped-commands.ts';
 import { deliverOne, replyOf } from '../../support/pumped-faults.ts';
-import { replicaOf } from '../../support/pumped-logs.ts';
+import { isReceiptRecord, replicaOf } from '../../support/pumped-logs.ts';
 import { OPERATIONS } from '../../support/scripts.ts';
 
 const fields = Array.from({ length: 600 }, (_, at) => `field-${1000 + at}`);
@@ -45,7 +45,8 @@ function hasFragment(cluster: PumpedCluster, id: string, key: string): boolean {
 function assertSettles(cluster: PumpedCluster, key: string): void {
   cluster.advance(15_000, 250);
   for (const id of cluster.ids) {
-    assert.equal(storedUnder(cluster, id, LOG_PREFIX).size, 2, 'only the header and the checkpoint remain');
+    const records = [...storedUnder(cluster, id, LOG_PREFIX).keys()].filter((each) => !isReceiptRecord(each));
+    assert.equal(records.length, 2, 'only the header, the checkpoint and its receipts remain');
     assert.deepEqual(storedUnder(cluster, id, rowKeyOf(key)), storedUnder(cluster, 'n1', rowKeyOf(key)));
   }
 }

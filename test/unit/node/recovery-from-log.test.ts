@@ -10,7 +10,7 @@ import { LOG_PREFIX } from '../../../src/node/groups/replica/log-store.ts';
 import { Node } from '../../../src/node/node.ts';
 import { PumpedCluster, type PumpedOptions, textOf } from '../../support/pumped-cluster.ts';
 import { advanceUntil, holdAll, replyOf } from '../../support/pumped-faults.ts';
-import { elect, leaderOf, replicaOf } from '../../support/pumped-logs.ts';
+import { elect, isReceiptRecord, leaderOf, replicaOf } from '../../support/pumped-logs.ts';
 import { TopologyCluster } from '../../support/topology-cluster.ts';
 
 const keys = Array.from({ length: 8 }, (_, at) => `counter ${at}`);
@@ -250,7 +250,7 @@ describe('linearizable keys', () => {
 });
 
 describe('the disk', () => {
-  it('keeps only a header and a checkpoint once all members have the entries', () => {
+  it('keeps only a header, a checkpoint and its receipts once all members have the entries', () => {
     const { cluster, load } = begin({ durability: 'interval' });
     cluster.kill('n3');
     load(5000);
@@ -258,7 +258,7 @@ describe('the disk', () => {
     cluster.restart('n3');
     cluster.advance(5000, 50);
     assert.deepEqual(
-      cluster.ids.map((id) => logRecordsOf(cluster, id).length),
+      cluster.ids.map((id) => logRecordsOf(cluster, id).filter((each) => !isReceiptRecord(each)).length),
       [2, 2, 2],
     );
   });

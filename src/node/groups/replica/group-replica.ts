@@ -6,7 +6,7 @@
  * votes and applies, but its rows alone answer no request.
  */
 
-import type { ByteReader } from '../../../base/bytes.ts';
+import type { ByteReader, ByteString } from '../../../base/bytes.ts';
 import { bytesOf } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import { readMessage, writeMessage } from '../../../log/codec.ts';
@@ -345,7 +345,11 @@ export class GroupReplica implements LogHost<GroupEntry>, StoredWaiter {
   }
 
   checkpoint(): Uint8Array {
-    return encodeCheckpoint({ position: this.#statePosition, content: this.state.checkpoint() });
+    return encodeCheckpoint(this.#checkpoint());
+  }
+
+  #checkpoint(): Checkpoint {
+    return { position: this.#statePosition, content: this.state.checkpoint() };
   }
 
   restore(checkpoint: Uint8Array): void {
@@ -464,7 +468,7 @@ export class GroupReplica implements LogHost<GroupEntry>, StoredWaiter {
       generation: this.#context.identity.generation,
     };
     const hasCheckpoint = this.#checkpointIndex < entries.base.index;
-    this.#store.write(writes, header, written, hasCheckpoint ? () => this.checkpoint() : undefined);
+    this.#store.write(writes, header, written, hasCheckpoint ? () => this.#checkpoint() : undefined);
     this.#writing = { header, checkpoint: hasCheckpoint ? this.#statePosition.index : -1, isOutdated: false };
     entries.beginWrite(last);
   };
@@ -489,10 +493,10 @@ export class GroupReplica implements LogHost<GroupEntry>, StoredWaiter {
     }
   }
 
-  /** Returns true if the stored record of an entry is in use, or about to be. */
-  uses(index: number): boolean {
+  /** Returns true if a stored record of its log is in use, or about to be. */
+  uses(key: ByteString): boolean {
     const { base, last } = this.log.entries;
-    return this.#store.has(index) || (base.index < index && index <= last.index);
+    return this.#store.uses(key, (index) => base.index < index && index <= last.index);
   }
 
   /** Frees the memory of the entries whose rows a majority and this replica have stored. */

@@ -1,6 +1,6 @@
 /**
- * The metadata records of one replica's log, each with a CRC-32: a header, a checkpoint of the group state, and one for
- * each entry. They share the node's write batches, so the applied index is stored atomically with the rows.
+ * The metadata records of one replica's log, each with a CRC-32: a header, a checkpoint of the group state, one for
+ * each entry, and those of `stored-receipts.ts`. They share the node's write batches, so the applied index is stored atomically with the rows.
  */
 
 import type { ByteString } from '../../../base/bytes.ts';
@@ -15,8 +15,11 @@ import type { Replica } from '../../../replica/replica.ts';
 import { META_PREFIX } from '../../../rows/key.ts';
 import type { EntryContent, GroupEntry } from './entry.ts';
 import { decodeContent, decodeEntry, encodeContent } from './entry.ts';
+import { StoredReceipts } from './stored-receipts.ts';
 
 export const LOG_PREFIX: ByteString = `${META_PREFIX}group`;
+/** In a key, the group's number is followed by the kind of record: `h`, `c`, `e` or `r`. */
+const kindAt = LOG_PREFIX.length + 6;
 
 export interface LogHeader {
   readonly promised: Ballot;
@@ -69,12 +72,19 @@ function keyOfNumber(value: number): ByteString {
   );
 }
 
+function numberAt(key: ByteString, at: number): number {
+  return readU48(bytesOf(key), at);
+}
+
 export class LogStore {
   readonly #storage: Pick<Storage, 'get'>;
   readonly #prefix: ByteString;
   readonly #headerKey: ByteString;
   /** With the memory engine, the entries. Nothing else need be stored. */
   readonly #volatile: Map<number, GroupEntry> | undefined;
+  readonly #receipts: StoredReceipts = new StoredReceipts(
+    ({ origin, lowest }) => `${this.#prefix}r${keyOfNumber(origin)}${keyOfNumber(lowest)}`,
+  );
   /** The range of the stored entries. */
   #base = 0;
   #last = 0;
@@ -92,7 +102,9 @@ export class LogStore {
     if (headerBody === undefined && checkpointBody === undefined) return undefined;
     if (!headerBody || !checkpointBody) return 'damaged';
     const header = readHeader(new ByteReader(headerBody));
-    const checkpoint = decodeCheckpoint(checkpointBody);
+    const { position, content } = decodeCheckpoint(checkpointBody);
+    const receipts = this.#receipts.load(content.receipts, (key) => this.#read(key));
+    const checkpoint = { position, content: { ...content, receipts } };
     this.written(header);
     // A write that drops entries also stores a checkpoint, so one write is lost.
     if (checkpoint.position.index < header.base.index) return 'damaged';
@@ -133,7 +145,7 @@ export class LogStore {
     writes: StorageWrite[],
     header: LogHeader,
     entries: readonly GroupEntry[],
-    checkpoint?: () => Uint8Array,
+    checkpoint?: () => Checkpoint,
   ): void {
     this.#deleteEntries(writes, this.#base, Math.min(header.base.index, this.#last));
     this.#deleteEntries(writes, Math.max(header.last, this.#base), this.#last);
@@ -147,8 +159,15 @@ export class LogStore {
       writeEntry(writer, entry);
       writes.push({ key: this.#keyOf(entry.index), value: appendChecksum(writer) });
     }
-    if (checkpoint !== undefined) writes.push({ key: `${this.#prefix}c`, value: withChecksum(checkpoint()) });
+    this.#receipts.beginWrite();
+    if (checkpoint !== undefined) this.#writeCheckpoint(writes, checkpoint());
     writes.push({ key: this.#headerKey, value: encodeHeader(header) });
+  }
+
+  #writeCheckpoint(writes: StorageWrite[], { position, content }: Checkpoint): void {
+    const receipts = this.#receipts.write(writes, content.receipts);
+    const body = encodeCheckpoint({ position, content: { ...content, receipts } });
+    writes.push({ key: `${this.#prefix}c`, value: withChecksum(body) });
   }
 
   #deleteEntries(writes: StorageWrite[], after: number, upTo: number): void {
@@ -158,14 +177,22 @@ export class LogStore {
     }
   }
 
-  has(index: number): boolean {
-    return this.#base < index && index <= this.#last;
+  /**
+   * Returns true if a record of this log is in use.
+   * @param isRetained returns true for an entry that may be about to be stored
+   */
+  uses(key: ByteString, isRetained: (index: number) => boolean): boolean {
+    if (key[kindAt] === 'r') return this.#receipts.uses(key);
+    if (key[kindAt] !== 'e') return true;
+    const index = numberAt(key, kindAt + 1);
+    return (this.#base < index && index <= this.#last) || isRetained(index);
   }
 
   /** Reports that the batch of `write` is stored. */
   written({ base, last }: LogHeader): void {
     this.#base = base.index;
     this.#last = last;
+    this.#receipts.written();
   }
 }
 
@@ -197,22 +224,18 @@ function readHeader(reader: ByteReader): LogHeader {
   };
 }
 
-/**
- * Deletes the records that no log uses, a page at a time: those of retired groups, and entries whose header was damaged.
- * @param isUsed gets no index for a header or checkpoint
- */
+/** Deletes the records that no log uses, a page at a time: those of retired groups, and of a log that was damaged. */
 export function deleteUnusedRecords(
   storage: Storage,
   replica: Replica,
-  isUsed: (group: number, index: number | undefined) => boolean,
+  isUsed: (group: number, key: ByteString) => boolean,
   from: ByteString = LOG_PREFIX,
 ): void {
   const query = { from, to: LOG_PREFIX + '\xff'.repeat(7), limit: 1024, headsOnly: true };
   storage.range(query, (error, found) => {
     if (error !== undefined) return;
     for (const { key } of found) {
-      const name = bytesOf(key.slice(LOG_PREFIX.length));
-      if (!isUsed(readU48(name, 0), name.length > 7 ? readU48(name, 7) : undefined))
+      if (!isUsed(numberAt(key, LOG_PREFIX.length), key))
         replica.writeMetadata(key, undefined, { stored: () => {} });
     }
     if (isPageFull(query, found))
