@@ -1,7 +1,7 @@
 /**
  * Values above the limits for large requests and for receipts. A plan has one of three patterns:
  *
- * - `swaps`: GETSET, whose reply exceeds the limit of a receipt, often just before a fault.
+ * - `swaps`: GETSET, whose receipt uses up its origin's share, often just before a fault.
  * - `pipelines`: several clients of one node each send a GET and a SET, in either order, beyond its budget for large requests.
  * - `pages`: a client writes once and reads many values in one pipeline, so that their replies become receipts. Then its node
  *   only reads, while another writes. `write-cost.ts` sees what that costs.
@@ -25,9 +25,10 @@ import { hasLoggedWrites } from './plan.ts';
 import { lastRequestMsOf, type Plan, raceWindowMsOf, startMsOf } from './plan-types.ts';
 import type { CommandLine } from './resp.ts';
 
-/** The limits of the nodes, scaled down so that one large value exceeds the first, and two the second. */
+/** The limits of the nodes, scaled down so that one large value uses up the first, and two exceed the others. */
 export const LARGE_LIMITS: Partial<NodeLimits> = {
-  receiptBytesMax: LARGE_BYTES / 2,
+  groupReceiptBytesMax: LARGE_BYTES,
+  receiptBytesMax: 2 * LARGE_BYTES,
   largeBytesInFlightMax: 2 * LARGE_BYTES,
 };
 
