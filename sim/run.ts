@@ -7,7 +7,8 @@
  * 4. Every key is read at R from every node, then at R=N, and all keys are listed.
  * 5. All processes are killed, and every key is read again.
  * 6. The oracles check the history and the disks.
- * 7. In some plans, a few nodes then fail for good while requests go on (`partial-outage.ts`), or counters fill the cache.
+ * 7. In some plans, a few nodes then fail for good while requests go on (`partial-outage.ts`), counters fill the cache, or
+ *    all machines lose power (`blackout.ts`).
  */
 
 import { ABBREVIATIONS } from '../src/adapters/abbreviations.ts';
@@ -22,6 +23,7 @@ import { type PlacementOptions, place } from '../src/ring/placement.ts';
 import { SLOT_COUNT } from '../src/ring/slots.ts';
 import type { Table } from '../src/ring/table.ts';
 import { Backups } from './backups.ts';
+import { checkBlackout, hasBlackout } from './blackout.ts';
 import { Churn, zonesOf } from './churn.ts';
 import { Client } from './client.ts';
 import { Cluster, type ClusterConfig, type NodeFactory } from './cluster.ts';
@@ -476,6 +478,7 @@ class Run {
     if (this.#plan.hasPartialOutage)
       findings.push(...checkPartialOutage(this.#client, this.#plan, this.#coverage));
     else if (this.#smallKeys !== undefined) findings.push(...this.#eviction!.checkCounters(this.#client));
+    else if (hasBlackout(this.#plan)) findings.push(...checkBlackout(this.#client, this.#plan));
     for (const text of faults.slice(faultsBefore)) findings.push({ oracle: 'machine', text });
     return findings;
   }

@@ -315,6 +315,11 @@ export class EngineStorage implements Storage, Prefetcher {
     } else this.#wal.write(batch, durability, done);
   }
 
+  afterSync(done: Done): void {
+    if (this.#failure !== undefined) done(this.#failure);
+    else this.#wal.durable(this.#wal.end.commit)(done);
+  }
+
   range(
     query: RangeQuery,
     done: (error: CodedError | undefined, entries: readonly StorageEntry[]) => void,

@@ -188,6 +188,11 @@ export interface Storage {
   sizeOf?(key: ByteString): number;
   /** Applies `batch` atomically. Batches are applied in submission order. */
   write(batch: readonly StorageWrite[], durability: Durability, done: (error?: CodedError) => void): void;
+  /**
+   * Calls `done` once all acknowledged batches are fsynced, or the engine has failed for good. Unlike a batch of durability
+   * `always`, it delays no later batch. Omitted by engines that write no files.
+   */
+  afterSync?(done: (error?: CodedError) => void): void;
   /** Stores one value synchronously. Omitted by engines that must wait for durability. */
   put?(key: ByteString, value: Uint8Array): void;
   /**

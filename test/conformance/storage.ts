@@ -225,6 +225,19 @@ function batchTests({ settle, withEngine }: SuiteContext): void {
       assert.equal(textOf(engine.storage.get(key)), '99');
     }));
 
+  it('calls back after an fsync of the acknowledged batches, if it writes files', () =>
+    withEngine(async (engine) => {
+      const { storage } = engine;
+      if (storage.afterSync === undefined) return;
+      await engine.write([put(keyOf(5, 'k'), 'synced')], 'always');
+      const { syncs } = storage.stats();
+      await engine.write([put(keyOf(5, 'k'), 'unsynced')], 'interval');
+      for (const _ of ['with unsynced batches', 'without']) {
+        assert.equal(await completion(settle, (done) => storage.afterSync!(done)), undefined);
+        assert.ok(storage.stats().syncs > syncs);
+      }
+    }));
+
   it('makes a batch visible by the time it completes', () =>
     withEngine(async (engine) => {
       let left = 200;

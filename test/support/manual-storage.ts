@@ -39,6 +39,8 @@ export class ManualStorage implements Storage {
   /** The data loss that the engine reports. */
   loss: string | undefined = undefined;
   syncOverdueMs = 0;
+  /** The callbacks that wait for `sync`. */
+  readonly syncWaiters: (() => void)[] = [];
   /** Set by `storeAtOnce`. */
   put?: NonNullable<Storage['put']>;
   commits = 0;
@@ -88,6 +90,15 @@ export class ManualStorage implements Storage {
       }
     }
     next.done(error);
+  }
+
+  afterSync(done: () => void): void {
+    this.syncWaiters.push(done);
+  }
+
+  /** Completes an fsync. */
+  sync(): void {
+    for (const done of this.syncWaiters.splice(0)) done();
   }
 
   sizeOf(key: ByteString): number {

@@ -114,6 +114,8 @@ export class PumpedCluster extends PumpedNetwork {
   /** The table of the first epoch, which `keyOf` and `keyNotAt` use. */
   readonly table: Table;
   readonly machines: Map<NodeId, PumpedMachine> = new Map();
+  /** The engine's default. With infinity, only the test completes an fsync. */
+  syncIntervalMs = 1000;
   readonly #members: readonly Member[];
   #boots = 0;
   readonly #options: PumpedOptions;
@@ -261,13 +263,15 @@ export class PumpedCluster extends PumpedNetwork {
     }
   }
 
-  /** Advances all clocks in steps. After each step, it ticks the nodes and pumps. */
+  /** Advances all clocks in steps. After each step, it ticks the nodes and pumps. The disks fsync only at their interval. */
   advance(ms: number, stepMs = 5): void {
     for (let passed = 0; passed < ms; passed += stepMs) {
       for (const machine of this.machines.values()) {
         machine.clock.monotonicMs += stepMs;
         machine.clock.wallMs += stepMs;
-        if (machine.running) machine.node.tick();
+        if (!machine.running) continue;
+        if (machine.clock.monotonicMs % this.syncIntervalMs < stepMs) machine.storage.sync();
+        machine.node.tick();
       }
       this.pump();
     }

@@ -23,12 +23,14 @@ import { RECALLED } from './borrower.ts';
 import type { Draft } from './draft.ts';
 import type { Executor } from './executor.ts';
 import type { Condition } from './job.ts';
+import type { Transfers } from './transfers.ts';
 
 type ControlSteps<T = UpdateReply> = Generator<Condition, T, void>;
 
 export interface ControlledLeader {
   readonly draft: Draft;
   readonly executor: Executor;
+  readonly transfers: Transfers;
 }
 
 /** @throws CodedError */
@@ -66,7 +68,8 @@ export function* runControl(
       const received = readRows(new ByteReader(rows));
       for (const { row } of received) observe(context, timeOfRow(row));
       draft.write(received, control.isCopy ? 'copied' : 'delivered');
-      yield* stable(draft, draft.index);
+      // The sender forgets the rows after this reply.
+      yield* durable(leader, draft.index);
       return null;
     }
     case 'release':
@@ -135,6 +138,13 @@ function* stable({ replica: { log } }: Draft, index: number): ControlSteps<numbe
   return end;
 }
 
+/** Like `stable`, and waits until the entries would survive a power loss of all members. */
+function* durable({ draft, transfers }: ControlledLeader, index: number): ControlSteps<number> {
+  const end = yield* stable(draft, index);
+  yield () => transfers.sync.covers(end);
+  return end;
+}
+
 /** Waits until the rows up to an entry have reached a group, or the owners of all borrowed partitions. */
 function* delivered({ state }: Draft, index: number, to?: number): ControlSteps<void> {
   const isAwaited = (delivery: Delivery): boolean =>
@@ -151,10 +161,8 @@ function* settle(draft: Draft, index: number, count: number): ControlSteps {
   return log.holdersOf(end);
 }
 
-function* lend(
-  { draft, executor }: ControlledLeader,
-  loan: Extract<Control, { type: 'lend' }>,
-): ControlSteps {
+function* lend(leader: ControlledLeader, loan: Extract<Control, { type: 'lend' }>): ControlSteps {
+  const { draft, executor } = leader;
   const { state, replica, environment } = draft;
   const { context } = environment;
   const isAwaited = (unit: number): boolean => {
@@ -184,8 +192,9 @@ function* lend(
   for (const unit of loan.units) executor.loans.lender.recalled.delete(unit);
   draft.coverLocalRows();
   draft.change(loan);
-  // The borrower reads a majority. Any live replica may be coordinating updates of leaderless keys until it has applied the loan.
-  const end = yield* stable(draft, draft.index);
+  // The borrower reads a majority. If a power loss took the loan, this group would serve keys whose new rows are undelivered.
+  const end = yield* durable(leader, draft.index);
+  // Any live replica may be coordinating updates of leaderless keys until it has applied the loan.
   const until = context.now() + replica.retryMs;
   const isPrompt = (id: NodeId): boolean => context.links.isLive(id) && !context.links.isSlow(id);
   yield () =>

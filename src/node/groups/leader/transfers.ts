@@ -14,12 +14,14 @@ import { flushesBeyond } from '../replica/group-state.ts';
 import { RECALLED } from './borrower.ts';
 import type { Draft } from './draft.ts';
 import type { Executor } from './executor.ts';
+import { LogSync } from './log-sync.ts';
 
 const recallEveryMs = 250;
 const retryMs = 20;
 const deliveryBytesMax = 1024 * 1024;
 
 export class Transfers {
+  readonly sync: LogSync;
   readonly #draft: Draft;
   readonly #executor: Executor;
   readonly #wake: () => void;
@@ -32,6 +34,7 @@ export class Transfers {
   #isRecallDue = false;
 
   constructor(draft: Draft, executor: Executor, wake: () => void) {
+    this.sync = new LogSync(draft, wake);
     this.#draft = draft;
     this.#executor = executor;
     this.#wake = wake;
@@ -89,8 +92,13 @@ export class Transfers {
       });
     }
     for (const [to, queue] of state.deliveries)
-      if (queue[0]!.index <= replica.log.commit && this.#isDue('deliver', to)) this.#deliver(to, queue);
+      if (this.#mayDeliver(queue[0]!) && this.#isDue('deliver', to)) this.#deliver(to, queue);
     if (state.loans.size > 0) this.#recall();
+  }
+
+  /** The recipient could otherwise keep its half of a transaction whose entry this group loses. */
+  #mayDeliver({ index }: Delivery): boolean {
+    return this.sync.covers(index) && index <= this.#draft.replica.log.commit;
   }
 
   #deliver(to: number, queue: readonly Delivery[]): void {
@@ -99,11 +107,7 @@ export class Transfers {
     const writer = new ByteWriter();
     const sent: Delivery[] = [];
     for (const delivery of queue) {
-      if (
-        delivery.index > draft.replica.log.commit ||
-        delivery.isCopy !== isCopy ||
-        writer.length > deliveryBytesMax
-      )
+      if (!this.#mayDeliver(delivery) || delivery.isCopy !== isCopy || writer.length > deliveryBytesMax)
         break;
       writeRows(writer, delivery.rows);
       sent.push(delivery);

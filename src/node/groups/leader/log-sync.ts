@@ -1,0 +1,40 @@
+/**
+ * Tracks how much of a leader's log its own disk has fsynced. See "Power loss" in docs/internals/cross-slot.md.
+ *
+ * Under the durability `interval`, a power loss takes another tail from each disk. One log then still agrees with itself, but
+ * two logs could each keep half of what they did together. So a leader syncs an entry before another group acts on it. One
+ * copy of a committed entry is enough, because a replica that has lost power votes for no log below the highest (invariant 5).
+ */
+
+import type { Draft } from './draft.ts';
+
+export class LogSync {
+  readonly #draft: Draft;
+  readonly #wake: () => void;
+  #index = 0;
+  #isSyncing = false;
+
+  constructor(draft: Draft, wake: () => void) {
+    this.#draft = draft;
+    this.#wake = wake;
+  }
+
+  /** Returns true if an entry is synced. Otherwise it starts an fsync once the entry is stored, and wakes the leader afterwards. */
+  covers(index: number): boolean {
+    const { environment, replica } = this.#draft;
+    const { storage, context } = environment;
+    if (storage.afterSync === undefined || context.replica.waitsForDisk) return true;
+    const { stored } = replica.log.entries;
+    if (index > this.#index && index <= stored && !this.#isSyncing) {
+      this.#isSyncing = true;
+      storage.afterSync((error) => {
+        // The engine has failed for good, so the leadership moves.
+        if (error !== undefined) return;
+        this.#isSyncing = false;
+        this.#index = stored;
+        this.#wake();
+      });
+    }
+    return index <= this.#index;
+  }
+}
