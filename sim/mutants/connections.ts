@@ -48,6 +48,13 @@ export const CONNECTION_MUTANTS: readonly Mutant[] = [
     'if (',
   ),
   mutant(
+    'pending-replies-exceed-hard-limit',
+    'under a small hard limit, more commands start than their replies have room',
+    file,
+    'Math.min(limits.pendingBytesMax, limits.outputBytesHard / 8)',
+    'limits.pendingBytesMax',
+  ),
+  mutant(
     'paused-socket-still-read',
     'the input of a paused connection is buffered without bound',
     file,

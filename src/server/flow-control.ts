@@ -183,7 +183,9 @@ export class FlowControl {
     const { limits } = this.#host;
     const count = this.#connection.pendingCommands;
     const bytes = count * this.#expectedBytes;
-    return count < limits.pendingCommandsMax * share && bytes < limits.pendingBytesMax * share;
+    // Their replies must fit in the part of the hard limit that `#mayBufferMore` leaves free.
+    const bytesMax = Math.min(limits.pendingBytesMax, limits.outputBytesHard / 8);
+    return count < limits.pendingCommandsMax * share && bytes < bytesMax * share;
   }
 
   get #outputBytesPause(): number {

@@ -23,7 +23,7 @@ export interface ServerLimits {
   readonly pendingCommandsMax: number;
   /**
    * The same limit in bytes, estimated from the largest recent command or reply. More could not be stored
-   * before the deadline.
+   * before the deadline. At most an eighth of `outputBytesHard` applies.
    */
   readonly pendingBytesMax: number;
   /** Unread output per connection above which the socket is not read, as long as the client keeps reading. */

@@ -56,16 +56,17 @@ describe('connections whose replies arrive at any time', () => {
   });
 
   const symptoms = {
-    'stall-timer-starts-only-at-pause': /deadlock/,
+    'stall-timer-starts-only-at-pause': /deadlock|neither finishes/,
     'discarded-input-not-read': /deadlock/,
     'stalled-client-never-closed': /neither finishes nor is closed/,
+    'pending-replies-exceed-hard-limit': /exceeded the hard limit/,
     'paused-socket-still-read': /input is unbounded/,
   };
   for (const [name, symptom] of Object.entries(symptoms)) {
     test(`the mutant ${name} is detected`, async (context) => {
       const file = 'test/support/connection-world.ts';
       const mutated = await loadMutant<typeof import('../support/connection-world.ts')>(name, file);
-      assert.throws(() => run(context, mutated.ConnectionWorld, 1, 100), symptom);
+      assert.throws(() => run(context, mutated.ConnectionWorld, 1, 300), symptom);
     });
   }
 });

@@ -80,18 +80,20 @@ class Client {
   /** The event with which the server closed the connection. */
   closedFor: string | undefined;
 
-  constructor(random: Prng) {
+  /** @param uniformBytes the size of every reply, or undefined for any sizes */
+  constructor(random: Prng, uniformBytes: number | undefined) {
     this.windowBytes = random.pick([16, 64, 256]) * KiB;
     this.socket = new ManualSocket(this.windowBytes, random.chance(0.3));
     this.reading = random.pick(['promptly', 'slowly', 'after-writing', 'after-writing', 'never']);
     this.ending = random.pick(['none', 'none', 'half-close', 'quit']);
-    const all: Behaviour[] = ['immediate', 'late', 'encoded', 'silent', 'deferred', 'message'];
+    const all: Behaviour[] = ['immediate', 'late', 'encoded', 'silent', 'deferred'];
+    if (uniformBytes === undefined) all.push('message');
     // The server closes a connection that blocks after its input has ended.
     if (this.ending !== 'half-close') all.push('blocking');
     const behaviours = [random.pick(all), ...all.filter(() => random.chance(0.3))];
     const delayMsMax = random.pick([0, 30, 500]);
     const requestBytesMax = random.pick([10, 4 * KiB, 100 * KiB]);
-    const replyBytesMax = random.pick([100, 8 * KiB, 100 * KiB, valueBytesMax]);
+    const replyBytesMax = uniformBytes ?? random.pick([100, 8 * KiB, 100 * KiB, valueBytesMax]);
     const count = Math.min(400, Math.ceil((random.between(1, 6) * MiB) / (requestBytesMax + replyBytesMax)));
     const chunks: Uint8Array[] = [];
     const send = (name: string, bytes: number): void => {
@@ -99,7 +101,7 @@ class Client {
     };
     for (let at = 0; at < count; at++) {
       // A large reply among small ones defeats the server's estimate.
-      const bytes = random.below(random.chance(0.005) ? valueBytesMax : replyBytesMax);
+      const bytes = uniformBytes ?? random.below(random.chance(0.005) ? valueBytesMax : replyBytesMax);
       this.commands.push({
         behaviour: random.pick(behaviours),
         value: pattern.subarray(at % 251, (at % 251) + bytes),
@@ -129,6 +131,8 @@ export class ConnectionWorld {
   readonly #clients: Client[] = [];
   /** When the node drains, if at all. */
   readonly #retireAt: number;
+  /** The size of every reply, if the server can foresee it. */
+  readonly #uniformBytes: number | undefined;
   #isAwake = false;
 
   constructor(seed: number, clock: VirtualClock) {
@@ -146,17 +150,20 @@ export class ConnectionWorld {
       bufferedBytesMax: random.pick([2 * MiB, 256 * MiB, 256 * MiB]),
     };
     this.#retireAt = random.chance(0.15) ? clock.now + random.below(1000) : Number.POSITIVE_INFINITY;
+    this.#uniformBytes = random.chance(0.3)
+      ? Math.min(100 * KiB, this.#limits.outputBytesHard / 16)
+      : undefined;
     this.#server = new RespServer(
       { host: '127.0.0.1', port: 0, limits: this.#limits, passwordRequired: false },
       {
-        replyBytesMax: random.pick([0, MiB]),
+        replyBytesMax: this.#uniformBytes ?? random.pick([0, MiB]),
         execute: (session, args, complete) => this.#execute(session, args, complete),
       },
       { write: (_level, event, fields = {}) => this.#onClosed(event, fields) },
       { wake: () => (this.#isAwake = true) },
     );
     for (let count = random.pick([1, 1, 2, 4]); count > 0; count--) {
-      const client = new Client(random);
+      const client = new Client(random, this.#uniformBytes);
       client.readAt = client.excusedAt = clock.now;
       this.#clients.push(client);
       this.#server.adopt(client.socket as unknown as Socket);
@@ -321,8 +328,10 @@ export class ConnectionWorld {
     const outputBytes = Number(fields.outputBytes);
     client.closedFor = event;
     client.running.length = 0;
-    if (event === 'client-output-over-hard-limit') assert.ok(outputBytes > limits.outputBytesHard);
-    else if (event === 'client-evicted-for-memory') assert.ok(this.#server.overfull);
+    if (event === 'client-output-over-hard-limit') {
+      assert.ok(outputBytes > limits.outputBytesHard);
+      assert.ok(this.#uniformBytes === undefined, 'foreseeable replies exceeded the hard limit');
+    } else if (event === 'client-evicted-for-memory') assert.ok(this.#server.overfull);
     else {
       assert.equal(event, 'client-output-over-soft-limit');
       assert.ok(client.reading === 'never' || client.reading === 'after-writing', 'a reader was closed');
