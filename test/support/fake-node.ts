@@ -74,6 +74,7 @@ import {
 } from '../../src/rows/row.ts';
 import { isSiblingsRow, liveVersions, versionsOfRow, visibleKind } from '../../src/rows/siblings.ts';
 import { Topology } from '../../src/topology/topology.ts';
+import { PROTOCOL_VERSION } from '../../src/wire/frame.ts';
 import { openFrom } from './parts.ts';
 import { OPERATIONS } from './scripts.ts';
 
@@ -94,6 +95,7 @@ export class FakeNode implements NodeApi {
   topology: Topology;
   readonly replicas: number;
   readonly roundTripMs = 0;
+  readonly clusterVersion: number = PROTOCOL_VERSION;
   readonly pairBytesMax: number;
   /** Delivers messages among this node's clients. There are no peers. */
   readonly pubsub: PubSubHandler;

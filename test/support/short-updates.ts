@@ -11,6 +11,7 @@ import {
   EXEC_TRANSACTION,
   encodePlainCommand,
 } from '../../src/commands/transactions/codec.ts';
+import { FixedInputs } from '../../src/commands/transactions/fixed-inputs.ts';
 import { TransactionKeys } from '../../src/commands/transactions/transaction-keys.ts';
 import { type TransactionFunction, UpdateError, type UpdateReply } from '../../src/node/api/api.ts';
 import { ErrorReply, SimpleString } from '../../src/resp/value.ts';
@@ -65,7 +66,7 @@ export function withShortUpdates(
     add(name, (view, args, key) => {
       let reply = 0;
       writeIf(
-        new TransactionKeys(view, operations, 0, []),
+        new TransactionKeys(view, operations, 0, [], new FixedInputs({ seed: () => 1 })),
         key,
         ...writeOf(...args),
         {},

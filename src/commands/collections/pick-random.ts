@@ -43,7 +43,7 @@ export function pairCountOf(args: readonly Uint8Array[], word: string): number |
 
 /** Returns a random number generator for one execution of a command. */
 export function randomOf(call: Call): Prng {
-  return new Prng(call.context.scripts.seed());
+  return new Prng(call.seed());
 }
 
 /** Picks one name, or none from an empty collection. */

@@ -26,6 +26,7 @@ import { type CallerPermissions, readCallerPermissions, writeCallerPermissions }
 export const SCRIPT_TRANSACTION = 'script';
 
 const isReadOnlyFlag = 1;
+const hasTimeFlag = 2;
 
 export interface ScriptRun {
   readonly script: Script;
@@ -38,8 +39,10 @@ export interface ScriptRun {
   readonly eventClasses: number;
   /** Write commands are rejected. */
   readonly isReadOnly: boolean;
-  /** The seed of `math.random`. */
+  /** The seed of `math.random` and of its commands. */
   readonly seed: number;
+  /** See `FixedInputs`. Set if an earlier run, or the transaction around it, has fixed the time. */
+  readonly time?: number | undefined;
   /**
    * For a script that declares no keys, the first key it accessed, with its database prefix. Otherwise empty.
    */
@@ -52,7 +55,7 @@ export function encodeScript(run: ScriptRun): Uint8Array[] {
   const { script, keys, args, database, isReadOnly, seed, discoveredKey, name, eventClasses, permissions } =
     run;
   const header = transientWriter(64);
-  header.u8(isReadOnly ? isReadOnlyFlag : 0);
+  header.u8((isReadOnly ? isReadOnlyFlag : 0) | (run.time === undefined ? 0 : hasTimeFlag));
   header.u8(database);
   header.u32(seed);
   header.u32(keys.length);
@@ -60,6 +63,7 @@ export function encodeScript(run: ScriptRun): Uint8Array[] {
   header.text(discoveredKey);
   header.text(name);
   header.u16(eventClasses);
+  if (run.time !== undefined) header.f64(run.time);
   if (permissions !== undefined) writeCallerPermissions(header, permissions);
   return [header.view(), script.source, ...keys.map(bytesOf), ...args];
 }
@@ -75,6 +79,7 @@ export function decodeScript(encoded: readonly Uint8Array[]): ScriptRun {
   const discoveredKey = header.text();
   const name = header.text();
   const eventClasses = header.u16();
+  const time = (flags & hasTimeFlag) === 0 ? undefined : header.f64();
   const permissions = readCallerPermissions(header);
   const source = encoded[1];
   if (source === undefined || encoded.length < keyCount + 2 || database >= DATABASE_COUNT) {
@@ -87,6 +92,7 @@ export function decodeScript(encoded: readonly Uint8Array[]): ScriptRun {
     database,
     isReadOnly: (flags & isReadOnlyFlag) !== 0,
     seed,
+    time,
     discoveredKey,
     name,
     eventClasses,

@@ -22,6 +22,7 @@ import { type QueuedCommand, TRANSACTION_BYTES_MAX } from '../session/queued-com
 import type { Session } from '../session/session.ts';
 import type { Call, HandlerTable } from '../table/command.ts';
 import { keyCountOf, keysOf } from '../table/key-specs.ts';
+import { FIXED_INPUTS_VERSION, FixedInputs } from '../transactions/fixed-inputs.ts';
 import { readOnlyOptions } from '../transactions/read-only.ts';
 import type { CallerPermissions } from './caller.ts';
 import {
@@ -52,7 +53,7 @@ const errorTooLarge = errorReply(
  * Returns a `KeysApi` for a script whose slot is not yet known. It reports each key access to `use` and
  * throws `KeyNotLoaded`.
  */
-function keyProbe(call: Call, use: (key: ByteString) => void): KeysApi {
+function keyProbe(call: Call, inputs: FixedInputs, use: (key: ByteString) => void): KeysApi {
   const found = (key: ByteString): never => {
     use(key);
     throw new KeyNotLoaded();
@@ -70,6 +71,7 @@ function keyProbe(call: Call, use: (key: ByteString) => void): KeysApi {
     eventClasses: 0,
     notifyKeyspaceEvent: () => {},
     wall: () => call.data.wall(),
+    fixedTime: () => inputs.timeOr(call.data.wall()),
     read: found,
     readVersions: found,
     readCollection: found,
@@ -105,7 +107,8 @@ export function runScriptOf(call: Call, callable: Pick<ScriptRun, 'script' | 'na
     keys: session.database === 0 ? keys : keysOf(command, args),
     args: args.slice(3 + keys.length),
     database: session.database,
-    seed: context.scripts.seed(),
+    seed: call.seed(),
+    time: call.data.fixedTime?.(),
     discoveredKey: '',
     eventClasses: call.data.eventClasses,
     permissions: callerPermissionsOf(session),
@@ -115,16 +118,30 @@ export function runScriptOf(call: Call, callable: Pick<ScriptRun, 'script' | 'na
     send(call, key, script);
     return;
   }
-  afterSteps(call, runWithoutKeys(call, script), (result) => {
-    if (typeof result === 'string') send(call, result, { ...script, discoveredKey: result });
-    else publishAndReply(call, result);
+  const inputs = new FixedInputs(context.scripts, script.seed, script.time);
+  afterSteps(call, runWithoutKeys(call, script, inputs), (result) => {
+    if (typeof result !== 'string') publishAndReply(call, result);
+    else send(call, result, { ...script, discoveredKey: result, time: timeToSend(call, inputs) });
   });
 }
 
+/**
+ * Returns the time by which a script may have named its first key, if it could not reach the slot of another. Otherwise the
+ * leader's clock is better, because the scripts of a key then see their times in order.
+ */
+function timeToSend(call: Call, { time }: FixedInputs): number | undefined {
+  if (call.isInTransaction) return time;
+  return !call.data.mayCrossSlots && call.node.clusterVersion >= FIXED_INPUTS_VERSION ? time : undefined;
+}
+
 /** Runs a script on this node. Returns its result, or the first key that it accessed. */
-function* runWithoutKeys(call: Call, script: ScriptRun): Steps<ScriptResult | ByteString> {
+function* runWithoutKeys(
+  call: Call,
+  script: ScriptRun,
+  inputs: FixedInputs,
+): Steps<ScriptResult | ByteString> {
   let discoveredKey: ByteString | undefined;
-  const data = keyProbe(call, (used) => {
+  const data = keyProbe(call, inputs, (used) => {
     discoveredKey ??= used;
   });
   for (let isLong = false; ; ) {

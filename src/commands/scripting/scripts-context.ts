@@ -33,7 +33,7 @@ export interface ScriptsContext {
    * Set by the dispatcher, which is created after the node. Without it, scripts cannot query server state.
    */
   server?: ServerState;
-  /** Returns 32 random bits, to seed `math.random`. */
+  /** Returns 32 random bits, for the seed of a request. */
   seed(): number;
   /**
    * Runs a script on this node against the given key space.

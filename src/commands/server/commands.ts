@@ -18,7 +18,7 @@ const errorDurability = errorReply(
 
 /** Replies with seconds and microseconds. The node's clock has millisecond resolution. */
 function time(call: Call): void {
-  const wall = call.data.wall();
+  const wall = call.time();
   call.reply([String(Math.floor(wall / 1000)), String((wall % 1000) * 1000)]);
 }
 

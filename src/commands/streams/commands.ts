@@ -180,7 +180,8 @@ function nextId(stream: Stream, given: string, wall: number): StreamId {
   return id > lastId ? id : refuse(errorSmallId);
 }
 
-function xadd({ args, command, data }: Call, values: Collection): Stepwise<RespValue> {
+function xadd(call: Call, values: Collection): Stepwise<RespValue> {
+  const { args, command } = call;
   const { trim, onlyIfExists, idAt } = addOptionsOf(args, true);
   const fields = args.slice(idAt + 1);
   if (fields.length < 2 || fields.length % 2 === 1) refuse(arityError(command));
@@ -188,7 +189,7 @@ function xadd({ args, command, data }: Call, values: Collection): Stepwise<RespV
   if (parseId(given) === ID_MIN) refuse(errorZeroId);
   const stream = streamToWrite(values);
   if (onlyIfExists && !stream.exists) return null;
-  const id = nextId(stream, given, data.wall());
+  const id = nextId(stream, given, call.time());
   stream.add(id, fields, true);
   const trimmed = trim === undefined ? 0 : trimStream(stream, trim);
   return typeof trimmed === 'number' ? idReply(id) : thenInSteps(trimmed, () => idReply(id));

@@ -416,6 +416,17 @@ export class Call implements Footprint {
     return this.keys[0]!;
   }
 
+  /** Returns the time for TIME and stream ids. See `KeysApi.fixedTime`. */
+  time(): number {
+    const { data } = this;
+    return data.fixedTime?.() ?? data.wall();
+  }
+
+  /** Returns 32 random bits. See `KeysApi.nextSeed`. */
+  seed(): number {
+    return this.data.nextSeed?.() ?? this.context.scripts.seed();
+  }
+
   /** Returns an argument as a byte string. The command name is argument 0. */
   text(index: number): ByteString {
     return byteString(this.args[index]!);

@@ -34,6 +34,9 @@ import {
 /** The transaction's name in the peer protocol. */
 export const EXEC_TRANSACTION = 'exec';
 
+/** Shares a byte with the RESP version. */
+const hasSeedFlag = 0x80;
+
 /** The state of a key when WATCH read it. */
 export interface WatchedKey {
   readonly key: ByteString;
@@ -56,6 +59,8 @@ export interface SlotTransaction {
   readonly eventClasses: number;
   /** The caller's permissions, for scripts in the transaction. See `ScriptRun`. */
   readonly permissions?: CallerPermissions | undefined;
+  /** See `FixedInputs`. */
+  readonly seed?: number | undefined;
   /** Each command's name and arguments. */
   readonly commands: readonly (readonly Uint8Array[])[];
 }
@@ -119,8 +124,9 @@ function headerOf({
   protocol = 2,
   eventClasses,
   permissions,
+  seed,
 }: SlotTransaction): Uint8Array {
-  const hasMore = protocol === 3 || eventClasses !== 0 || permissions !== undefined;
+  const hasMore = protocol === 3 || eventClasses !== 0 || permissions !== undefined || seed !== undefined;
   if (!hasMore && watched.length === 0) return plainHeaders[database]!;
   const writer = transientWriter(64);
   writer.u8(database);
@@ -132,8 +138,9 @@ function headerOf({
   }
   // Optional trailing fields.
   if (hasMore) {
-    writer.u8(protocol);
+    writer.u8(protocol | (seed === undefined ? 0 : hasSeedFlag));
     writer.u16(eventClasses);
+    if (seed !== undefined) writer.u32(seed);
     if (permissions !== undefined) writeCallerPermissions(writer, permissions);
   }
   return writer.view();
@@ -171,8 +178,10 @@ export function decodeTransaction(args: readonly Uint8Array[]): SlotTransaction 
     const exists = reader.u8() === 1;
     watched.push({ key, exists, context: reader.blob() });
   }
-  const protocol = reader.remaining > 0 && reader.u8() === 3 ? 3 : 2;
+  const flags = reader.remaining > 0 ? reader.u8() : 0;
+  const protocol = (flags & ~hasSeedFlag) === 3 ? 3 : 2;
   const eventClasses = reader.remaining > 0 ? reader.u16() : 0;
+  const seed = (flags & hasSeedFlag) === 0 ? undefined : reader.u32();
   const permissions = readCallerPermissions(reader);
   const lengths = new ByteReader(counts);
   const commands: (readonly Uint8Array[])[] = [];
@@ -184,7 +193,7 @@ export function decodeTransaction(args: readonly Uint8Array[]): SlotTransaction 
     at = end;
   }
   if (at !== args.length) throw malformedError();
-  return { database, watched, protocol, eventClasses, permissions, commands };
+  return { database, watched, protocol, eventClasses, permissions, seed, commands };
 }
 
 function malformedError(): CodedError {

@@ -45,6 +45,7 @@ import {
   encodeTransaction,
   type WatchedKey,
 } from './codec.ts';
+import { FIXED_INPUTS_VERSION } from './fixed-inputs.ts';
 import { isReadOnly, readErrorOf, readOnlyOptions } from './read-only.ts';
 
 const errorNested = errorReply('ERR MULTI calls can not be nested');
@@ -279,7 +280,11 @@ class Execution {
     for (const at of part) context.statistics.countCall(this.#queued[at]!.index);
     const { database, protocol } = session;
     const { eventClasses } = data;
-    const rest = { protocol, eventClasses, permissions: callerPermissionsOf(session), commands };
+    const hasScript = part.some(
+      (at) => context.table.all[this.#queued[at]!.index]!.spec.group === 'scripting',
+    );
+    const seed = hasScript ? seedToSend(this.#call) : undefined;
+    const rest = { protocol, eventClasses, permissions: callerPermissionsOf(session), seed, commands };
     const args = encodeTransaction({ database, watched: this.#watched, ...rest });
     const isRead = (at: number): boolean =>
       isReadOnly(context.table.all[this.#queued[at]!.index]!, this.#commands[at]!);
@@ -335,6 +340,7 @@ export function sendTransaction(
 ): void {
   const [first] = calls as [Call];
   const { data, requestOptions, session } = first;
+  const hasScript = calls.some(({ command }) => command.spec.group === 'scripting');
   const send = (commands: readonly (readonly Uint8Array[])[]): void => {
     const { database, protocol } = session;
     const { eventClasses } = data;
@@ -346,6 +352,7 @@ export function sendTransaction(
       protocol,
       eventClasses,
       permissions,
+      seed: hasScript ? seedToSend(first) : undefined,
       commands: steps,
     });
     const isRead = ({ command, requestId }: Call, at: number): boolean =>
@@ -371,10 +378,15 @@ export function sendTransaction(
     });
     first.sent(stage);
   };
-  if (calls.some(({ command }) => command.spec.group === 'scripting')) {
+  if (hasScript) {
     const queued = calls.map(({ command, args, keys }) => ({ index: command.index, args, keys }));
     inlineSources(first, queued, send);
   } else send(calls.map(({ args }) => args));
+}
+
+/** Returns the seed of a transaction with scripts. Without one, each node that runs the transaction draws its own. */
+function seedToSend(call: Call): number | undefined {
+  return call.node.clusterVersion >= FIXED_INPUTS_VERSION ? call.seed() : undefined;
 }
 
 /** Returns true for scripts and SORT, which find keys as they run, so the leader checks permissions. */

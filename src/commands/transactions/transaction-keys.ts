@@ -6,6 +6,7 @@
 import { assert } from '../../base/assert.ts';
 import { type ByteString, bytesOf } from '../../base/bytes.ts';
 import { CodedError, type ErrorCode } from '../../base/errors.ts';
+import { Prng } from '../../base/prng.ts';
 import { isSteps, type Steps } from '../../base/steps.ts';
 import type {
   CollectionDone,
@@ -27,6 +28,7 @@ import { KIND_TOMBSTONE, type RowBody, rowOfBody } from '../../rows/row.ts';
 import { checkBitfield } from '../bitmaps/increments.ts';
 import { KEY_EVENT, type OutboxMessage } from '../execution/outbox.ts';
 import { isAddition } from './additions.ts';
+import type { FixedInputs } from './fixed-inputs.ts';
 
 /**
  * These follow from a command's arguments or the key's content, like WRONGTYPE. A temporary failure is never among
@@ -44,6 +46,8 @@ export class TransactionKeys implements KeysApi, ValuesView {
   readonly #transactions: ReadonlyMap<string, TransactionFunction>;
   readonly eventClasses: number;
   readonly #outbox: OutboxMessage[];
+  readonly #inputs: FixedInputs;
+  #random: Prng | undefined = undefined;
   /** An error thrown by the view that aborts the whole transaction, even if the command caught it. */
   failure: unknown = undefined;
   /** The latest error thrown by the view that failed only one command. */
@@ -54,13 +58,16 @@ export class TransactionKeys implements KeysApi, ValuesView {
    * @param transactions the nested transactions that a command may run, such as EVAL inside MULTI/EXEC
    * @param eventClasses see `KeysApi`
    * @param outbox collects keyspace events
+   * @param inputs the same object for each run of the transaction
    */
   constructor(
     view: KeysView,
     transactions: ReadonlyMap<string, TransactionFunction>,
     eventClasses: number,
     outbox: OutboxMessage[],
+    inputs: FixedInputs,
   ) {
+    this.#inputs = inputs;
     this.eventClasses = eventClasses;
     this.#outbox = outbox;
     this.#view = view;
@@ -98,6 +105,15 @@ export class TransactionKeys implements KeysApi, ValuesView {
 
   wall(): number {
     return this.#view.wall;
+  }
+
+  fixedTime(): number {
+    return this.#inputs.timeOr(this.#view.wall);
+  }
+
+  nextSeed(): number {
+    this.#random ??= new Prng(this.#inputs.seed);
+    return this.#random.u32();
   }
 
   notifyKeyspaceEvent(key: ByteString, event: string): void {

@@ -438,6 +438,10 @@ export interface KeysApi {
   readonly mayCrossSlots: boolean;
   /** Wall time, milliseconds. */
   wall(): number;
+  /** Set inside a transaction: `wall` as its first run saw it. It may be in the past, so it must not decide any expiry. */
+  fixedTime?(): number;
+  /** Set inside a transaction: returns the next 32 bits of a random sequence that is the same in each run. */
+  nextSeed?(): number;
   read(key: ByteString, options: RequestOptions, done: ReadDone): void;
   /** Reads all versions of a key, and the causal context to replace them with. */
   readVersions(key: ByteString, options: RequestOptions, done: VersionsDone): void;
@@ -492,6 +496,8 @@ export interface NodeApi extends KeysApi {
   readonly replicas: number;
   /** The network round-trip time to the farthest connected peer, in milliseconds. */
   readonly roundTripMs: number;
+  /** The lowest protocol version of any member; 0 while that of one is unknown. */
+  readonly clusterVersion: number;
   /** Set until the data of an earlier release is converted: the members that are down, or still run that release. */
   readonly upgradeWaitsFor?: readonly NodeId[] | undefined;
   /** The number of groups in which this node has yet to fetch committed writes from live members. */
