@@ -182,7 +182,10 @@ export class Batch implements BatchKeys, RunningBatch {
       this.#require('alone');
     const isKept = this.#obstacle === 'none' && job.phase === 'pending';
     try {
-      if (error === undefined && isKept) view.commit();
+      if (error === undefined && isKept) {
+        this.#owner.draft.checkReply(job, reply);
+        view.commit();
+      }
     } catch (failure) {
       error = failure;
     }
