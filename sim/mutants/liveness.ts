@@ -48,6 +48,20 @@ export const LIVENESS_MUTANTS: readonly Mutant[] = [
     'const syncMs = 10_000;',
   ),
   mutant(
+    'retention-at-fixed-rate',
+    'a log drops a fixed number of entries in each tick, however many it gains',
+    'src/node/groups/replica/retention.ts',
+    'base.index + gainedMax + droppedEntriesMax',
+    'base.index + droppedEntriesMax',
+  ),
+  mutant(
+    'receipts-stored-repeatedly',
+    'every checkpoint writes the replies of its receipts again',
+    'src/node/groups/replica/stored-receipts.ts',
+    'if (record?.results !== results)',
+    'if (true)',
+  ),
+  mutant(
     'entries-stored-repeatedly',
     'every write batch stores each new entry twenty times',
     'src/node/groups/replica/group-replica.ts',

@@ -29,6 +29,13 @@ export const RETRY_MUTANTS: readonly Mutant[] = [
     "job.status === 'wrote' && this.draft.addResult(job)",
   ),
   mutant(
+    'receipts-unbounded',
+    'a leader executes the requests of an origin that acknowledges no results',
+    leader,
+    'draft.receipts.excessOf(this.executor.queue)',
+    '[]',
+  ),
+  mutant(
     'pipeline-reordered',
     'a request does not wait for the previous one of its connection',
     'src/node/groups/origin/stream.ts',

@@ -314,11 +314,11 @@ export class Router implements Dispatcher {
   }
 }
 
-/** Only a leader of 0.4.0 leaves such a receipt. */
+/** Such a receipt comes from a leader of 0.4.0, or has lost its record (`stored-receipts.ts`). */
 const errorUnkept = new CodedError(
   'deadline-exceeded',
   'unknown',
-  'the leader changed during the write, and its reply was not kept, because release 0.4.0 keeps none above 1 MiB',
+  'the leader changed during the write, and its reply was not kept; read the key to check',
 );
 
 function replacedError({ verb }: LogRequest): CodedError {

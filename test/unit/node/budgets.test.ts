@@ -1,0 +1,196 @@
+/** The budgets for large values and for receipts, and what a log costs its disk. See "Budgets" in docs/internals/requests.md. */
+
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { LARGE_BYTES } from '../../../src/node/api/large-values.ts';
+import { RECEIPTS_KEPT_MS } from '../../../src/node/groups/leader/leader.ts';
+import type { Answer } from '../../support/fake-server.ts';
+import { SLOPPY_QUORUMS } from '../../support/leaderless-policies.ts';
+import { nodesWithMutant } from '../../support/mutant-nodes.ts';
+import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
+import { PumpedClient, shown } from '../../support/pumped-commands.ts';
+import { advanceUntil, freeze, outcomeOf, replyOf } from '../../support/pumped-faults.ts';
+import { elect, isReceiptRecord, replicaOf } from '../../support/pumped-logs.ts';
+import { OPERATIONS } from '../../support/scripts.ts';
+
+const large = 'x'.repeat(LARGE_BYTES + 1);
+
+/** Three nodes, of which n1 leads. */
+function begin(options: PumpedOptions = {}): PumpedCluster {
+  const cluster = new PumpedCluster(options);
+  elect(cluster, 'n1', 'key');
+  return cluster;
+}
+
+/** Waits well below the time after which a request leaves the queue for large values. */
+function awaitAll(cluster: PumpedCluster, answers: readonly Answer[]): string[] {
+  advanceUntil(cluster, () => answers.every(({ pending }) => !pending), 2500);
+  return answers.map(shown);
+}
+
+function receiptBytesAt(cluster: PumpedCluster, id: string): number {
+  const receipts = [...replicaOf(cluster, id, 'key').state.receipts.values()].flat();
+  return receipts.reduce((bytes, { results }) => bytes + results.length, 0);
+}
+
+describe('a request that holds the budget for large values', () => {
+  const limits = { largeBytesInFlightMax: 1 };
+
+  it('does not wait for an earlier read of its connection that needs it', () => {
+    const cluster = begin({ updates: OPERATIONS, limits });
+    const clients = [0, 1, 2].map(() => new PumpedClient(cluster, 'n2'));
+    clients[0]!.askAndWait(['SET', 'key', large]);
+    const answers = clients.flatMap((client) => [client.send('GET key'), client.send(['SET', 'key', large])]);
+    for (const reply of awaitAll(cluster, answers)) assert.match(reply, /^(\+OK|\$\d+\|x)/);
+    cluster.finish();
+  });
+
+  it('releases it when it leaves the leaderless path for the log', () => {
+    const rules = [{ prefix: '{t}loose', policy: SLOPPY_QUORUMS }];
+    const cluster = begin({ updates: OPERATIONS, limits, rules });
+    const client = new PumpedClient(cluster, 'n2');
+    const script = "redis.call('SET', KEYS[1], ARGV[1]) return redis.call('INCR', '{t}logged')";
+    assert.deepEqual(awaitAll(cluster, [client.send(['EVAL', script, '1', '{t}loose', large])]), [':1|']);
+    cluster.finish();
+  });
+});
+
+describe('a pop of a large element', () => {
+  for (const fault of ['is killed', 'freezes'] as const) {
+    it(`delivers it if the leader ${fault} between the commit and the reply`, () => {
+      const cluster = begin({ updates: OPERATIONS });
+      const workers = [0, 1].map(() => new PumpedClient(cluster, 'n2'));
+      for (const job of ['a', 'b']) workers[0]!.askAndWait(['RPUSH', 'key', job.repeat(1_200_000)]);
+      cluster.hold('n1', 'n2');
+      const answers = workers.map((worker) => worker.send('BLPOP key 1'));
+      const other = new PumpedClient(cluster, 'n3');
+      advanceUntil(cluster, () => other.askAndWait('EXISTS key') === ':0|');
+      assert.ok(answers.every(({ pending }) => pending));
+      if (fault === 'is killed') cluster.kill('n1');
+      else freeze(cluster, 'n1');
+      const jobs = awaitAll(cluster, answers).map((reply) => /\$1200000\|(.)/.exec(reply)?.[1]);
+      assert.deepEqual(jobs.sort(), ['a', 'b']);
+    });
+  }
+});
+
+describe('the receipts of an origin', () => {
+  const value = 'v'.repeat(10_000);
+
+  it('stay within its share while it receives nothing, and delay no other origin', async () => {
+    const run = async (mutant?: string): Promise<void> => {
+      const nodes = await nodesWithMutant(mutant);
+      const cluster = begin({ ...nodes, limits: { groupReceiptBytesMax: 3 * value.length } });
+      const keys = Array.from({ length: 12 }, (_, at) => `key${at}`);
+      for (const key of ['key', ...keys]) cluster.mustWrite('n1', key, value);
+      cluster.hold('n1', 'n2');
+      const takes = keys.map((key) => {
+        const take = cluster.update('n2', key, 'take');
+        cluster.pump();
+        return take;
+      });
+      cluster.advance(20);
+      assert.ok(receiptBytesAt(cluster, 'n3') < 4 * value.length, 'the share is exceeded');
+      assert.equal(replyOf(cluster, cluster.update('n3', 'key', 'take')), value);
+      cluster.releaseAll();
+      for (const take of takes) assert.equal(replyOf(cluster, take), value);
+      cluster.finish();
+    };
+    await run();
+    await assert.rejects(run('receipts-unbounded'), /the share is exceeded/);
+  });
+
+  it('are dropped if they are large, and it goes on only reading', () => {
+    const cluster = begin();
+    cluster.mustWrite('n1', 'key', large);
+    replyOf(cluster, cluster.update('n2', 'key', 'take'));
+    cluster.advance(20);
+    assert.ok(receiptBytesAt(cluster, 'n3') > large.length);
+    cluster.mustRead('n2', 'key');
+    cluster.advance(20);
+    assert.ok(receiptBytesAt(cluster, 'n3') < 100);
+    cluster.finish();
+  });
+
+  /** Commits a request of n4, which is not a replica, and holds back its reply until the replicas have checkpointed it. */
+  function checkpointed(options: PumpedOptions = {}) {
+    const cluster = new PumpedCluster({ nodes: 4, ...options });
+    const key = cluster.keyOf('n1', 'n2', 'n3');
+    const replicas = ['n3', 'n2', 'n1'];
+    const recordsAt = (id: string): string[] =>
+      [...cluster.machine(id).storage.entries.keys()].filter(isReceiptRecord);
+    elect(cluster, 'n1', key);
+    cluster.mustWrite('n4', key, value);
+    const take = cluster.update('n4', key, 'take');
+    for (const id of replicas) cluster.hold(id, 'n4');
+    cluster.pump();
+    cluster.mustWrite('n1', key, 'next');
+    advanceUntil(cluster, () => replicas.every((id) => recordsAt(id).length === 1));
+    assert.equal(take.isDone, false);
+    return { cluster, key, replicas, take, recordsAt };
+  }
+
+  it('are stored once, however many checkpoints follow, and deleted when they expire', async () => {
+    const run = async (mutant?: string): Promise<void> => {
+      const { cluster, key, take, recordsAt } = checkpointed(await nodesWithMutant(mutant));
+      cluster.abandon(take);
+      cluster.kill('n4');
+      const { storage } = cluster.machine('n3');
+      const write = storage.write.bind(storage);
+      let bytesMax = 0;
+      storage.write = (batch, ...rest) => {
+        for (const each of batch) bytesMax = Math.max(bytesMax, each.value?.length ?? 0);
+        write(batch, ...rest);
+      };
+      for (let ms = 0; ms < RECEIPTS_KEPT_MS + 5000; ms += 2500) {
+        cluster.mustWrite('n1', key, 'next');
+        cluster.advance(2500, 250);
+      }
+      assert.ok(bytesMax < value.length, `a record of ${bytesMax} bytes was written`);
+      assert.deepEqual(recordsAt('n3'), []);
+    };
+    await run();
+    await assert.rejects(run('receipts-stored-repeatedly'), /bytes was written/);
+  });
+
+  for (const hasRecords of [true, false]) {
+    it(`answer a retry after a restart of all replicas, ${hasRecords ? 'with the reply' : 'as unknown without their records'}`, () => {
+      const { cluster, key, replicas, take, recordsAt } = checkpointed();
+      for (const id of replicas) cluster.kill(id);
+      cluster.releaseAll();
+      for (const id of replicas) {
+        if (!hasRecords) cluster.machine(id).storage.entries.delete(recordsAt(id)[0]!);
+        cluster.restart(id);
+      }
+      if (hasRecords) assert.equal(replyOf(cluster, take), value);
+      else assert.equal(outcomeOf(cluster, take), 'unknown');
+      assert.equal(cluster.mustRead('n2', key), 'next');
+      cluster.finish();
+    });
+  }
+});
+
+describe('a log', () => {
+  it('drops entries as fast as it gains them, and works off a backlog meanwhile', async () => {
+    const run = async (mutant?: string): Promise<void> => {
+      const cluster = begin({ ...(await nodesWithMutant(mutant)), limits: { droppedEntriesMax: 10 } });
+      const { entries } = replicaOf(cluster, 'n1', 'key').log;
+      const entriesPerStep = 10;
+      const load = (steps: number): number => {
+        for (let step = 0; step < steps; step++) {
+          for (let i = 0; i < entriesPerStep; i++) replyOf(cluster, cluster.update('n1', 'key', 'incr'));
+          cluster.advance(125, 125);
+        }
+        return entries.last.index - entries.base.index;
+      };
+      cluster.kill('n3');
+      assert.ok(load(12) >= 12 * entriesPerStep);
+      cluster.restart('n3');
+      const retained = load(24);
+      assert.ok(retained <= 4 * entriesPerStep, `${retained} entries are retained`);
+      cluster.finish();
+    };
+    await run();
+    await assert.rejects(run('retention-at-fixed-rate'), /entries are retained/);
+  });
+});
