@@ -136,6 +136,8 @@ export class Cluster {
   readonly faults: string[] = [];
   /** The times at which an origin extended a deadline, in microseconds. */
   readonly extensions: number[] = [];
+  /** A node has begun the new path of a changed policy without a member that it had marked down. */
+  hasPolicySwitchMissedMember = false;
   /** Epochs for which two nodes had different topologies. Each is a finding. */
   readonly epochConflicts: Set<string> = new Set();
   /** For each epoch, the first node seen with it and a summary of its topology. */
@@ -582,6 +584,7 @@ export class Cluster {
   #log(machine: Machine, level: LogLevel, event: string, fields: LogFields | undefined): void {
     if (event === 'topology-learned') machine.epochLearned = Number(fields!.epoch);
     if (event === 'storage-loss-found') machine.lostDataAt = this.#schedule.now;
+    if (event === 'policy-switched' && fields!.missed !== '') this.hasPolicySwitchMissedMember = true;
     if (event === 'deadline-extended') this.extensions.push(this.#schedule.now);
     this.#trace.add(this.#schedule.now, EVENT.log, machine.index, event.length, 0);
     this.#trace.log(

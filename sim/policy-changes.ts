@@ -18,7 +18,7 @@ import { lastRequestMsOf, type Plan, raceWindowMsOf } from './plan-types.ts';
 
 const prefix = 'changing:';
 const keys = [`${prefix}a`, `${prefix}b`];
-const policies = ['PA/EC', 'PC/EC', 'PC/EL', 'PA/EC LEADERLESS'];
+const policies = ['PA/EC', 'PC/EC', 'PC/EL', 'PA/EC LEADERLESS', 'PA/EL'];
 const incrementsPerChange = 30;
 
 export class PolicyChanges {
@@ -61,7 +61,10 @@ export class PolicyChanges {
   #change(): void {
     const { cluster } = this.#client;
     const machine = this.#random.pick(cluster.present);
-    const policy = policyFromText(this.#random.pick(policies), this.#plan.n);
+    const { sites, churn, n } = this.#plan;
+    const homes = churn === undefined ? (sites?.sites ?? []).filter(({ role }) => role === 'full') : [];
+    const texts = [...policies, ...homes.map(({ name }) => `PA/EC HOME=${name}`)];
+    const policy = policyFromText(this.#random.pick(texts), n);
     if (!machine.ready) return;
     this.#policies.push(policy);
     cluster.input(machine, (node) => node.setPolicy(prefix, policy, () => {}));

@@ -22,6 +22,7 @@ import { HINT_MUTANTS } from './hints.ts';
 import { LIVENESS_MUTANTS } from './liveness.ts';
 import { LOG_MUTANTS } from './log.ts';
 import type { Mutant } from './mutant.ts';
+import { POLICY_MUTANTS } from './policies.ts';
 import { PUBSUB_MUTANTS } from './pubsub.ts';
 import { REPAIR_MUTANTS } from './repair.ts';
 import { REPLICA_MUTANTS } from './replica.ts';
@@ -44,6 +45,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...GROUP_MUTANTS,
   ...RETRY_MUTANTS,
   ...LIVENESS_MUTANTS,
+  ...POLICY_MUTANTS,
   ...CROSS_SLOT_MUTANTS,
   ...HINT_MUTANTS,
   ...REPAIR_MUTANTS,

@@ -49,6 +49,11 @@ const multiValueHardMax = 10_000;
  */
 const multiValueTombstonesMax = 1000;
 
+/** Returns true for the rule of a key prefix, set or unset. */
+export function isPolicyRule({ prefix }: Pick<TimestampedRule, 'prefix'>): boolean {
+  return !prefix.startsWith(METADATA_ENTRY_PREFIX);
+}
+
 export function isMultiValue({ prefix }: Pick<TimestampedRule, 'prefix'>): boolean {
   return prefix.startsWith(multiValuePrefix);
 }

@@ -10,6 +10,8 @@
  *   REFUSED   text error code
  *   DIGEST    u32 u32; answered by RULES with `wanted` if the receiver's differs
  *   RULES     u8 flags (1 last page, 2 wanted), u32 u32 sender's digest, rules
+ *   SWITCH    u8 question, rules; answered by SWITCHED once it is true (`src/node/policies/policy-switch.ts`)
+ *   SWITCHED  rules
  *   rules     u16 count, then each: text prefix, u48 time, u16 logical, text node, u8 flags,
  *             then for a policy: u8 R, u8 W, u48 TTL in milliseconds; for metadata: blob
  *   flags     1 set (else unset), 2 strict, 4 has `conflicts`, 8 siblings, 16 has `siblingsRead`,
@@ -27,6 +29,22 @@ export const POLICY_STORED: number = FAMILY_POLICY * 10 + 1;
 export const POLICY_REFUSED: number = FAMILY_POLICY * 10 + 2;
 export const POLICY_DIGEST: number = FAMILY_POLICY * 10 + 3;
 export const POLICY_RULES: number = FAMILY_POLICY * 10 + 4;
+export const POLICY_SWITCH: number = FAMILY_POLICY * 10 + 5;
+export const POLICY_SWITCHED: number = FAMILY_POLICY * 10 + 6;
+
+/** The first protocol version that has SWITCH. */
+export const POLICY_SWITCH_VERSION = 9;
+
+/**
+ * What SWITCH asks about the receiver's earlier writes. The index is part of the protocol.
+ *
+ * - `answered`: those that its clients began under earlier rules have their replies.
+ * - `replicated`: those that it has acknowledged or relayed wait for no replica.
+ * - `repaired`: also, anti-entropy has brought its live peers the rows that they are known to have missed.
+ */
+const switchQuestions = ['answered', 'replicated', 'repaired'] as const;
+
+export type SwitchQuestion = (typeof switchQuestions)[number];
 
 /** The wire form of `Policy` (`src/policy/policy.ts`). */
 export interface WirePolicy {
@@ -209,4 +227,27 @@ export function readPolicyRules(reader: ByteReader): RulesPage {
   const digest = readPolicyDigest(reader);
   const rules = readRules(reader);
   return { isLast: (flags & pageLast) !== 0, wanted: (flags & pageWanted) !== 0, digest, rules };
+}
+
+export function writePolicySwitch(
+  writer: ByteWriter,
+  id: number,
+  question: SwitchQuestion,
+  rules: readonly WireRule[],
+): void {
+  writeFamilyHeader(writer, POLICY_SWITCH, id);
+  writer.u8(switchQuestions.indexOf(question));
+  writeRules(writer, rules);
+}
+
+/** @throws CodedError `protocol` */
+export function readPolicySwitch(reader: ByteReader): { question: SwitchQuestion; rules: WireRule[] } {
+  const question = switchQuestions[reader.u8()];
+  if (question === undefined) throw new CodedError('protocol', 'none', 'a SWITCH with an unknown question');
+  return { question, rules: readRules(reader) };
+}
+
+export function writePolicySwitched(writer: ByteWriter, id: number, rules: readonly WireRule[]): void {
+  writeFamilyHeader(writer, POLICY_SWITCHED, id);
+  writeRules(writer, rules);
 }

@@ -22,7 +22,14 @@ export type LoanReport = readonly [unit: number, epoch: number, requests: number
 /** The requests that groups and origins send to a leader. `leader/control.ts` executes them. */
 export type Control =
   /** Waits until `count` members have applied the entry, or the last one. Replies how many have. */
-  | { readonly type: 'settle'; readonly index?: number; readonly count: number; readonly epoch?: number }
+  | {
+      readonly type: 'settle';
+      readonly index?: number;
+      readonly count: number;
+      readonly epoch?: number;
+      /** It also waits for all live members that can store, and are not slow. */
+      readonly awaitsPromptMembers?: boolean;
+    }
   | { readonly type: 'lend'; readonly units: readonly number[]; readonly to: number; readonly epoch: number }
   /** Replies with one of `RECALLED` for each loan. */
   | {

@@ -47,7 +47,9 @@ import {
 } from './messages.ts';
 import { flushGroups } from './origin/flush.ts';
 import { Router } from './origin/router.ts';
+import { settleGroups } from './origin/settle.ts';
 import type { Stream } from './origin/stream.ts';
+import type { Incompleteness } from './replica/completion.ts';
 import type { GroupReplica } from './replica/group-replica.ts';
 import { deleteUnusedRecords } from './replica/log-store.ts';
 import { ApplyBarriers, oldestTimeOf, unappliedRowsOf, undeliveredRowsOf } from './unapplied.ts';
@@ -146,11 +148,15 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
   }
 
   /** Marks all replicas incomplete, with the open write batch. */
-  markIncomplete(): void {
+  markIncomplete(cause: Incompleteness = 'lacks-entries'): void {
     for (const replica of this.#replicas) {
-      replica.markIncomplete();
+      replica.markIncomplete(cause);
       replica.save();
     }
+  }
+
+  markUnverified(): void {
+    this.markIncomplete('unverified');
   }
 
   #addMembers(isNew: boolean): void {
@@ -518,6 +524,10 @@ export class Groups implements GroupsApi, Environment, FamilyHandler {
 
   afterApplied(proceed: () => void, slotFirst = 0, slotEnd: number = SLOT_COUNT): void {
     this.#barriers.add(this.#replicas, slotFirst, slotEnd, proceed);
+  }
+
+  settleAll(done: () => void): void {
+    settleGroups(this, done);
   }
 
   hasUnappliedWrite(rowKey: RowKey): boolean {

@@ -89,6 +89,13 @@ export interface GroupsApi {
   leadersOf(isSiteLane: boolean, slot: number): readonly NodeId[];
   /** Calls `proceed` once the entries that this node has received are in its storage, or that has taken too long. */
   afterApplied(proceed: () => void, slotFirst?: number, slotEnd?: number): void;
+  /**
+   * Calls `done` once the live replicas of all groups, except slow ones, have stored the rows of all entries so far. It
+   * passes over a group that has no majority to commit with.
+   */
+  settleAll(done: () => void): void;
+  /** Makes this node's replicas incomplete, because writes around the log may have missed them. The node stays ready. */
+  markUnverified(): void;
   hasUnappliedWrite(rowKey: RowKey): boolean;
   /** Returns the timestamp time of the oldest row of a partition that this node has logged but not applied. */
   oldestUnappliedTime(partition: number): number;

@@ -7,7 +7,7 @@
  * something has been set at run time.
  *
  * `src/policy/policy-document.ts` explains why the nodes converge, and docs/internals/policies.md why
- * this needs no consensus.
+ * this needs no consensus. `policy-switch.ts` orders the requests around a change.
  */
 
 import type { ByteReader, ByteString } from '../../base/bytes.ts';
@@ -22,6 +22,7 @@ import {
   compareRules,
   isDropped,
   isMultiValue,
+  isPolicyRule,
   isScript,
   isScriptEntry,
   METADATA_ENTRY_PREFIX,
@@ -43,6 +44,8 @@ import {
   POLICY_REFUSED,
   POLICY_RULES,
   POLICY_STORED,
+  POLICY_SWITCH,
+  POLICY_SWITCHED,
   readPolicyDigest,
   readPolicyRules,
   readRules,
@@ -59,8 +62,12 @@ import { hasWaitedForSlow } from '../context/slow-waits.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/links.ts';
 import type { Policies } from '../requests/policies.ts';
+import { PolicySwitch, type SwitchHost } from './policy-switch.ts';
+import { RequestGate } from './request-gate.ts';
 
 export const policiesKey: ByteString = `${META_PREFIX}policies`;
+/** This record exists from the write of a changed policy until the end of its switch. */
+const switchKey: ByteString = `${META_PREFIX}policy-switch`;
 
 /** Interval between digest comparisons, each with one peer. */
 const compareIntervalMs = 3000;
@@ -100,14 +107,21 @@ interface DraftRule extends Pick<TimestampedRule, 'prefix' | 'policy' | 'metadat
 
 export class PolicyHandler implements FamilyHandler {
   readonly family: number = FAMILY_POLICY;
+  readonly gate: RequestGate;
+  readonly #switch: PolicySwitch;
   readonly #context: NodeContext;
   readonly #policies: Policies;
   readonly #storage: Storage;
   readonly #hlc = new Hlc();
-  /** The document that is in force and durable. */
+  /** The document that is durable. */
   #document: PolicyDocument = PolicyDocument.EMPTY;
   /** The latest document submitted to storage; it includes everything in `#document`. */
   #submitted: PolicyDocument = PolicyDocument.EMPTY;
+  /** The policies of peers. They are in force before they are durable, so that a full or hung disk keeps no old path in use. */
+  #adopted: PolicyDocument = PolicyDocument.EMPTY;
+  /** Both documents, merged. */
+  #inForce: PolicyDocument = PolicyDocument.EMPTY;
+  #hasSwitchRecord = false;
   /** Number of local changes waiting for storage. */
   #storing = 0;
   readonly #pending: Map<number, PendingChange> = new Map();
@@ -125,10 +139,16 @@ export class PolicyHandler implements FamilyHandler {
   /** True while changes are accepted. */
   open = false;
 
-  constructor(context: NodeContext, policies: Policies, storage: Storage) {
+  constructor(context: NodeContext, policies: Policies, storage: Storage, host: SwitchHost) {
     this.#context = context;
     this.#policies = policies;
     this.#storage = storage;
+    this.gate = new RequestGate(context, policies);
+    const rules = {
+      own: () => this.#inForce.rules().filter(isPolicyRule),
+      adopt: (link: Link, received: readonly WireRule[]) => this.#adopt(link, received),
+    };
+    this.#switch = new PolicySwitch(context, policies, this.gate, rules, host);
   }
 
   /**
@@ -150,8 +170,12 @@ export class PolicyHandler implements FamilyHandler {
       return;
     }
     this.#submitted = document;
+    this.#document = document;
+    this.#inForce = document;
     this.#observe(document.rules());
-    this.#apply(document);
+    this.#policies.use(document);
+    this.#hasSwitchRecord = readMetadata(this.#storage, switchKey) !== undefined;
+    if (this.#hasSwitchRecord) this.#switch.resume();
   }
 
   /** The highest timestamp of any change made or seen here, in milliseconds. */
@@ -168,20 +192,32 @@ export class PolicyHandler implements FamilyHandler {
   stop(): void {
     this.open = false;
     this.#isStarted = false;
+    this.#switch.stop();
     for (const [id, pending] of this.#pending) {
       pending.missed.push(...pending.waiting);
       this.#finish(id, pending);
     }
   }
 
-  /** True if no change is waiting for acknowledgements. */
+  /** True if no change is waiting for acknowledgements or for its switch. */
   get isQuiet(): boolean {
-    return this.#pending.size === 0;
+    return this.#pending.size === 0 && this.#switch.isQuiet;
   }
 
-  #apply(document: PolicyDocument): void {
-    this.#document = document;
-    this.#policies.use(document);
+  #putInForce(): void {
+    const before = this.#policies.table;
+    this.#inForce = this.#document.with(this.#adopted.rules());
+    this.#policies.use(this.#inForce);
+    if (this.#isStarted) this.#switch.policiesChanged(before);
+  }
+
+  /** Call it at the end of each event-loop iteration, before requests are sent. */
+  endIteration(): void {
+    if (!this.#isStarted) return;
+    this.#switch.advance();
+    if (!this.#hasSwitchRecord || !this.gate.isOpen || this.#submitted !== this.#document) return;
+    this.#hasSwitchRecord = false;
+    this.#context.replica.writeMetadata(switchKey, undefined, { stored: () => {} });
   }
 
   // Catching up at startup.
@@ -397,12 +433,21 @@ export class PolicyHandler implements FamilyHandler {
       return;
     }
     this.#submitted = submitted;
+    if (
+      rules.some(
+        (rule) => isPolicyRule(rule) && this.#document.get(rule.prefix) !== submitted.get(rule.prefix),
+      )
+    ) {
+      this.#hasSwitchRecord = true;
+      this.#context.replica.writeMetadata(switchKey, Uint8Array.of(1), { stored: () => {} });
+    }
     this.#context.replica.writeMetadata(policiesKey, submitted.encode(), {
       stored: (error) => {
         if (error === undefined) {
           // Storage completes in order, so this includes everything in force, except entries that both
           // documents had dropped.
-          this.#apply(submitted);
+          this.#document = submitted;
+          this.#putInForce();
         } else if (this.#submitted === submitted) {
           this.#submitted = this.#document;
         } else {
@@ -470,6 +515,8 @@ export class PolicyHandler implements FamilyHandler {
       const digest = readPolicyDigest(reader);
       if (this.#isStarted && !this.#document.hasDigest(digest)) this.#sendRules(link, true);
     } else if (type === POLICY_RULES) this.#rulesFrom(link, reader);
+    else if (type === POLICY_SWITCH) this.#switch.onQuestion(link, id, reader);
+    else if (type === POLICY_SWITCHED) this.#switch.onAnswer(link, id, reader);
     else throw new CodedError('protocol', 'none', `policy message of unknown type ${type}`);
   }
 
@@ -485,6 +532,7 @@ export class PolicyHandler implements FamilyHandler {
     if (!this.#isStarted) answer('unavailable');
     else if (plausible.length < rules.length) answer('clock-offset');
     else {
+      this.#adoptPolicies(plausible);
       this.#store(plausible, (error) => {
         const code = error?.code ?? this.#notInForce(plausible);
         // Send the later rule now, so that the sender need not wait for the next digest comparison.
@@ -510,10 +558,24 @@ export class PolicyHandler implements FamilyHandler {
   #rulesFrom(link: Link, reader: ByteReader): void {
     const { isLast, wanted, digest, rules } = readPolicyRules(reader);
     if (!this.#isStarted) return;
+    this.#adopt(link, rules);
+    if (isLast && wanted && !this.#submitted.hasDigest(digest)) this.#sendRules(link, false);
+  }
+
+  /** Merges the rules of a peer that expects no acknowledgement. */
+  #adopt(link: Link, rules: readonly WireRule[]): void {
+    if (!this.#isStarted) return;
     const plausible = this.#plausibleRules(link, rules);
+    this.#adoptPolicies(plausible);
     // If the disk hangs, do not submit the same document again every few seconds.
     if (this.#submitted.with(plausible) !== this.#submitted) this.#store(plausible, () => {});
-    if (isLast && wanted && !this.#submitted.hasDigest(digest)) this.#sendRules(link, false);
+  }
+
+  #adoptPolicies(rules: readonly WireRule[]): void {
+    const policies = rules.filter(isPolicyRule);
+    if (this.#inForce.with(policies) === this.#inForce) return;
+    this.#adopted = this.#adopted.with(policies);
+    this.#putInForce();
   }
 
   /**
@@ -562,6 +624,8 @@ export class PolicyHandler implements FamilyHandler {
       this.#finish(id, pending);
     }
     this.#tryCatchUp(now);
+    this.#switch.tick(now);
+    this.endIteration();
     if (now < this.#compareAt) return;
     this.#compareAt = now + compareIntervalMs;
     if (!this.open || this.#document.size === 0) return;

@@ -520,8 +520,13 @@ export class RepairHandler implements FamilyHandler {
    * Returns the age of the oldest row that a member lacked and has not received, in milliseconds; 0 for none.
    */
   lagMs(peer: NodeId): number {
-    const oldest = this.#peers.get(peer)?.state.oldestLackingTime() ?? Number.POSITIVE_INFINITY;
+    const oldest = this.oldestLackingTime(peer);
     const { wall, identity } = this.#context;
     return oldest === Number.POSITIVE_INFINITY ? 0 : Math.max(0, wall() - identity.offset.wallOf(oldest));
+  }
+
+  /** See `PeerRepairState.oldestLackingTime`. */
+  oldestLackingTime(peer: NodeId): number {
+    return this.#peers.get(peer)?.state.oldestLackingTime() ?? Number.POSITIVE_INFINITY;
   }
 }

@@ -41,6 +41,10 @@ export class Policies {
     this.#install(configured);
   }
 
+  get table(): PolicyTable {
+    return this.#table;
+  }
+
   /** The policy for keys without a rule, and for requests without a key. */
   get defaultPolicy(): Policy {
     return this.#table.defaultPolicy;

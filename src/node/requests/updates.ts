@@ -61,6 +61,18 @@ export class Updates {
     throw new CodedError('unsupported', 'fail', message);
   }
 
+  /** Returns the declared keys of an update. */
+  keysOf(key: ByteString, name: string, args: readonly Uint8Array[]): readonly ByteString[] {
+    const known = this.#table.get(name);
+    try {
+      return [key, ...(known?.prepare?.(args, key).keys ?? known?.keysOf(args, key) ?? [])];
+    } catch (error) {
+      // The node that runs it reports invalid arguments.
+      if (!(error instanceof CodedError)) throw error;
+      return [key];
+    }
+  }
+
   update(
     key: ByteString,
     name: string,

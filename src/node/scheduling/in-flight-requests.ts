@@ -136,6 +136,18 @@ export class InFlightRequests {
     this.#answered++;
   }
 
+  /** Returns a condition that holds once the requests that are answered now have left the table. */
+  whenAnsweredHaveEnded(): () => boolean {
+    const left = [...this.#requests.values()].filter(({ answered }) => answered);
+    return () => {
+      for (let last = left.at(-1); last !== undefined; last = left.at(-1)) {
+        if (this.#requests.get(last.id) === last) return false;
+        left.pop();
+      }
+      return true;
+    };
+  }
+
   tick(now: number): void {
     if (now >= this.#copyAt) {
       this.#copyAt = now + YOUNG_COPY_EVERY_MS;

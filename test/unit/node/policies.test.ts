@@ -100,7 +100,7 @@ describe('policies set at run time', () => {
     cluster.finish();
   });
 
-  test('a change takes effect only once it is durable, and not at all if storage rejects it', () => {
+  test('a change takes effect only once its own node has stored it, and not at all if storage rejects it', () => {
     const cluster = new PumpedCluster({ storageAutomatic: false });
     const result = begin(cluster, 'n1', 'a', strict);
     cluster.pump();
@@ -108,16 +108,17 @@ describe('policies set at run time', () => {
     assertOnAllNodes(cluster, 'a', defaultPolicy);
     cluster.machine('n1').storage.complete();
     cluster.pump();
-    assert.deepEqual(cluster.node('n1').policyOf('a'), strict);
-    assert.deepEqual(cluster.node('n2').policyOf('a'), defaultPolicy);
+    assertOnAllNodes(cluster, 'a', strict);
     cluster.machine('n2').storage.complete();
     cluster.pump();
-    assert.deepEqual(cluster.node('n2').policyOf('a'), strict);
     assert.throws(result, /answered once/, 'the change waits for n3');
     cluster.machine('n3').storage.complete();
     cluster.pump();
     assert.deepEqual(result().change?.acknowledged, [...ids]);
-    for (const id of ids) cluster.machine(id).storage.automatic = true;
+    for (const { storage } of cluster.machines.values()) {
+      storage.automatic = true;
+      while (storage.pending.length > 0) storage.complete();
+    }
     cluster.machine('n1').storage.writeError = new CodedError(
       'storage-full',
       'fail',

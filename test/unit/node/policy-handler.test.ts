@@ -83,7 +83,7 @@ describe('a policy change', () => {
     storage.automatic = false;
     cluster.healAll();
     cluster.advance(30_000, 200);
-    assert.equal(cluster.node('n2').policyOf('a').strict, false, 'the change waits until it is durable');
+    assert.equal(cluster.node('n2').policyOf('a').strict, true, 'a hung disk keeps no old policy in use');
     let writes = 0;
     for (let batches = 0; storage.pending.length > 0 && batches < 100; batches++) {
       writes += storage.pending[0]!.batch.filter(({ key }) => key === policiesKey).length;
@@ -91,7 +91,6 @@ describe('a policy change', () => {
       cluster.pump();
     }
     assert.equal(writes, 1);
-    assert.equal(cluster.node('n2').policyOf('a').strict, true);
     storage.automatic = true;
     cluster.finish();
   });

@@ -48,11 +48,7 @@ export function* runControl(
   yield () => state.epoch === replica.epoch && state.epoch >= ('epoch' in control ? control.epoch : 0);
   switch (control.type) {
     case 'settle':
-      return yield* settle(
-        draft,
-        Math.min(control.index ?? Number.POSITIVE_INFINITY, draft.index),
-        control.count,
-      );
+      return yield* settle(draft, control);
     case 'lend':
       return yield* lend(leader, control);
     case 'recall': {
@@ -152,12 +148,18 @@ function* delivered({ state }: Draft, index: number, to?: number): ControlSteps<
   yield () => ![...state.deliveries.values()].some((queue) => queue.some(isAwaited));
 }
 
-function* settle(draft: Draft, index: number, count: number): ControlSteps {
+function* settle(draft: Draft, request: Extract<Control, { type: 'settle' }>): ControlSteps {
+  const { index = Number.POSITIVE_INFINITY, count, awaitsPromptMembers = false } = request;
   const { replica, environment } = draft;
-  const { log } = replica;
-  const end = yield* stable(draft, index);
+  const { log, group } = replica;
+  const { links } = environment.context;
+  const isPrompt = (id: NodeId): boolean =>
+    links.isLive(id) && !links.isSlow(id) && environment.inabilityOf(id, group) === undefined;
+  const end = yield* stable(draft, Math.min(index, draft.index));
   yield* delivered(draft, end);
   yield () => log.appliedBy(Math.min(count, liveCountOf(environment.context, replica.group))) >= end;
+  if (awaitsPromptMembers)
+    yield () => log.appliedBy(Math.max(1, group.candidates.filter(isPrompt).length)) >= end;
   return log.holdersOf(end);
 }
 

@@ -12,7 +12,15 @@ import type { Group } from '../layout.ts';
 
 const comparisonsMax = 8;
 
+/**
+ * - `lacks-entries`: the replica lacks rows of its log.
+ * - `unverified`: it has those, but may lack rows that were written without the log. It has nothing to catch up with, and is
+ *   as fit to lead as the other replicas, which are in the same state.
+ */
+export type Incompleteness = 'lacks-entries' | 'unverified';
+
 export class Completion {
+  readonly cause: Incompleteness;
   readonly #environment: Environment;
   readonly #peers: readonly NodeId[];
   readonly #quorum: number;
@@ -23,12 +31,13 @@ export class Completion {
   #running = 0;
   #isCancelled = false;
 
-  constructor(environment: Environment, group: Group) {
+  constructor(environment: Environment, group: Group, cause: Incompleteness) {
+    this.cause = cause;
     this.#environment = environment;
     this.#peers = group.candidates.filter((id) => id !== environment.context.self);
     this.#quorum = group.quorum;
     this.#left = new Set(this.#peers.length === 0 ? [] : group.partitions);
-    this.#unfetched = new Set(this.#left);
+    this.#unfetched = new Set(cause === 'unverified' ? [] : this.#left);
   }
 
   get isDone(): boolean {

@@ -25,7 +25,7 @@ import type { Environment } from '../environment.ts';
 import { isSlowIn, liveCountOf, roundTripMsOf } from '../environment.ts';
 import type { Group } from '../layout.ts';
 import { LOG, sendMessage, TIME_NONE } from '../messages.ts';
-import { Completion } from './completion.ts';
+import { Completion, type Incompleteness } from './completion.ts';
 import { CONTENT_NONE, decodeEntry, encodeContent, GroupEntry } from './entry.ts';
 import { flushesBeyond, GroupState } from './group-state.ts';
 import { Lag } from './lag.ts';
@@ -152,7 +152,7 @@ export class GroupReplica implements LogHost<GroupEntry>, StoredWaiter {
       .filter((member) => member !== this.self);
     this.#readinessChanges = -1;
     for (const peer of this.peers) if (!before.includes(peer)) this.log.forget(peer);
-    if (!this.isComplete) this.markIncomplete();
+    if (!this.isComplete) this.markIncomplete(this.#completion?.cause);
   }
 
   /** A group of one applies an entry in the write batch that commits it, so its entries need not hold their rows. */
@@ -179,9 +179,14 @@ export class GroupReplica implements LogHost<GroupEntry>, StoredWaiter {
     return liveCountOf(this.#context, this.group) >= this.quorum;
   }
 
-  markIncomplete(): void {
+  markIncomplete(cause: Incompleteness = 'lacks-entries'): void {
+    const worst = this.#lacksEntries ? 'lacks-entries' : cause;
     this.#completion?.cancel();
-    this.#completion = this.isSole ? undefined : new Completion(this.#environment, this.group);
+    this.#completion = this.isSole ? undefined : new Completion(this.#environment, this.group, worst);
+  }
+
+  get #lacksEntries(): boolean {
+    return this.#completion?.cause === 'lacks-entries';
   }
 
   /** @param isConsistent the disk has only lost its last writes, so that its log and its rows still agree */
@@ -249,7 +254,7 @@ export class GroupReplica implements LogHost<GroupEntry>, StoredWaiter {
     const hasBadClock = links.clockSkewed || (this.group.isStretched && links.isClockOutvoted);
     if (this.failure !== undefined || hasBadClock || !this.#environment.lane(false).admission.open)
       return refusals;
-    if (!this.isComplete) return refusals | FITNESS.incomplete;
+    if (this.#lacksEntries) return refusals | FITNESS.incomplete;
     return refusals | (this.#environment.isWarm ? FITNESS.ready : FITNESS.cold);
   }
 

@@ -1,0 +1,170 @@
+/**
+ * Holds the requests of this node's clients for keys that change their path, and knows when the writes that began earlier
+ * are answered. `policy-switch.ts` closes and opens it.
+ */
+
+import type { ByteString } from '../../base/bytes.ts';
+import { CodedError } from '../../base/errors.ts';
+import { MovingKeys } from '../../policy/moving-keys.ts';
+import { readsThroughLog } from '../../policy/policy.ts';
+import type { RequestOptions } from '../api/api.ts';
+import type { ConnectionOrder } from '../api/connection-order.ts';
+import type { NodeContext } from '../context/context.ts';
+import type { Policies } from '../requests/policies.ts';
+
+/** The callback of any request. */
+type Done<Result extends unknown[]> = (error: CodedError | undefined, ...result: Result) => void;
+
+/** A request without a timeout of its own is held for so many default timeouts. The failure detector takes more than one. */
+const timeoutsMax = 3;
+
+interface HeldRequest {
+  readonly key: ByteString;
+  readonly options: RequestOptions;
+  /** Monotonic milliseconds. */
+  readonly deadline: number;
+  /** Its connection has relied on a log to order it. */
+  readonly wasOrdered: boolean;
+  readonly start: (onAnswered: () => void) => void;
+  readonly fail: (code: 'unavailable' | 'overloaded') => void;
+}
+
+export class RequestGate {
+  moving: MovingKeys = MovingKeys.NONE;
+  readonly #context: Pick<NodeContext, 'now' | 'limits' | 'inFlight' | 'n'>;
+  readonly #policies: Policies;
+  /** In the order of arrival. */
+  #held: HeldRequest[] = [];
+  /** The connections with a held request. Their later requests are held too, so that none overtakes it. */
+  readonly #connections: Set<ConnectionOrder> = new Set();
+  /** The numbers of unanswered writes: of those that began since the last `close`, and of those before. */
+  #writes = { count: 0 };
+  #earlierWrites: readonly { readonly count: number }[] = [];
+
+  constructor(context: Pick<NodeContext, 'now' | 'limits' | 'inFlight' | 'n'>, policies: Policies) {
+    this.#context = context;
+    this.#policies = policies;
+  }
+
+  get isOpen(): boolean {
+    return this.moving === MovingKeys.NONE;
+  }
+
+  /** True if all writes that began before the last `close` are answered. */
+  get isDrained(): boolean {
+    return this.#earlierWrites.every(({ count }) => count === 0);
+  }
+
+  close(moving: MovingKeys): void {
+    this.moving = moving;
+    this.#earlierWrites = [...this.#earlierWrites.filter(({ count }) => count > 0), this.#writes];
+    this.#writes = { count: 0 };
+  }
+
+  /** Returns the callback with which to start a write that is not held. */
+  counted<Result extends unknown[]>(done: Done<Result>): Done<Result> {
+    const writes = this.#writes;
+    writes.count++;
+    return (...result) => {
+      writes.count--;
+      done(...result);
+    };
+  }
+
+  /** Returns true if a request must go to `hold`. */
+  holds(key: ByteString, { order }: RequestOptions): boolean {
+    return !this.isOpen && (this.moving.has(key) || (order !== undefined && this.#connections.has(order)));
+  }
+
+  holdsAny(keys: readonly ByteString[], options: RequestOptions): boolean {
+    return keys.some((key) => this.holds(key, options));
+  }
+
+  /**
+   * @param run makes the request again, once the gate is open
+   * @param none the result that goes with an error
+   */
+  hold<Result extends unknown[]>(
+    verb: 'read' | 'write',
+    key: ByteString,
+    options: RequestOptions,
+    done: Done<Result>,
+    run: (options: RequestOptions, done: Done<Result>) => void,
+    ...none: NoInfer<Result>
+  ): void {
+    const { now, limits, inFlight } = this.#context;
+    const { order, timeoutMs } = options;
+    const deadline = now() + (timeoutMs ?? timeoutsMax * limits.requestTimeoutMs);
+    const request: HeldRequest = {
+      key,
+      options,
+      deadline,
+      wasOrdered: this.#isOrdered(key, options),
+      start: (onAnswered) => {
+        const left = timeoutMs === undefined ? {} : { timeoutMs: Math.max(0, deadline - now()) };
+        run({ ...options, ...left }, (...result) => {
+          done(...result);
+          onAnswered();
+        });
+      },
+      fail: (code) => done(new CodedError(code, verb === 'read' ? 'none' : 'fail', heldMessage), ...none),
+    };
+    // The other half of the limit stays free for the keys that do not move.
+    if (2 * this.#held.length >= limits.requestsMax) {
+      request.fail('overloaded');
+      return;
+    }
+    inFlight.sharedCount++;
+    this.#held.push(request);
+    if (order !== undefined) this.#connections.add(order);
+  }
+
+  #isOrdered(key: ByteString, { policy }: RequestOptions): boolean {
+    return readsThroughLog(this.#policies.of(key, policy), this.#context.n);
+  }
+
+  /**
+   * Starts the held requests in order. A second change may have made the key of one leaderless while it waited. Its
+   * connection has then pipelined requests that no log orders any more, so those run one at a time.
+   */
+  open(): void {
+    const unordered: Map<ConnectionOrder, HeldRequest[]> = new Map();
+    for (const request of this.#takeAll()) {
+      const { key, options, wasOrdered } = request;
+      const { order } = options;
+      if (order === undefined || !wasOrdered || this.#isOrdered(key, options)) request.start(() => {});
+      else unordered.set(order, [...(unordered.get(order) ?? []), request]);
+    }
+    for (const requests of unordered.values()) startInTurn(requests);
+  }
+
+  /** Fails the held requests, because the node stops. */
+  stop(): void {
+    for (const { fail } of this.#takeAll()) fail('unavailable');
+  }
+
+  #takeAll(): readonly HeldRequest[] {
+    this.moving = MovingKeys.NONE;
+    this.#connections.clear();
+    this.#context.inFlight.sharedCount -= this.#held.length;
+    return this.#held.splice(0);
+  }
+
+  tick(now: number): void {
+    if (this.#held.length === 0) return;
+    const expired = this.#held.filter(({ deadline }) => now >= deadline);
+    this.#held = this.#held.filter(({ deadline }) => now < deadline);
+    this.#context.inFlight.sharedCount -= expired.length;
+    this.#connections.clear();
+    for (const { options } of this.#held)
+      if (options.order !== undefined) this.#connections.add(options.order);
+    for (const { fail } of expired) fail('unavailable');
+  }
+}
+
+const heldMessage =
+  'a change of policy is waiting for the earlier requests of all nodes; nothing was done; try again; the log event policy-switch-waiting names the nodes';
+
+function startInTurn([first, ...rest]: readonly HeldRequest[]): void {
+  first?.start(() => startInTurn(rest));
+}

@@ -1,0 +1,76 @@
+/**
+ * The keys that a change of policies moves to another *path*. The path of a key is what orders its updates: the log of the
+ * cluster, the log of a site, or a coordinator without a log. Two paths know nothing of each other's requests.
+ */
+
+import type { ByteString } from '../base/bytes.ts';
+import type { Policy, PolicyTable } from './policy.ts';
+import { isLinearizablePolicy, isLoggedPolicy } from './policy.ts';
+
+/** The properties of a cluster on which paths depend. */
+export interface ClusterShape {
+  /** The size of a replica set, at most N. */
+  readonly n: number;
+  readonly hasSites: boolean;
+}
+
+function isSamePath(a: Policy, b: Policy, { n, hasSites }: ClusterShape): boolean {
+  if (isLoggedPolicy(a, n) !== isLoggedPolicy(b, n)) return false;
+  return !hasSites || (a.home === b.home && isLinearizablePolicy(a, n) === isLinearizablePolicy(b, n));
+}
+
+/** Immutable. */
+export class MovingKeys {
+  static readonly NONE: MovingKeys = new MovingKeys(new Map([['', false]]), false);
+  static readonly ALL: MovingKeys = new MovingKeys(new Map([['', true]]), true);
+  /** True if some of the keys were leaderless, and are logged now. */
+  readonly entersLog: boolean;
+  /** The longest matching prefix decides. The empty prefix is always present. */
+  readonly #isMoving: ReadonlyMap<ByteString, boolean>;
+  /** The lengths of those prefixes, longest first. */
+  readonly #lengths: readonly number[];
+
+  private constructor(isMoving: ReadonlyMap<ByteString, boolean>, entersLog: boolean) {
+    this.#isMoving = isMoving;
+    this.#lengths = [...new Set([...isMoving.keys()].map(({ length }) => length))].sort((a, b) => b - a);
+    this.entersLog = entersLog;
+  }
+
+  has(key: ByteString): boolean {
+    for (const length of this.#lengths) {
+      const isMoving = length > key.length ? undefined : this.#isMoving.get(key.slice(0, length));
+      if (isMoving !== undefined) return isMoving;
+    }
+    return false;
+  }
+
+  /**
+   * Returns these keys and those that another change moves, or the same object if it moves none. A key that returns to its
+   * first path stays among them, because other nodes may have used the second.
+   */
+  with(before: PolicyTable, after: PolicyTable, shape: ClusterShape): MovingKeys {
+    const prefixes = this.#prefixesWith(before, after);
+    const moved = new Set(
+      prefixes.filter((prefix) => !isSamePath(before.policyOf(prefix), after.policyOf(prefix), shape)),
+    );
+    if (moved.size === 0) return this;
+    const entersLog = (prefix: ByteString): boolean =>
+      !isLoggedPolicy(before.policyOf(prefix), shape.n) && isLoggedPolicy(after.policyOf(prefix), shape.n);
+    return new MovingKeys(
+      new Map(prefixes.map((prefix) => [prefix, moved.has(prefix) || this.has(prefix)])),
+      this.entersLog || [...moved].some(entersLog),
+    );
+  }
+
+  /** Returns true if a table makes some of the keys linearizable. */
+  includesLinearizable(table: PolicyTable, n: number): boolean {
+    return this.#prefixesWith(table).some(
+      (prefix) => this.has(prefix) && isLinearizablePolicy(table.policyOf(prefix), n),
+    );
+  }
+
+  #prefixesWith(...tables: readonly PolicyTable[]): readonly ByteString[] {
+    const others = tables.flatMap(({ rules }) => rules.map(({ prefix }) => prefix));
+    return [...new Set([...this.#isMoving.keys(), ...others])];
+  }
+}
