@@ -1,7 +1,8 @@
 /**
  * Values above the limits for large requests and for receipts. A plan has one of three patterns:
  *
- * - `swaps`: GETSET, whose receipt uses up its origin's share, often just before a fault.
+ * - `swaps`: GETSET, whose receipt uses up its origin's share, often just before a fault. One is a transaction whose
+ *   reply no receipt can hold, which a leader must refuse without writing.
  * - `pipelines`: several clients of one node each send a GET and a SET, in either order, beyond its budget for large requests.
  * - `pages`: a client writes once and reads many values in one pipeline, so that their replies become receipts. Then its node
  *   only reads, while another writes. `write-cost.ts` sees what that costs.
@@ -88,6 +89,16 @@ export class LargeValues {
         this.#send(machine, ['GETSET', key, this.#newValue(bytes)]),
       );
     }
+    at(random.unit() * lastMs, (machine) =>
+      this.#send(
+        machine,
+        ['MULTI'],
+        ['SET', key, this.#newValue(bytes)],
+        ['GET', key],
+        ['GET', key],
+        ['EXEC'],
+      ),
+    );
     return lastMs;
   }
 
@@ -120,9 +131,25 @@ export class LargeValues {
     const findings: Finding[] = [];
     const swapped: Set<unknown> = new Set();
     const isExact = hasLoggedWrites(plan) && !hasDataLoss(plan) && isAlwaysExact({ fallbacks }, [key]);
+    const returned = new Set(this.#requests.flatMap(({ call }) => call.replies));
     for (const request of this.#requests) {
       const { commands, call } = request;
       const name = `the large ${describeCall(call).replace(/(; GET large){2,}/, '; GET large …')}`;
+      if (commands[0]![0] === 'MULTI') {
+        const reply = call.replies.at(-1);
+        if (isExact && Array.isArray(reply))
+          findings.push({
+            oracle: 'exactly-once',
+            text: `${name} was executed, although its reply exceeds the limit of a receipt`,
+          });
+        if (
+          reply instanceof ErrorReply &&
+          reply.text.includes('nothing was written') &&
+          returned.has(commands[1]![2] as string)
+        )
+          findings.push({ oracle: 'P2', text: `${name} was refused, but its value was read` });
+        continue;
+      }
       const values = call.replies.filter(
         (reply, at) => commands[at]![0] !== 'SET' && typeof reply === 'string',
       );

@@ -36,6 +36,13 @@ export const RETRY_MUTANTS: readonly Mutant[] = [
     '[]',
   ),
   mutant(
+    'read-queues-behind-its-write',
+    'a returned read waits for the budget that a later write of its connection holds',
+    'src/node/groups/origin/flow-control.ts',
+    'if (hasAdmittedSuccessor(request))',
+    'if (false)',
+  ),
+  mutant(
     'pipeline-reordered',
     'a request does not wait for the previous one of its connection',
     'src/node/groups/origin/stream.ts',

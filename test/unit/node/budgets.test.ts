@@ -2,8 +2,10 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { ConnectionOrder } from '../../../src/node/api/connection-order.ts';
 import { LARGE_BYTES } from '../../../src/node/api/large-values.ts';
 import { RECEIPTS_KEPT_MS } from '../../../src/node/groups/leader/leader.ts';
+import { type Row, rowValue } from '../../../src/rows/row.ts';
 import type { Answer } from '../../support/fake-server.ts';
 import { SLOPPY_QUORUMS } from '../../support/leaderless-policies.ts';
 import { nodesWithMutant } from '../../support/mutant-nodes.ts';
@@ -45,6 +47,26 @@ describe('a request that holds the budget for large values', () => {
     cluster.finish();
   });
 
+  it('lets an earlier read pass that the leader has returned', async () => {
+    const run = async (mutant?: string): Promise<void> => {
+      const nodes = await nodesWithMutant(mutant);
+      const cluster = begin({ ...nodes, limits: { ...limits, receiptBytesMax: 1024 } });
+      cluster.mustWrite('n1', 'key', large);
+      const options = { order: new ConnectionOrder() };
+      const calls = [
+        cluster.write('n2', 'other', 'v', options),
+        cluster.read('n2', 'key', options),
+        cluster.write('n2', 'key', `${large}later`, options),
+      ];
+      for (const call of calls) assert.equal(outcomeOf(cluster, call), 'ok', 'a request has timed out');
+      assert.equal(rowValue(calls[1]!.value as Row).length, large.length);
+      assert.ok(receiptBytesAt(cluster, 'n3') < 1024);
+      cluster.finish();
+    };
+    await run();
+    await assert.rejects(run('read-queues-behind-its-write'), /timed out/);
+  });
+
   it('releases it when it leaves the leaderless path for the log', () => {
     const rules = [{ prefix: '{t}loose', policy: SLOPPY_QUORUMS }];
     const cluster = begin({ updates: OPERATIONS, limits, rules });
@@ -72,6 +94,19 @@ describe('a pop of a large element', () => {
       assert.deepEqual(jobs.sort(), ['a', 'b']);
     });
   }
+
+  it('is refused, and removes nothing, if no receipt could hold its reply', () => {
+    const cluster = begin({ updates: OPERATIONS, limits: { receiptBytesMax: 1500 } });
+    const client = new PumpedClient(cluster, 'n2');
+    client.askAndWait(['RPUSH', 'key', 'a'.repeat(1000), 'b'.repeat(1000)]);
+    assert.match(
+      client.askAndWait('LPOP key 2'),
+      /^-ERR the reply would be 20\d\d bytes.* 1500; nothing was written/,
+    );
+    assert.match(client.askAndWait('SET other v', 'LRANGE key 0 -1'), /^\*2\|/);
+    assert.match(client.askAndWait('LPOP key'), /^\$1000\|a/);
+    cluster.finish();
+  });
 });
 
 describe('the receipts of an origin', () => {
