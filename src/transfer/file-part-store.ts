@@ -64,7 +64,7 @@ function failure(error: unknown): CodedError {
 }
 
 /** The file has no name, so it disappears however the process ends. */
-function openUnlinkedFile(): number {
+export function openUnlinkedFile(): number {
   const directory = mkdtempSync(join(tmpdir(), 'dure-'));
   try {
     return openSync(join(directory, 'parts'), 'w+', 0o600);

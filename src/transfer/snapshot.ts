@@ -1,4 +1,7 @@
-/** Reads a snapshot of a cluster over its Redis ports, for `dure backup` and `dure export`. The logic is in `src/node/snapshots/`. */
+/**
+ * Reads a snapshot of a cluster over its Redis ports, for `dure backup` and `dure export`, and takes a new one if nodes lose it.
+ * The reader is in `src/node/snapshots/`.
+ */
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { SecureRandom } from '../adapters/random.ts';
@@ -8,11 +11,12 @@ import { ClusterSnapshot, RENEW_INTERVAL_MS } from '../node/snapshots/cluster-sn
 import { openSnapshot } from '../node/snapshots/opening.ts';
 import type { SnapshotSend } from '../node/snapshots/participants.ts';
 import { ErrorReply } from '../resp/value.ts';
+import { machineOf } from '../ring/machines.ts';
 import type { SnapshotKey } from '../rows/snapshot-key.ts';
 import type { Cluster } from './cluster.ts';
 import { TransferError } from './errors.ts';
 import { FilePartStore } from './file-part-store.ts';
-import { ConnectionError } from './resp-connection.ts';
+import { ConnectionError, type RespConnection } from './resp-connection.ts';
 
 export interface Snapshot {
   /** The instant of the snapshot, in Unix milliseconds. */
@@ -28,37 +32,49 @@ export interface SnapshotOptions {
   readonly bytesPerSecond?: number | undefined;
   /** Makes the batches throw its reason, also while they wait for the rate limit. */
   readonly signal?: AbortSignal;
+  /** The pause between two attempts to open a snapshot. */
+  readonly openingDelayMs?: number;
   warn(message: string): void;
 }
 
+type SnapshotSource = Pick<Cluster, 'nodes' | 'user' | 'refresh'> & {
+  connection(node: string): Promise<Pick<RespConnection, 'call'>>;
+};
+
 const requestTimeoutMs = 10_000;
-const snapshotsMax = 4;
+/** The most snapshots that may be lost, besides one for the first failure of each node. */
+const lossesMax = 4;
 /** Under a rate limit, small pages spread the nodes' work evenly, so that no client request waits behind a burst. */
 const limitedPageRows = 128;
-/** A node that has just started, or is overloaded, may take part a moment later. */
-const openingAttemptsMax = 5;
-const openingDelayMs = 1000;
+/**
+ * The attempts to open a snapshot while the same nodes are missing. A node that has just started, or is overloaded, may take
+ * part a moment later. A command that is already under way waits longer.
+ */
+const openingAttempts = { first: 5, later: 60 };
+/** Bounds the attempts while the missing nodes keep changing, as they do in a quick rolling restart. */
+const openingAttemptsMax = 300;
+const openingDelayMsDefault = 1000;
 /** Nodes that do not confirm the end of a snapshot in this time end it with its lease. */
 const closeTimeoutMs = 1000;
 
 /**
- * Opens a snapshot, runs `use`, and closes it. If a node fails in the middle of a slot whose replicas differed, the batches
- * throw, and `use` is called again with a new snapshot. It must then start its output afresh.
+ * Opens a snapshot, runs `use`, and closes it. A node that restarts loses its part of the snapshot. If the others cannot replace
+ * it, the batches throw, and `use` is called again with a new snapshot. It must then start from the first key, because the
+ * keys of two instants could hold half of a transaction.
  *
  * @throws TransferError
  */
 export async function withSnapshot<T>(
-  cluster: Cluster,
+  cluster: SnapshotSource,
   options: SnapshotOptions,
   use: (snapshot: Snapshot) => Promise<T>,
 ): Promise<T> {
-  for (let attempt = 1; ; attempt++) {
+  /** The nodes that have failed while a snapshot was being read. */
+  const failed = new Set<string>();
+  for (let number = 1; ; number++) {
     const requests = new SnapshotRequests(cluster);
-    const reader = await open(
-      cluster,
-      requests,
-      options.bytesPerSecond === undefined ? undefined : limitedPageRows,
-    );
+    const reader = await open(cluster, requests, options, openingAttempts[number === 1 ? 'first' : 'later']);
+    const missingAtFirst = new Set(reader.missing.keys());
     const renewal = setInterval(() => reader.renew(), RENEW_INTERVAL_MS);
     try {
       return await use({
@@ -66,26 +82,38 @@ export async function withSnapshot<T>(
         get progress() {
           return reader.progress;
         },
-        batches: () => batchesOf(reader, options),
+        batches: () => batchesOf(reader, missingAtFirst, options),
       });
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
-      if (!(error instanceof SnapshotOutdated) || attempt === snapshotsMax) throw requests.failureOf(error);
-      options.warn(`${error.message}; starting again with a new snapshot`);
+      const isLost = error instanceof SnapshotOutdated || error.code === 'quorum-unreachable';
+      for (const node of reader.missing.keys()) if (!missingAtFirst.has(node)) failed.add(node);
+      if (!isLost || number >= lossesMax + failed.size) throw requests.failureOf(error);
+      options.warn(
+        `snapshot ${number} was lost at ${Math.floor(reader.progress * 100)}%: ${error.message}; starting again with a new snapshot`,
+      );
     } finally {
       clearInterval(renewal);
       reader.close();
       await requests.settled();
     }
+    // A node may have returned at another address.
+    await cluster.refresh();
   }
 }
 
+/** @param patience the most attempts in a row in which the same nodes are missing */
 async function open(
-  cluster: Cluster,
+  cluster: SnapshotSource,
   requests: SnapshotRequests,
-  pageRows: number | undefined,
+  { bytesPerSecond, signal, openingDelayMs = openingDelayMsDefault, warn }: SnapshotOptions,
+  patience: number,
 ): Promise<ClusterSnapshot> {
+  const pageRows = bytesPerSecond === undefined ? undefined : limitedPageRows;
+  let missingBefore = '';
+  let unchangedAttempts = 0;
   for (let attempt = 1; ; attempt++) {
+    signal?.throwIfAborted();
     const result = await new Promise<ClusterSnapshot | CodedError>((resolve) => {
       openSnapshot(
         { nodes: cluster.nodes, send: requests.send, random: new SecureRandom() },
@@ -100,13 +128,32 @@ async function open(
       result.close();
     }
     await requests.settled();
-    if (attempt === openingAttemptsMax || requests.refusal !== undefined) throw requests.failureOf(failure!);
+    const missing = result instanceof CodedError ? '' : [...result.missing.keys()].sort().join();
+    unchangedAttempts = missing === missingBefore ? unchangedAttempts + 1 : 1;
+    missingBefore = missing;
+    if (unchangedAttempts === patience || attempt === openingAttemptsMax || requests.refusal !== undefined)
+      throw requests.failureOf(failure!);
+    if (unchangedAttempts === 1) warn(`waiting for nodes: ${failure!.message}`);
     await Promise.all([sleep(openingDelayMs), cluster.refresh()]);
   }
 }
 
+/**
+ * Gives up a snapshot that lacks a second machine because of a failure since it opened. Each partition may still have enough
+ * replicas. But a sloppy quorum can consist of any two machines, and the first may be back for a new snapshot.
+ *
+ * @throws SnapshotOutdated
+ */
+function checkMissing({ missing }: ClusterSnapshot, missingAtFirst: ReadonlySet<string>): void {
+  const machines = (nodes: Iterable<string>): number => new Set([...nodes].map(machineOf)).size;
+  if (machines(missing.keys()) <= Math.max(1, machines(missingAtFirst))) return;
+  const reasons = [...missing].map(([node, reason]) => `${node}: ${reason}`);
+  throw new SnapshotOutdated(`it lacks ${missing.size} nodes (${reasons.join('; ')})`);
+}
+
 async function* batchesOf(
   reader: ClusterSnapshot,
+  missingAtFirst: ReadonlySet<string>,
   { bytesPerSecond, signal, warn }: SnapshotOptions,
 ): AsyncGenerator<readonly SnapshotKey[]> {
   const reported = new Set<string>();
@@ -117,6 +164,7 @@ async function* batchesOf(
     const keys = await new Promise<readonly SnapshotKey[] | undefined>((resolve, reject) => {
       reader.next((error, batch) => (error === undefined ? resolve(batch) : reject(error)));
     });
+    checkMissing(reader, missingAtFirst);
     for (const [node, reason] of reader.missing) {
       if (reported.has(node)) continue;
       reported.add(node);
@@ -136,12 +184,12 @@ async function* batchesOf(
 
 /** Sends a reader's requests as DURE.SNAPSHOT. */
 class SnapshotRequests {
-  readonly #cluster: Cluster;
+  readonly #cluster: SnapshotSource;
   readonly #pending = new Set<Promise<void>>();
   /** Set if a node rejected the login or the user's permissions, which no retry can help. */
   refusal: TransferError | undefined = undefined;
 
-  constructor(cluster: Cluster) {
+  constructor(cluster: SnapshotSource) {
     this.#cluster = cluster;
   }
 

@@ -6,8 +6,9 @@ import { byteString, bytesOf } from '../../src/base/bytes.ts';
 import type { KeyPiece } from '../../src/rdb/items.ts';
 import { RdbWriter } from '../../src/rdb/rdb.ts';
 import { ErrorReply, type RespValue, SimpleString } from '../../src/resp/value.ts';
+import type { Cluster } from '../../src/transfer/cluster.ts';
 import type { SkippedKey } from '../../src/transfer/load-limits.ts';
-import { Loader } from '../../src/transfer/loader.ts';
+import { Loader, type LoaderOptions } from '../../src/transfer/loader.ts';
 import { type Argument, ConnectionError } from '../../src/transfer/resp-connection.ts';
 import type { LoadTarget } from '../../src/transfer/step-sender.ts';
 import { type Answer, fakeServer } from './fake-server.ts';
@@ -74,26 +75,36 @@ export class PumpedLoad {
     return this.cluster.ids.filter((id) => this.cluster.machine(id).running);
   }
 
+  /** The cluster as the transfer commands reach it. */
+  get target(): LoadTarget & Pick<Cluster, 'nodes'> {
+    return {
+      user: 'default',
+      nodes: this.cluster.ids,
+      call: async (args) => this.server().client.send(args.map(bytesOfArgument)).reply!,
+      connection: async (node) => ({ call: (args) => this.#call(node, args.map(bytesOfArgument)) }),
+      nodeOfSlot: (slot) => this.cluster.table.preferenceList(slot).find((id) => this.#running.includes(id))!,
+      refresh: async () => {},
+    };
+  }
+
   server(id: string = this.#running[0]!): ReturnType<typeof fakeServer> {
     const node = this.cluster.node(id);
     if (!this.#servers.has(node)) this.#servers.set(node, fakeServer(node));
     return this.#servers.get(node)!;
   }
 
-  loader(replace = false): Loader {
+  loader(replace = false, options: Partial<LoaderOptions> = {}): Loader {
     const now = (): number => this.cluster.machine('n1').clock.monotonicMs;
     const after = (delayMs: number, then: () => void): void => {
       const at = now() + delayMs;
       this.#checks.push(() => now() >= at && (then() ?? true));
     };
-    const target: LoadTarget = {
-      user: 'default',
-      call: async (args) => this.server().client.send(args.map(bytesOfArgument)).reply!,
-      connection: async (node) => ({ call: (args) => this.#call(node, args.map(bytesOfArgument)) }),
-      nodeOfSlot: (slot) => this.cluster.table.preferenceList(slot).find((id) => this.#running.includes(id))!,
-      refresh: async () => {},
-    };
-    return new Loader(target, { replace, onSkipped: (key) => this.skipped.push(key), clock: { now, after } });
+    return new Loader(this.target, {
+      replace,
+      onSkipped: (key) => this.skipped.push(key),
+      clock: { now, after },
+      ...options,
+    });
   }
 
   #call(node: string, args: readonly Uint8Array[]): Promise<RespValue> {

@@ -58,11 +58,9 @@ async function backUp(
   { isFull, bytesPerSecond }: BackupOptions,
   signal: AbortSignal,
 ): Promise<Manifest> {
-  const onProgress = ({ share, keys, recordBytes, storedBytes }: BackupProgress): void => {
-    showProgress(
-      share,
-      `${plural(keys, 'key')}, ${formatBytes(recordBytes)} read, ${formatBytes(storedBytes)} stored`,
-    );
+  const onProgress = ({ snapshots, share, keys, recordBytes, storedBytes }: BackupProgress): void => {
+    const counts = `${plural(keys, 'key')}, ${formatBytes(recordBytes)} read, ${formatBytes(storedBytes)} stored`;
+    showProgress(share, snapshots === 1 ? counts : `of snapshot ${snapshots}: ${counts}`);
   };
   try {
     const omissions: string[] = [];

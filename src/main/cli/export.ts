@@ -4,6 +4,7 @@ import { formatBytes, formatDuration, plural } from '../../base/format.ts';
 import { TransferError } from '../../transfer/errors.ts';
 import { type ContentOptions, formatOf, readLibraries, writeSnapshot } from '../../transfer/export/export.ts';
 import { type ExportOutput, FileOutput, StreamOutput } from '../../transfer/export/output.ts';
+import { SpooledOutput } from '../../transfer/export/spooled-output.ts';
 import { withSnapshot } from '../../transfer/snapshot.ts';
 import type { SeedOptions } from './cluster-seeds.ts';
 import { openSelectedCluster } from './open-cluster.ts';
@@ -26,12 +27,12 @@ export async function runExport(options: ExportOptions): Promise<number> {
   const { stderr } = process;
   const startedAt = performance.now();
   formatOf(options);
-  const output = openOutput(options);
   const progress = new ProgressLine(stderr);
   const warn = (message: string): void => {
     progress.clear();
     stderr.write(`dure: ${message}\n`);
   };
+  const output = openOutput(options, warn);
   const cluster = await openSelectedCluster(options.seeds, 'export');
   // Removes the temporary file, and then lets the signal end the process.
   const onSignal = (signal: NodeJS.Signals): void => {
@@ -69,9 +70,9 @@ export async function runExport(options: ExportOptions): Promise<number> {
   }
 }
 
-function openOutput({ file, mayReplace }: ExportOptions): ExportOutput {
+function openOutput({ file, mayReplace }: ExportOptions, warn: (message: string) => void): ExportOutput {
   if (file !== '-') return new FileOutput(file, mayReplace);
   if (process.stdout.isTTY)
     throw new TransferError('an RDB file is binary; redirect standard output, or name a file');
-  return new StreamOutput(process.stdout);
+  return new SpooledOutput(new StreamOutput(process.stdout), warn);
 }

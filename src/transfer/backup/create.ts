@@ -1,5 +1,6 @@
 /**
  * Creates a backup: takes a lease, stores the records that the previous backup lacks, and writes the manifest.
+ * If the snapshot is lost, the next one reuses the files stored so far, as it does those of the previous backup.
  * A backup that fails deletes its files if it can; otherwise `prune` does.
  */
 
@@ -34,6 +35,8 @@ export interface BackupSource {
 }
 
 export interface BackupProgress {
+  /** The number of snapshots so far. The share, the keys and their size are those of the latest. */
+  readonly snapshots: number;
   /** From 0 to 1. */
   readonly share: number;
   readonly keys: number;
@@ -72,13 +75,26 @@ export async function createBackup(
   try {
     const previous = await previousManifest(store, source.cluster, options.warn);
     const reusable = options.isFull ? [] : await presentFiles(store, previous?.files ?? [], options.warn);
+    let snapshots = 0;
+    let storedBytes = 0;
+    /** The writer of the previous snapshot, which was lost. */
+    let writer: DataWriter | undefined;
     const content = await source.withSnapshot(async (snapshot) => {
-      // These are the files of an earlier snapshot that was lost.
-      await removeFiles(stems);
+      if (writer !== undefined) {
+        reusable.push(...(await writer.storeRest()));
+        storedBytes += writer.storedBytes;
+      }
+      snapshots++;
       const reused = new ReusedFiles(store, reusable, options.warn);
       const { signal, limits = FILE_LIMITS } = options;
-      return writeData(snapshot, new DataWriter({ store, reused, limits, signal, nextStem }), options);
+      writer = new DataWriter({ store, reused, limits, signal, nextStem });
+      return writeData(snapshot, writer, (progress) =>
+        options.onProgress({ ...progress, snapshots, storedBytes: storedBytes + progress.storedBytes }),
+      );
     });
+    const used = new Set(content.files.map(({ stem }) => stem));
+    const unused = stems.filter((stem) => !used.has(stem));
+    if (unused.length > 0) await removeFiles(unused);
     const { cluster, version, metadata, omissions } = source;
     const manifest: Manifest = { id, cluster, version, metadata, omissions, ...content };
     lease.check();
@@ -105,7 +121,7 @@ export async function createBackup(
 async function writeData(
   snapshot: Snapshot,
   writer: DataWriter,
-  { onProgress }: CreateOptions,
+  onProgress: (progress: Omit<BackupProgress, 'snapshots'>) => void,
 ): Promise<Pick<Manifest, 'time' | 'databases' | 'files'>> {
   try {
     for await (const batch of snapshot.batches()) {

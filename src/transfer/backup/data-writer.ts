@@ -102,12 +102,18 @@ export class DataWriter {
     }
   }
 
-  /** Stores the last file, and returns all files of the backup. */
-  async finish(): Promise<FileUse[]> {
+  /** Stores the last file, and returns the new files. */
+  async storeRest(): Promise<readonly FileUse[]> {
     if (this.#buffer.records > 0) await this.#flush();
     await this.settle();
     this.#throwIfStopped();
-    return [...this.#options.reused.finish(), ...this.#files];
+    return this.#files;
+  }
+
+  /** Stores the last file, and returns all files of the backup. */
+  async finish(): Promise<FileUse[]> {
+    const stored = await this.storeRest();
+    return [...this.#options.reused.finish(), ...stored];
   }
 
   /** Waits until no write is in flight. */

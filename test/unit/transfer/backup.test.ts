@@ -249,7 +249,7 @@ describe('a backup that does not complete', () => {
     await failsWith(openBackup(store), 'no complete backup');
   });
 
-  it('keeps nothing of a snapshot that was lost', async () => {
+  it('keeps no outdated file of a snapshot that was lost', async () => {
     const store = new MemoryStore();
     async function* batches() {
       yield* snapshotOf(keys(100, 'lost')).batches();
@@ -261,6 +261,36 @@ describe('a backup that does not complete', () => {
     });
     assert.deepEqual(await readBack(store), keys(3));
     assert.equal(store.names('data').length, 2);
+  });
+
+  it('reuses the unchanged records of a snapshot that was lost, and counts the snapshots', async () => {
+    const store = new MemoryStore();
+    async function* batches() {
+      yield* snapshotOf(keys(90)).batches();
+      throw new Error('lost');
+    }
+    const contents = keys(100).set('0/key00003', 'changed');
+    contents.delete('0/key00005');
+    let early: readonly string[] = [];
+    const snapshots = new Set<number>();
+    const { files } = await backUp(store, new Map(), {
+      limits,
+      isFull: true,
+      onProgress: (progress) => snapshots.add(progress.snapshots),
+      withSnapshot: (use) =>
+        use({ time: 1, progress: 0, batches }).catch(() => {
+          early = store.names('data');
+          return use(snapshotOf(contents));
+        }),
+    });
+    assert.deepEqual(await readBack(store), contents);
+    assert.deepEqual([...snapshots], [1, 2]);
+    assert.ok(early.length > 0 && early.every((name) => store.objects.has(name)));
+    // Only the changed key and the ten new ones were stored by the second snapshot.
+    assert.equal(
+      files.reduce((sum, { records }) => sum + records, 0),
+      90 + 1 + 10,
+    );
   });
 
   it('fails if a file that it reuses disappears, even while the manifest is written', async () => {

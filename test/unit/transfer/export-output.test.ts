@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import { Writable } from 'node:stream';
 import { afterEach, beforeEach, describe, it } from 'node:test';
 import { FileOutput, StreamOutput } from '../../../src/transfer/export/output.ts';
+import { SpooledOutput } from '../../../src/transfer/export/spooled-output.ts';
 
 describe('the output of an export', () => {
   let directory: string;
@@ -60,5 +61,38 @@ describe('the output of an export', () => {
     await output.begin();
     await assert.rejects(output.write(Buffer.from('x')), /EPIPE; the output is incomplete/);
     await assert.rejects(output.begin(), /cannot be rewound/);
+  });
+});
+
+describe('an export to a stream', () => {
+  function spooled(room: () => number) {
+    const chunks: Buffer[] = [];
+    const warnings: string[] = [];
+    const stream = new Writable({ write: (chunk, _, done) => done(void chunks.push(chunk)) });
+    const output = new SpooledOutput(new StreamOutput(stream), (message) => warnings.push(message), room);
+    return { output, warnings, written: () => Buffer.concat(chunks).toString() };
+  }
+
+  it('can start again, because it is held back until it is complete', async () => {
+    const { output, warnings, written } = spooled(() => 1e9);
+    const large = '0123456'.repeat(400_000);
+    await output.begin();
+    await output.write(Buffer.from('lost'));
+    await output.begin();
+    for (const text of ['first', large]) await output.write(Buffer.from(text));
+    await output.commit();
+    assert.ok(written() === `first${large}`);
+    assert.deepEqual(warnings, []);
+  });
+
+  it('is passed on, with a warning, if the temporary directory is too small or unusable', async () => {
+    for (const room of [() => 5, (): number => assert.fail('EROFS')]) {
+      const { output, warnings, written } = spooled(room);
+      await output.begin();
+      for (const text of ['abc', 'def', 'g']) await output.write(Buffer.from(text));
+      assert.equal(written(), 'abcdefg');
+      assert.equal(warnings.length, 1);
+      await assert.rejects(output.begin(), /cannot be rewound/);
+    }
   });
 });
