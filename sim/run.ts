@@ -51,6 +51,7 @@ import { ORACLES } from './oracles/all.ts';
 import { checkFallbacks } from './oracles/fallbacks.ts';
 import { isFaultFree } from './oracles/fault-free.ts';
 import { CLOCK_UNCERTAINTY_MS, type Finding, type RunRecord } from './oracles/oracle.ts';
+import { checkOverfill } from './overfill.ts';
 import { OVERWRITTEN_KEYS, Overwrites } from './overwrites.ts';
 import { checkPartialOutage } from './partial-outage.ts';
 import { type Plan, type PlanOp, policyOfPlan } from './plan.ts';
@@ -479,6 +480,8 @@ class Run {
       findings.push(...checkPartialOutage(this.#client, this.#plan, this.#coverage));
     else if (this.#smallKeys !== undefined) findings.push(...this.#eviction!.checkCounters(this.#client));
     else if (hasBlackout(this.#plan)) findings.push(...checkBlackout(this.#client, this.#plan));
+    if (this.#eviction !== undefined && !this.#plan.hasPartialOutage && !hasBlackout(this.#plan))
+      findings.push(...checkOverfill(this.#client, this.#plan));
     for (const text of faults.slice(faultsBefore)) findings.push({ oracle: 'machine', text });
     return findings;
   }

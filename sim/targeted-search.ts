@@ -452,6 +452,8 @@ export const TARGETED_SEARCHES: readonly TargetedSearch[] = [
     bias: EVICTION_AT_SITES,
     mayDetect: ({ sites }) => sites!.home === undefined,
   },
+  { mutant: 'restore-stops-at-limit', bias: EVICTION },
+  { mutant: 'restore-ignores-excess', bias: EVICTION },
   { mutant: 'counter-not-evicted', bias: EVICTION_AT_SITES, mayDetect: evictsOnlyVolatile },
   {
     mutant: 'evicted-with-new-timestamp',

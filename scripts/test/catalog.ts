@@ -50,6 +50,7 @@ export const SLOW_IN_PROCESS: readonly string[] = [
   ...under('unit/node', 'catching-up topology-failures tracking joint-quorums vector-pruning'),
   ...under('unit', 'main/pod-start membership/detection membership/membership resp/fuzz'),
   'unit/sim/linearizability-search',
+  'unit/transfer/restore-full-store',
 ];
 
 /** Tests that saturate the machine or assert on timing. Nothing runs beside them. */
@@ -270,6 +271,7 @@ export const AREAS: readonly Area[] = [
       ...under('integration', 'backup* restore* import-capacity disaster-recovery transfer-chain'),
       ...under('released', 'backup last-backup'),
       'property/backups',
+      'unit/transfer/restore-full-store',
     ],
   },
   {

@@ -14,6 +14,20 @@ export const EVICTION_MUTANTS: readonly Mutant[] = [
     'isReceivingHints || this.#context.groups.catchingUpCount > 0',
     'false',
   ),
+  mutant(
+    'restore-stops-at-limit',
+    'the leader refuses load steps that their allowance covers',
+    'src/commands/load/transaction.ts',
+    'args[0]!.length > DEADLINE_BYTES',
+    'false',
+  ),
+  mutant(
+    'restore-ignores-excess',
+    'a load step with any allowance is written, however full its replicas are',
+    'src/node/capacity/capacity.ts',
+    'full.excessBytes + bytes > allowed',
+    'false',
+  ),
   {
     name: 'protected-prefix-evicted',
     description: 'NOEVICT is ignored',

@@ -6,6 +6,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { byteString } from '../base/bytes.ts';
 import { formatBytes, plural } from '../base/format.ts';
+import type { NodeFill } from '../node/api/snapshot.ts';
 import { type Cluster, isRetryable } from './cluster.ts';
 import { infoField } from './replies.ts';
 import { type Argument, ConnectionError, type RespConnection } from './resp-connection.ts';
@@ -29,6 +30,8 @@ export interface CapacitySource extends Pick<Cluster, 'nodes'> {
 type Reading = NodeCapacity | 'unreachable' | 'refused';
 
 const callTimeoutMs = 10_000;
+/** A restored node may need this share more than the original. */
+const layoutShare = 0.1;
 const pollMs = 200;
 /** A node evicts shortly after a write has taken it above the limit. */
 const settleMsDefault = 10_000;
@@ -68,6 +71,19 @@ function known(readings: ReadonlyMap<string, Reading>): NodeCapacity[] {
 /** Returns the capacity of the nodes that have a limit and report it. */
 export async function readCapacities(cluster: CapacitySource): Promise<NodeCapacity[]> {
   return known(await readNodes(cluster)).filter(({ bytesMax }) => bytesMax > 0);
+}
+
+/**
+ * Returns by how many bytes a restore may take a node above its limit, so that a backup which once fitted that limit fits again.
+ * Writes in flight can have taken the source above it, and a collection that is loaded is not laid out as one that grew.
+ *
+ * @param fill undefined for a backup that does not record it, which may be that of a full node
+ */
+export function allowedExcess(fill: NodeFill | undefined, capacities: readonly NodeCapacity[]): number {
+  const limits = capacities.map(({ bytesMax }) => bytesMax).filter((bytes) => bytes >= (fill?.bytesMax ?? 0));
+  if (limits.length === 0 || fill?.bytesMax === 0) return 0;
+  const bytesMax = Math.min(...limits);
+  return Math.max(0, Math.ceil((fill?.usedBytes ?? bytesMax) * (1 + layoutShare)) - bytesMax);
 }
 
 /** Keys were evicted during a load, or that cannot be ruled out. */

@@ -32,12 +32,18 @@ import {
 export interface LoaderOptions {
   /** Overwrite existing keys. Otherwise they are skipped, unless they are equal or an unfinished load left them. */
   readonly replace: boolean;
+  /** By how much the keys may take a node above `maxmemory`; by default not at all. */
+  readonly excessBytesMax?: number;
   onSkipped(key: SkippedKey): void;
   readonly clock?: LoadClock;
 }
 
 /** The most steps that are queued or in transit, in the units of `weightOf`. */
 const bufferedMax = 4 * 1024 * 1024;
+/** An upper bound of what a stored element takes beyond its size in a step. */
+const storedElementBytes = 64;
+/** The allowance of a restore covers the replacement of a smaller collection. */
+const smallBytesMax = 4096;
 
 const problemExists: LoadProblem = { reason: 'exists', detail: 'the key exists with another value' };
 const problemChanged: LoadProblem = {
@@ -61,6 +67,8 @@ interface KeyLoad {
   /** True once the load is counted, skipped or aborted. Later pieces and outcomes are ignored. */
   isDecided: boolean;
   payloadBytes: number;
+  /** The size of the steps sent, if they may replace a collection. Its parts count towards `maxmemory` until the last step. */
+  replacingBytes: number;
   /** The neighbouring loads of the same key. This one waits while it has an earlier one. */
   earlier: KeyLoad | undefined;
   later: KeyLoad | undefined;
@@ -92,6 +100,8 @@ export class Loader {
   readonly #loads: Map<ByteString, KeyLoad> = new Map();
   readonly #waiters: Set<Waiter> = new Set();
   #buffered = 0;
+  /** The sum of `KeyLoad.replacingBytes`. */
+  #replacingBytes = 0;
   #failure: { readonly error: unknown } | undefined;
   #keys = 0;
   #bytes = 0;
@@ -173,6 +183,10 @@ export class Loader {
       limits.time,
       {
         onOutcome: ({ load }, outcome) => this.#onOutcome(load, outcome),
+        excessBytesMax: () => {
+          const { excessBytesMax = 0 } = this.#options;
+          return excessBytesMax === 0 ? 0 : excessBytesMax + this.#replacingBytes;
+        },
         onFailure: (error) => {
           this.#failure ??= { error };
           for (const waiter of this.#waiters) waiter.reject(this.#failure.error);
@@ -218,6 +232,7 @@ export class Loader {
       hasWritten: false,
       isDecided: false,
       payloadBytes: 0,
+      replacingBytes: 0,
       earlier,
       later: undefined,
     };
@@ -236,7 +251,14 @@ export class Loader {
   #advance(load: KeyLoad): void {
     if (load.isSending || load.earlier !== undefined) return;
     const step = load.steps[0];
+    if (step === undefined && load.isDecided) this.#countReplacing(load, -load.replacingBytes);
     if (step !== undefined) {
+      if (
+        this.#options.replace &&
+        load.encoder.isCollection &&
+        (!step.isLast || load.payloadBytes > smallBytesMax)
+      )
+        this.#countReplacing(load, step.bytes.length + storedElementBytes * step.count);
       load.isSending = load.hasSent = true;
       this.#sender!.enqueue({ key: load.key, slot: slotOf(load.storedKey), step, load });
     } else if (load.isDecided && load.later === undefined) this.#loads.delete(load.storedKey);
@@ -244,6 +266,11 @@ export class Loader {
       load.later.earlier = undefined;
       this.#advance(load.later);
     }
+  }
+
+  #countReplacing(load: KeyLoad, bytes: number): void {
+    load.replacingBytes += bytes;
+    this.#replacingBytes += bytes;
   }
 
   #onOutcome(load: KeyLoad, outcome: number | ErrorReply): void {

@@ -6,7 +6,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { SecureRandom } from '../adapters/random.ts';
 import { CodedError } from '../base/errors.ts';
-import { SnapshotOutdated } from '../node/api/snapshot.ts';
+import { type NodeFill, SnapshotOutdated } from '../node/api/snapshot.ts';
 import { ClusterSnapshot, RENEW_INTERVAL_MS } from '../node/snapshots/cluster-snapshot.ts';
 import { openSnapshot } from '../node/snapshots/opening.ts';
 import type { SnapshotSend } from '../node/snapshots/participants.ts';
@@ -21,6 +21,8 @@ import { ConnectionError, type RespConnection } from './resp-connection.ts';
 export interface Snapshot {
   /** The instant of the snapshot, in Unix milliseconds. */
   readonly time: number;
+  /** How full the fullest node was, if the nodes report it. */
+  readonly fill?: NodeFill | undefined;
   /** From 0 to 1, by slots. */
   readonly progress: number;
   /** Yields the keys in ascending `position`. A batch is valid until the next is requested. */
@@ -79,6 +81,7 @@ export async function withSnapshot<T>(
     try {
       return await use({
         time: reader.time,
+        fill: reader.fill,
         get progress() {
           return reader.progress;
         },

@@ -35,11 +35,15 @@ export interface StepRequest {
   readonly step: EncodedStep;
   /** Monotonic time of the first failed attempt. */
   failedAt?: number;
+  /** Monotonic time since which every attempt has met the size limit. */
+  fullAt?: number | undefined;
 }
 
 export interface StepListener<Request> {
   /** Receives an `OUTCOME_…`, or an error that a retry would repeat. */
   onOutcome(request: Request, outcome: number | ErrorReply): void;
+  /** Returns by how much the next steps may take a node above its size limit. */
+  excessBytesMax(): number;
   /** The load cannot continue. */
   onFailure(error: unknown): void;
 }
@@ -52,6 +56,8 @@ const clockMarginMs = 1000;
 const clockReadingMsMax = 10_000;
 const replyTimeoutMs = 2 * deadlineMs;
 const retryForMs = 60_000;
+/** A load that meets `maxmemory` waits this long for one step to pass, since flushed and expired rows are freed gradually. */
+const fullForMs = 4000;
 const [retryDelayMsMin, retryDelayMsMax] = [50, 1000];
 /** A reply that takes longer halves the window. */
 const slowReplyMs = 500;
@@ -60,6 +66,11 @@ const [windowMin, windowMax] = [32 * 1024, 1024 * 1024];
 const commandsPerWindow = 4;
 /** A node may recover from these, besides the errors of `isRetryable`. */
 const storageErrors: ReadonlySet<string> = new Set(['OOM', 'MISCONF']);
+
+/** Returns true if the error is about the size limit, and not about a full disk or tombstones, which have the same code. */
+function isOverLimit({ code, message }: ErrorReply): boolean {
+  return code === 'OOM' && message.includes("'maxmemory'");
+}
 
 /** Returns the cost of a step in bytes, with an allowance for the work per key and element. */
 export function weightOf({ bytes, count }: EncodedStep): number {
@@ -84,6 +95,10 @@ export class StepSender<Request extends StepRequest> {
   /** The cluster's wall time minus `clock.now()`. It comes from replies, so it is never too high. */
   #clockOffsetMs: number;
   #clockReadAt: number;
+  /** Steps may exceed the size limit once one has met it, unless a node's release cannot do that. */
+  #limit: 'not-met' | 'met' | 'strict' = 'not-met';
+  /** When a step last had an outcome, in monotonic time. */
+  #progressedAt = Number.NEGATIVE_INFINITY;
   #hasFailed = false;
 
   /** @param time the cluster's present time, in Unix milliseconds */
@@ -135,7 +150,12 @@ export class StepSender<Request extends StepRequest> {
     try {
       const connection = await this.#cluster.connection(lane.node);
       sentAt = this.#clock.now();
-      const args: Argument[] = ['DURE.LOAD', 'STEPS', Math.floor(sentAt + this.#clockOffsetMs + deadlineMs)];
+      const deadline = Math.floor(sentAt + this.#clockOffsetMs + deadlineMs);
+      const excessBytesMax = this.#limit === 'met' ? this.#listener.excessBytesMax() : 0;
+      const args: Argument[] =
+        excessBytesMax > 0
+          ? ['DURE.LOAD', 'OVERFILL', deadline, excessBytesMax]
+          : ['DURE.LOAD', 'STEPS', deadline];
       for (const { key, step } of requests) args.push(bytesOf(key), step.bytes);
       reply = await connection.call(args, replyTimeoutMs);
     } catch (error) {
@@ -151,6 +171,7 @@ export class StepSender<Request extends StepRequest> {
       if (isTransient) failed.push({ request, error: outcome });
       else this.#listener.onOutcome(request, outcome);
     }
+    if (failed.length < requests.length) this.#progressedAt = this.#clock.now();
     this.#adjustWindow(lane, sentAt, failed.length > 0);
     if (failed.length > 0) this.#retry(lane, failed, sentAt);
   }
@@ -165,6 +186,10 @@ export class StepSender<Request extends StepRequest> {
     if (error.code === 'NOPERM') throw new PermissionError(error, this.#cluster.user);
     if (error.message.startsWith('unknown command'))
       error = new ErrorReply('TRYAGAIN', 'its release cannot load keys; upgrade it');
+    if (error.message.startsWith("unknown subcommand 'OVERFILL'")) {
+      this.#limit = 'strict';
+      error = new ErrorReply('TRYAGAIN', 'its release cannot exceed maxmemory; upgrade it');
+    }
     if (isRetryable(error)) return new Array(count).fill(error);
     throw new TransferError(`${node} refused to load keys: ${error.text}. Some keys may have been loaded`);
   }
@@ -193,6 +218,14 @@ export class StepSender<Request extends StepRequest> {
     for (const { request, error } of failed) {
       request.failedAt ??= now;
       const failingMs = now - request.failedAt;
+      if (isOverLimit(error) && this.#limit === 'not-met') this.#limit = 'met';
+      request.fullAt = isOverLimit(error) ? (request.fullAt ?? now) : undefined;
+      if (now - Math.max(request.fullAt ?? now, this.#progressedAt) > fullForMs) {
+        throw new TransferError(
+          `the keys do not fit within maxmemory (${lane.node}: ${error.text.split(';')[0]}). ` +
+            'Only some keys were loaded, and a large one may be incomplete. Raise maxmemory, add nodes or delete other keys',
+        );
+      }
       if (failingMs > retryForMs) {
         throw new TransferError(
           `loading kept failing for ${retryForMs / 1000} s (${lane.node}: ${error.text}). ` +

@@ -96,6 +96,20 @@ describe('a load beyond maxmemory', { skip: skipWithout('redis-server') }, () =>
     assert.match(allowed.stdout, /evicted \d+ keys/);
   });
 
+  it('restores a store that was above its limit, and refuses a backup that never fitted', async () => {
+    const [port, full] = [cluster.respPort(0), join(directory, 'full')];
+    await emptyWithLimit('4mb', 'noeviction');
+    await runDureOk(cluster, ['restore', backup]);
+    await send(port, [['CONFIG', 'SET', 'maxmemory', '1mb']]);
+    await runDureOk(cluster, ['backup', full]);
+    await emptyWithLimit('1mb', 'noeviction');
+    assert.match((await runDureOk(cluster, ['restore', full])).stdout, /200 loaded/);
+    await emptyWithLimit('1mb', 'noeviction');
+    const { code, stderr } = await runDure(cluster, ['restore', backup]);
+    assert.equal(code, 1);
+    assert.match(stderr, /the keys do not fit within maxmemory/);
+  });
+
   it('does not count earlier evictions against keys that fit', async () => {
     await emptyWithLimit('2100kb', 'allkeys-lru');
     assert.match(await output(start(file, '--check'), 0), /Every key fits/);

@@ -653,5 +653,9 @@ export class FakeNode implements NodeApi {
     done({ idleMs: 1000 * (this.idleSeconds ?? 0), frequency: this.accessFrequency });
   }
 
+  admitExcess(): boolean {
+    return true;
+  }
+
   readonly sizeLimit: SizeLimit = NO_SIZE_LIMIT;
 }

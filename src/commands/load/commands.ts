@@ -29,7 +29,7 @@ import {
   type Step,
 } from './step.ts';
 import type { LoadLimits } from './step-encoder.ts';
-import { ERROR_LATE_STEP, isExpired, LOAD_TRANSACTION } from './transaction.ts';
+import { DEADLINE_BYTES, ERROR_LATE_STEP, isExpired, LOAD_TRANSACTION } from './transaction.ts';
 
 /** Bounds the duration of a request, on which tombstone horizons rely. */
 const timeoutMsMax = 10_000;
@@ -66,19 +66,21 @@ function optionsUntil({ requestOptions, node }: Call, deadline: number): Request
 /**
  * Runs steps for distinct keys of one slot as a transaction.
  * @param deadline Unix milliseconds after which the transaction does nothing
+ * @param isAdmitted `NodeApi.admitExcess` has admitted the steps
  */
 export function sendSteps(
   call: Call,
   steps: readonly KeyStep[],
   deadline: number,
   done: (error: CodedError | undefined, outcomes: readonly number[]) => void,
+  isAdmitted = false,
 ): void {
   const options = optionsUntil(call, deadline);
   if (options.timeoutMs! <= 0) {
     done(ERROR_LATE_STEP, []);
     return;
   }
-  const args: Uint8Array[] = [new Uint8Array(6)];
+  const args: Uint8Array[] = [new Uint8Array(DEADLINE_BYTES + (isAdmitted ? 1 : 0))];
   writeU48(args[0]!, 0, deadline);
   for (const { key, bytes } of steps) args.push(bytesOf(key), bytes);
   call.node.update(steps[0]!.key, LOAD_TRANSACTION, args, options, (error, reply, progress) => {
@@ -96,9 +98,10 @@ export function notifyRestored({ node }: Call, key: ByteString): void {
 
 /** Validates the step at an argument, and drops the siblings that the key cannot have. */
 function prepareStep(call: Call, at: number): PreparedStep {
-  const bytes = call.args[4 + 2 * at]!;
+  const keyAt = call.args.length - 2 * (call.keys.length - at);
+  const bytes = call.args[keyAt + 1]!;
   const step = parseStep(bytes) ?? refuse(errorStep);
-  const key = databasePrefix(step.database) + call.text(3 + 2 * at);
+  const key = databasePrefix(step.database) + call.text(keyAt);
   const policy = policyOf(call, key);
   const prepared = { key, bytes, step, policy, slot: slotOf(key), at };
   if (step.kind !== KIND_STRING || step.elements.length <= 1) return prepared;
@@ -132,15 +135,28 @@ function groupsOf(steps: readonly PreparedStep[]): PreparedStep[][] {
   return groups;
 }
 
-/** One DURE.LOAD STEPS. */
+/** Returns a lower bound of what steps add to keys that are new or being loaded. */
+function contentBytesOf(steps: readonly PreparedStep[]): number {
+  let bytes = 0;
+  for (const { key, step } of steps) {
+    if (step.index === 0) bytes += key.length;
+    for (const { name, value } of step.elements) bytes += name.length + value.length;
+  }
+  return bytes;
+}
+
+/** One DURE.LOAD STEPS or OVERFILL. */
 class StepBatch {
   readonly #call: Call;
   readonly #deadline: number;
+  /** By how much the steps may take a node above its size limit. */
+  readonly #excessBytesMax: number;
   readonly #outcomes: RespValue[];
 
-  constructor(call: Call, deadline: number, stepCount: number) {
+  constructor(call: Call, deadline: number, excessBytesMax: number, stepCount: number) {
     this.#call = call;
     this.#deadline = deadline;
+    this.#excessBytesMax = excessBytesMax;
     this.#outcomes = new Array(stepCount).fill(null);
   }
 
@@ -157,7 +173,7 @@ class StepBatch {
   }
 
   #runGroup(group: readonly PreparedStep[], done: () => void): void {
-    sendSteps(this.#call, group, this.#deadline, (error, outcomes) => {
+    const onOutcomes = (error: CodedError | undefined, outcomes: readonly number[]): void => {
       let left = group.length;
       const stepDone = (): void => {
         if (--left === 0) done();
@@ -170,7 +186,12 @@ class StepBatch {
           this.#runGroup([step], stepDone);
         } else this.#fail(step, error, stepDone);
       }
-    });
+    };
+    // Steps beyond the allowance take the usual admission, which passes those that add nothing.
+    const isAdmitted =
+      this.#excessBytesMax > 0 &&
+      this.#call.node.admitExcess(group[0]!.key, contentBytesOf(group), this.#excessBytesMax);
+    sendSteps(this.#call, group, this.#deadline, onOutcomes, isAdmitted);
   }
 
   #finish(prepared: PreparedStep, outcome: number, done: () => void): void {
@@ -235,11 +256,19 @@ class StepBatch {
 }
 
 function loadSteps(call: Call): void {
-  const { args } = call;
-  if (args.length % 2 === 0) syntaxError();
-  const deadline = Math.max(0, Math.min(clampedIntegerOf(args[2]!), EXPIRE_AT_MAX));
+  if (call.args.length % 2 === 0) syntaxError();
+  runSteps(call, 0);
+}
+
+function overfill(call: Call): void {
+  if (call.args.length % 2 === 1) syntaxError();
+  runSteps(call, clampedIntegerOf(call.args[3]!));
+}
+
+function runSteps(call: Call, excessBytesMax: number): void {
+  const deadline = Math.max(0, Math.min(clampedIntegerOf(call.args[2]!), EXPIRE_AT_MAX));
   const steps = call.keys.map((_, at) => prepareStep(call, at));
-  new StepBatch(call, deadline, steps.length).run(steps);
+  new StepBatch(call, deadline, excessBytesMax, steps.length).run(steps);
 }
 
 /** Replies with the time, `LoadLimits`, and the fields of INFO that show whether a load fits, since its user may lack INFO. */
@@ -258,4 +287,8 @@ function limits(call: Call): void {
   call.reply([Math.floor(node.wall()), pairBytesMax, elementBytesMax, bytesOf(capacity.join('\r\n'))]);
 }
 
-export const LOAD_HANDLERS: HandlerTable = { 'dure.load|steps': loadSteps, 'dure.load|limits': limits };
+export const LOAD_HANDLERS: HandlerTable = {
+  'dure.load|steps': loadSteps,
+  'dure.load|overfill': overfill,
+  'dure.load|limits': limits,
+};

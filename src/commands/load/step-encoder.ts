@@ -69,6 +69,11 @@ export class StepEncoder {
     this.#limits = limits;
   }
 
+  /** Known after the first piece. */
+  get isCollection(): boolean {
+    return this.#kind !== KIND_STRING;
+  }
+
   /**
    * Returns the steps that a piece completes. They are encoded lazily, and must be consumed before the next call.
    * @throws RdbError, or CodedError `pair-too-large`; also during iteration

@@ -10,6 +10,7 @@
  * an unanswered attempt will not run.
  *
  * The arguments are part of the peer protocol: the deadline (u48, Unix milliseconds), then each key and its step.
+ * One more byte after the deadline exempts the keys from the size limit; a node of protocol 8 ignores it.
  */
 
 import { type ByteString, byteString, equalBytes, readU48 } from '../../base/bytes.ts';
@@ -37,6 +38,8 @@ import {
 
 /** The transaction's name in the peer protocol. */
 export const LOAD_TRANSACTION = 'load';
+
+export const DEADLINE_BYTES = 6;
 
 const emptyString: RowBody = { kind: KIND_STRING, value: new Uint8Array(0), expireAt: 0 };
 
@@ -187,6 +190,7 @@ function prepare(args: readonly Uint8Array[]): PreparedTransaction {
     isBlind: keys.every((_, at) => isOverwrite(args[2 * at + 2]!)),
     run(view) {
       if (view.wall > readU48(args[0]!, 0)) throw ERROR_LATE_STEP;
+      if (args[0]!.length > DEADLINE_BYTES) for (const key of keys) view.exemptFromSizeLimit?.(key);
       return keys.map((key, at) => applyStep(view, key, args[2 * at + 2]!));
     },
   };

@@ -580,6 +580,11 @@ export interface NodeApi extends KeysApi {
   readAccess(key: ByteString, row: Row, done: (access: KeyAccess) => void): void;
   /** The limit in effect. It is changed through the cluster metadata (`eviction.ts`). */
   readonly sizeLimit: SizeLimit;
+  /**
+   * Reserves room for so many bytes at a key's replicas, and returns true, if none of them would then exceed its size limit by
+   * more than `excessBytesMax`, or by more than a burst may. The write must then call `exemptFromSizeLimit`.
+   */
+  admitExcess(key: ByteString, bytes: number, excessBytesMax: number): boolean;
   /** The hot keys that this node serves from copies, although it is not their replica. */
   readonly copiedKeys: readonly ByteString[];
   /** Counts the live keys of a database. */

@@ -4,6 +4,13 @@ import { CodedError } from '../../base/errors.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { SnapshotKey } from '../../rows/snapshot-key.ts';
 
+/** How full a node was at the instant of a snapshot. */
+export interface NodeFill {
+  /** Its size limit; 0 for none, and then its data is not counted. */
+  readonly bytesMax: number;
+  readonly usedBytes: number;
+}
+
 export interface SnapshotReader {
   /** The instant of the snapshot, in Unix milliseconds. */
   readonly time: number;

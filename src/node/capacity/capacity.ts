@@ -12,7 +12,7 @@ import type { DataSize } from '../../replica/data-size.ts';
 import { type FullReason, NO_SIZE_LIMIT, type SizeLimit } from '../api/eviction.ts';
 import type { NodeLimits } from '../api/options.ts';
 
-/** While eviction makes progress, the data may exceed the limit by this share, plus so many bytes. */
+/** While eviction makes progress, and for a restore, the data may exceed the limit by this share, plus so many bytes. */
 const overshootShare = 0.1;
 const overshootBytes = 32 * 1024 * 1024;
 const overdueShare = 0.01;
@@ -20,6 +20,12 @@ const overdueShare = 0.01;
 const tombstoneBytesMinDefault = 32 * 1024 * 1024;
 
 type MemoryLimits = Pick<NodeLimits, 'memoryBudgetBytes' | 'tombstoneBytesMin'>;
+
+export interface FullPeer {
+  readonly reason: FullReason;
+  /** Its `Capacity.excessBytes`; infinite if its release does not report them. */
+  readonly excessBytes: number;
+}
 
 export class Capacity {
   limit: SizeLimit = NO_SIZE_LIMIT;
@@ -33,7 +39,7 @@ export class Capacity {
    */
   isCatchingUp = false;
   /** The peers that have announced that they are full. */
-  readonly fullPeers: Map<NodeId, FullReason> = new Map();
+  readonly fullPeers: Map<NodeId, FullPeer> = new Map();
   /** The writes that did not fit this node. */
   refusals = 0;
   readonly #self: NodeId;
@@ -109,13 +115,28 @@ export class Capacity {
     if (bytes <= 0) return undefined;
     const { bytesMax } = this.limit;
     for (const id of plan.targets) {
-      const reason = id === this.#self ? this.fullReason(bytes) : this.fullPeers.get(id);
+      const reason = id === this.#self ? this.fullReason(bytes) : this.fullPeers.get(id)?.reason;
       if (reason === undefined && (bytesMax === 0 || bytes <= bytesMax)) continue;
       if (id === this.#self) this.refusals++;
       return new CodedError('storage-full', 'fail', this.#messageOf(id, reason, bytes));
     }
     if (plan.selfIsTarget) this.#size.reservedBytes += bytes;
     return undefined;
+  }
+
+  /** Like `admit`, for `NodeApi.admitExcess`. */
+  admitExcess(plan: Plan, bytes: number, excessBytesMax: number): boolean {
+    const allowed = Math.min(excessBytesMax, this.limit.bytesMax * overshootShare + overshootBytes);
+    for (const id of plan.targets) {
+      const full =
+        id === this.#self
+          ? { reason: this.fullReason(bytes), excessBytes: this.excessBytes }
+          : this.fullPeers.get(id);
+      if (full?.reason === 'tombstones') return false;
+      if (full?.reason === 'data' && full.excessBytes + bytes > allowed) return false;
+    }
+    if (plan.selfIsTarget) this.#size.reservedBytes += bytes;
+    return true;
   }
 
   #messageOf(id: NodeId, reason: FullReason | undefined, bytes: number): string {

@@ -17,6 +17,7 @@ import {
   ACCESSES,
   EVICT,
   FULL,
+  FULL_EXCESS_VERSION,
   FULL_REASONS,
 } from '../../wire/eviction-messages.ts';
 import { FAMILY_EVICTION, writeFamilyHeader } from '../../wire/messages.ts';
@@ -27,6 +28,7 @@ import {
   MAXMEMORY_POLICY_METADATA_KEY,
   type SizeLimit,
 } from '../api/eviction.ts';
+import type { FullPeer } from '../capacity/capacity.ts';
 import { type NodeContext, timestampNow } from '../context/context.ts';
 import type { FamilyHandler } from '../peers/handler.ts';
 import type { Link } from '../peers/links.ts';
@@ -291,6 +293,7 @@ export class Evictor implements FamilyHandler {
       if (writer === undefined) continue;
       writeFamilyHeader(writer, FULL, 0);
       writer.u8(FULL_REASONS.indexOf(reason));
+      if (link.version >= FULL_EXCESS_VERSION) writer.u48(Math.max(0, capacity.excessBytes));
     }
   }
 
@@ -298,14 +301,20 @@ export class Evictor implements FamilyHandler {
     for (const [peer, endsAt] of this.#leases) if (now >= endsAt) this.#setFull(peer, undefined);
   }
 
-  #setFull(peer: NodeId, reason: FullReason | undefined): void {
+  #onFull({ member, version }: Link, reader: ByteReader): void {
+    const reason = FULL_REASONS[reader.u8()];
+    const excessBytes = version >= FULL_EXCESS_VERSION ? reader.u48() : Number.POSITIVE_INFINITY;
+    this.#setFull(member.id, reason && { reason, excessBytes });
+  }
+
+  #setFull(peer: NodeId, full: FullPeer | undefined): void {
     const { capacity, now } = this.#context;
-    if (reason === undefined) {
+    if (full === undefined) {
       this.#leases.delete(peer);
       capacity.fullPeers.delete(peer);
     } else {
       this.#leases.set(peer, now() + leaseMs);
-      capacity.fullPeers.set(peer, reason);
+      capacity.fullPeers.set(peer, full);
     }
   }
 
@@ -315,7 +324,7 @@ export class Evictor implements FamilyHandler {
 
   message(link: Link, type: number, id: number, reader: ByteReader): void {
     if (type === EVICT) this.#evictions.onEvict(reader);
-    else if (type === FULL) this.#setFull(link.member.id, FULL_REASONS[reader.u8()]);
+    else if (type === FULL) this.#onFull(link, reader);
     else if (type === ACCESSES) this.accessSharing.onAccesses(reader);
     else if (type === ACCESS_QUERY) this.accessSharing.onQuery(link, id, reader);
     else if (type === ACCESS_REPLY) this.accessSharing.onReply(link, id, reader);

@@ -9,7 +9,7 @@ import type { NodeId } from '../../ports/transport.ts';
 import { SLOT_COUNT } from '../../ring/slots.ts';
 import { rowKeySlot } from '../../rows/key.ts';
 import type { SnapshotKey } from '../../rows/snapshot-key.ts';
-import type { SnapshotReader } from '../api/snapshot.ts';
+import type { NodeFill, SnapshotReader } from '../api/snapshot.ts';
 import { KeyAssembler, type PartStore } from './key-assembler.ts';
 import type { OpenedSnapshot } from './opening.ts';
 import { coverageError, PartitionReader, unreadableReason } from './partition-reader.ts';
@@ -65,6 +65,14 @@ export class ClusterSnapshot implements SnapshotReader {
 
   get progress(): number {
     return this.#slot / SLOT_COUNT;
+  }
+
+  /** Of the nodes that report it, the fill of the one that has the least room under a size limit. */
+  get fill(): NodeFill | undefined {
+    const shareOf = ({ bytesMax, usedBytes }: NodeFill): number =>
+      bytesMax === 0 ? -1 : usedBytes / bytesMax;
+    const fills = [...this.#opened.views.values()].flatMap(({ fill }) => fill ?? []);
+    return fills.sort((a, b) => shareOf(b) - shareOf(a))[0];
   }
 
   /** The error that ended the snapshot. It is set from the start if too few replicas take part. */

@@ -19,6 +19,7 @@ import type { StorageEntry } from '../../ports/storage.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { type FlushMark, readFlushMarks, writeFlushMarks } from '../../replica/flush-marks.ts';
 import { ROW_HEADER_BYTES } from '../../rows/row.ts';
+import type { NodeFill } from '../api/snapshot.ts';
 
 const formatVersion = 1;
 export const SNAPSHOT_ID_BYTES = 8;
@@ -94,6 +95,8 @@ export interface NodeView {
   readonly flushes: readonly FlushMark[];
   /** The members for which this node may hold hinted rows. */
   readonly hintTargets: readonly NodeId[];
+  /** Undefined at a node of release 0.4.0. It is encoded last, where a reader of that release ignores it. */
+  readonly fill: NodeFill | undefined;
 }
 
 export function encodeView({
@@ -104,6 +107,7 @@ export function encodeView({
   isReady,
   flushes,
   hintTargets,
+  fill,
 }: NodeView): Uint8Array {
   const writer = new ByteWriter(16 * 1024);
   const writeIds = (ids: readonly NodeId[]): void => {
@@ -120,6 +124,10 @@ export function encodeView({
     writeIds(ids);
   }
   writer.text(site);
+  if (fill !== undefined) {
+    writer.u48(Math.min(fill.bytesMax, 2 ** 48 - 1));
+    writer.u48(fill.usedBytes);
+  }
   return writer.take();
 }
 
@@ -133,7 +141,9 @@ export function decodeView(bytes: Uint8Array): NodeView {
     isReady.push(reader.u8() === 1);
     replicas.push(readIds());
   }
-  return { wall, epoch, site: reader.text(), replicas, isReady, flushes, hintTargets };
+  const site = reader.text();
+  const fill = reader.remaining > 0 ? { bytesMax: reader.u48(), usedBytes: reader.u48() } : undefined;
+  return { wall, epoch, site, replicas, isReady, flushes, hintTargets, fill };
 }
 
 /** Consecutive entries. The range is covered up to `end`, exclusive. */

@@ -9,10 +9,11 @@ import { isPageFull, type StorageEntry, type StorageSnapshot } from '../../ports
 import { DATABASE_COUNT, databasePrefix } from '../../ring/databases.ts';
 import { SLOT_COUNT } from '../../ring/slots.ts';
 import { rowKeyOf, slotStart } from '../../rows/key.ts';
-import type { SnapshotReplyDone } from '../api/snapshot.ts';
+import type { NodeFill, SnapshotReplyDone } from '../api/snapshot.ts';
 import type { NodeContext } from '../context/context.ts';
 import { HINTS_FIRST } from '../handoff/hint-keys.ts';
 import type { HintRegistry } from '../handoff/hint-registry.ts';
+import type { LogTail } from '../interfaces/groups.ts';
 import {
   decodeRequest,
   digestOf,
@@ -134,11 +135,12 @@ export class LocalSnapshots {
       throw new CodedError('overloaded', 'none', message);
     }
     if (replica.failure !== undefined) throw replica.failure;
+    const tails = groups.tails();
     const snapshot: OpenSnapshot = {
       storage: undefined,
-      tails: rangeOfTails(groups.tails()),
+      tails: rangeOfTails(tails),
       replaced: this.#replaced.snapshot(),
-      view: this.#view(),
+      view: this.#view(tails),
       holdUntil: now() + Math.min(holdMs, HOLD_MS_MAX) + this.#roundTripMsOf(id),
       leaseUntil: now() + LEASE_MS,
       isHoldBroken: false,
@@ -161,7 +163,18 @@ export class LocalSnapshots {
     return Math.min(now - (this.#pingedAt.get(id) ?? now), ROUND_TRIP_MS_MAX);
   }
 
-  #view(): NodeView {
+  /** Counts the rows of log entries too, since the snapshot has them. */
+  #fill(tails: readonly LogTail[]): NodeFill {
+    const { bytesMax } = this.#context.capacity.limit;
+    const { size } = this.#context.replica;
+    let usedBytes = Math.max(0, size.liveBytes);
+    if (bytesMax > 0)
+      for (const { rows } of tails)
+        for (const { rowKey, row } of rows) usedBytes += size.bytesOf(rowKey, row.length);
+    return { bytesMax, usedBytes };
+  }
+
+  #view(tails: readonly LogTail[]): NodeView {
     const { topology, readiness, replica, wall } = this.#context;
     const { read: table, members, epoch } = topology;
     const partitions = Array.from({ length: table.partitionCount }, (_, partition) => partition);
@@ -176,6 +189,7 @@ export class LocalSnapshots {
         database,
         timestamp: replica.flushes.of(rowKeyOf(databasePrefix(database))),
       })),
+      fill: this.#fill(tails),
       hintTargets: [
         ...new Set([
           ...[...hints.targets()].filter(({ full }) => full.oldest() !== undefined).map(({ id }) => id),

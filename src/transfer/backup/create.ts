@@ -122,14 +122,15 @@ async function writeData(
   snapshot: Snapshot,
   writer: DataWriter,
   onProgress: (progress: Omit<BackupProgress, 'snapshots'>) => void,
-): Promise<Pick<Manifest, 'time' | 'databases' | 'files'>> {
+): Promise<Pick<Manifest, 'time' | 'fill' | 'databases' | 'files'>> {
   try {
     for await (const batch of snapshot.batches()) {
       await writer.add(batch);
       const { keys, recordBytes, storedBytes } = writer;
       onProgress({ share: snapshot.progress, keys, recordBytes, storedBytes });
     }
-    return { time: snapshot.time, databases: writer.databases, files: await writer.finish() };
+    const { time, fill } = snapshot;
+    return { time, ...(fill && { fill }), databases: writer.databases, files: await writer.finish() };
   } finally {
     await writer.settle();
   }

@@ -6,6 +6,7 @@
 import { hash } from 'node:crypto';
 import { z } from 'zod';
 import { assert } from '../../base/assert.ts';
+import type { NodeFill } from '../../node/api/snapshot.ts';
 import { TransferError } from '../errors.ts';
 import { type ClusterMetadata, clusterMetadataSchema } from '../metadata.ts';
 import { fingerprintsName, MANIFESTS, manifestName, recordsName, STEM_PATTERN, writerOf } from './layout.ts';
@@ -50,6 +51,8 @@ export interface Manifest {
   readonly version: string;
   /** The number of keys in each database that has any. */
   readonly databases: Readonly<Record<string, number>>;
+  /** How full the fullest node was. Releases up to 0.4.0 neither write nor read it. */
+  readonly fill?: NodeFill | undefined;
   readonly metadata: ClusterMetadata;
   /** Warnings about metadata that could not be read. */
   readonly omissions: readonly string[];
@@ -64,6 +67,7 @@ const manifestSchema = z.object({
   cluster: z.string(),
   version: z.string(),
   databases: z.record(z.string(), count),
+  fill: z.object({ bytesMax: count, usedBytes: count }).optional(),
   metadata: clusterMetadataSchema,
   omissions: z.array(z.string()),
   files: z.array(

@@ -37,6 +37,7 @@ export interface Backup {
   readonly time: number;
   readonly cluster: string;
   readonly keys: number;
+  readonly fill?: Manifest['fill'];
   readonly metadata: ClusterMetadata;
   readonly fileCount: number;
   /** Verifies the checksums of the files that `readFile` reads. @throws TransferError that names each bad one */
@@ -82,6 +83,7 @@ export async function openBackup(store: ObjectStore, id?: string): Promise<Backu
     time,
     cluster,
     keys: keyCountOf(manifest),
+    fill: manifest.fill,
     metadata,
     fileCount: files.length,
     verify: (onProgress) => verifyRecords(store, manifest, onProgress),

@@ -11,7 +11,7 @@
  */
 
 import type { Backup } from '../backup/repository.ts';
-import { type Evictions, watchEvictions } from '../capacity.ts';
+import { allowedExcess, type Evictions, readCapacities, watchEvictions } from '../capacity.ts';
 import type { Cluster } from '../cluster.ts';
 import { TransferError } from '../errors.ts';
 import { readLoadLimits, type SkippedKey } from '../load-limits.ts';
@@ -143,7 +143,8 @@ async function loadKeys(
     else failed++;
     listener.onSkipped(key);
   };
-  const loader = new Loader(cluster, { replace, onSkipped });
+  const excessBytesMax = allowedExcess(backup.fill, await readCapacities(cluster));
+  const loader = new Loader(cluster, { replace, excessBytesMax, onSkipped });
   const counts = (): KeyCounts => ({
     loaded: loader.keys,
     bytes: loader.bytes,
