@@ -92,8 +92,12 @@ export async function withSnapshot<T>(
       const isLost = error instanceof SnapshotOutdated || error.code === 'quorum-unreachable';
       for (const node of reader.missing.keys()) if (!missingAtFirst.has(node)) failed.add(node);
       if (!isLost || number >= lossesMax + failed.size) throw requests.failureOf(error);
+      // The nodes that failed first may be back, so their errors would mislead.
+      const missing = [...reader.missing.keys()].sort();
+      const isByRestarts = missing.length > Math.max(1, missingAtFirst.size);
+      const reason = isByRestarts ? `${missing.join(', ')} have each failed or restarted` : error.message;
       options.warn(
-        `snapshot ${number} was lost at ${Math.floor(reader.progress * 100)}%: ${error.message}; starting again with a new snapshot`,
+        `snapshot ${number} was lost at ${Math.floor(reader.progress * 100)}%: ${reason}; starting again with a new snapshot`,
       );
     } finally {
       clearInterval(renewal);
