@@ -403,6 +403,8 @@ export class Reads {
 
   /** Runs an admitted read without a leader. */
   route(key: ByteString, policy: Policy, deadline: number, options: ReadOptions, done: ReadDone): void {
+    // A forwarded read waits for the budget of its coordinator, whose own reads may wait for this node's.
+    options.releaseBudget?.();
     const context = this.#context;
     const rowKey = rowKeyOf(key);
     const request: Routable = {
