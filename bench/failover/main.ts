@@ -5,6 +5,7 @@
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { listOf, positive, readFlags, whole } from '../support/flags.ts';
+import { publish } from '../support/publish.ts';
 import { scratchDirectory } from '../support/scratch.ts';
 import { requireRunnable } from '../systems/dure-nodes.ts';
 import { THIS_MACHINE } from '../systems/machine.ts';
@@ -12,7 +13,7 @@ import { restart, stopStarted } from '../systems/processes.ts';
 import { redisVersion } from '../systems/redis.ts';
 import { FAULTS, type Fault } from './faults.ts';
 import { AFTERWARDS_MS, outcomeOf, type Sample } from './outcome.ts';
-import { publish, type Result, tableOf } from './report.ts';
+import { type Result, tableOf } from './report.ts';
 import { type FailoverSystem, type Setup, startDure, startSentinel } from './systems.ts';
 import { enterNamespaces, Testbed } from './testbed.ts';
 import { Records, UPDATE_SHARES } from './workload.ts';
@@ -152,4 +153,4 @@ try {
   console.log(`\n${rate} requests/s, ${connections} connections; Sentinel: down after ${downAfterMs} ms`);
   console.log(tableOf(results));
 }
-if (flags.publish) publish(results);
+if (flags.publish) publish('failover', tableOf(results));

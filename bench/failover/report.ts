@@ -1,12 +1,8 @@
-/** The table of the failover benchmark, and its place in the manual. */
+/** The table of the failover benchmark. */
 
-import { readFileSync, writeFileSync } from 'node:fs';
 import { table } from '../support/format.ts';
 import { median } from '../support/statistics.ts';
 import type { Outcome } from './outcome.ts';
-
-const page = new URL('../../docs/reference/benchmarks.md', import.meta.url);
-const markedTable = /(?<=<!-- table of the failover benchmark -->\n).*?(?=<!-- end -->)/s;
 
 /** One run of one system. */
 export interface Result {
@@ -67,11 +63,4 @@ export function tableOf(results: readonly Result[]): string {
     [...Map.groupBy(ofFault, ({ system }) => system).values()].map(lineOf),
   );
   return table(head, lines, 2);
-}
-
-export function publish(results: readonly Result[]): void {
-  const text = readFileSync(page, 'utf8');
-  if (!markedTable.test(text))
-    throw new Error(`${page.pathname} has no marked table of the failover benchmark`);
-  writeFileSync(page, text.replace(markedTable, `\n${tableOf(results)}\n\n`));
 }
