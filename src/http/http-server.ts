@@ -5,7 +5,7 @@
  * | Path                        | Response                                                        |
  * |-----------------------------|-----------------------------------------------------------------|
  * | `/`                         | the status page (`page/`); its files and data are under `/app/` |
- * | `/health/live`              | 200 while the process responds                                  |
+ * | `/health/live`              | 200 while all processes of the machine respond, otherwise 503   |
  * | `/health/ready`             | 200 if the node can serve, otherwise 503 with the reasons       |
  * | `/metrics`                  | metrics in the Prometheus text format                           |
  * | `/members`                  | the members as seen by this node                                |
@@ -123,6 +123,13 @@ const closeIdleThreshold = 0.75;
 const anyHostRoutes: ReadonlySet<string> = new Set(['/health/live', '/health/ready', '/metrics']);
 
 const liveSchema = objectSchema({ live: BOOLEAN, node: STRING, version: STRING });
+
+const notLiveSchema = objectSchema({
+  live: BOOLEAN,
+  node: STRING,
+  version: STRING,
+  problems: listSchema(STRING),
+});
 
 const readinessSchema = objectSchema({
   ready: BOOLEAN,
@@ -323,9 +330,15 @@ export class HttpServer {
   #addRoutes(): void {
     const app = this.#app;
     const { node, version } = this.#sources;
-    app.get('/health/live', { schema: { response: { 200: liveSchema } } }, () => {
-      return { live: true, node: node.id, version };
-    });
+    app.get(
+      '/health/live',
+      { schema: { response: { 200: liveSchema, 503: notLiveSchema } } },
+      (_request, reply) => {
+        const problems = this.#machine.livenessProblems();
+        const live = problems.length === 0;
+        return reply.code(live ? 200 : 503).send({ live, node: node.id, version, problems });
+      },
+    );
     app.get(
       '/health/ready',
       { schema: { response: { 200: readinessSchema, 503: readinessSchema } } },

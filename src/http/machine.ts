@@ -1,5 +1,5 @@
 /**
- * Readiness, metrics and draining for a machine with several processes. Its first process has the machine's HTTP port, and
+ * Health, metrics and draining for a machine with several processes. Its first process has the machine's HTTP port, and
  * asks the others. Any other process answers for itself alone.
  */
 
@@ -27,6 +27,8 @@ export interface Siblings {
   /** Resolves to undefined if the process does not answer in time. */
   ask(from: string, to: string, question: Question, timeoutMs: number): Promise<unknown>;
   onQuestion: ((question: Question) => unknown) | undefined;
+  /** The processes that hang, according to their supervisor. */
+  readonly hung: readonly string[];
 }
 
 /** In milliseconds. The first is below the timeouts of the chart's probes. */
@@ -47,6 +49,12 @@ export class Machine {
       if (question.kind === 'readiness') return own.readiness(question.mustBeRebuilt);
       return question.kind === 'metrics' ? own.metrics() : own.drain(question.graceMs);
     };
+  }
+
+  /** A machine is live unless one of its processes hangs. One that has exited or is starting does not. */
+  livenessProblems(): string[] {
+    const hung = processOf(this.#node.id) === 1 ? (this.#siblings?.hung ?? []) : [];
+    return hung.filter((id) => id !== this.#node.id).map((id) => `${id}: the process hangs`);
   }
 
   /** A machine is ready if all its processes are, except those that are joining or leaving. */

@@ -25,8 +25,9 @@ export class Statuses {
   /** The nodes that do not respond, with the reason. */
   readonly silent: Map<string, string> = new Map();
 
-  constructor(count = 3) {
-    const ids = Array.from({ length: count }, (_, i) => `n${i + 1}`);
+  /** @param processes the ids of further processes */
+  constructor(count = 3, ...processes: string[]) {
+    const ids = [...Array.from({ length: count }, (_, i) => `n${i + 1}`), ...processes];
     this.answers = ids.map((id) => answerOf(id, ids));
   }
 

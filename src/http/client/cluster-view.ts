@@ -315,7 +315,9 @@ function withDownDetails(reason: SharedReason, views: readonly NodeView[]): Shar
   if (processes.some(({ id, answer }) => id !== reason.subject && answer !== undefined))
     return {
       ...reason,
-      action: 'nothing: its machine runs, and restarts it; if this lasts, read the log there',
+      action:
+        `read the log of its machine, which runs, and restarts a process that has crashed or hangs; if ${reason.subject} ` +
+        'is not back within three minutes, fix what the log reports, and restart "dure start" there',
     };
   const rows = processes.reduce((sum, { others }) => sum + others.hints, 0);
   if (rows === 0) return reason;

@@ -26,15 +26,23 @@ export interface ToSupervisor extends NodeReport {
   /** The process has locked its directory, and has its peer certificate if it needs one. */
   readonly secured?: true;
   readonly accepts?: Acceptance;
-  /** It has received the oldest connection that it had not confirmed. */
-  readonly received?: true;
+  /** The answers to `connection`, `check` and `probe`. */
+  readonly received?: number;
+  readonly checked?: number;
+  readonly probed?: true;
+  /** From the first process: the numbers of the machine's processes that are members. */
+  readonly processes?: readonly number[];
   readonly call?: Call;
 }
 
 export interface ToProcess {
   /** The first message. A restarted process thus runs the same configuration, whatever has happened to the file. */
   readonly start?: { readonly config: NodeConfig; readonly acceptStorageLoss: boolean };
-  /** The message carries a client's socket. */
-  readonly connection?: true;
+  /** The number of the client's socket that the message carries. */
+  readonly connection?: number;
+  /** Follows that message with the same number, and arrives even if the socket does not (`shared-port.ts`). */
+  readonly check?: number;
+  /** Asks for a sign of life (`watchdog.ts`), and names the machine's processes that hang. */
+  readonly probe?: { readonly hung: readonly string[] };
   readonly call?: Call;
 }

@@ -10,6 +10,7 @@ export class SupervisorLink implements Siblings {
   /** Resolves when the supervisor lets this process start. */
   readonly started: Promise<Start>;
   onQuestion: Siblings['onQuestion'] = undefined;
+  hung: Siblings['hung'] = [];
   /** Receives this process's connections of the shared port. */
   onConnection: ((socket: Socket) => void) | undefined = undefined;
   #acceptance: Acceptance = 'never';
@@ -20,13 +21,18 @@ export class SupervisorLink implements Siblings {
   constructor() {
     const { promise, resolve } = Promise.withResolvers<Start>();
     this.started = promise;
-    process.on('message', ({ start, connection, call }: ToProcess, socket) => {
+    process.on('message', ({ start, connection, check, probe, call }: ToProcess, socket) => {
       if (start !== undefined) resolve(start);
       if (call !== undefined) void this.#onCall(call);
-      if (connection === undefined) return;
-      this.send({ received: true });
-      // The socket is missing if this process has no descriptor left.
-      if (socket !== undefined) this.onConnection?.(socket as Socket);
+      if (probe !== undefined) {
+        this.hung = probe.hung;
+        this.send({ probed: true });
+      }
+      if (check !== undefined) this.send({ checked: check });
+      if (connection !== undefined && socket !== undefined) {
+        this.send({ received: connection });
+        this.onConnection?.(socket as Socket);
+      }
     });
   }
 

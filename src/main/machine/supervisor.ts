@@ -1,5 +1,6 @@
 /**
- * The supervisor of a machine with several processes: starts them, restarts one that has crashed, and stops them together.
+ * The supervisor of a machine with several processes: starts them, restarts one that has crashed or hangs (`watchdog.ts`),
+ * and stops them together.
  *
  * It takes no part in the cluster, and stores nothing. A further process joins by itself, and a surplus one requests its
  * own decommissioning, so a machine that restarts during either just continues. When a process exits:
@@ -21,12 +22,20 @@ import { processOf } from '../../topology/processes.ts';
 import type { NodeConfig } from '../config/config.ts';
 import { EXIT } from '../exit-codes.ts';
 import { readIdentity, readMembersFile } from '../process/identity-file.ts';
-import { CLI_SCRIPT, describeExit, type NodeReport, terminate } from '../process/node-child.ts';
+import {
+  CLI_SCRIPT,
+  describeExit,
+  MORE_PROCESSES_REASON,
+  type MoreProcesses,
+  type NodeReport,
+  terminate,
+} from '../process/node-child.ts';
 import { PortReservation } from '../process/port-reservation.ts';
 import { portError } from '../process/start-error.ts';
 import { type Call, replyTo, type ToProcess, type ToSupervisor } from './messages.ts';
 import { isSurplus, processConfigOf, processOfDirectory } from './process-config.ts';
 import { SharedPort } from './shared-port.ts';
+import { isWorking, WATCHDOG_TICK_MS, Watchdog } from './watchdog.ts';
 
 /** The pause before a restart doubles between these bounds, until a process runs for the longer. Milliseconds. */
 const restartMsMin = 250;
@@ -44,6 +53,8 @@ export function processesToRun({ nodeId, dataDir, processes }: NodeConfig): numb
 interface Member {
   readonly config: NodeConfig;
   child: ChildProcess | undefined;
+  /** Watches `child`. */
+  watchdog: Watchdog | undefined;
   /** What the current or last process has reported. */
   report: NodeReport;
   /** True once any of its processes has been ready. */
@@ -65,12 +76,15 @@ export class MachineSupervisor {
   readonly #ended: PromiseWithResolvers<number> = Promise.withResolvers();
   /** Set once the machine is stopping. */
   #exitCode: number | undefined = undefined;
+  /** Set if it stops only to start again. */
+  #more: MoreProcesses | undefined = undefined;
 
   /** @param processes see `processesToRun` */
   constructor(config: NodeConfig, processes: readonly number[], acceptStorageLoss: boolean, log: Log) {
     const memberOf = (process: number): Member => ({
       config: processConfigOf(config, process),
       child: undefined,
+      watchdog: undefined,
       report: {},
       wasReady: false,
       restartMs: restartMsMin,
@@ -80,24 +94,38 @@ export class MachineSupervisor {
     this.#log = log;
     this.#first = memberOf(1);
     this.#members = [this.#first, ...processes.filter((process) => process > 1).map(memberOf)];
-    this.#port = new SharedPort(config, (error) =>
+    this.#port = new SharedPort(config, log, (error) =>
       this.#stop(portError(error, config, 'respPort').message, EXIT.failed),
     );
   }
 
-  /** Runs the machine until it stops, and returns its exit code. @throws StartError if a port is in use */
-  async run(): Promise<number> {
+  /**
+   * Runs the machine until it stops. Returns its exit code, unless it must start again with more processes.
+   * @throws StartError if a port is in use
+   */
+  async run(): Promise<number | MoreProcesses> {
     // A member that cannot start blocks every membership change, so nothing joins unless all ports are free.
     for (const config of [this.#config, ...this.#members.map((member) => member.config)]) {
       const reservation = new PortReservation(config);
       await reservation.reserve().finally(() => reservation.releaseAll());
     }
-    for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP']) process.on(signal, () => this.#stop(signal, 0));
-    process.on('disconnect', () => this.#stop('the parent process exited', 0));
+    const stops = ['SIGTERM', 'SIGINT', 'SIGHUP', 'disconnect'].map((event) => {
+      const stop = (): void => {
+        this.#more = undefined;
+        this.#stop(event === 'disconnect' ? 'the parent process exited' : event, 0);
+      };
+      process.on(event, stop);
+      return { event, stop };
+    });
+    const timer = setInterval(() => this.#watch(), WATCHDOG_TICK_MS);
     for (const member of this.#members) this.#start(member);
     const members = this.#members.map(({ config }) => config.nodeId).join(',');
     this.#log.write('info', 'machine-starting', { members, pid: process.pid });
-    return this.#ended.promise;
+    const exitCode = await this.#ended.promise;
+    clearInterval(timer);
+    if (this.#more === undefined) return exitCode;
+    for (const { event, stop } of stops) process.off(event, stop);
+    return this.#more;
   }
 
   #start(member: Member): void {
@@ -107,11 +135,19 @@ export class MachineSupervisor {
       stdio: ['ignore', 'inherit', 'inherit', 'ipc'],
       serialization: 'advanced',
     });
-    [member.child, member.report] = [child, {}];
+    member.child = child;
+    member.report = {};
+    const watched = {
+      probe: () => send(child, { probe: { hung: this.#hung() } }),
+      isStarting: () => member.report.ready !== true,
+      isWorking: () => isWorking(child.pid),
+    };
+    member.watchdog = new Watchdog(watched, config.limits.silenceMaxMs);
     const startedAt = performance.now();
     // Unlike `exit`, this follows the last message, and also comes if the process could not be created.
     child.once('close', (code, signal) => {
       member.child = undefined;
+      member.watchdog = undefined;
       this.#port.onExit(child);
       if (performance.now() - startedAt > restartMsMax) member.restartMs = restartMsMin;
       this.#onExit(member, code, signal);
@@ -124,16 +160,57 @@ export class MachineSupervisor {
   }
 
   #onMessage(member: Member, child: ChildProcess, message: ToSupervisor): void {
-    const { secured, accepts, received, call, ...report } = message;
-    if (accepts !== undefined) this.#port.setAcceptance(child, accepts);
-    if (received) this.#port.onReceived(child);
+    const { secured, probed, processes, call, ready, departed } = message;
+    this.#port.onMessage(child, message);
+    if (probed) {
+      member.watchdog?.onAnswer();
+      this.#port.setResponsive(child, true);
+    }
+    if (processes !== undefined) this.#onProcesses(processes);
     if (call !== undefined) this.#forward(call, child);
     if (secured) this.#secured.resolve();
-    member.report = { ...member.report, ...report };
-    member.wasReady ||= report.ready === true;
+    if (ready) member.report = { ...member.report, ready };
+    if (departed !== undefined) member.report = { ...member.report, departed };
+    member.wasReady ||= ready === true;
     if (this.#first.wasReady) this.#firstReady.resolve();
-    if (report.ready && this.#members.every((each) => each.report.ready || isSurplus(each.config)))
+    if (ready && this.#members.every((each) => each.report.ready || isSurplus(each.config)))
       this.#log.write('info', 'machine-ready', { processes: this.#config.processes });
+  }
+
+  #watch(): void {
+    // `terminate` has its own time limit.
+    if (this.#exitCode !== undefined) return;
+    for (const { config, child, watchdog } of this.#members) {
+      if (child === undefined || watchdog === undefined) continue;
+      const before = watchdog.state;
+      watchdog.tick();
+      if (watchdog.state === before) continue;
+      const id = config.nodeId;
+      this.#port.setResponsive(child, false);
+      if (watchdog.state === 'hung') {
+        const meaning =
+          'it does not respond, and gets no connections; unless it recovers, it will be restarted';
+        this.#log.write('alarm', 'process-hung', { id, pid: child.pid, meaning });
+      } else if (watchdog.state === 'overdue') {
+        const meaning = 'it still hangs, and is restarted; for its data, that is the same as a crash';
+        this.#log.write('alarm', 'process-killed', { id, pid: child.pid, meaning });
+        child.kill('SIGKILL');
+      }
+    }
+  }
+
+  /** A process that was killed counts until it has exited, which a stuck disk can prevent. */
+  #hung(): string[] {
+    return this.#members
+      .filter(({ watchdog }) => watchdog?.state === 'hung' || watchdog?.state === 'overdue')
+      .map(({ config }) => config.nodeId);
+  }
+
+  #onProcesses(processes: readonly number[]): void {
+    const running = this.#members.map(({ config }) => processOf(config.nodeId));
+    if (this.#exitCode !== undefined || processes.every((process) => running.includes(process))) return;
+    this.#more = { processes };
+    this.#stop(MORE_PROCESSES_REASON, 0);
   }
 
   #forward(call: Call, sender: ChildProcess): void {

@@ -13,6 +13,7 @@ import { httpAddresses } from '../../base/address.ts';
 import type { NodeApi } from '../../node/api/api.ts';
 import { JoinWait } from '../../node/topology/join-wait.ts';
 import type { Log } from '../../ports/log.ts';
+import { membersNamed, processOf } from '../../topology/processes.ts';
 import type { Topology } from '../../topology/topology.ts';
 import type { NodeConfig } from '../config/config.ts';
 import { isSurplus } from '../machine/process-config.ts';
@@ -51,6 +52,11 @@ export function departureOf(topology: Topology, id: string): Departure | undefin
 /** A node that can be given a topology obtained outside its peer connections. */
 export type WatchedNode = NodeApi & { learnTopology(topology: Topology): void };
 
+export interface WatchConfig extends JoinConfig {
+  /** Called for each epoch in a machine's first process, with the numbers of the machine's processes that are members. */
+  readonly onProcesses?: ((processes: readonly number[]) => void) | undefined;
+}
+
 export interface TopologyWatcher {
   /** Resolves when the node has left or was removed. */
   readonly departed: Promise<Departure>;
@@ -64,7 +70,7 @@ export interface TopologyWatcher {
  * @param timeoutMs how long an isolated node waits before it fetches the topology
  */
 export function watchTopology(
-  config: JoinConfig,
+  config: WatchConfig,
   node: WatchedNode,
   log: Log,
   hasDirectory: boolean,
@@ -93,6 +99,8 @@ export function watchTopology(
     if (hasDirectory) saveMembers(config, topology, log);
     const departure = departureOf(topology, config.nodeId);
     if (departure !== undefined) resolve(departure);
+    else if (processOf(config.nodeId) === 1)
+      config.onProcesses?.(membersNamed(topology.members, config.nodeId).map(({ id }) => processOf(id)));
   };
   poll();
   const timer = setInterval(poll, pollIntervalMs);

@@ -405,8 +405,7 @@ export function topologyWarnings(
   const surplus = membersNamed(topology.members, self.id).filter(({ id }) => processOf(id) > processes);
   if (surplus.length > 0) {
     warnings.push(
-      `processes is ${processes}, so the members ${surplus.map(({ id }) => id).join(', ')} will be decommissioned; ` +
-        'if they are not running, as after a disk loss, restart this node once more',
+      `processes is ${processes}, so the members ${surplus.map(({ id }) => id).join(', ')} will be decommissioned`,
     );
   }
   const gone = members.filter(({ id }) => !topology.has(id)).map(({ id }) => id);

@@ -14,6 +14,20 @@ export interface NodeReport {
   readonly departed?: 'left' | 'removed';
 }
 
+/**
+ * The cluster lists processes of this machine that do not run, because a new disk has no record of them. The machine has
+ * stopped, and must start again with these, since they divide its memory.
+ *
+ * A surplus process then rebuilds and is decommissioned like any other. Removing it as dead would be faster, but a removal is
+ * safe only if the other replicas have all its writes, which this machine cannot know.
+ */
+export interface MoreProcesses {
+  readonly processes: readonly number[];
+}
+
+export const MORE_PROCESSES_REASON =
+  'the cluster lists more processes of this machine than its disk; it starts again with them, to decommission them';
+
 /** A node aborts its shutdown after this many milliseconds plus the drain grace period. */
 export const STOP_MAX_MS = 8000;
 

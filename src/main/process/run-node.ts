@@ -12,7 +12,7 @@ import type { NodeConfig } from '../config/config.ts';
 import { onLinkFault, parentFaultInjector } from '../dev/fault-injection.ts';
 import { EXIT } from '../exit-codes.ts';
 import type { Departure } from './departure.ts';
-import { STOP_MAX_MS } from './node-child.ts';
+import { MORE_PROCESSES_REASON, type MoreProcesses, STOP_MAX_MS } from './node-child.ts';
 import { type NodeProcess, type NodeProcessOptions, startNode } from './node-process.ts';
 import { collectByGrowth, collectEagerlyNear, disablePretenuring, retainOptimizedCode } from './v8-tuning.ts';
 
@@ -22,12 +22,12 @@ const redirectMs = 2000;
 /** Maximum wait for peer connections before reporting readiness to the parent, in milliseconds. */
 const linkedMaxMs = 5000;
 
-/** Starts the node. The process exits when it stops. @throws StartError */
+/** Runs the node. The process exits when it stops, except to become a supervisor. @throws StartError */
 export async function runNode(
   config: NodeConfig,
   options: NodeProcessOptions & { readonly log: DeduplicatingLog },
-): Promise<void> {
-  const { log } = options;
+): Promise<MoreProcesses> {
+  const { log, supervisor } = options;
   PREFETCHES.poolThreads = Number(process.env.UV_THREADPOOL_SIZE) || PREFETCHES.poolThreads;
   disablePretenuring();
   retainOptimizedCode();
@@ -37,11 +37,16 @@ export async function runNode(
   }
   exitOnUncaughtError(log);
   const started = exitOnSignalDuringStart();
-  const faults = options.supervisor === undefined && {
+  const faults = supervisor === undefined && {
     faultInjector: parentFaultInjector(callTlsOf(config.tls)),
     onLinks: onLinkFault,
   };
-  const node = await startNode(config, { ...options, ...faults }).catch((error: unknown) => {
+  const more = Promise.withResolvers<MoreProcesses>();
+  const onProcesses = (processes: readonly number[]): void => {
+    if (supervisor !== undefined) supervisor.send({ processes });
+    else if (processes.length > 1) more.resolve({ processes });
+  };
+  const node = await startNode(config, { ...options, ...faults, onProcesses }).catch((error: unknown) => {
     started();
     throw error;
   });
@@ -61,10 +66,11 @@ export async function runNode(
     stop('it must be started again', EXIT.restart);
   });
   // The parent expects requests to succeed once the node is ready, so wait for the peers first.
-  if (process.send !== undefined) {
-    await node.linked(linkedMaxMs);
-    if (process.connected) process.send({ ready: true });
-  }
+  if (process.send !== undefined)
+    void node.linked(linkedMaxMs).then(() => process.connected && process.send?.({ ready: true }));
+  const needed = await more.promise;
+  await new Promise<void>((resolve) => stop(MORE_PROCESSES_REASON, resolve));
+  return needed;
 }
 
 /**
@@ -120,14 +126,16 @@ function exitOnUncaughtError(log: DeduplicatingLog): void {
   process.on('unhandledRejection', crash);
 }
 
-type Stop = (reason: string, exitCode: number) => void;
+/** @param end the exit code, or what to do instead of exiting. A later stop with an exit code overrides the latter. */
+type Stop = (reason: string, end: number | (() => void)) => void;
 
 /** Installs the signal handlers. Returns a function that stops the node for other reasons. */
 function stopOnSignal(node: NodeProcess, log: DeduplicatingLog, maxMs: number): Stop {
-  let stopping = false;
-  const stop = (reason: string, exitCode = 0): void => {
-    if (stopping) return;
-    stopping = true;
+  let ending: Parameters<Stop>[1] | undefined;
+  const stop: Stop = (reason, end) => {
+    const isStopping = ending !== undefined;
+    if (typeof ending !== 'number') ending = end;
+    if (isStopping) return;
     log.write('info', 'node-stopping', { reason });
     const timer = setTimeout(() => {
       log.write('error', 'stop-timed-out', { afterMs: maxMs });
@@ -138,9 +146,13 @@ function stopOnSignal(node: NodeProcess, log: DeduplicatingLog, maxMs: number): 
       () => {
         log.write('info', 'node-stopped');
         log.flush();
-        process.exit(exitCode);
+        if (typeof ending !== 'function') process.exit(ending);
+        clearTimeout(timer);
+        for (const { event, handler } of handlers) process.off(event, handler);
+        ending();
       },
       (error: unknown) => {
+        const exitCode = typeof ending === 'number' ? ending : 0;
         // A failed storage is expected to fail on close too.
         if (exitCode === 0) log.write('alarm', 'stop-failed', { reason: String(error) });
         log.flush();
@@ -148,9 +160,10 @@ function stopOnSignal(node: NodeProcess, log: DeduplicatingLog, maxMs: number): 
       },
     );
   };
-  process.on('SIGTERM', () => stop('SIGTERM'));
-  process.on('SIGINT', () => stop('SIGINT'));
-  process.on('SIGHUP', () => stop('SIGHUP'));
-  process.on('disconnect', () => stop('the parent process exited'));
+  const handlers = ['SIGTERM', 'SIGINT', 'SIGHUP', 'disconnect'].map((event) => ({
+    event,
+    handler: () => stop(event === 'disconnect' ? 'the parent process exited' : event, 0),
+  }));
+  for (const { event, handler } of handlers) process.on(event, handler);
   return stop;
 }

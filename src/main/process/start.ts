@@ -10,6 +10,7 @@ import type { ConfigProblem, Sources } from '../config/sources.ts';
 import { EXIT } from '../exit-codes.ts';
 import { MachineSupervisor, processesToRun } from '../machine/supervisor.ts';
 import { SupervisorLink } from '../machine/supervisor-link.ts';
+import type { MoreProcesses } from './node-child.ts';
 import { StartError } from './start-error.ts';
 
 export interface StartOptions {
@@ -20,27 +21,37 @@ export interface StartOptions {
 }
 
 /** Sets `process.exitCode` if the start fails. Otherwise the process exits when the node stops. */
-export async function runStart({ sources, acceptStorageLoss, ...options }: StartOptions): Promise<void> {
-  const loaded = loadConfig(sources, (config) => processesToRun(config).length);
+export async function runStart(options: StartOptions): Promise<void> {
+  let more = await runMachine(options, []);
+  while (more !== undefined) more = await runMachine(options, more.processes);
+}
+
+/** @param listed processes to run besides those of `processesToRun` */
+async function runMachine(
+  { sources, acceptStorageLoss, ...options }: StartOptions,
+  listed: readonly number[],
+): Promise<MoreProcesses | undefined> {
+  const processesOf = (config: NodeConfig): number[] => [...new Set([...processesToRun(config), ...listed])];
+  const loaded = loadConfig(sources, (config) => processesOf(config).length);
   const problems = [...options.problems, ...loaded.problems];
   const { config } = loaded;
   if (config === undefined || problems.length > 0) {
     process.exitCode = fail(formatProblems(problems), EXIT.config);
     process.disconnect?.();
-    return;
+    return undefined;
   }
   const log = await openLog(config);
   for (const warning of loaded.warnings) log.write('warn', 'config-warning', { warning });
-  const processes = processesToRun(config);
-  await reportingFailure(log, async () => {
+  const processes = processesOf(config);
+  return reportingFailure(log, async () => {
     if (processes.length > 1) {
-      const exitCode = await new MachineSupervisor(config, processes, acceptStorageLoss, log).run();
+      const end = await new MachineSupervisor(config, processes, acceptStorageLoss, log).run();
       log.flush();
-      process.exit(exitCode);
+      return typeof end === 'number' ? process.exit(end) : end;
     }
     // Imported only here, since a supervisor does not need it.
     const { runNode } = await import('./run-node.ts');
-    await runNode(config, { log, acceptStorageLoss });
+    return runNode(config, { log, acceptStorageLoss });
   });
 }
 
@@ -57,15 +68,16 @@ export async function runProcess(): Promise<void> {
   await reportingFailure(log, () => runNode(config, { log, acceptStorageLoss, supervisor }));
 }
 
-async function reportingFailure(log: DeduplicatingLog, start: () => Promise<void>): Promise<void> {
+async function reportingFailure<T>(log: DeduplicatingLog, start: () => Promise<T>): Promise<T | undefined> {
   try {
-    await start();
+    return await start();
   } catch (error) {
     if (!(error instanceof StartError)) throw error;
     log.write('error', 'start-failed', { reason: error.message.split('\n')[0] });
     process.stderr.write(`dure: ${error.message}\n`);
     process.exitCode = error.exitCode;
     process.disconnect?.();
+    return undefined;
   }
 }
 

@@ -36,6 +36,16 @@ describe('the text of dure status', () => {
     assert.equal(render(statuses.report()).split('\n')[1], 'Last backup: 3h ago (newer)');
   });
 
+  it('says what to do about a process that is down while its machine runs', () => {
+    const statuses = new Statuses(3, 'n3~2');
+    statuses.down('n3~2', minuteMs);
+    const down = clusterView(statuses.report()).reasons.find(({ code }) => code === 'member-down');
+    assert.match(
+      down!.action,
+      /^read the log of its machine.*if n3~2 is not back .* restart "dure start" there$/,
+    );
+  });
+
   it('shows storage statistics, also for a node without them and for an idle one', () => {
     const statuses = new Statuses();
     const idle = {
